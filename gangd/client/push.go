@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"sync"
 )
 
@@ -37,6 +38,8 @@ type PushOptions struct {
 	Revision string
 	// Repair also uploads the pieces that the registry already has.
 	Repair bool
+	// Check is called before any upload, with the version's directory and the paths of its files. Its error ends the push.
+	Check func(dir string, paths []string) error
 	// Progress is called after each piece, never concurrently.
 	Progress func(PushProgress)
 }
@@ -55,6 +58,15 @@ func (c *Client) PushModel(ctx context.Context, name, dir string, opts PushOptio
 	files, err := source.list()
 	if err != nil {
 		return ModelVersion{}, err
+	}
+	if opts.Check != nil {
+		var paths []string
+		for _, f := range files {
+			paths = append(paths, f.Path)
+		}
+		if err := opts.Check(filepath.Join(source.root.Name(), source.base), paths); err != nil {
+			return ModelVersion{}, err
+		}
 	}
 	// A wrong address should fail now, and not after the retries of the first piece.
 	if _, err := c.Registry(ctx); err != nil {

@@ -87,7 +87,7 @@ var layers = []layer{
 		"model", "scheduler", "coordinator", "video", "client", "base", "config", "doctor", "replay",
 		"consul", "nomad", "link", "blob", "api", "leader", "registry", "handle service", "validation", "video service",
 	}},
-	{name: "command", packages: []string{"command", "command/checkpointdir", "command/destination", "command/project", "command/runfile"}, uses: []string{
+	{name: "command", packages: []string{"command", "command/checkpointdir", "command/credential", "command/destination", "command/project", "command/runfile"}, uses: []string{
 		"durations", "tunnel", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "validation", "video service", "simulator", "agent", "dev cluster",
 	}},
 	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},

@@ -47,7 +47,7 @@ func (t *terminal) loadGangFile(ctx context.Context, path string, vars *fileInpu
 	} else if len(vars.job.Meta) > 0 {
 		return gangFile{}, t.misuse("-meta applies only to Nomad jobs")
 	}
-	f := gangFile{uploads: newLocalFiles(path)}
+	f := gangFile{uploads: newLocalFiles(path, t.credentialFinder(ctx))}
 	f.source, err = config.ExpandVariables(fileName(path), src, vars.VariableInputs)
 	if err == nil {
 		f.request, err = t.resolveUploads(ctx, path, f)

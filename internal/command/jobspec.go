@@ -43,7 +43,7 @@ func (t *terminal) loadJobspec(ctx context.Context, path string, src []byte, in 
 		fmt.Fprintf(t.err, "%s: %s\n", clean(fileName(path)), cleanLines(err.Error()))
 		return gangFile{}, exitUsage
 	}
-	f := gangFile{source: translated.File, uploads: newLocalFiles(path), job: &translated}
+	f := gangFile{source: translated.File, uploads: newLocalFiles(path, t.credentialFinder(ctx)), job: &translated}
 	if f.request, err = t.resolveUploads(ctx, path, f); err == nil {
 		f.specs, err = parseGangs(path, f.request)
 	}

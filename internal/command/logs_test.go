@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"github.com/gangd/gangd/internal/command/credential"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -44,7 +45,7 @@ func TestLocalFiles(t *testing.T) {
 		"src": {"x/a.py", "x/pkg/b.py"}, "src/.env": {"x"}, "linked/b": {"x"},
 		"missing": nil, "empty": nil, "linked": nil, "large": nil,
 	} {
-		ids, err := newLocalFiles(filepath.Join(dir, "g.hcl")).resolve("x", local)
+		ids, err := newLocalFiles(filepath.Join(dir, "g.hcl"), credential.NewFinder(nil, nil)).resolve("x", local)
 		if got := slices.Sorted(maps.Keys(ids)); !slices.Equal(got, want) || (err == nil) != (want != nil) {
 			t.Errorf("%s: got %q, %v; want %q", local, got, err, want)
 		}

@@ -5,10 +5,13 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/credential"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 )
 
@@ -16,6 +19,8 @@ func modelPush(flags *flag.FlagSet) modelAction {
 	var opts client.PushOptions
 	flags.StringVar(&opts.Revision, "revision", "", "The branch, tag or commit `NAME` in a Hugging Face cache. Default: main.")
 	flags.BoolVar(&opts.Repair, "repair", false, "Upload everything, replacing data that is corrupt in the blob store.")
+	var include paths
+	flags.Var(&include, "include", "Upload this `FILE` of DIR even if it is a credential. May be repeated.")
 	return func(ctx context.Context, c *modelCall) (any, error) {
 		if err := catalog.CheckName(c.args[0]); err != nil {
 			return nil, usageError(err.Error())
@@ -36,6 +41,9 @@ func modelPush(flags *flag.FlagSet) modelAction {
 				c.report(pushBar(p, drawn.Sub(started)))
 			}
 		}
+		opts.Check = func(dir string, names []string) error {
+			return refuseModelCredentials(c.credentialFinder(ctx), dir, names, include)
+		}
 		v, err := c.client.PushModel(ctx, c.name, c.args[1], opts)
 		if err != nil || c.asJSON {
 			return v, err
@@ -47,6 +55,25 @@ func modelPush(flags *flag.FlagSet) modelAction {
 		}
 		return v, nil
 	}
+}
+
+func refuseModelCredentials(finder *credential.Finder, dir string, names, include []string) error {
+	for _, included := range include {
+		if !slices.Contains(names, filepath.Clean(included)) {
+			return fmt.Errorf("cannot include %q: the model has no such file; give its path relative to %s", included, dir)
+		}
+	}
+	findings, err := finder.Search(dir, names)
+	if err != nil {
+		return err
+	}
+	findings = slices.DeleteFunc(findings, func(found credential.Finding) bool {
+		return slices.ContainsFunc(include, func(included string) bool { return filepath.Clean(included) == found.Name })
+	})
+	return credential.Refusal("the model", findings,
+		"To leave it out, move it out of the directory.",
+		"To give a gang a secret, move the file, and pass the value with -secret-env or secret_env.",
+		"To upload it anyway, pass -include FILE. Every gang that uses the model can then read it.")
 }
 
 func pushBar(p client.PushProgress, elapsed time.Duration) string {

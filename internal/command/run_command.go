@@ -40,7 +40,8 @@ func runCommand(t *terminal) *command {
 		synopsis: "Run a command on GPUs, and stream its output",
 		text: "Uploads the current directory without the files that git ignores, and runs COMMAND in a\n" +
 			"copy of it, once on each node. No shell interprets the arguments. The files that it\n" +
-			"writes there are its output.\n\n" +
+			"writes there are its output. An untracked credential, such as .env or a private key, must\n" +
+			"be ignored, or named with -include.\n\n" +
 			"    gangd run -gpus 8 -checkpoint -o results -- python train.py --lr 3e-4\n\n" +
 			"A program that fails is not retried. One that is preempted or loses a node starts again.\n" +
 			"Ctrl-C or SIGTERM cancels the gang, but a closed terminal or a lost connection does not.\n\n" +
@@ -82,7 +83,7 @@ func (r *runner) check(argv []string) error {
 
 // print writes the gang file, if it is valid.
 func (r *runner) print(argv []string) int {
-	if !hasFiles(r.options.Project) {
+	if !r.hasProject() {
 		r.options.Project = ""
 	}
 	file := r.options.File(argv)
@@ -161,7 +162,7 @@ func readRunFile(file runfile.File, project []string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	request, err = config.ResolveProjects(name, request, func(string) ([]string, error) { return project, nil })
+	request, err = config.ResolveProjects(name, request, func(string, []string) ([]string, error) { return project, nil })
 	if err != nil {
 		return nil, err
 	}

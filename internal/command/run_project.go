@@ -1,103 +1,90 @@
 package command
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"os/user"
 	"path/filepath"
-	"regexp"
-	"strings"
+	"slices"
+	"strconv"
+	"syscall"
 
+	"github.com/gangd/gangd/internal/command/credential"
 	"github.com/gangd/gangd/internal/command/project"
 )
 
-var errNotUploaded = errors.New("nothing was uploaded; change to the project's directory, or pass -project= to upload nothing")
+var errHomeProject = errors.New("the current directory is a home directory, or contains one, so nothing was uploaded.\n" +
+	"Change to the project's directory, pass -project= to upload nothing, or pass -project . to upload it anyway")
 
 // packProject returns the parts of the project's archive, or none if there is nothing to upload.
 func (r *runner) packProject(ctx context.Context) ([][]byte, error) {
 	dir := r.options.Project
-	if !hasFiles(dir) {
+	if !r.hasProject() {
 		return nil, nil
 	}
-	if containsHome(dir, r.status.getenv("HOME")) {
-		r.warn("the project is your whole home directory, including any keys and credentials in it")
-		if !r.confirm(ctx, "Upload it?") {
-			return nil, errNotUploaded
-		}
+	if !r.options.HasExplicitProject() && containsHome(dir, r.status.getenv) {
+		return nil, errHomeProject
 	}
-	tree, err := project.List(ctx, dir, r.warn)
+	archive, err := project.Pack(ctx, dir, project.Options{Include: r.options.Include, Finder: r.status.credentialFinder(ctx), Warn: r.warn})
 	if err != nil {
 		return nil, fmt.Errorf("cannot upload the project: %w", err)
 	}
-	for _, name := range tree.Names() {
-		if holdsSecrets(name) {
-			r.warn("uploading %s; if it holds secrets, list it in .gitignore, and pass them with -secret-env", name)
-		}
-	}
-	parts, err := tree.Pack(ctx)
+	err = credential.Refusal("the project", archive.Credentials,
+		"To leave it out, list it in .gitignore.",
+		"To give the program a secret, ignore the file, export the value, and pass -secret-env NAME.",
+		"To upload it anyway, pass -include FILE. It is then stored as long as the run.")
 	if err != nil {
-		return nil, fmt.Errorf("cannot upload the project: %w", err)
+		return nil, err
 	}
-	return parts, nil
+	return archive.Parts, nil
 }
 
 func (r *runner) warn(format string, args ...any) {
 	fmt.Fprintln(r.status.err, "Warning:", clean(fmt.Sprintf(format, args...)))
 }
 
-// confirm asks a person at a terminal. A script cannot answer, so it continues.
-func (r *runner) confirm(ctx context.Context, question string) bool {
-	if terminalFile(r.status.in) == nil {
-		return true
-	}
-	fmt.Fprintf(r.status.err, "%s [y/N] ", question)
-	answer := make(chan string, 1)
-	go func() {
-		line, _ := bufio.NewReader(r.status.in).ReadString('\n') // the end of input means no
-		answer <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case text := <-answer:
-		return text == "y" || text == "yes"
-	case <-ctx.Done():
+// hasProject is false for no directory, and for an empty one from which nothing is included. It leaves errors to package project.
+func (r *runner) hasProject() bool {
+	if r.options.Project == "" {
 		return false
 	}
+	entries, err := os.ReadDir(r.options.Project)
+	return err != nil || len(entries) > 0 || len(r.options.Include) > 0
 }
 
-// hasFiles is false for no directory and for an empty one. It leaves other errors to package project.
-func hasFiles(dir string) bool {
-	if dir == "" {
-		return false
-	}
-	entries, err := os.ReadDir(dir)
-	return err != nil || len(entries) > 0
-}
-
-// containsHome reports whether dir is the home directory, or one of its parents.
-func containsHome(dir, home string) bool {
+// containsHome reports whether dir is a home directory, or one of its parents. sudo changes HOME,
+// so the homes of its caller and of the directory's owner count too.
+func containsHome(dir string, getenv func(string) string) bool {
 	info, err := os.Stat(dir)
-	if err != nil || !filepath.IsAbs(home) {
+	if err != nil {
 		return false
 	}
-	for path := filepath.Clean(home); ; path = filepath.Dir(path) {
-		if other, err := os.Stat(path); err == nil && os.SameFile(info, other) {
+	homes := []string{getenv("HOME")}
+	ownerID := strconv.Itoa(int(info.Sys().(*syscall.Stat_t).Uid))
+	for _, id := range []string{ownerID, getenv("SUDO_UID")} {
+		if account, err := user.LookupId(id); err == nil {
+			homes = append(homes, account.HomeDir)
+		}
+	}
+	return slices.ContainsFunc(homes, func(home string) bool { return isAtOrBelow(home, info) })
+}
+
+// isAtOrBelow follows the links in path, so that /home/first is below /data if it links to /data/first.
+func isAtOrBelow(path string, dir os.FileInfo) bool {
+	if !filepath.IsAbs(path) {
+		return false
+	}
+	for ; ; path = filepath.Dir(path) {
+		if info, err := os.Stat(path); err == nil && os.SameFile(info, dir) {
+			return true
+		}
+		if target, err := filepath.EvalSymlinks(path); err == nil && target != path && isAtOrBelow(target, dir) {
 			return true
 		}
 		if path == filepath.Dir(path) {
 			return false
 		}
 	}
-}
-
-var (
-	dotenvName  = regexp.MustCompile(`^\.env(\..+)?$`)
-	exampleName = regexp.MustCompile(`\.(example|sample|template|dist)$`)
-)
-
-// holdsSecrets matches .env and its variants, such as .env.local, but not the examples that repositories publish.
-func holdsSecrets(path string) bool {
-	name := filepath.Base(path)
-	return dotenvName.MatchString(name) && !exampleName.MatchString(name)
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/credential"
 	"github.com/gangd/gangd/internal/command/project"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
@@ -25,10 +26,15 @@ type localFiles struct {
 	dir   string
 	paths map[string]string // by upload ID
 	parts map[string][]byte // of projects, by upload ID
+
+	finder *credential.Finder
+	// named holds the files that are listed one by one, and are therefore uploaded on purpose.
+	named                              []os.FileInfo
+	dirCredentials, projectCredentials []credential.Finding
 }
 
-func newLocalFiles(gangFile string) *localFiles {
-	return &localFiles{dir: filepath.Dir(gangFile), paths: make(map[string]string), parts: make(map[string][]byte)}
+func newLocalFiles(gangFile string, finder *credential.Finder) *localFiles {
+	return &localFiles{dir: filepath.Dir(gangFile), finder: finder, paths: make(map[string]string), parts: make(map[string][]byte)}
 }
 
 func uploadID(content []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(content)) }
@@ -46,20 +52,28 @@ func (t *terminal) resolveUploads(ctx context.Context, path string, f gangFile) 
 	if err != nil {
 		return nil, err
 	}
+	warn := func(format string, args ...any) {
+		fmt.Fprintf(t.err, "%s: warning: project: %s\n", clean(fileName(path)), fmt.Sprintf(format, args...))
+	}
 	ids := make(map[string][]string) // the gangs of a file often share a project
-	return config.ResolveProjects(fileName(path), src, func(dir string) ([]string, error) {
-		if ids[dir] != nil {
-			return ids[dir], nil
+	src, err = config.ResolveProjects(fileName(path), src, func(dir string, include []string) ([]string, error) {
+		key := fmt.Sprintf("%q %q", dir, include)
+		if ids[key] != nil {
+			return ids[key], nil
 		}
-		parts, err := project.Pack(ctx, f.uploads.locate(dir), func(format string, args ...any) {
-			fmt.Fprintf(t.err, "%s: warning: project: %s\n", clean(fileName(path)), fmt.Sprintf(format, args...))
-		})
-		for _, part := range parts {
+		archive, err := project.Pack(ctx, f.uploads.locate(dir), project.Options{Include: include, Finder: f.uploads.finder, Warn: warn})
+		f.uploads.projectCredentials = append(f.uploads.projectCredentials, archive.Credentials...)
+		for _, part := range archive.Parts {
 			id := uploadID(part)
-			ids[dir], f.uploads.parts[id] = append(ids[dir], id), part
+			ids[key] = append(ids[key], id)
+			f.uploads.parts[id] = part
 		}
-		return ids[dir], err
+		return ids[key], err
 	})
+	if err != nil {
+		return nil, err
+	}
+	return src, f.uploads.refuseCredentials(f.job != nil)
 }
 
 // resolve implements config.FileResolver.
@@ -67,6 +81,9 @@ func (l *localFiles) resolve(name, local string) (map[string]string, error) {
 	local = l.locate(local)
 	entries, err := listUploads(local)
 	if err != nil {
+		return nil, err
+	}
+	if err := l.examine(name, local, entries); err != nil {
 		return nil, err
 	}
 	ids := make(map[string]string)
@@ -80,6 +97,24 @@ func (l *localFiles) resolve(name, local string) (map[string]string, error) {
 		ids[path.Join(name, entry)], l.paths[id] = id, file
 	}
 	return ids, nil
+}
+
+// examine records a file as named, or the credentials among a directory's entries.
+func (l *localFiles) examine(name, local string, entries []string) error {
+	info, err := os.Stat(local)
+	if err != nil {
+		return err
+	}
+	if !info.IsDir() {
+		l.named = append(l.named, info)
+		return nil
+	}
+	findings, err := l.finder.Search(local, entries)
+	for _, found := range findings {
+		found.Name = path.Join(name, found.Name)
+		l.dirCredentials = append(l.dirCredentials, found)
+	}
+	return err
 }
 
 // listUploads returns the files below a directory, or "." for a file. Hidden entries are skipped

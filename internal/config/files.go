@@ -38,8 +38,8 @@ func ResolveFiles(filename string, src []byte, resolve FileResolver) ([]byte, er
 	return src, nil
 }
 
-// ResolveProjects is like ResolveFiles, for the directories in project attributes.
-func ResolveProjects(filename string, src []byte, resolve func(dir string) (ids []string, err error)) ([]byte, error) {
+// ResolveProjects is like ResolveFiles, for the directories in project attributes. It empties their include attributes.
+func ResolveProjects(filename string, src []byte, resolve func(dir string, include []string) (ids []string, err error)) ([]byte, error) {
 	r, err := readGangFile(filename, src)
 	if err != nil {
 		return nil, err
@@ -50,11 +50,18 @@ func ResolveProjects(filename string, src []byte, resolve func(dir string) (ids 
 			continue
 		}
 		at := g.at[gang.FieldProject]
-		ids, err := resolve(g.project)
+		ids, err := resolve(g.project, g.include)
 		if err != nil {
 			return nil, unreadable(hcl.Diagnostics{fault(gang.FieldProject, at, "Invalid project", err.Error()+".")}, r.sources)
 		}
-		src = splice(src, at, gang.Encode(ids))
+		values := map[hcl.Range][]byte{at: gang.Encode(ids)}
+		if len(g.include) > 0 {
+			values[g.at[gang.FieldInclude]] = []byte("[]")
+		}
+		lastFirst := func(a, b hcl.Range) int { return b.Start.Byte - a.Start.Byte }
+		for _, place := range slices.SortedFunc(maps.Keys(values), lastFirst) {
+			src = splice(src, place, values[place])
+		}
 	}
 	return src, nil
 }

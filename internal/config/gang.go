@@ -119,7 +119,7 @@ func (r *gangReader) gang(body hcl.Body, d *attrs.Draft, whole, name hcl.Range, 
 		found.at["name"] = name
 	}
 	r.check(d.Spec.Validate(), found, whole)
-	r.gangs = append(r.gangs, located{d.Spec.Name, whole, found.at, d.FileSources, d.ProjectDir})
+	r.gangs = append(r.gangs, located{d.Spec.Name, whole, found.at, d.FileSources, d.ProjectDir, d.Include})
 }
 
 // readTable reads a body that has rows of the table of gang attributes, and further attributes and blocks.
@@ -143,6 +143,7 @@ type located struct {
 	at      map[string]hcl.Range
 	files   map[string]string // the files attribute, as written
 	project string            // the project attribute, if it is a local path
+	include []string
 }
 
 func refused(name, why string) attribute {

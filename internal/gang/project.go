@@ -3,6 +3,9 @@ package gang
 // FieldProject is the attribute that names a gang's source tree. The overrides "files" and "command" govern it.
 const FieldProject = "project"
 
+// FieldInclude is the attribute that adds files to a local project. The CLI applies it, so no gang stores it.
+const FieldInclude = "include"
+
 // Limits of a project.
 const (
 	MaxProjectFiles = 10_000

@@ -9,7 +9,7 @@ import (
 
 // listDirs adds a repository's directories that are not ignored. git lists only files, so this walks the
 // tree one level at a time, and never enters an ignored directory.
-func (t *Tree) listDirs(ctx context.Context, repo repository, dir string) error {
+func (t *tree) listDirs(ctx context.Context, repo repository, dir string) error {
 	for level := []string{"."}; len(level) > 0; {
 		var children []string
 		for _, name := range level {
@@ -43,7 +43,7 @@ func subdirectories(root, dir string) ([]string, error) {
 }
 
 // keepEmptyDirs drops the directories that the path of a file implies.
-func (t *Tree) keepEmptyDirs() {
+func (t *tree) keepEmptyDirs() {
 	implied := map[string]bool{".": true}
 	for _, f := range t.files {
 		for dir := filepath.Dir(f.name); !implied[dir]; dir = filepath.Dir(dir) {
@@ -52,4 +52,5 @@ func (t *Tree) keepEmptyDirs() {
 	}
 	t.dirs = slices.DeleteFunc(t.dirs, func(dir string) bool { return implied[dir] })
 	slices.Sort(t.dirs)
+	t.dirs = slices.Compact(t.dirs) // an included directory may have been listed already
 }

@@ -14,7 +14,7 @@ import (
 // maxEntriesShown is how many entries an error about the project's size lists.
 const maxEntriesShown = 5
 
-func (t *Tree) checkLimits() error {
+func (t *tree) checkLimits() error {
 	const advice = "List data and packages in .gitignore (if tracked, also git rm -r --cached them), and put them on a host volume or in an image"
 	switch {
 	case len(t.files) == 0:
@@ -39,7 +39,7 @@ func countText(files int64) string {
 }
 
 // heaviest returns a line for each of the top-level entries whose files weigh the most.
-func (t *Tree) heaviest(weight func(file) int64, format func(int64) string) string {
+func (t *tree) heaviest(weight func(file) int64, format func(int64) string) string {
 	sums := make(map[string]int64)
 	for _, f := range t.files {
 		top, _, isDirectory := strings.Cut(f.name, "/")

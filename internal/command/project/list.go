@@ -11,16 +11,29 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/gangd/gangd/internal/command/credential"
 )
 
-// Tree is the list of a project's files, links and empty directories.
-type Tree struct {
-	root  string // absolute, and without links
-	warn  func(format string, args ...any)
-	files []file
-	dirs  []string // those without any of the files
-	bytes int64
-	crlf  []string // scripts with Windows line endings
+// Options complete a project's directory.
+type Options struct {
+	// Include adds files and directories, even if git ignores them. Relative paths start in the project.
+	Include []string
+	Finder  *credential.Finder
+	Warn    func(format string, args ...any)
+}
+
+// tree is the list of a project's files, links and empty directories.
+type tree struct {
+	Options
+	root        string // absolute, and without links
+	files       []file
+	dirs        []string // those without any of the files
+	bytes       int64
+	crlf        []string // scripts with Windows line endings
+	credentials []credential.Finding
+	// head is the buffer for the start of each file.
+	head []byte
 	// checked holds the directories that are known not to be links.
 	checked map[string]bool
 }
@@ -28,10 +41,12 @@ type Tree struct {
 type file struct {
 	fs.FileInfo
 	name string // relative to the root
+	// explicit files are uploaded even if they are credentials.
+	explicit bool
 }
 
-// List finds the files of dir. It fails if there are none, or if they exceed a project's limits.
-func List(ctx context.Context, dir string, warn func(format string, args ...any)) (*Tree, error) {
+// newTree finds the files of dir. It fails if there are none, or if they exceed a project's limits.
+func newTree(ctx context.Context, dir string, o Options) (*tree, error) {
 	root, err := filepath.Abs(dir)
 	if err == nil {
 		root, err = filepath.EvalSymlinks(root + "/.") // the dot requires a directory
@@ -39,9 +54,15 @@ func List(ctx context.Context, dir string, warn func(format string, args ...any)
 	if err != nil {
 		return nil, fmt.Errorf("open directory %s: %w", dir, err)
 	}
-	t := &Tree{root: root, warn: warn, checked: make(map[string]bool)}
+	t := &tree{Options: o, root: root, head: make([]byte, credential.HeadBytes), checked: make(map[string]bool)}
 	if err := t.list(ctx, "."); err != nil {
 		return nil, err
+	}
+	if err := t.include(o.Include); err != nil {
+		return nil, err
+	}
+	for _, f := range t.files {
+		t.bytes += f.Size()
 	}
 	t.keepEmptyDirs()
 	if err := t.checkLimits(); err != nil {
@@ -50,17 +71,8 @@ func List(ctx context.Context, dir string, warn func(format string, args ...any)
 	return t, nil
 }
 
-// Names returns the paths of the files, relative to the root.
-func (t *Tree) Names() []string {
-	names := make([]string, len(t.files))
-	for i, f := range t.files {
-		names[i] = f.name
-	}
-	return names
-}
-
 // list adds the files and directories of the root, or of a repository in it.
-func (t *Tree) list(ctx context.Context, dir string) error {
+func (t *tree) list(ctx context.Context, dir string) error {
 	repo, err := openRepository(ctx, filepath.Join(t.root, dir))
 	if err != nil {
 		return err
@@ -77,20 +89,20 @@ func (t *Tree) list(ctx context.Context, dir string) error {
 		case err != nil:
 			return err
 		case info.Mode().IsRegular() || info.Mode().Type() == fs.ModeSymlink:
-			t.files, t.bytes = append(t.files, file{info, name}), t.bytes+info.Size()
+			t.files = append(t.files, file{FileInfo: info, name: name})
 		case name != dir && isRepository(filepath.Join(t.root, name)):
 			if err := t.list(ctx, name); err != nil {
 				return err
 			}
 		case !slices.ContainsFunc(names, func(other string) bool { return strings.HasPrefix(other, listed+"/") }):
-			t.warn("%q is left out: it is a special file, or a submodule that is not checked out", name)
+			t.Warn("%q is left out: it is a special file, or a submodule that is not checked out", name)
 		}
 	}
 	return t.listDirs(ctx, repo, dir)
 }
 
 // lstat treats a tracked file as deleted if a link has replaced its directory, as git does.
-func (t *Tree) lstat(name string) (fs.FileInfo, error) {
+func (t *tree) lstat(name string) (fs.FileInfo, error) {
 	for dir := filepath.Dir(name); dir != "." && !t.checked[dir]; dir = filepath.Dir(dir) {
 		if _, err := os.Readlink(filepath.Join(t.root, dir)); err == nil {
 			return nil, fs.ErrNotExist

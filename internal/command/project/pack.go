@@ -15,21 +15,30 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gangd/gangd/internal/command/credential"
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Pack lists and packs dir.
-func Pack(ctx context.Context, dir string, warn func(format string, args ...any)) ([][]byte, error) {
-	t, err := List(ctx, dir, warn)
-	if err != nil {
-		return nil, err
-	}
-	return t.Pack(ctx)
+// Archive is a packed project.
+type Archive struct {
+	Parts [][]byte
+	// Credentials are the untracked ones in Parts that were not included explicitly.
+	Credentials []credential.Finding
 }
 
-// Pack returns the parts of a gzip-compressed tar archive. After an edit, most parts stay the same:
+// Pack lists and packs dir.
+func Pack(ctx context.Context, dir string, o Options) (Archive, error) {
+	t, err := newTree(ctx, dir, o)
+	if err != nil {
+		return Archive{}, err
+	}
+	parts, err := t.pack(ctx)
+	return Archive{Parts: parts, Credentials: t.credentials}, err
+}
+
+// pack returns the parts of a gzip-compressed tar archive. After an edit, most parts stay the same:
 // each is compressed separately, and a file's own name and size decide whether a part starts with it.
-func (t *Tree) Pack(ctx context.Context) (parts [][]byte, err error) {
+func (t *tree) pack(ctx context.Context) (parts [][]byte, err error) {
 	buffer := new(bytes.Buffer)
 	compressor, _ := gzip.NewWriterLevel(buffer, gzip.BestSpeed) // the level is valid
 	archive := tar.NewWriter(compressor)
@@ -54,14 +63,14 @@ func (t *Tree) Pack(ctx context.Context) (parts [][]byte, err error) {
 		}
 	}
 	if len(t.crlf) > 0 {
-		t.warn("CRLF line endings break shell scripts and #! lines: run dos2unix on %q (%d in all)", t.crlf[:min(len(t.crlf), 5)], len(t.crlf))
+		t.Warn("CRLF line endings break shell scripts and #! lines: run dos2unix on %q (%d in all)", t.crlf[:min(len(t.crlf), 5)], len(t.crlf))
 	}
 	err = archive.Close()
 	cut()
 	return parts, err
 }
 
-func (t *Tree) write(archive *tar.Writer, f file) error {
+func (t *tree) write(archive *tar.Writer, f file) error {
 	if !f.Mode().IsRegular() {
 		return t.writeLink(archive, f.name)
 	}
@@ -74,28 +83,44 @@ func (t *Tree) write(archive *tar.Writer, f file) error {
 	if err != nil {
 		return err
 	}
-	if isCRLFScript(content, info) {
-		t.crlf = append(t.crlf, f.name)
+	head := t.head[:min(info.Size(), credential.HeadBytes)]
+	if _, err := io.ReadFull(content, head); err != nil {
+		return err
 	}
+	t.examine(f, head)
 	if err := archive.WriteHeader(&tar.Header{Name: f.name, Size: info.Size(), Mode: 0o644 | int64(info.Mode()&0o111)}); err != nil {
 		return err
 	}
-	if _, err := io.CopyN(archive, content, info.Size()); err != nil {
+	if _, err := archive.Write(head); err != nil {
+		return err
+	}
+	if _, err := io.CopyN(archive, content, info.Size()-int64(len(head))); err != nil {
 		return err
 	}
 	return archive.Flush()
 }
 
+// examine looks at the bytes that are packed, so a file is read only once, and cannot change in between.
+func (t *tree) examine(f file, head []byte) {
+	if isCRLFScript(head, f) {
+		t.crlf = append(t.crlf, f.name)
+	}
+	if f.explicit {
+		return
+	}
+	if found, ok := t.Finder.Examine(t.root, f.name, head); ok {
+		t.credentials = append(t.credentials, found)
+	}
+}
+
 // isCRLFScript goes by the first line. A node cannot explain such a script's failure once env or a shell has started.
-func isCRLFScript(content io.ReaderAt, info os.FileInfo) bool {
-	head := make([]byte, 256)
-	n, _ := content.ReadAt(head, 0) // the copy reports errors
-	line, _, _ := strings.Cut(string(head[:n]), "\n")
+func isCRLFScript(head []byte, info os.FileInfo) bool {
+	line, _, _ := strings.Cut(string(head[:min(len(head), 256)]), "\n")
 	return strings.HasSuffix(line, "\r") && (filepath.Ext(info.Name()) == ".sh" || info.Mode()&0o111 != 0 && strings.HasPrefix(line, "#!"))
 }
 
 // writeLink keeps a link's target, except that an absolute path into the project becomes relative.
-func (t *Tree) writeLink(archive *tar.Writer, name string) error {
+func (t *tree) writeLink(archive *tar.Writer, name string) error {
 	local := filepath.Join(t.root, name)
 	target, err := os.Readlink(local)
 	if err != nil {
@@ -109,7 +134,7 @@ func (t *Tree) writeLink(archive *tar.Writer, name string) error {
 	exact := strings.TrimSuffix(within, "/")
 	hasFile := slices.ContainsFunc(t.files, func(f file) bool { return f.name == exact || strings.HasPrefix(f.name, within) })
 	if !inside || !hasFile && !slices.Contains(t.dirs, exact) {
-		t.warn("%q links to %q, which is not uploaded", name, target)
+		t.Warn("%q links to %q, which is not uploaded", name, target)
 	}
 	return archive.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target})
 }

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/gangd/gangd/internal/command/credential"
 )
 
 // shell runs a script in a new directory, without the user's git configuration.
@@ -25,6 +27,10 @@ func shell(t *testing.T, script string, stdin []byte) (dir, out string) {
 		t.Fatalf("%v: %s", err, text)
 	}
 	return cmd.Dir, string(text)
+}
+
+func options(t *testing.T, warn func(string, ...any), include ...string) Options {
+	return Options{Include: include, Finder: credential.NewFinder(nil, NewIndex(t.Context()).Tracks), Warn: warn}
 }
 
 func TestPack_Content(t *testing.T) {
@@ -60,11 +66,12 @@ func TestPack_Content(t *testing.T) {
 			dir, _ := shell(t, c.script, nil)
 			t.Setenv("GIT_DIR", "/of/a/hook")
 			var warned string
-			parts, err := Pack(t.Context(), filepath.Join(dir, c.dir), func(format string, args ...any) { warned += fmt.Sprintf(format, args...) })
+			warn := func(format string, args ...any) { warned += fmt.Sprintf(format, args...) }
+			archive, err := Pack(t.Context(), filepath.Join(dir, c.dir), options(t, warn))
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, got := shell(t, `tar xzm; find . -type d -empty -printf '%P/\0' -o -type d -o -type l -printf '%P>%l\0' -o -perm -100 -printf '%P*\0' -o -printf '%P\0' | sort -z | tr '\0' ' '`, slices.Concat(parts...))
+			_, got := shell(t, `tar xzm; find . -type d -empty -printf '%P/\0' -o -type d -o -type l -printf '%P>%l\0' -o -perm -100 -printf '%P*\0' -o -printf '%P\0' | sort -z | tr '\0' ' '`, slices.Concat(archive.Parts...))
 			if got != c.want+" " || !strings.HasPrefix(warned, c.warning) || c.warning == "" && warned != "" {
 				t.Errorf("got %q and warning %q, want %q and %q", got, warned, c.want, c.warning)
 			}
@@ -84,12 +91,12 @@ func TestPack_Refusals(t *testing.T) {
 		"mkdir p; echo >p/a; truncate -s 1G p/model.pt":  "limit of 1.0 GiB. The largest are:\n  1.0 GiB  model.pt\n  1 B      a\n",
 	} {
 		dir, _ := shell(t, script, nil)
-		if _, err := Pack(t.Context(), filepath.Join(dir, "p"), t.Errorf); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := Pack(t.Context(), filepath.Join(dir, "p"), options(t, t.Errorf)); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", script, err, want)
 		}
 	}
 	t.Setenv("PATH", "")
-	if _, err := Pack(t.Context(), ".", t.Errorf); !strings.Contains(fmt.Sprint(err), "git is required") {
+	if _, err := Pack(t.Context(), ".", options(t, t.Errorf)); !strings.Contains(fmt.Sprint(err), "git is required") {
 		t.Errorf("without git: %v", err)
 	}
 }
@@ -104,12 +111,12 @@ func TestPack_AnEditChangesOnePart(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		parts, err := Pack(t.Context(), dir, t.Errorf)
+		archive, err := Pack(t.Context(), dir, options(t, t.Errorf))
 		if err != nil {
 			t.Fatal(err)
 		}
-		shell(t, "tar xzm; diff -r . "+dir, slices.Concat(parts...))
-		return parts
+		shell(t, "tar xzm; diff -r . "+dir, slices.Concat(archive.Parts...))
+		return archive.Parts
 	}
 	before := rewrite(0, 200, 50_000)
 	changed := slices.DeleteFunc(rewrite(100, 101, 51_000), func(part []byte) bool {

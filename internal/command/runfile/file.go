@@ -48,6 +48,8 @@ func (o *Options) Check(argv []string) error {
 		return errors.New("-processes gpu replaces torchrun, and both together would train a separate copy on each GPU; omit one of them")
 	case isTorchrun(argv) && slices.Contains(argv, "--standalone") && s.gpusPerNode != 0 && s.gpus > s.gpusPerNode:
 		return errors.New("torchrun --standalone cannot join several nodes; omit --standalone")
+	case o.Project == "" && len(o.Include) > 0:
+		return errors.New("-include cannot be used with -project=, which uploads nothing")
 	case o.imageUser != "" && o.getenv(PasswordVariable) == "":
 		return errors.New("-image-auth needs the password in " + PasswordVariable)
 	}
@@ -132,6 +134,7 @@ func (o *Options) writeProgram(body *hclwrite.Body, argv []string) {
 	if o.Project != "" {
 		body.SetAttributeValue(gang.FieldProject, cty.StringVal(o.Project))
 	}
+	setList(body, gang.FieldInclude, o.Include)
 	body.SetAttributeValue(gang.OverrideCommand, cty.StringVal(argv[0]))
 	setList(body, gang.OverrideArgs, argv[1:])
 	setObject(body, gang.OverrideEnv, o.env)

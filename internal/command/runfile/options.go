@@ -24,9 +24,12 @@ type Options struct {
 	// Terminal replaces the command by one that holds the GPUs for a terminal.
 	Terminal bool
 	// Project is the directory to upload, or "" for none.
-	Project    string
+	Project string
+	// Include lists what is uploaded even if git ignores it, or if it is a credential.
+	Include    []string
 	Checkpoint bool
 
+	flags  *flag.FlagSet
 	getenv func(string) string
 
 	name        string
@@ -63,6 +66,7 @@ var textOptions = []struct{ attribute, value, usage string }{
 // NewOptions declares the options in flags. getenv supplies the values of variables that they name.
 func NewOptions(flags *flag.FlagSet, getenv func(string) string) *Options {
 	o := &Options{
+		flags:   flags,
 		getenv:  getenv,
 		texts:   make(map[string]*string),
 		counts:  make(map[string]*int),
@@ -77,7 +81,8 @@ func NewOptions(flags *flag.FlagSet, getenv func(string) string) *Options {
 	o.declareCount(flags, "infra_retries", "Restart at most `N` times in a row after the loss of a node or GPU. Default: 3.")
 
 	flags.BoolVar(&o.Terminal, "t", false, "Run COMMAND, such as bash, in a terminal on the first node. The gang ends with it, or\nwith the connection.")
-	flags.StringVar(&o.Project, "project", ".", "Upload this `DIRECTORY`, and start in a copy of it. With -project= nothing is uploaded.")
+	flags.StringVar(&o.Project, "project", ".", "Upload this `DIRECTORY`, and start in a copy of it. With -project= nothing is uploaded.\nA home directory is uploaded only if you name it here.")
+	flags.Func(gang.FieldInclude, "Upload this `PATH` of the project even if git ignores it, or if it is a credential. May\nbe repeated.", o.addInclude)
 	flags.BoolVar(&o.Checkpoint, "checkpoint", false, "Keep $GANGD_CHECKPOINT_DIR across preemptions and lost nodes, so that the program can\nresume.")
 	flags.StringVar(&o.name, "name", "", "The gang's `NAME`. Default: that of the script or command.")
 	flags.Func("gpus", "Use `N` GPUs in total. Default: one on each node, or -gpus-per-node.", positive(&o.gpus))
@@ -114,6 +119,11 @@ func (o *Options) declareCount(flags *flag.FlagSet, attribute, usage string) {
 		o.counts[attribute] = &n
 		return nil
 	})
+}
+
+func (o *Options) addInclude(path string) error {
+	o.Include = append(o.Include, path)
+	return nil
 }
 
 func (o *Options) addDependency(id string) error {
@@ -159,6 +169,13 @@ func (o *Options) addVolume(text string) error {
 	}
 	o.volumes = append(o.volumes, gang.Volume{Source: parts[0], Destination: parts[1], ReadOnly: mode == "ro"})
 	return nil
+}
+
+// HasExplicitProject reports whether the user passed -project.
+func (o *Options) HasExplicitProject() bool {
+	passed := false
+	o.flags.Visit(func(f *flag.Flag) { passed = passed || f.Name == gang.FieldProject })
+	return passed
 }
 
 // IsArray reports whether the options describe an array.

@@ -19,6 +19,8 @@ type Draft struct {
 	FileSources map[string]string
 	// ProjectDir is the project attribute, if it is a local path.
 	ProjectDir string
+	// Include is the include attribute.
+	Include []string
 
 	overrides gang.Overrides
 }
@@ -64,6 +66,17 @@ func (d *Draft) setProject(v any) error {
 			return errors.New("must list IDs from POST /v1/uploads; only `gangd submit` reads a local directory, given as one string")
 		}
 		d.overrides.Project = append(d.overrides.Project, gang.Artifact{SHA256: id[1]})
+	}
+	return nil
+}
+
+// setInclude accepts only an empty list, because the CLI empties the attribute when it packs the project.
+func (d *Draft) setInclude(v any) error {
+	if err := decode.Into(&d.Include, decode.List(decode.NonEmpty, `must be a list of paths, such as ["data/labels.csv"]`))(v); err != nil {
+		return err
+	}
+	if len(d.Include) > 0 {
+		return errors.New("requires a project that is a local directory, which only `gangd submit` reads")
 	}
 	return nil
 }

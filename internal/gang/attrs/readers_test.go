@@ -48,6 +48,7 @@ var samples = map[string]struct{ value, meta, stored string }{
 	"idle_timeout":   {`"1m"`, "1m", `"idle_timeout_ns":60000000000`},
 	"image":          {`"debian"`, "", `"image":"debian"`},
 	"image_auth":     {`{"username": "ci", "password": "p"}`, "", `{"username":"ci","password":"p"}`},
+	"include":        {`[]`, ",", `"name":"a"`}, // never stored
 	"infra_retries":  {`0`, "0", `"infra_retries":0`},
 	"inputs":         {`{"v": "a-3o0im9bc.thumbnail"}`, "v=a-3o0im9bc.thumbnail", `{"gang":"a-3o0im9bc","input":"v","thumbnail":true}`},
 	"jobspec":        {`{"user": "ann"}`, "", `"user":"ann"`},
@@ -137,7 +138,7 @@ func checkReaders(t *testing.T, path string, a attrs.Attribute) {
 	if inLane == slices.Contains(taskconfig.HandleAttributes, name) && name != "jobspec" {
 		t.Error("the driver's schema must have the attribute exactly once")
 	}
-	if slices.Contains([]string{"array", "files", "project", "name", "nodes", "tenant"}, name) {
+	if slices.Contains([]string{"array", "files", "include", "project", "name", "nodes", "tenant"}, name) {
 		expect("handle", fromHandle(name, value, ""), "is not supported")
 		return
 	}

@@ -58,6 +58,10 @@ func (d *Draft) Attributes() []Attribute {
 				"those that git ignores. Every member gets a writable copy in `$GANGD_FILES_DIR`, and starts there. What it writes there " +
 				"is output. In the API, it is a list of upload IDs whose contents, concatenated, are a `.tar.gz` archive. " +
 				"It cannot be set if the template has a `launcher`. Overrides: `files` and `command`."},
+		{Name: gang.FieldInclude, Form: List, Set: d.setInclude,
+			NoHandle: "Nomad uploads no files; use an image, a volume or `gangd submit`",
+			Doc: "Files and directories of the `project`, relative to it, to upload even if git ignores them. An untracked " +
+				"[credential](jobs.md#credentials) is uploaded only if it is listed here. Only the CLI reads this attribute."},
 		{Name: gang.FieldWorkDir, Set: decode.Into(&o.WorkDir, decode.NonEmpty),
 			Default: "the `project`, the image's `WORKDIR`, or `$GANGD_FILES_DIR` if the gang sets `command` or `args`", NoMeta: inConfig,
 			Doc: "The ranks' working directory, absolute or relative to the `project` or else the task's directory, of up to 1 KiB. It cannot be set if the " +

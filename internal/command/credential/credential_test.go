@@ -1,0 +1,124 @@
+package credential
+
+import (
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"strings"
+	"testing"
+
+	"golang.org/x/text/encoding/unicode"
+
+	"github.com/gangd/gangd/internal/auth"
+)
+
+// samples are made up when the test runs, so that the repository holds no key.
+type samples struct{ der, pem, public, token string }
+
+func newSamples(t *testing.T) samples {
+	der, err := x509.MarshalPKCS8PrivateKey(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, token := auth.New(auth.Token{Role: auth.Operator}, [auth.RandomBytes]byte{1})
+	return samples{der: string(der), pem: encode("PRIVATE KEY", der, nil), public: encode("PUBLIC KEY", der, nil), token: token}
+}
+
+func encode(kind string, content []byte, headers map[string]string) string {
+	return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: content, Headers: headers}))
+}
+
+var ownToken = strings.Repeat("5f", 32)
+
+func isFound(name, content string) bool {
+	finder := NewFinder([]string{"", "any", ownToken}, func(string) bool { return false })
+	_, found := finder.Examine("/project", name, []byte(content))
+	return found
+}
+
+func TestExamine_WellKnownNames(t *testing.T) {
+	for _, name := range strings.Fields(`.env app/.env.local .env.production .env~ .ENV .envrc .netrc _netrc .ssh/id_ed25519 .ssh/work
+		backup/.aws/credentials .aws/sso/cache/a.json .gnupg/secring .kube/config .docker/config.json .git-credentials .pypirc .pgpass
+		.config/gcloud/credentials.db .config/gh/hosts.yml .cache/huggingface/token .vault-token .kaggle/kaggle.json id_rsa client.p12
+		team.token node.consul.token ca.key hf_token.txt api_key.txt`) {
+		if !isFound(name, "made-up\n") {
+			t.Errorf("%s was not found", name)
+		}
+	}
+}
+
+func TestExamine_Content(t *testing.T) {
+	s := newSamples(t)
+	serviceAccount, _ := json.Marshal(map[string]string{"type": "service_account", "private_key": s.pem})
+	encrypted := encode("RSA PRIVATE KEY", []byte(s.der), map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-128-CBC,00"})
+	utf16 := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder()
+	for name, content := range map[string]string{
+		"deploy":                  s.pem,
+		"key.example":             s.pem,
+		"openssh":                 encode("OPENSSH PRIVATE KEY", []byte("short"), nil),
+		"bundle.crt":              encode("CERTIFICATE", make([]byte, 9000), nil) + s.pem,
+		"encrypted.txt":           "Bag Attributes\n" + encrypted,
+		"pgp.asc":                 "mine:\n" + encode("PGP PRIVATE KEY BLOCK", []byte(s.der), map[string]string{"Comment": "a"}),
+		"putty":                   "PuTTY-User-Key-File-3: ssh-ed25519\n",
+		"account.json":            string(serviceAccount),
+		"values.yaml":             "key: |\n  " + strings.ReplaceAll(s.pem, "\n", "\n  "),
+		"notes":                   s.token + "\n",
+		"run.sh":                  "export GANGD_TOKEN=" + ownToken,
+		"lib/site-packages/a.txt": ownToken,
+		"agent.env":               "NOMAD_TOKEN=0b9c1d2e-0000\n",
+		"credentials":             "[default]\naws_secret_access_key = madeUpValue\n",
+		"secrets.yaml":            `password: "made-up"`,
+		".npmrc":                  "//registry.example/:_authToken=made-up",
+	} {
+		wide, _ := utf16.String(content)
+		for form, saved := range map[string]string{"plain": content, "BOM and CRLF": "\ufeff" + strings.ReplaceAll(content, "\n", "\r\n"), "UTF-16": wide} {
+			if !isFound(name, saved) {
+				t.Errorf("%s (%s) was not found", name, form)
+			}
+		}
+	}
+	if !isFound("key.bin", s.der) {
+		t.Error("a key in DER was not found")
+	}
+}
+
+func TestExamine_AcceptsCorrectProjects(t *testing.T) {
+	s := newSamples(t)
+	header, _, _ := strings.Cut(s.pem, "\n")
+	footer := strings.Replace(header, "BEGIN", "END", 1)
+	for name, content := range map[string]string{
+		".env.example":        "HF_TOKEN=your-token-here",
+		".env.local.template": "",
+		"sample.env":          "API_KEY=change-me",
+		"train.env":           "MAX_TOKENS=10000000\nPAD_TOKEN=<pad>\nHF_TOKEN=$HF_TOKEN\nWANDB_API_KEY=\nMODEL=bert-base",
+		".env/pyvenv.cfg":     "home = /usr/bin",
+		".env/bin/activate":   "export VIRTUAL_ENV",
+		".environment":        "",
+		".npmrc":              "//registry.example/:_authToken=${NPM_TOKEN}",
+		".azure/tests.yml":    "trigger: none",
+		".ssh/id_rsa.pub":     "ssh-rsa AAAA",
+		".ssh/known_hosts":    "host ssh-rsa AAAA",
+		"public.key":          "AAAA",
+		"verify.key":          s.public,
+		"ca.pem":              encode("CERTIFICATE", []byte(s.der), nil),
+		"tokenizer.json":      `{"pad_token": "padding"}`,
+		"eos_token.txt":       "</s>",
+		"train.token":         "the cat sat\non the mat\n",
+		"talk.key":            "PK\x03\x04\x14\x00",
+		"old.key/Index.zip":   "PK\x03\x04",
+		"token.py":            "pass",
+		"secrets.py":          "token = generate_token()",
+		"labels.txt":          "0 1 2",
+		"parse.py":            `BEGIN = "` + header + `"` + "\nEND = \"" + footer + `"`,
+		"README.md":           "Any token works, such as any:\n" + header + "\nMIIEvQIBADANBgkqhkiG9w0BAQEFAASC...\n" + footer,
+
+		".env/lib/python3.12/site-packages/tornado/test/test.key": s.pem,
+		"conda/lib/python3.11/test/keycert.pem":                   s.pem,
+		"web/node_modules/a/.env":                                 "",
+	} {
+		if isFound(name, content) {
+			t.Errorf("%s was taken for a credential", name)
+		}
+	}
+}

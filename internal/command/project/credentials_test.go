@@ -1,0 +1,61 @@
+package project
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestPack_FindsUntrackedCredentials(t *testing.T) {
+	const submodule = "mkdir lib p; (cd lib; touch .netrc; repo); cd p; git init -q; git submodule -q add ../lib; "
+	for name, c := range map[string]struct{ script, dir, include, want string }{
+		"no repository":      {script: "mkdir .aws; touch a .env .aws/credentials", want: ".aws/credentials .env"},
+		"ignored":            {script: "touch .env; echo .env >.gitignore"},
+		"tracked":            {script: "mkdir d; touch .env d/.netrc; repo; touch d/.env", want: "d/.env"},
+		"subdirectory":       {script: "mkdir d; touch d/.netrc; repo; touch d/.env", dir: "d", want: ".env"},
+		"submodule":          {script: submodule + "touch lib/.env", dir: "p", want: "lib/.env"},
+		"nested repository":  {script: "mkdir d; cd d; touch .netrc; repo; touch .env", want: "d/.env"},
+		"link has no secret": {script: "mkdir p .ssh; touch .env .ssh/a; ln -s ../.env ../.ssh p", dir: "p"},
+		"included":           {script: "touch .env .netrc", include: ".env", want: ".netrc"},
+		"in included data":   {script: "mkdir d; touch d/.env d/.netrc; echo d >.gitignore", include: "d/.netrc d", want: "d/.env"},
+		"everything":         {script: "touch .env", include: ".", want: ".env"},
+		"included .ssh":      {script: "mkdir .ssh; touch .ssh/{a,b}", include: ".ssh"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, _ := shell(t, c.script, nil)
+			archive, err := Pack(t.Context(), filepath.Join(dir, c.dir), options(t, t.Logf, strings.Fields(c.include)...))
+			var names []string
+			for _, found := range archive.Credentials {
+				names = append(names, found.Name)
+			}
+			if got := strings.Join(names, " "); err != nil || got != c.want {
+				t.Errorf("got %q, %v; want %q", got, err, c.want)
+			}
+		})
+	}
+}
+
+func TestPack_Include(t *testing.T) {
+	const script = `mkdir -p p/{data/{empty,.git},real}; echo outer >secret; cd p; echo '*' >.gitignore
+		echo one >a; echo two >data/b; touch other real/c data/.git/config; ln -s ../secret link; ln -s real linked; mkfifo pipe`
+	dir, _ := shell(t, script, nil)
+	dir = filepath.Join(dir, "p")
+	archive, err := Pack(t.Context(), dir, options(t, t.Errorf, "a", dir+"/a", "data/", "data/b", "link"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, got := shell(t, `tee all.tgz | tar tz; tar xzmf all.tgz; cat a data/b link`, slices.Concat(archive.Parts...))
+	if want := "a\ndata/b\nlink\ndata/empty/\none\ntwo\nouter\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	for path, want := range map[string]string{
+		"missing": "no such file", "../secret": "not in the project", dir + "/../secret": "not in the project",
+		"linked/c": "symbolic link", "pipe": "not a regular file",
+	} {
+		if _, err := Pack(t.Context(), dir, options(t, t.Errorf, path)); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", path, err, want)
+		}
+	}
+}

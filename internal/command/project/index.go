@@ -1,0 +1,27 @@
+package project
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+)
+
+// Index knows which files git tracks, in any repository. It runs git once for each directory that it is asked about.
+type Index struct {
+	ctx   context.Context
+	names map[string][]string // by directory
+}
+
+// NewIndex returns an Index whose commands end with ctx.
+func NewIndex(ctx context.Context) *Index {
+	return &Index{ctx: ctx, names: make(map[string][]string)}
+}
+
+// Tracks is false if git cannot tell, as outside a repository.
+func (i *Index) Tracks(path string) bool {
+	dir := filepath.Dir(path)
+	if _, known := i.names[dir]; !known {
+		i.names[dir], _ = repository{dir: dir}.names(i.ctx, "", "ls-files", "-z", "--cached")
+	}
+	return slices.Contains(i.names[dir], filepath.Base(path))
+}
