@@ -36,6 +36,7 @@ func TestCoreLanes(t *testing.T) {
 		part{"a jobspec resumes its shards", 0, shardsResumeTheirOwnState},
 		part{"exec", 0, execInLanes},
 		part{"logs show unfinished lines", 0, unfinishedLinesInLogs},
+		part{"secrets are masked", 0, secretsAreMasked},
 		part{"forward", 0, forwardsOwnPorts},
 		part{"run", 0, runCommands},
 		part{"videos through the Node SDK", 0, func(t *testing.T, c *testCluster) { c.openAI(t) }},

@@ -23,6 +23,7 @@ type endingReceiver struct {
 	mu       sync.Mutex
 	verifier *standardwebhooks.Webhook
 	events   map[string]string // a summary, by event ID
+	bodies   []byte
 }
 
 func (c *testCluster) receiveEndings(t *testing.T) *endingReceiver {
@@ -68,7 +69,15 @@ func (r *endingReceiver) record(header http.Header, body []byte) error {
 		summary += fmt.Sprintf(" %d/%d", counts.Succeeded, counts.Total)
 	}
 	r.events[header.Get(standardwebhooks.HeaderWebhookID)] = summary
+	r.bodies = append(r.bodies, body...)
 	return nil
+}
+
+// received returns the bodies of all events so far.
+func (r *endingReceiver) received() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return string(r.bodies)
 }
 
 // await waits for exactly these summaries, by event ID.

@@ -44,6 +44,10 @@ func (s *Server) guarded(rt rest.Route, next http.HandlerFunc) http.HandlerFunc 
 			s.fail(w, r, rest.Invalid("", "invalid query string: %v; percent-encode its values", err))
 			return
 		}
+		if v.Who.Role == auth.Viewer {
+			next(viewerResponse{w}, r)
+			return
+		}
 		next(w, r)
 	}
 }

@@ -46,6 +46,9 @@ func (s *Server) elements(r *http.Request) ([]gang.Status, error) {
 	}
 	q, isTenant := s.queue(r).(tenantQueue)
 	elements, err := s.arrays.Array(r.Context(), id, q.tenant)
+	if _, isViewer := s.queue(r).(viewerQueue); isViewer {
+		return viewAll(elements, withoutContent), err
+	}
 	if err != nil || !isTenant {
 		return elements, err
 	}

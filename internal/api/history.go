@@ -62,6 +62,11 @@ func (s *Server) listArchived(r *http.Request, want gang.Selection, live []gang.
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), archiveTimeout)
 	defer cancel()
+	if _, isViewer := s.queue(r).(viewerQueue); isViewer {
+		page, err = s.history.List(ctx, want, until)
+		page.Gangs = viewAll(page.Gangs, withoutContent)
+		return page, err
+	}
 	q, isTenant := s.queue(r).(tenantQueue)
 	if !isTenant {
 		return s.history.List(ctx, want, until)

@@ -2,18 +2,26 @@ package api
 
 import (
 	"context"
+	"net/http"
+	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// viewerQueue shows every gang without its tenant's content. Lists contain no
-// specifications, and the route table keeps viewers from the methods that write.
+// viewerQueue shows every gang without its tenant's content. The route
+// table keeps viewers from the methods that write.
 type viewerQueue struct{ Queue }
 
 // Gang implements Queue.
 func (q viewerQueue) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
 	g, err := q.Queue.Gang(ctx, id)
 	return withoutContent(g), err
+}
+
+// Gangs implements Queue.
+func (q viewerQueue) Gangs(ctx context.Context, want gang.Selection) ([]gang.Status, int, error) {
+	gangs, total, err := q.Queue.Gangs(ctx, want)
+	return viewAll(gangs, withoutContent), total, err
 }
 
 // Outlook implements Queue.
@@ -35,6 +43,7 @@ func (q viewerQueue) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status,
 }
 
 // withoutContent removes the parts of a specification that can hold prompts or secrets, or name a private image.
+// It also removes the runner's own warnings.
 func withoutContent(g gang.Status) gang.Status {
 	if g.Spec != nil {
 		spec := *g.Spec // shared with the coordinator
@@ -42,5 +51,46 @@ func withoutContent(g gang.Status) gang.Status {
 		spec.Pins, spec.ImageWarning = spec.Pins.Public(), ""
 		g.Spec = &spec
 	}
+	if g.OutputWarning != "" {
+		g.OutputWarning = hiddenFromViewers
+	}
+	g.Notices = viewAll(g.Notices, func(n gang.Notice) gang.Notice {
+		n.Message = hiddenFromViewers
+		return n
+	})
 	return g
+}
+
+const hiddenFromViewers = "the runner's message is not shown to viewers"
+
+// viewerResponse removes what reasons quote from a gang's log. It filters whole responses, because a gang's
+// reason is copied into those of waits, nodes, quarantines, models and conditions. Handlers write each JSON
+// document and each event at once.
+type viewerResponse struct{ http.ResponseWriter }
+
+func (w viewerResponse) WriteHeader(status int) {
+	if w.isFiltered() {
+		w.Header().Del("Content-Length")
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w viewerResponse) Write(body []byte) (int, error) {
+	if !w.isFiltered() {
+		return w.ResponseWriter.Write(body)
+	}
+	w.Header().Del("Content-Length")
+	if _, err := w.ResponseWriter.Write(gang.JSONWithoutQuotes(body)); err != nil {
+		return 0, err
+	}
+	return len(body), nil
+}
+
+// Unwrap lets an http.ResponseController reach the connection.
+func (w viewerResponse) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w viewerResponse) isFiltered() bool {
+	mediaType, _, _ := strings.Cut(w.Header().Get("Content-Type"), ";")
+	isJSON := mediaType == "application/json" || mediaType == "text/event-stream"
+	return isJSON && w.Header().Get("Content-Encoding") == ""
 }

@@ -65,3 +65,29 @@ func TestViewerSeesNoSecretsInSpecifications(t *testing.T) {
 		t.Errorf("the owner sees %s", body)
 	}
 }
+
+func TestViewerSeesNoQuotedOutput(t *testing.T) {
+	const why = "rank 0: exited with code 1 (its last line: KeyError: \"private\")"
+	a := newGuarded(t)
+	g := &a.gangs[0]
+	g.State = gang.Failed
+	g.Why = why
+	g.Attempts = []gang.Attempt{{N: 1, Why: "rank 0: internal: private"}}
+	g.SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: "backing off: " + why})
+	g.OutputWarning = "private"
+	g.Notices = []gang.Notice{{Message: "private"}}
+	a.watch = make(chan gang.Status, 1)
+	a.watch <- *g
+	close(a.watch)
+
+	secret := a.viewer()
+	own := "/v1/gangs/" + string(ours)
+	for _, path := range []string{"/v1/gangs", own, own + "/explain", own + "/events"} {
+		if _, body := a.call(t, secret, "GET", path, ""); !strings.Contains(body, `"rank 0: exited with code 1"`) || strings.Contains(body, "private") {
+			t.Errorf("%s: %s", path, body)
+		}
+	}
+	if _, body := a.call(t, a.acme, "GET", own, ""); strings.Count(body, "private") != 6 {
+		t.Errorf("the owner sees %s", body)
+	}
+}

@@ -119,7 +119,7 @@ var layers = []layer{
 	{name: "plugins", uses: []string{"durations", "tunnel", "model", "base", "link", "blob", "validation", "plugin protocol", "keeper machine"}, packages: []string{
 		"plugins/device", "plugins/driver", "plugins/driver/allocdir", "plugins/driver/cgroup", "plugins/driver/handle", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/rsh", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task", "plugins/driver/topology",
-		"plugins/driver/keeper/checkpoints", "plugins/driver/keeper/gpus", "plugins/driver/keeper/hooks", "plugins/driver/keeper/launch",
+		"plugins/driver/keeper/checkpoints", "plugins/driver/keeper/gpus", "plugins/driver/keeper/hooks", "plugins/driver/keeper/launch", "plugins/driver/keeper/mask",
 		"plugins/driver/keeper/models", "plugins/driver/keeper/taskdir", "plugins/driver/spool", "plugins/driver/diskpressure", "plugins/driver/mountwatch", "plugins/driver/container",
 		"plugins/driver/laneport", "plugins/settings",
 	}},

@@ -457,6 +457,7 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 	run.Tenant, run.RunAs, run.SingleUse, run.Video = a.Tenant, string(a.RunAs), a.SingleUse, a.Video
 	if a.Overrides != nil {
 		run.Overrides = gang.Encode(a.Overrides.ForKeeper())
+		run.SecretNames = a.Overrides.SecretEnv.Names()
 	}
 	return run
 }

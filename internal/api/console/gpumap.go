@@ -104,7 +104,8 @@ func (s *Snapshot) gpuMap(tenant string) GPUMap {
 			node.ID = n.ID
 		}
 		if tenant == "" {
-			node.State, node.Why = string(n.State), n.Why
+			node.State = string(n.State)
+			node.Why = gang.WithoutQuotes(n.Why) // viewers get the same compressed document
 		}
 		for j := range n.GPUs {
 			use := s.use(n, &n.GPUs[j]).seenBy(tenant)

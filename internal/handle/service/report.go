@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/safetext"
 )
 
@@ -59,8 +60,19 @@ func (t *term) answer(ctx context.Context, q Query) (_ Report, err error) {
 		report.Cursor = q.Cursor
 	}
 	report.addOutput(ctx, api, g)
+	report.hideQuotes()
 	report.Message = oneLine(report.Message)
 	return report, nil
+}
+
+// hideQuotes keeps the gang's output out of task events, which Nomad shows without the capability read-logs.
+// The task's log ends with the whole message instead.
+func (r *Report) hideQuotes() {
+	event := gang.WithoutQuotes(r.Message)
+	if r.Done && event != r.Message {
+		r.Stderr = fmt.Appendf(r.Stderr, "gangd  | %s\n", r.Message)
+	}
+	r.Message = event
 }
 
 // reportStop cancels the gang at once if its job was stopped, and says what becomes of it.

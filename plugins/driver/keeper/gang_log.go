@@ -20,6 +20,7 @@ import (
 	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/keeper/mask"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
@@ -67,10 +68,10 @@ func newGangLog(log hclog.Logger, alloc allocdir.Dir, laneDir lane.Dir) *gangLog
 }
 
 // attach starts copying a pipe into the logs of the current run and later ones.
-func (g *gangLog) attach(pipe syscall.RawConn, from logSource) *tap {
+func (g *gangLog) attach(pipe syscall.RawConn, secrets *mask.Secrets, from logSource) *tap {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	t := newTap(pipe, g.destination(from))
+	t := newTap(pipe, secrets, g.destination(from))
 	g.taps[t] = from
 	return t
 }

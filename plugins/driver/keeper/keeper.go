@@ -251,6 +251,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 		case <-timer.C:
 			e = machine.Tick{}
 		}
+		e = maskEvent(k.output.secrets.Load(), e)
 		if machine.IsStop(e) && !k.cfg.Resident() {
 			e = machine.Stopping{Cause: e, Exited: k.ranks.exitedRanks()}
 		}
@@ -296,8 +297,9 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		k.relay.send(now, a.KeeperReport)
 	case machine.Tell:
 		k.log.Info(a.Message)
-		k.journal.tell(now, a)
 		k.output.note(now, a.Message)
+		a.Message = gang.WithoutQuotes(a.Message) // Nomad shows task events without the capability read-logs
+		k.journal.tell(now, a)
 	case machine.Prepare:
 		go func() { k.post(machine.Prepared{Err: k.prepare(ctx, a)}) }()
 	case machine.Prefetch:
@@ -414,6 +416,10 @@ func (k *keeper) status() lane.Status {
 
 // part says the last words, to gangd first, and leaves the lane.
 func (k *keeper) part(ctx context.Context, stop context.CancelFunc, exit lane.Exit) error {
+	if event := gang.WithoutQuotes(exit.Message); event != exit.Message { // it becomes a task event
+		k.output.note(time.Now(), exit.Message)
+		exit.Message = event
+	}
 	var freeing sync.WaitGroup
 	freeing.Go(k.hooks.CleanUpLane) // the driver plugin deletes the files of an unfinished run
 	k.awaitHeard()

@@ -17,6 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/logfile"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/keeper/mask"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -36,6 +37,9 @@ type output struct {
 	// first is the global number of the lane's first rank; before the first
 	// run, ranks are called by their local number.
 	first atomic.Int64
+	// secrets are those of the gang that the lane was last prepared for. Only that gang can use the
+	// lane until it is reset, which no process survives.
+	secrets atomic.Pointer[mask.Secrets]
 }
 
 // stream is one of the two outputs of a lane.
@@ -115,7 +119,7 @@ func (o *output) attach(local int, name string) (*rankOutput, *os.File, error) {
 	if err != nil {
 		return nil, nil, errors.Join(err, read.Close(), write.Close())
 	}
-	r := &rankOutput{pipe: o.gangLog.attach(raw, logSource{local, gang.LogKind(name)}), done: make(chan struct{})}
+	r := &rankOutput{pipe: o.gangLog.attach(raw, o.secrets.Load(), logSource{local, gang.LogKind(name)}), done: make(chan struct{})}
 	go func() {
 		defer close(r.done)
 		defer read.Close()
@@ -184,6 +188,7 @@ func (o *output) note(now time.Time, message string) {
 
 // warn reports a problem of the template in the logs of the keeper, the lane and the current gang.
 func (o *output) warn(message string) {
+	message = o.secrets.Load().Text(message)
 	o.log.Warn(message)
 	o.note(time.Now(), message)
 	o.gangLog.note(message)

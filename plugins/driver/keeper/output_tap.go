@@ -1,12 +1,15 @@
 package keeper
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/plugins/driver/keeper/mask"
 )
 
 // errBoundary is returned by tap.Read between the output of two runs. Reading may continue.
@@ -14,6 +17,7 @@ var errBoundary = errors.New("boundary between runs")
 
 // tap reads a rank's pipe and copies each byte to the log of the run during which it was written,
 // however late it is read. This keeps the logs of gangs that share a lane apart.
+// It masks secrets first, so no log or report gets them from a rank's output.
 type tap struct {
 	pipe syscall.RawConn
 	// reading is the period of the bytes that Read last returned. Only the reader uses it.
@@ -23,6 +27,9 @@ type tap struct {
 	// periods holds the past periods that have bytes left in the pipe, then the current one.
 	periods []period
 	closed  bool
+	masker  *mask.Stream
+	// masked is the output of the period reading that is in the log, and that Read has yet to return.
+	masked bytes.Buffer
 }
 
 // period is the time between two calls of redirect.
@@ -38,8 +45,8 @@ type unlogged struct{}
 func (unlogged) Write(p []byte) (int, error) { return len(p), nil }
 func (unlogged) Close() error                { return nil }
 
-func newTap(pipe syscall.RawConn, to io.WriteCloser) *tap {
-	return &tap{pipe: pipe, periods: []period{{to: to}}}
+func newTap(pipe syscall.RawConn, secrets *mask.Secrets, to io.WriteCloser) *tap {
+	return &tap{pipe: pipe, masker: secrets.NewStream(), periods: []period{{to: to}}}
 }
 
 // redirect sends what the rank writes from now on to a new destination. The previous one is closed
@@ -59,6 +66,9 @@ func (t *tap) redirect(to io.WriteCloser) {
 	last := len(t.periods) - 1
 	next := period{number: t.periods[last].number + 1, to: to}
 	if t.periods[last].unread = unread; unread <= 0 {
+		if last == 0 { // otherwise the masker holds the bytes of an earlier period
+			t.flush()
+		}
 		t.periods[last].to.Close()
 		t.periods = t.periods[:last]
 	}
@@ -87,29 +97,58 @@ func (t *tap) Read(p []byte) (n int, err error) {
 func (t *tap) readNow(fd int, p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	oldest, past := &t.periods[0], len(t.periods) > 1
-	if t.reading != oldest.number {
-		t.reading = oldest.number
-		return 0, errBoundary
+	var err error
+	for t.masked.Len() == 0 && err == nil { // the masker may withhold all that was read
+		err = t.fill(fd, p)
 	}
-	if past {
-		p = p[:min(len(p), oldest.unread)]
-	}
-	n, err := unix.Read(fd, p) // the pipe is nonblocking
-	if err != nil {
+	if t.masked.Len() == 0 {
 		return 0, err
 	}
-	if n == 0 {
-		return 0, io.EOF
+	return t.masked.Read(p) // the next call finds the end of the pipe again
+}
+
+// fill reads once from the pipe, using buffer as scratch space.
+func (t *tap) fill(fd int, buffer []byte) error {
+	oldest := &t.periods[0]
+	if t.reading != oldest.number {
+		t.reading = oldest.number
+		return errBoundary
 	}
-	_, _ = oldest.to.Write(p[:n]) // a log never fails a write
+	past := len(t.periods) > 1
 	if past {
-		if oldest.unread -= n; oldest.unread == 0 {
-			oldest.to.Close()
-			t.periods = t.periods[1:]
-		}
+		buffer = buffer[:min(len(buffer), oldest.unread)]
 	}
-	return n, nil
+	n, err := unix.Read(fd, buffer) // the pipe is nonblocking
+	if err != nil {
+		return err
+	}
+	if n == 0 {
+		t.flush()
+		return io.EOF
+	}
+	t.masked.Grow(n)
+	t.deliver(t.masker.Append(t.masked.AvailableBuffer(), buffer[:n]))
+	if !past {
+		return nil
+	}
+	oldest.unread -= n
+	if oldest.unread == 0 {
+		t.flush()
+		oldest.to.Close()
+		t.periods = t.periods[1:]
+	}
+	return nil
+}
+
+// flush delivers what only looked like the beginning of a secret, at the end of the oldest period.
+func (t *tap) flush() { t.deliver(t.masker.Flush(nil)) }
+
+// deliver passes masked output to the log of the oldest period, and to the reader.
+func (t *tap) deliver(output []byte) {
+	if len(output) > 0 {
+		_, _ = t.periods[0].to.Write(output) // a log never fails a write
+		t.masked.Write(output)
+	}
 }
 
 // close closes all destinations. The reader calls it before it closes the pipe.

@@ -6185,7 +6185,9 @@ type Run struct {
 	// After a failure, those directories are stored whole, because no later attempt may save them.
 	CheckpointsArePartialOutput bool `protobuf:"varint,382,opt,name=checkpoints_are_partial_output,json=checkpointsArePartialOutput,proto3" json:"checkpoints_are_partial_output,omitempty"`
 	// The gang has a checkpoint block.
-	Resumes       bool `protobuf:"varint,383,opt,name=resumes,proto3" json:"resumes,omitempty"`
+	Resumes bool `protobuf:"varint,383,opt,name=resumes,proto3" json:"resumes,omitempty"`
+	// The variables in the env of overrides whose values the keeper masks in logs and reports.
+	SecretNames   []string `protobuf:"bytes,410,rep,name=secret_names,json=secretNames,proto3" json:"secret_names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6470,6 +6472,13 @@ func (x *Run) GetResumes() bool {
 		return x.Resumes
 	}
 	return false
+}
+
+func (x *Run) GetSecretNames() []string {
+	if x != nil {
+		return x.SecretNames
+	}
+	return nil
 }
 
 type Pin struct {
@@ -8089,7 +8098,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\tno_answer\x18\x02 \x01(\bR\bnoAnswer\x12\x1e\n" +
 	"\n" +
 	"overloaded\x18\x03 \x01(\bR\n" +
-	"overloaded\"\xa4\n" +
+	"overloaded\"\xc8\n" +
 	"\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
@@ -8136,7 +8145,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x11flush_after_close\x18\xf2\x02 \x01(\bR\x0fflushAfterClose\x123\n" +
 	"\x15keep_final_checkpoint\x18\xfd\x02 \x01(\bR\x13keepFinalCheckpoint\x12D\n" +
 	"\x1echeckpoints_are_partial_output\x18\xfe\x02 \x01(\bR\x1bcheckpointsArePartialOutput\x12\x19\n" +
-	"\aresumes\x18\xff\x02 \x01(\bR\aresumes\x1aR\n" +
+	"\aresumes\x18\xff\x02 \x01(\bR\aresumes\x12\"\n" +
+	"\fsecret_names\x18\x9a\x03 \x03(\tR\vsecretNames\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +

@@ -1,0 +1,94 @@
+package e2e
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// leakingScript prints TOKEN in pieces, in a progress bar and, after SIGHUP, as its last line.
+const leakingScript = `
+trap 'printf "\nKeyError: $TOKEN" >&2; exit 1' HUP
+printf 'pieces ' >&2
+for piece in $(echo "$TOKEN" | fold -w 9); do
+	printf "$piece" >&2
+	sleep 0.3
+done
+printf "\n\r10%% $TOKEN\r20%% $TOKEN" >&2
+while :; do sleep 0.1; done 2>/dev/null
+`
+
+// secretsAreMasked fails a gang that prints its secret, and looks for the value wherever output or reasons go.
+func secretsAreMasked(t *testing.T, c *testCluster) {
+	template := strings.NewReplacer(`job "env"`, `job "leaky"`, `["env"]`, `["args", "env"]`).Replace(envTemplate)
+	defer c.run("nomad", "job", "stop", "-purge", "-detach", "leaky")
+	c.run("nomad", "job", "run", "-detach", c.write("leaky.nomad.hcl", template))
+	c.run("gangd", "token", "create", "-role", "viewer", "-out", filepath.Join(c.dir, "viewer"))
+	secret := rand.Text()
+	owner := c.tenant("leaky")
+	owner.env = append(slices.Clone(owner.env), "GANGD_VAR_token="+secret)
+	receiver := owner.receiveEndings(t)
+	receiver.open()
+
+	id := owner.submit(fmt.Sprintf(`variable "token" {}
+gang "leaky" {
+  template   = "leaky"
+  gpus       = 1
+  args       = ["-c", %q]
+  secret_env = { TOKEN = var.token }
+}`, leakingScript))
+	owner.awaitFirstAttemptLog(id, "20% ***")
+	allocation := c.status(id).Lanes[0].Allocation
+	shows(c, "pieces ***", "nomad", "alloc", "logs", "-stderr", allocation)
+	c.run("nomad", "alloc", "signal", "-s", "SIGHUP", allocation)
+	c.reaches(id, patience, gang.Failed)
+	owner.awaitFirstAttemptLog(id, "KeyError: ***")
+	shows(c, "KeyError: ***", "nomad", "alloc", "logs", "-stderr", allocation)
+	shows(c, "exited with code 1", "nomad", "alloc", "status", allocation)
+	c.eventually(patience, "the webhook has the ending", func() string {
+		return missingUnless(strings.Contains(receiver.received(), "exited with code 1"), "it has not")
+	})
+
+	status := owner.run("gangd", "status", "-json", string(id))
+	wantOutput(t, status, "(its last line: KeyError: ***)")
+	viewerStatus, err := c.as("viewer", "status", "-json", string(id))
+	must(t, err)
+	viewerList, err := c.as("viewer", "status", "-json")
+	must(t, err)
+	withoutLogs := map[string]string{
+		"the viewer's status": viewerStatus,
+		"the viewer's list":   viewerList,
+		"the task events":     c.run("nomad", "alloc", "status", "-json", allocation),
+	}
+	for place, text := range withoutLogs {
+		if strings.Contains(text, "KeyError") || strings.Contains(text, secret) {
+			t.Errorf("%s quotes the log:\n%s", place, text)
+		}
+	}
+
+	places := map[string]string{
+		"the status":         status,
+		"the log":            owner.run("gangd", "logs", string(id)),
+		"the webhook":        receiver.received(),
+		"Nomad's log":        c.run("nomad", "alloc", "logs", "-stderr", allocation),
+		"the agents' output": c.agentOutput(),
+	}
+	files, err := filepath.Glob(filepath.Join(c.dir, "logs", "*.log"))
+	must(t, err)
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		must(t, err)
+		places[file] = string(text)
+	}
+	for place, text := range places {
+		if strings.Contains(text, secret[:9]) {
+			t.Errorf("%s has the secret", place)
+		}
+	}
+}

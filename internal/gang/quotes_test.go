@@ -1,0 +1,46 @@
+package gang
+
+import (
+	"encoding/json"
+	"fmt"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+func TestWithoutQuotes_RemovesWhateverTheProgramPrinted(t *testing.T) {
+	reasons := [][2]string{
+		{"rank 0: exited with code 1 (its last line: %s); retries exhausted", "rank 0: exited with code 1"},
+		{"rank 3 on n1 exited unexpectedly: killed by signal 6 (its last line: %s)", "rank 3 on n1 exited unexpectedly: killed by signal 6"},
+		{"backing off until 10:00:00: rank 12: internal: %s", "backing off until 10:00:00: rank 12: internal"},
+		{"lane on n1 closed: rank 0 failed (bad_model): %s", "lane on n1 closed: rank 0 failed (bad_model)"},
+		{"no progress from any rank for 30s (step_timeout); last output: rank 9: %q", "no progress from any rank for 30s (step_timeout)"},
+		{"member 0 on n1 was lost: ra…%s", "member 0 on n1 was lost: ra…"},
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		reason := rapid.SampledFrom(reasons).Draw(t, "reason")
+		line := rapid.OneOf(rapid.String(), rapid.StringMatching(`(["\\)\n]|rank 0: a: |; last output: )*`)).Draw(t, "line")
+		quoting := fmt.Sprintf(reason[0], line)
+		if got := WithoutQuotes(quoting); got != reason[1] {
+			t.Errorf("got %q, want %q", got, reason[1])
+		}
+		var got [2]string
+		err := json.Unmarshal(JSONWithoutQuotes(Encode([]string{quoting, "next: string"})), &got)
+		if want := [2]string{reason[1], "next: string"}; err != nil || got != want {
+			t.Errorf("in JSON: got %q and %v, want %q", got, err, want)
+		}
+	})
+}
+
+func TestWithoutQuotes_KeepsOtherReasons(t *testing.T) {
+	for _, reason := range []string{
+		"",
+		"rank 0: exited with code 1; retries exhausted after attempt 2 (infra_retries = 1)",
+		"rank 0 on n1 exited unexpectedly: OOM-killed: increase the memory",
+		"member 1 on n2 was lost: no heartbeat for 30s",
+	} {
+		if got := WithoutQuotes(reason); got != reason {
+			t.Errorf("%q became %q", reason, got)
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package mask
+
+// Stream masks output that arrives in pieces. It withholds only the last bytes, and only while they are the
+// beginning of a secret. No timer releases them, because the rest of the secret may follow after any pause.
+// It is not safe for concurrent use.
+type Stream struct {
+	secrets *Secrets
+	// text is the end of the input, from the first position at which a secret may still begin.
+	text []byte
+	// done counts the bytes at the start of text that have been returned or masked.
+	done int
+	// marked is true if the last of those was masked, so that an overlapping secret needs no further Marker.
+	marked bool
+}
+
+// NewStream returns a stream that has had no input.
+func (s *Secrets) NewStream() *Stream { return &Stream{secrets: s} }
+
+// Append takes the next piece, and appends the output that is now certain to out.
+func (s *Stream) Append(out, piece []byte) []byte {
+	if s.secrets == nil {
+		return append(out, piece...)
+	}
+	s.text = append(s.text, piece...)
+	i := s.secrets.skip(s.text, 0)
+	for ; i < len(s.text); i = s.secrets.skip(s.text, i+1) {
+		length, incomplete := s.secrets.match(s.text[i:])
+		out = s.cover(out, i, length)
+		if incomplete {
+			break
+		}
+	}
+	out = s.release(out, i)
+	s.text = append(s.text[:0], s.text[i:]...)
+	s.done -= i
+	return out
+}
+
+// Flush appends the withheld bytes to out. If further input completes a secret, the rest of it is masked.
+func (s *Stream) Flush(out []byte) []byte {
+	for i := range s.text { // the beginning of one secret may contain another
+		length, _ := s.secrets.match(s.text[i:])
+		out = s.cover(out, i, length)
+	}
+	return s.release(out, len(s.text))
+}
+
+// cover masks length bytes at start.
+func (s *Stream) cover(out []byte, start, length int) []byte {
+	if length == 0 || start+length <= s.done {
+		return out
+	}
+	out = s.release(out, start)
+	overlaps := s.marked && start < s.done
+	if !overlaps {
+		out = append(out, Marker...)
+	}
+	s.done = start + length
+	s.marked = true
+	return out
+}
+
+// release appends the text before end that is not done yet.
+func (s *Stream) release(out []byte, end int) []byte {
+	if end <= s.done {
+		return out
+	}
+	out = append(out, s.text[s.done:end]...)
+	s.done = end
+	s.marked = false
+	return out
+}
