@@ -21,12 +21,14 @@ for piece in $(echo "$TOKEN" | fold -w 9); do
 	sleep 0.3
 done
 printf "\n\r10%% $TOKEN\r20%% $TOKEN" >&2
-while :; do sleep 0.1; done 2>/dev/null
+while :; do sleep 0.1; done
 `
 
 // secretsAreMasked fails a gang that prints its secret, and looks for the value wherever output or reasons go.
 func secretsAreMasked(t *testing.T, c *testCluster) {
-	template := strings.NewReplacer(`job "env"`, `job "leaky"`, `["env"]`, `["args", "env"]`).Replace(envTemplate)
+	custom, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
+	must(t, err)
+	template := strings.NewReplacer(`job "custom"`, `job "leaky"`, "14336", "0").Replace(string(custom))
 	defer c.run("nomad", "job", "stop", "-purge", "-detach", "leaky")
 	c.run("nomad", "job", "run", "-detach", c.write("leaky.nomad.hcl", template))
 	c.run("gangd", "token", "create", "-role", "viewer", "-out", filepath.Join(c.dir, "viewer"))
@@ -38,19 +40,27 @@ func secretsAreMasked(t *testing.T, c *testCluster) {
 
 	id := owner.submit(fmt.Sprintf(`variable "token" {}
 gang "leaky" {
-  template   = "leaky"
-  gpus       = 1
-  args       = ["-c", %q]
-  secret_env = { TOKEN = var.token }
+  template      = "leaky"
+  gpus          = 1
+  infra_retries = 0
+  command       = "sh"
+  args          = ["-c", %q]
+  secret_env    = { TOKEN = var.token }
 }`, leakingScript))
 	owner.awaitFirstAttemptLog(id, "20% ***")
 	allocation := c.status(id).Lanes[0].Allocation
-	shows(c, "pieces ***", "nomad", "alloc", "logs", "-stderr", allocation)
+	nomadShows := func(text string, args ...string) {
+		c.eventually(patience, "Nomad shows "+text, func() string {
+			out := c.run("nomad", append([]string{"alloc"}, args...)...)
+			return missingUnless(strings.Contains(out, text), "it shows: %s", out)
+		})
+	}
+	nomadShows("pieces ***", "logs", "-stderr", allocation)
 	c.run("nomad", "alloc", "signal", "-s", "SIGHUP", allocation)
 	c.reaches(id, patience, gang.Failed)
 	owner.awaitFirstAttemptLog(id, "KeyError: ***")
-	shows(c, "KeyError: ***", "nomad", "alloc", "logs", "-stderr", allocation)
-	shows(c, "exited with code 1", "nomad", "alloc", "status", allocation)
+	nomadShows("KeyError: ***", "logs", "-stderr", allocation)
+	nomadShows("exited with code 1", "status", allocation)
 	c.eventually(patience, "the webhook has the ending", func() string {
 		return missingUnless(strings.Contains(receiver.received(), "exited with code 1"), "it has not")
 	})

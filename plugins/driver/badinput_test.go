@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/plugin"
@@ -56,13 +57,14 @@ func (l *lab) runWith(attempt uint32, params, resume string) {
 	}}})
 }
 
-// closes expects that the lane closes for a reason, which the task's events name too.
+// closes expects that the lane closes for a reason, which the task's events name too, apart from the runner's own words.
 func (l *lab) closes(events func() string, reason string) {
 	l.t.Helper()
-	if closed := l.await("that the lane is closed", isClosed).GetClosed(); !strings.Contains(closed.Reason, reason) {
+	closed := l.await("that the lane is closed", isClosed).GetClosed()
+	if !strings.Contains(closed.Reason, reason) {
 		l.t.Errorf("it closed since %q, want %q", closed.Reason, reason)
 	}
-	eventually(l.t, "the task's events say so", func() bool { return strings.Contains(events(), reason) })
+	eventually(l.t, "the task's events say so", func() bool { return strings.Contains(events(), gang.WithoutQuotes(closed.Reason)) })
 }
 
 func TestRunnersThatNeverBecomeReady(t *testing.T) {

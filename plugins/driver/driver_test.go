@@ -160,7 +160,7 @@ func TestRunnersThatFail(t *testing.T) {
 		if failure.Class != runner.ClassInternal || failure.Refusal || failure.Retryable || failure.Message != "it makes no sense" {
 			t.Errorf("told of %v", failure)
 		}
-		if exit := l.wait(c.ID); !strings.Contains(exit.Message, "it makes no sense") {
+		if exit := l.wait(c.ID); !strings.HasSuffix(exit.Message, "failed (internal)") {
 			t.Errorf("exit %+v", exit)
 		}
 	})

@@ -5,4 +5,5 @@
 //
 // Package machine makes its decisions, and keeper.go performs them. The hooks listed in launch.go prepare
 // the lane and each run, ranks owns the processes and sockets, and package checkpoints transfers saves.
+// Secrets are masked where text enters the keeper: in tap for the ranks' output, and in maskEvent for the rest.
 package keeper

@@ -92,5 +92,8 @@ func classExitCode(class string) int {
 }
 
 func describeFailure(rank int, e runner.Error) string {
+	if e.Class == gang.ClassExit { // the message is the keeper's own, and gang.WithoutQuotes must keep its exit code
+		return fmt.Sprintf("rank %d %s", rank, e.Message)
+	}
 	return fmt.Sprintf("rank %d failed (%s): %s", rank, e.Class, e.Message)
 }
