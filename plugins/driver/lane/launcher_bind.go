@@ -51,6 +51,13 @@ func (c Config) LauncherBind() *BindOption {
 // LauncherKeepsUser reports whether the ranks are known to run as the task's user. Another launcher may use sudo or a container engine.
 func (c Config) LauncherKeepsUser() bool { return c.LauncherLen == 0 || isSandbox(c.Command) }
 
+// RanksKeepUser reports whether the ranks cannot leave the task's user. A template's own program may write as
+// root, through sudo or a container engine.
+func (c Config) RanksKeepUser() bool {
+	isTenantCode := c.RunAsTenant || c.Overrides != nil
+	return isTenantCode && c.LauncherKeepsUser()
+}
+
 func isSandbox(command string) bool {
 	return slices.Contains([]string{"apptainer", "singularity", "bwrap"}, filepath.Base(command))
 }

@@ -39,7 +39,7 @@ func compareContents(changes []change) {
 // digest returns the SHA-256 of a file, or "" if it cannot be read as the last scan found it.
 func (d *Dir) digest(name string) string {
 	file := snapshotFile{version: d.entries[name].version, name: name}
-	if d.Parent == nil || file.openIn(d.Parent, false) != nil {
+	if d.Parent == nil || file.openIn(d, false) != nil {
 		return ""
 	}
 	defer file.open.Close()

@@ -23,6 +23,9 @@ type Dir struct {
 	Parent *os.Root
 	// Path is where the program sees the directory.
 	Path string
+	// Unprivileged is true if the program cannot act as root. It may still be able to move a file that only
+	// root can read into the directory, such as an operator's secret. A snapshot refuses such a file.
+	Unprivileged bool
 
 	// files is Parent as a file system.
 	files fs.FS

@@ -130,7 +130,7 @@ func (s *Snapshot) add(f checkpoint.File) (err error) {
 		f.Target, _, err = s.dir.linkTarget(f.Path)
 	case f.SHA256 == "" && s.held < maxOpenFiles:
 		s.held++
-		err = file.openIn(s.dir.Parent, f.Path == s.dir.background.state)
+		err = file.openIn(s.dir, f.Path == s.dir.background.state)
 	}
 	if f.Modified = file.modified; err == nil {
 		s.tree.Files, s.files = append(s.tree.Files, f), append(s.files, file)
@@ -139,20 +139,31 @@ func (s *Snapshot) add(f checkpoint.File) (err error) {
 }
 
 // openIn opens the file, provided that it is as the last scan found it or that any version will do.
-func (f *snapshotFile) openIn(parent *os.Root, anyVersion bool) (err error) {
-	f.open, err = parent.OpenFile(path.Join(Base, f.name), os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a pipe
+func (f *snapshotFile) openIn(d *Dir, anyVersion bool) (err error) {
+	f.open, err = d.Parent.OpenFile(path.Join(Base, f.name), os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a pipe
 	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%s %w", f.name, ErrChanged)
 	} else if err != nil {
 		return err
 	}
-	if info, err := f.open.Stat(); err == nil && anyVersion && info.Mode().IsRegular() {
+	info, err := f.open.Stat()
+	if err == nil && d.Unprivileged && isPrivateToRoot(info) {
+		err = fmt.Errorf("%s belongs to root, and the program may not read it; remove it from the checkpoint directory: %w", f.name, os.ErrPermission)
+	}
+	if err != nil {
+		return errors.Join(err, f.open.Close())
+	}
+	if anyVersion && info.Mode().IsRegular() {
 		f.version = versionOf(info)
 	}
 	if err := f.checkUnchanged(); err != nil {
 		return errors.Join(err, f.open.Close())
 	}
 	return nil
+}
+
+func isPrivateToRoot(info os.FileInfo) bool {
+	return info.Sys().(*syscall.Stat_t).Uid == 0 && info.Mode()&0o004 == 0
 }
 
 // checkUnchanged fails if the open file has been overwritten. A log may have grown.
@@ -230,7 +241,7 @@ func (s *Snapshot) Upload(ctx context.Context, pool *checkpoint.Pool) (checkpoin
 func (s *Snapshot) upload(ctx context.Context, pool *checkpoint.Pool, i int) error {
 	f := &s.files[i]
 	if f.open == nil {
-		if err := f.openIn(s.dir.Parent, false); err != nil {
+		if err := f.openIn(s.dir, false); err != nil {
 			return err
 		}
 	}

@@ -32,6 +32,34 @@ func TestSnapshot_KeptFiles(t *testing.T) {
 	}
 }
 
+func TestSnapshot_RefusesAFileThatOnlyRootMayRead(t *testing.T) {
+	for name, c := range map[string]struct {
+		unprivileged bool
+		owner        int
+		mode         os.FileMode
+		want         error
+	}{
+		"an operator's secret":   {true, 0, 0o600, os.ErrPermission},
+		"a public file of root":  {true, 0, 0o644, nil},
+		"the program's own file": {true, 54321, 0o600, nil},
+		"a program that is root": {false, 0, 0o600, nil},
+	} {
+		g := newGang(t, gang.CheckpointOptions{}, 1, 1)
+		g.dirs[0].Unprivileged = c.unprivileged
+		g.write(0, "moved")
+		must(t, os.Chown(g.path(0, "moved"), c.owner, 0))
+		must(t, os.Chmod(g.path(0, "moved"), c.mode))
+		g.begin(0)
+		s, err := g.dirs[0].Snapshot(g.step)
+		if err == nil {
+			_, err = g.upload(s)
+		}
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+	}
+}
+
 func TestUpload_ChangesMeanwhile(t *testing.T) {
 	for written, want := range map[string]error{"s2/model": nil, "train.log": nil, "s1/model": ErrChanged, "s1/optim": ErrChanged} {
 		g := newGang(t, gang.CheckpointOptions{}, 1, 1)

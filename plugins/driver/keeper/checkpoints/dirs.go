@@ -103,6 +103,8 @@ func (c *Dirs) open(ctx context.Context, from Restored, post func(machine.Event)
 		if err != nil {
 			return errors.Join(err, parent.Close())
 		}
+		// A shared file system may report any owner, and a rank cannot move the node's files into it.
+		dir.Unprivileged = c.member.task.User != nil && c.member.lane.RanksKeepUser() && c.member.Settings.SharedDir == ""
 		dir.Parent, c.node.Dirs = parent, append(c.node.Dirs, dir)
 	}
 	return nil

@@ -31,12 +31,8 @@ func (d *RunDraft) withholdGivenFiles(dirs []taskdir.OutputDir) {
 	}
 }
 
-// neverRoot reports whether no file of root's can be the ranks'. A template's own program may write as
-// root, through sudo or a container engine.
-func (d *RunDraft) neverRoot() bool {
-	isTenantCode := d.Lane.RunAsTenant || d.Lane.Overrides != nil
-	return d.Task.User != nil && isTenantCode && d.Lane.LauncherKeepsUser()
-}
+// neverRoot reports whether no file of root's can be the ranks'.
+func (d *RunDraft) neverRoot() bool { return d.Task.User != nil && d.Lane.RanksKeepUser() }
 
 func (d *RunDraft) templateFiles() []fs.FileInfo {
 	var files []fs.FileInfo
