@@ -229,6 +229,7 @@ func (st *stopper) evacuate(uuids []string, why gang.Quarantine) {
 		if why.Lane == "" && g.State() == gang.Running {
 			st.gangs.DiscardResults(g, 1)
 		}
-		st.Fail(g, failure.WrongResult, fmt.Sprintf("GPU %v of member %d on %s was quarantined: %s", l.Indexes([]string{u}), l.Member(), st.nodes.Name(l.Node()), why.Why), l)
+		cause := gang.WithoutQuotes(why.Why) // it may quote another tenant's runner
+		st.Fail(g, failure.WrongResult, fmt.Sprintf("GPU %v of member %d on %s was quarantined: %s", l.Indexes([]string{u}), l.Member(), st.nodes.Name(l.Node()), cause), l)
 	}
 }

@@ -114,7 +114,7 @@ func TestOutput_MasksASecretHoweverItIsPrinted(t *testing.T) {
 			n := min(len(rest), padding+rapid.IntRange(1, 100).Draw(t, "piece"))
 			masked.print(t, rest[:n])
 			rest = rest[n:]
-			if line := masked.output.activity.latest().text; strings.Contains(line, value[:len("hf_")+8]) && !strings.HasPrefix(value, "-") {
+			if line := masked.output.activity.latest().text; strings.Contains(line, value[len(value)-8:]) {
 				t.Errorf("the line of a stalled gang is %q", line)
 			}
 		}
