@@ -112,12 +112,13 @@ func ofTemplate(name, file string) string {
 
 // template registers the reference template under another name, with flags of
 // its runner, after replacing parts of it: old, new, old, new...
+// The variant has no run_as, so that it can use the test's files, or name a user of its own.
 func (c *testCluster) template(name string, args []string, replace ...string) {
 	c.t.Helper()
 	src, err := os.ReadFile(filepath.Join(c.root, "jobspecs/ddim/ddim.nomad.hcl"))
 	must(c.t, err)
 	text := string(src)
-	for pair := range slices.Chunk(append(replace, `job "ddim"`, fmt.Sprintf("job %q", name)), 2) {
+	for pair := range slices.Chunk(append([]string{`run_as    = "service"`, "", `job "ddim"`, fmt.Sprintf("job %q", name)}, replace...), 2) {
 		if strings.Count(text, pair[0]) != 1 {
 			c.t.Fatalf("the reference template does not have %q once", pair[0])
 		}

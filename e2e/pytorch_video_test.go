@@ -90,7 +90,7 @@ func (c *testCluster) registerWan(model string) {
 func (c *testCluster) registerWanRunner(model, args string, env ...string) {
 	env = append(env, fmt.Sprintf("PYTHONPATH=%q", c.gangrunSources()))
 	env = append(env, `GANGRUN_DEVICE="cpu", HF_HUB_OFFLINE="1", GLOO_SOCKET_IFNAME="lo", OMP_NUM_THREADS="1"`)
-	c.run("nomad", "job", "run", "-var", "command="+torchPython(c.t), "-var", "model="+model,
+	c.run("nomad", "job", "run", "-var", "command="+torchPython(c.t), "-var", "model="+model, "-var", ownUser(c.t),
 		"-var", "args="+args, "-var", "env={"+strings.Join(env, ", ")+"}",
 		"jobspecs/diffusers/diffusers.nomad.hcl")
 }

@@ -157,7 +157,7 @@ func (c *testCluster) registerEngine(template, command, weights string) string {
 	).Replace(example)
 	must(t, os.WriteFile(dir+"/engine.toml", []byte(config), 0o644))
 	c.run("nomad", "job", "run", "-detach", "-var", "adapter="+dir+"/adapter", "-var", "config="+dir+"/engine.toml",
-		"-var", "stop_timeout=8s", "-var", "memory=4096", filepath.Join(jobspecs, "engines", template+".nomad.hcl"))
+		"-var", "stop_timeout=8s", "-var", "memory=4096", "-var", ownUser(t), filepath.Join(jobspecs, "engines", template+".nomad.hcl"))
 	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", template) })
 	return dir
 }

@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"os/exec"
+	osuser "os/user"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,13 +15,20 @@ import (
 // slowToStop makes a gang run for long, and answer a stop as late as Wan 14B does on one H100.
 const slowToStop = "steps = 100000\nqueued_seconds = 4\n"
 
+// ownUser is the variable with which a shipped template can use the checkout and the test's private directories.
+func ownUser(t *testing.T) string {
+	current, err := osuser.Current()
+	must(t, err)
+	return "user=" + current.Username
+}
+
 // registerGPULikeRunner registers the diffusers template with testdata/gpu_like_runner.py, and otherwise its defaults.
 func (c *testCluster) registerGPULikeRunner(flags ...string) {
 	python, err := exec.LookPath("python3")
 	must(c.t, err)
 	script := filepath.Join(c.root, "e2e/testdata/gpu_like_runner.py")
 	env := fmt.Sprintf(`env={PYTHONPATH=%q, PYTHONDONTWRITEBYTECODE="1"}`, c.gangrunSources())
-	run := slices.Concat([]string{"job", "run", "-var", env}, flags)
+	run := slices.Concat([]string{"job", "run", "-var", env, "-var", ownUser(c.t)}, flags)
 	c.run("nomad", slices.Concat(run, []string{
 		"-var", "command=" + python, "-var", fmt.Sprintf("args=[%q]", script), "jobspecs/diffusers/diffusers.nomad.hcl"})...)
 }

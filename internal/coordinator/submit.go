@@ -138,7 +138,7 @@ func (ad *admitter) checkFit(spec *gang.Spec, t msg.Template) (perNode int, err 
 	return perNode, err
 }
 
-// checkResume keeps a checkpoint that a tenant's code may have written from ranks that are root by default.
+// checkResume keeps a checkpoint that a tenant's code may have written from ranks that run as root by default, or as the service user.
 // Loading one can run code, as pickle does.
 func (ad *admitter) checkResume(g, source *gangs.Gang, t msg.Template) error {
 	if t.RunAsTenant || t.User != "" {
@@ -151,8 +151,8 @@ func (ad *admitter) checkResume(g, source *gangs.Gang, t msg.Template) error {
 	if s := source.Spec(); s.Template == g.Template() && s.Overrides == nil && s.RunAs == "" {
 		return nil
 	}
-	return gang.RefuseField("resume_from", "template %s runs as root, and a tenant's code may have written this checkpoint; "+
-		"use the template of gang %s, or ask an operator to set run_as or user", g.Template(), source.ID())
+	return gang.RefuseField("resume_from", "template %s runs no code of tenants, and a tenant's code may have written this checkpoint; "+
+		`use the template of gang %s, or ask an operator to set run_as = "tenant"`, g.Template(), source.ID())
 }
 
 // applyPolicy checks a new gang against its tenant's limits and budget. earlier are the gangs

@@ -2,7 +2,7 @@ package gang
 
 // Node attributes that say why a node cannot isolate some kind of template. Such templates avoid the node.
 const (
-	// IsolationErrorAttribute concerns all templates with run_as or overrides.
+	// IsolationErrorAttribute concerns all templates with run_as = "tenant" or overrides.
 	IsolationErrorAttribute = "driver.gang.isolation_error"
 	// RunAsErrorAttribute concerns those with run_as.
 	RunAsErrorAttribute = "driver.gang.run_as_error"
@@ -18,7 +18,7 @@ const (
 
 // Isolation is what a template needs of a node, to keep tenants' code apart from each other and from the host.
 type Isolation struct {
-	// TenantCode is true with run_as or overrides. The other fields imply it.
+	// TenantCode is true with run_as = "tenant" or overrides. The other fields imply it.
 	TenantCode bool
 	RunAs      bool
 	// Engine is true if Docker or Podman runs the code.

@@ -70,6 +70,8 @@ type Template struct {
 	StaticPorts bool
 	// RunAsTenant is true if its ranks run as their tenant's Unix user.
 	RunAsTenant bool
+	// RunAsService is true if they run as gangd's service user.
+	RunAsService bool
 	// Isolation is what it needs of its nodes' kernels.
 	Isolation gang.Isolation
 	// User is the task's, or empty.
@@ -129,6 +131,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	networks := slices.Concat(job.TaskGroups[0].Networks, task.Resources.Networks)
 	t.StaticPorts = slices.ContainsFunc(networks, func(n *api.NetworkResource) bool { return len(n.ReservedPorts) > 0 })
 	t.RunAsTenant, t.User, t.ParkBytes, t.PrivateNetwork = settings.RunAsTenant, task.User, settings.ParkBytes, settings.PrivateNetwork
+	t.RunAsService = settings.RunAsService
 	t.Isolation = settings.Isolation
 	t.LoadTogether = settings.LoadTogether
 	t.RunnerProtocol = task.Config["protocol"] != taskconfig.ProtocolNone
@@ -322,9 +325,9 @@ func (r *reviewer) task(group string, t *api.Task) {
 	} else {
 		settings, faults := taskconfig.Review(t.Config)
 		switch {
-		case settings.RunAsTenant && t.User != "":
+		case (settings.RunAsTenant || settings.RunAsService) && t.User != "":
 			r.fault(where, "user cannot be combined with run_as: remove one of them")
-		case !settings.RunAsTenant && settings.Overrides != nil && (t.User == "" || t.User == "root" || t.User == "0"):
+		case !settings.RunAsTenant && !settings.RunAsService && settings.Overrides != nil && (t.User == "" || t.User == "root" || t.User == "0"):
 			r.fault(where, `allow_overrides requires an unprivileged user: set run_as = "tenant" in config, or set user to an account other than root`)
 		}
 		if (settings.RunAsTenant || settings.Overrides != nil) && slices.ContainsFunc(t.Templates, readsTaskFile) {

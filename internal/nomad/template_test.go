@@ -70,6 +70,14 @@ func TestCheckTemplate(t *testing.T) {
 		"a typing error":   {func(j *api.Job) { task(j).Config["comand"] = "sh" }, `group "member" > task "member" > config`},
 		"a bad duration":   {func(j *api.Job) { task(j).Config["ready_timeout"] = "soon" }, `group "member" > task "member" > config`},
 		"own devices":      {func(j *api.Job) { task(j).Resources.Devices = []*api.RequestedDevice{{Name: "nvidia/gpu"}} }, `group "member" > task "member" > resources > device`},
+		"a user beside the service user": {func(j *api.Job) {
+			task(j).Config["run_as"] = "service"
+			task(j).User = "nobody"
+		}, `group "member" > task "member"`},
+		"tenants' code as the service user": {func(j *api.Job) {
+			task(j).Config["run_as"] = "service"
+			task(j).Config["allow_overrides"] = []any{"args"}
+		}, `group "member" > task "member" > config`},
 		"a source that tenants can write": {func(j *api.Job) {
 			task(j).Config["run_as"], task(j).Templates = "tenant", []*api.Template{{SourcePath: new("local/config.tpl")}}
 		}, `group "member" > task "member" > template`},

@@ -96,6 +96,7 @@ job "ddim" {
         command   = var.command
         args      = var.args
         processes = "gpu"
+        run_as    = "service"
 
         park_memory = var.park_mib == 0 ? null : format("%dMiB", var.park_mib)
       }

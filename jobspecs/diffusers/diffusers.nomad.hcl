@@ -61,6 +61,12 @@ variable "datacenters" {
   default = ["*"]
 }
 
+variable "user" {
+  type        = string
+  default     = ""
+  description = "An account on the nodes that runs the ranks. If empty, gangd's unprivileged service user does."
+}
+
 job "diffusers" {
   type        = "batch"
   datacenters = var.datacenters
@@ -88,6 +94,7 @@ job "diffusers" {
 
     task "runner" {
       driver = "gang"
+      user   = var.user
       env    = merge({ GANGRUN_MODEL = var.model, GANGRUN_MODEL_NAMES = var.model_names, PYTHONUNBUFFERED = "1" }, var.env)
 
       config {
@@ -97,6 +104,7 @@ job "diffusers" {
         ready_timeout = "15m" # A14B reads about 120 GB from disk
         stop_timeout  = var.stop_timeout
         park_memory   = var.park_memory == "" ? null : var.park_memory
+        run_as        = var.user == "" ? "service" : ""
       }
 
       # For all ranks of a member together.

@@ -24,6 +24,12 @@ variable "memory" {
   description = "MiB of host RAM for the engine and its workers on each node."
 }
 
+variable "user" {
+  type        = string
+  default     = ""
+  description = "An account on the nodes that runs the ranks. If empty, gangd's unprivileged service user does."
+}
+
 job "sglang-multi-node" {
   type = "batch"
 
@@ -45,6 +51,7 @@ job "sglang-multi-node" {
 
     task "engine" {
       driver = "gang"
+      user   = var.user
 
       config {
         command       = var.adapter
@@ -53,6 +60,7 @@ job "sglang-multi-node" {
         load_together = true
         ready_timeout = "20m"
         stop_timeout  = var.stop_timeout
+        run_as        = var.user == "" ? "service" : ""
       }
 
       template {

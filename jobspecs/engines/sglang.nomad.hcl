@@ -23,6 +23,12 @@ variable "memory" {
   description = "MiB of host RAM for the engine and its workers."
 }
 
+variable "user" {
+  type        = string
+  default     = ""
+  description = "An account on the nodes that runs the ranks. If empty, gangd's unprivileged service user does."
+}
+
 job "sglang" {
   type = "batch"
 
@@ -44,6 +50,7 @@ job "sglang" {
 
     task "engine" {
       driver = "gang"
+      user   = var.user
 
       config {
         command         = var.adapter
@@ -52,6 +59,7 @@ job "sglang" {
         private_network = true
         ready_timeout   = "20m"
         stop_timeout    = var.stop_timeout
+        run_as          = var.user == "" ? "service" : ""
       }
 
       template {

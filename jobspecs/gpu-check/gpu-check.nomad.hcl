@@ -10,6 +10,12 @@ variable "script" {
   type        = string
 }
 
+variable "user" {
+  description = "The user that runs the script. If empty, that of the Nomad client."
+  type        = string
+  default     = "nobody"
+}
+
 job "gpu-check" {
   type = "batch"
 
@@ -18,6 +24,7 @@ job "gpu-check" {
   group "check" {
     task "check" {
       driver = "raw_exec"
+      user   = var.user
 
       config {
         command = "/bin/sh"

@@ -28,6 +28,7 @@ job "upscale" {
       driver = "gang"
 
       config {
+        run_as    = "service"
         protocol  = "none"
         processes = "node"
         command   = "/bin/sh"

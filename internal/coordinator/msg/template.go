@@ -36,6 +36,8 @@ type Template struct {
 	StaticPorts bool
 	// RunAsTenant is true if its ranks run as their tenant's Unix user.
 	RunAsTenant bool
+	// RunAsService is true if they run as gangd's service user.
+	RunAsService bool
 	// Isolation is what it needs of its nodes' kernels.
 	Isolation gang.Isolation
 	// User is the task's, or empty.

@@ -227,7 +227,7 @@ func (d *Draft) checkpoint() []Attribute {
 		{Name: "resume_from", Set: decode.Into(&c.ResumeFrom, decode.Parsed(decode.Text, gang.ParseID, "must be a full gang ID, not %q")),
 			Doc: "The full ID of an ended gang of the same tenant, whose newest checkpoint this gang starts from. A runner must load " +
 				"the same model, and `gangrun` also requires the same `params`. If the checkpoint is unusable, the gang fails. A template " +
-				"with neither `user` nor `run_as` [refuses some checkpoints](../operate/templates.md#tenant-users)."},
+				"with neither `user` nor `run_as = \"tenant\"` [refuses some checkpoints](../operate/templates.md#the-service-user)."},
 		{Name: "signal", Set: decode.Into(&c.Signal, decode.OneOf(gang.CheckpointSignals...)), Default: "the template's",
 			Doc: "Overrides the template's [`checkpoint_signal`](template.md#task-configuration), for `protocol = \"none\"`."},
 		{Name: "stop_signal", Set: decode.Into(&c.StopSignal, decode.OneOf(gang.CheckpointSignals...)), Default: "the template's",

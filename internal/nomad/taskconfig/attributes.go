@@ -25,7 +25,7 @@ type Attribute struct {
 // Attributes are all that the block may have, by name.
 var Attributes = []Attribute{
 	{Name: "allow_overrides", Kind: List, Implied: "none",
-		Doc: "The [overrides](gang-file.md#gang) that gangs may set. It needs `run_as` or a task `user` other than root. `processes` " +
+		Doc: "The [overrides](gang-file.md#gang) that gangs may set. It needs `run_as = \"tenant\"` or a task `user` other than root. `processes` " +
 			"also needs `protocol = \"none\"`, and `image` excludes `launcher`."},
 	{Name: "allow_volumes", Kind: List, Implied: "none",
 		Doc: "The host volumes that gangs may mount with the override `volumes`, such as `[\"datasets\", \"scratch:rw\"]`. The suffix " +
@@ -92,8 +92,9 @@ var Attributes = []Attribute{
 		Doc: "The time from placement until all members must be ready, including Nomad's artifacts and the loading of weights. It is a " +
 			"literal from `1s` to `24h`, and is read at submission. A late gang is queued again."},
 	{Name: "run_as", Kind: Text, Implied: "the task's `user`",
-		Doc: "The only value, `tenant`, runs ranks as [their tenant's Unix user](../operate/templates.md#tenant-users), and keeps each " +
-			"lane to one tenant. It excludes the task's `user`, and needs a Nomad client that runs as root."},
+		Doc: "`tenant` runs ranks as [their tenant's Unix user](../operate/templates.md#tenant-users), keeps each lane to one tenant, " +
+			"and needs a Nomad client that runs as root. `service` runs them as [one unprivileged user](../operate/templates.md#the-service-user) " +
+			"for all tenants. Both exclude the task's `user`."},
 	{Name: "stop_signal", Kind: Text, Implied: "`checkpoint_signal`",
 		Doc: "The signal that requests the last save of an attempt. If it is unset, a program that handles only SIGTERM gets that " +
 			"instead, provided that the stop has a deadline."},

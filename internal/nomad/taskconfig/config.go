@@ -23,8 +23,13 @@ const (
 	ProtocolNone  = "none"
 )
 
-// RunAsTenant is the value of run_as that runs ranks as their tenant's Unix user.
-const RunAsTenant = "tenant"
+// The values of run_as.
+const (
+	// RunAsTenant runs ranks as their tenant's Unix user.
+	RunAsTenant = "tenant"
+	// RunAsService runs ranks as one unprivileged user for all tenants, which never runs a tenant's code.
+	RunAsService = "service"
+)
 
 // Values of visible_devices, the format of CUDA_VISIBLE_DEVICES.
 const (
@@ -172,6 +177,7 @@ type Settings struct {
 	Image        string
 	Launcher     bool
 	RunAsTenant  bool
+	RunAsService bool
 	Isolation    gang.Isolation
 	// ParkBytes is 0 if lanes park no models.
 	ParkBytes int64
@@ -235,8 +241,13 @@ func (c Config) Settings() (Settings, []Fault) {
 		s.ReadyTimeout, problem = duration(c.ReadyTimeout, MinReadyTimeout, MaxReadyTimeout)
 		check("ready_timeout", problem)
 	}
-	if s.RunAsTenant = c.RunAs == RunAsTenant; c.RunAs != "" && !s.RunAsTenant {
-		check("run_as", fmt.Sprintf("%q must be %q; for a fixed account, set the task's user", c.RunAs, RunAsTenant))
+	s.RunAsTenant = c.RunAs == RunAsTenant
+	s.RunAsService = c.RunAs == RunAsService
+	if c.RunAs != "" && !s.RunAsTenant && !s.RunAsService {
+		check("run_as", fmt.Sprintf("%q must be %q or %q; for a fixed account, set the task's user", c.RunAs, RunAsTenant, RunAsService))
+	}
+	if s.RunAsService && len(c.AllowOverrides) > 0 {
+		check("run_as", fmt.Sprintf("%q excludes allow_overrides, because all tenants share that user: use %q", RunAsService, RunAsTenant))
 	}
 	if c.StopTimeout != "" && c.Protocol == ProtocolNone {
 		check("stop_timeout", `requires protocol = "gangd": use kill_grace`)

@@ -23,12 +23,12 @@ func MentionsEngine(arg string) bool {
 
 // Isolation returns the template's needs.
 func (c Config) Isolation() gang.Isolation {
-	if c.RunAs == "" && len(c.AllowOverrides) == 0 {
+	if c.RunAs != RunAsTenant && len(c.AllowOverrides) == 0 {
 		return gang.Isolation{}
 	}
 	return gang.Isolation{
 		TenantCode: true,
-		RunAs:      c.RunAs != "",
+		RunAs:      c.RunAs == RunAsTenant,
 		Engine:     slices.ContainsFunc(slices.Concat(c.Launcher, []string{c.Command}, c.Args), MentionsEngine),
 	}
 }

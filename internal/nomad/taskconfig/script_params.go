@@ -38,7 +38,7 @@ func CheckScriptParams(argv []string, values map[string]string) error {
 				value = strings.ReplaceAll(value, " ", "")
 			}
 			if !plainWord.MatchString(value) && beforeScript.MatchString(strings.Join(argv[:i], " ")) {
-				return fmt.Errorf(`${%s} has spaces or special characters, and is part of a script that runs as root: `+
+				return fmt.Errorf(`${%s} has spaces or special characters, and is part of a script that must not run tenants' code: `+
 					`remove them, or ask an operator to write "$%[1]s" in the template`, name)
 			}
 		}

@@ -168,7 +168,7 @@ func newKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 
 // setUp creates the lane's cgroups, and the parts that start its processes.
 func (k *keeper) setUp() error {
-	user, err := process.Lookup(k.cfg.User)
+	user, err := k.cfg.Credential()
 	if err != nil {
 		return err
 	}

@@ -34,6 +34,8 @@ type Config struct {
 	AllocDir allocdir.Dir `json:"alloc_dir,omitempty"`
 	// RunAsTenant replaces User with the user of the gang that the lane is opened for.
 	RunAsTenant bool `json:"run_as_tenant,omitempty"`
+	// RunAsService replaces User with the service user. It is false if the Nomad client is not root.
+	RunAsService bool `json:"run_as_service,omitempty"`
 
 	// Mounts are the task's volumes. The keeper starts with them in place.
 	Mounts []Mount `json:"mounts,omitempty"`

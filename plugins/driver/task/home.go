@@ -35,7 +35,7 @@ func lookupUser(name string) (*user.User, error) {
 	return user.LookupId(name)
 }
 
-// dropAgentEnv removes inherited variables that do not suit a tenant's user. The keeper sets them instead.
+// dropAgentEnv removes inherited variables that do not suit a user of run_as. The keeper sets them instead.
 func dropAgentEnv(env map[string]string) {
 	for _, variable := range []string{"HOME", "USER", "LOGNAME", "TMPDIR"} {
 		if env[variable] == os.Getenv(variable) {

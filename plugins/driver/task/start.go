@@ -121,7 +121,7 @@ func (d *Driver) startKeeper(ctx context.Context, dir lane.Dir, c lane.Config) (
 		return lane.Keeper{}, err
 	}
 	defer lock.Close() // the keeper has its own
-	user, err := process.Lookup(c.User)
+	user, err := c.Credential()
 	if err != nil {
 		return lane.Keeper{}, err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -71,16 +72,17 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	c := lane.Config{
 		TaskID: task.ID, TaskName: task.Name, AllocID: task.AllocID, JobID: task.JobID, Namespace: task.Namespace, NodeID: task.NodeID,
 		TaskDir: task.TaskDir(), User: task.User,
-		AllocDir: allocdir.Dir(task.AllocDir), RunAsTenant: own.RunAs != "",
+		AllocDir: allocdir.Dir(task.AllocDir), RunAsTenant: own.RunAs == taskconfig.RunAsTenant,
 		Processes: own.Processes, Protocol: own.Protocol, VisibleDevices: own.VisibleDevices,
 		MemoryBytes: memoryLimit(task.Resources), OOMScoreAdj: linux.OOMScoreAdj,
 		NoNUMA:     own.NUMA == taskconfig.NUMAOff,
 		CPU:        lane.CPU{Cores: linux.CPUSet, Cgroup: linux.CPUSetCgroup, Fraction: linux.CPUFraction, Shares: cpuShares(linux)},
 		StdoutPath: task.StdoutPath, StderrPath: task.StderrPath, Node: node,
 	}
+	c.RunAsService = own.RunAs == taskconfig.RunAsService && os.Geteuid() == 0
 	c.Env = make(map[string]string)
 	maps.Copy(c.Env, task.Env)
-	if c.RunAsTenant {
+	if c.RunAsTenant || c.RunAsService {
 		dropAgentEnv(c.Env)
 	} else {
 		setUserEnv(c.Env, task.User, c.TaskDir)

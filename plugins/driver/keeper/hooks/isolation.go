@@ -13,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -59,7 +60,13 @@ func (h *Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.
 			return err
 		}
 		d.TempDirs = hostTempDirs
-		env["HOME"], env["USER"], env["LOGNAME"] = account.home, account.name, account.name
+		account.setEnv(env)
+	} else if d.Lane.RunAsService {
+		account, err := h.prepareServiceUser(d)
+		if err != nil {
+			return err
+		}
+		account.setEnv(env)
 	} else if d.Lane.Overrides != nil && os.Geteuid() == 0 {
 		if err := h.confineFixedUser(d); err != nil {
 			return fmt.Errorf("hide other allocations from the ranks, which needs CAP_SYS_ADMIN: %w", err)
@@ -100,7 +107,8 @@ func (h *Isolation) becomeTenant(d *launch.LaneDraft, run *linkpb.Run, temp stri
 	if run.GetRunAs() == "" {
 		return account{}, fmt.Errorf(`%w: the template did not have run_as = "tenant" when the gang was accepted: submit it again`, machine.ErrInput)
 	}
-	a, err := findAccount(gang.UnixUser(run.GetRunAs()), run.GetTenant(), d.Task.Join("local"))
+	name := "gangd-" + strings.ReplaceAll(run.GetTenant(), "/", "-")
+	a, err := findAccount(gang.UnixUser(run.GetRunAs()), name, d.Task.Join("local"))
 	if err != nil {
 		return a, fmt.Errorf("cannot run as the user of tenant %s: %w", run.GetTenant(), err)
 	}
@@ -158,18 +166,9 @@ func tenantView(d *launch.LaneDraft, a account, temp string) (process.Isolation,
 	for _, dir := range hostTempDirs {
 		view.Replace = append(view.Replace, process.Bind{Source: temp, Target: dir})
 	}
-	for path, entry := range a.missingEntries {
-		content, err := os.ReadFile(path)
-		if err != nil {
-			return view, err
-		}
-		extended, err := d.Lane.AllocDir.WriteFile(filepath.Base(path), append([]byte(entry+"\n"), content...))
-		if err != nil {
-			return view, err
-		}
-		view.Replace = append(view.Replace, process.Bind{Source: extended, Target: path})
-	}
-	return view, nil
+	files, err := a.accountFiles(d.Lane.AllocDir)
+	view.Replace = append(view.Replace, files...)
+	return view, err
 }
 
 // installation returns PREFIX for PREFIX/bin/NAME, such as a virtual environment, and otherwise the program itself.
@@ -181,7 +180,7 @@ func installation(program string) string {
 	return program
 }
 
-// account is a tenant's Unix user on this node.
+// account is a tenant's Unix user, or the service user, on this node.
 type account struct {
 	credential *process.Credential
 	name, home string
@@ -190,9 +189,32 @@ type account struct {
 	missingEntries map[string]string
 }
 
-// findAccount resolves a tenant's user. home is used unless the account has a home directory on this node.
-func findAccount(u gang.UnixUser, tenant, home string) (account, error) {
-	a := account{name: "gangd-" + strings.ReplaceAll(tenant, "/", "-"), home: home, missingEntries: make(map[string]string)}
+func (a account) setEnv(env map[string]string) {
+	env["HOME"] = a.home
+	env["USER"] = a.name
+	env["LOGNAME"] = a.name
+}
+
+// accountFiles returns copies of /etc/passwd and /etc/group that have the missing entries.
+func (a account) accountFiles(dir allocdir.Dir) ([]process.Bind, error) {
+	var files []process.Bind
+	for path, entry := range a.missingEntries {
+		content, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		extended, err := dir.WriteFile(filepath.Base(path), append([]byte(entry+"\n"), content...))
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, process.Bind{Source: extended, Target: path})
+	}
+	return files, nil
+}
+
+// findAccount resolves a user. name and home are used unless the node has the account, and its home directory.
+func findAccount(u gang.UnixUser, name, home string) (account, error) {
+	a := account{name: name, home: home, missingEntries: make(map[string]string)}
 	uid, gid, numeric := u.IDs()
 	var err error
 	if numeric {

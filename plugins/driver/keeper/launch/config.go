@@ -123,7 +123,8 @@ const sourceAndExec = `. "$0" && exec "$@"`
 // resolve expands the run variables in a command, and then applies the gang's variables. A reference
 // therefore has gangd's value, even if the program gets another or none.
 func (d *RunDraft) resolve(c process.Command, local int) (process.Command, error) {
-	if d.Lane.User == "" && d.Task.User.Privileged() { // root, although the template does not ask for that
+	rootByDefault := d.Lane.User == "" && d.Task.User.Privileged()
+	if rootByDefault || d.Lane.RunAsService { // no tenant's code may run as either
 		if err := taskconfig.CheckScriptParams(c.Argv, envMap(c.Env)); err != nil {
 			return c, fmt.Errorf("%w: %w", machine.ErrInput, err)
 		}

@@ -1,0 +1,18 @@
+package lane
+
+import "github.com/gangd/gangd/plugins/driver/process"
+
+// The service user runs the templates with run_as = "service". It needs no account. Its ID is one that
+// distributions and systemd leave unused, and that exists in a container with only 65,536 IDs.
+const (
+	ServiceUser = "gangd-service"
+	ServiceID   = 65530
+)
+
+// Credential returns the user with which the lane starts, or nil for this process's own.
+func (c Config) Credential() (*process.Credential, error) {
+	if c.RunAsService {
+		return &process.Credential{UID: ServiceID, GID: ServiceID}, nil
+	}
+	return process.Lookup(c.User)
+}
