@@ -107,6 +107,7 @@ log_level = "debug"
 blob { url = "$BLOB" }
 http { address = "$ADDRESS:4750" }
 link { address = "$ADDRESS:4751" }
+auth { disabled = true }
 nomad { address = "http://$SERVER:4646" }
 `
 )

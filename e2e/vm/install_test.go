@@ -8,21 +8,29 @@ import (
 	"testing"
 )
 
-const installPage = "../../docs/operate/install.md"
+const (
+	installPage = "../../docs/operate/install.md"
+	// aclSection is left to TestManual, because the VM's Consul and Nomad have no ACLs.
+	aclSection = "Consul and Nomad ACLs"
+	// secretsDir is where the page creates the credentials, and runs its later commands.
+	secretsDir = "/root/gangd-secrets"
+)
 
 var (
 	fencedBlock = regexp.MustCompile("(?ms)^```(\\w+)(?: title=\"([^\"]+)\")?\n(.*?)^```$")
 	debCommand  = regexp.MustCompile("(?m)^\\| \\.deb \\| `(.*?)` \\|")
 	// oneHost adapts the page to a cluster of one host, and shrinks the video for an emulated CPU.
-	oneHost = strings.NewReplacer("10.0.0.5", guestIP, "10.0.0.2", guestIP, "gpus_per_node = 1", "gpus_per_node = 2",
-		"{ prompt =", "{ steps = 2, frames = 2, clips = 1, width = 64, height = 64, prompt =")
+	oneHost = strings.NewReplacer("10.0.0.5", guestIP, "10.0.0.2", guestIP, "-node gpu-01", "-node vm", "gpus_per_node = 1", "gpus_per_node = 2",
+		"--retry 30", "--retry 600", "{ prompt =", "{ steps = 2, frames = 2, clips = 1, width = 64, height = 64, prompt =")
 )
 
 // inProse has commands for what the page asks for in words. Each follows the blocks of its section.
+// The previous release's example has the node's credentials in comments.
 var inProse = map[string]string{
-	"Configure the GPU nodes": `sed -i -e '/# meta {/,/# }/s/# //' -e '/^  config {/a nvml = "mock:dgxh100"\nmock_node = "vm"' /etc/nomad.d/gangd.hcl
+	"Connect the GPU nodes": `sed -i -e '/# meta {/,/# }/s/# //' -e '/^  config {/a nvml = "mock:dgxh100"\nmock_node = "vm"' /etc/nomad.d/gangd.hcl
+sed -i -E 's/# (gangd_token_file|gangd_ca_file)/\1/' /etc/nomad.d/gangd.hcl
 chmod 711 /opt/nomad`,
-	"Secure and start the cluster": `until gangd nodes -json 2>&1 | tr -d ' \n' | grep -q '"state":"ready".*"free":8'; do sleep 2; done`,
+	"Load the plugins": `until gangd nodes -json 2>&1 | tr -d ' \n' | grep -q '"state":"ready".*"free":8'; do sleep 2; done`,
 }
 
 // installScript turns the installation page into a script, which ends before the section until, if that is set.
@@ -40,6 +48,9 @@ func installScript(t *testing.T, until string) string {
 		heading, _, _ := strings.Cut(section, "\n")
 		if heading == until {
 			break
+		}
+		if heading == aclSection {
+			continue
 		}
 		for _, block := range fencedBlock.FindAllStringSubmatch(section, -1) {
 			switch language, file, text := block[1], block[2], oneHost.Replace(block[3]); {
@@ -64,6 +75,7 @@ func TestInstallScript_CoversThePage(t *testing.T) {
 	wanted := []string{
 		"apt-get install", "-m 700 /mnt/shared/gangd\n", "cat >/etc/gangd.d/agent.hcl", "/etc/gangd.d/policy.hcl\n",
 		"systemctl enable --now gangd\n", "systemctl restart nomad\n", "gangd doctor", "gpus_per_node = 2", "steps = 2",
+		"cd gangd-secrets\n", "operator_token_file", "gangd token create -node vm ",
 	}
 	for _, commands := range inProse {
 		wanted = append(wanted, commands)
@@ -72,6 +84,9 @@ func TestInstallScript_CoversThePage(t *testing.T) {
 		if !strings.Contains(script, want) {
 			t.Errorf("the script lacks %q:\n%s", want, script)
 		}
+	}
+	if strings.Contains(script, " acl ") {
+		t.Errorf("the script needs ACLs:\n%s", script)
 	}
 }
 
@@ -103,11 +118,12 @@ fi
 systemctl stop nomad consul
 findmnt --list --noheadings --output TARGET | sed -n '\,^/srv/alloc/,p' | tac | xargs -r umount
 find /opt /srv/alloc /mnt/shared -mindepth 1 -delete
-rm -rf /etc/gangd.d /etc/nomad.d/gangd.hcl /run/gangd
+rm -rf /etc/gangd.d /etc/nomad.d/gangd* /run/gangd ` + secretsDir + `
 systemctl start consul nomad`)
 	m.awaitSuccess("curl -fsS $NOMAD_ADDR/v1/operator/scheduler/configuration")
 	m.uploadPackage(deb)
 	out := m.run(installScript(m.T, until))
+	m.connect()
 	m.run(`sed -i 's/templates = \["custom"/&, "jobspec", "on-nfs", "parking"/' /etc/gangd.d/policy.hcl
 systemctl reload gangd`)
 	m.registerJobspec()
@@ -129,10 +145,11 @@ func (m machine) installCurrent() {
 		out := m.install(*currentDeb, "")
 		m.Log(out)
 		m.wantText("the output", out, "No problems found.")
-		m.wantText("boat.mp4", m.run("ffprobe boat.mp4"), "Video: h264")
+		m.wantText("boat.mp4", m.run("ffprobe "+secretsDir+"/boat.mp4"), "Video: h264")
 	case installed != stamp:
 		m.uploadPackage(*currentDeb)
 		m.run("dpkg --install gangd_*.deb; systemctl restart gangd nomad")
 	}
+	m.connect()
 	m.run("echo " + stamp + " >/root/installed")
 }

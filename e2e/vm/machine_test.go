@@ -2,6 +2,9 @@ package vm
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"net"
@@ -29,19 +32,39 @@ const (
 type machine struct {
 	*testing.T
 	dir string
-	api *client.Client
+	api *connection
 }
+
+// connection is shared by all tests of a machine, because an installation replaces the credentials.
+type connection struct{ *client.Client }
 
 // startMachine boots a VM in dir, unless one runs there. Without keep, it ends with the test.
 func startMachine(t *testing.T, image, dir string, keep bool) machine {
-	m := machine{T: t, dir: dir}
+	m := machine{T: t, dir: dir, api: new(connection)}
 	if exec.Command(m.path("ssh"), "true").Run() != nil {
 		m.boot(image, keep)
 	}
-	var err error
-	m.api, err = client.New(client.Config{Address: m.read("api"), RetryTimeout: -1})
-	m.must(err)
 	return m
+}
+
+// connect gives the API client the installation's CA and operator token.
+func (m machine) connect() {
+	block, _ := pem.Decode([]byte(m.run("cat " + secretsDir + "/ca.pem")))
+	if block == nil {
+		m.Fatal("ca.pem has no certificate")
+	}
+	ca, err := x509.ParseCertificate(block.Bytes)
+	m.must(err)
+	roots := x509.NewCertPool()
+	roots.AddCert(ca)
+	laterInVM := func() time.Time { return ca.NotBefore.Add(24 * time.Hour) } // its clock drifts from the host's
+	m.api.Client, err = client.New(client.Config{
+		Address:      m.read("api"),
+		Token:        m.run("cat " + secretsDir + "/operator.token"),
+		TLS:          &tls.Config{RootCAs: roots, ServerName: guestIP, Time: laterInVM},
+		RetryTimeout: -1,
+	})
+	m.must(err)
 }
 
 func (m machine) boot(image string, keep bool) {
@@ -51,7 +74,7 @@ func (m machine) boot(image string, keep bool) {
 		m.onHost("truncate", "--size=1G", m.path("alloc"), m.path("transfer"))
 	}
 	sshPort, apiPort := m.freePort(), m.freePort()
-	m.must(os.WriteFile(m.path("api"), fmt.Append(nil, "http://127.0.0.1:", apiPort), 0o600))
+	m.must(os.WriteFile(m.path("api"), fmt.Append(nil, "https://127.0.0.1:", apiPort), 0o600))
 	m.must(os.WriteFile(m.path("ssh"), fmt.Appendf(nil, `#!/bin/sh
 exec ssh -F none -i '%s/key' -p %d -o BatchMode=yes -o LogLevel=error -o ConnectTimeout=20 -o ServerAliveInterval=30 \
 	-o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o KexAlgorithms=curve25519-sha256 \

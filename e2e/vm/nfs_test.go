@@ -11,7 +11,7 @@ import (
 func nfsOutage(m machine) {
 	const (
 		saving  = `checkpoint { every = "3s" }`
-		storeUp = `curl -fsS $GANGD_ADDR/metrics | grep -x 'gangd_blob_store_up `
+		storeUp = `curl -fsS -H "Authorization: Bearer $(<$GANGD_TOKEN_FILE)" $GANGD_ADDR/metrics | grep -x 'gangd_blob_store_up `
 		// promptly allows for the start of the CLI on an emulated CPU.
 		promptly = 15 * time.Second
 	)

@@ -53,6 +53,7 @@ type checkup struct {
 	// liveLanes run on the nodes of the configured pool.
 	liveLanes []gang.LaneID
 	templates map[string]doctor.TemplateAccess
+	anonymous doctor.Anonymous
 	// publicBlobDir is the store's directory if every user can enter it.
 	publicBlobDir string
 	// skipped are warnings about checks that could not be completed.
@@ -87,7 +88,7 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 	c.look(ctx)
 	report := doctor.Report{Findings: doctor.Examine(c.facts), Warnings: accessOf(cfg).Warnings()}
 	isolation := doctor.Isolation{Templates: c.templates, Nodes: c.facts.Nomad.Nodes, PublicBlobDir: c.publicBlobDir}
-	report.Warnings = slices.Concat(c.skipped, report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
+	report.Warnings = slices.Concat(c.skipped, c.anonymous.Warnings(), report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
 	report.Findings = slices.Concat(report.Findings, isolation.Findings(), checkModeration(cfg.Videos), c.classifier)
 	report.Findings = append(report.Findings, doctor.RemovedDriverSettings(c.facts.Nomad.Nodes)...)
 	if len(c.classifier) > 0 {
@@ -168,6 +169,8 @@ func (c *checkup) look(ctx context.Context) {
 func (c *checkup) lookAround(ctx context.Context, census *coordinator.Census) {
 	var looks sync.WaitGroup
 	looks.Go(func() { c.lookAtConsul(ctx) })
+	looks.Go(func() { c.anonymous.ReadsConsul = c.consul.AnonymousCanRead(ctx) })
+	looks.Go(func() { c.anonymous.NomadNamespace = c.nomad.AnonymousNamespace(ctx) })
 	looks.Go(func() { c.lookAtClassifier(ctx) })
 	looks.Go(func() { c.lookAtNomad(ctx, census) })
 	looks.Go(func() { c.facts.Credentials = newCredentialWatch(c.cfg, c.consul, c.nomad).own(ctx) })

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"time"
 
@@ -56,8 +55,8 @@ func newGuards(cfg *config.Agent, log hclog.Logger) (*guards, error) {
 		if cfg.Auth.NodeTokens {
 			g.link.Gate = g.gate
 		}
+		warnOfPlainTokens(cfg, log)
 	}
-	warnOfOpenDoors(cfg, log)
 	return g, nil
 }
 
@@ -99,21 +98,12 @@ func (g *guards) refused(who auth.Token, from string, err error) {
 		Address: from, Method: "LINK", Why: auth.Hide(err.Error()), Status: status})
 }
 
-// warnOfOpenDoors tells an operator who can come in without a key.
-func warnOfOpenDoors(cfg *config.Agent, log hclog.Logger) {
-	open := !onLoopback(cfg.HTTP.Address) || !onLoopback(cfg.Link.Address)
-	switch {
-	case open && cfg.Auth.OperatorTokenFile == "":
-		log.Warn("authentication is disabled: anyone who can reach this agent has full access", "http", cfg.HTTP.Address, "link", cfg.Link.Address, "mend", "add an auth block, or listen on loopback")
-	case open && cfg.TLS.CertFile == "":
-		log.Warn("TLS is disabled: tokens are sent in plain text", "http", cfg.HTTP.Address, "link", cfg.Link.Address, "mend", "add a tls block")
+// warnOfPlainTokens warns if tokens cross the network without TLS.
+func warnOfPlainTokens(cfg *config.Agent, log hclog.Logger) {
+	setting, address := cfg.NetworkAddress()
+	if setting != "" && cfg.TLS.CertFile == "" {
+		log.Warn("TLS is disabled, so tokens are sent in plain text: add a tls block", setting, address)
 	}
-}
-
-func onLoopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	ip := net.ParseIP(host)
-	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
 }
 
 // followTokens keeps the gate's tokens as they are in Consul, whoever leads.

@@ -21,15 +21,13 @@ func openAgent(http string) *config.Agent {
 	return &config.Agent{HTTP: config.HTTP{Address: http}, Link: config.Link{Address: "127.0.0.1:4751"}, Auth: config.Auth{NodeTokens: true}}
 }
 
-// An agent that others can reach says what they may do there.
-func TestOpenDoorsAreTold(t *testing.T) {
+func TestGuards_WarnOnlyOfTokensInPlainText(t *testing.T) {
 	token := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(token, []byte(strings.Repeat("op", 20)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ address, token, want string }{
-		{"127.0.0.1:4750", "", ""}, {"localhost:4750", "", ""}, {"[::1]:4750", "", ""},
-		{"0.0.0.0:4750", "", "authentication is disabled"}, {"10.0.0.1:4750", "", "authentication is disabled"}, {"10.0.0.1:4750", token, "plain text"},
+		{"127.0.0.1:4750", "", ""}, {"localhost:4750", token, ""}, {"10.0.0.1:4750", "", ""}, {"10.0.0.1:4750", token, "plain text"},
 	} {
 		var out bytes.Buffer
 		cfg := openAgent(c.address)

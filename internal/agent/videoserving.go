@@ -25,7 +25,7 @@ func (v videoService) Presign(ctx context.Context, a gang.Artifact, filename str
 func checkServing(cfg *config.Agent) error {
 	serving := cfg.Videos.Serving
 	if cfg.Auth.OperatorTokenFile == "" && slices.Contains(serving.Origins, video.AnyOrigin) {
-		return errors.New(`videos.cors.origins has "*" while authentication is disabled, which would let every web page use the API: list the origins, or add an auth block and restart`)
+		return errors.New(`videos.cors.origins has "*" while authentication is disabled, which would let every web page use the API: list the origins, or enable authentication and restart`)
 	}
 	if serving.PresignFor > 0 && !blob.CanPresign(cfg.Blob.URL) {
 		return errors.New("videos.presigned_urls requires an s3:// blob.url with credentials: remove the setting, or change the blob store and restart")

@@ -53,14 +53,6 @@ type Agent struct {
 	Webhooks Webhooks
 }
 
-// Auth says who may do what; without OperatorTokenFile everybody may do everything.
-type Auth struct {
-	// OperatorTokenFile holds the first operator's token, the same on all agents.
-	OperatorTokenFile string
-	// NodeTokens: nodes need a token. Else their certificates say which node it is.
-	NodeTokens bool
-}
-
 // TLS names files in PEM; HTTP and the link are plain without CertFile. Nodes need a
 // certificate where NodeCAFile is given. Other agents are held against CAFile and
 // ServerName.

@@ -53,7 +53,8 @@ func TestDirectoryIsReadAsOne(t *testing.T) {
 		"10-base.hcl": "name = \"one\"\nblob {\n url = \"file:///b\"\n}\ntier \"production\" {\n priority = 500\n}\n",
 		"20-site.hcl": "consul {\n address = \"consul.example:8500/\"\n prefix = \"/site/gangd/\"\n}\n" +
 			"tier \"batch\" {\n priority = 100\n}\nlink {\n address = \"[::]:4751\"\n advertise = \"10.0.0.1:4751\"\n}\n",
-		"notes.txt": "not HCL at all {",
+		"30-auth.hcl": "auth { disabled = true }\n",
+		"notes.txt":   "not HCL at all {",
 	})
 	a, err := LoadAgent(dir)
 	if err != nil {

@@ -99,7 +99,7 @@ func (r *agentReader) connectionBlocks() []nested {
 				attribute{name: "address", set: decode.Into(&a.Consul.Address, server), def: `"http://127.0.0.1:8500"`,
 					doc: "The URL of Consul's HTTP API, or `HOST:PORT`."},
 				attribute{name: "token", set: optional(text(&a.Consul.Token)), def: "`CONSUL_HTTP_TOKEN`",
-					doc: "The Consul [ACL token](../operate/security.md#consul-and-nomad-acls)."},
+					doc: "The Consul [ACL token](../operate/install.md#consul-and-nomad-acls)."},
 				attribute{name: "prefix", set: decode.Into(&a.Consul.Prefix, keyPrefix), def: `"gangd"`,
 					doc: "The KV path under which gangd keeps all its keys."},
 			)},
@@ -110,7 +110,7 @@ func (r *agentReader) connectionBlocks() []nested {
 				attribute{name: "address", set: decode.Into(&a.Nomad.Address, server), def: `"http://127.0.0.1:4646"`,
 					doc: "The URL of Nomad's HTTP API, or `HOST:PORT`."},
 				attribute{name: "token", set: optional(text(&a.Nomad.Token)), def: "`NOMAD_TOKEN`",
-					doc: "The Nomad [ACL token](../operate/security.md#consul-and-nomad-acls)."},
+					doc: "The Nomad [ACL token](../operate/install.md#consul-and-nomad-acls)."},
 				attribute{name: "namespace", set: nameOf(&a.Nomad.Namespace), def: `"default"`, doc: "The namespace of templates and lanes."},
 				attribute{name: "node_pool", set: nameOf(&a.Nomad.NodePool), def: `"default"`,
 					doc: "The node pool in which lanes run; `all` uses every node. Templates need no `node_pool`, and one that names another " +
@@ -178,23 +178,16 @@ func (r *agentReader) resourceBlocks() []nested {
 func (r *agentReader) accessBlocks() []nested {
 	a := r.agent
 	return []nested{
-		{kind: "auth",
-			doc: "Enables [authentication](../operate/security.md#enable-authentication). Without this block, every client has full " +
-				"access.",
-			read: r.only(
-				attribute{name: "operator_token_file", required: true, set: nameOf(&a.Auth.OperatorTokenFile),
-					doc: "A file that holds the first operator token. It must be the same on every agent, have mode 0600, and belong to the " +
-						"agent's user. A replaced file takes effect without a reload."},
-				attribute{name: "node_tokens", set: boolean(&a.Auth.NodeTokens), def: "true",
-					doc: "Requires a token from each node. If false, client certificates identify the nodes, and `tls.node_ca_file` is required."},
-			)},
+		{kind: "auth", read: r.auth,
+			doc: "Enables [authentication](../operate/install.md#start-the-agents). The block is required unless all addresses of `http` " +
+				"and `link` are loopback addresses or `localhost`. Without it, every client has full access."},
 		{kind: "nomad_login", read: r.nomadLogin,
 			doc: "Accepts Nomad ACL tokens as credentials. It requires an `auth` block, and ACLs in Nomad."},
 		{kind: "nomad_namespace", label: "name", read: r.nomadNamespace,
 			doc: "Lets the jobs of one Nomad namespace submit gangs with [the `nomad` " +
 				"command](../guides/gangs.md#use-the-nomad-command). It cannot be gangd's own `nomad.namespace`."},
 		{kind: "tls",
-			doc: "Enables [TLS](../operate/security.md#enable-tls) for both HTTP and the link. All files are in PEM format. A replaced " +
+			doc: "Enables [TLS](../operate/install.md#create-the-credentials) for both HTTP and the link. All files are in PEM format. A replaced " +
 				"certificate or key takes effect without a reload.",
 			read: r.only(
 				attribute{name: "cert_file", required: true, set: nameOf(&a.TLS.CertFile),
@@ -252,6 +245,7 @@ func (r *agentReader) finish(body hcl.Body) {
 		r.diags = append(r.diags, fault("node_tokens", body.MissingItemRange(), "Missing node authentication",
 			"With auth.node_tokens = false, nodes need client certificates: set tls.node_ca_file to the CA that signs them."))
 	}
+	r.requireAuth(body)
 	a.HTTP.Advertise = cmp.Or(a.HTTP.Advertise, a.HTTP.Address)
 	a.Link.Advertise = cmp.Or(a.Link.Advertise, a.Link.Address)
 	a.Rules.Levels, a.Rules.Require = a.Topology.AllLevels(), cmp.Or(a.Rules.Require, gang.LevelDatacenter)

@@ -22,7 +22,7 @@ func (r *agentReader) nomadLogin(b *hcl.Block) {
 			doc: "Gives a gangd role to the Nomad tokens that match. Set exactly one of `nomad_policy`, `nomad_role` and `management`. " +
 				"The first matching block applies, and a valid token that matches none gets status 403."})
 	if r.agent.Auth.OperatorTokenFile == "" {
-		r.diags = append(r.diags, fault("nomad_login", b.DefRange, "Missing auth block", "nomad_login has no effect while authentication is disabled: add an auth block."))
+		r.diags = append(r.diags, fault("nomad_login", b.DefRange, "Missing auth block", "nomad_login has no effect while authentication is disabled: set auth.operator_token_file."))
 	}
 }
 

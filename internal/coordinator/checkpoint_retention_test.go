@@ -112,6 +112,10 @@ func TestResumeFrom_AnotherTemplateNeedsAUser(t *testing.T) {
 	if !w.refusesResume(spec) {
 		t.Error("root loads a checkpoint of another template")
 	}
+	asService := msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{"other": {RunAsService: true}}}
+	if _, err := w.core.admission.accept(asService); !isRefusal(err, "resume_from") {
+		t.Errorf("the service user loads a checkpoint of another template: %v", err)
+	}
 	for _, template := range []msg.Template{{RunAsTenant: true}, {User: "nobody"}, {User: "root"}} {
 		request := msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{"other": template}}
 		if _, err := w.core.admission.accept(request); err != nil {

@@ -38,7 +38,9 @@ type Config struct {
 // A process should open only one, because each has its own pool of up to maxConnections.
 type Client struct {
 	api *api.Client
-	log hclog.Logger
+	// anonymous has no credentials.
+	anonymous *api.Client
+	log       hclog.Logger
 	// driver runs the templates' tasks; tests have another.
 	driver string
 	// namespace is that of templates and lanes.
@@ -73,6 +75,9 @@ func Open(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("open Nomad at %s: %w", conf.Address, err)
 	}
 	c := &Client{api: client, log: cfg.Log, driver: Driver, namespace: cmp.Or(conf.Namespace, api.DefaultNamespace)}
+	if c.anonymous, err = openAnonymous(conf); err != nil {
+		return nil, fmt.Errorf("open Nomad at %s: %w", conf.Address, err)
+	}
 	c.pool, c.agentURL, c.reconcileEvery = cfg.NodePool, cfg.AgentURL, reconcileInterval
 	if c.log == nil {
 		c.log = hclog.NewNullLogger()
@@ -83,7 +88,7 @@ func Open(cfg Config) (*Client, error) {
 // Uncached returns a client that shares c's connections, but not its caches or its log.
 func (c *Client) Uncached() *Client {
 	return &Client{
-		api: c.api, log: hclog.NewNullLogger(), driver: c.driver, namespace: c.namespace,
+		api: c.api, anonymous: c.anonymous, log: hclog.NewNullLogger(), driver: c.driver, namespace: c.namespace,
 		pool: c.pool, agentURL: c.agentURL, reconcileEvery: c.reconcileEvery,
 	}
 }

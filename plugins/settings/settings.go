@@ -55,7 +55,7 @@ var common = []Setting{
 	{Name: "consul_token", Type: schema.String, Implied: "`CONSUL_HTTP_TOKEN`",
 		Doc: "The Consul ACL token for discovery."},
 	{Name: "gangd_token_file", Type: schema.String,
-		Doc: "A file that holds the [node's token](../operate/security.md#connect-the-nodes). It must belong to root, and have " +
+		Doc: "A file that holds the [node's token](../operate/install.md#connect-the-gpu-nodes). It must belong to root, and have " +
 			"mode 0600."},
 	{Name: "gangd_ca_file", Type: schema.String,
 		Doc: "The CA that verifies the agents. Without it, neither the link nor transfers of weights between nodes use TLS."},
@@ -115,7 +115,7 @@ var Driver = []Setting{
 		Doc: "Further device files that ranks may open, as patterns such as `/dev/dri/*`."},
 	{Name: "imex_channels", Type: stringList, Implied: "all lanes share channel 0",
 		Doc: "The tenants with an [IMEX channel](isolation.md#multi-node-nvlink) of their own, such as " +
-			"`[\"acme=1\", \"zeta=2\"]`. It applies to templates with `run_as`, and must be the same on all nodes of an NVLink domain."},
+			"`[\"acme=1\", \"zeta=2\"]`. It applies to templates with `run_as = \"tenant\"`, and must be the same on all nodes of an NVLink domain."},
 	{Name: "spot", Type: schema.String,
 		Doc: "Marks a spot node, which takes only gangs with a `checkpoint` block, and names its [source of termination " +
 			"notices](#spot-notices)."},

@@ -1,34 +1,8 @@
 # shellcheck shell=bash
-# The reader comes from install.md: gangd is configured, but not started. Consul and Nomad enforce ACLs.
+# The reader comes from install.md.
 # shellcheck source=/dev/null
 . /mnt/fixtures/host/boot.sh
-CONSUL_HTTP_TOKEN=$(cat /proc/sys/kernel/random/uuid)
-cat >/etc/consul.d/acl.hcl <<END
-acl {
-  enabled        = true
-  default_policy = "deny"
-  tokens {
-    initial_management = "$CONSUL_HTTP_TOKEN"
-    agent              = "$CONSUL_HTTP_TOKEN"
-  }
-}
-END
-echo 'acl { enabled = true }' | tee /etc/nomad.d/acl.hcl >/etc/nomad-server.d/acl.hcl
-start_consul_and_nomad
-configure_gangd
-NOMAD_TOKEN=$(nomad acl bootstrap -t '{{.SecretID}}')
-export CONSUL_HTTP_TOKEN NOMAD_TOKEN
-await global-management consul acl token read -self
-disable_preemption
-
-# The page asks for this edit in words.
-before_connect_the_nodes() {
-	sed -i -E -e 's/# (gangd_token_file|gangd_ca_file|consul_token)/\1/' -e "s/SECRET-ID/$(cat node.consul.token)/" /etc/nomad.d/gangd.hcl
-}
-
-before_check_the_connection() { await_node gpu-01; }
-
-before_give_a_team_access() { nomad job run "$SHARE/jobspecs/jobspec/jobspec.nomad.hcl"; }
+install_cluster
 
 before_log_in_with_nomad_s_tokens() {
 	echo 'namespace "research" { policy = "read" }' | nomad acl policy apply ml-research -

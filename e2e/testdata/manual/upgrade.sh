@@ -2,13 +2,7 @@
 # A gang runs through the page. The "new" package has the same version, since e2e/vm tests an upgrade from the last release.
 # shellcheck source=/dev/null
 . /mnt/fixtures/host/boot.sh
-configure_gangd
-start_consul_and_nomad
-disable_preemption
-systemctl start gangd
-export GANGD_ADDR=http://10.0.0.5:4750
-nomad job run "$SHARE/jobspecs/jobspec/jobspec.nomad.hcl"
-await_node gpu-01
+install_cluster
 gangd run -detach -project= -name train -- sleep infinity
 await running gangd status
 await . pgrep -fx '[^ ]*sleep infinity'

@@ -4,7 +4,13 @@
 set -euo pipefail
 
 chmod 755 /usr/bin/{nomad,consul}
-printf '%s\n' NOMAD_ADDR=http://10.0.2.15:4646 GANGD_ADDR=http://10.0.2.15:4750 >/etc/environment
+cat >/etc/environment <<END
+NOMAD_ADDR=http://10.0.2.15:4646
+GANGD_ADDR=https://10.0.2.15:4750
+GANGD_CACERT=/root/gangd-secrets/ca.pem
+GANGD_TOKEN_FILE=/root/gangd-secrets/operator.token
+CURL_CA_BUNDLE=/root/gangd-secrets/ca.pem
+END
 
 # The VM mounts its own export. With nofail, systemd does not order that mount against remote-fs.target.
 mkdir -p /srv/{export,alloc} /mnt/shared /etc/nfs.conf.d

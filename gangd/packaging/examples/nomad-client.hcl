@@ -20,9 +20,9 @@ client {
 # Both plugins connect to the gangd agents, so give both the same connection settings.
 plugin "gangd-device" {
   config {
-    # With TLS and authentication. Create the token with `gangd token create -node NAME -out FILE`.
-    # gangd_token_file = "/etc/nomad.d/gangd.token"
-    # gangd_ca_file    = "/etc/nomad.d/gangd-ca.pem"
+    # Create the token with `gangd token create -node NAME -out FILE`.
+    gangd_token_file = "/etc/nomad.d/gangd.token"
+    gangd_ca_file    = "/etc/nomad.d/gangd-ca.pem"
 
     # Plugins find the agents through the node's Consul agent, with this token if it enforces ACLs.
     # consul_token = "SECRET-ID"
@@ -34,10 +34,11 @@ plugin "gangd-device" {
 
 plugin "gangd-driver" {
   config {
-    # gangd_token_file = "/etc/nomad.d/gangd.token"
-    # gangd_ca_file    = "/etc/nomad.d/gangd-ca.pem"
-    # consul_token     = "SECRET-ID"
-    # gangd_addrs      = ["10.0.0.5:4751", "10.0.0.6:4751", "10.0.0.7:4751"]
+    gangd_token_file = "/etc/nomad.d/gangd.token"
+    gangd_ca_file    = "/etc/nomad.d/gangd-ca.pem"
+
+    # consul_token = "SECRET-ID"
+    # gangd_addrs  = ["10.0.0.5:4751", "10.0.0.6:4751", "10.0.0.7:4751"]
 
     # For a firewall between nodes: the TCP ports that gangd itself chooses. NCCL, gloo and MPI still use ephemeral ports.
     # port_range = "61000-61099"

@@ -20,16 +20,23 @@ type Isolation struct {
 
 // TemplateAccess says as which user a template runs, and whose code.
 type TemplateAccess struct {
-	// User is empty for root, and for run_as = "tenant".
+	// User is empty for root, and with run_as.
 	User      string
 	Overrides *gang.OverridePolicy
 	Needs     gang.Isolation
+	// InputAsRoot is true if tenants can use it, and it names no user.
+	InputAsRoot bool
 }
 
 // Warnings names the files and processes that tenants' own code can reach.
 func (i Isolation) Warnings() (out []Finding) {
 	for _, name := range slices.Sorted(maps.Keys(i.Templates)) {
-		if t := i.Templates[name]; t.Overrides != nil && t.User != "" {
+		t := i.Templates[name]
+		if t.InputAsRoot {
+			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("template %s parses tenants' inputs as the Nomad client's user, which is normally root", name),
+				Do: `add run_as = "service" to its config, or register the shipped template again; see docs/operate/templates.md#the-service-user`})
+		}
+		if t.Overrides != nil && t.User != "" {
 			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("template %s runs tenants' code as the user %s: %s", name, t.User, i.exposure(name)),
 				Do: `replace its user with run_as = "tenant"; see docs/operate/templates.md#tenant-users`})
 		}

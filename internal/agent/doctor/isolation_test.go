@@ -12,6 +12,7 @@ func TestIsolation_Warnings(t *testing.T) {
 	type templates = map[string]TemplateAccess
 	for want, facts := range map[string]Isolation{
 		"":                      {Templates: templates{"custom": {Overrides: all}, "wan": {User: "wan"}}},
+		"inputs as the Nomad":   {Templates: templates{"old": {InputAsRoot: true}}},
 		"each other's files":    {Templates: templates{"open": {User: "nobody", Overrides: all}}},
 		"gangs of wan":          {Templates: templates{"own": {User: "ml", Overrides: one}, "wan": {User: "ml"}}},
 		"sees all processes":    {Templates: templates{"own": {User: "acme", Overrides: one}}},

@@ -23,7 +23,7 @@ type Access struct {
 func (a Access) Warnings() (out []Finding) {
 	if !a.Authenticated {
 		return []Finding{{Where: "gangd", Problem: "authentication is disabled, so any client can act as any tenant, or as an operator",
-			Do: "add an auth block before tenants share the cluster; see docs/operate/security.md#enable-authentication"}}
+			Do: "enable it before tenants share the cluster; see docs/operate/security.md#secure-a-running-cluster"}}
 	}
 	warn := func(open func(policy.Tenant) bool, problem, do string) {
 		if who := a.tenantsWhere(open); who != "" {
@@ -54,6 +54,12 @@ func (a Access) Warnings() (out []Finding) {
 	warn(func(t policy.Tenant) bool { return submits(t) && t.SubmissionsPerMinute == 0 },
 		"may submit gangs at any rate", "set submissions_per_minute in tenant_defaults")
 	return out
+}
+
+// TakesTenantInput reports whether a tenant can use a template, directly or through a video.
+func (a Access) TakesTenantInput(template string) bool {
+	mayUse := func(t policy.Tenant) bool { return t.Templates.Allows(template) }
+	return slices.Contains(a.VideoTemplates, template) || a.tenantsWhere(mayUse) != ""
 }
 
 // submits reports whether a tenant can submit any gang.

@@ -74,11 +74,12 @@ type Store struct {
 
 	electionFails, mirrorFails atomic.Bool
 
-	client   *api.Client
-	prefix   string
-	identity Identity
-	log      hclog.Logger
-	dial     func(ctx context.Context, network, address string) (net.Conn, error)
+	client    *api.Client
+	anonymous anonymous
+	prefix    string
+	identity  Identity
+	log       hclog.Logger
+	dial      func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Open prepares a Store; it sends nothing yet.
@@ -93,6 +94,7 @@ func Open(cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("open Consul at %s: %w", conf.Address, err)
 	}
 	s := &Store{client: client, prefix: cmp.Or(cfg.Prefix, defaultPrefix), identity: cfg.Identity, log: cfg.Log, dial: dialLeader}
+	s.anonymous = newAnonymous(conf)
 	if strings.HasPrefix(s.prefix, "/") || !strings.HasSuffix(s.prefix, "/") {
 		return nil, fmt.Errorf("open Consul: prefix %q must end with a '/' and not begin with one", s.prefix)
 	}

@@ -49,33 +49,53 @@ sudo() {
 	[[ $* != 'systemctl reload gangd' ]] || await "^$((reloads + 1))$" grep -c 'reloaded the configuration' /run/units/gangd.log
 }
 
+# start_consul_and_nomad starts both with ACLs, and exports their management tokens.
 start_consul_and_nomad() {
+	CONSUL_HTTP_TOKEN=$(cat /proc/sys/kernel/random/uuid)
+	cat >/etc/consul.d/acl.hcl <<END
+acl {
+  enabled        = true
+  default_policy = "deny"
+  tokens {
+    initial_management = "$CONSUL_HTTP_TOKEN"
+    agent              = "$CONSUL_HTTP_TOKEN"
+  }
+}
+END
+	echo 'acl { enabled = true }' | tee /etc/nomad.d/acl.hcl >/etc/nomad-server.d/acl.hcl
 	systemctl start consul nomad-server
 	await 8300 curl -sS http://127.0.0.1:8500/v1/status/leader
 	await 4647 curl -sS "$NOMAD_ADDR/v1/status/leader"
 	systemctl start nomad
 	await 'node registration complete' cat /run/units/nomad.log
+	NOMAD_TOKEN=$(nomad acl bootstrap -t '{{.SecretID}}')
+	export CONSUL_HTTP_TOKEN NOMAD_TOKEN
+	await global-management consul acl token read -self
 }
 
 # prepare_node does what install.md asks for in words.
 prepare_node() {
-	sed -i -e '/# meta {/,/# }/s/# //' -e '/^  config {/a nvml = "mock:dgxh100"\nmock_node = "gpu-01"' /etc/nomad.d/gangd.hcl
+	sed -i -e '/# meta {/,/# }/s/# //' -e '/^  config {/a nvml = "mock:dgxh100"\nmock_node = "gpu-01"' \
+		-e "s/# consul_token.*/consul_token = \"$(cat node.consul.token)\"/" /etc/nomad.d/gangd.hcl
 	install -d -m 711 /opt/nomad
 }
 
-# configure_gangd leaves the host as install.md does before "Secure and start the cluster".
-configure_gangd() {
-	systemd-sysusers /usr/lib/sysusers.d/gangd.conf
-	install -D -m 644 -t /etc/gangd.d "$SHARE/examples/policy.hcl"
-	install -m 600 -t /etc/gangd.d "$SHARE/examples/env"
-	sed -n '\,title="/etc/gangd.d/agent.hcl",,/^$/{/ = /p}' /usr/share/doc/gangd/docs/operate/install.md >/etc/gangd.d/agent.hcl
-	install -d -o gangd -g gangd -m 700 /mnt/shared/gangd
-	install -m 600 "$SHARE/examples/nomad-client.hcl" /etc/nomad.d/gangd.hcl
-	prepare_node
+# follow_installation FROM UNTIL runs the blocks of install.md from one heading up to another.
+follow_installation() {
+	eval "$(sed -n "/^## $1/,/^## $2/p" /usr/share/doc/gangd/docs/operate/install.md | awk -F '"' '
+		/^```sh$/       { copying = 1; end = ""; next }
+		/^```hcl title/ { copying = 1; end = "END_OF_BLOCK"; print "cat >" $2 " <<\\" end; next }
+		/^```/          { if (copying) print end; copying = 0 }
+		copying')"
 }
 
-disable_preemption() {
-	nomad operator scheduler set-config -preempt-system-scheduler=false
+# install_cluster leaves the host, and the shell, as install.md does before "Verify".
+install_cluster() {
+	start_consul_and_nomad
+	follow_installation 'Install gangd' 'Load the plugins'
+	prepare_node
+	follow_installation 'Load the plugins' Verify
+	await_node gpu-01
 }
 
 # await_node NAME waits until the node is ready, and has reported its GPUs.

@@ -1,0 +1,28 @@
+package doctor
+
+import "fmt"
+
+const aclGuide = "see docs/operate/install.md#consul-and-nomad-acls"
+
+// Anonymous is what a client without credentials can do. That includes tenants' jobs, which share the nodes' network.
+type Anonymous struct {
+	// ReadsConsul is true if it can read gangd's state.
+	ReadsConsul bool
+	// NomadNamespace is one in which it can run a job, or empty.
+	NomadNamespace string
+}
+
+// Warnings names the services through which a client can bypass gangd's authentication.
+func (a Anonymous) Warnings() (out []Finding) {
+	if a.ReadsConsul {
+		out = append(out, Finding{Where: "consul",
+			Problem: "a client without a token can read gangd's state, including tenants' prompts and secrets",
+			Do:      `enable ACLs with default_policy = "deny", and give neither the anonymous nor the agents' default token access to gangd's keys; ` + aclGuide})
+	}
+	if a.NomadNamespace != "" {
+		out = append(out, Finding{Where: "nomad",
+			Problem: fmt.Sprintf("a client without a token can run a job in the namespace %s", a.NomadNamespace),
+			Do:      "enable ACLs, and remove submit-job from the policy named anonymous; " + aclGuide})
+	}
+	return out
+}

@@ -1,0 +1,47 @@
+package consul
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"github.com/hashicorp/consul/api"
+)
+
+// anonymousKey is among the gangs' records, but never exists. Consul checks the permission first.
+const anonymousKey = "gangs/.doctor"
+
+// anonymous sends requests without a token or client certificate. Consul's own client cannot,
+// because it takes both from the environment.
+type anonymous struct {
+	client *http.Client
+	kv     url.URL
+}
+
+// newAnonymous needs a configuration that api.NewClient has completed.
+func newAnonymous(conf *api.Config) anonymous {
+	transport := conf.Transport.Clone()
+	transport.DisableKeepAlives = true
+	if transport.TLSClientConfig != nil {
+		transport.TLSClientConfig.Certificates = nil
+	}
+	return anonymous{
+		client: &http.Client{Transport: transport, Timeout: requestTimeout},
+		kv:     url.URL{Scheme: conf.Scheme, Host: conf.Address, Path: conf.PathPrefix + "/v1/kv"},
+	}
+}
+
+// AnonymousCanRead reports whether Consul lets a client without a token or certificate read gangd's
+// state. It is false if the request fails, which is how mutual TLS refuses such a client.
+func (s *Store) AnonymousCanRead(ctx context.Context) bool {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.anonymous.kv.JoinPath(s.prefix, anonymousKey).String(), nil)
+	if err != nil {
+		return false
+	}
+	response, err := s.anonymous.client.Do(request)
+	if err != nil {
+		return false
+	}
+	defer response.Body.Close()
+	return response.Header.Get("X-Consul-Index") != "" // only the result of a read has it, also if that is 404
+}
