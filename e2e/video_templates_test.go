@@ -16,7 +16,7 @@ import (
 const slowToStop = "steps = 100000\nqueued_seconds = 4\n"
 
 // ownUser is the variable with which a shipped template can use the checkout and the test's private directories.
-func ownUser(t *testing.T) string {
+func ownUser(t testing.TB) string {
 	current, err := osuser.Current()
 	must(t, err)
 	return "user=" + current.Username
