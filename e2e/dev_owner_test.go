@@ -37,6 +37,14 @@ func TestCoreDevWithSudo(t *testing.T) {
 	i.run(i.asUser("gangd", "run", "-project=", "-name", "long", "-checkpoint", "-detach", "--", "sh", "-c", saves))
 	i.awaitLog("long", "waiting")
 	i.checkOnlyTheOwnerIsAdmitted(banner)
+	if report := i.run(i.asUser("gangd", "doctor")); strings.Contains(report, "tenant") || strings.Contains(report, "token") {
+		t.Errorf("doctor warns the owner of a private cluster:\n%s", report)
+	}
+	i.run(i.asUser("gangd", "token", "create", "-tenant", "colleague"))
+	(&testCluster{t: t}).eventually(patience, "doctor asks for limits", func() string {
+		report := i.run(i.asUser("gangd", "doctor"))
+		return missingUnless(strings.Contains(report, "every tenant may"), "it says %s", report)
+	})
 
 	must(t, syscall.Kill(-dev.Process.Pid, syscall.SIGINT))
 	must(t, dev.Wait())

@@ -18,3 +18,9 @@ func accessOf(cfg *config.Agent) doctor.Access {
 	}
 	return access
 }
+
+// admitsOthers reports whether an agent serves other hosts, or users without a token of its own.
+func admitsOthers(cfg *config.Agent) bool {
+	setting, _ := cfg.NetworkAddress()
+	return setting != "" || len(cfg.NomadLogin.Mappings) > 0
+}

@@ -50,6 +50,8 @@ type checkup struct {
 	nomad  *nomad.Client
 	blobs  *blob.Store // nil where it cannot be opened
 	facts  doctor.Facts
+	// private means that only operators on this host can submit, as on a development cluster. Tenants' limits then protect nobody.
+	private bool
 	// liveLanes run on the nodes of the configured pool.
 	liveLanes []gang.LaneID
 	templates map[string]doctor.TemplateAccess
@@ -86,7 +88,10 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 		go func() { decoder <- media.SelfTest(ctx) }()
 	}
 	c.look(ctx)
-	report := doctor.Report{Findings: doctor.Examine(c.facts), Warnings: accessOf(cfg).Warnings()}
+	report := doctor.Report{Findings: doctor.Examine(c.facts)}
+	if !c.private {
+		report.Warnings = accessOf(cfg).Warnings()
+	}
 	isolation := doctor.Isolation{Templates: c.templates, Nodes: c.facts.Nomad.Nodes, PublicBlobDir: c.publicBlobDir}
 	report.Warnings = slices.Concat(c.skipped, c.anonymous.Warnings(), report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
 	report.Findings = slices.Concat(report.Findings, isolation.Findings(), checkModeration(cfg.Videos), c.classifier)
@@ -116,6 +121,7 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 // checkUp implements api.Doctor.
 func (a *agent) checkUp(ctx context.Context, fix bool) (doctor.Report, error) {
 	c := &checkup{cfg: a.reloader.config().Agent, loop: a.loop, consul: a.store, nomad: a.nomad.Uncached(), blobs: a.blobs}
+	c.private = a.guards.gate != nil && !a.guards.gate.AdmitsTenants() && !admitsOthers(c.cfg)
 	if a.videos != nil {
 		c.video, c.decoders, c.validation = a.videos.Video, a.link.Decoders(), a.videos.Validation()
 	}

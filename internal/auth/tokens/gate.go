@@ -6,6 +6,7 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -41,6 +42,8 @@ type Gate struct {
 	mu     sync.Mutex
 	table  auth.Table
 	loaded bool
+	// tenants is true if a tenant has a token.
+	tenants bool
 	// changed is closed and replaced when table changes.
 	changed  chan struct{}
 	waiting  int
@@ -73,10 +76,18 @@ func New(operatorFile string, log hclog.Logger) (*Gate, error) {
 func (g *Gate) Set(records []auth.Record) {
 	g.mu.Lock()
 	g.table, g.loaded = auth.NewTable(records), true
+	g.tenants = slices.ContainsFunc(records, func(r auth.Record) bool { return r.Role == auth.Tenant })
 	close(g.changed)
 	g.changed = make(chan struct{})
 	g.mu.Unlock()
 	g.sendAway()
+}
+
+// AdmitsTenants reports whether any tenant has a token.
+func (g *Gate) AdmitsTenants() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.tenants
 }
 
 // Run ends what was opened with tokens that expire, until ctx ends.
