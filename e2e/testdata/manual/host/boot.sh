@@ -39,7 +39,6 @@ install -D -m 644 -t /etc/nomad.d /mnt/fixtures/host/nomad.hcl
 install -D -m 644 -t /etc/nomad-server.d /mnt/fixtures/host/nomad-server.hcl
 mkdir /run/units
 export PATH=/usr/local/bin:/usr/bin:/usr/sbin:/bin:/sbin TMPDIR=/tmp NOMAD_ADDR=http://10.0.0.2:4646
-SHARE=/usr/share/gangd
 
 # A reader is slower than a reload, but the page's next command is not.
 sudo() {
