@@ -43,7 +43,7 @@ func (q viewerQueue) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status,
 }
 
 // withoutContent removes the parts of a specification that can hold prompts or secrets, or name a private image.
-// It also removes the runner's own warnings.
+// It also removes the messages that can name a tenant's files or quote its runner.
 func withoutContent(g gang.Status) gang.Status {
 	if g.Spec != nil {
 		spec := *g.Spec // shared with the coordinator
@@ -51,17 +51,28 @@ func withoutContent(g gang.Status) gang.Status {
 		spec.Pins, spec.ImageWarning = spec.Pins.Public(), ""
 		g.Spec = &spec
 	}
-	if g.OutputWarning != "" {
-		g.OutputWarning = hiddenFromViewers
-	}
+	g.OutputWarning = hide(g.OutputWarning)
+	g.CheckpointError = hide(g.CheckpointError)
+	g.CheckpointWarning = hide(g.CheckpointWarning)
+	g.StopError = hide(g.StopError)
+	g.Outputs = viewAll(g.Outputs, func(o gang.Output) gang.Output {
+		o.Warning = hide(o.Warning)
+		return o
+	})
 	g.Notices = viewAll(g.Notices, func(n gang.Notice) gang.Notice {
-		n.Message = hiddenFromViewers
+		n.Message = hide(n.Message)
 		return n
 	})
 	return g
 }
 
-const hiddenFromViewers = "the runner's message is not shown to viewers"
+// hide shows only whether there is a message.
+func hide(message string) string {
+	if message == "" {
+		return ""
+	}
+	return "the message is not shown to viewers"
+}
 
 // viewerResponse removes what reasons quote from a gang's log. It filters whole responses, because a gang's
 // reason is copied into those of waits, nodes, quarantines, models and conditions. Handlers write each JSON

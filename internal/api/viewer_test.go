@@ -20,7 +20,7 @@ func (a *guardedAgent) viewer() string {
 func TestViewerCannotWriteOrReadContent(t *testing.T) {
 	a := newGuardedWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
 	secret := a.viewer()
-	private := regexp.MustCompile(`^/v1/(videos|webhooks|tokens|doctor)|/(logs|failure|artifact|thumbnail|exec|forward)$`)
+	private := regexp.MustCompile(`^/v1/(videos|webhooks|tokens|doctor)|/(logs|failure|artifact|thumbnail|exec|forward|output|partial-output|content)$`)
 	for _, rt := range a.server.table {
 		if rt.Method == http.MethodGet && !private.MatchString(rt.Path) {
 			continue
@@ -72,9 +72,13 @@ func TestViewerSeesNoQuotedOutput(t *testing.T) {
 	g := &a.gangs[0]
 	g.State = gang.Failed
 	g.Why = why
-	g.Attempts = []gang.Attempt{{N: 1, Why: "rank 0: internal: private"}}
+	g.Attempts = []gang.Attempt{{N: 1, Why: "rank 0: c10::Error: private"}}
 	g.SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: "backing off: " + why})
 	g.OutputWarning = "private"
+	g.CheckpointError = "private"
+	g.CheckpointWarning = "private"
+	g.StopError = "private"
+	g.Outputs = []gang.Output{{Warning: "private"}}
 	g.Notices = []gang.Notice{{Message: "private"}}
 	a.watch = make(chan gang.Status, 1)
 	a.watch <- *g
@@ -87,7 +91,7 @@ func TestViewerSeesNoQuotedOutput(t *testing.T) {
 			t.Errorf("%s: %s", path, body)
 		}
 	}
-	if _, body := a.call(t, a.acme, "GET", own, ""); strings.Count(body, "private") != 6 {
+	if _, body := a.call(t, a.acme, "GET", own, ""); strings.Count(body, "private") != 10 {
 		t.Errorf("the owner sees %s", body)
 	}
 }

@@ -268,11 +268,11 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 	if in.Class != msg.ClassPeerLost && !in.Refusal && l.Run() == in.Run {
 		c.lanes.Retire(l)
 	}
-	why := fmt.Sprintf("rank %d: %s", in.Rank, gang.RankErrorText(in.Class, in.Message))
-	if in.Class == gang.ClassExit && in.ExitCode != 0 {
-		c.programFailed(l, in.Run, why, in.ExitCode)
+	if in.Class == gang.ClassExit && in.ExitCode != 0 { // only a keeper sets the code, so the message is its own
+		c.programFailed(l, in.Run, fmt.Sprintf("rank %d: %s", in.Rank, in.Message), in.ExitCode)
 		return
 	}
+	why := fmt.Sprintf("rank %d: %s: %s", in.Rank, in.Class, in.Message)
 	g := c.gangs.OfRun(in.Run)
 	if g == nil || c.gangs.Active(in.Run) == nil && !g.CauseGuessed() {
 		return

@@ -1,43 +1,91 @@
 package gang
 
-import "regexp"
+import (
+	"bytes"
+	"regexp"
+)
 
 // quoteStarts match where a reason begins to quote a program, in the words of every release. The first group is kept.
 // A quotation can contain anything, so all that follows it is removed too. Each pattern begins with a
 // literal, which makes the search fast.
-var quoteStarts = []string{
-	`() \(its last line: `,
-	`(); last output: `,
-	`(rank \d+: [^:("\\]+): `,           // an error's class and message
-	`(rank \d+ failed \([^:("\\]+\)): `, // the same, from a keeper
-	`(…)`,                               // the elided middle of a long reason may have held one of the others
+var quoteStarts = []*regexp.Regexp{
+	regexp.MustCompile(`() \(its last line: `),
+	regexp.MustCompile(`(); last output: `),
+	regexp.MustCompile(`(?s)(rank \d+: .*?): `),           // an error's class, which can be any text, and its message
+	regexp.MustCompile(`(?s)(rank \d+ failed \(.*?\)): `), // the same, from a keeper
+	regexp.MustCompile(`(checkpoint at step \d+ .*?): `),  // the errors of restores and saves name files
+	regexp.MustCompile(`(failed to save step \d+): `),
+	regexp.MustCompile(`(member \d+ on \S+): `), // so do those of downloads
 }
 
-var (
-	textQuotes = compileQuotes(`(?s:.*)`)
-	jsonQuotes = compileQuotes(`(?:[^"\\]|\\.)*`)
+const (
+	// quoteElision replaces the middle of a long reason that has a quotation, whose start may be lost with it.
+	// Releases up to 0.5 used it in every long reason.
+	quoteElision = "…"
+	// minElisionOffset is the fewest bytes before an elision in a stored reason: 250, less a split character.
+	// An earlier "…" is ordinary text.
+	minElisionOffset = 247
 )
 
-func compileQuotes(rest string) []*regexp.Regexp {
-	var quotes []*regexp.Regexp
-	for _, start := range quoteStarts {
-		quotes = append(quotes, regexp.MustCompile(start+rest))
+// ElisionMark returns the three bytes that replace the middle of a long reason, so that WithoutQuotes still works.
+func ElisionMark(reason string) string {
+	if WithoutQuotes(reason) != reason {
+		return quoteElision
 	}
-	return quotes
+	return "..."
 }
 
 // WithoutQuotes returns a reason for readers who may not read logs. It removes the program's lines and the
 // messages of its errors: of "rank 0: exited with code 1 (its last line: KeyError)", the parenthesis.
-func WithoutQuotes(reason string) string {
-	return string(removeQuotes(textQuotes, []byte(reason)))
-}
+func WithoutQuotes(reason string) string { return string(beforeQuotes([]byte(reason))) }
 
 // JSONWithoutQuotes applies WithoutQuotes to every string in a JSON document that does not escape "…".
-func JSONWithoutQuotes(document []byte) []byte { return removeQuotes(jsonQuotes, document) }
-
-func removeQuotes(quotes []*regexp.Regexp, text []byte) []byte {
-	for _, quote := range quotes {
-		text = quote.ReplaceAll(text, []byte("$1"))
+func JSONWithoutQuotes(document []byte) []byte {
+	filtered := make([]byte, 0, len(document))
+	for {
+		before, rest, found := bytes.Cut(document, []byte(`"`))
+		filtered = append(filtered, before...)
+		if !found {
+			return filtered
+		}
+		end := jsonStringEnd(rest)
+		filtered = append(filtered, '"')
+		filtered = append(filtered, beforeQuotes(rest[:end])...)
+		if end == len(rest) {
+			return filtered
+		}
+		filtered = append(filtered, '"')
+		document = rest[end+1:]
 	}
-	return text
+}
+
+// jsonStringEnd returns the index of the first quotation mark that is not escaped, or the length of text.
+func jsonStringEnd(text []byte) int {
+	for i := 0; i < len(text); i++ {
+		switch text[i] {
+		case '\\':
+			i++
+		case '"':
+			return i
+		}
+	}
+	return len(text)
+}
+
+func beforeQuotes(text []byte) []byte {
+	if len(text) > minElisionOffset {
+		if i := bytes.Index(text[minElisionOffset:], []byte(quoteElision)); i >= 0 {
+			text = text[:minElisionOffset+i+len(quoteElision)]
+		}
+	}
+	if !bytes.Contains(text, []byte(": ")) { // most strings of a document
+		return text
+	}
+	end := len(text)
+	for _, start := range quoteStarts {
+		if match := start.FindSubmatchIndex(text); match != nil {
+			end = min(end, match[3])
+		}
+	}
+	return text[:end]
 }

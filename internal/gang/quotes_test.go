@@ -3,19 +3,27 @@ package gang
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
 )
 
 func TestWithoutQuotes_RemovesWhateverTheProgramPrinted(t *testing.T) {
+	storedHead := strings.Repeat("a", 247) + "…" // as release 0.5 shortened a reason
 	reasons := [][2]string{
 		{"rank 0: exited with code 1 (its last line: %s); retries exhausted", "rank 0: exited with code 1"},
 		{"rank 3 on n1 exited unexpectedly: killed by signal 6 (its last line: %s)", "rank 3 on n1 exited unexpectedly: killed by signal 6"},
 		{"backing off until 10:00:00: rank 12: internal: %s", "backing off until 10:00:00: rank 12: internal"},
 		{"lane on n1 closed: rank 0 failed (bad_model): %s", "lane on n1 closed: rank 0 failed (bad_model)"},
 		{"no progress from any rank for 30s (step_timeout); last output: rank 9: %q", "no progress from any rank for 30s (step_timeout)"},
-		{"member 0 on n1 was lost: ra…%s", "member 0 on n1 was lost: ra…"},
+		{"rank 0: c10::Error: %s", "rank 0: c10::Error"},
+		{`rank 0: Error("a"): %s`, `rank 0: Error("a")`},
+		{`rank 0 failed (c10::Error("a")): %s`, `rank 0 failed (c10::Error("a"))`},
+		{"checkpoint at step 4 is unusable, resuming from step 2: %s", "checkpoint at step 4 is unusable, resuming from step 2"},
+		{"Gang g attempt 1: failed to save step 4: %s", "Gang g attempt 1: failed to save step 4"},
+		{"checkpoint download failed: member 0 on n1: %s", "checkpoint download failed: member 0 on n1"},
+		{storedHead + "%s", storedHead},
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		reason := rapid.SampledFrom(reasons).Draw(t, "reason")
@@ -35,6 +43,7 @@ func TestWithoutQuotes_RemovesWhateverTheProgramPrinted(t *testing.T) {
 func TestWithoutQuotes_KeepsOtherReasons(t *testing.T) {
 	for _, reason := range []string{
 		"",
+		"PSU swap… ticket 4711",
 		"rank 0: exited with code 1; retries exhausted after attempt 2 (infra_retries = 1)",
 		"rank 0 on n1 exited unexpectedly: OOM-killed: increase the memory",
 		"member 1 on n2 was lost: no heartbeat for 30s",

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 const (
@@ -18,11 +20,10 @@ func Clip(s string) string { return Elide(s, maxWhy) }
 
 // Elide keeps at most limit bytes from the two ends of s.
 func Elide(s string, limit int) string {
-	const mark = "…"
-	if len(s) <= limit+len(mark) {
+	if len(s) <= limit+len("...") {
 		return s
 	}
-	return strings.ToValidUTF8(s[:limit/2]+mark+s[len(s)-limit/2:], "")
+	return strings.ToValidUTF8(s[:limit/2]+gang.ElisionMark(s)+s[len(s)-limit/2:], "")
 }
 
 func SortedKeys[K ~string, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }

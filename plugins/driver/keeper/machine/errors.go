@@ -46,9 +46,10 @@ func nodeErrorClass(err error) string {
 	return ""
 }
 
-// runnerClass renames the classes that are reserved for the keeper, because they spend no retry.
+// runnerClass renames the classes that are reserved for the keeper. They spend no retry, or their message is shown to viewers.
 func runnerClass(class string) string {
-	if class == weights.ErrorClass || class == gang.ClassGPUsNotFree || class == gang.ClassMountHung {
+	switch class {
+	case weights.ErrorClass, gang.ClassGPUsNotFree, gang.ClassMountHung, gang.ClassExit:
 		return "runner_" + class
 	}
 	return class
