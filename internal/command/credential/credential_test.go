@@ -29,7 +29,10 @@ func encode(kind string, content []byte, headers map[string]string) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: content, Headers: headers}))
 }
 
-var ownToken = strings.Repeat("5f", 32)
+var (
+	ownToken  = strings.Repeat("5f", 32)
+	madeUpKey = strings.Repeat("0a", 20)
+)
 
 func isFound(name, content string) bool {
 	finder := NewFinder([]string{"", "any", ownToken}, func(string) bool { return false })
@@ -41,7 +44,8 @@ func TestExamine_WellKnownNames(t *testing.T) {
 	for _, name := range strings.Fields(`.env app/.env.local .env.production .env~ .ENV .envrc .netrc _netrc .ssh/id_ed25519 .ssh/work
 		backup/.aws/credentials .aws/sso/cache/a.json .gnupg/secring .kube/config .docker/config.json .git-credentials .pypirc .pgpass
 		.config/gcloud/credentials.db .config/gh/hosts.yml .cache/huggingface/token .vault-token .kaggle/kaggle.json id_rsa client.p12
-		team.token node.consul.token ca.key hf_token.txt api_key.txt`) {
+		team.token node.consul.token ca.key hf_token.txt api_key.txt secret.txt password.txt
+		kubeconfig .databrickscfg .modal.toml terraform.tfstate terraform.tfstate.backup`) {
 		if !isFound(name, "made-up\n") {
 			t.Errorf("%s was not found", name)
 		}
@@ -70,6 +74,24 @@ func TestExamine_Content(t *testing.T) {
 		"credentials":             "[default]\naws_secret_access_key = madeUpValue\n",
 		"secrets.yaml":            `password: "made-up"`,
 		".npmrc":                  "//registry.example/:_authToken=made-up",
+
+		"wandb_key.txt":   madeUpKey + "\n",
+		"openai_key":      "sk-" + madeUpKey,
+		"db_password.txt": "S3cr!t",
+		"secrets.sh":      "export HF_TOKEN=hf_" + madeUpKey,
+		"client_secret_1.apps.googleusercontent.com.json": `{"client_secret":"made-up"}`,
+
+		"secrets.txt":     "wandb_key: " + madeUpKey,
+		"aws_credentials": "aws_secret_access_key=" + madeUpKey,
+		"db-secrets.yaml": "db:\n  password: made-up",
+		"token.json":      `{"scopes":[],"token":"ya29.made-up"}`,
+		"clearml.conf":    `api { credentials {"secret_key": "made-up"} }`,
+		"prod.env":        "WANDB_KEY=" + madeUpKey,
+		"url.env":         "DATABASE_URL=postgres://u:pw@db/runs",
+		"db.env":          "DB_PASSWORD=S3cr!t-long",
+		"dist.env":        "HF_TOKEN=hf_" + madeUpKey,
+		"dist_train.env":  "HF_TOKEN=hf_" + madeUpKey,
+		".env_setup.sh":   "module load cuda\nexport HF_TOKEN=hf_" + madeUpKey,
 	} {
 		wide, _ := utf16.String(content)
 		for form, saved := range map[string]string{"plain": content, "BOM and CRLF": "\ufeff" + strings.ReplaceAll(content, "\n", "\r\n"), "UTF-16": wide} {
@@ -113,9 +135,27 @@ func TestExamine_AcceptsCorrectProjects(t *testing.T) {
 		"parse.py":            `BEGIN = "` + header + `"` + "\nEND = \"" + footer + `"`,
 		"README.md":           "Any token works, such as any:\n" + header + "\nMIIEvQIBADANBgkqhkiG9w0BAQEFAASC...\n" + footer,
 
+		".env":                    "\n",
+		".env.dist":               "HF_TOKEN=made-up",
+		".env_setup.sh":           "module load cuda",
+		".env.yml":                "name: train\ndependencies:\n  - python=3.12",
+		"tokens.txt":              "hello",
+		"special_tokens_map.json": `{"pad_token": "padding"}`,
+		"added_tokens.json":       `{"bos_token": "<|begin_of_text|>"}`,
+		"token.json":              `{"eos_token":"endoftext","token":12,"tokens":13}`,
+		"token_classification.py": "token = tokens_of_line[0]",
+		"keypoints.json":          `{"key": "left_shoulder_of_the_player"}`,
+		"answer_key.txt":          strings.Repeat("ABCD", 10),
+		"client_secret_flow.go":   "secret = options.Value",
+		"sort_key.txt":            "timestamp",
+		"credentials.py":          `password = os.environ["PASSWORD"]`,
+		"secrets.sh":              "export HF_TOKEN=$HF_TOKEN\nexport API_KEY=$(cat ~/key)\nexport SSH_KEY=/home/first/.ssh/id_ed25519",
+		"hf_token.txt":            "your-token-here",
+		"prod.env":                "HF_TOKEN=your-token-here\nMETRIC_KEY=eval_loss\nDB=postgres://u:${PW}@db:5432/a\nURL=http://host:80/a@b",
+
 		".env/lib/python3.12/site-packages/tornado/test/test.key": s.pem,
 		"conda/lib/python3.11/test/keycert.pem":                   s.pem,
-		"web/node_modules/a/.env":                                 "",
+		"web/node_modules/a/.env":                                 "made-up",
 	} {
 		if isFound(name, content) {
 			t.Errorf("%s was taken for a credential", name)

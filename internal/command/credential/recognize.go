@@ -25,20 +25,22 @@ var privateDirs = []string{".ssh", ".aws", ".gnupg"}
 
 // Patterns for a file's name in lower case.
 var (
-	credentialName = regexp.MustCompile(`^(\.env([._~-].*)?|\.envrc(\..+)?|[._]netrc|\.git-credentials|\.pypirc|\.pgpass|\.s3cfg|\.boto|` +
-		`kaggle\.json|rclone\.conf|application_default_credentials\.json|id_(rsa|dsa|ecdsa|ed25519)(_sk)?|.+\.(p12|pfx))$`)
+	credentialName = regexp.MustCompile(`^(\.envrc(\..+)?|[._]netrc|\.git-credentials|\.pypirc|\.pgpass|\.s3cfg|\.boto|` +
+		`\.databrickscfg|\.modal\.toml|kaggle\.json|rclone\.conf|application_default_credentials\.json|(.*[._-])?kubeconfig(\.ya?ml)?|` +
+		`id_(rsa|dsa|ecdsa|ed25519)(_sk)?|.+\.(p12|pfx|tfstate|tfstate\.backup))$`)
+	dotenvName = regexp.MustCompile(`^\.env([._~-].*)?$`)
 	// publicName matches examples, encrypted copies, and the public half of a key pair.
-	publicName = regexp.MustCompile(`(^|[._-])(example|sample|template|dist|defaults|schema|gpg|enc|pub|public|truststore|known_hosts|authorized_keys)($|[._-])`)
-	// These names are also used for other things, such as Keynote presentations, so the content decides.
-	oneSecretName = regexp.MustCompile(`(\.key|(^|[._-])(token|api[_-]?key)(\.txt)?)$`)
-	settingsName  = regexp.MustCompile(`(\.env|^\.npmrc|^\.?(credentials|secrets?|client_secret.*)(\.(json|ya?ml|toml|ini))?)$`)
+	publicName = regexp.MustCompile(`(^|[._-])(example|sample|template|defaults|schema|gpg|enc|pub|public|truststore|known_hosts|authorized_keys)($|[._-])|\.dist$`)
+	// settingsName matches a name, without its formatExtension, that is also used for other things, so the content decides.
+	settingsName = regexp.MustCompile(`(^|[._-])(env|npmrc|clearml|token|(api)?keys?)$|^\.env[._-]|` +
+		`(^|[._-])(secrets?|credentials?|creds|passwords?)([_-][^.]*|\.(local|dev|prod))?$|\.googleusercontent\.com$`)
+	// formatExtension matches the formats of settings. Source code is not among them.
+	formatExtension = regexp.MustCompile(`\.(txt|sh|json|ya?ml|toml|ini|cfg|conf)$`)
 )
 
 // Patterns for content.
 var (
-	oneWord       = regexp.MustCompile(`^[\w+/=.:-]+$`)
-	secretSetting = regexp.MustCompile(`(?i)(token|secret|password|(api|access|secret)_?key)["']?[ \t]*[=:][ \t]*["']?[\w+/-]{7}`)
-	keyFileStart  = regexp.MustCompile(`^` + pemHeader + `\r?\n`)
+	keyFileStart = regexp.MustCompile(`^` + pemHeader + `\r?\n`)
 	// embeddedKey needs a whole key, so it does not match code that parses keys, or an abridged example.
 	// The backslash is for a key in a JSON string. The shortest key, of Ed25519, has 64 characters.
 	embeddedKey = regexp.MustCompile(pemHeader + `(\s+[\w-]+: .*)*[\s\\]+([A-Za-z0-9+/=][\s\\]*){64,}-----END `)
@@ -70,12 +72,15 @@ func kindOf(name string, head, text []byte) string {
 
 func hasCredentialName(name string, text []byte) bool {
 	base := strings.ToLower(path.Base(name))
-	matches := credentialName.MatchString(base) ||
+	if len(text) == 0 || publicName.MatchString(base) {
+		return false
+	}
+	stem := formatExtension.ReplaceAllString(base, "")
+	return credentialName.MatchString(base) ||
+		dotenvName.MatchString(base) && stem == base ||
 		IsInPrivateDir(name) ||
 		slices.ContainsFunc(toolLogins, func(end string) bool { return strings.HasSuffix(name, end) }) ||
-		oneSecretName.MatchString(base) && oneWord.Match(text) ||
-		settingsName.MatchString(base) && secretSetting.Match(text)
-	return matches && !publicName.MatchString(base)
+		settingsName.MatchString(stem) && (isSecret(stem, text) || hasSecretSetting(text))
 }
 
 // IsInPrivateDir reports whether a slash-separated path is, or is below, a directory of credentials such as .ssh.
