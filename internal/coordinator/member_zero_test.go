@@ -53,7 +53,7 @@ func TestStatus_HeadDoneAndWorkerExit(t *testing.T) {
 		return members[0].Done && !members[1].Done
 	})
 	worker := w.keepers[g.Members()[1].Lane]
-	w.tell(msg.KeeperError{Keeper: worker.id(), Run: worker.run, Rank: 8, Class: "exit", Retryable: true, Message: "exited with code 1"})
+	w.tell(msg.KeeperError{Keeper: worker.id(), Run: worker.run, Rank: 8, Class: "exit", Retryable: true, Message: "exited with code 1", ExitCode: 1})
 	if want := "rank 8: exited with code 1"; g.Why() != want {
 		t.Errorf("got %q, want %q", g.Why(), want)
 	}

@@ -9,22 +9,23 @@ import (
 )
 
 func TestPack_FindsUntrackedCredentials(t *testing.T) {
-	const submodule = "mkdir lib p; (cd lib; touch .netrc; repo); cd p; git init -q; git submodule -q add ../lib; "
+	const fill = `fill() { echo made-up | tee "$@"; }; ` // an empty file is no credential
+	const submodule = "mkdir lib p; (cd lib; fill .netrc; repo); cd p; git init -q; git submodule -q add ../lib; "
 	for name, c := range map[string]struct{ script, dir, include, want string }{
-		"no repository":      {script: "mkdir .aws; touch a .env .aws/credentials", want: ".aws/credentials .env"},
-		"ignored":            {script: "touch .env; echo .env >.gitignore"},
-		"tracked":            {script: "mkdir d; touch .env d/.netrc; repo; touch d/.env", want: "d/.env"},
-		"subdirectory":       {script: "mkdir d; touch d/.netrc; repo; touch d/.env", dir: "d", want: ".env"},
-		"submodule":          {script: submodule + "touch lib/.env", dir: "p", want: "lib/.env"},
-		"nested repository":  {script: "mkdir d; cd d; touch .netrc; repo; touch .env", want: "d/.env"},
-		"link has no secret": {script: "mkdir p .ssh; touch .env .ssh/a; ln -s ../.env ../.ssh p", dir: "p"},
-		"included":           {script: "touch .env .netrc", include: ".env", want: ".netrc"},
-		"in included data":   {script: "mkdir d; touch d/.env d/.netrc; echo d >.gitignore", include: "d/.netrc d", want: "d/.env"},
-		"everything":         {script: "touch .env", include: ".", want: ".env"},
-		"included .ssh":      {script: "mkdir .ssh; touch .ssh/{a,b}", include: ".ssh"},
+		"no repository":      {script: "mkdir .aws; fill a .env .aws/credentials", want: ".aws/credentials .env"},
+		"ignored":            {script: "fill .env; echo .env >.gitignore"},
+		"tracked":            {script: "mkdir d; fill .env d/.netrc; repo; fill d/.env", want: "d/.env"},
+		"subdirectory":       {script: "mkdir d; fill d/.netrc; repo; fill d/.env", dir: "d", want: ".env"},
+		"submodule":          {script: submodule + "fill lib/.env", dir: "p", want: "lib/.env"},
+		"nested repository":  {script: "mkdir d; cd d; fill .netrc; repo; fill .env", want: "d/.env"},
+		"link has no secret": {script: "mkdir p .ssh; fill .env .ssh/a; ln -s ../.env ../.ssh p", dir: "p"},
+		"included":           {script: "fill .env .netrc", include: ".env", want: ".netrc"},
+		"in included data":   {script: "mkdir d; fill d/.env d/.netrc; echo d >.gitignore", include: "d/.netrc d", want: "d/.env"},
+		"everything":         {script: "fill .env", include: ".", want: ".env"},
+		"included .ssh":      {script: "mkdir .ssh; fill .ssh/{a,b}", include: ".ssh"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, _ := shell(t, c.script, nil)
+			dir, _ := shell(t, fill+c.script, nil)
 			archive, err := Pack(t.Context(), filepath.Join(dir, c.dir), options(t, t.Logf, strings.Fields(c.include)...))
 			var names []string
 			for _, found := range archive.Credentials {
