@@ -28,10 +28,11 @@ func TestCoreDevWithSudo(t *testing.T) {
 	sudo.asRoot = true
 	sudo.env = []string{"HOME=" + t.TempDir(), fmt.Sprint("SUDO_UID=", nobodyID)}
 	dataDir := filepath.Join(t.TempDir(), "my data")
+	sudo.shell = "umask 077" // sudo keeps its caller's
 	dev, banner := sudo.startDev("-nodes", "1", "-data-dir", dataDir)
 
 	i.run(i.asUser("gangd", "run", "-project=", "-name", "done", "--", "sh", "-c", "echo weights >model.pt"))
-	i.run(i.withTokens("nomad", "namespace", "apply", "mine"))
+	i.run(i.withTokens("nomad", "job", "run", "-var", "park_mib=64", "../usr/share/gangd/jobspecs/ddim/ddim.nomad.hcl"))
 	const saves = `cd "$GANGD_CHECKPOINT_DIR"; if [ -e step ]; then echo resumed; exit; fi
 		trap 'echo 1 >step; exit' TERM USR1; echo waiting; while sleep 0.1; do :; done`
 	i.run(i.asUser("gangd", "run", "-project=", "-name", "long", "-checkpoint", "-detach", "--", "sh", "-c", saves))
@@ -46,12 +47,18 @@ func TestCoreDevWithSudo(t *testing.T) {
 		return missingUnless(strings.Contains(report, "every tenant may"), "it says %s", report)
 	})
 
+	earlier := i.credentials()
 	must(t, syscall.Kill(-dev.Process.Pid, syscall.SIGINT))
 	must(t, dev.Wait())
 	dev, _ = sudo.startDev("-nodes", "1", "-data-dir", dataDir)
 	i.run(i.asUser("gangd", "download", "done", "results"))
 	wantOutput(t, i.run(i.asUser("cat", "results/model.pt")), "weights")
-	wantOutput(t, i.run(i.withTokens("nomad", "namespace", "list")), "mine")
+	wantOutput(t, i.run(i.withTokens("nomad", "job", "inspect", "ddim")), "64MiB")
+	for _, command := range []string{"gangd nodes", "nomad node status", "consul kv get gangd/epoch"} {
+		if out, err := i.asUser("sh", "-c", earlier.Exports()+command).CombinedOutput(); err == nil {
+			t.Errorf("%s accepts a token of the earlier run:\n%s", command, out)
+		}
+	}
 	i.awaitLog("long", "resumed")
 	must(t, dev.Process.Signal(syscall.SIGTERM))
 	must(t, dev.Wait())

@@ -77,6 +77,8 @@ type installation struct {
 	env []string
 	// asRoot makes the user root, instead of nobody.
 	asRoot bool
+	// shell is run before gangd dev, in the same process.
+	shell string
 }
 
 func newInstallation(t *testing.T, port int) *installation {
@@ -172,7 +174,7 @@ func (i *installation) startDev(flags ...string) (*exec.Cmd, string) {
 	log, err := os.Create(i.dir + "/dev.log")
 	must(i.t, err)
 	defer log.Close()
-	dev := i.asUser(append([]string{"gangd", "dev", "-base-port", fmt.Sprint(i.port)}, flags...)...)
+	dev := i.asUser(append([]string{"sh", "-c", i.shell + "\nexec \"$@\"", "sh", "gangd", "dev", "-base-port", fmt.Sprint(i.port)}, flags...)...)
 	dev.Stdout, dev.Stderr = log, log
 	// Settings for another cluster must not reach this one.
 	dev.Env = append(dev.Env, "NOMAD_NAMESPACE=other", "NOMAD_REGION=other", "CONSUL_HTTP_SSL=true")

@@ -97,7 +97,7 @@ func runCommands(t *testing.T, c *testCluster) {
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
 	user := c.tenant("run-user")
 	files := fstest.MapFS{
-		"show.sh": {Data: []byte(`printf '<%s>\n' "$@" "$PLAIN" "$TOKEN"; echo remark >&2; echo weights >model.pt; echo state >"${GANGD_CHECKPOINT_DIR:-.}/last.ckpt"`)},
+		"show.sh": {Data: []byte(`printf '<%s>\n' "$@" "$PLAIN"; echo "$TOKEN" >secret.out; echo remark >&2; echo weights >model.pt; echo state >"${GANGD_CHECKPOINT_DIR:-.}/last.ckpt"`)},
 	}
 	for _, story := range []struct {
 		name string
@@ -126,13 +126,14 @@ func (e engineer) passesArguments() {
 
 	local := exec.Command("sh", append([]string{"show.sh"}, args...)...)
 	local.Dir = e.project
-	local.Env = []string{"PLAIN=${RANK}", "TOKEN=${RANK} is secret"}
+	local.Env = []string{"PLAIN=${RANK}"}
 	want, err := local.Output()
 	must(e.t, err)
 	if stdout != string(want) {
 		e.t.Errorf("the gang printed\n%s\nand a local run\n%s", stdout, want)
 	}
 	wantOutput(e.t, stderr, "\nremark\n", "==> show-")
+	wantOutput(e.t, e.readFile(results, "secret.out"), "${RANK} is secret\n")
 	wantOutput(e.t, e.readFile(results, "model.pt"), "weights")
 	wantOutput(e.t, e.readFile(results, "checkpoint/last.ckpt"), "state")
 	if lower := strings.ToLower(stderr); strings.Contains(lower, "warning") || strings.Contains(lower, "note:") {

@@ -17,7 +17,7 @@ func devCommand(t *terminal) *command {
 	flags.IntVar(&o.Nodes, "nodes", devcluster.DefaultNodes, "Simulate `N` nodes with 8 GPUs each.")
 	flags.BoolVar(&o.RealGPUs, "real-gpus", false, "Start one node with this machine's NVIDIA GPUs, instead of simulated nodes. Each\nGPU comes with an equal part of 75% of the machine's CPU and memory.")
 	flags.IntVar(&o.Ports.Base, "base-port", devcluster.DefaultBasePort, "The first `PORT` of the cluster's range of 200. gangd listens on PORT+150.")
-	flags.StringVar(&o.DataDir, "data-dir", "", "Keep gangs, results, templates and tokens in `DIR` across restarts. With -real-gpus,\nthe default is ~/.local/state/gangd/dev, or /var/lib/gangd-dev/UID under sudo, and\n-data-dir= keeps nothing.")
+	flags.StringVar(&o.DataDir, "data-dir", "", "Keep gangs, results and templates in `DIR` across restarts. With -real-gpus,\nthe default is ~/.local/state/gangd/dev, or /var/lib/gangd-dev/UID under sudo, and\n-data-dir= keeps nothing.")
 	printEnv := flags.Bool("env", false, "Start nothing, but print the running cluster's addresses and tokens for nomad,\nconsul and curl: eval \"$(gangd dev -env)\"")
 	flags.IntVar(&o.ParkMiB, "park-mib", 0, "Let each lane of the template \"ddim\" park models in `N` MiB of host RAM.")
 	flags.Var((*paths)(&o.Configs), "config", "An additional agent configuration `FILE`, with tenants or a videos block for example.\nMay be repeated.")

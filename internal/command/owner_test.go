@@ -55,7 +55,7 @@ func TestLookup_RefusesTheGangsOfOthers(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "out")
 	for _, command := range []string{
 		"cancel %s", "cancel -save %s", "cancel train-big %s", "pause %s", "hold %s", "release %s", "update -tier background %s",
-		"reorder -first %s", "reorder twin-00000005 -before %s", "rerun %s", "exec %s -- true", "forward %s 6006",
+		"reorder -first %s", "rerun %s", "exec %s -- true", "forward %s 6006",
 		"download %s " + path, "download -checkpoint %s " + path, "delete %s",
 	} {
 		for arg, id := range map[string]string{

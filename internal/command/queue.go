@@ -123,7 +123,11 @@ func reorderCommand(t *terminal) *command {
 				want.To = client.ToLast
 			}
 			if *before != "" {
-				other, err := resolve(ctx, c, *before)
+				found, err := t.lookup(ctx, c, *before, toShow) // that gang is not changed
+				if err != nil {
+					return t.fail(ctx, err)
+				}
+				other, err := found.gang()
 				if err != nil {
 					return t.fail(ctx, err)
 				}

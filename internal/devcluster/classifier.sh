@@ -31,6 +31,9 @@ prepare() {
 		exec {lock}>&-
 	fi
 	[[ $python == /* && -x $python ]] || die "GANGD_CLASSIFIER_PYTHON must be the absolute path of a Python interpreter"
+	if [[ -n $user ]] && ! setpriv --reuid "$user" --regid 65534 --clear-groups "$python" -c pass 2>/dev/null; then
+		die "the classifier runs as $user, who cannot run $python: use a Python that all users can read, or run gangd dev without root"
+	fi
 	echo "==> Loading the classifier's models, which are downloaded once to $HF_HOME"
 	"$python" server.py --check || die "the classifier cannot start, as shown above; -classifier-models selects other models"
 }
@@ -40,7 +43,7 @@ run() {
 	source "$dir/env"
 	export NOMAD_ADDR=$1 PATH=$dir/bin:$PATH
 	echo "==> Starting the Nomad job gangd-moderation"
-	if ! timeout 5m nomad job run -var "python=$python" -var user= -var count=1 \
+	if ! timeout 5m nomad job run -var "python=$python" -var "user=$user" -var count=1 \
 		-var "env={HF_HOME=\"$HF_HOME\", HF_HUB_OFFLINE=\"1\"}" moderation.nomad.hcl >"$dir/logs/classifier.log"; then
 		nomad alloc logs -stderr -tail -job gangd-moderation || true
 		die "the job gangd-moderation did not become healthy: see classifier.log"
@@ -49,7 +52,14 @@ run() {
 
 exec 3>&2 2>&1 # only die's message becomes gangd's error
 dir=$2
+user=''
 cache=${XDG_CACHE_HOME:-$HOME/.cache}
+if ((EUID == 0)); then
+	# The classifier parses tenants' images, so it must not run as root.
+	user=nobody
+	cache=${XDG_CACHE_HOME:-/var/cache}
+	umask 022
+fi
 venv=$cache/gangd/classifier
 python=${GANGD_CLASSIFIER_PYTHON:-$venv/bin/python}
 export HF_HOME=${HF_HOME:-$cache/huggingface}

@@ -19,7 +19,7 @@ const stubName = "stub"
 
 // withStub returns a cluster directory in which a shell script stands in for Nomad, and an agent that runs it.
 func withStub(t *testing.T, script string) (*workdir, agent) {
-	dir, err := newWorkdir(nil)
+	dir, err := newWorkdir(Ports{}, nil)
 	must(t, err)
 	t.Cleanup(func() {
 		_ = dir.remove(false) // the test may have done so
@@ -98,7 +98,7 @@ func TestTheClusterIsRemovedWhenItsOwnerDies(t *testing.T) {
 func TestAnUnusableTempDirIsReplaced(t *testing.T) {
 	for _, parent := range []string{"/tmp/" + strings.Repeat("long", 20), `/tmp/my "files"`, "relative"} {
 		t.Setenv("TMPDIR", parent)
-		dir, err := newWorkdir(nil)
+		dir, err := newWorkdir(Ports{}, nil)
 		must(t, err)
 		must(t, dir.remove(false))
 		if filepath.Dir(dir.path) != "/tmp" {

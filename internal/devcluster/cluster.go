@@ -130,7 +130,7 @@ func (c *Cluster) Run(ctx context.Context, out io.Writer, ready func(Info)) erro
 		}
 		defer data.close()
 	}
-	dir, err := newWorkdir(data)
+	dir, err := newWorkdir(c.options.Ports, data)
 	if err != nil {
 		return err
 	}
@@ -160,6 +160,6 @@ func stop(dir *workdir, out io.Writer) error {
 	interrupted, release := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer release()
 	defer context.AfterFunc(interrupted, dir.stopSaving)()
-	fmt.Fprintln(out, "\n==> Stopping. Running gangs save first, unless you press Ctrl-C again.")
+	fmt.Fprintln(out, "\n==> Stopping. Running gangs save, and results are stored. Press Ctrl-C again to stop at once.")
 	return dir.remove(false)
 }

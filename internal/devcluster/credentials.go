@@ -2,8 +2,10 @@ package devcluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 )
@@ -31,25 +33,31 @@ func (c Credentials) Exports() string {
 		fmt.Sprintf("export CONSUL_HTTP_ADDR=%s CONSUL_HTTP_TOKEN=%s\n", c.Ports.ConsulURL(), c.ConsulToken)
 }
 
-// createCredentials generates the secrets that the cluster lacks, and its agents' certificate.
-func (w *workdir) createCredentials(ctx context.Context, ports Ports) (Credentials, error) {
+// createSecrets generates the secrets that the cluster lacks, and its agents' certificate.
+func (w *workdir) createSecrets(ctx context.Context) error {
 	if err := w.access(ctx, "secrets"); err != nil {
-		return Credentials{}, err
+		return err
 	}
-	if err := w.access(ctx, "certificate", w.bin()); err != nil {
-		return Credentials{}, err
-	}
-	credentials := Credentials{Ports: ports}
-	for name, token := range map[string]*string{
-		"operator.gangd":  &credentials.GangdToken,
-		"operator.nomad":  &credentials.NomadToken,
-		"operator.consul": &credentials.ConsulToken,
-	} {
-		secret, err := os.ReadFile(w.secretPath(name))
-		if err != nil {
+	return w.access(ctx, "certificate", w.bin())
+}
+
+// ownerCredentials returns tokens that end with this run of the cluster. Consul and Nomad must be running.
+func (w *workdir) ownerCredentials(ctx context.Context) (Credentials, error) {
+	holder := "operator"
+	if w.data != nil { // which keeps the operator's secrets
+		holder = "owner"
+		if err := w.access(ctx, "issue", w.bin()); err != nil {
 			return Credentials{}, err
 		}
-		*token = strings.TrimSpace(string(secret))
 	}
-	return credentials, nil
+	gangd, gangdErr := readSecret(filepath.Join(w.path, "operator.token"))
+	nomad, nomadErr := readSecret(w.secretPath(holder + ".nomad"))
+	consul, consulErr := readSecret(w.secretPath(holder + ".consul"))
+	credentials := Credentials{Ports: w.ports, GangdToken: gangd, NomadToken: nomad, ConsulToken: consul}
+	return credentials, errors.Join(gangdErr, nomadErr, consulErr)
+}
+
+func readSecret(path string) (string, error) {
+	secret, err := os.ReadFile(path)
+	return strings.TrimSpace(string(secret)), err
 }

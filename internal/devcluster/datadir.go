@@ -16,12 +16,17 @@ import (
 // dataDirMarker identifies a data directory, and is locked while a cluster uses it.
 const dataDirMarker = ".gangd-dev-data"
 
+// unfinishedLink leads to the previous workdir, if its nodes could not upload everything. cleanup.sh creates it.
+const unfinishedLink = "unfinished"
+
 // keptDirs maps the parts of a data directory to their places in the workdir.
 var keptDirs = map[string]string{
 	"blob":    "blob",
 	"consul":  consulName + "/data",
 	"nomad":   serverName + "/data",
 	"secrets": "secrets",
+	// The service user's libraries download models there. With real GPUs, this is the only node.
+	"service-home": clientName(0) + "/weights/service-home",
 }
 
 // dataDir keeps the servers' state, the blob store and the tokens across restarts. Only its user can
@@ -89,7 +94,7 @@ func (d *dataDir) claim() error {
 	if err != nil {
 		return err
 	}
-	if uid := int(info.Sys().(*syscall.Stat_t).Uid); uid != os.Geteuid() && uid != ownerUID() {
+	if uid := ownerOf(info); uid != os.Geteuid() && uid != ownerUID() {
 		return fmt.Errorf("it belongs to %s", userName(uid))
 	}
 	entries, err := os.ReadDir(d.path)
@@ -104,12 +109,31 @@ func (d *dataDir) claim() error {
 
 func (d *dataDir) close() { d.lock.Close() }
 
+// unfinishedWorkdir returns the workdir whose uploads the next run must continue, or "". d may be nil.
+func (d *dataDir) unfinishedWorkdir() string {
+	if d == nil {
+		return ""
+	}
+	path, err := os.Readlink(filepath.Join(d.path, unfinishedLink))
+	if err != nil {
+		return ""
+	}
+	// If it was deleted, anyone may have taken its name.
+	info, err := os.Lstat(path)
+	if err != nil || !info.IsDir() || ownerOf(info) != os.Geteuid() {
+		return ""
+	}
+	return path
+}
+
+func ownerOf(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
+
 // linkInto makes the agents in a workdir use the kept directories.
 func (d *dataDir) linkInto(workdir string) error {
 	for name, place := range keptDirs {
 		target := filepath.Join(d.path, name)
 		link := filepath.Join(workdir, place)
-		err := errors.Join(os.MkdirAll(target, 0o700), os.MkdirAll(filepath.Dir(link), 0o700), os.Symlink(target, link))
+		err := errors.Join(os.MkdirAll(target, 0o700), os.MkdirAll(filepath.Dir(link), 0o711), os.Symlink(target, link))
 		if err != nil {
 			return err
 		}
@@ -140,10 +164,6 @@ func (w *workdir) replaceNodes(ctx context.Context, nomad *nomadapi.Client) erro
 
 // setNodeID writes the file from which a Nomad client takes its ID.
 func (w *workdir) setNodeID(name, id string) error {
-	data := filepath.Join(w.path, name, "data")
-	return errors.Join(
-		os.MkdirAll(data, 0o711),
-		os.Mkdir(filepath.Join(data, "client"), 0o700),
-		os.WriteFile(filepath.Join(data, "client", "client-id"), []byte(id), 0o600),
-	)
+	state := filepath.Join(w.path, name, "data", "client")
+	return errors.Join(os.MkdirAll(state, 0o700), os.WriteFile(filepath.Join(state, "client-id"), []byte(id), 0o600))
 }

@@ -1,6 +1,8 @@
 package devcluster
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"testing"
@@ -10,7 +12,7 @@ func TestDataDir_OutlastsItsWorkdir(t *testing.T) {
 	path := filepath.Join(t.TempDir(), `my "data"`)
 	data, err := openDataDir(path)
 	must(t, err)
-	first, err := newWorkdir(data)
+	first, err := newWorkdir(Ports{}, data)
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(first.path, "blob", "result"), []byte("weights"), 0o644))
 
@@ -23,7 +25,7 @@ func TestDataDir_OutlastsItsWorkdir(t *testing.T) {
 	data, err = openDataDir(path)
 	must(t, err)
 	defer data.close()
-	second, err := newWorkdir(data)
+	second, err := newWorkdir(Ports{}, data)
 	must(t, err)
 	result, err := os.ReadFile(filepath.Join(second.path, "blob", "result"))
 	if err != nil || string(result) != "weights" {
@@ -57,5 +59,29 @@ func TestDataDir_LeavesAForeignDirectoryAlone(t *testing.T) {
 	must(t, err)
 	if len(entries) != 1 || info.Mode().Perm() != 0o755 {
 		t.Errorf("it now has %v, and mode %v", entries, info.Mode())
+	}
+}
+
+func TestDataDir_ContinuesUnfinishedUploads(t *testing.T) {
+	data, err := openDataDir(t.TempDir())
+	must(t, err)
+	defer data.close()
+	first, err := newWorkdir(Ports{}, data)
+	must(t, err)
+	spool := filepath.Join(first.path, "client-0/data/alloc/.gangd-partial-output")
+	link := filepath.Join(first.path, "client-0/state/partial-output")
+	must(t, os.MkdirAll(filepath.Join(spool, "entry"), 0o700))
+	must(t, os.MkdirAll(filepath.Dir(link), 0o700))
+	must(t, os.Symlink(spool, link))
+	must(t, os.WriteFile(filepath.Join(spool, "entry/run.json"), nil, 0o600))
+	requireMentions(t, first.remove(false), "not yet in", first.path, "start the cluster again")
+
+	second, err := newWorkdir(Ports{}, data)
+	must(t, err)
+	// The driver deletes an entry that it has uploaded.
+	must(t, os.Remove(filepath.Join(second.path, "client-0/state/partial-output/entry/run.json")))
+	must(t, second.remove(false))
+	if _, err := os.Stat(first.path); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("%s remains: %v", first.path, err)
 	}
 }

@@ -108,6 +108,14 @@ func FindCredentials(ctx context.Context, p Ports) (Credentials, error) {
 		return Credentials{}, ErrNoCluster
 	}
 	defer conn.Close()
+	// Any user can listen on the socket, so only root waits for another user's answer.
+	listener, err := peerUID(conn)
+	if err != nil {
+		return Credentials{}, err
+	}
+	if self := os.Geteuid(); listener != self && listener != 0 && self != 0 {
+		return Credentials{}, foreignCluster(p, listener)
+	}
 	ctx, cancel := context.WithTimeout(ctx, credentialsTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
@@ -117,9 +125,13 @@ func FindCredentials(ctx context.Context, p Ports) (Credentials, error) {
 		return Credentials{}, fmt.Errorf("the development cluster at %s did not answer: check the terminal in which gangd dev runs", p.GangdURL())
 	}
 	if reply.Credentials == nil || !reply.Credentials.valid() {
-		return Credentials{}, fmt.Errorf("the development cluster at %s belongs to %s: ask that user for a GANGD_TOKEN, or start your own with gangd dev -base-port %d",
-			p.GangdURL(), userName(reply.OwnerUID), p.nextBase())
+		return Credentials{}, foreignCluster(p, reply.OwnerUID)
 	}
 	reply.Credentials.Ports = p
 	return *reply.Credentials, nil
+}
+
+func foreignCluster(p Ports, owner int) error {
+	return fmt.Errorf("the development cluster at %s belongs to %s: ask that user for a GANGD_TOKEN, or start your own with gangd dev -base-port %d",
+		p.GangdURL(), userName(owner), p.nextBase())
 }

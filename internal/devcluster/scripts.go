@@ -30,9 +30,11 @@ func (w *workdir) environment() string {
 	return `unset "${!CONSUL_@}" "${!GANGD_@}" "${!HCP_@}" "${!NOMAD_@}" "${!VAULT_@}"` + "\nexport TMPDIR=" + w.path + "/tmp\n"
 }
 
-// ownerEnvironment adds the management tokens to environment. Nomad's agents must not get it, because tasks inherit theirs.
+// ownerEnvironment adds the servers' addresses and management tokens to environment. Nomad's agents must not
+// get it, because tasks inherit theirs.
 func (w *workdir) ownerEnvironment() string {
 	return w.environment() +
+		fmt.Sprintf("export CONSUL_HTTP_ADDR=%s NOMAD_ADDR=%s\n", w.ports.ConsulURL(), w.ports.NomadURL()) +
 		`export CONSUL_HTTP_TOKEN="$(cat ` + w.secretPath("operator.consul") + `)"` + "\n" +
 		`export NOMAD_TOKEN="$(cat ` + w.secretPath("operator.nomad") + `)"` + "\n"
 }

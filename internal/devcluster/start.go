@@ -33,11 +33,14 @@ func (c *Cluster) start(ctx context.Context, dir *workdir, socket *ownerSocket, 
 	if err != nil {
 		return info, err
 	}
-	info.Credentials, err = dir.createCredentials(ctx, c.options.Ports)
-	if err != nil {
+	if err := dir.createSecrets(ctx); err != nil {
 		return info, err
 	}
-	if err := c.startAgents(ctx, dir, configs, info.Credentials); err != nil {
+	if err := c.startAgents(ctx, dir, configs); err != nil {
+		return info, err
+	}
+	info.Credentials, err = dir.ownerCredentials(ctx)
+	if err != nil {
 		return info, err
 	}
 	socket.serve(info.Credentials)
@@ -53,13 +56,17 @@ func (c *Cluster) start(ctx context.Context, dir *workdir, socket *ownerSocket, 
 	return info, err
 }
 
-func (c *Cluster) startAgents(ctx context.Context, dir *workdir, configs map[string]string, credentials Credentials) error {
+func (c *Cluster) startAgents(ctx context.Context, dir *workdir, configs map[string]string) error {
 	if err := c.startServers(ctx, dir, configs); err != nil {
+		return err
+	}
+	token, err := readSecret(dir.secretPath("operator.nomad"))
+	if err != nil {
 		return err
 	}
 	nomad, err := nomadapi.NewClient(&nomadapi.Config{
 		Address:    c.options.Ports.NomadURL(),
-		SecretID:   credentials.NomadToken,
+		SecretID:   token,
 		HttpClient: &http.Client{Timeout: requestTimeout},
 	})
 	if err != nil {

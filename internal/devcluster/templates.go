@@ -2,7 +2,9 @@ package devcluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
@@ -36,9 +38,27 @@ func (c *Cluster) registerTemplates(ctx context.Context, dir *workdir, nomad *no
 		if err != nil {
 			return err
 		}
-		if _, _, err = nomad.Jobs().Register(job, new(nomadapi.WriteOptions).WithContext(ctx)); err != nil {
+		if err := registerUnlessReplaced(ctx, nomad, job); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// shippedMeta marks the templates that gangd dev has registered.
+const shippedMeta = "registered_by_gangd_dev"
+
+// registerUnlessReplaced keeps a template that the owner has registered under the same name in an earlier run.
+func registerUnlessReplaced(ctx context.Context, nomad *nomadapi.Client, job *nomadapi.Job) error {
+	kept, _, err := nomad.Jobs().Info(*job.ID, new(nomadapi.QueryOptions).WithContext(ctx))
+	answer, _ := errors.AsType[nomadapi.UnexpectedResponseError](err)
+	switch {
+	case err == nil && kept.Meta[shippedMeta] == "":
+		return nil
+	case err != nil && answer.StatusCode() != http.StatusNotFound:
+		return err
+	}
+	job.SetMeta(shippedMeta, "true")
+	_, _, err = nomad.Jobs().Register(job, new(nomadapi.WriteOptions).WithContext(ctx))
+	return err
 }

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"syscall"
 	"time"
 )
@@ -28,6 +27,7 @@ var usableTempDir = regexp.MustCompile(`^/[\w./-]{1,39}$`)
 // that runs in it, when a pipe closes. That happens even if this process is killed.
 type workdir struct {
 	path    string
+	ports   Ports
 	data    *dataDir
 	cleaner *exec.Cmd
 	pipe    io.WriteCloser
@@ -35,29 +35,40 @@ type workdir struct {
 }
 
 // newWorkdir creates a cluster's directory. data may be nil.
-func newWorkdir(data *dataDir) (*workdir, error) {
-	parent := os.TempDir()
-	if !usableTempDir.MatchString(parent) {
-		parent = "/tmp"
-	}
-	path, err := os.MkdirTemp(parent, "gangd-dev-")
+func newWorkdir(ports Ports, data *dataDir) (*workdir, error) {
+	path, err := makeWorkdir(data)
 	if err != nil {
 		return nil, fmt.Errorf("create the cluster's directory: %w; check TMPDIR", err)
 	}
-	w := &workdir{path: path, data: data}
+	w := &workdir{path: path, ports: ports, data: data}
 	if err = w.populate(); err == nil {
 		err = w.startCleaner()
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("prepare %s: %w", path, err), os.RemoveAll(path))
+		if data.unfinishedWorkdir() != path {
+			err = errors.Join(err, os.RemoveAll(path))
+		}
+		return nil, fmt.Errorf("prepare %s: %w", path, err)
 	}
 	return w, nil
+}
+
+func makeWorkdir(data *dataDir) (string, error) {
+	if path := data.unfinishedWorkdir(); path != "" {
+		return path, nil
+	}
+	parent := os.TempDir()
+	if !usableTempDir.MatchString(parent) {
+		parent = "/tmp"
+	}
+	return os.MkdirTemp(parent, "gangd-dev-")
 }
 
 func (w *workdir) populate() error {
 	errs := []error{os.WriteFile(filepath.Join(w.path, ".gangd-dev"), nil, 0o600)} // cluster.sh requires it
 	for name, mode := range map[string]os.FileMode{"bin": 0o755, "plugins": 0o755, "logs": 0o700, "tmp": 0o700} {
-		errs = append(errs, os.Mkdir(filepath.Join(w.path, name), mode))
+		dir := filepath.Join(w.path, name)
+		errs = append(errs, os.MkdirAll(dir, mode), os.Chmod(dir, mode)) // whatever the umask
 	}
 	if os.Geteuid() == 0 {
 		// Tasks run as other users.
@@ -72,8 +83,9 @@ func (w *workdir) populate() error {
 }
 
 func (w *workdir) startCleaner() (err error) {
-	w.cleaner = exec.Command("bash", "-c", cleanupScript, "cleanup", w.path, strconv.FormatBool(w.data != nil))
+	w.cleaner = exec.Command("bash", "-c", cleanupScript, "cleanup", w.path)
 	if w.data != nil {
+		w.cleaner.Args = append(w.cleaner.Args, filepath.Join(w.data.path, unfinishedLink))
 		w.cleaner.ExtraFiles = []*os.File{w.data.lock} // held until the servers have exited
 	}
 	w.cleaner.Dir, w.cleaner.Stderr = "/", &w.output
@@ -92,6 +104,9 @@ func (w *workdir) remove(keepLogs bool) error {
 	defer limit.Stop()
 	if err := w.cleaner.Wait(); err != nil {
 		return fmt.Errorf("clean up %s: %w: %s", w.path, err, bytes.TrimSpace(w.output.Bytes()))
+	}
+	if w.data.unfinishedWorkdir() != "" {
+		return fmt.Errorf("some results are not yet in %s, and wait in %s: to store them, start the cluster again before that is deleted", w.data.path, w.path)
 	}
 	return nil
 }

@@ -5,6 +5,8 @@
 #   access.sh certificate DATA_DIR BIN_DIR           creates the certificate of Consul's and Nomad's agents
 #   access.sh bootstrap   DATA_DIR BIN_DIR ADDRESS   makes the owner's secret the first management token of Nomad
 #   access.sh admit       DATA_DIR BIN_DIR ADDRESS NODES   gives each node its token for gangd
+#   access.sh issue       DATA_DIR BIN_DIR           creates the tokens owner.consul and owner.nomad, for one run
+#   access.sh revoke      DATA_DIR BIN_DIR           deletes them
 #
 # Tokens close only the HTTP APIs. Without gossip keys and mutual TLS, a local user could join Consul
 # or Nomad as a server, and read every token from its state.
@@ -30,8 +32,7 @@ secrets() {
 	for name in gossip.{consul,nomad}; do
 		[[ -s $name ]] || head -c 32 /dev/urandom | base64 >"$name"
 	done
-	[[ -s operator.gangd ]] || od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >operator.gangd
-	[[ -e $data/operator.token ]] || cp operator.gangd "$data/operator.token"
+	[[ -s $data/operator.token ]] || od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >"$data/operator.token"
 	if ((EUID == 0)) && [[ -n ${SUDO_UID:-} ]]; then
 		chown "$SUDO_UID" . operator.{consul,nomad} "$data/operator.token"
 	fi
@@ -84,6 +85,27 @@ admit() {
 	done
 }
 
+# The owner's shells keep sending their tokens after the cluster has stopped, when anyone can listen on its
+# ports. So a cluster whose data is kept must not give them tokens that outlast the run.
+issue() {
+	local bin=$1
+	revoke "$bin"
+	"$bin/nomad" acl token create -name owner -type management -t '{{.SecretID}}' >"$data/secrets/owner.nomad"
+	"$bin/consul" acl token create -description owner -policy-name global-management |
+		sed -n 's/^SecretID: *//p' >"$data/secrets/owner.consul"
+}
+
+revoke() {
+	local bin=$1 accessor
+	load_environment
+	for accessor in $("$bin/nomad" acl token list -t '{{range .}}{{if eq .Name "owner"}}{{.AccessorID}} {{end}}{{end}}'); do
+		"$bin/nomad" acl token delete "$accessor" >/dev/null
+	done
+	for accessor in $("$bin/consul" acl token list | awk '$1 == "AccessorID:" { id = $2 } /^Description: +owner$/ { print id }'); do
+		"$bin/consul" acl token delete -id "$accessor" >/dev/null
+	done
+}
+
 load_environment() {
 	# shellcheck source=/dev/null
 	source "$data/env"
@@ -94,6 +116,6 @@ verb=$1
 data=$2
 umask 077
 case $verb in
-secrets | certificate | bootstrap | admit) "$verb" "${@:3}" ;;
+secrets | certificate | bootstrap | admit | issue | revoke) "$verb" "${@:3}" ;;
 *) die "unknown command: $verb" ;;
 esac

@@ -54,7 +54,8 @@ create() {
 	((EUID == 0)) || user=''
 	mkdir -p "$dir" "$data/logs"
 	# Nomad would let nobody else pass, and a task may be of another user.
-	mkdir -p -m 711 "$dir/data"
+	mkdir -p "$dir/data"
+	chmod 711 "$dir/data"
 	if [[ $kind == nomad && $name != server-* ]]; then chmod 711 "$dir"; else chmod 700 "$dir"; fi
 	if [[ $kind == nomad && $name != server-* ]]; then
 		# A gang's checkpoint directory must have the same path on every node.

@@ -7,8 +7,8 @@ import (
 )
 
 func TestLaneConfig_WithholdsTheNodesCredentialsFromTenants(t *testing.T) {
-	credentials := []string{"HF_TOKEN", "PGPASSWORD", "WANDB_API_KEY", "CONSUL_HTTP_AUTH", "AZURE_STORAGE_CONNECTION_STRING"}
-	settings := []string{"TOKENIZERS_PARALLELISM", "NCCL_IB_PKEY", "LD_LIBRARY_PATH", "GIT_AUTHOR_NAME", "https_proxy"}
+	credentials := []string{"HF_TOKEN", "PGPASSWORD", "MYSQL_PWD", "DB_PASS", "WANDB_API_KEY", "CONSUL_HTTP_AUTH", "AZURE_STORAGE_CONNECTION_STRING"}
+	settings := []string{"TOKENIZERS_PARALLELISM", "NCCL_IB_PKEY", "LD_LIBRARY_PATH", "GIT_AUTHOR_NAME", "https_proxy", "PWD"}
 	for config, runsTenantsCode := range map[string]bool{
 		`run_as = "tenant"`:          true,
 		`allow_overrides = ["args"]`: true,

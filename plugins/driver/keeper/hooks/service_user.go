@@ -33,6 +33,9 @@ func (h *Isolation) prepareServiceUser(d *launch.LaneDraft) (account, error) {
 
 	view := ownAllocation(d)
 	view.Keep = append(view.Keep, d.Lane.Command, a.home, cache.VersionsDir(d.Lane.Node.WeightsDir))
+	if program, err := filepath.EvalSymlinks(d.Lane.Command); err == nil {
+		view.Keep = append(view.Keep, installation(program)) // such as the base of a virtual environment
+	}
 	if view.Replace, err = a.accountFiles(d.Lane.AllocDir); err != nil {
 		return a, err
 	}
@@ -53,5 +56,5 @@ func makeServiceHome(weightsDir string) (string, error) {
 	if err := os.MkdirAll(home, 0o700); err != nil {
 		return "", err
 	}
-	return home, os.Lchown(home, lane.ServiceID, lane.ServiceID)
+	return home, os.Chown(home, lane.ServiceID, lane.ServiceID)
 }
