@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -46,6 +47,9 @@ func startRelease(t *testing.T) releaseCluster {
 	c.closesIdleLanes = true
 	t.Cleanup(c.cancelAll)
 	c.registerTemplates(fixtures)
+	ddim, err := exec.Command("git", "show", compat.PreviousRelease+":jobspecs/ddim/ddim.nomad.hcl").Output()
+	must(t, err)
+	c.run("nomad", "job", "run", c.write("ddim.nomad.hcl", string(ddim)))
 	return releaseCluster{c}
 }
 

@@ -33,13 +33,14 @@ func (c *testCluster) createVideo() (status int, idOrCode string) {
 }
 
 func videosAreNotGangs(t *testing.T, c *testCluster) {
-	if out := c.run("gangd", "doctor"); !strings.Contains(out, `video template "ddim"`) {
-		t.Errorf("doctor does not warn of the video template:\n%s", out)
-	}
+	shop := c.tenant("shop")
+	c.eventually(patience, "doctor warns of the video template", func() string {
+		out := c.run("gangd", "doctor")
+		return missingUnless(strings.Contains(out, `video template "ddim"`), "it says %s", out)
+	})
 	c.configOf("gangd-0").reload(`tenant_defaults { templates = ["training"] }`)
 	free := c.oneGPU("free", brief)
 	c.tenant("shop", "-scope", "videos").refuses([]string{"submit", "-detach", free}, "scope")
-	shop := c.tenant("shop")
 	shop.refuses([]string{"submit", "-detach", free}, `may not use template "ddim"`, "an operator can change templates")
 	if stored := c.run("consul", "kv", "export", "gangd/specs/free"); strings.Contains(stored, "free-") {
 		t.Errorf("a refused gang is stored: %s", stored)

@@ -10,9 +10,22 @@ die() {
 	exit 1
 }
 
+unreadable_remedy='use a Python that all users can read, or run gangd dev without root'
+
+# Runs a command as the classifier's user.
+as_user() {
+	if [[ -z $user ]]; then
+		"$@"
+	else
+		setpriv --reuid "$user" --regid "$(id -g "$user")" --clear-groups "$@"
+	fi
+}
+
 install_packages() {
 	python3 -c 'import ensurepip, tomllib' 2>/dev/null ||
 		die "-classifier needs python3, 3.11 or newer, with venv (Debian, Ubuntu: python3-venv)"
+	as_user "$(python3 -c 'import sys; print(sys.executable)')" -c pass 2>/dev/null ||
+		die "the classifier's user cannot run $(command -v python3): $unreadable_remedy"
 	echo "==> Installing the classifier's Python packages in $venv (once; 6 GB, several minutes)"
 	python3 -m venv --clear "$venv" || die "cannot create $venv: set XDG_CACHE_HOME to another directory"
 	# /tmp is often too small for PyTorch.
@@ -31,9 +44,8 @@ prepare() {
 		exec {lock}>&-
 	fi
 	[[ $python == /* && -x $python ]] || die "GANGD_CLASSIFIER_PYTHON must be the absolute path of a Python interpreter"
-	if [[ -n $user ]] && ! setpriv --reuid "$user" --regid 65534 --clear-groups "$python" -c pass 2>/dev/null; then
-		die "the classifier runs as $user, who cannot run $python: use a Python that all users can read, or run gangd dev without root"
-	fi
+	as_user "$python" -c pass 2>/dev/null || die "the classifier's user cannot run $python: $unreadable_remedy"
+	[[ ! -e $HF_HOME ]] || as_user test -r "$HF_HOME" || die "the classifier's user cannot read $HF_HOME: unset HF_HOME"
 	echo "==> Loading the classifier's models, which are downloaded once to $HF_HOME"
 	"$python" server.py --check || die "the classifier cannot start, as shown above; -classifier-models selects other models"
 }
@@ -58,7 +70,6 @@ if ((EUID == 0)); then
 	# The classifier parses tenants' images, so it must not run as root.
 	user=nobody
 	cache=${XDG_CACHE_HOME:-/var/cache}
-	umask 022
 fi
 venv=$cache/gangd/classifier
 python=${GANGD_CLASSIFIER_PYTHON:-$venv/bin/python}

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"syscall"
 
 	"github.com/gangd/gangd/internal/node/gpulist"
 )
@@ -117,6 +118,10 @@ func New(ctx context.Context, o Options) (*Cluster, error) {
 // process, and deletes all but the data directory. After a failure it also keeps the logs.
 // Progress, and the outcome of each configuration reload, are written to out.
 func (c *Cluster) Run(ctx context.Context, out io.Writer, ready func(Info)) error {
+	if os.Geteuid() == 0 {
+		// sudo keeps its caller's umask, but tasks and the owner must reach files that root creates.
+		syscall.Umask(0o022)
+	}
 	socket, err := listenForOwner(c.options.Ports)
 	if err != nil {
 		return err
@@ -160,6 +165,6 @@ func stop(dir *workdir, out io.Writer) error {
 	interrupted, release := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer release()
 	defer context.AfterFunc(interrupted, dir.stopSaving)()
-	fmt.Fprintln(out, "\n==> Stopping. Running gangs save, and results are stored. Press Ctrl-C again to stop at once.")
+	fmt.Fprintln(out, "\n==> Stopping. Running gangs save, and results are stored. Press Ctrl-C again to skip the saves.")
 	return dir.remove(false)
 }

@@ -16,8 +16,8 @@ import (
 // dataDirMarker identifies a data directory, and is locked while a cluster uses it.
 const dataDirMarker = ".gangd-dev-data"
 
-// unfinishedLink leads to the previous workdir, if its nodes could not upload everything. cleanup.sh creates it.
-const unfinishedLink = "unfinished"
+// workdirLink leads to the last run's workdir, until nothing there is left to upload.
+const workdirLink = "workdir"
 
 // keptDirs maps the parts of a data directory to their places in the workdir.
 var keptDirs = map[string]string{
@@ -109,12 +109,12 @@ func (d *dataDir) claim() error {
 
 func (d *dataDir) close() { d.lock.Close() }
 
-// unfinishedWorkdir returns the workdir whose uploads the next run must continue, or "". d may be nil.
-func (d *dataDir) unfinishedWorkdir() string {
+// lastWorkdir returns the target of workdirLink, or "". d may be nil.
+func (d *dataDir) lastWorkdir() string {
 	if d == nil {
 		return ""
 	}
-	path, err := os.Readlink(filepath.Join(d.path, unfinishedLink))
+	path, err := os.Readlink(filepath.Join(d.path, workdirLink))
 	if err != nil {
 		return ""
 	}
@@ -130,6 +130,12 @@ func ownerOf(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid
 
 // linkInto makes the agents in a workdir use the kept directories.
 func (d *dataDir) linkInto(workdir string) error {
+	if d.lastWorkdir() != workdir {
+		link := filepath.Join(d.path, workdirLink)
+		if err := errors.Join(os.RemoveAll(link), os.Symlink(workdir, link)); err != nil {
+			return err
+		}
+	}
 	for name, place := range keptDirs {
 		target := filepath.Join(d.path, name)
 		link := filepath.Join(workdir, place)

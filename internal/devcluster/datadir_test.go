@@ -76,6 +76,12 @@ func TestDataDir_ContinuesUnfinishedUploads(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(spool, "entry/run.json"), nil, 0o600))
 	requireMentions(t, first.remove(false), "not yet in", first.path, "start the cluster again")
 
+	// The next run is killed with its cleaner.
+	killed, err := newWorkdir(Ports{}, data)
+	must(t, err)
+	must(t, killed.cleaner.Process.Kill())
+	requireMentions(t, killed.cleaner.Wait(), "killed")
+
 	second, err := newWorkdir(Ports{}, data)
 	must(t, err)
 	// The driver deletes an entry that it has uploaded.

@@ -36,11 +36,14 @@ func (c *Cluster) start(ctx context.Context, dir *workdir, socket *ownerSocket, 
 	if err := dir.createSecrets(ctx); err != nil {
 		return info, err
 	}
-	if err := c.startAgents(ctx, dir, configs); err != nil {
+	if err := c.startServers(ctx, dir, configs); err != nil {
 		return info, err
 	}
 	info.Credentials, err = dir.ownerCredentials(ctx)
 	if err != nil {
+		return info, err
+	}
+	if err := c.startNodes(ctx, dir, configs, info.Credentials.NomadToken); err != nil {
 		return info, err
 	}
 	socket.serve(info.Credentials)
@@ -56,14 +59,8 @@ func (c *Cluster) start(ctx context.Context, dir *workdir, socket *ownerSocket, 
 	return info, err
 }
 
-func (c *Cluster) startAgents(ctx context.Context, dir *workdir, configs map[string]string) error {
-	if err := c.startServers(ctx, dir, configs); err != nil {
-		return err
-	}
-	token, err := readSecret(dir.secretPath("operator.nomad"))
-	if err != nil {
-		return err
-	}
+// startNodes returns when gangd has every node.
+func (c *Cluster) startNodes(ctx context.Context, dir *workdir, configs map[string]string, token string) error {
 	nomad, err := nomadapi.NewClient(&nomadapi.Config{
 		Address:    c.options.Ports.NomadURL(),
 		SecretID:   token,

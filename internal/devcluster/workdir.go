@@ -36,39 +36,60 @@ type workdir struct {
 
 // newWorkdir creates a cluster's directory. data may be nil.
 func newWorkdir(ports Ports, data *dataDir) (*workdir, error) {
-	path, err := makeWorkdir(data)
-	if err != nil {
-		return nil, fmt.Errorf("create the cluster's directory: %w; check TMPDIR", err)
+	if err := finishPreviousRun(data); err != nil {
+		return nil, err
 	}
-	w := &workdir{path: path, ports: ports, data: data}
-	if err = w.populate(); err == nil {
-		err = w.startCleaner()
-	}
-	if err != nil {
-		if data.unfinishedWorkdir() != path {
-			err = errors.Join(err, os.RemoveAll(path))
-		}
-		return nil, fmt.Errorf("prepare %s: %w", path, err)
-	}
-	return w, nil
-}
-
-func makeWorkdir(data *dataDir) (string, error) {
-	if path := data.unfinishedWorkdir(); path != "" {
-		return path, nil
+	w := &workdir{path: data.lastWorkdir(), ports: ports, data: data}
+	if w.path != "" {
+		return w, w.prepare() // its nodes continue their uploads
 	}
 	parent := os.TempDir()
 	if !usableTempDir.MatchString(parent) {
 		parent = "/tmp"
 	}
-	return os.MkdirTemp(parent, "gangd-dev-")
+	var err error
+	w.path, err = os.MkdirTemp(parent, "gangd-dev-")
+	if err != nil {
+		return nil, fmt.Errorf("create the cluster's directory: %w; check TMPDIR", err)
+	}
+	if err := w.prepare(); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(w.path))
+	}
+	return w, nil
+}
+
+// finishPreviousRun repeats the cleanup of a data directory's last workdir, which a crash may have cut short.
+// Afterwards that workdir has only unfinished uploads, or is gone.
+func finishPreviousRun(data *dataDir) error {
+	previous := &workdir{path: data.lastWorkdir(), data: data}
+	if previous.path == "" {
+		return nil
+	}
+	err := previous.installScripts()
+	if err == nil {
+		err = previous.startCleaner()
+	}
+	if err != nil {
+		return fmt.Errorf("clean up %s: %w", previous.path, err)
+	}
+	return previous.runCleaner(false)
+}
+
+func (w *workdir) prepare() error {
+	err := w.populate()
+	if err == nil {
+		err = w.startCleaner()
+	}
+	if err != nil {
+		return fmt.Errorf("prepare %s: %w", w.path, err)
+	}
+	return nil
 }
 
 func (w *workdir) populate() error {
 	errs := []error{os.WriteFile(filepath.Join(w.path, ".gangd-dev"), nil, 0o600)} // cluster.sh requires it
 	for name, mode := range map[string]os.FileMode{"bin": 0o755, "plugins": 0o755, "logs": 0o700, "tmp": 0o700} {
-		dir := filepath.Join(w.path, name)
-		errs = append(errs, os.MkdirAll(dir, mode), os.Chmod(dir, mode)) // whatever the umask
+		errs = append(errs, os.MkdirAll(filepath.Join(w.path, name), mode))
 	}
 	if os.Geteuid() == 0 {
 		// Tasks run as other users.
@@ -85,7 +106,7 @@ func (w *workdir) populate() error {
 func (w *workdir) startCleaner() (err error) {
 	w.cleaner = exec.Command("bash", "-c", cleanupScript, "cleanup", w.path)
 	if w.data != nil {
-		w.cleaner.Args = append(w.cleaner.Args, filepath.Join(w.data.path, unfinishedLink))
+		w.cleaner.Args = append(w.cleaner.Args, filepath.Join(w.data.path, workdirLink))
 		w.cleaner.ExtraFiles = []*os.File{w.data.lock} // held until the servers have exited
 	}
 	w.cleaner.Dir, w.cleaner.Stderr = "/", &w.output
@@ -98,15 +119,21 @@ func (w *workdir) startCleaner() (err error) {
 }
 
 // remove ends the agents, plugins, keepers and ranks, and deletes mounts, cgroups and files.
+// It fails if it had to keep uploads for the next run.
 func (w *workdir) remove(keepLogs bool) error {
+	if err := w.runCleaner(keepLogs); err != nil || w.data.lastWorkdir() == "" {
+		return err
+	}
+	return fmt.Errorf("some results are not yet in %s, and wait in %s: to store them, start the cluster again, "+
+		"with as many nodes, before that directory is deleted", w.data.path, w.path)
+}
+
+func (w *workdir) runCleaner(keepLogs bool) error {
 	fmt.Fprintln(w.pipe, keepLogs) // Wait reports a cleaner that has gone
 	limit := time.AfterFunc(cleanupTimeout, func() { w.cleaner.Process.Kill() })
 	defer limit.Stop()
 	if err := w.cleaner.Wait(); err != nil {
 		return fmt.Errorf("clean up %s: %w: %s", w.path, err, bytes.TrimSpace(w.output.Bytes()))
-	}
-	if w.data.unfinishedWorkdir() != "" {
-		return fmt.Errorf("some results are not yet in %s, and wait in %s: to store them, start the cluster again before that is deleted", w.data.path, w.path)
 	}
 	return nil
 }

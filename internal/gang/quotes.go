@@ -15,6 +15,7 @@ var quoteStarts = []*regexp.Regexp{
 	regexp.MustCompile(`(?s)(rank \d+ failed \(.*?\)): `), // the same, from a keeper
 	regexp.MustCompile(`(checkpoint at step \d+ .*?): `),  // the errors of restores and saves name files
 	regexp.MustCompile(`(failed to save step \d+): `),
+	regexp.MustCompile(`(could not store its result): `),
 	regexp.MustCompile(`(member \d+ on \S+): `), // so do those of downloads
 }
 

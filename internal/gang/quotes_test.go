@@ -23,6 +23,7 @@ func TestWithoutQuotes_RemovesWhateverTheProgramPrinted(t *testing.T) {
 		{"checkpoint at step 4 is unusable, resuming from step 2: %s", "checkpoint at step 4 is unusable, resuming from step 2"},
 		{"Gang g attempt 1: failed to save step 4: %s", "Gang g attempt 1: failed to save step 4"},
 		{"checkpoint download failed: member 0 on n1: %s", "checkpoint download failed: member 0 on n1"},
+		{"member 0 on n1 could not store its result: %s", "member 0 on n1 could not store its result"},
 		{storedHead + "%s", storedHead},
 	}
 	rapid.Check(t, func(t *rapid.T) {

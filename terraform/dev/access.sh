@@ -89,6 +89,12 @@ admit() {
 # ports. So a cluster whose data is kept must not give them tokens that outlast the run.
 issue() {
 	local bin=$1
+	load_environment
+	# Consul has a leader a moment before it has its first token.
+	until "$bin/consul" acl token read -self >/dev/null 2>&1; do
+		((SECONDS <= bootstrap_limit_s)) || die "Consul refuses the token in $data/secrets/operator.consul"
+		sleep 0.1
+	done
 	revoke "$bin"
 	"$bin/nomad" acl token create -name owner -type management -t '{{.SecretID}}' >"$data/secrets/owner.nomad"
 	"$bin/consul" acl token create -description owner -policy-name global-management |

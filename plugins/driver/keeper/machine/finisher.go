@@ -114,7 +114,7 @@ func (f *finisher) stored(e Stored) {
 	retirement := cmp.Or(r.retirementReason(), leak)
 	f.stopper.removeFiles(r)
 	if e.Err != nil {
-		f.out.tellIdle(TellAlways, "Gang %s attempt %d failed: %v", e.Attempt.Gang, e.Attempt.Number, e.Err)
+		f.out.tellIdle(TellAlways, "Gang %s attempt %d could not store its result: %v", e.Attempt.Gang, e.Attempt.Number, e.Err)
 		f.stopper.release(r, linkpb.Outcome_OUTCOME_STORE_FAILED, e.Err.Error(), retirement)
 		return
 	}
