@@ -36,6 +36,8 @@ func TestCoreDevWithSudo(t *testing.T) {
 	const saves = `cd "$GANGD_CHECKPOINT_DIR"; if [ -e step ]; then echo resumed; exit; fi
 		trap 'echo 1 >step; exit' TERM USR1; echo waiting; while sleep 0.1; do :; done`
 	i.run(i.asUser("gangd", "run", "-project=", "-name", "long", "-checkpoint", "-detach", "--", "sh", "-c", saves))
+	follower := i.asUser("gangd", "wait", "long")
+	must(t, follower.Start())
 	i.awaitLog("long", "waiting")
 	i.checkOnlyTheOwnerIsAdmitted(banner)
 	if report := i.run(i.asUser("gangd", "doctor")); strings.Contains(report, "tenant") || strings.Contains(report, "token") {
@@ -60,6 +62,9 @@ func TestCoreDevWithSudo(t *testing.T) {
 		}
 	}
 	i.awaitLog("long", "resumed")
+	if err := follower.Wait(); err != nil {
+		t.Errorf("gangd wait did not outlast the restart: %v", err)
+	}
 	must(t, dev.Process.Signal(syscall.SIGTERM))
 	must(t, dev.Wait())
 }
@@ -92,6 +97,11 @@ func (i *installation) checkOnlyTheOwnerIsAdmitted(banner string) {
 	must(t, os.Link(i.dir+"/usr/bin/gangd", i.dir+"/home/caller/gangd"))
 	printed := i.run(i.asUser("gangd", "run", "-project", "caller", "--", "sh", "-c", "PATH=$PWD:$PATH; "+job))
 	wantOutput(t, printed, "a token is required")
+
+	must(t, os.WriteFile(i.dir+"/home/caller/dev.log", []byte(banner), 0o644))
+	if out, err := i.asUser("gangd", "run", "-project", "caller", "--", "true").CombinedOutput(); err == nil || !strings.Contains(string(out), "dev.log") {
+		t.Errorf("a project with the cluster's link: %v\n%s", err, out)
+	}
 
 	logs := regexp.MustCompile(`Logs: +(\S+)`).FindStringSubmatch(banner)[1]
 	printed += i.readAsStranger(filepath.Dir(logs))

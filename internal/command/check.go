@@ -61,7 +61,7 @@ func checkCommand(t *terminal) *command {
 			}
 			c, err := connect(ctx)
 			if err != nil {
-				return t.misuse("%v", err)
+				return t.cannotConnect(ctx, err)
 			}
 			report, err := t.check(ctx, c, *o)
 			return t.concludeCheck(ctx, report, err, *o)

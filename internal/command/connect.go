@@ -13,14 +13,16 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/tlsconfig"
-	"github.com/gangd/gangd/internal/devcluster"
 )
 
 // addressFlag declares -address. Call the result after the flags are parsed.
 func (t *terminal) addressFlag(f *flag.FlagSet) func(context.Context) (*client.Client, error) {
 	address := f.String("address", "", "The `URL` of a gangd agent. Default: GANGD_ADDR, or "+client.DefaultAddress+".")
 	return func(ctx context.Context) (*client.Client, error) {
-		agent, token, err := t.findToken(ctx, *address)
+		token, err := t.ownToken()
+		if token == "" && err == nil {
+			token, err = t.nomadToken(*address)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -29,10 +31,16 @@ func (t *terminal) addressFlag(f *flag.FlagSet) func(context.Context) (*client.C
 		if err != nil {
 			return nil, fmt.Errorf("GANGD_CACERT: %w", err)
 		}
-		c, err := client.New(client.Config{
-			Address: agent, Token: token, TLS: secure,
+		config := client.Config{
+			Address: cmp.Or(*address, t.getenv("GANGD_ADDR"), client.DefaultAddress), Token: token, TLS: secure,
 			RetryTimeout: cmp.Or(t.patience, -1), UserAgent: "gangd/" + version,
-		})
+		}
+		if token == "" {
+			if err := t.useDevCluster(ctx, &config); err != nil {
+				return nil, err
+			}
+		}
+		c, err := client.New(config)
 		if err != nil {
 			return nil, fmt.Errorf("%w; check -address and GANGD_ADDR", err)
 		}
@@ -40,23 +48,12 @@ func (t *terminal) addressFlag(f *flag.FlagSet) func(context.Context) (*client.C
 	}
 }
 
-// findToken returns the agent's address and the token to send there, which may be empty. A token in the
-// environment takes precedence over that of the caller's development cluster.
-func (t *terminal) findToken(ctx context.Context, addressFlag string) (address, token string, err error) {
-	address = cmp.Or(addressFlag, t.getenv("GANGD_ADDR"), client.DefaultAddress)
-	token, err = t.ownToken()
-	if token == "" && err == nil {
-		token, err = t.nomadToken(addressFlag)
+// cannotConnect reports an error of addressFlag's function, and returns the exit code.
+func (t *terminal) cannotConnect(ctx context.Context, err error) int {
+	if errors.Is(err, errDevCluster) {
+		return t.fail(ctx, err)
 	}
-	if token != "" || err != nil {
-		return address, token, err
-	}
-	dev, err := t.devCredentials(ctx, address)
-	if errors.Is(err, devcluster.ErrNoCluster) {
-		return address, "", nil
-	}
-	// The address may say localhost, which can also mean [::1], where another user may listen.
-	return dev.Ports.GangdURL(), dev.GangdToken, err
+	return t.misuse("%v", err)
 }
 
 // withClient declares -address, and returns an action that passes act a client for it.
@@ -65,7 +62,7 @@ func (t *terminal) withClient(flags *flag.FlagSet, act func(context.Context, *cl
 	return func(ctx context.Context, args []string) int {
 		c, err := connect(ctx)
 		if err != nil {
-			return t.misuse("%v", err)
+			return t.cannotConnect(ctx, err)
 		}
 		return act(ctx, c, args)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/devcluster"
@@ -22,12 +23,35 @@ func (t *terminal) devCredentials(ctx context.Context, address string) (devclust
 	return devcluster.FindCredentials(ctx, ports)
 }
 
+// errDevCluster wraps the reason why a running development cluster gives the caller no token.
+var errDevCluster = errors.New("no token")
+
+// useDevCluster makes a client act as the owner of the development cluster at its address, if there is one.
+func (t *terminal) useDevCluster(ctx context.Context, config *client.Config) error {
+	dev, err := t.devCredentials(ctx, config.Address)
+	if errors.Is(err, devcluster.ErrNoCluster) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", errDevCluster, err)
+	}
+	// The address may say localhost, which can also mean [::1], where another user may listen.
+	config.Address = dev.Ports.GangdURL()
+	config.HTTPClient = &http.Client{Transport: devcluster.NewOwnerTransport(dev.Ports)}
+	return nil
+}
+
+// ambientDevCredentials returns the credentials of the development cluster at GANGD_ADDR.
+func (t *terminal) ambientDevCredentials(ctx context.Context) (devcluster.Credentials, error) {
+	return t.devCredentials(ctx, cmp.Or(t.getenv("GANGD_ADDR"), client.DefaultAddress))
+}
+
 // staleDevTokenHint explains a refusal by the caller's development cluster. It is empty for other errors.
 func (t *terminal) staleDevTokenHint(ctx context.Context, failure error) string {
 	if client.ErrorCode(failure) != client.CodeUnauthenticated {
 		return ""
 	}
-	dev, err := t.devCredentials(ctx, cmp.Or(t.getenv("GANGD_ADDR"), client.DefaultAddress))
+	dev, err := t.ambientDevCredentials(ctx)
 	if err != nil {
 		return ""
 	}

@@ -71,7 +71,7 @@ func (t *terminal) modelCommand(verb, arguments string, declare func(*flag.FlagS
 			}
 			var err error
 			if c.client, err = connect(ctx); err != nil {
-				return t.misuse("%v", err)
+				return t.cannotConnect(ctx, err)
 			}
 			if c.args = args; len(args) > 0 {
 				c.name, c.version = gang.SplitModel(args[0])

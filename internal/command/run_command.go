@@ -56,7 +56,7 @@ func runCommand(t *terminal) *command {
 			}
 			c, err := connect(ctx)
 			if err != nil {
-				return t.misuse("%v", err)
+				return t.cannotConnect(ctx, err)
 			}
 			return r.run(ctx, c, argv)
 		},

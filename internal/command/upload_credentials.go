@@ -16,6 +16,9 @@ func (t *terminal) credentialFinder(ctx context.Context) *credential.Finder {
 	inUse, _ := t.ownToken()                               // connecting reports an unusable token
 	inFile, _ := os.ReadFile(t.getenv("GANGD_TOKEN_FILE")) // which GANGD_TOKEN may override
 	tokens := []string{inUse, strings.TrimSpace(string(inFile))}
+	if dev, err := t.ambientDevCredentials(ctx); err == nil {
+		tokens = append(tokens, dev.GangdToken)
+	}
 	return credential.NewFinder(tokens, project.NewIndex(ctx).Tracks)
 }
 

@@ -150,7 +150,6 @@ func (c *Cluster) Run(ctx context.Context, out io.Writer, ready func(Info)) erro
 	}
 	fail(err)
 	watcher.Wait()
-	socket.close() // once the agent has exited, anyone can listen on its port
 	if ctx.Err() != nil {
 		return stop(dir, out)
 	}
@@ -165,6 +164,6 @@ func stop(dir *workdir, out io.Writer) error {
 	interrupted, release := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer release()
 	defer context.AfterFunc(interrupted, dir.stopSaving)()
-	fmt.Fprintln(out, "\n==> Stopping. Running gangs save, and results are stored. Press Ctrl-C again to skip the saves.")
+	fmt.Fprintln(out, "\n==> Stopping. Running gangs have 5 minutes to save. To skip that, press Ctrl-C again.")
 	return dir.remove(false)
 }

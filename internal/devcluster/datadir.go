@@ -144,6 +144,10 @@ func (d *dataDir) linkInto(workdir string) error {
 			return err
 		}
 	}
+	// Neither git nor gangd run may take the cluster's secrets, if the directory is inside a project.
+	if err := os.WriteFile(filepath.Join(d.path, ".gitignore"), []byte("*\n"), 0o600); err != nil {
+		return err
+	}
 	// With this file, newer versions of Consul refuse to start after a week offline.
 	return os.RemoveAll(filepath.Join(d.path, "consul", "server_metadata.json"))
 }

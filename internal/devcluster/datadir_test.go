@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 )
@@ -32,6 +33,12 @@ func TestDataDir_OutlastsItsWorkdir(t *testing.T) {
 		t.Errorf("the second run reads %q, %v", result, err)
 	}
 	must(t, second.remove(false))
+
+	project := filepath.Dir(path)
+	output(t, exec.Command("git", "init", project))
+	if untracked := output(t, exec.Command("git", "-C", project, "status", "--short")); untracked != "" {
+		t.Errorf("a project around it would include %s", untracked)
+	}
 }
 
 func TestDataDir_IsClosedToOtherUsers(t *testing.T) {

@@ -105,7 +105,7 @@ func (s *ownerSocket) close() { s.listener.Close() }
 func FindCredentials(ctx context.Context, p Ports) (Credentials, error) {
 	conn, err := net.DialUnix("unix", nil, p.ownerSocketAddress())
 	if err != nil {
-		return Credentials{}, ErrNoCluster
+		return Credentials{}, fmt.Errorf("%w: %w", ErrNoCluster, err)
 	}
 	defer conn.Close()
 	// Any user can listen on the socket, so only root waits for another user's answer.

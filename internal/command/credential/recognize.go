@@ -32,7 +32,7 @@ var (
 	// publicName matches examples, encrypted copies, and the public half of a key pair.
 	publicName = regexp.MustCompile(`(^|[._-])(example|sample|template|defaults|schema|gpg|enc|pub|public|truststore|known_hosts|authorized_keys)($|[._-])|\.dist$`)
 	// settingsName matches a name, without its formatExtension, that is also used for other things, so the content decides.
-	settingsName = regexp.MustCompile(`(^|[._-])(env|npmrc|clearml|token|(api)?keys?)$|^\.env[._-]|` +
+	settingsName = regexp.MustCompile(`(^|[._-])((set)?env|npmrc|clearml|token|(api)?keys?)$|^\.env[._-]|` +
 		`(^|[._-])(secrets?|credentials?|creds|passwords?)([_-][^.]*|\.(local|dev|prod))?$|\.googleusercontent\.com$`)
 	// formatExtension matches the formats of settings. Source code is not among them.
 	formatExtension = regexp.MustCompile(`\.(txt|sh|json|ya?ml|toml|ini|cfg|conf)$`)
