@@ -133,7 +133,7 @@ func (e engineer) passesArguments() {
 		e.t.Errorf("the gang printed\n%s\nand a local run\n%s", stdout, want)
 	}
 	wantOutput(e.t, stderr, "\nremark\n", "==> show-")
-	wantOutput(e.t, e.readFile(results, "secret.out"), "${RANK} is secret\n")
+	wantOutput(e.t, e.readFile(results, "secret.out"), "${RANK} is secret")
 	wantOutput(e.t, e.readFile(results, "model.pt"), "weights")
 	wantOutput(e.t, e.readFile(results, "checkpoint/last.ckpt"), "state")
 	if lower := strings.ToLower(stderr); strings.Contains(lower, "warning") || strings.Contains(lower, "note:") {
