@@ -37,6 +37,7 @@ type WaitCode string
 const (
 	WaitStarting    WaitCode = "starting"            // a new leader is reconciling
 	WaitHeld        WaitCode = "held"                // held by its user
+	WaitUploading   WaitCode = "uploading"           // its checkpoint is still being uploaded
 	WaitVictims     WaitCode = "waiting_for_victims" // preempted gangs are still stopping
 	WaitQuota       WaitCode = "quota"               // the tenant is at its GPU limit
 	WaitBackoff     WaitCode = "backoff"             // backing off after a failure

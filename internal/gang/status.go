@@ -13,6 +13,8 @@ const (
 	// CodeNotReconciled: gangd has just taken over, and decides nothing yet.
 	CodeNotReconciled Code = "starting"
 	CodeHeld          Code = "held"
+	// CodeUploading: its nodes are still uploading the checkpoint that it resumes from.
+	CodeUploading     Code = "uploading"
 	CodeVictims       Code = "waiting_for_victims"
 	CodeQuota         Code = "quota"
 	CodeBackoff       Code = "backoff"

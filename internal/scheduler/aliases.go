@@ -23,6 +23,14 @@ type (
 	Gang         = contract.Gang
 	Seat         = contract.Seat
 	Window       = contract.Window
+	Upload       = contract.Upload
+)
+
+// The states of a pending gang's checkpoint.
+const (
+	UploadDone    = contract.UploadDone
+	UploadAtHome  = contract.UploadAtHome
+	UploadAwaited = contract.UploadAwaited
 )
 
 // The victims of fair share.

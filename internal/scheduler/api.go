@@ -111,14 +111,27 @@ type Warm struct {
 	Model string      `json:"model,omitempty"`
 }
 
-// Saved: a checkpoint is durable. Without such events a gang is taken to keep
+// Saved: a checkpoint is whole on the nodes' disks. Without such events a gang is taken to keep
 // one after each period of its run time, from the start of the attempt.
 type Saved struct {
 	ID      gang.ID       `json:"id"`
 	Attempt int           `json:"attempt"`
 	Done    time.Duration `json:"done_ns,omitempty"`
-	// Cost is the expected time from an order to stop until the next checkpoint is durable; 0 if unknown.
+	// Cost is the expected time from an order to stop until the next checkpoint is whole on the
+	// nodes' disks, and the GPUs can be released; 0 if unknown.
 	Cost time.Duration `json:"cost_ns,omitempty"`
+	// Upload is how long the nodes took to upload the gang's last checkpoint; 0 if unknown, or if Cost
+	// includes it. A download is assumed to take as long. The event may be repeated to report it.
+	Upload time.Duration `json:"upload_ns,omitempty"`
+}
+
+// CheckpointSet replaces Home, Upload and Done of a pending gang, which keeps its position. Send it
+// when the upload ends, or when a node is lost and the gang falls back to an older checkpoint.
+type CheckpointSet struct {
+	ID     gang.ID       `json:"id"`
+	Home   []string      `json:"home,omitempty"`
+	Upload Upload        `json:"upload,omitempty"`
+	Done   time.Duration `json:"done_ns,omitempty"`
 }
 
 // Tick: time has passed.

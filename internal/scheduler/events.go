@@ -129,6 +129,18 @@ func (ev Hold) apply(e *Engine) error {
 	return nil
 }
 
+func (ev CheckpointSet) apply(e *Engine) error {
+	w := e.state.Queue.ByID[ev.ID]
+	if w == nil {
+		return fmt.Errorf("set the checkpoint of gang %s: %w", ev.ID, ErrUnknown)
+	}
+	w.Home = ev.Home
+	w.Upload = ev.Upload
+	w.Done = ev.Done
+	e.state.Queue.Reshape(w)
+	return nil
+}
+
 func (ev Reorder) apply(e *Engine) error {
 	moved := make([]*state.Pending, len(ev))
 	var had, get []uint64

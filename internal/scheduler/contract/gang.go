@@ -41,7 +41,24 @@ type Gang struct {
 	Within []string `json:"within,omitempty"`
 	// Only is the one of its sizes at which it can go on; 0 means any.
 	Only int `json:"only,omitempty"`
+	// Home lists, by member, the IDs of the nodes that have the files of its checkpoint. It restores
+	// at once if every member starts on its node again. Upload says whether it can start elsewhere.
+	// Set both in Submit. While the gang is pending, a CheckpointSet event changes them, and Done.
+	Home   []string `json:"home,omitempty"`
+	Upload Upload   `json:"upload,omitempty"`
 }
+
+// Upload says where a gang can start, given how much of its checkpoint is in the blob store.
+type Upload string
+
+const (
+	// UploadDone lets the gang start anywhere. It prefers its Home.
+	UploadDone Upload = ""
+	// UploadAtHome lets it start only on its Home, with each member on its own node.
+	UploadAtHome Upload = "at_home"
+	// UploadAwaited does not let it start, because a member needs the files of another node.
+	UploadAwaited Upload = "awaited"
+)
 
 // Seat is what holds GPUs: one member in one attempt of a gang.
 type Seat struct {

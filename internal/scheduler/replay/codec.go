@@ -65,6 +65,7 @@ var (
 		scheduler.Began{}, scheduler.Ending{}, scheduler.Hold{}, scheduler.Reorder{}, scheduler.Past{}, scheduler.Release{},
 		scheduler.Saved{}, scheduler.Warm{}, scheduler.WindowSet{}, scheduler.WindowGone{}, scheduler.Tick{}, scheduler.Together{},
 		scheduler.ModelLoad{}, scheduler.Reconfigure{}, scheduler.Progress{}, scheduler.Parked{}, scheduler.ModelWake{}, scheduler.Unsaved{},
+		scheduler.CheckpointSet{},
 	)
 	decisions = kindsOf(scheduler.Start{}, scheduler.Stop{}, scheduler.CallOff{}, scheduler.Wait{}, scheduler.Reserve{}, scheduler.Preload{})
 )
