@@ -30,6 +30,7 @@ type Gang struct {
 	Why               string            `json:"why,omitempty" jsonschema:"Why the gang or its last attempt was stopped"`
 	Times             Times             `json:"times,omitzero" jsonschema:"Start phases of the latest attempt"`
 	Checkpoints       []SavedCheckpoint `json:"saved,omitempty" jsonschema:"Committed checkpoints, newest first"`
+	UploadingCheckpoint *SavedCheckpoint `json:"uploading_checkpoint,omitempty" jsonschema:"The save with which the gang last stopped, while its nodes are uploading it"`
 	HasCheckpointData bool              `json:"saves,omitempty" jsonschema:"The blob store may hold checkpoint data of this gang"`
 	RetainedUntil     int64             `json:"retained_until_ms,omitempty" jsonschema:"When the checkpoints of an ended gang expire, in Unix milliseconds; absent if they are kept as long as the gang"`
 	FinalCheckpoint   *FinalCheckpoint  `json:"final_checkpoint,omitempty" jsonschema:"Set if the gang has succeeded, and left files in its checkpoint directory"`
@@ -92,6 +93,9 @@ func (g Gang) EndedAttempt() *Attempt {
 // LatestCheckpoint returns the checkpoint that the next attempt would resume
 // from, or nil.
 func (g Gang) LatestCheckpoint() *SavedCheckpoint {
+	if g.UploadingCheckpoint != nil {
+		return g.UploadingCheckpoint
+	}
 	if len(g.Checkpoints) == 0 {
 		return nil
 	}

@@ -42,9 +42,9 @@ func (s finalStore) storePart(id gang.ID) string {
 	path := filepath.Join(s.t.TempDir(), "model")
 	s.must(os.WriteFile(path, weights, 0o644))
 	tree := checkpoint.Tree{Files: []checkpoint.File{{Path: "model"}}}
-	plan := checkpoint.FinalPlan{Ranks: 1, World: 1, Dirs: map[int]checkpoint.PlannedDir{0: {Tree: tree}}}
+	plan := checkpoint.PartPlan{Ranks: 1, World: 1, Dirs: map[int]checkpoint.PlannedDir{0: {Tree: tree}}}
 	point := checkpoint.FinalPoint(id, 1)
-	s.must(plan.Put(s.t.Context(), s.Store, point, 0, func(int, string) (*os.File, error) { return os.Open(path) }))
+	s.must(plan.PutFinal(s.t.Context(), s.Store, point, 0, func(int, string) (*os.File, error) { return os.Open(path) }))
 	return strings.Replace(point.Key(), "manifest.json", fmt.Sprintf("%x.state", sha256.Sum256(weights)), 1)
 }
 

@@ -397,6 +397,26 @@ func (c checkpoints) Find(ctx context.Context, run msg.Run) ([]gang.Saved, error
 	return checkpoint.Committed(ctx, c.store, run.Gang, run.Attempt)
 }
 
+// CommitLocal implements leader.Checkpoints.
+func (c checkpoints) CommitLocal(ctx context.Context, a msg.CommitLocal) ([]int, error) {
+	m := checkpoint.Manifest{Gang: a.Gang, Fence: a.Fence, Saved: a.Saved}
+	missing, err := checkpoint.CommitLocal(ctx, c.store, m, a.Members)
+	if errors.Is(err, checkpoint.ErrLost) || errors.Is(err, checkpoint.ErrUnusable) {
+		return nil, fmt.Errorf("%w: %w", msg.ErrSaveLost, err)
+	}
+	if err != nil || len(missing) > 0 {
+		return missing, err
+	}
+	var keep []checkpoint.Point
+	for _, s := range a.Keep {
+		if s.FromGang == "" {
+			keep = append(keep, checkpoint.Locate(a.Gang, s))
+		}
+	}
+	_ = checkpoint.Prune(ctx, c.store, m.Point(), keep...) // the next commit deletes what remains
+	return nil, nil
+}
+
 // Verify implements leader.Checkpoints.
 func (c checkpoints) Verify(ctx context.Context, id gang.ID, s gang.Saved) error {
 	err := checkpoint.Verify(ctx, c.store, checkpoint.Locate(id, s))

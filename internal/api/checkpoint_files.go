@@ -43,8 +43,8 @@ func (s *Server) listCheckpoint(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	// The record of a stopped gang can lack its last save.
-	if g.AwaitsListing() && g.State != gang.Running {
-		return fmt.Errorf("the checkpoints of %s have not been listed yet: retry, or check the blob store: %w", g.ID, gang.ErrNotNow)
+	if err := g.CheckNewestKnown(); err != nil && (g.State != gang.Running || len(g.Checkpoints()) == 0 && len(g.Local) > 0) {
+		return err
 	}
 	if err := checkDownloadable(g, time.Now()); err != nil {
 		return err

@@ -65,6 +65,7 @@ func GangView(g gang.Status) client.Gang {
 		Why:               g.Why,
 		Times:             timesView(g.Times),
 		Checkpoints:       viewAll(g.Saved, savedView),
+		UploadingCheckpoint: localSaveView(g.Local),
 		HasCheckpointData: g.Saves,
 		RetainedUntil:     g.RetainedUntil,
 		FinalCheckpoint:   viewOptional(g.Final, finalCheckpointView),
@@ -203,6 +204,14 @@ func savedView(s gang.Saved) client.SavedCheckpoint {
 		Attempt:  s.Attempt, Step: s.Step, Steps: s.Steps, RunMillis: s.RunMillis, At: s.At, GPUs: s.GPUs,
 		FromGang: string(s.FromGang), FromAttempt: s.FromAttempt, Final: s.Final,
 	}
+}
+
+// localSaveView returns the newest local save, or nil.
+func localSaveView(saves []gang.LocalSave) *client.SavedCheckpoint {
+	if len(saves) == 0 {
+		return nil
+	}
+	return new(savedView(saves[0].Saved))
 }
 
 func finalCheckpointView(f gang.FinalCheckpoint) client.FinalCheckpoint {

@@ -72,6 +72,11 @@ func (d *downloader) arrayCheckpoints(ctx context.Context, c *client.Client, a c
 // downloadCheckpoint fills path with a gang's newest checkpoint, which after a success is the
 // final one. It returns the checkpoint that it wrote. Its warnings go to standard error.
 func (t *terminal) downloadCheckpoint(ctx context.Context, c *client.Client, g client.Gang, path string) (client.SavedCheckpoint, error) {
+	if !g.State.Terminal() || g.UploadingCheckpoint != nil {
+		if err := t.awaitLastSave(ctx, c, g.ID); err != nil {
+			return client.SavedCheckpoint{}, err
+		}
+	}
 	list, err := c.CheckpointFiles(ctx, g.ID)
 	if err != nil {
 		return client.SavedCheckpoint{}, err

@@ -242,6 +242,9 @@ func (t *terminal) savedText(g client.Gang) string {
 	if s.Evidence != "" {
 		ago += " (" + s.Evidence + ")"
 	}
+	if g.UploadingCheckpoint != nil {
+		ago += ", still being uploaded"
+	}
 	if s.Steps == 0 { // a program that saves on a signal tells no steps
 		return ago
 	}

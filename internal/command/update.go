@@ -102,5 +102,10 @@ func (t *terminal) rerunNamed(ctx context.Context, c *client.Client, name string
 	if len(gangs) > 1 {
 		return client.Gangs{}, fmt.Errorf("%s is an array: name one of its elements, such as %s, or submit its file again", groupID(gangs[0]), gangs[0].ID)
 	}
+	if rerun.Resume && gangs[0].State.Terminal() && gangs[0].UploadingCheckpoint != nil {
+		if err := t.awaitLastSave(ctx, c, gangs[0].ID); err != nil {
+			return client.Gangs{}, err
+		}
+	}
 	return c.Rerun(ctx, gangs[0].ID, rerun)
 }

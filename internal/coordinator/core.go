@@ -214,6 +214,8 @@ func (c *Core) dispatch(in msg.Input) {
 		}
 	case msg.Published:
 		c.published(in)
+	case msg.LocalCommitted:
+		c.checkpoints.LocalCommitted(in, func(g *gangs.Gang) time.Duration { return c.lanes.LostAfter(g) })
 	case msg.SavedFound:
 		c.launcher.continueStart(c.checkpoints.SavedFound(in))
 	case msg.SavedVerified:

@@ -33,6 +33,7 @@ func (c *Core) tick() {
 	c.templates.ProbeDue()
 	c.results.RetryDue()
 	c.drains.holdNodes()
+	c.checkpoints.CommitUploads()
 	c.checkpoints.RetryListings()
 	c.checkpoints.RetryDeletions()
 	c.retention.ArchiveOld()

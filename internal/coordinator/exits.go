@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gangd/gangd/internal/coordinator/checkpoints"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
@@ -154,7 +155,7 @@ func stoppedAfterItsFailure(g *gangs.Gang) bool {
 	if g.State() != gang.Preempting || !g.AllProgramsExited() || a == nil {
 		return false
 	}
-	hostIsEnding := a.Cause == string(causeShutdown) || a.Cause == string(scheduler.Spot)
+	hostIsEnding := a.Cause == string(checkpoints.CauseShutdown) || a.Cause == string(scheduler.Spot)
 	return a.Cause != "" && !hostIsEnding
 }
 

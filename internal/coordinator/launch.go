@@ -309,6 +309,9 @@ func (ln *launcher) prefetched(l *lanes.Lane, in msg.KeeperPrefetched) {
 		}
 	case in.BadInput:
 		ln.stopper.Fail(g, failure.Fatal, why, l)
+	case (in.Damaged || in.Unusable) && g.ResumesLocally():
+		ln.gangs.AwaitUpload(g)
+		ln.stopper.stop(g, gang.Preempting, "", "its last save is no longer whole on its nodes, so it waits for the upload", l)
 	case in.Damaged && g.Resumed() != nil:
 		ln.probes.SuspectStore(l.Node())
 		ln.stopper.Fail(g, failure.CheckpointUnreadable, ln.checkpoints.DamageReported(g, why), l)

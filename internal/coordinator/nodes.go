@@ -50,6 +50,7 @@ func (c *Core) uploadsReported(in msg.DriverUp) {
 	}
 	node, _, _ := c.nodes.Locate(in.UUIDs[0])
 	c.results.SetUploads(in.UUIDs[0], c.nodes.Name(node), in.Uploads)
+	c.checkpoints.UploadsReported(node, in.Uploads)
 	if node != "" && slices.ContainsFunc(in.Uploads, func(u msg.PendingUpload) bool { return u.Problem != "" }) {
 		c.probes.SuspectStore(node)
 	}

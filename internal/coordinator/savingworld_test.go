@@ -136,8 +136,9 @@ func (w *world) goesOn(k *simKeeper, a msg.StartRun) {
 			w.t.Fatalf("%v is to go on from step %d, and that attempt is wrong from step %d on\n%s", a.Run, a.Resume.Step, ended.WrongFrom, w.tail())
 		}
 	}
+	isResumed := func(l gang.LocalSave) bool { return l.Is(*a.Resume) && l.Nodes[a.Member] == k.node.id }
 	inherited := func(s gang.Saved) bool { return s.Attempt == a.Resume.FromAttempt && s.Step == a.Resume.Step }
-	if !slices.Contains(w.saved[a.Run.Gang], *a.Resume) && !slices.ContainsFunc(w.saved[a.Resume.FromGang], inherited) {
+	if !slices.Contains(w.saved[a.Run.Gang], *a.Resume) && !slices.ContainsFunc(rec.Local, isResumed) && !slices.ContainsFunc(w.saved[a.Resume.FromGang], inherited) {
 		w.t.Fatalf("%v is to go on from %+v; committed are %+v\n%s", a.Run, a.Resume, w.saved[a.Run.Gang], w.tail())
 	}
 	for _, o := range w.keepers {

@@ -3,20 +3,18 @@ package coordinator
 import (
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/checkpoints"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/scheduler"
 )
-
-// causeShutdown ends an attempt with a member on a host that reboots or powers off.
-const causeShutdown scheduler.Cause = "shutdown"
 
 // leaveShutdown requeues a gang that holds up a host's shutdown, after a save if it can make one.
 // Unlike with a spot notice, the host waits for its gangs, so the others stop at once.
 func (st *stopper) leaveShutdown(g *gangs.Gang) {
 	if l, by := st.shuttingDown(g); l != nil && !st.checkpoints.MustStop(g) && !g.OnlyUploadsLeft() {
 		st.step.Reserve()
-		st.checkpoints.SaveAndStop(g, scheduler.Stop{Cause: causeShutdown, By: by})
+		st.checkpoints.SaveAndStop(g, scheduler.Stop{Cause: checkpoints.CauseShutdown, By: by})
 	}
 }
 

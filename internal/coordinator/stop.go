@@ -114,7 +114,7 @@ func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
 		why = "stopped by a maintenance window"
 	case scheduler.Spot:
 		why = "stopped by a spot termination notice"
-	case causeShutdown:
+	case checkpoints.CauseShutdown:
 		why = "stopped because a node is shutting down"
 	case checkpoints.CauseRequested:
 		if why = "paused"; g.PendingStop().Action == gang.StopCancel {

@@ -62,7 +62,7 @@ func (c *Core) createOwners() {
 	c.lanes = lanes.NewPool(lanes.Config{Fence: cfg.Fence, Lease: cfg.Lease, LaneIdle: cfg.LaneIdle},
 		c.step, c.engine, c.gangs, c.templates, c.caches, c.ledger, func(node string) float64 { return c.pools.HourlyPrice(node) })
 	c.estimator = estimates.New(c.step, c.engine, cfg.Fence)
-	c.checkpoints = checkpoints.New(c.step, c.engine, c.gangs, c.estimator, c.stopper, cfg.Fence)
+	c.checkpoints = checkpoints.New(c.step, c.engine, c.gangs, c.queue, c.estimator, c.stopper, cfg.Fence)
 	c.liveness = liveness.New(c.step, &c.gangs.Index, c.nodes)
 	c.strays = strays.New(c.step, c.engine, &c.gangs.Index, &c.lanes.Index, cfg.Lease, c.nodes.RefreshNodes, cfg.SealKey.Installation())
 	c.health = health.NewJudge(c.step, c.engine, c.nodes, &c.gangs.Index, c.gate, c.demand.Fits)

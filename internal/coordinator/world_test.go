@@ -91,6 +91,8 @@ type world struct {
 	neverResets bool
 	// onSave, if set, answers SaveRun in place of the keeper model.
 	onSave func(*simKeeper, msg.SaveRun)
+	// parts has the ended uploads of local saves, each with nil or why it is lost.
+	parts map[simPart]error
 	// runSteps is how many steps a run has.
 	runSteps int
 	// isolated is a node that reaches no other; readOnly nodes cannot write to the blob store.
@@ -353,7 +355,7 @@ func (w *world) act(a msg.Action) {
 		w.actions = appendRecent(w.actions, a)
 	}
 	switch a := a.(type) {
-	case msg.OpenLane, msg.PurgeLane, msg.Publish, msg.FindSaved, msg.VerifySaved, msg.DropSaved, msg.ArchiveGang:
+	case msg.OpenLane, msg.PurgeLane, msg.Publish, msg.FindSaved, msg.CommitLocal, msg.VerifySaved, msg.DropSaved, msg.ArchiveGang:
 		key := fmt.Sprint(a)
 		switch a := a.(type) {
 		case msg.OpenLane:
@@ -413,6 +415,8 @@ func (w *world) call(key string) {
 		w.archive(a)
 	case msg.FindSaved:
 		w.find(a)
+	case msg.CommitLocal:
+		w.commitLocal(a)
 	case msg.VerifySaved:
 		w.post("verify", msg.SavedVerified{Run: a.Run, Err: w.verifyErr})
 	case msg.DropSaved:

@@ -172,8 +172,15 @@ type Record struct {
 	// as the gang runs, and are written with what else changes: when it stops, at
 	// the latest.
 	Saved []Saved `json:"saved,omitempty"`
-	// SaveSeconds is the measured time from an order to stop until a checkpoint is durable.
+	// Local are the saves that nodes have yet to upload, the newest first. All are newer than Saved.
+	Local []LocalSave `json:"local,omitempty"`
+	// Home are the IDs of the nodes on which the gang last had its checkpoint directories, by member.
+	Home []string `json:"home,omitempty"`
+	// SaveSeconds is the measured time from an order to stop until the attempt can end.
 	SaveSeconds int `json:"save_s,omitempty"`
+	// WriteMillis is how long a plain program took to answer a request to save, and UploadSeconds how long its last upload took.
+	WriteMillis   int64 `json:"write_ms,omitempty"`
+	UploadSeconds int   `json:"upload_s,omitempty"`
 	// Rejected are intact checkpoints that an attempt refused. They stay in the blob store.
 	Rejected []Rejection `json:"rejected,omitempty"`
 	// Unlisted is an attempt that may have committed checkpoints which Saved lacks, or 0.

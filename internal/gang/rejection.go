@@ -47,7 +47,7 @@ func (r *Record) Kept() []Saved {
 // work, if the gang has not caught up with it. The newest checkpoint remains as the fallback. It
 // does nothing until the gang has ended and all its checkpoints are known.
 func (r *Record) ReinstateRejected() {
-	if !r.State.Terminal() || r.Unlisted != 0 {
+	if !r.State.Terminal() || r.Unlisted != 0 || len(r.Local) > 0 {
 		return
 	}
 	best := r.Newest()

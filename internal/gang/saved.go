@@ -1,6 +1,9 @@
 package gang
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+)
 
 // MaxSaved is how many checkpoints of a gang are kept: the newest, and the one
 // before it, which counts where that cannot be read.
@@ -53,6 +56,17 @@ func (r *Record) Checkpoints() []Saved {
 // AwaitsListing reports whether the blob store may have a newer checkpoint than Checkpoints returns.
 func (r *Record) AwaitsListing() bool { return r.Unlisted != 0 && r.Saves && r.Final == nil }
 
+// CheckNewestKnown fails with ErrNotNow if Checkpoints is about to return a newer checkpoint.
+func (r *Record) CheckNewestKnown() error {
+	switch {
+	case len(r.Local) > 0:
+		return fmt.Errorf("the nodes of gang %s are still uploading its last save; retry when gangd status no longer says so: %w", r.ID, ErrNotNow)
+	case r.AwaitsListing():
+		return fmt.Errorf("the checkpoints of gang %s have not been listed yet: retry, or check the blob store: %w", r.ID, ErrNotNow)
+	}
+	return nil
+}
+
 // Inherit makes the checkpoints of an ended gang the starting point of a new one.
 func (r *Record) Inherit(source *Record) {
 	for _, s := range slices.Backward(source.Checkpoints()) {
@@ -76,9 +90,10 @@ func (r *Record) Save(s Saved) {
 	if slices.ContainsFunc(r.Saved, func(o Saved) bool { return !o.before(s) }) {
 		return
 	}
-	if resumed := r.Newest(); resumed != nil { // an attempt has accepted it after all
-		r.forgetRejection(*resumed)
+	if len(r.Saved) > 0 { // an attempt has accepted it after all
+		r.forgetRejection(r.Saved[0])
 	}
+	r.ForgetLocal(func(l LocalSave) bool { return !s.before(l.Saved) })
 	r.Saved = append([]Saved{s}, r.Saved[:min(len(r.Saved), MaxSaved-1)]...)
 }
 
@@ -94,8 +109,11 @@ func (r *Record) UnsaveFrom(attempt, step int) {
 	r.Saved = slices.DeleteFunc(slices.Clone(r.Saved), func(s Saved) bool { return s.Attempt == attempt && s.Step >= step })
 }
 
-// Newest is the checkpoint that the gang goes on from; nil where it begins anew.
+// Newest is the checkpoint or local save that the gang goes on from; nil where it begins anew.
 func (r *Record) Newest() *Saved {
+	if len(r.Local) > 0 {
+		return &r.Local[0].Saved
+	}
 	if len(r.Saved) == 0 {
 		return nil
 	}
@@ -104,6 +122,11 @@ func (r *Record) Newest() *Saved {
 
 // NewestBefore is the checkpoint that an attempt began with; nil for none.
 func (r *Record) NewestBefore(attempt int) *Saved {
+	for i := range r.Local {
+		if r.Local[i].Attempt < attempt {
+			return &r.Local[i].Saved
+		}
+	}
 	for i := range r.Saved {
 		if r.Saved[i].Attempt < attempt {
 			return &r.Saved[i]

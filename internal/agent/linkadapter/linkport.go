@@ -149,7 +149,7 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 		return msg.KeeperStep{Keeper: from, Run: runOf(m.Gang, m.Attempt), N: int(m.N), RankStep: rankStep(m), Others: otherRanks(m.Others)}
 	case *linkpb.KeeperReport_Saved:
 		m := r.Saved
-		return msg.KeeperSaved{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Model: m.ModelDigest, Shards: shards(m.Shards)}
+		return msg.KeeperSaved{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Model: m.ModelDigest, Shards: shards(m.Shards), Local: m.Local}
 	case *linkpb.KeeperReport_SaveStatus:
 		return saveStatus(from, r.SaveStatus)
 	case *linkpb.KeeperReport_Missed:
@@ -407,7 +407,7 @@ func Order(a msg.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOr
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold,
 			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent, Passive: a.Passive, SelfSaving: a.SelfSaving,
-			CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version, WithheldSignals: a.WithheldSignals}}}
+			CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version, WithheldSignals: a.WithheldSignals, Local: a.Local}}}
 	case msg.CommitRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
 	case msg.CompleteRun:

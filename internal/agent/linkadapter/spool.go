@@ -12,7 +12,10 @@ import (
 func pendingUploads(all []*linkpb.PendingUpload) []msg.PendingUpload {
 	var out []msg.PendingUpload
 	for _, u := range all {
-		out = append(out, msg.PendingUpload{Gang: gang.ID(u.GetGang()), Attempt: int(u.GetAttempt()), Problem: step.Clip(u.GetProblem()), Failing: u.GetFailing()})
+		out = append(out, msg.PendingUpload{
+			Gang: gang.ID(u.GetGang()), Attempt: int(u.GetAttempt()), Problem: step.Clip(u.GetProblem()), Failing: u.GetFailing(),
+			SaveStep: int(u.GetSaveStep()), Member: int(u.GetMember()), Resumable: u.GetResumable(),
+		})
 	}
 	return out
 }

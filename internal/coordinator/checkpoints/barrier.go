@@ -31,6 +31,8 @@ type saveBarrier struct {
 	// urgentQuiet is the quiet period that a preemption would need.
 	urgentQuiet time.Duration
 	released    bool
+	// local is true if it was released for a save that stays on the nodes' disks.
+	local bool
 }
 
 type memberStatus struct {
@@ -60,6 +62,7 @@ func (g *tracked) saveOrder(l *lanes.Lane) msg.SaveRun {
 	if b := s.barrier; b != nil {
 		order.Barrier, order.Collect, order.Urgent, order.Passive = true, b.released, g.mustStop(), b.passive || b.probing
 		order.SelfSaving, order.WithheldSignals = g.selfSaving(), g.FatalSignals()
+		order.Local = b.local
 		if own := g.OwnCheckpoint(); own != nil {
 			order.CommittedStep = own.Step
 		}
@@ -73,11 +76,14 @@ func (g *tracked) saveOrder(l *lanes.Lane) msg.SaveRun {
 // mustStop reports whether the attempt ends at g.grace.by, saved or not.
 func (g *tracked) mustStop() bool { return g.grace.is(graceDeadline) || g.grace.is(graceMaxRun) }
 
-// adoptSave makes the checkpoint in progress the attempt's last, if a new one
-// would take longer or is impossible.
+// adoptSave makes the checkpoint in progress the attempt's last, if a new one would take longer
+// or is impossible. A local save does not wait for an upload, and so replaces one.
 func (g *tracked) adoptSave() bool {
 	s := g.saving
 	if s == nil || s.barrier == nil || !s.barrier.released && g.interruption == "" {
+		return false
+	}
+	if s.barrier.released && s.barrier.local != g.savesLocally() {
 		return false
 	}
 	s.hold = true
@@ -183,6 +189,8 @@ func (k *Manager) releaseWhenQuiet(g *tracked) {
 		k.noteOwnSave(g, b.lastSettled(k.step.Now()))
 	}
 	b.released, s.doneAt, s.of.Evidence = true, k.step.Now(), evidenceOf(b.verdict)
+	b.local = s.hold && g.savesLocally()
+	k.measureSave(g, s)
 	for _, l := range g.Lanes() {
 		k.step.Act(g.saveOrder(l))
 	}

@@ -1,45 +1,68 @@
 package checkpoints
 
 import (
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// saveCost predicts, from the save that was just committed, the time from an order to stop until the next is durable.
-func (g *tracked) saveCost(s *saving, now time.Time) time.Duration {
-	upload := now.Sub(s.doneAt)
+// measureSave learns from a plain program's save, which has just been found whole on the nodes' disks. A
+// preemption during its upload already needs those figures.
+func (k *Manager) measureSave(g *tracked, s *saving) {
+	if !s.barrier.unrequested() {
+		k.gangs.SetWriteTime(g.Gang, max(0, s.barrier.quietFrom.Sub(s.began)))
+	}
+	k.gangs.SetSaveCost(g.Gang, g.saveCost(s))
+	k.report(g.Gang, &s.of)
+}
+
+// saveCost predicts the time from an order to stop until a plain program's save is whole on the nodes' disks.
+func (g *tracked) saveCost(s *saving) time.Duration {
+	stopSignal := g.Spec().Checkpoint.StopSignal
 	switch {
-	case s.barrier == nil:
-		return g.StepTime() + upload
 	case !s.barrier.unrequested():
-		return max(0, s.barrier.lastSettled(s.doneAt).Sub(s.began)) + s.barrier.urgentQuiet + upload
-	case g.Spec().Checkpoint.StopSignal != "" && g.Spec().Checkpoint.StopSignal != "none":
-		return 2 * upload // it saves when stopped; assume that it writes as fast as gangd uploads
+		return max(0, s.barrier.lastSettled(s.doneAt).Sub(s.began)) + s.barrier.urgentQuiet
+	case stopSignal != "" && stopSignal != "none":
+		return g.UploadTime() // it saves when stopped; assume that it writes as fast as gangd uploads
 	}
 	// It cannot be asked. Either its last save or its next is within half an interval.
 	previous := g.Times().Started
-	if saved := g.Saved(); len(saved) > 1 {
-		previous = max(previous, saved[1].At)
+	if i := slices.IndexFunc(g.Saved(), func(o gang.Saved) bool { return o.At < s.of.At }); i >= 0 {
+		previous = max(previous, g.Saved()[i].At)
 	}
-	return time.Duration(max(0, s.of.At-previous))*time.Millisecond/2 + upload
+	return time.Duration(max(0, s.of.At-previous)) * time.Millisecond / 2
+}
+
+// measureUpload learns from a checkpoint that has just been committed. A runner's stop waits for its upload.
+func (k *Manager) measureUpload(g *tracked, s *saving) {
+	upload := k.step.Now().Sub(s.doneAt)
+	k.estimator.Saved(g.Gang, upload)
+	if s.barrier == nil {
+		k.gangs.SetSaveCost(g.Gang, g.StepTime()+upload)
+		return
+	}
+	k.gangs.SetUploadTime(g.Gang, upload)
+	k.gangs.SetSaveCost(g.Gang, g.saveCost(s))
 }
 
 // Report tells the engine of a running attempt's newest checkpoint, if it has one, and of what the next will cost.
-func (k *Manager) Report(g *gangs.Gang) {
-	s := g.Newest()
+func (k *Manager) Report(g *gangs.Gang) { k.report(g, g.Newest()) }
+
+func (k *Manager) report(g *gangs.Gang, s *gang.Saved) {
 	if s == nil || !g.CanSave() || s.FromGang != "" || s.Attempt == g.Attempt() && s.Step == k.StartupStep(g) {
 		return
 	}
 	// Not s.RunMillis: after a failover, the engine may count the earlier attempts differently.
 	done := k.engine.Done(g.ID(), time.UnixMilli(s.At))
 	cost := max(g.SaveCost(), time.Nanosecond) // 0 would keep the previous cost
-	k.engine.TellLater(scheduler.Saved{ID: g.ID(), Attempt: g.Attempt(), Done: done, Cost: cost})
+	k.engine.TellLater(scheduler.Saved{ID: g.ID(), Attempt: g.Attempt(), Done: done, Cost: cost, Upload: g.UploadTime()})
 }
 
 // WorthSaving reports whether to try a last save before a stop. A plain program's measured cost is too rough to
 // rule that out: it may have a finished save to collect, or answer SIGTERM. The grace period bounds the attempt.
 func (k *Manager) WorthSaving(g *gangs.Gang, d scheduler.Stop) bool {
-	return d.Mode == scheduler.Graceful || g.Plain() && g.SaveCost() > 0 || k.track(g).selfSaving()
+	return d.Mode == scheduler.Graceful || g.Plain() && g.SaveCost()+g.UploadTime() > 0 || k.track(g).selfSaving()
 }

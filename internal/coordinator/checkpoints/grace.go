@@ -187,6 +187,8 @@ func (k *Manager) GPUFailed(of *gangs.Gang, l *lanes.Lane, why string) {
 const (
 	// CauseStraggler ends an attempt that migrates off a straggler GPU.
 	CauseStraggler scheduler.Cause = "slow"
+	// CauseShutdown ends an attempt with a member on a host that reboots or powers off.
+	CauseShutdown scheduler.Cause = "shutdown"
 	// maxRunGrace is the least time for the last checkpoint after max_run.
 	maxRunGrace = 10 * time.Second
 	// MaxLastSave bounds a last checkpoint, so that a declared cost cannot extend max_run or a budget.
@@ -206,7 +208,7 @@ func (k *Manager) SaveAtMaxRun(of *gangs.Gang) bool {
 		g.grace.kind = graceMaxRun
 		return true
 	}
-	toSave := min(max(maxRunGrace, g.Spec().Checkpoint.Cost, 2*g.SaveCost()), MaxLastSave)
+	toSave := min(max(maxRunGrace, g.Spec().Checkpoint.Cost, 2*(g.SaveCost()+g.UploadTime())), MaxLastSave)
 	g.grace = &grace{kind: graceMaxRun, by: k.step.Now().Add(min(g.StepTime(), maxRunStep) + toSave)}
 	return k.saveLast(g)
 }

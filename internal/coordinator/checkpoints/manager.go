@@ -28,6 +28,7 @@ type Manager struct {
 	step      *step.Step
 	engine    *feed.Engine
 	gangs     *gangs.Table
+	queue     Queue
 	estimator *estimates.Estimator
 
 	stopper Stopper
@@ -38,13 +39,15 @@ type Manager struct {
 	undropped map[gang.ID]time.Time
 	// unlisted says when to retry a failed listing.
 	unlisted map[gang.ID]time.Time
+	// uploading has the gangs that may have local saves.
+	uploading map[gang.ID]*tracked
 }
 
 // New returns the manager of the term with the given fence.
-func New(s *step.Step, engine *feed.Engine, table *gangs.Table, times *estimates.Estimator, stopper Stopper, fence gang.Fence) *Manager {
+func New(s *step.Step, engine *feed.Engine, table *gangs.Table, queue Queue, times *estimates.Estimator, stopper Stopper, fence gang.Fence) *Manager {
 	return &Manager{
-		step: s, engine: engine, gangs: table, estimator: times, stopper: stopper, fence: fence, byGang: make(map[*gangs.Gang]*tracked),
-		undropped: make(map[gang.ID]time.Time), unlisted: make(map[gang.ID]time.Time),
+		step: s, engine: engine, gangs: table, queue: queue, estimator: times, stopper: stopper, fence: fence, byGang: make(map[*gangs.Gang]*tracked),
+		undropped: make(map[gang.ID]time.Time), unlisted: make(map[gang.ID]time.Time), uploading: make(map[gang.ID]*tracked),
 	}
 }
 
@@ -78,6 +81,8 @@ type tracked struct {
 	checkpointState
 	listing      checkpointListing
 	verification checkpointVerification
+	// uploads are those of its local saves, by their attempt.
+	uploads map[int]*upload
 }
 
 // track returns the state of a gang, or nil for nil.
@@ -98,7 +103,10 @@ func (k *Manager) peek(g *gangs.Gang) *tracked { return cmp.Or(k.byGang[g], &unt
 var untracked tracked
 
 // Forget drops the state of a gang that has left Consul.
-func (k *Manager) Forget(g *gangs.Gang) { delete(k.byGang, g) }
+func (k *Manager) Forget(g *gangs.Gang) {
+	delete(k.byGang, g)
+	delete(k.uploading, g.ID())
+}
 
 // Launched begins a new attempt.
 func (k *Manager) Launched(g *gangs.Gang) {
@@ -118,8 +126,11 @@ func (k *Manager) Requeued(of *gangs.Gang) {
 	}
 }
 
-// Restored resumes the listing or deletion of a gang's checkpoints after a failover.
+// Restored resumes the commit, listing or deletion of a gang's checkpoints after a failover.
 func (k *Manager) Restored(g *gangs.Gang) {
+	if len(g.LocalSaves()) > 0 {
+		k.uploading[g.ID()] = k.track(g)
+	}
 	if g.Saves() && g.State().Placed() || g.Unlisted() != 0 && g.NeedsCheckpoints() {
 		k.list(k.track(g))
 	}

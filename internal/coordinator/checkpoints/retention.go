@@ -19,6 +19,9 @@ func (k *Manager) GangEnded(of *gangs.Gang) {
 	if !g.Saves() {
 		return
 	}
+	if g.State() == gang.Succeeded || !g.NeedsCheckpoints() {
+		k.gangs.ForgetLocalSaves(of, func(gang.LocalSave) bool { return true })
+	}
 	if g.NeedsCheckpoints() && len(g.writing) > 0 {
 		k.list(g)
 	}

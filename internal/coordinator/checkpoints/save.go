@@ -16,14 +16,14 @@ import (
 const (
 	// orderLead allows for the latency of step reports and of the order. The step to save lies beyond it.
 	orderLead = 300 * time.Millisecond
-	// savePause is the pause after a checkpoint, as a multiple of its duration. It bounds the time spent saving.
+	// savePause is the pause after a checkpoint that no signal has requested, as a multiple of its upload's duration.
 	savePause = 4
 	// LastSave bounds the wait for a checkpoint that was being uploaded when a GPU failed.
 	LastSave = time.Second
 	// saveAgain is the backoff after a failed save.
 	saveAgain = 5 * time.Second
-	// plainEvery is the default interval for a plain program, whose cost of saving is unknown.
-	plainEvery = time.Minute
+	// plainEvery is the default interval for a plain program, until its cost of saving is known.
+	plainEvery = gang.MinSaveInterval
 )
 
 type savePhase int
@@ -51,6 +51,9 @@ type saving struct {
 func (k *Manager) saveIfDue(g *tracked) {
 	if !g.CanSave() || k.suspendForFinishedMember(g) {
 		return
+	}
+	if len(g.LocalSaves()) > 0 {
+		return // a checkpoint would compete with that upload, and a save could overwrite its files
 	}
 	if g.saving == nil && (g.grace == nil || g.grace.is(gracePatient)) && (!k.step.Now().Before(g.saveAt) || g.passiveDue(k.step.Now())) {
 		k.save(g, false)
@@ -94,7 +97,7 @@ func (g *tracked) saveEvery() time.Duration {
 	if !g.Plain() {
 		return g.Spec().Checkpoint.Every
 	}
-	every := cmp.Or(g.Spec().Checkpoint.Every, plainEvery)
+	every := cmp.Or(g.Spec().Checkpoint.Every, gang.SaveInterval(g.WriteTime()))
 	if g.Resumed() != nil && g.OwnCheckpoint() == nil && g.CheckpointError() != "" {
 		every = min(every, plainEvery) // only two saves in one attempt show that a file is not part of every save
 	}
@@ -190,6 +193,7 @@ func (k *Manager) retrySave(g *tracked) {
 	old, patient := g.saving, g.grace.is(gracePatient)
 	if g.Plain() { // an immediate retry would fail too
 		g.saving, g.saveAt = nil, k.step.Now().Add(g.saveEvery())
+		k.Report(g.Gang) // the engine may have been told of this save
 		g.schedulePassive(old, k.step.Now().Add(saveAgain))
 		if g.grace != nil && !patient {
 			k.endGrace(g, scheduler.Hard)
@@ -204,14 +208,21 @@ func (k *Manager) retrySave(g *tracked) {
 	g.saving, g.saveAt = nil, k.step.Now().Add(saveAgain)
 }
 
-// ShardsSaved records a member's shards. Once all are durable, it orders member 0 to commit them.
+// ShardsSaved records a member's shards. Once all are durable, it orders member 0 to commit them, unless the save is local.
 func (k *Manager) ShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
 	g, s := k.savingOf(in.Run, in.Step)
 	if g == nil || l.Member() >= len(s.shards) || s.phase == saveCommitting {
 		return
 	}
-	s.shards[l.Member()] = in.Shards
+	if in.Local && (s.barrier == nil || !s.barrier.local) {
+		return
+	}
+	s.shards[l.Member()] = append([]msg.Shard{}, in.Shards...)
 	if slices.ContainsFunc(s.shards, func(shards []msg.Shard) bool { return shards == nil }) {
+		return
+	}
+	if in.Local { // all members have the same template, and so the same answer
+		k.savedLocally(g)
 		return
 	}
 	if s.phase == saveOrdered { // the step has not been reported yet
@@ -245,21 +256,27 @@ func (k *Manager) Committed(in msg.KeeperCommitted) {
 		k.retrySave(g)
 		return
 	}
-	if g.saving = nil; s.barrier != nil && !s.barrier.unrequested() {
-		k.signalAnswered(g)
-	}
-	k.gangs.ClearCheckpointError(g.Gang)
-	took := k.step.Now().Sub(s.doneAt)
-	k.estimator.Saved(g.Gang, took)
-	g.saveAt = k.step.Now().Add(savePause * took)
-	g.schedulePassive(s, k.step.Now().Add(max(saveAgain, savePause*took)))
-	step.Postpone(&g.saveAt, s.began.Add(g.saveEvery()))
-	k.gangs.SetSaveCost(g.Gang, g.saveCost(s, k.step.Now()))
-	k.Report(g.Gang)
-	k.step.Notify(g.ID())
+	g.saving = nil
+	k.measureUpload(g, s)
+	k.saveSucceeded(g, s)
 	if g.grace != nil && (s.hold || g.grace.is(gracePatient) || g.grace.is(graceGPUFailed)) {
 		k.endGrace(g, scheduler.Graceful)
 	}
+}
+
+// saveSucceeded follows a save that is committed or local, and schedules the next.
+func (k *Manager) saveSucceeded(g *tracked, s *saving) {
+	pause := savePause * k.step.Now().Sub(s.doneAt)
+	g.saveAt = s.began.Add(g.saveEvery())
+	if s.barrier != nil && !s.barrier.unrequested() {
+		k.signalAnswered(g)
+	} else {
+		step.Postpone(&g.saveAt, k.step.Now().Add(pause))
+	}
+	g.schedulePassive(s, k.step.Now().Add(max(saveAgain, pause)))
+	k.gangs.ClearCheckpointError(g.Gang)
+	k.Report(g.Gang)
+	k.step.Notify(g.ID())
 }
 
 // Deadlines enforces the grace period and the stall timeout, and begins a checkpoint that is due.
@@ -337,7 +354,7 @@ func (k *Manager) NextDeadline(of *gangs.Gang, limit time.Time) time.Time {
 		return time.Time{}
 	case g.saving != nil:
 		return step.Earliest(limit, g.saving.by)
-	case of.CanSave():
+	case of.CanSave() && len(of.LocalSaves()) == 0:
 		return step.Earliest(limit, g.saveAt, cmp.Or(g.passiveAt, limit))
 	}
 	return limit

@@ -50,8 +50,8 @@ func (t *Table) Inherit(g, source *Gang) error {
 	switch {
 	case owned && !source.rec.State.Terminal():
 		return gang.RefuseField("resume_from", "gang %s is still %s; wait until it has ended", id, source.rec.State)
-	case owned && source.rec.AwaitsListing():
-		return fmt.Errorf("the checkpoints of gang %s have not been listed yet: retry, or check the blob store: %w", id, gang.ErrNotNow)
+	case owned && source.rec.CheckNewestKnown() != nil:
+		return source.rec.CheckNewestKnown()
 	case owned && len(source.rec.Checkpoints()) == 0 && len(source.rec.PartialAttempts()) > 0:
 		return gang.RefuseField("resume_from", "gang %s has no checkpoint; %s", id, gang.UnsavedHint)
 	case !owned || len(source.rec.Checkpoints()) == 0 || source.rec.CheckpointsExpired(t.step.Now()):

@@ -28,7 +28,7 @@ func (g *Gang) NeedsCheckpoints() bool {
 // CheckpointsSettled reports whether the record of an ended gang says exactly which checkpoints it keeps.
 func (g *Gang) CheckpointsSettled() bool {
 	if g.NeedsCheckpoints() {
-		return !g.rec.AwaitsListing()
+		return !g.rec.AwaitsListing() && len(g.rec.Local) == 0
 	}
 	return !g.rec.Saves
 }
@@ -79,13 +79,18 @@ func (t *Table) WarnOfCheckpoint(g *Gang, warning string) {
 // Committed adds checkpoints, given newest first. A gang that has not begun to run resumes from the newest.
 func (t *Table) Committed(g *Gang, saved ...gang.Saved) {
 	edit := t.editLazily
-	if len(saved) > 0 && (!g.rec.State.Placed() || g.rec.State == gang.Launching && g.rec.Times.Ready == 0) {
+	if len(saved) > 0 && g.canChooseCheckpoint() {
 		edit = t.edit
 		defer g.resume()
 	}
 	for _, s := range slices.Backward(saved) {
 		edit(g).Save(s)
 	}
+}
+
+// canChooseCheckpoint reports whether no member has been told yet which checkpoint to resume from.
+func (g *Gang) canChooseCheckpoint() bool {
+	return !g.rec.State.Placed() || g.rec.State == gang.Launching && g.rec.Times.Ready == 0
 }
 
 // BeginListing returns the attempt whose checkpoints may be missing from the record: the current one,
@@ -168,7 +173,28 @@ func (g *Gang) FatalSignals() uint64 { return g.rec.FatalSignals }
 // WithholdSignals replaces the gang's FatalSignals.
 func (t *Table) WithholdSignals(g *Gang, signals uint64) { t.edit(g).FatalSignals = signals }
 
-// SaveCost is the measured time from an order to stop until a checkpoint is durable, or 0.
+// WriteTime is how long a plain program took to answer the last request to save, or 0.
+func (g *Gang) WriteTime() time.Duration { return time.Duration(g.rec.WriteMillis) * time.Millisecond }
+
+// SetWriteTime replaces WriteTime.
+func (t *Table) SetWriteTime(g *Gang, d time.Duration) {
+	t.editLazily(g).WriteMillis = d.Milliseconds()
+}
+
+// UploadTime is how long the nodes took to upload a plain program's last checkpoint, or 0.
+func (g *Gang) UploadTime() time.Duration { return time.Duration(g.rec.UploadSeconds) * time.Second }
+
+// SetUploadTime replaces UploadTime. Like SetSaveCost, it writes the record only for a slow upload that has doubled.
+func (t *Table) SetUploadTime(g *Gang, d time.Duration) {
+	edit := t.editLazily
+	if d > max(slowSave, 2*g.storedUploadTime) {
+		edit = t.edit
+		g.storedUploadTime = d
+	}
+	edit(g).UploadSeconds = int(d / time.Second)
+}
+
+// SaveCost is the measured time from an order to stop until the attempt can end, or 0. For a plain program, it omits the upload.
 func (g *Gang) SaveCost() time.Duration { return time.Duration(g.rec.SaveSeconds) * time.Second }
 
 // slowSave is the least SaveCost that a default grace period may be too short for.

@@ -29,6 +29,10 @@ type Gang struct {
 	firstStepCounted bool
 	// storedSaveCost is the last SaveCost for which this leader wrote the record.
 	storedSaveCost time.Duration
+	// storedUploadTime is the same for UploadTime.
+	storedUploadTime time.Duration
+	// resumableAtHome is true if the nodes of its newest local save can restore that before the upload has ended.
+	resumableAtHome bool
 
 	attempt
 }
@@ -55,6 +59,7 @@ func (g *Gang) ForEngine() scheduler.Gang {
 		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true, Lost: g.rec.Lost(),
 	}
 	out.Avoid, out.Disfavor = g.rec.NodePreferences()
+	out.Home, out.Upload = g.home()
 	if g.resumed != nil {
 		out.Done = time.Duration(g.resumed.RunMillis) * time.Millisecond
 		if g.rec.Rigid {

@@ -14,8 +14,8 @@ const (
 	publishFirst, publishMost, publishWithin = time.Second, time.Minute, 24 * time.Hour
 	// The same for files that no node reports, and that the store lacks. At first, their node's report is usually on its way.
 	unreportedFirst, unreportedMost = 20 * time.Millisecond, 5 * time.Second
-	// minUploadSilence is the least time after which such files are lost. It outlasts a restart of a Nomad client.
-	minUploadSilence = time.Minute
+	// MinUploadSilence is the least time after which such files are lost. It outlasts a restart of a Nomad client.
+	MinUploadSilence = time.Minute
 )
 
 // Publisher takes finishing gangs to their success. It waits until nodes have uploaded a gang's
@@ -151,7 +151,7 @@ func (p *Publisher) Overdue(g *Gang, err error, outageTimeout time.Duration) boo
 // UploadLost reports whether files that the store lacks are lost, because no node has reported them for lostAfter.
 func (p *Publisher) UploadLost(g *Gang, lostAfter time.Duration) bool {
 	_, reported := p.uploads.awaited(g.Run(), p.step.Now()) // a node may have returned during the lookup
-	return !reported && p.step.Now().Sub(g.publication.reportedAt) >= max(lostAfter, minUploadSilence)
+	return !reported && p.step.Now().Sub(g.publication.reportedAt) >= max(lostAfter, MinUploadSilence)
 }
 
 // Abandon cancels a pending retry.

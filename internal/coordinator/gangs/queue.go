@@ -106,6 +106,14 @@ func (q *Queue) Resubmit(g *Gang) {
 	q.enqueue(g)
 }
 
+// CheckpointChanged tells the engine from which checkpoint a gang in its queue resumes now, and where that is.
+func (q *Queue) CheckpointChanged(g *Gang) {
+	if g.inEngine {
+		now := g.ForEngine()
+		q.engine.Report(scheduler.CheckpointSet{ID: now.ID, Home: now.Home, Upload: now.Upload, Done: now.Done}, "update the checkpoint of gang %s", now.ID)
+	}
+}
+
 // EndBackoffs enqueues the gangs whose backoff has expired.
 func (q *Queue) EndBackoffs() {
 	for _, id := range step.SortedKeys(q.delayed) {
@@ -171,6 +179,7 @@ func (q *Queue) Requeue(g *Gang) {
 		q.gangs.RecordAttempt(g, g.rec.Why, nil)
 	}
 	q.learnFromAttempt(g)
+	q.gangs.noteHome(g)
 	r := q.gangs.edit(g)
 	r.Members, r.Times = nil, gang.Times{Queued: gang.Millis(step.Latest(q.step.Now(), g.notBefore))}
 	r.PendingStop = gang.PendingStop{}

@@ -53,6 +53,7 @@ func (t *Table) End(g *Gang, outcome gang.State, why string) bool {
 	}
 	r := t.edit(g)
 	r.Blocked = false
+	r.Home = nil
 	r.Target, r.Why, r.Times.Ended = "", why, cmp.Or(r.Times.Ended, g.endedAt(t.step.Now()))
 	g.cause, g.lanes = causeKnown, nil
 	t.eraseSecrets(g)

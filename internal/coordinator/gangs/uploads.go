@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// uploadReportLifetime is how long a node's list of uploads counts. A node repeats it every 20 s.
-const uploadReportLifetime = 45 * time.Second
+// UploadReportLifetime is how long a node's list of uploads counts. A node repeats it every 20 s.
+const UploadReportLifetime = 45 * time.Second
 
 // quietUpload is how long an upload may take before the gang's status mentions it.
 const quietUpload = 5 * time.Second
@@ -74,7 +74,7 @@ func (u awaitedUpload) describe(waited time.Duration) string {
 func (x *uploadIndex) awaited(run msg.Run, now time.Time) (found awaitedUpload, ok bool) {
 	for _, host := range step.SortedKeys(x.byGang[run.Gang]) {
 		of := x.byGang[run.Gang][host]
-		if now.Sub(of.reportedAt) > uploadReportLifetime {
+		if now.Sub(of.reportedAt) > UploadReportLifetime {
 			continue
 		}
 		for _, u := range of.uploads {

@@ -31,3 +31,6 @@ func (x *Index) VersionConditions() (out []gang.Condition) {
 	}
 	return out
 }
+
+// Delivers reports whether the keeper leaves an attempt's files to its node. One of release 0.5 uploads them itself.
+func (l *Lane) Delivers() bool { return l.protocol >= gang.DeliveryProtocol }

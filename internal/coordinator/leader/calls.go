@@ -85,6 +85,11 @@ func (w *writer) callFor(a msg.Action) {
 			found, err := withRetries(ctx, func() ([]gang.Saved, error) { return cfg.Saved.Find(ctx, a.Run) })
 			return msg.SavedFound{Run: a.Run, Saved: found, Err: err}
 		})
+	case msg.CommitLocal:
+		w.call(gangCalls(a.Gang), &call{}, w.blobs, func(ctx context.Context) msg.Input {
+			missing, err := cfg.Saved.CommitLocal(ctx, a) // the core repeats it
+			return msg.LocalCommitted{Gang: a.Gang, Saved: a.Saved, Missing: missing, Err: err}
+		})
 	case msg.VerifySaved:
 		w.call(callKey("verify/"+a.Run.Gang), &call{}, w.verifies, func(context.Context) msg.Input {
 			// A large checkpoint takes longer than callTime. The store ends a read that stalls.

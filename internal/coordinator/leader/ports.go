@@ -81,6 +81,8 @@ type Publisher interface {
 type Checkpoints interface {
 	// Find lists those of one run, the newest first, at most gang.MaxSaved.
 	Find(ctx context.Context, run msg.Run) ([]gang.Saved, error)
+	// CommitLocal carries out that action. Its results are those of msg.LocalCommitted.
+	CommitLocal(ctx context.Context, a msg.CommitLocal) (missing []int, err error)
 	// Verify reads all of one. The error wraps msg.ErrCheckpointDamaged if it is missing or corrupt.
 	Verify(ctx context.Context, id gang.ID, s gang.Saved) error
 	// Drop removes all of a gang but keep, which may be nil.

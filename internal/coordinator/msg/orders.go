@@ -94,6 +94,8 @@ type (
 		CommittedStep int
 		// Version is that of the member's KeeperSaveStatus when the barrier was lifted.
 		Version int64
+		// Local, with Collect, leaves the save on the nodes' disks.
+		Local bool
 	}
 	// CommitRun orders member 0 to commit the shards as a checkpoint, and to delete older ones except Keep.
 	CommitRun struct {

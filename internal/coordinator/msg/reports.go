@@ -137,6 +137,8 @@ type (
 		Step   int
 		Model  string
 		Shards []Shard // empty if member 0 keeps its own
+		// Local is true if the member's part is on its node's disk instead.
+		Local bool
 	}
 	// KeeperMissed reports that a rank had already completed Done steps when SaveRun arrived.
 	KeeperMissed struct {

@@ -46,6 +46,24 @@ type SavedFound struct {
 	Err   error
 }
 
+// CommitLocal commits a local save if the parts of all members are stored, and then deletes older checkpoints except Keep.
+type CommitLocal struct {
+	Gang    gang.ID
+	Saved   gang.Saved
+	Members int
+	Fence   gang.Fence
+	Keep    []gang.Saved
+}
+
+// LocalCommitted answers CommitLocal. The checkpoint exists if no member is Missing, and Err is nil.
+type LocalCommitted struct {
+	Gang    gang.ID
+	Saved   gang.Saved
+	Missing []int
+	// Err wraps ErrSaveLost if a retry cannot help.
+	Err error
+}
+
 // DropSaved deletes the checkpoints of a gang.
 type DropSaved struct {
 	Gang gang.ID
@@ -99,6 +117,9 @@ var ErrNotUploaded = errors.New("its files are not in the blob store")
 // ErrUploadDamaged means that a node has lost some of a member's files before their upload.
 var ErrUploadDamaged = errors.New("its node restarted before the files were on its disk")
 
+// ErrSaveLost means that a local save will never become a checkpoint.
+var ErrSaveLost = errors.New("its upload has failed")
+
 // ErrCheckpointDamaged is wrapped if the leader finds a checkpoint missing or corrupt.
 var ErrCheckpointDamaged = errors.New("the leader confirmed the damage")
 
@@ -113,3 +134,5 @@ func (FindSaved) action()     {}
 func (DropSaved) action()     {}
 func (ArchiveGang) action()   {}
 func (VerifySaved) action()   {}
+func (CommitLocal) action()   {}
+func (LocalCommitted) input() {}

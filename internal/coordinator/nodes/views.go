@@ -115,6 +115,10 @@ type PendingUpload struct {
 	// Problem says why it has failed or waits for the store. Failing is true once it has failed, and is retried.
 	Problem string
 	Failing bool
+	// SaveStep is that of a local save of Member, or 0 for the attempt's other files.
+	SaveStep, Member int
+	// Resumable is true if the gang can resume from that save on the same nodes before the upload has ended.
+	Resumable bool
 }
 
 // RecordedExit has the last reports of a keeper that has exited, which no leader may have received.

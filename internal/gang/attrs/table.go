@@ -250,11 +250,11 @@ func (d *Draft) checkpoint() []Attribute {
 // CheckpointTiming is the part of the checkpoint block that is shared with video models.
 func CheckpointTiming(c *gang.Checkpoint) []Attribute {
 	return []Attribute{
-		{Name: "every", Set: decode.Into(&c.Every, decode.Duration), Default: "as often as is cheap, or a minute between signals",
+		{Name: "every", Set: decode.Into(&c.Every, decode.Duration), Default: "as often as is cheap, or so that signals cost 2% of the time",
 			Doc: "The minimum time between two checkpoints."},
 		{Name: "cost", Set: decode.Into(&c.Cost, decode.Duration), Default: "learned",
 			Doc: "The expected time to save, by which the scheduler chooses whom to preempt. At `max_run`, the gang has this long for " +
-				"a last save, or twice its measured save time if that is longer, but at least 10 seconds and at most 15 minutes."},
+				"a last save, or twice its measured save and upload if that is longer, but at least 10 seconds and at most 15 minutes."},
 		{Name: "restore", Set: decode.Into(&c.Restore, decode.Duration), Default: "learned",
 			Doc: "The expected time to restore, by which the scheduler chooses whom to preempt."},
 		{Name: "stall_timeout", Set: decode.Into(&c.StallTimeout, boundedDuration(gang.MinStallTimeout, gang.MaxDuration)), Default: "2 minutes",

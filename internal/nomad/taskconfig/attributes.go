@@ -44,7 +44,7 @@ var Attributes = []Attribute{
 		Doc: "Which ranks [share a checkpoint directory](#checkpoint-layouts), for `protocol = \"none\"`. Use `merged` for frameworks " +
 			"such as Lightning and Hugging Face Trainer."},
 	{Name: "checkpoint_marker", Kind: Text,
-		Doc: "The file that the program writes last in each [save](../guides/training.md#whole-saves): a name in any folder, or a path " +
+		Doc: "The file that the program writes last in each [save](checkpoints.md#markers): a name in any folder, or a path " +
 			"within the checkpoint directory. It may contain `*`, `?` and `[...]`, and `{rank}` if every rank writes its own. " +
 			"If omitted, gangd infers where a save ends."},
 	{Name: "checkpoint_settle", Kind: Text, Implied: `"1s"`,

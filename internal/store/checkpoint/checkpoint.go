@@ -61,6 +61,12 @@ func home(id gang.ID) string { return root + string(id) + "/" }
 // Prefix is the key prefix of everything that a gang has saved.
 func Prefix(id gang.ID) string { return home(id) }
 
+// GangOf returns the gang that has saved the checkpoint with the given key.
+func GangOf(key string) gang.ID {
+	id, _, _ := strings.Cut(strings.TrimPrefix(key, root), "/")
+	return gang.ID(id)
+}
+
 // pointOf reads the key of an object below a gang's home.
 func pointOf(id gang.ID, key string) (p Point, ok bool) {
 	folder, _, _ := strings.Cut(strings.TrimPrefix(key, home(id)), "/")

@@ -6,11 +6,12 @@
 //	checkpoints/GANG/ATTEMPT-STEP/manifest.json
 //	checkpoints/GANG/ATTEMPT-STEP/SHA256.state   a shard of the runner protocol
 //	checkpoints/GANG/ATTEMPT-STEP/SHA256.files   a shard that describes a directory: a Tree
+//	checkpoints/GANG/ATTEMPT-STEP/member-N.*     a member's plan and part of a local save
 //	checkpoints/GANG/files/ATTEMPT/SHA256.state  the content of a file in any Tree of the gang
 //	checkpoints/GANG/ATTEMPT-999999999/          the final checkpoint, with its new contents and member-N.json
 //
 // Manifest.Trees also reads the checkpoints of releases 0.1 and 0.2, so that no caller knows their formats.
 //
-// Keepers write and read. The leader decides what is committed and kept, and commits the final
-// checkpoint itself, with the gang's result. Package lifetime deletes what an ended gang has kept.
+// Keepers write and read. The leader decides what is committed and kept, and itself commits
+// local saves and the final checkpoint. Package lifetime deletes what an ended gang has kept.
 package checkpoint

@@ -19,12 +19,8 @@ const finalStep = 999_999_999
 // FinalPoint names the final checkpoint of an attempt.
 func FinalPoint(id gang.ID, attempt int) Point { return Point{id, attempt, finalStep} }
 
+// partName is that of the list of a member's shards.
 const partName = "member-%d.json"
-
-// partKey is that of the list of a member's shards.
-func (p Point) partKey(member int) string {
-	return p.folder() + fmt.Sprintf(partName, member)
-}
 
 // openFinalPool returns the pool for a member's part of the final checkpoint at p. Member 0 may still
 // be committing another checkpoint, and then prunes whatever that does not refer to. So only the contents
@@ -60,17 +56,13 @@ func (p *Pool) putFinal(ctx context.Context, content io.ReadSeeker) (Content, er
 	return Content{SHA256: a.SHA256, Bytes: a.Bytes}, err
 }
 
-// finalPart is one member's part of a final checkpoint.
-type finalPart struct {
+// memberPart is one member's part of a final checkpoint or a local save. Members finish their uploads at
+// different times, so none of them can commit it.
+type memberPart struct {
 	// World is the number of ranks of all members.
 	World  int     `json:"world"`
+	Model  string  `json:"model,omitempty"`
 	Shards []Shard `json:"shards"`
-}
-
-// putFinalPart stores a member's part of the final checkpoint at p. Members end at different times,
-// so none of them can commit it.
-func putFinalPart(ctx context.Context, to *blob.Store, p Point, member int, part finalPart) error {
-	return to.Persistent().Replace(ctx, p.partKey(member), gang.Encode(part), "application/json")
 }
 
 // CommitFinal makes a checkpoint of the parts that the given members have stored, and returns f with its
@@ -115,18 +107,19 @@ func CommitFinal(ctx context.Context, to *blob.Store, id gang.ID, f gang.FinalCh
 	return &f, nil
 }
 
-func joinParts(ctx context.Context, from *blob.Store, p Point, members []int) (all finalPart, err error) {
-	parts := make([]finalPart, len(members))
+func joinParts(ctx context.Context, from *blob.Store, p Point, members []int) (all memberPart, err error) {
+	parts := make([]memberPart, len(members))
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(transfers)
 	for i, member := range members {
-		group.Go(func() error { return from.ReadManifest(ctx, p.partKey(member), &parts[i]) })
+		group.Go(func() error { return from.ReadManifest(ctx, p.memberKey(partName, member), &parts[i]) })
 	}
 	if err := group.Wait(); err != nil {
 		return all, err
 	}
 	for _, part := range parts {
 		all.World = min(part.World, gang.MaxGPUs)
+		all.Model = part.Model
 		all.Shards = append(all.Shards, part.Shards...)
 	}
 	return all, nil

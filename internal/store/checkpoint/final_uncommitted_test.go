@@ -26,9 +26,9 @@ func TestUncommittedFinalPartsDeliverLinkedFiles(t *testing.T) {
 		link("dangling", "step-1.pt"),
 		link("outside", "/step-2.pt"),
 	}}
-	plan := FinalPlan{Ranks: 1, World: 2, Dirs: map[int]PlannedDir{0: {Tree: tree}}}
+	plan := PartPlan{Ranks: 1, World: 2, Dirs: map[int]PlannedDir{0: {Tree: tree}}}
 	openFile := func(_ int, name string) (*os.File, error) { return dir.Open(name) }
-	if err := plan.Put(t.Context(), store, FinalPoint("sea-1", 1), 0, openFile); err != nil {
+	if err := plan.PutFinal(t.Context(), store, FinalPoint("sea-1", 1), 0, openFile); err != nil {
 		t.Fatal(err)
 	}
 

@@ -70,6 +70,11 @@ func (m Manifest) pooledTrees(ctx context.Context, from *blob.Store) ([]Tree, er
 	return m.Trees(ctx, from)
 }
 
+// unrestorableError says why the shards cannot become a checkpoint.
+type unrestorableError string
+
+func (e unrestorableError) Error() string { return string(e) }
+
 // checkRestorable fails if the checkpoint is too large for one directory, or refers to a missing
 // object. After a failover, the previous commit may have pruned what a member uploaded for this one.
 func (m Manifest) checkRestorable(ctx context.Context, in *blob.Store) error {
@@ -79,14 +84,14 @@ func (m Manifest) checkRestorable(ctx context.Context, in *blob.Store) error {
 	}
 	files := Files(trees)
 	if IsMerged(trees) && len(Merge(trees, files)) > MaxEntries {
-		return fmt.Errorf("the nodes have more than %d files together; delete old checkpoints", MaxEntries)
+		return unrestorableError(fmt.Sprintf("the nodes have more than %d files together; delete old checkpoints", MaxEntries))
 	}
 	pool, err := OpenPool(ctx, in, m.Point())
 	if err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(files, func(f File) bool { return f.Attempt != 0 && !pool.Has(f.Content) }); i >= 0 {
-		return fmt.Errorf("%s of rank %d is missing from the blob store; the next save uploads it again", files[i].Path, files[i].Rank)
+		return unrestorableError(fmt.Sprintf("%s of rank %d is missing from the blob store; the next save uploads it again", files[i].Path, files[i].Rank))
 	}
 	return nil
 }

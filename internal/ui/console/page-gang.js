@@ -119,8 +119,8 @@ const placement = (gang, { tenant }) => card("Placement", table(gang.lanes, (m) 
 ]) ?? empty("Not placed"), gang.lanes && !isFinished(gang) && link("Show on the map", [], { search: gang.id }));
 
 /** @param {API.Gang} gang @param {API.Summary} summary */
-const checkpoints = (gang, { now_ms: now }) => card("Checkpoints", table(gang.saved, (c) => `${c.n}/${c.step}`, [
+const checkpoints = (gang, { now_ms: now }) => card("Checkpoints", table([gang.uploading_checkpoint ?? [], gang.saved ?? []].flat(), (c) => `${c.n}/${c.step}`, [
   ["Step", (c) => [number(c.step), c.steps > 0 && muted(` of ${number(c.steps)}`)]],
-  ["Saved", (c) => relative(c.at, now), "time"],
+  ["Saved", (c) => [relative(c.at, now), c === gang.uploading_checkpoint && muted(", uploading")], "time"],
   ["By", (c) => (c.from_gang ? gangLink(c.from_gang) : `attempt ${c.n}`), "wide"],
 ]) ?? empty("No checkpoints"));

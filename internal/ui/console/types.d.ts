@@ -57,6 +57,7 @@ declare namespace API {
     progress?: { stage?: string; step: number; steps: number };
     attempts?: Attempt[];
     saved?: { n: number; step: number; steps: number; at: number; from_gang?: string }[];
+    uploading_checkpoint?: { n: number; step: number; steps: number; at: number; from_gang?: string };
     lanes?: { member: number; node: string; node_name: string; gpus: number[]; allocation?: string; ports?: Record<string, string>; telemetry?: Telemetry }[];
     ahead?: { id: string; tier: string; gpus: number }[];
     artifact?: { key: string; bytes: number; type?: string };

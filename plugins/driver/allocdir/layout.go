@@ -32,6 +32,9 @@ func (d Dir) Logs() string { return filepath.Join(d.Shared(), logsName) }
 // CurrentRun is a directory for what must outlast the keeper of a run.
 func (d Dir) CurrentRun() string { return filepath.Join(string(d), privateName, "run") }
 
+// Restoring is a directory for the local files from which a checkpoint is being restored.
+func (d Dir) Restoring() string { return d.join(privateName, "restoring") }
+
 // Containers is a directory for the ranks' writable layers.
 func (d Dir) Containers() string { return filepath.Join(string(d), privateName, containersName) }
 

@@ -153,14 +153,44 @@ func (d Dir) mountSecrets(task string) error {
 
 // MoveOut renames a path in the directory to one outside. This thread must have the lane's view.
 func (d Dir) MoveOut(path, to string) error {
+	return d.uncovered(path, func(path string) error { return os.Rename(path, to) })
+}
+
+// LinkIn fills a new directory in this one with hard links to the files of a directory outside, which may be
+// renamed meanwhile. It omits the files that vanish. This thread must have the lane's view.
+func (d Dir) LinkIn(from, path string) error {
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return err
+	}
+	return d.uncovered(path, func(path string) error {
+		dir, err := os.Open(from)
+		if err != nil {
+			return err
+		}
+		defer dir.Close()
+		names, err := dir.Readdirnames(0)
+		if err != nil {
+			return err
+		}
+		for _, name := range names {
+			err := unix.Linkat(int(dir.Fd()), name, unix.AT_FDCWD, filepath.Join(path, name), 0)
+			if ignoreMissing(err) != nil {
+				return os.NewSyscallError("link "+name, err)
+			}
+		}
+		return nil
+	})
+}
+
+// uncovered calls f with a name for a path in the directory that is on the same mount as the paths outside.
+func (d Dir) uncovered(path string, f func(path string) error) error {
 	if !d.inShadow() {
-		return os.Rename(path, to)
+		return f(path)
 	}
 	name, err := filepath.Rel(string(d), path)
 	if err != nil {
 		return err
 	}
-	// A rename cannot leave a mount.
 	return process.OnDisposableThread(func() error {
 		if err := process.UnshareMounts(); err != nil {
 			return err
@@ -170,6 +200,6 @@ func (d Dir) MoveOut(path, to string) error {
 				return os.NewSyscallError("unmount "+string(d), err)
 			}
 		}
-		return os.Rename(d.shadow().join(name), to)
+		return f(d.shadow().join(name))
 	})
 }

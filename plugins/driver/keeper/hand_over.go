@@ -49,6 +49,9 @@ func (k *keeper) handOver(actions []machine.Action) {
 		return
 	}
 	returnErr := k.checkpoints.ReturnHome()
+	if err := k.checkpoints.LeaveForResume(); err != nil {
+		k.log.Warn("failed to keep a local copy of the checkpoint", "error", err)
+	}
 	kept, err := spool.KeepUnfinished(k.cfg.AllocDir, k.dir, restartsAfter(ended, k.lastCancel))
 	ended.Uploading = ended.Uploading || kept.Files
 	if err := errors.Join(returnErr, err); err != nil {

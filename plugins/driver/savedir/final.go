@@ -1,8 +1,10 @@
 package savedir
 
 import (
+	"cmp"
 	"io/fs"
 	"maps"
+	"os"
 	"slices"
 	"time"
 
@@ -47,4 +49,30 @@ func (d *Dir) PlanFinal(now time.Time) (plan checkpoint.PlannedDir, hasFiles boo
 // LatestContents returns what the latest snapshot has in the gang's pool, or else what was restored from there.
 func (d *Dir) LatestContents() []checkpoint.Content {
 	return slices.Collect(maps.Keys(d.latestContents))
+}
+
+// KeepStored passes to keep the regular files whose SHA-256 is known, largest first and at most limit of them.
+// They are those that were restored or uploaded, and have not changed since. The program's processes must be gone.
+func (d *Dir) KeepStored(now time.Time, limit int, keep func(checkpoint.File, *os.File) error) error {
+	if _, err := d.Scan(now); err != nil {
+		return err
+	}
+	var files []checkpoint.File
+	for name, e := range d.entries {
+		f := checkpoint.File{Rank: d.Rank, Path: name, Modified: e.modified, Content: checkpoint.Content{SHA256: e.content.SHA256, Bytes: e.bytes}}
+		if !e.savedHere() {
+			f.SHA256 = e.copyOf
+		}
+		if f.SHA256 != "" && e.mode.IsRegular() {
+			files = append(files, f)
+		}
+	}
+	slices.SortFunc(files, func(a, b checkpoint.File) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	for _, f := range files[:min(len(files), limit)] {
+		file := snapshotFile{version: d.entries[f.Path].version, name: f.Path}
+		if err := file.use(d, func() error { return keep(f, file.open) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }

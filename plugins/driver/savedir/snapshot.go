@@ -1,6 +1,7 @@
 package savedir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -234,27 +235,75 @@ func (s *Snapshot) Upload(ctx context.Context, pool *checkpoint.Pool) (checkpoin
 		}
 	}
 	tree := s.tree
-	tree.Files = slices.DeleteFunc(slices.Clone(tree.Files), func(f checkpoint.File) bool { return f.Path == "" })
+	tree.Files = slices.DeleteFunc(slices.Clone(tree.Files), isOmitted)
 	return tree, s.checkLateFiles()
 }
 
 func (s *Snapshot) upload(ctx context.Context, pool *checkpoint.Pool, i int) error {
 	f := &s.files[i]
+	var content checkpoint.Content
+	err := f.use(s.dir, func() (err error) {
+		content, err = pool.Put(ctx, io.NewSectionReader(f.open, 0, f.bytes))
+		return err
+	})
+	if err == nil {
+		s.tree.Files[i].Content = content
+	}
+	return err
+}
+
+// use calls read while the file is open, and then closes it. It fails if the file has changed by then.
+func (f *snapshotFile) use(d *Dir, read func() error) error {
 	if f.open == nil {
-		if err := f.openIn(s.dir, false); err != nil {
+		if err := f.openIn(d, false); err != nil {
 			return err
 		}
 	}
 	defer f.open.Close() // frees the space of a deleted file
-	content, err := pool.Put(ctx, io.NewSectionReader(f.open, 0, f.bytes))
+	err := read()
 	if changed := f.checkUnchanged(); changed != nil {
 		return changed
-	} else if err != nil {
+	}
+	if err != nil {
 		return fmt.Errorf("save %s: %w", f.name, err)
 	}
-	s.tree.Files[i].Content = content
 	return nil
 }
+
+// Keep passes the regular files to keep, largest first, and returns the plan for their later upload. keep
+// returns the content with which the plan lists the file. It must not close the file.
+func (s *Snapshot) Keep(keep func(checkpoint.File, *os.File) (checkpoint.Content, error)) (checkpoint.PlannedDir, error) {
+	plan := checkpoint.PlannedDir{Tree: s.tree, CopyOf: make(map[string]string)}
+	files := slices.Clone(s.tree.Files)
+	var regular []int
+	for i, f := range files {
+		if f.Mode.IsRegular() {
+			regular = append(regular, i)
+		}
+	}
+	slices.SortStableFunc(regular, func(a, b int) int { return cmp.Compare(s.files[b].bytes, s.files[a].bytes) })
+
+	for _, i := range regular {
+		file := &s.files[i]
+		err := file.use(s.dir, func() (err error) {
+			files[i].Bytes = file.bytes
+			files[i].Content, err = keep(files[i], file.open)
+			return err
+		})
+		switch {
+		case errors.Is(err, ErrChanged) && file.optional:
+			files[i].Path = ""
+		case err != nil:
+			return plan, err
+		case file.copyOf != "":
+			plan.CopyOf[file.name] = file.copyOf
+		}
+	}
+	plan.Tree.Files = slices.DeleteFunc(files, isOmitted)
+	return plan, s.checkLateFiles()
+}
+
+func isOmitted(f checkpoint.File) bool { return f.Path == "" }
 
 // checkLateFiles fails if a file of a new kind has joined the save's folder, so that it had only paused.
 func (s *Snapshot) checkLateFiles() error {

@@ -70,6 +70,9 @@ func deliver(ctx context.Context, dir string, r run, store *blob.Store) error {
 		if err != nil {
 			return err
 		}
+		for _, f := range outcome.Saved {
+			saved = append(saved, checkpoint.File{Path: f.Path, Modified: f.Modified, Content: checkpoint.Content{Bytes: f.Bytes}})
+		}
 		isSaved = isAmong(saved)
 	}
 
@@ -101,7 +104,7 @@ func (r run) spooledDirs(dir string) (output, checkpoints []taskdir.OutputDir) {
 	return output, checkpoints
 }
 
-func putFinal(ctx context.Context, store *blob.Store, ref delivery.Ref, plan checkpoint.FinalPlan, dirs []taskdir.OutputDir) error {
+func putFinal(ctx context.Context, store *blob.Store, ref delivery.Ref, plan checkpoint.PartPlan, dirs []taskdir.OutputDir) error {
 	roots := make(map[int]*os.Root)
 	for _, d := range dirs {
 		root, err := taskdir.Open(d.Base, d.Name)
@@ -111,7 +114,7 @@ func putFinal(ctx context.Context, store *blob.Store, ref delivery.Ref, plan che
 		defer root.Close()
 		roots[d.Rank] = root
 	}
-	return plan.Put(ctx, store, checkpoint.FinalPoint(ref.Gang, ref.Attempt), ref.Member, func(rank int, path string) (*os.File, error) {
+	return plan.PutFinal(ctx, store, checkpoint.FinalPoint(ref.Gang, ref.Attempt), ref.Member, func(rank int, path string) (*os.File, error) {
 		if roots[rank] == nil {
 			return nil, fs.ErrNotExist
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/localsave"
 )
 
 // scanTimeout bounds how long the search for a directory's new files delays its lane. The uploader searches again.
@@ -32,8 +33,10 @@ type Outcome struct {
 	Restarts bool `json:"restarts,omitempty"`
 	// Final stores the checkpoint directories as the final checkpoint. DiscardCheckpoint leaves them
 	// in the lane. With neither, their new files are stored like output.
-	Final             *checkpoint.FinalPlan `json:"final,omitempty"`
-	DiscardCheckpoint bool                  `json:"-"`
+	Final             *checkpoint.PartPlan `json:"final,omitempty"`
+	DiscardCheckpoint bool                 `json:"-"`
+	// Saved are the files of its local save, which need not be stored again either.
+	Saved []localsave.File `json:"saved,omitempty"`
 	// Unmoved says why some of its files have stayed in the lane, or is empty.
 	Unmoved string `json:"unmoved,omitempty"`
 }
@@ -49,7 +52,7 @@ func KeepUnfinished(alloc allocdir.Dir, laneDir lane.Dir, restarts bool) (Kept, 
 }
 
 // Keep moves the files of the registered run, if any, to the spool. It follows ResolveLinks, and needs no free disk space.
-// Files that it cannot move make the delivery incomplete. With an error, the node has none.
+// Files that it cannot move make the delivery incomplete.
 func Keep(alloc allocdir.Dir, laneDir lane.Dir, outcome Outcome) (Kept, error) {
 	current := alloc.CurrentRun()
 	r, err := readRun(current)
@@ -61,6 +64,21 @@ func Keep(alloc allocdir.Dir, laneDir lane.Dir, outcome Outcome) (Kept, error) {
 
 	_ = os.Remove(filepath.Join(current, reserveName)) // an earlier call may have done so
 	outcome.Restarts = !outcome.Succeeded && (outcome.Restarts || r.Retried)
+	if outcome.Succeeded {
+		for _, dir := range copiesOf(beside(alloc), r.Gang) {
+			discard(dir)
+		}
+	} else {
+		_ = keepStored(alloc, r) // a restore can download the files instead
+		outcome.Saved, err = keepSave(alloc, laneDir, r)
+	}
+	kept, keepErr := keepFiles(alloc, laneDir, r, outcome)
+	return kept, errors.Join(keepErr, err)
+}
+
+// keepFiles moves the run's directories that have new files to the spool.
+func keepFiles(alloc allocdir.Dir, laneDir lane.Dir, r run, outcome Outcome) (Kept, error) {
+	current := alloc.CurrentRun()
 	moved := false
 	for i, d := range r.Dirs {
 		isCheckpoint := d.Kind == taskdir.OfCheckpoint

@@ -73,7 +73,7 @@ func TestKeep_OnAFullDisk(t *testing.T) {
 	l.run("printf 0 >local/given")
 	l.register()
 	l.run("printf 1 >$out/model; printf 2 >local/log; printf 3 >>local/given; ! cat /dev/zero >../filler")
-	kept, err := Keep(l.alloc, l.laneDir, Outcome{Succeeded: true, Final: &checkpoint.FinalPlan{}})
+	kept, err := Keep(l.alloc, l.laneDir, Outcome{Succeeded: true, Final: &checkpoint.PartPlan{}})
 	if must(t, err); !kept.FinalPart {
 		t.Error("there was no room for the outcome")
 	}

@@ -1,5 +1,5 @@
-// Package spool keeps what programs wrote, how they exited, and the unsent logs of closed lanes on the
-// node, until the blob store or the leader has them.
+// Package spool keeps what programs wrote, their local saves, how they exited, and the unsent logs of closed
+// lanes on the node, until the blob store or the leader has them.
 //
 // When a run ends, for any reason, its files are renamed out of the allocation. That takes the same
 // time for any size, so the lane frees its GPUs at once. The driver plugin uploads them.

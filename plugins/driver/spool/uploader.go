@@ -23,6 +23,7 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/localsave"
 )
 
 const (
@@ -55,9 +56,13 @@ type entry struct {
 	run run // zero for a log
 	// release is called once it is uploaded.
 	release context.CancelFunc
+	// saveStep is 0 unless it is a local save.
+	saveStep int
 	// The Uploader's mutex guards the rest.
 	started, failed bool
 	problem         string
+	// resumable is as in linkpb.PendingUpload.
+	resumable bool
 }
 
 // Serve uploads the oldest entries first, until ctx ends.
@@ -65,9 +70,10 @@ func (u *Uploader) Serve(ctx context.Context) {
 	var uploads errgroup.Group
 	uploads.SetLimit(maxUploads)
 	defer uploads.Wait()
-	var retries sync.WaitGroup
-	defer retries.Wait()
-	retries.Go(func() { u.retryDeferred(ctx) })
+	var background sync.WaitGroup
+	defer background.Wait()
+	background.Go(func() { u.retryDeferred(ctx) })
+	background.Go(func() { trimCopies(ctx, u.StateDir) })
 
 	changes := newWatcher()
 	defer changes.close()
@@ -91,7 +97,7 @@ func (u *Uploader) scan(ctx context.Context, spool string) (waiting []string) {
 	present := make(map[string]*entry)
 	for _, file := range files {
 		name, deferred := strings.CutSuffix(file.Name(), deferredSuffix)
-		if name == exitsName {
+		if name == exitsName || name == copiesName {
 			continue
 		}
 		e := u.entries[name]
@@ -116,13 +122,20 @@ func newEntry(ctx context.Context, dir string) *entry {
 	if err == nil {
 		go flush(flushing, dir, r)
 	}
-	return &entry{run: r, release: release}
+	e := &entry{run: r, release: release}
+	if set, err := localsave.Open(dir); err == nil {
+		e.saveStep = set.Save.Point.Step
+	}
+	return e
 }
+
+// entryName returns the key in Uploader.entries of a directory in the spool.
+func entryName(dir string) string { return strings.TrimSuffix(filepath.Base(dir), deferredSuffix) }
 
 func (u *Uploader) update(dir string, change func(*entry)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if e := u.entries[strings.TrimSuffix(filepath.Base(dir), deferredSuffix)]; e != nil {
+	if e := u.entries[entryName(dir)]; e != nil {
 		change(e)
 	}
 }
@@ -138,6 +151,9 @@ func (u *Uploader) Uploads() []*linkpb.PendingUpload {
 			continue
 		}
 		upload := &linkpb.PendingUpload{Gang: string(e.run.Gang), Attempt: uint32(e.run.Attempt), Failing: e.failed}
+		upload.Member = uint32(e.run.Member)
+		upload.SaveStep = uint32(e.saveStep)
+		upload.Resumable = e.resumable
 		if len(uploads) < maxProblems {
 			upload.Problem = e.problem
 		}
@@ -171,7 +187,7 @@ func (u *Uploader) retryDeferred(ctx context.Context) {
 // upload stores an entry, and deletes it.
 func (u *Uploader) upload(ctx context.Context, dir string) error {
 	setProblem := func(err error) { u.setProblem(dir, err) }
-	if err := uploadEntry(ctx, dir, u.OutageTimeout, setProblem); err != nil {
+	if err := u.uploadEntry(ctx, dir, setProblem); err != nil {
 		setProblem(err)
 		return err
 	}
@@ -182,6 +198,10 @@ func (u *Uploader) upload(ctx context.Context, dir string) error {
 		e.release()
 	})
 	u.Changed()
+	if localsave.Exists(dir) {
+		_, name, _ := strings.Cut(entryName(dir), "-")
+		_ = addCopy(filepath.Dir(dir), name, func(to string) error { return os.Rename(dir, to) }) // otherwise it is deleted
+	}
 	if err := errors.Join(err, allocdir.RemoveAll(filepath.Split(dir))); err != nil {
 		u.Log.Warn("failed to delete a run's files or log after their upload", "dir", dir, "error", err)
 	}
@@ -203,7 +223,8 @@ func (u *Uploader) setProblem(dir string, err error) {
 }
 
 // uploadEntry calls waiting with the cause while the blob store is unavailable, and with nil afterwards.
-func uploadEntry(ctx context.Context, dir string, outageTimeout time.Duration, waiting func(error)) error {
+func (u *Uploader) uploadEntry(ctx context.Context, dir string, waiting func(error)) error {
+	outageTimeout := u.OutageTimeout
 	if content, err := os.ReadFile(filepath.Join(dir, logName)); err == nil && json.Valid(content) {
 		return uploadLog(ctx, dir, content, outageTimeout)
 	}
@@ -227,7 +248,11 @@ func uploadEntry(ctx context.Context, dir string, outageTimeout time.Duration, w
 
 	ctx, stop := limitOutages(ctx, outageTimeout, waiting)
 	defer stop()
-	if err := deliver(ctx, dir, r, store); err != nil {
+	put := deliver
+	if strings.HasSuffix(entryName(dir), savedSuffix) {
+		put = u.deliverSave
+	}
+	if err := put(ctx, dir, r, store); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	return nil

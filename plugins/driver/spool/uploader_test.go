@@ -83,7 +83,7 @@ func TestLimitOutages_LimitsEachOutageButNotTheUpload(t *testing.T) {
 func TestUpload_DoesNotRetryATruncatedLog(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, logName), nil, 0o600))
-	must(t, uploadEntry(t.Context(), dir, time.Second, func(error) {}))
+	must(t, new(Uploader).uploadEntry(t.Context(), dir, func(error) {}))
 }
 
 func TestUpload_DistrustsFilesThatWereNotFlushedBeforeAReboot(t *testing.T) {
@@ -94,7 +94,7 @@ func TestUpload_DistrustsFilesThatWereNotFlushedBeforeAReboot(t *testing.T) {
 			l.register()
 			l.run("printf 1 >$out/model; mkdir ../saves; printf 2 >../saves/state")
 			tree := checkpoint.Tree{Files: []checkpoint.File{{Path: "state", Mode: 0o644}}}
-			plan := &checkpoint.FinalPlan{Ranks: 1, World: 1, Dirs: map[int]checkpoint.PlannedDir{0: {Tree: tree}}}
+			plan := &checkpoint.PartPlan{Ranks: 1, World: 1, Dirs: map[int]checkpoint.PlannedDir{0: {Tree: tree}}}
 			_, err := Keep(l.alloc, l.laneDir, Outcome{Succeeded: true, Final: plan})
 			must(t, err)
 			entry := l.entries()[0]

@@ -42,7 +42,10 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig, uploader *spool.Uploade
 	notices := d.watchNotices(ctx, c)
 	checks, decoders := d.startChecker(ctx, c), d.offerDecoders(ctx, c)
 	cache := d.startCache(ctx, c)
-	go d.watchDisk(ctx, c, cache.Trim)
+	go d.watchDisk(ctx, c, func() {
+		spool.DropCopies(c.StateDir)
+		cache.Trim()
+	})
 	mounts := mountwatch.New()
 	go mounts.Run(ctx, d.log, func() { mailbox.Notify(d.changed) })
 	hello := func() *linkpb.NodeHello {

@@ -876,7 +876,12 @@ type PendingUpload struct {
 	// The upload has failed, and is retried.
 	Failing bool `protobuf:"varint,3,opt,name=failing,proto3" json:"failing,omitempty"`
 	// Why it has failed or waits for the blob store; empty while it progresses.
-	Problem       string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The step of a local save, or 0 for the attempt's other files.
+	SaveStep uint32 `protobuf:"varint,5,opt,name=save_step,json=saveStep,proto3" json:"save_step,omitempty"`
+	Member   uint32 `protobuf:"varint,6,opt,name=member,proto3" json:"member,omitempty"`
+	// Every member can resume from that save on its own node, before the upload has ended.
+	Resumable     bool `protobuf:"varint,7,opt,name=resumable,proto3" json:"resumable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -937,6 +942,27 @@ func (x *PendingUpload) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *PendingUpload) GetSaveStep() uint32 {
+	if x != nil {
+		return x.SaveStep
+	}
+	return 0
+}
+
+func (x *PendingUpload) GetMember() uint32 {
+	if x != nil {
+		return x.Member
+	}
+	return 0
+}
+
+func (x *PendingUpload) GetResumable() bool {
+	if x != nil {
+		return x.Resumable
+	}
+	return false
 }
 
 // RecordedExit is how the run of an ordinary program ended. Its keeper writes it to the node's disk.
@@ -4002,12 +4028,14 @@ func (x *Artifact) GetIncomplete() bool {
 // step, are durable in the blob store. Member 0 leaves out its own, and adds them
 // when it is told to commit.
 type ShardsSaved struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Gang          string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
-	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Step          uint32                 `protobuf:"varint,3,opt,name=step,proto3" json:"step,omitempty"`
-	ModelDigest   string                 `protobuf:"bytes,4,opt,name=model_digest,json=modelDigest,proto3" json:"model_digest,omitempty"`
-	Shards        []*Shard               `protobuf:"bytes,5,rep,name=shards,proto3" json:"shards,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Gang        string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt     uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Step        uint32                 `protobuf:"varint,3,opt,name=step,proto3" json:"step,omitempty"`
+	ModelDigest string                 `protobuf:"bytes,4,opt,name=model_digest,json=modelDigest,proto3" json:"model_digest,omitempty"`
+	Shards      []*Shard               `protobuf:"bytes,5,rep,name=shards,proto3" json:"shards,omitempty"`
+	// The member's part is on its node's disk, and there are no shards yet.
+	Local         bool `protobuf:"varint,6,opt,name=local,proto3" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4075,6 +4103,13 @@ func (x *ShardsSaved) GetShards() []*Shard {
 		return x.Shards
 	}
 	return nil
+}
+
+func (x *ShardsSaved) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
 }
 
 // Shard is one rank's part of a gang checkpoint, as an object of the blob store.
@@ -6563,8 +6598,10 @@ type Save struct {
 	Numbered bool `protobuf:"varint,104,opt,name=numbered,proto3" json:"numbered,omitempty"`
 	// Bit N is set if signal N has killed a rank of this gang, and must not be sent.
 	WithheldSignals uint64 `protobuf:"varint,105,opt,name=withheld_signals,json=withheldSignals,proto3" json:"withheld_signals,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// With collect, leave the save on the node's disk, for an upload after the attempt's end.
+	Local         bool `protobuf:"varint,106,opt,name=local,proto3" json:"local,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Save) Reset() {
@@ -6686,6 +6723,13 @@ func (x *Save) GetWithheldSignals() uint64 {
 		return x.WithheldSignals
 	}
 	return 0
+}
+
+func (x *Save) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
 }
 
 // Commit has member 0 publish the manifest of a gang checkpoint whose shards are
@@ -7653,12 +7697,15 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\vhung_mounts\x18\xf2\x02 \x03(\tR\n" +
 	"hungMounts\x126\n" +
 	"\auploads\x18a \x03(\v2\x1c.gangd.link.v1.PendingUploadR\auploads\x121\n" +
-	"\x05exits\x18b \x03(\v2\x1b.gangd.link.v1.RecordedExitR\x05exits\"q\n" +
+	"\x05exits\x18b \x03(\v2\x1b.gangd.link.v1.RecordedExitR\x05exits\"\xc4\x01\n" +
 	"\rPendingUpload\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +
 	"\afailing\x18\x03 \x01(\bR\afailing\x12\x18\n" +
-	"\aproblem\x18\x04 \x01(\tR\aproblem\"\x9e\x01\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x1b\n" +
+	"\tsave_step\x18\x05 \x01(\rR\bsaveStep\x12\x16\n" +
+	"\x06member\x18\x06 \x01(\rR\x06member\x12\x1c\n" +
+	"\tresumable\x18\a \x01(\bR\tresumable\"\x9e\x01\n" +
 	"\fRecordedExit\x12\x12\n" +
 	"\x04lane\x18\x01 \x01(\tR\x04lane\x12\x1e\n" +
 	"\n" +
@@ -7929,13 +7976,14 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\awarning\x18\x05 \x01(\tR\awarning\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x06 \x01(\bR\n" +
-	"incomplete\"\xa0\x01\n" +
+	"incomplete\"\xb6\x01\n" +
 	"\vShardsSaved\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
 	"\x04step\x18\x03 \x01(\rR\x04step\x12!\n" +
 	"\fmodel_digest\x18\x04 \x01(\tR\vmodelDigest\x12,\n" +
-	"\x06shards\x18\x05 \x03(\v2\x14.gangd.link.v1.ShardR\x06shards\"o\n" +
+	"\x06shards\x18\x05 \x03(\v2\x14.gangd.link.v1.ShardR\x06shards\x12\x14\n" +
+	"\x05local\x18\x06 \x01(\bR\x05local\"o\n" +
 	"\x05Shard\x12\x12\n" +
 	"\x04rank\x18\x01 \x01(\rR\x04rank\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +
@@ -8152,7 +8200,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
 	"\x03Pin\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\tR\x06digest\"\x88\x03\n" +
+	"\x06digest\x18\x02 \x01(\tR\x06digest\"\x9e\x03\n" +
 	"\x04Save\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -8167,7 +8215,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\vself_saving\x18g \x01(\bR\n" +
 	"selfSaving\x12\x1a\n" +
 	"\bnumbered\x18h \x01(\bR\bnumbered\x12)\n" +
-	"\x10withheld_signals\x18i \x01(\x04R\x0fwithheldSignalsB\x11\n" +
+	"\x10withheld_signals\x18i \x01(\x04R\x0fwithheldSignals\x12\x14\n" +
+	"\x05local\x18j \x01(\bR\x05localB\x11\n" +
 	"\x0f_committed_step\"\x93\x01\n" +
 	"\x06Commit\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +

@@ -22,7 +22,7 @@ const (
 )
 
 // collection performs one Collect: it requests a save if the program has a handler, waits
-// until a save is complete, and uploads it.
+// until a save is complete, and uploads it or leaves it on the node.
 type collection struct {
 	machine.Collect
 	*Dirs
@@ -31,8 +31,8 @@ type collection struct {
 	release  <-chan machine.Release
 	request  saveRequest
 	reported machine.SaveObserved
-	// releasedVersion is the state of the directories that the leader has chosen; 0 for any.
-	releasedVersion int64
+	// released is the leader's order, once it has chosen a state of the directories.
+	released machine.Release
 }
 
 // Release lets the latest collection upload. It is called at most once for each.
@@ -49,7 +49,7 @@ func (u *Uploader) Collect(ctx context.Context, a machine.Collect, ranks []*proc
 		for local, shard := range shards {
 			u.Post(machine.Uploaded{
 				Attempt: machine.AttemptOf(a.Run), Step: a.Step, Round: a.Round, Local: local, Shard: shard,
-				Err: err, Unsignalled: !c.request.state.Signalled,
+				Err: err, Unsignalled: !c.request.state.Signalled, OnNode: c.staysLocal(),
 			})
 		}
 	})
@@ -63,6 +63,7 @@ func (c *collection) run(ctx context.Context, shards []*linkpb.Shard) error {
 	if len(c.node.Dirs) == 0 {
 		return errors.New("the attempt has ended")
 	}
+	c.discardLocalSave()
 	c.node.Begin(c.CommittedStep)
 	if err := c.member.accessor.Do(func() error { return c.signal(ctx) }); err != nil {
 		return err
@@ -103,7 +104,7 @@ func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (re
 	case <-time.After(wait):
 		return false, nil
 	case release := <-c.release:
-		c.releasedVersion = release.Version
+		c.released = release
 		return true, nil
 	case <-ctx.Done():
 		return false, ctx.Err()
@@ -166,7 +167,7 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 		switch {
 		case released && busy != "":
 			return fmt.Errorf("the program kept writing after its save had settled: %s", busy)
-		case released && c.releasedVersion != status.Version:
+		case released && c.released.Version != status.Version:
 			return errors.New("the program saved again before this node was told to upload")
 		case released:
 			return nil

@@ -32,9 +32,17 @@ func (c *collection) upload(ctx context.Context, shards []*linkpb.Shard) (err er
 		defer snapshot.Close()
 		snapshots[dir.Rank] = snapshot
 	}
+	if c.staysLocal() {
+		for local := range shards {
+			shards[local] = new(linkpb.Shard)
+		}
+		return c.saveLocally(ctx, snapshots)
+	}
 	c.unlocked(func() { err = c.store(ctx, snapshots, shards) })
 	return err
 }
+
+func (c *collection) staysLocal() bool { return c.released.Local && c.member.canSaveLocally() }
 
 func (c *collection) store(ctx context.Context, snapshots map[int]*savedir.Snapshot, shards []*linkpb.Shard) error {
 	to, err := blob.Open(ctx, c.Run.GetBlobUrl())

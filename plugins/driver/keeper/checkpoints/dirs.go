@@ -19,6 +19,7 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/localsave"
 	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
@@ -54,6 +55,8 @@ type Dirs struct {
 	node savedir.Node
 	// lock is nil unless the directory is on a shared file system.
 	lock *os.File
+	// localSave is nil unless the latest collection has left its save on the node.
+	localSave *localsave.Writer
 	// removalsStep is the last checkpoint whose removals were applied.
 	removalsStep int
 	// restUntil is when the next scan may begin.
@@ -192,6 +195,7 @@ func (c *Dirs) close() {
 	defer c.collecting.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.closeLocalSave()
 	for _, dir := range c.node.Dirs {
 		dir.Parent.Close()
 	}

@@ -51,7 +51,7 @@ func (u *Uploader) ReturnHome() error {
 
 // PlanFinal lists the member's part of the final checkpoint, once the ranks have succeeded and their
 // processes are gone. It follows ReturnHome, and returns nil if the directories are empty, and an error if they cannot be a checkpoint.
-func (u *Uploader) PlanFinal() (*checkpoint.FinalPlan, error) {
+func (u *Uploader) PlanFinal() (*checkpoint.PartPlan, error) {
 	c := u.dirs.Load()
 	if c == nil {
 		return nil, nil
@@ -62,7 +62,7 @@ func (u *Uploader) PlanFinal() (*checkpoint.FinalPlan, error) {
 	defer c.mu.Unlock()
 
 	m := c.member
-	plan := &checkpoint.FinalPlan{First: m.First, Ranks: m.Ranks, World: m.World, Dirs: make(map[int]checkpoint.PlannedDir)}
+	plan := &checkpoint.PartPlan{First: m.First, Ranks: m.Ranks, World: m.World, Dirs: make(map[int]checkpoint.PlannedDir)}
 	empty := true
 	err := m.accessor.Do(func() error {
 		for _, dir := range c.node.Dirs {

@@ -110,9 +110,9 @@ func (g *finishingGang) storeParts() (members []int) {
 		}
 		dir := u.dirs.Load().OutputDirs()[0]
 		open := func(_ int, path string) (*os.File, error) { return os.Open(filepath.Join(dir.Base, dir.Name, path)) }
-		var spooled checkpoint.FinalPlan
+		var spooled checkpoint.PartPlan
 		g.must(json.Unmarshal(gang.Encode(plan), &spooled))
-		g.must(spooled.Put(g.t.Context(), g.store, checkpoint.FinalPoint(finishingID, 1), member, open))
+		g.must(spooled.PutFinal(g.t.Context(), g.store, checkpoint.FinalPoint(finishingID, 1), member, open))
 		members = append(members, member)
 	}
 	return members

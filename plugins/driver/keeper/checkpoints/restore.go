@@ -3,6 +3,7 @@ package checkpoints
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -17,8 +18,10 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/localsave"
 	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/savedir"
+	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 // Restored is the downloaded part of a checkpoint. The zero value means a fresh start.
@@ -58,7 +61,7 @@ func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
 	return member{Member: m, lane: c, task: task, run: run, accessor: accessor(m.Settings.SharedDir, task.User)}
 }
 
-// Restore downloads the part of a run's checkpoint that a lane needs.
+// Restore fetches the part of a run's checkpoint that a lane needs.
 func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dispatch) (r Restored, err error) {
 	m := newMember(c, task, a.Run)
 	shared := m.Settings.SharedDir != ""
@@ -70,14 +73,20 @@ func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dis
 		return r, err
 	}
 	defer from.Close()
-	if r.manifest, err = checkpoint.Load(ctx, from, a.Run.GetResume()); err != nil {
-		return r, err
+	local := new(localsave.Sources)
+	if !c.Resident() && m.canSaveLocally() {
+		local = spool.TakeSets(c.AllocDir, checkpoint.GangOf(a.Run.GetResume()))
 	}
-	trees, err := usableTrees(ctx, from, a, r.manifest, !c.Resident())
+	defer local.Close()
+	var trees []checkpoint.Tree
+	r.manifest, trees, err = loadTrees(ctx, from, a.Run.GetResume(), local)
+	if err == nil {
+		err = checkUsable(a, r.manifest, trees, !c.Resident())
+	}
 	switch {
 	case err != nil:
 	case shared:
-		err = m.setUpDirs(func() error { return m.restoreSharedDir(ctx, from, r.manifest, trees) })
+		err = m.setUpDirs(func() error { return m.restoreSharedDir(ctx, origin{from, local, r.manifest, trees}) })
 	case c.Resident():
 		r.Dir = taskdir.RunResume(a.Run)
 		err = r.downloadShards(ctx, from, task, selectShards(checkpoint.Files(trees), a.Shards, a.Run, m.Ranks))
@@ -85,27 +94,38 @@ func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dis
 		r.Dir = taskdir.RunCheckpoints(a.Run)
 		r.pathName = trees[0].PathName
 		err = task.Fill(r.Dir, func(into *os.Root) (err error) {
-			r.plan, err = m.downloadDirs(ctx, from, r.manifest, trees, into)
+			r.plan, err = m.fetchDirs(ctx, origin{from, local, r.manifest, trees}, into)
 			return err
 		})
 	}
 	return r, err
 }
 
-// usableTrees returns the content of a checkpoint, provided that this lane's program can have saved it.
-func usableTrees(ctx context.Context, from *blob.Store, a machine.Dispatch, m checkpoint.Manifest, plain bool) ([]checkpoint.Tree, error) {
-	if m.Model != a.Model {
-		return nil, fmt.Errorf("%w: step %d was saved with the model %q, and this runner has loaded %q", checkpoint.ErrUnusable, m.Step, m.Model, a.Model)
+// loadTrees returns a checkpoint, or else the local save that is to become that checkpoint. Its manifest has no shards.
+func loadTrees(ctx context.Context, from *blob.Store, key string, local *localsave.Sources) (checkpoint.Manifest, []checkpoint.Tree, error) {
+	m, err := checkpoint.Load(ctx, from, key)
+	if save := local.Save(key); save != nil && errors.Is(err, blob.ErrNotFound) {
+		m = checkpoint.Manifest{Gang: save.Point.Gang, Model: save.Plan.Model, Saved: gang.Saved{Attempt: save.Point.Attempt, Step: save.Point.Step, At: save.At}}
+		trees, err := checkpoint.PlannedTrees(ctx, from, save.Point, save.Members())
+		return m, trees, err
+	}
+	if err != nil {
+		return m, nil, err
 	}
 	trees, err := m.Trees(ctx, from)
-	if err != nil {
-		return nil, err
+	return m, trees, err
+}
+
+// checkUsable fails unless this lane's program can have saved a checkpoint.
+func checkUsable(a machine.Dispatch, m checkpoint.Manifest, trees []checkpoint.Tree, plain bool) error {
+	if m.Model != a.Model {
+		return fmt.Errorf("%w: step %d was saved with the model %q, and this runner has loaded %q", checkpoint.ErrUnusable, m.Step, m.Model, a.Model)
 	}
 	files := checkpoint.Files(trees)
 	if len(files) == 0 && !(plain && isExternal(trees)) || slices.ContainsFunc(files, func(f checkpoint.File) bool { return (f.Path != "") != plain }) {
-		return nil, fmt.Errorf("%w: it is empty, or was saved by a template with a different protocol", checkpoint.ErrUnusable)
+		return fmt.Errorf("%w: it is empty, or was saved by a template with a different protocol", checkpoint.ErrUnusable)
 	}
-	return trees, nil
+	return nil
 }
 
 // selectShards returns the shards that a lane of so many ranks needs, as its runner declared.
@@ -145,27 +165,64 @@ func isExternal(trees []checkpoint.Tree) bool {
 	return slices.ContainsFunc(trees, func(t checkpoint.Tree) bool { return t.External })
 }
 
-// downloadDirs downloads the files of a member's checkpoint directories.
-func (m member) downloadDirs(ctx context.Context, from *blob.Store, manifest checkpoint.Manifest, trees []checkpoint.Tree, into *os.Root) (savedir.Plan, error) {
-	if isExternal(trees) {
+// origin is a directory checkpoint, and the places that have its files.
+type origin struct {
+	store    *blob.Store
+	local    *localsave.Sources
+	manifest checkpoint.Manifest
+	trees    []checkpoint.Tree
+}
+
+// fetchDirs fetches the files of a member's checkpoint directories. It downloads only those that the node lacks.
+func (m member) fetchDirs(ctx context.Context, from origin, into *os.Root) (savedir.Plan, error) {
+	if isExternal(from.trees) {
 		return savedir.Plan{}, fmt.Errorf("%w: it is in a checkpoint_dir, and the template has none", checkpoint.ErrUnusable)
 	}
-	plan, err := m.Plan(trees, time.UnixMilli(manifest.At))
-	if err == nil {
-		err = savedir.CheckSpace(into, plan.Downloads)
+	plan, err := m.Plan(from.trees, time.UnixMilli(from.manifest.At))
+	if err != nil {
+		return plan, err
 	}
-	if err == nil {
-		err = manifest.Download(ctx, from, plan.Downloads, into)
+	if slices.ContainsFunc(plan.Downloads, localsave.IsOnlyLocal) {
+		plan.Warning = "" // without their hashes, equal files look different
 	}
-	return plan, err
+	files := from.local.Link(plan.Downloads, into, m.ownerUID())
+	if err := m.makeSpace(into, files); err != nil {
+		return plan, err
+	}
+	files, err = from.local.Copy(ctx, files, into)
+	if err != nil {
+		return plan, err
+	}
+	if i := slices.IndexFunc(files, localsave.IsOnlyLocal); i >= 0 {
+		return plan, fmt.Errorf("%w: %s has not been uploaded yet: %w", checkpoint.ErrUnusable, files[i].Path, blob.ErrNotFound)
+	}
+	return plan, from.manifest.Download(ctx, from.store, files, into)
+}
+
+// ownerUID is the user who gets the restored files.
+func (m member) ownerUID() int {
+	if m.task.User == nil {
+		return os.Geteuid()
+	}
+	return m.task.User.UID
+}
+
+// makeSpace fails if the files do not fit, even without the node's copies of other checkpoints.
+func (m member) makeSpace(into *os.Root, files []checkpoint.File) error {
+	if savedir.CheckSpace(into, files) == nil {
+		return nil
+	}
+	spool.DropCopies(m.lane.Node.StateDir)
+	return savedir.CheckSpace(into, files)
 }
 
 // restoreSharedDir fills a gang's missing directory on a shared file system, from the gang that it
 // resumes or from the blob store.
-func (m member) restoreSharedDir(ctx context.Context, from *blob.Store, manifest checkpoint.Manifest, trees []checkpoint.Tree) error {
+func (m member) restoreSharedDir(ctx context.Context, from origin) error {
+	manifest := from.manifest
 	return m.createSharedDir(func(into *os.Root) (savedir.Plan, error) {
-		if !isExternal(trees) {
-			return m.downloadDirs(ctx, from, manifest, trees, into)
+		if !isExternal(from.trees) {
+			return m.fetchDirs(ctx, from, into)
 		}
 		source, err := taskdir.Open(m.Settings.SharedDir, filepath.Base(string(manifest.Gang)))
 		if err != nil { // not ErrUnusable, because the file system may only be unmounted

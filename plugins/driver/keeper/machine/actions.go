@@ -129,6 +129,9 @@ type (
 	Release struct {
 		// Version is that of the status which the leader acted on.
 		Version int64
+		// Local leaves the save on the node's disk, instead of uploading it. Model is then the digest for its manifest.
+		Local bool
+		Model string
 	}
 	// Commit publishes the manifest of a gang checkpoint, with the shards in Own added to it,
 	// and removes old checkpoints. Answered by Committed.

@@ -39,7 +39,7 @@ func (c *checkpointer) saveBySignal(r *run, order *linkpb.Save) {
 		r.saves.collect(collectAction(r, order))
 	case savesignal.Release:
 		r.signals.Settle(c.clock.Now())
-		c.out.do(Release{order.GetVersion()})
+		c.out.do(Release{Version: order.GetVersion(), Local: order.GetLocal(), Model: c.readiness.modelDigest()})
 	case savesignal.Repeat:
 		r.saves.repeatAnswer()
 	}
@@ -137,7 +137,11 @@ func (c *checkpointer) recordShard(r *run, e Uploaded) {
 	if !r.saves.addShard(e.Local, e.Shard) {
 		return
 	}
-	r.saves.succeed(c.readiness.modelDigest())
+	if e.OnNode {
+		r.saves.succeedLocally()
+	} else {
+		r.saves.succeed(c.readiness.modelDigest())
+	}
 }
 
 // commit ignores an order that cannot be obeyed, as save does.

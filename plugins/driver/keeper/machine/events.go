@@ -140,7 +140,7 @@ type (
 		// Crash describes a rank's crash.
 		Crash string
 	}
-	// Uploaded answers Upload or Collect for one rank. Without an error, its shard is durable.
+	// Uploaded answers Upload or Collect for one rank. Without an error, its shard is durable, or is OnNode.
 	Uploaded struct {
 		Attempt runner.Attempt
 		Step    int
@@ -150,6 +150,8 @@ type (
 		Err     error
 		// Unsignalled is true if the Collect sent no signal.
 		Unsignalled bool
+		// OnNode is true if the save was left on the node's disk. Shard is then empty.
+		OnNode bool
 	}
 	// Committed answers Commit. Without an error, the checkpoint exists.
 	Committed struct {

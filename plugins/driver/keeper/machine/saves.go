@@ -130,6 +130,12 @@ func (s *saves) succeed(modelDigest string) {
 	s.end(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: saved}})
 }
 
+// succeedLocally ends a pending save that is whole on the node's disk.
+func (s *saves) succeedLocally() {
+	saved := &linkpb.ShardsSaved{Gang: s.order.GetGang(), Attempt: s.order.GetAttempt(), Step: uint32(s.pending.step), Local: true}
+	s.end(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: saved}})
+}
+
 // fail ends the pending save.
 func (s *saves) fail(err error) {
 	step := s.pending.step

@@ -1,0 +1,221 @@
+package checkpoints
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// The last save of a program that will resume counts once it is whole on the nodes' disks. The attempt then ends,
+// and the nodes upload the save. The leader commits it when all parts are in the blob store, or gives it up as a
+// whole if one is lost. Until then, the gang can start only on the same nodes, and only if no member needs a new file of another.
+
+// The pause between two looks at the blob store doubles within these bounds, while a part is neither reported nor stored.
+const firstLookup, longestLookup = 100 * time.Millisecond, 5 * time.Second
+
+// Queue tells the engine about the checkpoints of queued gangs.
+type Queue interface {
+	CheckpointChanged(*gangs.Gang)
+}
+
+// savesLocally reports whether the attempt's last save may stay on its nodes. It may not if a node or the gang is about to end.
+func (g *tracked) savesLocally() bool {
+	if !g.Plain() || !g.grace.is(graceDeadline) && !g.grace.is(gracePatient) && !g.grace.is(graceStraggler) {
+		return false
+	}
+	switch g.grace.stop.Cause {
+	case scheduler.Drained, scheduler.Maintained, scheduler.Spot, CauseShutdown:
+		return false
+	}
+	uploadsFirst := func(l *lanes.Lane) bool { return !l.Delivers() }
+	return g.PendingStop().Action != gang.StopCancel && !slices.ContainsFunc(g.Lanes(), uploadsFirst)
+}
+
+// savedLocally ends the attempt whose members have all left their save on their nodes.
+func (k *Manager) savedLocally(g *tracked) {
+	s := g.saving
+	g.saving = nil
+	if !s.hold || g.grace == nil { // the stop was called off, and the next collection uploads the save
+		g.passiveAt = k.step.Now()
+		return
+	}
+	k.gangs.SavedLocally(g.Gang, s.of)
+	k.uploading[g.ID()] = g
+	k.saveSucceeded(g, s)
+	k.endGrace(g, scheduler.Graceful)
+}
+
+// upload follows the upload of one local save. A new leader learns it all again.
+type upload struct {
+	parts []uploadedPart // by member
+	// lookingUp is true while a CommitLocal is in flight.
+	lookingUp bool
+	lookAt    time.Time
+	pause     time.Duration
+}
+
+type uploadedPart struct {
+	// reported is true if the node's latest report lists the upload, and it has not failed.
+	reported bool
+	stored   bool
+	// seenAt is when the part was last known to exist, or could not be looked up.
+	seenAt time.Time
+}
+
+// isUnderWay reports whether a node is known to be uploading the part.
+func (p uploadedPart) isUnderWay(now time.Time) bool {
+	return p.reported && now.Sub(p.seenAt) <= gangs.UploadReportLifetime
+}
+
+func (k *Manager) uploadOf(g *tracked, save gang.LocalSave) *upload {
+	if g.uploads == nil {
+		g.uploads = make(map[int]*upload)
+	}
+	if g.uploads[save.Attempt] == nil {
+		parts := slices.Repeat([]uploadedPart{{seenAt: k.step.Now()}}, len(save.Nodes))
+		g.uploads[save.Attempt] = &upload{parts: parts}
+	}
+	return g.uploads[save.Attempt]
+}
+
+// UploadsReported applies a node's list of pending uploads.
+func (k *Manager) UploadsReported(node string, uploads []msg.PendingUpload) {
+	for _, id := range step.SortedKeys(k.uploading) {
+		g := k.uploading[id]
+		for age, save := range g.LocalSaves() {
+			resumable := k.applyReport(g, save, node, uploads)
+			if resumable && age == 0 && k.gangs.ResumableAtHome(g.Gang) {
+				k.queue.CheckpointChanged(g.Gang)
+			}
+		}
+	}
+}
+
+// applyReport reports whether the node has found that the gang can resume from the save before its upload has ended.
+func (k *Manager) applyReport(g *tracked, save gang.LocalSave, node string, uploads []msg.PendingUpload) (resumable bool) {
+	for member, home := range save.Nodes {
+		if home != node {
+			continue
+		}
+		i := slices.IndexFunc(uploads, func(u msg.PendingUpload) bool {
+			return u.Gang == g.ID() && u.Attempt == save.Attempt && u.SaveStep == save.Step && u.Member == member && !u.Failing
+		})
+		u := k.uploadOf(g, save)
+		part := &u.parts[member]
+		if part.reported || i >= 0 {
+			part.seenAt = k.step.Now()
+			u.lookAt = time.Time{}
+			u.pause = 0
+		}
+		part.reported = i >= 0
+		resumable = resumable || i >= 0 && uploads[i].Resumable
+	}
+	return resumable
+}
+
+// CommitUploads tries to commit the local saves of which a part may have reached the blob store.
+func (k *Manager) CommitUploads() {
+	for _, id := range step.SortedKeys(k.uploading) {
+		g := k.uploading[id]
+		if len(g.LocalSaves()) == 0 {
+			delete(k.uploading, id)
+			g.uploads = nil
+		}
+		for _, save := range g.LocalSaves() {
+			if u := k.uploadOf(g, save); u.needsLookup(k.step.Now()) {
+				u.lookingUp = true
+				k.step.Act(msg.CommitLocal{Gang: id, Saved: save.Saved, Members: len(save.Nodes), Fence: k.fence, Keep: g.Kept()})
+			}
+		}
+	}
+}
+
+func (u *upload) needsLookup(now time.Time) bool {
+	unknown := slices.ContainsFunc(u.parts, func(p uploadedPart) bool { return !p.stored && !p.isUnderWay(now) })
+	allStored := !slices.ContainsFunc(u.parts, func(p uploadedPart) bool { return !p.stored })
+	return (unknown || allStored) && !u.lookingUp && !now.Before(u.lookAt)
+}
+
+// LocalCommitted applies the answer to a CommitLocal. A node may be silent for lostAfter before its part is given up.
+func (k *Manager) LocalCommitted(in msg.LocalCommitted, lostAfter func(*gangs.Gang) time.Duration) {
+	g := k.uploading[in.Gang]
+	if g == nil {
+		return
+	}
+	i := slices.IndexFunc(g.LocalSaves(), func(l gang.LocalSave) bool { return l.Is(in.Saved) })
+	if i < 0 {
+		return
+	}
+	save := g.LocalSaves()[i]
+	u := k.uploadOf(g, save)
+	u.lookingUp = false
+	u.pause = min(max(2*u.pause, firstLookup), longestLookup)
+	u.lookAt = k.step.Now().Add(u.pause)
+
+	switch {
+	case errors.Is(in.Err, msg.ErrSaveLost):
+		k.giveUp(g, save, in.Err.Error())
+	case in.Err != nil:
+		k.step.Note("failed to commit a local save; will retry", "gang", g.ID(), "attempt", save.Attempt, "error", in.Err)
+		for member := range u.parts {
+			u.parts[member].seenAt = k.step.Now()
+		}
+	case len(in.Missing) == 0:
+		k.uploaded(g, save)
+	default:
+		limit := max(lostAfter(g.Gang), gangs.MinUploadSilence)
+		if member := u.noteMissing(in.Missing, k.step.Now().Add(-limit)); member >= 0 {
+			k.giveUp(g, save, fmt.Sprintf("the node of member %d has not uploaded its part, nor reported progress for %s", member, limit))
+		}
+	}
+}
+
+// noteMissing returns a member whose part is missing and was last seen before a time, or -1.
+func (u *upload) noteMissing(missing []int, before time.Time) int {
+	for member := range u.parts {
+		u.parts[member].stored = !slices.Contains(missing, member)
+	}
+	return slices.IndexFunc(u.parts, func(p uploadedPart) bool { return !p.stored && !p.seenAt.After(before) })
+}
+
+func (k *Manager) uploaded(g *tracked, save gang.LocalSave) {
+	k.gangs.LocalSaveCommitted(g.Gang, save.Saved)
+	k.gangs.SetUploadTime(g.Gang, g.sinceEndOf(save.Attempt, k.step.Now()))
+	k.uploadEnded(g)
+}
+
+// sinceEndOf is the time since an attempt ended, or 0 if the record no longer has it.
+func (g *tracked) sinceEndOf(attempt int, now time.Time) time.Duration {
+	for _, a := range g.Attempts() {
+		if a.N == attempt {
+			return max(0, now.Sub(time.UnixMilli(a.Ended)))
+		}
+	}
+	return 0
+}
+
+// giveUp drops a local save. That is an error only if the gang was to resume from it.
+func (k *Manager) giveUp(g *tracked, save gang.LocalSave, why string) {
+	k.step.Note("giving up a local save", "gang", g.ID(), "attempt", save.Attempt, "why", why)
+	needed := g.LocalSaves()[0].Is(save.Saved) && g.State() != gang.Running
+	k.gangs.ForgetLocalSaves(g.Gang, func(l gang.LocalSave) bool { return l.Is(save.Saved) })
+	if needed {
+		k.noteFallback(g.Gang, save.Saved, why)
+	}
+	k.uploadEnded(g)
+}
+
+func (k *Manager) uploadEnded(g *tracked) {
+	k.step.Gangs.Wake(g.ID()) // its periodic checkpoints have waited
+	k.step.Notify(g.ID())
+	k.queue.CheckpointChanged(g.Gang)
+	k.Report(g.Gang)
+}

@@ -1,0 +1,34 @@
+package gang
+
+import "slices"
+
+// maxLocalSaves bounds Record.Local. A node uploads one save of a gang, and keeps one more waiting.
+const maxLocalSaves = 3
+
+// LocalSave is the last save of an attempt, while it is whole on the nodes' disks but not yet in the blob store.
+type LocalSave struct {
+	Saved
+	// Nodes are the IDs of those that upload it, by member.
+	Nodes []string `json:"nodes"`
+	// MustUpload is true once an attempt has failed to restore it from those nodes' disks.
+	MustUpload bool `json:"must_upload,omitempty"`
+}
+
+// Is reports whether it is the save that becomes the checkpoint s.
+func (l LocalSave) Is(s Saved) bool { return l.same(s) }
+
+// SaveLocally notes a local save, from which the gang now resumes. Like Save, it makes a new slice.
+func (r *Record) SaveLocally(s LocalSave) {
+	r.Local = append([]LocalSave{s}, r.Local...)
+	if len(r.Local) > maxLocalSaves {
+		r.Local = slices.Delete(r.Local, 1, 2) // the oldest is furthest in its upload
+	}
+}
+
+// ForgetLocal forgets the local saves that match.
+func (r *Record) ForgetLocal(match func(LocalSave) bool) {
+	r.Local = slices.DeleteFunc(slices.Clone(r.Local), match)
+	if len(r.Local) == 0 {
+		r.Local = nil
+	}
+}

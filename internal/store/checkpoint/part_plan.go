@@ -1,0 +1,118 @@
+package checkpoint
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// parallelFiles are uploaded at once for each directory.
+const parallelFiles = 32
+
+// PartPlan is a member's part of a final checkpoint, or of a local save, while its files are still on the node.
+// The keeper makes it when the attempt ends, and the driver plugin uploads it.
+type PartPlan struct {
+	// First and Ranks are the member's ranks, out of World.
+	First int `json:"first"`
+	Ranks int `json:"ranks"`
+	World int `json:"world"`
+	// Dirs are the checkpoint directories, by their first rank.
+	Dirs map[int]PlannedDir `json:"dirs"`
+	// Model is as in Manifest.
+	Model string `json:"model,omitempty"`
+	// Latest are the contents of the member's latest save, which a final checkpoint does not upload again.
+	Latest []Content `json:"latest,omitempty"`
+}
+
+// PlannedDir is a tree whose new files lack their content.
+type PlannedDir struct {
+	Tree Tree `json:"tree"`
+	// CopyOf has the SHA-256 of the restored files of other ranks that the program may only have touched, by path.
+	CopyOf map[string]string `json:"copy_of,omitempty"`
+}
+
+// OpenFunc opens a file in the checkpoint directory of a rank.
+type OpenFunc func(rank int, path string) (*os.File, error)
+
+// PutFinal stores the part of a member of the final checkpoint at p. It may be called again.
+func (plan PartPlan) PutFinal(ctx context.Context, to *blob.Store, p Point, member int, open OpenFunc) error {
+	pool, err := openFinalPool(ctx, to, p, plan.Latest)
+	if err != nil {
+		return err
+	}
+	trees, err := plan.putContents(ctx, pool, open, func(File, *os.File) error { return nil })
+	if err != nil {
+		return err
+	}
+	return plan.PutPart(ctx, to, p, member, trees)
+}
+
+// checkFunc checks a file after its upload.
+type checkFunc func(File, *os.File) error
+
+// putContents returns the complete trees, by rank.
+func (plan PartPlan) putContents(ctx context.Context, pool *Pool, open OpenFunc, check checkFunc) (map[int]Tree, error) {
+	trees := make(map[int]Tree)
+	for rank := plan.First; rank < plan.First+plan.Ranks; rank++ {
+		tree, err := plan.Dirs[rank].putContents(ctx, pool, rank, open, check)
+		if err != nil {
+			return nil, fmt.Errorf("rank %d: %w", rank, err)
+		}
+		trees[rank] = tree
+	}
+	return trees, nil
+}
+
+// PutPart stores a member's complete trees, and then the list of them, from which the leader commits the checkpoint at p.
+func (plan PartPlan) PutPart(ctx context.Context, to *blob.Store, p Point, member int, trees map[int]Tree) error {
+	part := memberPart{World: plan.World, Model: plan.Model}
+	for rank := plan.First; rank < plan.First+plan.Ranks; rank++ {
+		shard, err := PutTree(ctx, to, p, rank, trees[rank])
+		if err != nil {
+			return err
+		}
+		part.Shards = append(part.Shards, shard)
+	}
+	return to.Persistent().Replace(ctx, p.memberKey(partName, member), gang.Encode(part), "application/json")
+}
+
+// putContents returns the complete tree.
+func (d PlannedDir) putContents(ctx context.Context, pool *Pool, rank int, open OpenFunc, check checkFunc) (Tree, error) {
+	files := slices.Clone(d.Tree.Files)
+	uploads, ctx := errgroup.WithContext(ctx)
+	uploads.SetLimit(parallelFiles)
+	for i, f := range files {
+		if !f.Mode.IsRegular() || pool.Has(f.Content) {
+			continue
+		}
+		uploads.Go(func() error {
+			content, err := open(rank, f.Path)
+			if err != nil {
+				return err
+			}
+			defer content.Close()
+			files[i].Content, err = pool.Put(ctx, content)
+			return cmp.Or(check(f, content), err)
+		})
+	}
+	if err := uploads.Wait(); err != nil {
+		return Tree{}, err
+	}
+	tree := d.Tree
+	tree.Files = nil
+	for _, f := range files {
+		if f.SHA256 != "" && f.SHA256 == d.CopyOf[f.Path] { // it would hide what its owner has saved since
+			tree.Touched = append(tree.Touched, f)
+		} else {
+			tree.Files = append(tree.Files, f)
+		}
+	}
+	return tree, nil
+}

@@ -1,0 +1,94 @@
+package checkpoints
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/localsave"
+	"github.com/gangd/gangd/plugins/driver/savedir"
+	"github.com/gangd/gangd/plugins/driver/spool"
+)
+
+// maxStoredFiles bounds the files of a directory that the node keeps although the blob store has them, and so the time to link them.
+const maxStoredFiles = 4096
+
+// canSaveLocally is false if the files are not on the node's disk.
+func (m member) canSaveLocally() bool { return m.Settings.SharedDir == "" && m.lane.AllocDir != "" }
+
+// saveLocally makes the snapshots the run's local save, which the spool takes over when the run ends. The caller holds mu.
+func (c *collection) saveLocally(ctx context.Context, snapshots map[int]*savedir.Snapshot) (err error) {
+	m := c.member
+	c.localSave, err = localsave.Create(spool.SaveDir(m.lane.AllocDir))
+	if err != nil {
+		return fmt.Errorf("keep the save on the node: %w", err)
+	}
+	defer func() {
+		if err != nil {
+			c.discardLocalSave()
+		}
+	}()
+
+	save := &localsave.Save{Point: pointOf(c.Run, c.Step), At: time.Now().UnixMilli(), Member: m.Member}
+	save.Plan = checkpoint.PartPlan{First: m.First, Ranks: m.Ranks, World: m.World, Model: c.released.Model, Dirs: make(map[int]checkpoint.PlannedDir)}
+	protect := func(f checkpoint.File, open *os.File) (checkpoint.Content, error) {
+		return c.localSave.Protect(ctx, save.Point, f, open)
+	}
+	for rank, snapshot := range snapshots {
+		planned, err := snapshot.Keep(protect)
+		if err != nil {
+			return fmt.Errorf("rank %d: %w", rank, err)
+		}
+		planned.Tree.PathName = m.pathName
+		save.Plan.Dirs[rank] = planned
+	}
+	return c.localSave.Finish(save)
+}
+
+// discardLocalSave deletes the local save of a stop that was called off. The caller holds mu.
+func (c *Dirs) discardLocalSave() {
+	if c.localSave == nil {
+		return
+	}
+	c.closeLocalSave()
+	if err := os.RemoveAll(spool.SaveDir(c.member.lane.AllocDir)); err != nil {
+		c.log.Warn("failed to delete an obsolete local save", "error", err)
+	}
+}
+
+func (c *Dirs) closeLocalSave() {
+	if c.localSave != nil {
+		c.localSave.Close()
+		c.localSave = nil
+	}
+}
+
+// LeaveForResume prepares the files of a run that has not succeeded for spool.Keep: its local save, if any,
+// and what the blob store already has. The ranks must have ended.
+func (u *Uploader) LeaveForResume() error {
+	c := u.dirs.Load()
+	if c == nil || !c.member.canSaveLocally() || !c.member.run.GetResumes() {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closeLocalSave()
+
+	stored, err := localsave.Create(spool.StoredDir(c.member.lane.AllocDir))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil // the run was never registered, or was handed over already
+	}
+	if err != nil {
+		return err
+	}
+	defer stored.Close()
+	for _, dir := range c.node.Dirs {
+		if err := dir.KeepStored(time.Now(), maxStoredFiles, stored.Link); err != nil {
+			return fmt.Errorf("rank %d: %w", dir.Rank, err)
+		}
+	}
+	return stored.Finish(nil)
+}

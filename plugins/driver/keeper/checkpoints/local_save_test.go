@@ -1,0 +1,277 @@
+package checkpoints
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/localsave"
+	"github.com/gangd/gangd/plugins/driver/savedir"
+	"github.com/gangd/gangd/plugins/driver/spool"
+)
+
+var savedPoint = checkpoint.Point{Gang: "train-00000000", Attempt: 1, Step: 1}
+
+// preemptedGang has members of one rank each. Each has a node of its own, whose uploads the test carries out.
+type preemptedGang struct {
+	*testing.T
+	storeDir string
+	store    *blob.Store
+	options  gang.CheckpointOptions
+	nodes    []string // their directories
+}
+
+// testMember is a member's lane in one attempt.
+type testMember struct {
+	*Uploader
+	laneDir lane.Dir
+	dir     string // GANGD_CHECKPOINT_DIR
+}
+
+func newPreemptedGang(t *testing.T, members int, layout gang.CheckpointLayout) *preemptedGang {
+	g := &preemptedGang{T: t, storeDir: t.TempDir(), options: gang.CheckpointOptions{Layout: string(layout)}}
+	var err error
+	g.store, err = blob.Open(t.Context(), "file://"+g.storeDir)
+	g.must(err)
+	t.Cleanup(func() { g.store.Close() })
+	for range members {
+		g.nodes = append(g.nodes, t.TempDir())
+	}
+	return g
+}
+
+func (g *preemptedGang) must(errs ...error) {
+	g.Helper()
+	if err := errors.Join(errs...); err != nil {
+		g.Fatal(err)
+	}
+}
+
+// start begins an attempt of a member. Later attempts resume from savedPoint.
+func (g *preemptedGang) start(member, attempt int) (*testMember, error) {
+	alloc := filepath.Join(g.nodes[member], "alloc", fmt.Sprint(attempt))
+	c := lane.Config{AllocDir: allocdir.Dir(alloc), TaskDir: filepath.Join(alloc, "task"), GPUs: make([]lane.GPU, 1), Protocol: "none"}
+	c.Node.StateDir = filepath.Join(g.nodes[member], "state")
+	g.must(os.MkdirAll(c.TaskDir, 0o755))
+	run := &linkpb.Run{
+		Gang: string(savedPoint.Gang), Attempt: uint32(attempt), Member: uint32(member), FirstRank: uint32(member), World: uint32(len(g.nodes)),
+		BlobUrl: "file://" + g.storeDir, CheckpointOptions: gang.Encode(g.options), Resumes: true,
+	}
+	if attempt > 1 {
+		run.Resume = savedPoint.Key()
+	}
+	task := taskdir.Dir{Path: c.TaskDir}
+	restored, err := Restore(g.Context(), c, task, machine.Dispatch{Run: run})
+	if err != nil {
+		return nil, err
+	}
+	m := &testMember{laneDir: lane.DirOf(c.Node.StateDir, "task")}
+	m.Uploader = &Uploader{Lane: c, Log: hclog.NewNullLogger(), Post: func(machine.Event) {}, Processes: func() []int { return nil }}
+	dirs, err := m.OpenDirs(g.Context(), task, run, restored)
+	g.must(err)
+	g.Cleanup(m.CloseDirs)
+	dirs.stopWatching() // the test decides when directories are scanned
+	g.must(spool.Register(c.AllocDir, m.laneDir, run, dirs.OutputDirs()))
+	base, parent := dirs.member.parent(member)
+	m.dir = filepath.Join(base, parent, savedir.Base)
+	return m, nil
+}
+
+func (g *preemptedGang) mustStart(member, attempt int) *testMember {
+	g.Helper()
+	m, err := g.start(member, attempt)
+	g.must(err)
+	return m
+}
+
+func (g *preemptedGang) run(m *testMember, script string) {
+	g.Helper()
+	program := exec.Command("sh", "-ec", script)
+	program.Dir = m.dir
+	g.must(program.Run())
+}
+
+// preempt runs a member's first attempt: a save, and then what its program does until it has stopped.
+func (g *preemptedGang) preempt(member int, save, afterwards string) {
+	g.Helper()
+	m := g.mustStart(member, 1)
+	g.run(m, save)
+	dirs := m.dirs.Load()
+	_, err := dirs.scan(time.Now())
+	g.must(err)
+	c := &collection{Collect: machine.Collect{Run: dirs.member.run, Step: savedPoint.Step}, Dirs: dirs, released: machine.Release{Local: true}}
+	g.must(c.upload(g.Context(), make([]*linkpb.Shard, 1)))
+	g.run(m, afterwards)
+	g.stop(m)
+	set := g.save(member)
+	g.must(set.Save.Plan.PutPlan(g.Context(), g.store, savedPoint, member))
+}
+
+func (g *preemptedGang) stop(m *testMember) {
+	g.Helper()
+	g.must(m.ReturnHome(), m.LeaveForResume())
+	_, err := spool.KeepUnfinished(m.Lane.AllocDir, m.laneDir, true)
+	g.must(err)
+}
+
+// save returns the local save in a node's spool.
+func (g *preemptedGang) save(member int) *localsave.Set {
+	g.Helper()
+	dirs, _ := filepath.Glob(filepath.Join(spool.Dir(filepath.Join(g.nodes[member], "state")), "*.saved"))
+	if len(dirs) != 1 {
+		g.Fatalf("the spool has the saves %q", dirs)
+	}
+	set, err := localsave.Open(dirs[0])
+	g.must(err)
+	return set
+}
+
+// drain runs the nodes' uploaders until their spools are empty, and then commits as the leader does.
+func (g *preemptedGang) drain() error {
+	for _, node := range g.nodes {
+		ctx, stop := context.WithCancel(g.Context())
+		u := &spool.Uploader{StateDir: filepath.Join(node, "state"), OutageTimeout: time.Second, Log: hclog.NewNullLogger()}
+		u.Changed = func() {
+			if entries, _ := filepath.Glob(filepath.Join(spool.Dir(u.StateDir), "[0-9]*")); len(entries) == 0 {
+				stop()
+			}
+		}
+		u.Serve(ctx)
+		stop()
+	}
+	m := checkpoint.Manifest{Gang: savedPoint.Gang, Saved: gang.Saved{Attempt: savedPoint.Attempt, Step: savedPoint.Step}}
+	missing, err := checkpoint.CommitLocal(g.Context(), g.store, m, len(g.nodes))
+	if len(missing) > 0 {
+		g.Fatalf("the parts of %v are missing", missing)
+	}
+	return err
+}
+
+// want compares a directory's files, which are given as NAME=CONTENT.
+func (g *preemptedGang) want(m *testMember, files string) {
+	g.Helper()
+	want, got := make(map[string]string), make(map[string]string)
+	for file := range strings.FieldsSeq(files) {
+		name, content, _ := strings.Cut(file, "=")
+		want[name] = content
+	}
+	entries, err := os.ReadDir(m.dir)
+	g.must(err)
+	for _, entry := range entries {
+		content, err := os.ReadFile(filepath.Join(m.dir, entry.Name()))
+		g.must(err)
+		got[entry.Name()] = string(content)
+	}
+	if !maps.Equal(got, want) {
+		g.Errorf("the directory has %v, want %v", got, want)
+	}
+}
+
+func (g *preemptedGang) wantResumable(want bool) {
+	g.Helper()
+	if got, err := g.save(0).Save.IsResumable(g.Context(), g.store); got != want || err != nil {
+		g.Errorf("resumable before the upload: %t, %v", got, err)
+	}
+}
+
+func (g *preemptedGang) moveToNewNodes() {
+	for member := range g.nodes {
+		g.nodes[member] = g.TempDir()
+	}
+}
+
+func TestLocalSave_HasNothingThatTheProgramWritesAfterwards(t *testing.T) {
+	const save = "printf 1 >model; printf 1 >optimizer; printf a >train.log; ln -s model latest"
+	for _, afterwards := range []string{
+		"true",
+		"printf 2 >model",
+		"printf 2 | dd of=model conv=notrunc; printf b >>train.log",
+		"printf 2 >next; mv next model; rm optimizer latest",
+		"rm -r $PWD",
+	} {
+		t.Run(afterwards, func(t *testing.T) {
+			const files = "model=1 optimizer=1 train.log=a latest=1"
+			g := newPreemptedGang(t, 1, gang.LayoutMerged)
+			g.preempt(0, save, afterwards)
+			g.wantResumable(true)
+			g.want(g.mustStart(0, 2), files)
+			g.must(g.drain())
+			g.moveToNewNodes()
+			g.want(g.mustStart(0, 3), files)
+		})
+	}
+}
+
+func TestLocalSave_IsResumableUnlessAMemberNeedsTheFilesOfAnother(t *testing.T) {
+	for name, c := range map[string]struct {
+		layout     gang.CheckpointLayout
+		saves      [2]string
+		resumable  bool
+		secondGets string
+	}{
+		"independent shards": {gang.LayoutPerRank, [2]string{"printf 0 >state", "printf 1 >state"}, true, "state=1"},
+		"counterparts":       {gang.LayoutAuto, [2]string{"printf 0 >rng-0", "printf 1 >rng-1"}, true, "rng-1=1"},
+		"merged shards":      {gang.LayoutMerged, [2]string{"printf 0 >shard-0", "printf 1 >shard-1"}, false, "shard-0=0 shard-1=1"},
+		"only rank 0 saves":  {gang.LayoutMerged, [2]string{"printf 0 >model", "true"}, false, "model=0"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newPreemptedGang(t, 2, c.layout)
+			for member, save := range c.saves {
+				g.preempt(member, save, "true")
+			}
+			g.wantResumable(c.resumable)
+			if m, err := g.start(1, 2); c.resumable {
+				g.must(err)
+				g.want(m, c.secondGets)
+			} else if !errors.Is(err, checkpoint.ErrUnusable) {
+				t.Errorf("a restore before the upload: %v", err)
+			}
+			g.must(g.drain())
+			g.want(g.mustStart(1, 3), c.secondGets)
+		})
+	}
+}
+
+func TestLocalSave_IsLostAsAWholeIfTheResumedProgramOverwritesIt(t *testing.T) {
+	g := newPreemptedGang(t, 1, gang.LayoutMerged)
+	g.preempt(0, "printf 1 >model; printf 1 >optimizer; touch -d @1 model", "true")
+	g.run(g.mustStart(0, 2), "printf 2 >model")
+	if err := g.drain(); !errors.Is(err, checkpoint.ErrLost) {
+		t.Errorf("the commit returned %v", err)
+	}
+}
+
+func TestRestore_DownloadsOnlyWhatTheNodeLacks(t *testing.T) {
+	g := newPreemptedGang(t, 1, gang.LayoutMerged)
+	g.preempt(0, "printf 1 >kept; printf 1 >twin; printf 2 >changed; touch -d @1 changed", "true")
+	g.must(g.drain())
+	g.moveToNewNodes()
+	crashing := g.mustStart(0, 2)
+	g.run(crashing, "printf 3 >changed")
+	g.stop(crashing)
+
+	const hashOf1 = "6b86b273ff34fce19d6b804eff5a3f5747ada4eaa22f1d49c01e52ddb7875b4b"
+	objects, _ := filepath.Glob(filepath.Join(g.storeDir, "checkpoints/*/files/*", hashOf1+".state"))
+	g.must(os.Remove(objects[0]))
+	m := g.mustStart(0, 3)
+	g.want(m, "kept=1 twin=1 changed=2")
+	g.run(m, "printf 4 >twin")
+	g.want(m, "kept=1 twin=4 changed=2")
+}

@@ -1,0 +1,106 @@
+package localsave
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/savedir"
+)
+
+// indexName exists once a set is complete. Its files are named by their position in Set.Files.
+const indexName = "index"
+
+// placeholderPrefix begins what stands for the SHA-256 of a file until its upload.
+const placeholderPrefix = "local/"
+
+// Set is the index of a directory of checkpoint files.
+type Set struct {
+	Dir string `json:"-"`
+	// BootID is that of the host when the set was made.
+	BootID string `json:"boot_id"`
+	Files  []File `json:"files"`
+	// Save is nil if the set holds only copies.
+	Save *Save `json:"save,omitempty"`
+}
+
+// File is a regular file of a Set.
+type File struct {
+	Rank  int    `json:"rank"`
+	Path  string `json:"path"`
+	Bytes int64  `json:"bytes"`
+	// Modified is in Unix nanoseconds.
+	Modified int64 `json:"modified"`
+	// IDs are the values of checkpoint.Content.SHA256 that stand for it: a placeholder, its hash, or both.
+	IDs []string `json:"ids"`
+}
+
+// Save is a member's part of a local save.
+type Save struct {
+	Point checkpoint.Point `json:"point"`
+	// At is when it was made, in Unix milliseconds.
+	At     int64               `json:"at"`
+	Member savedir.Member      `json:"member"`
+	Plan   checkpoint.PartPlan `json:"plan"`
+}
+
+// Members is the number of the gang's members.
+func (s *Save) Members() int { return s.Member.World / s.Member.Ranks }
+
+// Exists reports whether a directory holds a complete set.
+func Exists(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, indexName))
+	return err == nil
+}
+
+// Open reads the index of a set.
+func Open(dir string) (*Set, error) {
+	content, err := os.ReadFile(filepath.Join(dir, indexName))
+	if err != nil {
+		return nil, err
+	}
+	s := &Set{Dir: dir}
+	return s, json.Unmarshal(content, s)
+}
+
+func (s *Set) writeIndex() error {
+	next := filepath.Join(s.Dir, indexName+".next")
+	if err := os.WriteFile(next, gang.Encode(s), 0o600); err != nil {
+		return err
+	}
+	return os.Rename(next, filepath.Join(s.Dir, indexName))
+}
+
+// Discard makes the directory no set.
+func (s *Set) Discard() error { return os.Remove(filepath.Join(s.Dir, indexName)) }
+
+// IsOfThisBoot is false if a crash of the host may have truncated the files, which a restore does not read.
+func (s *Set) IsOfThisBoot() bool { return s.BootID == link.BootID() }
+
+func (s *Set) pathOf(i int) string { return filepath.Join(s.Dir, strconv.Itoa(i)) }
+
+// Bytes is the size of the set's files.
+func (s *Set) Bytes() (total int64) {
+	for _, f := range s.Files {
+		total += f.Bytes
+	}
+	return total
+}
+
+// matches reports whether a file on the disk is the indexed version.
+func (f File) matches(info os.FileInfo) bool {
+	return info.Size() == f.Bytes && info.ModTime().UnixNano() == f.Modified
+}
+
+func placeholder(p checkpoint.Point, f checkpoint.File) string {
+	return fmt.Sprintf("%s%d-%d/%d/%s", placeholderPrefix, p.Attempt, p.Step, f.Rank, f.Path)
+}
+
+// IsOnlyLocal reports whether a file is listed as one that has yet to be uploaded.
+func IsOnlyLocal(f checkpoint.File) bool { return strings.HasPrefix(f.SHA256, placeholderPrefix) }

@@ -1,0 +1,135 @@
+package localsave
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path"
+	"path/filepath"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
+)
+
+// Sources are the files of a gang's sets, for one restore. They are the lane's own links, so the
+// sets may be uploaded or deleted meanwhile. The zero value has no files.
+type Sources struct {
+	dir   string
+	saves []*Save
+	byID  map[string]*source
+	// linked has the inodes that the restore has used. A program may overwrite any file, so no two may share one.
+	linked map[uint64]bool
+}
+
+type source struct {
+	File
+	path string
+}
+
+// Gather links the sets in dirs into an allocation. It omits those that it cannot read, or that predate a reboot.
+func Gather(alloc allocdir.Dir, dirs []string) *Sources {
+	s := &Sources{byID: make(map[string]*source), linked: make(map[uint64]bool)}
+	if len(dirs) == 0 {
+		return s
+	}
+	s.dir = alloc.Restoring()
+	s.Close() // a killed keeper may have left some
+	for n, dir := range dirs {
+		own := filepath.Join(s.dir, strconv.Itoa(n))
+		if alloc.LinkIn(dir, own) != nil {
+			continue
+		}
+		set, err := Open(own)
+		if err != nil || !set.IsOfThisBoot() {
+			continue
+		}
+		s.add(set)
+	}
+	return s
+}
+
+func (s *Sources) add(set *Set) {
+	if set.Save != nil {
+		s.saves = append(s.saves, set.Save)
+	}
+	for i, f := range set.Files {
+		info, err := os.Lstat(set.pathOf(i))
+		if err != nil || !f.matches(info) {
+			continue
+		}
+		file := &source{File: f, path: set.pathOf(i)}
+		for _, id := range f.IDs {
+			s.byID[id] = file
+		}
+	}
+}
+
+// Save returns the local save whose manifest has the given key, or nil.
+func (s *Sources) Save(key string) *Save {
+	for _, save := range s.saves {
+		if save.Point.Key() == key {
+			return save
+		}
+	}
+	return nil
+}
+
+// Link links files that the node has to their paths below into, and returns the others. It links a file only once,
+// and only if it already belongs to owner, who gets all restored files.
+func (s *Sources) Link(files []checkpoint.File, into *os.Root, owner int) (others []checkpoint.File) {
+	for _, f := range files {
+		if file := s.byID[f.SHA256]; file == nil || !s.link(file, into, f.Path, owner) {
+			others = append(others, f)
+		}
+	}
+	return others
+}
+
+// link reports whether it has linked a file.
+func (s *Sources) link(file *source, into *os.Root, name string, owner int) bool {
+	info, err := os.Lstat(file.path)
+	if err != nil || ownerOf(info) != owner {
+		return false
+	}
+	inode := info.Sys().(*syscall.Stat_t).Ino
+	if s.linked[inode] || into.MkdirAll(path.Dir(name), 0o755) != nil {
+		return false
+	}
+	parent, err := into.Open(path.Dir(name))
+	if err != nil {
+		return false
+	}
+	defer parent.Close()
+	s.linked[inode] = unix.Linkat(unix.AT_FDCWD, file.path, int(parent.Fd()), path.Base(name), 0) == nil
+	return s.linked[inode]
+}
+
+// Copy copies the files that the node has to their paths below into, and returns those that it lacks.
+func (s *Sources) Copy(ctx context.Context, files []checkpoint.File, into *os.Root) (lacking []checkpoint.File, err error) {
+	for _, f := range files {
+		file := s.byID[f.SHA256]
+		if file == nil {
+			lacking = append(lacking, f)
+			continue
+		}
+		open, err := os.Open(file.path)
+		if err != nil {
+			return nil, err
+		}
+		if err := errors.Join(checkpoint.CopyFile(ctx, open, into, f.Path), open.Close()); err != nil {
+			return nil, err
+		}
+	}
+	return lacking, nil
+}
+
+// Close removes the lane's links.
+func (s *Sources) Close() {
+	if s.dir != "" {
+		_ = os.RemoveAll(s.dir) // the end of the lane removes what remains
+	}
+}

@@ -1,0 +1,80 @@
+package localsave
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+// Upload stores the member's part of a local save. The error wraps checkpoint.ErrOverwritten if a retry cannot help.
+func (s *Set) Upload(ctx context.Context, to *blob.Store, member int) error {
+	type place struct {
+		rank int
+		path string
+	}
+	positions := make(map[place]int)
+	for i, f := range s.Files {
+		positions[place{f.Rank, f.Path}] = i
+	}
+	trees, err := s.Save.Plan.PutLocal(ctx, to, s.Save.Point, func(rank int, path string) (*os.File, error) {
+		return s.open(positions[place{rank, path}])
+	})
+	if err != nil {
+		return err
+	}
+
+	// The gang may resume from the committed checkpoint as soon as the part is stored.
+	for rank, tree := range trees {
+		for _, f := range tree.Files {
+			i, isRegular := positions[place{rank, f.Path}]
+			if isRegular && !slices.Contains(s.Files[i].IDs, f.SHA256) {
+				s.Files[i].IDs = append(s.Files[i].IDs, f.SHA256)
+			}
+		}
+	}
+	_ = s.writeIndex() // otherwise a restore downloads the files
+	return s.Save.Plan.PutPart(ctx, to, s.Save.Point, member, trees)
+}
+
+// open opens a file, provided that it is the indexed version.
+func (s *Set) open(i int) (*os.File, error) {
+	open, err := os.Open(s.pathOf(i))
+	if err != nil {
+		return nil, err
+	}
+	info, err := open.Stat()
+	if err == nil && !s.Files[i].matches(info) {
+		err = fmt.Errorf("%s %w", s.Files[i].Path, checkpoint.ErrOverwritten)
+	}
+	if err != nil {
+		return nil, errors.Join(err, open.Close())
+	}
+	return open, nil
+}
+
+// IsResumable reports whether every member can restore the save on its own node before the upload has ended.
+// That is so if none needs a new file of another. The error wraps blob.ErrNotFound until all have stored their plans.
+func (s *Save) IsResumable(ctx context.Context, from *blob.Store) (bool, error) {
+	trees, err := checkpoint.PlannedTrees(ctx, from, s.Point, s.Members())
+	if errors.Is(err, checkpoint.ErrUnusable) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	m := s.Member
+	for m.First = 0; m.First < m.World; m.First += m.Ranks {
+		plan, err := m.Plan(trees, time.Time{})
+		isElsewhere := func(f checkpoint.File) bool { return IsOnlyLocal(f) && m.DirOf(f.Rank) < 0 }
+		if err != nil || slices.ContainsFunc(plan.Downloads, isElsewhere) {
+			return false, nil
+		}
+	}
+	return true, nil
+}

@@ -1,0 +1,171 @@
+package spool
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/localsave"
+)
+
+// A node keeps copies of the checkpoints of the gangs that last ran on it, so that they resume without a
+// download. The blob store has them too, so they may be deleted at any time.
+
+const (
+	// copiesName is a directory in the spool, with a localsave.Set for each member and suffix.
+	copiesName = ".copies"
+	// savedSuffix marks a local save, and storedSuffix the files that the store already had when the attempt ended.
+	savedSuffix, storedSuffix = ".saved", ".stored"
+	// discardedPrefix marks a set that awaits its deletion, which can take long.
+	discardedPrefix = ".discarded-"
+
+	copyLifetime = 24 * time.Hour
+	// copiesFreeShare of the disk must be free. Nomad begins to collect allocations at the same level.
+	copiesFreeShare = 0.2
+)
+
+func setName(r run, suffix string) string { return fmt.Sprintf("%s.%d%s", r.Gang, r.Member, suffix) }
+
+// StoredDir is where a keeper links those files of the registered run's checkpoint directories that the blob store has.
+func StoredDir(alloc allocdir.Dir) string { return filepath.Join(alloc.CurrentRun(), "stored") }
+
+// keepStored moves that set, if any, to the node's copies.
+func keepStored(alloc allocdir.Dir, r run) error {
+	if !localsave.Exists(StoredDir(alloc)) {
+		return nil
+	}
+	return addCopy(beside(alloc), setName(r, storedSuffix), func(to string) error { return alloc.MoveOut(StoredDir(alloc), to) })
+}
+
+// addCopy replaces the set of the given name with the one that move puts there.
+func addCopy(spool, name string, move func(to string) error) error {
+	path := filepath.Join(spool, copiesName, name)
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	discard(path)
+	return move(path)
+}
+
+// discard leaves the deletion of a copy, if it exists, to the Uploader.
+func discard(path string) {
+	_ = os.Rename(path, filepath.Join(filepath.Dir(path), discardedPrefix+rand.Text()))
+}
+
+// TakeSets returns the files that the node has of a gang's checkpoints. It gives up the copies among them, because the
+// attempt that restores them leaves new ones.
+func TakeSets(alloc allocdir.Dir, id gang.ID) *localsave.Sources {
+	// An upload may end at any moment, and its set then becomes a copy under this name.
+	var dirs []string
+	spool := beside(alloc)
+	entries, _ := os.ReadDir(spool) // there is none before the first run
+	for _, entry := range entries {
+		_, name, _ := strings.Cut(entryName(entry.Name()), "-")
+		if isSetOf(id, name) {
+			dirs = append(dirs, filepath.Join(spool, entry.Name()), filepath.Join(spool, copiesName, name))
+		}
+	}
+	copies := copiesOf(spool, id)
+	sources := localsave.Gather(alloc, append(dirs, copies...))
+	for _, dir := range copies {
+		discard(dir)
+	}
+	return sources
+}
+
+func isSetOf(id gang.ID, name string) bool { return strings.HasPrefix(name, string(id)+".") }
+
+func copiesOf(spool string, id gang.ID) (dirs []string) {
+	entries, _ := os.ReadDir(filepath.Join(spool, copiesName)) // there is none before the first copy
+	for _, entry := range entries {
+		if isSetOf(id, entry.Name()) {
+			dirs = append(dirs, filepath.Join(spool, copiesName, entry.Name()))
+		}
+	}
+	return dirs
+}
+
+// DropCopies deletes all copies of a node at once, to free its disk. What remains is trimmed later.
+func DropCopies(stateDir string) {
+	if spool, err := os.Readlink(Dir(stateDir)); err == nil {
+		_ = allocdir.RemoveAll(spool, copiesName)
+	}
+}
+
+// trimCopies trims a node's copies until ctx ends.
+func trimCopies(ctx context.Context, stateDir string) {
+	var trimmer copyTrimmer
+	for retry.Sleep(ctx, pollInterval) == nil {
+		if spool, err := os.Readlink(Dir(stateDir)); err == nil {
+			trimmer.trim(spool, time.Now())
+		}
+	}
+}
+
+// copyTrimmer deletes the copies that are discarded or old, and the oldest others while space is short.
+type copyTrimmer struct {
+	// bytes caches the sizes of the sets, by their directory's name and time.
+	bytes map[copyKey]int64
+}
+
+type copyKey struct {
+	name string
+	// made is in Unix nanoseconds.
+	made int64
+}
+
+func (t *copyTrimmer) trim(spool string, now time.Time) {
+	dir := filepath.Join(spool, copiesName)
+	entries, _ := os.ReadDir(dir) // there is none before the first copy
+	var copies []copyKey
+	for _, entry := range entries {
+		info, err := entry.Info()
+		if err != nil || strings.HasPrefix(entry.Name(), discardedPrefix) || now.Sub(info.ModTime()) > copyLifetime {
+			_ = allocdir.RemoveAll(dir, entry.Name()) // the next call tries again
+			continue
+		}
+		copies = append(copies, copyKey{entry.Name(), info.ModTime().UnixNano()})
+	}
+	slices.SortFunc(copies, func(a, b copyKey) int { return cmp.Compare(a.made, b.made) })
+
+	sizes := make(map[copyKey]int64)
+	for _, c := range copies {
+		sizes[c] = t.size(dir, c)
+		if !hasRoom(dir, sizes[c]) {
+			_ = allocdir.RemoveAll(dir, c.name)
+		}
+	}
+	t.bytes = sizes
+}
+
+func (t *copyTrimmer) size(dir string, c copyKey) int64 {
+	if bytes, known := t.bytes[c]; known {
+		return bytes
+	}
+	set, err := localsave.Open(filepath.Join(dir, c.name))
+	if err != nil {
+		return 0
+	}
+	return set.Bytes()
+}
+
+// hasRoom reports whether a disk has copiesFreeShare free, as df counts it, and space for another save of the given size.
+func hasRoom(dir string, saveBytes int64) bool {
+	var disk unix.Statfs_t
+	if unix.Statfs(dir, &disk) != nil {
+		return true
+	}
+	usable := disk.Blocks - disk.Bfree + disk.Bavail
+	return float64(disk.Bavail) >= copiesFreeShare*float64(usable) && int64(disk.Bavail)*disk.Frsize >= saveBytes
+}

@@ -1,0 +1,140 @@
+package spool
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/localsave"
+)
+
+// A local save is an entry of its own: a localsave.Set with the description of its run. After the upload,
+// the set joins the node's copies.
+
+var (
+	errUnflushed  = errors.New("its node restarted before the files were on its disk")
+	errSuperseded = errors.New("the gang saved again before its upload began")
+)
+
+// SaveDir is where a keeper makes the registered run's local save.
+func SaveDir(alloc allocdir.Dir) string { return filepath.Join(alloc.CurrentRun(), "save") }
+
+// keepSave moves the registered run's local save, if any, to the spool, and returns its files.
+func keepSave(alloc allocdir.Dir, laneDir lane.Dir, r run) ([]localsave.File, error) {
+	dir := SaveDir(alloc)
+	set, err := localsave.Open(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	err = os.Link(filepath.Join(alloc.CurrentRun(), runName), filepath.Join(dir, runName)) // needs no space
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, err
+	}
+	name := fmt.Sprintf("%d-%s", time.Now().UnixNano(), setName(r, savedSuffix))
+	spool, err := open(alloc, laneDir)
+	if err := errors.Join(err, alloc.MoveOut(dir, filepath.Join(spool, name))); err != nil {
+		return nil, err
+	}
+	return set.Files, nil
+}
+
+// deliverSave uploads a local save, or tells the leader that it is lost.
+func (u *Uploader) deliverSave(ctx context.Context, dir string, r run, store *blob.Store) error {
+	set, err := localsave.Open(dir)
+	if err != nil && r.mayBeCutShort(dir) {
+		return nil // the leader gives up a save that no node reports
+	}
+	if err != nil {
+		return err
+	}
+	err = errUnflushed
+	if !r.mayBeCutShort(dir) {
+		err = u.uploadSave(ctx, set, r, store)
+	}
+	if !errors.Is(err, errUnflushed) && !errors.Is(err, errSuperseded) && !errors.Is(err, checkpoint.ErrOverwritten) {
+		return err
+	}
+	u.Log.Warn("giving up a local save", "gang", r.Gang, "attempt", r.Attempt, "error", err)
+	if err := checkpoint.PutLost(ctx, store, set.Save.Point, r.Member); err != nil {
+		return err
+	}
+	return set.Discard()
+}
+
+func (u *Uploader) uploadSave(ctx context.Context, set *localsave.Set, r run, store *blob.Store) error {
+	if err := set.Save.Plan.PutPlan(ctx, store, set.Save.Point, r.Member); err != nil {
+		return err
+	}
+	checking, stop := context.WithCancel(ctx)
+	var checker sync.WaitGroup
+	defer checker.Wait()
+	defer stop()
+	if set.IsOfThisBoot() {
+		checker.Go(func() { u.checkResumable(checking, set, store) })
+	}
+	if err := u.awaitTurn(ctx, set.Dir); err != nil {
+		return err
+	}
+	grantAccess(set.Dir)
+	return set.Upload(ctx, store, r.Member)
+}
+
+// checkResumable waits for the plans of all members, and then reports whether the gang can resume before the upload has ended.
+func (u *Uploader) checkResumable(ctx context.Context, set *localsave.Set, store *blob.Store) {
+	for delays := retry.Exponential(20*time.Millisecond, 5*time.Second); ; {
+		resumable, err := set.Save.IsResumable(ctx, store)
+		if err == nil {
+			u.update(set.Dir, func(e *entry) { e.resumable = resumable })
+			u.Changed()
+			return
+		}
+		if retry.Sleep(ctx, delays.NextBackOff()) != nil {
+			return
+		}
+	}
+}
+
+// awaitTurn uploads a member's saves one at a time, so that a gang that is preempted often still gets durable
+// checkpoints. Only the newest of the waiting saves is worth its upload.
+func (u *Uploader) awaitTurn(ctx context.Context, dir string) error {
+	for {
+		older, newer := u.otherSaves(entryName(dir))
+		switch {
+		case !older:
+			return nil
+		case newer:
+			return errSuperseded
+		}
+		if err := retry.Sleep(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// otherSaves reports whether the same member has other saves whose first upload has not ended.
+func (u *Uploader) otherSaves(name string) (older, newer bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	_, set, _ := strings.Cut(name, "-")
+	for other, e := range u.entries {
+		if _, otherSet, _ := strings.Cut(other, "-"); otherSet == set && e.run.Gang != "" && !e.failed {
+			older = older || other < name
+			newer = newer || other > name
+		}
+	}
+	return older, newer
+}
