@@ -32,10 +32,11 @@ var extRule = regexp.MustCompile(`^(\.[a-z0-9]{1,10})?$`)
 // when it is removed. So each prefix has one owner, a gang, and what is below it goes when
 // the gang does: no two gangs share an object, though they may have made the same.
 func (s *Store) PutContent(ctx context.Context, prefix string, content io.ReadSeeker, ext, contentType string) (gang.Artifact, error) {
-	return s.PutContentUnless(ctx, func(string) bool { return false }, prefix, content, ext, contentType)
+	return s.PutContentUnless(ctx, nil, prefix, content, ext, contentType)
 }
 
 // PutContentUnless is like PutContent, but stores nothing if the caller has that SHA-256 elsewhere.
+// Unless elsewhere is nil, the content is therefore hashed before its transfer begins.
 func (s *Store) PutContentUnless(ctx context.Context, elsewhere func(sha256 string) bool, prefix string, content io.ReadSeeker, ext, contentType string) (gang.Artifact, error) {
 	if !extRule.MatchString(ext) {
 		return gang.Artifact{}, fmt.Errorf("store under %s: invalid extension %q: use a '.' and up to 10 of a-z and 0-9", prefix, ext)
@@ -43,23 +44,36 @@ func (s *Store) PutContentUnless(ctx context.Context, elsewhere func(sha256 stri
 	if err := checkKey(strings.TrimSuffix(prefix, "/")); err != nil || !strings.HasSuffix(prefix, "/") {
 		return gang.Artifact{}, errors.Join(fmt.Errorf("store under %q: the prefix must be a valid key followed by '/'", prefix), err)
 	}
-	hashed, err := hashSource(ctx, content)
+	describe := func(hashed *source) gang.Artifact {
+		return gang.Artifact{Key: hashed.key(prefix, ext), SHA256: hashed.sha256, Bytes: hashed.size, ContentType: contentType}
+	}
+	from, err := newSource(content)
 	if err != nil {
 		return gang.Artifact{}, fmt.Errorf("store under %s: read the content: %w", prefix, err)
 	}
-	a := gang.Artifact{
-		Key:         prefix + hex.EncodeToString(hashed.sha256) + ext,
-		SHA256:      hex.EncodeToString(hashed.sha256),
-		Bytes:       hashed.size,
-		ContentType: contentType,
+	if elsewhere == nil {
+		stored, err := s.putIfNew(ctx, from, prefix, ext)
+		if err != nil {
+			return gang.Artifact{}, s.failed("write", prefix, err)
+		}
+		if stored != nil {
+			a := describe(stored)
+			_, err = s.holds(ctx, a) // a truncated object may have had the name
+			return a, err
+		}
 	}
-	if elsewhere(a.SHA256) {
+
+	if err := s.hashInTurn(ctx, &from); err != nil {
+		return gang.Artifact{}, fmt.Errorf("store under %s: read the content: %w", prefix, err)
+	}
+	a := describe(&from)
+	if elsewhere != nil && elsewhere(a.SHA256) {
 		return a, nil
 	}
 	if there, err := s.holds(ctx, a); there || err != nil {
 		return a, err
 	}
-	err = s.upload(ctx, a.Key, hashed, contentType)
+	err = s.upload(ctx, a.Key, &from, contentType)
 	if errors.Is(err, errExists) {
 		_, err = s.holds(ctx, a)
 		return a, err
@@ -68,6 +82,18 @@ func (s *Store) PutContentUnless(ctx context.Context, elsewhere func(sha256 stri
 		return gang.Artifact{}, s.failed("write", a.Key, err)
 	}
 	return a, nil
+}
+
+// hashInTurn hashes no more large files at once than there are cores. The first ones are then sent
+// while the others are hashed, instead of all being ready at the same time.
+func (s *Store) hashInTurn(ctx context.Context, content *source) error {
+	if content.size > minOverlapBytes {
+		if err := s.hashSlots.Acquire(ctx, 1); err != nil {
+			return err
+		}
+		defer s.hashSlots.Release(1)
+	}
+	return content.hash(ctx, io.Discard)
 }
 
 // holds reports whether the artifact is in the store. One of another length
@@ -98,7 +124,7 @@ func (s *Store) Fetch(ctx context.Context, a gang.Artifact, to io.Writer) error 
 		return err
 	}
 	defer r.Close()
-	if _, err := io.Copy(to, verify(Metered(ctx, r), sum, a.Bytes)); err != nil {
+	if _, err := copyBuffered(to, verify(Metered(ctx, r), sum, a.Bytes)); err != nil {
 		return s.failed("fetch", a.Key, err)
 	}
 	return nil

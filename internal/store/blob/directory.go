@@ -1,7 +1,6 @@
 package blob
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -23,9 +22,6 @@ const (
 	partialAge = 24 * time.Hour
 	// sweepWait is how long opening a store waits for the removal of such files.
 	sweepWait = time.Second
-	// syncBytes bounds the unsynced data of a file. A GPU node can cache a whole checkpoint, and
-	// a single sync at the end would show no progress for minutes.
-	syncBytes = 256 << 20
 )
 
 // directory creates objects as files. gocloud's own conditional write of a
@@ -57,8 +53,10 @@ func (d directory) sweep(now time.Time) {
 	}
 }
 
+func (d directory) path(key string) string { return filepath.Join(d.root, filepath.FromSlash(key)) }
+
 func (d directory) create(ctx context.Context, key string, content io.Reader, _ string) error {
-	name := filepath.Join(d.root, filepath.FromSlash(key))
+	name := d.path(key)
 	if _, err := os.Lstat(name); err == nil {
 		return errExists
 	}
@@ -67,6 +65,11 @@ func (d directory) create(ctx context.Context, key string, content io.Reader, _ 
 		return err
 	}
 	defer os.Remove(partial)
+	return d.publish(ctx, partial, name)
+}
+
+// publish gives a synced file a durable name. It returns errExists if that is taken.
+func (d directory) publish(ctx context.Context, partial, name string) error {
 	if err := d.link(ctx, partial, name); errors.Is(err, fs.ErrExist) {
 		return errExists
 	} else if err != nil {
@@ -78,7 +81,7 @@ func (d directory) create(ctx context.Context, key string, content io.Reader, _ 
 // readSmall reads a manifest with a third of the work of fileblob, which matters to lists. It
 // returns nil after any failure, which is left for fileblob to report.
 func (d directory) readSmall(key string) []byte {
-	f, err := os.Open(filepath.Join(d.root, filepath.FromSlash(key)))
+	f, err := os.Open(d.path(key))
 	if err != nil {
 		return nil
 	}
@@ -108,9 +111,16 @@ func (d directory) link(ctx context.Context, partial, name string) (err error) {
 	return err
 }
 
-// writePartial writes content to a new synced file and returns its path. No
-// file remains if it fails.
-func (d directory) writePartial(ctx context.Context, content io.Reader) (name string, err error) {
+// writePartial writes content to a new synced file and returns its path.
+func (d directory) writePartial(ctx context.Context, content io.Reader) (string, error) {
+	return d.fillPartial(ctx, func(w io.Writer) error {
+		_, err := copyBuffered(w, contextReader{ctx, content})
+		return err
+	})
+}
+
+// fillPartial returns the path of a new synced file with what fill writes. No file remains if it fails.
+func (d directory) fillPartial(ctx context.Context, fill func(io.Writer) error) (name string, err error) {
 	dir := filepath.Join(d.root, partialDir)
 	awaitServer(d.root)
 	f, err := os.CreateTemp(dir, "")
@@ -136,28 +146,11 @@ func (d directory) writePartial(ctx context.Context, content io.Reader) (name st
 	if err := f.Chmod(0o644); err != nil {
 		return "", err
 	}
-	if memory, is := content.(*bytes.Reader); is {
-		_, err = memory.WriteTo(f) // at once, without a buffer
-	} else {
-		err = copySyncing(f, contextReader{ctx, content}, mountOf(d.root).noteAnswer)
-	}
-	if err != nil {
+	w := &syncingWriter{file: f, synced: mountOf(d.root).noteAnswer}
+	if err := fill(w); err != nil {
 		return "", err
 	}
-	return f.Name(), cmp.Or(f.Sync(), d.checkID()) // the mount may have gone during a long write
-}
-
-// copySyncing syncs after every syncBytes, but not at the end.
-func copySyncing(to *os.File, from io.Reader, synced func()) error {
-	for {
-		if n, err := io.Copy(to, io.LimitReader(from, syncBytes)); err != nil || n < syncBytes {
-			return err
-		}
-		if err := to.Sync(); err != nil {
-			return err
-		}
-		synced()
-	}
+	return f.Name(), cmp.Or(w.finish(), d.checkID()) // the mount may have gone during a long write
 }
 
 // syncUp makes the names from dir up to the root durable.
@@ -177,7 +170,7 @@ func (d directory) syncUp(dir string) error {
 // first: an object store has no folders.
 func (d directory) tidy(key string) {
 	for folder := path.Dir(key); strings.Contains(folder, "/"); folder = path.Dir(folder) {
-		if os.Remove(filepath.Join(d.root, filepath.FromSlash(folder))) != nil {
+		if os.Remove(d.path(folder)) != nil {
 			return // it holds more, or is gone
 		}
 	}
@@ -188,7 +181,7 @@ func (d directory) tidy(key string) {
 func (d directory) tidyBelow(prefix string) {
 	var folders []string
 	// What cannot be read, or is gone meanwhile, is left alone.
-	_ = filepath.WalkDir(filepath.Join(d.root, filepath.FromSlash(prefix)), func(path string, e fs.DirEntry, err error) error {
+	_ = filepath.WalkDir(d.path(prefix), func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() {
 			folders = append(folders, path)
 		}

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"io"
 	"os"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
@@ -18,6 +19,11 @@ const (
 	rangeRequests = 16
 	minRangeBytes = 4 << 20
 	maxRangeBytes = 64 << 20
+	// rangesAhead bounds the ranges of a file that have been requested but not hashed. They are then
+	// hashed from the page cache, and few are left to hash when the last one arrives.
+	rangesAhead = 2 * rangeRequests
+	// rangesPerFile makes those a small part of a file.
+	rangesPerFile = 8 * rangesAhead
 )
 
 var rangeSlots = semaphore.NewWeighted(rangeRequests)
@@ -36,56 +42,107 @@ func (s *Store) FetchFile(ctx context.Context, a gang.Artifact, to *os.File) err
 		return s.failed("fetch", a.Key, ErrNotFound)
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	rangeBytes := min(max(a.Bytes/rangeRequests+1, minRangeBytes), maxRangeBytes)
-	var ranges []io.Reader
-	var pending []fetchedRange
-	for offset := int64(0); offset < a.Bytes; offset += rangeBytes {
-		r := fetchedRange{ctx, io.NewSectionReader(to, offset, min(rangeBytes, a.Bytes-offset)), make(chan struct{})}
-		ranges, pending = append(ranges, r), append(pending, r)
-	}
-	group.Go(func() error { // hashes each range while it is still in the page cache
-		_, err := io.Copy(io.Discard, verify(Metered(ctx, io.MultiReader(ranges...)), sum, a.Bytes))
+	file := &serialWriter{file: to}
+	requested := make(chan fetchedRange, rangesAhead)
+	group.Go(func() error {
+		_, err := copyBuffered(io.Discard, verify(Metered(ctx, &rangeReader{ctx: ctx, ranges: requested}), sum, a.Bytes))
 		return err
 	})
-	for _, r := range pending {
-		if rangeSlots.Acquire(ctx, 1) != nil {
-			break // the verifier reports why
+	group.Go(func() error {
+		rangeBytes := min(max(a.Bytes/rangesPerFile, minRangeBytes), maxRangeBytes)
+		rangeBytes -= rangeBytes % copyBytes // so that no two requests write to one page
+		for offset := int64(0); offset < a.Bytes; offset += rangeBytes {
+			r := fetchedRange{io.NewSectionReader(to, offset, min(rangeBytes, a.Bytes-offset)), make(chan struct{})}
+			select {
+			case requested <- r:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+			if err := rangeSlots.Acquire(ctx, 1); err != nil {
+				return err
+			}
+			group.Go(func() error {
+				defer rangeSlots.Release(1)
+				return s.fetchRange(ctx, a.Key, r, file)
+			})
 		}
-		group.Go(func() error {
-			defer rangeSlots.Release(1)
-			return s.fetchRange(a.Key, r, to)
-		})
-	}
+		close(requested)
+		return nil
+	})
 	if err := group.Wait(); err != nil {
 		return s.failed("fetch", a.Key, err)
 	}
 	return nil
 }
 
-// fetchedRange reads a part of a file once it has been downloaded.
+// serialWriter makes one write at a time. The kernel does too, but its waiters spin on cores that could be hashing.
+type serialWriter struct {
+	mu   sync.Mutex
+	file *os.File
+}
+
+func (w *serialWriter) WriteAt(p []byte, offset int64) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.file.WriteAt(p, offset)
+}
+
+// fetchedRange is a part of a file. done is closed once it has been downloaded.
 type fetchedRange struct {
-	ctx     context.Context
 	section *io.SectionReader
 	done    chan struct{}
 }
 
-func (r fetchedRange) Read(p []byte) (int, error) {
+// rangeReader reads ranges in their order, each once it has been downloaded.
+type rangeReader struct {
+	ctx     context.Context
+	ranges  <-chan fetchedRange
+	current io.Reader // nil between two ranges
+}
+
+func (r *rangeReader) Read(p []byte) (int, error) {
+	if r.current == nil {
+		if err := r.awaitNext(); err != nil {
+			return 0, err
+		}
+	}
+	n, err := r.current.Read(p)
+	if err == io.EOF {
+		r.current = nil
+		return n, nil
+	}
+	return n, err
+}
+
+func (r *rangeReader) awaitNext() error {
+	var next fetchedRange
+	var more bool
 	select {
-	case <-r.done:
-		return r.section.Read(p)
+	case next, more = <-r.ranges:
 	case <-r.ctx.Done():
-		return 0, r.ctx.Err()
+		return r.ctx.Err()
+	}
+	if !more {
+		return io.EOF
+	}
+	select {
+	case <-next.done:
+		r.current = next.section
+		return nil
+	case <-r.ctx.Done():
+		return r.ctx.Err()
 	}
 }
 
-func (s *Store) fetchRange(key string, part fetchedRange, to io.WriterAt) error {
+func (s *Store) fetchRange(ctx context.Context, key string, part fetchedRange, to io.WriterAt) error {
 	_, offset, length := part.section.Outer()
-	r := &reader{store: s, ctx: part.ctx, key: key, offset: offset, end: offset + length}
+	r := &reader{store: s, ctx: ctx, key: key, offset: offset, end: offset + length}
 	defer r.Close()
 	if err := r.open(); err != nil {
 		return err
 	}
-	if _, err := io.CopyN(io.NewOffsetWriter(to, offset), Metered(part.ctx, r), length); err != nil {
+	// If the object is too short, the verifier says so.
+	if _, err := copyBuffered(io.NewOffsetWriter(to, offset), io.LimitReader(Metered(ctx, r), length)); err != nil {
 		return err
 	}
 	close(part.done)

@@ -85,11 +85,20 @@ func (u *s3Upload) describe(ctx context.Context, contentType string) error {
 	return nil
 }
 
+// checksum returns the CRC of a part, or nil if the URL disables checksums. Given none, the SDK would compute
+// it, and over HTTPS send the part as one chunk with a trailer. MinIO refuses chunks above 16 MiB.
+func (u *s3Upload) checksum(index int) *string {
+	if u.client.Options().RequestChecksumCalculation == aws.RequestChecksumCalculationWhenRequired {
+		return nil
+	}
+	return &u.content.sums[index].crc32
+}
+
 func (u *s3Upload) single(ctx context.Context) error {
 	o := u.object
 	return u.sendParts(ctx, func(ctx context.Context, _ int, body io.Reader) error {
 		_, err := u.client.PutObject(ctx, &s3.PutObjectInput{
-			Bucket: o.Bucket, Key: o.Key, ContentType: o.ContentType, IfNoneMatch: o.IfNoneMatch, Body: body,
+			Bucket: o.Bucket, Key: o.Key, ContentType: o.ContentType, IfNoneMatch: o.IfNoneMatch, ChecksumCRC32: u.checksum(0), Body: body,
 			ServerSideEncryption: types.ServerSideEncryption(o.ServerSideEncryption), SSEKMSKeyId: o.SSEKMSKeyID,
 		})
 		return err
@@ -98,14 +107,14 @@ func (u *s3Upload) single(ctx context.Context) error {
 
 func (u *s3Upload) multipart(ctx context.Context) error {
 	s, o := u.store, u.object
-	var checksum types.ChecksumAlgorithm
-	if u.client.Options().RequestChecksumCalculation != aws.RequestChecksumCalculationWhenRequired {
-		checksum = types.ChecksumAlgorithmCrc32
+	var algorithm types.ChecksumAlgorithm
+	if u.checksum(0) != nil {
+		algorithm = types.ChecksumAlgorithmCrc32
 	}
 	var created *s3.CreateMultipartUploadOutput
 	err := s.mutate(ctx, s.retry.patience, func(ctx context.Context) (err error) {
 		created, err = u.client.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
-			Bucket: o.Bucket, Key: o.Key, ContentType: o.ContentType, ChecksumAlgorithm: checksum,
+			Bucket: o.Bucket, Key: o.Key, ContentType: o.ContentType, ChecksumAlgorithm: algorithm,
 			ServerSideEncryption: types.ServerSideEncryption(o.ServerSideEncryption), SSEKMSKeyId: o.SSEKMSKeyID,
 		})
 		return err
@@ -117,7 +126,7 @@ func (u *s3Upload) multipart(ctx context.Context) error {
 	err = u.sendParts(ctx, func(ctx context.Context, i int, body io.Reader) error {
 		number := aws.Int32(int32(i + 1))
 		sent, err := u.client.UploadPart(ctx, &s3.UploadPartInput{
-			Bucket: o.Bucket, Key: o.Key, UploadId: created.UploadId, PartNumber: number, ChecksumAlgorithm: checksum, Body: body,
+			Bucket: o.Bucket, Key: o.Key, UploadId: created.UploadId, PartNumber: number, ChecksumCRC32: u.checksum(i), Body: body,
 		})
 		if err == nil {
 			parts[i] = types.CompletedPart{PartNumber: number, ETag: sent.ETag, ChecksumCRC32: sent.ChecksumCRC32}

@@ -3,15 +3,22 @@ package blob
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
 	"fmt"
+	"hash/crc32"
 	"hash/maphash"
 	"io"
 	"sync"
+
+	"golang.org/x/sync/errgroup"
 )
 
 const (
 	maxParts     = 10_000 // S3's limit for one multipart upload
 	minPartBytes = 8 << 20
+	// parallelChecks is how many parts are read at once to see whether they have changed.
+	parallelChecks = 4
 )
 
 var errChanged = fmt.Errorf("%w: the content changed during its upload", ErrDamaged)
@@ -22,48 +29,78 @@ func partSize(size int64) int64 {
 	return max(minPartBytes, min(size/uploadRequests, 2*minPartBytes), size/maxParts+1)
 }
 
-// source is content that has been hashed. Its parts can be read again, concurrently, and fail
-// with errChanged unless they have the bytes that were hashed.
+// source is content to upload. Once it has been hashed, its parts can be read again, concurrently,
+// and fail with errChanged unless they have the bytes that were hashed.
 type source struct {
-	content io.ReaderAt
-	size    int64
-	sha256  []byte
-	// sums has a fingerprint of each part. A second SHA-256 would double the CPU time, and a
-	// CRC can miss every change to a record that ends with its own CRC.
-	sums []uint64
-	seed maphash.Seed
+	content   io.ReaderAt
+	size      int64
+	partBytes int64
+	seed      maphash.Seed
+
+	sha256 string
+	// sums has an entry for each part. Empty content has one part.
+	sums []partSums
 }
 
-// hashSource reads content once. Empty content has one part.
-func hashSource(ctx context.Context, content io.ReadSeeker) (*source, error) {
+type partSums struct {
+	// fingerprint detects changes. A second SHA-256 would double the CPU time, and a
+	// CRC can miss every change to a record that ends with its own CRC.
+	fingerprint uint64
+	// crc32 is encoded as S3 expects it.
+	crc32 string
+}
+
+func newSource(content io.ReadSeeker) (source, error) {
 	size, err := content.Seek(0, io.SeekEnd)
 	if err != nil {
-		return nil, err
+		return source{}, err
 	}
 	at, ok := content.(io.ReaderAt)
 	if !ok {
 		at = &seekingReader{content: content}
 	}
-	s := &source{content: at, size: size, seed: maphash.MakeSeed()}
+	return source{content: at, size: size, partBytes: partSize(size), seed: maphash.MakeSeed()}, nil
+}
+
+// key returns the name of the content, once it has been hashed.
+func (s *source) key(prefix, ext string) string { return prefix + s.sha256 + ext }
+
+// hash reads the content once, and copies it to a writer meanwhile.
+func (s *source) hash(ctx context.Context, to io.Writer) error {
 	whole := sha256.New()
-	for i := range int((size-1)/partSize(size) + 1) {
+	for i := range int((s.size-1)/s.partBytes + 1) {
 		p := s.part(i)
-		if _, err := io.CopyN(io.MultiWriter(whole, &p.hash), Metered(ctx, p.section), p.section.Size()); err == io.EOF {
-			return nil, errChanged
-		} else if err != nil {
-			return nil, err
+		crc := crc32.NewIEEE()
+		n, err := copyTwice(io.MultiWriter(to, &p.hash, crc), whole, Metered(ctx, p.section))
+		if err != nil {
+			return err
 		}
-		s.sums = append(s.sums, p.hash.Sum64())
+		if n < p.section.Size() {
+			return errChanged
+		}
+		s.sums = append(s.sums, partSums{p.hash.Sum64(), base64.StdEncoding.EncodeToString(crc.Sum(nil))})
 	}
-	s.sha256 = whole.Sum(nil)
-	return s, nil
+	s.sha256 = hex.EncodeToString(whole.Sum(nil))
+	return nil
+}
+
+// checkUnchanged reads the content again. If that succeeds, what was hashed is one version of it.
+func (s *source) checkUnchanged(ctx context.Context) error {
+	checks, ctx := errgroup.WithContext(ctx)
+	checks.SetLimit(parallelChecks)
+	for i := range s.sums {
+		checks.Go(func() error {
+			_, err := copyBuffered(io.Discard, Metered(ctx, s.part(i)))
+			return err
+		})
+	}
+	return checks.Wait()
 }
 
 // part returns a new reader of a part. The first has index 0.
 func (s *source) part(index int) *part {
-	length := partSize(s.size)
-	offset := int64(index) * length
-	p := &part{source: s, index: index, section: io.NewSectionReader(s.content, offset, min(length, s.size-offset))}
+	offset := int64(index) * s.partBytes
+	p := &part{source: s, index: index, section: io.NewSectionReader(s.content, offset, min(s.partBytes, s.size-offset))}
 	p.hash.SetSeed(s.seed)
 	return p
 }
@@ -86,7 +123,7 @@ func (p *part) Read(b []byte) (int, error) {
 	n, err := p.section.Read(b)
 	p.hash.Write(b[:n])
 	p.offset += int64(n)
-	if (err == io.EOF || p.offset == p.section.Size()) && (p.hash.Sum64() != p.source.sums[p.index] || p.source.hasGrown()) {
+	if (err == io.EOF || p.offset == p.section.Size()) && (p.hash.Sum64() != p.source.sums[p.index].fingerprint || p.source.hasGrown()) {
 		return 0, errChanged
 	}
 	return n, err

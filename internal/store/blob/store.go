@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"path"
 	"regexp"
+	"runtime"
 	"strings"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"gocloud.dev/blob/fileblob"
 	"gocloud.dev/blob/s3blob"
 	"gocloud.dev/gcerrors"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -48,6 +50,8 @@ type Store struct {
 	bucket  *gocloud.Bucket
 	creator creator
 	retry   backoff
+	// hashSlots has one slot for each core.
+	hashSlots *semaphore.Weighted
 	// disconnect is nil for a directory.
 	disconnect func()
 	// signer has its own credentials cache, so that a failed early refresh affects only Presign. It is nil for a directory.
@@ -88,7 +92,7 @@ func OpenBound(ctx context.Context, storeURL string, id func() string) (*Store, 
 		return nil, fmt.Errorf("open blob store: %w", err)
 	}
 	u.Fragment = ""
-	s := &Store{url: u.Redacted(), retry: defaultBackoff}
+	s := &Store{url: u.Redacted(), retry: defaultBackoff, hashSlots: semaphore.NewWeighted(int64(runtime.GOMAXPROCS(0)))}
 	if u.Scheme == fileblob.Scheme {
 		err = s.openDir(u, id)
 	} else {

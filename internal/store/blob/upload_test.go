@@ -37,11 +37,11 @@ func noise(size int) []byte {
 
 func sourceOf(t *testing.T, content []byte) *source {
 	t.Helper()
-	s, err := hashSource(t.Context(), bytes.NewReader(content))
-	if err != nil {
+	s, err := newSource(bytes.NewReader(content))
+	if err := errors.Join(err, s.hash(t.Context(), io.Discard)); err != nil {
 		t.Fatal(err)
 	}
-	return s
+	return &s
 }
 
 // roundTrip stores content through a reader without ReadAt, and reads it back.
@@ -190,7 +190,7 @@ func TestS3Upload_FilesShareOneLimit(t *testing.T) {
 			respond := make(chan struct{})
 			for range files {
 				u := s3Upload{store: &Store{retry: defaultBackoff}, content: sourceOf(t, nil)}
-				u.content.size, u.content.sums = 100<<24, make([]uint64, 100)
+				u.content.size, u.content.sums = 100<<24, make([]partSums, 100)
 				group.Go(func() error {
 					return u.sendParts(t.Context(), func(context.Context, int, io.Reader) error {
 						started.Add(1)

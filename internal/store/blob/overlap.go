@@ -1,0 +1,111 @@
+package blob
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+const (
+	// minOverlapBytes is the size above which content may be hashed while it is written to a directory.
+	minOverlapBytes = 16 << 20
+	// bytesPerLook is how much content is hashed in about the time that it takes to look at one object.
+	bytesPerLook = 256 << 10
+
+	samples     = 8
+	sampleBytes = 512
+)
+
+// putIfNew hashes large content while it writes it to a directory, and names the object afterwards. It
+// returns nil if the store may have the content already, which only the hash can tell. It does the same
+// for S3, which needs an object's name before its first byte.
+func (s *Store) putIfNew(ctx context.Context, content source, prefix, ext string) (hashed *source, err error) {
+	d, local := s.creator.(directory)
+	if !local || content.size <= minOverlapBytes {
+		return nil, nil
+	}
+	err = s.retry.do(ctx, func() error {
+		if err := awaitGate(ctx); err != nil {
+			return err
+		}
+		hashed, err = attempt(ctx, s, 0, func(ctx context.Context) (*source, error) {
+			if d.mayHold(prefix, content) {
+				return nil, nil
+			}
+			return d.createHashing(ctx, content, prefix, ext)
+		})
+		return err
+	})
+	return hashed, err
+}
+
+// createHashing also succeeds if the name is taken.
+func (d directory) createHashing(ctx context.Context, content source, prefix, ext string) (*source, error) {
+	partial, err := d.fillPartial(ctx, func(w io.Writer) error {
+		if err := content.hash(ctx, w); err != nil {
+			return err
+		}
+		return content.checkUnchanged(ctx)
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer os.Remove(partial)
+	err = d.publish(ctx, partial, d.path(content.key(prefix, ext)))
+	if err != nil && !errors.Is(err, errExists) {
+		return nil, err
+	}
+	return &content, nil
+}
+
+// mayHold reports whether an object directly below a prefix may have the content. It gives up, and
+// returns true, if looking at all objects would take longer than hashing the content.
+func (d directory) mayHold(prefix string, content source) bool {
+	folder, err := os.Open(d.path(prefix))
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	defer folder.Close()
+	limit := int(content.size / bytesPerLook)
+	names, err := folder.Readdirnames(limit)
+	if err != nil || len(names) == limit {
+		return err != io.EOF
+	}
+	for _, name := range names {
+		if resembles(filepath.Join(folder.Name(), name), content) {
+			return true
+		}
+	}
+	return false
+}
+
+// resembles compares the size and a few samples. Size alone says little, because every save of a model has the same.
+func resembles(name string, content source) bool {
+	info, err := os.Lstat(name)
+	if err != nil || info.Size() != content.size {
+		return false
+	}
+	object, err := os.Open(name)
+	if err != nil {
+		return false
+	}
+	defer object.Close()
+	for i := range int64(samples) {
+		offset := (content.size - sampleBytes) / (samples - 1) * i
+		if !bytes.Equal(sample(object, offset), sample(content.content, offset)) {
+			return false
+		}
+	}
+	return true
+}
+
+// sample is short after an error, which the transfer reports.
+func sample(from io.ReaderAt, offset int64) []byte {
+	buffer := make([]byte, sampleBytes)
+	n, _ := from.ReadAt(buffer, offset)
+	return buffer[:n]
+}

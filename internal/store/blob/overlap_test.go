@@ -1,0 +1,93 @@
+package blob
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+)
+
+// watched records whether the store had received anything when the content's last part was first read, and at any read.
+type watched struct {
+	*bytes.Reader
+	root string
+
+	reachedEnd, sentBeforeEnd, sent atomic.Bool
+}
+
+func (w *watched) ReadAt(p []byte, offset int64) (int, error) {
+	partials, _ := os.ReadDir(filepath.Join(w.root, partialDir))
+	for _, partial := range partials {
+		if info, err := partial.Info(); err == nil && info.Size() > 0 {
+			w.sent.Store(true)
+		}
+	}
+	if offset == minOverlapBytes && !w.reachedEnd.Swap(true) {
+		w.sentBeforeEnd.Store(w.sent.Load())
+	}
+	return w.Reader.ReadAt(p, offset)
+}
+
+func TestPutContent_SendsOnlyNewContentWhileHashing(t *testing.T) {
+	root := t.TempDir()
+	s := openStore(t, "file://"+root)
+	first := noise(minOverlapBytes + 1)
+	next := bytes.Clone(first)
+	clear(next[len(next)/2:])
+	similar := bytes.Clone(first)
+	similar[sampleBytes] ^= 1
+	for _, c := range []struct {
+		name             string
+		content          []byte
+		sent, overlapped bool
+	}{
+		{"the first save", first, true, true},
+		{"the same content", first, false, false},
+		{"other content of that size", next, true, true},
+		{"a change between the samples", similar, true, false},
+	} {
+		w := &watched{Reader: bytes.NewReader(c.content), root: root}
+		a, err := s.PutContent(t.Context(), "a/", w, "", "")
+		if err != nil || a.Key != fmt.Sprintf("a/%x", sha256.Sum256(c.content)) {
+			t.Fatalf("%s: got %+v, %v", c.name, a, err)
+		}
+		if stored, err := os.ReadFile(filepath.Join(root, a.Key)); !bytes.Equal(stored, c.content) {
+			t.Errorf("%s: the object differs: %v", c.name, err)
+		}
+		if w.sent.Load() != c.sent || w.sentBeforeEnd.Load() != c.overlapped {
+			t.Errorf("%s: sent: %t; while it was hashed: %t", c.name, w.sent.Load(), w.sentBeforeEnd.Load())
+		}
+	}
+}
+
+func TestPutContent_RefusesChangesWhileHashingAndSending(t *testing.T) {
+	root := t.TempDir()
+	s := openStore(t, "file://"+root)
+	first := noise(minOverlapBytes + 1)
+	flipped := bytes.Clone(first)
+	flipped[0] ^= 1
+	c := &changing{Reader: bytes.NewReader(first), then: flipped}
+	c.passes.Store(1)
+	_, err := s.PutContent(t.Context(), "a/", c, "", "")
+	left, _ := filepath.Glob(root + "/*/*")
+	if !errors.Is(err, ErrDamaged) || len(left) > 0 {
+		t.Errorf("got %v; left: %v", err, left)
+	}
+}
+
+func TestSyncingWriter_ReportsBackgroundFailure(t *testing.T) {
+	f, err := os.Create(filepath.Join(t.TempDir(), "file"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	w := &syncingWriter{file: f, synced: func() {}, running: make(chan error, 1)}
+	w.running <- errBroken
+	if err := w.finish(); !errors.Is(err, errBroken) {
+		t.Errorf("got %v", err)
+	}
+}
