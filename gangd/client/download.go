@@ -102,13 +102,16 @@ func (t *transfer) copyRest(ctx context.Context) error {
 		body = io.LimitReader(body, t.size-t.offset)
 	}
 	if err == nil {
-		_, err = io.Copy(t, body)
+		_, err = io.CopyBuffer(t, body, make([]byte, t.bufferBytes()))
 	}
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return err
 }
+
+// bufferBytes makes system calls cheap for a large object, and wastes little on a small one.
+func (t *transfer) bufferBytes() int64 { return min(max(t.size, 32<<10), 256<<10) }
 
 // Write implements io.Writer.
 func (t *transfer) Write(p []byte) (int, error) {

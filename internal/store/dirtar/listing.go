@@ -56,8 +56,12 @@ type Entry struct {
 	failed bool
 }
 
-func (e *Entry) open() (*os.File, error) {
-	return e.root.OpenFile(e.path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a FIFO
+func (e *Entry) open(last *lastFolder) (*os.File, error) {
+	folder, base, err := last.locate(e.root, e.path)
+	if err != nil {
+		return nil, err
+	}
+	return folder.OpenFile(base, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a FIFO
 }
 
 // Listing merges sources into one tree, and records the entries that cannot be stored.
@@ -79,6 +83,8 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 	if l.roots = append(l.roots, s.Root); l.byName == nil {
 		l.byName = make(map[string]*Entry)
 	}
+	var last lastFolder
+	defer last.close()
 	links := newPendingLinks()
 	insert := func(e *Entry) {
 		l.insert(ctx, e, s.Suffix)
@@ -96,7 +102,7 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 				l.Skip(e.Name, context.Cause(ctx))
 			} else if s.Baseline.Omits(s.Root, e.path) || s.Omit != nil && s.Omit(e.path, child) {
 				dir.hasOmitted = true
-			} else if err := e.inspect(s.Paths); hasNoContent(err) && s.Baseline["."].OnlyNew {
+			} else if err := e.inspect(&last, s.Paths); hasNoContent(err) && s.Baseline["."].OnlyNew {
 				dir.hasOmitted = true
 			} else if err != nil {
 				l.Skip(e.Name, err)
@@ -122,11 +128,15 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 	}
 }
 
-func (e *Entry) inspect(paths []string) error {
+func (e *Entry) inspect(last *lastFolder, paths []string) error {
 	if len(e.Name) > maxPathBytes {
 		return fmt.Errorf("the path is longer than %d bytes", maxPathBytes)
 	}
-	info, err := e.root.Lstat(e.path)
+	folder, base, err := last.locate(e.root, e.path)
+	if err != nil {
+		return err
+	}
+	info, err := folder.Lstat(base)
 	if err != nil {
 		return err
 	}

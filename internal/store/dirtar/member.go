@@ -2,6 +2,7 @@ package dirtar
 
 import (
 	"archive/tar"
+	"bufio"
 	"cmp"
 	"io"
 	"os"
@@ -14,17 +15,27 @@ type member struct {
 	links  pendingLinks
 	// versions has the suffixed names that the member's files have got, by their plain names.
 	versions map[string][]string
+
+	// folder is the latest folder of the archive that has been created, and merged is the name that it got.
+	folder, merged string
+	last           lastFolder
 }
 
-// unpack merges an archive while fetch streams it.
+// unpack merges an archive while fetch streams it. A pipe holds no data, so each end has a
+// buffer that lets it work while the other does.
 func (m *member) unpack(fetch func(io.Writer) error) error {
 	r, w := io.Pipe()
 	defer r.Close()
-	go func() { w.CloseWithError(fetch(w)) }()
-	if err := m.read(r); err != nil {
+	go func() {
+		buffered := bufio.NewWriterSize(w, copyBytes)
+		err := fetch(buffered)
+		w.CloseWithError(cmp.Or(err, buffered.Flush()))
+	}()
+	buffered := bufio.NewReaderSize(r, copyBytes)
+	if err := m.read(buffered); err != nil {
 		return err
 	}
-	_, err := io.Copy(io.Discard, r) // a checksum error follows the last byte
+	_, err := io.Copy(io.Discard, buffered) // a checksum error follows the last byte
 	return err
 }
 

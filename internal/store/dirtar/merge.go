@@ -55,6 +55,7 @@ func mergeMember(dir *os.Root, parts []gang.OutputPart, versions map[string][]st
 	defer into.Close()
 
 	m := &member{dir: into, suffix: suffix, links: newPendingLinks(), versions: versions}
+	defer m.last.close()
 	for _, part := range parts {
 		content := func(w io.Writer) error { return fetch(part, w) }
 		if part.File == "" {

@@ -44,6 +44,8 @@ func (l *Listing) Pack(ctx context.Context, to Cutter) error {
 	w := &writer{ctx: ctx, to: to}
 	archive := tar.NewWriter(w)
 	buffer := make([]byte, copyBytes)
+	var last lastFolder
+	defer last.close()
 	for _, e := range l.Entries {
 		if e.failed {
 			continue
@@ -52,7 +54,7 @@ func (l *Listing) Pack(ctx context.Context, to Cutter) error {
 			to.Cut()
 		}
 		start := w.written
-		err := e.pack(archive, buffer)
+		err := e.pack(archive, &last, buffer)
 		if w.err != nil {
 			return w.err
 		}
@@ -96,7 +98,7 @@ func (w *writer) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (e *Entry) pack(archive *tar.Writer, buffer []byte) error {
+func (e *Entry) pack(archive *tar.Writer, last *lastFolder, buffer []byte) error {
 	header := &tar.Header{Name: e.Name, Mode: 0o755, ModTime: time.Unix(0, 0)}
 	switch e.Type {
 	case fs.ModeDir:
@@ -104,13 +106,13 @@ func (e *Entry) pack(archive *tar.Writer, buffer []byte) error {
 	case fs.ModeSymlink:
 		header.Typeflag, header.Linkname = tar.TypeSymlink, e.target
 	default:
-		return e.packFile(archive, header, buffer)
+		return e.packFile(archive, header, last, buffer)
 	}
 	return archive.WriteHeader(header)
 }
 
-func (e *Entry) packFile(archive *tar.Writer, header *tar.Header, buffer []byte) error {
-	f, err := e.open()
+func (e *Entry) packFile(archive *tar.Writer, header *tar.Header, last *lastFolder, buffer []byte) error {
+	f, err := e.open(last)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,10 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+	"sync"
 )
+
+var copyBuffers = sync.Pool{New: func() any { return new([copyBytes]byte) }}
 
 // read merges an archive. If an entry exists with different content,
 // the new one is kept beside it, with the member's suffix appended to its name.
@@ -34,36 +37,59 @@ func (m *member) read(r io.Reader) error {
 }
 
 func (m *member) unpackEntry(content io.Reader, header *tar.Header) error {
-	dir, suffix, name := m.dir, m.suffix, strings.TrimSuffix(header.Name, "/")
+	name := strings.TrimSuffix(header.Name, "/")
 	if !validName(name) {
 		return fmt.Errorf("%w: path must be relative and clean", ErrInvalid)
 	}
-	directory := func(name string) string {
-		return firstName(name, suffix, func(name string) bool {
-			info, err := dir.Lstat(name)
+	if header.Typeflag == tar.TypeDir {
+		merged, err := m.makeFolder(name)
+		m.links.record(name, merged)
+		return err
+	}
+	parent, err := m.makeFolder(path.Dir(name))
+	if err != nil {
+		return err
+	}
+	plain := path.Join(parent, path.Base(name))
+	folder, base, err := m.last.locate(m.dir, plain)
+	if err != nil {
+		return err
+	}
+	base = firstName(base, m.suffix, func(base string) bool {
+		_, err := folder.Lstat(base)
+		return err != nil
+	})
+	free := path.Join(parent, base)
+	if header.Typeflag == tar.TypeReg {
+		err = create(content, header, folder, base)
+	} else {
+		err = create(content, header, m.dir, free) // a link may lead out of its folder
+	}
+	if err != nil {
+		return err
+	}
+	m.links.record(header.Name, m.keepUnlessEqual(plain, free))
+	return nil
+}
+
+// makeFolder creates a folder of the archive and its parents, and returns its merged name. That never leads through a link.
+func (m *member) makeFolder(name string) (string, error) {
+	if name == m.folder {
+		return m.merged, nil
+	}
+	merged := "."
+	for part := range strings.SplitSeq(name, "/") {
+		merged = firstName(path.Join(merged, part), m.suffix, func(name string) bool {
+			info, err := m.dir.Lstat(name)
 			return err != nil || info.IsDir()
 		})
 	}
-	parent := "."
-	for part := range strings.SplitSeq(path.Dir(name), "/") {
-		parent = directory(path.Join(parent, part)) // never a link
+	if err := m.dir.MkdirAll(merged, 0o755); err != nil {
+		return "", err
 	}
-	if err := dir.MkdirAll(parent, 0o755); err != nil {
-		return err
-	}
-	if name = path.Join(parent, path.Base(name)); header.Typeflag == tar.TypeDir {
-		m.links.record(path.Clean(header.Name), directory(name))
-		return dir.MkdirAll(directory(name), 0o755)
-	}
-	free := firstName(name, suffix, func(name string) bool {
-		_, err := dir.Lstat(name)
-		return err != nil
-	})
-	if err := create(content, header, dir, free); err != nil {
-		return err
-	}
-	m.links.record(header.Name, m.keepUnlessEqual(name, free))
-	return nil
+	m.folder = name
+	m.merged = merged
+	return merged, nil
 }
 
 // keepUnlessEqual deletes the new version of a file if the plain name, or a later attempt of
@@ -95,6 +121,8 @@ func create(content io.Reader, header *tar.Header, dir *os.Root, name string) er
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(f, content)
+	buffer := copyBuffers.Get().(*[copyBytes]byte)
+	defer copyBuffers.Put(buffer)
+	_, err = io.CopyBuffer(struct{ io.Writer }{f}, content, buffer[:]) // the file's ReadFrom would ignore the buffer
 	return errors.Join(err, f.Close())
 }

@@ -7,12 +7,15 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
 func must(t *testing.T, err error) {
@@ -55,7 +58,7 @@ func TestPut_RoundTrip(t *testing.T) {
 }
 
 func TestOpen_ReadsEveryRange(t *testing.T) {
-	store, _, a, want := put(t, 3, 1, 5)
+	store, _, a, want := put(t, 3, 1, 1, 1, 1, 1, 1, 2)
 	r, err := Open(t.Context(), store, a.Key)
 	must(t, err)
 	defer r.Close()
@@ -68,6 +71,39 @@ func TestOpen_ReadsEveryRange(t *testing.T) {
 				t.Errorf("bytes %d to %d: got %v, %v", start, end, got, err)
 			}
 		}
+	}
+}
+
+func TestOpen_RequestsPiecesAhead(t *testing.T) {
+	server := blobtest.NewS3(t)
+	store, err := blob.Open(t.Context(), server.URL)
+	must(t, err)
+	defer store.Close()
+	const want = "abcd"
+	a, err := Put(t.Context(), store, "artifacts/a/", func(w *Writer) error {
+		for _, letter := range []byte(want) {
+			if _, err := w.Write([]byte{letter}); err != nil {
+				return err
+			}
+			w.Cut()
+		}
+		return nil
+	})
+	must(t, err)
+	r, err := Open(t.Context(), store, a.Key)
+	must(t, err)
+	defer r.Close()
+
+	var arrived sync.WaitGroup
+	arrived.Add(3)
+	together := func(server http.Handler, w http.ResponseWriter, r *http.Request) {
+		arrived.Done()
+		arrived.Wait()
+		server.ServeHTTP(w, r)
+	}
+	server.Plan(http.MethodGet, nil, together, together, together)
+	if got, err := io.ReadAll(r); err != nil || string(got) != want {
+		t.Errorf("got %q, %v", got, err)
 	}
 }
 

@@ -6,10 +6,14 @@ import (
 	"fmt"
 	"io"
 	"sort"
+	"sync"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 )
+
+// piecesAhead is how many pieces a sequential reader requests early, so that it does not wait for the store's latency at each.
+const piecesAhead = 4
 
 // Open is like blob.Store.Open, and also joins the pieces of a list.
 func Open(ctx context.Context, from *blob.Store, key string) (io.ReadSeekCloser, error) {
@@ -39,8 +43,49 @@ type joined struct {
 	objects []gang.Artifact
 	ends    []int64 // the offset at which each piece ends
 
-	body  io.ReadSeekCloser // nil before the first read
-	index int               // of body
+	// requests are for consecutive pieces. The first is the current one, which has the index.
+	requests []request
+	index    int
+}
+
+// request is a piece that is being opened.
+type request struct {
+	cancel context.CancelFunc
+	// result waits until it is open.
+	result func() (io.ReadSeekCloser, error)
+}
+
+func (j *joined) request(index int) request {
+	ctx, cancel := context.WithCancel(j.ctx)
+	result := sync.OnceValues(func() (io.ReadSeekCloser, error) { return j.store.Open(ctx, j.objects[index].Key) })
+	go result()
+	return request{cancel, result}
+}
+
+func (r request) close() {
+	r.cancel()
+	if body, err := r.result(); err == nil {
+		body.Close()
+	}
+}
+
+// open returns the body of a piece, and closes those before it.
+func (j *joined) open(index int) (io.ReadSeekCloser, error) {
+	wanted := 1
+	switch {
+	case len(j.requests) > 0 && index == j.index:
+	case len(j.requests) > 0 && index == j.index+1:
+		j.requests[0].close()
+		j.requests = j.requests[1:]
+		wanted += piecesAhead
+	default:
+		j.Close()
+	}
+	j.index = index
+	for len(j.requests) < min(wanted, len(j.objects)-index) {
+		j.requests = append(j.requests, j.request(index+len(j.requests)))
+	}
+	return j.requests[0].result()
 }
 
 // ReadAt implements io.ReaderAt for ranges within the archive.
@@ -60,20 +105,16 @@ func (j *joined) ReadAt(p []byte, offset int64) (int, error) {
 func (j *joined) readPiece(p []byte, offset int64) (int, error) {
 	index := sort.Search(len(j.ends), func(i int) bool { return j.ends[i] > offset })
 	object := j.objects[index]
-	if j.body == nil || j.index != index {
-		j.Close()
-		body, err := j.store.Open(j.ctx, object.Key)
-		if err != nil {
-			return 0, err
-		}
-		j.body = body
-		j.index = index
-	}
-	left := j.ends[index] - offset
-	if _, err := j.body.Seek(object.Bytes-left, io.SeekStart); err != nil {
+	body, err := j.open(index)
+	if err != nil {
+		j.Close() // so that the next read tries again
 		return 0, err
 	}
-	n, err := io.ReadFull(j.body, p[:min(int64(len(p)), left)])
+	left := j.ends[index] - offset
+	if _, err := body.Seek(object.Bytes-left, io.SeekStart); err != nil {
+		return 0, err
+	}
+	n, err := io.ReadFull(body, p[:min(int64(len(p)), left)])
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = fmt.Errorf("%w: %s is too short", blob.ErrDamaged, object.Key)
 	}
@@ -81,10 +122,12 @@ func (j *joined) readPiece(p []byte, offset int64) (int, error) {
 }
 
 func (j *joined) Close() error {
-	if j.body == nil {
-		return nil
+	for _, r := range j.requests {
+		r.cancel()
 	}
-	body := j.body
-	j.body = nil
-	return body.Close()
+	for _, r := range j.requests {
+		r.close()
+	}
+	j.requests = nil
+	return nil
 }

@@ -32,7 +32,10 @@ type Writer struct {
 	// uploading ends when an upload has failed.
 	uploading context.Context
 
-	whole  hash.Hash
+	whole hash.Hash
+	// hashed is closed once whole has all pieces that have been flushed. It is nil before the first.
+	hashed chan struct{}
+
 	bytes  int64
 	pieces []*piece
 	buffer *bytes.Buffer
@@ -72,7 +75,6 @@ func (w *Writer) Write(p []byte) (int, error) {
 	if err := context.Cause(w.uploading); err != nil {
 		return 0, err
 	}
-	w.whole.Write(p)
 	w.bytes += int64(len(p))
 	for rest := p; len(rest) > 0; {
 		if w.cut || w.buffer.Len() == maxPieceBytes {
@@ -90,8 +92,16 @@ func (w *Writer) flush() {
 	full := w.buffer
 	p := &piece{Bytes: int64(full.Len())}
 	w.pieces = append(w.pieces, p)
+	previous := w.hashed
+	hashed := make(chan struct{})
+	w.hashed = hashed
 	w.uploads.Go(func() error {
 		defer buffers.Put(full)
+		if previous != nil {
+			<-previous
+		}
+		w.whole.Write(full.Bytes()) // here, so that the archive is written meanwhile
+		close(hashed)
 		a, err := w.store.PutContent(w.uploading, w.prefix, bytes.NewReader(full.Bytes()), pieceExtension, "application/octet-stream")
 		p.SHA256 = a.SHA256
 		return err
