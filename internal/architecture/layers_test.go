@@ -138,6 +138,7 @@ var layers = []layer{
 		"docs",
 		"e2e",
 		"e2e/compat",
+		"e2e/transfer",
 		"e2e/vm",
 		"jobspecs/check",
 		"jobspecs/diffusers",
