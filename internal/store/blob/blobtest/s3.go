@@ -108,6 +108,7 @@ func (s *S3) serve(w http.ResponseWriter, r *http.Request) {
 	if strings.Contains(r.Header.Get("Content-Encoding"), "aws-chunked") {
 		r.Body = io.NopCloser(httputil.NewChunkedReader(bufio.NewReader(r.Body)))
 		r.Header.Set("Content-Length", r.Header.Get("X-Amz-Decoded-Content-Length"))
+		r.ContentLength, _ = strconv.ParseInt(r.Header.Get("Content-Length"), 10, 64) // gofakes3 refuses an invalid one
 		r.Header.Del("Content-Encoding")
 	}
 	completes := r.Method == http.MethodPost && r.URL.Query().Has("uploadId")
