@@ -254,6 +254,30 @@ func TestPreemption_DoesNotShortenTheWaitForAnOwnSave(t *testing.T) {
 	}
 }
 
+func TestPreemption_WaitsOnlyForASaveThatIsRequestedOrInProgress(t *testing.T) {
+	for name, c := range map[string]struct {
+		signalled, declined bool
+		quiet               time.Duration
+		waits               bool
+	}{
+		"quiet":       {quiet: 12 * time.Second},
+		"declined":    {signalled: true, declined: true, quiet: 12 * time.Second},
+		"requested":   {signalled: true, quiet: 12 * time.Second, waits: true},
+		"in progress": {waits: true},
+	} {
+		w := newPassiveWorld(t, func(*gang.Spec) {})
+		w.runFor(time.Minute)
+		status := msg.KeeperSaveStatus{
+			Written: true, Waiting: "rank 1: no new file", Signalled: c.signalled, SettledFor: c.quiet,
+			Evidence: &saves.Report{Settle: time.Second, Changed: 1, Declined: c.declined},
+		}
+		w.stopAndAnswer(status, status)
+		if waits := w.entry().State() == gang.Running; waits != c.waits {
+			t.Errorf("%s: the preemptor waits: %t", name, waits)
+		}
+	}
+}
+
 func TestFatalSignal_SpendsNoRetryAndIsNotSentAgain(t *testing.T) {
 	const signal = 10
 	for _, order := range []string{"killed exited", "killed peer", "peer killed", "killed saved"} {

@@ -88,6 +88,7 @@ func TestPassiveSave_EndsWhenAHandlerAppears(t *testing.T) {
 
 func TestPreemption_WaitsOnlyForASave(t *testing.T) {
 	own := msg.KeeperSaveStatus{Written: true, Evidence: firstSave(10 * time.Second), SettledFor: time.Minute}
+	halfWritten := msg.KeeperSaveStatus{Waiting: "c-2 is incomplete", Evidence: firstSave(10 * time.Second)}
 	crashed := msg.KeeperSaveStatus{Signalled: true, Unanswered: true, Exited: true, Idle: true, Crash: "rank 8 exited with code 1"}
 	for name, c := range map[string]struct {
 		first, second msg.KeeperSaveStatus
@@ -97,7 +98,7 @@ func TestPreemption_WaitsOnlyForASave(t *testing.T) {
 	}{
 		"nothing is under way":     {noHandler, noHandler, false, 1, ""},
 		"an uncollected save":      {own, noHandler, false, 2, ""},
-		"a half-written save":      {msg.KeeperSaveStatus{Waiting: "c-2 is incomplete"}, own, true, 1, "c-2 is incomplete"},
+		"a half-written save":      {halfWritten, own, true, 1, "c-2 is incomplete"},
 		"SIGTERM without a save":   {msg.KeeperSaveStatus{Signalled: true}, msg.KeeperSaveStatus{Signalled: true}, true, 1, ""},
 		"a crash after its save":   {msg.KeeperSaveStatus{Signalled: true, Unanswered: true, Written: true}, crashed, false, 2, ""},
 		"a crash during its save":  {msg.KeeperSaveStatus{Signalled: true, Written: true}, crashed, false, 1, "rank 8 exited"},

@@ -162,6 +162,9 @@ func (k *Manager) advanceBarrier(g *tracked) {
 	case inconsistency != "":
 		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: %s", inconsistency)
 		k.retrySave(g)
+	case g.waitsInVain(k.step.Now()):
+		k.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved%s", g.Attempt(), s.detail())
+		k.retrySave(g)
 	case why == "":
 		k.releaseWhenQuiet(g)
 	case b.all(func(m *memberStatus) bool { return m.Exited }):
@@ -227,10 +230,21 @@ func (g *tracked) judge() {
 			step.Postpone(&b.quietFrom, m.settledAt.Add(-m.Evidence.Settle))
 		}
 	}
-	b.verdict = new(saves.Judge(reports, g.mustStop()))
+	b.verdict = new(saves.Judge(reports, g.occasion(), g.Newest() != nil))
 	if b.urgentQuiet = b.verdict.Quiet; b.urgentQuiet > 0 {
-		b.urgentQuiet = saves.Judge(reports, true).Quiet
+		b.urgentQuiet = saves.Judge(reports, saves.Urgent, g.Newest() != nil).Quiet
 	}
+}
+
+// occasion says what depends on the checkpoint in progress.
+func (g *tracked) occasion() saves.Occasion {
+	switch {
+	case g.mustStop():
+		return saves.Urgent
+	case g.saving.hold:
+		return saves.Last
+	}
+	return saves.Periodic
 }
 
 // detail is what to append to an error about the save.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang/saves"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -30,6 +31,32 @@ func (g *tracked) passiveDue(now time.Time) bool {
 // unrequested reports whether the members' new files are the program's own save.
 func (b *saveBarrier) unrequested() bool {
 	return b != nil && b.all(func(m *memberStatus) bool { return !m.Signalled || m.Unanswered })
+}
+
+// waitsInVain reports whether a stop with a deadline could only succeed through writes that the program was not
+// asked for and has not begun.
+func (g *tracked) waitsInVain(now time.Time) bool {
+	b := g.saving.barrier
+	if !g.mustStop() || !b.dormant(now) {
+		return false
+	}
+	if g.saving.waitingFor() != "" {
+		return true
+	}
+	wholeAt := b.quietFrom.Add(b.verdict.Quiet)
+	return wholeAt.After(now) && wholeAt.After(g.grace.by)
+}
+
+// dormant reports whether no member owes an answer to a signal, and none has written for a quiet period.
+func (b *saveBarrier) dormant(now time.Time) bool {
+	return b.all(func(m *memberStatus) bool {
+		r := m.Evidence // nil while the member writes
+		if r == nil || m.Signalled && !r.Declined {
+			return false
+		}
+		changedAt := m.settledAt.Add(-r.Settle)
+		return r.Changed == 0 || now.Sub(changedAt) >= saves.LongPause*r.Settle
+	})
 }
 
 // selfSaving reports whether the program is known to save on its own schedule.

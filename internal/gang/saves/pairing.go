@@ -24,7 +24,12 @@ func (e *evidence) behind(b, a *Series) bool {
 	case shards && a.Number > b.Number:
 		return true
 	}
-	return pairOf(a, b, 1, 0).nearest() && (successiveFolders(a, b) || len(a.Writes) > 2 && len(b.Writes) > 1 && pairOf(a, b, 1, 1).nearest())
+	if !pairOf(a, b, 1, 0).nearest() {
+		return false
+	}
+	// b went with the previous write of a. That is a habit if it also went with the one before.
+	habitual := len(a.Writes) > 2 && len(b.Writes) > 1 && pairOf(a, b, 1, 1).nearest()
+	return habitual || successiveFolders(a, b)
 }
 
 // areShards reports whether two series are different ranks' parts of one file. That excludes a file that
@@ -35,7 +40,8 @@ func areShards(a, b *Series) bool {
 
 // successiveFolders reports whether the newest files are in folders such as step-20 and step-10.
 func successiveFolders(a, b *Series) bool {
-	first, second := path.Dir(a.Name), path.Dir(b.Name)
+	first := path.Dir(a.Name)
+	second := path.Dir(b.Name)
 	return first != second && slices.Equal(strings.FieldsFunc(first, unicode.IsDigit), strings.FieldsFunc(second, unicode.IsDigit))
 }
 
@@ -57,7 +63,9 @@ func (e *evidence) inStep(a, b *Series, ahead int) bool {
 		return false
 	}
 	for i := range e.Series {
-		if c := &e.Series[i]; a.Rank != b.Rank && c.Rank == b.Rank && c != b && c.Number == a.Number && c.exists() && e.skipped(c, b, ahead) {
+		c := &e.Series[i]
+		besideB := c != b && c.Rank == b.Rank && c.Rank != a.Rank
+		if besideB && c.Number == a.Number && c.exists() && e.skipped(c, b, ahead) {
 			return false
 		}
 	}
@@ -71,22 +79,32 @@ func (e *evidence) skipped(a, b *Series, ahead int) bool {
 	if pairs+ahead < 2 {
 		return true
 	}
-	first, shifted := pairOf(a, b, ahead, pairs-1), 0
+	first := pairOf(a, b, ahead, pairs-1)
+	shifted := 0 // counts the latest pairs that the next write has followed at once
 	for back := pairs - 1; back >= 1-ahead; back-- {
 		p := pairOf(a, b, ahead, back)
-		if p.lapped || a.Rank == b.Rank && first.pause > 0 && p.aFirst != first.aFirst && !p.nearest() {
+		swapped := a.Rank == b.Rank && first.pause > 0 && p.aFirst != first.aFirst
+		if p.lapped || swapped && !p.nearest() {
 			return true
 		}
-		if shifted++; p.gap > e.settle && (p.gap > p.pause/intervalShare || e.Marker != "") {
+		if p.gap > e.settle && (p.gap > p.pause/intervalShare || e.Marker != "") {
 			shifted = 0
+		} else {
+			shifted++
 		}
 	}
+	if shifted >= enough {
+		return true
+	}
+
 	// Each of the latest writes goes with the other's next. A single one may be two saves in a row, unless its pause is unusual.
-	latest, usual := pairOf(a, b, ahead, 1-ahead), 2*first.pause+e.settle
+	usual := 2*first.pause + e.settle
 	if pairs+ahead == 2 {
 		usual = LongPause * e.settle
 	}
-	return shifted >= enough || latest.gap <= max(e.settle, latest.pause/(intervalShare*intervalShare)) && (latest.pause == 0 || latest.pause > usual || shifted > 1)
+	latest := pairOf(a, b, ahead, 1-ahead)
+	followedAtOnce := latest.gap <= max(e.settle, latest.pause/(intervalShare*intervalShare))
+	return followedAtOnce && (latest.pause == 0 || latest.pause > usual || shifted > 1)
 }
 
 // reordered reports whether two series in step have just changed places, so that one may have begun the next save.
@@ -105,10 +123,12 @@ func (p pair) nearest() bool { return p.pause < p.gap }
 
 // pairOf pairs a write of b, counted back from its latest, with that of a.
 func pairOf(a, b *Series, ahead, back int) pair {
-	wa, wb := a.back(back+ahead), b.back(back)
+	wa := a.back(back + ahead)
+	wb := b.back(back)
 	p := pair{pause: distance(wa, wb), gap: math.MaxInt64, aFirst: wa.Begin < wb.Begin}
 	next := func(w Write) {
-		p.gap, p.lapped = min(p.gap, w.Begin-max(wa.End, wb.End)), p.lapped || w.End < max(wa.Begin, wb.Begin)
+		p.gap = min(p.gap, w.Begin-max(wa.End, wb.End))
+		p.lapped = p.lapped || w.End < max(wa.Begin, wb.Begin)
 	}
 	if back+ahead > 0 {
 		next(a.back(back + ahead - 1))

@@ -1,8 +1,3 @@
-// Package saves decides whether the checkpoint directories of a gang hold one whole save.
-//
-// A program with protocol "none" does not say where a save ends. Each keeper therefore numbers the
-// writes of every file, with or without a leader, and Judge compares the numbers of all members.
-// It keeps no state, so neither a failover nor an earlier verdict affects the next.
 package saves
 
 import (
@@ -41,12 +36,14 @@ type Report struct {
 	Ended     int64 `json:"ended,omitempty"`
 	// Answered is true if it has written since the signal.
 	Answered bool `json:"answered,omitempty"`
+	// Declined is true if it was signalled, but no answer is expected any more.
+	Declined bool `json:"declined,omitempty"`
 	// Finished is true if all ranks have exited as a handler does after its save.
 	Finished bool `json:"finished,omitempty"`
 }
 
 // Series is the history of a file and its successors, such as step-10/model and step-20/model. Files
-// with the same history are reported as one.
+// with the same history are reported as one. Writes is never empty.
 type Series struct {
 	// Rank and Name identify its newest file.
 	Rank int    `json:"rank"`
@@ -66,10 +63,15 @@ type Series struct {
 	Resized bool `json:"resized,omitempty"`
 	// Stalled is true if it had an unusually long pause, which may have been between two saves.
 	Stalled bool `json:"stalled,omitempty"`
+	// Passed is true if the next save has gone past the point at which this file was written, so that it has not merely paused before it.
+	Passed bool `json:"passed,omitempty"`
 	// Constant is true if it left the content unchanged.
 	Constant bool `json:"constant,omitempty"`
 	// Lived is the period from the writing of the content to its deletion, for the role Deleted.
 	Lived Write `json:"lived,omitzero"`
+
+	// member is the index of the report that has it. Judge sets it.
+	member int
 }
 
 // Role says what a Series is evidence of.
@@ -97,8 +99,11 @@ type Write struct {
 // Decode returns nil unless the text is a report that can be judged.
 func Decode(text string) *Report {
 	var r Report
+	if json.Unmarshal([]byte(text), &r) != nil {
+		return nil
+	}
 	invalid := func(s Series) bool { return len(s.Writes) == 0 || len(s.Writes) > MaxWrites || len(s.Kinds) > MaxKinds }
-	if text == "" || json.Unmarshal([]byte(text), &r) != nil || r.Settle <= 0 || len(r.Series) > MaxSeries || slices.ContainsFunc(r.Series, invalid) {
+	if r.Settle <= 0 || len(r.Series) > MaxSeries || slices.ContainsFunc(r.Series, invalid) {
 		return nil
 	}
 	return &r
@@ -120,7 +125,8 @@ func (s *Series) previous() (Write, bool) {
 // interval is how long the program ran between that write and the latest, or 0. The attempt began at started.
 func (s *Series) interval(started int64) int64 {
 	w, repeated := s.previous()
-	switch latest := s.back(0).Begin; {
+	latest := s.back(0).Begin
+	switch {
 	case !repeated:
 		return 0
 	case latest > started:

@@ -39,7 +39,8 @@ func (b *background) observe(name string, v version, now time.Time, settle time.
 	if !known || now.Sub(s.latest) > settle {
 		s = streak{began: now, first: v}
 	}
-	s.latest, s.replaced = now, s.replaced || v.file != s.first.file
+	s.latest = now
+	s.replaced = s.replaced || v.file != s.first.file
 	b.streaks[name] = s
 }
 
@@ -55,10 +56,12 @@ func (d *Dir) DetectBackground(onlyRank bool) {
 		if v == nil || s.latest.Sub(s.began) < backgroundAfter*d.settings.Settle {
 			continue
 		}
-		growth, nested := v.bytes-s.first.bytes, path.Dir(name) != "."
+		growth := v.bytes - s.first.bytes
+		nested := path.Dir(name) != "."
 		appended := !s.replaced && growth > 0 && growth <= maxLogGrowth
+		hidden := strings.HasPrefix(name, ".") && isTemporary(name)
 		switch {
-		case nested && appended, strings.HasPrefix(name, ".") && isTemporary(name) && (appended || v.bytes <= maxLogGrowth):
+		case nested && appended, hidden && (appended || v.bytes <= maxLogGrowth):
 			d.background.logs[name] = true
 		case onlyRank && s.replaced && !nested && d.holdsOnly(name):
 			d.background.state = name
@@ -68,7 +71,7 @@ func (d *Dir) DetectBackground(onlyRank bool) {
 
 func (d *Dir) holdsOnly(name string) bool {
 	for other, e := range d.entries {
-		if other != name && !e.mode.IsDir() && !isTemporary(other) && !isLog(other) && !d.background.logs[other] {
+		if other != name && !e.mode.IsDir() && !isTemporary(other) && !d.treatsAsLog(other) {
 			return false
 		}
 	}

@@ -38,14 +38,15 @@ func TestDetectBackground_ContinuousWrites(t *testing.T) {
 				return d.Busy(g.now, noneOpen) == ""
 			}
 			for range 2 {
-				d.Begin(func(int) bool { return true })
+				d.Begin(g.step)
 				if got := settles(func() { d.DetectBackground(c.onlyRank) }); got != c.saved {
 					t.Fatalf("settled before the signal: %t", got)
 				} else if !got {
 					return
 				}
 				d.Request(1)
-				if replace(g); !settles(func() {}) || !d.Written() {
+				replace(g)
+				if !settles(func() {}) || !d.Written() {
 					t.Fatal("the save did not settle")
 				}
 				c.write(g)

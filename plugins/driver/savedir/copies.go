@@ -33,7 +33,8 @@ func (p *Plan) groupFiles(dirs []int) (files []*restoredFile) {
 			f := known[identity]
 			if f == nil {
 				f = &restoredFile{File: placed.File, placements: make(map[int][]*placement)}
-				known[identity], files = f, append(files, f)
+				known[identity] = f
+				files = append(files, f)
 			}
 			switch {
 			case f.placements[dir] != nil:
@@ -53,10 +54,13 @@ func (p *Plan) groupFiles(dirs []int) (files []*restoredFile) {
 // allows. Beyond that, the directories that are expected only to read it share a copy.
 func (p *Plan) chooseSources(dirs []int, budget int64) {
 	for _, f := range p.groupFiles(dirs) {
-		first, private := f.placements[f.dirs[0]][0], 0
-		if budget -= f.Bytes * int64(len(f.dirs)-1); budget >= 0 {
+		first := f.placements[f.dirs[0]][0]
+		budget -= f.Bytes * int64(len(f.dirs)-1)
+		private := 0 // counts the directories whose copy is not shared
+		switch {
+		case budget >= 0:
 			private = len(f.dirs)
-		} else if first.origin == own || first.origin == inherited || f.Rank == 0 { // the first rank of a new node may write what rank 0 does
+		case first.origin == own || first.origin == inherited || f.Rank == 0: // the first rank of a new node may write what rank 0 does
 			private = 1
 		}
 		source := f.File
@@ -66,7 +70,8 @@ func (p *Plan) chooseSources(dirs []int, budget int64) {
 				p.Downloads = append(p.Downloads, source)
 			}
 			for _, placed := range f.placements[dir] {
-				placed.source, placed.shared = source.Path, i >= private && len(f.dirs)-private > 1
+				placed.source = source.Path
+				placed.shared = i >= private && len(f.dirs)-private > 1
 				if placed.origin == borrowed && len(f.dirs) > 1 {
 					placed.origin = replica
 				}

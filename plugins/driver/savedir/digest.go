@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"io"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 )
@@ -16,6 +17,19 @@ const (
 	maxDigestBytes = 32 << 20
 )
 
+// digestBudget counts the files that are candidates for hashing, smallest first.
+type digestBudget struct {
+	files int
+	bytes int64
+}
+
+// spend reports whether a file of this size is still within the bounds.
+func (b *digestBudget) spend(bytes int64) bool {
+	b.files++
+	b.bytes += bytes
+	return b.files <= maxDigestFiles && b.bytes <= maxDigestBytes
+}
+
 // endsInNumber matches a name that may be that of a shard, even if its content never changes.
 var endsInNumber = regexp.MustCompile(`[0-9](\.[A-Za-z][A-Za-z0-9]*)*$`)
 
@@ -23,13 +37,13 @@ var endsInNumber = regexp.MustCompile(`[0-9](\.[A-Za-z][A-Za-z0-9]*)*$`)
 // reads the smallest files, and the others count as different.
 func compareContents(changes []change) {
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.entry.bytes, b.entry.bytes) })
-	files, bytes := 0, int64(0)
+	var budget digestBudget
 	for i, c := range changes {
 		if !c.entry.mode.IsRegular() || c.parsed.stem != c.parsed.slot { // it may be a shard
 			continue
 		}
 		digest := ""
-		if files, bytes = files+1, bytes+c.entry.bytes; files <= maxDigestFiles && bytes <= maxDigestBytes {
+		if budget.spend(c.entry.bytes) {
 			digest = c.dir.digest(c.name)
 		}
 		changes[i].identical = c.dir.replaceDigest(c.name, digest)
@@ -43,21 +57,55 @@ func (d *Dir) digest(name string) string {
 		return ""
 	}
 	defer file.open.Close()
+	return hashOf(file.open, file.bytes)
+}
+
+// hashOf returns the SHA-256 of so many bytes, or "" if they cannot be read.
+func hashOf(r io.Reader, bytes int64) string {
 	hash := sha256.New()
-	if _, err := io.CopyN(hash, file.open, file.bytes); err != nil {
+	if _, err := io.CopyN(hash, r, bytes); err != nil {
 		return ""
 	}
 	return hex.EncodeToString(hash.Sum(nil))
 }
 
+// isDigest is false for the placeholder of a file that was restored from a local copy before it was hashed.
+var isDigest = regexp.MustCompile(`^[0-9a-f]{64}$`).MatchString
+
+// restoredDigests returns the SHA-256 of restored files, by path. It reads the smallest of those that have
+// only a placeholder, and omits the others. The program must not have started.
+func (d *Dir) restoredDigests(placements []placement) map[string]string {
+	digests := make(map[string]string)
+	var unhashed []placement
+	for _, p := range placements {
+		if isDigest(p.SHA256) {
+			digests[p.Path] = p.SHA256
+		} else if p.SHA256 != "" {
+			unhashed = append(unhashed, p)
+		}
+	}
+	slices.SortStableFunc(unhashed, func(a, b placement) int { return cmp.Compare(a.Bytes, b.Bytes) })
+	var budget digestBudget
+	for _, p := range unhashed {
+		if !budget.spend(p.Bytes) {
+			break
+		}
+		f, err := d.files.Open(path.Join(Base, p.Path))
+		if err != nil {
+			continue
+		}
+		digests[p.Path] = hashOf(f, p.Bytes)
+		f.Close()
+	}
+	return digests
+}
+
 // replaceDigest reports whether a path had the same known digest before, even if it was deleted in between.
 func (d *Dir) replaceDigest(name, digest string) (same bool) {
-	if d.digests == nil {
-		d.digests = make(map[string]string)
-	}
 	if len(d.digests) > 2*len(d.entries)+maxDigestFiles {
 		maps.DeleteFunc(d.digests, func(name, _ string) bool { return d.entries[name] == nil })
 	}
-	same, d.digests[name] = digest != "" && digest == d.digests[name], digest
+	same = digest != "" && digest == d.digests[name]
+	d.digests[name] = digest
 	return same
 }

@@ -16,6 +16,9 @@ import (
 
 // Dir tracks the checkpoint directory of one rank, or of one node, through an attempt.
 // It is not safe for concurrent use.
+//
+// entries always equals the latest listing. The burst numbers are ordered:
+// committed <= baseline <= requested <= burst, and no entry is of a later burst.
 type Dir struct {
 	// Rank is the first rank that uses the directory.
 	Rank int
@@ -83,7 +86,7 @@ type history struct {
 	series []checkpoint.History // only in a Plan
 }
 
-// entry is what is known of one path.
+// entry is what is known of one path. born <= burst, and both are 0 for a restored path that has not changed.
 type entry struct {
 	version
 	// born and burst are when the path appeared, and when it last changed.
@@ -126,13 +129,17 @@ func (d *Dir) Scan(now time.Time) (Changes, error) {
 		return Changes{}, err
 	}
 	if d.settled {
-		d.burst, d.settled = d.burst+1, false
+		d.burst++
+		d.settled = false
 	}
 	var found Changes
 	note := func(name string) {
-		if isLog(name) || d.background.logs[name] {
+		if d.treatsAsLog(name) {
 			found.Logs = true
-		} else if found.Files = true; !d.background.replacesState(name) {
+			return
+		}
+		found.Files = true
+		if !d.background.replacesState(name) {
 			d.noteChange(name, files[name], now)
 		}
 	}
@@ -149,23 +156,34 @@ func (d *Dir) Scan(now time.Time) (Changes, error) {
 			note(name)
 		}
 	}
-	if d.checkShared(files, found == Changes{}); now.Before(d.SettledAt()) {
+	d.checkShared(files, found == Changes{})
+	d.settled = !now.Before(d.SettledAt())
+	if !d.settled {
 		d.noteFull()
 	}
-	d.settled, d.scannedAt = now.Sub(d.changedAt) >= d.settings.Settle, now.UnixMilli()
+	d.scannedAt = now.UnixMilli()
 	return found, nil
 }
 
+// treatsAsLog reports whether a file is a log by its name, or by how it is written.
+func (d *Dir) treatsAsLog(name string) bool { return isLog(name) || d.background.logs[name] }
+
 // noteChange dates a change by the file system's clock, because the scan may be late. The zero version is a deletion.
 func (d *Dir) noteChange(name string, v version, now time.Time) {
-	if d.changedAt, d.lastChanged = now, name; d.unrecorded == nil {
+	d.changedAt = now
+	d.lastChanged = name
+	if d.unrecorded == nil {
 		d.unrecorded = make(map[string]saves.Write)
 	}
-	at := min(max(v.changed/int64(time.Millisecond), d.scannedAt), now.UnixMilli())
-	if d.unrecorded[name] = (saves.Write{Begin: cmp.Or(d.unrecorded[name].Begin, at), End: at}); v == (version{}) {
+	if v == (version{}) {
 		delete(d.unrecorded, name)
+		return
 	}
+	at := min(max(millis(v.changed), d.scannedAt), now.UnixMilli())
+	d.unrecorded[name] = saves.Write{Begin: cmp.Or(d.unrecorded[name].Begin, at), End: at}
 }
+
+func millis(nanoseconds int64) int64 { return time.Duration(nanoseconds).Milliseconds() }
 
 // update records the version of a path, and reports whether the program has written it.
 func (d *Dir) update(name string, v version) bool {
@@ -178,7 +196,8 @@ func (d *Dir) update(name string, v version) bool {
 	case e.same(v) || e.origin == replica && e.sameContent(v):
 		e.version = v
 	case v.mode.IsDir(): // the entries within it tell what has changed
-		e.version, e.seen = v, d.clock
+		e.version = v
+		e.seen = d.clock
 	default:
 		if e.file != v.file || e.bytes != v.bytes {
 			e.copyOf = ""
@@ -193,7 +212,7 @@ func (d *Dir) update(name string, v version) bool {
 func (d *Dir) changedSince(burst int) []string {
 	var names []string
 	for name, e := range d.entries {
-		if e.burst > burst && !e.mode.IsDir() && !isLog(name) && !d.background.logs[name] {
+		if e.burst > burst && !e.mode.IsDir() && !d.treatsAsLog(name) {
 			names = append(names, name)
 		}
 	}
@@ -228,18 +247,25 @@ func (d *Dir) Busy(now time.Time, isOpen func(process.FileID) bool) string {
 }
 
 // Begin starts a save, to which all changes since the newest checkpoint belong. committed
-// reports whether the snapshot of a step became that checkpoint.
-func (d *Dir) Begin(committed func(step int) bool) {
-	if p := d.pending; p != nil && committed(p.step) {
-		d.committed, d.history, d.pending = p.burst, p.history, nil
+// is the step of that checkpoint, or 0.
+func (d *Dir) Begin(committed int) {
+	if d.pending != nil && d.pending.step == committed {
+		d.committed = d.pending.burst
+		d.history = d.pending.history
+		d.pending = nil
 	}
-	d.baseline, d.requested, d.workers = d.committed, d.committed, 0
+	d.baseline = d.committed
+	d.requested = d.committed
+	d.workers = 0
 	d.background = background{}
 }
 
 // Request notes that so many workers are about to be signalled: only later changes answer it.
 func (d *Dir) Request(workers int) {
-	d.baseline, d.requested, d.workers, d.settled = d.burst, d.burst, workers, true
+	d.baseline = d.burst
+	d.requested = d.burst
+	d.workers = workers
+	d.settled = true
 }
 
 // Answered reports whether a file has changed since Request, or since the newest checkpoint without one.

@@ -34,7 +34,8 @@ func freeBytes(dir *os.Root) (int64, error) {
 	defer f.Close()
 	var fs syscall.Statfs_t
 	var stat syscall.Stat_t
-	switch err := errors.Join(syscall.Fstatfs(int(f.Fd()), &fs), syscall.Fstat(int(f.Fd()), &stat)); {
+	err = errors.Join(syscall.Fstatfs(int(f.Fd()), &fs), syscall.Fstat(int(f.Fd()), &stat))
+	switch {
 	case err != nil || fs.Blocks == 0: // some FUSE file systems report no size
 		return math.MaxInt64, err
 	case fs.Files > 0 && fs.Ffree == 0:
@@ -51,11 +52,14 @@ func (d *Dir) noteFull() {
 	if d.Parent == nil {
 		return
 	}
-	if free, err := freeBytes(d.Parent); err == nil && free < fullBytes {
-		for _, name := range d.changedSince(d.burst - 1) {
-			if e := d.entries[name]; e.bytes%blockBytes == 0 || e.mode.IsRegular() && d.hasHoles(name, e.bytes) {
-				e.fullBurst = d.burst
-			}
+	free, err := freeBytes(d.Parent)
+	if err != nil || free >= fullBytes {
+		return
+	}
+	for _, name := range d.changedSince(d.burst - 1) {
+		e := d.entries[name]
+		if e.bytes%blockBytes == 0 || e.mode.IsRegular() && d.hasHoles(name, e.bytes) {
+			e.fullBurst = d.burst
 		}
 	}
 }

@@ -1,9 +1,31 @@
 // Package savedir makes the checkpoint directory of an unmodified program persist across attempts.
 //
 // A checkpoint is the content of a gang's directories at a moment when they hold one whole save. The
-// leader picks that moment from the Status of each Node. A Snapshot then uploads what has changed,
-// and a Plan merges the result into the directories of the next attempt.
+// program does not announce that moment, so each node collects evidence, and the leader decides.
+//
+// # Algorithm
+//
+//  1. Scan. A Dir lists its directory several times in each settle time, and compares the version of
+//     each path with the last. Changes that are less than a settle time apart form a burst (dir.go).
+//  2. Number. Once nothing is changing or open for writing, the Node adds each changed file to the
+//     series of its kind, which is its path without numbers. A series counts the saves that have
+//     written it (node.go, series.go). If each rank writes a marker, a round counts those (round.go).
+//  3. Report. Status describes the series. Package saves compares those of all members, and the leader
+//     orders the snapshot of a Version that it has found whole (status.go, summary.go).
+//  4. Save. A Snapshot seals the directory as a tree, and uploads what has changed (snapshot.go).
+//  5. Restore. A Plan distributes the trees among the directories of the next attempt, and Track
+//     continues the numbering from the histories in them (plan.go, restore.go, track.go).
 //
 // In the merged layout, a checkpoint has the latest version of each path from any node, without what
 // any node has deleted. The other nodes delete their copies after the next checkpoint.
+//
+// # Invariants
+//
+//   - A node reports what it has seen, and never decides alone that a save is whole.
+//   - Numbering depends on the program's writes and on signals, not on commits. A save that is never
+//     committed still counts, and its files stay new until a snapshot of them is committed.
+//   - Logs never delay a checkpoint. Neither they nor temporary files are numbered.
+//   - A snapshot has each file other than a log in one complete version, or it fails.
+//   - A restored file is saved by one directory, unless another changes its copy.
+//   - The only deletions from a program's directory repeat what the program deleted on another node.
 package savedir

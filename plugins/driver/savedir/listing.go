@@ -39,7 +39,14 @@ type version struct {
 
 func versionOf(info fs.FileInfo) version {
 	stat := info.Sys().(*syscall.Stat_t)
-	return version{process.FileID{Device: uint64(stat.Dev), Inode: stat.Ino}, info.Mode() & (fs.ModeType | fs.ModePerm), info.Size(), info.ModTime().UnixNano(), stat.Ctim.Nano(), uint64(stat.Nlink)}
+	return version{
+		file:     process.FileID{Device: uint64(stat.Dev), Inode: stat.Ino},
+		mode:     info.Mode() & (fs.ModeType | fs.ModePerm),
+		bytes:    info.Size(),
+		modified: info.ModTime().UnixNano(),
+		changed:  stat.Ctim.Nano(),
+		links:    uint64(stat.Nlink),
+	}
 }
 
 // sameContent ignores the effects of renaming, linking and unlinking.
@@ -64,9 +71,10 @@ func list(parent fs.FS, final bool) (listing, error) {
 			return fmt.Errorf("it has more than %d files; delete old checkpoints", checkpoint.MaxEntries)
 		case !utf8.ValidString(name):
 			return fmt.Errorf("the name %q is not UTF-8; rename the file", name)
-		case err == nil && name != Base && entry.Type()&^(fs.ModeSymlink|fs.ModeDir) == 0 && (final || entry.IsDir() || path.Ext(name) != ".lock"):
+		case err == nil && name != Base && isListed(entry, final):
 			var info fs.FileInfo
-			if info, err = entry.Info(); err == nil {
+			info, err = entry.Info()
+			if err == nil {
 				files[strings.TrimPrefix(name, Base+"/")] = versionOf(info)
 			}
 		}
@@ -79,6 +87,16 @@ func list(parent fs.FS, final bool) (listing, error) {
 		return nil, fmt.Errorf("read the checkpoint directory: %w", err)
 	}
 	return files, nil
+}
+
+func isListed(entry fs.DirEntry, final bool) bool {
+	switch entry.Type() {
+	case fs.ModeDir:
+		return true
+	case 0, fs.ModeSymlink:
+		return final || path.Ext(entry.Name()) != ".lock"
+	}
+	return false
 }
 
 // logNames are the usual names of logs, and the run metadata of Lightning.

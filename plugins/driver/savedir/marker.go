@@ -87,8 +87,12 @@ func (d *Dir) changeAfterMarker() string {
 			return fmt.Sprintf("%s was deleted after the marker %s", shorten(s.deleted), shorten(marker.Name))
 		}
 		for _, name := range slices.Sorted(maps.Values(s.current)) {
+			e := d.entries[strings.TrimSuffix(name, "/")]
+			if e == nil || e.wrote <= declared {
+				continue
+			}
 			// A folder that holds the marker may be renamed into place afterwards.
-			if e := d.entries[strings.TrimSuffix(name, "/")]; e != nil && e.wrote > declared && !(e.mode.IsDir() && strings.HasPrefix(marker.Name, name)) {
+			if !e.mode.IsDir() || !strings.HasPrefix(marker.Name, name) {
 				return fmt.Sprintf("%s was written after the marker %s", shorten(name), shorten(marker.Name))
 			}
 		}

@@ -34,7 +34,8 @@ func (m Member) mergedView(trees []checkpoint.Tree, files []checkpoint.File) (ma
 	if m.PreferOwn && len(trees) == m.World {
 		saved := slices.DeleteFunc(slices.Clone(files), func(f checkpoint.File) bool { return f.Rank != m.First || f.Old })
 		maps.Copy(view, checkpoint.Merge(trees, saved))
-		if outcome = "each resumed with its own"; old >= 0 {
+		outcome = "each resumed with its own"
+		if old >= 0 {
 			outcome = "those that did not write it in the last save resumed with the latest"
 		}
 	}

@@ -10,7 +10,8 @@ import (
 // markSuperseded implements keep = "newest". It marks the predecessors of what was just
 // written, such as step-10 beside a new step-20.
 func (d *Dir) markSuperseded(written []string) {
-	touched, continued := withParents(written), make(map[string]bool)
+	touched := withParents(written)
+	continued := make(map[string]bool)
 	for name := range touched {
 		if e := d.entries[name]; e != nil && e.born > d.baseline {
 			continued[siblings(name)] = true
@@ -50,7 +51,8 @@ func (d *Dir) withLinkTargets(names, superseded []string) []string {
 // omittedFolders returns the superseded folders that are not among the sorted paths.
 func (d *Dir) omittedFolders(paths []string) (folders []string) {
 	for name, e := range d.entries {
-		if _, saved := slices.BinarySearch(paths, name); e.superseded && e.mode.IsDir() && e.savedHere() && !saved {
+		_, saved := slices.BinarySearch(paths, name)
+		if e.superseded && e.mode.IsDir() && e.savedHere() && !saved {
 			folders = append(folders, name)
 		}
 	}

@@ -36,11 +36,14 @@ func (n *Node) Scan(now time.Time, isOpen func(process.FileID) bool) (all Change
 		if err != nil {
 			return all, fmt.Errorf("rank %d: %w", d.Rank, err)
 		}
-		all.Files, all.Logs, pending = all.Files || found.Files, all.Logs || found.Logs, pending || d.unrecorded != nil
+		all.Files = all.Files || found.Files
+		all.Logs = all.Logs || found.Logs
+		pending = pending || d.unrecorded != nil
 	}
 	finished := func(d *Dir, name string) bool {
 		e := d.entries[name]
-		return e == nil || now.UnixMilli()-d.unrecorded[name].End >= n.Settings.Settle.Milliseconds() && !isOpen(e.file)
+		settled := now.UnixMilli()-d.unrecorded[name].End >= n.Settings.Settle.Milliseconds()
+		return e == nil || settled && !isOpen(e.file)
 	}
 	if pending && n.Busy(now, isOpen) == "" {
 		n.record(now.UnixMilli(), func(*Dir, string) bool { return true })
@@ -89,13 +92,14 @@ func (n *Node) Skip(frozen time.Duration) {
 func (n *Node) Begin(committed int) {
 	n.signalled = time.Time{}
 	for _, d := range n.Dirs {
-		d.Begin(func(step int) bool { return committed == step })
+		d.Begin(committed)
 	}
 }
 
 // Request notes that the program is about to be signalled. workers counts the recipients in a directory.
 func (n *Node) Request(now time.Time, workers func(*Dir) int) {
-	n.signalled, n.requests = now, n.requests+1
+	n.signalled = now
+	n.requests++
 	for _, d := range n.Dirs {
 		if count := workers(d); count > 0 {
 			d.Request(count)
@@ -105,6 +109,9 @@ func (n *Node) Request(now time.Time, workers func(*Dir) int) {
 
 // reportsSeries is false if another member sees the same files and reports them.
 func (n *Node) reportsSeries() bool { return n.Settings.SharedDir == "" || n.First == 0 }
+
+// longPause is saves.LongPause in milliseconds.
+func (n *Node) longPause() int64 { return saves.LongPause * n.Settings.Settle.Milliseconds() }
 
 // change is a file or folder that the program has written.
 type change struct {
@@ -119,68 +126,100 @@ type change struct {
 
 // modified is when the content was made. That precedes the change if an older file was renamed to a backup.
 func (c change) modified() int64 {
-	return c.End - max(0, c.entry.changed-c.entry.modified)/int64(time.Millisecond)
+	return c.End - millis(max(0, c.entry.changed-c.entry.modified))
+}
+
+// compareChanges orders the changes of one burst by their step, and then by time.
+func compareChanges(a, b change) int {
+	return cmp.Or(
+		checkpoint.NaturalOrder(a.parsed.step, b.parsed.step),
+		cmp.Compare(a.End, b.End),
+		cmp.Compare(a.entry.changed, b.entry.changed),
+		checkpoint.NaturalOrder(a.name, b.name),
+	)
 }
 
 // record adds the finished changes to their series.
 func (n *Node) record(now int64, finished func(*Dir, string) bool) {
-	changes, settle := n.takeChanges(now, finished), n.Settings.Settle.Milliseconds()
+	var changes []change
+	for _, d := range n.Dirs {
+		d.noteDeletions(now)
+		changes = append(changes, d.takeChanges(finished)...)
+	}
 	if n.reportsSeries() {
 		compareContents(changes)
 	}
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.Begin, b.Begin) })
 	for len(changes) > 0 { // late scans find several bursts at once
-		burst, count := changes[0].Write, 1
-		for ; count < len(changes) && changes[count].Begin-burst.End < settle; count++ {
-			burst.End = max(burst.End, changes[count].End)
-		}
-		burst.Asked, n.wroteAt = n.requests > 0, now
-		slices.SortFunc(changes[:count], func(a, b change) int {
-			return cmp.Or(checkpoint.NaturalOrder(a.parsed.step, b.parsed.step), cmp.Compare(a.End, b.End),
-				cmp.Compare(a.entry.changed, b.entry.changed), checkpoint.NaturalOrder(a.name, b.name))
-		})
-		for _, c := range changes[:count] {
-			s := c.dir.seriesOf(c.name)
-			if rank := c.dir.markerRank(c.name); rank != "" {
-				c.dir.round.addMarker(s, c, rank, burst)
-			} else {
-				s.add(c.name, c.parsed, burst, n.requests, saves.LongPause*settle)
-				c.dir.round.addFile(c)
-			}
-			s.recordedAt, s.modified, s.constant = now, c.modified(), c.identical && !endsInNumber.MatchString(c.name) && (s.constant || s.Files == 1)
-		}
-		for _, d := range n.Dirs {
-			d.round.endBurst(d)
-		}
+		burst, count := firstBurst(changes, n.Settings.Settle.Milliseconds())
+		burst.Asked = n.requests > 0
+		n.recordBurst(now, burst, changes[:count])
 		changes = changes[count:]
 	}
 	n.summary = nil
 }
 
-func (n *Node) takeChanges(now int64, finished func(*Dir, string) bool) (changes []change) {
+// firstBurst returns the period of the first burst among changes that are sorted by Begin, and how many belong to it.
+func firstBurst(changes []change, settle int64) (burst saves.Write, count int) {
+	burst = changes[0].Write
+	for count = 1; count < len(changes) && changes[count].Begin-burst.End < settle; count++ {
+		burst.End = max(burst.End, changes[count].End)
+	}
+	return burst, count
+}
+
+func (n *Node) recordBurst(now int64, burst saves.Write, changes []change) {
+	n.wroteAt = now
+	slices.SortFunc(changes, compareChanges)
+	for _, c := range changes {
+		s := c.dir.seriesOf(c.name)
+		if rank := c.dir.markerRank(c.name); rank != "" {
+			c.dir.round.addMarker(s, c, rank, burst)
+		} else {
+			s.add(c.name, c.parsed, burst, n.requests, n.longPause())
+			c.dir.round.addFile(c)
+		}
+		s.recordedAt = now
+		s.wroteAt = c.End
+		s.modified = c.modified()
+		unchanged := c.identical && !endsInNumber.MatchString(c.name)
+		s.constant = unchanged && (s.constant || s.Files == 1)
+	}
 	for _, d := range n.Dirs {
-		for kind, s := range d.series {
-			if s.noteDeletion(d, now); s.deleted != "" && kind != markerKind && len(d.series) > maxHistories && s.deletedAt < now {
-				delete(d.series, kind)
-			}
+		d.round.endBurst(d)
+	}
+}
+
+// noteDeletions updates the series whose files are gone, and drops them if there are too many.
+func (d *Dir) noteDeletions(now int64) {
+	for kind, s := range d.series {
+		s.noteDeletion(d, now)
+		goneEarlier := s.deleted != "" && s.deletedAt < now
+		if goneEarlier && kind != markerKind && len(d.series) > maxHistories {
+			delete(d.series, kind)
 		}
-		for name, w := range d.unrecorded {
-			if !finished(d, name) {
-				continue
-			}
-			delete(d.unrecorded, name)
-			e := d.entries[name]
-			if e == nil || d.temporary(name) || d.optional(name) || name == d.background.state {
-				continue
-			}
-			if e.mode.IsDir() {
-				name += "/"
-			}
-			changes = append(changes, change{Write: w, dir: d, name: name, parsed: parseName(name), entry: e})
+	}
+}
+
+// takeChanges removes the finished paths from unrecorded, and returns those that count as part of a save.
+func (d *Dir) takeChanges(finished func(*Dir, string) bool) []change {
+	var changes []change
+	for name, w := range d.unrecorded {
+		if !finished(d, name) {
+			continue
 		}
-		if len(d.unrecorded) == 0 {
-			d.unrecorded = nil
+		delete(d.unrecorded, name)
+		e := d.entries[name]
+		if e == nil || d.temporary(name) || d.optional(name) || name == d.background.state {
+			continue
 		}
+		if e.mode.IsDir() {
+			name += "/"
+		}
+		changes = append(changes, change{Write: w, dir: d, name: name, parsed: parseName(name), entry: e})
+	}
+	if len(d.unrecorded) == 0 {
+		d.unrecorded = nil
 	}
 	return changes
 }

@@ -82,14 +82,16 @@ func (m Member) Plan(trees []checkpoint.Tree, savedAt time.Time) (Plan, error) {
 	if err != nil {
 		return p, err
 	}
-	if p.Warning = warning; len(trees) == m.World {
+	p.Warning = warning
+	if len(trees) == m.World {
 		p.histories = m.histories(trees, savedAt)
 	}
 	for _, dir := range m.Dirs() {
 		content := view(dir)
 		p.Warning = cmp.Or(p.Warning, m.ambiguity(dir, content, trees))
 		for _, f := range content {
-			placed, savedHere := placement{File: f, origin: borrowed}, m.DirOf(f.Rank%m.World) == dir
+			placed := placement{File: f, origin: borrowed}
+			savedHere := m.DirOf(f.Rank%m.World) == dir
 			if savedHere && p.histories != nil {
 				placed.origin = own
 			} else if savedHere {
@@ -104,7 +106,9 @@ func (m Member) Plan(trees []checkpoint.Tree, savedAt time.Time) (Plan, error) {
 }
 
 func (m Member) histories(trees []checkpoint.Tree, savedAt time.Time) map[int]history {
-	all, once := make(map[int]history), []saves.Write{{Begin: savedAt.UnixMilli(), End: savedAt.UnixMilli()}}
+	all := make(map[int]history)
+	once := []saves.Write{{Begin: savedAt.UnixMilli(), End: savedAt.UnixMilli()}}
+	// The stored numbers apply only if the ranks are divided among directories as before.
 	numbered := !slices.ContainsFunc(trees, func(t checkpoint.Tree) bool { return len(t.Files) > 0 && t.Ranks != m.ranksPerDir() })
 	for rank, t := range trees {
 		h := all[m.DirOf(rank)]

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gangd/gangd/internal/store/checkpoint"
-	"github.com/gangd/gangd/plugins/driver/process"
 )
 
 // Restore completes the member's directories once the plan's downloads are in root. It passes
@@ -56,7 +55,8 @@ func createEntries(root *os.Root, dir int, placements []placement) error {
 // setAttributes goes from children to parents, which may be read-only.
 func setAttributes(root *os.Root, dir int, placements []placement) error {
 	for _, p := range slices.Backward(placements) {
-		name, modified := pathOf(dir, p.Path), time.Unix(0, p.Modified)
+		name := pathOf(dir, p.Path)
+		modified := time.Unix(0, p.Modified)
 		var err error
 		if p.Mode.IsDir() || p.Mode.IsRegular() {
 			err = errors.Join(root.Chtimes(name, modified, modified), root.Chmod(name, p.Mode.Perm()))
@@ -95,50 +95,6 @@ func chownAll(root *os.Root, dir string, chown func(name string) error) error {
 	return err
 }
 
-// Track starts to track the directory of a rank as Restore has left it. pooled says that the
-// plan's contents are in this gang's pool, rather than that of the gang it resumes from.
-func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error) {
-	files, err := list(parent, false)
-	if err != nil {
-		return nil, err
-	}
-	d := &Dir{
-		Rank: rank, files: parent, ranks: m.ranksPerDir(), series: make(map[string]*series),
-		settings: m.Settings, choseMerged: m.ChoseMerged, history: p.histories[rank], settled: true,
-		entries: make(map[string]*entry, len(files)), removed: checkpoint.Removals{}, shared: make(map[process.FileID]sharedFile),
-		latestContents: make(map[checkpoint.Content]bool),
-	}
-	if m.Settings.SharedDir != "" && m.First == 0 { // it reports the markers of all members
-		d.ranks = m.World
-	}
-	// What the plan does not name is the parent of what it names, or is on a shared file system.
-	for name, v := range files {
-		d.entries[name] = &entry{version: v, seen: 1, origin: inherited}
-		if v.mode.IsDir() {
-			d.entries[name].origin = borrowed
-		}
-	}
-	for _, placed := range p.placements[rank] {
-		if e := d.entries[placed.Path]; e != nil {
-			e.origin, e.seen = placed.origin, placed.Seen
-			d.replaceDigest(placed.Path, placed.SHA256)
-			if !e.savedHere() && !d.isMarker(placed.Path) {
-				e.copyOf = placed.SHA256
-			}
-			if d.clock = max(d.clock, e.seen); pooled && placed.Attempt != 0 {
-				e.content = placed.Content
-				d.latestContents[placed.Content] = true
-			}
-			if placed.shared {
-				err = errors.Join(err, d.trackShared(placed.Path))
-			}
-		}
-	}
-	d.clock = max(d.clock, 1)
-	d.restoreHistories(d.history.series)
-	return d, err
-}
-
 // Copy copies the checkpoint directory in from to root, and returns the plan with which
 // Restore completes it. The member must have one directory.
 func (m Member) Copy(ctx context.Context, from, root *os.Root) (Plan, error) {
@@ -150,7 +106,8 @@ func (m Member) Copy(ctx context.Context, from, root *os.Root) (Plan, error) {
 	for name, v := range files {
 		f := checkpoint.File{Path: name, Mode: v.mode, Modified: v.modified, Inode: v.file.Inode, Seen: 1, Content: checkpoint.Content{Bytes: v.bytes}}
 		if v.mode.Type() == fs.ModeSymlink {
-			if f.Target, err = from.Readlink(path.Join(Base, name)); err != nil {
+			f.Target, err = from.Readlink(path.Join(Base, name))
+			if err != nil {
 				return Plan{}, err
 			}
 		}

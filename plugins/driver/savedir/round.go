@@ -14,6 +14,8 @@ import (
 // round follows the ranks of a directory that write a marker each. A round ends when all have
 // written equally many. A fast rank may have begun its next save by then. Files have no known
 // writer, so the evidence of that is a file with more writes than the round has saves.
+//
+// No count in markers exceeds saves, and ended <= saves. open implies ended < saves.
 type round struct {
 	// markers counts those of each rank in this attempt. saves is the highest count, and ended its value after the last round.
 	markers      map[string]int
@@ -36,12 +38,15 @@ type round struct {
 	overrun string
 }
 
+// pathWrites counts the writes of a path in a round. The other fields describe the latest.
 type pathWrites struct {
 	name     string
 	count    int
 	modified int64
 	version  version
 }
+
+func (w pathWrites) deletedFrom(d *Dir) bool { return d.entries[path.Clean(w.name)] == nil }
 
 type folderMove struct {
 	from, to string
@@ -52,60 +57,84 @@ type folderMove struct {
 // addMarker counts a rank's marker, and adds it to the series unless the rank is behind.
 func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 	if r.markers == nil {
-		r.markers, r.versions = make(map[string]int), make(map[string]version)
+		r.markers = make(map[string]int)
+		r.versions = make(map[string]version)
 	}
 	step := c.dir.markerStep(c.name)
-	if step != "" {
-		step += pattern(path.Dir(c.name)) // tells tmp-step-1 from step-1
-	} else if old := s.current[rank]; old != c.name && path.Base(old) == path.Base(c.name) && r.versions[rank] == c.entry.version {
-		s.current[rank], s.Name, s.deleted = c.name, c.name, "" // its folder was renamed
-		m := &folderMove{from: old, to: c.name}
-		for path.Base(m.from) == path.Base(m.to) {
-			m.from, m.to = path.Dir(m.from), path.Dir(m.to)
-		}
-		if r.moved = m; r.saves == r.ended {
-			for _, v := range r.versions {
-				m.ended = max(m.ended, v.changed)
-			}
-		}
+	old := s.current[rank]
+	moved := old != c.name && path.Base(old) == path.Base(c.name) && r.versions[rank] == c.entry.version
+	if step == "" && moved {
+		s.current[rank] = c.name
+		s.Name = c.name
+		s.deleted = ""
+		r.noteMove(old, c.name)
 		return
 	}
+	if step != "" {
+		step += pattern(path.Dir(c.name)) // tells tmp-step-1 from step-1
+	}
 	r.versions[rank] = c.entry.version
-	if r.markers[rank]++; r.markers[rank] > r.saves {
-		r.saves, r.first, r.newStep = r.saves+1, rank, step != "" && !slices.Contains(r.steps, step)
-		r.steps = append(r.steps[max(0, len(r.steps)+1-maxEarlier):], step)
+	r.markers[rank]++
+	if r.markers[rank] > r.saves {
+		r.saves++
+		r.first = rank
+		r.newStep = step != "" && !slices.Contains(r.steps, step)
+		r.steps = appendBounded(r.steps, step, maxEarlier)
 		s.begin(w, c.parsed)
 	} else if r.newStep && step == r.steps[len(r.steps)-1] {
 		r.markers[rank] = r.saves // it has skipped a save, or a renamed marker was counted twice
 	}
 	if r.markers[rank] == r.saves {
-		s.current[rank], s.Name, s.Files, s.latest().End = c.name, c.name, s.Files+1, w.End
+		s.current[rank] = c.name
+		s.Name = c.name
+		s.Files++
+		s.latest().End = w.End
 	}
 }
 
+// noteMove finds the renamed folder from the old and the new path of a marker in it.
+func (r *round) noteMove(from, to string) {
+	for path.Base(from) == path.Base(to) {
+		from = path.Dir(from)
+		to = path.Dir(to)
+	}
+	r.moved = &folderMove{from: from, to: to}
+	if r.saves > r.ended {
+		return
+	}
+	for _, v := range r.versions {
+		r.moved.ended = max(r.moved.ended, v.changed)
+	}
+}
+
+// addFile counts a write of a path other than a marker.
 func (r *round) addFile(c change) {
 	if c.identical || !c.dir.marksEachRank() || len(r.writes) > checkpoint.MaxEntries {
 		return
 	}
 	if r.writes == nil {
-		r.writes, r.keys = make(map[string]pathWrites), make(map[process.FileID]string)
+		r.writes = make(map[string]pathWrites)
+		r.keys = make(map[process.FileID]string)
 	}
-	key, count := stepNumber.ReplaceAllStringFunc(c.name, pattern), 1
 	v := c.entry.version
+	count := 1
 	oldKey := r.keys[v.file]
-	if old, known := r.writes[oldKey]; known && path.Base(old.name) == path.Base(c.name) && c.dir.entries[path.Clean(old.name)] == nil {
-		if count = old.count; r.open && !v.mode.IsDir() && !v.sameContent(old.version) {
+	old, known := r.writes[oldKey]
+	if known && path.Base(old.name) == path.Base(c.name) && old.deletedFrom(c.dir) { // its folder was renamed
+		count = old.count
+		if r.open && !v.mode.IsDir() && !v.sameContent(old.version) {
 			count++
 		}
 		delete(r.writes, oldKey)
 	}
+	key := stepNumber.ReplaceAllStringFunc(c.name, pattern)
 	if r.open {
 		count += r.writes[key].count
 	}
 	if len(r.keys) <= checkpoint.MaxEntries {
 		r.keys[v.file] = key
 	}
-	r.writes[key] = pathWrites{c.name, count, c.modified(), v}
+	r.writes[key] = pathWrites{name: c.name, count: count, modified: c.modified(), version: v}
 }
 
 // followMove forgets the files of an ended round that have only moved. A file that was replaced
@@ -113,7 +142,8 @@ func (r *round) addFile(c change) {
 func (r *round) followMove(d *Dir, m folderMove) {
 	for key, w := range r.writes {
 		rest, inside := strings.CutPrefix(w.name, m.to+"/")
-		switch old := path.Join(m.from, rest); {
+		old := path.Join(m.from, rest)
+		switch {
 		case !inside:
 		case m.ended > 0 && (w.version.mode.IsDir() || w.version.changed <= m.ended):
 			delete(r.writes, key)
@@ -126,30 +156,39 @@ func (r *round) followMove(d *Dir, m folderMove) {
 
 // endBurst ends the round if all ranks are level. The order of writes within a burst is unknown.
 func (r *round) endBurst(d *Dir) {
-	deleted := func(_ string, w pathWrites) bool { return d.entries[path.Clean(w.name)] == nil }
 	if r.moved != nil {
 		r.followMove(d, *r.moved)
 		r.moved = nil
 	}
 	if !r.open {
-		maps.DeleteFunc(r.writes, deleted)
+		maps.DeleteFunc(r.writes, func(_ string, w pathWrites) bool { return w.deletedFrom(d) })
 	}
 	markers := d.series[markerKind]
-	if r.open = r.saves > r.ended; !r.open || markers.Files < max(d.ranks, len(r.markers)) {
-		return
+	r.open = r.saves > r.ended
+	if r.open && markers.Files >= max(d.ranks, len(r.markers)) {
+		r.end(d, markers)
 	}
-	declared, ahead, why := d.markerStep(markers.Name), make(map[string]pathWrites), ""
+}
+
+// end looks for files that are ahead of the markers, and carries them into the next round.
+func (r *round) end(d *Dir, markers *series) {
+	declared := d.markerStep(markers.Name)
+	ahead := make(map[string]pathWrites)
+	why := "" // the greatest, so that it does not depend on the map's order
 	for key, w := range r.writes {
-		step, ofFirst := parseName(w.name).step, r.namesFirstRank(w.name, declared)
+		step := parseName(w.name).step
+		ofLaterStep := pattern(step) == pattern(declared) && checkpoint.NaturalOrder(step, declared) > 0
+		ofFirst := r.namesFirstRank(w.name, declared)
 		switch {
-		case deleted(key, w):
+		case w.deletedFrom(d):
 			if (ofFirst || r.isFirstRanksShard(d, key)) && r.saves == r.ended+1 && w.modified > markers.previousEnd() {
 				why = max(why, shorten(w.name)+" was deleted before every rank had written its marker")
 			}
-		case w.count > r.saves-r.ended || pattern(step) == pattern(declared) && checkpoint.NaturalOrder(step, declared) > 0:
+		case w.count > r.saves-r.ended || ofLaterStep:
 			why = max(why, shorten(w.name)+" was written again before every rank had written its marker")
 			if ofFirst { // any other may be a slow rank's, which would then seem ahead in every round
-				ahead[key] = pathWrites{w.name, 1, w.modified, w.version}
+				w.count = 1
+				ahead[key] = w
 			}
 		}
 	}
@@ -158,13 +197,19 @@ func (r *round) endBurst(d *Dir) {
 			why = shorten(name) + " and " + shorten(markers.Name) + " are markers of different steps"
 		}
 	}
-	r.ended, r.writes, r.keys, r.open, r.overrun = r.saves, ahead, make(map[process.FileID]string), false, why
+	r.ended = r.saves
+	r.open = false
+	r.writes = ahead
+	r.keys = make(map[process.FileID]string)
+	r.overrun = why
 }
 
 // namesFirstRank reports whether a path, apart from its step, has the number of the first rank and of no other.
 func (r *round) namesFirstRank(name, step string) bool {
-	numbers := number.FindAllString(strings.Replace(stepNumber.ReplaceAllString(name, "/"), step, "", 1), -1)
-	return slices.Contains(numbers, r.first) && !slices.ContainsFunc(numbers, func(n string) bool { return n != r.first && r.markers[n] > 0 })
+	withoutStep := strings.Replace(stepNumber.ReplaceAllString(name, "/"), step, "", 1)
+	numbers := number.FindAllString(withoutStep, -1)
+	isOtherRank := func(n string) bool { return n != r.first && r.markers[n] > 0 }
+	return slices.Contains(numbers, r.first) && !slices.ContainsFunc(numbers, isOtherRank)
 }
 
 // isFirstRanksShard reports whether the round has kept a path that differs only in another rank's number for the first's.
@@ -174,7 +219,8 @@ func (r *round) isFirstRanksShard(d *Dir, key string) bool {
 			continue
 		}
 		for rank := range r.markers {
-			if w, written := r.writes[key[:at[0]]+rank+key[at[1]:]]; written && rank != r.first && d.entries[path.Clean(w.name)] != nil {
+			w, written := r.writes[key[:at[0]]+rank+key[at[1]:]]
+			if written && rank != r.first && !w.deletedFrom(d) {
 				return true
 			}
 		}

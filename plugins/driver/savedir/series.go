@@ -1,8 +1,8 @@
 package savedir
 
 import (
+	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -20,31 +20,13 @@ const (
 	muchLonger = 8
 )
 
-var (
-	stepNumber = regexp.MustCompile(`(?i)(step|epoch|iter|iteration)s?[-_=.]?[0-9]+|(checkpoint|ckpt)[-_=.]?[0-9]+/`)
-	partNumber = regexp.MustCompile(`(?i)(rank|shard|part|node|host|worker|process|gpu|rng_state|random_states)[-_=.]?[0-9]+|[0-9]+-of-|[0-9_]+\.distcp`)
-	// folderNumber matches the first folder that has a number.
-	folderNumber = regexp.MustCompile(`^[^0-9]*[0-9][^/]*/`)
-)
-
-// fileName is a path, split by what its numbers mean.
-type fileName struct {
-	// step has the numbers that count saves: those with a label such as "epoch", or else those of the first numbered folder.
-	step string
-	// slot is the path without them, and stem is also without the numbers of ranks and shards.
-	slot, stem string
-}
-
-func parseName(name string) (n fileName) {
-	takeStep := func(match string) string { n.step += match; return pattern(match) }
-	if n.slot = stepNumber.ReplaceAllStringFunc(name, takeStep); n.step == "" && !partNumber.MatchString(folderNumber.FindString(name)) {
-		n.slot = folderNumber.ReplaceAllStringFunc(name, takeStep)
-	}
-	n.stem = partNumber.ReplaceAllStringFunc(n.slot, pattern)
-	return n
-}
-
 // series numbers the saves of the files in one directory whose paths differ only in numbers.
+//
+// A save writes each slot at most once, so a repeated slot or another step begins the next save. An
+// unlabelled number, as in state-1 and state-2, may count either saves or shards. A long pause
+// before it counts as a new save, and that guess is undone if a slot of the earlier save recurs.
+//
+// Writes has one period for each of the latest saves, so len(Writes) <= Number.
 type series struct {
 	checkpoint.History
 	last fileName
@@ -70,6 +52,9 @@ type series struct {
 	goneAt, deletedAt int64
 	// recordedAt is when its latest write was noticed, and modified when that content was made.
 	recordedAt, modified int64
+	// wroteAt is when the last file of the latest save was written, and wroteBefore the same for the
+	// save before. Unlike Writes, they order the files within a burst. They are 0 if unknown.
+	wroteAt, wroteBefore int64
 	// saved is true once one of its files has been part of a snapshot.
 	saved bool
 	// constant is true if the latest save has changed the content of none of its files.
@@ -80,36 +65,81 @@ type series struct {
 // save. So does one with an unlabelled new number, if a signal or a long pause has preceded it.
 func (s *series) add(name string, n fileName, w saves.Write, request int, longPause int64) {
 	_, again := s.current[n.slot]
-	recurs, gap := !again && s.guessed > 0 && s.earlier[n.slot], int64(0)
+	recurs := !again && s.guessed > 0 && s.earlier[n.slot]
+	var gap int64
 	if s.current != nil {
 		gap = max(0, w.Begin-s.latest().End)
 	}
 	switch {
 	case recurs && gap*muchLonger < s.interval(): // the latest save has one more file than the one before
-		s.guessed, s.Stepwise = 0, false
+		s.guessed = 0
+		s.Stepwise = false
 	case recurs:
 		s.mergeGuessed()
 		s.begin(w, n)
-	case again && n.step == s.last.step && s.afterPause[n.slot] == "" && (s.reordered || gap == 0) &&
-		s.pause.End-s.pause.Begin >= max(longPause, gap*muchLonger):
+	case again && s.beganAtPause(n, gap, longPause):
 		s.splitAtPause(n)
-	case s.current == nil || again || n.step != s.last.step, request != s.request && s.saved && n.step == "" && n.stem != s.last.stem && s.Files >= s.expected:
+	case s.current == nil || again || n.step != s.last.step || s.answersAnew(n, request):
 		s.guessed = 0
 		s.begin(w, n)
-	case gap == 0:
+	case gap == 0: // it continues the burst
 	case s.succeeds(n, gap) && (s.Stepwise || s.deleted != "" || gap >= longPause || s.bursts >= maxBursts):
-		if s.bursts >= maxBursts {
-			s.Files = s.burstFiles
-		}
-		s.guessed, s.Stepwise = s.guessed+1, true
-		s.begin(w, n)
+		s.beginGuessed(w, n)
 	default:
-		if s.bursts, s.burstFiles = s.bursts+1, 0; gap > s.pause.End-s.pause.Begin {
-			s.pause, s.afterPause = saves.Write{Begin: s.latest().End, End: w.Begin}, make(map[string]string)
-		}
+		s.resume(w)
 	}
-	s.current[n.slot], s.afterPause[n.slot], s.Name, s.last, s.latest().End = name, name, name, n, max(w.End, s.latest().End)
-	s.Files, s.burstFiles, s.request = s.Files+1, s.burstFiles+1, request
+	s.current[n.slot] = name
+	s.afterPause[n.slot] = name
+	s.Name = name
+	s.last = n
+	s.latest().End = max(w.End, s.latest().End)
+	s.Files++
+	s.burstFiles++
+	s.request = request
+}
+
+// beganAtPause reports whether a repeated slot belongs to a save that began after the latest save's longest pause.
+func (s *series) beganAtPause(n fileName, gap, longPause int64) bool {
+	if n.step != s.last.step || s.afterPause[n.slot] != "" {
+		return false
+	}
+	return (s.reordered || gap == 0) && s.pauseLength() >= max(longPause, gap*muchLonger)
+}
+
+// answersAnew reports whether a file with an unlabelled new number is the first after a signal that followed a complete save.
+func (s *series) answersAnew(n fileName, request int) bool {
+	complete := s.saved && s.Files >= s.expected
+	return request != s.request && complete && n.step == "" && n.stem != s.last.stem
+}
+
+// beginGuessed begins a save that only a pause tells from the one before.
+func (s *series) beginGuessed(w saves.Write, n fileName) {
+	if s.bursts >= maxBursts {
+		s.Files = s.burstFiles
+	}
+	s.guessed++
+	s.Stepwise = true
+	s.begin(w, n)
+}
+
+// resume continues the latest save after a pause.
+func (s *series) resume(w saves.Write) {
+	s.bursts++
+	s.burstFiles = 0
+	if w.Begin-s.latest().End > s.pauseLength() {
+		s.pause = saves.Write{Begin: s.latest().End, End: w.Begin}
+		s.afterPause = make(map[string]string)
+	}
+}
+
+func (s *series) pauseLength() int64 { return s.pause.End - s.pause.Begin }
+
+// lacks says how many files the latest save has if the one before had more, or returns "".
+func (s *series) lacks() string {
+	if s.Files >= s.expected {
+		return ""
+	}
+	return fmt.Sprintf("only %d of %d files like %s have been written", s.Files, s.expected, shorten(s.Name))
 }
 
 // interval is the time between the last two saves, or 0.
@@ -131,28 +161,40 @@ func (s *series) previousEnd() int64 {
 // stalled reports whether the latest save has a long pause that the one before did not have.
 func (s *series) stalled(longPause int64) bool {
 	before := s.Writes[max(0, len(s.Writes)-2)]
-	return s.pause.End-s.pause.Begin >= max(longPause, 2*(before.End-before.Begin))
+	return s.pauseLength() >= max(longPause, 2*(before.End-before.Begin))
 }
 
 // splitAtPause corrects the count after a save of only some files, which the next had seemed to complete.
 func (s *series) splitAtPause(n fileName) {
-	later, files := *s.latest(), s.afterPause
-	later.Begin, s.latest().End = s.pause.End, s.pause.Begin
+	files := s.afterPause
+	later := *s.latest()
+	later.Begin = s.pause.End
+	s.latest().End = s.pause.Begin
 	s.begin(later, n)
-	s.current, s.Files, s.first = files, len(files), ""
+	s.current = files
+	s.Files = len(files)
+	s.first = ""
 }
 
 func (s *series) latest() *saves.Write { return &s.Writes[len(s.Writes)-1] }
 
 // succeeds reports whether a new name may be of the next save, rather than one that the latest still lacks.
 func (s *series) succeeds(n fileName, gap int64) bool {
-	shrunk := len(s.earlier) > 0 && s.interval() > 0 && 2*gap > s.interval()
-	return n.stem != s.last.stem && !s.earlier[n.slot] && (s.Files >= s.expected || shrunk && n.step == "" && s.oneNumberVaries(n.slot) || s.deleted != "" || s.earlier[s.last.slot])
+	if n.stem == s.last.stem || s.earlier[n.slot] {
+		return false
+	}
+	if s.Files >= s.expected || s.deleted != "" || s.earlier[s.last.slot] {
+		return true
+	}
+	// The latest save has fewer files than the one before. It has ended if the pause is like that between saves.
+	betweenSaves := s.interval() > 0 && 2*gap > s.interval()
+	return betweenSaves && n.step == "" && s.oneNumberVaries(n.slot)
 }
 
 // oneNumberVaries reports whether a slot and the earlier ones differ in one place, so that they cannot have both a step and a rank.
 func (s *series) oneNumberVaries(slot string) bool {
-	numbers, varying := number.FindAllString(slot, -1), make(map[int]bool)
+	numbers := number.FindAllString(slot, -1)
+	varying := make(map[int]bool)
 	for other := range s.earlier {
 		for i, n := range number.FindAllString(other, -1) {
 			if i >= len(numbers) || n != numbers[i] {
@@ -163,26 +205,49 @@ func (s *series) oneNumberVaries(slot string) bool {
 	return len(varying) == 1
 }
 
+// begin starts the next save, which has no files yet.
 func (s *series) begin(w saves.Write, n fileName) {
-	s.reordered, s.first, s.pause, s.afterPause = s.current != nil && s.first != n.slot, n.slot, saves.Write{}, make(map[string]string)
 	if s.guessed <= 1 || len(s.earlier) > maxEarlier {
-		s.earlier, s.guessed = make(map[string]bool), min(s.guessed, 1)
+		s.earlier = make(map[string]bool)
+		s.guessed = min(s.guessed, 1)
 	}
 	for slot := range s.current {
 		s.earlier[slot] = true
 	}
-	s.Number, s.Writes = s.Number+1, append(s.Writes[max(0, len(s.Writes)+1-saves.MaxWrites):], w)
-	s.current, s.expected, s.Files, s.bursts, s.burstFiles, s.deleted = make(map[string]string), s.Files, 0, 1, 0, ""
+	s.reordered = s.current != nil && s.first != n.slot
+	s.expected = s.Files
+	s.wroteBefore = s.wroteAt
+
+	s.Number++
+	s.Writes = appendBounded(s.Writes, w, saves.MaxWrites)
+	s.first = n.slot
+	s.current = make(map[string]string)
+	s.Files = 0
+	s.bursts = 1
+	s.burstFiles = 0
+	s.pause = saves.Write{}
+	s.afterPause = make(map[string]string)
+	s.deleted = ""
+}
+
+// appendBounded appends a value, and drops the oldest beyond a limit.
+func appendBounded[T any](values []T, value T, limit int) []T {
+	values = append(values, value)
+	return values[max(0, len(values)-limit):]
 }
 
 // mergeGuessed corrects the count once a name recurs: the files were parts of one save.
 func (s *series) mergeGuessed() {
 	end := s.latest().End
-	s.Number, s.Writes = s.Number-s.guessed, s.Writes[:max(1, len(s.Writes)-s.guessed)]
+	s.Number -= s.guessed
+	s.Writes = s.Writes[:max(1, len(s.Writes)-s.guessed)]
 	for slot := range s.earlier {
 		s.current[slot] = ""
 	}
-	s.latest().End, s.Files, s.guessed, s.Stepwise = end, len(s.current), 0, false
+	s.latest().End = end
+	s.Files = len(s.current)
+	s.guessed = 0
+	s.Stepwise = false
 }
 
 // noteDeletion looks for a file of the latest save that no longer exists.
@@ -192,7 +257,9 @@ func (s *series) noteDeletion(d *Dir, now int64) {
 	}
 	for _, name := range append(slices.Sorted(maps.Values(s.current)), s.Name) {
 		if d.entries[strings.TrimSuffix(name, "/")] == nil {
-			s.deleted, s.goneAt, s.deletedAt = name, d.changedAt.UnixMilli(), now
+			s.deleted = name
+			s.goneAt = d.changedAt.UnixMilli()
+			s.deletedAt = now
 			return
 		}
 	}

@@ -43,20 +43,24 @@ type Query struct {
 // Status describes directories that are not Busy.
 func (n *Node) Status(q Query) Status {
 	s := Status{Idle: !q.Due, Unanswered: true}
-	r := saves.Report{Settle: n.Settings.Settle, Marker: n.Settings.Marker, Started: n.Started.UnixMilli(), Ended: q.Ended, Finished: q.Finished}
 	layout := n.Settings.Layout
 	allWrite := layout == gang.LayoutPerRank || layout == gang.LayoutAuto && slices.ContainsFunc(n.Dirs[1:], (*Dir).Written)
 	for _, d := range n.Dirs {
-		s.Unanswered = s.Unanswered && !d.Answered()
+		if d.Answered() {
+			s.Unanswered = false
+		}
 		if (q.Exited(d) || !q.Due) && !d.Written() {
 			d.WithdrawRequest() // it may have saved on its own, or answered a peer's signal before it got ours
 		}
-		changed, written := d.changedSince(d.baseline), d.written()
-		if i := slices.IndexFunc(changed, d.temporary); i >= 0 {
-			r.Temporary = shorten(changed[i])
+		written := d.written()
+		changed := d.changedSince(d.baseline)
+		if len(written) > 0 {
+			s.Written = true
+		}
+		if len(written) > 0 || slices.ContainsFunc(changed, isPartial) {
+			s.Idle = false
 		}
 		waiting := cmp.Or(d.missingMarkers(), d.missingMetadata(written), d.unrenamedFolder(changed))
-		s.Written, s.Idle = s.Written || len(written) > 0, s.Idle && len(written) == 0 && !slices.ContainsFunc(changed, isPartial)
 		if len(written) == 0 && allWrite {
 			waiting = cmp.Or(waiting, noNewFile)
 		}
@@ -64,19 +68,39 @@ func (n *Node) Status(q Query) Status {
 			s.Waiting = fmt.Sprintf("rank %d: %s", d.Rank, waiting)
 		}
 		if d.Version() > max(1, s.Version) {
-			s.SettledAt, r.Changed = d.SettledAt(), d.changedAt.UnixMilli()
+			s.SettledAt = d.SettledAt()
 		}
-		s.Version, s.Warning = max(s.Version, d.Version()), cmp.Or(s.Warning, d.Warning())
-		r.Unmarked = r.Unmarked || d.series[markerKind] == nil || n.mayHaveMoreWorkers(d)
+		s.Version = max(s.Version, d.Version())
+		s.Warning = cmp.Or(s.Warning, d.Warning())
+	}
+	s.Evidence = string(gang.Encode(n.report(q, s)))
+	return s
+}
+
+// report returns the evidence that goes with a status.
+func (n *Node) report(q Query, s Status) saves.Report {
+	r := saves.Report{Settle: n.Settings.Settle, Marker: n.Settings.Marker, Started: n.Started.UnixMilli(), Ended: q.Ended, Finished: q.Finished}
+	if !s.SettledAt.IsZero() {
+		r.Changed = s.SettledAt.Add(-n.Settings.Settle).UnixMilli()
 	}
 	if !n.signalled.IsZero() {
-		r.Signalled, r.Answered = n.signalled.UnixMilli(), !s.Unanswered
+		r.Signalled = n.signalled.UnixMilli()
+		r.Answered = !s.Unanswered
+		r.Declined = !q.Due
+	}
+	for _, d := range n.Dirs {
+		changed := d.changedSince(d.baseline)
+		if i := slices.IndexFunc(changed, d.temporary); i >= 0 {
+			r.Temporary = shorten(changed[i])
+		}
+		if d.series[markerKind] == nil || n.mayHaveMoreWorkers(d) {
+			r.Unmarked = true
+		}
 	}
 	if n.reportsSeries() {
 		r.Series = n.summarize()
 	}
-	s.Evidence = string(gang.Encode(r))
-	return s
+	return r
 }
 
 // missingMetadata applies the marker of torch.distributed.checkpoint.

@@ -2,6 +2,7 @@ package savedir
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"os"
 	"strings"
@@ -12,18 +13,23 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/saves"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
 // verdict is what the leader makes of the directories: "idle", "whole", "quiet" with a time, or why they are incomplete.
-func (g *testGang) verdict() string {
+func (g *testGang) verdict() string { return g.verdictFor(saves.Periodic) }
+
+func (g *testGang) verdictFor(occasion saves.Occasion) string {
 	var reports []saves.Report
 	idle, waiting := true, ""
 	for _, n := range g.nodes {
 		s := n.Status(Query{Exited: func(*Dir) bool { return false }})
-		reports, idle, waiting = append(reports, *saves.Decode(s.Evidence)), idle && s.Idle, cmp.Or(waiting, s.Waiting)
+		reports = append(reports, *saves.Decode(s.Evidence))
+		idle = idle && s.Idle
+		waiting = cmp.Or(waiting, s.Waiting)
 	}
-	switch v := saves.Judge(reports, false); {
+	switch v := saves.Judge(reports, occasion, g.newest.Step > 0); {
 	case idle:
 		return "idle"
 	case waiting != "" || v.Incomplete != "":
@@ -146,6 +152,8 @@ func TestStatus_InferredSaves(t *testing.T) {
 		"a frozen shard":               {"=s0 m 1:s1 ; =s0 m ; =s0 m", "s1 of rank 2"},
 		"set-up file deleted first":    {"=cfg 1:=cfg , 1:=cfg ; -cfg , m =cfg ; -cfg , m =cfg ; -cfg , m =cfg", "quiet 10s"},
 		"a version in that name":       {"=v2.5-cfg 1:=v2.5-cfg ; m =v2.5-cfg ; m =v2.5-cfg", "quiet 10s"},
+		"a file with another name":     {"model red ; model blue", "quiet 10s"},
+		"that after a short time":      {"model red , model blue", "quiet 10s"},
 		"temporary file":               {"a ; a b.tmp", "quiet 10s"},
 		"metadata is missing":          {"s/__0_0.distcp s/.metadata.tmp", "s/.metadata has not"},
 		"renamed on another node":      {"s1/0.distcp s1/.metadata 1:s1.tmp/1.distcp", "checkpoint_dir"},
@@ -154,6 +162,55 @@ func TestStatus_InferredSaves(t *testing.T) {
 		if g.play(c.script); !strings.Contains(g.verdict(), c.want) {
 			t.Errorf("%s: got %q, want %q", name, g.verdict(), c.want)
 		}
+	}
+}
+
+// The last checkpoint of an attempt takes a quiet directory, unless ranks disagree about its save.
+func TestStatus_LastSave(t *testing.T) {
+	for name, c := range map[string]struct{ script, want string }{
+		"a file with another name":          {"model red , model blue", "quiet 10s"},
+		"that on both nodes":                {"s red 1:s 1:red , s blue 1:s 1:blue", "quiet 10s"},
+		"the old name is deleted":           {"model red | model red | model blue , -red", "quiet 10s"},
+		"a file is not saved again":         {"model notes | model", "quiet 10s"},
+		"best is skipped":                   {"model best | model best | model", "quiet 10s"},
+		"on the other node":                 {"s 1:s 1:notes | s 1:s", "quiet 10s"},
+		"a folder with fewer files":         {"c-1/a c-1/b | c-2/a", "quiet 10s"},
+		"the first file is left out":        {"notes , model | model", "quiet 10s"},
+		"the last file may be stalled":      {"model , optim | model", "quiet 2m2s"},
+		"but there is no other checkpoint":  {"model , , , optim ; model", "quiet 16s"},
+		"first save of a slow program":      {"; ; ; ; ; ; ; ; ; ; model", "quiet 10s"},
+		"a node has not saved":              {"model 1:optim | model", "optim of rank 2 is from save 1"},
+		"a node lacks its shard":            {"m o 1:m 1:o | m o 1:m", "o of rank 2 is from save 1"},
+		"a new name does not excuse that":   {"s 1:s | s 1:blue", "s of rank 2 is from save 1"},
+		"a worker lacks its shard":          {"s0 s1 | s0", "only 1 of 2"},
+		"a first answer":                    {"! state", "quiet 4s"},
+		"an answer without best":            {"! model best | ! model", "quiet 4s"},
+		"the same answer again":             {"! state | ! state.tmp , state.tmp@state", "whole"},
+		"after an uncommitted answer":       {"! state , ! state.tmp , state.tmp@state", "whole"},
+		"after a resume":                    {"! state 1:state > ! state 1:state", "whole"},
+		"nodes answer in another order":     {"! state , 1:state | ! 1:state , state", "whole"},
+		"in another order after a resume":   {"! state , 1:state > ! 1:state , , state", "whole"},
+		"only one node has answered so far": {"! state 1:state | ! state", "state of rank 2 is from save 1"},
+	} {
+		g := newGang(t, layout(gang.LayoutMerged), 2, 2)
+		g.play(c.script)
+		if got := g.verdictFor(saves.Urgent); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// A configuration file that every save rewrites unchanged is no shard, also if it was restored before it was hashed.
+func TestTrack_HashesAFileThatHasAPlaceholder(t *testing.T) {
+	g := newGang(t, layout(gang.LayoutMerged), 1, 1)
+	g.play("=cfg")
+	file := checkpoint.File{Path: "cfg", Content: checkpoint.Content{SHA256: "unhashed", Bytes: int64(len("=cfg"))}}
+	plan, err := g.nodes[0].Plan([]checkpoint.Tree{{Merged: true, Files: []checkpoint.File{file}}}, g.now)
+	must(t, err)
+	d, err := g.nodes[0].Track(0, g.dirs[0].files, plan, false)
+	must(t, err)
+	if want := fmt.Sprintf("%x", sha256.Sum256([]byte("=cfg"))); d.digests["cfg"] != want {
+		t.Errorf("got the digest %q, want %q", d.digests["cfg"], want)
 	}
 }
 

@@ -58,14 +58,17 @@ func privateFiles(files []checkpoint.File, world int, layout gang.CheckpointLayo
 	type tally struct{ all, new int }
 	tallies, owners := make(map[int]tally), make(map[string]map[int]bool)
 	for _, f := range files {
-		p, t := pattern(f.Path), tallies[f.Rank]
+		p := pattern(f.Path)
 		if owners[p] == nil {
 			owners[p] = make(map[int]bool)
 		}
-		if owners[p][f.Rank] = true; isTemporary(f.Path) {
+		owners[p][f.Rank] = true
+		if isTemporary(f.Path) {
 			continue
 		}
-		if t.all++; !f.Old {
+		t := tallies[f.Rank]
+		t.all++
+		if !f.Old {
 			t.new++
 		}
 		tallies[f.Rank] = t

@@ -1,0 +1,167 @@
+package saves
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// missingMarker names a file that no marker has followed.
+func (e *evidence) missingMarker() string {
+	if e.Marker == "" {
+		return ""
+	}
+	var marked, markedBefore int64
+	for _, s := range e.Series {
+		if s.Role == Marker {
+			previous, _ := s.previous()
+			marked = max(marked, s.back(0).End)
+			markedBefore = max(markedBefore, previous.End)
+		}
+	}
+	if marked == 0 {
+		return fmt.Sprintf("the marker %s has not been written", e.Marker)
+	}
+	for _, s := range e.Series {
+		if s.Role != Deleted && s.back(0).End > marked+e.settle { // allows for clock skew
+			return fmt.Sprintf("rank %d wrote %s after the marker %s", s.Rank, s.Name, e.Marker)
+		}
+		if s.Lived.End > marked+e.settle && s.Lived.Begin > markedBefore+e.settle {
+			return fmt.Sprintf("rank %d deleted %s after the marker %s", s.Rank, s.Name, e.Marker)
+		}
+	}
+	return ""
+}
+
+// lack is a file of earlier saves that the newest save does not have.
+type lack struct {
+	why  string
+	file *Series
+	// disputed is true if ranks disagree about the save. Otherwise the program may have left the file out.
+	disputed bool
+	// due is when the file would be written if the save went like the one before, or 0.
+	due int64
+}
+
+// missingFiles examines the files that the newest save lacks. torn names one that the checkpoint
+// needs. Otherwise, omitted says when the program can be assumed to have left them all out.
+func (e *evidence) missingFiles() (omitted doubt, torn string) {
+	for _, l := range e.lacks() {
+		pause, mayOmit := e.omissionPause(l)
+		if !mayOmit {
+			return doubt{}, l.why
+		}
+		pause += max(0, l.due-e.Changed)
+		if pause > omitted.pause {
+			omitted = doubt{l.why, pause}
+		}
+	}
+	return omitted, ""
+}
+
+// omissionPause returns the quiet period after which a file counts as left out, if it ever does.
+func (e *evidence) omissionPause(l lack) (pause int64, mayOmit bool) {
+	usual := e.limit(LongPause * e.settle)
+	switch {
+	case l.disputed:
+		return 0, false
+	case e.hasNewName(l.file.member):
+		return usual, true
+	case e.occasion == Periodic:
+		return 0, false
+	case l.file.Passed || l.file.Role == Deleted || !e.hasCheckpoint:
+		return usual, true
+	}
+	return stalledPause * e.settle, true
+}
+
+// lacks compares every series with its own previous save, and with the other series.
+func (e *evidence) lacks() []lack {
+	var all []lack
+	for i := range e.Series {
+		a := &e.Series[i]
+		if a.Lacks != "" && !e.overtaken(a, 0) {
+			// Files that differ only in a number may be those of different workers.
+			all = append(all, lack{why: fmt.Sprintf("rank %d: %s", a.Rank, a.Lacks), file: a, disputed: a.Role != Deleted})
+		}
+		switch {
+		case a.Role == Marker && strings.Contains(e.Marker, EachRank):
+			if why := e.unequalMarker(a); why != "" {
+				all = append(all, lack{why: why, file: a, disputed: true})
+			}
+		case a.Role != Deleted && len(a.Writes) >= 2:
+			all = append(all, e.lacksBeside(a)...)
+		}
+		if len(all) > 0 && all[len(all)-1].disputed {
+			break // it decides the verdict
+		}
+	}
+	return all
+}
+
+// lacksBeside returns the files that have yet to follow the latest write of a, up to the first that is disputed.
+func (e *evidence) lacksBeside(a *Series) []lack {
+	var all []lack
+	for i := range e.Series {
+		b := &e.Series[i]
+		if b == a || b.Role == Folder || !e.behind(b, a) || e.overtaken(a, distance(a.back(1), b.back(0))) {
+			continue
+		}
+		l := lack{
+			why:      unequal(a, b),
+			file:     b,
+			disputed: b.Role == Marker || areShards(a, b) || !e.tookPart(b.member, a),
+		}
+		if pairOf(a, b, 1, 0).nearest() {
+			l.due = a.back(0).End + b.back(0).Begin - a.back(1).End
+		}
+		all = append(all, l)
+		if l.disputed {
+			break
+		}
+	}
+	return all
+}
+
+// tookPart reports whether a member has written a file in the same save as the latest write of a.
+func (e *evidence) tookPart(member int, a *Series) bool {
+	return member == a.member || slices.ContainsFunc(e.Series, func(c Series) bool {
+		isRecent := c.back(0).Begin > a.back(1).End
+		return c.member == member && c.exists() && isRecent && !e.behind(&c, a)
+	})
+}
+
+// hasNewName reports whether a member's part of the newest save has a file with a new name, which may replace another.
+func (e *evidence) hasNewName(member int) bool {
+	regular, _ := e.regular()
+	return regular != nil && slices.ContainsFunc(e.Series, func(s Series) bool {
+		return s.member == member && s.Role == File && s.Number == 1 && e.together(regular, &s)
+	})
+}
+
+func unequal(a, b *Series) string {
+	return fmt.Sprintf("%s of rank %d is from save %d, but %s of rank %d is from save %d", a.Name, a.Rank, a.Number, b.Name, b.Rank, b.Number)
+}
+
+// unequalMarker names a marker that is of another save than a, if every rank writes one.
+func (e *evidence) unequalMarker(a *Series) string {
+	for _, b := range e.Series {
+		switch {
+		case b.Role != Marker:
+		case a.Step != b.Step:
+			return fmt.Sprintf("%s and %s are markers of different steps", a.Name, b.Name)
+		case a.Number > b.Number && !(a.NewStep && b.NewStep):
+			return unequal(a, &b)
+		}
+	}
+	return ""
+}
+
+// overtaken reports whether the program has since made another save without a, so that what
+// usually follows a within the given pause will not come.
+func (e *evidence) overtaken(a *Series, pause int64) bool {
+	after := a.back(0).End + e.pause(a.interval(e.Started), LongPause) + 2*pause
+	return a.Role != Marker && slices.ContainsFunc(e.Series, func(c Series) bool {
+		return c.Number > a.Number && c.back(0).Begin > after
+	})
+}

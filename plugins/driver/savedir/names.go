@@ -1,0 +1,32 @@
+package savedir
+
+import "regexp"
+
+var (
+	stepNumber = regexp.MustCompile(`(?i)(step|epoch|iter|iteration)s?[-_=.]?[0-9]+|(checkpoint|ckpt)[-_=.]?[0-9]+/`)
+	partNumber = regexp.MustCompile(`(?i)(rank|shard|part|node|host|worker|process|gpu|rng_state|random_states)[-_=.]?[0-9]+|[0-9]+-of-|[0-9_]+\.distcp`)
+	// folderNumber matches the first folder that has a number.
+	folderNumber = regexp.MustCompile(`^[^0-9]*[0-9][^/]*/`)
+)
+
+// fileName is a path, split by what its numbers mean.
+type fileName struct {
+	// step has the numbers that count saves: those with a label such as "epoch", or else those of the first numbered folder.
+	step string
+	// slot is the path without them, and stem is also without the numbers of ranks and shards.
+	slot, stem string
+}
+
+func parseName(name string) fileName {
+	var n fileName
+	takeStep := func(match string) string {
+		n.step += match
+		return pattern(match)
+	}
+	n.slot = stepNumber.ReplaceAllStringFunc(name, takeStep)
+	if n.step == "" && !partNumber.MatchString(folderNumber.FindString(name)) {
+		n.slot = folderNumber.ReplaceAllStringFunc(name, takeStep)
+	}
+	n.stem = partNumber.ReplaceAllStringFunc(n.slot, pattern)
+	return n
+}

@@ -1,0 +1,108 @@
+package savedir
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang/saves"
+)
+
+// backToBack is the fraction of the settle time within which two files are written without any work in between.
+const backToBack = 10
+
+// summarize describes the series of all directories, the most recently written first. Series with
+// the same history are described once.
+func (n *Node) summarize() []saves.Series {
+	if n.summary != nil {
+		return n.summary
+	}
+	var groups []saves.Series
+	index := make(map[string]int)
+	for _, d := range n.Dirs {
+		reached := d.reached()
+		for _, kind := range d.reportedKinds() {
+			s := n.describe(d, kind, reached)
+			key := fmt.Sprint(s.Number, s.Writes, s.Role, s.Step, s.NewStep, s.Resized, s.Stalled, s.Passed, s.Constant, s.Lived, s.Lacks != "")
+			if _, known := index[key]; !known {
+				index[key] = len(groups)
+				groups = append(groups, s)
+			}
+			group := &groups[index[key]]
+			group.Kinds = append(group.Kinds, crc32.ChecksumIEEE([]byte(kind)))
+		}
+	}
+	for i, group := range groups { // the smallest hashes are the likeliest to be kept by other members too
+		slices.Sort(group.Kinds)
+		kinds := slices.Compact(group.Kinds)
+		groups[i].Kinds = kinds[:min(len(kinds), saves.MaxKinds)]
+	}
+	slices.SortStableFunc(groups, func(a, b saves.Series) int {
+		return cmp.Compare(b.Writes[len(b.Writes)-1].End, a.Writes[len(a.Writes)-1].End)
+	})
+	n.summary = groups[:min(len(groups), saves.MaxSeries)]
+	return n.summary
+}
+
+// reportedKinds returns the sorted kinds of the directory's series. A marker stands for all others.
+func (d *Dir) reportedKinds() []string {
+	if d.series[markerKind] != nil {
+		return []string{markerKind}
+	}
+	return slices.Sorted(maps.Keys(d.series))
+}
+
+// reached says how far the newest save has got, as the time at which the save before was at that point.
+func (d *Dir) reached() int64 {
+	var at int64
+	for _, s := range d.series {
+		at = max(at, s.wroteBefore)
+	}
+	if at == 0 {
+		return 0
+	}
+	return at + d.settings.Settle.Milliseconds()/backToBack
+}
+
+func (n *Node) describe(d *Dir, kind string, reached int64) saves.Series {
+	s := d.series[kind]
+	out := saves.Series{Rank: d.Rank, Name: shorten(s.Name), Number: s.Number, Writes: slices.Clone(s.Writes), Resized: s.Files > s.expected}
+	switch {
+	case kind == markerKind:
+		out.Role = saves.Marker
+		out.Lacks = cmp.Or(s.lacks(), d.round.overrun, d.changeAfterMarker())
+		if d.marksEachRank() { // counted from the start of the attempt, whose nodes may have other ranks than before
+			out.Number = d.round.saves
+			out.Step = shorten(d.markerStep(s.Name))
+			out.NewStep = d.round.newStep
+		}
+	case strings.HasSuffix(kind, "/"):
+		out.Role = saves.Folder
+	case s.deleted != "":
+		out.Role = saves.Deleted
+		out.Lived = saves.Write{Begin: s.modified, End: s.goneAt}
+		// A file that exists only during a save is deleted sooner.
+		lasted := s.saved || 2*(s.deletedAt-n.wroteAt) > s.interval()
+		if lasted && s.Number > 1 && s.deletedAt > n.wroteAt {
+			out.Lacks = shorten(s.deleted) + " has been deleted, and nothing has replaced it"
+		}
+	default:
+		out.Lacks = s.lacks()
+		out.Constant = s.constant
+		out.Stalled = s.stalled(n.longPause())
+		out.Passed = s.wroteAt != 0 && s.wroteAt <= reached
+	}
+	return out
+}
+
+// shorten keeps the end of a long path.
+func shorten(name string) string {
+	const limit = 80
+	if len(name) <= limit {
+		return name
+	}
+	return "..." + strings.ToValidUTF8(name[len(name)-limit:], "")
+}
