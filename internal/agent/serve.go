@@ -222,6 +222,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 		Reports: a.loop, Archive: &archive.Archive{Store: a.blobs}, History: historyPort{&archive.Archive{Store: a.blobs}, a.loop},
 		Gate: a.guards.httpGate, Audit: a.guards.audit, TLS: a.guards.http, Page: ui.ConsoleHandler(), Execs: execPort{a.link},
 		Checkpoints: checkpoint.Reader{Store: a.blobs, SharedDir: a.nomad.CheckpointDir}, Outputs: delivery.Reader{Store: a.blobs},
+		LiveLogs: logPort{a.link},
 	}
 	if cfg.Videos != nil {
 		shown := service.NewMetrics()

@@ -27,11 +27,41 @@ type Logs interface {
 	FirstFailure(ctx context.Context, g *gang.Record, attempt int) (*gang.RankFailure, error)
 }
 
+// LiveLogs reaches the members of running gangs, which upload their output seldom unless it is read.
+type LiveLogs interface {
+	// Follow keeps the members' stored logs current for a few seconds. It waits briefly until they are.
+	Follow(ctx context.Context, members []gang.MemberStatus)
+}
+
+// follow brings the stored logs that a query selects up to date.
+func (s *Server) follow(ctx context.Context, g gang.Status, q gang.LogQuery) {
+	if s.liveLogs == nil || q.Attempt != 0 && q.Attempt != g.Attempt {
+		return
+	}
+	s.liveLogs.Follow(ctx, membersOfRank(g.Lanes, q.Rank))
+}
+
+// membersOfRank returns the member that has a rank, or all members for nil.
+func membersOfRank(members []gang.MemberStatus, rank *int) []gang.MemberStatus {
+	if rank == nil {
+		return members
+	}
+	ranks := 0
+	for i, m := range members {
+		ranks += len(m.GPUs)
+		if *rank < ranks {
+			return members[i : i+1]
+		}
+	}
+	return nil
+}
+
 func (s *Server) readLogs(w http.ResponseWriter, r *http.Request) error {
 	g, q, err := s.gangQuery(r, "attempt", "rank", "cursor", "tail")
 	if err != nil {
 		return err
 	}
+	s.follow(r.Context(), g, q)
 	page, err := s.logs.Read(r.Context(), &g.Record, q)
 	if errors.Is(err, gang.ErrLogCursor) {
 		return rest.Invalid("cursor", "%v", err)

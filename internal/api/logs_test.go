@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -58,6 +59,30 @@ func TestLogRoutes(t *testing.T) {
 	} {
 		if status, body := a.call(t, a.acme, "GET", "/v1/gangs/"+string(ours)+"/"+path, ""); status != want {
 			t.Errorf("%s: got %d %s, want %d", path, status, body, want)
+		}
+	}
+}
+
+// followedMembers records the members whose logs are followed.
+type followedMembers []int
+
+func (f *followedMembers) Follow(_ context.Context, members []gang.MemberStatus) {
+	for _, m := range members {
+		*f = append(*f, m.Member)
+	}
+}
+
+func TestReadingALogFollowsItsMembers(t *testing.T) {
+	a := newGuarded(t)
+	a.gangs[0].State = gang.Running
+	a.gangs[0].Attempt = 2
+	a.gangs[0].Lanes = []gang.MemberStatus{{Member: 0, GPUs: []int{0, 1, 2, 3}}, {Member: 1, GPUs: []int{0, 1, 2, 3}}}
+	for query, want := range map[string][]int{"": {0, 1}, "attempt=2": {0, 1}, "rank=3": {0}, "rank=4": {1}, "attempt=1": nil} {
+		var followed followedMembers
+		a.server.liveLogs = &followed
+		status, body := a.call(t, a.acme, "GET", "/v1/gangs/"+string(ours)+"/logs?"+query, "")
+		if status != http.StatusOK || !slices.Equal(followed, want) {
+			t.Errorf("%q: got %d %s and followed %v, want %v", query, status, body, followed, want)
 		}
 	}
 }

@@ -173,6 +173,8 @@ type Server struct {
 
 	refusals videoapi.Refusals
 
+	liveLogs LiveLogs
+
 	execs Execs
 	// Forwarding has limits of its own, so that it cannot keep exec out, or slow it down.
 	execLimits, forwardLimits *execLimits
@@ -199,6 +201,8 @@ type Options struct {
 	Archive   Archive
 	History   History
 	Execs     Execs
+	// LiveLogs is nil to read only what the store has already.
+	LiveLogs LiveLogs
 	// Checkpoints serves downloads of checkpoints.
 	Checkpoints Checkpoints
 	Outputs     Outputs
@@ -253,6 +257,7 @@ func New(o Options) (*Server, error) {
 		history:       o.History,
 		checkpoints:   o.Checkpoints,
 		outputs:       o.Outputs,
+		liveLogs:      o.LiveLogs,
 		execs:         o.Execs,
 		execLimits:    newExecLimits("exec"),
 		forwardLimits: newExecLimits("forward"),

@@ -31,8 +31,10 @@ type keeperStream struct {
 	uuids    []string
 	// ask has room for one: the keeper is to give a sign of life.
 	ask chan struct{}
-	// execs is apart from orders, so that sessions cannot fill their queue.
+	// execs is apart from orders, so that sessions and readers of logs cannot fill their queue.
 	execs chan *linkpb.KeeperOrder
+	// logs is nil if the keeper uploads its logs every second anyway.
+	logs *logFollowing
 	lifetime
 }
 
@@ -82,6 +84,9 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids}
 	k.id, k.restart = newStreamID(), restart
 	k.execs = make(chan *linkpb.KeeperOrder, maxQueuedExecs)
+	if admit.DefersLogs {
+		k.logs = new(logFollowing)
+	}
 	k.lifetime = newLifetime(stream.Context())
 	defer k.end(nil)
 	k.admitted.Store(admit.State > linkpb.LaneState_LANE_STATE_NEW)
@@ -117,6 +122,10 @@ func (s *Server) keeperReports(k *keeperStream, h *host, first *linkpb.KeeperRep
 		k.heard.Store(true)
 		k.relayed.Store(0)
 		h = s.rejoin(h, admit.GpuUuids)
+		if report.GetLogStored() != nil {
+			k.logs.confirm()
+			continue
+		}
 		if report.GetBeat() == nil && s.newest(from, k) {
 			s.observe(KeeperReported{from, report})
 		}

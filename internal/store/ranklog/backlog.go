@@ -1,53 +1,94 @@
 package ranklog
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 )
 
 // memorySegments is how many of the newest segments a backlog keeps in memory: 8 MiB.
 const memorySegments = 32
 
-// backlog is the queue of segments that are not fully uploaded. The Writer's mutex guards it.
+// backlog is the queue of segments that the store does not have as whole objects. The Writer's mutex guards it.
 //
-// The first segment is the one being uploaded, so it is never moved or dropped. The last one is still growing.
+// The first segment is the one being uploaded, so it is never dropped. Only the last one can still grow.
 // A dropped segment leaves a hole in the numbers, which readers report.
 type backlog struct {
-	segments []*segment
+	firstRank int
+	segments  []*segment
 	// limit is the most segments that it holds.
 	limit int
-	// dir takes the segments that do not fit in memory. If it is empty or not writable, they are dropped.
-	dir   string
-	files int
+	// end is the position after the last record.
+	end int
+	// dir has a copy of each segment, named as in the store. Without a copy, what does not fit in memory is dropped.
+	dir string
 }
 
-// segment has its content in data, or else in file.
+// segment has its content in data, in file, or in both.
 type segment struct {
-	number          int
-	bytes, uploaded int
-	data            []byte
-	file            string
+	number int
+	bytes  int
+	// sealed is set once it takes no more records.
+	sealed bool
+	data   []byte
+
+	// file has the first saved bytes. After an error, there is no file and unsavable is set.
+	file      string
+	saved     int
+	unsavable bool
+
+	// pieces are the offsets of the pieces that may exist in the store. They cover the first sent bytes.
+	pieces []int
+	sent   int
 }
 
 func (s *segment) content() ([]byte, error) {
-	if s.file == "" {
+	if s.data != nil {
 		return s.data, nil
 	}
 	return os.ReadFile(s.file)
 }
 
-func (b *backlog) append(record []byte) {
-	last := b.segments[len(b.segments)-1]
-	// A segment stays below segmentBytes, so that its end is not the position of the next one.
-	if last.bytes+len(record) >= segmentBytes {
-		last = &segment{number: last.number + 1}
-		b.segments = append(b.segments, last)
-		b.shrink()
+// last returns nil if the backlog is empty.
+func (b *backlog) last() *segment {
+	if len(b.segments) == 0 {
+		return nil
 	}
-	last.data = append(last.data, record...)
-	last.bytes = len(last.data)
+	return b.segments[len(b.segments)-1]
+}
+
+// append adds a record, which is the concatenation of its arguments.
+func (b *backlog) append(header, text []byte, terminator string) {
+	length := len(header) + len(text) + len(terminator)
+	s := b.last()
+	switch {
+	case s == nil || s.sealed:
+		s = b.startSegment(0)
+	case s.bytes+length >= segmentBytes: // its end must not be the position of the next one
+		b.seal()
+		s = b.startSegment(segmentBytes) // which will probably fill up too
+	}
+	s.data = append(s.data, header...)
+	s.data = append(s.data, text...)
+	s.data = append(s.data, terminator...)
+	s.bytes = len(s.data)
+	b.end = s.number*segmentBytes + s.bytes
+}
+
+func (b *backlog) startSegment(capacity int) *segment {
+	s := &segment{number: (b.end + segmentBytes - 1) / segmentBytes, data: make([]byte, 0, capacity)}
+	b.segments = append(b.segments, s)
+	b.shrink()
+	return s
+}
+
+// seal ends the last segment.
+func (b *backlog) seal() {
+	if s := b.last(); s != nil {
+		b.save()
+		s.sealed = true
+	}
 }
 
 // shrink restores the limits after a segment was added.
@@ -56,66 +97,47 @@ func (b *backlog) shrink() {
 		b.remove(1)
 	}
 	i := len(b.segments) - memorySegments
-	if i > 0 && !b.spill(b.segments[i]) {
+	switch {
+	case i <= 0:
+	case b.segments[i].file == "":
 		b.remove(i)
+	default:
+		b.segments[i].data = nil
 	}
 }
 
-// spill moves a segment from memory to disk, and reports whether it is there.
-func (b *backlog) spill(s *segment) bool {
+// save brings the file of the last segment up to date.
+func (b *backlog) save() {
+	s := b.last()
+	if s == nil || s.saved == s.bytes || s.unsavable || b.dir == "" {
+		return
+	}
+	s.file = filepath.Join(b.dir, segmentKey("", b.firstRank, s.number))
+	if appendFile(s.file, s.data[s.saved:]) != nil {
+		s.removeFile()
+		s.unsavable = true
+		return
+	}
+	s.saved = s.bytes
+}
+
+func appendFile(name string, data []byte) error {
+	file, err := os.OpenFile(name, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(data)
+	return errors.Join(err, file.Close())
+}
+
+func (s *segment) removeFile() {
 	if s.file != "" {
-		return true
+		_ = os.Remove(s.file) // the directory's owner deletes what remains
+		s.file = ""
 	}
-	if b.dir == "" || os.MkdirAll(b.dir, 0o700) != nil {
-		return false
-	}
-	b.files++
-	s.file = filepath.Join(b.dir, strconv.Itoa(b.files))
-	err := os.WriteFile(s.file, s.data, 0o600)
-	s.data = nil
-	return err == nil
 }
 
 func (b *backlog) remove(i int) {
-	if file := b.segments[i].file; file != "" {
-		_ = os.Remove(file) // the directory's owner deletes what remains
-	}
+	b.segments[i].removeFile()
 	b.segments = slices.Delete(b.segments, i, i+1)
-}
-
-// oldestUnsent moves the next segment to upload to the front, and returns a copy of it.
-func (b *backlog) oldestUnsent() (segment, bool) {
-	first := b.segments[0]
-	if first.uploaded == first.bytes && len(b.segments) > 1 && b.segments[1].bytes > 0 {
-		b.remove(0)
-		first = b.segments[0]
-	}
-	return *first, first.uploaded < first.bytes
-}
-
-// seal ends the first segment at the size that was sent, and reports whether that has added a segment.
-// The store may still carry out an abandoned request, which would overwrite a longer version.
-func (b *backlog) seal(sent int) bool {
-	first := b.segments[0]
-	if len(b.segments) > 1 && first.bytes == sent {
-		return false
-	}
-	rest := &segment{number: first.number, bytes: first.bytes - sent, data: slices.Clone(first.data[sent:])}
-	first.data = first.data[:sent]
-	first.bytes = sent
-	b.segments = slices.Insert(b.segments, 1, rest)
-	for _, later := range b.segments[1:] {
-		later.number++
-	}
-	return true
-}
-
-// end returns the position after the last record.
-func (b *backlog) end() int {
-	for _, s := range slices.Backward(b.segments) {
-		if s.bytes > 0 {
-			return s.number*segmentBytes + s.bytes
-		}
-	}
-	return 0
 }

@@ -24,7 +24,7 @@ func writeSegments(w *Writer, n int) (lines []string) {
 func TestWriter_ABurstDuringAnOutageWaitsOnDisk(t *testing.T) {
 	f, dir := newFixture(t), t.TempDir()
 	w := NewWriter(f.prefix(), 0)
-	w.SpillTo(dir)
+	w.SaveTo(dir)
 	want := writeSegments(w, 2*memorySegments)
 	inMemory := 0
 	for _, s := range w.backlog.segments {
@@ -48,7 +48,7 @@ func TestWriter_ABurstDuringAnOutageWaitsOnDisk(t *testing.T) {
 func TestWriter_WithoutDiskSpaceTheLossIsReported(t *testing.T) {
 	f := newFixture(t)
 	w := NewWriter(f.prefix(), 0)
-	w.SpillTo(os.DevNull)
+	w.SaveTo(os.DevNull)
 	written := writeSegments(w, memorySegments+4)
 	f.flush(w)
 	page, err := f.Read(t.Context(), &f.gang, gang.LogQuery{})
@@ -70,7 +70,7 @@ func TestRead_LogsWithManySegments(t *testing.T) {
 				if len(want) == 1 {
 					rank = 1
 				}
-				record := appendRecord(nil, time.UnixMicro(int64(len(want))), rank, gang.LogStdout, []byte(want[len(want)-1]), false)
+				record := appendRecord(nil, time.UnixMicro(int64(len(want))), rank, gang.LogStdout, []byte(want[len(want)-1]), lineEnd)
 				f.check(f.Store.Replace(t.Context(), segmentKey(f.prefix(), firstRank, number), record, "text/plain"))
 			}
 		}

@@ -65,15 +65,14 @@ func TestWriter_ALateRequestLosesNoLines(t *testing.T) {
 type slowSink struct{ Sink }
 
 func (s slowSink) Replace(ctx context.Context, key string, content []byte, contentType string) error {
-	time.Sleep(retriedAfter)
+	time.Sleep(maxBackoff)
 	return s.Sink.Replace(ctx, key, content, contentType)
 }
 
 // busySink counts its uploads, which take two seconds each.
-type busySink struct {
-	Sink
-	uploads int
-}
+type busySink struct{ uploads int }
+
+func (s *busySink) Remove(context.Context, ...string) error { return nil }
 
 func (s *busySink) Replace(context.Context, string, []byte, string) error {
 	s.uploads++
@@ -84,6 +83,7 @@ func (s *busySink) Replace(context.Context, string, []byte, string) error {
 func TestWriter_ABusyStoreGetsFewerUploads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, sink := NewWriter("logs/a/", 0), new(busySink)
+		follow(w)
 		go func() {
 			defer w.Close()
 			for range 600 {
@@ -101,6 +101,7 @@ func TestWriter_ASlowStoreKeepsASmallLogWhole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		w := NewWriter(f.prefix(), 0)
+		follow(w)
 		var want []string
 		go func() {
 			defer w.Close()

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -13,8 +12,9 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// pageSegments is how many segments of each member are listed for one page.
-const pageSegments = 32
+// pageSegments is how many segments and pieces of each member are listed for one page. Up to maxPieces
+// of them precede the position.
+const pageSegments = 2 * maxPieces
 
 // listing collects the members of an attempt. It implements blob.Scanner.
 type listing struct {
@@ -50,21 +50,40 @@ func (l *listing) run(ctx context.Context, store *blob.Store) ([]member, error) 
 	return l.members, nil
 }
 
-// unfinishedNumber stands for the object with a member's unfinished lines.
-const unfinishedNumber = -1
+// objectName is the parsed name of an object that a Writer has written.
+type objectName struct {
+	firstRank int
+	// unfinished is set for the object with a member's unfinished lines. Others are a segment or a piece.
+	unfinished bool
+	segment    storedSegment
+}
 
-// parseName reports false for an object that no Writer has written.
-func parseName(name string) (firstRank, number int, ok bool) {
-	rankText, numberText, _ := strings.Cut(name, ".")
+func parseName(name string) (_ objectName, ok bool) {
+	rankText, rest, _ := strings.Cut(name, ".")
 	firstRank, err := strconv.Atoi(rankText)
 	if err != nil || firstRank < 0 || firstRank >= gang.MaxGPUs {
-		return 0, 0, false
+		return objectName{}, false
 	}
 	if name == unfinishedKey("", firstRank) {
-		return firstRank, unfinishedNumber, true
+		return objectName{firstRank: firstRank, unfinished: true}, true
 	}
-	number, err = strconv.Atoi(numberText)
-	return firstRank, number, err == nil && number >= 0 && name == segmentKey("", firstRank, number)
+	numberText, offsetText, piece := strings.Cut(rest, ".")
+	number, _ := strconv.ParseUint(numberText, 10, 32) // after an error, the key differs from name
+	offset, _ := strconv.ParseUint(offsetText, 10, 32)
+	s := storedSegment{start: int64(number*segmentBytes + offset), piece: piece}
+	return objectName{firstRank: firstRank, segment: s}, name == member{firstRank: firstRank}.key(s)
+}
+
+// IsSegment reports whether name is the last element of a segment's key.
+func IsSegment(name string) bool {
+	parsed, ok := parseName(name)
+	return ok && !parsed.unfinished && !parsed.segment.piece
+}
+
+// withSize reports false if the object is too large for a segment.
+func (s storedSegment) withSize(o blob.Object) (_ storedSegment, ok bool) {
+	s.end = s.start + o.Bytes
+	return s, s.start%segmentBytes+o.Bytes < segmentBytes
 }
 
 // firstNumber returns the segment that holds a member's position.
@@ -77,21 +96,22 @@ func (l *listing) Seek(name string) string {
 	if name == "" && l.firstNumber(0) > 0 {
 		return segmentKey("", 0, l.firstNumber(0))
 	}
-	firstRank, number, ok := parseName(name)
+	parsed, ok := parseName(name)
 	if !ok {
 		return name
 	}
+	firstRank := parsed.firstRank
 	if len(l.members) == 0 || l.members[len(l.members)-1].firstRank != firstRank {
 		l.members = append(l.members, member{prefix: l.prefix, firstRank: firstRank})
 	}
 	m := &l.members[len(l.members)-1]
 	switch {
-	case number == unfinishedNumber:
+	case parsed.unfinished:
 		m.hasUnfinished = true
 	case l.positions[firstRank] == finished || len(m.segments) >= l.limit:
 		m.truncated = true
 		return unfinishedKey("", firstRank)
-	case number < l.firstNumber(firstRank):
+	case parsed.segment.number() < l.firstNumber(firstRank):
 		return segmentKey("", firstRank, l.firstNumber(firstRank))
 	}
 	return name
@@ -99,30 +119,61 @@ func (l *listing) Seek(name string) string {
 
 // Visit implements blob.Scanner.
 func (l *listing) Visit(name string, o blob.Object) {
-	_, number, ok := parseName(name)
-	if !ok || number == unfinishedNumber || o.Bytes >= segmentBytes {
+	parsed, ok := parseName(name)
+	if !ok || parsed.unfinished {
+		return
+	}
+	s, ok := parsed.segment.withSize(o)
+	if !ok {
 		return
 	}
 	m := &l.members[len(l.members)-1]
-	m.segments = append(m.segments, newStoredSegment(number, o))
+	m.add(s)
 	m.modified = o.Modified
 }
 
-// addOverlooked looks up the segments that seem to be missing. The listing of a directory can omit a
-// file that is written meanwhile, and still have a later one.
+// addOverlooked looks up the objects that seem to be missing. A listing can omit one that is written
+// meanwhile, and still have a later one. It can also omit both a segment and the pieces that it replaces.
 func (l *listing) addOverlooked(ctx context.Context, store *blob.Store, m *member) error {
-	expected := l.firstNumber(m.firstRank)
-	for i := 0; i < len(m.segments); i++ {
-		if m.segments[i].number() > expected {
-			o, err := store.Stat(ctx, segmentKey(l.prefix, m.firstRank, expected))
-			if err != nil && !errors.Is(err, blob.ErrNotFound) {
+	listed := m.segments
+	m.segments = nil
+	expected := int64(l.firstNumber(m.firstRank)) * segmentBytes
+	for len(listed) > 0 {
+		var s storedSegment
+		var found bool
+		if listed[0].start > expected {
+			var err error
+			s, found, err = m.lookUp(ctx, store, expected)
+			if err != nil {
 				return fmt.Errorf("look for a log segment: %w", err)
 			}
-			if err == nil && o.Bytes < segmentBytes {
-				m.segments = slices.Insert(m.segments, i, newStoredSegment(expected, o))
-			}
 		}
-		expected = m.segments[i].number() + 1
+		if !found {
+			s = listed[0]
+			listed = listed[1:]
+		}
+		m.add(s)
+		expected = max(expected, s.next())
 	}
 	return nil
+}
+
+// lookUp finds the piece that begins at a position, or else its segment. A Writer removes pieces last,
+// so this order cannot miss both.
+func (m member) lookUp(ctx context.Context, store *blob.Store, position int64) (_ storedSegment, found bool, _ error) {
+	piece := storedSegment{start: position, piece: true}
+	whole := storedSegment{start: position - position%segmentBytes}
+	for _, candidate := range []storedSegment{piece, whole} {
+		o, err := store.Stat(ctx, m.key(candidate))
+		if errors.Is(err, blob.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return storedSegment{}, false, err
+		}
+		if s, ok := candidate.withSize(o); ok && o.Bytes > 0 {
+			return s, true, nil
+		}
+	}
+	return storedSegment{}, false, nil
 }

@@ -23,7 +23,33 @@ type member struct {
 	hasUnfinished bool
 }
 
-func (m member) key(s storedSegment) string { return segmentKey(m.prefix, m.firstRank, s.number()) }
+func (m member) key(s storedSegment) string {
+	if s.piece {
+		return pieceKey(m.prefix, m.firstRank, s.number(), int(s.start%segmentBytes))
+	}
+	return segmentKey(m.prefix, m.firstRank, s.number())
+}
+
+// add appends a segment or piece, unless the member has its records already. A segment replaces its pieces.
+func (m *member) add(s storedSegment) {
+	if !s.piece && s.end >= m.end() {
+		for len(m.segments) > 0 && m.segments[len(m.segments)-1].start >= s.start {
+			m.segments = m.segments[:len(m.segments)-1]
+		}
+	}
+	if len(m.segments) == 0 || s.end > m.end() {
+		m.segments = append(m.segments, s)
+	}
+}
+
+// readRange reads length bytes of s from a position on.
+func (m member) readRange(ctx context.Context, store *blob.Store, s storedSegment, from, length int64) ([]byte, error) {
+	data, err := store.ReadRange(ctx, m.key(s), from-s.start, length)
+	if s.piece && errors.Is(err, blob.ErrNotFound) { // its segment has replaced it since it was listed
+		return store.ReadRange(ctx, segmentKey(m.prefix, m.firstRank, s.number()), from%segmentBytes, length)
+	}
+	return data, err
+}
 
 // end returns the position after the last segment.
 func (m member) end() int64 {
@@ -33,15 +59,21 @@ func (m member) end() int64 {
 	return m.segments[len(m.segments)-1].end
 }
 
-// storedSegment is the range of positions that a segment holds.
-type storedSegment struct{ start, end int64 }
-
-func newStoredSegment(number int, o blob.Object) storedSegment {
-	start := int64(number) * segmentBytes
-	return storedSegment{start, start + o.Bytes}
+// storedSegment is the range of positions that a segment, or a piece of one, holds.
+type storedSegment struct {
+	start, end int64
+	piece      bool
 }
 
 func (s storedSegment) number() int { return int(s.start / segmentBytes) }
+
+// next returns the position of the records that follow.
+func (s storedSegment) next() int64 {
+	if s.piece {
+		return s.end
+	}
+	return s.start + segmentBytes
+}
 
 // finished is the position after the end record.
 const finished = -1
@@ -75,7 +107,7 @@ func (m member) read(ctx context.Context, store *blob.Store, position, budget in
 		}
 		from := max(position, s.start)
 		length := min(s.end-from, max(budget, minReadBytes))
-		data, err := store.ReadRange(ctx, m.key(s), from-s.start, length)
+		data, err := m.readRange(ctx, store, s, from, length)
 		if errors.Is(err, blob.ErrNotFound) || err == nil && len(data) == 0 {
 			continue // evicted since it was listed
 		}
@@ -99,7 +131,7 @@ func (m member) read(ctx context.Context, store *blob.Store, position, budget in
 func (m member) continues(position int64, next storedSegment) bool {
 	for _, s := range m.segments {
 		if s.end == position {
-			return s.start+segmentBytes == next.start
+			return s.next() == next.start
 		}
 	}
 	return false

@@ -6,9 +6,16 @@
 //	logs/HOUR/GANG/ATTEMPT/FIRSTRANK.SEGMENT
 //
 // HOUR is when the gang was accepted, which lets Expire find old logs without listing new ones. A
-// segment is a text file with one "MICROSECONDS RANK KIND TEXT" record per line. The newest segment
-// is replaced as it grows and is only ever appended to, so a reader's offset stays valid. A carriage
-// return at the end of TEXT means that no newline followed it.
+// segment is a text file with one "MICROSECONDS RANK KIND TEXT" record per line. A carriage return at
+// the end of TEXT means that no newline followed it.
+//
+// While a segment grows, each upload stores only its new records, as a piece:
+//
+//	logs/HOUR/GANG/ATTEMPT/FIRSTRANK.SEGMENT.OFFSET
+//
+// The segment is stored in place of its pieces when it is full, has maxPieces, or ends the log. A byte is
+// therefore sent twice at most, a long log has few objects, and a reader's position stays valid.
+// Keepers of release 0.5 store no pieces, and replace the newest segment as it grows.
 //
 // Lines that the ranks are still writing, such as progress bars, are kept apart, so that their
 // updates do not count toward the size limit:
@@ -36,6 +43,11 @@ const (
 	segmentBytes = 256 << 10
 	// maxSegments limits a member's log to its first segment and the newest ones, 1 GiB in all.
 	maxSegments = 4096
+	maxPieces   = 32
+
+	// A record has one of these terminators.
+	lineEnd    = "\n"
+	partialEnd = "\r\n"
 )
 
 // end is the last record of a complete log. Readers do not return it.
@@ -50,19 +62,25 @@ func segmentKey(prefix string, firstRank, segment int) string {
 	return fmt.Sprintf("%s%04d.%010d", prefix, firstRank, segment)
 }
 
+func pieceKey(prefix string, firstRank, segment, offset int) string {
+	return fmt.Sprintf("%s.%06d", segmentKey(prefix, firstRank, segment), offset)
+}
+
 func unfinishedKey(prefix string, firstRank int) string {
 	return fmt.Sprintf("%s%04d.unfinished", prefix, firstRank)
 }
 
-func appendRecord(to []byte, at time.Time, rank int, kind gang.LogKind, text []byte, partial bool) []byte {
+// appendHeader encodes the part of a record that precedes its text.
+func appendHeader(to []byte, at time.Time, rank int, kind gang.LogKind) []byte {
 	to = append(strconv.AppendInt(to, at.UnixMicro(), 10), ' ')
 	to = append(strconv.AppendInt(to, int64(rank), 10), ' ')
-	to = append(append(to, kind...), ' ')
+	return append(append(to, kind...), ' ')
+}
+
+func appendRecord(to []byte, at time.Time, rank int, kind gang.LogKind, text []byte, terminator string) []byte {
+	to = appendHeader(to, at, rank, kind)
 	to = append(to, text...)
-	if partial {
-		to = append(to, '\r')
-	}
-	return append(to, '\n')
+	return append(to, terminator...)
 }
 
 // parseRecord decodes a record with its newline.

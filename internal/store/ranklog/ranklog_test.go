@@ -1,7 +1,6 @@
 package ranklog
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -140,7 +139,7 @@ func TestLargeLogKeepsItsStartAndEnd(t *testing.T) {
 		f := newFixture(t)
 		w := NewWriter(f.prefix(), 0)
 		w.backlog.limit = limit
-		w.SpillTo(t.TempDir())
+		w.SaveTo(t.TempDir())
 		for i := 1; i <= total; i++ {
 			w.Event(0, gang.LogStdout, fmt.Sprintf("%-4000d", i))
 			if len(w.backlog.segments) > limit {
@@ -150,8 +149,11 @@ func TestLargeLogKeepsItsStartAndEnd(t *testing.T) {
 				f.flush(w)
 			}
 		}
-		if keys, err := f.Store.Keys(t.Context(), root); err != nil || len(keys) != limit {
-			t.Errorf("%d segments are stored, want %d: %v", len(keys), limit, err)
+		members, err := listMembers(t.Context(), f.Store, f.prefix())
+		f.check(err)
+		segments := slices.CompactFunc(members[0].segments, func(a, b storedSegment) bool { return a.number() == b.number() })
+		if len(segments) != limit {
+			t.Errorf("%d segments are stored, want %d", len(segments), limit)
 		}
 		lines, _ := f.drain(&gang.LogQuery{})
 		first, last := strings.TrimSpace(lines[0].Text), strings.TrimSpace(lines[len(lines)-1].Text)
@@ -176,39 +178,6 @@ func TestReaderWaitsForTheFinalUpload(t *testing.T) {
 		f.expect(&gang.LogQuery{}, true, "late")
 		if waited := time.Since(began); waited < 2*time.Second || waited >= uploadWait {
 			t.Errorf("waited %v for a log that was complete after 2s", waited)
-		}
-	})
-}
-
-// flakySink fails its first upload.
-type flakySink struct {
-	Sink
-	uploads int
-	objects map[string]string
-}
-
-func (s *flakySink) Replace(_ context.Context, key string, content []byte, _ string) error {
-	if s.uploads++; s.uploads == 1 {
-		return io.ErrUnexpectedEOF
-	}
-	s.objects[key] = string(content)
-	return nil
-}
-
-func TestUploadsAreRateLimitedAndRetried(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w, sink := NewWriter("logs/a/", 0), &flakySink{objects: make(map[string]string)}
-		go func() {
-			defer w.Close()
-			for range 3600 {
-				w.Event(0, gang.LogStdout, "step")
-				time.Sleep(time.Second / 10)
-			}
-			time.Sleep(time.Hour) // silence costs nothing
-		}()
-		err := w.Run(t.Context(), sink)
-		if lines := strings.Count(fmt.Sprint(sink.objects), "step"); err != nil || lines != 3600 || sink.uploads < 345 || sink.uploads > 365 {
-			t.Errorf("%d lines in %d uploads, %v; want 3600 in about 355", lines, sink.uploads, err)
 		}
 	})
 }

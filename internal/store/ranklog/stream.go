@@ -25,37 +25,58 @@ type stream struct {
 	returned bool
 	// began and changed are when line got its first and its latest text.
 	began, changed time.Time
+	// now is the time of the current write, and header that of its records.
+	now    time.Time
+	header []byte
 }
 
 // Write implements io.Writer.
 func (s *stream) Write(p []byte) (int, error) {
 	s.log.mu.Lock()
 	defer s.log.mu.Unlock()
-	for rest := p; len(rest) > 0; {
-		i := bytes.IndexAny(rest, "\r\n")
-		if i < 0 {
-			s.extend(rest)
-			break
+	s.readClock()
+	hasControls := bytes.IndexByte(p, '\r') >= 0 || bytes.Contains(p, []byte(cursorUp))
+	for line := range bytes.Lines(p) {
+		text, ended := bytes.CutSuffix(line, []byte(lineEnd))
+		if ended && !hasControls && len(s.line) == 0 && len(text) <= maxTextBytes { // the usual case, without a copy
+			s.log.backlog.append(s.header, text, lineEnd)
+			continue
 		}
-		s.extend(rest[:i])
-		if rest[i] == '\r' {
-			s.returned = true
-		} else {
+		s.overwrite(text)
+		if ended {
 			s.newline()
 		}
-		rest = rest[i+1:]
 	}
+	s.log.backlog.save()
 	mailbox.Notify(s.log.changed)
 	return len(p), nil
+}
+
+func (s *stream) readClock() {
+	s.now = time.Now()
+	s.header = appendHeader(s.header[:0], s.now, s.rank, s.kind)
+}
+
+// overwrite takes text that may have carriage returns, but no newline.
+func (s *stream) overwrite(text []byte) {
+	for {
+		before, after, returned := bytes.Cut(text, []byte("\r"))
+		s.extend(before)
+		if !returned {
+			return
+		}
+		s.returned = true
+		text = after
+	}
 }
 
 func (s *stream) extend(text []byte) {
 	if len(text) == 0 {
 		return
 	}
-	s.changed = time.Now()
+	s.changed = s.now
 	if len(s.line) == 0 {
-		s.began = s.changed
+		s.began = s.now
 	}
 	if s.returned {
 		s.line = s.line[:0]
@@ -63,20 +84,20 @@ func (s *stream) extend(text []byte) {
 	}
 	s.line = append(s.line, text...)
 	for len(s.line) > maxTextBytes {
-		s.emit(len(wholeRunes(s.line[:maxTextBytes])), true)
+		s.emit(len(wholeRunes(s.line[:maxTextBytes])), partialEnd)
 	}
 }
 
 func (s *stream) newline() {
 	s.line, s.returned = bytes.CutSuffix(s.line, []byte(cursorUp))
 	if !s.returned {
-		s.emit(len(s.line), false)
+		s.emit(len(s.line), lineEnd)
 	}
 }
 
 // emit moves the first n bytes of the line to the log.
-func (s *stream) emit(n int, partial bool) {
-	s.log.add(s.rank, s.kind, s.line[:n], partial)
+func (s *stream) emit(n int, terminator string) {
+	s.log.backlog.append(s.header, s.line[:n], terminator)
 	s.line = slices.Delete(s.line, 0, n)
 }
 
@@ -100,7 +121,13 @@ func (s *stream) Close() error {
 		return nil
 	}
 	if len(s.line) > 0 {
-		s.emit(len(s.line), !s.returned)
+		terminator := partialEnd
+		if s.returned {
+			terminator = lineEnd
+		}
+		s.readClock()
+		s.emit(len(s.line), terminator)
+		w.backlog.save()
 		mailbox.Notify(w.changed)
 	}
 	w.streams = slices.Delete(w.streams, i, i+1)

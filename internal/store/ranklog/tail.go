@@ -96,7 +96,7 @@ func (r Reader) findTail(ctx context.Context, members []member, rank *int, n int
 func (m member) lastLines(ctx context.Context, store *blob.Store, rank *int, n int) (starts []lineStart, after int64, _ error) {
 	after = m.end()
 	for _, s := range slices.Backward(m.segments) {
-		data, err := store.ReadRange(ctx, m.key(s), 0, s.end-s.start)
+		data, err := m.readRange(ctx, store, s, s.start, s.end-s.start)
 		if errors.Is(err, blob.ErrNotFound) {
 			continue // evicted since it was listed
 		}

@@ -35,13 +35,13 @@ func (w *Writer) encodeUnfinished() []byte {
 		case time.Since(s.began) < unfinishedAfter:
 			mailbox.Notify(w.changed) // for the next upload
 		default:
-			records = appendRecord(records, s.changed, s.rank, s.kind, wholeRunes(s.line), true)
+			records = appendRecord(records, s.changed, s.rank, s.kind, wholeRunes(s.line), partialEnd)
 		}
 	}
 	if len(records) == 0 {
 		return nil
 	}
-	return fmt.Appendf(nil, "%d\n%s", w.backlog.end(), records)
+	return fmt.Appendf(nil, "%d\n%s", w.backlog.end, records)
 }
 
 func (w *Writer) storeUnfinished(ctx context.Context, sink Sink, content []byte) error {

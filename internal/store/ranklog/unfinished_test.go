@@ -44,8 +44,9 @@ func TestUnfinishedLine_AppearsAndIsFinishedOnce(t *testing.T) {
 		f := newFixture(t)
 		w := NewWriter(f.prefix(), 0)
 		stderr := w.Stream(0, gang.LogStderr)
+		follow(w)
 		go w.Run(t.Context(), f.Store)
-		var follow gang.LogQuery
+		var query gang.LogQuery
 		for _, step := range []struct {
 			write string
 			want  []string
@@ -58,7 +59,7 @@ func TestUnfinishedLine_AppearsAndIsFinishedOnce(t *testing.T) {
 		} {
 			io.WriteString(stderr, step.write)
 			time.Sleep(uploadBudget)
-			f.expectPoll(&follow, step.want...)
+			f.expectPoll(&query, step.want...)
 			f.expectPoll(&gang.LogQuery{Rank: new(1)})
 		}
 		f.expectPoll(&gang.LogQuery{}, "epoch 3 of 3", "saving.é done")
@@ -70,6 +71,7 @@ func TestUnfinishedLine_KeepsUpWithAProgramThatNeverPauses(t *testing.T) {
 		f := newFixture(t)
 		w := NewWriter(f.prefix(), 0)
 		stdout := w.Stream(0, gang.LogStdout)
+		follow(w)
 		go w.Run(t.Context(), f.Store)
 		const pace = 50 * time.Millisecond
 		for written := 1; written <= 1000; written++ {

@@ -1,10 +1,7 @@
 package ranklog
 
 import (
-	"context"
 	"io"
-	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -13,60 +10,49 @@ import (
 	"github.com/gangd/gangd/internal/mailbox"
 )
 
-// Output is uploaded after flushDelay, and a member that keeps writing uploads once per flushInterval.
-// If the store is slow, the interval grows to slowdown times the duration of an upload, which sheds
-// load. It is maxFlushInterval at most, and after a failure.
-const (
-	flushDelay       = 250 * time.Millisecond
-	flushInterval    = time.Second
-	maxFlushInterval = 10 * time.Second
-	slowdown         = 3
-)
-
-// retriedAfter is how long a successful upload must take to have had a request that timed out.
-const retriedAfter = 10 * time.Second
-
-// Sink is the part of the blob store that a Writer uses.
-type Sink interface {
-	Replace(ctx context.Context, key string, content []byte, contentType string) error
-	Remove(ctx context.Context, keys ...string) error
-}
-
 // Writer buffers the log of one member in one attempt. Writes never wait for the blob store: what it
-// has not taken yet is kept in memory, and then on disk. It is safe for concurrent use.
+// has not taken yet is kept in memory and on disk. It is safe for concurrent use.
 type Writer struct {
 	prefix    string
 	firstRank int
 	changed   chan struct{}
-	complete  chan struct{}
+	// urgent requests an upload without delay.
+	urgent   chan struct{}
+	complete chan struct{}
 
-	mu      sync.Mutex
-	backlog backlog
-	record  []byte
-	streams []*stream
-	closed  bool
+	mu            sync.Mutex
+	backlog       backlog
+	streams       []*stream
+	closed        bool
+	followedUntil time.Time
+	// onStored, if set, is called after the next upload.
+	onStored func()
 
-	// Only Run uses these. stored lists the segments after the first that may exist in the store.
-	stored           []sizedSegment
+	// Only Run uses these. stored lists the segments after the first that are in the store.
+	stored           []weighedSegment
+	storedWeight     int
 	storedUnfinished []byte
 }
-
-type sizedSegment struct{ number, bytes int }
 
 // NewWriter returns an empty log for the member whose lowest rank is firstRank.
 func NewWriter(prefix string, firstRank int) *Writer {
 	return &Writer{
-		prefix: prefix, firstRank: firstRank, backlog: backlog{segments: []*segment{{}}, limit: maxSegments},
-		changed: make(chan struct{}, 1), complete: make(chan struct{}),
+		prefix:    prefix,
+		firstRank: firstRank,
+		backlog:   backlog{firstRank: firstRank, limit: maxSegments},
+		changed:   make(chan struct{}, 1),
+		urgent:    make(chan struct{}, 1),
+		complete:  make(chan struct{}),
 	}
 }
 
-// SpillTo names a directory for the segments that do not fit in memory, which are otherwise dropped.
-// It is created when it is needed, and the caller deletes it.
-func (w *Writer) SpillTo(dir string) {
+// SaveTo names an existing directory for the segments that the store lacks. Each line is written there at
+// once, so it outlasts the process. A file's key is the log's prefix and its name. The caller deletes the directory.
+func (w *Writer) SaveTo(dir string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.backlog.dir = dir
+	w.backlog.save()
 }
 
 // Stream returns a writer for one output of a rank. It must not be called after Close.
@@ -82,6 +68,9 @@ func (w *Writer) Stream(rank int, kind gang.LogKind) io.WriteCloser {
 func (w *Writer) Event(rank int, kind gang.LogKind, text string) {
 	s := stream{log: w, rank: rank, kind: kind}
 	_, _ = s.Write([]byte(strings.ReplaceAll(text, "\r", "") + "\n")) // a stream never fails
+	if kind != gang.LogStdout && kind != gang.LogStderr {
+		mailbox.Notify(w.urgent) // a rank has failed, and its node may be next
+	}
 }
 
 // Close completes the log once all of its streams are closed. It does not wait.
@@ -95,141 +84,23 @@ func (w *Writer) Close() {
 // completeIfUnused needs w.mu.
 func (w *Writer) completeIfUnused() {
 	if w.closed && len(w.streams) == 0 {
-		w.add(w.firstRank, end, nil, false)
+		w.backlog.append(appendHeader(nil, time.Now(), w.firstRank, end), nil, lineEnd)
+		w.backlog.seal()
 		close(w.complete)
 	}
 }
 
-// add needs w.mu.
-func (w *Writer) add(rank int, kind gang.LogKind, text []byte, partial bool) {
-	w.record = appendRecord(w.record[:0], time.Now(), rank, kind, text, partial)
-	w.backlog.append(w.record)
-}
-
-// Run uploads the log until it is complete or ctx ends. A failed upload is repeated with the next
-// one, and only the error of the last is returned.
-func (w *Writer) Run(ctx context.Context, sink Sink) error {
-	var next time.Time
-	changed := w.changed
-	var due <-chan time.Time
-	for {
-		select {
-		case <-changed:
-			changed, due = nil, time.After(max(flushDelay, time.Until(next)))
-		case <-due:
-			changed = w.changed
-			began := time.Now()
-			interval := maxFlushInterval
-			if w.upload(ctx, sink) == nil {
-				interval = min(max(flushInterval, slowdown*time.Since(began)), maxFlushInterval)
-			} else {
-				mailbox.Notify(w.changed)
-			}
-			next = began.Add(interval)
-		case <-w.complete:
-			return w.flush(ctx, sink)
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-// upload stores the new lines, and then the unfinished ones that follow them.
-func (w *Writer) upload(ctx context.Context, sink Sink) error {
-	unfinished := w.encodeUnfinished()
-	if err := w.flush(ctx, sink); err != nil {
-		return err
-	}
-	return w.storeUnfinished(ctx, sink, unfinished)
-}
-
-// flush uploads in order, so a segment is final once a later one exists.
-func (w *Writer) flush(ctx context.Context, sink Sink) error {
-	w.mu.Lock()
-	left := len(w.backlog.segments) // a program may print faster than this loop runs
-	w.mu.Unlock()
-	for left > 0 {
-		w.mu.Lock()
-		s, found := w.backlog.oldestUnsent()
-		w.mu.Unlock()
-		if !found {
-			break
-		}
-		split, err := w.send(ctx, sink, s)
-		if err != nil {
-			return err
-		}
-		if err := w.evict(ctx, sink); err != nil {
-			return err
-		}
-		if !split {
-			left--
-		}
-	}
-	return nil
-}
-
-// send uploads the first segment of the backlog, and reports whether its later lines now form another one.
-func (w *Writer) send(ctx context.Context, sink Sink, s segment) (split bool, err error) {
-	content, readErr := s.content()
-	began := time.Now()
-	if readErr == nil { // otherwise it is dropped, so that later lines still arrive
-		if s.number > 0 {
-			w.stored = slices.DeleteFunc(w.stored, func(old sizedSegment) bool { return old.number == s.number })
-			w.stored = append(w.stored, sizedSegment{s.number, s.bytes})
-		}
-		err = sink.Replace(ctx, segmentKey(w.prefix, w.firstRank, s.number), content, "text/plain")
-	}
-
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if err != nil || time.Since(began) >= retriedAfter {
-		split = w.backlog.seal(s.bytes)
-	}
-	if err == nil {
-		w.backlog.segments[0].uploaded = s.bytes
-	}
-	return split, err
-}
-
-// evict removes the oldest segments but the first from the store, until the log is within its limit.
-func (w *Writer) evict(ctx context.Context, sink Sink) error {
-	for w.overLimit() {
-		if err := sink.Remove(ctx, segmentKey(w.prefix, w.firstRank, w.stored[0].number)); err != nil {
-			return err
-		}
-		w.stored = w.stored[1:]
-	}
-	return nil
-}
-
-// overLimit leaves room for the first segment and for the growth of the newest. A segment that seal has
-// left short counts for less than a full one, but not for nothing, which bounds their number.
-func (w *Writer) overLimit() bool {
-	total := 2 * segmentBytes
-	for _, s := range w.stored[:max(0, len(w.stored)-1)] {
-		total += min(segmentBytes, s.bytes+minReadBytes)
-	}
-	return total > w.backlog.limit*segmentBytes
-}
-
-// Unsent returns the segments that Run has not fully uploaded, by key: the content of those in memory, which
-// must not be modified, and the names of the others in the directory of SpillTo. The Writer adds no more files to it.
-func (w *Writer) Unsent() (contents map[string][]byte, files map[string]string) {
+// Unsent reports whether the store lacks any segment. It returns the content of those that are not in the
+// directory of SaveTo, by key, which must not be modified. The Writer adds nothing more to that directory.
+func (w *Writer) Unsent() (unsaved map[string][]byte, found bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.backlog.dir = ""
-	contents = make(map[string][]byte)
-	files = make(map[string]string)
+	unsaved = make(map[string][]byte)
 	for _, s := range w.backlog.segments {
-		key := segmentKey(w.prefix, w.firstRank, s.number)
-		switch {
-		case s.uploaded == s.bytes:
-		case s.file == "":
-			contents[key] = s.data
-		default:
-			files[key] = filepath.Base(s.file)
+		if s.file == "" {
+			unsaved[segmentKey(w.prefix, w.firstRank, s.number)] = s.data
 		}
 	}
-	return contents, files
+	return unsaved, len(w.backlog.segments) > 0
 }

@@ -1,9 +1,12 @@
 package keeper
 
 import (
+	"bytes"
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
 // errorBurst is the longest pause between the error reports of one failure. An older exception counts as handled.
@@ -23,6 +26,31 @@ type errorLine struct {
 	exception string    // the first of the latest burst; the others come from peers
 	raised    time.Time // the end of that burst
 	cause     string    // of the worker exit that the launcher has logged
+}
+
+// scan is like next for any number of lines. It reports false if all are blank.
+func (e *errorLine) scan(now time.Time, period int, text []byte) (_ periodLine, found bool) {
+	text = bytes.TrimSpace(text)
+	if len(text) == 0 {
+		return periodLine{}, false
+	}
+	take := func(line []byte) periodLine {
+		return e.next(now, periodLine{period, machine.Clip(string(bytes.TrimSpace(line)), maxLastLineBytes)})
+	}
+	last := bytes.LastIndexByte(text, '\n') + 1
+	if mentionsFailure(text[:last]) {
+		for line := range bytes.Lines(text[:last]) {
+			if mentionsFailure(line) {
+				take(line)
+			}
+		}
+	}
+	return take(text[last:]), true
+}
+
+// mentionsFailure is false if neither pythonException nor workerExit can match. It is much faster than they are.
+func mentionsFailure(text []byte) bool {
+	return bytes.Contains(text, []byte("Error")) || bytes.Contains(text, []byte("Exception")) || bytes.Contains(text, []byte("(exitcode: "))
 }
 
 // next takes a non-empty line, and returns what to report if the rank writes no other.

@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -15,13 +16,15 @@ import (
 const (
 	// maxForwardBytes bounds what waits for Nomad's log collector.
 	maxForwardBytes = 1 << 20
-	reopenFirst     = 20 * time.Millisecond
-	reopenLimit     = time.Second
+	// stalledAfter is how long the collector may take to make room for more lines.
+	stalledAfter = 100 * time.Millisecond
+	reopenFirst  = 20 * time.Millisecond
+	reopenLimit  = time.Second
 )
 
 // forwarder writes lines to a FIFO of Nomad's log collector, which breaks when
-// the agent dies and has a reader again when the agent is back. Those who give
-// it lines never wait: what does not fit is dropped and counted.
+// the agent dies and has a reader again when the agent is back. A burst waits for a
+// collector that reads. Once that has stalled, what does not fit is dropped and counted.
 type forwarder struct {
 	path string
 
@@ -29,35 +32,52 @@ type forwarder struct {
 	waiting [][]byte
 	bytes   int
 	dropped int
+	stalled bool
 	changed chan struct{}
+	taken   chan struct{}
 	// drained is closed once all lines are written. It is nil while there are none.
 	drained chan struct{}
 }
 
 func newForwarder(path string) *forwarder {
-	return &forwarder{path: path, changed: make(chan struct{}, 1)}
+	return &forwarder{path: path, changed: make(chan struct{}, 1), taken: make(chan struct{}, 1)}
 }
 
-// put takes a line with its newline.
-func (f *forwarder) put(line []byte) {
+// put takes whole lines.
+func (f *forwarder) put(lines []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.bytes+len(line) > maxForwardBytes {
-		f.dropped++
-		return
+	for f.bytes+len(lines) > maxForwardBytes {
+		if f.stalled {
+			f.dropped += bytes.Count(lines, []byte("\n"))
+			return
+		}
+		f.awaitTake()
 	}
 	f.reportDropped()
-	f.enqueue(line)
+	f.enqueue(lines)
 	mailbox.Notify(f.changed)
 }
 
-// enqueue adds a line. The caller holds mu.
-func (f *forwarder) enqueue(line []byte) {
+// awaitTake releases mu, which the caller holds, until lines are taken or the collector has stalled.
+func (f *forwarder) awaitTake() {
+	f.mu.Unlock()
+	select {
+	case <-f.taken:
+		f.mu.Lock()
+	case <-time.After(stalledAfter):
+		f.mu.Lock()
+		f.stalled = true
+	}
+}
+
+// enqueue adds lines. The caller holds mu.
+func (f *forwarder) enqueue(lines []byte) {
 	if f.drained == nil {
 		f.drained = make(chan struct{})
 	}
-	f.waiting = append(f.waiting, line)
-	f.bytes += len(line)
+	f.waiting = append(f.waiting, lines)
+	f.bytes += len(lines)
 }
 
 // reportDropped adds a notice in place of the dropped lines, if there are any. The caller holds mu.
@@ -68,12 +88,12 @@ func (f *forwarder) reportDropped() {
 	}
 }
 
-// take removes the next line, or returns nil. The caller has written the previous line.
+// take removes the next lines, or returns nil. The caller has written the previous ones.
 func (f *forwarder) take() []byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.waiting) == 0 {
-		f.reportDropped() // no further line may come
+		f.reportDropped() // no further lines may come
 	}
 	if len(f.waiting) == 0 {
 		if f.drained != nil {
@@ -82,10 +102,12 @@ func (f *forwarder) take() []byte {
 		}
 		return nil
 	}
-	line := f.waiting[0]
+	lines := f.waiting[0]
 	f.waiting = f.waiting[1:]
-	f.bytes -= len(line)
-	return line
+	f.bytes -= len(lines)
+	f.stalled = false
+	mailbox.Notify(f.taken)
+	return lines
 }
 
 // flush waits until all is written, or ctx ends.
@@ -109,8 +131,8 @@ func (f *forwarder) run(ctx context.Context) {
 	file := f.open(ctx)
 	defer func() { file.Close() }() // (*os.File)(nil).Close only returns an error
 	for {
-		line := f.take()
-		if line == nil {
+		lines := f.take()
+		if lines == nil {
 			select {
 			case <-f.changed:
 				continue
@@ -125,11 +147,12 @@ func (f *forwarder) run(ctx context.Context) {
 				}
 			}
 			stop := context.AfterFunc(ctx, func() { file.SetWriteDeadline(time.Unix(1, 0)) })
-			_, err := file.Write(line)
+			n, err := file.Write(lines)
 			stop()
 			if err == nil {
 				break
 			}
+			lines = lines[bytes.LastIndexByte(lines[:n], '\n')+1:]
 			file.Close()
 			file = nil
 		}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -94,4 +95,23 @@ func TestForwarderSurvivesABurstWhileTheCollectorIsStalled(t *testing.T) {
 	if got := lines[kept-1:]; !slices.Equal(got, want) {
 		t.Errorf("the log ends with %q, want %q", got, want)
 	}
+}
+
+func TestForwarderDropsNothingWhileTheCollectorReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const batches = 100
+		batch := []byte(strings.Repeat("a line\n", 10_000))
+		f := newForwarder("")
+		go func() {
+			for range batches {
+				f.put(batch)
+			}
+		}()
+		for i := range batches {
+			time.Sleep(10 * time.Millisecond)
+			if got := f.take(); len(got) != len(batch) {
+				t.Fatalf("batch %d is %.80q", i, got)
+			}
+		}
+	})
 }

@@ -51,6 +51,8 @@ type gangLog struct {
 	writer *ranklog.Writer // nil unless the run is logged
 	// switched is true after a Switch. A rank's ModelError may then be that of a background load.
 	switched bool
+	// followedUntil applies to later runs too, because gangd tracks it by lane.
+	followedUntil time.Time
 }
 
 type logSource struct {
@@ -97,6 +99,21 @@ func (g *gangLog) note(message string) {
 	if g.writer != nil {
 		g.writer.Event(int(g.run.GetFirstRank()), gang.LogStderr, "gangd: "+message)
 	}
+}
+
+// follow has the log uploaded promptly for a while, and reports when the store has the output so far.
+func (g *gangLog) follow(order *linkpb.FollowLog, report func(*linkpb.KeeperReport)) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.followedUntil = time.Now().Add(time.Duration(order.GetForMillis()) * time.Millisecond)
+	confirm := func() {
+		report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_LogStored{LogStored: new(linkpb.LogStored)}})
+	}
+	if g.writer == nil {
+		confirm()
+		return
+	}
+	g.writer.Follow(g.followedUntil, confirm)
 }
 
 // observe follows the machine's actions. It must see each one before it is performed.
@@ -158,6 +175,9 @@ func (g *gangLog) switchTo(ctx context.Context, run *linkpb.Run) {
 	g.run, g.writer = run, nil
 	if run.GetLogPrefix() != "" {
 		g.writer = ranklog.NewWriter(run.GetLogPrefix(), int(run.GetFirstRank()))
+		if time.Now().Before(g.followedUntil) {
+			g.writer.Follow(g.followedUntil, func() {})
+		}
 		g.startUpload(ctx, run, g.writer)
 	}
 	for t, from := range g.taps {
@@ -176,8 +196,10 @@ func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.W
 	ctx, cancel := context.WithCancel(ctx)
 	g.uploads = append(g.uploads, logUpload{ctx, cancel})
 	open := g.store
-	rest := spool.Log{BlobURL: run.GetBlobUrl(), Dir: spool.NewLogDir(g.alloc)}
-	w.SpillTo(rest.Dir)
+	rest := spool.Log{BlobURL: run.GetBlobUrl(), Prefix: run.GetLogPrefix()}
+	if rest.Register(g.alloc) == nil { // otherwise the log waits in memory only
+		w.SaveTo(rest.Dir)
+	}
 	g.running.Go(func() {
 		defer cancel()
 		defer os.RemoveAll(rest.Dir)
@@ -185,10 +207,11 @@ func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.W
 		if err == nil && w.Run(ctx, store) != nil { // Run retries every upload but the last
 			err = w.Run(blob.WithOutageWait(ctx, func(error) {}), store)
 		}
-		rest.Segments, rest.Files = w.Unsent()
-		if len(rest.Segments)+len(rest.Files) == 0 {
+		unsaved, found := w.Unsent()
+		if !found {
 			return
 		}
+		rest.Segments = unsaved
 		if keepErr := spool.KeepLog(g.alloc, g.laneDir, rest); keepErr != nil {
 			g.log.Warn("failed to store a gang's log", "gang", run.GetGang(), "attempt", run.GetAttempt(), "error", errors.Join(err, keepErr))
 		}

@@ -133,18 +133,7 @@ func TestGangLog_LaneClosesWithMoreThanFitsInMemory(t *testing.T) {
 		}
 	})
 
-	// The uploader's watcher would stop the clock of synctest.
-	changed := make(chan struct{}, 1)
-	uploader := &spool.Uploader{StateDir: state, OutageTimeout: time.Minute, Changed: func() { mailbox.Notify(changed) }, Log: hclog.NewNullLogger()}
-	go uploader.Serve(t.Context())
-	for timeout := time.After(time.Minute); spool.Pending(state); {
-		select {
-		case <-changed:
-		case <-timeout:
-			t.Fatal("the log is still in the spool")
-		}
-	}
-
+	uploadSpool(t, state)
 	store, err := blob.Open(t.Context(), url)
 	if err != nil {
 		t.Fatal(err)
@@ -164,5 +153,44 @@ func TestGangLog_LaneClosesWithMoreThanFitsInMemory(t *testing.T) {
 	}
 	if read != lines {
 		t.Errorf("read %d lines, want %d", read, lines)
+	}
+}
+
+// uploadSpool does the driver plugin's part. Its watcher would stop the clock of synctest.
+func uploadSpool(t *testing.T, state string) {
+	changed := make(chan struct{}, 1)
+	uploader := &spool.Uploader{StateDir: state, OutageTimeout: time.Minute, Changed: func() { mailbox.Notify(changed) }, Log: hclog.NewNullLogger()}
+	go uploader.Serve(t.Context())
+	for timeout := time.After(time.Minute); spool.Pending(state); {
+		select {
+		case <-changed:
+		case <-timeout:
+			t.Fatal("the log is still in the spool")
+		}
+	}
+}
+
+func TestGangLog_OutlastsAKilledKeeper(t *testing.T) {
+	state := t.TempDir()
+	laneDir := lane.DirOf(state, "lane")
+	alloc := allocdir.Dir(filepath.Join(t.TempDir(), "alloc"))
+	url := "file://" + t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		g := newGangLog(hclog.NewNullLogger(), alloc, laneDir)
+		g.observe(t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "a", Attempt: 1, LogPrefix: ranklog.Prefix("a", 0, 1), BlobUrl: url}})
+		g.note("uploaded")
+		time.Sleep(time.Second)
+		g.note("deferred")
+		// From here on, the keeper has no files, as if it had died.
+		mustSucceed(t, spool.KeepAbandonedLogs(alloc, laneDir))
+	})
+	uploadSpool(t, state)
+
+	store, err := blob.Open(t.Context(), url)
+	mustSucceed(t, err)
+	page, err := ranklog.Reader{Store: store}.Read(t.Context(), &gang.Record{ID: "a", Attempt: 1, State: gang.Running}, gang.LogQuery{})
+	mustSucceed(t, err)
+	if len(page.Lines) != 2 || page.Lines[1].Text != "gangd: deferred" {
+		t.Errorf("got %v", page.Lines)
 	}
 }

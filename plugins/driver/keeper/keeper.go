@@ -241,6 +241,10 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 		select {
 		case e = <-k.events:
 		case order := <-k.orders:
+			if follow := order.GetFollowLog(); follow != nil {
+				k.output.gangLog.follow(follow, k.queue.Put)
+				continue
+			}
 			k.markUnflushed(order.GetRun())
 			e = machine.Ordered{Order: order}
 			if cancel := order.GetCancel(); cancel != nil {
@@ -361,6 +365,7 @@ func (k *keeper) publish() {
 	k.gate.openUntil(k.machine.WritableUntil())
 	hello := k.machine.Hello()
 	hello.Protocol = link.Protocol
+	hello.DefersLogs = true
 	hello.Resets = k.cfg.Resettable()
 	hello.Lane, hello.Allocation = k.cfg.Lane, k.cfg.AllocID
 	hello.NomadNode, hello.NomadJob, hello.NomadNamespace = k.cfg.NodeID, k.cfg.JobID, k.cfg.Namespace

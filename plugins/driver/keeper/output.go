@@ -16,7 +16,6 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/logfile"
-	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/mask"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
@@ -59,17 +58,17 @@ func newStream(path, fifo string, log hclog.Logger) *stream {
 	return &stream{forward: newForwarder(fifo), log: log, file: logfile.Writer{Path: path, MaxBytes: maxKeptBytes, Backups: 1}}
 }
 
-// write adds a line. A full disk costs the lines, not the lane.
-func (s *stream) write(line []byte) {
+// write adds whole lines, which the caller must not modify afterwards. A full disk costs the lines, not the lane.
+func (s *stream) write(lines []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, err := s.file.Write(line)
+	_, err := s.file.Write(lines)
 	if err != nil && !s.failed {
 		s.log.Warn("failed to capture a rank's output", "error", err)
 	}
 	s.failed = err != nil
 	if s.forward.path != "" {
-		s.forward.put(line)
+		s.forward.put(lines)
 	}
 }
 
@@ -134,12 +133,10 @@ func (o *output) copyLines(s *stream, local int, r *rankOutput) {
 	var selector errorLine
 	for {
 		period := r.pipe.reading
-		text, err := reader.ReadSlice('\n')
+		text, err := readLines(reader)
 		if len(text) > 0 {
-			text = bytes.TrimRight(text, "\r\n")
-			s.write(fmt.Appendf(nil, "rank %d | %s\n", o.first.Load()+int64(local), text))
-			if text = bytes.TrimSpace(text); len(text) > 0 {
-				last := selector.next(time.Now(), periodLine{period, machine.Clip(string(text), maxLastLineBytes)})
+			s.write(withPrefix(fmt.Sprintf("rank %d | ", o.first.Load()+int64(local)), text))
+			if last, found := selector.scan(time.Now(), period, text); found {
 				r.last.Store(&last)
 			}
 		}
@@ -147,6 +144,29 @@ func (o *output) copyLines(s *stream, local int, r *rankOutput) {
 			return // io.EOF, or closed
 		}
 	}
+}
+
+// readLines is like ReadSlice, but returns all buffered lines at once, so that a burst takes few system calls.
+func readLines(reader *bufio.Reader) ([]byte, error) {
+	buffered, _ := reader.Peek(reader.Buffered()) // cannot fail
+	end := bytes.LastIndexByte(buffered, '\n') + 1
+	if end == 0 {
+		return reader.ReadSlice('\n')
+	}
+	_, err := reader.Discard(end)
+	return buffered[:end], err
+}
+
+// withPrefix returns a copy of text in which each line has a prefix, and ends with a plain newline.
+func withPrefix(prefix string, text []byte) []byte {
+	lines := bytes.Count(text, []byte("\n")) + 1
+	out := make([]byte, 0, len(text)+lines*len(prefix)+1)
+	for line := range bytes.Lines(text) {
+		out = append(out, prefix...)
+		out = append(out, bytes.TrimRight(line, "\r\n")...)
+		out = append(out, '\n')
+	}
+	return out
 }
 
 // drainOutputs waits for the last lines of a rank that has exited. It reports false if another

@@ -1,7 +1,6 @@
 package spool
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -11,51 +10,98 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// logName is the file that describes a spooled log.
-const logName = "log.json"
+const (
+	// logName is the file that describes a spooled log.
+	logName = "log.json"
+	// logDirPrefix begins the name of a log's directory while that is in the allocation.
+	logDirPrefix = "log-"
+)
 
 // Log is the part of a member's log that its keeper has not uploaded.
 type Log struct {
-	BlobURL  string            `json:"blob_url"`
-	Segments map[string][]byte `json:"segments"` // by key
-	// Files names the other segments by key. They are in Dir until the log is kept, and then beside its description.
+	BlobURL string `json:"blob_url"`
+	// Prefix, followed by the name of a file in Dir, is the key of that segment.
+	Prefix string `json:"prefix,omitempty"`
+	// Segments holds those that have no file, by key.
+	Segments map[string][]byte `json:"segments"`
+	// Files names the segments in Dir by key. Only keepers that set no Prefix write it.
 	Files map[string]string `json:"files,omitempty"`
 	Dir   string            `json:"-"`
 }
 
-// NewLogDir returns an unused path for Log.Dir, or "" if the lane has no allocation directory.
-func NewLogDir(alloc allocdir.Dir) string {
+// Register creates l.Dir and describes the log there, so that KeepAbandonedLogs works after its keeper was killed.
+func (l *Log) Register(alloc allocdir.Dir) error {
 	if alloc == "" {
-		return ""
+		return errors.New("the lane has no allocation directory")
 	}
-	return filepath.Join(filepath.Dir(alloc.CurrentRun()), "log-"+rand.Text())
+	if l.Dir == "" {
+		l.Dir = filepath.Join(filepath.Dir(alloc.CurrentRun()), logDirPrefix+rand.Text())
+	}
+	if err := os.MkdirAll(l.Dir, 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(l.Dir, logName), gang.Encode(l), 0o600)
 }
 
 // KeepLog leaves a log to the driver plugin, so that a slow or hung store does not delay its lane.
 func KeepLog(alloc allocdir.Dir, laneDir lane.Dir, l Log) error {
-	if alloc == "" {
-		return errors.New("the lane has no allocation directory")
+	if len(l.Segments) > 0 { // otherwise its description is complete, and a full disk must not spoil that
+		if err := l.Register(alloc); err != nil {
+			return err
+		}
 	}
+	return moveLog(alloc, laneDir, l.Dir)
+}
+
+// KeepAbandonedLogs moves the logs of a keeper that has died to the spool.
+func KeepAbandonedLogs(alloc allocdir.Dir, laneDir lane.Dir) error {
+	if alloc == "" {
+		return nil
+	}
+	parent := filepath.Dir(alloc.CurrentRun())
+	entries, err := os.ReadDir(parent)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, entry := range entries {
+		if entry.IsDir() && strings.HasPrefix(entry.Name(), logDirPrefix) {
+			err = errors.Join(err, moveLog(alloc, laneDir, filepath.Join(parent, entry.Name())))
+		}
+	}
+	return err
+}
+
+func moveLog(alloc allocdir.Dir, laneDir lane.Dir, dir string) error {
 	spool, err := open(alloc, laneDir)
 	if err != nil {
 		return err
 	}
-	dir := cmp.Or(l.Dir, NewLogDir(alloc))
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	if err := os.WriteFile(filepath.Join(dir, logName), gang.Encode(l), 0o600); err != nil {
-		return err
-	}
 	return alloc.MoveOut(dir, entryPath(spool, laneDir))
+}
+
+// files returns the names of the segments in dir, by key.
+func (l Log) files(dir string) (map[string]string, error) {
+	if l.Prefix == "" {
+		return l.Files, nil
+	}
+	entries, err := os.ReadDir(dir)
+	files := make(map[string]string)
+	for _, entry := range entries {
+		if ranklog.IsSegment(entry.Name()) {
+			files[l.Prefix+entry.Name()] = entry.Name()
+		}
+	}
+	return files, err
 }
 
 func uploadLog(ctx context.Context, dir string, content []byte, timeout time.Duration) error {
@@ -70,10 +116,14 @@ func uploadLog(ctx context.Context, dir string, content []byte, timeout time.Dur
 		return err
 	}
 	defer store.Close()
-	keys := slices.AppendSeq(slices.Collect(maps.Keys(l.Segments)), maps.Keys(l.Files))
+	files, err := l.files(dir)
+	if err != nil {
+		return err
+	}
+	keys := slices.AppendSeq(slices.Collect(maps.Keys(l.Segments)), maps.Keys(files))
 	slices.Sort(keys) // readers take a segment for final once a later one exists
 	for _, key := range keys {
-		if name, onDisk := l.Files[key]; onDisk {
+		if name, onDisk := files[key]; onDisk {
 			err = uploadSegment(ctx, store, key, filepath.Join(dir, name))
 		} else {
 			err = store.Replace(ctx, key, l.Segments[key], "text/plain")
@@ -94,8 +144,14 @@ func uploadSegment(ctx context.Context, store *blob.Store, key, file string) err
 	if err != nil {
 		return err
 	}
-	if err := store.Replace(ctx, key, content, "text/plain"); err != nil {
+	stored, err := store.Stat(ctx, key)
+	if err != nil && !errors.Is(err, blob.ErrNotFound) {
 		return err
+	}
+	if int64(len(content)) > stored.Bytes { // a crash of the host may have truncated a file that was uploaded already
+		if err := store.Replace(ctx, key, content, "text/plain"); err != nil {
+			return err
+		}
 	}
 	return os.Remove(file)
 }

@@ -26,7 +26,7 @@ func (t *task) purge(log hclog.Logger) {
 			recallErr = checkpoints.Purge(config)
 		}
 		_, err := spool.KeepUnfinished(t.allocDir, t.dir, true) // a keeper that was killed has not done so, and its gang restarts
-		return errors.Join(recallErr, err)
+		return errors.Join(recallErr, err, spool.KeepAbandonedLogs(t.allocDir, t.dir))
 	}
 	if err := withMounts(t.allocDir, "", nil, keep); err != nil {
 		log.Warn("failed to keep a closed lane's files", "dir", t.allocDir, "error", err)

@@ -2287,6 +2287,7 @@ type KeeperReport struct {
 	//	*KeeperReport_RanksDone
 	//	*KeeperReport_DiskPressure
 	//	*KeeperReport_Paused
+	//	*KeeperReport_LogStored
 	Report        isKeeperReport_Report `protobuf_oneof:"report"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2581,6 +2582,15 @@ func (x *KeeperReport) GetPaused() *Paused {
 	return nil
 }
 
+func (x *KeeperReport) GetLogStored() *LogStored {
+	if x != nil {
+		if x, ok := x.Report.(*KeeperReport_LogStored); ok {
+			return x.LogStored
+		}
+	}
+	return nil
+}
+
 type isKeeperReport_Report interface {
 	isKeeperReport_Report()
 }
@@ -2699,6 +2709,10 @@ type KeeperReport_Paused struct {
 	Paused *Paused `protobuf:"bytes,340,opt,name=paused,proto3,oneof"`
 }
 
+type KeeperReport_LogStored struct {
+	LogStored *LogStored `protobuf:"bytes,61,opt,name=log_stored,json=logStored,proto3,oneof"`
+}
+
 func (*KeeperReport_Admit) isKeeperReport_Report() {}
 
 func (*KeeperReport_Beat) isKeeperReport_Report() {}
@@ -2755,6 +2769,45 @@ func (*KeeperReport_DiskPressure) isKeeperReport_Report() {}
 
 func (*KeeperReport_Paused) isKeeperReport_Report() {}
 
+func (*KeeperReport_LogStored) isKeeperReport_Report() {}
+
+// LogStored answers FollowLog, once the keeper has tried to upload what its ranks had printed by then.
+type LogStored struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogStored) Reset() {
+	*x = LogStored{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogStored) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogStored) ProtoMessage() {}
+
+func (x *LogStored) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogStored.ProtoReflect.Descriptor instead.
+func (*LogStored) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+}
+
 // Paused says that the keeper has frozen its ranks, which write shared storage, after lost_after without
 // a leader. It is repeated on every stream until Admitted.resume.
 type Paused struct {
@@ -2768,7 +2821,7 @@ type Paused struct {
 
 func (x *Paused) Reset() {
 	*x = Paused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2780,7 +2833,7 @@ func (x *Paused) String() string {
 func (*Paused) ProtoMessage() {}
 
 func (x *Paused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2793,7 +2846,7 @@ func (x *Paused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Paused.ProtoReflect.Descriptor instead.
 func (*Paused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Paused) GetGang() string {
@@ -2841,6 +2894,8 @@ type Admit struct {
 	Capabilities []string `protobuf:"bytes,14,rep,name=capabilities,proto3" json:"capabilities,omitempty"`
 	// Whether the keeper resets its lane after a gang with overrides, and can then be admitted for another.
 	Resets bool `protobuf:"varint,15,opt,name=resets,proto3" json:"resets,omitempty"`
+	// Whether the keeper uploads logs seldom unless it gets FollowLog.
+	DefersLogs bool `protobuf:"varint,60,opt,name=defers_logs,json=defersLogs,proto3" json:"defers_logs,omitempty"`
 	// Whether the lane has a writable volume.
 	WritesVolume bool `protobuf:"varint,80,opt,name=writes_volume,json=writesVolume,proto3" json:"writes_volume,omitempty"`
 	// The ports that Nomad has reserved for the lane's gang, by label.
@@ -2861,7 +2916,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2873,7 +2928,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2886,7 +2941,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Admit) GetProtocol() uint32 {
@@ -2994,6 +3049,13 @@ func (x *Admit) GetResets() bool {
 	return false
 }
 
+func (x *Admit) GetDefersLogs() bool {
+	if x != nil {
+		return x.DefersLogs
+	}
+	return false
+}
+
 func (x *Admit) GetWritesVolume() bool {
 	if x != nil {
 		return x.WritesVolume
@@ -3051,7 +3113,7 @@ type KeeperBeat struct {
 
 func (x *KeeperBeat) Reset() {
 	*x = KeeperBeat{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3063,7 +3125,7 @@ func (x *KeeperBeat) String() string {
 func (*KeeperBeat) ProtoMessage() {}
 
 func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3076,7 +3138,7 @@ func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperBeat.ProtoReflect.Descriptor instead.
 func (*KeeperBeat) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
 }
 
 // LaneReady: all ranks of the lane said that they are ready.
@@ -3095,7 +3157,7 @@ type LaneReady struct {
 
 func (x *LaneReady) Reset() {
 	*x = LaneReady{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3107,7 +3169,7 @@ func (x *LaneReady) String() string {
 func (*LaneReady) ProtoMessage() {}
 
 func (x *LaneReady) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3120,7 +3182,7 @@ func (x *LaneReady) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneReady.ProtoReflect.Descriptor instead.
 func (*LaneReady) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LaneReady) GetModelDigest() string {
@@ -3173,7 +3235,7 @@ type Parking struct {
 
 func (x *Parking) Reset() {
 	*x = Parking{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3185,7 +3247,7 @@ func (x *Parking) String() string {
 func (*Parking) ProtoMessage() {}
 
 func (x *Parking) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3198,7 +3260,7 @@ func (x *Parking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parking.ProtoReflect.Descriptor instead.
 func (*Parking) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Parking) GetBudgetBytes() uint64 {
@@ -3254,7 +3316,7 @@ type ParkedModel struct {
 
 func (x *ParkedModel) Reset() {
 	*x = ParkedModel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3266,7 +3328,7 @@ func (x *ParkedModel) String() string {
 func (*ParkedModel) ProtoMessage() {}
 
 func (x *ParkedModel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3279,7 +3341,7 @@ func (x *ParkedModel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParkedModel.ProtoReflect.Descriptor instead.
 func (*ParkedModel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ParkedModel) GetModel() string {
@@ -3319,7 +3381,7 @@ type SwitchFailed struct {
 
 func (x *SwitchFailed) Reset() {
 	*x = SwitchFailed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3331,7 +3393,7 @@ func (x *SwitchFailed) String() string {
 func (*SwitchFailed) ProtoMessage() {}
 
 func (x *SwitchFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3344,7 +3406,7 @@ func (x *SwitchFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchFailed.ProtoReflect.Descriptor instead.
 func (*SwitchFailed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SwitchFailed) GetGang() string {
@@ -3402,7 +3464,7 @@ type RunAccepted struct {
 
 func (x *RunAccepted) Reset() {
 	*x = RunAccepted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3414,7 +3476,7 @@ func (x *RunAccepted) String() string {
 func (*RunAccepted) ProtoMessage() {}
 
 func (x *RunAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3427,7 +3489,7 @@ func (x *RunAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunAccepted.ProtoReflect.Descriptor instead.
 func (*RunAccepted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RunAccepted) GetGang() string {
@@ -3484,7 +3546,7 @@ type Stage struct {
 
 func (x *Stage) Reset() {
 	*x = Stage{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3496,7 +3558,7 @@ func (x *Stage) String() string {
 func (*Stage) ProtoMessage() {}
 
 func (x *Stage) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3509,7 +3571,7 @@ func (x *Stage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stage.ProtoReflect.Descriptor instead.
 func (*Stage) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Stage) GetGang() string {
@@ -3564,7 +3626,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3576,7 +3638,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3589,7 +3651,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Step) GetGang() string {
@@ -3677,7 +3739,7 @@ type RankStep struct {
 
 func (x *RankStep) Reset() {
 	*x = RankStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3689,7 +3751,7 @@ func (x *RankStep) String() string {
 func (*RankStep) ProtoMessage() {}
 
 func (x *RankStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3702,7 +3764,7 @@ func (x *RankStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankStep.ProtoReflect.Descriptor instead.
 func (*RankStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RankStep) GetRank() uint32 {
@@ -3759,7 +3821,7 @@ type PastStep struct {
 
 func (x *PastStep) Reset() {
 	*x = PastStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3771,7 +3833,7 @@ func (x *PastStep) String() string {
 func (*PastStep) ProtoMessage() {}
 
 func (x *PastStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3784,7 +3846,7 @@ func (x *PastStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastStep.ProtoReflect.Descriptor instead.
 func (*PastStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PastStep) GetI() uint32 {
@@ -3835,7 +3897,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3847,7 +3909,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3860,7 +3922,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Result) GetGang() string {
@@ -3928,7 +3990,7 @@ type Artifact struct {
 
 func (x *Artifact) Reset() {
 	*x = Artifact{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3940,7 +4002,7 @@ func (x *Artifact) String() string {
 func (*Artifact) ProtoMessage() {}
 
 func (x *Artifact) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3953,7 +4015,7 @@ func (x *Artifact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifact.ProtoReflect.Descriptor instead.
 func (*Artifact) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Artifact) GetKey() string {
@@ -4014,7 +4076,7 @@ type ShardsSaved struct {
 
 func (x *ShardsSaved) Reset() {
 	*x = ShardsSaved{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4026,7 +4088,7 @@ func (x *ShardsSaved) String() string {
 func (*ShardsSaved) ProtoMessage() {}
 
 func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4039,7 +4101,7 @@ func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsSaved.ProtoReflect.Descriptor instead.
 func (*ShardsSaved) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ShardsSaved) GetGang() string {
@@ -4092,7 +4154,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4104,7 +4166,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4117,7 +4179,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Shard) GetRank() uint32 {
@@ -4194,7 +4256,7 @@ type SaveStatus struct {
 
 func (x *SaveStatus) Reset() {
 	*x = SaveStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4206,7 +4268,7 @@ func (x *SaveStatus) String() string {
 func (*SaveStatus) ProtoMessage() {}
 
 func (x *SaveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4219,7 +4281,7 @@ func (x *SaveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveStatus.ProtoReflect.Descriptor instead.
 func (*SaveStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SaveStatus) GetGang() string {
@@ -4351,7 +4413,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4363,7 +4425,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4376,7 +4438,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Activity) GetGang() string {
@@ -4429,7 +4491,7 @@ type Interrupted struct {
 
 func (x *Interrupted) Reset() {
 	*x = Interrupted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4441,7 +4503,7 @@ func (x *Interrupted) String() string {
 func (*Interrupted) ProtoMessage() {}
 
 func (x *Interrupted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4454,7 +4516,7 @@ func (x *Interrupted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interrupted.ProtoReflect.Descriptor instead.
 func (*Interrupted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Interrupted) GetGang() string {
@@ -4498,7 +4560,7 @@ type SaveMissed struct {
 
 func (x *SaveMissed) Reset() {
 	*x = SaveMissed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4510,7 +4572,7 @@ func (x *SaveMissed) String() string {
 func (*SaveMissed) ProtoMessage() {}
 
 func (x *SaveMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4523,7 +4585,7 @@ func (x *SaveMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveMissed.ProtoReflect.Descriptor instead.
 func (*SaveMissed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SaveMissed) GetGang() string {
@@ -4561,7 +4623,7 @@ type CheckpointCommitted struct {
 
 func (x *CheckpointCommitted) Reset() {
 	*x = CheckpointCommitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4573,7 +4635,7 @@ func (x *CheckpointCommitted) String() string {
 func (*CheckpointCommitted) ProtoMessage() {}
 
 func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4586,7 +4648,7 @@ func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCommitted.ProtoReflect.Descriptor instead.
 func (*CheckpointCommitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CheckpointCommitted) GetGang() string {
@@ -4636,7 +4698,7 @@ type Prefetched struct {
 
 func (x *Prefetched) Reset() {
 	*x = Prefetched{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4648,7 +4710,7 @@ func (x *Prefetched) String() string {
 func (*Prefetched) ProtoMessage() {}
 
 func (x *Prefetched) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4661,7 +4723,7 @@ func (x *Prefetched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prefetched.ProtoReflect.Descriptor instead.
 func (*Prefetched) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Prefetched) GetGang() string {
@@ -4718,7 +4780,7 @@ type CheckpointProgress struct {
 
 func (x *CheckpointProgress) Reset() {
 	*x = CheckpointProgress{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4730,7 +4792,7 @@ func (x *CheckpointProgress) String() string {
 func (*CheckpointProgress) ProtoMessage() {}
 
 func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4743,7 +4805,7 @@ func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
 func (*CheckpointProgress) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CheckpointProgress) GetGang() string {
@@ -4777,7 +4839,7 @@ type StoreWait struct {
 
 func (x *StoreWait) Reset() {
 	*x = StoreWait{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4789,7 +4851,7 @@ func (x *StoreWait) String() string {
 func (*StoreWait) ProtoMessage() {}
 
 func (x *StoreWait) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4802,7 +4864,7 @@ func (x *StoreWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreWait.ProtoReflect.Descriptor instead.
 func (*StoreWait) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StoreWait) GetGang() string {
@@ -4853,7 +4915,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4865,7 +4927,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4878,7 +4940,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -4917,7 +4979,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4929,7 +4991,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4942,7 +5004,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -5030,7 +5092,7 @@ type RunnerWarning struct {
 
 func (x *RunnerWarning) Reset() {
 	*x = RunnerWarning{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5042,7 +5104,7 @@ func (x *RunnerWarning) String() string {
 func (*RunnerWarning) ProtoMessage() {}
 
 func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5055,7 +5117,7 @@ func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerWarning.ProtoReflect.Descriptor instead.
 func (*RunnerWarning) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RunnerWarning) GetGang() string {
@@ -5112,7 +5174,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5124,7 +5186,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5137,7 +5199,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RankExit) GetGang() string {
@@ -5216,7 +5278,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5228,7 +5290,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5241,7 +5303,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Ended) GetGang() string {
@@ -5308,7 +5370,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5320,7 +5382,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5333,7 +5395,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -5377,7 +5439,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5389,7 +5451,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5402,7 +5464,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -5446,6 +5508,7 @@ type KeeperOrder struct {
 	//	*KeeperOrder_Switch
 	//	*KeeperOrder_Preload
 	//	*KeeperOrder_Complete
+	//	*KeeperOrder_FollowLog
 	Order isKeeperOrder_Order `protobuf_oneof:"order"`
 	// With Leader: a random number that names this stream in a RenewalRequest.
 	StreamId      uint64 `protobuf:"fixed64,12,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
@@ -5455,7 +5518,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5467,7 +5530,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5480,7 +5543,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -5632,6 +5695,15 @@ func (x *KeeperOrder) GetComplete() *RunRef {
 	return nil
 }
 
+func (x *KeeperOrder) GetFollowLog() *FollowLog {
+	if x != nil {
+		if x, ok := x.Order.(*KeeperOrder_FollowLog); ok {
+			return x.FollowLog
+		}
+	}
+	return nil
+}
+
 func (x *KeeperOrder) GetStreamId() uint64 {
 	if x != nil {
 		return x.StreamId
@@ -5707,6 +5779,11 @@ type KeeperOrder_Complete struct {
 	Complete *RunRef `protobuf:"bytes,270,opt,name=complete,proto3,oneof"`
 }
 
+type KeeperOrder_FollowLog struct {
+	// Only for keepers with Admit.defers_logs. It needs no fence, and is answered by LogStored.
+	FollowLog *FollowLog `protobuf:"bytes,60,opt,name=follow_log,json=followLog,proto3,oneof"`
+}
+
 func (*KeeperOrder_Leader) isKeeperOrder_Order() {}
 
 func (*KeeperOrder_Admitted) isKeeperOrder_Order() {}
@@ -5737,6 +5814,53 @@ func (*KeeperOrder_Preload) isKeeperOrder_Order() {}
 
 func (*KeeperOrder_Complete) isKeeperOrder_Order() {}
 
+func (*KeeperOrder_FollowLog) isKeeperOrder_Order() {}
+
+// FollowLog has a keeper upload its ranks' output at once, and then every second. It applies to the lane's later runs too.
+type FollowLog struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ForMillis     uint32                 `protobuf:"varint,1,opt,name=for_millis,json=forMillis,proto3" json:"for_millis,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowLog) Reset() {
+	*x = FollowLog{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowLog) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowLog) ProtoMessage() {}
+
+func (x *FollowLog) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowLog.ProtoReflect.Descriptor instead.
+func (*FollowLog) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *FollowLog) GetForMillis() uint32 {
+	if x != nil {
+		return x.ForMillis
+	}
+	return 0
+}
+
 type RunRef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Gang          string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
@@ -5747,7 +5871,7 @@ type RunRef struct {
 
 func (x *RunRef) Reset() {
 	*x = RunRef{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5759,7 +5883,7 @@ func (x *RunRef) String() string {
 func (*RunRef) ProtoMessage() {}
 
 func (x *RunRef) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5772,7 +5896,7 @@ func (x *RunRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRef.ProtoReflect.Descriptor instead.
 func (*RunRef) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RunRef) GetGang() string {
@@ -5805,7 +5929,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5817,7 +5941,7 @@ func (x *Switch) String() string {
 func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5830,7 +5954,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Switch) GetRun() *Run {
@@ -5861,7 +5985,7 @@ type Preload struct {
 
 func (x *Preload) Reset() {
 	*x = Preload{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5873,7 +5997,7 @@ func (x *Preload) String() string {
 func (*Preload) ProtoMessage() {}
 
 func (x *Preload) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5886,7 +6010,7 @@ func (x *Preload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preload.ProtoReflect.Descriptor instead.
 func (*Preload) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Preload) GetEvict() []string {
@@ -5931,7 +6055,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5943,7 +6067,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5956,7 +6080,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -6012,7 +6136,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6024,7 +6148,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6037,7 +6161,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Refused) GetReason() string {
@@ -6062,7 +6186,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6074,7 +6198,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6087,7 +6211,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -6194,7 +6318,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6206,7 +6330,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6219,7 +6343,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Run) GetGang() string {
@@ -6491,7 +6615,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6503,7 +6627,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6516,7 +6640,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Pin) GetKind() string {
@@ -6569,7 +6693,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6581,7 +6705,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6594,7 +6718,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Save) GetGang() string {
@@ -6707,7 +6831,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6719,7 +6843,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6732,7 +6856,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Commit) GetGang() string {
@@ -6792,7 +6916,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6804,7 +6928,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6817,7 +6941,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Cancel) GetGang() string {
@@ -6864,7 +6988,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6876,7 +7000,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6889,7 +7013,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Yield) GetGang() string {
@@ -6935,7 +7059,7 @@ type OpenExec struct {
 
 func (x *OpenExec) Reset() {
 	*x = OpenExec{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6947,7 +7071,7 @@ func (x *OpenExec) String() string {
 func (*OpenExec) ProtoMessage() {}
 
 func (x *OpenExec) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6960,7 +7084,7 @@ func (x *OpenExec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExec.ProtoReflect.Descriptor instead.
 func (*OpenExec) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{71}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *OpenExec) GetSession() string {
@@ -7011,7 +7135,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7023,7 +7147,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7036,7 +7160,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{72}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ExecOutput) GetSession() string {
@@ -7106,7 +7230,7 @@ type ExecInput struct {
 
 func (x *ExecInput) Reset() {
 	*x = ExecInput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7118,7 +7242,7 @@ func (x *ExecInput) String() string {
 func (*ExecInput) ProtoMessage() {}
 
 func (x *ExecInput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7131,7 +7255,7 @@ func (x *ExecInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecInput.ProtoReflect.Descriptor instead.
 func (*ExecInput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{73}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ExecInput) GetCommand() [][]byte {
@@ -7193,7 +7317,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7205,7 +7329,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7218,7 +7342,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{74}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Close) GetReason() string {
@@ -7238,7 +7362,7 @@ type HandleReport struct {
 
 func (x *HandleReport) Reset() {
 	*x = HandleReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7250,7 +7374,7 @@ func (x *HandleReport) String() string {
 func (*HandleReport) ProtoMessage() {}
 
 func (x *HandleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7263,7 +7387,7 @@ func (x *HandleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleReport.ProtoReflect.Descriptor instead.
 func (*HandleReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{75}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *HandleReport) GetQuery() *HandleQuery {
@@ -7293,7 +7417,7 @@ type HandleQuery struct {
 
 func (x *HandleQuery) Reset() {
 	*x = HandleQuery{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7305,7 +7429,7 @@ func (x *HandleQuery) String() string {
 func (*HandleQuery) ProtoMessage() {}
 
 func (x *HandleQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7318,7 +7442,7 @@ func (x *HandleQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleQuery.ProtoReflect.Descriptor instead.
 func (*HandleQuery) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{76}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *HandleQuery) GetId() uint64 {
@@ -7376,7 +7500,7 @@ type HandleOrder struct {
 
 func (x *HandleOrder) Reset() {
 	*x = HandleOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[77]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7388,7 +7512,7 @@ func (x *HandleOrder) String() string {
 func (*HandleOrder) ProtoMessage() {}
 
 func (x *HandleOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[77]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7401,7 +7525,7 @@ func (x *HandleOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleOrder.ProtoReflect.Descriptor instead.
 func (*HandleOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{77}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *HandleOrder) GetOrder() isHandleOrder_Order {
@@ -7471,7 +7595,7 @@ type HandleStatus struct {
 
 func (x *HandleStatus) Reset() {
 	*x = HandleStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[78]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7483,7 +7607,7 @@ func (x *HandleStatus) String() string {
 func (*HandleStatus) ProtoMessage() {}
 
 func (x *HandleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[78]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7496,7 +7620,7 @@ func (x *HandleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleStatus.ProtoReflect.Descriptor instead.
 func (*HandleStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{78}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *HandleStatus) GetId() uint64 {
@@ -7770,7 +7894,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\funresponsive\x18\x84\x01 \x01(\bR\funresponsive\"G\n" +
 	"\vDeviceOrder\x12/\n" +
 	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leaderB\a\n" +
-	"\x05order\"\xbb\f\n" +
+	"\x05order\"\xf6\f\n" +
 	"\fKeeperReport\x12,\n" +
 	"\x05admit\x18\x01 \x01(\v2\x14.gangd.link.v1.AdmitH\x00R\x05admit\x12/\n" +
 	"\x04beat\x18\x02 \x01(\v2\x19.gangd.link.v1.KeeperBeatH\x00R\x04beat\x120\n" +
@@ -7805,12 +7929,15 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"ranks_done\x18\x8e\x02 \x01(\v2\x15.gangd.link.v1.RunRefH\x00R\tranksDone\x12C\n" +
 	"\rdisk_pressure\x18\xca\x02 \x01(\v2\x1b.gangd.link.v1.DiskPressureH\x00R\fdiskPressure\x120\n" +
-	"\x06paused\x18\xd4\x02 \x01(\v2\x15.gangd.link.v1.PausedH\x00R\x06pausedB\b\n" +
-	"\x06report\"b\n" +
+	"\x06paused\x18\xd4\x02 \x01(\v2\x15.gangd.link.v1.PausedH\x00R\x06paused\x129\n" +
+	"\n" +
+	"log_stored\x18= \x01(\v2\x18.gangd.link.v1.LogStoredH\x00R\tlogStoredB\b\n" +
+	"\x06report\"\v\n" +
+	"\tLogStored\"b\n" +
 	"\x06Paused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12*\n" +
-	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\xb5\x06\n" +
+	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\xd6\x06\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x1e\n" +
@@ -7831,7 +7958,9 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x12*\n" +
 	"\x05fence\x18\r \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12\"\n" +
 	"\fcapabilities\x18\x0e \x03(\tR\fcapabilities\x12\x16\n" +
-	"\x06resets\x18\x0f \x01(\bR\x06resets\x12#\n" +
+	"\x06resets\x18\x0f \x01(\bR\x06resets\x12\x1f\n" +
+	"\vdefers_logs\x18< \x01(\bR\n" +
+	"defersLogs\x12#\n" +
 	"\rwrites_volume\x18P \x01(\bR\fwritesVolume\x126\n" +
 	"\x05ports\x18\xbe\x01 \x03(\v2\x1f.gangd.link.v1.Admit.PortsEntryR\x05ports\x12(\n" +
 	"\x0fnomad_namespace\x18\xc8\x01 \x01(\tR\x0enomadNamespace\x12\x1f\n" +
@@ -8049,7 +8178,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\fOrderRefused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xcb\x06\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x86\a\n" +
 	"\vKeeperOrder\x12*\n" +
 	"\x05fence\x18\x01 \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12/\n" +
 	"\x06leader\x18\x02 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leader\x125\n" +
@@ -8067,9 +8196,14 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\topen_exec\x18\xdc\x01 \x01(\v2\x17.gangd.link.v1.OpenExecH\x00R\bopenExec\x120\n" +
 	"\x06switch\x18\xe6\x01 \x01(\v2\x15.gangd.link.v1.SwitchH\x00R\x06switch\x123\n" +
 	"\apreload\x18\xe7\x01 \x01(\v2\x16.gangd.link.v1.PreloadH\x00R\apreload\x124\n" +
-	"\bcomplete\x18\x8e\x02 \x01(\v2\x15.gangd.link.v1.RunRefH\x00R\bcomplete\x12\x1b\n" +
+	"\bcomplete\x18\x8e\x02 \x01(\v2\x15.gangd.link.v1.RunRefH\x00R\bcomplete\x129\n" +
+	"\n" +
+	"follow_log\x18< \x01(\v2\x18.gangd.link.v1.FollowLogH\x00R\tfollowLog\x12\x1b\n" +
 	"\tstream_id\x18\f \x01(\x06R\bstreamIdB\a\n" +
-	"\x05order\"6\n" +
+	"\x05order\"*\n" +
+	"\tFollowLog\x12\x1d\n" +
+	"\n" +
+	"for_millis\x18\x01 \x01(\rR\tforMillis\"6\n" +
 	"\x06RunRef\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\"H\n" +
@@ -8280,7 +8414,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -8311,60 +8445,62 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*Gpu)(nil),                 // 26: gangd.link.v1.Gpu
 	(*DeviceOrder)(nil),         // 27: gangd.link.v1.DeviceOrder
 	(*KeeperReport)(nil),        // 28: gangd.link.v1.KeeperReport
-	(*Paused)(nil),              // 29: gangd.link.v1.Paused
-	(*Admit)(nil),               // 30: gangd.link.v1.Admit
-	(*KeeperBeat)(nil),          // 31: gangd.link.v1.KeeperBeat
-	(*LaneReady)(nil),           // 32: gangd.link.v1.LaneReady
-	(*Parking)(nil),             // 33: gangd.link.v1.Parking
-	(*ParkedModel)(nil),         // 34: gangd.link.v1.ParkedModel
-	(*SwitchFailed)(nil),        // 35: gangd.link.v1.SwitchFailed
-	(*RunAccepted)(nil),         // 36: gangd.link.v1.RunAccepted
-	(*Stage)(nil),               // 37: gangd.link.v1.Stage
-	(*Step)(nil),                // 38: gangd.link.v1.Step
-	(*RankStep)(nil),            // 39: gangd.link.v1.RankStep
-	(*PastStep)(nil),            // 40: gangd.link.v1.PastStep
-	(*Result)(nil),              // 41: gangd.link.v1.Result
-	(*Artifact)(nil),            // 42: gangd.link.v1.Artifact
-	(*ShardsSaved)(nil),         // 43: gangd.link.v1.ShardsSaved
-	(*Shard)(nil),               // 44: gangd.link.v1.Shard
-	(*SaveStatus)(nil),          // 45: gangd.link.v1.SaveStatus
-	(*Activity)(nil),            // 46: gangd.link.v1.Activity
-	(*Interrupted)(nil),         // 47: gangd.link.v1.Interrupted
-	(*SaveMissed)(nil),          // 48: gangd.link.v1.SaveMissed
-	(*CheckpointCommitted)(nil), // 49: gangd.link.v1.CheckpointCommitted
-	(*Prefetched)(nil),          // 50: gangd.link.v1.Prefetched
-	(*CheckpointProgress)(nil),  // 51: gangd.link.v1.CheckpointProgress
-	(*StoreWait)(nil),           // 52: gangd.link.v1.StoreWait
-	(*Clocks)(nil),              // 53: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 54: gangd.link.v1.RunnerError
-	(*RunnerWarning)(nil),       // 55: gangd.link.v1.RunnerWarning
-	(*RankExit)(nil),            // 56: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 57: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 58: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 59: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 60: gangd.link.v1.KeeperOrder
-	(*RunRef)(nil),              // 61: gangd.link.v1.RunRef
-	(*Switch)(nil),              // 62: gangd.link.v1.Switch
-	(*Preload)(nil),             // 63: gangd.link.v1.Preload
-	(*Admitted)(nil),            // 64: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 65: gangd.link.v1.Refused
-	(*Lease)(nil),               // 66: gangd.link.v1.Lease
-	(*Run)(nil),                 // 67: gangd.link.v1.Run
-	(*Pin)(nil),                 // 68: gangd.link.v1.Pin
-	(*Save)(nil),                // 69: gangd.link.v1.Save
-	(*Commit)(nil),              // 70: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 71: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 72: gangd.link.v1.Yield
-	(*OpenExec)(nil),            // 73: gangd.link.v1.OpenExec
-	(*ExecOutput)(nil),          // 74: gangd.link.v1.ExecOutput
-	(*ExecInput)(nil),           // 75: gangd.link.v1.ExecInput
-	(*Close)(nil),               // 76: gangd.link.v1.Close
-	(*HandleReport)(nil),        // 77: gangd.link.v1.HandleReport
-	(*HandleQuery)(nil),         // 78: gangd.link.v1.HandleQuery
-	(*HandleOrder)(nil),         // 79: gangd.link.v1.HandleOrder
-	(*HandleStatus)(nil),        // 80: gangd.link.v1.HandleStatus
-	nil,                         // 81: gangd.link.v1.Admit.PortsEntry
-	nil,                         // 82: gangd.link.v1.Run.InputsEntry
+	(*LogStored)(nil),           // 29: gangd.link.v1.LogStored
+	(*Paused)(nil),              // 30: gangd.link.v1.Paused
+	(*Admit)(nil),               // 31: gangd.link.v1.Admit
+	(*KeeperBeat)(nil),          // 32: gangd.link.v1.KeeperBeat
+	(*LaneReady)(nil),           // 33: gangd.link.v1.LaneReady
+	(*Parking)(nil),             // 34: gangd.link.v1.Parking
+	(*ParkedModel)(nil),         // 35: gangd.link.v1.ParkedModel
+	(*SwitchFailed)(nil),        // 36: gangd.link.v1.SwitchFailed
+	(*RunAccepted)(nil),         // 37: gangd.link.v1.RunAccepted
+	(*Stage)(nil),               // 38: gangd.link.v1.Stage
+	(*Step)(nil),                // 39: gangd.link.v1.Step
+	(*RankStep)(nil),            // 40: gangd.link.v1.RankStep
+	(*PastStep)(nil),            // 41: gangd.link.v1.PastStep
+	(*Result)(nil),              // 42: gangd.link.v1.Result
+	(*Artifact)(nil),            // 43: gangd.link.v1.Artifact
+	(*ShardsSaved)(nil),         // 44: gangd.link.v1.ShardsSaved
+	(*Shard)(nil),               // 45: gangd.link.v1.Shard
+	(*SaveStatus)(nil),          // 46: gangd.link.v1.SaveStatus
+	(*Activity)(nil),            // 47: gangd.link.v1.Activity
+	(*Interrupted)(nil),         // 48: gangd.link.v1.Interrupted
+	(*SaveMissed)(nil),          // 49: gangd.link.v1.SaveMissed
+	(*CheckpointCommitted)(nil), // 50: gangd.link.v1.CheckpointCommitted
+	(*Prefetched)(nil),          // 51: gangd.link.v1.Prefetched
+	(*CheckpointProgress)(nil),  // 52: gangd.link.v1.CheckpointProgress
+	(*StoreWait)(nil),           // 53: gangd.link.v1.StoreWait
+	(*Clocks)(nil),              // 54: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 55: gangd.link.v1.RunnerError
+	(*RunnerWarning)(nil),       // 56: gangd.link.v1.RunnerWarning
+	(*RankExit)(nil),            // 57: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 58: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 59: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 60: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 61: gangd.link.v1.KeeperOrder
+	(*FollowLog)(nil),           // 62: gangd.link.v1.FollowLog
+	(*RunRef)(nil),              // 63: gangd.link.v1.RunRef
+	(*Switch)(nil),              // 64: gangd.link.v1.Switch
+	(*Preload)(nil),             // 65: gangd.link.v1.Preload
+	(*Admitted)(nil),            // 66: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 67: gangd.link.v1.Refused
+	(*Lease)(nil),               // 68: gangd.link.v1.Lease
+	(*Run)(nil),                 // 69: gangd.link.v1.Run
+	(*Pin)(nil),                 // 70: gangd.link.v1.Pin
+	(*Save)(nil),                // 71: gangd.link.v1.Save
+	(*Commit)(nil),              // 72: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 73: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 74: gangd.link.v1.Yield
+	(*OpenExec)(nil),            // 75: gangd.link.v1.OpenExec
+	(*ExecOutput)(nil),          // 76: gangd.link.v1.ExecOutput
+	(*ExecInput)(nil),           // 77: gangd.link.v1.ExecInput
+	(*Close)(nil),               // 78: gangd.link.v1.Close
+	(*HandleReport)(nil),        // 79: gangd.link.v1.HandleReport
+	(*HandleQuery)(nil),         // 80: gangd.link.v1.HandleQuery
+	(*HandleOrder)(nil),         // 81: gangd.link.v1.HandleOrder
+	(*HandleStatus)(nil),        // 82: gangd.link.v1.HandleStatus
+	nil,                         // 83: gangd.link.v1.Admit.PortsEntry
+	nil,                         // 84: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
@@ -8391,85 +8527,87 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	24, // 21: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
 	26, // 22: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
 	3,  // 23: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
-	30, // 24: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
-	31, // 25: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
-	32, // 26: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
-	36, // 27: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
-	37, // 28: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
-	38, // 29: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
-	41, // 30: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	54, // 31: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	56, // 32: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	57, // 33: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	58, // 34: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	59, // 35: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
-	43, // 36: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
-	48, // 37: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
-	49, // 38: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
-	45, // 39: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
-	47, // 40: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	53, // 41: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	50, // 42: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
-	51, // 43: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
-	52, // 44: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
-	46, // 45: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
-	55, // 46: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
-	33, // 47: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
-	35, // 48: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
-	61, // 49: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
+	31, // 24: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
+	32, // 25: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
+	33, // 26: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
+	37, // 27: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
+	38, // 28: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
+	39, // 29: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
+	42, // 30: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
+	55, // 31: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	57, // 32: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	58, // 33: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	59, // 34: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	60, // 35: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	44, // 36: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
+	49, // 37: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
+	50, // 38: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
+	46, // 39: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
+	48, // 40: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
+	54, // 41: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	51, // 42: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
+	52, // 43: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
+	53, // 44: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
+	47, // 45: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
+	56, // 46: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
+	34, // 47: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
+	36, // 48: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
+	63, // 49: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
 	13, // 50: gangd.link.v1.KeeperReport.disk_pressure:type_name -> gangd.link.v1.DiskPressure
-	29, // 51: gangd.link.v1.KeeperReport.paused:type_name -> gangd.link.v1.Paused
-	0,  // 52: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 53: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	81, // 54: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
-	34, // 55: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
-	40, // 56: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	39, // 57: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	40, // 58: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	42, // 59: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	42, // 60: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	44, // 61: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 62: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 63: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 64: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	64, // 65: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	65, // 66: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	66, // 67: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	67, // 68: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	71, // 69: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	76, // 70: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	69, // 71: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	70, // 72: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	72, // 73: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	67, // 74: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	73, // 75: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
-	62, // 76: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
-	63, // 77: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
-	61, // 78: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
-	67, // 79: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
-	68, // 80: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
-	67, // 81: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	82, // 82: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	68, // 83: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	78, // 84: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
-	3,  // 85: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
-	80, // 86: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
-	42, // 87: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 88: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	25, // 89: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	28, // 90: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	74, // 91: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
-	77, // 92: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
-	17, // 93: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	27, // 94: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	60, // 95: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	75, // 96: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
-	79, // 97: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
-	93, // [93:98] is the sub-list for method output_type
-	88, // [88:93] is the sub-list for method input_type
-	88, // [88:88] is the sub-list for extension type_name
-	88, // [88:88] is the sub-list for extension extendee
-	0,  // [0:88] is the sub-list for field type_name
+	30, // 51: gangd.link.v1.KeeperReport.paused:type_name -> gangd.link.v1.Paused
+	29, // 52: gangd.link.v1.KeeperReport.log_stored:type_name -> gangd.link.v1.LogStored
+	0,  // 53: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 54: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	83, // 55: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
+	35, // 56: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
+	41, // 57: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	40, // 58: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	41, // 59: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	43, // 60: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	43, // 61: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	45, // 62: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 63: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 64: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 65: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	66, // 66: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	67, // 67: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	68, // 68: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	69, // 69: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	73, // 70: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	78, // 71: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	71, // 72: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	72, // 73: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	74, // 74: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	69, // 75: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	75, // 76: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
+	64, // 77: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
+	65, // 78: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
+	63, // 79: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
+	62, // 80: gangd.link.v1.KeeperOrder.follow_log:type_name -> gangd.link.v1.FollowLog
+	69, // 81: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
+	70, // 82: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
+	69, // 83: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	84, // 84: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	70, // 85: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	80, // 86: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
+	3,  // 87: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
+	82, // 88: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
+	43, // 89: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 90: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	25, // 91: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	28, // 92: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	76, // 93: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
+	79, // 94: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
+	17, // 95: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	27, // 96: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	61, // 97: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	77, // 98: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
+	81, // 99: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
+	95, // [95:100] is the sub-list for method output_type
+	90, // [90:95] is the sub-list for method input_type
+	90, // [90:90] is the sub-list for extension type_name
+	90, // [90:90] is the sub-list for extension extendee
+	0,  // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -8516,10 +8654,11 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_RanksDone)(nil),
 		(*KeeperReport_DiskPressure)(nil),
 		(*KeeperReport_Paused)(nil),
+		(*KeeperReport_LogStored)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[39].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[52].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[58].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[40].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[53].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[59].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -8535,11 +8674,12 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperOrder_Switch)(nil),
 		(*KeeperOrder_Preload)(nil),
 		(*KeeperOrder_Complete)(nil),
+		(*KeeperOrder_FollowLog)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[62].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[67].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[72].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[77].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[64].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[69].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[74].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[79].OneofWrappers = []any{
 		(*HandleOrder_Leader)(nil),
 		(*HandleOrder_Status)(nil),
 	}
@@ -8549,7 +8689,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   81,
+			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,20 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
+)
+
+// logPort tells keepers that their logs are being read.
+type logPort struct{ server *link.Server }
+
+// Follow implements api.LiveLogs.
+func (p logPort) Follow(ctx context.Context, members []gang.MemberStatus) {
+	keepers := make([]link.Keeper, len(members))
+	for i, m := range members {
+		keepers[i] = link.Keeper{Lane: m.Lane, Allocation: m.Allocation}
+	}
+	p.server.FollowLogs(ctx, keepers)
+}

@@ -1,0 +1,224 @@
+package ranklog
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/mailbox"
+)
+
+// Output that follows a silence is uploaded after flushDelay. A member that keeps writing uploads once
+// per followedInterval while its log is followed, and once per unreadInterval otherwise.
+// If the store is slow, followedInterval grows to slowdown times the duration of an upload, which sheds
+// load. It is maxBackoff at most, and after a failure.
+const (
+	flushDelay       = 250 * time.Millisecond
+	followedInterval = time.Second
+	unreadInterval   = 20 * time.Second
+	maxBackoff       = 10 * time.Second
+	slowdown         = 3
+)
+
+// Sink is the part of the blob store that a Writer uses.
+type Sink interface {
+	Replace(ctx context.Context, key string, content []byte, contentType string) error
+	Remove(ctx context.Context, keys ...string) error
+}
+
+// Follow has the log uploaded every second until the given time. It calls stored, which must not block, once
+// a reader should wait no longer for earlier output. If Run has returned, that may be never.
+func (w *Writer) Follow(until time.Time, stored func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	followed := time.Now().Before(w.followedUntil)
+	w.followedUntil = until
+	if followed && w.onStored == nil {
+		stored()
+		return
+	}
+	w.onStored = stored
+	mailbox.Notify(w.urgent)
+}
+
+func (w *Writer) isFollowed() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return time.Now().Before(w.followedUntil)
+}
+
+// Run uploads the log until it is complete or ctx ends. A failed upload is repeated with the next
+// one, and only the error of the last is returned.
+func (w *Writer) Run(ctx context.Context, sink Sink) error {
+	var next, lastUpload time.Time
+	var due <-chan time.Time
+	changed := w.changed
+	for {
+		select {
+		case <-changed:
+			changed = nil
+			due = time.After(max(flushDelay, time.Until(next)))
+		case <-due:
+			changed = w.changed
+			began := time.Now()
+			deferred := !w.isFollowed() && began.Sub(lastUpload) < unreadInterval
+			var err error
+			if deferred {
+				err = w.storeSealed(ctx, sink) // waiting would save no request
+			} else {
+				lastUpload = began
+				err = w.upload(ctx, sink)
+			}
+			if err != nil || deferred {
+				mailbox.Notify(w.changed)
+			}
+			next = began.Add(backoff(time.Since(began), err))
+		case <-w.urgent:
+			_ = w.upload(ctx, sink) // the same output is also due for a regular upload
+		case <-w.complete:
+			return w.flush(ctx, sink)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// backoff returns the least time between the start of an upload and that of the next.
+func backoff(took time.Duration, err error) time.Duration {
+	if err != nil {
+		return maxBackoff
+	}
+	return min(max(followedInterval, slowdown*took), maxBackoff)
+}
+
+// upload stores the new lines, and then the unfinished ones that follow them.
+func (w *Writer) upload(ctx context.Context, sink Sink) error {
+	w.mu.Lock()
+	stored := w.onStored
+	w.onStored = nil
+	w.mu.Unlock()
+	if stored != nil {
+		defer stored()
+	}
+	unfinished := w.encodeUnfinished()
+	if err := w.flush(ctx, sink); err != nil {
+		return err
+	}
+	return w.storeUnfinished(ctx, sink, unfinished)
+}
+
+// flush uploads all records. It keeps their order, so a segment is whole once a later one has an object.
+func (w *Writer) flush(ctx context.Context, sink Sink) error {
+	if err := w.storeSealed(ctx, sink); err != nil {
+		return err
+	}
+	s, found := w.oldest()
+	switch {
+	case !found:
+		return nil
+	case s.sealed:
+		return w.storeSealed(ctx, sink)
+	case s.sent == s.bytes:
+		return nil
+	case len(s.pieces) < maxPieces:
+		return w.storePiece(ctx, sink, s)
+	}
+	w.mu.Lock()
+	w.backlog.seal()
+	w.mu.Unlock()
+	return w.storeSealed(ctx, sink)
+}
+
+// oldest returns a copy of the first segment of the backlog.
+func (w *Writer) oldest() (_ segment, found bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.backlog.segments) == 0 {
+		return segment{}, false
+	}
+	return *w.backlog.segments[0], true
+}
+
+// storePiece uploads the new records of the oldest segment.
+func (w *Writer) storePiece(ctx context.Context, sink Sink, s segment) error {
+	err := sink.Replace(ctx, pieceKey(w.prefix, w.firstRank, s.number, s.sent), s.data[s.sent:], "text/plain")
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	first := w.backlog.segments[0]
+	first.pieces = append(first.pieces, s.sent)
+	first.sent = s.bytes
+	if err != nil && !first.sealed {
+		// The store may still carry out the request, so its key cannot be used for a longer piece.
+		w.backlog.seal()
+	}
+	return err
+}
+
+// storeSealed uploads the segments that have stopped growing.
+func (w *Writer) storeSealed(ctx context.Context, sink Sink) error {
+	w.mu.Lock()
+	pending := len(w.backlog.segments) // a program may print faster than this loop runs
+	w.mu.Unlock()
+	for range pending {
+		s, found := w.oldest()
+		if !found || !s.sealed {
+			break
+		}
+		if err := w.storeSegment(ctx, sink, s); err != nil {
+			return err
+		}
+		if err := w.evict(ctx, sink); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// storeSegment uploads the oldest segment in place of its pieces.
+func (w *Writer) storeSegment(ctx context.Context, sink Sink, s segment) error {
+	content, readErr := s.content()
+	if readErr == nil { // otherwise it is dropped, so that later lines still arrive
+		if err := sink.Replace(ctx, segmentKey(w.prefix, w.firstRank, s.number), content, "text/plain"); err != nil {
+			return err
+		}
+	}
+	w.mu.Lock()
+	w.backlog.remove(0)
+	w.mu.Unlock()
+	if s.number > 0 {
+		// A short segment counts for less than a full one, but not for nothing, which bounds their number.
+		weight := min(segmentBytes, s.bytes+minReadBytes)
+		w.stored = append(w.stored, weighedSegment{s.number, weight})
+		w.storedWeight += weight
+	}
+	w.removePieces(ctx, sink, s)
+	return nil
+}
+
+// removePieces ignores errors. Readers skip the pieces that remain, and they expire with the log.
+func (w *Writer) removePieces(ctx context.Context, sink Sink, s segment) {
+	var group errgroup.Group
+	group.SetLimit(parallelRemovals)
+	for _, offset := range s.pieces {
+		group.Go(func() error { return sink.Remove(ctx, pieceKey(w.prefix, w.firstRank, s.number, offset)) })
+	}
+	_ = group.Wait()
+}
+
+// weighedSegment is a stored segment, with the bytes that it counts toward the size limit.
+type weighedSegment struct{ number, weight int }
+
+// evict removes the oldest segments but the first from the store, until the log is within its limit.
+func (w *Writer) evict(ctx context.Context, sink Sink) error {
+	limit := (w.backlog.limit - 2) * segmentBytes // leaves room for the first segment and the growing one
+	for w.storedWeight > limit {
+		oldest := w.stored[0]
+		if err := sink.Remove(ctx, segmentKey(w.prefix, w.firstRank, oldest.number)); err != nil {
+			return err
+		}
+		w.stored = w.stored[1:]
+		w.storedWeight -= oldest.weight
+	}
+	return nil
+}
