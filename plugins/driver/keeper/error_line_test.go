@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -43,11 +44,17 @@ func TestErrorLine(t *testing.T) {
 			case nextGang:
 				period++
 			default:
-				got = e.next(now, periodLine{period, text})
+				got, _ = e.scan(now, period, []byte(text+"\n"))
 			}
 		}
 		if got != (periodLine{period, c.want}) {
 			t.Errorf("%s: got %v, want %q", name, got, c.want)
+		}
+		if slices.Contains(c.lines, pause) || slices.Contains(c.lines, nextGang) {
+			continue
+		}
+		if got, _ := new(errorLine).scan(now, 0, []byte(strings.Join(c.lines, "\n"))); got.text != c.want {
+			t.Errorf("%s, in one write: got %v, want %q", name, got, c.want)
 		}
 	}
 }
