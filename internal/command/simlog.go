@@ -152,6 +152,9 @@ func startedText(f sim.Started) string {
 	if f.ResumedFrom > 0 {
 		fmt.Fprintf(&b, ", resuming from %s", clockText(time.Duration(f.ResumedFrom)))
 	}
+	if f.Download > 0 {
+		fmt.Fprintf(&b, " after a download of %s", clockText(time.Duration(f.Download)))
+	}
 	return b.String()
 }
 

@@ -69,6 +69,8 @@ type ScenarioGang struct {
 	Duration time.Duration
 	// Deadline is the time after At by which it should have finished, or 0. See SetDeadline.
 	Deadline time.Duration
+	// Upload is the time to upload its checkpoint, or to download it. It is 0 without a checkpoint_size.
+	Upload time.Duration
 	// Exit is nil where no member fails.
 	Exit *Exit
 	Line int
@@ -148,12 +150,17 @@ type scenarioReader struct {
 	levelless bool
 	// templates holds those of the gang blocks, by line. Only parking uses them.
 	templates map[int]string
+	storage   storageRates
+	// checkpointMiB holds the checkpoint sizes of the gang blocks, by line.
+	checkpointMiB map[int]int
 }
 
 func newScenarioReader() *scenarioReader {
 	r := &scenarioReader{scenario: &Scenario{Rules: scheduler.Config{Levels: []string{"leaf"}}}}
 	r.rulesReader = newRulesReader(&r.bodyReader, &r.scenario.Rules)
 	r.checkRemoved = true
+	r.storage = defaultStorageRates
+	r.checkpointMiB = make(map[int]int)
 	return r
 }
 
@@ -178,10 +185,12 @@ func (r *scenarioReader) file(body hcl.Body) {
 			{kind: "weights", read: r.weights,
 				doc: "Simulates the distribution of weights over links and disks. Without this block, every model is on every disk. " +
 					"Simulated downloads do not slow running gangs, and versions share no files."},
+			{kind: "checkpoints", read: r.checkpoints,
+				doc: "Sets the bandwidths for gangs that have a `checkpoint_size`. Each gang gets all of it, however many save at once."},
 			{kind: "gang", label: "name", read: r.arrival,
 				doc: "Submits a gang, or a series of them. The scheduler sees only its `estimate`, which defaults to `duration`. A gang " +
 					"without a `model` starts at once. One with a `checkpoint` block saves when it is asked to stop, but periodically only " +
-					"if it sets `every`. The simulation uses only `every`, `cost` and `restore` of that block."},
+					"if it sets `every` or `checkpoint_size`. The simulation uses only `every`, `cost`, `restore` and `layout` of that block."},
 			{kind: "event", many: true, read: r.event,
 				doc: "Changes a node, a GPU or a gang at a given time. Arrivals and events of the same moment happen in the order of their " +
 					"lines."},
@@ -192,6 +201,7 @@ func (r *scenarioReader) file(body hcl.Body) {
 	}
 	r.checkLater()
 	r.applyParking()
+	r.applyCheckpointSizes()
 }
 
 // claimEach gives a name to each of count things, which are told apart by

@@ -22,6 +22,7 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 	draft := attrs.Draft{Spec: &spec}
 	rows := slices.DeleteFunc(draft.Attributes(), func(a attrs.Attribute) bool { return !a.Scenario })
 	unestimated := false
+	checkpointMiB := 0
 	found := r.readTable(b.Body, rows, []attribute{
 		{name: "count", set: numberBetween(&count, 1, maxGangs), def: "1",
 			doc: "The number of gangs. If there are several, they are named `NAME-0`, `NAME-1` and so on. A scenario can have 200,000 " +
@@ -43,6 +44,11 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 		{name: "deadline", set: durationBetween(&g.Deadline, time.Millisecond, maxDuration), def: "none",
 			doc: "The time after its arrival by which a gang should have finished. The scheduler sees it, but a late gang is not " +
 				"cancelled."},
+		{name: "checkpoint_size", set: size(&checkpointMiB), def: "none",
+			doc: "The size of a checkpoint, all members together. Writing it to disk adds to the checkpoint's `cost`, and reading it to " +
+				"`restore`. Periodic saves then pause the gang too, and `every` defaults to 50 times the cost, between a minute and an " +
+				"hour. Each save is uploaded in the background. Until then the gang can resume only on its previous nodes, or nowhere " +
+				"if it has several and its `layout` is `shared` or `merged`. On other nodes it downloads the checkpoint first."},
 		{name: "template", set: r.templateAt(g.Line),
 			doc: "Matters only with `parking`, where a lane switches between the models of one template. Gangs that name none share a " +
 				"template with the nodes' `warm` models."},
@@ -52,6 +58,11 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 	r.check(spec.ValidateDemand(), found, b.DefRange)
 	if !unestimated {
 		spec.Estimate = cmp.Or(spec.Estimate, g.Duration)
+	}
+	if checkpointMiB > 0 && spec.Checkpoint == nil {
+		r.fault("checkpoint_size", found.at["checkpoint_size"], "checkpoint_size requires a checkpoint block.")
+	} else if checkpointMiB > 0 {
+		r.checkpointMiB[g.Line] = checkpointMiB
 	}
 	r.checkPlaces(&spec, found)
 	r.later = append(r.later, func() { r.checkMembers(g, found, exits) })

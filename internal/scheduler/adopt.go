@@ -26,6 +26,7 @@ func (ev Occupy) apply(e *Engine) error {
 func (ev Adopt) apply(e *Engine) error {
 	g := ev.Gang
 	g.Accepted = true
+	g.Upload = UploadDone // its shape must allow later moves
 	holdings, err := ev.holdings(e.state.Runs)
 	if err != nil {
 		return err

@@ -107,7 +107,7 @@ func oldest(t *state.Tier, limit int) []*state.Pending {
 			if len(all) == full {
 				break
 			}
-			if !w.Held && !w.Spec.Warmup && len(w.Spec.Nodes) == 0 {
+			if !w.Suspended() && !w.Spec.Warmup && len(w.Spec.Nodes) == 0 {
 				all = append(all, w)
 			}
 		}

@@ -129,18 +129,6 @@ func (ev Hold) apply(e *Engine) error {
 	return nil
 }
 
-func (ev CheckpointSet) apply(e *Engine) error {
-	w := e.state.Queue.ByID[ev.ID]
-	if w == nil {
-		return fmt.Errorf("set the checkpoint of gang %s: %w", ev.ID, ErrUnknown)
-	}
-	w.Home = ev.Home
-	w.Upload = ev.Upload
-	w.Done = ev.Done
-	e.state.Queue.Reshape(w)
-	return nil
-}
-
 func (ev Reorder) apply(e *Engine) error {
 	moved := make([]*state.Pending, len(ev))
 	var had, get []uint64
@@ -186,6 +174,7 @@ func (ev Saved) apply(e *Engine) error {
 			r.UnsavedAfter = min(r.UnsavedAfter, (r.Ran(e.state.Now)+protect.MinRun(&e.state.Config, r.MoveCost()))/2)
 		}
 		r.Saved, r.ReportsSaves, r.SaveCost = max(r.Saved, ev.Done), true, cmp.Or(ev.Cost, r.SaveCost)
+		r.UploadTime = cmp.Or(ev.Upload, r.UploadTime)
 		if r.Saved > r.Done {
 			r.Lost = 0
 		}

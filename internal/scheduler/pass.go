@@ -144,8 +144,8 @@ func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
 	return true
 }
 
-// choose returns the cheapest option, or nil. It tries warm lanes, parked ones and then any GPUs,
-// and skips the searches that cannot improve on the best option so far.
+// choose returns the cheapest option, or nil. It tries the gang's home, warm lanes, parked ones and then
+// any GPUs, and skips the searches that cannot improve on the best option so far.
 func choose(c *place.Chooser) *place.Option {
 	w, e := c.Gang, c.Engine
 	if w.Spec.Warmup {
@@ -160,6 +160,9 @@ func choose(c *place.Chooser) *place.Option {
 
 	offerPreemption := func(z placement.Size) { preempt.OfferPreemption(c, z) }
 
+	if mayStart {
+		c.OfferHome()
+	}
 	c.EachSize(mayStart, place.OnWarm, c.OfferStart)
 	warm = warm && !c.Satisfied
 	if mayWait && warm && !c.Insists && c.Best == nil && reserve.KeepWaiting(c) {

@@ -57,7 +57,7 @@ func (p driver) reviewRest(t *state.Tier) {
 		return !p.BlockedAtFront(w) && (admit.Runnable(e, w) || admit.WaitsForGPUs(e, w) && w.Tenant.Excess(w.FewestGPUs()) == 0)
 	}
 	next := func(q *state.Subqueue) *state.Pending {
-		at := slices.IndexFunc(q.All(), func(w *state.Pending) bool { return !w.Held && w.Plan == nil })
+		at := slices.IndexFunc(q.All(), func(w *state.Pending) bool { return !w.Suspended() && w.Plan == nil })
 		if at < 0 || q.Class.Shape.Warmup || !eligible(q.All()[at]) || !preempt.ReviewDue(e, q.All()[at], state.ByShare) {
 			return nil
 		}

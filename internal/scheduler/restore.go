@@ -118,7 +118,8 @@ func (x *restoration) sound(z SizeState) error {
 func (z SizeState) size(c *cluster.Cluster) placement.Size {
 	return placement.Size{Request: placement.Request{
 		Members: z.Members, PerNode: z.PerNode, Spare: z.Spare, GPU: z.Model, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
-		Warm: z.Warm, Parked: z.Parked, Avoid: z.Avoid, Within: c.Subsets(z.Within), Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing,
+		Warm: z.Warm, Parked: z.Parked, Avoid: z.Avoid, Within: c.Subsets(z.Within), Home: z.Home,
+		Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing,
 	}, Slower: z.Slower}
 }
 
@@ -148,6 +149,7 @@ func (x *restoration) runs() error {
 			Saved: r.Saved, ReportsSaves: r.TellsSaves, Estimate: r.Estimate, End: r.End, Cold: r.Cold, Backfilled: r.Passing,
 			Unconfirmed: r.Unconfirmed, Slice: r.Slice, Lost: r.Lost, SaveCost: r.SaveCost, Paced: r.Paced,
 			UnsavedAfter: r.UnsavedAfter, Handover: r.Handover, Loan: r.Loan, Displaced: r.Displaced, Disfavor: r.Disfavor,
+			UploadTime: r.UploadTime, Download: r.Download,
 		}
 		if of.Tier == nil {
 			return fmt.Errorf("attempt %d of gang %s: tier %q is not among the tiers", r.Attempt, r.ID, r.Spec.Tier)

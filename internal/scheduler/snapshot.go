@@ -93,6 +93,7 @@ type SizeState struct {
 	Parked    bool      `json:"parked,omitempty"`
 	Avoid     []string  `json:"avoid,omitempty"`
 	Within    []string  `json:"within,omitempty"`
+	Home      []string  `json:"home,omitempty"`
 	Segment   int       `json:"segment,omitempty"`
 	NoSpot    bool      `json:"no_spot,omitempty"`
 	Missing   string    `json:"missing,omitempty"`
@@ -147,6 +148,8 @@ type RunState struct {
 	Slice        time.Duration      `json:"slice_ns,omitempty"`
 	Lost         time.Duration      `json:"lost_ns,omitempty"`
 	SaveCost     time.Duration      `json:"save_cost_ns,omitempty"`
+	UploadTime   time.Duration      `json:"upload_ns,omitempty"`
+	Download     time.Duration      `json:"download_ns,omitempty"`
 	Loan         state.Loan         `json:"loan,omitzero"`
 	Displaced    state.Displacement `json:"displaced,omitzero"`
 	Handover     time.Duration      `json:"handover_ns,omitempty"`
@@ -328,6 +331,7 @@ func (x *capture) run(r *state.Run) RunState {
 		Estimate: r.Estimate, End: r.End, Cold: r.Cold, Passing: r.Backfilled,
 		Unconfirmed: r.Unconfirmed, Slice: r.Slice, Lost: r.Lost, SaveCost: r.SaveCost, Paced: r.Paced,
 		UnsavedAfter: r.UnsavedAfter, Handover: r.Handover, Loan: r.Loan, Displaced: r.Displaced, Disfavor: r.Disfavor,
+		UploadTime: r.UploadTime, Download: r.Download,
 	}
 	for _, w := range r.Overtook {
 		if w.Queued() {
@@ -381,6 +385,7 @@ func (x *capture) claim(c *reservation.Reservation) ClaimState {
 func sizeState(z placement.Size) SizeState {
 	return SizeState{
 		Members: z.Members, PerNode: z.PerNode, Spare: z.Spare, Model: z.GPU, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
-		Warm: z.Warm, Parked: z.Parked, Avoid: z.Avoid, Within: z.Within.Names(), Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing, Slower: z.Slower,
+		Warm: z.Warm, Parked: z.Parked, Avoid: z.Avoid, Within: z.Within.Names(), Home: z.Home,
+		Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing, Slower: z.Slower,
 	}
 }

@@ -26,6 +26,8 @@ func (e *Engine) completePlans() {
 		case !slices.Contains(e.state.Plans.All, p): // it was called off with another
 		case w == nil && (!p.Resizes || r == nil): // its owner was cancelled
 			e.state.Plans.Remove(p, nil)
+		case w != nil && !canRestore(w, p.Target):
+			e.dropUntilUploaded(p, w)
 		case !e.viable(p, w, r):
 			e.state.Counts.BrokenPlans++
 			e.callOff(p)
@@ -95,12 +97,15 @@ func (e *Engine) resume(r *state.Run) {
 
 // start gives a pending gang its GPUs.
 func (e *Engine) start(w *state.Pending, f *placement.Result, ph state.Phase, l state.Loan) *state.Run {
+	f = &placement.Result{Members: e.state.InHomeOrder(w, f.Members), Size: f.Size, GPU: f.GPU}
 	if w.Spec.Sharing() > 1 { // from here on, each member has a seat of its own
 		members := w.Spec.SplitNodes(f.Members)
 		f = &placement.Result{Members: members, Size: sizeOf(w.Sizes, members), GPU: f.GPU}
 	}
 	holds := e.state.Calendar.HoldsOf(f.Members)
 	r := state.NewRun(w, f.Members, f.Size, f.GPU)
+	e.unpin(r, w)
+	r.Download = w.Download(holds)
 	r.Began, r.Ready, r.Unconfirmed = e.state.Now, e.state.Now.Add(w.Startup(holds, e.state.Now)), true
 	r.Slice = entitlement.Of(e.state).Grant(w, f.Size.GPUs(), ph)
 	r.End = r.ExpectedEnd()
@@ -134,6 +139,7 @@ func (e *Engine) start(w *state.Pending, f *placement.Result, ph state.Phase, l 
 
 // inherit gives a gang that is queued again what its last attempt has shown.
 func (e *Engine) inherit(w *state.Pending, last *state.Run) {
+	w.UploadTime = cmp.Or(w.UploadTime, last.UploadTime)
 	w.Lost = protect.LostBy(last, w.Gang, e.state.Now)
 	if w.Lost > 0 && !last.Paced { // its checkpoint does not show how far it got
 		w.Estimate = max(last.Estimate, contract.EstimateOf(w.Spec, last.Progress(e.state.Now)))

@@ -38,14 +38,14 @@ type Backlog struct {
 }
 
 // Backlogs groups those of the gangs that could start sooner on additional nodes, by tier and
-// then in the order given. It omits gangs that are held, preempting or waiting for a warm lane,
-// and all but the first of a group beyond a quota.
+// then in the order given. It omits gangs that are held, uploading, preempting or waiting for a warm
+// lane, and all but the first of a group beyond a quota.
 func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 	var out []*Backlog
 	groups, requested := make(map[*state.Class]*Backlog), fairshare.Grants{}
 	for _, id := range ids {
 		w := e.state.Queue.ByID[id]
-		if w == nil || w.Held || w.Plan != nil || w.Shape.Unresolved() || w.Wait.Code == gang.CodeWarmLane {
+		if w == nil || w.Held || w.Upload != UploadDone || w.Plan != nil || w.Shape.Unresolved() || w.Wait.Code == gang.CodeWarmLane {
 			continue
 		}
 		b, gpus := groups[w.Subqueue.Class], contract.Smallest(w.Spec)

@@ -80,7 +80,7 @@ func (e *Engine) evacuate() {
 			if s == nil || r.Stop != nil || !e.state.Config.Policy.Checkpoints(r.Spec) || !state.MustLeave(s.Node) {
 				continue
 			}
-			saved := e.state.Now.Add(r.Spec.Checkpoint.Cost)
+			saved := e.state.Now.Add(r.Spec.Checkpoint.Cost + r.UploadTime)
 			switch n := s.Node; {
 			case n.GoneAt.IsZero() && e.state.Windows.Observed(n).Draining:
 				e.state.Stop(r, Stop{Cause: Drained, Mode: Graceful, By: saved})

@@ -18,6 +18,8 @@ type attempt struct {
 	gpus    int
 	began   time.Duration
 	ready   time.Duration // when loading ends
+	// downloaded is when its nodes have its checkpoint.
+	downloaded time.Duration
 	// from is the moment of what follows; it may be to come, while weights and
 	// checkpoints are loaded.
 	from time.Duration
@@ -33,6 +35,8 @@ type attempt struct {
 	// order is the stop that was ordered; the run stands still while it saves.
 	order  *scheduler.Stop
 	stands bool
+	// awaitsUpload is set if it has saved, and ends once that is uploaded.
+	awaitsUpload bool
 	// plan numbers what the agenda has of the attempt; what is older is void.
 	plan int
 }
@@ -44,11 +48,16 @@ func (w *world) start(j *job, d scheduler.Start) {
 		j.began = w.now
 	}
 	setup, woken := w.lanes.setup(w, j.Spec, d)
+	download := j.download(d.Placement)
 	a := &attempt{
 		job: j, number: d.Attempt, members: d.Placement, gpus: d.GPUs, began: w.now,
-		from: w.now + j.preparation(setup), done: j.done, saved: j.done,
+		from: w.now + j.preparation(setup, download), done: j.done, saved: j.done,
 	}
 	j.attempt, a.ready = a, a.from
+	if download > 0 {
+		a.downloaded = w.now + download
+		j.checkpoint.home = nodesOf(d.Placement)
+	}
 	if d.Warm == len(d.Placement) || j.Spec.Model == "" {
 		j.warmStarts++
 	} else if d.Warm+woken == len(d.Placement) {
@@ -56,17 +65,17 @@ func (w *world) start(j *job, d scheduler.Start) {
 	}
 	w.move(j, running)
 	w.occupy(a, d.Rankings)
-	w.tell(j.ID, Started{d.Attempt, d.GPUs, Members(d.Placement), d.Warm, Seconds(j.done), woken})
+	w.tell(j.ID, Started{d.Attempt, d.GPUs, Members(d.Placement), d.Warm, Seconds(j.done), woken, Seconds(download)})
 	a.rate = w.rate(a)
 	w.foresee(a)
 }
 
 // preparation is the time until the run begins: members load the weights that
 // are not warm and the checkpoint side by side.
-func (j *job) preparation(load time.Duration) time.Duration {
+func (j *job) preparation(load, download time.Duration) time.Duration {
 	var restore time.Duration
 	if j.done > 0 && j.Spec.Checkpoint != nil {
-		restore = j.Spec.Checkpoint.Restore
+		restore = download + j.Spec.Checkpoint.Restore
 	}
 	return max(load, restore)
 }
@@ -102,7 +111,7 @@ func (a *attempt) settle(now time.Duration) {
 		return
 	}
 	ran := a.ran + now - a.from
-	if c := a.job.Spec.Checkpoint; c != nil && c.Every > 0 {
+	if c := a.job.Spec.Checkpoint; c != nil && c.Every > 0 && !a.job.hasSize() { // such saves take no time
 		if last := ran - ran%c.Every; last > a.ran {
 			a.savedRan, a.saved = last, a.done+scaled(last-a.ran, a.rate)
 		}
@@ -123,6 +132,11 @@ func (w *world) foresee(a *attempt) {
 	if e := j.Exit; e != nil && !j.exited && e.Member < len(a.members) && a.done <= e.After {
 		if t := a.reaches(e.After); t < at {
 			at, do = t, func() { w.exit(a) }
+		}
+	}
+	if j.hasSize() {
+		if t := a.from + max(j.Spec.Checkpoint.Every-(a.ran-a.savedRan), 0); t < at {
+			at, do = t, func() { w.pauseToSave(a) }
 		}
 	}
 	if limit := j.Spec.MaxRun; limit > 0 {
@@ -178,6 +192,9 @@ func (w *world) endToRepeat(a *attempt, cause scheduler.Cause) {
 	a.job.done = a.saved
 	if a.job.Spec.Checkpoint == nil {
 		lost, a.job.done = a.done, 0
+	}
+	if w.now < a.downloaded {
+		a.job.checkpoint.home = nil
 	}
 	w.close(a, cause, a.savedRan, lost)
 }

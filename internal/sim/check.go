@@ -274,7 +274,13 @@ func (c *Checker) completed(g *watched, run Started) error {
 		prepared, quickest = cold, cold
 	}
 	if run.ResumedFrom > 0 {
-		prepared, quickest = max(prepared, g.Spec.Checkpoint.Restore), max(quickest, g.Spec.Checkpoint.Restore)
+		restore := time.Duration(run.Download) + g.Spec.Checkpoint.Restore
+		prepared, quickest = max(prepared, restore), max(quickest, restore)
+	}
+	if saves := g.Spec.Checkpoint; g.Upload > 0 { // it paused for each periodic save
+		pauses := max(0, c.at-g.began-quickest-slack) / (saves.Every + saves.Cost) * saves.Cost
+		prepared += pauses
+		quickest += pauses
 	}
 	speed := gang.GPUSpeed(speeds, c.ground.model(run.Members[0].Node))
 	rate, left := speed*g.Spec.SpeedAt(run.GPUs), float64(g.Duration-time.Duration(run.ResumedFrom))

@@ -39,6 +39,7 @@ func (w *world) befall(e config.ScenarioEvent) {
 	w.changed(n)
 	switch e.Kind {
 	case config.NodeDown:
+		w.loseUploads(n)
 		w.lose(n, CauseNodeLost)
 	case config.GPUBad:
 		w.lose(n, CauseGPULost)
@@ -53,6 +54,7 @@ func (w *world) takeAway(n *node) {
 	}
 	n.down = true
 	w.changed(n)
+	w.loseUploads(n)
 	for _, a := range slices.Clone(n.attempts) {
 		w.endToRepeat(a, scheduler.Spot)
 		w.submit(a.job, time.Time{})

@@ -19,7 +19,8 @@ type job struct {
 	attempt  *attempt // while it runs
 	// done is the run time, at the preferred size and at speed 1, that its
 	// newest checkpoint saved; ran is the run time of all ended attempts.
-	done, ran time.Duration
+	done, ran  time.Duration
+	checkpoint checkpoint
 	// failures count against the retries; exited says that its exit has come.
 	failures int
 	exited   bool
@@ -106,6 +107,7 @@ func (w *world) submit(j *job, notBefore time.Time) {
 	w.inform(scheduler.Submit{Gang: scheduler.Gang{
 		ID: j.ID, Seq: j.seq, Attempt: j.attempts + 1, Spec: j.Spec, Done: j.done,
 		NotBefore: notBefore, Accepted: j.attempts > 0 || w.fleet != nil || j.Spec.Warmup, Disfavor: j.avoid, Within: w.downloads.track(j),
+		Home: j.checkpoint.home, Upload: j.uploadState(), UploadTime: j.Upload,
 	}})
 }
 
@@ -155,6 +157,10 @@ func (w *world) withdraw(j *job) {
 		return
 	}
 	w.events = slices.Delete(w.events, untold, untold+1)
+	w.events = slices.DeleteFunc(w.events, func(e scheduler.Event) bool {
+		c, ok := e.(scheduler.CheckpointSet)
+		return ok && c.ID == j.ID
+	})
 	w.submitted = slices.DeleteFunc(w.submitted, func(o *job) bool { return o == j })
 }
 

@@ -14,7 +14,7 @@ func (w *world) carryOut(d scheduler.Decision) error {
 	switch d := d.(type) {
 	case scheduler.Start:
 		j := w.jobs[d.ID]
-		if j == nil || j.stage != waiting || d.Attempt != j.attempts+1 || d.Placement.GPUs() != d.GPUs || !w.free(d.Placement) {
+		if j == nil || j.stage != waiting || d.Attempt != j.attempts+1 || d.Placement.GPUs() != d.GPUs || !w.free(d.Placement) || !j.canRestore(d.Placement) {
 			return fmt.Errorf("the scheduler made an invalid start: attempt %d of gang %s on %v", d.Attempt, d.ID, d.Placement)
 		}
 		w.start(j, d)
@@ -84,25 +84,27 @@ func (w *world) stop(a *attempt, d scheduler.Stop) {
 		w.repeat(a)
 		return
 	}
-	if saving { // for another order, which this one replaces
+	if saving { // periodically, or for another order, which this one replaces
 		return
 	}
 	a.settle(w.now)
 	a.stands = true
-	at, do := w.now+a.job.Spec.Checkpoint.Cost, func() { w.save(a) }
+	at, do := w.now+a.job.Spec.Checkpoint.Cost, func() { w.saveAndStop(a) }
 	if by := d.By.Sub(epoch); !d.By.IsZero() && by < at {
 		at, do = by, func() { w.repeat(a) } // there is not time enough
 	}
 	w.agenda.foresee(a, at, do)
 }
 
-// save makes a checkpoint durable, and ends the attempt that it was taken for.
-func (w *world) save(a *attempt) {
-	a.settle(w.now)
-	a.savedRan, a.saved = a.ran, a.done
+// saveAndStop completes the save for which an attempt was stopped, and ends the attempt. One that
+// leaves its node keeps its GPUs until the upload ends.
+func (w *world) saveAndStop(a *attempt) {
+	w.save(a)
 	w.tell(a.job.ID, Checkpointed{Seconds(a.done)})
-	w.inform(scheduler.Saved{ID: a.job.ID, Attempt: a.number, Done: a.done})
-	w.repeat(a)
+	a.awaitsUpload = a.job.hasSize() && a.order.Cause.Evacuates()
+	if !a.awaitsUpload {
+		w.repeat(a)
+	}
 }
 
 // repeat ends an attempt that was ordered to, and queues its gang again.
@@ -116,5 +118,6 @@ func (w *world) carryOn(a *attempt) {
 	w.tell(a.job.ID, CalledOff{})
 	a.settle(w.now)
 	a.order, a.stands = nil, false
+	a.awaitsUpload = false
 	w.foresee(a)
 }

@@ -76,6 +76,8 @@ type Started struct {
 	ResumedFrom Seconds `json:"resumed_from"`
 	// Woken counts the members whose weights were parked in host RAM.
 	Woken int `json:"woken,omitempty"`
+	// Download is the time that its members take to fetch the checkpoint from the blob store.
+	Download Seconds `json:"download,omitempty"`
 }
 
 // Members are printed with their numbers.
@@ -107,7 +109,7 @@ type Moving Preempting
 // CalledOff: an attempt that was to end carries on.
 type CalledOff struct{}
 
-// Checkpointed: a checkpoint that was taken on demand is durable.
+// Checkpointed: a checkpoint that was taken on demand is whole on the nodes' disks.
 type Checkpointed struct {
 	Done Seconds `json:"done"`
 }

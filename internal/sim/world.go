@@ -33,6 +33,8 @@ type world struct {
 	fleet     *fleet
 	lanes     *lanes
 	warmups   *minWarm
+	// uploading holds the jobs whose checkpoints are being uploaded.
+	uploading map[*job]bool
 
 	// events are what the engine has not been told yet of this moment, and
 	// submitted the jobs that came with them.
@@ -54,7 +56,7 @@ func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) 
 	w := &world{
 		scenario: s, engine: e, options: o, sink: tell,
 		nodes: make(map[string]*node, len(s.Nodes)), jobs: make(map[gang.ID]*job, len(s.Gangs)),
-		models: make(map[string]scheduler.Model), living: len(s.Gangs),
+		models: make(map[string]scheduler.Model), living: len(s.Gangs), uploading: make(map[*job]bool),
 	}
 	for _, m := range s.Rules.Models {
 		w.models[m.Name] = m

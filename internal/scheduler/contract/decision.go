@@ -40,6 +40,10 @@ const (
 	Spot       Cause = "spot"
 )
 
+// Evacuates reports whether a stop leaves a node that may go away. Such an attempt keeps its GPUs
+// until its checkpoint is uploaded.
+func (c Cause) Evacuates() bool { return c == Drained || c == Maintained || c == Spot }
+
 // Mode says how an attempt ends.
 type Mode string
 

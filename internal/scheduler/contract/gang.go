@@ -2,6 +2,7 @@ package contract
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -46,6 +47,9 @@ type Gang struct {
 	// Set both in Submit. While the gang is pending, a CheckpointSet event changes them, and Done.
 	Home   []string `json:"home,omitempty"`
 	Upload Upload   `json:"upload,omitempty"`
+	// UploadTime is the last Saved.Upload. The engine tracks it too, so it is needed only after
+	// a failover or a failure.
+	UploadTime time.Duration `json:"upload_ns,omitempty"`
 }
 
 // Upload says where a gang can start, given how much of its checkpoint is in the blob store.
@@ -59,6 +63,17 @@ const (
 	// UploadAwaited does not let it start, because a member needs the files of another node.
 	UploadAwaited Upload = "awaited"
 )
+
+// HomeNodes is Home with one entry for each node. Members that share a node are adjacent.
+func (g *Gang) HomeNodes() []string { return slices.Compact(slices.Clone(g.Home)) }
+
+// AwaitsUpload reports whether the gang can start nowhere until its upload ends.
+func (g *Gang) AwaitsUpload() bool {
+	return g.Upload == UploadAwaited || g.Upload == UploadAtHome && len(g.Home) == 0
+}
+
+// Suspended reports whether the gang asks for no GPUs at present. It keeps its position.
+func (g *Gang) Suspended() bool { return g.Held || g.AwaitsUpload() }
 
 // Seat is what holds GPUs: one member in one attempt of a gang.
 type Seat struct {

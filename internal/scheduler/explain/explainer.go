@@ -101,6 +101,10 @@ func (x *Explainer) ReasonOf(w *state.Pending) gang.WaitReason {
 	switch r.Code {
 	case gang.CodeHeld, gang.CodeBackoff, gang.CodeQuota:
 		return r
+	case gang.CodeUploading:
+		if w.AwaitsUpload() {
+			return r
+		}
 	case gang.CodeVictims:
 		for i := 0; w.Plan != nil && i < len(w.Plan.Victims); i++ {
 			v := w.Plan.Victims[i]
@@ -187,6 +191,8 @@ func (x *Explainer) detail(w *state.Pending) string {
 	switch w.Wait.Code {
 	case gang.CodeHeld:
 		return "held by its user"
+	case gang.CodeUploading:
+		return admit.ExplainUploading(w)
 	case gang.CodeBackoff:
 		return admit.ExplainBackoff(e, w, x.now)
 	case gang.CodeQuota:

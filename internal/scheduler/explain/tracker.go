@@ -177,6 +177,8 @@ func (u *classUpdate) find(w *state.Pending) {
 	q, own := w.Subqueue, state.Obstacle{Code: admit.Deferred(u.Engine, w)}
 	switch {
 	case own.Code != "":
+	case w.Upload == contract.UploadAtHome:
+		own.Code = gang.CodeUploading
 	case w.Turn == u.Order.ID && u.Obstacles[w].Code != "":
 		own = u.Obstacles[w]
 	case u.lostBy(q) || u.keepsLost && w.Wait.Code == gang.CodeFairShare:
@@ -186,8 +188,8 @@ func (u *classUpdate) find(w *state.Pending) {
 	}
 	u.set(w, cmp.Or(own, u.reason), 1)
 	w.Wait.Shared, w.Wait.Flagged = own.Code == "", false
-	stable := w.Held || q.Wait.OverQuota && own.Code == gang.CodeQuota || q.Wait.Lost && own.Code == gang.CodeFairShare || !q.Wait.Lost && w.Wait.Shared
-	mayBeHeldBack := w.Tenant.Capped() && !q.Wait.OverQuota && !w.Held // that depends on its own run time
+	stable := w.Suspended() || q.Wait.OverQuota && own.Code == gang.CodeQuota || q.Wait.Lost && own.Code == gang.CodeFairShare || !q.Wait.Lost && w.Wait.Shared
+	mayBeHeldBack := w.Tenant.Capped() && !q.Wait.OverQuota && !w.Suspended() // that depends on its own run time
 	if !stable || mayBeHeldBack {
 		w.Flag()
 	}

@@ -96,7 +96,7 @@ func Startable(r gang.WaitReason) bool {
 
 // predictable reports whether the length of a wait follows from the queue position.
 func predictable(r gang.WaitReason) bool {
-	return Startable(r) && (r.StartsInMillis > 0 || r.Code != gang.CodeGPUModel && r.Code != gang.CodeMaintenance)
+	return Startable(r) && (r.StartsInMillis > 0 || r.Code != gang.CodeGPUModel && r.Code != gang.CodeMaintenance && r.Code != gang.CodeUploading)
 }
 
 // Traffic is what joins the queue after the snapshot.

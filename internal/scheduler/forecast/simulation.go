@@ -42,6 +42,8 @@ type simulation struct {
 	// work is the total run time of each gang that has run. It is fixed, because the engine's estimate
 	// grows with a gang's age, so that one that takes turns would never end.
 	work map[gang.ID]time.Duration
+	// uploads are those of queued gangs, by their end.
+	uploads []upload
 }
 
 // run is an attempt that holds GPUs.
@@ -74,9 +76,11 @@ func newSimulation(from State) (*simulation, error) {
 	for i := range from.Snapshot.Waiting {
 		g := &from.Snapshot.Waiting[i].Gang
 		s.queued[g.ID] = g
+		s.expectUpload(g, g.Submitted)
 	}
 	for _, state := range from.Snapshot.Runs {
 		g := scheduler.Gang{ID: state.ID, Seq: state.Seq, Attempt: state.Attempt, Spec: state.Spec, Within: state.Size.Within, Done: state.Saved}
+		g.UploadTime = state.UploadTime
 		r := &run{gang: g, place: state.Place, end: state.End, stop: state.Stop, saveCost: state.SaveCost}
 		if s.queued[g.ID] == nil && state.Newest {
 			s.work[g.ID] = state.Estimate
@@ -110,9 +114,13 @@ func (s *simulation) add(r *run) {
 	}
 }
 
-// next returns when a run ends or a timer of the engine fires.
+// next returns when a run or an upload ends, or a timer of the engine fires.
 func (s *simulation) next() (time.Time, bool) {
 	at, ok := s.engine.NextCoarse(s.now.Sub(s.began) / resolution)
+	if len(s.uploads) > 0 && (!ok || s.uploads[0].end.Before(at)) {
+		at = s.uploads[0].end
+		ok = true
+	}
 	if len(s.ends) > 0 && (!ok || s.ends[0].end.Before(at)) {
 		return s.ends[0].end, true
 	}
@@ -124,6 +132,7 @@ func (s *simulation) submit(g scheduler.Gang) error {
 	err := s.engine.Take(scheduler.Submit{Gang: g}, s.now)
 	if err == nil {
 		s.queued[g.ID] = &g
+		s.expectUpload(&g, s.now)
 	}
 	return err
 }
@@ -134,6 +143,7 @@ func (s *simulation) advance(to time.Time) (finished []gang.ID, err error) {
 	if to.After(s.now) {
 		s.now = to
 	}
+	err = s.finishUploads()
 	for len(s.ends) > 0 && !s.ends[0].end.After(s.now) {
 		r := heap.Pop(&s.ends).(*run)
 		g := r.gang
@@ -151,6 +161,7 @@ func (s *simulation) advance(to time.Time) (finished []gang.ID, err error) {
 		case s.queued[g.ID] != nil: // it was requeued before its GPUs were free
 		case r.stop != nil && r.stop.Cause != "":
 			g.Attempt, g.Done, g.Accepted, g.Lost = g.Attempt+1, r.saved, true, 0 // the engine tracks lost work
+			g.Home, g.Upload = r.checkpoint()
 			err = errors.Join(err, s.submit(g))
 		default:
 			finished = append(finished, g.ID)
@@ -210,6 +221,9 @@ func (s *simulation) stop(r *run, order scheduler.Stop) {
 	r.saved = s.savedBy(r)
 	if c := r.gang.Spec.Checkpoint; c != nil && order.Mode == scheduler.Graceful {
 		r.end = s.now.Add(max(c.Cost, r.saveCost))
+		if order.Cause.Evacuates() {
+			r.end = r.end.Add(r.gang.UploadTime)
+		}
 	}
 	heap.Fix(&s.ends, r.index)
 }

@@ -88,8 +88,8 @@ func (pl *Placer) Leaf(n *cluster.Node) *cluster.Domain {
 
 // Exact requests are answered by the counts of the domains alone.
 func (pl *Placer) Exact(r *Request, model string) bool {
-	return r.Warm == "" && r.Segment == 0 && len(r.Avoid) == 0 && !r.Within.Restricts() && (!r.NoSpot || pl.cluster.Spots() == 0) &&
-		(r.MemoryMiB == 0 || r.MemoryMiB <= pl.cluster.LeastMemory(model)) && !pl.Scarce(r, model)
+	return r.Warm == "" && r.Segment == 0 && len(r.Avoid) == 0 && len(r.Home) == 0 && !r.Within.Restricts() &&
+		(!r.NoSpot || pl.cluster.Spots() == 0) && (r.MemoryMiB == 0 || r.MemoryMiB <= pl.cluster.LeastMemory(model)) && !pl.Scarce(r, model)
 }
 
 // Scarce reports whether nodes may run out of CPU or memory for the request

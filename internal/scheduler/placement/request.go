@@ -23,6 +23,8 @@ type Request struct {
 	Parked    bool      // with Warm: members may also find it parked in host RAM
 	Avoid     []string
 	Within    cluster.Subsets // unlike Avoid, never relaxed
+	// Home, unless empty, lists the sorted IDs of exactly the nodes that the gang must take.
+	Home []string
 	// Segment is a number of members that share a domain of the narrowest level;
 	// 0 for none. noSpot keeps off nodes that may be taken away.
 	Segment int
@@ -71,16 +73,29 @@ func (r Request) anywhere() Request {
 	return r
 }
 
-// Grown is the request without the node sets that grow on demand.
+// Grown is the request without the restrictions that a transfer of files lifts: its home, and the
+// node sets that grow on demand.
 func (r Request) Grown() Request {
+	r.Home = nil
 	r.Within = r.Within.Fixed()
 	return r
 }
 
-// unrestricted is the request without its node sets.
+// unrestricted is the request without its node sets and its home.
 func (r Request) unrestricted() Request {
 	r.Within = nil
+	r.Home = nil
 	return r
+}
+
+// Allows reports whether a node is in the request's node sets and its home. A size with another
+// number of nodes than its home has no node.
+func (r *Request) Allows(n *cluster.Node) bool {
+	if len(r.Home) == 0 {
+		return r.Within.Has(n)
+	}
+	_, listed := slices.BinarySearch(r.Home, n.ID)
+	return listed && len(r.Home) == r.Members && r.Within.Has(n)
 }
 
 // Accepts reports whether the request may have members on a node, however many
@@ -89,7 +104,7 @@ func (r Request) Accepts(n *cluster.Node, v cluster.View) bool { return r.accept
 
 // accepts saves loops a copy of the request for each node.
 func (r *Request) accepts(n *cluster.Node, v cluster.View) bool {
-	return r.Within.Has(n) && n.Fits(v, r.Need) && (!r.NoSpot || !n.Spot) && !slices.Contains(r.Avoid, n.ID) && (r.Warm == "" || v != cluster.Free || n.HasFreeLane(r.Lanes()))
+	return r.Allows(n) && n.Fits(v, r.Need) && (!r.NoSpot || !n.Spot) && !slices.Contains(r.Avoid, n.ID) && (r.Warm == "" || v != cluster.Free || n.HasFreeLane(r.Lanes()))
 }
 
 // Startup is the time from a start to the first step.

@@ -164,7 +164,7 @@ func (r *PreloadRound) serveReservations() {
 				continue
 			}
 			r.reserved[reservedModel{n, w.Shape.Lane}] = true
-			if l.Switches(w.Shape.Lane, h.GPUs) && !l.RAM.Has(w.Shape.Lane) && w.Sizes[0].Within.Has(n) && r.mayLoad(n, l) {
+			if l.Switches(w.Shape.Lane, h.GPUs) && !l.RAM.Has(w.Shape.Lane) && w.Sizes[0].Allows(n) && r.mayLoad(n, l) {
 				if evict, _, ok := r.room(n, l); ok {
 					r.Order(n, l, w.Shape.Lane, evict)
 				}

@@ -16,10 +16,10 @@ const (
 	explainMinRun       = "is within its minimum run"
 )
 
-// minRunRestarts is the minimum run, in restart costs. It is at least MaxWait.
+// minRunRestarts is the minimum run, in move costs. It is at least MaxWait.
 const minRunRestarts = 8
 
-// MinRun is how long an attempt with a restart cost runs before it is reclaimed or moved.
+// MinRun is how long an attempt with a move cost runs before it is reclaimed or moved.
 func MinRun(c *contract.Config, restart time.Duration) time.Duration {
 	return cmp.Or(c.MinRun, max(contract.MaxWait, minRunRestarts*min(restart, contract.MaxEstimate/minRunRestarts)))
 }
@@ -65,7 +65,7 @@ func Commitment(c *contract.Config, w *state.Pending) time.Duration {
 // PendingRestartCost is MoveCost for a gang that has not started.
 func PendingRestartCost(w *state.Pending) time.Duration {
 	if c := w.Spec.Checkpoint; c != nil {
-		return c.Cost + max(c.Restore, w.Shape.Load)
+		return c.Cost + max(c.Restore, w.Shape.Load) + 2*w.UploadTime
 	}
 	return w.Shape.Load
 }

@@ -33,9 +33,9 @@ func Reprotect(r *state.Run) {
 	r.Tier.AddRun(r)
 }
 
-// PendingRestartCost is the time that a checkpoint takes, plus the time that this attempt took to start.
+// restartCost is the time that a save takes, plus the time that this attempt would take to start again on its nodes.
 func restartCost(r *state.Run, keepsLanes bool) time.Duration {
-	startup := max(0, r.Ready.Sub(r.Began))
+	startup := r.LocalStartup()
 	if r.Cold && keepsLanes {
 		startup = max(0, startup-r.Shape.Load)
 	}

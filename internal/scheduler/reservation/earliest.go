@@ -136,7 +136,7 @@ func Satisfies(r placement.Request, at []Hold, model string) bool {
 		if r.Segment > 0 {
 			first = at[i/r.Segment*r.Segment].Timeline.Node
 		}
-		if n.Model != model || n.MemoryMiB < r.MemoryMiB || r.NoSpot && n.Spot || !r.Within.Has(n) {
+		if n.Model != model || n.MemoryMiB < r.MemoryMiB || r.NoSpot && n.Spot || !r.Allows(n) {
 			return false
 		}
 		if h.GPUs.Count() != r.PerNode || r.Require >= 0 && n.Domain(r.Require) != at[0].Timeline.Node.Domain(r.Require) || r.Segment > 0 && !placement.SameLeaf(n, first) {

@@ -90,7 +90,7 @@ const negligibleLoad = 0.01
 // LoadMatters is false if a gang's load is negligible, or hidden behind a restore.
 func (t *Models) LoadMatters(g contract.Gang) bool {
 	load := t.Load(g.Spec.LoadKey())
-	if c := g.Spec.Checkpoint; c != nil && g.Done > 0 && c.Restore >= load {
+	if c := g.Spec.Checkpoint; c != nil && g.Done > 0 && c.Restore+g.UploadTime >= load {
 		return false
 	}
 	return t.KeepsWarm() && !g.Spec.Warmup && g.Spec.Reuse != gang.ReuseNever &&

@@ -27,6 +27,9 @@ func (f Feasibility) Request(g contract.Gang, gpus int) (placement.Request, erro
 	s := g.Spec
 	r := placement.Request{PerNode: s.GPUsPerNode, GPU: s.GPU, MemoryMiB: s.GPUMemoryMiB, Need: s.NodeNeed(), Segment: s.Topology.Segment,
 		Avoid: g.Avoid, Within: f.Cluster.Subsets(g.Within), NoSpot: s.Checkpoint == nil && len(s.Nodes) == 0}
+	if g.Upload == contract.UploadAtHome {
+		r.Home = slices.Sorted(slices.Values(g.HomeNodes()))
+	}
 	if r.PerNode == 0 {
 		r.PerNode = s.PerNode(f.Placer.LargestNode(s))
 	}

@@ -34,6 +34,9 @@ func (t *Table) Of(g contract.Gang) (*Shape, error) {
 	if s.Sharing() > 1 { // other keys stay as they are in recorded snapshots
 		key += fmt.Sprint(" shared by ", s.Sharing())
 	}
+	if g.Upload == contract.UploadAtHome {
+		key += fmt.Sprintf(" at %q", g.Home)
+	}
 	known := t.ByKey[key]
 	if known != nil && !known.Unresolved() {
 		return known, nil

@@ -77,8 +77,17 @@ func (w *Pending) ShortestRun() time.Duration {
 	return shortest
 }
 
-// Timing describes the remaining work for a start at now.
+// Timing describes the remaining work for a start at now, on any nodes that the gang may take.
 func (w *Pending) Timing(now time.Time) placement.Timing {
+	t := w.TimingAtHome(now)
+	if w.Upload != contract.UploadAtHome {
+		t.Restore += w.fullDownload()
+	}
+	return t
+}
+
+// TimingAtHome is Timing without a download of the checkpoint.
+func (w *Pending) TimingAtHome(now time.Time) placement.Timing {
 	t := placement.Timing{Now: now, Model: w.Shape.Lane, Load: w.Shape.Load, Wake: w.Shape.Wake, Work: w.Estimate - w.Done, Speed: w.Shape.Speed}
 	if c := w.Spec.Checkpoint; c != nil && w.Done > 0 {
 		t.Restore = c.Restore
@@ -140,7 +149,7 @@ func (w *Pending) LaneSetup(holds []reservation.Hold, now time.Time) (longest ti
 
 // Startup is the time from a start on these GPUs to the first step.
 func (w *Pending) Startup(holds []reservation.Hold, now time.Time) time.Duration {
-	return max(w.LaneSetup(holds, now), w.Timing(time.Time{}).Restore)
+	return max(w.LaneSetup(holds, now), w.TimingAtHome(now).Restore+w.Download(holds))
 }
 
 // LeadsOrganization reports whether the gang is its organization's first blocked gang within a guarantee.

@@ -106,6 +106,9 @@ func (e *Engine) Stop(r *Run, s contract.Stop) {
 	end := e.Now.Add(time.Nanosecond)
 	if s.Mode == contract.Graceful && r.Spec.Checkpoint != nil {
 		end = end.Add(r.SaveTime())
+		if s.Cause.Evacuates() {
+			end = end.Add(r.UploadTime)
+		}
 	}
 	e.Runs.SetEnd(r, end)
 	e.Cache.Invalidate(UntilAllocation)

@@ -18,6 +18,8 @@ type Queue struct {
 	Backoff, Reserved []*Pending
 	// Displaced lists the gangs whose displacement may still matter.
 	Displaced []*Pending
+	// Uploading lists the gangs that can start nowhere until their upload ends, by arrival.
+	Uploading []*Pending
 	// OrgLeaders lists the organizations' leaders as of the last pass.
 	OrgLeaders []*Pending
 	// unresolved is set if a gang may have an unresolved shape.
@@ -44,6 +46,10 @@ func (q *Queue) Add(w *Pending) {
 		at, _ := slices.BinarySearchFunc(q.Displaced, w, BySeq)
 		q.Displaced = slices.Insert(q.Displaced, at, w)
 	}
+	if w.AwaitsUpload() {
+		at, _ := slices.BinarySearchFunc(q.Uploading, w, BySeq)
+		q.Uploading = slices.Insert(q.Uploading, at, w)
+	}
 }
 
 // Remove undoes Add.
@@ -57,6 +63,9 @@ func (q *Queue) Remove(w *Pending) {
 	}
 	if w.Displaced.Matters() {
 		q.Displaced = slices.DeleteFunc(q.Displaced, func(o *Pending) bool { return o == w })
+	}
+	if w.AwaitsUpload() {
+		q.Uploading = slices.DeleteFunc(q.Uploading, func(o *Pending) bool { return o == w })
 	}
 }
 
@@ -79,12 +88,23 @@ func (q *Queue) Reshape(gangs ...*Pending) {
 		q.Remove(w)
 	}
 	for _, w := range gangs {
-		w.Accepted = true
-		if s, err := q.Shapes.Of(w.Gang); err == nil {
-			w.SetShape(s)
-		}
-		q.Add(w)
+		q.addReshaped(w)
 	}
+}
+
+// Amend applies a change on which a gang's shape or demand depends. The gang keeps its position.
+func (q *Queue) Amend(w *Pending, change func()) {
+	q.Remove(w)
+	change()
+	q.addReshaped(w)
+}
+
+func (q *Queue) addReshaped(w *Pending) {
+	w.Accepted = true
+	if s, err := q.Shapes.Of(w.Gang); err == nil {
+		w.SetShape(s)
+	}
+	q.Add(w)
 }
 
 // ResolveShapes gives a shape to the gangs that arrived before any suitable node.

@@ -50,6 +50,8 @@ type Run struct {
 
 	// SaveCost is the time to save that it last reported.
 	SaveCost time.Duration
+	// UploadTime is Gang.UploadTime. Download is the part of its startup that it was expected to spend on its checkpoint's download.
+	UploadTime, Download time.Duration
 	// UnsavedAfter is half the run time for which an Unsaved event protects it.
 	UnsavedAfter time.Duration
 	// Paced is set if its estimate comes from its reported progress.
@@ -96,13 +98,14 @@ func NewRun(w *Pending, place gang.Placement, z placement.Size, gpu string) *Run
 		ID: w.ID, Seq: w.Seq, Attempt: w.Attempt, Spec: w.Spec, Tier: w.Tier, Tenant: w.Tenant, Shape: w.Shape,
 		Place: place, Size: z, GPU: gpu, Seats: make([]*Seat, len(place)),
 		Done: w.Done, Saved: w.Done, Estimate: w.Estimate, Rate: w.Shape.SpeedOn(gpu) / z.Slower, Lost: w.Lost, Disfavor: w.Disfavor,
+		UploadTime: w.UploadTime,
 	}
 }
 
 // Requeued returns the run as it would be queued after a graceful stop.
 func (r *Run) Requeued(now time.Time) *Pending {
 	w := &Pending{
-		Gang: contract.Gang{ID: r.ID, Seq: r.Seq, Attempt: r.Attempt + 1, Spec: r.Spec, Done: r.Progress(now)},
+		Gang: contract.Gang{ID: r.ID, Seq: r.Seq, Attempt: r.Attempt + 1, Spec: r.Spec, Done: r.Progress(now), UploadTime: r.UploadTime},
 		Tier: r.Tier, Tenant: r.Tenant, Estimate: r.Estimate,
 	}
 	w.SetShape(r.Shape)
@@ -163,7 +166,7 @@ func (r *Run) ExpectedEnd() time.Time {
 	return r.Ready.Add(time.Duration(math.Ceil(float64(r.Estimate-r.Done) / r.Rate)))
 }
 
-// SaveTime is how long a run with checkpoints takes to save on demand.
+// SaveTime is how long a run with checkpoints takes to save to its nodes' disks on demand.
 func (r *Run) SaveTime() time.Duration { return max(r.Spec.Checkpoint.Cost, r.SaveCost) }
 
 // Starting reports whether a run's first step is overdue.
@@ -171,10 +174,16 @@ func (r *Run) Starting(c *contract.Config, now time.Time) bool {
 	return c.ConfirmsStarts && r.Unconfirmed && !now.Before(r.Ready)
 }
 
-// MoveCost is the time that a run with checkpoints loses if it saves and restarts on cold GPUs.
-func (r *Run) MoveCost() time.Duration {
-	return r.SaveTime() + max(r.Spec.Checkpoint.Restore, r.Shape.Load, r.Ready.Sub(r.Began))
+// LocalStartup is the time that the run took to its first step, without the download of its checkpoint.
+func (r *Run) LocalStartup() time.Duration { return max(0, r.Ready.Sub(r.Began)-r.Download) }
+
+// RestartCost is the time that a run with checkpoints loses if it saves, and restarts on the cold GPUs of its own nodes.
+func (r *Run) RestartCost() time.Duration {
+	return r.SaveTime() + max(r.Spec.Checkpoint.Restore, r.Shape.Load, r.LocalStartup())
 }
+
+// MoveCost is RestartCost for a restart on other nodes, which adds an upload and a download.
+func (r *Run) MoveCost() time.Duration { return r.RestartCost() + 2*r.UploadTime }
 
 // LeastGiven is the fewest GPUs that a victim gives up, by shrinking or stopping.
 func (r *Run) LeastGiven() int {

@@ -42,7 +42,7 @@ type Line struct {
 	Tenant *fairshare.Account
 	queue.Queue[*Pending]
 	Deadlines DeadlineIndex
-	GPUs      int // requested by the gangs that are not held
+	GPUs      int // requested by the gangs that are not suspended
 	// Ordering identifies the ordering to which the cursor belongs.
 	Ordering uint64
 }
@@ -53,7 +53,7 @@ type Class struct {
 	Tier  *Tier
 	queue.Queue[*Pending]
 	Subqueues []*Subqueue // by tenant name
-	GPUs      int         // requested by the gangs that are not held
+	GPUs      int         // requested by the gangs that are not suspended
 	Wait      classWait
 }
 
@@ -62,7 +62,7 @@ type Subqueue struct {
 	Class  *Class
 	Tenant *fairshare.Account
 	queue.Queue[*Pending]
-	GPUs int // requested by the gangs that are not held
+	GPUs int // requested by the gangs that are not suspended
 	// Skipped identifies the last ordering of the queue that left out its gangs, except those shorter than
 	// SkippedFrom, which may still end before a reservation. That halves with each failed search.
 	Skipped     uint64
@@ -91,7 +91,7 @@ func (t *Tier) classOf(s *shape.Shape) *Class {
 	return t.Classes[at]
 }
 
-func (w *Pending) requested() int { return w.Spec.GPUs * btoi(!w.Held) }
+func (w *Pending) requested() int { return w.Spec.GPUs * btoi(!w.Suspended()) }
 
 // Insert adds a gang to its line and its class.
 func (t *Tier) Insert(w *Pending) {

@@ -28,7 +28,7 @@ func Check(q *state.Queue, g contract.Gang, t *state.Tier, tenant *fairshare.Acc
 
 // WaitsForGPUs reports whether a gang waits only for its quota, or for GPUs that the idle cluster would have.
 func WaitsForGPUs(e *state.Engine, w *state.Pending) bool {
-	return !w.Held && w.Plan == nil && !backsOff(e, w) && !e.Stuck(w.Shape)
+	return !w.Suspended() && w.Plan == nil && !backsOff(e, w) && !e.Stuck(w.Shape)
 }
 
 // Runnable reports whether a gang gets turns.
@@ -47,6 +47,8 @@ func Deferred(e *state.Engine, w *state.Pending) gang.Code {
 	switch {
 	case w.Held:
 		return gang.CodeHeld
+	case w.AwaitsUpload():
+		return gang.CodeUploading
 	case w.Plan != nil: // which already counts against the quota
 		return gang.CodeVictims
 	case OverQuota(w):
@@ -55,4 +57,12 @@ func Deferred(e *state.Engine, w *state.Pending) gang.Code {
 		return gang.CodeBackoff
 	}
 	return ""
+}
+
+// ExplainUploading describes the wait code uploading.
+func ExplainUploading(w *state.Pending) string {
+	if w.AwaitsUpload() {
+		return "waiting for the upload of its checkpoint"
+	}
+	return "waiting for its previous nodes, or for the upload of its checkpoint"
 }

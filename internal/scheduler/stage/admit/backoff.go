@@ -20,7 +20,7 @@ func Payback(r *state.Run) time.Duration {
 	if r.Spec.Checkpoint == nil {
 		return 2 * r.Shape.Load
 	}
-	return 2 * r.MoveCost()
+	return 2 * r.RestartCost()
 }
 
 // backsOffUntil limits a gang's back-off, so that it makes progress however often it is preempted.

@@ -11,12 +11,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
-// Adjust moves a start away from the GPUs that other gangs need, and from the gang's disfavored nodes.
+// Adjust moves a start away from the GPUs that other gangs need, toward the gang's home, and away from its disfavored nodes.
 func (c *Chooser) Adjust(f *placement.Result) *placement.Result {
 	if c.Gang.Spec.Warmup {
 		return f
 	}
-	return c.avoidDisfavored(c.leaveWanted(f))
+	return c.avoidDisfavored(c.nearHome(c.leaveWanted(f)))
 }
 
 // avoidDisfavored leaves as many disfavored nodes as free GPUs allow, worst first. It gives

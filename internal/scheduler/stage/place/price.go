@@ -16,7 +16,7 @@ const (
 	wastePerBacklog = 8
 	wasteMax        = 32
 	// spanSlowdown is the assumed slowdown for each topology level beyond the preferred one.
-	// Short gangs therefore spread out to stay warm, and long ones do not.
+	// Short gangs therefore spread out to stay warm or at home, and long ones do not.
 	spanSlowdown = 0.02
 )
 
@@ -51,8 +51,10 @@ func newPricing(e *state.Engine, w *state.Pending, claim *LaneClaim) pricing {
 func (p *pricing) priceOf(o *Option) price {
 	z, startup := &o.Target.Size, p.Gang.Startup(o.Holds, p.Timing.Now.Add(o.Delay))
 	run, waste := p.Timing.RunTime(*z, o.Target.GPU), o.Loss
-	if p.Gang.Shape.LoadMatters {
+	if p.Gang.Shape.LoadMatters || len(p.Gang.Home) > 0 {
 		run += time.Duration(float64(run) * spanSlowdown * float64(extraLevels(z, o.Holds)))
+	}
+	if p.Gang.Shape.LoadMatters {
 		switch {
 		case o.Action == Preempt:
 			waste += float64(z.GPUs()) * startup.Seconds()

@@ -7,6 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
 // OfferStart offers starts on free GPUs. Where the best placement evicts weights, it also
@@ -79,24 +80,30 @@ func (c *Chooser) asGood(f, than *placement.Result) bool {
 
 // fit places the gang on free GPUs where it delays no reservation and meets no window.
 func (c *Chooser) fit(z placement.Size) *placement.Result {
+	f, in := c.fitWith(c.Timing, z)
+	c.Obstacle = cmp.Or(c.Obstacle, in)
+	return f
+}
+
+// fitWith is fit for a timing. It also returns the obstacle to the best placement, if there is one.
+func (c *Chooser) fitWith(t placement.Timing, z placement.Size) (*placement.Result, state.Obstacle) {
 	e := c.Engine
-	f := e.Placer.Place(c.Timing, z)
+	f := e.Placer.Place(t, z)
 	if f == nil {
-		return nil
+		return nil, state.Obstacle{}
 	}
 	in := e.ObstacleTo(f)
 	if in.Code == "" {
-		return f
+		return f, in
 	}
-	c.Obstacle = cmp.Or(c.Obstacle, in)
 	mark := e.Cluster.Mark()
 	e.Fence(f.End)
-	f = e.Placer.Place(c.Timing, z)
+	f = e.Placer.Place(t, z)
 	e.Cluster.Rollback(mark)
 	if f == nil || e.ObstacleTo(f).Code != "" {
-		return nil
+		return nil, in
 	}
-	return f
+	return f, in
 }
 
 // OfferWarmup offers a start on free GPUs outside the gang's own lanes. A warm-up only opens

@@ -159,7 +159,11 @@ func (s *victimSearch) loss(r *state.Run, lost time.Duration) float64 {
 		restart = time.Duration(float64(restart) * (0.5 + place.ValueOf(s.Engine, r.Shape.Pool(&r.Size)).Need))
 	}
 	if s.Engine.Config.Policy.Checkpoints(r.Spec) {
-		restart = max(restart, r.Spec.Checkpoint.Restore)
+		restore := r.Spec.Checkpoint.Restore
+		if s.Gang.Shortest > r.UploadTime { // its nodes are still taken when it may start on others
+			restore += r.UploadTime
+		}
+		restart = max(restart, restore)
 	}
 	return float64(r.Size.GPUs()) * (lost + restart).Seconds()
 }

@@ -1,6 +1,7 @@
 package reserve
 
 import (
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -40,6 +41,9 @@ func LoanFor(p *order.Pass, w *state.Pending, f *placement.Result) state.Loan {
 	end, saves := e.TimeAt(f.End), protect.Yields(&e.Config, w)
 	if l := backfillLoan(e, w, f); l.Lender != "" {
 		return l
+	}
+	if lender := uploadingBefore(p, w, f); lender != nil {
+		return state.Loan{Lender: lender.ID, Passed: []gang.ID{lender.ID}, Due: end.Add(contract.MaxWait), Backfill: true}
 	}
 	if h := admit.PassedQuotaHold(w, f.Size.GPUs()); h != nil {
 		return state.Loan{Lender: h.Gang.ID, Due: state.Earlier(end, e.Now.Add(h.Window)).Add(contract.MaxWait), Backfill: true}
@@ -81,6 +85,18 @@ func backfillLoan(e *state.Engine, w *state.Pending, f *placement.Result) (l sta
 	}
 	l.Due = due.Add(contract.MaxWait)
 	return l
+}
+
+// uploadingBefore returns a gang that would have gone first and whose home a placement takes, if that gang
+// only waits for its upload. It reserves nothing meanwhile, so the loan is what keeps its position.
+func uploadingBefore(p *order.Pass, w *state.Pending, f *placement.Result) *state.Pending {
+	for _, lender := range p.Engine.Queue.Uploading {
+		atHome := func(m gang.Member) bool { return slices.Contains(lender.Home, m.Node) }
+		if lender.Tier == w.Tier && !lender.Held && p.Order.RankOf(lender).Compare(p.Order.RankOf(w)) < 0 && slices.ContainsFunc(f.Members, atHome) {
+			return lender
+		}
+	}
+	return nil
 }
 
 // TurnFrom is the loan of a gang that takes a turn from another, and is expected to end at a time.

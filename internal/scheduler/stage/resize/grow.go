@@ -46,7 +46,7 @@ func Grow(p *order.Pass, tiers []*state.Tier) {
 // larger returns the placement, up to the preferred size, on which a run ends first, restart
 // included. It is nil if the run ends first where it is.
 func larger(p *order.Pass, r *state.Run) (best *placement.Result) {
-	e, w, save := p.Engine, r.Requeued(p.Engine.Now), r.Spec.Checkpoint.Cost
+	e, w, save := p.Engine, r.Requeued(p.Engine.Now), r.Spec.Checkpoint.Cost+r.UploadTime
 	timing, lanes := w.Timing(e.Now), place.BackfillClaim(e, r.Tier, r.Shape)
 	for _, z := range w.Sizes {
 		more := z.GPUs() - r.Size.GPUs()

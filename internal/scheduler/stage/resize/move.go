@@ -21,7 +21,7 @@ func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.
 	if at < 0 || r.Held < len(r.Seats) {
 		return nil
 	}
-	z, timing := w.Sizes[at], w.Timing(e.Now.Add(r.SaveTime()))
+	z, timing := w.Sizes[at], w.Timing(e.Now.Add(r.SaveTime()+r.UploadTime))
 	defer e.Cluster.Rollback(e.Cluster.Mark())
 	end := e.Calendar.Binding(e.Shapes.LatestEnd(timing, &z, 0))
 	e.Calendar.FenceWindows(end)

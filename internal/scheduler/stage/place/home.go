@@ -1,0 +1,74 @@
+package place
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// OfferHome offers a start on the nodes that have the gang's checkpoint. It must come first, so that it wins a tie.
+func (c *Chooser) OfferHome() {
+	w := c.Gang
+	if len(w.Home) == 0 || w.Upload != contract.UploadDone { // during an upload, its sizes allow no other nodes
+		return
+	}
+	for _, z := range c.Sizes {
+		f := c.fitOn(w.HomeNodes(), z, w.TimingAtHome(c.Engine.Now))
+		if f == nil {
+			continue
+		}
+		holds := c.Engine.Calendar.HoldsOf(f.Members)
+		if !w.Shape.LoadMatters || w.LaneSetup(holds, c.Engine.Now) == 0 { // otherwise the rules for warm lanes decide
+			c.Offer(&Option{Action: StartNow, Target: f, Holds: holds})
+		}
+	}
+}
+
+// nearHome replaces nodes of a start with free nodes of the gang's home in the same leaf, so that fewer members download.
+func (c *Chooser) nearHome(f *placement.Result) *placement.Result {
+	e, w := c.Engine, c.Gang
+	home := w.HomeNodes()
+	if len(home) != len(f.Members) || w.Shape.LoadMatters {
+		return f
+	}
+	placed := make(map[string]bool, len(home))
+	nodes := make([]string, len(home))
+	for i, m := range e.InHomeOrder(w, f.Members) {
+		nodes[i] = m.Node
+		placed[m.Node] = true
+	}
+	replaced := false
+	for i, id := range home {
+		n := e.Cluster.Node(id)
+		if n != nil && !placed[id] && n.Free().Count() >= f.Size.PerNode && placement.SameLeaf(n, e.Cluster.Node(nodes[i])) {
+			nodes[i] = id
+			replaced = true
+		}
+	}
+	if !replaced {
+		return f
+	}
+	if other := c.fitOn(nodes, f.Size, c.Timing); other != nil && other.GPU == f.GPU {
+		return other
+	}
+	return f
+}
+
+// fitOn is fit on exactly these nodes.
+func (c *Chooser) fitOn(nodes []string, z placement.Size, t placement.Timing) *placement.Result {
+	lacksGPUs := func(id string) bool {
+		n := c.Engine.Cluster.Node(id)
+		return n == nil || n.Free().Count() < z.PerNode
+	}
+	if len(nodes) != z.Members || slices.ContainsFunc(nodes, lacksGPUs) {
+		return nil
+	}
+	on := z
+	on.Home = slices.Sorted(slices.Values(nodes))
+	f, _ := c.fitWith(t, on)
+	if f != nil {
+		f.Size.Home = z.Home
+	}
+	return f
+}

@@ -1,0 +1,66 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+)
+
+// A gang's home is the nodes that have the files of its checkpoint. It restores there without a
+// download, provided that each member returns to its own node.
+
+// fullDownload is the time to fetch the whole checkpoint from the blob store.
+func (w *Pending) fullDownload() time.Duration {
+	if w.Spec.Checkpoint == nil || w.Done == 0 {
+		return 0
+	}
+	return w.UploadTime
+}
+
+// Download is the time to fetch the part of the checkpoint that the nodes of some GPUs lack.
+func (w *Pending) Download(holds []reservation.Hold) time.Duration {
+	full := w.fullDownload()
+	if full == 0 {
+		return 0
+	}
+	if len(w.Spec.Elastic) > 0 && len(w.Home) != len(holds) {
+		return full // at another size, members read other files
+	}
+	home := slices.Sorted(slices.Values(w.Home))
+	away := 0
+	for _, h := range holds {
+		_, atHome := slices.BinarySearch(home, h.Timeline.Node.ID)
+		away += btoi(!atHome)
+	}
+	return full / time.Duration(len(holds)) * time.Duration(away)
+}
+
+// InHomeOrder reorders the nodes of a placement, so that members return to their own nodes. Unless
+// all of them do, nodes swap only within a leaf, which keeps the ranks in topology order.
+func (e *Engine) InHomeOrder(w *Pending, nodes gang.Placement) gang.Placement {
+	home := w.HomeNodes()
+	if len(home) != len(nodes) {
+		return nodes
+	}
+	index := make(map[string]int, len(nodes))
+	for i, m := range nodes {
+		index[m.Node] = i
+	}
+	whole := !slices.ContainsFunc(home, func(id string) bool {
+		_, placed := index[id]
+		return !placed
+	})
+	ordered := slices.Clone(nodes)
+	for i, id := range home {
+		at, placed := index[id]
+		if placed && (whole || placement.SameLeaf(e.Cluster.Node(id), e.Cluster.Node(ordered[i].Node))) {
+			index[ordered[i].Node] = at
+			index[id] = i
+			ordered[i], ordered[at] = ordered[at], ordered[i]
+		}
+	}
+	return ordered
+}

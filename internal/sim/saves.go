@@ -1,0 +1,158 @@
+package sim
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// checkpoint says where the saves of a gang with a checkpoint_size are. A save counts once it is on
+// the nodes' disks, and is uploaded afterwards. A newer save replaces an upload in progress.
+// The saves of other gangs are everywhere at once, and leave this at its zero value.
+type checkpoint struct {
+	// home lists, by member, the nodes that have the newest save.
+	home []string
+	// uploading is nil unless the newest save is on those nodes alone.
+	uploading *upload
+	// durable is the progress that the blob store has.
+	durable time.Duration
+}
+
+// upload is one save on its way to the blob store.
+type upload struct {
+	done time.Duration
+	gpus int
+}
+
+// hasSize reports whether the gang's saves take time to write and to upload.
+func (j *job) hasSize() bool { return j.Upload > 0 }
+
+// uploadState says where the gang can start.
+func (j *job) uploadState() scheduler.Upload {
+	c := &j.checkpoint
+	if c.uploading == nil {
+		return scheduler.UploadDone
+	}
+	layout := gang.CheckpointLayout(j.Spec.Checkpoint.Layout)
+	if (layout == gang.LayoutShared || layout == gang.LayoutMerged) && len(slices.Compact(slices.Clone(c.home))) > 1 {
+		return scheduler.UploadAwaited
+	}
+	return scheduler.UploadAtHome
+}
+
+// download is the time that the members of a placement take to fetch the files that they lack.
+func (j *job) download(p gang.Placement) time.Duration {
+	if j.done == 0 {
+		return 0
+	}
+	home := j.checkpoint.home
+	if len(home) != len(p) {
+		return j.Upload
+	}
+	away := 0
+	for i, m := range p {
+		if m.Node != home[i] {
+			away++
+		}
+	}
+	return j.Upload / time.Duration(len(p)) * time.Duration(away)
+}
+
+// canRestore reports whether the gang's checkpoint is available on a placement.
+func (j *job) canRestore(p gang.Placement) bool {
+	state := j.uploadState()
+	return state == scheduler.UploadDone || state == scheduler.UploadAtHome && slices.Equal(j.checkpoint.home, nodesOf(p))
+}
+
+func nodesOf(p gang.Placement) []string {
+	nodes := make([]string, len(p))
+	for i, m := range p {
+		nodes[i] = m.Node
+	}
+	return nodes
+}
+
+// pauseToSave has an attempt stand still for a periodic save.
+func (w *world) pauseToSave(a *attempt) {
+	a.settle(w.now)
+	a.stands = true
+	w.agenda.foresee(a, w.now+a.job.Spec.Checkpoint.Cost, func() {
+		if a.order != nil { // it was ordered to stop meanwhile
+			w.saveAndStop(a)
+			return
+		}
+		w.save(a)
+		a.stands = false
+		w.foresee(a)
+	})
+}
+
+// save completes a save on the nodes' disks, and begins its upload.
+func (w *world) save(a *attempt) {
+	j := a.job
+	a.settle(w.now)
+	a.savedRan, a.saved = a.ran, a.done
+	w.inform(scheduler.Saved{ID: j.ID, Attempt: a.number, Done: a.done, Upload: j.Upload})
+	if !j.hasSize() {
+		return
+	}
+	u := &upload{done: a.done, gpus: a.gpus}
+	j.checkpoint.home = nodesOf(a.members)
+	j.checkpoint.uploading = u
+	w.uploading[j] = true
+	w.agenda.note(w.now+j.Upload, 0, func() { w.uploaded(j, u) })
+}
+
+// uploaded makes a save durable, unless it was replaced or lost.
+func (w *world) uploaded(j *job, u *upload) {
+	if j.checkpoint.uploading != u {
+		return
+	}
+	j.checkpoint.durable = u.done
+	w.endUpload(j)
+	if a := j.attempt; a != nil && a.awaitsUpload {
+		w.repeat(a)
+	}
+}
+
+func (w *world) endUpload(j *job) {
+	j.checkpoint.uploading = nil
+	delete(w.uploading, j)
+	if j.stage == waiting {
+		w.inform(scheduler.CheckpointSet{ID: j.ID, Home: j.checkpoint.home, Done: j.done})
+	}
+}
+
+// loseUploads takes the gangs whose uploads need a lost node back to their durable checkpoints.
+func (w *world) loseUploads(n *node) {
+	for _, j := range slices.SortedFunc(maps.Keys(w.uploading), bySeq) {
+		if j.stage != over && slices.Contains(j.checkpoint.home, n.spec.ID) {
+			w.fallBack(j)
+		}
+	}
+}
+
+func bySeq(a, b *job) int { return cmp.Compare(a.seq, b.seq) }
+
+// fallBack discards a gang's progress since its durable checkpoint.
+func (w *world) fallBack(j *job) {
+	c := &j.checkpoint
+	if a := j.attempt; a != nil {
+		a.savedRan = max(0, a.savedRan-scaled(a.saved-c.durable, 1/a.rate))
+		a.saved = c.durable
+	}
+	if j.done > c.durable { // earlier attempts were credited with it
+		lost := min(j.kept, float64(c.uploading.gpus)*(j.done-c.durable).Seconds())
+		w.account.useful -= lost
+		w.account.lost += lost
+		j.kept -= lost
+		j.lost += lost
+		j.done = c.durable
+	}
+	c.home = nil
+	w.endUpload(j)
+}
