@@ -227,6 +227,11 @@ func (p *player) note(ev Event) {
 		if p.e.state.Queue.ByID[g.ID] != nil || p.e.state.Runs.Seats[Seat{ID: g.ID, Attempt: g.Attempt, Member: 0}] != nil {
 			p.gangs[g.ID], p.waiting[g.ID] = &g, true
 		}
+	case CheckpointSet:
+		g := p.gangs[ev.ID]
+		g.Home = ev.Home
+		g.Upload = ev.Upload
+		g.Done = ev.Done
 	case Withdraw:
 		delete(p.waiting, ev.ID)
 	case Release:
@@ -339,7 +344,39 @@ func (p *player) Requeue(t *rapid.T) {
 	if rapid.IntRange(0, 2).Draw(t, "rests") == 0 {
 		g.NotBefore = p.now.Add(time.Duration(rapid.IntRange(0, 120).Draw(t, "rest")) * time.Second)
 	}
+	g.Home = nil
+	g.Upload = UploadDone
+	if g.Spec.Checkpoint != nil && !p.plain {
+		g.Home = p.nodesOf(id)
+		g.Upload = rapid.SampledFrom([]Upload{UploadDone, UploadAtHome, UploadAwaited}).Draw(t, "upload")
+		g.UploadTime = time.Duration(rapid.IntRange(0, 60).Draw(t, "upload time")) * time.Second
+	}
 	must(t, p.apply(t, append(p.gone(id), Submit{g})))
+}
+
+// nodesOf lists the nodes of a gang's last attempt, by member.
+func (p *player) nodesOf(id gang.ID) (nodes []string) {
+	for {
+		m, placed := p.was[Seat{ID: id, Attempt: p.gangs[id].Attempt, Member: len(nodes)}]
+		if !placed {
+			return nodes
+		}
+		nodes = append(nodes, m.Node)
+	}
+}
+
+// Uploaded ends a pending gang's upload, or loses it.
+func (p *player) Uploaded(t *rapid.T) {
+	uploading := slices.DeleteFunc(p.e.queuedIDs(), func(id gang.ID) bool { return p.gangs[id].Upload == UploadDone })
+	if len(uploading) == 0 {
+		t.Skip("nothing is uploaded")
+	}
+	g := p.gangs[rapid.SampledFrom(uploading).Draw(t, "gang")]
+	ev := CheckpointSet{ID: g.ID, Home: g.Home, Done: g.Done}
+	if rapid.Bool().Draw(t, "lost") {
+		ev = CheckpointSet{ID: g.ID, Done: g.Done / 2}
+	}
+	must(t, p.apply(t, ev))
 }
 
 // Warm: a lane was closed, or one that another engine left is found.

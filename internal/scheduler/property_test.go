@@ -27,6 +27,10 @@ func (p *player) checkStart(t *rapid.T, d Start) {
 	if g == nil || !p.waiting[d.ID] || d.Attempt != g.Attempt {
 		t.Fatalf("%s/%d started, and was not queued", d.ID, d.Attempt)
 	}
+	atHome := slices.EqualFunc(d.Placement, g.Home, func(m gang.Member, node string) bool { return m.Node == node })
+	if g.Upload == UploadAwaited || g.Upload == UploadAtHome && !atHome {
+		t.Fatalf("%s started on %v, but its checkpoint is only on %v (%s)", d.ID, d.Placement, g.Home, g.Upload)
+	}
 	delete(p.waiting, d.ID)
 	p.began[d.ID] = p.now
 	perNode := min(g.Spec.GPUsPerNode, d.GPUs)

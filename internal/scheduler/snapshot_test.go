@@ -83,7 +83,7 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 			kept: "now cluster calendar ledger pools tiers models queue runs plans windows Counts", derived: "config capped holds placer selector shapes cache", passing: "step",
 		},
 		reflect.TypeFor[shape.Models]():            {kept: "learned learnedWakes", derived: "policy opening configured anyLoad"},
-		reflect.TypeFor[state.Queue]():             {kept: "byID", derived: "shapes backoff displaced reserved orgLeaders unresolved", passing: "orderings"},
+		reflect.TypeFor[state.Queue]():             {kept: "byID", derived: "shapes backoff displaced uploading reserved orgLeaders unresolved", passing: "orderings"},
 		reflect.TypeFor[state.RunTable]():          {kept: "byID seats byEnd", derived: "cluster calendar shapes byNode byTenant elastic", passing: "preempted"},
 		reflect.TypeFor[preload.Preloader]():       {kept: "requests sweep", derived: "engine omitted"},
 		reflect.TypeFor[state.PlanTable]():         {kept: "all preemptions"},
@@ -97,12 +97,12 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 		reflect.TypeFor[state.Subqueue]():          {derived: "class tenant Queue gpus wait", passing: "skipped skippedFrom"},
 		reflect.TypeFor[shape.Shape]():             {kept: "key loadMatters warmup sizes model lane", derived: "load read wake speed queued users"},
 		reflect.TypeFor[placement.Size]():          {kept: "Request Slower"},
-		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode Spare GPU MemoryMiB Need Require Narrowest Warm Parked Within Avoid Segment NoSpot Missing"},
+		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode Spare GPU MemoryMiB Need Require Narrowest Warm Parked Within Home Avoid Segment NoSpot Missing"},
 		reflect.TypeFor[state.Pending](): {
 			kept: "Gang shape estimate reviewedAt draining displaced arrived expectedStart leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
 		},
 		reflect.TypeFor[state.Run](): {
-			kept:    "id seq attempt spec shape place size gpu began ready handover unconfirmed cold done saved estimate rate reportsSaves end slice lost saveCost unsavedAfter paced loan displaced disfavor backfilled overtook stop plan",
+			kept:    "id seq attempt spec shape place size gpu began ready handover unconfirmed cold done saved estimate rate reportsSaves end slice lost saveCost uploadTime download unsavedAfter paced loan displaced disfavor backfilled overtook stop plan",
 			derived: "tier tenant seats held heapIndex protection",
 		},
 		reflect.TypeFor[state.Seat]():       {kept: "run Holding surcharge"},

@@ -171,7 +171,7 @@ func (c *Checker) started(g *watched, f Started) error {
 		return fmt.Errorf("attempt %d follows attempt %d", f.Attempt, g.attempts)
 	case resumed > 0 && g.Spec.Checkpoint == nil:
 		return errors.New("gang cannot have a checkpoint")
-	case resumed < g.saved || resumed > g.Duration:
+	case resumed < g.saved && !c.mayLoseUpload(g) || resumed > g.Duration:
 		return fmt.Errorf("gang resumes from %s, but had saved %s of %s", resumed, g.saved, g.Duration)
 	}
 	if err := whole(g.Spec, f); err != nil {
@@ -191,6 +191,12 @@ func (c *Checker) started(g *watched, f Started) error {
 	}
 	g.attempts, g.run, g.began, g.saved, g.calledOff = f.Attempt, &f, c.at, resumed, false
 	return nil
+}
+
+// mayLoseUpload reports whether a gang may have lost a node before its upload ended. The records do not show uploads.
+func (c *Checker) mayLoseUpload(g *watched) bool {
+	losesNode := func(e config.ScenarioEvent) bool { return e.Kind == config.NodeDown || e.Kind == config.SpotNotice }
+	return g.Upload > 0 && (len(c.scenario.Capacity.Pools) > 0 || slices.ContainsFunc(c.scenario.Events, losesNode))
 }
 
 func (c *Checker) withinOrganizationQuotas() error {

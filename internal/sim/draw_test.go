@@ -155,6 +155,9 @@ func (d *drawer) gang(name string) {
 	}
 	if d.chance("saves", 60) {
 		d.add(" checkpoint {\n every = \"%ds\"\n cost = \"%ds\"\n restore = \"%ds\"\n}", d.number("period", 0, 20), d.number("cost", 0, 12), d.number("restore", 0, 9))
+		if d.chance("uploads", 40) {
+			d.add(" checkpoint_size = \"%dGiB\"", d.number("checkpoint_size", 1, 10))
+		}
 	}
 	if d.chance("max_run", 20) {
 		d.add(" max_run = \"%ds\"", d.number("limit", 1, 90))

@@ -39,6 +39,7 @@ func TestRecording_RoundTrip(t *testing.T) {
 	}
 	var steps []byte
 	files := map[string][]byte{"new parking": parking(t), "new late node": lateNode(t), "new moves": moves(t), "new loans": loans(t), "released revision 2": []byte(released(t, "revision2"))}
+	files["new uploads"] = uploads(t)
 	for name, record := range stories {
 		files["released "+name], files["new "+name] = []byte(released(t, name)), record(t)
 	}
@@ -422,6 +423,25 @@ func moves(t *testing.T) []byte {
 	if !bytes.Contains(b.out.Bytes(), []byte(`"cause":"moved"`)) {
 		t.Error("no gang was moved")
 	}
+	return b.out.Bytes()
+}
+
+// uploads begins while a gang waits for its upload, and records how it resumes at home.
+func uploads(t *testing.T) []byte {
+	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
+	uploading := func(g *scheduler.Gang) {
+		g.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
+		g.Done = time.Second
+		g.Home = []string{"n1"}
+		g.Upload = scheduler.UploadAwaited
+		g.UploadTime = time.Minute
+	}
+	b.then(time.Second, twoGPUs("n1", "l0", nil), aSubmit("g", 1, "low", "t", 2, uploading))
+	b.begin(rules, b.e.Snapshot())
+	b.then(time.Second,
+		aSubmit("h", 2, "low", "t", 2, uploading),
+		scheduler.CheckpointSet{ID: "g", Home: []string{"n1"}, Upload: scheduler.UploadAtHome, Done: time.Second},
+		scheduler.Saved{ID: "g", Attempt: 1, Done: time.Second, Upload: time.Minute})
 	return b.out.Bytes()
 }
 

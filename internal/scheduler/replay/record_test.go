@@ -98,6 +98,7 @@ func TestEachKindIsReadAsItWasWritten(t *testing.T) {
 		scheduler.Reconfigure{Rules: scheduler.Config{Tenants: []scheduler.Tenant{{Name: "t", MaxGPUs: 8}}}},
 		scheduler.Unsaved{ID: "g", Attempt: 2}, scheduler.ModelLoad{Model: "wan", Load: time.Minute}, scheduler.Progress{ID: "g", Attempt: 2, Remaining: time.Minute},
 		scheduler.DefineSet{Name: "s", Nodes: []string{"n"}, Invert: true, Reason: "r"}, scheduler.UpdateSet{Name: "s", Add: []string{"m"}, Remove: []string{"n"}},
+		scheduler.CheckpointSet{ID: "g", Home: []string{"n"}, Upload: scheduler.UploadAtHome, Done: time.Hour},
 		scheduler.DeleteSet{Name: "s"}, scheduler.Restrict{ID: "g", Within: []string{"s"}},
 		scheduler.Parked{Place: place[0], Models: []string{"a"}, Loading: "b", Slots: 2, NoPreload: true}, scheduler.ModelWake{Model: "wan", Wake: time.Second},
 	}
