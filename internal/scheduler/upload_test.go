@@ -30,7 +30,7 @@ func (b *bout) occupy(node string) Release {
 	return Release{seat}
 }
 
-func (b *bout) wantNodes(id gang.ID, want ...string) {
+func (b *bout) wantMembersOn(id gang.ID, want ...string) {
 	b.t.Helper()
 	_, placed := b.start(id)
 	var got []string
@@ -46,7 +46,7 @@ func TestHome_MembersReturnToTheirNodes(t *testing.T) {
 	for _, upload := range []Upload{UploadDone, UploadAtHome} {
 		b := fourNodes(t)
 		b.submit(resuming(upload, "n-3", "n-1"))
-		b.wantNodes("train", "n-3", "n-1")
+		b.wantMembersOn("train", "n-3", "n-1")
 	}
 }
 
@@ -70,7 +70,7 @@ func TestHome_YieldsToOtherRules(t *testing.T) {
 			g := resuming(UploadDone, "n-0", "far")
 			change(&g)
 			b.submit(g)
-			b.wantNodes("train", "n-0", "n-1")
+			b.wantMembersOn("train", "n-0", "n-1")
 		})
 	}
 }
@@ -84,11 +84,11 @@ func TestUpload_AtHomeWaitsForItsNodesOrItsUpload(t *testing.T) {
 			b.wantCode("train", gang.CodeUploading)
 			if released {
 				b.apply(release)
-				b.wantNodes("train", "n-3")
+				b.wantMembersOn("train", "n-3")
 				return
 			}
 			b.apply(CheckpointSet{ID: "train", Home: []string{"n-3"}, Done: time.Hour})
-			b.wantNodes("train", "n-0")
+			b.wantMembersOn("train", "n-0")
 		})
 	}
 }
@@ -99,7 +99,7 @@ func TestUpload_AwaitedBlocksNobodyAndKeepsItsPosition(t *testing.T) {
 	g.Spec.Tier = "high"
 	b.submit(g)
 	b.submit(needing("filler", "low", 8, gang.Need{}, time.Hour))
-	b.wantNodes("filler", "n-0")
+	b.wantMembersOn("filler", "n-0")
 	b.wantCode("train", gang.CodeUploading)
 	if reserved, _ := b.start("train"); !reserved.IsZero() || b.e.Preempting("train") {
 		t.Error("it has reserved or preempted during its upload")
@@ -108,7 +108,7 @@ func TestUpload_AwaitedBlocksNobodyAndKeepsItsPosition(t *testing.T) {
 	later := needing("later", "high", 8, gang.Need{}, time.Hour)
 	later.Seq = 9
 	b.apply(Together{Submit{later}, Release{Seat{ID: "filler", Attempt: 1}}, CheckpointSet{ID: "train", Done: time.Minute}})
-	b.wantNodes("train", "n-0")
+	b.wantMembersOn("train", "n-0")
 	if done := b.e.Done("train", b.now); done != time.Minute {
 		t.Errorf("it resumes from %s, want its older checkpoint of 1m", done)
 	}

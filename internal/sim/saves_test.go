@@ -96,7 +96,7 @@ func TestSaves_DrainWaitsForTheUpload(t *testing.T) {
 func TestSaves_GangGrowsOnceAfterItsUpload(t *testing.T) {
 	s := OnNodes(2)
 	s.Gang("other", "red", 8, 0, 30*time.Minute)
-	s.Gang("training", "red", 16, 0, Day, large, `elastic = { 8 = "48h", 16 = "24h" }`)
+	s.Gang("training", "red", 16, 0, Day, large, `elastic = { "8" = "48h", "16" = "24h" }`)
 	h := s.Run(t, 3*time.Hour)
 	h.Stops("red", scheduler.Resized, 1)
 	h.Holds("red", 30*time.Minute+localSave+upload/2, 0)
