@@ -17,7 +17,7 @@ type Tier struct {
 	// Grace is the longest that a gang of this tier waits for a victim to
 	// checkpoint and stop, or for a guarantee to be given back.
 	Grace time.Duration `json:"grace_ns,omitempty"`
-	// ScaledGrace stretches Grace to a victim's save time, up to MaxWait.
+	// ScaledGrace stretches Grace to a victim's save time, up to MaxWait, if a hard stop would lose far more.
 	ScaledGrace bool `json:"scaled_grace,omitempty"`
 	// MinShare of the cluster's GPUs is what the tier gets under contention,
 	// whatever the priorities above it want.

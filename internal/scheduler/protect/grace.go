@@ -8,6 +8,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
+// lossPerSave is how many save times a hard stop must lose for the default grace to stretch.
+const lossPerSave = 4
+
 // MaxWait is the longest that a tier's gangs wait for a victim's protection and its save together.
 func MaxWait(t *state.Tier) time.Duration {
 	return min(contract.MaxWait, cmp.Or(t.TargetWait, contract.MaxWait))
@@ -16,7 +19,7 @@ func MaxWait(t *state.Tier) time.Duration {
 // Grace is the time that a tier gives every victim to save.
 func Grace(t *state.Tier) time.Duration { return min(t.Grace, cmp.Or(t.TargetWait, t.Grace)) }
 
-// longestGrace is the time that a tier gives a victim whose save is slow.
+// longestGrace is the time that a tier gives a victim that would otherwise lose much.
 func longestGrace(t *state.Tier) time.Duration {
 	if t.ScaledGrace {
 		return max(Grace(t), MaxWait(t))
@@ -34,8 +37,8 @@ type Halt struct {
 	Wasted, Grace time.Duration
 }
 
-// HaltFor returns the cheapest way to stop a run for a gang of a tier. The run saves if that takes
-// less time than it would lose, and fits in the longest grace. An optional stop can wait for any save.
+// HaltFor returns the cheapest way to stop a run for a gang of a tier. An optional stop can wait for a slow save.
+// Other stops wait beyond the tier's grace if far more would be lost, or if the last attempt was lost too.
 func HaltFor(r *state.Run, t *state.Tier, optional bool, now time.Time, policy contract.Policy) Halt {
 	hard := Halt{contract.Hard, r.Unsaved(now), Grace(t)}
 	if !policy.Checkpoints(r.Spec) {
@@ -44,7 +47,7 @@ func HaltFor(r *state.Run, t *state.Tier, optional bool, now time.Time, policy c
 	saves := Halt{contract.Graceful, r.SaveTime(), Grace(t)}
 	if optional {
 		saves.Grace = max(saves.Grace, UnhurriedGrace(r))
-	} else {
+	} else if r.Lost > 0 || hard.Wasted/lossPerSave >= saves.Wasted {
 		saves.Grace = max(saves.Grace, min(2*saves.Wasted, longestGrace(t)))
 	}
 	if saves.Wasted > min(saves.Grace, hard.Wasted) {

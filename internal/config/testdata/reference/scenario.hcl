@@ -17,6 +17,7 @@ event {
   node = "n"
 }
 
+checkpoints {}
 start {}
 parking { models = 1 }
 weights {
