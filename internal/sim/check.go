@@ -171,7 +171,7 @@ func (c *Checker) started(g *watched, f Started) error {
 		return fmt.Errorf("attempt %d follows attempt %d", f.Attempt, g.attempts)
 	case resumed > 0 && g.Spec.Checkpoint == nil:
 		return errors.New("gang cannot have a checkpoint")
-	case resumed < g.saved || resumed > g.Duration:
+	case resumed < g.saved && !c.mayLoseUpload(g) || resumed > g.Duration:
 		return fmt.Errorf("gang resumes from %s, but had saved %s of %s", resumed, g.saved, g.Duration)
 	}
 	if err := whole(g.Spec, f); err != nil {
@@ -191,6 +191,12 @@ func (c *Checker) started(g *watched, f Started) error {
 	}
 	g.attempts, g.run, g.began, g.saved, g.calledOff = f.Attempt, &f, c.at, resumed, false
 	return nil
+}
+
+// mayLoseUpload reports whether a gang may have lost a node before its upload ended. The records do not show uploads.
+func (c *Checker) mayLoseUpload(g *watched) bool {
+	losesNode := func(e config.ScenarioEvent) bool { return e.Kind == config.NodeDown || e.Kind == config.SpotNotice }
+	return g.Upload > 0 && (len(c.scenario.Capacity.Pools) > 0 || slices.ContainsFunc(c.scenario.Events, losesNode))
 }
 
 func (c *Checker) withinOrganizationQuotas() error {
@@ -274,7 +280,13 @@ func (c *Checker) completed(g *watched, run Started) error {
 		prepared, quickest = cold, cold
 	}
 	if run.ResumedFrom > 0 {
-		prepared, quickest = max(prepared, g.Spec.Checkpoint.Restore), max(quickest, g.Spec.Checkpoint.Restore)
+		restore := time.Duration(run.Download) + g.Spec.Checkpoint.Restore
+		prepared, quickest = max(prepared, restore), max(quickest, restore)
+	}
+	if saves := g.Spec.Checkpoint; g.Upload > 0 { // it paused for each periodic save
+		pauses := max(0, c.at-g.began-quickest-slack) / (saves.Every + saves.Cost) * saves.Cost
+		prepared += pauses
+		quickest += pauses
 	}
 	speed := gang.GPUSpeed(speeds, c.ground.model(run.Members[0].Node))
 	rate, left := speed*g.Spec.SpeedAt(run.GPUs), float64(g.Duration-time.Duration(run.ResumedFrom))

@@ -45,13 +45,16 @@ func openFinalPool(ctx context.Context, in *blob.Store, p Point, latest []Conten
 
 // putFinal also reuses the content of a file that the program has renamed or copied since its latest save.
 func (p *Pool) putFinal(ctx context.Context, content io.ReadSeeker) (Content, error) {
-	isReusable := func(sha256 string) bool {
-		_, reusable := p.reusable[sha256]
-		return reusable
+	var isReusable func(sha256 string) bool // nil lets the store hash while it writes
+	if len(p.reusable) > 0 {
+		isReusable = func(sha256 string) bool {
+			_, reusable := p.reusable[sha256]
+			return reusable
+		}
 	}
 	a, err := p.store.Persistent().PutContentUnless(ctx, isReusable, p.point.folder(), content, extension, "application/octet-stream")
-	if isReusable(a.SHA256) {
-		return p.reusable[a.SHA256], err
+	if stored, reused := p.reusable[a.SHA256]; reused {
+		return stored, err
 	}
 	return Content{SHA256: a.SHA256, Bytes: a.Bytes}, err
 }
