@@ -36,7 +36,7 @@ func benchmarkRun(b *testing.B, c *testCluster, project string, memoryMiB func()
 	run := func() (started, exited time.Duration) {
 		cmd := exec.Command(filepath.Join(c.bin, "gangd"), "run", "-memory", fmt.Sprint(memoryMiB(), "MiB"), "--", "date", "+%s%N")
 		cmd.Dir = project
-		cmd.Env = append(slices.Clone(c.env), "PATH="+os.Getenv("PATH"))
+		cmd.Env = append(slices.Clone(c.env), "PATH="+os.Getenv("PATH"), "XDG_CACHE_HOME="+filepath.Join(filepath.Dir(project), "cache"))
 		began := time.Now()
 		out, err := cmd.Output()
 		must(b, err)

@@ -117,6 +117,8 @@ type request struct {
 	body           []byte
 	lastEventID    string
 	idempotencyKey string
+	// stream replaces body. Each attempt reads it from its start.
+	stream *io.SectionReader
 	// newKey means that no earlier request with the key can have been accepted.
 	newKey bool
 	// offset is the first byte to download.
@@ -192,6 +194,11 @@ func (c *Client) send(ctx context.Context, req request) (*http.Response, error) 
 	r, err := http.NewRequestWithContext(ctx, req.method, c.address+req.path, bytes.NewReader(req.body))
 	if err != nil {
 		return nil, err
+	}
+	if req.stream != nil {
+		r.ContentLength = req.stream.Size()
+		r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(io.NewSectionReader(req.stream.Outer())), nil }
+		r.Body, _ = r.GetBody() // it cannot fail
 	}
 	c.identify(r.Header)
 	if req.contentType != "" {

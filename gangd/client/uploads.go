@@ -1,7 +1,9 @@
 package client
 
 import (
+	"bytes"
 	"context"
+	"io"
 	"net/http"
 )
 
@@ -13,7 +15,16 @@ type Upload struct {
 
 // Upload stores a file of up to 64 MiB. It is idempotent, and is repeated after an outage.
 func (c *Client) Upload(ctx context.Context, content []byte) (Upload, error) {
-	return fetchPatiently[Upload](ctx, c, request{method: http.MethodPost, path: "/v1/uploads", contentType: "application/octet-stream", body: content})
+	return c.UploadFrom(ctx, bytes.NewReader(content), int64(len(content)))
+}
+
+// UploadFrom is like Upload, but streams the first size bytes of content, such as an open file.
+func (c *Client) UploadFrom(ctx context.Context, content io.ReaderAt, size int64) (Upload, error) {
+	req := request{method: http.MethodPost, path: "/v1/uploads", contentType: "application/octet-stream"}
+	if size > 0 {
+		req.stream = io.NewSectionReader(content, 0, size)
+	}
+	return fetchPatiently[Upload](ctx, c, req)
 }
 
 // Uploads is a list of uploads.

@@ -37,20 +37,20 @@ type gangFile struct {
 }
 
 // loadGangFile prints any error, and then returns an exit code other than exitOK.
-func (t *terminal) loadGangFile(ctx context.Context, path string, vars *fileInputs) (gangFile, int) {
+func (t *terminal) loadGangFile(ctx context.Context, path string, vars *fileInputs, stored func(id string) bool) (gangFile, int) {
 	src, err := t.read(path)
 	if err != nil {
 		return gangFile{}, t.fail(ctx, err)
 	}
 	if jobspec.Detect(src) {
-		return t.loadJobspec(ctx, path, src, vars)
+		return t.loadJobspec(ctx, path, src, vars, stored)
 	} else if len(vars.job.Meta) > 0 {
 		return gangFile{}, t.misuse("-meta applies only to Nomad jobs")
 	}
 	f := gangFile{uploads: newLocalFiles(path, t.credentialFinder(ctx))}
 	f.source, err = config.ExpandVariables(fileName(path), src, vars.VariableInputs)
 	if err == nil {
-		f.request, err = t.resolveUploads(ctx, path, f)
+		f.request, err = t.resolveUploads(ctx, path, f, stored)
 	}
 	if err == nil {
 		f.specs, err = parseGangs(path, f.request)

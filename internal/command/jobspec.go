@@ -26,7 +26,7 @@ func (m metaFlag) Set(text string) error {
 }
 
 // loadJobspec translates a Nomad job. Like loadGangFile, it prints any error.
-func (t *terminal) loadJobspec(ctx context.Context, path string, src []byte, in *fileInputs) (gangFile, int) {
+func (t *terminal) loadJobspec(ctx context.Context, path string, src []byte, in *fileInputs, stored func(id string) bool) (gangFile, int) {
 	if len(src) > config.MaxFileBytes {
 		fmt.Fprintf(t.err, "%s: exceeds the limit of %d bytes\n", clean(fileName(path)), config.MaxFileBytes)
 		return gangFile{}, exitUsage
@@ -44,7 +44,7 @@ func (t *terminal) loadJobspec(ctx context.Context, path string, src []byte, in 
 		return gangFile{}, exitUsage
 	}
 	f := gangFile{source: translated.File, uploads: newLocalFiles(path, t.credentialFinder(ctx)), job: &translated}
-	if f.request, err = t.resolveUploads(ctx, path, f); err == nil {
+	if f.request, err = t.resolveUploads(ctx, path, f, stored); err == nil {
 		f.specs, err = parseGangs(path, f.request)
 	}
 	if err != nil {

@@ -10,7 +10,7 @@ func TestLoadJobspec_ShowsFaultsWhereTheyAreInTheJob(t *testing.T) {
 	const job = `{"Job": {"ID": "a", "Type": "batch", "Meta": {"gangd_max_run": "soon"}, "TaskGroups": [{"Name": "g", "Tasks": [{"Name": "t", "Driver": "docker",
 		"Resources": {"Devices": [{"Name": "gpu"}]}, "Env": {"GANGD_ATTEMPT": "1"}, "Config": {"image": "a", "auth": [{"username": "u", "password": "hunter2"}]}}]}]}}`
 	var stderr bytes.Buffer
-	_, code := (&terminal{in: strings.NewReader(job), err: &stderr, getenv: addressOnly("")}).loadGangFile(t.Context(), "-", new(fileInputs))
+	_, code := (&terminal{in: strings.NewReader(job), err: &stderr, getenv: addressOnly("")}).loadGangFile(t.Context(), "-", new(fileInputs), uploadsNothing)
 	for _, want := range []string{"<stdin>: meta > gangd_max_run: ", `<stdin>: group "g" > task "t" > env: GANGD_ATTEMPT is reserved`} {
 		if got := stderr.String(); code != exitRefused || !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
 			t.Errorf("exit code %d; want %q in:\n%s", code, want, got)

@@ -31,7 +31,7 @@ func planCommand(t *terminal) *command {
 			"Exits with 0 if the file would be accepted, 1 if not, and 2 if it cannot be read.",
 		check: exactArgs(1, "plan takes one FILE, or - for standard input"),
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			f, code := t.loadGangFile(ctx, args[0], vars)
+			f, code := t.loadGangFile(ctx, args[0], vars, uploadsNothing)
 			if code != exitOK {
 				return code
 			}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -105,25 +106,19 @@ func (r *runner) run(ctx context.Context, c *client.Client, argv []string) int {
 	if _, err := readRunFile(r.options.File(argv), placeholderProject); err != nil {
 		return r.refuse(err)
 	}
-	parts, err := r.packProject(ctx)
+	uploads := newUploader(ctx, c)
+	archive, err := r.packProject(ctx, uploads)
 	if err != nil {
 		return r.status.fail(ctx, err)
 	}
-	if len(parts) == 0 {
+	if len(archive.Parts) == 0 {
 		r.options.Project = ""
 	}
-	var ids []string
-	uploads := make(map[string][]byte)
-	for _, part := range parts {
-		id := uploadID(part)
-		ids = append(ids, id)
-		uploads[id] = part
-	}
-	request, err := readRunFile(r.options.File(argv), ids)
+	request, err := readRunFile(r.options.File(argv), archive.IDs())
 	if err != nil {
 		return r.refuse(err)
 	}
-	if err := r.status.uploadProjects(ctx, c, uploads); err != nil {
+	if err := uploads.sendProjects(ctx, r.status.err, archive); err != nil {
 		return r.status.fail(ctx, err)
 	}
 
@@ -153,7 +148,7 @@ func (r *runner) run(ctx context.Context, c *client.Client, argv []string) int {
 }
 
 // placeholderProject lets a gang file be validated without reading its project.
-var placeholderProject = []string{uploadID(nil)}
+var placeholderProject = []string{"sha256:" + strings.Repeat("0", 64)}
 
 // readRunFile returns the request for a generated gang file, whose project has these upload IDs.
 func readRunFile(file runfile.File, project []string) ([]byte, error) {

@@ -18,27 +18,34 @@ import (
 var errHomeProject = errors.New("the current directory is a home directory, or contains one, so nothing was uploaded.\n" +
 	"Change to the project's directory, pass -project= to upload nothing, or pass -project . to upload it anyway")
 
-// packProject returns the parts of the project's archive, or none if there is nothing to upload.
-func (r *runner) packProject(ctx context.Context) ([][]byte, error) {
+// packProject returns the project's archive, which has no parts if there is nothing to upload.
+func (r *runner) packProject(ctx context.Context, uploads *uploader) (project.Archive, error) {
 	dir := r.options.Project
 	if !r.hasProject() {
-		return nil, nil
+		return project.Archive{}, nil
 	}
 	if !r.options.HasExplicitProject() && containsHome(dir, r.status.getenv) {
-		return nil, errHomeProject
+		return project.Archive{}, errHomeProject
 	}
-	archive, err := project.Pack(ctx, dir, project.Options{Include: r.options.Include, Finder: r.status.credentialFinder(ctx), Warn: r.warn})
+	archive, err := project.Pack(ctx, dir, project.Options{
+		Include:  r.options.Include,
+		Finder:   r.status.credentialFinder(ctx),
+		Warn:     r.warn,
+		Stored:   uploads.has,
+		CacheDir: r.status.projectCacheDir(),
+	})
 	if err != nil {
-		return nil, fmt.Errorf("cannot upload the project: %w", err)
+		return project.Archive{}, fmt.Errorf("cannot upload the project: %w", err)
 	}
 	err = credential.Refusal("the project", archive.Credentials,
 		"To leave it out, list it in .gitignore.",
 		"To give the program a secret, ignore the file, export the value, and pass -secret-env NAME.",
 		"To upload it anyway, pass -include FILE. It is then stored as long as the run.")
 	if err != nil {
-		return nil, err
+		archive.Close()
+		return project.Archive{}, err
 	}
-	return archive.Parts, nil
+	return archive, nil
 }
 
 func (r *runner) warn(format string, args ...any) {

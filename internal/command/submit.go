@@ -69,7 +69,8 @@ func submitCommand(t *terminal) *command {
 }
 
 func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s submission) int {
-	f, code := t.loadGangFile(ctx, path, s.vars)
+	uploads := newUploader(ctx, c)
+	f, code := t.loadGangFile(ctx, path, s.vars, uploads.has)
 	if code != exitOK {
 		return code
 	}
@@ -87,10 +88,10 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 			return exitUsage
 		}
 	}
-	if err := f.uploads.upload(ctx, c); err != nil {
+	if err := uploads.sendFiles(ctx, f.uploads.files); err != nil {
 		return t.fail(ctx, err)
 	}
-	if err := t.uploadProjects(ctx, c, f.uploads.parts); err != nil {
+	if err := uploads.sendProjects(ctx, t.err, f.uploads.projects...); err != nil {
 		return t.fail(ctx, err)
 	}
 	accepted, err := t.awaitImages(c, func(c *client.Client) (client.Gangs, error) { return c.SubmitFile(ctx, f.request) })

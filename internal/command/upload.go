@@ -4,15 +4,13 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 
-	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/command/credential"
 	"github.com/gangd/gangd/internal/command/project"
 	"github.com/gangd/gangd/internal/config"
@@ -23,9 +21,9 @@ import (
 // whole gang file is known to be valid.
 type localFiles struct {
 	// dir is the base of relative paths.
-	dir   string
-	paths map[string]string // by upload ID
-	parts map[string][]byte // of projects, by upload ID
+	dir      string
+	files    map[string]localFile // by upload ID
+	projects []project.Archive
 
 	finder *credential.Finder
 	// named holds the files that are listed one by one, and are therefore uploaded on purpose.
@@ -33,11 +31,14 @@ type localFiles struct {
 	dirCredentials, projectCredentials []credential.Finding
 }
 
-func newLocalFiles(gangFile string, finder *credential.Finder) *localFiles {
-	return &localFiles{dir: filepath.Dir(gangFile), finder: finder, paths: make(map[string]string), parts: make(map[string][]byte)}
+type localFile struct {
+	path  string
+	bytes int64
 }
 
-func uploadID(content []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(content)) }
+func newLocalFiles(gangFile string, finder *credential.Finder) *localFiles {
+	return &localFiles{dir: filepath.Dir(gangFile), finder: finder, files: make(map[string]localFile)}
+}
 
 func (l *localFiles) locate(local string) string {
 	if filepath.IsAbs(local) {
@@ -46,8 +47,8 @@ func (l *localFiles) locate(local string) string {
 	return filepath.Join(l.dir, local)
 }
 
-// resolveUploads returns the source of f with upload IDs in place of local paths.
-func (t *terminal) resolveUploads(ctx context.Context, path string, f gangFile) ([]byte, error) {
+// resolveUploads returns the source of f with upload IDs in place of local paths. stored is that of project.Options.
+func (t *terminal) resolveUploads(ctx context.Context, path string, f gangFile, stored func(id string) bool) ([]byte, error) {
 	src, err := config.ResolveFiles(fileName(path), f.source, f.uploads.resolve)
 	if err != nil {
 		return nil, err
@@ -61,13 +62,11 @@ func (t *terminal) resolveUploads(ctx context.Context, path string, f gangFile) 
 		if ids[key] != nil {
 			return ids[key], nil
 		}
-		archive, err := project.Pack(ctx, f.uploads.locate(dir), project.Options{Include: include, Finder: f.uploads.finder, Warn: warn})
+		options := project.Options{Include: include, Finder: f.uploads.finder, Warn: warn, Stored: stored, CacheDir: t.projectCacheDir()}
+		archive, err := project.Pack(ctx, f.uploads.locate(dir), options)
 		f.uploads.projectCredentials = append(f.uploads.projectCredentials, archive.Credentials...)
-		for _, part := range archive.Parts {
-			id := uploadID(part)
-			ids[key] = append(ids[key], id)
-			f.uploads.parts[id] = part
-		}
+		f.uploads.projects = append(f.uploads.projects, archive)
+		ids[key] = archive.IDs()
 		return ids[key], err
 	})
 	if err != nil {
@@ -89,12 +88,12 @@ func (l *localFiles) resolve(name, local string) (map[string]string, error) {
 	ids := make(map[string]string)
 	for _, entry := range entries {
 		file := filepath.Join(local, entry)
-		content, err := readUpload(file)
+		id, size, err := hashUpload(file)
 		if err != nil {
 			return nil, err
 		}
-		id := uploadID(content)
-		ids[path.Join(name, entry)], l.paths[id] = id, file
+		ids[path.Join(name, entry)] = id
+		l.files[id] = localFile{path: file, bytes: size}
 	}
 	return ids, nil
 }
@@ -147,56 +146,23 @@ func listUploads(root string) ([]string, error) {
 	return entries, err
 }
 
-func readUpload(file string) ([]byte, error) {
+// hashUpload returns a file's upload ID and size.
+func hashUpload(file string) (id string, size int64, _ error) {
 	info, err := os.Stat(file)
 	switch {
 	case err != nil:
-		return nil, err
+		return "", 0, err
 	case !info.Mode().IsRegular():
-		return nil, fmt.Errorf("%s is not a regular file", file)
+		return "", 0, fmt.Errorf("%s is not a regular file", file)
 	case info.Size() > gang.MaxFileBytes:
-		return nil, fmt.Errorf("%s exceeds the limit of %d MiB", file, gang.MaxFileBytes>>20)
+		return "", 0, fmt.Errorf("%s exceeds the limit of %d MiB", file, gang.MaxFileBytes>>20)
 	}
-	return os.ReadFile(file)
-}
-
-func (l *localFiles) upload(ctx context.Context, c *client.Client) error {
-	for _, id := range slices.Sorted(maps.Keys(l.paths)) {
-		file := l.paths[id]
-		content, err := readUpload(file)
-		if err != nil {
-			return err
-		}
-		stored, err := c.Upload(ctx, content)
-		if err != nil {
-			return fmt.Errorf("upload %s: %w", file, err)
-		}
-		if stored.ID != id {
-			return fmt.Errorf("%s changed during the submission", file)
-		}
-	}
-	return nil
-}
-
-// uploadProjects sends the parts that the cluster does not have yet.
-func (t *terminal) uploadProjects(ctx context.Context, c *client.Client, parts map[string][]byte) error {
-	if len(parts) == 0 {
-		return nil
-	}
-	stored, err := c.Uploads(ctx)
+	content, err := os.Open(file)
 	if err != nil {
-		return fmt.Errorf("upload the project: %w", err)
+		return "", 0, err
 	}
-	var sent, total int64
-	for id, part := range parts {
-		if total += int64(len(part)); slices.ContainsFunc(stored.Uploads, func(u client.Upload) bool { return u.ID == id }) {
-			continue
-		}
-		if _, err := c.Upload(ctx, part); err != nil {
-			return fmt.Errorf("upload the project: %w", err)
-		}
-		sent += int64(len(part))
-	}
-	fmt.Fprintf(t.err, "==> project uploaded (%s, %s new)\n", bytesText(total), bytesText(sent))
-	return nil
+	defer content.Close()
+	hash := sha256.New()
+	size, err = io.Copy(hash, io.LimitReader(content, info.Size()))
+	return fmt.Sprintf("sha256:%x", hash.Sum(nil)), size, err
 }

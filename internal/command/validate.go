@@ -84,7 +84,7 @@ func (t *terminal) isAgentConfig(path string) bool {
 }
 
 func (t *terminal) validateGangs(ctx context.Context, path string, vars *fileInputs) int {
-	f, code := t.loadGangFile(ctx, path, vars)
+	f, code := t.loadGangFile(ctx, path, vars, uploadsNothing)
 	if code != exitOK {
 		return code
 	}

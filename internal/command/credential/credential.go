@@ -32,7 +32,7 @@ type Finding struct {
 	Kind string
 }
 
-// Finder examines files. It is not safe for concurrent use.
+// Finder examines files. It is safe for concurrent use if its isTracked is.
 type Finder struct {
 	tokens    [][]byte
 	isTracked func(path string) bool

@@ -3,7 +3,6 @@ package project
 import (
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -47,7 +46,7 @@ func TestPack_Include(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, got := shell(t, `tee all.tgz | tar tz; tar xzmf all.tgz; cat a data/b link`, slices.Concat(archive.Parts...))
+	_, got := shell(t, `tee all.tgz | tar tz; tar xzmf all.tgz; cat a data/b link`, cluster{}.upload(t, archive))
 	if want := "a\ndata/b\nlink\ndata/empty/\none\ntwo\nouter\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -4,11 +4,13 @@ import (
 	"context"
 	"path/filepath"
 	"slices"
+	"sync"
 )
 
 // Index knows which files git tracks, in any repository. It runs git once for each directory that it is asked about.
 type Index struct {
 	ctx   context.Context
+	mu    sync.Mutex
 	names map[string][]string // by directory
 }
 
@@ -19,6 +21,8 @@ func NewIndex(ctx context.Context) *Index {
 
 // Tracks is false if git cannot tell, as outside a repository.
 func (i *Index) Tracks(path string) bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
 	dir := filepath.Dir(path)
 	if _, known := i.names[dir]; !known {
 		i.names[dir], _ = repository{dir: dir}.names(i.ctx, "", "ls-files", "-z", "--cached")

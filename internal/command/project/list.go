@@ -1,4 +1,10 @@
 // Package project packs a local source tree for a gang's project attribute, without the files that git ignores.
+//
+// The result is one gzip-compressed tar archive. Its files are divided into segments, which are compressed
+// separately, and each segment is cut into parts, which are the uploads. An edit changes only its own segment.
+//
+// A segment is not packed again if its content has a digest that the cache knows, and the cluster still has
+// its parts. Every file is read for that, because sizes and times miss some edits, such as those through mmap.
 package project
 
 import (
@@ -21,19 +27,19 @@ type Options struct {
 	Include []string
 	Finder  *credential.Finder
 	Warn    func(format string, args ...any)
+	// Stored reports whether the cluster has an upload, whose content is then not needed. It is called concurrently.
+	Stored func(id string) bool
+	// CacheDir remembers how projects were packed. If it is empty or unusable, everything is packed again.
+	CacheDir string
 }
 
 // tree is the list of a project's files, links and empty directories.
 type tree struct {
 	Options
-	root        string // absolute, and without links
-	files       []file
-	dirs        []string // those without any of the files
-	bytes       int64
-	crlf        []string // scripts with Windows line endings
-	credentials []credential.Finding
-	// head is the buffer for the start of each file.
-	head []byte
+	root  string // absolute, and without links
+	files []file
+	dirs  []string // those without any of the files
+	bytes int64
 	// checked holds the directories that are known not to be links.
 	checked map[string]bool
 }
@@ -54,7 +60,7 @@ func newTree(ctx context.Context, dir string, o Options) (*tree, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open directory %s: %w", dir, err)
 	}
-	t := &tree{Options: o, root: root, head: make([]byte, credential.HeadBytes), checked: make(map[string]bool)}
+	t := &tree{Options: o, root: root, checked: make(map[string]bool)}
 	if err := t.list(ctx, "."); err != nil {
 		return nil, err
 	}

@@ -1,29 +1,74 @@
 package project
 
 import (
-	"archive/tar"
-	"bytes"
-	"compress/gzip"
 	"context"
-	"errors"
-	"fmt"
 	"hash/crc32"
 	"io"
 	"math/bits"
-	"os"
-	"path/filepath"
+	"runtime"
 	"slices"
-	"strings"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/command/credential"
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Archive is a packed project.
+const (
+	// maxSegments leaves enough parts for the largest project, if each segment ends with a short one.
+	maxSegments = gang.MaxProjectParts * 3 / 8
+	// maxPackers bounds the memory on a machine with many cores.
+	maxPackers = 8
+)
+
+// Archive is a packed project. The caller closes it.
 type Archive struct {
-	Parts [][]byte
+	Parts []Part
 	// Credentials are the untracked ones in Parts that were not included explicitly.
 	Credentials []credential.Finding
+
+	spools []*spool
+}
+
+// Part is one upload of an archive.
+type Part struct {
+	ID    string `json:"id"`
+	Bytes int64  `json:"bytes"`
+	// Content must not be used if Options.Stored has reported the part.
+	Content *io.SectionReader `json:"-"`
+}
+
+// IDs returns the upload IDs of the parts, in order.
+func (a Archive) IDs() []string {
+	var ids []string
+	for _, part := range a.Parts {
+		ids = append(ids, part.ID)
+	}
+	return ids
+}
+
+// Close frees the disk space of the parts' content.
+func (a Archive) Close() {
+	for _, s := range a.spools {
+		s.close()
+	}
+}
+
+// segment is a run of files that is compressed separately.
+type segment struct {
+	files []file
+	// last means that the empty directories and the end of the archive follow the files.
+	last bool
+}
+
+// packedSegment is the result of reading a segment once.
+type packedSegment struct {
+	findings
+	// digest is the XXH64 of the uncompressed entries.
+	digest uint64
+	parts  []Part
+	spool  *spool // nil if the cluster has all parts
 }
 
 // Pack lists and packs dir.
@@ -32,109 +77,111 @@ func Pack(ctx context.Context, dir string, o Options) (Archive, error) {
 	if err != nil {
 		return Archive{}, err
 	}
-	parts, err := t.pack(ctx)
-	return Archive{Parts: parts, Credentials: t.credentials}, err
-}
-
-// pack returns the parts of a gzip-compressed tar archive. After an edit, most parts stay the same:
-// each is compressed separately, and a file's own name and size decide whether a part starts with it.
-func (t *tree) pack(ctx context.Context) (parts [][]byte, err error) {
-	buffer := new(bytes.Buffer)
-	compressor, _ := gzip.NewWriterLevel(buffer, gzip.BestSpeed) // the level is valid
-	archive := tar.NewWriter(compressor)
-	cut := func() {
-		_ = compressor.Close() // a buffer cannot fail
-		parts, buffer = slices.AppendSeq(parts, slices.Chunk(buffer.Bytes(), gang.MaxFileBytes/2)), new(bytes.Buffer)
-		compressor.Reset(buffer)
+	known := loadCache(o.CacheDir, t.root)
+	segments := t.segments()
+	packed := make([]packedSegment, len(segments))
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(min(runtime.GOMAXPROCS(0), maxPackers))
+	for i, s := range segments {
+		group.Go(func() (err error) {
+			packed[i], err = t.reuseOrPack(ctx, s, known)
+			return err
+		})
 	}
-	mean := max(int64(1)<<bits.Len64(uint64(t.bytes/16)), 1<<20) // of a part; a power of two rarely changes
-	for i, f := range t.files {
-		starts := i > 0 && (int64(crc32.ChecksumIEEE([]byte(f.name)))%mean < f.Size() || t.files[i-1].Size() >= mean)
-		if starts && len(parts) < gang.MaxProjectParts/2 {
-			cut()
-		}
-		if err := errors.Join(ctx.Err(), t.write(archive, f)); err != nil {
-			return nil, fmt.Errorf("pack %q: %w", f.name, err)
-		}
-	}
-	for _, dir := range t.dirs {
-		if err := archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: dir + "/", Mode: 0o755}); err != nil {
-			return nil, fmt.Errorf("pack %q: %w", dir, err)
-		}
-	}
-	if len(t.crlf) > 0 {
-		t.Warn("CRLF line endings break shell scripts and #! lines: run dos2unix on %q (%d in all)", t.crlf[:min(len(t.crlf), 5)], len(t.crlf))
-	}
-	err = archive.Close()
-	cut()
-	return parts, err
-}
-
-func (t *tree) write(archive *tar.Writer, f file) error {
-	if !f.Mode().IsRegular() {
-		return t.writeLink(archive, f.name)
-	}
-	content, err := os.Open(filepath.Join(t.root, f.name))
+	err = group.Wait()
+	archive := join(packed)
 	if err != nil {
-		return err
+		archive.Close()
+		return Archive{}, err
 	}
-	defer content.Close()
-	info, err := content.Stat() // it may have been saved again since it was listed
+	t.warnAbout(packed)
+	_ = saveCache(o.CacheDir, t.root, packed) // without it, the next run is only slower
+	return archive, nil
+}
+
+// segments divides the files. A file's own name and size decide whether a segment starts with it,
+// so most segments stay the same after an edit.
+func (t *tree) segments() []segment {
+	mean := max(int64(1)<<bits.Len64(uint64(t.bytes/16)), 1<<20) // of a segment; a power of two rarely changes
+	var segments []segment
+	start := 0
+	for i := 1; i < len(t.files) && len(segments) < maxSegments-1; i++ {
+		f := t.files[i]
+		if int64(crc32.ChecksumIEEE([]byte(f.name)))%mean < f.Size() || t.files[i-1].Size() >= mean {
+			segments = append(segments, segment{files: t.files[start:i]})
+			start = i
+		}
+	}
+	return append(segments, segment{files: t.files[start:], last: true})
+}
+
+func (t *tree) reuseOrPack(ctx context.Context, s segment, known cache) (packedSegment, error) {
+	if len(known) == 0 {
+		return t.pack(ctx, s)
+	}
+	digest := xxhash.New()
+	found, err := t.writeEntries(ctx, s, digest, func([]byte) error { return nil })
 	if err != nil {
-		return err
+		return packedSegment{}, err
 	}
-	head := t.head[:min(info.Size(), credential.HeadBytes)]
-	if _, err := io.ReadFull(content, head); err != nil {
-		return err
+	parts := known[digest.Sum64()]
+	if len(parts) == 0 || !t.areStored(parts) {
+		return t.pack(ctx, s)
 	}
-	t.examine(f, head)
-	if err := archive.WriteHeader(&tar.Header{Name: f.name, Size: info.Size(), Mode: 0o644 | int64(info.Mode()&0o111)}); err != nil {
-		return err
-	}
-	if _, err := archive.Write(head); err != nil {
-		return err
-	}
-	if _, err := io.CopyN(archive, content, info.Size()-int64(len(head))); err != nil {
-		return err
-	}
-	return archive.Flush()
+	return packedSegment{findings: found, digest: digest.Sum64(), parts: parts}, nil
 }
 
-// examine looks at the bytes that are packed, so a file is read only once, and cannot change in between.
-func (t *tree) examine(f file, head []byte) {
-	if isCRLFScript(head, f) {
-		t.crlf = append(t.crlf, f.name)
-	}
-	if f.explicit {
-		return
-	}
-	if found, ok := t.Finder.Examine(t.root, f.name, head); ok {
-		t.credentials = append(t.credentials, found)
-	}
-}
-
-// isCRLFScript goes by the first line. A node cannot explain such a script's failure once env or a shell has started.
-func isCRLFScript(head []byte, info os.FileInfo) bool {
-	line, _, _ := strings.Cut(string(head[:min(len(head), 256)]), "\n")
-	return strings.HasSuffix(line, "\r") && (filepath.Ext(info.Name()) == ".sh" || info.Mode()&0o111 != 0 && strings.HasPrefix(line, "#!"))
-}
-
-// writeLink keeps a link's target, except that an absolute path into the project becomes relative.
-func (t *tree) writeLink(archive *tar.Writer, name string) error {
-	local := filepath.Join(t.root, name)
-	target, err := os.Readlink(local)
+func (t *tree) pack(ctx context.Context, s segment) (packed packedSegment, err error) {
+	output, err := newSpool()
 	if err != nil {
-		return err
+		return packedSegment{}, err
 	}
-	resolved, _ := filepath.EvalSymlinks(local) // empty if the link dangles
-	within, inside := strings.CutPrefix(resolved+"/", t.root+"/")
-	if inside && (filepath.IsAbs(target) || !filepath.IsLocal(filepath.Join(filepath.Dir(name), target))) {
-		target, _ = filepath.Rel(filepath.Dir(local), resolved) // both are absolute
+	defer func() {
+		if packed.spool == nil {
+			output.close()
+		}
+	}()
+	compressed := newCompressor(output)
+	digest := xxhash.New()
+	found, err := t.writeEntries(ctx, s, io.MultiWriter(digest, compressed), compressed.adapt)
+	if err != nil {
+		return packedSegment{}, err
 	}
-	exact := strings.TrimSuffix(within, "/")
-	hasFile := slices.ContainsFunc(t.files, func(f file) bool { return f.name == exact || strings.HasPrefix(f.name, within) })
-	if !inside || !hasFile && !slices.Contains(t.dirs, exact) {
-		t.Warn("%q links to %q, which is not uploaded", name, target)
+	if err := compressed.Close(); err != nil {
+		return packedSegment{}, err
 	}
-	return archive.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target})
+	packed = packedSegment{findings: found, digest: digest.Sum64(), parts: output.finish()}
+	if !t.areStored(packed.parts) {
+		packed.spool = output
+	}
+	return packed, nil
+}
+
+func (t *tree) areStored(parts []Part) bool {
+	return !slices.ContainsFunc(parts, func(p Part) bool { return !t.Stored(p.ID) })
+}
+
+func join(packed []packedSegment) Archive {
+	var a Archive
+	for _, s := range packed {
+		a.Parts = append(a.Parts, s.parts...)
+		a.Credentials = append(a.Credentials, s.credentials...)
+		if s.spool != nil {
+			a.spools = append(a.spools, s.spool)
+		}
+	}
+	return a
+}
+
+func (t *tree) warnAbout(packed []packedSegment) {
+	var crlf []string
+	for _, s := range packed {
+		crlf = append(crlf, s.crlf...)
+		for _, warning := range s.warnings {
+			t.Warn("%s", warning)
+		}
+	}
+	if len(crlf) > 0 {
+		t.Warn("CRLF line endings break shell scripts and #! lines: run dos2unix on %q (%d in all)", crlf[:min(len(crlf), 5)], len(crlf))
+	}
 }

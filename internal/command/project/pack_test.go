@@ -2,16 +2,20 @@ package project
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/gangd/gangd/internal/command/credential"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // shell runs a script in a new directory, without the user's git configuration.
@@ -30,7 +34,29 @@ func shell(t *testing.T, script string, stdin []byte) (dir, out string) {
 }
 
 func options(t *testing.T, warn func(string, ...any), include ...string) Options {
-	return Options{Include: include, Finder: credential.NewFinder(nil, NewIndex(t.Context()).Tracks), Warn: warn}
+	return Options{Include: include, Finder: credential.NewFinder(nil, NewIndex(t.Context()).Tracks), Warn: warn, Stored: func(string) bool { return false }}
+}
+
+// cluster keeps uploads by ID.
+type cluster map[string][]byte
+
+func (c cluster) has(id string) bool { return c[id] != nil }
+
+// upload stores the parts that the cluster lacks, and returns the archive that a node would download.
+func (c cluster) upload(t *testing.T, a Archive) (whole []byte) {
+	t.Helper()
+	defer a.Close()
+	for _, part := range a.Parts {
+		if !c.has(part.ID) {
+			content, err := io.ReadAll(part.Content)
+			if err != nil || int64(len(content)) != part.Bytes || len(content) > gang.MaxFileBytes {
+				t.Fatalf("read %d bytes of a part of %d: %v", len(content), part.Bytes, err)
+			}
+			c[fmt.Sprintf("sha256:%x", sha256.Sum256(content))] = content
+		}
+		whole = append(whole, c[part.ID]...)
+	}
+	return whole
 }
 
 func TestPack_Content(t *testing.T) {
@@ -71,7 +97,7 @@ func TestPack_Content(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, got := shell(t, `tar xzm; find . -type d -empty -printf '%P/\0' -o -type d -o -type l -printf '%P>%l\0' -o -perm -100 -printf '%P*\0' -o -printf '%P\0' | sort -z | tr '\0' ' '`, slices.Concat(archive.Parts...))
+			_, got := shell(t, `tar xzm; find . -type d -empty -printf '%P/\0' -o -type d -o -type l -printf '%P>%l\0' -o -perm -100 -printf '%P*\0' -o -printf '%P\0' | sort -z | tr '\0' ' '`, cluster{}.upload(t, archive))
 			if got != c.want+" " || !strings.HasPrefix(warned, c.warning) || c.warning == "" && warned != "" {
 				t.Errorf("got %q and warning %q, want %q and %q", got, warned, c.want, c.warning)
 			}
@@ -104,7 +130,7 @@ func TestPack_Refusals(t *testing.T) {
 func TestPack_AnEditChangesOnePart(t *testing.T) {
 	dir, _ := shell(t, "true", nil)
 	random := rand.NewChaCha8([32]byte{})
-	rewrite := func(from, to, size int) [][]byte {
+	rewrite := func(from, to, size int) []string {
 		for i, content := from, make([]byte, size); i < to; i++ {
 			random.Read(content)
 			if err := os.WriteFile(fmt.Sprintf("%s/%d.py", dir, i), content, 0o644); err != nil {
@@ -115,14 +141,32 @@ func TestPack_AnEditChangesOnePart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		shell(t, "tar xzm; diff -r . "+dir, slices.Concat(archive.Parts...))
-		return archive.Parts
+		shell(t, "tar xzm; diff -r . "+dir, cluster{}.upload(t, archive))
+		return archive.IDs()
 	}
 	before := rewrite(0, 200, 50_000)
-	changed := slices.DeleteFunc(rewrite(100, 101, 51_000), func(part []byte) bool {
-		return slices.ContainsFunc(before, func(old []byte) bool { return bytes.Equal(old, part) })
-	})
+	changed := slices.DeleteFunc(rewrite(100, 101, 51_000), func(id string) bool { return slices.Contains(before, id) })
 	if len(before) < 4 || len(changed) != 1 {
 		t.Errorf("%d of %d parts changed, want one of several", len(changed), len(before))
+	}
+}
+
+func TestPack_LargeFilesStayOutOfMemory(t *testing.T) {
+	const noiseBytes = 2*partBytes + 1
+	dir, _ := shell(t, fmt.Sprintf("seq 200000 >a; head -c %d /dev/urandom >b; seq 200000 >c", noiseBytes), nil)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	archive, err := Pack(t.Context(), dir, options(t, t.Errorf))
+	runtime.ReadMemStats(&after)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > noiseBytes/2 {
+		t.Errorf("allocated %d bytes for a file of %d", allocated, noiseBytes)
+	}
+	whole := cluster{}.upload(t, archive)
+	shell(t, "tar xzm; diff -r . "+dir, whole)
+	if textBytes := len(whole) - noiseBytes; textBytes > 1_288_895 { // the size of one of the two
+		t.Errorf("the text takes %d bytes, so it was not compressed", textBytes)
 	}
 }

@@ -63,14 +63,25 @@ func stampOf(info fs.FileInfo) stamp {
 func NewBaseline(dir *os.Root) (Baseline, error) {
 	b := Baseline{".": {}}
 	past := time.Now().Add(-2 * time.Second)
+	var last lastParent
+	defer last.close()
 	return b, Walk(dir, func(name string, entry fs.DirEntry) (bool, error) {
+		parent, err := last.open(dir, name)
+		if err != nil {
+			return false, err
+		}
 		if entry.Type().IsRegular() {
 			past = past.Add(time.Microsecond)
-			if err := dir.Chtimes(name, past, past); err != nil {
+			if err := parent.Chtimes(entry.Name(), past, past); err != nil {
 				return false, err
 			}
 		}
-		return true, b.add(dir, name)
+		info, err := parent.Lstat(entry.Name())
+		if err != nil {
+			return false, err
+		}
+		b[nameKey(name)] = stampOf(info)
+		return true, nil
 	})
 }
 

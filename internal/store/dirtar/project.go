@@ -3,7 +3,6 @@ package dirtar
 import (
 	"archive/tar"
 	"bytes"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
+
+	"github.com/klauspost/compress/gzip"
 
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -31,19 +32,22 @@ type Project struct {
 	Dir *os.Root
 	// Skip holds the names to leave out, with everything below them.
 	Skip map[string]bool
-	// Created is called for each new file, link and directory.
-	Created func(name string) error
+	// Created is called for each new file, link and directory, with its name in parent.
+	Created func(parent *os.Root, name string) error
 
 	files, dirs int
 	bytes       int64
+	parent      lastParent
 }
 
 // Unpack extracts the archive while fetch streams it. An error of fetch is returned unchanged.
 func (p *Project) Unpack(fetch func(io.Writer) error) error {
-	r, w := io.Pipe()
-	go func() { w.CloseWithError(fetch(w)) }()
-	err := p.read(r)
-	if _, fetchErr := io.Copy(io.Discard, r); fetchErr != nil {
+	defer p.parent.close()
+	compressed := startStage(fetch)
+	plain := startStage(func(w io.Writer) error { return decompress(w, compressed) })
+	err := p.read(plain)
+	plain.stop()
+	if _, fetchErr := io.Copy(io.Discard, compressed); fetchErr != nil {
 		return fetchErr
 	}
 	if errno, _ := errors.AsType[syscall.Errno](err); err == nil || slices.Contains(nodeFaults, errno) {
@@ -52,24 +56,31 @@ func (p *Project) Unpack(fetch func(io.Writer) error) error {
 	return fmt.Errorf("%w: %w", ErrProject, err)
 }
 
+func decompress(to io.Writer, compressed stage) error {
+	plain, err := gzip.NewReader(compressed.Reader)
+	if errors.Is(err, io.EOF) { // it would pass for an archive without entries
+		return io.ErrUnexpectedEOF
+	} else if err != nil {
+		return err
+	}
+	_, err = io.Copy(to, plain)
+	return err
+}
+
 // Link creates a symbolic link that takes the place of the archive's entry, unless name is in Skip.
 func (p *Project) Link(target, name string) error {
 	if p.skips(name) {
 		return nil
 	}
 	p.Skip[name] = true
-	return errors.Join(p.mkdirAll(path.Dir(name)), p.Dir.Symlink(target, name), p.Created(name))
+	return errors.Join(p.mkdirAll(path.Dir(name)), p.Dir.Symlink(target, name), p.Created(p.Dir, name))
 }
 
 func (p *Project) skips(name string) bool {
 	return name != "." && (p.Skip[name] || p.skips(path.Dir(name)))
 }
 
-func (p *Project) read(compressed io.Reader) error {
-	plain, err := gzip.NewReader(compressed)
-	if err != nil {
-		return err
-	}
+func (p *Project) read(plain io.Reader) error {
 	limited := &io.LimitedReader{R: plain, N: 2 * gang.MaxProjectBytes} // also bounds the headers that create nothing
 	for archive := tar.NewReader(limited); ; {
 		header, err := archive.Next()
@@ -82,7 +93,8 @@ func (p *Project) read(compressed io.Reader) error {
 			return fmt.Errorf("%.200q: %w", header.Name, err)
 		}
 	}
-	if _, err = io.Copy(padding{}, limited); limited.N == 0 { // gzip's checksum comes last
+	_, err := io.Copy(padding{}, limited) // gzip's checksum comes last
+	if limited.N == 0 {
 		return errors.New("too many headers or too much padding")
 	}
 	return err
@@ -113,16 +125,29 @@ func (p *Project) entry(content io.Reader, header *tar.Header) error {
 		return fmt.Errorf("the limit is %d files and %d MiB: put data on a host volume, and packages in an image", gang.MaxProjectFiles, gang.MaxProjectBytes>>20)
 	}
 	p.files, p.bytes = p.files+1, p.bytes+max(header.Size, 0)
-	err := p.mkdirAll(path.Dir(name))
-	if err == nil && header.Typeflag == tar.TypeSymlink {
-		err = p.Dir.Symlink(header.Linkname, name)
-	} else if err == nil {
-		err = create(content, header, p.Dir, name)
+	return p.create(content, header, name)
+}
+
+func (p *Project) create(content io.Reader, header *tar.Header, name string) error {
+	if !p.parent.isOf(name) {
+		if err := p.mkdirAll(path.Dir(name)); err != nil {
+			return err
+		}
+	}
+	parent, err := p.parent.open(p.Dir, name)
+	if err != nil {
+		return err
+	}
+	base := path.Base(name)
+	if header.Typeflag == tar.TypeSymlink {
+		err = parent.Symlink(header.Linkname, base)
+	} else {
+		err = create(content, header, parent, base)
 	}
 	if err != nil {
 		return err
 	}
-	return p.Created(name)
+	return p.Created(parent, base)
 }
 
 func (p *Project) mkdirAll(name string) error {
@@ -138,5 +163,5 @@ func (p *Project) mkdirAll(name string) error {
 	if err := p.Dir.Mkdir(name, 0o755); err != nil {
 		return err
 	}
-	return p.Created(name)
+	return p.Created(p.Dir, name)
 }

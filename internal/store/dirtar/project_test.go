@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +22,7 @@ func emptyProject(t *testing.T) *Project {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { dir.Close() })
-	return &Project{Dir: dir, Created: func(string) error { return nil }}
+	return &Project{Dir: dir, Created: func(*os.Root, string) error { return nil }}
 }
 
 func TestProject_ReadsArchivesOfOtherPrograms(t *testing.T) {
@@ -33,7 +34,11 @@ func TestProject_ReadsArchivesOfOtherPrograms(t *testing.T) {
 		cmd := exec.Command("bash", "-ec", `mkdir $'\xff'; echo a >$'\xff/a'; ln -s /mnt/data link; `+pack)
 		cmd.Dir, cmd.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH")}
 		p, created := emptyProject(t), []string{}
-		p.Created = func(name string) error { created = append(created, name); return nil }
+		p.Created = func(parent *os.Root, name string) error {
+			name, err := filepath.Rel(p.Dir.Name(), filepath.Join(parent.Name(), name))
+			created = append(created, name)
+			return err
+		}
 		if err := p.Unpack(func(w io.Writer) error { cmd.Stdout = w; return cmd.Run() }); err != nil {
 			t.Fatalf("%s: %v", pack, err)
 		}
@@ -87,5 +92,23 @@ func TestProject_RefusesASecondArchive(t *testing.T) {
 	cmd.Dir = t.TempDir()
 	if err := emptyProject(t).Unpack(func(w io.Writer) error { cmd.Stdout = w; return cmd.Run() }); !errors.Is(err, ErrProject) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestProject_RefusesATruncatedArchive(t *testing.T) {
+	cmd := exec.Command("sh", "-ec", "echo a >a; tar cz a")
+	cmd.Dir = t.TempDir()
+	archive, err := cmd.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for length := range archive {
+		err := emptyProject(t).Unpack(func(w io.Writer) error {
+			_, err := w.Write(archive[:length])
+			return err
+		})
+		if !errors.Is(err, ErrProject) {
+			t.Errorf("%d of %d bytes: got %v", length, len(archive), err)
+		}
 	}
 }

@@ -11,9 +11,9 @@
 package upload
 
 import (
+	"bufio"
+	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -35,7 +35,8 @@ const (
 	day         = 24 * time.Hour
 	holdDays    = 3
 	// maxDailyFiles bounds the listing that each upload and submission needs.
-	maxDailyFiles = 10_000
+	maxDailyFiles    = 10_000
+	spoolBufferBytes = 256 << 10
 )
 
 var errTooLarge = fmt.Errorf("the file exceeds the limit of %d MiB", gang.MaxFileBytes>>20)
@@ -92,27 +93,28 @@ func (s Store) Put(ctx context.Context, now time.Time, owner string, content io.
 	if err := os.Remove(spool.Name()); err != nil {
 		return gang.Artifact{}, err
 	}
-	hash := sha256.New()
-	size, err := io.Copy(io.MultiWriter(spool, hash), io.LimitReader(content, gang.MaxFileBytes+1))
-	if err != nil {
+	buffered := bufio.NewWriterSize(struct{ io.Writer }{spool}, spoolBufferBytes) // File.ReadFrom would bypass the buffer
+	size, err := io.Copy(buffered, io.LimitReader(content, gang.MaxFileBytes+1))
+	if err := cmp.Or(err, buffered.Flush()); err != nil {
 		return gang.Artifact{}, err
 	}
 	if size > gang.MaxFileBytes {
 		return gang.Artifact{}, errTooLarge
 	}
-	sum := hex.EncodeToString(hash.Sum(nil))
-	if err := s.checkQuota(ctx, now, owner, sum, size); err != nil {
+	today := dayFolder(now) + ownerFolder(owner)
+	var refusal error
+	isRefused := func(sum string) bool { // runs between hashing and writing, so that the file is hashed only once
+		refusal = s.checkQuota(ctx, now, owner, sum, size)
+		if refusal == nil {
+			refusal = s.hold(ctx, today+sum+holdSuffix)
+		}
+		return refusal != nil
+	}
+	stored, err := s.Blobs.PutContentUnless(ctx, isRefused, contentRoot+ownerFolder(owner), spool, "", "application/octet-stream")
+	if err := cmp.Or(err, refusal); err != nil {
 		return gang.Artifact{}, err
 	}
-	today := dayFolder(now) + ownerFolder(owner) + sum
-	if err := s.hold(ctx, today+holdSuffix); err != nil {
-		return gang.Artifact{}, err
-	}
-	stored, err := s.Blobs.PutContent(ctx, contentRoot+ownerFolder(owner), spool, "", "application/octet-stream")
-	if err != nil {
-		return gang.Artifact{}, err
-	}
-	return stored, s.Blobs.Mark(ctx, fmt.Sprintf("%s.%d", today, size))
+	return stored, s.Blobs.Mark(ctx, fmt.Sprintf("%s%s.%d", today, stored.SHA256, size))
 }
 
 func (s Store) checkQuota(ctx context.Context, now time.Time, owner, sum string, size int64) error {

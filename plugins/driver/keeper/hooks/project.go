@@ -24,7 +24,7 @@ func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir
 		return err
 	}
 	defer store.Close()
-	project := dirtar.Project{Dir: dir, Skip: make(map[string]bool), Created: func(name string) error { return d.Task.User.Chown(dir, name) }}
+	project := dirtar.Project{Dir: dir, Skip: make(map[string]bool), Created: d.Task.User.Chown}
 	for name := range d.Overrides.Files {
 		project.Skip[name] = true
 	}
