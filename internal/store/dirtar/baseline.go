@@ -63,20 +63,20 @@ func stampOf(info fs.FileInfo) stamp {
 func NewBaseline(dir *os.Root) (Baseline, error) {
 	b := Baseline{".": {}}
 	past := time.Now().Add(-2 * time.Second)
-	var last lastParent
+	var last lastFolder
 	defer last.close()
 	return b, Walk(dir, func(name string, entry fs.DirEntry) (bool, error) {
-		parent, err := last.open(dir, name)
+		parent, base, err := last.locate(dir, name)
 		if err != nil {
 			return false, err
 		}
 		if entry.Type().IsRegular() {
 			past = past.Add(time.Microsecond)
-			if err := parent.Chtimes(entry.Name(), past, past); err != nil {
+			if err := parent.Chtimes(base, past, past); err != nil {
 				return false, err
 			}
 		}
-		info, err := parent.Lstat(entry.Name())
+		info, err := parent.Lstat(base)
 		if err != nil {
 			return false, err
 		}

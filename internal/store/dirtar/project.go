@@ -37,12 +37,14 @@ type Project struct {
 
 	files, dirs int
 	bytes       int64
-	parent      lastParent
+	last        lastFolder
+	// made is the directory of the latest file, which therefore exists.
+	made string
 }
 
 // Unpack extracts the archive while fetch streams it. An error of fetch is returned unchanged.
 func (p *Project) Unpack(fetch func(io.Writer) error) error {
-	defer p.parent.close()
+	defer p.last.close()
 	compressed := startStage(fetch)
 	plain := startStage(func(w io.Writer) error { return decompress(w, compressed) })
 	err := p.read(plain)
@@ -129,16 +131,16 @@ func (p *Project) entry(content io.Reader, header *tar.Header) error {
 }
 
 func (p *Project) create(content io.Reader, header *tar.Header, name string) error {
-	if !p.parent.isOf(name) {
-		if err := p.mkdirAll(path.Dir(name)); err != nil {
+	if dir := path.Dir(name); dir != p.made {
+		if err := p.mkdirAll(dir); err != nil {
 			return err
 		}
+		p.made = dir
 	}
-	parent, err := p.parent.open(p.Dir, name)
+	parent, base, err := p.last.locate(p.Dir, name)
 	if err != nil {
 		return err
 	}
-	base := path.Base(name)
 	if header.Typeflag == tar.TypeSymlink {
 		err = parent.Symlink(header.Linkname, base)
 	} else {
