@@ -2,58 +2,58 @@ package client
 
 // Gang is the status of a gang. Lists omit Spec and Attempts.
 type Gang struct {
-	Version           int               `json:"v" jsonschema:"Schema version"`
-	ID                string            `json:"id" jsonschema:"The gang's name and a unique suffix, such as sea-k3v9qd2m"`
-	State             State             `json:"state" jsonschema:"Lifecycle state"`
-	Seq               uint64            `json:"seq" jsonschema:"Unique number that increases in order of acceptance"`
-	Order             uint64            `json:"order,omitempty" jsonschema:"Replaces seq in the queue order after a reorder"`
-	Held              bool              `json:"held,omitempty" jsonschema:"The gang will not start until it is released"`
-	OperatorHold      bool              `json:"operator_hold,omitempty" jsonschema:"Only an operator can release it"`
-	Tenant            string            `json:"tenant" jsonschema:"Tenant name"`
-	Submitter         string            `json:"submitter,omitempty" jsonschema:"Name, or else ID, of the token that submitted the gang"`
-	User              string            `json:"user,omitempty" jsonschema:"The Gangd-User header of the submission, by default LOGIN@HOST. It is not verified"`
-	Tier              string            `json:"tier" jsonschema:"Priority tier"`
-	Template          string            `json:"tmpl" jsonschema:"Template ID"`
-	GPUs              int               `json:"gpus" jsonschema:"Requested GPUs; an elastic gang may run at another size"`
-	PerNode           int               `json:"per_node" jsonschema:"GPUs per member"`
-	Accepted          int64             `json:"accepted" jsonschema:"Time of acceptance in Unix milliseconds"`
-	Attempt           int               `json:"attempt,omitempty" jsonschema:"Current attempt, starting at 1"`
-	Fence             Fence             `json:"fence,omitzero" jsonschema:"Leader term that placed the current attempt"`
-	Members           []Member          `json:"members,omitempty" jsonschema:"Placement in rank order"`
-	Avoid             []string          `json:"avoid,omitempty" jsonschema:"IDs of nodes that the gang avoids because recent attempts failed there"`
-	BackoffUntil      int64             `json:"rest_until_ms,omitempty" jsonschema:"End of the retry backoff in Unix milliseconds"`
-	Failures          int               `json:"failures,omitempty" jsonschema:"Consecutive failures without progress, which count against infra_retries"`
-	RunMillis         int64             `json:"run_ms,omitempty" jsonschema:"Total run time of finished attempts"`
-	GPUMillis         int64             `json:"gpu_ms,omitempty" jsonschema:"GPU time charged to the tenant"`
-	FixedSize         bool              `json:"rigid,omitempty" jsonschema:"The runner can resume only at the size of its checkpoint"`
-	Guaranteed        bool              `json:"owed,omitempty" jsonschema:"The attempt started within a tenant guarantee or a tier's min_share"`
-	Why               string            `json:"why,omitempty" jsonschema:"Why the gang or its last attempt was stopped"`
-	Times             Times             `json:"times,omitzero" jsonschema:"Start phases of the latest attempt"`
-	Checkpoints       []SavedCheckpoint `json:"saved,omitempty" jsonschema:"Committed checkpoints, newest first"`
-	UploadingCheckpoint *SavedCheckpoint `json:"uploading_checkpoint,omitempty" jsonschema:"The save with which the gang last stopped, while its nodes are uploading it"`
-	HasCheckpointData bool              `json:"saves,omitempty" jsonschema:"The blob store may hold checkpoint data of this gang"`
-	RetainedUntil     int64             `json:"retained_until_ms,omitempty" jsonschema:"When the checkpoints of an ended gang expire, in Unix milliseconds; absent if they are kept as long as the gang"`
-	FinalCheckpoint   *FinalCheckpoint  `json:"final_checkpoint,omitempty" jsonschema:"Set if the gang has succeeded, and left files in its checkpoint directory"`
-	CheckpointError   string            `json:"checkpoint_error,omitempty" jsonschema:"Why the latest save or restore failed, or why there is no checkpoint yet"`
-	CheckpointWarning string            `json:"checkpoint_warning,omitempty" jsonschema:"Why a resume may be incomplete although saves succeed"`
-	PreemptionWarning string            `json:"preemption_warning,omitempty" jsonschema:"Set by the first preemption that destroys 15 minutes of work or more: the loss, and how to protect the gang"`
-	Attempts          []Attempt         `json:"attempts,omitempty" jsonschema:"Most recent finished attempts, oldest first"`
-	Artifact          *Artifact         `json:"artifact,omitempty" jsonschema:"The result, once it is stored"`
-	Thumbnail         *Artifact         `json:"thumbnail,omitempty" jsonschema:"The result's thumbnail, if any"`
-	MoreOutput        bool              `json:"more_output,omitempty" jsonschema:"The output also has files of earlier attempts or further members, which only the route /output lists"`
-	PartialAttempts   []int             `json:"partial_attempts,omitempty" jsonschema:"Attempts that did not succeed and have reported partial output, the newest first"`
-	OutputWarning     string            `json:"output_warning,omitempty" jsonschema:"Why the output may be incomplete or wrong"`
-	Notices           []Notice          `json:"notices,omitempty" jsonschema:"Parts of the request that the runner did not use"`
-	Outputs           []Output          `json:"outputs,omitempty" jsonschema:"Output directories by member; the first is also the artifact"`
-	Target            State             `json:"target,omitempty" jsonschema:"Terminal state that a stopping gang will enter"`
-	Spec              *Spec             `json:"spec,omitempty" jsonschema:"The submission with defaults; omitted from lists"`
-	Code              WaitCode          `json:"code,omitempty" jsonschema:"Wait code that says why the gang is pending"`
-	Reason            string            `json:"reason,omitempty" jsonschema:"Why the gang is pending, as human-readable text"`
-	Wait              *WaitReason       `json:"wait,omitempty" jsonschema:"Why the gang is pending, in structured form"`
-	Position          int               `json:"position,omitempty" jsonschema:"Queue position, starting at 1"`
-	Progress          *Progress         `json:"progress,omitempty" jsonschema:"Latest progress of the ranks"`
-	Lanes             []MemberStatus    `json:"lanes,omitempty" jsonschema:"Status of each member and its lane"`
-	AvoidNames        []string          `json:"avoid_names,omitempty" jsonschema:"Names of the nodes in avoid"`
+	Version             int               `json:"v" jsonschema:"Schema version"`
+	ID                  string            `json:"id" jsonschema:"The gang's name and a unique suffix, such as sea-k3v9qd2m"`
+	State               State             `json:"state" jsonschema:"Lifecycle state"`
+	Seq                 uint64            `json:"seq" jsonschema:"Unique number that increases in order of acceptance"`
+	Order               uint64            `json:"order,omitempty" jsonschema:"Replaces seq in the queue order after a reorder"`
+	Held                bool              `json:"held,omitempty" jsonschema:"The gang will not start until it is released"`
+	OperatorHold        bool              `json:"operator_hold,omitempty" jsonschema:"Only an operator can release it"`
+	Tenant              string            `json:"tenant" jsonschema:"Tenant name"`
+	Submitter           string            `json:"submitter,omitempty" jsonschema:"Name, or else ID, of the token that submitted the gang"`
+	User                string            `json:"user,omitempty" jsonschema:"The Gangd-User header of the submission, by default LOGIN@HOST. It is not verified"`
+	Tier                string            `json:"tier" jsonschema:"Priority tier"`
+	Template            string            `json:"tmpl" jsonschema:"Template ID"`
+	GPUs                int               `json:"gpus" jsonschema:"Requested GPUs; an elastic gang may run at another size"`
+	PerNode             int               `json:"per_node" jsonschema:"GPUs per member"`
+	Accepted            int64             `json:"accepted" jsonschema:"Time of acceptance in Unix milliseconds"`
+	Attempt             int               `json:"attempt,omitempty" jsonschema:"Current attempt, starting at 1"`
+	Fence               Fence             `json:"fence,omitzero" jsonschema:"Leader term that placed the current attempt"`
+	Members             []Member          `json:"members,omitempty" jsonschema:"Placement in rank order"`
+	Avoid               []string          `json:"avoid,omitempty" jsonschema:"IDs of nodes that the gang avoids because recent attempts failed there"`
+	BackoffUntil        int64             `json:"rest_until_ms,omitempty" jsonschema:"End of the retry backoff in Unix milliseconds"`
+	Failures            int               `json:"failures,omitempty" jsonschema:"Consecutive failures without progress, which count against infra_retries"`
+	RunMillis           int64             `json:"run_ms,omitempty" jsonschema:"Total run time of finished attempts"`
+	GPUMillis           int64             `json:"gpu_ms,omitempty" jsonschema:"GPU time charged to the tenant"`
+	FixedSize           bool              `json:"rigid,omitempty" jsonschema:"The runner can resume only at the size of its checkpoint"`
+	Guaranteed          bool              `json:"owed,omitempty" jsonschema:"The attempt started within a tenant guarantee or a tier's min_share"`
+	Why                 string            `json:"why,omitempty" jsonschema:"Why the gang or its last attempt was stopped"`
+	Times               Times             `json:"times,omitzero" jsonschema:"Start phases of the latest attempt"`
+	Checkpoints         []SavedCheckpoint `json:"saved,omitempty" jsonschema:"Committed checkpoints, newest first"`
+	UploadingCheckpoint *SavedCheckpoint  `json:"uploading_checkpoint,omitempty" jsonschema:"The save with which the gang last stopped, while its nodes are uploading it"`
+	HasCheckpointData   bool              `json:"saves,omitempty" jsonschema:"The blob store may hold checkpoint data of this gang"`
+	RetainedUntil       int64             `json:"retained_until_ms,omitempty" jsonschema:"When the checkpoints of an ended gang expire, in Unix milliseconds; absent if they are kept as long as the gang"`
+	FinalCheckpoint     *FinalCheckpoint  `json:"final_checkpoint,omitempty" jsonschema:"Set if the gang has succeeded, and left files in its checkpoint directory"`
+	CheckpointError     string            `json:"checkpoint_error,omitempty" jsonschema:"Why the latest save or restore failed, or why there is no checkpoint yet"`
+	CheckpointWarning   string            `json:"checkpoint_warning,omitempty" jsonschema:"Why a resume may be incomplete although saves succeed"`
+	PreemptionWarning   string            `json:"preemption_warning,omitempty" jsonschema:"Set by the first preemption that destroys 15 minutes of work or more: the loss, and how to protect the gang"`
+	Attempts            []Attempt         `json:"attempts,omitempty" jsonschema:"Most recent finished attempts, oldest first"`
+	Artifact            *Artifact         `json:"artifact,omitempty" jsonschema:"The result, once it is stored"`
+	Thumbnail           *Artifact         `json:"thumbnail,omitempty" jsonschema:"The result's thumbnail, if any"`
+	MoreOutput          bool              `json:"more_output,omitempty" jsonschema:"The output also has files of earlier attempts or further members, which only the route /output lists"`
+	PartialAttempts     []int             `json:"partial_attempts,omitempty" jsonschema:"Attempts that did not succeed and have reported partial output, the newest first"`
+	OutputWarning       string            `json:"output_warning,omitempty" jsonschema:"Why the output may be incomplete or wrong"`
+	Notices             []Notice          `json:"notices,omitempty" jsonschema:"Parts of the request that the runner did not use"`
+	Outputs             []Output          `json:"outputs,omitempty" jsonschema:"Output directories by member; the first is also the artifact"`
+	Target              State             `json:"target,omitempty" jsonschema:"Terminal state that a stopping gang will enter"`
+	Spec                *Spec             `json:"spec,omitempty" jsonschema:"The submission with defaults; omitted from lists"`
+	Code                WaitCode          `json:"code,omitempty" jsonschema:"Wait code that says why the gang is pending"`
+	Reason              string            `json:"reason,omitempty" jsonschema:"Why the gang is pending, as human-readable text"`
+	Wait                *WaitReason       `json:"wait,omitempty" jsonschema:"Why the gang is pending, in structured form"`
+	Position            int               `json:"position,omitempty" jsonschema:"Queue position, starting at 1"`
+	Progress            *Progress         `json:"progress,omitempty" jsonschema:"Latest progress of the ranks"`
+	Lanes               []MemberStatus    `json:"lanes,omitempty" jsonschema:"Status of each member and its lane"`
+	AvoidNames          []string          `json:"avoid_names,omitempty" jsonschema:"Names of the nodes in avoid"`
 
 	PendingStop PendingStop `json:"pending_stop,omitzero" jsonschema:"A pause, or a cancel with a last save, that is in progress"`
 	StopError   string      `json:"stop_error,omitempty" jsonschema:"Why the latest such request got no last save"`

@@ -75,7 +75,7 @@ func (w *localWorld) preempt() {
 	w.until(2, "the order to stop", func() bool { return w.order.Urgent })
 	w.savesIn(0)
 	w.until(2, "the draft", func() bool { return w.core.gangs.Get(draft).State() == gang.Running })
-	w.must(w.asks(msg.CancelRequest{ID: draft, Reply: 902}))
+	w.must(w.asks(msg.CancelRequest{ID: draft, Reply: 901}))
 	w.live(time.Minute)
 }
 
@@ -201,7 +201,7 @@ func TestLocalSave_OutlastsAnOutageOfTheStore(t *testing.T) {
 func TestLocalSave_BecomesTheCheckpointOfACancelledGang(t *testing.T) {
 	w := newLocalWorld(t)
 	w.preempt()
-	w.must(w.asks(msg.CancelRequest{ID: w.id, Reply: 903}))
+	w.must(w.asks(msg.CancelRequest{ID: w.id, Reply: 901}))
 	if r := w.g.Record(); r.State != gang.Cancelled || !errors.Is(r.CheckNewestKnown(), gang.ErrNotNow) || w.g.CheckpointsSettled() {
 		t.Errorf("during the upload, the record is %+v", r)
 	}

@@ -27,7 +27,7 @@ func (a *Autoscaler) announce(previous, plan capacity.Plan) {
 
 // nodesWouldHelp reports whether more nodes could end a wait with this code from the engine.
 func nodesWouldHelp(code gang.Code) bool {
-	return code != gang.CodeHeld && code != gang.CodeQuota && code != gang.CodeVictims
+	return code != gang.CodeHeld && code != gang.CodeQuota && code != gang.CodeVictims && code != gang.CodeUploading
 }
 
 // Provisions reports whether a pending gang, with this code from the engine, waits for nodes that are

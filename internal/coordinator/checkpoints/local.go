@@ -31,8 +31,7 @@ func (g *tracked) savesLocally() bool {
 	if !g.Plain() || !g.grace.is(graceDeadline) && !g.grace.is(gracePatient) && !g.grace.is(graceStraggler) {
 		return false
 	}
-	switch g.grace.stop.Cause {
-	case scheduler.Drained, scheduler.Maintained, scheduler.Spot, CauseShutdown:
+	if cause := g.grace.stop.Cause; cause.Evacuates() || cause == CauseShutdown {
 		return false
 	}
 	uploadsFirst := func(l *lanes.Lane) bool { return !l.Delivers() }

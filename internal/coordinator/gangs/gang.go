@@ -60,6 +60,7 @@ func (g *Gang) ForEngine() scheduler.Gang {
 	}
 	out.Avoid, out.Disfavor = g.rec.NodePreferences()
 	out.Home, out.Upload = g.home()
+	out.UploadTime = g.UploadTime()
 	if g.resumed != nil {
 		out.Done = time.Duration(g.resumed.RunMillis) * time.Millisecond
 		if g.rec.Rigid {

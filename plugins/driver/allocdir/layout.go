@@ -32,6 +32,12 @@ func (d Dir) Logs() string { return filepath.Join(d.Shared(), logsName) }
 // CurrentRun is a directory for what must outlast the keeper of a run.
 func (d Dir) CurrentRun() string { return filepath.Join(string(d), privateName, "run") }
 
+// LocalSave is a directory in CurrentRun for the run's last save, if that is uploaded after the run.
+func (d Dir) LocalSave() string { return filepath.Join(d.CurrentRun(), "save") }
+
+// StoredFiles is a directory in CurrentRun for links to those checkpoint files that the blob store has.
+func (d Dir) StoredFiles() string { return filepath.Join(d.CurrentRun(), "stored") }
+
 // Restoring is a directory for the local files from which a checkpoint is being restored.
 func (d Dir) Restoring() string { return d.join(privateName, "restoring") }
 

@@ -37,15 +37,12 @@ const (
 
 func setName(r run, suffix string) string { return fmt.Sprintf("%s.%d%s", r.Gang, r.Member, suffix) }
 
-// StoredDir is where a keeper links those files of the registered run's checkpoint directories that the blob store has.
-func StoredDir(alloc allocdir.Dir) string { return filepath.Join(alloc.CurrentRun(), "stored") }
-
-// keepStored moves that set, if any, to the node's copies.
+// keepStored moves the registered run's stored checkpoint files, if any, to the node's copies.
 func keepStored(alloc allocdir.Dir, r run) error {
-	if !localsave.Exists(StoredDir(alloc)) {
+	if !localsave.Exists(alloc.StoredFiles()) {
 		return nil
 	}
-	return addCopy(beside(alloc), setName(r, storedSuffix), func(to string) error { return alloc.MoveOut(StoredDir(alloc), to) })
+	return addCopy(beside(alloc), setName(r, storedSuffix), func(to string) error { return alloc.MoveOut(alloc.StoredFiles(), to) })
 }
 
 // addCopy replaces the set of the given name with the one that move puts there.
@@ -63,12 +60,15 @@ func discard(path string) {
 	_ = os.Rename(path, filepath.Join(filepath.Dir(path), discardedPrefix+rand.Text()))
 }
 
-// TakeSets returns the files that the node has of a gang's checkpoints. It gives up the copies among them, because the
+// Copies are the checkpoint files on the node of a lane.
+type Copies struct{ Alloc allocdir.Dir }
+
+// Take returns the files that the node has of a gang's checkpoints. It gives up the copies among them, because the
 // attempt that restores them leaves new ones.
-func TakeSets(alloc allocdir.Dir, id gang.ID) *localsave.Sources {
+func (c Copies) Take(id gang.ID) *localsave.Sources {
 	// An upload may end at any moment, and its set then becomes a copy under this name.
 	var dirs []string
-	spool := beside(alloc)
+	spool := beside(c.Alloc)
 	entries, _ := os.ReadDir(spool) // there is none before the first run
 	for _, entry := range entries {
 		_, name, _ := strings.Cut(entryName(entry.Name()), "-")
@@ -77,7 +77,7 @@ func TakeSets(alloc allocdir.Dir, id gang.ID) *localsave.Sources {
 		}
 	}
 	copies := copiesOf(spool, id)
-	sources := localsave.Gather(alloc, append(dirs, copies...))
+	sources := localsave.Gather(c.Alloc, append(dirs, copies...))
 	for _, dir := range copies {
 		discard(dir)
 	}
@@ -96,7 +96,10 @@ func copiesOf(spool string, id gang.ID) (dirs []string) {
 	return dirs
 }
 
-// DropCopies deletes all copies of a node at once, to free its disk. What remains is trimmed later.
+// Drop deletes the copies of all gangs at once, to free the disk. What remains is trimmed later.
+func (c Copies) Drop() { _ = allocdir.RemoveAll(beside(c.Alloc), copiesName) }
+
+// DropCopies is Drop for the driver plugin.
 func DropCopies(stateDir string) {
 	if spool, err := os.Readlink(Dir(stateDir)); err == nil {
 		_ = allocdir.RemoveAll(spool, copiesName)

@@ -27,12 +27,9 @@ var (
 	errSuperseded = errors.New("the gang saved again before its upload began")
 )
 
-// SaveDir is where a keeper makes the registered run's local save.
-func SaveDir(alloc allocdir.Dir) string { return filepath.Join(alloc.CurrentRun(), "save") }
-
 // keepSave moves the registered run's local save, if any, to the spool, and returns its files.
 func keepSave(alloc allocdir.Dir, laneDir lane.Dir, r run) ([]localsave.File, error) {
-	dir := SaveDir(alloc)
+	dir := alloc.LocalSave()
 	set, err := localsave.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil

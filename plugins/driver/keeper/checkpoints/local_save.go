@@ -10,7 +10,6 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/plugins/driver/localsave"
 	"github.com/gangd/gangd/plugins/driver/savedir"
-	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 // maxStoredFiles bounds the files of a directory that the node keeps although the blob store has them, and so the time to link them.
@@ -22,7 +21,7 @@ func (m member) canSaveLocally() bool { return m.Settings.SharedDir == "" && m.l
 // saveLocally makes the snapshots the run's local save, which the spool takes over when the run ends. The caller holds mu.
 func (c *collection) saveLocally(ctx context.Context, snapshots map[int]*savedir.Snapshot) (err error) {
 	m := c.member
-	c.localSave, err = localsave.Create(spool.SaveDir(m.lane.AllocDir))
+	c.localSave, err = localsave.Create(m.lane.AllocDir.LocalSave())
 	if err != nil {
 		return fmt.Errorf("keep the save on the node: %w", err)
 	}
@@ -54,7 +53,7 @@ func (c *Dirs) discardLocalSave() {
 		return
 	}
 	c.closeLocalSave()
-	if err := os.RemoveAll(spool.SaveDir(c.member.lane.AllocDir)); err != nil {
+	if err := os.RemoveAll(c.member.lane.AllocDir.LocalSave()); err != nil {
 		c.log.Warn("failed to delete an obsolete local save", "error", err)
 	}
 }
@@ -77,7 +76,7 @@ func (u *Uploader) LeaveForResume() error {
 	defer c.mu.Unlock()
 	c.closeLocalSave()
 
-	stored, err := localsave.Create(spool.StoredDir(c.member.lane.AllocDir))
+	stored, err := localsave.Create(c.member.lane.AllocDir.StoredFiles())
 	if errors.Is(err, os.ErrNotExist) {
 		return nil // the run was never registered, or was handed over already
 	}

@@ -78,7 +78,7 @@ func (g *preemptedGang) start(member, attempt int) (*testMember, error) {
 		run.Resume = savedPoint.Key()
 	}
 	task := taskdir.Dir{Path: c.TaskDir}
-	restored, err := Restore(g.Context(), c, task, machine.Dispatch{Run: run})
+	restored, err := Restore(g.Context(), c, task, machine.Dispatch{Run: run}, spool.Copies{Alloc: c.AllocDir})
 	if err != nil {
 		return nil, err
 	}

@@ -21,7 +21,6 @@ import (
 	"github.com/gangd/gangd/plugins/driver/localsave"
 	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/savedir"
-	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 // Restored is the downloaded part of a checkpoint. The zero value means a fresh start.
@@ -61,8 +60,16 @@ func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
 	return member{Member: m, lane: c, task: task, run: run, accessor: accessor(m.Settings.SharedDir, task.User)}
 }
 
+// Copies are the checkpoint files that earlier attempts have left on the node.
+type Copies interface {
+	// Take returns those of a gang.
+	Take(gang.ID) *localsave.Sources
+	// Drop frees the disk of all that the blob store has.
+	Drop()
+}
+
 // Restore fetches the part of a run's checkpoint that a lane needs.
-func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dispatch) (r Restored, err error) {
+func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dispatch, copies Copies) (r Restored, err error) {
 	m := newMember(c, task, a.Run)
 	shared := m.Settings.SharedDir != ""
 	if a.Run.GetResume() == "" || shared && (a.Run.GetMember() != 0 || m.accessor.Do(m.statSharedDir) == nil) {
@@ -75,7 +82,7 @@ func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dis
 	defer from.Close()
 	local := new(localsave.Sources)
 	if !c.Resident() && m.canSaveLocally() {
-		local = spool.TakeSets(c.AllocDir, checkpoint.GangOf(a.Run.GetResume()))
+		local = copies.Take(checkpoint.GangOf(a.Run.GetResume()))
 	}
 	defer local.Close()
 	var trees []checkpoint.Tree
@@ -86,7 +93,7 @@ func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dis
 	switch {
 	case err != nil:
 	case shared:
-		err = m.setUpDirs(func() error { return m.restoreSharedDir(ctx, origin{from, local, r.manifest, trees}) })
+		err = m.setUpDirs(func() error { return m.restoreSharedDir(ctx, origin{from, copies, local, r.manifest, trees}) })
 	case c.Resident():
 		r.Dir = taskdir.RunResume(a.Run)
 		err = r.downloadShards(ctx, from, task, selectShards(checkpoint.Files(trees), a.Shards, a.Run, m.Ranks))
@@ -94,7 +101,7 @@ func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dis
 		r.Dir = taskdir.RunCheckpoints(a.Run)
 		r.pathName = trees[0].PathName
 		err = task.Fill(r.Dir, func(into *os.Root) (err error) {
-			r.plan, err = m.fetchDirs(ctx, origin{from, local, r.manifest, trees}, into)
+			r.plan, err = m.fetchDirs(ctx, origin{from, copies, local, r.manifest, trees}, into)
 			return err
 		})
 	}
@@ -168,6 +175,7 @@ func isExternal(trees []checkpoint.Tree) bool {
 // origin is a directory checkpoint, and the places that have its files.
 type origin struct {
 	store    *blob.Store
+	copies   Copies
 	local    *localsave.Sources
 	manifest checkpoint.Manifest
 	trees    []checkpoint.Tree
@@ -186,7 +194,7 @@ func (m member) fetchDirs(ctx context.Context, from origin, into *os.Root) (save
 		plan.Warning = "" // without their hashes, equal files look different
 	}
 	files := from.local.Link(plan.Downloads, into, m.ownerUID())
-	if err := m.makeSpace(into, files); err != nil {
+	if err := makeSpace(into, files, from.copies); err != nil {
 		return plan, err
 	}
 	files, err = from.local.Copy(ctx, files, into)
@@ -208,11 +216,11 @@ func (m member) ownerUID() int {
 }
 
 // makeSpace fails if the files do not fit, even without the node's copies of other checkpoints.
-func (m member) makeSpace(into *os.Root, files []checkpoint.File) error {
+func makeSpace(into *os.Root, files []checkpoint.File, copies Copies) error {
 	if savedir.CheckSpace(into, files) == nil {
 		return nil
 	}
-	spool.DropCopies(m.lane.Node.StateDir)
+	copies.Drop()
 	return savedir.CheckSpace(into, files)
 }
 

@@ -83,7 +83,7 @@ func TestRootSquash_WorksInTheUsersOwnDirectory(t *testing.T) {
 		if i > 0 {
 			run.Resume = "unused, because the directory exists"
 		}
-		restored, err := Restore(t.Context(), u.Lane, task, machine.Dispatch{Run: run})
+		restored, err := Restore(t.Context(), u.Lane, task, machine.Dispatch{Run: run}, nil)
 		check(t, err)
 		dirs, err := u.OpenDirs(t.Context(), task, run, restored)
 		check(t, err)

@@ -16,6 +16,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 // Downloads fetches a run's checkpoint and the outputs of its dependencies. It can start ahead of the run.
@@ -76,7 +77,7 @@ func (h *Downloads) start(ctx context.Context, a machine.Dispatch, task taskdir.
 		if previous != nil {
 			h.discard(previous, task)
 		}
-		dl.restored, dl.err = checkpoints.Restore(ctx, h.Lane, task, a)
+		dl.restored, dl.err = checkpoints.Restore(ctx, h.Lane, task, a, spool.Copies{Alloc: h.Lane.AllocDir})
 		if dl.err == nil && len(a.Run.GetPipeline()) > 0 {
 			dl.err = json.Unmarshal(a.Run.GetPipeline(), &dl.pipeline)
 		}
