@@ -128,6 +128,62 @@ func TestLocalSave_ReplacesAPeriodicUpload(t *testing.T) {
 	}
 }
 
+// uploadsSlowSave runs the gang until a periodic save of 20 s is whole, and its upload has begun.
+func (w *localWorld) uploadsSlowSave() {
+	first := w.order
+	w.until(2, "the next signal", func() bool { return w.order.Step > first.Step })
+	w.savesIn(20 * time.Second)
+}
+
+func (w *localWorld) stopWithin(grace time.Duration) {
+	last := w.order
+	stop := scheduler.Stop{Cause: scheduler.Preempted, By: w.now.Add(grace)}
+	w.transition(func() { w.core.checkpoints.SaveAndStop(w.g, stop) })
+	w.until(2, "the order to stop", func() bool { return w.order != last })
+}
+
+// wantEarlierSaveKept answers an order that must send no signal.
+func (w *localWorld) wantEarlierSaveKept() {
+	w.t.Helper()
+	order := w.order
+	w.status(0, msg.KeeperSaveStatus{HasHandler: true, Written: true})
+	w.status(1, msg.KeeperSaveStatus{HasHandler: true, Idle: true})
+	if saves := w.g.LocalSaves(); !order.Passive || len(saves) != 1 || saves[0].Unrequested || w.g.CheckpointError() != "" {
+		w.t.Errorf("after %+v, it left %+v: %q", order, saves, w.g.CheckpointError())
+	}
+}
+
+func TestLocalSave_IsTheEarlierSaveIfThereIsNoTimeForAnother(t *testing.T) {
+	w := newLocalWorld(t)
+	w.uploadsSlowSave()
+	w.stopWithin(10 * time.Second)
+	w.wantEarlierSaveKept()
+}
+
+func TestLocalSave_IsTheEarlierSaveIfTheProgramDoesNotAnswer(t *testing.T) {
+	w := newLocalWorld(t)
+	w.uploadsSlowSave()
+	w.stopWithin(40 * time.Second)
+	signal := w.order
+	for member := range w.members {
+		w.status(member, msg.KeeperSaveStatus{Signalled: true, Unanswered: true})
+	}
+	w.until(2, "the deadline", func() bool { return w.order != signal })
+	w.wantEarlierSaveKept()
+}
+
+func TestLocalSave_OfAMovingGangIsAwaited(t *testing.T) {
+	w := newLocalWorld(t)
+	w.transition(func() {
+		w.core.checkpoints.SaveAndStop(w.g, scheduler.Stop{Cause: scheduler.Moved, By: w.now.Add(time.Minute)})
+	})
+	w.until(2, "the order to stop", func() bool { return w.order.Hold })
+	w.savesIn(0)
+	w.reportResumable()
+	w.live(time.Minute)
+	w.wantAttempt(w.id, gang.Queued, 1)
+}
+
 func TestLocalSave_ResumesAtHomeBeforeItsUpload(t *testing.T) {
 	w := newLocalWorld(t)
 	home := w.g.Members()

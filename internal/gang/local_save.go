@@ -10,7 +10,7 @@ type LocalSave struct {
 	Saved
 	// Nodes are the IDs of those that upload it, by member.
 	Nodes []string `json:"nodes"`
-	// MustUpload is true once an attempt has failed to restore it from those nodes' disks.
+	// MustUpload is true if the gang is leaving those nodes, or has failed to restore it from their disks.
 	MustUpload bool `json:"must_upload,omitempty"`
 }
 

@@ -26,6 +26,8 @@ type saveBarrier struct {
 	probing bool
 	// verdict is on the members' latest reports; nil until all have settled.
 	verdict *saves.Verdict
+	// occasion is that of the verdict.
+	occasion saves.Occasion
 	// quietFrom is when the verdict's quiet period began.
 	quietFrom time.Time
 	// urgentQuiet is the quiet period that a preemption would need.
@@ -160,6 +162,9 @@ func (k *Manager) advanceBarrier(g *tracked) {
 	if s == nil || s.barrier == nil || s.barrier.released || k.awaitHandlers(g) || k.awaitOwnSave(g) {
 		return
 	}
+	if s.barrier.occasion != g.occasion() {
+		g.judge()
+	}
 	b, why := s.barrier, s.waitingFor()
 	switch inconsistency := b.inconsistency(); {
 	case g.killedBy != 0 && why != "" && b.all(func(m *memberStatus) bool { return m.Exited }):
@@ -193,7 +198,12 @@ func (k *Manager) releaseWhenQuiet(g *tracked) {
 	}
 	b.released, s.doneAt, s.of.Evidence = true, k.step.Now(), evidenceOf(b.verdict)
 	b.local = s.hold && g.savesLocally()
-	k.measureSave(g, s)
+	g.wholeStep = s.step
+	if s.hold && b.passive { // the save may answer an earlier signal
+		s.of.Unrequested = g.selfSaving()
+	} else {
+		k.measureSave(g, s)
+	}
 	for _, l := range g.Lanes() {
 		k.step.Act(g.saveOrder(l))
 	}
@@ -223,6 +233,7 @@ func (b *saveBarrier) lastSettled(now time.Time) (at time.Time) {
 func (g *tracked) judge() {
 	b := g.saving.barrier
 	b.verdict = nil
+	b.occasion = g.occasion()
 	if g.saving.unsettled() != "" {
 		return
 	}

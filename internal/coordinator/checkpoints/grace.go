@@ -20,6 +20,8 @@ type grace struct {
 	by   time.Time
 	lost *lanes.Lane
 	why  string
+	// unsignalled is true if the attempt ends with the save that it already has.
+	unsignalled bool
 
 	// Only for CauseRequested:
 	began   time.Time
@@ -71,6 +73,10 @@ func (k *Manager) SaveAndStop(of *gangs.Gang, d scheduler.Stop) {
 	if patient && g.CanSave() && g.Progress().Steps > 0 && g.FastestStep() >= g.Progress().Steps {
 		g.grace.by = k.step.Now().Add(g.Spec().StallTimeout())
 		return // all its steps are done: it ends sooner than it would elsewhere
+	}
+	// A save that is cut short would only overwrite the one before.
+	if !patient && g.CanSave() && k.step.Now().Add(g.WriteTime()).After(d.By) && k.keepEarlierSave(g) {
+		return
 	}
 	if !g.CanSave() || !k.saveLast(g) || !patient && g.savedBy(k.step.Now()).After(d.By) {
 		if !optional { // otherwise a later checkpoint ends it

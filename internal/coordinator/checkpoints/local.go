@@ -21,6 +21,9 @@ import (
 // The pause between two looks at the blob store doubles within these bounds, while a part is neither reported nor stored.
 const firstLookup, longestLookup = 100 * time.Millisecond, 5 * time.Second
 
+// collectionTime is enough to find and keep a save that is already whole.
+const collectionTime = 3 * time.Second
+
 // Queue tells the engine about the checkpoints of queued gangs.
 type Queue interface {
 	CheckpointChanged(*gangs.Gang)
@@ -38,6 +41,29 @@ func (g *tracked) savesLocally() bool {
 	return g.PendingStop().Action != gang.StopCancel && !slices.ContainsFunc(g.Lanes(), uploadsFirst)
 }
 
+// keepEarlierSave replaces the attempt's last save, for which there is no time, with a collection that sends no
+// signal. The directories may hold a save that is not stored yet. It reports whether that was ordered.
+func (k *Manager) keepEarlierSave(g *tracked) bool {
+	if !g.savesLocally() || g.grace.unsignalled {
+		return false
+	}
+	g.grace.unsignalled = true
+	step.Postpone(&g.grace.by, k.step.Now().Add(collectionTime))
+	return k.save(g, true)
+}
+
+// hasUnstoredSave reports whether the upload of the attempt's last whole save was abandoned, or has failed.
+func (g *tracked) hasUnstoredSave() bool {
+	own := g.OwnCheckpoint()
+	return g.wholeStep != 0 && (own == nil || own.Step < g.wholeStep)
+}
+
+// unanswered reports whether no member has begun the save that it was signalled for.
+func (s *saving) unanswered() bool {
+	return s != nil && s.barrier != nil && !s.barrier.released &&
+		s.barrier.all(func(m *memberStatus) bool { return m.Signalled && m.Unanswered })
+}
+
 // savedLocally ends the attempt whose members have all left their save on their nodes.
 func (k *Manager) savedLocally(g *tracked) {
 	s := g.saving
@@ -46,10 +72,11 @@ func (k *Manager) savedLocally(g *tracked) {
 		g.passiveAt = k.step.Now()
 		return
 	}
-	k.gangs.SavedLocally(g.Gang, s.of)
+	cause := g.grace.stop.Cause
+	k.gangs.SavedLocally(g.Gang, s.of, cause == scheduler.Moved || cause == scheduler.Resized || cause == CauseStraggler)
 	k.uploading[g.ID()] = g
 	k.saveSucceeded(g, s)
-	k.endGrace(g, scheduler.Graceful)
+	k.endGrace(g, g.stopMode())
 }
 
 // upload follows the upload of one local save. A new leader learns it all again.
@@ -129,7 +156,10 @@ func (k *Manager) CommitUploads() {
 			g.uploads = nil
 		}
 		for _, save := range g.LocalSaves() {
-			if u := k.uploadOf(g, save); u.needsLookup(k.step.Now()) {
+			u := k.uploadOf(g, save)
+			if g.sinceEndOf(save.Attempt, k.step.Now()) > gang.UploadRetryPeriod && !u.lookingUp {
+				k.giveUp(g, save, "its upload did not end in time")
+			} else if u.needsLookup(k.step.Now()) {
 				u.lookingUp = true
 				k.step.Act(msg.CommitLocal{Gang: id, Saved: save.Saved, Members: len(save.Nodes), Fence: k.fence, Keep: g.Kept()})
 			}

@@ -71,6 +71,8 @@ type checkpointState struct {
 	handlersReady bool
 	// memberFinishedAt is when a member of a plain program was first found to have finished.
 	memberFinishedAt time.Time
+	// wholeStep is the last step whose save was found whole on the nodes' disks, or 0.
+	wholeStep int
 	// answered is true once a signal has led to a checkpoint.
 	answered bool
 }

@@ -43,6 +43,9 @@ func (g *tracked) waitsInVain(now time.Time) bool {
 	if g.saving.waitingFor() != "" {
 		return true
 	}
+	if dueAt := b.quietFrom.Add(b.verdict.Due); b.verdict.Due > 0 && dueAt.After(now) && dueAt.Before(g.grace.by) {
+		return false // the program is in the middle of its save
+	}
 	wholeAt := b.quietFrom.Add(b.verdict.Quiet)
 	return wholeAt.After(now) && wholeAt.After(g.grace.by)
 }
@@ -116,7 +119,7 @@ func (g *tracked) warnedOfNoCheckpoint() bool {
 
 // stopMode describes the end of an attempt that has nothing more to save.
 func (g *tracked) stopMode() scheduler.Mode {
-	if g.OwnCheckpoint() != nil {
+	if g.OwnCheckpoint() != nil && (g.grace == nil || !g.grace.unsignalled) {
 		return scheduler.Graceful
 	}
 	return scheduler.Hard

@@ -78,7 +78,7 @@ func (k *Manager) save(g *tracked, hold bool) bool {
 		g.passiveAt = time.Time{}
 		g.saving.barrier = &saveBarrier{
 			members: make([]*memberStatus, len(g.Lanes())),
-			passive: !hold && k.step.Now().Before(g.saveAt),
+			passive: !hold && k.step.Now().Before(g.saveAt) || hold && g.grace != nil && g.grace.unsignalled,
 			probing: !hold && !g.handlersReady && g.AllKeepersKnown(),
 		}
 		k.noteSaved(g, k.step.Now())
@@ -297,7 +297,9 @@ func (k *Manager) Deadlines(of *gangs.Gang) {
 		if g.saving != nil && g.mustStop() && !g.ignoredSIGTERM() {
 			k.gangs.CheckpointFailed(of, "the last checkpoint of attempt %d did not complete within the grace period%s%s", g.Attempt(), left.hint(), g.saving.detail())
 		}
-		k.endGrace(g, scheduler.Hard)
+		if !g.saving.unanswered() || !g.hasUnstoredSave() || !k.keepEarlierSave(g) {
+			k.endGrace(g, scheduler.Hard)
+		}
 		return
 	}
 	if g.saving != nil && !k.step.Now().Before(g.saving.by) {

@@ -15,9 +15,10 @@ func (g *Gang) ResumesLocally() bool {
 	return g.resumed != nil && len(g.rec.Local) > 0 && g.rec.Local[0].Is(*g.resumed)
 }
 
-// SavedLocally records a save that is whole on the nodes of the current attempt.
-func (t *Table) SavedLocally(g *Gang, s gang.Saved) {
-	t.edit(g).SaveLocally(gang.LocalSave{Saved: s, Nodes: g.nodeIDs()})
+// SavedLocally records a save that is whole on the nodes of the current attempt. leaving is true if the gang
+// has stopped in order to run on other GPUs.
+func (t *Table) SavedLocally(g *Gang, s gang.Saved, leaving bool) {
+	t.edit(g).SaveLocally(gang.LocalSave{Saved: s, Nodes: g.nodeIDs(), MustUpload: leaving})
 	g.resumableAtHome = false
 }
 

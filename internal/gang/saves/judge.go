@@ -38,6 +38,8 @@ type Verdict struct {
 	// Quiet is how long no file must have changed on any member, because of Doubt.
 	Quiet time.Duration
 	Doubt string
+	// Due is how long after the latest write a missing file is still expected, or 0.
+	Due time.Duration
 	// Declared is true if the program has written its marker.
 	Declared bool
 }
@@ -77,6 +79,7 @@ func Judge(reports []Report, occasion Occasion, hasCheckpoint bool) Verdict {
 	}
 	v.Doubt = d.why
 	v.Quiet = time.Duration(d.pause) * time.Millisecond
+	v.Due = time.Duration(e.lastDue()) * time.Millisecond
 
 	// The silence of a program that has exited proves nothing.
 	endedEarly := d.why != "" && e.Ended != 0 && e.Ended-e.Changed < d.pause

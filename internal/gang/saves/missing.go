@@ -65,11 +65,11 @@ func (e *evidence) omissionPause(l lack) (pause int64, mayOmit bool) {
 	switch {
 	case l.disputed:
 		return 0, false
-	case e.hasNewName(l.file.member):
+	case e.isReplaced(l):
 		return usual, true
 	case e.occasion == Periodic:
 		return 0, false
-	case l.file.Passed || l.file.Role == Deleted || !e.hasCheckpoint:
+	case l.file.Passed || !e.hasCheckpoint:
 		return usual, true
 	}
 	return stalledPause * e.settle, true
@@ -131,13 +131,28 @@ func (e *evidence) tookPart(member int, a *Series) bool {
 	})
 }
 
-// hasNewName reports whether a member's part of the newest save has a file with a new name, which may replace another.
-func (e *evidence) hasNewName(member int) bool {
+// isReplaced reports whether the newest save has a file with a new name in the place of a missing one:
+// of the same rank, and written no earlier than that was due.
+func (e *evidence) isReplaced(l lack) bool {
 	regular, _ := e.regular()
 	return regular != nil && slices.ContainsFunc(e.Series, func(s Series) bool {
-		return s.member == member && s.Role == File && s.Number == 1 && e.together(regular, &s)
+		isNew := s.Role == File && s.Number == 1 && e.together(regular, &s)
+		return isNew && s.member == l.file.member && s.Rank == l.file.Rank && s.back(0).End+e.settle >= l.due
 	})
 }
+
+// lastDue returns how long after the latest write a missing file is still expected, in milliseconds, or 0.
+func (e *evidence) lastDue() (due int64) {
+	for _, l := range e.lacks() {
+		if l.due > e.Changed {
+			due = max(due, l.due-e.Changed+dueMargin*e.settle)
+		}
+	}
+	return due
+}
+
+// dueMargin is how much later than in the previous save a file may be, in settle times.
+const dueMargin = 3
 
 func unequal(a, b *Series) string {
 	return fmt.Sprintf("%s of rank %d is from save %d, but %s of rank %d is from save %d", a.Name, a.Rank, a.Number, b.Name, b.Rank, b.Number)

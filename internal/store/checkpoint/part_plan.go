@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -92,7 +93,7 @@ func (d PlannedDir) putContents(ctx context.Context, pool *Pool, rank int, open 
 		if !f.Mode.IsRegular() || pool.Has(f.Content) {
 			continue
 		}
-		uploads.Go(func() error {
+		put := func() error {
 			content, err := open(rank, f.Path)
 			if err != nil {
 				return err
@@ -100,6 +101,13 @@ func (d PlannedDir) putContents(ctx context.Context, pool *Pool, rank int, open 
 			defer content.Close()
 			files[i].Content, err = pool.Put(ctx, content)
 			return cmp.Or(check(f, content), err)
+		}
+		uploads.Go(func() error {
+			err := put()
+			if errors.Is(err, ErrOverwritten) {
+				return put() // the node may have copied it first
+			}
+			return err
 		})
 	}
 	if err := uploads.Wait(); err != nil {

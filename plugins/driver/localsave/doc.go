@@ -6,8 +6,8 @@
 //
 // A link shares its content with the program's file, so two rules keep a set from mixing saves:
 //
-//   - From the save until the program's end, the Writer holds a lease on each new file. If the program opens one
-//     for writing, the kernel delays that until the Writer has replaced the link with a copy.
-//   - Every reader compares a file's size and modification time with the index. A resumed program may overwrite
-//     a file before its upload has ended. That save is then lost as a whole, and the program has just made a newer one.
+//   - A Guard copies a new file before a program can overwrite it. The keeper has one from the save until the
+//     program's end, and the driver plugin from before the gang can resume until the end of the upload.
+//   - Every reader compares a file's size and modification time with the index. If a Guard has failed, the
+//     save is lost as a whole.
 package localsave

@@ -83,7 +83,9 @@ func (s *Set) Discard() error { return os.Remove(filepath.Join(s.Dir, indexName)
 // IsOfThisBoot is false if a crash of the host may have truncated the files, which a restore does not read.
 func (s *Set) IsOfThisBoot() bool { return s.BootID == link.BootID() }
 
-func (s *Set) pathOf(i int) string { return filepath.Join(s.Dir, strconv.Itoa(i)) }
+func (s *Set) linked(i int) linkedFile {
+	return linkedFile{s.Files[i], filepath.Join(s.Dir, strconv.Itoa(i))}
+}
 
 // Bytes is the size of the set's files.
 func (s *Set) Bytes() (total int64) {
@@ -97,6 +99,20 @@ func (s *Set) Bytes() (total int64) {
 func (f File) matches(info os.FileInfo) bool {
 	return info.Size() == f.Bytes && info.ModTime().UnixNano() == f.Modified
 }
+
+func (f File) isVersionOf(open *os.File) bool {
+	info, err := open.Stat()
+	return err == nil && f.matches(info)
+}
+
+// isIntact reports whether the link still leads to the indexed version.
+func (f linkedFile) isIntact() bool {
+	info, err := os.Lstat(f.path)
+	return err == nil && f.matches(info)
+}
+
+// isNew reports whether the file has yet to be uploaded.
+func (f File) isNew() bool { return len(f.IDs) == 1 && strings.HasPrefix(f.IDs[0], placeholderPrefix) }
 
 func placeholder(p checkpoint.Point, f checkpoint.File) string {
 	return fmt.Sprintf("%s%d-%d/%d/%s", placeholderPrefix, p.Attempt, p.Step, f.Rank, f.Path)

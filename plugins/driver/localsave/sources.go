@@ -26,17 +26,14 @@ type Sources struct {
 }
 
 type source struct {
-	File
-	path string
+	linkedFile
+	// unguarded is true if a program could change it before its upload, and so gets a copy.
+	unguarded bool
 }
 
 // Gather links the sets in dirs into an allocation. It omits those that it cannot read, or that predate a reboot.
 func Gather(alloc allocdir.Dir, dirs []string) *Sources {
-	s := &Sources{byID: make(map[string]*source), linked: make(map[uint64]bool)}
-	if len(dirs) == 0 {
-		return s
-	}
-	s.dir = alloc.Restoring()
+	s := &Sources{dir: alloc.Restoring(), byID: make(map[string]*source), linked: make(map[uint64]bool)}
 	s.Close() // a killed keeper may have left some
 	for n, dir := range dirs {
 		own := filepath.Join(s.dir, strconv.Itoa(n))
@@ -57,11 +54,10 @@ func (s *Sources) add(set *Set) {
 		s.saves = append(s.saves, set.Save)
 	}
 	for i, f := range set.Files {
-		info, err := os.Lstat(set.pathOf(i))
-		if err != nil || !f.matches(info) {
+		file := &source{linkedFile: set.linked(i), unguarded: f.isNew() && i >= maxGuarded}
+		if !file.isIntact() {
 			continue
 		}
-		file := &source{File: f, path: set.pathOf(i)}
 		for _, id := range f.IDs {
 			s.byID[id] = file
 		}
@@ -92,7 +88,7 @@ func (s *Sources) Link(files []checkpoint.File, into *os.Root, owner int) (other
 // link reports whether it has linked a file.
 func (s *Sources) link(file *source, into *os.Root, name string, owner int) bool {
 	info, err := os.Lstat(file.path)
-	if err != nil || ownerOf(info) != owner {
+	if err != nil || file.unguarded || ownerOf(info) != owner {
 		return false
 	}
 	inode := info.Sys().(*syscall.Stat_t).Ino

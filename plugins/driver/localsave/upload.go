@@ -22,9 +22,8 @@ func (s *Set) Upload(ctx context.Context, to *blob.Store, member int) error {
 	for i, f := range s.Files {
 		positions[place{f.Rank, f.Path}] = i
 	}
-	trees, err := s.Save.Plan.PutLocal(ctx, to, s.Save.Point, func(rank int, path string) (*os.File, error) {
-		return s.open(positions[place{rank, path}])
-	})
+	open := func(rank int, path string) (*os.File, error) { return s.linked(positions[place{rank, path}]).open() }
+	trees, err := s.Save.Plan.PutLocal(ctx, to, s.Save.Point, open)
 	if err != nil {
 		return err
 	}
@@ -43,17 +42,14 @@ func (s *Set) Upload(ctx context.Context, to *blob.Store, member int) error {
 }
 
 // open opens a file, provided that it is the indexed version.
-func (s *Set) open(i int) (*os.File, error) {
-	open, err := os.Open(s.pathOf(i))
+func (f linkedFile) open() (*os.File, error) {
+	open, err := os.Open(f.path)
 	if err != nil {
 		return nil, err
 	}
-	info, err := open.Stat()
-	if err == nil && !s.Files[i].matches(info) {
-		err = fmt.Errorf("%s %w", s.Files[i].Path, checkpoint.ErrOverwritten)
-	}
-	if err != nil {
-		return nil, errors.Join(err, open.Close())
+	if !f.isVersionOf(open) {
+		open.Close()
+		return nil, fmt.Errorf("%s %w", f.Path, checkpoint.ErrOverwritten)
 	}
 	return open, nil
 }

@@ -55,19 +55,23 @@ func (d *Dir) reportedKinds() []string {
 	return slices.Sorted(maps.Keys(d.series))
 }
 
-// reached says how far the newest save has got, as the time at which the save before was at that point.
-func (d *Dir) reached() int64 {
-	var at int64
+// reached returns the sorted times at which each kind of file was written the time before its latest.
+func (d *Dir) reached() []int64 {
+	var times []int64
 	for _, s := range d.series {
-		at = max(at, s.wroteBefore)
+		times = append(times, s.wroteBefore)
 	}
-	if at == 0 {
-		return 0
-	}
-	return at + d.settings.Settle.Milliseconds()/backToBack
+	slices.Sort(times)
+	return times
 }
 
-func (n *Node) describe(d *Dir, kind string, reached int64) saves.Series {
+// hasPassed reports whether the program has since written again a file that followed the latest of s in the same save.
+func (n *Node) hasPassed(s *series, reached []int64) bool {
+	next, _ := slices.BinarySearch(reached, s.wroteAt-n.Settings.Settle.Milliseconds()/backToBack)
+	return s.wroteAt != 0 && next < len(reached) && reached[next]-s.wroteAt < n.longPause()
+}
+
+func (n *Node) describe(d *Dir, kind string, reached []int64) saves.Series {
 	s := d.series[kind]
 	out := saves.Series{Rank: d.Rank, Name: shorten(s.Name), Number: s.Number, Writes: slices.Clone(s.Writes), Resized: s.Files > s.expected}
 	switch {
@@ -93,7 +97,7 @@ func (n *Node) describe(d *Dir, kind string, reached int64) saves.Series {
 		out.Lacks = s.lacks()
 		out.Constant = s.constant
 		out.Stalled = s.stalled(n.longPause())
-		out.Passed = s.wroteAt != 0 && s.wroteAt <= reached
+		out.Passed = n.hasPassed(s, reached)
 	}
 	return out
 }

@@ -63,33 +63,46 @@ func discard(path string) {
 // Copies are the checkpoint files on the node of a lane.
 type Copies struct{ Alloc allocdir.Dir }
 
-// Take returns the files that the node has of a gang's checkpoints. It gives up the copies among them, because the
-// attempt that restores them leaves new ones.
-func (c Copies) Take(id gang.ID) *localsave.Sources {
-	// An upload may end at any moment, and its set then becomes a copy under this name.
-	var dirs []string
+// Take returns the files that the node has of a gang's checkpoints, for one member. It gives up the copies among
+// them, so that no two programs get the same file. The attempt that restores them leaves new ones.
+func (c Copies) Take(id gang.ID, member int) *localsave.Sources {
 	spool := beside(c.Alloc)
-	entries, _ := os.ReadDir(spool) // there is none before the first run
+	lock, err := os.Open(spool)
+	if err != nil { // there is none before the first run
+		return new(localsave.Sources)
+	}
+	defer lock.Close()
+	if unix.Flock(int(lock.Fd()), unix.LOCK_EX) != nil {
+		return new(localsave.Sources)
+	}
+
+	own := run{Gang: id, Member: member}
+	var saves []string
+	entries, _ := os.ReadDir(spool)
 	for _, entry := range entries {
-		_, name, _ := strings.Cut(entryName(entry.Name()), "-")
-		if isSetOf(id, name) {
-			dirs = append(dirs, filepath.Join(spool, entry.Name()), filepath.Join(spool, copiesName, name))
+		if _, name, _ := strings.Cut(entryName(entry.Name()), "-"); name == setName(own, savedSuffix) {
+			saves = append(saves, filepath.Join(spool, entry.Name()))
 		}
 	}
-	copies := copiesOf(spool, id)
-	sources := localsave.Gather(c.Alloc, append(dirs, copies...))
+	// An upload may end at any moment, and its set then becomes the first of these.
+	copies := []string{filepath.Join(spool, copiesName, setName(own, savedSuffix)), filepath.Join(spool, copiesName, setName(own, storedSuffix))}
+	if saves == nil && !slices.ContainsFunc(copies, localsave.Exists) {
+		copies = copiesOf(spool, id) // another member has run here
+	}
+	if saves == nil && copies == nil {
+		return new(localsave.Sources)
+	}
+	sources := localsave.Gather(c.Alloc, append(saves, copies...))
 	for _, dir := range copies {
 		discard(dir)
 	}
 	return sources
 }
 
-func isSetOf(id gang.ID, name string) bool { return strings.HasPrefix(name, string(id)+".") }
-
 func copiesOf(spool string, id gang.ID) (dirs []string) {
 	entries, _ := os.ReadDir(filepath.Join(spool, copiesName)) // there is none before the first copy
 	for _, entry := range entries {
-		if isSetOf(id, entry.Name()) {
+		if strings.HasPrefix(entry.Name(), string(id)+".") {
 			dirs = append(dirs, filepath.Join(spool, copiesName, entry.Name()))
 		}
 	}

@@ -49,10 +49,12 @@ func keepSave(alloc allocdir.Dir, laneDir lane.Dir, r run) ([]localsave.File, er
 	return set.Files, nil
 }
 
+func isSave(dir string) bool { return strings.HasSuffix(entryName(dir), savedSuffix) }
+
 // deliverSave uploads a local save, or tells the leader that it is lost.
 func (u *Uploader) deliverSave(ctx context.Context, dir string, r run, store *blob.Store) error {
 	set, err := localsave.Open(dir)
-	if err != nil && r.mayBeCutShort(dir) {
+	if errors.Is(err, fs.ErrNotExist) || err != nil && r.mayBeCutShort(dir) {
 		return nil // the leader gives up a save that no node reports
 	}
 	if err != nil {
@@ -73,6 +75,8 @@ func (u *Uploader) deliverSave(ctx context.Context, dir string, r run, store *bl
 }
 
 func (u *Uploader) uploadSave(ctx context.Context, set *localsave.Set, r run, store *blob.Store) error {
+	grantAccess(set.Dir)
+	defer set.Guard().Close()
 	if err := set.Save.Plan.PutPlan(ctx, store, set.Save.Point, r.Member); err != nil {
 		return err
 	}
@@ -86,7 +90,6 @@ func (u *Uploader) uploadSave(ctx context.Context, set *localsave.Set, r run, st
 	if err := u.awaitTurn(ctx, set.Dir); err != nil {
 		return err
 	}
-	grantAccess(set.Dir)
 	return set.Upload(ctx, store, r.Member)
 }
 

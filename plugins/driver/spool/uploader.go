@@ -33,6 +33,8 @@ const (
 	// deferredSuffix marks an entry whose upload has failed.
 	deferredSuffix   = ".deferred"
 	deferredInterval = time.Minute
+	// recoveryTime is how long a retry runs without a problem before the upload counts as working again.
+	recoveryTime = 10 * time.Second
 	// maxReported and maxProblems keep the list of uploads within the size of a node's report.
 	maxReported, maxProblems = 8000, 200
 )
@@ -61,8 +63,15 @@ type entry struct {
 	// The Uploader's mutex guards the rest.
 	started, failed bool
 	problem         string
+	// progressingSince is when its latest problem ended, or zero.
+	progressingSince time.Time
 	// resumable is as in linkpb.PendingUpload.
 	resumable bool
+}
+
+// isFailing reports whether the upload has failed, and no retry is making progress.
+func (e *entry) isFailing() bool {
+	return e.failed && (e.progressingSince.IsZero() || time.Since(e.progressingSince) < recoveryTime)
 }
 
 // Serve uploads the oldest entries first, until ctx ends.
@@ -80,8 +89,11 @@ func (u *Uploader) Serve(ctx context.Context) {
 	for ctx.Err() == nil {
 		spool, _ := os.Readlink(Dir(u.StateDir)) // there is none before the first run
 		for _, name := range u.scan(ctx, spool) {
-			if !uploads.TryGo(func() error { u.uploadNew(ctx, filepath.Join(spool, name)); return nil }) {
-				break
+			upload := func() { u.uploadNew(ctx, filepath.Join(spool, name)) }
+			if isSave(name) { // it can take an hour, which must delay neither other files nor another gang's resume
+				background.Go(upload)
+			} else if !uploads.TryGo(func() error { upload(); return nil }) {
+				continue
 			}
 			u.update(name, func(e *entry) { e.started = true })
 		}
@@ -150,7 +162,7 @@ func (u *Uploader) Uploads() []*linkpb.PendingUpload {
 		if e.run.Gang == "" || len(uploads) == maxReported {
 			continue
 		}
-		upload := &linkpb.PendingUpload{Gang: string(e.run.Gang), Attempt: uint32(e.run.Attempt), Failing: e.failed}
+		upload := &linkpb.PendingUpload{Gang: string(e.run.Gang), Attempt: uint32(e.run.Attempt), Failing: e.isFailing()}
 		upload.Member = uint32(e.run.Member)
 		upload.SaveStep = uint32(e.saveStep)
 		upload.Resumable = e.resumable
@@ -219,6 +231,10 @@ func (u *Uploader) setProblem(dir string, err error) {
 			u.Changed()
 		}
 		e.problem = problem
+		e.progressingSince = time.Time{}
+		if problem == "" {
+			e.progressingSince = time.Now()
+		}
 	})
 }
 
@@ -249,7 +265,7 @@ func (u *Uploader) uploadEntry(ctx context.Context, dir string, waiting func(err
 	ctx, stop := limitOutages(ctx, outageTimeout, waiting)
 	defer stop()
 	put := deliver
-	if strings.HasSuffix(entryName(dir), savedSuffix) {
+	if isSave(dir) {
 		put = u.deliverSave
 	}
 	if err := put(ctx, dir, r, store); err != nil {

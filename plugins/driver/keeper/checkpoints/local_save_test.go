@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -249,7 +250,36 @@ func TestLocalSave_IsResumableUnlessAMemberNeedsTheFilesOfAnother(t *testing.T) 
 	}
 }
 
-func TestLocalSave_IsLostAsAWholeIfTheResumedProgramOverwritesIt(t *testing.T) {
+func TestLocalSave_HasNothingThatTheResumedProgramWrites(t *testing.T) {
+	g := newPreemptedGang(t, 1, gang.LayoutMerged)
+	g.preempt(0, "printf 1 >model; printf a >train.log", "true")
+	guard := g.save(0).Guard()
+	resumed := g.mustStart(0, 2)
+	g.run(resumed, "printf 2 >model; printf b >>train.log")
+	guard.Close()
+	g.want(resumed, "model=2 train.log=ab")
+	g.must(g.drain())
+	g.moveToNewNodes()
+	g.want(g.mustStart(0, 3), "model=1 train.log=a")
+}
+
+func TestRestore_GivesAFileToOnlyOneOfTheGangsThatResumeFromIt(t *testing.T) {
+	g := newPreemptedGang(t, 1, gang.LayoutMerged)
+	g.preempt(0, "printf 1 >model", "true")
+	g.must(g.drain())
+	members := make([]*testMember, 4)
+	var starts sync.WaitGroup
+	for i := range members {
+		starts.Go(func() { members[i], _ = g.start(0, 2+i) })
+	}
+	starts.Wait()
+	for _, m := range members {
+		g.want(m, "model=1")
+		g.run(m, "printf 2 >model")
+	}
+}
+
+func TestLocalSave_IsLostAsAWholeIfItIsOverwrittenWithoutAGuard(t *testing.T) {
 	g := newPreemptedGang(t, 1, gang.LayoutMerged)
 	g.preempt(0, "printf 1 >model; printf 1 >optimizer; touch -d @1 model", "true")
 	g.run(g.mustStart(0, 2), "printf 2 >model")

@@ -62,8 +62,8 @@ func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
 
 // Copies are the checkpoint files that earlier attempts have left on the node.
 type Copies interface {
-	// Take returns those of a gang.
-	Take(gang.ID) *localsave.Sources
+	// Take returns those of a gang, for a member.
+	Take(id gang.ID, member int) *localsave.Sources
 	// Drop frees the disk of all that the blob store has.
 	Drop()
 }
@@ -82,7 +82,7 @@ func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dis
 	defer from.Close()
 	local := new(localsave.Sources)
 	if !c.Resident() && m.canSaveLocally() {
-		local = copies.Take(checkpoint.GangOf(a.Run.GetResume()))
+		local = copies.Take(checkpoint.GangOf(a.Run.GetResume()), int(a.Run.GetMember()))
 	}
 	defer local.Close()
 	var trees []checkpoint.Tree

@@ -1,0 +1,148 @@
+package localsave
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// maxGuarded is how many files of a set, from its first, may share their content with a program's before their upload.
+	maxGuarded = 4096
+	// copyBytes are copied between two checks for cancellation.
+	copyBytes = 16 << 20
+)
+
+// Guard keeps a program from changing the files that it shares with a set. It holds a lease on each. If the program
+// opens one for writing, the kernel delays that until the Guard has replaced the set's link with a copy.
+type Guard struct {
+	stop    context.CancelFunc
+	watcher sync.WaitGroup
+
+	mu     sync.Mutex
+	leases map[*os.File]linkedFile
+}
+
+// linkedFile is a file of a set, and the path of its link.
+type linkedFile struct {
+	File
+	path string
+}
+
+func newGuard() *Guard {
+	ctx, stop := context.WithCancel(context.Background())
+	g := &Guard{stop: stop, leases: make(map[*os.File]linkedFile)}
+	breaks := make(chan os.Signal, 1)
+	signal.Notify(breaks, syscall.SIGIO)
+	g.watcher.Go(func() {
+		defer signal.Stop(breaks)
+		for {
+			select {
+			case <-breaks:
+				g.detachBroken(ctx)
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return g
+}
+
+// Guard protects the new files of a local save from the program that resumes from it, as far as they can be leased.
+func (s *Set) Guard() *Guard {
+	g := newGuard()
+	for i, f := range s.Files[:min(len(s.Files), maxGuarded)] {
+		if f.isNew() {
+			g.add(s.linked(i))
+		}
+	}
+	return g
+}
+
+// add reports whether a file is the indexed version, and will stay so. That fails if it is open for writing.
+func (g *Guard) add(f linkedFile) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	open, err := os.Open(f.path)
+	if err != nil {
+		return false
+	}
+	_, err = unix.FcntlInt(open.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
+	if err != nil || !f.isVersionOf(open) {
+		open.Close()
+		return false
+	}
+	g.leases[open] = f
+	return true
+}
+
+// detachBroken copies the files that the program waits to overwrite. If that fails, the upload finds the file changed.
+func (g *Guard) detachBroken(ctx context.Context) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for open, f := range g.leases {
+		if kind, _ := unix.FcntlInt(open.Fd(), unix.F_GETLEASE, 0); kind == unix.F_RDLCK {
+			continue
+		}
+		_ = f.replaceWithCopy(ctx, open, func() bool { return f.isVersionOf(open) }) // the kernel ends a lease by itself after 45 s
+		release(open)
+		delete(g.leases, open)
+	}
+}
+
+// release ends a lease explicitly, because a process that is being started may have inherited the descriptor.
+func release(open *os.File) {
+	_, _ = unix.FcntlInt(open.Fd(), unix.F_SETLEASE, unix.F_UNLCK) // the kernel may have ended it
+	open.Close()
+}
+
+// Close ends the protection.
+func (g *Guard) Close() {
+	g.stop()
+	g.watcher.Wait()
+	for open := range g.leases {
+		release(open)
+	}
+}
+
+// replaceWithCopy puts the indexed bytes of source at the file's path, unless isValid is false once they are copied.
+func (f linkedFile) replaceWithCopy(ctx context.Context, source *os.File, isValid func() bool) error {
+	info, err := source.Stat()
+	if err != nil {
+		return err
+	}
+	next := f.path + ".copy"
+	_ = os.Remove(next) // a killed process may have left it
+	defer os.Remove(next)
+	if err := copyFile(ctx, source, next, f.Bytes); err != nil || !isValid() {
+		return err
+	}
+	modified := time.Unix(0, f.Modified)
+	if err := cmp.Or(os.Chtimes(next, modified, modified), os.Chown(next, ownerOf(info), -1)); err != nil {
+		return err
+	}
+	return os.Rename(next, f.path)
+}
+
+func copyFile(ctx context.Context, source *os.File, path string, bytes int64) error {
+	target, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = source.Seek(0, io.SeekStart)
+	for left := bytes; left > 0 && err == nil; left -= copyBytes {
+		_, err = io.CopyN(target, source, min(left, copyBytes))
+		err = cmp.Or(err, ctx.Err())
+	}
+	return errors.Join(err, target.Close())
+}
+
+func ownerOf(info os.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
