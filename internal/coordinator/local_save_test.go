@@ -132,7 +132,9 @@ func TestLocalSave_ReplacesAPeriodicUpload(t *testing.T) {
 func (w *localWorld) uploadsSlowSave() {
 	first := w.order
 	w.until(2, "the next signal", func() bool { return w.order.Step > first.Step })
-	w.savesIn(20 * time.Second)
+	w.status(1, msg.KeeperSaveStatus{Signalled: true})
+	w.runFor(20 * time.Second)
+	w.status(0, msg.KeeperSaveStatus{Signalled: true, Written: true, Evidence: firstSave(time.Millisecond)})
 }
 
 func (w *localWorld) stopWithin(grace time.Duration) {

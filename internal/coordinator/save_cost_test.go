@@ -38,6 +38,7 @@ func TestSaveCost_SurvivesAFailover(t *testing.T) {
 	before := lastEvent[scheduler.Saved](w.world)
 	w.events = nil
 	w.restart(1)
+	w.flush() // the new leader lists the checkpoints
 	after := lastEvent[scheduler.Saved](w.world)
 	if before.Cost.Truncate(10*time.Second) != 30*time.Second || after.Cost != before.Cost || (after.Done-before.Done).Abs() > time.Second {
 		t.Errorf("a save of 30s was reported as %+v, and then as %+v", before, after)

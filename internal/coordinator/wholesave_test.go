@@ -108,6 +108,9 @@ func newSaveCase(t *testing.T, seed uint64, edit func(*saveCase)) *saveCase {
 	if c.disturbed {
 		spec.Checkpoint.Every = anyOf(rng, 0, 0, 20*time.Second, 3*time.Minute)
 	}
+	if c.OnSignal && spec.Checkpoint.Every == 0 { // its slow saves would otherwise be up to an hour apart
+		spec.Checkpoint.Every = 3 * time.Minute
+	}
 	c.id, c.settings = c.submit(spec), taskconfig.DefaultCheckpoint().With(spec.CheckpointOptions())
 	return c
 }

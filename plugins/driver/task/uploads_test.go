@@ -35,7 +35,7 @@ func TestUploadHold_EndsWithTheUploads(t *testing.T) {
 			started, err := New("", hclog.NewNullLogger()).StartTask(t.Context(), config)
 			d, state, alloc := New("", hclog.NewNullLogger()), t.TempDir(), allocdir.Dir(filepath.Join(t.TempDir(), "alloc"))
 			d.config.StateDir = state
-			check(spool.KeepLog(alloc, lane.DirOf(state, "lane"), spool.Log{}))
+			check(spool.KeepLog(alloc, lane.DirOf(state, "lane"), spool.Log{Segments: map[string][]byte{"logs/0": nil}}))
 			if entries, _ := filepath.Glob(spool.Dir(state) + "/*"); c.fails {
 				check(os.Rename(entries[0], entries[0]+".deferred"))
 			}
