@@ -26,6 +26,7 @@ const (
 //     postpones the purge that would stop it, if the node is draining.
 //   - A node that has uploads and no open lane gets a job that ends with them. The purge also waits
 //     for that job, unless a gang may need the lane's GPUs.
+//   - A node with a local save gets that job at once. The save's gang is queued, so no closed lane's allocation stays.
 type drainGuard struct {
 	step  *step.Step
 	nodes *nodes.Registry
@@ -39,6 +40,8 @@ type uploadingHost struct {
 	uuids []string
 	since time.Time
 	held  bool
+	// hasSave is true if a local save is among the uploads.
+	hasSave bool
 }
 
 // driverUp follows a host's uploads.
@@ -46,19 +49,22 @@ func (d *drainGuard) driverUp(in msg.DriverUp) {
 	if len(in.UUIDs) == 0 {
 		return
 	}
-	switch key := in.UUIDs[0]; {
-	case len(in.Uploads) == 0:
+	key := in.UUIDs[0]
+	if len(in.Uploads) == 0 {
 		delete(d.uploading, key)
-	case d.uploading[key] == nil:
+		return
+	}
+	if d.uploading[key] == nil {
 		d.uploading[key] = &uploadingHost{uuids: in.UUIDs, since: d.step.Now()}
 	}
+	d.uploading[key].hasSave = slices.ContainsFunc(in.Uploads, func(u msg.PendingUpload) bool { return u.SaveStep > 0 })
 }
 
 // holdNodes gives the job to the nodes that need it.
 func (d *drainGuard) holdNodes() {
 	for _, key := range step.SortedKeys(d.uploading) {
 		h := d.uploading[key]
-		if h.held || d.step.Now().Sub(h.since) < holdAfter || slices.ContainsFunc(d.lanes.Holding(h.uuids), isOpen) {
+		if h.held || !d.needsHold(h) {
 			continue
 		}
 		if node, _, _ := d.nodes.Locate(key); d.nodes.Observe(node).Eligible {
@@ -66,6 +72,13 @@ func (d *drainGuard) holdNodes() {
 			d.step.Act(msg.HoldNode{Node: node})
 		}
 	}
+}
+
+func (d *drainGuard) needsHold(h *uploadingHost) bool {
+	if h.hasSave {
+		return true
+	}
+	return d.step.Now().Sub(h.since) >= holdAfter && !slices.ContainsFunc(d.lanes.Holding(h.uuids), isOpen)
 }
 
 func isOpen(l *lanes.Lane) bool { return l.State() != gang.LaneClosed }

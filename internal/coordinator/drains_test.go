@@ -53,6 +53,24 @@ func TestDrainGuard_IdleLaneMakesWayForAPlacedGang(t *testing.T) {
 	}
 }
 
+// The victim of a preemption is queued, so no allocation stays when the preemptor ends.
+func TestDrainGuard_JobHoldsANodeWithALocalSaveBesideOpenLanes(t *testing.T) {
+	w := newLocalWorld(t)
+	draft := w.submit(saver("interactive", 16, 8))
+	w.until(2, "the order to stop", func() bool { return w.order.Urgent })
+	w.savesIn(0)
+	w.until(2, "the draft", func() bool { return w.core.gangs.Get(draft).State() == gang.Running })
+	for _, k := range w.members {
+		w.hello(k.node)
+	}
+	w.live(time.Second)
+	for _, k := range w.members {
+		if holds := w.counts["hold "+k.node.id]; holds != 1 {
+			t.Errorf("%s was held %d times, want once", k.node.id, holds)
+		}
+	}
+}
+
 // failAndLinger fails a program, whose allocation keeps running because its node has uploads.
 func (w *world) failAndLinger(k *simKeeper) {
 	for _, report := range w.exit(k, 7) {
