@@ -62,7 +62,7 @@ func (g *testGang) start(members, ranks int) error {
 	must(g, err)
 	g.attempt, g.world, g.dirs = g.attempt+1, members*ranks, make(map[int]*Dir)
 	for i := range members {
-		m, plan := Member{First: i * ranks, Ranks: ranks, World: g.world, Settings: g.settings, PreferOwn: g.preferOwn}, Plan{}
+		m, plan := Member{First: i * ranks, Ranks: ranks, World: g.world, Settings: g.settings, PreferOwn: g.preferOwn, MaybeIndependent: g.preferOwn}, Plan{}
 		if len(trees) > 0 {
 			if plan, err = m.Plan(trees, g.now); err != nil {
 				return err

@@ -23,7 +23,7 @@ func (m Member) mergedView(trees []checkpoint.Tree, files []checkpoint.File) (ma
 		return !kept || latest.SHA256 == f.SHA256 && latest.Target == f.Target || f.Log || isLog(f.Path) || isTemporary(f.Path)
 	})
 	if len(replaced) == 0 {
-		if m.PreferOwn && !m.savedAll(files) {
+		if m.MaybeIndependent && !m.savedAll(files) {
 			return view, "members resumed with each other's checkpoint files; " + chooseLayout
 		}
 		return view, ""

@@ -33,7 +33,7 @@ func TestMerge_WarnsIfAllGetOneVersion(t *testing.T) {
 		members          int
 		preferOwn, warns bool
 	}{
-		"template's layout": {[][]string{{"state", "state"}}, 2, false, true},
+		"shared directory":  {[][]string{{"state", "state"}}, 2, false, true},
 		"more members":      {[][]string{{"state", "state"}}, 3, true, true},
 		"fewer members":     {[][]string{{"state", "state"}}, 1, true, true},
 		"replaced later":    {[][]string{{"state", "state"}, {"state"}}, 2, true, true},
@@ -83,7 +83,7 @@ func TestMerge_NoWarningForIdenticalFiles(t *testing.T) {
 	trees := []checkpoint.Tree{{Merged: true}, {Merged: true}}
 	files := []checkpoint.File{{Path: "step"}, {Path: "step", Rank: 1}}
 	files[0].SHA256, files[1].SHA256 = "a", "a"
-	if view, warning := (Member{World: 2, PreferOwn: true}).mergedView(trees, files); len(view) != 1 || warning != "" {
+	if view, warning := (Member{World: 2, PreferOwn: true, MaybeIndependent: true}).mergedView(trees, files); len(view) != 1 || warning != "" {
 		t.Errorf("got %v with the warning %q", view, warning)
 	}
 }

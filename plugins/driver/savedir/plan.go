@@ -25,6 +25,8 @@ type Member struct {
 	Settings            taskconfig.Checkpoint
 	// PreferOwn restores the member's own version of each file that it wrote in the last save, in the merged layout.
 	PreferOwn bool
+	// MaybeIndependent warns of any file from another member, because the allocations of a Nomad job need not be one program.
+	MaybeIndependent bool
 	// ChoseMerged is true if the gang itself, and not its template, set that layout.
 	ChoseMerged bool
 }

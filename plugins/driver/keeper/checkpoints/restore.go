@@ -54,8 +54,8 @@ func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
 	var options gang.CheckpointOptions
 	_ = json.Unmarshal(run.GetOverrides(), &overrides) // each is empty if the gang sets none
 	_ = json.Unmarshal(run.GetCheckpointOptions(), &options)
-	// The allocations of a Nomad job may be independent.
-	m.PreferOwn = m.Settings.SharedDir == "" && overrides.Jobspec != nil && options.Layout == ""
+	m.PreferOwn = m.Settings.SharedDir == "" && options.Layout == ""
+	m.MaybeIndependent = m.PreferOwn && overrides.Jobspec != nil
 	m.ChoseMerged = options.Layout == string(gang.LayoutMerged)
 	return member{Member: m, lane: c, task: task, run: run, accessor: accessor(m.Settings.SharedDir, task.User)}
 }
