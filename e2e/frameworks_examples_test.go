@@ -16,8 +16,8 @@ import (
 
 // The examples save every 20 steps, and testdata/frameworks/paced.py pauses them after pauseSteps.
 var (
-	pauseSteps  = []int{45, 65}
-	resumeSteps = []int{0, 40, 60} // by attempt
+	pauseSteps  = []int{45, 65, 85}
+	resumeSteps = []int{0, 40, 60, 80} // by attempt
 )
 
 const (
@@ -71,7 +71,7 @@ func (e examples) lightning(c trainingCase) {
 
 func (e examples) trainer(c trainingCase) {
 	output, reference := e.train(c, "trainer.gang.hcl", trainerScript)
-	// The best checkpoint is the first, so it has to outlast both preemptions.
+	// The best checkpoint is the first, so it has to outlast all preemptions.
 	best := c.readFile(reference, "checkpoints/checkpoint-20/model.safetensors")
 	last := c.readFile(reference, fmt.Sprintf("checkpoints/checkpoint-%d/model.safetensors", finalStep))
 	if best == last || c.readFile(reference, "output/model.safetensors") != best {
@@ -96,7 +96,7 @@ func (e examples) train(c trainingCase, gangFile, script string) (output func(st
 			}
 			return e.allReached(parseWeights(c.logs(s)), i+1, step)
 		})
-		if i == 0 { // the second preemption does not wait for a periodic checkpoint
+		if i == 0 { // the later preemptions do not wait for a periodic checkpoint
 			c.await(id, "a periodic checkpoint", hasCheckpoint)
 		}
 		c.preempt()
@@ -105,7 +105,7 @@ func (e examples) train(c trainingCase, gangFile, script string) (output func(st
 	must(c.t, err)
 	output, reference = c.output(id), filepath.Join(root, script)
 	s := c.status(id)
-	c.wantMoves(s, len(pauseSteps))
+	c.wantResumes(s, onOtherNodes, onOtherNodes, onSameNodes)
 	if log := c.logs(s); s.OutputWarning != "" || strings.Contains(log, "restored checkpoint") {
 		c.t.Errorf("a correct job has the warning %q, and the log:\n%s", s.OutputWarning, withoutWeights(log))
 	}

@@ -69,7 +69,7 @@ func (c trainingCase) keepsItsDirectory() {
 		}
 	}
 	s := c.status(id)
-	if c.wantMoves(s, 1); s.CheckpointError != "" || s.Attempts[0].Mode != "graceful" {
+	if c.wantResumes(s, onOtherNodes); s.CheckpointError != "" || s.Attempts[0].Mode != "graceful" {
 		c.t.Errorf("%s preemption with the checkpoint error %q", s.Attempts[0].Mode, s.CheckpointError)
 	}
 }
@@ -98,7 +98,7 @@ func (c trainingCase) mergesDirectories() {
 			c.t.Errorf("rank %d got back:\n%s\nwant:\n%s", rank, got, want)
 		}
 	}
-	c.wantMoves(c.status(id), 1)
+	c.wantResumes(c.status(id), onOtherNodes)
 }
 
 func (c trainingCase) usesSharedFileSystem() {
@@ -121,7 +121,7 @@ func (c trainingCase) usesSharedFileSystem() {
 	c.preempt()
 	c.awaitMarks(id, shared, "attempt-2")
 	must(c.t, os.WriteFile(filepath.Join(shared, "crash"), nil, 0o644))
-	c.wantMoves(c.ends(id, gang.Failed), 1)
+	c.wantResumes(c.ends(id, gang.Failed), onOtherNodes)
 
 	var stored int64
 	for _, f := range c.listFiles(filepath.Join(c.dir, "../blob/checkpoints", string(id))) {

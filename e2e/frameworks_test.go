@@ -20,7 +20,7 @@ var frameworksPort = flag.Int("frameworks.port", 7600, "first of the 200 ports o
 
 // TestFrameworks runs programs that save on their own schedule and expect a persistent checkpoint
 // directory: the examples in jobspecs/training, and shell scripts. The cases run concurrently and
-// share their preemptions, each of which moves all gangs to the other pair of four nodes.
+// share their preemptions. The first two move all gangs to the other pair of four nodes, and the third does not.
 func TestFrameworks(t *testing.T) {
 	waitInQueue(t)
 	python := torchPython(t)
@@ -41,9 +41,12 @@ func TestFrameworks(t *testing.T) {
 		cases.start("between two files", interruptsASave("torn", "put model", "done-{rank}.pt", gang.Declared))
 		cases.start("a node lags", interruptsASave("lags", "[ $RANK = 1 ] || { put model; put optim; put done; }", "", gang.Inferred, gang.Assumed))
 	}
-	for range pauseSteps {
-		cases.preempt(func() { nodes.preemptAndSwap(c) })
-	}
+	cases.preempt(func() { nodes.preemptAndSwap(c) })
+	cases.start("distributed checkpoint", func(c trainingCase) { // TestPyTorch resumes it on the same nodes
+		c.wantResumes(c.finetunes("direct", 2, "fsdp", "dcp", "merged"), onOtherNodes)
+	})
+	cases.preempt(func() { nodes.preemptAndSwap(c) })
+	cases.preempt(func() { c.cancel(c.preemptAll()) })
 	cases.start("step_timeout", trainingCase.stopsWhenSilent)
 	cases.start("nothing saved", trainingCase.warnsOfNoSaves)
 }
@@ -113,8 +116,7 @@ func (p *nodePairs) preemptAndSwap(c *testCluster) {
 		}
 		directories = append(directories, found...)
 	}
-	urgent := c.submitTraining("urgent", 16, "interactive", "")
-	c.reaches(urgent, trainingPatience, gang.Running)
+	urgent := c.preemptAll()
 	c.eventually(trainingPatience, "the lanes' directories are removed", func() string {
 		must(c.t, c.nomad.System().GarbageCollect())
 		for _, dir := range directories {
@@ -128,6 +130,13 @@ func (p *nodePairs) preemptAndSwap(c *testCluster) {
 	c.setEligible(p.spare, false)
 	c.setEligible(p.active, true)
 	c.run("gangd", "cancel", string(urgent))
+}
+
+// preemptAll returns a running gang that has all GPUs of two nodes.
+func (c *testCluster) preemptAll() gang.ID {
+	urgent := c.submitTraining("urgent", 16, "interactive", "")
+	c.reaches(urgent, trainingPatience, gang.Running)
+	return urgent
 }
 
 // setEligible sets the nodes' scheduling eligibility in Nomad, and waits until gangd has seen it.
@@ -146,20 +155,33 @@ func (c *testCluster) setEligible(names []string, eligible bool) {
 	})
 }
 
-// wantMoves checks that the gang was preempted so many times, always to other nodes, and never failed.
-func (c trainingCase) wantMoves(s gang.Status, preemptions int) {
+// keptNodes is how many of its two nodes a gang has again after a preemption.
+type keptNodes int
+
+const (
+	onOtherNodes keptNodes = 0
+	onSameNodes  keptNodes = 2
+)
+
+// wantResumes checks that the gang never failed, and where it resumed after each preemption.
+func (c trainingCase) wantResumes(s gang.Status, places ...keptNodes) {
 	c.t.Helper()
-	if len(s.Attempts) != preemptions+1 {
-		c.t.Fatalf("want %d attempts: %+v", preemptions+1, s.Attempts)
+	if len(s.Attempts) != len(places)+1 {
+		c.t.Fatalf("want %d attempts: %+v", len(places)+1, s.Attempts)
 	}
-	for i, a := range s.Attempts[:preemptions] {
+	for i, want := range places {
+		a := s.Attempts[i]
 		if a.Cause != "preempted" || len(a.Members) != 2 {
 			c.t.Errorf("attempt %d was not preempted on two nodes: %+v", a.N, a)
 		}
+		var kept keptNodes
 		for _, next := range s.Attempts[i+1].Members {
 			if slices.ContainsFunc(a.Members, func(m gang.AttemptMember) bool { return m.Node == next.Node }) {
-				c.t.Errorf("attempts %d and %d both ran on %s", a.N, a.N+1, next.NodeName)
+				kept++
 			}
+		}
+		if kept != want {
+			c.t.Errorf("attempts %d and %d have %d nodes in common, want %d", a.N, a.N+1, kept, want)
 		}
 	}
 }

@@ -42,7 +42,7 @@ func training(t *testing.T, c *testCluster) {
 	}
 	cases := map[string]func(trainingCase){
 		"DDP with torchrun and a file per rank": func(c trainingCase) { c.finetunes("torchrun", 4, "ddp", "per-rank", "auto") },
-		"FSDP with a distributed checkpoint":    func(c trainingCase) { c.finetunes("direct", 2, "fsdp", "dcp", "merged") },
+		"FSDP with a distributed checkpoint":    func(c trainingCase) { c.wantResumes(c.finetunes("direct", 2, "fsdp", "dcp", "merged"), onSameNodes) },
 		"only SIGTERM is handled":               trainingCase.savesOnSIGTERM,
 		"SIGTERM on preemption":                 trainingCase.terminatesOnPreemption,
 	}
@@ -135,7 +135,7 @@ func (c trainingCase) finetuneTemplate(name, launcher string) string {
 
 // finetunes trains with one preemption, and expects the exact weights of an undisturbed run.
 // With -everything it trains for longer than every default timeout on its path.
-func (c trainingCase) finetunes(launcher string, gpus int, strategy, format, layout string) {
+func (c trainingCase) finetunes(launcher string, gpus int, strategy, format, layout string) gang.Status {
 	seconds := scaled[int64](40, 90)
 	params := func(stepSeconds float64) string {
 		return fmt.Sprintf("params = { strategy = %q, format = %q, steps = %d, step_seconds = %v }\n", strategy, format, 2*seconds+2, stepSeconds)
@@ -157,4 +157,5 @@ func (c trainingCase) finetunes(launcher string, gpus int, strategy, format, lay
 	if got("model.pt") != want("model.pt") {
 		c.t.Error("the weights differ from those of an undisturbed run")
 	}
+	return s
 }

@@ -13,7 +13,7 @@ import signal
 import sys
 
 # The step after which each attempt pauses. The last attempt runs to its end.
-PAUSES = {1: 45, 2: 65}
+PAUSES = {1: 45, 2: 65, 3: 85}
 
 # Collections during imports would take much of a short run's CPU time.
 gc.disable()
