@@ -20,6 +20,7 @@ const worthPreempting = `estimate = "1h"`
 
 var preemptionStories = []story{
 	{"an interactive gang starts on a cluster full of background work", (*testCluster).makesRoom},
+	{"a plain program yields before its upload, and resumes from local files", (*testCluster).resumesFromLocalSave},
 	{"an elastic gang shrinks to make room, and both run", (*testCluster).shrinks},
 	{"gangs are moved and reclaimed, and resume", (*testCluster).movesAndReclaims},
 	{"a gang that would run into maintenance waits", (*testCluster).maintenance},
