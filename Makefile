@@ -254,14 +254,23 @@ bench: tools build ## Run benchmarks, including those against a real cluster
 bench-gap: ## Benchmark a gangrun lane's idle time between two videos, with up to 4 GiB of weights
 	@python=$$(.tools/python/provide gangrun) && PYTHONPATH=$(CURDIR)/jobspecs/gangrun/src "$$python" -B jobspecs/gangrun/tools/bench_gap.py
 
-# Slurm listens on all addresses, and its resolver needs one besides 127.0.0.1.
+# $(call isolated_bench,PATTERN) runs a benchmark of e2e in namespaces of its own. Slurm listens on all addresses,
+# and its resolver needs one besides 127.0.0.1.
+isolated_bench = go test -c -o .bin/e2e.test ./e2e && cd e2e && \
+	unshare --net --mount sh -ec 'ip link set lo up; ip address add 127.0.0.2/8 dev lo; exec "$$@"' - \
+	../.bin/e2e.test -test.run '^$$' -test.bench '$(1)' -test.benchtime 1x
+
+.PHONY: bench-saves
+bench-saves: ## Benchmark a preemption of training with a slow store, as root: make bench-saves BENCH_FLAGS='-saves.mib 1800 -saves.nodes 2'
+	@.tools/packages saves
+	@$(MAKE) --no-print-directory VERSION='$(VERSION)' tools build
+	@$(call isolated_bench,^BenchmarkSaves$$) -saves.trials 1 $(BENCH_FLAGS)
+
 .PHONY: bench-slurm
-bench-slurm: ## Compare starts, preemptions and a sweep of short jobs with a tuned Slurm, as root (10 minutes)
+bench-slurm: ## Compare starts, preemptions and a sweep with a tuned Slurm, as root (20 minutes). ONLY=jobs or ONLY=training runs half
 	@.tools/packages slurm
 	@$(MAKE) --no-print-directory VERSION='$(VERSION)' tools build
-	@go test -c -o .bin/e2e.test ./e2e
-	@cd e2e && unshare --net sh -ec 'ip link set lo up; ip address add 127.0.0.2/8 dev lo; exec "$$@"' - \
-		../.bin/e2e.test -test.run '^$$' -test.bench '^BenchmarkSlurm$$' -test.benchtime 1x -slurm.trials 15
+	@$(call isolated_bench,^BenchmarkSlurm$$/$(ONLY)) -slurm.trials 15 -saves.trials 3 $(BENCH_FLAGS)
 
 # /tmp may be a tmpfs.
 .PHONY: bench-images

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -30,32 +31,42 @@ func startFileServer(t *testing.T, options ...string) *fileServer {
 	must(t, os.Chmod(dir, 0o711))
 	must(t, os.Chmod(s.export, 0o777))
 
-	cmd := exec.Command("bindfs", append(options, "-f", "-o", "allow_other", s.export, s.path)...)
+	s.bindfs = mountBindfs(t, s.export, s.path, options...)
+	return s
+}
+
+// throttleDirectory limits the reads and the writes in a directory to so many MB a second each, until the test ends.
+func throttleDirectory(t testing.TB, dir string, megabytes int) {
+	mountBindfs(t, dir, dir, fmt.Sprint("--read-rate=", megabytes*1_000_000), fmt.Sprint("--write-rate=", megabytes*1_000_000))
+}
+
+// mountBindfs shows export at path until the test ends.
+func mountBindfs(t testing.TB, export, path string, options ...string) *os.Process {
+	cmd := exec.Command("bindfs", append(options, "-f", "-o", "allow_other", export, path)...)
 	cmd.Stderr = t.Output()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // an interrupted test must not leave a hung mount
 	if err := cmd.Start(); err != nil {
 		t.Fatalf("%v: run .tools/packages bindfs", err)
 	}
-	s.bindfs = cmd.Process
 	t.Cleanup(func() {
-		if err := syscall.Unmount(s.path, syscall.MNT_DETACH); err != nil {
-			t.Errorf("unmount %s: %v", s.path, err)
+		if err := syscall.Unmount(path, syscall.MNT_DETACH); err != nil {
+			t.Errorf("unmount %s: %v", path, err)
 		}
 		_ = cmd.Process.Kill() // it may have exited with the mount
 		_ = cmd.Wait()
 	})
-	for deadline := time.Now().Add(patience); !s.mounted(); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(patience); !isMounted(t, path); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("bindfs did not mount %s within %s", s.path, patience)
+			t.Fatalf("bindfs did not mount %s within %s", path, patience)
 		}
 	}
-	return s
+	return cmd.Process
 }
 
-func (s *fileServer) mounted() bool {
+func isMounted(t testing.TB, path string) bool {
 	mounts, err := os.ReadFile("/proc/self/mounts")
-	must(s.t, err)
-	return strings.Contains(string(mounts), " "+s.path+" ")
+	must(t, err)
+	return strings.Contains(string(mounts), " "+path+" ")
 }
 
 // hang makes every access to the mount block until resume.

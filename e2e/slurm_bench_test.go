@@ -13,24 +13,52 @@ import (
 	"time"
 )
 
-var slurmTrials = flag.Int("slurm.trials", 0, "starts and preemptions that BenchmarkSlurm measures; see make bench-slurm")
+var slurmTrials = flag.Int("slurm.trials", 0, "starts and preemptions of short jobs that BenchmarkSlurm measures; see make bench-slurm")
 
-const wideRanks, sweepJobs = 16, 200
+const slurmNodes, wideRanks, sweepJobs = 2, 16, 200
 
 // BenchmarkSlurm gives the same jobs to a tuned Slurm and then to gangd, and prints their ratios.
 func BenchmarkSlurm(b *testing.B) {
 	if *slurmTrials == 0 {
 		b.Skip("run make bench-slurm")
 	}
-	var slurm, gangd map[string]float64
-	var parts usageByPart
-	b.Run("slurm", func(b *testing.B) { slurm, _ = startSlurm(b).measure() })
-	b.Run("gangd", func(b *testing.B) { gangd, parts = startGangd(b).measure() })
+	b.Run("jobs", func(b *testing.B) {
+		var slurm, gangd map[string]float64
+		var parts usageByPart
+		b.Run("slurm", func(b *testing.B) { slurm, _ = startSlurm(b).measure() })
+		b.Run("gangd", func(b *testing.B) { gangd, parts = startGangd(b, slurmNodes).measure() })
+		printRatios(slurm, gangd)
+		parts.print()
+	})
+	b.Run("training", func(b *testing.B) {
+		var slurm, gangd map[string]float64
+		b.Run("slurm", func(b *testing.B) { slurm = startSlurm(b).measureDraft(slurmTrainingTime) })
+		b.Run("gangd", func(b *testing.B) { gangd = startGangd(b, slurmNodes).measureDraft(*savesRun) })
+		printRatios(slurm, gangd)
+	})
+}
+
+// slurmTrainingTime can be short, because Slurm requests no periodic saves, and protects no job that has just started.
+const slurmTrainingTime = 5 * time.Second
+
+func printRatios(slurm, gangd map[string]float64) {
 	fmt.Printf("%-44s %8s %8s %6s\n", "", "Slurm", "gangd", "ratio")
 	for _, name := range slices.Sorted(maps.Keys(gangd)) {
 		fmt.Printf("%-44s %8.2f %8.2f %6.2f\n", name, slurm[name], gangd[name], gangd[name]/slurm[name])
 	}
-	parts.print()
+}
+
+// measureDraft returns the figures of a preemption of training that has run for the given time, with a slow store.
+func (s *batchSystem) measureDraft(trainingTime time.Duration) map[string]float64 {
+	throttleDirectory(s.b, s.store(), *savesRate)
+	var waits, saves []float64
+	for range *savesTrials {
+		p := s.preemptTraining(trainingTime+rand.N(time.Second), "")
+		waits = append(waits, p.draftWait)
+		saves = append(saves, p.saveSeconds())
+		s.endTraining(p)
+	}
+	return map[string]float64{"draft behind training that saves, s": medianOf(waits), "the training's save, s": medianOf(saves)}
 }
 
 // measure returns the figures to compare, and what each part of the system used for the sweep.
@@ -70,9 +98,10 @@ func (s *batchSystem) median(trial func() float64) float64 {
 		all = append(all, trial())
 		s.drain()
 	}
-	slices.Sort(all)
-	return all[len(all)/2]
+	return medianOf(all)
 }
+
+func medianOf(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
 func (s *batchSystem) drain() {
 	s.await("all jobs have ended", func() bool { return s.shell(s.active, "") == "" })
