@@ -5,7 +5,7 @@
 #   NAME.e2e     its top-level tests in ./e2e
 #   NAME.tagged  the name prefix of its tests in other packages, which have the build tag "full"
 
-PARTS := gangs failures unattended weights images jobspecs training video-models engines sglang moderation production autoscaling guides browser upgrade vuln
+PARTS := gangs failures saves unattended weights images jobspecs training video-models engines sglang moderation production autoscaling guides browser upgrade vuln
 
 gangs.about := long cases of placement, warm lanes and videos
 gangs.e2e   := TestGangs TestLanes
@@ -14,6 +14,10 @@ failures.about  := dying agents, network partitions, lost hosts, hung mounts and
 failures.needs  := torch bindfs
 failures.e2e    := TestDisturbances TestChaos TestRestore TestHosts TestContainment
 failures.tagged := TestFailures_
+
+saves.about := faults between a preemption and the end of its upload to a slow store
+saves.needs := bindfs
+saves.e2e   := TestLocalSaves
 
 unattended.about := 30 minutes with a fault in each, and no operator
 unattended.needs := bindfs

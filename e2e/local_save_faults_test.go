@@ -1,0 +1,202 @@
+package e2e
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/sim/soak"
+)
+
+const (
+	localSavesPort = 22000
+	// Two gangs, of two members each, save two files of 4 MiB with a pause before each. The store takes 4 MB a second.
+	localSavesOptions = "--mib 4 --files model optimizer --file-seconds 0.3 --step-seconds 0.1"
+	localSavesRate    = 4
+	// savingTime is about the time from the signal until a save counts, and uploadingTime a little less than its upload takes.
+	savingTime, uploadingTime = 2 * time.Second, 7 * time.Second
+	// recoveryPatience includes the minute for which the leader waits for a silent node's part.
+	recoveryPatience = 3 * time.Minute
+)
+
+// TestLocalSaves preempts two gangs again and again, with a slow store, and injects a fault at a generated moment of each
+// preemption. One gang can resume at home before its upload has ended, and the other cannot. Both must deliver the
+// result of an undisturbed run.
+func TestLocalSaves(t *testing.T) {
+	waitInQueue(t)
+	c := start(t, options{base: localSavesPort, clients: 3, agents: 3, vars: map[string]string{
+		"nodes_per_leaf": "3", "protected": "1s", "lane_idle": "5m",
+	}})
+	throttleDirectory(t, strings.TrimPrefix(c.blobURL, "file://"), localSavesRate)
+	c.shellTemplate("urgent", "exec sleep 3600", "")
+	x := &saveFaults{testCluster: c, nodes: &trainingNodes{active: []string{"client-0", "client-1"}, spare: "client-2"}}
+	c.setEligible([]string{x.nodes.spare}, false)
+
+	undisturbed := c.startSaver("undisturbed", "per_rank", "")
+	undisturbed.hurry()
+	want := trainingCase{testCluster: c}.output(undisturbed.id)
+	x.home = c.startSaver("home", "per_rank", "")
+	x.sharded = c.startSaver("sharded", "merged", "--sharded")
+	x.awaitSettled()
+
+	random := rand.New(rand.NewPCG(soak.Seed(t), 0))
+	for _, round := range saveFaultRounds {
+		// The draws do not depend on which rounds are selected.
+		moment, member := random.Float64(), random.IntN(2)
+		if !t.Run(round.name, func(t *testing.T) { x.with(t).play(round, moment, member) }) {
+			return
+		}
+	}
+	for _, g := range x.savers() {
+		g.hurry()
+		got := trainingCase{testCluster: c}.output(g.id)
+		for _, name := range []string{"result-0", "result-1"} {
+			if got(name) != want(name) {
+				t.Errorf("%s of %s is %s, and undisturbed it is %s", name, g.id, got(name), want(name))
+			}
+		}
+	}
+}
+
+// saveFaultRound is one preemption, with one fault.
+type saveFaultRound struct {
+	name string
+	// await returns at a moment, from 0 to 1, of a phase of the preemption.
+	await func(x *saveFaults, moment float64)
+	// inject gets one of the gangs' nodes. It must end the draft.
+	inject func(x *saveFaults, node string)
+	// mayLoseSave permits the gangs to resume from their previous checkpoints.
+	mayLoseSave bool
+}
+
+var saveFaultRounds = []saveFaultRound{
+	{"no fault", (*saveFaults).atUploadStart, (*saveFaults).resumeUndisturbed, false},
+	{"a second preemption during the upload", (*saveFaults).atUploadStart, (*saveFaults).preemptAgain, false},
+	{"a pause and a download during the upload", (*saveFaults).duringUpload, (*saveFaults).pauseAndDownload, false},
+	{"a drain during the upload", (*saveFaults).atUploadStart, (*saveFaults).drainNode, false},
+	{"the driver dies during the save", (*saveFaults).duringSave, (*saveFaults).crashDriver, true},
+	{"the driver dies during the upload", (*saveFaults).duringUpload, (*saveFaults).crashDriver, false},
+	{"the keepers die during the save", (*saveFaults).duringSave, (*saveFaults).crashKeepers, true},
+	{"the keepers die during the upload", (*saveFaults).duringUpload, (*saveFaults).crashKeepers, false},
+	{"the leader dies during the save", (*saveFaults).duringSave, (*saveFaults).crashLeader, true},
+	{"the leader dies during the upload", (*saveFaults).duringUpload, (*saveFaults).crashLeader, false},
+	{"a node reboots during the save", (*saveFaults).duringSave, (*saveFaults).rebootNode, true},
+	{"a node reboots during the upload", (*saveFaults).duringUpload, (*saveFaults).rebootNode, true},
+	{"a node is lost during the upload", (*saveFaults).duringUpload, (*saveFaults).replaceNode, true},
+}
+
+// saver is a gang that runs a fakeTrainer on two nodes.
+type saver struct {
+	fakeTrainer
+	id gang.ID
+}
+
+func (c *testCluster) startSaver(name, layout, options string) saver {
+	trainer := newFakeTrainer(c.t, filepath.Dir(c.dir))
+	c.shellTemplate(name, "exec "+trainer.command(localSavesOptions+" "+options), "")
+	attributes := fmt.Sprintf("lost_after = \"10s\"\ninfra_retries = 20\ncheckpoint {\nevery = \"1h\"\nlayout = %q\n}", layout)
+	return saver{trainer, c.submitTraining(name, 2, "background", attributes)}
+}
+
+// trainingNodes names the two nodes that are eligible for gangs, and the one that is not.
+type trainingNodes struct {
+	active []string
+	spare  string
+}
+
+// saveFaults is the cluster of TestLocalSaves.
+type saveFaults struct {
+	*testCluster
+	nodes *trainingNodes
+	// home needs only its own files on each node, and sharded needs those of both nodes.
+	home, sharded saver
+	// draft is the gang that has last preempted them.
+	draft gang.ID
+	// attempts are the gangs' attempts before this round's preemption.
+	attempts map[gang.ID]int
+}
+
+func (x saveFaults) with(t *testing.T) *saveFaults {
+	x.testCluster = x.testCluster.with(t)
+	x.home.t = t
+	x.sharded.t = t
+	return &x
+}
+
+func (x *saveFaults) savers() []saver { return []saver{x.home, x.sharded} }
+
+// play preempts both gangs, injects the fault, and checks where they resume.
+func (x *saveFaults) play(round saveFaultRound, moment float64, member int) {
+	x.attempts = make(map[gang.ID]int)
+	previous := make(map[gang.ID]int)
+	for _, g := range x.savers() {
+		x.attempts[g.id] = g.last("start").Attempt
+		previous[g.id] = g.last("start").Step
+	}
+	x.submitDraft()
+	round.await(x, moment)
+	round.inject(x, x.nodes.active[member])
+	x.awaitSettled()
+
+	for _, g := range x.savers() {
+		resumed, saved := g.last("start").Step, g.last("saved").Step
+		x.t.Logf("moment %.2f: %s saved step %d, and attempt %d resumed from %d", moment, g.id, saved, g.last("start").Attempt, resumed)
+		if resumed < previous[g.id] || resumed != saved && !round.mayLoseSave {
+			x.t.Errorf("%s resumed from step %d; it saved step %d, and had a checkpoint of step %d", g.id, resumed, saved, previous[g.id])
+		}
+	}
+}
+
+func (x *saveFaults) submitDraft() { x.draft = x.submitTraining("urgent", 16, "interactive", "") }
+
+// endDraft lets the draft start first, because its end would call off a preemption that is still in progress.
+func (x *saveFaults) endDraft() {
+	x.reaches(x.draft, recoveryPatience, gang.Running)
+	x.cancel(x.draft)
+}
+
+// awaitSettled waits until both gangs make steps in a new attempt, and upload nothing.
+func (x *saveFaults) awaitSettled() {
+	for _, g := range x.savers() {
+		x.awaitResumed(g)
+		x.eventually(recoveryPatience, fmt.Sprintf("the upload of %s ends", g.id), func() string {
+			return missingUnless(!x.isUploading(g.id), "it has a local save")
+		})
+		x.awaitResumed(g)
+	}
+}
+
+func (x *saveFaults) awaitResumed(g saver) {
+	x.eventually(recoveryPatience, fmt.Sprintf("%s resumes", g.id), func() string {
+		s := x.status(g.id)
+		if mixtures := g.events("mixture"); len(mixtures) > 0 || s.State.Terminal() {
+			x.t.Fatalf("%s; restores that mixed saves: %+v", describe(s), mixtures)
+		}
+		stepping := s.State == gang.Running && g.last("step").Attempt == s.Attempt
+		return missingUnless(stepping && s.Attempt > x.attempts[g.id], "%s", describe(s))
+	})
+}
+
+func (x *saveFaults) duringSave(moment float64) {
+	x.eventually(patience, "the signal arrives", func() string {
+		return missingUnless(x.home.last("saving").Attempt == x.attempts[x.home.id], "no save has begun")
+	})
+	time.Sleep(time.Duration(moment * float64(savingTime)))
+}
+
+func (x *saveFaults) atUploadStart(float64) {
+	for _, g := range x.savers() {
+		x.eventually(patience, fmt.Sprintf("%s has a local save", g.id), func() string {
+			return missingUnless(x.isUploading(g.id), "%s", describe(x.status(g.id)))
+		})
+	}
+}
+
+func (x *saveFaults) duringUpload(moment float64) {
+	x.atUploadStart(0)
+	time.Sleep(time.Duration(moment * float64(uploadingTime)))
+}
