@@ -100,7 +100,7 @@ func (r *rulesReader) tier(b *hcl.Block) {
 			doc: "The tiers whose gangs this tier may [preempt](../start/tiers.md)."},
 		{name: "grace", set: duration(&t.Grace), def: "10 seconds, or longer for a slow save",
 			doc: "The time that gangs preempted by this tier get to save to their nodes' disks. The default stretches to twice the " +
-				"victim's save time, up to 15 minutes, if a hard stop would lose at least four times the save time, or the victim's last " +
+				"victim's save time, up to 15 minutes, if a hard stop would lose at least twice the save time, or the victim's last " +
 				"attempt was lost. A value that you set is fixed. `target_wait` shortens either."},
 		{name: "min_share", set: fraction(&t.MinShare, 0, 1), def: "0.05 for `background`, otherwise 0",
 			doc: "The fraction of the healthy GPUs that the tier gets over time while it has demand, although higher tiers are waiting. " +

@@ -198,6 +198,9 @@ func (k *Manager) releaseWhenQuiet(g *tracked) {
 	}
 	b.released, s.doneAt, s.of.Evidence = true, k.step.Now(), evidenceOf(b.verdict)
 	b.local = s.hold && g.savesLocally()
+	if g.wholeStep == 0 && g.Newest() == nil {
+		b.urgentQuiet = 0 // only a first save needs it
+	}
 	g.wholeStep = s.step
 	if s.hold && b.passive { // the save may answer an earlier signal
 		s.of.Unrequested = g.selfSaving()

@@ -74,8 +74,7 @@ func (k *Manager) SaveAndStop(of *gangs.Gang, d scheduler.Stop) {
 		g.grace.by = k.step.Now().Add(g.Spec().StallTimeout())
 		return // all its steps are done: it ends sooner than it would elsewhere
 	}
-	// A save that is cut short would only overwrite the one before.
-	if !patient && g.CanSave() && k.step.Now().Add(g.WriteTime()).After(d.By) && k.keepEarlierSave(g) {
+	if !patient && g.CanSave() && !g.hasTimeToSave(d.By.Sub(k.step.Now())) && k.keepEarlierSave(g) {
 		return
 	}
 	if !g.CanSave() || !k.saveLast(g) || !patient && g.savedBy(k.step.Now()).After(d.By) {

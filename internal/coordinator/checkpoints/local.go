@@ -52,6 +52,15 @@ func (k *Manager) keepEarlierSave(g *tracked) bool {
 	return k.save(g, true)
 }
 
+// hasTimeToSave reports whether to signal a plain program that must stop so soon. A save that is cut short also
+// takes an earlier one with it that is not stored yet, so that case needs a margin.
+func (g *tracked) hasTimeToSave(left time.Duration) bool {
+	if g.hasUnstoredSave() {
+		return left >= g.WriteTime()*3/2
+	}
+	return left >= g.WriteTime()
+}
+
 // hasUnstoredSave reports whether the upload of the attempt's last whole save was abandoned, or has failed.
 func (g *tracked) hasUnstoredSave() bool {
 	own := g.OwnCheckpoint()

@@ -9,7 +9,8 @@ import (
 )
 
 // lossPerSave is how many save times a hard stop must lose for the default grace to stretch.
-const lossPerSave = 4
+// Both the victim and its preemptor wait for the save.
+const lossPerSave = 2
 
 // MaxWait is the longest that a tier's gangs wait for a victim's protection and its save together.
 func MaxWait(t *state.Tier) time.Duration {
@@ -38,7 +39,7 @@ type Halt struct {
 }
 
 // HaltFor returns the cheapest way to stop a run for a gang of a tier. An optional stop can wait for a slow save.
-// Other stops wait beyond the tier's grace if far more would be lost, or if the last attempt was lost too.
+// Other stops wait beyond the tier's grace if more would be lost, or if the last attempt was lost too.
 func HaltFor(r *state.Run, t *state.Tier, optional bool, now time.Time, policy contract.Policy) Halt {
 	hard := Halt{contract.Hard, r.Unsaved(now), Grace(t)}
 	if !policy.Checkpoints(r.Spec) {
