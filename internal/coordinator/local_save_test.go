@@ -162,6 +162,14 @@ func TestLocalSave_IsTheEarlierSaveIfThereIsNoTimeForAnother(t *testing.T) {
 	w.wantEarlierSaveKept()
 }
 
+func TestLocalSave_IsTheEarlierSaveIfAForcedPauseHasNoTimeForAnother(t *testing.T) {
+	w := newLocalWorld(t)
+	w.uploadsSlowSave()
+	w.must(w.requestStop(w.id, gang.StopOptions{Action: gang.StopPause, Force: true, Timeout: 10 * time.Second}))
+	w.until(2, "the order to stop", func() bool { return w.order.Hold })
+	w.wantEarlierSaveKept()
+}
+
 func TestLocalSave_IsTheEarlierSaveIfTheProgramDoesNotAnswer(t *testing.T) {
 	w := newLocalWorld(t)
 	w.uploadsSlowSave()

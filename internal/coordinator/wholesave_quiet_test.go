@@ -27,29 +27,83 @@ func (c *saveCase) idle(d time.Duration) {
 	}
 }
 
+// playSaves runs a program without a handler, and returns the number of the save that wrote each file on its disk.
+// A save lists its files. "." is a pause of 2 s, and "-NAME" deletes a file.
+func playSaves(t *testing.T, gap time.Duration, saves []string) (*saveCase, map[string]int) {
+	c := newSaveCase(t, 1, func(c *saveCase) {
+		c.saveProgram = saveProgram{Files: [][]string{nil}}
+		c.disturbed = false
+	})
+	c.until(2, "the start", func() bool { return c.state(c.id) == gang.Running })
+	onDisk := make(map[string]int)
+	for i, files := range saves {
+		c.idle(gap)
+		for file := range strings.FieldsSeq(files) {
+			switch {
+			case file == ".":
+				c.idle(2 * time.Second)
+			case strings.HasPrefix(file, "-"):
+				c.members[0].disk.remove(c.now, file[1:])
+				delete(onDisk, file[1:])
+			default:
+				c.members[0].disk.touch(c.now, file, false).save = i + 1
+				onDisk[file] = i + 1
+			}
+			c.scan(c.members[0])
+		}
+	}
+	return c, onDisk
+}
+
+// newestFiles is like the result of playSaves, for the newest checkpoint.
+func (c *saveCase) newestFiles(t *testing.T) map[string]int {
+	g := c.core.gangs.Get(c.id)
+	if g.Newest() == nil {
+		t.Fatalf("no checkpoint: %s", g.CheckpointError())
+	}
+	saved := make(map[string]int)
+	for _, f := range c.uploads[saveUpload{1, g.Newest().Step, 0}].Files {
+		saved[f.Path] = int(f.Bytes)
+	}
+	return saved
+}
+
+func TestStalledSave_IsNotMistakenForAShorterOne(t *testing.T) {
+	for name, c := range map[string]struct {
+		stalled string
+		stops   bool
+	}{
+		"it has a new file too":    {"best model", false},
+		"it began with a deletion": {"-model -optimizer model", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, _ := playSaves(t, 30*time.Second, []string{"model . optimizer", "model . optimizer", c.stalled})
+			if c.stops {
+				stop := scheduler.Stop{ID: w.id, Attempt: 1, Cause: scheduler.Spot, By: w.now.Add(time.Minute)}
+				w.transition(func() { w.core.checkpoints.SaveAndStop(w.core.gangs.Get(w.id), stop) })
+			}
+			w.idle(70 * time.Second)
+			if saved := w.newestFiles(t); !maps.Equal(saved, map[string]int{"model": 2, "optimizer": 2}) {
+				t.Errorf("the checkpoint has %v", saved)
+			}
+		})
+	}
+}
+
 // A program without a handler saves twice, writes nothing for 12 s, and is preempted. The checkpoint must be
 // what is on its disk, and the preemptor must not wait for another save.
 func TestPreemption_KeepsAQuietDirectory(t *testing.T) {
 	for name, saves := range map[string][]string{
-		"another name":    {"model red", "model blue"},
-		"not saved again": {"model notes", "model"},
+		"another name":                {"model red", "model blue"},
+		"not saved again":             {"model notes", "model"},
+		"deleted":                     {"notes model", "model -notes"},
+		"another name, sooner":        {"model . red", "model blue"},
+		"another name, after a pause": {"model . red", "model . blue"},
 	} {
 		for _, gap := range []time.Duration{3 * time.Second, 20 * time.Second} {
 			t.Run(fmt.Sprint(name, " after ", gap), func(t *testing.T) {
-				c := newSaveCase(t, 1, func(c *saveCase) {
-					c.saveProgram = saveProgram{Files: [][]string{nil}}
-					c.disturbed = false
-				})
+				c, onDisk := playSaves(t, gap, saves)
 				g := c.core.gangs.Get(c.id)
-				c.until(2, "the start", func() bool { return g.State() == gang.Running })
-				onDisk := make(map[string]int)
-				for i, files := range saves {
-					c.idle(gap)
-					for file := range strings.FieldsSeq(files) {
-						c.members[0].disk.touch(c.now, file, false).save = i + 1
-						onDisk[file] = i + 1
-					}
-				}
 				c.idle(12 * time.Second)
 
 				stop := scheduler.Stop{ID: c.id, Attempt: 1, Cause: scheduler.Spot, By: c.now.Add(time.Minute)}
@@ -60,14 +114,7 @@ func TestPreemption_KeepsAQuietDirectory(t *testing.T) {
 					}
 					c.idle(saveTick)
 				}
-				if g.Newest() == nil {
-					t.Fatalf("no checkpoint: %s", g.CheckpointError())
-				}
-				saved := make(map[string]int)
-				for _, f := range c.uploads[saveUpload{1, g.Newest().Step, 0}].Files {
-					saved[f.Path] = int(f.Bytes)
-				}
-				if !maps.Equal(saved, onDisk) {
+				if saved := c.newestFiles(t); !maps.Equal(saved, onDisk) {
 					t.Errorf("the checkpoint has %v, and the disk %v", saved, onDisk)
 				}
 			})

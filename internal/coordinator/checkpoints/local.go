@@ -56,7 +56,7 @@ func (k *Manager) keepEarlierSave(g *tracked) bool {
 // takes an earlier one with it that is not stored yet, so that case needs a margin.
 func (g *tracked) hasTimeToSave(left time.Duration) bool {
 	if g.hasUnstoredSave() {
-		return left >= g.WriteTime()*3/2
+		return left >= max(g.WriteTime()*3/2, g.WriteTime()+collectionTime)
 	}
 	return left >= g.WriteTime()
 }

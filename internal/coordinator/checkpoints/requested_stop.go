@@ -43,6 +43,7 @@ func (k *Manager) AdvanceRequestedStop(of *gangs.Gang) {
 		if g.grace == nil || g.grace.requested() && g.saving == nil && now.Sub(g.grace.began) >= lastSaveAgain {
 			k.saveOnRequest(g, gracePatient, deadline)
 		}
+	case g.mustStop() && g.grace.unsignalled && g.saving != nil: // Deadlines ends it
 	case !g.CanSave() || !now.Before(deadline) || g.mustStop() && g.saving == nil:
 		k.stopper.Preempt(of, requestedStop, scheduler.Hard)
 	case !g.mustStop():
@@ -56,6 +57,9 @@ func (k *Manager) AdvanceRequestedStop(of *gangs.Gang) {
 func (k *Manager) saveOnRequest(g *tracked, kind graceKind, deadline time.Time) {
 	previous, inProgress := g.grace, g.saving
 	g.grace = &grace{kind: kind, stop: requestedStop, by: deadline, began: k.step.Now()}
+	if kind == graceDeadline && !g.hasTimeToSave(deadline.Sub(k.step.Now())) && k.keepEarlierSave(g) {
+		return
+	}
 	if !k.saveLast(g) {
 		g.grace = previous
 		return

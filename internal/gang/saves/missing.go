@@ -131,13 +131,17 @@ func (e *evidence) tookPart(member int, a *Series) bool {
 	})
 }
 
-// isReplaced reports whether the newest save has a file with a new name in the place of a missing one:
-// of the same rank, and written no earlier than that was due.
+// isReplaced reports whether the rank of a missing file has written one with a new name in the newest save instead.
+// That is likely if the missing name was used only once. Otherwise it counts only for a gang that is stopping, and
+// only if the new file came no earlier than the other was due.
 func (e *evidence) isReplaced(l lack) bool {
 	regular, _ := e.regular()
 	return regular != nil && slices.ContainsFunc(e.Series, func(s Series) bool {
-		isNew := s.Role == File && s.Number == 1 && e.together(regular, &s)
-		return isNew && s.member == l.file.member && s.Rank == l.file.Rank && s.back(0).End+e.settle >= l.due
+		isNewest := e.together(regular, &s) || s.back(0).Begin >= regular.back(0).Begin
+		if s.Role != File || s.Number != 1 || !isNewest || s.member != l.file.member || s.Rank != l.file.Rank {
+			return false
+		}
+		return l.file.Number == 1 || e.occasion != Periodic && s.back(0).End+e.settle >= l.due
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/signal"
@@ -26,6 +27,8 @@ const (
 type Guard struct {
 	stop    context.CancelFunc
 	watcher sync.WaitGroup
+	// dir is nil unless the paths of the files lead through it.
+	dir *os.File
 
 	mu     sync.Mutex
 	leases map[*os.File]linkedFile
@@ -56,12 +59,22 @@ func newGuard() *Guard {
 	return g
 }
 
-// Guard protects the new files of a local save from the program that resumes from it, as far as they can be leased.
-func (s *Set) Guard() *Guard {
+// GuardSave protects the new files of the local save in a directory from the program that resumes from it, as
+// far as they can be leased. The directory may be renamed meanwhile.
+func GuardSave(dir string) *Guard {
 	g := newGuard()
-	for i, f := range s.Files[:min(len(s.Files), maxGuarded)] {
+	var err error
+	g.dir, err = os.Open(dir)
+	if err != nil {
+		return g
+	}
+	set, err := Open(fmt.Sprint("/proc/self/fd/", g.dir.Fd()))
+	if err != nil {
+		return g // its upload reports that
+	}
+	for i, f := range set.Files[:min(len(set.Files), maxGuarded)] {
 		if f.isNew() {
-			g.add(s.linked(i))
+			g.add(set.linked(i))
 		}
 	}
 	return g
@@ -75,9 +88,11 @@ func (g *Guard) add(f linkedFile) bool {
 	if err != nil {
 		return false
 	}
+	// A lease would otherwise signal only the calling thread, which may exit.
+	_, ownerErr := unix.FcntlInt(open.Fd(), unix.F_SETOWN, os.Getpid())
 	_, err = unix.FcntlInt(open.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
-	if err != nil || !f.isVersionOf(open) {
-		open.Close()
+	if ownerErr != nil || err != nil || !f.isVersionOf(open) {
+		release(open)
 		return false
 	}
 	g.leases[open] = f
@@ -110,6 +125,9 @@ func (g *Guard) Close() {
 	g.watcher.Wait()
 	for open := range g.leases {
 		release(open)
+	}
+	if g.dir != nil {
+		g.dir.Close()
 	}
 }
 

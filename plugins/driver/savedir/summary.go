@@ -23,9 +23,9 @@ func (n *Node) summarize() []saves.Series {
 	var groups []saves.Series
 	index := make(map[string]int)
 	for _, d := range n.Dirs {
-		reached := d.reached()
+		rewritten := n.rewritten(d)
 		for _, kind := range d.reportedKinds() {
-			s := n.describe(d, kind, reached)
+			s := n.describe(d, kind, rewritten)
 			key := fmt.Sprint(s.Number, s.Writes, s.Role, s.Step, s.NewStep, s.Resized, s.Stalled, s.Passed, s.Constant, s.Lived, s.Lacks != "")
 			if _, known := index[key]; !known {
 				index[key] = len(groups)
@@ -55,23 +55,34 @@ func (d *Dir) reportedKinds() []string {
 	return slices.Sorted(maps.Keys(d.series))
 }
 
-// reached returns the sorted times at which each kind of file was written the time before its latest.
-func (d *Dir) reached() []int64 {
-	var times []int64
+// rewritten returns the series that the newest save has written again, in the order of the save before.
+func (n *Node) rewritten(d *Dir) []*series {
+	var newest int64
 	for _, s := range d.series {
-		times = append(times, s.wroteBefore)
+		newest = max(newest, s.Writes[len(s.Writes)-1].Begin)
 	}
-	slices.Sort(times)
-	return times
+	var all []*series
+	for _, s := range d.series {
+		if len(s.Writes) > 1 && newest-s.Writes[len(s.Writes)-1].End < n.longPause() {
+			all = append(all, s)
+		}
+	}
+	slices.SortFunc(all, func(a, b *series) int { return cmp.Compare(a.wroteBefore, b.wroteBefore) })
+	return all
 }
 
-// hasPassed reports whether the program has since written again a file that followed the latest of s in the same save.
-func (n *Node) hasPassed(s *series, reached []int64) bool {
-	next, _ := slices.BinarySearch(reached, s.wroteAt-n.Settings.Settle.Milliseconds()/backToBack)
-	return s.wroteAt != 0 && next < len(reached) && reached[next]-s.wroteAt < n.longPause()
+// hasPassed reports whether the newest save has a file that followed the latest of s in the save before.
+func (n *Node) hasPassed(s *series, rewritten []*series) bool {
+	from := s.wroteAt - n.Settings.Settle.Milliseconds()/backToBack
+	i, _ := slices.BinarySearchFunc(rewritten, from, func(o *series, at int64) int { return cmp.Compare(o.wroteBefore, at) })
+	if s.wroteAt == 0 || i == len(rewritten) {
+		return false
+	}
+	next := rewritten[i]
+	return next.Writes[len(next.Writes)-2].Begin-s.wroteAt < n.longPause()
 }
 
-func (n *Node) describe(d *Dir, kind string, reached []int64) saves.Series {
+func (n *Node) describe(d *Dir, kind string, rewritten []*series) saves.Series {
 	s := d.series[kind]
 	out := saves.Series{Rank: d.Rank, Name: shorten(s.Name), Number: s.Number, Writes: slices.Clone(s.Writes), Resized: s.Files > s.expected}
 	switch {
@@ -87,6 +98,7 @@ func (n *Node) describe(d *Dir, kind string, reached []int64) saves.Series {
 		out.Role = saves.Folder
 	case s.deleted != "":
 		out.Role = saves.Deleted
+		out.Passed = n.hasPassed(s, rewritten)
 		out.Lived = saves.Write{Begin: s.modified, End: s.goneAt}
 		// A file that exists only during a save is deleted sooner.
 		lasted := s.saved || 2*(s.deletedAt-n.wroteAt) > s.interval()
@@ -97,7 +109,7 @@ func (n *Node) describe(d *Dir, kind string, reached []int64) saves.Series {
 		out.Lacks = s.lacks()
 		out.Constant = s.constant
 		out.Stalled = s.stalled(n.longPause())
-		out.Passed = n.hasPassed(s, reached)
+		out.Passed = n.hasPassed(s, rewritten)
 	}
 	return out
 }

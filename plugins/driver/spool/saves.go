@@ -51,6 +51,34 @@ func keepSave(alloc allocdir.Dir, laneDir lane.Dir, r run) ([]localsave.File, er
 
 func isSave(dir string) bool { return strings.HasSuffix(entryName(dir), savedSuffix) }
 
+// saveRetryInterval is short, because the leader gives up a save whose upload keeps failing.
+const saveRetryInterval = 5 * time.Second
+
+// serveSave guards a local save, and tries to upload it until that succeeds. An upload can take an hour, so it
+// shares no queue with other entries.
+func (u *Uploader) serveSave(ctx context.Context, dir string) {
+	deferred := dir + deferredSuffix
+	current := dir
+	if exists(deferred) { // an earlier driver plugin has failed
+		current = deferred
+	}
+	grantAccess(current)
+	defer localsave.GuardSave(current).Close()
+	if current == dir {
+		u.uploadNew(ctx, dir)
+	}
+	for exists(deferred) && retry.Sleep(ctx, saveRetryInterval) == nil {
+		if u.upload(ctx, deferred) == nil {
+			return
+		}
+	}
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
 // deliverSave uploads a local save, or tells the leader that it is lost.
 func (u *Uploader) deliverSave(ctx context.Context, dir string, r run, store *blob.Store) error {
 	set, err := localsave.Open(dir)
@@ -75,8 +103,6 @@ func (u *Uploader) deliverSave(ctx context.Context, dir string, r run, store *bl
 }
 
 func (u *Uploader) uploadSave(ctx context.Context, set *localsave.Set, r run, store *blob.Store) error {
-	grantAccess(set.Dir)
-	defer set.Guard().Close()
 	if err := set.Save.Plan.PutPlan(ctx, store, set.Save.Point, r.Member); err != nil {
 		return err
 	}

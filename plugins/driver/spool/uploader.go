@@ -89,10 +89,10 @@ func (u *Uploader) Serve(ctx context.Context) {
 	for ctx.Err() == nil {
 		spool, _ := os.Readlink(Dir(u.StateDir)) // there is none before the first run
 		for _, name := range u.scan(ctx, spool) {
-			upload := func() { u.uploadNew(ctx, filepath.Join(spool, name)) }
-			if isSave(name) { // it can take an hour, which must delay neither other files nor another gang's resume
-				background.Go(upload)
-			} else if !uploads.TryGo(func() error { upload(); return nil }) {
+			dir := filepath.Join(spool, name)
+			if isSave(dir) {
+				background.Go(func() { u.serveSave(ctx, dir) })
+			} else if !uploads.TryGo(func() error { u.uploadNew(ctx, dir); return nil }) {
 				continue
 			}
 			u.update(name, func(e *entry) { e.started = true })
@@ -115,7 +115,8 @@ func (u *Uploader) scan(ctx context.Context, spool string) (waiting []string) {
 		e := u.entries[name]
 		if e == nil {
 			e = newEntry(ctx, filepath.Join(spool, file.Name()))
-			e.started, e.failed = deferred, deferred
+			e.failed = deferred
+			e.started = deferred && !isSave(name)
 			u.Changed()
 		}
 		present[name] = e
@@ -191,7 +192,9 @@ func (u *Uploader) uploadNew(ctx context.Context, dir string) {
 func (u *Uploader) retryDeferred(ctx context.Context) {
 	for retry.Sleep(ctx, deferredInterval) == nil {
 		for _, dir := range Deferred(u.StateDir) {
-			_ = u.upload(ctx, dir) // the entry has the error
+			if !isSave(dir) {
+				_ = u.upload(ctx, dir) // the entry has the error
+			}
 		}
 	}
 }

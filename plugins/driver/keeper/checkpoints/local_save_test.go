@@ -253,7 +253,7 @@ func TestLocalSave_IsResumableUnlessAMemberNeedsTheFilesOfAnother(t *testing.T) 
 func TestLocalSave_HasNothingThatTheResumedProgramWrites(t *testing.T) {
 	g := newPreemptedGang(t, 1, gang.LayoutMerged)
 	g.preempt(0, "printf 1 >model; printf a >train.log", "true")
-	guard := g.save(0).Guard()
+	guard := localsave.GuardSave(g.save(0).Dir)
 	resumed := g.mustStart(0, 2)
 	g.run(resumed, "printf 2 >model; printf b >>train.log")
 	guard.Close()
