@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 )
 
 const (
@@ -15,6 +16,9 @@ const (
 	minOverlapBytes = 16 << 20
 	// bytesPerLook is how much content is hashed in about the time that it takes to look at one object.
 	bytesPerLook = 256 << 10
+
+	// timeResolution is the coarsest that a local file system has for modification times.
+	timeResolution = time.Second
 
 	samples     = 8
 	sampleBytes = 512
@@ -46,8 +50,12 @@ func (s *Store) putIfNew(ctx context.Context, content source, prefix, ext string
 // createHashing also succeeds if the name is taken.
 func (d directory) createHashing(ctx context.Context, content source, prefix, ext string) (*source, error) {
 	partial, err := d.fillPartial(ctx, func(w io.Writer) error {
+		before := settledTime(content.content)
 		if err := content.hash(ctx, w); err != nil {
 			return err
+		}
+		if !before.IsZero() && before.Equal(settledTime(content.content)) {
+			return nil // reading a file again doubles the time if it exceeds the page cache
 		}
 		return content.checkUnchanged(ctx)
 	})
@@ -60,6 +68,23 @@ func (d directory) createHashing(ctx context.Context, content source, prefix, ex
 		return nil, err
 	}
 	return &content, nil
+}
+
+// settledTime returns the modification time of a file, provided that any further write would change it. It
+// returns zero for other content.
+func settledTime(content io.ReaderAt) time.Time {
+	if section, isSection := content.(*io.SectionReader); isSection {
+		content, _, _ = section.Outer()
+	}
+	file, isFile := content.(*os.File)
+	if !isFile {
+		return time.Time{}
+	}
+	info, err := file.Stat()
+	if err != nil || time.Since(info.ModTime()) < timeResolution {
+		return time.Time{}
+	}
+	return info.ModTime()
 }
 
 // mayHold reports whether an object directly below a prefix may have the content. It gives up, and

@@ -5,10 +5,12 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // watched records whether the store had received anything when the content's last part was first read, and at any read.
@@ -89,5 +91,24 @@ func TestSyncingWriter_ReportsBackgroundFailure(t *testing.T) {
 	w.running <- errBroken
 	if err := w.finish(); !errors.Is(err, errBroken) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestSettledTime_ChangesWithAnyWrite(t *testing.T) {
+	file, err := os.Create(filepath.Join(t.TempDir(), "state"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	content := io.NewSectionReader(file, 0, 1)
+	if got := settledTime(content); !got.IsZero() {
+		t.Errorf("a new file has settled at %v", got)
+	}
+	old := time.Unix(1, 0)
+	if err := os.Chtimes(file.Name(), old, old); err != nil || !settledTime(content).Equal(old) {
+		t.Errorf("an old file has settled at %v: %v", settledTime(content), err)
+	}
+	if _, err := file.WriteString("1"); err != nil || settledTime(content).Equal(old) {
+		t.Errorf("a write went unnoticed: %v", err)
 	}
 }
