@@ -35,7 +35,7 @@ func TestSaves_WeekOfTrainingBesideDrafts(t *testing.T) {
 	s.Write(text)
 	h := s.Run(t, Week)
 	h.AllStartWithin("draft", localSave+rounding)
-	// Each hour has a draft, a restore and a periodic save. The draft costs a save, or the work of less than four.
+	// Each hour has a draft, a restore and a periodic save. The draft costs a save, or the work of less than two.
 	want := 167 * (time.Hour - 30*time.Second - 6*localSave)
 	if saved := time.Duration(h.Gangs["training"].Last().ResumedFrom); saved < want {
 		t.Errorf("the training saved %s of work, want at least %s", saved, want)
