@@ -182,6 +182,19 @@ func TestLocalSave_IsTheEarlierSaveIfTheProgramDoesNotAnswer(t *testing.T) {
 	w.wantEarlierSaveKept()
 }
 
+func TestLocalSave_IsNotASaveThatPredatesAPause(t *testing.T) {
+	w := newLocalWorld(t)
+	w.runFor(20 * time.Second)
+	w.must(w.requestStop(w.id, plainPause))
+	w.until(2, "the order to stop", func() bool { return w.order.Hold })
+	for member := range w.members {
+		w.status(member, msg.KeeperSaveStatus{Written: true, Unanswered: true, SettledFor: 15 * time.Second})
+	}
+	if !w.order.Collect || w.order.Local || w.g.State() != gang.Running {
+		t.Errorf("the gang is %s after the order %+v", w.g.State(), w.order)
+	}
+}
+
 func TestLocalSave_OfAMovingGangIsAwaited(t *testing.T) {
 	w := newLocalWorld(t)
 	w.transition(func() {

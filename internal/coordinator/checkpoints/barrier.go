@@ -197,7 +197,7 @@ func (k *Manager) releaseWhenQuiet(g *tracked) {
 		k.noteOwnSave(g, b.lastSettled(k.step.Now()))
 	}
 	b.released, s.doneAt, s.of.Evidence = true, k.step.Now(), evidenceOf(b.verdict)
-	b.local = s.hold && g.savesLocally()
+	b.local = s.hold && g.savesLocally() && !g.needsNewerThan(&s.of)
 	if g.wholeStep == 0 && g.Newest() == nil {
 		b.urgentQuiet = 0 // only a first save needs it
 	}

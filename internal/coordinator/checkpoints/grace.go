@@ -95,7 +95,7 @@ func (k *Manager) saveLast(g *tracked) bool {
 
 // endGrace stops an attempt whose last checkpoint is committed, or whose grace period has expired.
 func (k *Manager) endGrace(g *tracked, mode scheduler.Mode) {
-	if g.needsNewerSave() {
+	if g.needsNewerThan(g.OwnCheckpoint()) {
 		g.grace = nil // AdvanceRequestedStop orders it
 		return
 	}

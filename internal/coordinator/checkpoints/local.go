@@ -77,6 +77,9 @@ func (s *saving) unanswered() bool {
 func (k *Manager) savedLocally(g *tracked) {
 	s := g.saving
 	g.saving = nil
+	if g.needsNewerThan(&s.of) {
+		g.grace = nil // AdvanceRequestedStop orders it
+	}
 	if !s.hold || g.grace == nil { // the stop was called off, and the next collection uploads the save
 		g.passiveAt = k.step.Now()
 		return

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -70,9 +71,10 @@ func (k *Manager) saveOnRequest(g *tracked, kind graceKind, deadline time.Time) 
 	}
 }
 
-// needsNewerSave reports whether the save that has just ended predates the request, and the program can make another.
-func (g *tracked) needsNewerSave() bool {
-	return g.grace.requested() && g.Plain() && !g.HasLastSave() && g.interruption == "" && (g.grace.adopted || g.grace.is(gracePatient))
+// needsNewerThan reports whether a save, which may be nil, predates the request, and the program can make another.
+func (g *tracked) needsNewerThan(s *gang.Saved) bool {
+	isLast := s != nil && s.At >= g.PendingStop().Since
+	return g.grace.requested() && g.Plain() && !isLast && g.interruption == "" && (g.grace.adopted || g.grace.is(gracePatient))
 }
 
 // CancelRequestedStop lets an attempt continue, unless it has another reason to stop.

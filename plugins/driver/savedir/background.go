@@ -2,6 +2,7 @@ package savedir
 
 import (
 	"path"
+	"slices"
 	"strings"
 	"time"
 )
@@ -12,6 +13,9 @@ const (
 	// maxLogGrowth is how many bytes a log may gain in that time. A save writes faster.
 	maxLogGrowth = 256 << 10
 )
+
+// textExtensions are those of logs and metrics, as opposed to saves that are written slowly.
+var textExtensions = []string{".csv", ".err", ".jsonl", ".out", ".tsv", ".txt"}
 
 // background tracks files that the program writes continuously, and that would keep
 // the directory from ever settling.
@@ -60,8 +64,9 @@ func (d *Dir) DetectBackground(onlyRank bool) {
 		nested := path.Dir(name) != "."
 		appended := !s.replaced && growth > 0 && growth <= maxLogGrowth
 		hidden := strings.HasPrefix(name, ".") && isTemporary(name)
+		isText := slices.Contains(textExtensions, path.Ext(name))
 		switch {
-		case nested && appended, hidden && (appended || v.bytes <= maxLogGrowth):
+		case (nested || isText) && appended, hidden && (appended || v.bytes <= maxLogGrowth):
 			d.background.logs[name] = true
 		case onlyRank && s.replaced && !nested && d.holdsOnly(name):
 			d.background.state = name

@@ -19,6 +19,7 @@ func TestDetectBackground_ContinuousWrites(t *testing.T) {
 		onlyRank, saved bool
 	}{
 		"metrics and a heartbeat":    {func(g *testGang) { g.write(0, "logs/loss.txt .heartbeat") }, false, true},
+		"metrics beside the save":    {func(g *testGang) { g.write(0, "history.jsonl") }, false, true},
 		"state of the only rank":     {replace, true, true},
 		"state of one of many ranks": {replace, false, false},
 		"state overwritten in place": {func(g *testGang) { g.write(0, "state") }, true, false},
