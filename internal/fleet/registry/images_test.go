@@ -75,7 +75,10 @@ func (o *origin) startBlocked(reference string, layer []byte) (resume func()) {
 	o.t.Cleanup(request.Wait)
 	request.Go(func() { _, _ = o.try("acme", reference) })
 	o.eventually("the layer is requested", func() bool { return o.count("GET", weights.Sum(layer)) > 0 })
-	return func() { close(blocked) }
+	return func() {
+		close(blocked)
+		request.Wait() // until then it may hold the image
+	}
 }
 
 func TestImport_DownloadsOnlyNewLayers(t *testing.T) {
