@@ -11,18 +11,33 @@ import (
 
 // limitConcurrency answers 429 beyond limit concurrent requests, or a quarter of that from one tenant.
 func limitConcurrency(limit int, serve rest.Handler) rest.Handler {
-	all, each := connlimit.New(limit), connlimit.New(limit/4)
+	slots := newRequestSlots(limit)
 	return func(w http.ResponseWriter, r *http.Request) error {
-		if tenant := rest.VisitOf(r).Who.Tenant; tenant != "" {
-			if !each.Take(tenant) {
-				return fmt.Errorf("a tenant may have %d such requests in progress: %w", limit/4, gang.ErrOverloaded)
-			}
-			defer each.Give(tenant)
-		}
-		if !all.Take("") {
-			return fmt.Errorf("%d such requests are in progress: %w", limit, gang.ErrOverloaded)
-		}
-		defer all.Give("")
-		return serve(w, r)
+		return slots.use(r, func() error { return serve(w, r) })
 	}
+}
+
+// requestSlots is that limit, for a handler that needs it for only a part of its work.
+type requestSlots struct {
+	limit     int
+	all, each *connlimit.Tally
+}
+
+func newRequestSlots(limit int) requestSlots {
+	return requestSlots{limit: limit, all: connlimit.New(limit), each: connlimit.New(limit / 4)}
+}
+
+// use calls work if a slot is free.
+func (s requestSlots) use(r *http.Request, work func() error) error {
+	if tenant := rest.VisitOf(r).Who.Tenant; tenant != "" {
+		if !s.each.Take(tenant) {
+			return fmt.Errorf("a tenant may have %d such requests in progress: %w", s.limit/4, gang.ErrOverloaded)
+		}
+		defer s.each.Give(tenant)
+	}
+	if !s.all.Take("") {
+		return fmt.Errorf("%d such requests are in progress: %w", s.limit, gang.ErrOverloaded)
+	}
+	defer s.all.Give("")
+	return work()
 }

@@ -56,12 +56,20 @@ func membersOfRank(members []gang.MemberStatus, rank *int) []gang.MemberStatus {
 	return nil
 }
 
-func (s *Server) readLogs(w http.ResponseWriter, r *http.Request) error {
-	g, q, err := s.gangQuery(r, "attempt", "rank", "cursor", "tail")
-	if err != nil {
-		return err
+// readLogs returns the handler for a page of logs. It waits for the members without a slot, so that a silent node delays no other read.
+func (s *Server) readLogs() rest.Handler {
+	slots := newRequestSlots(maxLogReads)
+	return func(w http.ResponseWriter, r *http.Request) error {
+		g, q, err := s.gangQuery(r, "attempt", "rank", "cursor", "tail")
+		if err != nil {
+			return err
+		}
+		s.follow(r.Context(), g, q)
+		return slots.use(r, func() error { return s.sendLogPage(w, r, g, q) })
 	}
-	s.follow(r.Context(), g, q)
+}
+
+func (s *Server) sendLogPage(w http.ResponseWriter, r *http.Request, g gang.Status, q gang.LogQuery) error {
 	page, err := s.logs.Read(r.Context(), &g.Record, q)
 	if errors.Is(err, gang.ErrLogCursor) {
 		return rest.Invalid("cursor", "%v", err)

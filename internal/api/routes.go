@@ -32,7 +32,7 @@ func (s *Server) gangRoutes() []rest.Route {
 		{Method: "GET", Path: "/v1/gangs/{id}/explain", Serve: s.explain, Access: rest.Readers, ID: "explainGang",
 			Summary:   "Explain why a gang is pending and when it should start or end",
 			Responses: rest.Responses{200: client.Explanation{}}, Errors: []int{400, 404}},
-		{Method: "GET", Path: "/v1/gangs/{id}/logs", Serve: limitConcurrency(maxLogReads, s.readLogs), Access: rest.Tenants, ID: "getLogs",
+		{Method: "GET", Path: "/v1/gangs/{id}/logs", Serve: s.readLogs(), Access: rest.Tenants, ID: "getLogs",
 			Summary:   "Get a page of the output of a gang's ranks",
 			Responses: rest.Responses{200: client.LogPage{}}, Params: "attempt rank tail cursor", Errors: []int{400, 404}},
 		{Method: "GET", Path: "/v1/gangs/{id}/failure", Serve: limitConcurrency(maxLogReads, s.firstFailure), Access: rest.Tenants, ID: "getFailure",

@@ -11,6 +11,9 @@ import (
 func (t *terminal) checkpointDetails(g client.Gang) string {
 	rows := [][2]string{{"Error", g.CheckpointError}, {"Warning", g.CheckpointWarning}}
 	if latest := g.LatestCheckpoint(); latest != nil {
+		if g.UploadingCheckpoint != nil {
+			rows = append(rows, [2]string{"Last save", "on its nodes' disks, and still being uploaded"})
+		}
 		rows = append(rows, [2]string{"Inherited from", latest.FromGang})
 		if block := t.resumeBlock(g); block != "" {
 			if g.RetainedUntil != 0 {
