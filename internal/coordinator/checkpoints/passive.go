@@ -20,7 +20,7 @@ const (
 	// Loading data and a first epoch can take most of it.
 	firstSaveWithin = time.Hour
 
-	noCheckpointYet = "no checkpoint yet, so a preemption would lose all work: "
+	noCheckpointYet = "no checkpoint yet, so a failure would lose all work: "
 )
 
 // passiveDue reports whether it is time to look for the program's own saves.
@@ -108,7 +108,7 @@ func (k *Manager) awaitOwnSave(g *tracked) bool {
 
 func (b *saveBarrier) missingHandler() string {
 	if m := b.find(func(m *memberStatus) bool { return m.Unhandled != "" }); m != nil {
-		return " (checkpoint_signal is not sent: " + m.Unhandled + ")"
+		return " (checkpoint_signal is not sent: " + m.Unhandled + "; if it saves on SIGTERM, set stop_signal, or pause it with -force)"
 	}
 	return ""
 }

@@ -20,7 +20,7 @@ var textExtensions = []string{".csv", ".err", ".jsonl", ".out", ".tsv", ".txt"}
 // background tracks files that the program writes continuously, and that would keep
 // the directory from ever settling.
 type background struct {
-	// streaks is nil until DetectBackground is called.
+	// streaks is nil until DetectLogs is called.
 	streaks map[string]streak
 	// logs are treated as logs in this save, whatever their names.
 	logs map[string]bool
@@ -48,30 +48,57 @@ func (b *background) observe(name string, v version, now time.Time, settle time.
 	b.streaks[name] = s
 }
 
-// DetectBackground exempts continuously written files from settling. It must not be called
-// after the signal. A state file qualifies only in a gang of one rank, because those of
-// several ranks would be caught at different steps.
-func (d *Dir) DetectBackground(onlyRank bool) {
-	if d.background.streaks == nil {
-		d.background = background{streaks: map[string]streak{}, logs: map[string]bool{}}
-	}
-	for name, s := range d.background.streaks {
-		v := d.entries[name]
-		if v == nil || s.latest.Sub(s.began) < backgroundAfter*d.settings.Settle {
+// DetectLogs exempts text files from settling for as long as they are continuously appended to. One that has
+// stopped growing may be a save. It must not be called after a signal.
+func (d *Dir) DetectLogs() {
+	for name, s := range d.longStreaks() {
+		if !s.isAppended(d.entries[name].version) || !slices.Contains(textExtensions, path.Ext(name)) {
 			continue
 		}
-		growth := v.bytes - s.first.bytes
+		if d.scannedAt-s.latest.UnixMilli() <= d.settings.Settle.Milliseconds() {
+			d.background.logs[name] = true
+		} else {
+			delete(d.background.logs, name)
+		}
+	}
+}
+
+// DetectBackground is DetectLogs for a program that is about to be signalled. That is not saving, so other
+// continuously written files are exempt too. A state file qualifies only in a gang of one rank, because those
+// of several ranks would be caught at different steps.
+func (d *Dir) DetectBackground(onlyRank bool) {
+	d.DetectLogs()
+	for name, s := range d.longStreaks() {
+		v := d.entries[name].version
 		nested := path.Dir(name) != "."
-		appended := !s.replaced && growth > 0 && growth <= maxLogGrowth
 		hidden := strings.HasPrefix(name, ".") && isTemporary(name)
-		isText := slices.Contains(textExtensions, path.Ext(name))
 		switch {
-		case (nested || isText) && appended, hidden && (appended || v.bytes <= maxLogGrowth):
+		case nested && s.isAppended(v), hidden && (s.isAppended(v) || v.bytes <= maxLogGrowth):
 			d.background.logs[name] = true
 		case onlyRank && s.replaced && !nested && d.holdsOnly(name):
 			d.background.state = name
 		}
 	}
+}
+
+// longStreaks returns the streaks of existing files that have lasted for backgroundAfter. Its first call begins to track them.
+func (d *Dir) longStreaks() map[string]streak {
+	if d.background.streaks == nil {
+		d.background = background{streaks: map[string]streak{}, logs: map[string]bool{}}
+	}
+	long := make(map[string]streak)
+	for name, s := range d.background.streaks {
+		if d.entries[name] != nil && s.latest.Sub(s.began) >= backgroundAfter*d.settings.Settle {
+			long[name] = s
+		}
+	}
+	return long
+}
+
+// isAppended reports whether the file has grown as slowly as a log.
+func (s streak) isAppended(now version) bool {
+	growth := now.bytes - s.first.bytes
+	return !s.replaced && growth > 0 && growth <= maxLogGrowth
 }
 
 func (d *Dir) holdsOnly(name string) bool {

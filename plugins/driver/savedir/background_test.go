@@ -61,3 +61,29 @@ func TestDetectBackground_ContinuousWrites(t *testing.T) {
 		})
 	}
 }
+
+// Without a signal, any other file that grows may be a save.
+func TestDetectLogs_ExemptsOnlyText(t *testing.T) {
+	for name, want := range map[string]bool{"history.jsonl": true, "runs/loss.csv": true, "step-1/model": false, "state": false} {
+		g := newGang(t, gang.CheckpointOptions{}, 1, 1)
+		d := g.dirs[0]
+		for range 30 {
+			g.write(0, name)
+			d.DetectLogs()
+			g.now = g.now.Add(d.settings.Settle / 5)
+			_, err := d.Scan(g.now)
+			must(t, err)
+		}
+		if settled := d.Busy(g.now, noneOpen) == ""; settled != want {
+			t.Errorf("%s keeps growing, and the directory has settled: %t", name, settled)
+		}
+
+		g.now = g.now.Add(2 * d.settings.Settle)
+		_, err := d.Scan(g.now)
+		must(t, err)
+		d.DetectLogs()
+		if !d.Written() {
+			t.Errorf("%s has stopped growing, and is no save", name)
+		}
+	}
+}

@@ -155,6 +155,11 @@ func (c *collection) ranksOf(dir *savedir.Dir) (locals []int) {
 // awaitComplete returns when the save has settled on all members.
 func (c *collection) awaitComplete(ctx context.Context) error {
 	for released := false; ; {
+		if !c.request.state.Signalled && !released { // a program that saves by itself has logs too
+			for _, dir := range c.node.Dirs {
+				dir.DetectLogs()
+			}
+		}
 		busy, err := c.look()
 		if err != nil {
 			return err
