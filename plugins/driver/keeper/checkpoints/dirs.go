@@ -28,8 +28,6 @@ const (
 	// EnvDir names a rank's checkpoint directory.
 	EnvDir  = "GANGD_CHECKPOINT_DIR"
 	tempDir = "tmp"
-	// scanShare limits scanning to this fraction of the time.
-	scanShare = 10
 )
 
 // Dirs are the checkpoint directories of one run with protocol "none".
@@ -61,6 +59,7 @@ type Dirs struct {
 	removalsStep int
 	// restUntil is when the next scan may begin.
 	restUntil time.Time
+	pace      scanPace
 }
 
 // OpenDirs prepares the directories of a run, once its checkpoint is downloaded.
@@ -150,7 +149,7 @@ func (c *Dirs) Expose(spawner *process.Spawner, local int, setTemp bool) map[str
 
 // scan reads all directories, and returns a test for the files that are open for writing. The caller holds mu.
 func (c *Dirs) scan(now time.Time) (isOpen func(process.FileID) bool, err error) {
-	defer func() { c.restUntil = now.Add(max(scanShare*time.Since(now), c.scanInterval())) }()
+	defer func() { c.restUntil = now.Add(max(c.pace.next(time.Since(now)), c.scanInterval())) }()
 	open := sync.OnceValue(func() map[process.FileID]bool { return process.OpenForWriting(c.processes()) })
 	isOpen = func(f process.FileID) bool { return open()[f] }
 	changes, err := c.node.Scan(now, isOpen)
