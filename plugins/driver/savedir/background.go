@@ -52,13 +52,12 @@ func (b *background) observe(name string, v version, now time.Time, settle time.
 // stopped growing may be a save. It must not be called after a signal.
 func (d *Dir) DetectLogs() {
 	for name, s := range d.longStreaks() {
-		if !s.isAppended(d.entries[name].version) || !slices.Contains(textExtensions, path.Ext(name)) {
-			continue
-		}
-		if d.scannedAt-s.latest.UnixMilli() <= d.settings.Settle.Milliseconds() {
-			d.background.logs[name] = true
-		} else {
+		switch {
+		case !slices.Contains(textExtensions, path.Ext(name)):
+		case d.scannedAt-s.latest.UnixMilli() > d.settings.Settle.Milliseconds():
 			delete(d.background.logs, name)
+		case s.isAppended(d.entries[name].version):
+			d.background.logs[name] = true
 		}
 	}
 }

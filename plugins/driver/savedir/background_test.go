@@ -78,10 +78,14 @@ func TestDetectLogs_ExemptsOnlyText(t *testing.T) {
 			t.Errorf("%s keeps growing, and the directory has settled: %t", name, settled)
 		}
 
-		g.now = g.now.Add(2 * d.settings.Settle)
-		_, err := d.Scan(g.now)
-		must(t, err)
-		d.DetectLogs()
+		g.writes += maxLogGrowth // it ends larger than a log would be after so short a time
+		g.write(0, name)
+		for range 2 {
+			_, err := d.Scan(g.now)
+			must(t, err)
+			d.DetectLogs()
+			g.now = g.now.Add(2 * d.settings.Settle)
+		}
 		if !d.Written() {
 			t.Errorf("%s has stopped growing, and is no save", name)
 		}
