@@ -58,7 +58,8 @@ func TestEachAlertHasATest(t *testing.T) {
 }
 
 func TestEachAlertHasItsOwnRunbook(t *testing.T) {
-	rules, books := sections(t, alertRules, "- alert: "), sections(t, runbooks, "\n## ")
+	rules := sections(t, alertRules, "- alert: ")
+	books := sections(t, runbooks, "\n## ")
 	for name := range books {
 		if rules[name] == "" {
 			t.Errorf("%s has the section %q, which is not an alert", runbooks, name)

@@ -20,7 +20,9 @@ func TestPaths_InSourceFilesExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range regexp.MustCompile(`(?m)^(.*):docs/([^#\n]+)#?(.*)$`).FindAllStringSubmatch(string(found), -1) {
-		place, page, anchor := m[1], m[2], m[3]
+		place := m[1]
+		page := m[2]
+		anchor := m[3]
 		if _, err := os.Stat(page); err != nil {
 			t.Errorf("%s: %v", place, err)
 		} else if anchor != "" && !readDocument(t, page).anchors[anchor] {

@@ -29,7 +29,8 @@ var (
 )
 
 func TestTroubleshooting_HasEveryWaitCode(t *testing.T) {
-	page, codes := readText(t, troubleshooting), 0
+	page := readText(t, troubleshooting)
+	codes := 0
 	inspectSource(t, token.NewFileSet(), "gang", func(n ast.Node) {
 		if spec, ok := n.(*ast.ValueSpec); ok && nameOf(spec.Type) == "Code" && len(spec.Values) > 0 {
 			codes++
@@ -45,7 +46,8 @@ func TestTroubleshooting_HasEveryWaitCode(t *testing.T) {
 
 // A reader searches the page for what gangd printed, so each text must stand on one line, with any values for its format verbs.
 func TestTroubleshooting_HasEveryWaitReason(t *testing.T) {
-	page, texts := readText(t, troubleshooting), waitTexts(t)
+	page := readText(t, troubleshooting)
+	texts := waitTexts(t)
 	if len(texts) < 150 {
 		t.Errorf("found only %d texts: update startsWaitText if the product's names have changed", len(texts))
 	}

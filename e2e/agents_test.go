@@ -150,7 +150,8 @@ func (c *testCluster) onTheWay(id gang.ID) gang.Status {
 	c.reaches(id, time.Minute, gang.Running)
 	var s gang.Status
 	c.eventually(time.Minute, fmt.Sprintf("gang %s makes steps", id), func() string {
-		if s = c.status(id); s.State != gang.Running {
+		s = c.status(id)
+		if s.State != gang.Running {
 			c.t.Fatalf("gang %s is %s at attempt %d: %s", id, s.State, s.Attempt, s.Why)
 		}
 		if s.Progress.Step < 3 {
@@ -228,7 +229,8 @@ func (c *testCluster) readable(id gang.ID) {
 	if s.State != gang.Running {
 		c.t.Fatalf("gang %s is %s already, attempt %d: %s", id, s.State, s.Attempt, s.Why)
 	}
-	member, now := s.Lanes[1], s.Progress.Step
+	member := s.Lanes[1]
+	now := s.Progress.Step
 	c.eventually(patience, fmt.Sprintf("the log has what each rank of member 1 says after step %d", now), func() string {
 		out, err := c.tryRun("nomad", "alloc", "logs", "-stderr", member.Allocation)
 		if err != nil {
@@ -272,7 +274,8 @@ func (c *testCluster) killDriver(node string) {
 // upgrade does, and restarts the agent to take it up.
 func (c *testCluster) replaceDriver(node string) {
 	c.t.Helper()
-	name, staged := filepath.Join(c.dir, "plugins", "gangd-driver"), filepath.Join(c.dir, "gangd-driver.new")
+	name := filepath.Join(c.dir, "plugins", "gangd-driver")
+	staged := filepath.Join(c.dir, "gangd-driver.new")
 	program, err := os.ReadFile(name)
 	must(c.t, err)
 	program = append(program, "another build"...) // which does the same
@@ -400,7 +403,8 @@ func (c *testCluster) startsElsewhere(id gang.ID, dead gang.MemberStatus) gang.S
 	died := time.Now()
 	c.eventually(patience, fmt.Sprintf("gang %s starts elsewhere", id), func() string {
 		c.noStray(dead)
-		if s = c.status(id); !hasRun(s) || s.Attempt == 1 {
+		s = c.status(id)
+		if !hasRun(s) || s.Attempt == 1 {
 			return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
 		}
 		return ""

@@ -198,7 +198,8 @@ func (c *scalingCluster) awaitLeaderOtherThan(old string) (name string) {
 	c.t.Helper()
 	agents := takeovers{testCluster: c.testCluster}
 	c.eventually(scalingPatience, "a leader is elected", func() string {
-		if name = agents.leader(); name == "" || name == old {
+		name = agents.leader()
+		if name == "" || name == old {
 			return fmt.Sprintf("the leader is %q", name)
 		}
 		return ""

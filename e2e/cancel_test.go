@@ -80,7 +80,8 @@ func (c *testCluster) cancelsIn(file string, is func(*testCluster, gang.Status) 
 	id := c.submit(file)
 	var s gang.Status
 	c.eventually(patience, "it is there", func() string {
-		if s = c.status(id); is(c, s) {
+		s = c.status(id)
+		if is(c, s) {
 			return ""
 		}
 		if s.State.Terminal() {
@@ -91,11 +92,13 @@ func (c *testCluster) cancelsIn(file string, is func(*testCluster, gang.Status) 
 	ranks := c.ranks(s)
 	a := c.post("/v1/gangs/"+string(id)+"/cancel", "")
 	ordered := time.Now()
-	if must(c.t, a.err); a.status != http.StatusAccepted || len(ranks) != s.GPUs {
+	must(c.t, a.err)
+	if a.status != http.StatusAccepted || len(ranks) != s.GPUs {
 		c.t.Fatalf("with %d ranks the cancel is answered with %d: %s", len(ranks), a.status, a.body)
 	}
 	s = c.reaches(id, endsWithin, gang.Cancelled)
-	left, state := living(ranks), s.Lanes[0].LaneState
+	left := living(ranks)
+	state := s.Lanes[0].LaneState
 	c.t.Logf("it was cancelled %s after the answer; its lane is %s", time.Since(ordered).Round(time.Millisecond), state)
 	if warm := !killed && state == gang.LaneIdle; warm && len(left) != len(ranks) || !warm && len(left) > 0 {
 		c.t.Errorf("its lane is %s, and %v of its %d ranks live", state, pidsOf(left), len(ranks))

@@ -64,7 +64,9 @@ type chaosFilm struct{ file, sha256 string }
 // newChaos is a cluster before anything befalls it. Each film was made once.
 func newChaos(c *testCluster, wires []*wire) *chaos {
 	x := &chaos{testCluster: c, wires: wires, random: rand.New(rand.NewPCG(soak.Seed(c.t), 0)), attempts: make(map[int]int)}
-	x.duration, x.servers, x.blows = *chaosFor, *chaosServers, append(slices.Clone(blows), blow{"a spot node was to be taken away", takenAway})
+	x.duration = *chaosFor
+	x.servers = *chaosServers
+	x.blows = append(slices.Clone(blows), blow{"a spot node was to be taken away", takenAway})
 	x.undisturbed()
 	return x
 }
@@ -74,7 +76,8 @@ func newChaos(c *testCluster, wires []*wire) *chaos {
 // ends well, once, with the video of an undisturbed one, and nothing is left of it.
 func outlives(t *testing.T, c *testCluster, wires []*wire) {
 	x := newChaos(c, wires)
-	if x.runAndVerify(); x.failures == 0 {
+	x.runAndVerify()
+	if x.failures == 0 {
 		t.Error("no fault hit a running gang")
 	}
 }
@@ -139,7 +142,8 @@ func (x *chaos) submitUntil(over <-chan struct{}, random *rand.Rand) {
 			continue
 		}
 		n := len(x.films)
-		film, agent := x.films[min(random.IntN(n), random.IntN(n), random.IntN(n))], random.IntN(chaosAgents) // most are small
+		film := x.films[min(random.IntN(n), random.IntN(n), random.IntN(n))]
+		agent := random.IntN(chaosAgents) // most are small
 		x.live.Add(1)
 		x.all.Go(func() {
 			defer x.live.Add(-1)
@@ -331,7 +335,8 @@ func (x *chaos) disturbFor(d time.Duration) map[string]int {
 			x.next = slices.Clone(x.blows)
 			x.random.Shuffle(len(x.next), func(i, j int) { x.next[i], x.next[j] = x.next[j], x.next[i] })
 		}
-		b, next := x.next[0], time.Now().Add(*chaosEvery)
+		b := x.next[0]
+		next := time.Now().Add(*chaosEvery)
 		x.next = x.next[1:]
 		befell[b.name]++
 		mend := b.strike(x)
@@ -352,7 +357,8 @@ func (x *chaos) chargedOnce() {
 	for _, p := range pairs {
 		charged[strings.TrimPrefix(p.Key, "gangd/gangs/")] = gpuMillis(x.t, p.Value)
 	}
-	bucket, archived := x.bucket(), x.objects("ended")
+	bucket := x.bucket()
+	archived := x.objects("ended")
 	defer bucket.Close()
 	for _, name := range archived {
 		text, err := bucket.ReadAll(x.t.Context(), name)

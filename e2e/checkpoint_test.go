@@ -69,7 +69,8 @@ func (c *testCluster) savesOnce(id gang.ID) gang.Status {
 	c.t.Helper()
 	var s gang.Status
 	c.eventually(patience, "it has saved its state", func() string {
-		if s = c.status(id); s.State == gang.Running && len(s.Saved) > 0 {
+		s = c.status(id)
+		if s.State == gang.Running && len(s.Saved) > 0 {
 			return ""
 		}
 		return fmt.Sprintf("it is %s, at %+v: %s%s", s.State, s.Progress, s.Why, s.Reason)
@@ -98,7 +99,8 @@ func (c *testCluster) isDrained(s gang.Status) {
 
 // isTakenAway gives notice to a spot node, which the gang leaves in time.
 func (c *testCluster) isTakenAway(s gang.Status) {
-	node, within := s.Lanes[1].NodeName, 20*time.Second
+	node := s.Lanes[1].NodeName
+	within := 20 * time.Second
 	notice := filepath.Join(c.dir, node, "spot")
 	must(c.t, os.WriteFile(notice, []byte(within.String()+" the price rose\n"), 0o644))
 	c.t.Cleanup(func() { must(c.t, os.Remove(notice)) })

@@ -51,7 +51,8 @@ func BenchmarkCheckpointTransfer(b *testing.B) {
 			step = c.awaitCheckpointAfter(id, step)
 		}
 		mib := float64(uploaded.Load()) / (1 << 20)
-		if b.ReportMetric(mib, "uploaded-MiB"); mib < 256 || mib >= 300 {
+		b.ReportMetric(mib, "uploaded-MiB")
+		if mib < 256 || mib >= 300 {
 			b.Errorf("a save of 256 MiB beside ten others uploaded %.1f MiB", mib)
 		}
 	})
@@ -59,7 +60,8 @@ func BenchmarkCheckpointTransfer(b *testing.B) {
 
 // startThrottledCluster also returns the number of bytes that were uploaded.
 func startThrottledCluster(b *testing.B) (*testCluster, *atomic.Int64) {
-	server, uploaded := blobtest.NewS3(b), new(atomic.Int64)
+	server := blobtest.NewS3(b)
+	uploaded := new(atomic.Int64)
 	server.Plan(http.MethodPut, slices.Repeat([]blobtest.Fault{func(server http.Handler, w http.ResponseWriter, r *http.Request) {
 		uploaded.Add(max(0, r.ContentLength))
 		server.ServeHTTP(w, r)

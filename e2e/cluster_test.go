@@ -69,7 +69,8 @@ func start(t testing.TB, o options) *testCluster {
 	dir, err := os.MkdirTemp("", "gangd-e2e-")
 	must(t, err)
 	c := &testCluster{t: t, root: root, dir: filepath.Join(dir, "c"), gangd: fmt.Sprintf("http://127.0.0.1:%d", o.base+150)}
-	c.bin, c.blobURL = filepath.Join(root, ".bin"), "file://"+filepath.Join(dir, "blob")
+	c.bin = filepath.Join(root, ".bin")
+	c.blobURL = "file://" + filepath.Join(dir, "blob")
 	c.client.Timeout = 30 * time.Second
 	args := []string{"-auto-approve", "-input=false", "-no-color"}
 	vars := map[string]string{
@@ -137,7 +138,8 @@ func (c *testCluster) serves() {
 		}
 	}
 	var ready struct{ Leader string }
-	if must(c.t, c.get("/readyz", &ready)); ready.Leader == "" {
+	must(c.t, c.get("/readyz", &ready))
+	if ready.Leader == "" {
 		c.t.Error("the cluster is up, and gangd names no leader")
 	}
 }
@@ -170,7 +172,8 @@ func (c *testCluster) replays() {
 	for _, name := range files {
 		out, err := c.tryRun("gangd", "sim", "-replay", name, "-at", "9999-01-01T00:00:00Z")
 		lines := strings.Split(strings.TrimSpace(out), "\n")
-		if c.t.Logf("%s: %s", filepath.Base(filepath.Dir(name)), lines[len(lines)-1]); err != nil {
+		c.t.Logf("%s: %s", filepath.Base(filepath.Dir(name)), lines[len(lines)-1])
+		if err != nil {
 			c.t.Errorf("replay %s: %v", name, err)
 		}
 	}
@@ -193,7 +196,8 @@ func (c *testCluster) tryRun(command string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, command), args...)
-	cmd.Dir, cmd.Env = c.root, c.env
+	cmd.Dir = c.root
+	cmd.Env = c.env
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s %s: %w\n%s", command, strings.Join(args, " "), err, out)

@@ -39,7 +39,8 @@ func console(t *testing.T, cluster *testCluster) {
 	defer closeBrowser()
 	faults, err := uitest.Watch(tab)
 	must(t, err)
-	c.tab, c.faults = tab, faults
+	c.tab = tab
+	c.faults = faults
 
 	c.do("sign-in", uitest.On(uitest.Desktop), c.open(""), uitest.Enter("wrong"), uitest.Shows("form", "invalid"))
 	c.do("overview", c.signIn("operator.token"), uitest.MapDrawn(), uitest.Shows(".legend", "studio 2"))

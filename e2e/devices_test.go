@@ -105,7 +105,8 @@ func (c *testCluster) unhealthyInNomad(node string, want ...int) {
 				}
 			}
 		}
-		if slices.Sort(bad); !slices.Equal(bad, want) {
+		slices.Sort(bad)
+		if !slices.Equal(bad, want) {
 			return fmt.Sprintf("it calls GPUs %v unhealthy", bad)
 		}
 		return ""

@@ -40,12 +40,14 @@ func (c *testCluster) trainingExamples(python string) examples {
 	must(c.t, os.WriteFile(paced, []byte("#!"+python+"\n"+c.readFile(c.root, "e2e/testdata/frameworks/paced.py")), 0o755))
 	c.run("nomad", "job", "run", "-var", "python="+paced, "-var", "user="+user, "jobspecs/training/training.nomad.hcl")
 
-	perNode, dir := scaled(1, 2), c.t.TempDir()
+	perNode := scaled(1, 2)
+	dir := c.t.TempDir()
 	return examples{perNode, sync.OnceValues(func() (string, error) {
 		ctx, cancel := context.WithTimeout(c.t.Context(), trainingPatience)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, python, "-B", "../../e2e/testdata/frameworks/reference.py", dir, fmt.Sprint(perNode), lightningScript, trainerScript)
-		cmd.Dir, cmd.Env = filepath.Join(c.root, "jobspecs/training"), []string{"HOME=" + dir, "PATH=" + os.Getenv("PATH")}
+		cmd.Dir = filepath.Join(c.root, "jobspecs/training")
+		cmd.Env = []string{"HOME=" + dir, "PATH=" + os.Getenv("PATH")}
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -103,7 +105,8 @@ func (e examples) train(c trainingCase, gangFile, script string) (output func(st
 	}
 	root, err := e.reference()
 	must(c.t, err)
-	output, reference = c.output(id), filepath.Join(root, script)
+	output = c.output(id)
+	reference = filepath.Join(root, script)
 	s := c.status(id)
 	c.wantResumes(s, onOtherNodes, onOtherNodes, onSameNodes)
 	if log := c.logs(s); s.OutputWarning != "" || strings.Contains(log, "restored checkpoint") {

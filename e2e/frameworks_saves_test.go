@@ -44,7 +44,8 @@ func interruptsASave(name, part, marker string, want ...gang.Evidence) func(trai
 			c.t.Errorf("restored files of the steps %q and %q", output("steps-0"), output("steps-1"))
 		}
 		s := c.status(id)
-		if c.wantResumes(s, onOtherNodes); !strings.Contains(s.CheckpointError, ".pt") {
+		c.wantResumes(s, onOtherNodes)
+		if !strings.Contains(s.CheckpointError, ".pt") {
 			c.t.Errorf("the checkpoint error names no file: %q", s.CheckpointError)
 		}
 	}

@@ -58,7 +58,8 @@ func (c trainingCase) keepsItsDirectory() {
 	c.saveTwiceAndPreempt(id, shared, 2)
 	output := c.output(id)
 	for _, rank := range []string{"0", "1"} {
-		before, after := c.readFile(shared, "before-"+rank), output("after-"+rank)
+		before := c.readFile(shared, "before-"+rank)
+		after := output("after-" + rank)
 		if after != before {
 			c.t.Errorf("rank %s saved:\n%s\nand got back:\n%s", rank, before, after)
 		}
@@ -69,7 +70,8 @@ func (c trainingCase) keepsItsDirectory() {
 		}
 	}
 	s := c.status(id)
-	if c.wantResumes(s, onOtherNodes); s.CheckpointError != "" || s.Attempts[0].Mode != "graceful" {
+	c.wantResumes(s, onOtherNodes)
+	if s.CheckpointError != "" || s.Attempts[0].Mode != "graceful" {
 		c.t.Errorf("%s preemption with the checkpoint error %q", s.Attempts[0].Mode, s.CheckpointError)
 	}
 }
@@ -204,13 +206,15 @@ func (c trainingCase) warnsOfNoSaves() {
 	submit := exec.CommandContext(ctx, filepath.Join(c.bin, "gangd"), "submit", file)
 	pipe, err := submit.StdoutPipe()
 	must(c.t, err)
-	submit.Env, submit.Stderr = c.env, submit.Stdout
+	submit.Env = c.env
+	submit.Stderr = submit.Stdout
 	must(c.t, submit.Start())
 
 	var id gang.ID
 	c.eventually(trainingPatience, "the script starts", func() string {
 		content, _ := os.ReadFile(filepath.Join(shared, "id"))
-		if id = gang.ID(strings.TrimSpace(string(content))); id == "" {
+		id = gang.ID(strings.TrimSpace(string(content)))
+		if id == "" {
 			return "it has not written its gang's ID"
 		}
 		return ""
@@ -225,7 +229,8 @@ func (c trainingCase) warnsOfNoSaves() {
 	// The script ends only after submit has warned.
 	var printed string
 	for lines := bufio.NewScanner(pipe); lines.Scan(); {
-		if printed += lines.Text() + "\n"; strings.Contains(lines.Text(), warning) {
+		printed += lines.Text() + "\n"
+		if strings.Contains(lines.Text(), warning) {
 			must(c.t, os.WriteFile(filepath.Join(shared, "finish"), nil, 0o644))
 		}
 	}

@@ -111,7 +111,8 @@ func (p *nodePairs) preemptAndSwap(c *testCluster) {
 	var directories []string
 	for _, node := range p.active {
 		found, err := filepath.Glob(filepath.Join(c.dir, node, "data/alloc/[^.]*"))
-		if must(c.t, err); len(found) == 0 {
+		must(c.t, err)
+		if len(found) == 0 {
 			c.t.Fatalf("%s has no allocation directories", node)
 		}
 		directories = append(directories, found...)

@@ -264,7 +264,8 @@ func (c hostCluster) roles() (leader, follower *host) {
 		name := c.leaderName()
 		for i, h := range c.agents {
 			if h.name == name {
-				leader, follower = h, c.agents[1-i]
+				leader = h
+				follower = c.agents[1-i]
 			}
 		}
 		return missingUnless(leader != nil, "the lock is free")

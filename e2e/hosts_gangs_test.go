@@ -47,7 +47,8 @@ func scriptGang(name, template, attributes string) string {
 func (c hostCluster) await(id gang.ID, what string, holds func(gang.Status) bool) (s gang.Status) {
 	c.t.Helper()
 	c.poll(2*patience, fmt.Sprintf("%s: %s", id, what), func() string {
-		if s = c.status(id); holds(s) {
+		s = c.status(id)
+		if holds(s) {
 			return ""
 		}
 		if s.State.Terminal() {

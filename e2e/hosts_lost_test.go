@@ -24,7 +24,10 @@ const (
 // lostNodes loses three nodes at once, each under interactive one-node gangs, which only the
 // timeout can move. All resume on the fourth node.
 func (c hostCluster) lostNodes() {
-	off, cutOff, writer, spare := c.workers[0], c.workers[1], c.workers[2], c.workers[3]
+	off := c.workers[0]
+	cutOff := c.workers[1]
+	writer := c.workers[2]
+	spare := c.workers[3]
 	want := c.await(c.submit(hostGang("undisturbed", c.ddimOn(off), "gpus = 1", lostSteps, 0)), "success", hasSucceeded).Artifact.SHA256
 
 	const attributes = "gpus = 1\ntier = \"interactive\"\ncheckpoint { every = \"1s\" }"
@@ -98,7 +101,8 @@ func (c hostCluster) resumesAfterPowerOff(h *host, id gang.ID, want string) {
 	offAfter := time.Since(began)
 	s := c.await(id, "a second attempt", inAttempt(2))
 	after := func(millis int64) time.Duration { return time.UnixMilli(millis).Sub(began).Round(time.Millisecond) }
-	givenUp, placed := after(s.Attempts[0].Ended), after(s.Times.Decided)
+	givenUp := after(s.Attempts[0].Ended)
+	placed := after(s.Times.Decided)
 	c.t.Logf("given up after %s, placed again after %s, running after %s", givenUp, placed, after(s.Times.Started))
 	// The timeout counts from the last heartbeat, which a busy machine may have delayed. How long
 	// processes then take to start depends on the other tests, and is left to the start benchmark.

@@ -73,7 +73,8 @@ func (h *host) powerOn(t testing.TB) {
 	lastPID := 1 + h.boots%2*16000
 	h.boots++
 	cmd := exec.Command("bash", "-c", hostInit, "init", h.name, fmt.Sprint(lastPID))
-	cmd.Dir, cmd.Env = h.dir, h.env
+	cmd.Dir = h.dir
+	cmd.Env = h.env
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Setsid: true, Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID | syscall.CLONE_NEWNS | syscall.CLONE_NEWUTS,
 	}
@@ -85,7 +86,9 @@ func (h *host) powerOn(t testing.TB) {
 	if err := cmd.Start(); err != nil {
 		t.Fatalf("create the namespaces of %s, which needs root: %v", h.name, err)
 	}
-	h.init, h.power, h.services = cmd, power, make(map[string]*service)
+	h.init = cmd
+	h.power = power
+	h.services = make(map[string]*service)
 	if line, _ := bufio.NewReader(output).ReadString('\n'); line != "booted\n" {
 		t.Fatalf("boot %s: %s", h.name, line)
 	}
@@ -145,7 +148,9 @@ func (h *host) start(t testing.TB, program string) {
 	must(t, err)
 	defer log.Close()
 	cmd := h.nsenter(append([]string{"--pid", "--mount", "--uts", "--wd", program, "agent"}, args...)...)
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setsid: true}
+	cmd.Stdout = log
+	cmd.Stderr = log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	must(t, cmd.Start())
 	s := &service{cmd.Process.Pid, make(chan struct{})}
 	h.services[program] = s
@@ -222,7 +227,10 @@ func (h *host) forward(t testing.TB, target func() string) string {
 	}}
 	server := httptest.NewServer(&httputil.ReverseProxy{
 		Transport: transport,
-		Rewrite:   func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", target() },
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme = "http"
+			r.Out.URL.Host = target()
+		},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		},

@@ -39,7 +39,8 @@ params = { steps = 60, step_seconds = %v }
 checkpoint { every = "10s" }`, step.Seconds())))
 	}
 	model := func(id gang.ID) ([]byte, gang.Status) {
-		s, dir := c.reaches(id, trainingPatience, gang.Succeeded), filepath.Join(c.t.TempDir(), "output")
+		s := c.reaches(id, trainingPatience, gang.Succeeded)
+		dir := filepath.Join(c.t.TempDir(), "output")
 		c.run("gangd", "download", string(id), dir)
 		weights, err := os.ReadFile(filepath.Join(dir, "model.pt"))
 		must(c.t, err)

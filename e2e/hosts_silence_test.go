@@ -19,7 +19,9 @@ func faultLasts() (wait func()) {
 
 // nodesCutOff gives three nodes a different fault each.
 func (c hostCluster) nodesCutOff() {
-	withoutAgents, withoutNomad, stopped := c.workers[0], c.workers[2], c.workers[3]
+	withoutAgents := c.workers[0]
+	withoutNomad := c.workers[2]
+	stopped := c.workers[3]
 	survivors := c.startSurvivors()
 	idleGang := hostGang("short", c.templateOn("idle", []*host{stopped}, []string{}), "gpus = 1", 2, 0)
 	cold := c.await(c.submit(idleGang), "success", hasSucceeded)

@@ -34,7 +34,8 @@ func (c hostCluster) unmountedStore() {
 	id := c.submit(hostGang("resumes", c.ddimOn(node), "gpus = 1\ncheckpoint { every = \"1s\" }", 1000, 500*time.Millisecond))
 	running := c.watch(c.await(id, "a checkpoint", func(s gang.Status) bool { return len(s.Saved) > 0 }))
 
-	mountNode, mountFollower := c.unmountStore(node), c.unmountStore(follower)
+	mountNode := c.unmountStore(node)
+	mountFollower := c.unmountStore(follower)
 	defer mountNode()
 	defer mountFollower()
 	must(c.t, syscall.Kill(running.ranks[0], syscall.SIGKILL))

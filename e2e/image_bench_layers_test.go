@@ -88,13 +88,19 @@ func textLayer(t testing.TB, entries string) v1.Layer {
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	for entry := range strings.FieldsSeq(entries) {
-		header, content := tar.Header{Name: entry, Mode: 0o644}, ""
+		header := tar.Header{Name: entry, Mode: 0o644}
+		content := ""
 		if path, line, ok := strings.Cut(entry, "="); ok {
-			header.Name, header.Size, content = path, int64(len(line)+1), line+"\n"
+			header.Name = path
+			header.Size = int64(len(line) + 1)
+			content = line + "\n"
 		} else if path, target, ok := strings.Cut(entry, "->"); ok {
-			header.Name, header.Typeflag, header.Linkname = path, tar.TypeSymlink, target
+			header.Name = path
+			header.Typeflag = tar.TypeSymlink
+			header.Linkname = target
 		} else if strings.HasSuffix(entry, "/") {
-			header.Typeflag, header.Mode = tar.TypeDir, 0o755
+			header.Typeflag = tar.TypeDir
+			header.Mode = 0o755
 		}
 		must(t, w.WriteHeader(&header))
 		_, err := io.WriteString(w, content)

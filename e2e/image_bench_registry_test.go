@@ -35,7 +35,9 @@ func startDockerRegistry(t testing.TB, port int, layerDir string) dockerRegistry
 	config := fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {filesystem: {rootdirectory: %q}}\n", r.address, c.dir)
 	cmd := exec.CommandContext(t.Context(), "docker-registry", "serve", c.write("config.yml", config))
 	cmd.Env = []string{"HOME=" + c.dir, "OTEL_TRACES_EXPORTER=none"} // version 3 exports traces by default
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Stdout = log
+	cmd.Stderr = log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
 	c.eventually(patience, "the registry listens", func() string {

@@ -59,7 +59,8 @@ func BenchmarkImages(b *testing.B) {
 func reportWithin(b *testing.B, value, limit float64, unit string) {
 	b.Helper()
 	b.ReportMetric(value, unit)
-	if b.Logf("%s: %.4f, limit %g", unit, value, limit); value > limit {
+	b.Logf("%s: %.4f, limit %g", unit, value, limit)
+	if value > limit {
 		b.Errorf("%s exceeds its limit", unit)
 	}
 }
@@ -112,7 +113,8 @@ func (c *testCluster) submitImageJob(image, attributes, script string, files ...
 	defer cancel()
 	var notes bytes.Buffer
 	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, "gangd"), "submit", "-detach", job)
-	cmd.Env, cmd.Stderr = c.env, &notes
+	cmd.Env = c.env
+	cmd.Stderr = &notes
 	out, err := cmd.Output()
 	if err != nil {
 		c.t.Fatalf("submit: %v\n%s", err, &notes)

@@ -58,7 +58,8 @@ func (c *testCluster) installsTrainsAndResumes(image string) {
 	c.awaitBothMembers(id, "starting after step 0")
 	c.reaches(c.submit(gangFile("urgent", shape(1, 1, `tier = "interactive"`), small+"steps = 2")), patience, gang.Succeeded)
 	model, step := result(id, 2)
-	if c.t.Logf("resumed after step %s", step); step == "0" {
+	c.t.Logf("resumed after step %s", step)
+	if step == "0" {
 		c.t.Error("the job restarted without its checkpoint")
 	}
 	if model != want {

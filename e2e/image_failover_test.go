@@ -63,7 +63,9 @@ func importAcrossFailover(t *testing.T, c *testCluster) {
 	defer cancel()
 	var out strings.Builder
 	submit := exec.CommandContext(ctx, filepath.Join(c.bin, "gangd"), "submit", "-detach", file)
-	submit.Env, submit.Stdout, submit.Stderr = c.env, &out, progress
+	submit.Env = c.env
+	submit.Stdout = &out
+	submit.Stderr = progress
 	must(t, submit.Start())
 	c.eventually(patience, "submit reports the stalled import", func() string {
 		if text := c.readFile(progress.Name()); !stalled.Load() || !strings.Contains(text, "team/app") {

@@ -66,7 +66,9 @@ func (i *installation) withClassifier() []string {
 // checkClassifier requires that half a second of a 20 s video rejects it, and that nothing is
 // published without the classifier, which it stops. banner is that of `gangd dev`.
 func (i *installation) checkClassifier(banner string) {
-	t, shipped, hold := i.t, i.dir+"/usr/share/gangd/jobspecs/", i.dir+"/home/hold"
+	t := i.t
+	shipped := i.dir + "/usr/share/gangd/jobspecs/"
+	hold := i.dir + "/home/hold"
 	i.run(i.asUser("cp", shipped+"wan/gangrun.py", "."))
 	i.run(i.withTokens("nomad", "job", "run", "-var", "command="+torchPython(t), "-var", fmt.Sprintf("args=[%q]", i.dir+"/home/scene_runner.py"),
 		"-var", fmt.Sprintf("env={HOLD_FILE=%q}", hold), shipped+"diffusers/diffusers.nomad.hcl"))
@@ -96,7 +98,8 @@ func (i *installation) checkClassifier(banner string) {
 	}
 
 	must(t, os.WriteFile(hold, nil, 0o644))
-	rendering, waits := create("before"), &testCluster{t: t}
+	rendering := create("before")
+	waits := &testCluster{t: t}
 	waits.eventually(time.Minute, "the prompt passes", func() string {
 		if v, err := api.Video(i.ctx, rendering); len(v.Moderation) == 0 {
 			return fmt.Sprint(v.Stage, " ", err)

@@ -175,7 +175,8 @@ func (i *installation) startDev(flags ...string) (*exec.Cmd, string) {
 	must(i.t, err)
 	defer log.Close()
 	dev := i.asUser(append([]string{"sh", "-c", i.shell + "\nexec \"$@\"", "sh", "gangd", "dev", "-base-port", fmt.Sprint(i.port)}, flags...)...)
-	dev.Stdout, dev.Stderr = log, log
+	dev.Stdout = log
+	dev.Stderr = log
 	// Settings for another cluster must not reach this one.
 	dev.Env = append(dev.Env, "NOMAD_NAMESPACE=other", "NOMAD_REGION=other", "CONSUL_HTTP_SSL=true")
 	dev.Cancel = func() error { return dev.Process.Signal(syscall.SIGTERM) }
@@ -201,7 +202,8 @@ func (i *installation) requestVideo(name string) {
 	api := i.api()
 	video, err := api.CreateVideo(i.ctx, client.VideoRequest{Prompt: "a white boat on the sea", Size: "320x180"}, name)
 	must(i.t, err)
-	if video, err = api.WaitVideo(i.ctx, video.ID); err != nil || video.Status != client.VideoCompleted {
+	video, err = api.WaitVideo(i.ctx, video.ID)
+	if err != nil || video.Status != client.VideoCompleted {
 		i.t.Fatalf("the video did not complete: %v: %+v", err, video)
 	}
 	var content bytes.Buffer
@@ -214,7 +216,8 @@ func (i *installation) checkModeration() {
 	api := i.api()
 	video, err := api.CreateVideo(i.ctx, client.VideoRequest{Prompt: "a walrus"}, "walrus")
 	must(i.t, err)
-	if video, err = api.WaitVideo(i.ctx, video.ID); err != nil || video.Status != client.VideoFailed || video.Error.Code != "moderation.input.text" {
+	video, err = api.WaitVideo(i.ctx, video.ID)
+	if err != nil || video.Status != client.VideoFailed || video.Error.Code != "moderation.input.text" {
 		i.t.Errorf("the policy did not reject the video: %v: %+v", err, video)
 	}
 }

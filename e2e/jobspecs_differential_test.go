@@ -170,7 +170,8 @@ func (c *testCluster) runInUsedLanes(j comparedJob, lanes *sync.Mutex) gang.ID {
 	lanes.Lock()
 	defer lanes.Unlock()
 	before := j
-	before.config, before.script = "", "for dir in . $NOMAD_TASK_DIR $NOMAD_SECRETS_DIR $NOMAD_ALLOC_DIR/data /tmp; do echo litter >$dir/litter; done"
+	before.config = ""
+	before.script = "for dir in . $NOMAD_TASK_DIR $NOMAD_SECRETS_DIR $NOMAD_ALLOC_DIR/data /tmp; do echo litter >$dir/litter; done"
 	id := c.submitJob(before)
 	c.reaches(id, patience, gang.Succeeded)
 	id = c.submitJob(j)
@@ -187,7 +188,8 @@ func (c *testCluster) runInUsedLanes(j comparedJob, lanes *sync.Mutex) gang.ID {
 }
 
 func (c *testCluster) runUnderNomad(j comparedJob) jobResult {
-	jobs, id := c.nomad.Jobs(), j.name
+	jobs := c.nomad.Jobs()
+	id := j.name
 	job, err := jobs.ParseHCL(j.hcl(""), false)
 	must(c.t, err)
 	_, _, err = jobs.Register(job, nil)
@@ -218,7 +220,8 @@ func (c *testCluster) runUnderNomad(j comparedJob) jobResult {
 		})
 	}
 	r := newJobResult()
-	if r.Outcome = gang.Succeeded; j.outcome == gang.Cancelled {
+	r.Outcome = gang.Succeeded
+	if j.outcome == gang.Cancelled {
 		awaitAll("are ready", func(a *nomadapi.AllocationListStub) bool {
 			return a.ClientStatus != "running" || !strings.Contains(log(a, "stdout"), "ready")
 		})
@@ -256,7 +259,8 @@ func isOpen(dir string) bool {
 }
 
 func (c *testCluster) resultOf(id gang.ID) jobResult {
-	r, s := newJobResult(), c.status(id)
+	r := newJobResult()
+	s := c.status(id)
 	r.Outcome = s.State
 	for attempt := 1; attempt <= s.Attempt; attempt++ {
 		for text := range strings.Lines(c.run("gangd", "logs", "-f", "-json", "-attempt", fmt.Sprint(attempt), string(id))) {

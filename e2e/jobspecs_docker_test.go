@@ -90,7 +90,8 @@ func dockerHabits(t *testing.T, c *testCluster) {
 
 	app := submit(first, "", `echo "$(id -un) in $HOME reads $(cat result)"; [ ! -e /opt/hello ]`)
 	stranger := submit(second, "root", `for f in of-root result of-app; do [ -e $f ]; cat $f && exit 1; done; [ ! -e $NOMAD_TASK_DIR/../../.gangd ]`)
-	unknown, closed := submit(first, "nosuch", "id"), submit(first, "root", "id", shared+"/closed/dir:/x")
+	unknown := submit(first, "nosuch", "id")
+	closed := submit(first, "root", "id", shared+"/closed/dir:/x")
 	c.reaches(app, patience, gang.Succeeded)
 	wantOutput(t, first.run("gangd", "logs", string(app)), "app in /home/app reads weights")
 	c.reaches(stranger, patience, gang.Succeeded)

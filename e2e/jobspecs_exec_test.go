@@ -20,7 +20,8 @@ func (c *testCluster) execCommand(stdin io.Reader, args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	c.t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, "gangd"), append([]string{"exec"}, args...)...)
-	cmd.Env, cmd.Stdin = c.env, stdin
+	cmd.Env = c.env
+	cmd.Stdin = stdin
 	return cmd
 }
 
@@ -83,7 +84,8 @@ func execInLanes(t *testing.T, c *testCluster) {
 		t.Errorf("after the sessions, the gang is %s in attempt %d", s.State, s.Attempt)
 	}
 	owner.run("gangd", "cancel", id, reusable)
-	if _ = last.Wait(); last.ProcessState.ExitCode() != 1 {
+	_ = last.Wait()
+	if last.ProcessState.ExitCode() != 1 {
 		t.Errorf("after a cancel, the session ended with %v", last.ProcessState)
 	}
 	c.awaitMarked(id, 0)

@@ -70,7 +70,9 @@ func (u nomadUser) follow(allocation string) string {
 	must(u.t, err)
 	defer out.Close()
 	cmd := exec.CommandContext(u.t.Context(), filepath.Join(u.bin, "nomad"), "alloc", "logs", "-f", "-stderr", allocation)
-	cmd.Env, cmd.Stdout, cmd.Stderr = u.env, out, out
+	cmd.Env = u.env
+	cmd.Stdout = out
+	cmd.Stderr = out
 	must(u.t, cmd.Start())
 	u.t.Cleanup(func() { _ = cmd.Wait() })
 	return out.Name()
@@ -96,7 +98,8 @@ func handlesSubmitGangs(t *testing.T, c *testCluster) {
 	user.run("nomad", "job", "stop", "-purge", "-detach", "false-lane")
 
 	user.run("nomad", "job", "run", c.write("sweep.nomad.hcl", dispatchedGang))
-	film, invalid := user.dispatch("16", `{"steps": 1000, "step_ms": 300}`), user.dispatch("many", "{}")
+	film := user.dispatch("16", `{"steps": 1000, "step_ms": 300}`)
+	invalid := user.dispatch("many", "{}")
 	first, node := user.sees(film, "is running on 16 GPUs")
 	user.sees(invalid, "gangd refused the job: gpus must be a number")
 

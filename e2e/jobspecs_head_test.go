@@ -68,7 +68,8 @@ func headWithWorkers(t *testing.T, c *testCluster) {
 	c.write("ray", imitatedRay)
 	imitation := torchPython(t) + " $GANGD_FILES_DIR/ray "
 	script := strings.NewReplacer("ray start ", imitation, "python ", imitation).Replace(blocks[0].text)
-	user, output := c.tenant("ray-user"), filepath.Join(t.TempDir(), "output")
+	user := c.tenant("ray-user")
+	output := filepath.Join(t.TempDir(), "output")
 	user.env = append(user.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
 	user.run("gangd", "submit", c.write("head.nomad.hcl", fmt.Sprintf(headJob, script)))
 	user.run("gangd", "download", "head", output)
@@ -80,7 +81,8 @@ func headWithWorkers(t *testing.T, c *testCluster) {
 		}
 		gpus = append(gpus, strings.Split(string(own), ",")...)
 	}
-	if slices.Sort(gpus); len(slices.Compact(gpus)) != 12 {
+	slices.Sort(gpus)
+	if len(slices.Compact(gpus)) != 12 {
 		t.Errorf("the members had the GPUs %v, want 12 distinct ones", gpus)
 	}
 }

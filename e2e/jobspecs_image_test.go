@@ -103,7 +103,8 @@ func gangImages(t *testing.T, c *testCluster) {
 		files         = ["note"]
 		checkpoint { every = "2s" }
 	`, image)
-	owner, other := c.tenantUser("image-owner"), c.tenantUser("image-other")
+	owner := c.tenantUser("image-owner")
+	other := c.tenantUser("image-other")
 	id := owner.submit(attributes + fmt.Sprintf("image_auth = { username = %q, password = %q }", origin.username, origin.password))
 	if strings.Contains(c.run("consul", "kv", "get", "-recurse", "gangd/"), origin.password) {
 		t.Error("the password is stored")

@@ -17,7 +17,8 @@ func startsNomadsWorkers(t *testing.T, c *testCluster) {
 	c.awaitWritableStore()
 	script := c.readFile("testdata/frameworks", "workers.py")
 	// Only the first has Lightning, and only the second a PyTorch that takes NCCL's device from LOCAL_RANK.
-	older, current := filepath.Dir(torchPython(t)), filepath.Dir(gangrunPython(t))
+	older := filepath.Dir(torchPython(t))
+	current := filepath.Dir(gangrunPython(t))
 
 	for _, launcher := range []struct {
 		name, bin, line string

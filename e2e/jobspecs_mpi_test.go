@@ -32,10 +32,12 @@ tar ch --hard-dereference $files $(realpath -qse "$0"/../share/{openmpi,pmix,prt
 
 // mpiRunsAcrossLanes runs the example of jobspecs/mpi as a tenant, on the host and as root of an image.
 func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
-	bin, dir := mpiDir(t), t.TempDir()
+	bin := mpiDir(t)
+	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(c.root, "jobspecs/mpi"))))
 	compile := exec.Command(filepath.Join(bin, "mpicc"), "-o", "allreduce", "allreduce.c")
-	compile.Dir, compile.Env = dir, append(os.Environ(), "OMPI_CC=cc", "HOME="+dir)
+	compile.Dir = dir
+	compile.Env = append(os.Environ(), "OMPI_CC=cc", "HOME="+dir)
 	if out, err := compile.CombinedOutput(); err != nil {
 		t.Fatalf("mpicc: %v\n%s", err, out)
 	}

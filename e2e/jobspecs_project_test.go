@@ -86,7 +86,8 @@ func projectsRunAsTenant(t *testing.T, c *testCluster) {
 		wants[words[len(words)-1]] = fmt.Sprintf("in %s: added.txt rendered 0 edited %s", job.start, job.data)
 	}
 	for id, want := range wants {
-		state, output := gang.Succeeded, filepath.Join(c.dir, id)
+		state := gang.Succeeded
+		output := filepath.Join(c.dir, id)
 		if strings.HasPrefix(want, "in alloc") {
 			state = gang.Failed
 		}

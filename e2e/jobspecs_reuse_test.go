@@ -77,7 +77,8 @@ func reusedLanesAreClean(t *testing.T, c *testCluster) {
 		c.succeedsInUsedLanes(named)
 		ids = append(ids, regexp.MustCompile(`[-0-9a-f]{36}|dispatch-.*`).FindAllString(log(named), -1)...)
 	}
-	if slices.Sort(ids); len(slices.Compact(ids)) != 5 {
+	slices.Sort(ids)
+	if len(slices.Compact(ids)) != 5 {
 		t.Errorf("one allocation and two gangs have the IDs %q", ids)
 	}
 

@@ -51,7 +51,8 @@ func shardsResumeTheirOwnState(t *testing.T, c *testCluster) {
 	}
 	user.run("gangd", "pause", id)
 
-	dir, states := t.TempDir(), ""
+	dir := t.TempDir()
+	states := ""
 	user.run("gangd", "download", "-checkpoint", id, dir)
 	files, err := os.ReadDir(dir)
 	must(t, err)

@@ -97,11 +97,13 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 				held[gpu.Gang]++
 			}
 		}
-		if delete(held, ""); len(held) > 1 {
+		delete(held, "")
+		if len(held) > 1 {
 			t.Fatalf("the gangs share the cluster: %v", held)
 		}
 	}
-	if neverHalfEach(); c.status(waiting).State != gang.Queued {
+	neverHalfEach()
+	if c.status(waiting).State != gang.Queued {
 		t.Errorf("%s does not wait for %s", waiting, container)
 	}
 	user.run("gangd", "update", "-tier", "production", string(waiting))

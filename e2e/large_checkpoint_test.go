@@ -51,12 +51,14 @@ func BenchmarkLargeCheckpoint(b *testing.B) {
 		}
 		time.Sleep(time.Second)
 	}
-	save, saveMiB := time.Since(began), c.keeperPeakMiB()
+	save := time.Since(began)
+	saveMiB := c.keeperPeakMiB()
 
 	c.run("nomad", "job", "stop", "-detach", c.dispatchedJob(id))
 	began = time.Now()
 	done := c.reaches(id, 10*time.Minute, gang.Succeeded)
-	restore, restoreMiB := time.Since(began), c.keeperPeakMiB()
+	restore := time.Since(began)
+	restoreMiB := c.keeperPeakMiB()
 
 	b.ReportMetric(save.Seconds(), "save-s")
 	b.ReportMetric(restore.Seconds(), "restore-s")

@@ -137,7 +137,8 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 	succeeded := submit(gangFile("succeeds", "gpus = 1\narray = \"0\"", paced(0)))
 	failed := submit(gangFile("fails", "gpus = 1", paced(0)+`fail = { class = "planned", message = "planned" }`))
 
-	model, weights := t.TempDir(), []byte("weights")
+	model := t.TempDir()
+	weights := []byte("weights")
 	must(t, os.WriteFile(filepath.Join(model, "weights"), weights, 0o644))
 	c.run("gangd", "model", "push", "leaks", model)
 	t.Cleanup(func() { c.run("gangd", "model", "remove", "-all", "leaks") })

@@ -109,7 +109,8 @@ func (c *testCluster) losesKeepers() {
 	for attempt := 1; attempt <= 2; attempt++ {
 		var s gang.Status
 		c.eventually(patience, "it saves its state", func() string {
-			if s = c.status(ids[1]); s.Attempt < attempt || s.State != gang.Running || len(s.Saved) == 0 || s.Saved[0].Attempt < attempt {
+			s = c.status(ids[1])
+			if s.Attempt < attempt || s.State != gang.Running || len(s.Saved) == 0 || s.Saved[0].Attempt < attempt {
 				return fmt.Sprintf("it is %s at attempt %d, %+v: %s%s", s.State, s.Attempt, s.Progress, s.Why, s.Reason)
 			}
 			return ""

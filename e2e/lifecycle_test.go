@@ -71,7 +71,8 @@ func (c *testCluster) again(first gang.Status) gang.Status {
 	c.t.Helper()
 	var s gang.Status
 	c.eventually(patience, "it runs again", func() string {
-		if s = c.status(first.ID); hasRun(s) && s.Attempt == 2 {
+		s = c.status(first.ID)
+		if hasRun(s) && s.Attempt == 2 {
 			return ""
 		}
 		return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
@@ -115,7 +116,8 @@ func (c *testCluster) steps(id gang.ID) gang.Status {
 	c.t.Helper()
 	var s gang.Status
 	c.eventually(patience, fmt.Sprintf("gang %s makes a step", id), func() string {
-		if s = c.status(id); s.State == gang.Running && s.Progress != nil && s.Progress.Step > 0 {
+		s = c.status(id)
+		if s.State == gang.Running && s.Progress != nil && s.Progress.Step > 0 {
 			return ""
 		}
 		return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
@@ -128,7 +130,8 @@ func (c *testCluster) runnerError() {
 	id := c.submit(gangFile("failing", shape(16, 8), brief+fail))
 	var s gang.Status
 	c.eventually(patience, "it fails", func() string {
-		if s = c.status(id); s.State == gang.Failed {
+		s = c.status(id)
+		if s.State == gang.Failed {
 			return ""
 		}
 		return string(s.State)
@@ -192,7 +195,8 @@ func (c *testCluster) cancelAnyTime() {
 	id := loading("loading")
 	var ranks []process
 	c.eventually(readyTimeout, "all ranks load", func() string {
-		if ranks = c.ranks(c.status(id)); len(ranks) == 32 {
+		ranks = c.ranks(c.status(id))
+		if len(ranks) == 32 {
 			return ""
 		}
 		return fmt.Sprintf("%d do", len(ranks))
@@ -279,7 +283,8 @@ func (c *testCluster) notReady() {
 	late := first.Lanes[i]
 	var s gang.Status
 	c.eventually(2*readyTimeout, "it is launched again", func() string {
-		if s = c.status(id); s.Attempt == 2 {
+		s = c.status(id)
+		if s.Attempt == 2 {
 			return ""
 		}
 		return string(s.State)

@@ -46,7 +46,8 @@ func TestLocalSaves(t *testing.T) {
 	random := rand.New(rand.NewPCG(soak.Seed(t), 0))
 	for _, round := range saveFaultRounds {
 		// The draws do not depend on which rounds are selected.
-		moment, member := random.Float64(), random.IntN(2)
+		moment := random.Float64()
+		member := random.IntN(2)
 		if !t.Run(round.name, func(t *testing.T) { x.with(t).play(round, moment, member) }) {
 			return
 		}

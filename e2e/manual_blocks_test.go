@@ -36,11 +36,14 @@ func pageBlocks(page string) (blocks []pageBlock) {
 	var indent, section string
 	for n, line := range strings.Split(page, "\n") {
 		margin, info, isFence := strings.Cut(line, "```")
-		switch isFence = isFence && strings.TrimSpace(margin) == ""; {
+		isFence = isFence && strings.TrimSpace(margin) == ""
+		switch {
 		case isFence && open == nil:
-			open, indent = &pageBlock{line: n + 1, info: info, section: section}, margin
+			open = &pageBlock{line: n + 1, info: info, section: section}
+			indent = margin
 		case isFence:
-			blocks, open = append(blocks, *open), nil
+			blocks = append(blocks, *open)
+			open = nil
 		case open != nil:
 			open.text += strings.TrimPrefix(line, indent) + "\n"
 		case headingLine.MatchString(line):
@@ -60,7 +63,8 @@ func (b pageBlock) script() string {
 	case title != nil:
 		return fmt.Sprintf("install -D -m 644 /dev/stdin '%s' <<'END_OF_BLOCK'\n%sEND_OF_BLOCK", title[1], b.text)
 	case b.startsCluster():
-		command, user := devCommand.FindStringSubmatch(b.text), nobodyID
+		command := devCommand.FindStringSubmatch(b.text)
+		user := nobodyID
 		if command[1] != "" {
 			user = 0
 		}
@@ -75,7 +79,8 @@ func (b pageBlock) script() string {
 func missingLine(shown, printed string) string {
 	rest := strings.Split(printed, "\n")
 	for line := range strings.Lines(shown) {
-		if line = strings.TrimSpace(line); line == "" || line == "..." {
+		line = strings.TrimSpace(line)
+		if line == "" || line == "..." {
 			continue
 		}
 		i := slices.IndexFunc(rest, linePattern(line).MatchString)
@@ -88,9 +93,11 @@ func missingLine(shown, printed string) string {
 }
 
 func linePattern(line string) *regexp.Regexp {
-	pattern, end := "", 0
+	pattern := ""
+	end := 0
 	for _, at := range varying.FindAllStringIndex(line, -1) {
-		pattern, end = pattern+regexp.QuoteMeta(line[end:at[0]]), at[1]
+		pattern = pattern + regexp.QuoteMeta(line[end:at[0]])
+		end = at[1]
 		switch part := strings.TrimSpace(line[at[0]:at[1]]); {
 		case part == "":
 			pattern += `\s+`

@@ -122,7 +122,8 @@ func (r manualReader) follow(t *testing.T, page, name string) {
 				t.Errorf("%s:%d: the output lacks %q", page, b.line, line)
 			}
 		} else if b.script() != "" {
-			if printed, err = os.ReadFile(fmt.Sprint(results, "/", b.line)); err != nil {
+			printed, err = os.ReadFile(fmt.Sprint(results, "/", b.line))
+			if err != nil {
 				break // an earlier block failed
 			}
 			t.Logf("%s:%d:\n%s\n%s", page, b.line, b.script(), printed)

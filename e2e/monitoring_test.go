@@ -113,7 +113,8 @@ func (c *testCluster) dashboardQueries() (queries []string) {
 	must(c.t, json.Unmarshal([]byte(variables.Replace(c.monitoringFile("dashboard.json"))), &dashboard))
 	// Only series without the label match vector(0).
 	const withLabel = "(%s) unless on (%s) vector(0)"
-	inLegend, labelValues := regexp.MustCompile(`\{\{(\w+)\}\}`), regexp.MustCompile(`^label_values\((.*), (\w+)\)$`)
+	inLegend := regexp.MustCompile(`\{\{(\w+)\}\}`)
+	labelValues := regexp.MustCompile(`^label_values\((.*), (\w+)\)$`)
 	for _, panel := range dashboard.Panels {
 		if panel.Collapsed || panel.Type != "row" && len(panel.Targets) == 0 {
 			c.t.Errorf("panel %q has no queries to check", panel.Title)
@@ -145,7 +146,8 @@ func (c *testCluster) alertSelectors() []string {
 func monitoring(address string) func(*testing.T, *testCluster) {
 	return func(t *testing.T, c *testCluster) {
 		t.Cleanup(c.cancelAll)
-		p, file := c.startPrometheus(address), c.configOf("gangd-0")
+		p := c.startPrometheus(address)
+		file := c.configOf("gangd-0")
 		file.reload("model \"unused\" {}\npool \"spare\" {\n gpu = \"B200-180GB\"\n max = 3\n hourly_price = 50\n}")
 		submit := func(tier, params string) gang.ID {
 			return c.submit(gangFile("watched", shape(8, 8, `tenant = "watched"`, `tier = "`+tier+`"`, worthPreempting), params))
@@ -166,7 +168,8 @@ func monitoring(address string) func(*testing.T, *testCluster) {
 			"sum(gangd_gangs_finished_total"+of+") == 2", "gangd_wait_seconds_count"+of+" >= 2", "gangd_first_step_seconds_count"+of+" == 2")
 
 		queries, selectors := c.dashboardQueries(), c.alertSelectors()
-		if t.Logf("%d dashboard queries, %d alert selectors", len(queries), len(selectors)); len(queries) == 0 || len(selectors) == 0 {
+		t.Logf("%d dashboard queries, %d alert selectors", len(queries), len(selectors))
+		if len(queries) == 0 || len(selectors) == 0 {
 			t.Error("nothing to check")
 		}
 		p.await(slices.Concat(queries, selectors)...)

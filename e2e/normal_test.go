@@ -22,7 +22,8 @@ func TestNoFalseAlarm(t *testing.T) {
 	}
 	waitInQueue(t)
 	c := start(t, options{base: 8000, clients: 2, vars: map[string]string{"nodes_per_leaf": "2", "lane_idle": "5s"}})
-	gangs, until := 0, time.Now().Add(*normalFor)
+	gangs := 0
+	until := time.Now().Add(*normalFor)
 	var sha string
 	for round := 0; round == 0 || time.Now().Before(until); round++ {
 		var file strings.Builder

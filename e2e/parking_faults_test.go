@@ -53,7 +53,8 @@ func interruptedSwitches(t *testing.T, c *testCluster) {
 		for _, phase := range sample(1, []string{"wake", "load"}) {
 			t.Run(f.name+" during a "+phase, func(t *testing.T) {
 				s.testCluster = c.with(t)
-				previous, next := gang.ModelName(s.last.Spec.Model), s.newModel()
+				previous := gang.ModelName(s.last.Spec.Model)
+				next := s.newModel()
 				if phase == "wake" {
 					s.succeeds(s.start(next), 1)
 					previous, next = next, previous
@@ -67,7 +68,8 @@ func interruptedSwitches(t *testing.T, c *testCluster) {
 }
 
 func (s *switches) newModel() string {
-	name, dir := fmt.Sprint("switched", len(s.gangs)), s.t.TempDir()
+	name := fmt.Sprint("switched", len(s.gangs))
+	dir := s.t.TempDir()
 	must(s.t, os.WriteFile(filepath.Join(dir, "weights"), []byte(name), 0o644))
 	s.run("gangd", "model", "push", name, dir)
 	return name
@@ -82,8 +84,10 @@ func (s *switches) start(model string) gang.ID {
 
 // interrupt holds one lane's switch open by stopping one of its ranks. The other lane completes its own.
 func (s *switches) interrupt(previous, next string, f switchFault) {
-	before, ranks := s.last, s.ranks(s.last)
-	held, attempt := ranks[0], 1
+	before := s.last
+	ranks := s.ranks(s.last)
+	held := ranks[0]
+	attempt := 1
 	must(s.t, syscall.Kill(held.pid, syscall.SIGSTOP))
 	id := s.start(next)
 	midSwitch := func() string {
@@ -133,7 +137,8 @@ func (s *switches) interrupt(previous, next string, f switchFault) {
 func (s *switches) succeeds(id gang.ID, attempt int) {
 	s.t.Helper()
 	got := s.reaches(id, patience, gang.Succeeded)
-	if s.last = got; s.video == "" {
+	s.last = got
+	if s.video == "" {
 		s.video = got.Artifact.SHA256
 	}
 	if got.Attempt != attempt || got.Artifact.SHA256 != s.video {
@@ -153,7 +158,8 @@ func (s *switches) succeeds(id gang.ID, attempt int) {
 				return fmt.Sprintf("after a gang of %s, the runner has %s of %v, and the leader sees %+v", model, active, loaded, lane)
 			}
 		}
-		ranks, jobs := len(s.allRanks()), s.laneJobs()
+		ranks := len(s.allRanks())
+		jobs := s.laneJobs()
 		return missingUnless(len(view) == 2 && ranks == switchGPUs && len(jobs) == 4, "%d lanes, %d ranks and the jobs %v", len(view), ranks, jobs)
 	})
 }
@@ -174,7 +180,8 @@ var modelEvent = regexp.MustCompile(`model "(\w+)" (loaded|woken|evicted)|step \
 
 // runnerView returns the model that was active at a lane's latest step, and all that its ranks hold, sorted.
 func (s *switches) runnerView(allocation string) (active string, loaded []string) {
-	woken, copies := "", make(map[string]int)
+	woken := ""
+	copies := make(map[string]int)
 	for _, e := range modelEvent.FindAllStringSubmatch(s.run("nomad", "alloc", "logs", "-stderr", allocation), -1) {
 		switch e[2] {
 		case "loaded":
@@ -196,7 +203,8 @@ func (s *switches) chargedOnce() {
 	s.ledgerMatches(switchTenant, s.gangs...)
 	for _, id := range s.gangs {
 		g := s.status(id)
-		least, most := max(1, g.Times.Started-g.Times.Decided), g.Times.Ended-g.Attempts[0].Decided+1
+		least := max(1, g.Times.Started-g.Times.Decided)
+		most := g.Times.Ended - g.Attempts[0].Decided + 1
 		if held := g.GPUMillis / switchGPUs; held < least || held > most {
 			s.t.Errorf("%s was charged for %d ms, want %d to %d", id, held, least, most)
 		}

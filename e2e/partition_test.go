@@ -107,7 +107,8 @@ func partitions(t *testing.T, c *testCluster, wires map[string]*wire) {
 	c.idle(patience)
 	id := c.submit(cutFilm("cut-off", 300*time.Millisecond, awaitsInterruption(20)))
 	first := c.savesOnce(id)
-	node, old := first.Lanes[0].NodeName, c.ranks(first)
+	node := first.Lanes[0].NodeName
+	old := c.ranks(first)
 	mend := c.cutOff(node, wires[node])
 	defer mend()
 	c.goesOnElsewhere(first, old)
@@ -149,7 +150,8 @@ func (c *testCluster) goesOnElsewhere(first gang.Status, old []process) {
 	var s gang.Status
 	c.eventually(patience, "it goes on elsewhere", func() string {
 		c.noGPUTwice()
-		if s = c.status(first.ID); s.Attempt != 2 || !hasRun(s) {
+		s = c.status(first.ID)
+		if s.Attempt != 2 || !hasRun(s) {
 			return fmt.Sprintf("it is %s at attempt %d: %s%s", s.State, s.Attempt, s.Why, s.Reason)
 		}
 		return ""

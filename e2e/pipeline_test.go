@@ -28,7 +28,12 @@ func pipelineAcrossFailover(t *testing.T, c *testCluster) {
 	file = strings.ReplaceAll(file, "  template =", "checkpoint {}\ntemplate =") // spot nodes require it
 	receiver := c.receiveEndings(t)
 	ids := strings.Fields(string(c.submit(file)))
-	draft, upscale, gate, doomed, remix, control := ids[0], ids[1], ids[2], gang.ID(ids[3]), gang.ID(ids[4]), gang.ID(ids[5])
+	draft := ids[0]
+	upscale := ids[1]
+	gate := ids[2]
+	doomed := gang.ID(ids[3])
+	remix := gang.ID(ids[4])
+	control := gang.ID(ids[5])
 	c.run("gangd", "wait", draft, string(control))
 
 	c.replaceLeader()
@@ -73,7 +78,8 @@ func (c *testCluster) replaceLeader() {
 	agents := takeovers{testCluster: c}
 	otherThan := func(old string) (name string) {
 		c.eventually(patience, "an agent leads", func() string {
-			if name = agents.leader(); name == "" || name == old {
+			name = agents.leader()
+			if name == "" || name == old {
 				return fmt.Sprintf("%q leads", name)
 			}
 			return ""

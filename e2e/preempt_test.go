@@ -41,7 +41,8 @@ func (c *testCluster) mayBeStopped(ids ...gang.ID) {
 	c.eventually(patience, "nobody is protected", func() string {
 		for _, id := range ids {
 			var o gang.Outlook
-			if must(c.t, c.get("/v1/gangs/"+string(id)+"/explain", &o)); o.Protected != 0 {
+			must(c.t, c.get("/v1/gangs/"+string(id)+"/explain", &o))
+			if o.Protected != 0 {
 				return fmt.Sprintf("%s is, until %s", id, time.UnixMilli(o.Protected))
 			}
 		}
@@ -85,7 +86,9 @@ func (c *testCluster) makesRoom() {
 	c.t.Logf("the interactive gang runs %s after it was asked for; decided after %d ms", time.Since(asked).Round(time.Millisecond), s.Times.Decided-s.Accepted)
 
 	c.eventually(patience, "shares and nodes agree", func() string { // a gang may start between the two requests
-		sum, held, running := c.shares(), c.held(), 0
+		sum := c.shares()
+		held := c.held()
+		running := 0
 		for _, r := range sum.Tenants {
 			running += r.Running
 		}

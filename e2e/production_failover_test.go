@@ -75,7 +75,9 @@ func survivesChaos(t *testing.T, c *testCluster, wires []*wire) {
 		return func() { x.agent("start", "s3") } // writes fail for some seconds more
 	}}
 	x := newChaos(c, wires)
-	x.duration, x.servers, x.blows = *productionChaos, 1, nil
+	x.duration = *productionChaos
+	x.servers = 1
+	x.blows = nil
 	if x.duration > 0 {
 		x.blows = slices.Clone(blows)
 	}

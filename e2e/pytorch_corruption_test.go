@@ -41,7 +41,8 @@ func (c *testCluster) corruptWan(want wanReference, before gang.Status, spare ga
 		c.t.Fatalf("want only %s in quarantine", uuid)
 	}
 	// If the second attempt saved gang.MaxSaved times, the checkpoint that it began with is gone.
-	good, second := s.Attempts[0].SavedStep, s.Attempts[1]
+	good := s.Attempts[0].SavedStep
+	second := s.Attempts[1]
 	if s.Attempt != 3 || second.WrongFrom != good+1 || second.SavedStep != good && second.SavedStep != 0 {
 		c.t.Errorf("want a third attempt from step %d or from the start, without the checkpoints of the second", good)
 	}

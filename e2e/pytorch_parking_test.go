@@ -39,7 +39,8 @@ func (l *sharedLanes) finish(id gang.ID, attempt int) gang.Status {
 	l.t.Helper()
 	s := l.reaches(id, wanPatience, gang.Succeeded)
 	lanes := []gang.LaneID{s.Members[0].Lane, s.Members[1].Lane}
-	if slices.Sort(lanes); l.first == nil {
+	slices.Sort(lanes)
+	if l.first == nil {
 		l.first = lanes
 	}
 	if s.Attempt != attempt || !slices.Equal(lanes, l.first) {
@@ -64,7 +65,8 @@ func (l *sharedLanes) hold(active string, parked ...string) {
 					names = append(names, gang.ModelName(m.Model))
 				}
 			}
-			if slices.Sort(names); len(n.Parking) != 1 || gang.ModelName(n.Parking[0].Active) != active || !slices.Equal(names, parked) {
+			slices.Sort(names)
+			if len(n.Parking) != 1 || gang.ModelName(n.Parking[0].Active) != active || !slices.Equal(names, parked) {
 				return fmt.Sprintf("%s has %+v", n.Name, n.Parking)
 			}
 		}

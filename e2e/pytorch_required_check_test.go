@@ -23,7 +23,8 @@ func (c *testCluster) awaitGPU(node string, index int, phrase string) {
 
 func requiresCheck(t *testing.T, c *testCluster) {
 	const node, index = "client-1", 3
-	faults, configure := c.registerCheck(), c.extraAgentConfig()
+	faults := c.registerCheck()
+	configure := c.extraAgentConfig()
 	configure("required_check {\n on = [\"fault\", \"quarantine\"]\n interval = \"3s\"\n}")
 	c.awaitGPU(node, index, "")
 	uuid := c.node(node).GPUs[index].UUID

@@ -28,7 +28,8 @@ func (w *wanTraffic) request() (v client.Video) {
 }
 
 func (w *wanTraffic) finish(v client.Video) (version string, s gang.Status) {
-	if v = w.ended(v.ID, wanPatience); *v.Outcome != client.StageSucceeded {
+	v = w.ended(v.ID, wanPatience)
+	if *v.Outcome != client.StageSucceeded {
 		w.t.Fatalf("video %s of %s is %s: %+v", v.ID, v.Weights, *v.Outcome, v.Error)
 	}
 	s = w.status(video.ID(v.ID).GangID())
@@ -64,7 +65,8 @@ func wanRollout(t *testing.T, c *testCluster) {
 	old, _ := filepath.Glob(filepath.Join(filepath.Dir(c.dir), "blob/weights/pieces/*"))
 	changed := retrainWan(t, dir)
 	second, sent := pushWan(t, operator, dir)
-	if t.Logf("the second push sent %d of %d bytes", sent.Uploaded, sent.Total); sent.Uploaded != changed || len(old) == 0 {
+	t.Logf("the second push sent %d of %d bytes", sent.Uploaded, sent.Total)
+	if sent.Uploaded != changed || len(old) == 0 {
 		t.Errorf("want the %d bytes of the changed file, beside %d old pieces", changed, len(old))
 	}
 	for _, piece := range old {
@@ -78,7 +80,8 @@ func wanRollout(t *testing.T, c *testCluster) {
 	c.run("gangd", "model", "rollback", wanModelName)
 	traffic.expect(traffic.request(), first)
 	traffic.expect(accepted, second)
-	if t.Logf("%d videos\n%s", traffic.videos, c.run("gangd", "model", "status", wanModelName)); len(traffic.results) != 2 {
+	t.Logf("%d videos\n%s", traffic.videos, c.run("gangd", "model", "status", wanModelName))
+	if len(traffic.results) != 2 {
 		t.Errorf("the results are %v, want one for each version", traffic.results)
 	}
 	c.run("gangd", "model", "remove", second)

@@ -114,7 +114,8 @@ func tenantProgram(t *testing.T, c *testCluster) {
 	line := "rank %d | total=42 root=False args=['a b; $(id) *', '%[1]d']"
 	wantOutput(t, u.run("logs", id), fmt.Sprintf(line, 0), fmt.Sprintf(line, 1))
 	one := u.run("logs", "-rank", "1", "-attempt", "1", id)
-	if wantOutput(t, one, fmt.Sprintf(line, 1)); strings.Contains(one, "rank 0 |") {
+	wantOutput(t, one, fmt.Sprintf(line, 1))
+	if strings.Contains(one, "rank 0 |") {
 		t.Errorf("-rank 1 shows rank 0:\n%s", one)
 	}
 }
@@ -158,7 +159,8 @@ func (u tenantUser) follow(id, marker string, then func()) string {
 	must(u.c.t, cmd.Start())
 	var all strings.Builder
 	for lines := bufio.NewScanner(stdout); lines.Scan(); {
-		if fmt.Fprintln(&all, lines.Text()); lines.Text() == marker {
+		fmt.Fprintln(&all, lines.Text())
+		if lines.Text() == marker {
 			then()
 		}
 	}
@@ -201,7 +203,8 @@ func tenantBadOverrides(t *testing.T, c *testCluster) {
 		"reuse":    {Template: "open", Command: "true", Reuse: "any"},
 		"env":      {Template: "open", Env: map[string]string{"GANGD_ATTEMPT": "0"}},
 	} {
-		request.Name, request.GPUs = "refused", 1
+		request.Name = "refused"
+		request.GPUs = 1
 		_, err := u.api.Submit(t.Context(), request)
 		if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != client.CodeRefused || e.Param == nil || *e.Param != field {
 			t.Errorf("got %v, want a refusal of %s", err, field)

@@ -188,7 +188,8 @@ func (c trainingCase) getsItsEnvironment() {
 func (c trainingCase) failsOnce() {
 	c.shellTemplate("train-param", `echo $1`, "", "${GANGD_PARAM_name}")
 	s := c.ends(c.submitTraining("train-param", 2, "background", ""), gang.Failed)
-	if c.t.Log(s.Why); s.Attempt != 1 || !strings.Contains(s.Why, "bad_input") {
+	c.t.Log(s.Why)
+	if s.Attempt != 1 || !strings.Contains(s.Why, "bad_input") {
 		c.t.Errorf("failed in attempt %d, want bad_input in the first", s.Attempt)
 	}
 }

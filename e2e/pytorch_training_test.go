@@ -148,7 +148,8 @@ func (c trainingCase) finetunes(launcher string, gpus int, strategy, format, lay
 		return hasCheckpoint(s) && s.Saved[0].Attempt > 1 || s.State == gang.Succeeded
 	})
 	want := c.output(c.submitTraining(c.finetuneTemplate("train-reference-"+launcher, "direct"), gpus, "background", params(0)))
-	got, s := c.output(id), c.status(id)
+	got := c.output(id)
+	s := c.status(id)
 	first := s.Attempts[0]
 	c.t.Logf("%d s in %d attempts; %s preemption; resumed after step %s", s.RunMillis/1000, s.Attempt, first.Mode, got("resumed_from.txt"))
 	if first.Cause != "preempted" || len(first.Members) != 2 || s.Failures != 0 || s.RunMillis < 1000*seconds || got("resumed_from.txt") == "0" {

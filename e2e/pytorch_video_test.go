@@ -132,13 +132,15 @@ func (c *testCluster) sixWanVideos(model string) {
 	} {
 		var made client.Video
 		must(c.t, u.call("POST", "/v1/videos", "", map[string]any{"prompt": "a cat", "seed": i, "tier": v.tier, "size": v.size}, &made))
-		if made = u.ended(made.ID, wanPatience); *made.Outcome != client.StageSucceeded {
+		made = u.ended(made.ID, wanPatience)
+		if *made.Outcome != client.StageSucceeded {
 			c.t.Fatalf("video %d is %s: %+v", i, *made.Outcome, made.Error)
 		}
 		s := c.status(video.ID(made.ID).GangID())
 		nodes := make(map[string]bool)
 		for _, m := range s.Members {
-			lanes[m.Lane], nodes[m.Node] = true, true
+			lanes[m.Lane] = true
+			nodes[m.Node] = true
 		}
 		if s.Attempt != 1 || len(nodes) != v.nodes || s.Members.GPUs() != 2*v.nodes {
 			c.t.Errorf("video %d ran on %+v in attempt %d, want 2 GPUs on each of %d nodes in attempt 1", i, s.Members, s.Attempt, v.nodes)
@@ -152,7 +154,8 @@ func (c *testCluster) sixWanVideos(model string) {
 	if len(lanes) != 2 {
 		c.t.Errorf("the videos used the lanes %v, want one on each node", slices.Sorted(maps.Keys(lanes)))
 	}
-	cold, warm := firstStep[0], firstStep[1:]
+	cold := firstStep[0]
+	warm := firstStep[1:]
 	c.t.Logf("submission to first step: cold %d ms, warm %v ms; slowest warm/cold = %.3f", cold, warm, float64(slices.Max(warm))/float64(cold))
 }
 
@@ -181,7 +184,8 @@ func (c *testCluster) wanCheckpointed(steps int, attributes ...string) gang.Stat
 // wanSavedIn waits until a gang runs with a checkpoint of that attempt.
 func (c *testCluster) wanSavedIn(id gang.ID, attempt int) (s gang.Status) {
 	c.eventually(wanPatience, "the gang has a checkpoint", func() string {
-		if s = c.reaches(id, wanPatience, gang.Running); len(s.Saved) == 0 || s.Saved[0].Attempt != attempt {
+		s = c.reaches(id, wanPatience, gang.Running)
+		if len(s.Saved) == 0 || s.Saved[0].Attempt != attempt {
 			return fmt.Sprintf("it is at %+v", s.Progress)
 		}
 		return ""
@@ -231,7 +235,8 @@ func (c *testCluster) shrinkWan(want wanReference) {
 		c.t.Errorf("the gang went from %d to %d GPUs, want 4 to 2", before.Members.GPUs(), s.Members.GPUs())
 	}
 	psnr := c.psnr(s, want.Status)
-	if c.t.Logf("PSNR against the undisturbed video: %.1f dB", psnr); psnr < minWanPSNR {
+	c.t.Logf("PSNR against the undisturbed video: %.1f dB", psnr)
+	if psnr < minWanPSNR {
 		c.t.Errorf("want at least %d dB", minWanPSNR)
 	}
 }

@@ -214,7 +214,8 @@ func (c *testCluster) restoreConsul(release, nodeID string) {
 	c.run("consul", "kv", "delete", "-recurse", "gangd/")
 	c.run("consul", "kv", "import", "@"+filepath.Join(release, "consul.json"))
 	var recorded recordedNode
-	if c.optionalFixture(release, "node.json", &recorded); recorded.ID != "" {
+	c.optionalFixture(release, "node.json", &recorded)
+	if recorded.ID != "" {
 		const prefix = "gangd/checks/nodes/"
 		c.run("consul", "kv", "put", prefix+nodeID, strings.ReplaceAll(c.run("consul", "kv", "get", prefix+recorded.ID), recorded.ID, nodeID))
 	}
@@ -273,7 +274,8 @@ func (c *testCluster) finishReleasedWork(release string) {
 	var videos []string
 	gangs := make(map[string]gang.Status) // by name
 	for _, e := range c.recordedExchanges(release, "live.json") {
-		recorded, kept := e.Response.(map[string]any), make(map[string]any)
+		recorded := e.Response.(map[string]any)
+		kept := make(map[string]any)
 		for _, field := range []string{
 			"id", "spec", "accepted", "seq", "held", "array", "blocked", "dependencies", "tenant", "tier", "prompt", "metadata", "created_at", "gang",
 		} {

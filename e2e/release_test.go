@@ -265,7 +265,8 @@ func (c *testCluster) stillServes(released servedNames) {
 	}
 	var absent []string
 	for name, was := range released.metricTypes {
-		is, labels := current.metricTypes[name], released.metricLabels[name]
+		is := current.metricTypes[name]
+		labels := released.metricLabels[name]
 		if is == "" && labels != nil {
 			absent = append(absent, name)
 			continue

@@ -81,7 +81,8 @@ func quotaBlock(gpus int) string { return fmt.Sprintf(`tenant "capped" { max_gpu
 
 // submitSteadily keeps a few short gangs in flight until stop, which returns all of them.
 func (c *testCluster) submitSteadily(tenant string) (stop func() []gang.ID) {
-	api, done := c.clientAs("operator.token"), make(chan struct{})
+	api := c.clientAs("operator.token")
+	done := make(chan struct{})
 	accepted := make([][]gang.ID, 3)
 	var workers sync.WaitGroup
 	for i := range accepted {
@@ -190,7 +191,8 @@ func (c *testCluster) ledgerMatches(tenant string, all ...gang.ID) {
 func reloadVideos(t *testing.T, c *testCluster) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
-	api, request := c.clientAs("operator.token"), client.VideoRequest{Prompt: "a red ball", Tenant: "repriced"}
+	api := c.clientAs("operator.token")
+	request := client.VideoRequest{Prompt: "a red ball", Tenant: "repriced"}
 	oldPrice, err := api.EstimateVideo(ctx, request)
 	must(t, err)
 	accepted, err := api.CreateVideo(ctx, request, "")
@@ -206,7 +208,8 @@ func reloadVideos(t *testing.T, c *testCluster) {
 	must(t, err)
 	for id, want := range map[string]client.VideoStage{forbidden.ID: client.StageRejected, accepted.ID: client.StageSucceeded} {
 		v, err := api.WaitVideo(ctx, id)
-		if must(t, err); *v.Outcome != want {
+		must(t, err)
+		if *v.Outcome != want {
 			t.Errorf("video %s is %s, want %s", id, *v.Outcome, want)
 		}
 	}

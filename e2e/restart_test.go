@@ -101,7 +101,8 @@ func (c *testCluster) succeedOnce(ids []gang.ID) {
 		var s gang.Status
 		c.eventually(time.Minute, fmt.Sprintf("gang %s succeeds", id), func() string {
 			c.openedOnce()
-			if s = c.status(id); !s.State.Terminal() {
+			s = c.status(id)
+			if !s.State.Terminal() {
 				return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
 			}
 			return ""

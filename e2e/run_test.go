@@ -202,7 +202,8 @@ func (e engineer) interrupts() {
 	id := acceptedID(e.t, readUntil(e.t, screen, "working"))
 	_, _ = io.WriteString(keyboard, "\x03")
 	readUntil(e.t, screen, "cancelled")
-	if _ = cmd.Wait(); cmd.ProcessState.ExitCode() != 130 {
+	_ = cmd.Wait()
+	if cmd.ProcessState.ExitCode() != 130 {
 		e.t.Errorf("after Ctrl-C: %v", cmd.ProcessState)
 	}
 	e.reaches(id, patience, gang.Cancelled)
@@ -214,7 +215,8 @@ func (e engineer) opensAShell() {
 	id := acceptedID(e.t, readUntil(e.t, screen, "ready>"))
 	_, _ = io.WriteString(keyboard, "sleep 600 & stty size >size; ls; exit 3\n")
 	rest, _ := io.ReadAll(screen) // ends with EIO
-	if _ = cmd.Wait(); cmd.ProcessState.ExitCode() != 3 {
+	_ = cmd.Wait()
+	if cmd.ProcessState.ExitCode() != 3 {
 		e.t.Fatalf("%v after:\n%s", cmd.ProcessState, rest)
 	}
 	wantOutput(e.t, string(rest), "show.sh")

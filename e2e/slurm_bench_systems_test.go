@@ -46,7 +46,10 @@ func newBatchSystem(b *testing.B, nodes int) *batchSystem {
 // shell runs a command line with input, and returns its output.
 func (s *batchSystem) shell(line, input string) string {
 	cmd := exec.CommandContext(s.b.Context(), "sh", "-c", line)
-	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stderr = s.dir, s.env, strings.NewReader(input), os.Stderr
+	cmd.Dir = s.dir
+	cmd.Env = s.env
+	cmd.Stdin = strings.NewReader(input)
+	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
 		s.b.Fatalf("%s: %v", line, err)
@@ -57,7 +60,9 @@ func (s *batchSystem) shell(line, input string) string {
 // start runs the daemons below tini, which adopts their orphans and so collects their CPU time.
 func (s *batchSystem) start(daemons, ready string) {
 	s.daemons = exec.Command("tini", "-s", "-g", "--", "sh", "-c", "exec >log 2>&1; "+daemons)
-	s.daemons.Dir, s.daemons.Env, s.daemons.SysProcAttr = s.dir, s.env, &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setsid: true}
+	s.daemons.Dir = s.dir
+	s.daemons.Env = s.env
+	s.daemons.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setsid: true}
 	must(s.b, s.daemons.Start())
 	s.b.Cleanup(func() {
 		_ = s.daemons.Process.Signal(syscall.SIGTERM) // they may have failed
@@ -93,7 +98,8 @@ func startGangd(b *testing.B, nodes int) *batchSystem {
 		return s.shell(fmt.Sprintf(run, 8*nodes, nodes, trainer.command(options)), "")
 	}
 	s.store = func() string { return filepath.Join(s.shell(`awk '/Logs:/ { print $2 }' log`, ""), "../blob") }
-	s.cancel, s.active = "gangd cancel", "gangd status -quiet -state active"
+	s.cancel = "gangd cancel"
+	s.active = "gangd status -quiet -state active"
 	return s
 }
 
@@ -157,7 +163,8 @@ func startSlurm(b *testing.B) *batchSystem {
 		return s.shell("sbatch --parsable --nodes 2 --gres gpu:8 --partition training", script)
 	}
 	s.store = func() string { return filepath.Join(s.dir, "store") }
-	s.cancel, s.active = "scancel", "squeue --noheader"
+	s.cancel = "scancel"
+	s.active = "squeue --noheader"
 	b.Log(s.shell("sinfo --version", ""))
 	return s
 }

@@ -159,7 +159,8 @@ func (c *takeovers) fall(t *testing.T, take func(string) func()) time.Duration {
 	t.Helper()
 	var old string
 	c.eventually(patience, "an agent leads", func() string {
-		if old = c.leader(); old == "" {
+		old = c.leader()
+		if old == "" {
 			return "none does"
 		}
 		return ""
@@ -221,7 +222,8 @@ func (c *takeovers) probe(t *testing.T, agents []string) gang.Status {
 func (c *takeovers) nothingLost(queued int) {
 	c.t.Helper()
 	c.eventually(5*patience, "the small gangs end", func() string {
-		waiting, others := 0, 0
+		waiting := 0
+		others := 0
 		pairs, _, err := c.consul().KV().List("gangd/gangs/", nil)
 		must(c.t, err)
 		for _, pair := range pairs {

@@ -145,7 +145,8 @@ func (c *testCluster) standInCommand() string {
 // registerEngine registers one of SGLang's shipped templates with another command. If weights is empty, they do not
 // exist. It returns the directory in which a stand-in keeps its records.
 func (c *testCluster) registerEngine(template, command, weights string) string {
-	t, dir := c.t, c.t.TempDir()
+	t := c.t
+	dir := c.t.TempDir()
 	jobspecs := filepath.Join(c.root, "jobspecs")
 	adapter := fmt.Sprintf("#!/bin/sh\nSTANDIN_DIR=%q PYTHONPATH=%q exec %q -Bm gangrun.engine \"$@\"\n", dir, jobspecs+"/gangrun/src", gangrunPython(t))
 	must(t, os.WriteFile(dir+"/adapter", []byte(adapter), 0o755))

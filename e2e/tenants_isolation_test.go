@@ -40,7 +40,8 @@ func tenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
 	var taskDir string
 	for _, p := range processes() {
 		if p.getenv("GANGD_GANG_ID") == string(id) {
-			pid, taskDir = p.pid, filepath.Dir(p.getenv("NOMAD_TASK_DIR"))
+			pid = p.pid
+			taskDir = filepath.Dir(p.getenv("NOMAD_TASK_DIR"))
 		}
 	}
 	allocDir := filepath.Dir(taskDir)
@@ -56,7 +57,8 @@ func tenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
 	look := neighbor.submitCustom("neighbor", isolatedNeighbor, append([]string{fmt.Sprint(pid)}, live...)...)
 	c.reaches(look, patience, gang.Succeeded)
 	seen := neighbor.run("gangd", "logs", string(look))
-	if wantOutput(t, seen, "users: gangd-neighbor.", "NoNewPrivs:"); strings.Contains(seen, "confidential") || strings.Contains(seen, "visible") {
+	wantOutput(t, seen, "users: gangd-neighbor.", "NoNewPrivs:")
+	if strings.Contains(seen, "confidential") || strings.Contains(seen, "visible") {
 		t.Errorf("the other tenant saw:\n%s", seen)
 	}
 	// On one machine, a lane's view hides only its own node's allocations, so this also tests the permissions.
@@ -68,7 +70,8 @@ func tenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
 
 	for _, name := range []string{"operator.token", "secrets/s3", "s3/data", "logs", "consul/data", "server-0/data"} {
 		probe := exec.Command("test", "-r", filepath.Join(c.dir, name), "-o", "-x", filepath.Join(c.dir, name))
-		if probe.SysProcAttr = onHost.SysProcAttr; probe.Run() == nil {
+		probe.SysProcAttr = onHost.SysProcAttr
+		if probe.Run() == nil {
 			t.Errorf("another user of the host can access the cluster's %s", name)
 		}
 	}
@@ -76,7 +79,8 @@ func tenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
 	c.template("one-user", []string{}, `driver = "gang"`, "driver = \"gang\"\nuser = \"nobody\"", "= var.command", "= var.command\n"+allowAllOverrides)
 	defer c.run("nomad", "job", "stop", "-purge", "-detach", "one-user")
 	report, _ := c.tryRun("gangd", "doctor")
-	if wantOutput(t, report, "one-user runs tenants' code as the user nobody"); strings.Contains(report, "custom runs") {
+	wantOutput(t, report, "one-user runs tenants' code as the user nobody")
+	if strings.Contains(report, "custom runs") {
 		t.Errorf("doctor warns of a template with run_as:\n%s", report)
 	}
 
@@ -111,7 +115,8 @@ func nomadFollowsNoLinks(t *testing.T, c *testCluster) {
 		return strings.TrimSuffix(strings.TrimSpace(c.run("nomad", "alloc", "status", "-t", "{{.ClientStatus}}", filepath.Base(filepath.Dir(shared)))), "failed")
 	})
 	info, err := os.Stat(private)
-	if must(t, err); info.Mode().Perm() != 0o700 {
+	must(t, err)
+	if info.Mode().Perm() != 0o700 {
 		t.Errorf("Nomad changed the link's target to %v", info.Mode())
 	}
 }

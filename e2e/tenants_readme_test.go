@@ -26,7 +26,8 @@ func readmeJobWithPackagedPolicy(t *testing.T, c *testCluster) {
 	c.configOf("gangd-0").reload(extract("gangd/packaging/examples/policy.hcl", "(.*)"))
 	steps := extract("docs/operate/templates.md", "## Allow Nomad jobs.*?```sh[^\n]*\n(.*?)```")
 	shell := exec.CommandContext(t.Context(), "sh", "-ec", `PATH=$0:$PATH; `+strings.ReplaceAll(steps, "/usr/share/gangd/", ""), c.bin)
-	shell.Dir, shell.Env = c.root, c.env
+	shell.Dir = c.root
+	shell.Env = c.env
 	if out, err := shell.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", steps, err, out)
 	}

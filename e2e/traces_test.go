@@ -102,7 +102,8 @@ func (c *testCluster) records(prefix string) []string {
 func (c *testCluster) consul() *consulapi.Client {
 	c.t.Helper()
 	cfg := consulapi.DefaultNonPooledConfig() // one for each question
-	cfg.Address, cfg.Token = c.getenv("CONSUL_HTTP_ADDR"), c.getenv("CONSUL_HTTP_TOKEN")
+	cfg.Address = c.getenv("CONSUL_HTTP_ADDR")
+	cfg.Token = c.getenv("CONSUL_HTTP_TOKEN")
 	cfg.TLSConfig = consulapi.TLSConfig{CAFile: c.getenv("CONSUL_CACERT"), CertFile: c.getenv("CONSUL_CLIENT_CERT"), KeyFile: c.getenv("CONSUL_CLIENT_KEY")}
 	client, err := consulapi.NewClient(cfg)
 	must(c.t, err)

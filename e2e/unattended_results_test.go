@@ -42,7 +42,8 @@ func (u *unattended) undisturbedResults() referenceResults {
 // verifyResults fetches each result as its tenant. It runs last, so that a result must have outlived all later faults.
 func (u *unattended) verifyResults(want referenceResults) {
 	outcomes := make(map[workKind]map[client.State]int)
-	restarted, resumed := 0, 0
+	restarted := 0
+	resumed := 0
 	for _, work := range u.work.list() {
 		g, err := u.gangOf(work)
 		if err != nil {

@@ -74,7 +74,8 @@ func guardKeepsUploads(t *testing.T, c *testCluster) {
 
 // failingUpload spools an entry that every retry fails to read, and returns its directory.
 func (c *testCluster) failingUpload(node string) string {
-	link, target := spool.Dir(filepath.Join(c.dir, node, "state")), filepath.Join(c.dir, node, "data/alloc/.gangd-partial-output")
+	link := spool.Dir(filepath.Join(c.dir, node, "state"))
+	target := filepath.Join(c.dir, node, "data/alloc/.gangd-partial-output")
 	dir := filepath.Join(target, "unreadable.deferred")
 	must(c.t, errors.Join(os.MkdirAll(filepath.Dir(link), 0o711), os.MkdirAll(filepath.Join(dir, "run.json"), 0o700)))
 	c.t.Cleanup(func() { must(c.t, os.RemoveAll(dir)) })
@@ -92,7 +93,8 @@ func (c *testCluster) awaitAllocation(node, job, want string) (id string) {
 		must(c.t, err)
 		got := "missing"
 		if i := slices.IndexFunc(allocations, func(a *nomadapi.AllocationListStub) bool { return a.NodeID == node }); i >= 0 {
-			id, got = allocations[i].ID, allocations[i].DesiredStatus+"/"+allocations[i].ClientStatus
+			id = allocations[i].ID
+			got = allocations[i].DesiredStatus + "/" + allocations[i].ClientStatus
 		}
 		if got != want {
 			return "it is " + got

@@ -105,7 +105,8 @@ func (c *testCluster) tracesArchived(ids ...string) {
 			return strings.TrimSpace(c.run("consul", "kv", "get", "-keys", "gangd/gangs/"+id))
 		})
 	}
-	trace, path := c.run("gangd", "usage", "-trace"), filepath.Join(c.dir, "trace.csv")
+	trace := c.run("gangd", "usage", "-trace")
+	path := filepath.Join(c.dir, "trace.csv")
 	c.contains(trace, ids...)
 	must(c.t, os.WriteFile(path, []byte(trace), 0o644))
 	c.contains(c.run("gangd", "trace", "-cluster", "internal/command/testdata/trace-cluster.hcl", path), fmt.Sprintf("Read %d jobs", strings.Count(trace, "\n")-1))
@@ -118,7 +119,8 @@ func (c *testCluster) accounts() (byTenant map[string]int64, total int64) {
 	byTenant = make(map[string]int64)
 	for _, p := range pairs {
 		if millis := gpuMillis(c.t, p.Value); millis > 0 {
-			byTenant[strings.TrimPrefix(p.Key, "gangd/ledger/")], total = millis, total+millis
+			byTenant[strings.TrimPrefix(p.Key, "gangd/ledger/")] = millis
+			total = total + millis
 		}
 	}
 	return byTenant, total
@@ -138,7 +140,8 @@ func (c *testCluster) usageMatchesLedger() map[string]int64 {
 		clear(reported)
 		var itemized int64
 		for _, r := range report.Rows {
-			if reported[r.Tenant] += r.GPUMillis; r.Period != gang.UndatedPeriod {
+			reported[r.Tenant] += r.GPUMillis
+			if r.Period != gang.UndatedPeriod {
 				itemized += r.GPUMillis
 			}
 		}

@@ -45,7 +45,8 @@ func (c *testCluster) deletionRemovesThePrompt(t *testing.T) {
 	u := c.user("discreet")
 	var v client.Video
 	must(t, u.call("POST", "/v1/videos", "deleted", client.VideoRequest{Prompt: prompt, InputReference: client.NewImageReference(photo)}, &v))
-	if v = u.ended(v.ID, 2*time.Minute); v.Status != client.VideoCompleted {
+	v = u.ended(v.ID, 2*time.Minute)
+	if v.Status != client.VideoCompleted {
 		t.Fatalf("the video failed: %+v", v.Error)
 	}
 	copies := func() (places []string) {

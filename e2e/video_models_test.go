@@ -57,7 +57,8 @@ func TestVideoModels(t *testing.T) {
 	t.Run("a long prompt on two ranks", func(t *testing.T) { m.with(t).checkLongPrompt() })
 	m.occupy(1)
 	t.Run("Wan with a step cache and a LoRA pair", func(t *testing.T) {
-		m, draft := m.with(t), request("wan-lora").with("tier", "interactive")
+		m := m.with(t)
+		draft := request("wan-lora").with("tier", "interactive")
 		plain := m.create(draft).wait()
 		// The preempting video has no LoRA, and runs in the same process.
 		_, between := m.checkPreemption(python, node, request("wan-lora").with("lora", "lightning"))
@@ -151,7 +152,8 @@ func (m modelServer) with(t *testing.T) modelServer {
 // startModelServer follows docs/guides/video-model.md.
 func startModelServer(t *testing.T, kinds []string) modelServer {
 	i := newInstallation(t, videoModelsPort)
-	python, shipped := gangrunPython(t), i.dir+"/usr/share/gangd/jobspecs/"
+	python := gangrunPython(t)
+	shipped := i.dir + "/usr/share/gangd/jobspecs/"
 	// The shared environment has gangrun's requirements, but not gangrun.
 	sources, command := i.dir+"/gangrun-src", i.dir+"/gangrun-diffusers"
 	must(t, os.CopyFS(sources, os.DirFS("../jobspecs/gangrun/src")))
@@ -268,7 +270,8 @@ func (m modelServer) render(with sdk, request videoRequest) rendering {
 	output := filepath.Join(m.t.TempDir(), "video.mp4")
 	var stderr bytes.Buffer
 	cmd := with(string(body), output)
-	cmd.Env, cmd.Stderr = append(os.Environ(), "OPENAI_BASE_URL="+m.address()+"/v1", "OPENAI_API_KEY="+m.credentials().GangdToken), &stderr
+	cmd.Env = append(os.Environ(), "OPENAI_BASE_URL="+m.address()+"/v1", "OPENAI_API_KEY="+m.credentials().GangdToken)
+	cmd.Stderr = &stderr
 	stdout, err := cmd.StdoutPipe()
 	must(m.t, err)
 	must(m.t, cmd.Start())

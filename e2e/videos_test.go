@@ -182,7 +182,8 @@ func (u user) video(id string) (v client.Video) {
 func (u user) ended(id string, within time.Duration) (v client.Video) {
 	u.t.Helper()
 	u.eventually(within, fmt.Sprintf("%s ends", id), func() string {
-		if v = u.video(id); v.Outcome == nil {
+		v = u.video(id)
+		if v.Outcome == nil {
 			return fmt.Sprintf("it is %s, %s", v.Stage, v.Reason)
 		}
 		return ""
@@ -197,7 +198,8 @@ func (c *testCluster) script(env []string, args ...string) *exec.Cmd {
 		c.t.Fatalf("%v: run .tools/clients", err)
 	}
 	cmd := exec.Command(filepath.Join(here, "node"), args...)
-	cmd.Dir, cmd.Env = here, append(os.Environ(), env...)
+	cmd.Dir = here
+	cmd.Env = append(os.Environ(), env...)
 	return cmd
 }
 
@@ -209,7 +211,8 @@ func (c *testCluster) openAI(t *testing.T) {
 	}
 	cmd := c.script([]string{"OPENAI_BASE_URL=" + c.gangd + "/v1", "OPENAI_API_KEY=" + c.user("maker").token, "OTHER_API_KEY=" + c.user("small").token}, "videos.mjs", picture)
 	out, err = cmd.CombinedOutput()
-	if t.Logf("%s", out); err != nil {
+	t.Logf("%s", out)
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -330,7 +333,8 @@ func (c *testCluster) onceEach(made []wish) {
 		}
 		answer, err := http.Get(c.gangd + v.Links["video"])
 		must(c.t, err)
-		if answer.Body.Close(); answer.StatusCode != http.StatusOK || answer.ContentLength != manifest.Files.Video.Bytes {
+		answer.Body.Close()
+		if answer.StatusCode != http.StatusOK || answer.ContentLength != manifest.Files.Video.Bytes {
 			c.t.Errorf("%s: its link answers with %s and %d bytes", v.ID, answer.Status, answer.ContentLength)
 		}
 	}
@@ -355,9 +359,11 @@ func (c *testCluster) paidFor(users []user, made []wish) {
 		for _, day := range usage.Days { // it may be midnight
 			amount, err := video.ParseMoney(day.Cost.Amount)
 			must(c.t, err)
-			sum, videos = sum+amount, videos+day.Videos
+			sum = sum + amount
+			videos = videos + day.Videos
 		}
-		if c.t.Logf("%s pays %s for %d videos, which took %.1f GPU-seconds", u.tenant, sum, videos, usage.GPUSeconds); sum != cost[u.tenant] || videos != count[u.tenant] || sum == 0 {
+		c.t.Logf("%s pays %s for %d videos, which took %.1f GPU-seconds", u.tenant, sum, videos, usage.GPUSeconds)
+		if sum != cost[u.tenant] || videos != count[u.tenant] || sum == 0 {
 			c.t.Errorf("%s is charged %s for %d videos, and its %d cost %s", u.tenant, sum, videos, count[u.tenant], cost[u.tenant])
 		}
 	}

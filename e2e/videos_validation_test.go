@@ -114,7 +114,8 @@ func (g decoderGate) validatedOnNodes(t *testing.T, c *testCluster) {
 		}
 		return missingUnless(len(decoders) > 0, "none does")
 	})
-	onOrigin, onOthers := c.countDecodes("origin"), c.countDecodes("other_node")
+	onOrigin = c.countDecodes("origin")
+	onOthers := c.countDecodes("other_node")
 	c.agent("kill", node)
 	defer c.agent("start", node)
 	_ = syscall.Kill(driver, syscall.SIGKILL) // it may have exited with Nomad
@@ -155,7 +156,8 @@ func (c *testCluster) decodersOf(node string, all []process) (driver int, own []
 		if ids := strings.Repeat("\t65533", 4); os.Geteuid() == 0 && !strings.Contains(string(status), "Uid:"+ids+"\nGid:"+ids) {
 			c.t.Errorf("ffmpeg does not run as user and group 65533:\n%s", status)
 		}
-		driver, own = plugin, append(own, p)
+		driver = plugin
+		own = append(own, p)
 	}
 	return driver, own
 }

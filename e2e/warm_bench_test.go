@@ -80,9 +80,11 @@ func overloadTrace() []arrival {
 	byPopularity := []string{"m0", "m0", "m0", "m1", "m1", "m2"}
 	var trace []arrival
 	for at := time.Duration(0); at < *overloadFor; at += time.Duration(rng.ExpFloat64() * meanGap * float64(time.Second)) {
-		tier, mean := "interactive", float64(draftSeconds)
+		tier := "interactive"
+		mean := float64(draftSeconds)
 		if rng.Float64() >= drafts {
-			tier, mean = "production", renderSeconds
+			tier = "production"
+			mean = renderSeconds
 		}
 		model := byPopularity[rng.IntN(len(byPopularity))]
 		trace = append(trace, arrival{at, tier, model, int(math.Round(mean * (0.7 + 0.6*rng.Float64())))})
@@ -110,7 +112,8 @@ func (c *testCluster) simulateArrivals(trace []arrival) report.Row {
 	for _, a := range trace {
 		csv = fmt.Appendf(csv, "%.3f,1,%d,%s,%s\n", a.at.Seconds(), a.seconds, a.tier, a.model)
 	}
-	clusterFile, traceFile := filepath.Join(c.dir, "cluster.hcl"), filepath.Join(c.dir, "trace.csv")
+	clusterFile := filepath.Join(c.dir, "cluster.hcl")
+	traceFile := filepath.Join(c.dir, "trace.csv")
 	must(c.t, os.WriteFile(clusterFile, []byte(hcl), 0o644))
 	must(c.t, os.WriteFile(traceFile, csv, 0o644))
 	out := c.run("gangd", "trace", "-cluster", clusterFile, "-until", overloadFor.String(), "-json",

@@ -91,7 +91,8 @@ func (w countedResponse) Write(p []byte) (int, error) {
 func (o *weightsOrigin) sentAtMost(t *testing.T, limit float64) {
 	t.Helper()
 	copies := float64(o.sent.Load()) / float64(weightsBytes())
-	if t.Logf("the origin sent %.2f copies", copies); copies < 1 || copies > limit {
+	t.Logf("the origin sent %.2f copies", copies)
+	if copies < 1 || copies > limit {
 		t.Errorf("want between 1 and %.1f", limit)
 	}
 }
@@ -104,7 +105,8 @@ type pushedModel struct {
 }
 
 func (o *weightsOrigin) push(c *testCluster, name string, bytes int64) pushedModel {
-	m, hasher := pushedModel{testCluster: c, name: name, source: c.t.TempDir()}, weights.NewHasher()
+	m := pushedModel{testCluster: c, name: name, source: c.t.TempDir()}
+	hasher := weights.NewHasher()
 	f, err := os.Create(filepath.Join(m.source, "model.safetensors"))
 	must(c.t, err)
 	var seed [32]byte
@@ -177,7 +179,8 @@ func (o *weightsOrigin) oneCopy(t *testing.T, c *testCluster) {
 		series := fmt.Sprintf("gangd_weights_downloaded_bytes_total{source=%q}", source)
 		copies := (c.metric(0, series) + c.metric(1, series)) / float64(weightsBytes())
 		// A node that reconnects loses a report, so the exact count is not guaranteed.
-		if t.Logf("%s: %.2f copies", series, copies); copies == 0 {
+		t.Logf("%s: %.2f copies", series, copies)
+		if copies == 0 {
 			t.Errorf("%s counts nothing", series)
 		}
 	}
@@ -204,7 +207,8 @@ func (o *weightsOrigin) outageAndDamage(t *testing.T, c *testCluster) {
 // faults withholds most of the model, so that every fault happens in the middle of the download.
 func (o *weightsOrigin) faults(t *testing.T, c *testCluster) {
 	available := weightsBytes() / 4
-	m, released := o.push(c, "second", weightsBytes()), make(chan struct{})
+	m := o.push(c, "second", weightsBytes())
+	released := make(chan struct{})
 	for _, piece := range m.file.Pieces[available/weights.PieceBytes:] {
 		o.withheld.Store(piece, released)
 	}

@@ -34,7 +34,8 @@ func configValues(t *testing.T, dir string) map[string]any {
 		t.Fatal(err)
 	}
 	for _, file := range files {
-		name, path := file.Name(), filepath.Join(dir, file.Name())
+		name := file.Name()
+		path := filepath.Join(dir, file.Name())
 		switch {
 		case name == "agent.hcl":
 			values[name], err = agentSettings(path, filepath.Join(dir, "videos.hcl"))
@@ -56,7 +57,8 @@ func gangSpecs(path string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if text, err = config.ExpandVariables(path, text, config.VariableInputs{}); err != nil {
+	text, err = config.ExpandVariables(path, text, config.VariableInputs{})
+	if err != nil {
 		return nil, err
 	}
 	return config.ParseGangs(path, text)
@@ -113,7 +115,8 @@ func ifSet[T comparable](value T) any {
 
 // addPolicy uses the JSON of recordings for tiers, organizations, tenants and models.
 func (s settings) addPolicy(a *config.Agent) {
-	s["fairness.half_life"], s["fairness.preemption_plans_per_minute"] = a.Rules.HalfLife, a.Rules.PlansPerMinute
+	s["fairness.half_life"] = a.Rules.HalfLife
+	s["fairness.preemption_plans_per_minute"] = a.Rules.PlansPerMinute
 	s["fairness.reclaim"] = a.Rules.Reclaim
 	s["fairness.consolidate"] = a.Rules.Consolidate
 	s["fairness.min_run"] = ifSet(a.Rules.MinRun)
@@ -256,7 +259,8 @@ func clientAPI(t *testing.T) (facts []string) {
 }
 
 func objectFacts(object types.Object) []string {
-	name, t := object.Name(), object.Type()
+	name := object.Name()
+	t := object.Type()
 	switch o := object.(type) {
 	case *types.Const:
 		return []string{fmt.Sprintf("%s %s = %s", name, typeName(t), o.Val().ExactString())}

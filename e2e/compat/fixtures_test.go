@@ -96,7 +96,9 @@ func runGangd(t *testing.T, dir string, args ...string) (stdout, stderr string, 
 	}
 	var errorOutput strings.Builder
 	cmd := exec.CommandContext(t.Context(), binary, args...)
-	cmd.Dir, cmd.Stderr, cmd.Env = dir, &errorOutput, []string{"HOME=" + t.TempDir()}
+	cmd.Dir = dir
+	cmd.Stderr = &errorOutput
+	cmd.Env = []string{"HOME=" + t.TempDir()}
 	out, err := cmd.Output()
 	if !errors.As(err, new(*exec.ExitError)) {
 		must(t, err)

@@ -31,7 +31,8 @@ func limits(m machine) {
 
 	m.subtest("CPU weight", func(m machine) {
 		const spin = `until [[ -e /run/spin ]]; do sleep 0.5; done; while [[ -e /run/spin ]]; do :; done`
-		light, heavy := m.submitScript("light", "jobspec", spin, "cpu = 500"), m.submitScript("heavy", "jobspec", spin, "cpu = 2500")
+		light := m.submitScript("light", "jobspec", spin, "cpu = 500")
+		heavy := m.submitScript("heavy", "jobspec", spin, "cpu = 2500")
 		m.awaitSuccess(fmt.Sprintf("[[ %s && %s ]]", rankPID(light), rankPID(heavy)))
 		var lightTicks, heavyTicks float64
 		_, err := fmt.Sscan(m.run(fmt.Sprintf(`light=%s heavy=%s
@@ -95,7 +96,8 @@ params = {
 steps = 4, step_ms = 1000, frames = 1, clips = 1, width = 64, height = 64
 %s
 }`, model, fault)), client.Succeeded)
-		if m.wantUndisturbed(g); lane != "" && g.Members[0].Lane != lane {
+		m.wantUndisturbed(g)
+		if lane != "" && g.Members[0].Lane != lane {
 			m.Fatalf("model %s ran in lane %s instead of %s", model, g.Members[0].Lane, lane)
 		}
 		lane = g.Members[0].Lane
@@ -107,7 +109,8 @@ steps = 4, step_ms = 1000, frames = 1, clips = 1, width = 64, height = 64
 		m.Fatalf("the lane holds %+v, want two parked models", p)
 	}
 	charged, err := strconv.Atoi(m.run(`cat "/sys/fs/cgroup$(cut -d: -f3 /proc/$(pgrep -x gangd-ddim)/cgroup)/memory.current"`))
-	if m.must(err); charged < 300<<20 {
+	m.must(err)
+	if charged < 300<<20 {
 		m.Errorf("the lane's cgroup is charged %d bytes, which is less than its models", charged)
 	}
 

@@ -93,8 +93,10 @@ exec ssh -F none -i '%s/key' -p %d -o BatchMode=yes -o LogLevel=error -o Connect
 	log, err := os.Create(m.path("qemu.log"))
 	m.must(err)
 	defer log.Close()
-	qemu.Stdout, qemu.Stderr = log, log
-	if qemu.SysProcAttr = (&syscall.SysProcAttr{Setsid: true}); !keep {
+	qemu.Stdout = log
+	qemu.Stderr = log
+	qemu.SysProcAttr = (&syscall.SysProcAttr{Setsid: true})
+	if !keep {
 		qemu.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	}
 	m.must(qemu.Start())

@@ -15,7 +15,8 @@ func nfsOutage(m machine) {
 		// promptly allows for the start of the CLI on an emulated CPU.
 		promptly = 15 * time.Second
 	)
-	cancelled, survivor := m.startCounter("cancelled", "jobspec", saving), m.startCounter("survivor", "jobspec", saving)
+	cancelled := m.startCounter("cancelled", "jobspec", saving)
+	survivor := m.startCounter("survivor", "jobspec", saving)
 	for _, id := range []string{cancelled, survivor} {
 		m.awaitGang(id, "has a checkpoint", func(g client.Gang) bool { return g.LatestCheckpoint() != nil })
 	}

@@ -41,7 +41,8 @@ func (m machine) restartNomad() {
 // reboot requires a shutdown within limit, which unmounts everything and leaves no lane to systemd.
 func (m machine) reboot(limit time.Duration) {
 	const bootID = "cat /proc/sys/kernel/random/boot_id"
-	previous, seen := m.run(bootID), len(m.read("console"))
+	previous := m.run(bootID)
+	seen := len(m.read("console"))
 	began := m.seconds(m.run("read -r up _ </proc/uptime; echo $up"))
 	_, _ = m.try("systemctl reboot") // the connection may end first
 	m.await("the VM restarts", func() error {
@@ -52,7 +53,8 @@ func (m machine) reboot(limit time.Duration) {
 	})
 	console := m.read("console")[seen:]
 	took := time.Duration(m.lastNumber(console, `\[ *(\d+)\.\d+\] reboot: Restarting system`))*time.Second - began
-	if m.Logf("the shutdown took %v", took); took > limit {
+	m.Logf("the shutdown took %v", took)
+	if took > limit {
 		m.Errorf("the shutdown should take at most %v", limit)
 	}
 	m.onHost("sh", "-c", `"$0" -O exit || true`, m.path("ssh")) // the shared connection is dead

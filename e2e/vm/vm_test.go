@@ -31,7 +31,8 @@ func TestVM(t *testing.T) {
 	dir := *keepDir
 	if dir == "" {
 		var err error
-		if dir, err = os.MkdirTemp("/var/tmp", "gangd-vm-"); err != nil { // the disks are too large for a tmpfs
+		dir, err = os.MkdirTemp("/var/tmp", "gangd-vm-")
+		if err != nil { // the disks are too large for a tmpfs
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { os.RemoveAll(dir) })

@@ -23,7 +23,8 @@ type stallingAgent struct {
 }
 
 func (a *stallingAgent) RoundTrip(r *http.Request) (*http.Response, error) {
-	if a.requests++; a.requests%2 == 1 {
+	a.requests++
+	if a.requests%2 == 1 {
 		return nil, io.ErrUnexpectedEOF
 	}
 	if a.ignoresRange {

@@ -140,7 +140,8 @@ func jsonRequest(method, path string, body any) (req request, err error) {
 	req = request{method: method, path: path}
 	if body != nil {
 		req.contentType = "application/json"
-		if req.body, err = json.Marshal(body); err != nil {
+		req.body, err = json.Marshal(body)
+		if err != nil {
 			return req, fmt.Errorf("encode request for %s %s: %w", method, path, err)
 		}
 	}

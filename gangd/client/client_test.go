@@ -42,7 +42,8 @@ func success(body io.Reader) *http.Response {
 
 func failure(status int, code, retryAfter string) *http.Response {
 	resp := success(strings.NewReader(fmt.Sprintf(`{"error":{"message":"m","code":%q}}`, code)))
-	resp.StatusCode, resp.Header = status, http.Header{"Retry-After": {retryAfter}}
+	resp.StatusCode = status
+	resp.Header = http.Header{"Retry-After": {retryAfter}}
 	return resp
 }
 

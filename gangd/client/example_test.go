@@ -92,7 +92,8 @@ func ExampleClient_CreateVideo() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if v, err = c.WaitVideo(ctx, v.ID); err != nil {
+	v, err = c.WaitVideo(ctx, v.ID)
+	if err != nil {
 		log.Fatal(err)
 	}
 	if v.Status != client.VideoCompleted {

@@ -130,7 +130,8 @@ func (c *Client) Gangs(ctx context.Context, f GangFilter) (Gangs, error) {
 // archive was not fully listed, it yields all other gangs and then an error of type Incomplete.
 func (c *Client) AllGangs(ctx context.Context, filter GangFilter) iter.Seq2[Gang, error] {
 	return func(yield func(Gang, error) bool) {
-		f, seen := filter, make(map[string]bool)
+		f := filter
+		seen := make(map[string]bool)
 		var incomplete Incomplete
 		for {
 			page, err := c.Gangs(ctx, f)
@@ -145,7 +146,8 @@ func (c *Client) AllGangs(ctx context.Context, filter GangFilter) iter.Seq2[Gang
 				seen[g.ID] = true
 			}
 			incomplete = cmp.Or(incomplete, page.Incomplete)
-			if f.Cursor = page.Next; f.Cursor == "" {
+			f.Cursor = page.Next
+			if f.Cursor == "" {
 				break
 			}
 		}

@@ -82,7 +82,8 @@ func (c *Client) Trace(ctx context.Context, q GPUUsageQuery) iter.Seq2[TraceJob,
 		defer resp.Body.Close()
 		for lines := json.NewDecoder(resp.Body); err == nil; {
 			var job TraceJob
-			if err = lines.Decode(&job); err == nil && !yield(job, nil) {
+			err = lines.Decode(&job)
+			if err == nil && !yield(job, nil) {
 				return
 			}
 		}

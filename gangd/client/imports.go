@@ -38,15 +38,19 @@ func fetchAfterImports[T any](ctx context.Context, c *Client, req request) (T, e
 		return out, err
 	}
 	once := *c
-	once.retryTimeout, req.newKey = -1, false
+	once.retryTimeout = -1
+	req.newKey = false
 	var outage time.Duration
 	var unknown error // a later error would suggest that the request had no effect
 	for furthest := map[string]int64{}; ; {
 		switch e, answered := errors.AsType[*Error](err); {
 		case c.awaits(err):
 			p := *cmp.Or(e.Import, new(ImageImport))
-			if c.onImport(p); p.Bytes > furthest[p.Image] { // an import that keeps failing starts again
-				furthest[p.Image], outage, unknown = p.Bytes, 0, nil
+			c.onImport(p)
+			if p.Bytes > furthest[p.Image] { // an import that keeps failing starts again
+				furthest[p.Image] = p.Bytes
+				outage = 0
+				unknown = nil
 			}
 		case outcomeUnknown(err):
 			unknown = err

@@ -114,7 +114,8 @@ func (c *Client) Logs(ctx context.Context, id string, query LogQuery, follow boo
 					return
 				}
 			}
-			if q.Cursor = page.Cursor; page.More {
+			q.Cursor = page.Cursor
+			if page.More {
 				continue
 			}
 			if page.Complete || !follow {

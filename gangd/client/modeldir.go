@@ -30,7 +30,8 @@ func openModelDir(dir, revision string) (*modelDir, error) {
 		return nil, err
 	}
 	if parent := filepath.Dir(dir); revision == "" && filepath.Base(parent) == "snapshots" && isHubRepository(filepath.Dir(parent)) {
-		dir, revision = filepath.Dir(parent), filepath.Base(dir)
+		revision = filepath.Base(dir)
+		dir = filepath.Dir(parent)
 	}
 	d := &modelDir{base: "."}
 	if isHubRepository(dir) {
@@ -43,11 +44,13 @@ func openModelDir(dir, revision string) (*modelDir, error) {
 	} else if revision != "" {
 		return nil, fmt.Errorf("%s has no revisions: it is not a models--ORG--NAME directory of a Hugging Face cache", dir)
 	}
-	if d.root, err = os.OpenRoot(dir); err != nil {
+	d.root, err = os.OpenRoot(dir)
+	if err != nil {
 		return nil, err
 	}
 	if blobs := filepath.Join(filepath.Dir(dir), "blobs"); d.source != "" && isSharedBlobStore(blobs) {
-		if d.shared, err = os.OpenRoot(blobs); err != nil {
+		d.shared, err = os.OpenRoot(blobs)
+		if err != nil {
 			return nil, errors.Join(err, d.root.Close())
 		}
 	}

@@ -20,7 +20,8 @@ const NewKeyHeader = "Idempotency-Key-New"
 
 // submit sends req with a new idempotency key.
 func (c *Client) submit(ctx context.Context, req request) (Gangs, error) {
-	req.idempotencyKey, req.newKey = rand.Text(), true
+	req.idempotencyKey = rand.Text()
+	req.newKey = true
 	return fetchAfterImports[Gangs](ctx, c, req)
 }
 

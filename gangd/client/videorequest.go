@@ -53,7 +53,8 @@ func (r VideoRequest) body() (any, error) {
 		if fields[name] != nil {
 			return nil, fmt.Errorf("input %q is also set as a field of the request", name)
 		}
-		if fields[name], err = json.Marshal(value); err != nil {
+		fields[name], err = json.Marshal(value)
+		if err != nil {
 			return nil, fmt.Errorf("encode input %q: %w", name, err)
 		}
 	}

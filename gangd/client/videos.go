@@ -103,7 +103,8 @@ func (c *Client) WatchVideo(ctx context.Context, id string, notify func(Video)) 
 	switch {
 	case errors.Is(err, errStreamFinished):
 		// The video ended at a time that a previous leader's events had passed.
-		if last, err = c.Video(ctx, id); err == nil {
+		last, err = c.Video(ctx, id)
+		if err == nil {
 			notify(last)
 		}
 		return last, err

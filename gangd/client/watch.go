@@ -87,8 +87,10 @@ type watcher struct {
 // run returns nil once a done event has been handled.
 func (w *watcher) run(ctx context.Context) error {
 	delay := backoff.NewExponentialBackOff()
-	delay.InitialInterval, delay.MaxInterval = 200*time.Millisecond, 2*time.Second
-	lastContact, reported := time.Now(), false
+	delay.InitialInterval = 200 * time.Millisecond
+	delay.MaxInterval = 2 * time.Second
+	lastContact := time.Now()
+	reported := false
 	_, err := backoff.Retry(ctx, func() (none struct{}, err error) {
 		// A ping counts as contact: a resumed stream may have no event for hours.
 		contact := false
@@ -97,7 +99,8 @@ func (w *watcher) run(ctx context.Context) error {
 			return none, err
 		}
 		if contact {
-			lastContact, reported = time.Now(), false
+			lastContact = time.Now()
+			reported = false
 			delay.Reset()
 		}
 		e, ok := errors.AsType[*Error](err)
@@ -196,7 +199,8 @@ func nextEvent(lines *bufio.Scanner, ping func()) (event, error) {
 		case field == "event":
 			e.name = value
 		case field == "data":
-			if e.data = append(e.data, value...); len(e.data) > maxEventBytes {
+			e.data = append(e.data, value...)
+			if len(e.data) > maxEventBytes {
 				return event{}, fmt.Errorf("event exceeds %d bytes", maxEventBytes)
 			}
 		}

@@ -76,7 +76,10 @@ type checkup struct {
 // run looks at everything, and with fix mends what can be mended safely.
 func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Report, error) {
 	cfg := c.cfg
-	c.facts.Version, c.facts.Now, c.facts.Agent, c.facts.Autoscaled = version, time.Now(), cfg.Name, len(cfg.Capacity.Pools) > 0
+	c.facts.Version = version
+	c.facts.Now = time.Now()
+	c.facts.Agent = cfg.Name
+	c.facts.Autoscaled = len(cfg.Capacity.Pools) > 0
 	for _, level := range cfg.Topology.Levels {
 		if level != gang.LevelDatacenter { // defaults to Nomad's
 			c.facts.Keys = append(c.facts.Keys, cfg.Topology.MetaPrefix+level)
@@ -123,7 +126,9 @@ func (a *agent) checkUp(ctx context.Context, fix bool) (doctor.Report, error) {
 	c := &checkup{cfg: a.reloader.config().Agent, loop: a.loop, consul: a.store, nomad: a.nomad.Uncached(), blobs: a.blobs}
 	c.private = a.guards.gate != nil && !a.guards.gate.AdmitsTenants() && !admitsOthers(c.cfg)
 	if a.videos != nil {
-		c.video, c.decoders, c.validation = a.videos.Video, a.link.Decoders(), a.videos.Validation()
+		c.video = a.videos.Video
+		c.decoders = a.link.Decoders()
+		c.validation = a.videos.Validation()
 	}
 	report, err := c.run(ctx, a.version, fix)
 	report.By = a.cfg.Name
@@ -147,7 +152,8 @@ func (c *checkup) look(ctx context.Context) {
 		c.noteMissingRecords()
 		return
 	}
-	c.facts.Leads, c.facts.Known = true, make(map[gang.LaneID]bool)
+	c.facts.Leads = true
+	c.facts.Known = make(map[gang.LaneID]bool)
 	c.facts.Conditions = append(c.facts.Conditions, after.Conditions...)
 	states := make(map[gang.LaneID]gang.LaneState)
 	for _, l := range before.Lanes {
@@ -209,7 +215,8 @@ func (c *checkup) lookAtConsul(ctx context.Context) {
 		out.Err = err
 		return
 	}
-	out.Leader, out.Leading = leader.Name, c.consul.TryLeading(ctx)
+	out.Leader = leader.Name
+	out.Leading = c.consul.TryLeading(ctx)
 	c.lookAtAgents(ctx)
 	first, err := c.damages(ctx)
 	if err != nil {
@@ -271,7 +278,8 @@ func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
 	for _, l := range all.Lanes {
 		out.Jobs[l.Lane] = l.Job
 	}
-	out.Templates, out.Models = make(map[string]error), make(map[string]error)
+	out.Templates = make(map[string]error)
+	out.Models = make(map[string]error)
 	if census != nil {
 		for _, name := range slices.Sorted(maps.Keys(census.Templates)) {
 			c.lookAtTemplate(ctx, name, name, out.Templates)
@@ -297,10 +305,12 @@ func (c *checkup) lookAtTemplate(ctx context.Context, template, by string, wrong
 
 func (c *checkup) lookAtBlobs(ctx context.Context, census *coordinator.Census) {
 	out := &c.facts.Blob
-	if out.Err = c.probeBlobs(ctx); out.Err != nil {
+	out.Err = c.probeBlobs(ctx)
+	if out.Err != nil {
 		return
 	}
-	if c.publicBlobDir, _ = c.blobs.PublicDir(ctx); census == nil { // the probe has covered its errors
+	c.publicBlobDir, _ = c.blobs.PublicDir(ctx)
+	if census == nil { // the probe has covered its errors
 		return
 	}
 	out.Missing = make(map[gang.ID]string)
@@ -313,7 +323,9 @@ func (c *checkup) lookAtBlobs(ctx context.Context, census *coordinator.Census) {
 
 // probeBlobs writes an object, reads it and removes it.
 func (c *checkup) probeBlobs(ctx context.Context) (err error) {
-	key, wrote, read := "doctor/"+rand.Text(), rand.Text(), ""
+	key := "doctor/" + rand.Text()
+	wrote := rand.Text()
+	read := ""
 	defer func() { // also after a cancelled write, which may have arrived
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupLimit)
 		defer cancel()
@@ -326,7 +338,8 @@ func (c *checkup) probeBlobs(ctx context.Context) (err error) {
 	if err := c.blobs.Publish(ctx, key, wrote+" again"); !errors.Is(err, blob.ErrAlreadyPublished) {
 		return fmt.Errorf("%s allowed an object to be overwritten, so results could be published twice: the store must honour If-None-Match: * (%w)", key, cmp.Or(err, errOverwritten))
 	}
-	if err = c.blobs.ReadManifest(ctx, key, &read); err == nil && read != wrote {
+	err = c.blobs.ReadManifest(ctx, key, &read)
+	if err == nil && read != wrote {
 		err = fmt.Errorf("data read from %s differs from what was written", key)
 	}
 	return err
@@ -340,9 +353,11 @@ func (c *checkup) mend(ctx context.Context, f *doctor.Finding) {
 	var done string
 	switch parent, _, _ := nomad.LaneOf(f.Job); {
 	case f.Job != parent:
-		done, err = "purged", c.nomad.PurgeLeftover(ctx, f.Job)
+		done = "purged"
+		err = c.nomad.PurgeLeftover(ctx, f.Job)
 	case f.Job != "":
-		done, err = "purged", c.nomad.PurgeLane(ctx, f.Job)
+		done = "purged"
+		err = c.nomad.PurgeLane(ctx, f.Job)
 	case f.Lane != "":
 		done = "the leader is closing the lane"
 		if !c.loop.Observe(msg.LaneJobRemoved{Lane: f.Lane}) {
@@ -360,15 +375,19 @@ func (c *checkup) mend(ctx context.Context, f *doctor.Finding) {
 
 // Diagnose runs the doctor's checks from this process, without a running agent.
 func Diagnose(ctx context.Context, cfg *config.Agent, version string, fix bool) (doctor.Report, error) {
-	c, log := &checkup{cfg: cfg}, hclog.NewNullLogger()
+	c := &checkup{cfg: cfg}
+	log := hclog.NewNullLogger()
 	var err error
-	if c.consul, err = openConsul(cfg, log); err != nil {
+	c.consul, err = openConsul(cfg, log)
+	if err != nil {
 		return doctor.Report{}, err
 	}
-	if c.nomad, err = openNomad(cfg, log); err != nil {
+	c.nomad, err = openNomad(cfg, log)
+	if err != nil {
 		return doctor.Report{}, err
 	}
-	if c.blobs, c.facts.Blob.Err = blob.Open(ctx, blob.WithID(cfg.Blob.URL, recordedStoreID(ctx, c.consul))); c.blobs != nil {
+	c.blobs, c.facts.Blob.Err = blob.Open(ctx, blob.WithID(cfg.Blob.URL, recordedStoreID(ctx, c.consul)))
+	if c.blobs != nil {
 		defer c.blobs.Close()
 		monitor := blob.NewMonitor(c.blobs)
 		monitoring, stop := context.WithCancel(ctx)

@@ -103,7 +103,8 @@ func TestCheckup_MissesOnlyTheFilesOfPublishedVideos(t *testing.T) {
 func TestCheckup_OrphansMustOutlastTheCensus(t *testing.T) {
 	jobOf := func(lane gang.LaneID) string { return gang.LaneJobID("ddim", "00000000", lane) }
 	const installation gang.Installation = "aaaaaa"
-	stray, closed := installation.LaneID("stray", gang.Fence{}, 1, 0), installation.LaneID("closed", gang.Fence{}, 1, 0)
+	stray := installation.LaneID("stray", gang.Fence{}, 1, 0)
+	closed := installation.LaneID("closed", gang.Fence{}, 1, 0)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, `[{"ID": %q}]`, jobOf(stray))
 	}))

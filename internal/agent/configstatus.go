@@ -35,13 +35,15 @@ type statusRecord struct {
 func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error {
 	for {
 		record := statusRecord{gang.SchemaVersion, gang.Millis(time.Now()), a.cfg.HTTP.Advertise, a.reloader.config().status}
-		record.Version, record.Credentials = a.version, a.sampleCredentials(ctx)
+		record.Version = a.version
+		record.Credentials = a.sampleCredentials(ctx)
 		record.StoreID = a.storeID.get()
 		record.NomadUnreachable = a.nomad.WatchFails()
 		if err := a.storeMonitor.Err(); err != nil {
 			record.StoreError = err.Error()
 		}
-		wait, err := statusInterval, a.store.PutStatus(ctx, gang.Encode(record))
+		wait := statusInterval
+		err := a.store.PutStatus(ctx, gang.Encode(record))
 		if err == nil && a.loop.Leading() {
 			err = pruneStatuses(ctx, a.store, a.cfg.TLS)
 		}
@@ -62,7 +64,8 @@ func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error
 // loadStatuses returns the statuses that are neither stale nor unreadable, and every agent's HTTP address, which may be empty.
 func loadStatuses(ctx context.Context, store *consul.Store) (current map[string]doctor.ConfigStatus, addresses map[string]string, err error) {
 	found, err := store.Load(ctx, consul.StatusPrefix)
-	current, addresses = make(map[string]doctor.ConfigStatus), make(map[string]string)
+	current = make(map[string]doctor.ConfigStatus)
+	addresses = make(map[string]string)
 	for _, kv := range found {
 		var record statusRecord
 		name := strings.TrimPrefix(kv.Key, consul.StatusPrefix)

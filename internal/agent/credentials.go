@@ -99,7 +99,8 @@ func (w *credentialWatch) Collect(out chan<- prometheus.Metric) {
 			if c.Kind != kind {
 				continue
 			}
-			if expiring += oneIf(c.Expiring(now)); earliest == 0 || c.Until < earliest {
+			expiring += oneIf(c.Expiring(now))
+			if earliest == 0 || c.Until < earliest {
 				earliest = c.Until
 			}
 		}

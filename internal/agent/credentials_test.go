@@ -27,7 +27,8 @@ func TestCredentialWatch_ExportsCertificatesAndACLTokens(t *testing.T) {
 	}))
 	defer server.Close()
 	cfg := &config.Agent{Name: "a", Consul: config.Consul{Address: server.URL, Token: "t", Prefix: "gangd"}, Nomad: config.Nomad{Address: server.URL, Token: "t"}}
-	cfg.HTTP.Advertise, cfg.Link.Advertise = "127.0.0.1:1", "127.0.0.1:2"
+	cfg.HTTP.Advertise = "127.0.0.1:1"
+	cfg.Link.Advertise = "127.0.0.1:2"
 	cfg.TLS.CertFile, _ = tlstest.New(t).Issue("a")
 	store, err := openConsul(cfg, hclog.NewNullLogger())
 	if err != nil {

@@ -40,7 +40,8 @@ func newGuards(cfg *config.Agent, log hclog.Logger) (*guards, error) {
 	g := &guards{audit: audit.ToLog(log.Named("audit"))}
 	var err error
 	if cfg.Audit.Path != "" {
-		if g.audit, err = audit.Open(cfg.Audit.Path, maxAuditBytes, auditFiles, log.Named("audit")); err != nil {
+		g.audit, err = audit.Open(cfg.Audit.Path, maxAuditBytes, auditFiles, log.Named("audit"))
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -49,7 +50,8 @@ func newGuards(cfg *config.Agent, log hclog.Logger) (*guards, error) {
 		return nil, fmt.Errorf("tls: %w", err)
 	}
 	if cfg.Auth.OperatorTokenFile != "" {
-		if g.gate, err = tokens.New(cfg.Auth.OperatorTokenFile, log.Named("auth")); err != nil {
+		g.gate, err = tokens.New(cfg.Auth.OperatorTokenFile, log.Named("auth"))
+		if err != nil {
 			return nil, err
 		}
 		if cfg.Auth.NodeTokens {
@@ -65,11 +67,13 @@ func (g *guards) useTLS(cfg config.TLS, log hclog.Logger) (err error) {
 		return nil
 	}
 	files := agentFiles(cfg)
-	if g.http.Server, err = files.Server("http/1.1", "", log.Named("tls")); err != nil {
+	g.http.Server, err = files.Server("http/1.1", "", log.Named("tls"))
+	if err != nil {
 		return err
 	}
 	g.http.Client = files.Client
-	if _, err = files.Client(""); err != nil {
+	_, err = files.Client("")
+	if err != nil {
 		return err
 	}
 	g.link.TLS, err = files.Server("h2", cfg.NodeCAFile, log.Named("tls"))

@@ -61,12 +61,14 @@ func runIndexer(ctx context.Context, indexer *archive.Indexer, log hclog.Logger)
 			log.Warn("failed to index the archive; will retry", "error", err)
 			pause = indexRetry
 		case indexer.Backlog() > 0:
-			if pause = 0; time.Since(logged) > indexInterval {
+			pause = 0
+			if time.Since(logged) > indexInterval {
 				log.Info("indexing the archive", "hours_left", indexer.Backlog())
 				logged = time.Now()
 			}
 		default:
-			if pause = indexInterval; before > 0 {
+			pause = indexInterval
+			if before > 0 {
 				log.Info("indexed the archive")
 			}
 		}

@@ -50,7 +50,8 @@ func findLeftovers(ctx context.Context, client *nomad.Client, takeCensus func(co
 		for _, l := range census.Lanes {
 			ids[l.ID] = true
 		}
-		own, censusErr = census.Installation, err
+		own = census.Installation
+		censusErr = err
 		return ids
 	})
 	leftovers, err := client.Leftovers(ctx, func(id gang.LaneID) bool { return !recorded()[id] && censusErr == nil && id.Installation() == own })
@@ -59,7 +60,8 @@ func findLeftovers(ctx context.Context, client *nomad.Client, takeCensus func(co
 		if l.MayRun {
 			f.Do = "its processes may still run; gangd purges it after the node has returned, or was purged from Nomad"
 		} else {
-			f.Job, f.Do = l.Job, "gangd purges it within a minute, and `gangd doctor -fix` at once"
+			f.Job = l.Job
+			f.Do = "gangd purges it within a minute, and `gangd doctor -fix` at once"
 		}
 		out = append(out, f)
 	}

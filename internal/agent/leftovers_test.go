@@ -25,7 +25,9 @@ func TestFindLeftovers_PurgesOnlyOwnLanesThatHaveEnded(t *testing.T) {
 		evaluation, status, node string
 		want                     string
 	}
-	jobs, want, census := make(map[string]job), make(map[gang.LaneID]string), coordinator.Census{Installation: own}
+	jobs := make(map[string]job)
+	want := make(map[gang.LaneID]string)
+	census := coordinator.Census{Installation: own}
 	for name, j := range map[gang.ID]job{
 		"returned":    {own, false, timer, "complete", "registered", "purge"},
 		"node-purged": {own, false, timer, "unknown", "absent", "purge"},
@@ -35,7 +37,8 @@ func TestFindLeftovers_PurgesOnlyOwnLanesThatHaveEnded(t *testing.T) {
 		"just-closed": {own, false, stop, "complete", "registered", ""},
 	} {
 		lane := j.of.LaneID(name, gang.Fence{}, 1, 0)
-		jobs[gang.LaneJobID("ddim", "00000000", lane)+"/dispatch-1"], want[lane] = j, j.want
+		jobs[gang.LaneJobID("ddim", "00000000", lane)+"/dispatch-1"] = j
+		want[lane] = j.want
 		if j.recorded {
 			census.Lanes = append(census.Lanes, gang.Lane{ID: lane})
 		}

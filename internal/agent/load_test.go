@@ -73,7 +73,8 @@ type loadBench struct {
 
 // TestAgentOfALoadRun is the agent, and nothing else.
 func TestAgentOfALoadRun(t *testing.T) {
-	path, nomad := os.Getenv("GANGD_LOAD_CONFIG"), os.Getenv("GANGD_LOAD_NOMAD")
+	path := os.Getenv("GANGD_LOAD_CONFIG")
+	nomad := os.Getenv("GANGD_LOAD_NOMAD")
 	if path == "" {
 		t.Skip("TestLoad runs it")
 	}
@@ -125,7 +126,8 @@ func writeProfileOnSignal(log hclog.Logger) {
 
 // TestClusterOfALoadRun is the simulated machines and what stands in for Nomad, and nothing else.
 func TestClusterOfALoadRun(t *testing.T) {
-	listen, link := os.Getenv("GANGD_LOAD_YARD"), os.Getenv("GANGD_LOAD_LINK")
+	listen := os.Getenv("GANGD_LOAD_YARD")
+	link := os.Getenv("GANGD_LOAD_LINK")
 	if listen == "" {
 		t.Skip("TestLoad runs it")
 	}
@@ -199,7 +201,8 @@ func newLoadBench(t testing.TB) *loadBench {
 	dir := t.TempDir()
 	b := &loadBench{t: t, consul: consul, config: filepath.Join(dir, "agent.hcl"), log: filepath.Join(dir, "log")}
 	http, link := freeAddress(t), freeAddress(t)
-	b.address, b.link = "http://"+http, link
+	b.address = "http://" + http
+	b.link = link
 	// A cluster of this size has a store elsewhere: on the disk of Consul's log its writes would
 	// be what is measured.
 	blobs, err := os.MkdirTemp(memoryDisk(), "gangd-load")
@@ -267,7 +270,8 @@ func freeAddress(t testing.TB) string {
 func (b *loadBench) start() {
 	b.t.Helper()
 	args := []string{"-test.run=^TestAgentOfALoadRun$", "-test.timeout=0"}
-	if b.starts++; *loadProfile != "" {
+	b.starts++
+	if *loadProfile != "" {
 		args = append(args, fmt.Sprintf("-test.cpuprofile=%s.%d", *loadProfile, b.starts), fmt.Sprintf("-test.memprofile=%s.memory.%d", *loadProfile, b.starts))
 	}
 	b.agent = exec.Command(os.Args[0], args...)
@@ -477,12 +481,14 @@ func (b *loadBench) atRate(rate int) {
 		mu.Lock()
 		defer mu.Unlock()
 		if r.status != http.StatusCreated {
-			if refused[r.status]++; r.again == "" {
+			refused[r.status]++
+			if r.again == "" {
 				silent++
 			}
 			return
 		}
-		acknowledged, accepted = append(acknowledged, r.took), append(accepted, r.gangs...)
+		acknowledged = append(acknowledged, r.took)
+		accepted = append(accepted, r.gangs...)
 		if r.gangs[0].State == gang.Launching { // the answer comes after that is written
 			decided = append(decided, r.took)
 		}
@@ -603,7 +609,8 @@ func resident(pid int) int {
 func (b *loadBench) flood() (accepted []gang.Status) {
 	b.t.Helper()
 	var mu sync.Mutex
-	statuses, reasons := make(map[int]int), make(map[string]int)
+	statuses := make(map[int]int)
+	reasons := make(map[string]int)
 	silent := 0
 	ctx, cancel := context.WithTimeout(b.t.Context(), 3*time.Second)
 	defer cancel()

@@ -49,7 +49,8 @@ func (w videoWork) store(run *linkpb.Run) *linkpb.Artifact {
 	key := gang.ResultPrefix(gang.ID(run.Gang)) + sum + ".mp4"
 	store, _, _ := strings.Cut(run.BlobUrl, "#")
 	file := filepath.Join(strings.TrimPrefix(store, "file://"), key)
-	if _ = os.MkdirAll(filepath.Dir(file), 0o700); w.file == "" {
+	_ = os.MkdirAll(filepath.Dir(file), 0o700)
+	if w.file == "" {
 		_ = os.WriteFile(file, []byte{0}, 0o600)
 	} else {
 		_ = os.Link(w.file, file)
@@ -199,7 +200,8 @@ func (n *simulated) keep(ctx context.Context, j msg.LaneJob, uuids []string, ord
 			continue
 		}
 		now := proto.CloneOf(k.admit)
-		now.Gang, now.Attempt = k.run.GetGang(), k.run.GetAttempt()
+		now.Gang = k.run.GetGang()
+		now.Attempt = k.run.GetAttempt()
 		states <- now
 	}
 	select {
@@ -253,7 +255,10 @@ func (k *idler) start(r *linkpb.Run) {
 	if k.run.GetGang() == r.Gang && k.run.GetAttempt() == r.Attempt {
 		return
 	}
-	k.run, k.done, k.save, k.pace = r, 0, 0, pace{Steps: 1, Millis: 1000}
+	k.run = r
+	k.done = 0
+	k.save = 0
+	k.pace = pace{Steps: 1, Millis: 1000}
 	_ = json.Unmarshal(r.Params, &k.pace) // what is missing stays
 	k.admit.State = linkpb.LaneState_LANE_STATE_BUSY
 	// Gangs that were started together do not step together for long.
@@ -266,10 +271,12 @@ func (k *idler) step() {
 	if k.admit.State != linkpb.LaneState_LANE_STATE_BUSY {
 		return
 	}
-	if k.done++; k.done == 1 {
+	k.done++
+	if k.done == 1 {
 		k.tick.Reset(time.Duration(k.pace.Millis) * time.Millisecond)
 	}
-	first, millis := k.run.FirstRank, float64(k.pace.Millis)
+	first := k.run.FirstRank
+	millis := float64(k.pace.Millis)
 	step := &linkpb.Step{Gang: k.run.Gang, Attempt: k.run.Attempt, Rank: first, I: k.done, N: k.pace.Steps, Millis: millis, Crc: k.done, Finite: true}
 	for i := range k.admit.GpuUuids[1:] {
 		step.Others = append(step.Others, &linkpb.RankStep{Rank: first + 1 + uint32(i), I: k.done, Millis: millis, Crc: k.done, Finite: true})

@@ -117,7 +117,8 @@ func (c *customer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer c.mu.Unlock()
 	id := event.Data.ID
 	if c.events[id] == nil {
-		c.events[id], c.ended[id] = make(map[string]string), time.Now()
+		c.events[id] = make(map[string]string)
+		c.ended[id] = time.Now()
 	}
 	c.events[id][r.Header.Get("Webhook-Id")] = event.Type
 }
@@ -146,7 +147,8 @@ func (c *customer) awaitEvents() {
 
 // checkVideos requires that each video was classified, completed, announced once and charged once.
 func (c *customer) checkVideos() {
-	t, ctx := c.b.t, c.b.t.Context()
+	t := c.b.t
+	ctx := c.b.t.Context()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for id := range c.ordered {
@@ -162,9 +164,12 @@ func (c *customer) checkVideos() {
 	c.b.must(err)
 	usage, err := c.api.Usage(ctx, "")
 	c.b.must(err)
-	price, charged, counted := c.money(estimate.Cost), video.Money(0), 0
+	price := c.money(estimate.Cost)
+	charged := video.Money(0)
+	counted := 0
 	for _, day := range usage.Days {
-		charged, counted = charged+c.money(day.Cost), counted+day.Videos+day.Others
+		charged = charged + c.money(day.Cost)
+		counted = counted + day.Videos + day.Others
 	}
 	if n := len(c.ordered); charged == 0 || charged != price*video.Money(n) || counted != n || len(c.events) != n {
 		t.Errorf("%d videos were accepted at %s each, but %d had events, and %d were charged %s", n, price, len(c.events), counted, charged)

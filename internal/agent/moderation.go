@@ -17,7 +17,8 @@ import (
 func newReviewer(cfg *config.Videos, store *consul.Store, log hclog.Logger) (_ *moderation.Reviewer, err error) {
 	var policy moderation.Config
 	if cfg.Moderation != "" {
-		if policy, err = moderation.Load(cfg.Moderation); err != nil {
+		policy, err = moderation.Load(cfg.Moderation)
+		if err != nil {
 			return nil, err
 		}
 		if policy.Empty() {
@@ -25,7 +26,8 @@ func newReviewer(cfg *config.Videos, store *consul.Store, log hclog.Logger) (_ *
 		}
 	}
 	if c := cfg.Classifier; c != nil {
-		if policy.Classifier, err = newClassifier(c, store, log); err != nil {
+		policy.Classifier, err = newClassifier(c, store, log)
+		if err != nil {
 			return nil, err
 		}
 	}

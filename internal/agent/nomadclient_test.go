@@ -45,7 +45,8 @@ func registerWithNomad(address string, node *simulated) (*nomadClient, error) {
 	cfg := yamux.DefaultConfig()
 	cfg.EnableKeepAlive = false
 	c := &nomadClient{node: node}
-	if c.session, err = yamux.Client(conn, cfg); err != nil {
+	c.session, err = yamux.Client(conn, cfg)
+	if err != nil {
 		return nil, err
 	}
 	return c, c.call("Node.Register", object{"Node": c.fingerprint()}, &struct{}{})
@@ -144,7 +145,8 @@ func (c *nomadClient) watchAllocations(ctx context.Context) {
 				changed = append(changed, id)
 			}
 		}
-		seen, index = list.Allocs, max(index, list.Index)
+		seen = list.Allocs
+		index = max(index, list.Index)
 		var found struct{ Allocs []clientAllocation }
 		if len(changed) > 0 && !c.callUntil(ctx, "Alloc.GetAllocs", object{"AllocIDs": changed}, &found) {
 			return

@@ -116,7 +116,8 @@ func TestLoadWithNomad(t *testing.T) {
 	raw := b.writeRaw(*loadFor)
 	load.Go(func() {
 		evenly(specifiedRate, func() {
-			tier, at := "production", time.Now()
+			tier := "production"
+			at := time.Now()
 			if sent.Add(1)%5 == 0 {
 				tier = "interactive"
 			}
@@ -209,8 +210,10 @@ func newNomadBench(t *testing.T) *nomadBench {
 	rpc := b.startNomad()
 	b.configure(fmt.Sprintf("nomad { address = %q }\n", b.api.Address()))
 	b.startReady()
-	b.first, b.firstAddress = b.agent, b.address
-	leader, link := b.address, freeAddress(t)
+	b.first = b.agent
+	b.firstAddress = b.address
+	leader := b.address
+	link := freeAddress(t)
 	b.startFollower(link)
 	follower := b.address
 
@@ -246,7 +249,9 @@ func newNomadBench(t *testing.T) *nomadBench {
 // startNomad starts the server, registers the reference template, and returns the RPC address.
 func (b *nomadBench) startNomad() string {
 	const binary = "../../.bin/nomad"
-	dir, web, rpc := b.t.TempDir(), freeAddress(b.t), freeAddress(b.t)
+	dir := b.t.TempDir()
+	web := freeAddress(b.t)
+	rpc := freeAddress(b.t)
 	port := func(address string) string { return address[strings.LastIndexByte(address, ':')+1:] }
 	file := filepath.Join(dir, "nomad.hcl")
 	b.must(os.WriteFile(file, fmt.Appendf(nil, nomadServerConfig, dir, port(web), port(rpc), port(freeAddress(b.t)), b.consul.Addr), 0o600))
@@ -290,7 +295,8 @@ func (b *loadBench) get(path string, into any) int {
 func (b *nomadBench) submitWithRetries(file string) reply {
 	var r reply
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
-		if r = b.submit(b.t.Context(), file); r.status == http.StatusCreated {
+		r = b.submit(b.t.Context(), file)
+		if r.status == http.StatusCreated {
 			return r
 		}
 	}

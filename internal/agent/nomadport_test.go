@@ -19,8 +19,10 @@ func TestTheListTellsWhatTheStreamWouldHaveTold(t *testing.T) {
 	child := nomad.Child{Job: job + "/dispatch-1-2"}
 	placed := child
 	placed.Allocation = &nomad.Allocation{ID: "a", Job: job, Child: child.Job, Lane: "0l", ClientStatus: "running", DesiredStatus: "run"}
-	blocked, replaced := child, placed
-	blocked.Blocked, replaced.Blocked = reason, reason
+	blocked := child
+	replaced := placed
+	blocked.Blocked = reason
+	replaced.Blocked = reason
 
 	for name, c := range map[string]struct {
 		lane nomad.LaneJob
@@ -37,7 +39,8 @@ func TestTheListTellsWhatTheStreamWouldHaveTold(t *testing.T) {
 		"its dispatched job was purged":        {nomad.LaneJob{Gone: true}, nomad.LaneGone{Job: job, Lane: "0l"}},
 	} {
 		p := &nomadPort{}
-		c.lane.Job, c.lane.Lane = job, "0l"
+		c.lane.Job = job
+		c.lane.Lane = "0l"
 		all := p.inputs(nomad.Resync{Nodes: []nomad.Node{{ID: "n"}}, Lanes: []nomad.LaneJob{c.lane}})
 		if len(all) < 2 {
 			t.Errorf("%s: %+v", name, all)

@@ -75,7 +75,8 @@ func askAgent(ctx context.Context, over config.TLS, address string) doctor.Healt
 	if address == "" {
 		return doctor.Health{Err: errors.New("its address is unknown")}
 	}
-	scheme, transport := "http://", &http.Transport{DisableKeepAlives: true}
+	scheme := "http://"
+	transport := &http.Transport{DisableKeepAlives: true}
 	if over.CertFile != "" {
 		host, _, err := net.SplitHostPort(address)
 		if err == nil {

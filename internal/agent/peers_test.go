@@ -85,7 +85,8 @@ func startPeer(t *testing.T, name, consul, blobs string) *peer {
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: consul})
 	proxy.ErrorLog = hclog.NewNullLogger().StandardLogger(nil)
 	p := &peer{consul: newBreakable(t, proxy), nomad: newBreakable(t, http.HandlerFunc(emptyNomad))}
-	file, b := filepath.Join(t.TempDir(), "agent.hcl"), &loadBench{t: t}
+	file := filepath.Join(t.TempDir(), "agent.hcl")
+	b := &loadBench{t: t}
 	b.must(os.WriteFile(file, fmt.Appendf(nil, "name = %q\nhttp { address = %q }\nlink { address = %q }\nconsul { address = %q }\nnomad { address = %q }\nblob { url = %q }\n",
 		name, freeAddress(t), freeAddress(t), p.consul.URL, p.nomad.URL, "file://"+blobs), 0o600))
 	var err error

@@ -23,7 +23,8 @@ func (a *agent) addModelRegistry(loop *leader.LoopConfig, log hclog.Logger) *reg
 	port := registryPort{a}
 	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, Log: log})
 	others := loop.Beside
-	loop.Pinner, loop.Images = models, models
+	loop.Pinner = models
+	loop.Images = models
 	loop.Beside = func(ctx context.Context, held leader.Term) {
 		var running sync.WaitGroup
 		defer running.Wait()
@@ -55,7 +56,8 @@ func (p registryPort) Prefetch(ctx context.Context, request weights.Prefetch) er
 // Usage implements registry.Cluster.
 func (p registryPort) Usage(ctx context.Context, digest string) (u catalog.Usage, err error) {
 	if videos := p.agent.videos; videos != nil {
-		if u.Videos, err = videos.Pinned(ctx, digest); err != nil {
+		u.Videos, err = videos.Pinned(ctx, digest)
+		if err != nil {
 			return u, err
 		}
 	}

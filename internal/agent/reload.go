@@ -33,14 +33,16 @@ type loadedConfig struct {
 // prepareConfig does everything that can fail before a configuration takes effect.
 func prepareConfig(cfg *config.Agent, store *consul.Store, log hclog.Logger) (_ *loadedConfig, err error) {
 	out := &loadedConfig{Agent: cfg, at: time.Now()}
-	if out.status.Digests, err = cfg.Digests(); err != nil {
+	out.status.Digests, err = cfg.Digests()
+	if err != nil {
 		return nil, err
 	}
 	if cfg.Videos != nil {
 		if err := checkServing(cfg); err != nil {
 			return nil, err
 		}
-		if out.review, err = newReviewer(cfg.Videos, store, log.Named("videos")); err != nil {
+		out.review, err = newReviewer(cfg.Videos, store, log.Named("videos"))
+		if err != nil {
 			return nil, err
 		}
 		out.status.Digests[moderationSetting] = out.review.Digest()

@@ -170,28 +170,34 @@ func openNomad(cfg *config.Agent, log hclog.Logger) (*nomad.Client, error) {
 func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lanes leader.Nomad, recorder *replay.Writer, log hclog.Logger) (*agent, error) {
 	a := &agent{cfg: cfg, nomad: client}
 	var err error
-	if a.store, err = openConsul(cfg, log.Named("consul")); err != nil {
+	a.store, err = openConsul(cfg, log.Named("consul"))
+	if err != nil {
 		return nil, err
 	}
-	if a.reloader, err = newReloader(cfg, a.store, a.applyConfig, log); err != nil {
+	a.reloader, err = newReloader(cfg, a.store, a.applyConfig, log)
+	if err != nil {
 		return nil, err
 	}
-	if a.guards, err = newGuards(cfg, log); err != nil {
+	a.guards, err = newGuards(cfg, log)
+	if err != nil {
 		return nil, err
 	}
 	a.guards.useNomadLogin(a.reloader, a.nomad)
 	a.credentials = newCredentialWatch(cfg, a.store, a.nomad)
 	a.storeID = newStoreID(cfg.Blob.URL, a.store, log)
-	if a.blobs, err = blob.OpenBound(ctx, cfg.Blob.URL, a.storeID.get); err != nil {
+	a.blobs, err = blob.OpenBound(ctx, cfg.Blob.URL, a.storeID.get)
+	if err != nil {
 		return nil, err
 	}
-	a.storeMonitor, a.outagesChanged = blob.NewMonitor(a.blobs), make(chan struct{}, 1)
+	a.storeMonitor = blob.NewMonitor(a.blobs)
+	a.outagesChanged = make(chan struct{}, 1)
 	a.guards.link.Owns = func(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
 		return a.loop.Owns(ctx, node, lane, uuids)
 	}
 	a.guards.link.Foreign = func(ctx context.Context, lane gang.LaneID) bool { return a.loop.ForeignLane(ctx, lane) }
 	handles := a.newHandleService(log.Named("handles"))
-	a.guards.link.Namespace, a.guards.link.Handle = cfg.Nomad.Namespace, answerHandles(handles)
+	a.guards.link.Namespace = cfg.Nomad.Namespace
+	a.guards.link.Handle = answerHandles(handles)
 	a.link = link.NewServer(log.Named("link"), a.observe, a.guards.link)
 	loop := a.loopConfig(lanes, log.Named("coordinator"))
 	registry := prometheus.NewRegistry()
@@ -230,7 +236,8 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 		if err := shown.Register(registry); err != nil {
 			return nil, err
 		}
-		options.Videos, options.Page = a.videos, ui.Handler()
+		options.Videos = a.videos
+		options.Page = ui.Handler()
 		a.webhooks = a.videos.webhookService
 	} else {
 		a.webhooks = newWebhookService(cfg, webhooksOnly(log.Named("webhooks")), a.loop, a.store)
@@ -325,7 +332,8 @@ func (a *agent) follow(leader consul.Leadership) {
 func (a *agent) lead(leads bool, term gang.Sealed) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.leads, a.term = leads, term
+	a.leads = leads
+	a.term = term
 	a.tellLink()
 }
 

@@ -90,8 +90,10 @@ func TestTheFirstResultOfAGangStands(t *testing.T) {
 	defer store.Close()
 	const key = "gangs/a-00000000.json"
 	first := msg.Manifest{Gang: "a-00000000", Attempt: 1, Fence: gang.Fence{Epoch: 1, Index: 9}}
-	again, others := first, first
-	again.Attempt, others.Gang = 2, "b-00000000"
+	again := first
+	others := first
+	again.Attempt = 2
+	others.Gang = "b-00000000"
 	for _, m := range []msg.Manifest{first, first, again} {
 		if stands, err := (publisher{store}).Publish(t.Context(), key, m); !reflect.DeepEqual(stands, first) || err != nil {
 			t.Errorf("after %+v there is %+v, %v", m, stands, err)

@@ -81,7 +81,8 @@ func (s *storeID) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if id, err = blob.ParseID(kv.Value); err != nil {
+	id, err = blob.ParseID(kv.Value)
+	if err != nil {
 		return fmt.Errorf("%w: in Consul, %w", errStoreUnidentified, err)
 	}
 	s.id.Store(id)

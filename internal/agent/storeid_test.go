@@ -24,7 +24,8 @@ func TestStoreID_Establish(t *testing.T) {
 	}
 	t.Cleanup(server.Remove)
 	type keys = map[string]string
-	recorded, older := keys{"store-id": `"A"`}, keys{"gangs/a-00000000": "{}"}
+	recorded := keys{"store-id": `"A"`}
+	older := keys{"gangs/a-00000000": "{}"}
 	finished := keys{"gangs/a-00000000": `{"v":1,"id":"a-00000000","gpus":1,"state":"succeeded","artifact":{"key":"artifacts/a-00000000/x"}}`}
 	for name, c := range map[string]struct {
 		consul, dir keys
@@ -49,7 +50,8 @@ func TestStoreID_Establish(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			ctx, dir := t.Context(), filepath.Join(t.TempDir(), "store")
+			ctx := t.Context()
+			dir := filepath.Join(t.TempDir(), "store")
 			store, err := consul.Open(consul.Config{
 				Address: "http://" + server.Addr, Prefix: strings.ReplaceAll(name, " ", "-") + "/",
 				Identity: consul.Identity{Name: "a", HTTPAddr: "127.0.0.1:1", LinkAddr: "127.0.0.1:2"},

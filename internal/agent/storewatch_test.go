@@ -18,7 +18,8 @@ func TestStoreHangs(t *testing.T) {
 		t.Skip("needs a real Consul")
 	}
 	t.Parallel()
-	ctx, b := t.Context(), newLoadBench(t)
+	ctx := t.Context()
+	b := newLoadBench(t)
 	b.simulateHere(4, videoWork{})
 	b.start()
 	b.await("all nodes are ready", func() bool { return b.ready() == 3 })
@@ -54,14 +55,16 @@ func TestStoreHangs(t *testing.T) {
 		t.Error("the metric shows no outage")
 	}
 
-	if b.end(b.agent); !b.agent.ProcessState.Success() {
+	b.end(b.agent)
+	if !b.agent.ProcessState.Success() {
 		t.Errorf("after SIGTERM: %v", b.agent.ProcessState)
 	}
 	b.start()
 	b.await("it leads without the store", func() bool { return b.running() == 1 })
 
 	// The second agent's mount of the store works.
-	first, healthy := b.address, t.TempDir()
+	first := b.address
+	healthy := t.TempDir()
 	config, err := os.ReadFile(b.config)
 	b.must(errors.Join(err, os.WriteFile(filepath.Join(healthy, blob.IDKey), id, 0o600)))
 	b.must(os.WriteFile(b.config, []byte(strings.Replace(string(config), b.blobs, healthy, 1)), 0o600))

@@ -27,7 +27,8 @@ func (s apiScheduler) Nodes(ctx context.Context, only ...string) ([]cluster.Node
 	nodes, err := s.Loop.Nodes(ctx, only...)
 	for i := range nodes {
 		if n := &nodes[i]; len(n.Domains) > len(s.agent.cfg.Topology.Levels) {
-			n.Datacenter, n.Domains = n.Domains[0], n.Domains[1:]
+			n.Datacenter = n.Domains[0]
+			n.Domains = n.Domains[1:]
 		}
 	}
 	return nodes, err

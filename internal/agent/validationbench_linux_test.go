@@ -40,7 +40,8 @@ func BenchmarkValidation(b *testing.B) {
 
 func benchmarkValidation(b *testing.B, clip mediatest.Clip, path string, batch int) {
 	const nodes = 16
-	bench, decoder := newLoadBench(b), new(recordingDecoder)
+	bench := newLoadBench(b)
+	decoder := new(recordingDecoder)
 	bench.simulateHere(nodes, bench.offerClip(clip, path, batch, decoder.decode))
 	bench.start()
 	bench.await("the nodes are ready", func() bool { return bench.ready() == nodes-1 }, bench.unready)
@@ -55,7 +56,8 @@ func benchmarkValidation(b *testing.B, clip mediatest.Clip, path string, batch i
 		}
 		c.awaitEvents()
 	}
-	node, ffmpeg := time.Duration(decoder.used.Load()).Seconds()/float64(b.N), plain.Seconds()/float64(b.N)
+	node := time.Duration(decoder.used.Load()).Seconds() / float64(b.N)
+	ffmpeg := plain.Seconds() / float64(b.N)
 
 	// During one real decode, the leader's heartbeats cost more than the video. So it is measured at the
 	// peak rate, which one machine reaches only by replaying the result.
@@ -65,7 +67,8 @@ func benchmarkValidation(b *testing.B, clip mediatest.Clip, path string, batch i
 	c.awaitEvents()
 	leader := (bench.agentCPU() - before).Seconds() / float64(len(c.ordered)-b.N)
 
-	if c.checkVideos(); bench.metric(`place="agent"`) > 0 {
+	c.checkVideos()
+	if bench.metric(`place="agent"`) > 0 {
 		b.Fatal("the agent decoded a video", bench.warnings())
 	}
 	b.ReportMetric(1000*leader, "leader-ms/op")
@@ -86,7 +89,8 @@ func (d *recordingDecoder) decode(ctx context.Context, job []byte, result io.Wri
 		_, err := result.Write(d.last.Load().Bytes())
 		return err
 	}
-	recorded, before := new(bytes.Buffer), cpuWithChildren()
+	recorded := new(bytes.Buffer)
+	before := cpuWithChildren()
 	err := validation.Serve(ctx, job, io.MultiWriter(result, recorded))
 	d.used.Add(cpuWithChildren() - before)
 	d.last.Store(recorded)

@@ -35,15 +35,19 @@ func TestVideoFailover(t *testing.T) {
 	if i < 0 {
 		t.Fatalf("unknown clip %q", *loadClip)
 	}
-	b, clip := newLoadBench(t), mediatest.Clips[i]
-	path, secondLink := clip.Write(t), freeAddress(t)
+	b := newLoadBench(t)
+	clip := mediatest.Clips[i]
+	path := clip.Write(t)
+	secondLink := freeAddress(t)
 	b.simulateHere(*loadNodes, b.offerClip(clip, path, 8, b.replayDecode(clip, path)), secondLink)
 	b.start()
 	b.await("all nodes are ready", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
-	leader, leaderAddress := b.agent, b.address
+	leader := b.agent
+	leaderAddress := b.address
 	b.startFollower(secondLink)
 
-	c, began := b.newCustomer(), time.Now()
+	c := b.newCustomer()
+	began := time.Now()
 	var load sync.WaitGroup
 	defer load.Wait()
 	load.Go(func() { evenly(15, c.order) })

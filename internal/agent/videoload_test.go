@@ -151,7 +151,8 @@ func (b *loadBench) videosAtRate(rate int, webhook string) {
 		mu.Lock()
 		defer mu.Unlock()
 		if a.status/100 != 2 {
-			if refused[a.status]++; a.again == "" {
+			refused[a.status]++
+			if a.again == "" {
 				silent++
 			}
 			return

@@ -38,7 +38,8 @@ func (videoService) ImageSize(content []byte) video.Size { return moderation.Upr
 // newVideoService wires the video service to the parts of an agent.
 func newVideoService(reloader *reloader, loop *leader.Loop, pinner service.Pinner, nodes validation.Nodes, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) *videoService {
 	loaded := reloader.config()
-	cfg, settings := loaded.Videos, videoSettings(loaded)
+	cfg := loaded.Videos
+	settings := videoSettings(loaded)
 	if err := media.CheckDecoder(); err != nil {
 		log.Warn("this agent can validate only GIFs; other videos need a node with ffmpeg", "error", err)
 	}

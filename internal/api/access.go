@@ -57,18 +57,22 @@ func (s *Server) enter(r *http.Request, to rest.Access, v *rest.Visit) (err erro
 	switch {
 	case isLocal:
 	case s.gate == nil:
-		if v.Who.Role = auth.Operator; to == rest.Anybody {
+		v.Who.Role = auth.Operator
+		if to == rest.Anybody {
 			return nil
 		}
 		return fromElsewhere(r, v.AllowedOrigin)
 	case to == rest.Anybody:
 		return nil
 	case to == rest.Linked && videoapi.IsLink(r):
-		v.Who.Role, v.ByLink = auth.Operator, true
+		v.Who.Role = auth.Operator
+		v.ByLink = true
 		return nil
 	}
-	if v.Who = local; !isLocal {
-		if v.Who, err = s.gate.Enter(r.Context(), bearer(r)); err != nil {
+	v.Who = local
+	if !isLocal {
+		v.Who, err = s.gate.Enter(r.Context(), bearer(r))
+		if err != nil {
 			return err
 		}
 	}
@@ -127,7 +131,8 @@ func bearer(r *http.Request) string {
 	if strings.EqualFold(scheme, "Bearer") {
 		return strings.TrimSpace(secret)
 	}
-	if secret = strings.TrimSpace(r.Header.Get("X-Nomad-Token")); !auth.IsNomadSecret(secret) {
+	secret = strings.TrimSpace(r.Header.Get("X-Nomad-Token"))
+	if !auth.IsNomadSecret(secret) {
 		return "" // that header is only for Nomad's tokens
 	}
 	return secret

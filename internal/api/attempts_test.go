@@ -86,7 +86,8 @@ func newGuardedWith(t testing.TB, o Options, adjust ...func(*Server)) *guardedAg
 		t.Fatal(err)
 	}
 	var err error
-	if a.gate, err = tokens.New(file, hclog.NewNullLogger()); err != nil {
+	a.gate, err = tokens.New(file, hclog.NewNullLogger())
+	if err != nil {
 		t.Fatal(err)
 	}
 	for i, token := range []struct {
@@ -98,7 +99,8 @@ func newGuardedWith(t testing.TB, o Options, adjust ...func(*Server)) *guardedAg
 		{auth.Token{Role: auth.Node, Node: "dgx-07"}, &a.node},
 	} {
 		record, secret := auth.New(token.of, [auth.RandomBytes]byte{byte(i + 1)})
-		a.records, *token.secret = append(a.records, record), secret
+		a.records = append(a.records, record)
+		*token.secret = secret
 	}
 	a.gate.Set(a.records)
 	artifact := &gang.Artifact{Key: "k", SHA256: "s"}
@@ -106,10 +108,16 @@ func newGuardedWith(t testing.TB, o Options, adjust ...func(*Server)) *guardedAg
 		{Record: gang.Record{ID: ours, Tenant: "acme", State: gang.Queued, GPUs: 8, Artifact: artifact, Thumbnail: artifact}},
 		{Record: gang.Record{ID: theirs, Tenant: "other", State: gang.Queued, GPUs: 8, Artifact: artifact, Thumbnail: artifact}},
 	}, watch: make(chan gang.Status)}
-	o.Scheduler, o.Blobs, o.Registry, o.Log, o.Gate, o.Audit = a.scheduler, blobs{"k": "moov"}, prometheus.NewRegistry(), hclog.NewNullLogger(), a.gate, a.notes
+	o.Scheduler = a.scheduler
+	o.Blobs = blobs{"k": "moov"}
+	o.Registry = prometheus.NewRegistry()
+	o.Log = hclog.NewNullLogger()
+	o.Gate = a.gate
+	o.Audit = a.notes
 	o.Logs, o.Uploads = tempStores(t)
 	o.Runs = runs{}
-	if a.server, err = New(o); err != nil {
+	a.server, err = New(o)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, f := range adjust {
@@ -308,7 +316,10 @@ func TestMoreStreamsThanOneTokenMayOpen(t *testing.T) {
 // One tenant that asks without end leaves room for others, and all of them for an operator, who may
 // want to cancel what they do.
 func TestRequestsWithoutNumber(t *testing.T) {
-	a := newGuarded(t, func(s *Server) { s.asked, s.askedBy = connlimit.New(3), connlimit.New(2) })
+	a := newGuarded(t, func(s *Server) {
+		s.asked = connlimit.New(3)
+		s.askedBy = connlimit.New(2)
+	})
 	underWay := func(tenant int) { a.server.asked.Take(""); a.server.askedBy.Take(a.records[tenant].ID) }
 	expect := func(when string, statuses map[string]int) {
 		for secret, want := range statuses {
@@ -368,7 +379,8 @@ func TestHeadersOfForwarding(t *testing.T) {
 // others, whatever it says of the connection.
 func TestForwardedRequestsAreAskedForTheirToken(t *testing.T) {
 	leader, follower := newGuarded(t), newGuarded(t)
-	follower.scheduler.follow, follower.scheduler.leader = true, leader.url
+	follower.scheduler.follow = true
+	follower.scheduler.leader = leader.url
 	for _, c := range []struct {
 		secret, path string
 		status       int
@@ -495,7 +507,10 @@ func (a *guardedAgent) served(t *testing.T) string {
 // A client that sends its header, or its body, one letter at a time is cut off, and so is
 // one whose header has no end.
 func TestClientsThatAreSlowOrEndless(t *testing.T) {
-	a := newGuarded(t, func(s *Server) { s.headerTimeout, s.bodyTimeout = 50*time.Millisecond, 50*time.Millisecond })
+	a := newGuarded(t, func(s *Server) {
+		s.headerTimeout = 50 * time.Millisecond
+		s.bodyTimeout = 50 * time.Millisecond
+	})
 	address := a.served(t)
 	for name, text := range map[string]string{
 		"in its header":   "GET /healthz HTTP/1.1\r\nHost: x\r\n",

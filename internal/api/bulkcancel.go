@@ -25,7 +25,8 @@ func (s *Server) cancelMany(w http.ResponseWriter, r *http.Request) error {
 	if err := checkIDs(body.IDs, client.MaxCancelIDs); err != nil {
 		return err
 	}
-	results, queue := make([]client.CancelResult, len(body.IDs)), s.queue(r)
+	results := make([]client.CancelResult, len(body.IDs))
+	queue := s.queue(r)
 	group, ctx := errgroup.WithContext(r.Context())
 	group.SetLimit(cancelsAtOnce)
 	for i, id := range body.IDs {

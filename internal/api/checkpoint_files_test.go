@@ -12,7 +12,8 @@ import (
 
 func TestCheckpointRoutes_AccessControl(t *testing.T) {
 	must := func(err error) {
-		if t.Helper(); err != nil {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -32,9 +33,13 @@ func TestCheckpointRoutes_AccessControl(t *testing.T) {
 		return shard.Key
 	}
 	const ofVideo, heir, runner, unlisted = "video-u2kuj3lraae8ulpann-9ljfnv2s", "heir-00000000", "runner-00000000", "unlisted-00000000"
-	unlistedKey, videoKey := save(unlisted, "acme", "f"), save(ofVideo, "acme", "f")
-	ourKey, theirKey, runnerKey := save(ours, "acme", "f"), save(theirs, "other", "f"), save(runner, "acme", "")
-	a.gangs[0].Saves, a.gangs[0].Unlisted = true, 1
+	unlistedKey := save(unlisted, "acme", "f")
+	videoKey := save(ofVideo, "acme", "f")
+	ourKey := save(ours, "acme", "f")
+	theirKey := save(theirs, "other", "f")
+	runnerKey := save(runner, "acme", "")
+	a.gangs[0].Saves = true
+	a.gangs[0].Unlisted = 1
 	inherits := gang.Record{ID: heir, Tenant: "acme", State: gang.Queued}
 	inherits.Inherit(&a.gangs[1].Record)
 	a.gangs = append(a.gangs, gang.Status{Record: inherits})

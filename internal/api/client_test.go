@@ -21,7 +21,8 @@ func (a *guardedAgent) client(t *testing.T, token string) *client.Client {
 
 func TestClientSubmitsAndLists(t *testing.T) {
 	a := newGuarded(t)
-	c, ctx := a.client(t, a.acme), t.Context()
+	c := a.client(t, a.acme)
+	ctx := t.Context()
 	if ready, err := c.Ready(ctx); err != nil || !ready.Leading {
 		t.Errorf("Ready: %+v, %v", ready, err)
 	}
@@ -45,7 +46,8 @@ func TestClientSubmitsAndLists(t *testing.T) {
 
 func TestClientManagesWebhooks(t *testing.T) {
 	a := newGuardedWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
-	c, ctx := a.client(t, a.acme), t.Context()
+	c := a.client(t, a.acme)
+	ctx := t.Context()
 	created, err := c.CreateWebhook(ctx, client.WebhookRequest{URL: "https://acme.example/hook"})
 	if err != nil || created.Secret == "" {
 		t.Fatalf("CreateWebhook: %+v, %v", created, err)

@@ -15,7 +15,8 @@ import (
 
 func TestClientManagesVideos(t *testing.T) {
 	s := newStudio(t)
-	c, ctx := s.client(t, s.acme), t.Context()
+	c := s.client(t, s.acme)
+	ctx := t.Context()
 	req := client.VideoRequest{Prompt: "a cat", Seconds: 8, InputReference: client.NewImageReference([]byte(pixel))}
 	v, err := c.CreateVideo(ctx, req, "order")
 	if err != nil || v.Seconds != "8" || v.Status.Terminal() || string(s.videos.asked.Image) != pixel {
@@ -47,7 +48,8 @@ func TestClientManagesVideos(t *testing.T) {
 
 func TestClientWatchesAndDownloadsAVideo(t *testing.T) {
 	s := newStudio(t)
-	c, ctx := s.client(t, s.acme), t.Context()
+	c := s.client(t, s.acme)
+	ctx := t.Context()
 	var stages []client.VideoStage
 	v, err := c.WatchVideo(ctx, string(s.mine), func(v client.Video) {
 		stages = append(stages, v.Stage)
@@ -72,7 +74,8 @@ func TestClientWatchesAndDownloadsAVideo(t *testing.T) {
 
 func TestClientReadsModelsAndUsage(t *testing.T) {
 	s := newStudio(t)
-	c, ctx := s.client(t, s.acme), t.Context()
+	c := s.client(t, s.acme)
+	ctx := t.Context()
 	if list, err := c.Models(ctx); err != nil || len(list.Data) != 1 {
 		t.Errorf("Models: %+v, %v", list, err)
 	}

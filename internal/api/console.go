@@ -112,12 +112,14 @@ func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot
 	conditions := snapshot.Conditions
 	if tenant == "" && s.videos != nil {
 		status := s.videos.Validation()
-		out.Validating, conditions = status.Phases, append(status.Outage.Conditions(), conditions...)
+		out.Validating = status.Phases
+		conditions = append(status.Outage.Conditions(), conditions...)
 	}
 	if tenant != "" {
 		out.Shares = sharesView(snapshot.Shares.Visible(tenant))
 	} else {
-		out.Windows, out.Quarantines = viewAll(snapshot.Windows, windowView), viewAll(snapshot.Quarantines, quarantineView)
+		out.Windows = viewAll(snapshot.Windows, windowView)
+		out.Quarantines = viewAll(snapshot.Quarantines, quarantineView)
 		out.Conditions = viewAll(conditions, func(c gang.Condition) client.Finding {
 			return client.Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy}
 		})
@@ -131,7 +133,8 @@ func consoleMap(w http.ResponseWriter, r *http.Request, snapshot *console.Snapsh
 	if err != nil {
 		return fmt.Errorf("encode the GPU map: %w", err)
 	}
-	body, h := document.JSON, w.Header()
+	body := document.JSON
+	h := w.Header()
 	if slices.Contains(strings.Split(strings.ReplaceAll(r.Header.Get("Accept-Encoding"), " ", ""), ","), "gzip") {
 		body = document.Gzip
 		h.Set("Content-Encoding", "gzip")

@@ -60,12 +60,14 @@ type gangEvents struct {
 
 // status sends progress alone where nothing else has changed.
 func (e *gangEvents) status(g gang.Status) error {
-	kind, data := client.EventStatus, any(GangView(g))
+	kind := client.EventStatus
+	data := any(GangView(g))
 	switch {
 	case g.State.Terminal():
 		kind = client.EventDone
 	case g.Progress != nil && e.last != nil && sameButProgress(*e.last, g):
-		kind, data = client.EventProgress, progressView(*g.Progress)
+		kind = client.EventProgress
+		data = progressView(*g.Progress)
 	}
 	e.last = &g
 	return e.Event(kind, data)
@@ -75,7 +77,10 @@ func (e *gangEvents) status(g gang.Status) error {
 // into full statuses.
 func sameButProgress(a, b gang.Status) bool {
 	for _, s := range []*gang.Status{&a, &b} {
-		s.Progress, s.Telemetry, s.Utilization, s.IdleMillis = nil, nil, gang.Utilization{}, 0
+		s.Progress = nil
+		s.Telemetry = nil
+		s.Utilization = gang.Utilization{}
+		s.IdleMillis = 0
 		s.Lanes = viewAll(s.Lanes, func(m gang.MemberStatus) gang.MemberStatus {
 			m.Telemetry = nil
 			return m

@@ -85,7 +85,8 @@ func (s *Server) serveSession(w http.ResponseWriter, r *http.Request, kind sessi
 		return nil // Accept has responded
 	}
 	defer conn.CloseNow()
-	entry.Event, entry.Attempt = audit.ExecStarted, g.Attempt
+	entry.Event = audit.ExecStarted
+	entry.Attempt = g.Attempt
 	s.audited(w, r, rest.VisitOf(r))
 	last := execRelay{conn, session, limiter, execStallTimeout}.run(ctx, cancel, s.eventStreams.Closing, req.ExecRequest)
 	rest.VisitOf(r).Exec = &audit.Exec{Event: audit.ExecEnded, Gang: entry.Gang, Attempt: g.Attempt, Member: req.Member, Port: req.port, ExitCode: last.ExitCode, Error: last.Error}
@@ -115,7 +116,8 @@ func (s *Server) checkExec(r *http.Request, kind sessionKind, entry *audit.Exec)
 	entry.Gang = string(id)
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	if g, err = s.queue(r).Gang(ctx, id); err != nil {
+	g, err = s.queue(r).Gang(ctx, id)
+	if err != nil {
 		return g, req, err
 	}
 	switch {

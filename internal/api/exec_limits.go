@@ -67,10 +67,12 @@ func (l *execLimits) take(tenant string, lane gang.LaneID) (_ *rate.Limiter, rel
 
 func (l *execLimits) add(tenant string, lane gang.LaneID, n int) {
 	l.total += n
-	if l.lanes[lane] += n; l.lanes[lane] == 0 {
+	l.lanes[lane] += n
+	if l.lanes[lane] == 0 {
 		delete(l.lanes, lane)
 	}
-	if l.tenants[tenant].open += n; l.tenants[tenant].open == 0 {
+	l.tenants[tenant].open += n
+	if l.tenants[tenant].open == 0 {
 		delete(l.tenants, tenant)
 	}
 }

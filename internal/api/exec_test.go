@@ -68,7 +68,8 @@ func (l echoLane) Recv() (client.ExecOutput, error) {
 
 func TestExec_ThroughFollowerUntilRevoked(t *testing.T) {
 	leader := newGuardedWith(t, Options{Execs: echoLane{}})
-	leader.gangs[0].State, leader.gangs[0].Lanes = gang.Running, []gang.MemberStatus{{LaneState: gang.LaneBusy}}
+	leader.gangs[0].State = gang.Running
+	leader.gangs[0].Lanes = []gang.MemberStatus{{LaneState: gang.LaneBusy}}
 	follower := serve(t, &scheduler{follow: true, leader: leader.url}, nil)
 	c, err := client.New(client.Config{Address: follower.URL, Token: leader.acme})
 	if err != nil {

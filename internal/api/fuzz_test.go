@@ -23,7 +23,8 @@ func FuzzRequests(f *testing.F) {
 	a := newStudio(f)
 	a.server.doctor = func(context.Context, bool) (doctor.Report, error) { return doctor.Report{}, nil }
 	close(a.server.eventStreams.Closing) // streams end
-	gangs, films := slices.Clone(a.gangs), slices.Clone(a.all)
+	gangs := slices.Clone(a.gangs)
+	films := slices.Clone(a.all)
 	for _, rt := range a.server.table {
 		id := string(ours)
 		if strings.HasPrefix(rt.Path, "/v1/videos") {
@@ -48,8 +49,15 @@ func FuzzRequests(f *testing.F) {
 		}
 		watch := make(chan gang.Status)
 		close(watch)
-		a.scheduler.gangs, a.watch, a.moved, a.windows, a.made, a.notes.all = slices.Clone(gangs), watch, nil, nil, nil, nil
-		a.all, a.endpoints, a.deliveries = slices.Clone(films), nil, nil
+		a.scheduler.gangs = slices.Clone(gangs)
+		a.watch = watch
+		a.moved = nil
+		a.windows = nil
+		a.made = nil
+		a.notes.all = nil
+		a.all = slices.Clone(films)
+		a.endpoints = nil
+		a.deliveries = nil
 		r.Header.Set("Authorization", "Bearer "+a.acme)
 		if operator {
 			r.Header.Set("Authorization", "Bearer "+a.operator)

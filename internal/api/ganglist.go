@@ -49,7 +49,8 @@ func selection(q url.Values) (gang.Selection, error) {
 		readInteger(q, "since_ms", 0, math.MaxInt64, &want.Since),
 		readInteger(q, "until_ms", 1, math.MaxInt64, &want.Until),
 	)
-	want.Limit, want.GroupArrays = int(limit), q.Get("group") != ""
+	want.Limit = int(limit)
+	want.GroupArrays = q.Get("group") != ""
 	return want, err
 }
 
@@ -94,7 +95,8 @@ func readInteger(q url.Values, name string, least, most int64, into *int64) (err
 	if text == "" {
 		return nil
 	}
-	if *into, err = strconv.ParseInt(text, 10, 64); err != nil || *into < least || *into > most {
+	*into, err = strconv.ParseInt(text, 10, 64)
+	if err != nil || *into < least || *into > most {
 		return rest.Invalid(name, "invalid %s %q: must be an integer between %d and %d", name, text, least, most)
 	}
 	return nil
@@ -167,6 +169,7 @@ func readOrder(q url.Values, want *gang.Selection) error {
 	if q.Get("sort") != "" && order != want.Order {
 		return rest.Invalid("cursor", "the cursor belongs to a list with sort %q", order)
 	}
-	want.Order, want.After = order, &after
+	want.Order = order
+	want.After = &after
 	return nil
 }

@@ -144,7 +144,8 @@ func (s *Server) cancel(w http.ResponseWriter, r *http.Request) error {
 	status := http.StatusOK
 	if !cancelOrdered(g) && !g.State.Terminal() {
 		status = http.StatusAccepted
-		if g, err = s.queue(r).Cancel(r.Context(), g.ID); err != nil {
+		g, err = s.queue(r).Cancel(r.Context(), g.ID)
+		if err != nil {
 			return err
 		}
 	}

@@ -124,10 +124,12 @@ func confineUsage(q *gang.UsageQuery, tenant string) error {
 }
 
 func readDates(values url.Values, q *gang.UsageQuery) (err error) {
-	if q.From, _, err = dateRange(values, "from"); err != nil {
+	q.From, _, err = dateRange(values, "from")
+	if err != nil {
 		return err
 	}
-	if _, q.Until, err = dateRange(values, "to"); !q.Until.IsZero() && !q.From.Before(q.Until) {
+	_, q.Until, err = dateRange(values, "to")
+	if !q.Until.IsZero() && !q.From.Before(q.Until) {
 		return rest.Invalid("to", "to must not be before from")
 	}
 	return err
@@ -139,17 +141,20 @@ func dateRange(values url.Values, name string) (start, end time.Time, err error)
 	if text == "" {
 		return start, end, nil
 	}
-	if start, err = time.Parse(time.DateOnly, text); err == nil {
+	start, err = time.Parse(time.DateOnly, text)
+	if err == nil {
 		return start, start.AddDate(0, 0, 1), nil
 	}
-	if start, err = time.Parse("2006-01", text); err == nil {
+	start, err = time.Parse("2006-01", text)
+	if err == nil {
 		return start, start.AddDate(0, 1, 0), nil
 	}
 	return start, end, rest.Invalid(name, "invalid %s %q: expected a date such as 2026-03-14, or a month such as 2026-03", name, text)
 }
 
 func readGrouping(values url.Values, q *gang.UsageQuery) error {
-	if q.Period = cmp.Or(values.Get("period"), "month"); !slices.Contains(usagePeriods, q.Period) {
+	q.Period = cmp.Or(values.Get("period"), "month")
+	if !slices.Contains(usagePeriods, q.Period) {
 		return rest.Invalid("period", "invalid period %q: must be day, week, month or all", q.Period)
 	}
 	names := listValues(values, "by")

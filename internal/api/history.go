@@ -23,7 +23,8 @@ type History interface {
 
 // page returns up to want.Limit rows from Consul and, if withArchive is set, from the archive.
 func (s *Server) page(r *http.Request, want gang.Selection, withArchive bool) (out client.Gangs, _ error) {
-	limit, order := want.Limit, want.Order
+	limit := want.Limit
+	order := want.Order
 	want.Limit++ // shows whether another page follows
 	rows, total, err := s.queue(r).Gangs(r.Context(), want)
 	if err != nil {
@@ -37,7 +38,9 @@ func (s *Server) page(r *http.Request, want gang.Selection, withArchive bool) (o
 		}
 		var added int
 		rows, added = order.Merge(rows, archived)
-		total, next, out.Incomplete = total+added, archived.Next, rest.Incomplete(err != nil, archived.Indexing)
+		total = total + added
+		next = archived.Next
+		out.Incomplete = rest.Incomplete(err != nil, archived.Indexing)
 		out.TotalIsMinimum = out.Incomplete != "" || want.After != nil || next != nil || len(rows) > limit
 	}
 	if len(rows) > limit {
@@ -48,7 +51,8 @@ func (s *Server) page(r *http.Request, want gang.Selection, withArchive bool) (o
 	if next != nil {
 		out.Next = order.Token(*next)
 	}
-	out.Gangs, out.Total = viewAll(rows, rowView), total
+	out.Gangs = viewAll(rows, rowView)
+	out.Total = total
 	return out, r.Context().Err()
 }
 
@@ -56,7 +60,8 @@ func (s *Server) page(r *http.Request, want gang.Selection, withArchive bool) (o
 func (s *Server) listArchived(r *http.Request, want gang.Selection, live []gang.Status) (page gang.ArchivePage, err error) {
 	var until *gang.Cursor
 	if len(live) == want.Limit {
-		if until = new(want.Order.Key(&live[len(live)-1])); want.Order.FinishedSeq(until) == 0 {
+		until = new(want.Order.Key(&live[len(live)-1]))
+		if want.Order.FinishedSeq(until) == 0 {
 			return page, nil // active gangs fill the page
 		}
 	}
@@ -75,7 +80,8 @@ func (s *Server) listArchived(r *http.Request, want gang.Selection, live []gang.
 		return page, nil
 	}
 	want.Tenant = q.tenant
-	if page, err = s.history.List(ctx, want, until); err == nil {
+	page, err = s.history.List(ctx, want, until)
+	if err == nil {
 		page.Gangs, err = q.redactAll(r.Context(), page.Gangs)
 	}
 	return page, err

@@ -31,7 +31,8 @@ type localTransport struct {
 // RoundTrip implements http.RoundTripper. It buffers the response, and so cannot serve streams.
 func (t localTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(context.WithValue(r.Context(), localCallerKey{}, t.who))
-	r.Body, r.RemoteAddr = cmp.Or[io.ReadCloser](r.Body, http.NoBody), "local"
+	r.Body = cmp.Or[io.ReadCloser](r.Body, http.NoBody)
+	r.RemoteAddr = "local"
 	r.Header.Set(forwardedHeader, "local")
 	r.Header.Del(client.UserHeader) // the agent's own account is not the submitter
 	if t.key != "" {

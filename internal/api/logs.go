@@ -114,7 +114,8 @@ func (s *Server) firstFailure(w http.ResponseWriter, r *http.Request) error {
 
 // gangQuery returns the request's gang, and the lines that its parameters select.
 func (s *Server) gangQuery(r *http.Request, allowed ...string) (g gang.Status, q gang.LogQuery, err error) {
-	if g, err = s.gang(r); err == nil {
+	g, err = s.gang(r)
+	if err == nil {
 		q, err = logQuery(r.URL.Query(), g, allowed...)
 	}
 	return g, q, err
@@ -128,13 +129,15 @@ func logQuery(values url.Values, g gang.Status, allowed ...string) (q gang.LogQu
 	}
 	q.Cursor = values.Get("cursor")
 	if values.Has("attempt") {
-		if q.Attempt, err = intParameter(values, "attempt", 1, max(g.Attempt, 1)); err != nil {
+		q.Attempt, err = intParameter(values, "attempt", 1, max(g.Attempt, 1))
+		if err != nil {
 			return q, err
 		}
 	}
 	if values.Has("tail") {
 		q.Tail = new(int)
-		if *q.Tail, err = intParameter(values, "tail", 0, gang.MaxLogTail); err != nil {
+		*q.Tail, err = intParameter(values, "tail", 0, gang.MaxLogTail)
+		if err != nil {
 			return q, err
 		}
 	}

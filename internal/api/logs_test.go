@@ -26,11 +26,14 @@ func tempStores(t testing.TB) (Logs, Uploads) {
 
 func TestLogRoutes(t *testing.T) {
 	a := newGuarded(t)
-	c, ctx := a.client(t, a.acme), t.Context()
+	c := a.client(t, a.acme)
+	ctx := t.Context()
 	if _, err := c.Failure(ctx, string(ours), 0); client.ErrorCode(err) != client.CodeNoFailure {
 		t.Errorf("failure of a queued gang: %v", err)
 	}
-	a.gangs[0].State, a.gangs[0].Attempt, a.gangs[0].Attempts = gang.Failed, 1, []gang.Attempt{{N: 1}}
+	a.gangs[0].State = gang.Failed
+	a.gangs[0].Attempt = 1
+	a.gangs[0].Attempts = []gang.Attempt{{N: 1}}
 	w := ranklog.NewWriter(ranklog.Prefix(ours, 0, 1), 0)
 	w.Event(0, gang.LogStdout, "step 1")
 	w.Event(1, gang.LogStderr, "panic: \xff")
@@ -89,7 +92,8 @@ func TestReadingALogFollowsItsMembers(t *testing.T) {
 
 func TestUploadsBelongToTheirTenant(t *testing.T) {
 	a := newGuarded(t)
-	acme, ctx := a.client(t, a.acme), t.Context()
+	acme := a.client(t, a.acme)
+	ctx := t.Context()
 	file, err := acme.Upload(ctx, make([]byte, 2<<20))
 	if err != nil || file.Bytes != 2<<20 {
 		t.Fatalf("upload: %+v, %v", file, err)
@@ -101,7 +105,8 @@ func TestUploadsBelongToTheirTenant(t *testing.T) {
 	if _, err := acme.Submit(ctx, request); err != nil {
 		t.Error(err)
 	}
-	request.Files, request.Project = nil, []string{file.ID}
+	request.Files = nil
+	request.Project = []string{file.ID}
 	for token, owner := range map[string]bool{a.acme: true, a.other: false} {
 		if list, err := a.client(t, token).Uploads(ctx); err != nil || slices.Contains(list.Uploads, file) != owner {
 			t.Errorf("owner %t: listed %v, %v", owner, list, err)
@@ -116,10 +121,12 @@ func TestUploadsBelongToTheirTenant(t *testing.T) {
 }
 
 func TestOversizedUploadOfUnknownLength(t *testing.T) {
-	a, answer := newGuarded(t), httptest.NewRecorder()
+	a := newGuarded(t)
+	answer := httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(t.Context(), "POST", uploadsPath, io.MultiReader(strings.NewReader(strings.Repeat("x", gang.MaxFileBytes+1))))
 	r.Header.Set("Authorization", "Bearer "+a.acme)
-	if a.server.Handler().ServeHTTP(answer, r); answer.Code != http.StatusRequestEntityTooLarge {
+	a.server.Handler().ServeHTTP(answer, r)
+	if answer.Code != http.StatusRequestEntityTooLarge {
 		t.Errorf("got %d %s", answer.Code, answer.Body)
 	}
 }

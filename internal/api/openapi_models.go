@@ -25,7 +25,8 @@ func (s *Server) documentFor(r *http.Request) ([]byte, error) {
 	for name, schema := range s.videos.ModelSchemas() {
 		components["schemas"][name] = schema
 	}
-	if doc["components"], err = json.Marshal(components); err != nil {
+	doc["components"], err = json.Marshal(components)
+	if err != nil {
 		return nil, fmt.Errorf("encode OpenAPI components: %w", err)
 	}
 	return rest.Encode(doc)

@@ -52,7 +52,8 @@ func TestTheDocumentIsOpenAPI(t *testing.T) {
 	if err := doc.Validate(t.Context()); err != nil || doc.Paths.Value("/v1/videos") != nil {
 		t.Errorf("without videos: %v", err)
 	}
-	if doc, err = served(); err != nil {
+	doc, err = served()
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := doc.Validate(t.Context()); err != nil { // also rejects duplicate operation IDs

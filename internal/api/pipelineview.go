@@ -22,7 +22,8 @@ func arrayView(elements []gang.Status) client.Array {
 		ID: string(of.ID), State: client.State(gang.ArrayState(elements)), Size: of.Size, MaxParallel: of.MaxParallel, Counts: make(map[string]int),
 	}
 	for _, g := range elements {
-		g.Spec, g.Attempts = nil, nil
+		g.Spec = nil
+		g.Attempts = nil
 		out.Gangs = append(out.Gangs, GangView(g))
 		out.Counts[string(g.State)]++
 	}

@@ -32,7 +32,8 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) error {
 func planView(p gang.Plan, who auth.Token) client.Plan {
 	victimView := func(v gang.Victim) client.Victim {
 		if who.Role == auth.Tenant && v.Tenant != who.Tenant {
-			v.ID, v.Tenant = "", ""
+			v.ID = ""
+			v.Tenant = ""
 		}
 		return client.Victim{ID: string(v.ID), Tenant: v.Tenant, Tier: v.Tier, GPUs: v.GPUs, ShrinksTo: v.ShrinksTo, Moves: v.Moves, Mode: v.Mode, At: v.At}
 	}

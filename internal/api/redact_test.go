@@ -16,7 +16,8 @@ func TestTenantsSeeNoOtherTenantsGangs(t *testing.T) {
 	stored.SetWait(&gang.WaitReason{Code: gang.CodeVictims, BlockedBy: theirs, Victims: []gang.ID{theirs, ours, fresh},
 		Blocker: gang.Blocker{ID: theirs, Protection: gang.ProtectedMinRun, ForMillis: 3_600_000}})
 	stored.Attempts = []gang.Attempt{{N: 1, For: fresh}, {N: 2, For: theirs}, {N: 3, For: ours}}
-	original, last := gang.Encode(stored), *stored
+	original := gang.Encode(stored)
+	last := *stored
 	check := func(route string, g client.Gang, err error) {
 		t.Helper()
 		if err != nil {
@@ -31,7 +32,9 @@ func TestTenantsSeeNoOtherTenantsGangs(t *testing.T) {
 		}
 	}
 
-	c, ctx, id := a.client(t, a.acme), t.Context(), string(ours)
+	c := a.client(t, a.acme)
+	ctx := t.Context()
+	id := string(ours)
 	g, err := c.Gang(ctx, id)
 	check("get", g, err)
 	explained, err := c.Explain(ctx, id)

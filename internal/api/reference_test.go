@@ -106,7 +106,8 @@ func (p *referencePage) route(rt rest.Route) {
 	for _, key := range strings.Fields(rt.Params) {
 		param := parameters[key]
 		schema := param["schema"].(object)
-		text, kind := param["description"].(string), schema["type"]
+		text := param["description"].(string)
+		kind := schema["type"]
 		if param["in"] == "header" {
 			kind = "header"
 		}

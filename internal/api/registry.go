@@ -116,7 +116,8 @@ func (a registryAPI) putPiece(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return asBadRequest(err)
 	}
-	if err = a.models.PutPiece(r.Context(), r.PathValue("sha256"), data); err == nil {
+	err = a.models.PutPiece(r.Context(), r.PathValue("sha256"), data)
+	if err == nil {
 		rest.WriteJSON(w, http.StatusOK, client.Piece{Bytes: int64(len(data))})
 	}
 	return err

@@ -52,12 +52,14 @@ func repeated(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
 	}
 	if spec.Overrides != nil {
 		spec.Overrides = new(*spec.Overrides)
-		spec.Overrides.Files, spec.Overrides.SecretEnv = maps.Clone(spec.Overrides.Files), body.SecretEnv
+		spec.Overrides.Files = maps.Clone(spec.Overrides.Files)
+		spec.Overrides.SecretEnv = body.SecretEnv
 		spec.Overrides.Project = slices.Clone(spec.Overrides.Project)
 	}
 	if spec.Checkpoint != nil {
 		spec.Checkpoint = new(*spec.Checkpoint)
-		if spec.Checkpoint.ResumeFrom = ""; body.Resume {
+		spec.Checkpoint.ResumeFrom = ""
+		if body.Resume {
 			spec.Checkpoint.ResumeFrom = g.ID
 		}
 	}

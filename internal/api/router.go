@@ -70,9 +70,11 @@ func (s *Server) own(rt rest.Route) http.HandlerFunc {
 func (s *Server) stream(rt rest.Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if who := rest.VisitOf(r).Who; s.gate != nil {
-			open, by := s.streams, "token "+who.ID
+			open := s.streams
+			by := "token " + who.ID
 			if videoapi.IsLink(r) {
-				open, by = s.linked, "signed URLs of "+r.PathValue("id")
+				open = s.linked
+				by = "signed URLs of " + r.PathValue("id")
 			}
 			if !open.Take(by) {
 				s.fail(w, r, fmt.Errorf("concurrent stream limit reached for %s: %w", by, gang.ErrOverloaded))

@@ -77,7 +77,8 @@ func (s *scheduler) Cancel(_ context.Context, id gang.ID) (gang.Status, error) {
 	defer s.mu.Unlock()
 	for i := range s.gangs {
 		if g := &s.gangs[i]; g.ID == id {
-			g.State, g.Target = gang.Stopping, gang.Cancelled
+			g.State = gang.Stopping
+			g.Target = gang.Cancelled
 			return *g, nil
 		}
 	}
@@ -160,7 +161,8 @@ func (s *scheduler) Gangs(_ context.Context, want gang.Selection) (list []gang.S
 		if !want.Takes(&g.Record) {
 			continue
 		}
-		if total++; len(list) < want.Limit {
+		total++
+		if len(list) < want.Limit {
 			list = append(list, g)
 		}
 	}

@@ -69,7 +69,8 @@ func (s *schemas) of(t reflect.Type) *jsonschema.Schema {
 		return ref
 	}
 	s.types[name] = t
-	known, embedded := maps.Clone(s.written), []reflect.Type{}
+	known := maps.Clone(s.written)
+	embedded := []reflect.Type{}
 	for _, field := range reflect.VisibleFields(t) {
 		inner := field.Type
 		for slices.Contains([]reflect.Kind{reflect.Pointer, reflect.Slice, reflect.Map}, inner.Kind()) && known[inner] == nil {

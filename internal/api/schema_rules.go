@@ -27,32 +27,45 @@ var (
 // addRules adds the limits of a request that its Go type cannot express.
 func addRules(t reflect.Type, s *jsonschema.Schema) {
 	p := s.Properties
-	between := func(field string, least, most float64) { p[field].Minimum, p[field].Maximum = &least, &most }
+	between := func(field string, least, most float64) {
+		p[field].Minimum = &least
+		p[field].Maximum = &most
+	}
 	oneOf := func(field string, values ...string) {
 		p[field].Enum = viewAll(values, func(v string) any { return v })
 	}
 	switch reflect.Zero(t).Interface().(type) {
 	case client.GangRequest:
-		p["name"].Pattern, p["array"].Pattern = namePattern+"$", `^\s*[0-9][-0-9,:%\s]*$`
-		p["memory"].Pattern, p["memory_max"].Pattern, p["gpu_memory"].Pattern = sizePattern, sizePattern, sizePattern
-		p["template"].MinLength, p["cpu"].Minimum, p["cores"].Minimum = new(1), new(1.0), new(1.0)
+		p["name"].Pattern = namePattern + "$"
+		p["array"].Pattern = `^\s*[0-9][-0-9,:%\s]*$`
+		p["memory"].Pattern = sizePattern
+		p["memory_max"].Pattern = sizePattern
+		p["gpu_memory"].Pattern = sizePattern
+		p["template"].MinLength = new(1)
+		p["cpu"].Minimum = new(1.0)
+		p["cores"].Minimum = new(1.0)
 		between("gpus", 1, gang.MaxGPUs)
 		between("gpus_per_node", 0, gang.MaxGPUs)
 		between("members_per_node", 1, gang.MaxGPUs)
 		between("infra_retries", 0, gang.MaxRetries)
 		oneOf("processes", "gpu", "node")
 	case client.CheckpointRequest:
-		p["settle"].Examples, p["marker"].MinLength, p["resume_from"].Pattern = []any{"2s"}, new(1), idPattern
+		p["settle"].Examples = []any{"2s"}
+		p["marker"].MinLength = new(1)
+		p["resume_from"].Pattern = idPattern
 		oneOf("signal", gang.CheckpointSignals...)
 		oneOf("stop_signal", gang.CheckpointSignals...)
 		oneOf("layout", gang.CheckpointLayouts...)
 		oneOf("keep", gang.CheckpointKeeps...)
 	case client.CancelRequest:
-		p["ids"].MinItems, p["ids"].MaxItems, p["ids"].Items.Pattern = new(1), new(client.MaxCancelIDs), idPattern
+		p["ids"].MinItems = new(1)
+		p["ids"].MaxItems = new(client.MaxCancelIDs)
+		p["ids"].Items.Pattern = idPattern
 	case client.UpdateRequest:
 		s.MinProperties = new(1)
 	case client.Reorder:
-		s.MinProperties, p["to"].Pattern = new(1), `^(first|last)?$`
+		s.MinProperties = new(1)
+		p["to"].Pattern = `^(first|last)?$`
 	case client.StopRequest:
 		p["timeout_ms"].Minimum = new(0.0)
 	case client.TokenRequest:

@@ -76,7 +76,8 @@ func TestABodyThatWaitsForItsTurn(t *testing.T) {
 			t.Fatal(err)
 		}
 		submit := func() (*httptest.ResponseRecorder, time.Duration) {
-			began, answer := time.Now(), httptest.NewRecorder()
+			began := time.Now()
+			answer := httptest.NewRecorder()
 			r := httptest.NewRequestWithContext(t.Context(), "POST", "/v1/gangs", strings.NewReader(seaJSON))
 			r.Header.Set("Content-Type", "application/json")
 			s.Handler().ServeHTTP(answer, r)
@@ -322,10 +323,13 @@ func TestEvents(t *testing.T) {
 	for lines.Scan() && lines.Text() != ": ping" { // it pings while nothing happens
 	}
 
-	running, step, changed := seaIn(gang.Running), seaIn(gang.Running), seaIn(gang.Running)
+	running := seaIn(gang.Running)
+	step := seaIn(gang.Running)
+	changed := seaIn(gang.Running)
 	running.Progress = &gang.Progress{Step: 1, Steps: 9}
 	step.Progress = &gang.Progress{Step: 2, Steps: 9}
-	changed.Progress, changed.Why = step.Progress, "news"
+	changed.Progress = step.Progress
+	changed.Why = "news"
 	go func() {
 		for _, g := range []gang.Status{seaIn(gang.Queued), running, step, changed, seaIn(gang.Succeeded)} {
 			changes <- g
@@ -360,13 +364,16 @@ func TestArtifact(t *testing.T) {
 		h.Get("Content-Length") != "5" || h.Get("Content-Disposition") != `inline; filename=sea-00000000.mp4` {
 		t.Errorf("got %d %q, %v", answer.StatusCode, body, h)
 	}
-	if answer, body = call(t, "HEAD", url+"sea-00000000/artifact", "", ""); answer.ContentLength != 5 || body != "" {
+	answer, body = call(t, "HEAD", url+"sea-00000000/artifact", "", "")
+	if answer.ContentLength != 5 || body != "" {
 		t.Errorf("HEAD: got %d bytes announced, %q", answer.ContentLength, body)
 	}
-	if answer, _ = call(t, "GET", url+"sea-00000000/artifact", "", "", "If-None-Match", `"x", "abc"`); answer.StatusCode != 304 {
+	answer, _ = call(t, "GET", url+"sea-00000000/artifact", "", "", "If-None-Match", `"x", "abc"`)
+	if answer.StatusCode != 304 {
 		t.Errorf("If-None-Match: got %d", answer.StatusCode)
 	}
-	if answer, body = call(t, "GET", url+"sea-00000000/artifact", "", "", "Range", "bytes=2-"); answer.StatusCode != 206 || body != "ov!" {
+	answer, body = call(t, "GET", url+"sea-00000000/artifact", "", "", "Range", "bytes=2-")
+	if answer.StatusCode != 206 || body != "ov!" {
 		t.Errorf("Range: got %d %q", answer.StatusCode, body)
 	}
 	for _, path := range []string{"sea-00000000/thumbnail", "lake-00000000/artifact"} {
@@ -400,10 +407,12 @@ func TestForwarding(t *testing.T) {
 		t.Errorf("Server-Timing is %q, want the leader's phases and then the follower's", phases)
 	}
 	leading.watch <- seaIn(gang.Succeeded)
-	if _, body = call(t, "GET", follower.URL+"/v1/gangs/"+string(sea)+"/events", "", ""); !strings.Contains(body, "event: done") {
+	_, body = call(t, "GET", follower.URL+"/v1/gangs/"+string(sea)+"/events", "", "")
+	if !strings.Contains(body, "event: done") {
 		t.Errorf("events through a follower: %q", body)
 	}
-	if answer, _ = call(t, "POST", follower.URL+"/v1/gangs", "application/json", strings.Repeat(" ", config.MaxFileBytes+1)); answer.StatusCode != 413 {
+	answer, _ = call(t, "POST", follower.URL+"/v1/gangs", "application/json", strings.Repeat(" ", config.MaxFileBytes+1))
+	if answer.StatusCode != 413 {
 		t.Errorf("a large body through a follower: got %d", answer.StatusCode)
 	}
 	_, body = call(t, "GET", follower.URL+"/readyz", "", "")

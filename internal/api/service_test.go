@@ -74,18 +74,21 @@ func (s *videos) Create(_ context.Context, ask video.Ask) (video.View, video.Rec
 	}
 	ask.Request.Images = ask.WithImages().Images
 	for name, a := range ask.Request.Images {
-		a.Key, s.files[name] = name, string(ask.Images[name].Content)
+		a.Key = name
+		s.files[name] = string(ask.Images[name].Content)
 		ask.Request.Images[name] = a
 	}
 	plan, err := s.Catalog().Plan(&ask.Request)
-	if err = errors.Join(s.fail, err); err != nil {
+	err = errors.Join(s.fail, err)
+	if err != nil {
 		return video.View{}, video.Receipt{}, err
 	}
 	key := ask.Key
 	if key == "" {
 		key = fmt.Sprint(len(s.all))
 	}
-	id, sum := video.NewID(seal, ask.Tenant, key), ask.Request.Sum(ask.Tenant)
+	id := video.NewID(seal, ask.Tenant, key)
+	sum := ask.Request.Sum(ask.Tenant)
 	for _, v := range s.all {
 		switch {
 		case v.ID == id && v.Sum != sum:

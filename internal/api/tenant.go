@@ -147,7 +147,8 @@ func (q tenantQueue) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, err
 	out.Ahead = slices.Clone(out.Ahead)
 	for i := range out.Ahead {
 		if a := &out.Ahead[i]; a.Tenant != q.tenant {
-			a.ID, a.Tenant = "", ""
+			a.ID = ""
+			a.Tenant = ""
 		}
 	}
 	out.Status, err = q.redact(ctx, out.Status)

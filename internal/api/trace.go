@@ -43,7 +43,8 @@ func (s *Server) trace(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Content-Type", jsonLines)
 	w.WriteHeader(http.StatusOK)
 	_ = http.NewResponseController(w).Flush() // a forwarding agent waits only so long for the header
-	out, sent := json.NewEncoder(w), make(map[gang.ID]bool)
+	out := json.NewEncoder(w)
+	sent := make(map[gang.ID]bool)
 	send := func(g gang.Status) error {
 		if job, selected := traceJob(&g, &q); selected && !sent[g.ID] && inOrganization(g.Tenant) {
 			return out.Encode(job)

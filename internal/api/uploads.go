@@ -123,14 +123,17 @@ func (s *Server) bindUploads(r *http.Request, specs []gang.Spec, owners []string
 			}
 			return a, gang.NameRefused(spec.Name, gang.RefuseField(field, "the upload for %q is unknown or has expired: upload it again", name))
 		}
-		files, project := spec.Overrides.Files, spec.Overrides.Project
+		files := spec.Overrides.Files
+		project := spec.Overrides.Project
 		for _, name := range slices.Sorted(maps.Keys(files)) {
-			if files[name], err = bind(files[name], gang.OverrideFiles, name); err != nil {
+			files[name], err = bind(files[name], gang.OverrideFiles, name)
+			if err != nil {
 				return err
 			}
 		}
 		for i, part := range project {
-			if project[i], err = bind(part, gang.FieldProject, "sha256:"+part.SHA256); err != nil {
+			project[i], err = bind(part, gang.FieldProject, "sha256:"+part.SHA256)
+			if err != nil {
 				return err
 			}
 		}

@@ -156,7 +156,10 @@ func TestVideoContent_FailedVideoWithoutItsOutput(t *testing.T) {
 		{s.operator, "unpublished", 1, client.CodeExpired},
 		{s.operator, "unpublished", 0, client.CodeExpired},
 	} {
-		s.becomes(t, s.mine, video.Failed, func(v *video.View) { v.Files, v.Expires = &video.Files{Video: gang.Artifact{Key: "lost"}}, c.expires })
+		s.becomes(t, s.mine, video.Failed, func(v *video.View) {
+			v.Files = &video.Files{Video: gang.Artifact{Key: "lost"}}
+			v.Expires = c.expires
+		})
 		status, body := s.call(t, c.token, "GET", "/v1/videos/"+string(s.mine)+"/content?variant="+c.variant, "")
 		if got := detail(t, body); status != 404 || got.Code != c.want || strings.Contains(got.Message, "restore") {
 			t.Errorf("case %d: %d %s, want %s", i, status, body, c.want)

@@ -23,7 +23,8 @@ const (
 // postLenient is ask without the check against the OpenAPI document, which has only canonical spellings.
 func postLenient[T any](t *testing.T, s *studio, path, body string) (out T, answer *http.Response) {
 	t.Helper()
-	r, w := httptest.NewRequest("POST", path, strings.NewReader(body)), httptest.NewRecorder()
+	r := httptest.NewRequest("POST", path, strings.NewReader(body))
+	w := httptest.NewRecorder()
 	r.Header = http.Header{"Authorization": {"Bearer " + s.acme}, "Content-Type": {"application/json"}}
 	if strings.HasPrefix(body, "--") {
 		r.Header.Set("Content-Type", "multipart/form-data; boundary=b")

@@ -156,7 +156,8 @@ func TestRemixVideo_KeepsDefaultsAcrossAReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Input("guidance_scale").Default = json.RawMessage("9")
-	m.FramesPerSecond, m.FrameRates = 16, []int{16, 24}
+	m.FramesPerSecond = 16
+	m.FrameRates = []int{16, 24}
 	remix, _ := ask[client.Video](t, s, "POST", "/v1/videos/"+first.ID+"/remix", `{"prompt": "x"}`)
 	if got, want := s.specOf(t, remix.ID).Params, s.specOf(t, first.ID).Params; string(got) != string(want) {
 		t.Errorf("the remix has the params %s, want %s", got, want)
@@ -186,7 +187,8 @@ func TestEstimateVideo_WorkChangesTimeGPUsAndPrice(t *testing.T) {
 		"4 GPUs, 49 s, 1.96":    {Inputs: map[string]any{"num_inference_steps": 40}},
 		"4 GPUs, 147 s, 5.88":   {Inputs: map[string]any{"num_inference_steps": 40, "upscale": true}},
 	} {
-		req.Prompt, req.Model = "x", "ltx"
+		req.Prompt = "x"
+		req.Model = "ltx"
 		e, err := c.client(t, c.acme).EstimateVideo(t.Context(), req)
 		if got := fmt.Sprintf("%d GPUs, %g s, %s", e.GPUs, e.RunSeconds, e.Cost.Amount); got != want {
 			t.Errorf("%+v: %s, %v; want %s", req, got, err, want)

@@ -81,7 +81,8 @@ func TestURLs_PresignedLeadToS3(t *testing.T) {
 		t.Errorf("downloaded %q, %v", body, got.Header)
 	}
 	s.becomes(t, s.mine, video.Succeeded, expiresIn(5*time.Minute))
-	if v = s.retrieve(t); v.URLsExpireAt > *v.ExpiresAt || !strings.Contains(v.URLs["video"], "X-Amz-Expires=2") {
+	v = s.retrieve(t)
+	if v.URLsExpireAt > *v.ExpiresAt || !strings.Contains(v.URLs["video"], "X-Amz-Expires=2") {
 		t.Errorf("%s outlives the files", v.URLs["video"])
 	}
 }
@@ -124,9 +125,13 @@ func TestContent_ExpiredFilesAreNotServed(t *testing.T) {
 	s := newStudio(t)
 	s.becomes(t, s.mine, video.Succeeded, nil)
 	content := "/v1/videos/" + string(s.mine) + "/content"
-	valid, lapsed := s.retrieve(t).Links["video"], content+"?expires=1&signature="+video.SignLink(seal, s.mine, "video", 1)
+	valid := s.retrieve(t).Links["video"]
+	lapsed := content + "?expires=1&signature=" + video.SignLink(seal, s.mine, "video", 1)
 	for name, files := range map[string]*video.Files{"stored": {Video: gang.Artifact{Key: "v"}}, "removed": nil} {
-		s.becomes(t, s.mine, video.Succeeded, func(v *video.View) { v.Expires, v.Files = time.Now().UnixMilli(), files })
+		s.becomes(t, s.mine, video.Succeeded, func(v *video.View) {
+			v.Expires = time.Now().UnixMilli()
+			v.Files = files
+		})
 		if v := s.retrieve(t); v.Status != client.VideoCompleted || v.Links != nil || v.URLs != nil || v.URLsExpireAt != 0 {
 			t.Errorf("%s: %+v", name, v)
 		}
@@ -145,7 +150,8 @@ func TestContent_LostFileIsReportedAsMissing(t *testing.T) {
 	s := newStudio(t)
 	s.becomes(t, s.mine, video.Succeeded, func(v *video.View) {
 		v.Expires = time.Now().Add(time.Hour).UnixMilli()
-		v.Files.Video.Key, v.Request.Image = "lost", &gang.Artifact{Key: "lost"}
+		v.Request.Image = &gang.Artifact{Key: "lost"}
+		v.Files.Video.Key = "lost"
 	})
 	for _, r := range [][3]string{{"GET", "/content", ""}, {"POST", "/remix", `{"prompt": "a ship"}`}} {
 		body, got := ask[client.ErrorBody](t, s, r[0], "/v1/videos/"+string(s.mine)+r[1], r[2])

@@ -47,12 +47,15 @@ func newStudio(t testing.TB, adjust ...func(*Server)) *studio {
 func (s *studio) becomes(t *testing.T, id video.ID, state video.State, change func(*video.View)) {
 	t.Helper()
 	if err := s.find(id, func(_ int, v *video.View) {
-		v.State, v.Updated = state, v.Updated+1
+		v.State = state
+		v.Updated = v.Updated + 1
 		if state.Terminal() {
 			v.Ended = 1796085460000
 		}
 		if state == video.Succeeded {
-			v.Started, v.Progress, v.Files = 1796085400000, 100, &video.Files{Video: gang.Artifact{Key: "v", SHA256: "abc", ContentType: "video/mp4"}, Thumbnail: &gang.Artifact{Key: "t", SHA256: "def", ContentType: "image/jpeg"}}
+			v.Started = 1796085400000
+			v.Progress = 100
+			v.Files = &video.Files{Video: gang.Artifact{Key: "v", SHA256: "abc", ContentType: "video/mp4"}, Thumbnail: &gang.Artifact{Key: "t", SHA256: "def", ContentType: "image/jpeg"}}
 		}
 		if change != nil {
 			change(v)
@@ -255,13 +258,15 @@ func TestPagesOfVideos(t *testing.T) {
 	}
 	for _, order := range []string{"asc", "desc"} {
 		var got []video.ID
-		after, pages := "", 0
+		after := ""
+		pages := 0
 		for more := true; more; pages++ {
 			page, _ := ask[client.VideoList](t, s, "GET", "/v1/videos?limit=2&order="+order+after, "")
 			for _, v := range page.Data {
 				got = append(got, video.ID(v.ID))
 			}
-			more, after = page.HasMore, "&after="+string(*page.LastID)
+			more = page.HasMore
+			after = "&after=" + string(*page.LastID)
 		}
 		if order == "desc" {
 			slices.Reverse(got)

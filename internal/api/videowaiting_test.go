@@ -59,7 +59,8 @@ func TestVideoEvents_FollowTheWait(t *testing.T) {
 	} {
 		change()
 		s.setWait(wait)
-		e, v := next(), client.Video{}
+		e := next()
+		v := client.Video{}
 		if err := json.Unmarshal([]byte(e.data), &v); err != nil || e.kind != client.EventStatus || e.id != first.id ||
 			v.QueuePosition != wait.Position || v.Reason != string(wait.Cause) || v.ExpectedStart != wait.Start/1000 || v.DeadlineAtRisk != wait.AtRisk {
 			t.Errorf("new %s: %+v, %v", name, e, err)

@@ -216,7 +216,8 @@ func TestGangRequestCoversTheSpecification(t *testing.T) {
 
 func checkAllSet(t *testing.T, v reflect.Value) {
 	t.Helper()
-	if v = reflect.Indirect(v); v.Kind() != reflect.Struct {
+	v = reflect.Indirect(v)
+	if v.Kind() != reflect.Struct {
 		return
 	}
 	for field, value := range v.Fields() {

@@ -47,8 +47,11 @@ func (q viewerQueue) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status,
 func withoutContent(g gang.Status) gang.Status {
 	if g.Spec != nil {
 		spec := *g.Spec // shared with the coordinator
-		spec.Params, spec.Inputs, spec.Overrides = nil, nil, nil
-		spec.Pins, spec.ImageWarning = spec.Pins.Public(), ""
+		spec.Params = nil
+		spec.Inputs = nil
+		spec.Overrides = nil
+		spec.Pins = spec.Pins.Public()
+		spec.ImageWarning = ""
 		g.Spec = &spec
 	}
 	g.OutputWarning = hide(g.OutputWarning)

@@ -55,7 +55,8 @@ func TestViewerSeesNoSecretsInSpecifications(t *testing.T) {
 	a.watch = make(chan gang.Status, 1)
 	a.watch <- a.gangs[0]
 	close(a.watch)
-	secret, path := a.viewer(), "/v1/gangs/"+string(ours)
+	secret := a.viewer()
+	path := "/v1/gangs/" + string(ours)
 	for _, suffix := range []string{"", "/explain", "/events"} {
 		if _, body := a.call(t, secret, "GET", path+suffix, ""); !strings.Contains(body, "finetune") || strings.Contains(body, "private") {
 			t.Errorf("%s: %s", path+suffix, body)

@@ -20,7 +20,8 @@ func (a *guardedAgent) withScope(scope auth.Scope) scopedCaller {
 	a.records = append(a.records, record)
 	a.gate.Set(a.records)
 	return func(method, path, body string, out any) int {
-		r, w := httptest.NewRequest(method, path, strings.NewReader(body)), httptest.NewRecorder()
+		r := httptest.NewRequest(method, path, strings.NewReader(body))
+		w := httptest.NewRecorder()
 		r.Header.Set("Authorization", "Bearer "+secret)
 		r.Header.Set("Content-Type", "application/json")
 		a.server.Handler().ServeHTTP(w, r)
@@ -68,7 +69,8 @@ func TestWebhooks_ScopeCoversAllEvents(t *testing.T) {
 		for _, scope := range []auth.Scope{auth.ScopeGangs, auth.ScopeVideos, ""} {
 			var made client.Webhook
 			unscoped("POST", "/v1/webhooks", `{"url": "`+hook+`", "events": [`+events+`]}`, &made)
-			call, allowed := a.withScope(scope), scope.Allows(owner)
+			call := a.withScope(scope)
+			allowed := scope.Allows(owner)
 			var list client.WebhookList
 			call("GET", "/v1/webhooks", "", &list)
 			var sent client.DeliveryList

@@ -60,7 +60,9 @@ func (l NomadLogin) Token(who NomadIdentity) (Token, error) {
 	token := Token{ID: nomadIDPrefix + who.Accessor, Name: string(name[:min(len(name), maxNomadName)]), Expires: who.Expires}
 	for _, m := range l.Mappings {
 		if m.matches(who) {
-			token.Role, token.Tenant, token.Scope = m.Role, m.Tenant, m.Scope
+			token.Role = m.Role
+			token.Tenant = m.Tenant
+			token.Scope = m.Scope
 			return token, nil
 		}
 	}

@@ -49,7 +49,8 @@ func (r Record) MarshalJSON() ([]byte, error) {
 func (r *Record) UnmarshalJSON(data []byte) error {
 	err := json.Unmarshal(data, (*storedRecord)(r))
 	if role, scope, _ := strings.Cut(string(r.Role), ":"); scope != "" {
-		r.Role, r.Scope = Role(role), Scope(scope)
+		r.Role = Role(role)
+		r.Scope = Scope(scope)
 	}
 	return err
 }

@@ -66,7 +66,8 @@ func (t Token) Credential() Credential {
 		c.Name += " (" + t.Name + ")"
 	}
 	if t.Role == Node { // its expiry takes nodes out of service, however short its life
-		c.Kind, c.From = NodeToken, 0
+		c.Kind = NodeToken
+		c.From = 0
 	}
 	return c
 }

@@ -40,7 +40,8 @@ func merge(found []Finding) []Finding {
 	for _, same := range groupBy(found, func(f Finding) [2]string { return [2]string{f.Test, f.Problem} }) {
 		f := Finding{Test: same[0].Test, Problem: same[0].Problem, Remedy: cmp.Or(remedies[same[0].Test], remedies[testGang])}
 		for _, one := range same {
-			f.Nodes, f.GPUs = append(f.Nodes, one.Nodes...), append(f.GPUs, one.GPUs...)
+			f.Nodes = append(f.Nodes, one.Nodes...)
+			f.GPUs = append(f.GPUs, one.GPUs...)
 		}
 		f.Nodes = slices.Compact(f.Nodes)
 		if len(f.GPUs) == 1 {
@@ -84,7 +85,8 @@ func (n *Node) about(gpus []GPU, test, problem string) Finding {
 	f := Finding{Test: test, Nodes: []string{n.Name}}
 	var indexes []string
 	for _, g := range gpus {
-		f.GPUs, indexes = append(f.GPUs, g.UUID), append(indexes, strconv.Itoa(g.Index))
+		f.GPUs = append(f.GPUs, g.UUID)
+		indexes = append(indexes, strconv.Itoa(g.Index))
 	}
 	switch len(gpus) {
 	case 1:
@@ -147,7 +149,8 @@ func (p *Plan) networkFindings(group []*Node) (found []Finding) {
 			n.Network = blame[0].Status
 			found = append(found, culprit(n, blame))
 		case bad >= 0:
-			unclear, example = append(unclear, n.Name), cmp.Or(example, pairs[bad])
+			unclear = append(unclear, n.Name)
+			example = cmp.Or(example, pairs[bad])
 		case len(pairs) > 0:
 			found = append(found, Finding{Test: TestNotRun, Nodes: []string{n.Name}, Problem: "network not checked: " + pairs[0].Failure.Message})
 		}

@@ -81,7 +81,8 @@ func judgeGPUs(group []measured[*GPU]) {
 	}
 	ref := reference(values)
 	for _, m := range group {
-		m.value.Status, m.value.Reference = OK, ref
+		m.value.Status = OK
+		m.value.Reference = ref
 		if m.value.TFLOPS < m.margins().compute*ref {
 			m.value.Status = Slow
 		}
@@ -98,8 +99,10 @@ func judgeAllReduces(group []measured[*AllReduce]) {
 	}
 	ref := reference(values)
 	for _, m := range group {
-		a, limit := m.value, m.margins()
-		a.Status, a.Reference = OK, ref
+		a := m.value
+		limit := m.margins()
+		a.Status = OK
+		a.Reference = ref
 		if share := a.GBPerSecond / ref; share < limit.bandwidth && a.Seconds*(1-share) >= limit.lostSeconds {
 			a.Status = Slow
 		}

@@ -14,7 +14,8 @@ func (p *Plan) groups() [][]*Node {
 // wantedPairs returns the pairs that a group still needs. A ring gives each node two partners.
 // Nodes without a good pair then meet proven nodes, which tells a bad node from its neighbors.
 func (p *Plan) wantedPairs(group []*Node) (wanted [][2]*Node) {
-	if wanted = p.untriedAt(group, 1); len(wanted) > 0 {
+	wanted = p.untriedAt(group, 1)
+	if len(wanted) > 0 {
 		return wanted
 	}
 	if !slices.ContainsFunc(group, p.proven) {
@@ -104,7 +105,8 @@ func (pair *Pair) record(o Outcome) {
 		r.AllReduce = &AllReduce{Failure: failure}
 	}
 	var old *AllReduce
-	if pair.runs++; pair.runs > 1 {
+	pair.runs++
+	if pair.runs > 1 {
 		old = &pair.AllReduce
 	}
 	pair.AllReduce = *better(old, r.AllReduce)

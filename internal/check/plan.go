@@ -87,7 +87,8 @@ func (p *Plan) Next() []Test {
 	for _, group := range p.groups() {
 		for _, ends := range p.wantedPairs(group) {
 			if a, b := ends[0], ends[1]; !busy[a] && !busy[b] {
-				busy[a], busy[b] = true, true
+				busy[a] = true
+				busy[b] = true
 				tests = append(tests, Test{Kind: PairTest, Nodes: []string{a.Name, b.Name}, Model: a.Model, GPUsPerNode: min(len(a.GPUs), len(b.GPUs))})
 			}
 		}
@@ -138,7 +139,8 @@ func (p *Plan) Record(t Test, o Outcome) {
 	case NodeTest:
 		n.record(o)
 	case SaveTest:
-		n.checkpointTried, n.Checkpoint = true, Step{statusOf(o.Failure), o.Failure}
+		n.checkpointTried = true
+		n.Checkpoint = Step{statusOf(o.Failure), o.Failure}
 	case ResumeTest:
 		n.Resume = Step{statusOf(o.Failure), o.Failure}
 	case PairTest:
@@ -174,10 +176,14 @@ func (n *Node) record(o Outcome) {
 		}
 		return
 	}
-	n.Device, n.Versions, n.BlobStore = r.Device, r.Versions, OK
+	n.Device = r.Device
+	n.Versions = r.Versions
+	n.BlobStore = OK
 	for _, got := range r.GPUs {
 		g := &n.GPUs[n.position(got.UUID)]
-		got.Index, got.TFLOPS, got.Status = g.Index, max(got.TFLOPS, g.TFLOPS), statusOf(got.Failure)
+		got.Index = g.Index
+		got.TFLOPS = max(got.TFLOPS, g.TFLOPS)
+		got.Status = statusOf(got.Failure)
 		*g = got
 	}
 	if r.AllReduce != nil {
@@ -210,7 +216,8 @@ func groupBy[T any, K comparable](items []T, key func(T) K) (groups [][]T) {
 	for _, item := range items {
 		k := key(item)
 		if _, seen := index[k]; !seen {
-			index[k], groups = len(groups), append(groups, nil)
+			index[k] = len(groups)
+			groups = append(groups, nil)
 		}
 		groups[index[k]] = append(groups[index[k]], item)
 	}

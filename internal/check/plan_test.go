@@ -39,13 +39,15 @@ func (f fleet) run(t Test) Outcome {
 	if slices.Contains(t.Nodes, f.busy) {
 		return Outcome{Failure: &Failure{TestNotRun, "busy"}}
 	}
-	a, r := t.Nodes[0], result{Device: f.device}
+	a := t.Nodes[0]
+	r := result{Device: f.device}
 	speed := 1.0
 	switch t.Kind {
 	case NodeTest:
 		for i := range t.GPUsPerNode {
 			g := GPU{UUID: fmt.Sprintf("%s/%d", a, i)}
-			if g.TFLOPS = 700 * f.speed(g.UUID); g.TFLOPS == 0 {
+			g.TFLOPS = 700 * f.speed(g.UUID)
+			if g.TFLOPS == 0 {
 				g.Failure = &Failure{"compute", "wrong"}
 			}
 			r.GPUs = append(r.GPUs, g)
@@ -53,7 +55,8 @@ func (f fleet) run(t Test) Outcome {
 		speed = f.speed(a)
 	case PairTest:
 		b := t.Nodes[1]
-		if speed = f.speed(a+" net", b+" net", a+" "+b, b+" "+a); speed == 0 {
+		speed = f.speed(a+" net", b+" net", a+" "+b, b+" "+a)
+		if speed == 0 {
 			return Outcome{Gang: "g", Failure: GangFailure("g", "rank 1: check_connect: timed out")}
 		}
 	}
@@ -152,7 +155,10 @@ func TestPlan_BlamesExactlyTheBadNodes(t *testing.T) {
 
 func TestPlan_KeepsModelsAndFabricsApart(t *testing.T) {
 	nodes := newNodes(6)
-	nodes[2].Model, nodes[3].Model, nodes[4].Fabric, nodes[5].Fabric = "A100", "A100", "west", "west"
+	nodes[2].Model = "A100"
+	nodes[3].Model = "A100"
+	nodes[4].Fabric = "west"
+	nodes[5].Fabric = "west"
 	nodes[0].GPUs = nodes[0].GPUs[:1]
 	r := fleet{share: map[string]float64{"n2/0": 0.3, "n2/1": 0.3, "n3/0": 0.3, "n3/1": 0.3, "n4 net": 0.2}}.check(t, nodes)
 	var pairs []string
@@ -180,7 +186,8 @@ func TestPlan_IncompleteResultFails(t *testing.T) {
 
 func TestRequired_IsValid(t *testing.T) {
 	spec := Required(Template, 3)
-	spec.Tenant, spec.Tier = "default", "background"
+	spec.Tenant = "default"
+	spec.Tier = "background"
 	if err := spec.Validate(); err != nil || spec.Members() != 1 || spec.InfraRetries != 0 || spec.MaxRun == 0 {
 		t.Errorf("%+v: %v", spec, err)
 	}

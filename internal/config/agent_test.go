@@ -23,9 +23,11 @@ func TestExampleShowsTheDefaults(t *testing.T) {
 	}
 	want := defaultAgent()
 	newRulesReader(nil, &want.Rules)
-	want.Rules.Levels, want.Rules.Require = []string{"datacenter", "spine", "leaf"}, "datacenter"
+	want.Rules.Levels = []string{"datacenter", "spine", "leaf"}
+	want.Rules.Require = "datacenter"
 	want.Name = "agent-1"
-	want.HTTP.Advertise, want.Link.Advertise = "127.0.0.1:4750", "127.0.0.1:4751"
+	want.HTTP.Advertise = "127.0.0.1:4750"
+	want.Link.Advertise = "127.0.0.1:4751"
 	want.Blob.URL = "file:///var/lib/gangd/blobs"
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("\n got %+v\nwant %+v", got, want)

@@ -248,5 +248,6 @@ func (r *agentReader) finish(body hcl.Body) {
 	r.requireAuth(body)
 	a.HTTP.Advertise = cmp.Or(a.HTTP.Advertise, a.HTTP.Address)
 	a.Link.Advertise = cmp.Or(a.Link.Advertise, a.Link.Address)
-	a.Rules.Levels, a.Rules.Require = a.Topology.AllLevels(), cmp.Or(a.Rules.Require, gang.LevelDatacenter)
+	a.Rules.Levels = a.Topology.AllLevels()
+	a.Rules.Require = cmp.Or(a.Rules.Require, gang.LevelDatacenter)
 }

@@ -65,7 +65,8 @@ func isBlock(kind string, labels ...string) func(*hclsyntax.Block) bool {
 // override replaces attributes and labelled blocks, and merges objects and other blocks.
 func override(base, over *hclsyntax.Block) *hclsyntax.Block {
 	body := *over.Body
-	body.Attributes, body.Blocks = maps.Clone(base.Body.Attributes), nil
+	body.Attributes = maps.Clone(base.Body.Attributes)
+	body.Blocks = nil
 	for name, a := range over.Body.Attributes {
 		if object, before := objectOf(a), objectOf(body.Attributes[name]); object != nil && before != nil {
 			object.Items = slices.Concat(before.Items, object.Items) // the last of equal keys counts

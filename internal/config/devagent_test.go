@@ -86,7 +86,8 @@ func TestLoadDevAgent_MergesSettingsAndResolvesPaths(t *testing.T) {
 	if v.Limits["a"].Live != 3 || v.Catalog.Aliases["ddim"] != "wan" {
 		t.Errorf("videos = %+v", v)
 	}
-	if a, err = LoadDevAgent(devFiles(t, videosBlock(`moderation = "/etc/policy.hcl"`))...); err != nil || a.Videos.Moderation != "/etc/policy.hcl" {
+	a, err = LoadDevAgent(devFiles(t, videosBlock(`moderation = "/etc/policy.hcl"`))...)
+	if err != nil || a.Videos.Moderation != "/etc/policy.hcl" {
 		t.Errorf("with an absolute path: %+v, %v", a, err)
 	}
 }

@@ -56,7 +56,8 @@ func ExpandVariables(filename string, src []byte, in VariableInputs) ([]byte, er
 		return nil, err
 	}
 	for _, stage := range []func(){x.bindVariables, x.bindLocals, func() { x.rewriteFile(body) }} {
-		if stage(); x.diags.HasErrors() {
+		stage()
+		if x.diags.HasErrors() {
 			return nil, x.err()
 		}
 	}
@@ -133,7 +134,8 @@ func (x *evaluator) bindLocals() {
 		return x.locals[step.Name] != nil
 	}
 	for !x.diags.HasErrors() {
-		if x.scope.Variables["local"] = cty.ObjectVal(values); len(x.locals) == 0 {
+		x.scope.Variables["local"] = cty.ObjectVal(values)
+		if len(x.locals) == 0 {
 			return
 		}
 		names := slices.Sorted(maps.Keys(x.locals))
@@ -200,7 +202,8 @@ func (x *evaluator) rewriteAttribute(a *hclsyntax.Attribute) {
 		x.fail(a.Expr.Range(), "Invalid "+a.Name, "%s: %v.", a.Name, err)
 	}
 	if text := a.Name + " = " + jsonToHCL.Replace(string(literal)); x.fits(a, len(text)) {
-		x.edits, x.written = append(x.edits, sourceEdit{a.SrcRange, text}), x.written+len(text)
+		x.edits = append(x.edits, sourceEdit{a.SrcRange, text})
+		x.written = x.written + len(text)
 	}
 }
 

@@ -79,7 +79,8 @@ func resolveSources(sources map[string]string, resolve FileResolver) (map[string
 		found := map[string]string{name: sources[name]}
 		if !attrs.UploadID.MatchString(sources[name]) {
 			var err error
-			if found, err = resolve(name, sources[name]); err != nil {
+			found, err = resolve(name, sources[name])
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -87,7 +88,8 @@ func resolveSources(sources map[string]string, resolve FileResolver) (map[string
 			if other, taken := ids[name]; taken && other != id {
 				return nil, fmt.Errorf("two different files are named %q", name)
 			}
-			ids[name], check.Files[name] = id, gang.Artifact{}
+			ids[name] = id
+			check.Files[name] = gang.Artifact{}
 		}
 	}
 	return ids, check.Validate()

@@ -160,7 +160,9 @@ func (r *gangReader) refusedBlock(kind, why string) nested {
 // that could not be read has its fault already.
 func (r *gangReader) check(faults error, found places, whole hcl.Range) {
 	for _, err := range each(faults) {
-		field, at, into := "", whole, &r.diags
+		field := ""
+		at := whole
+		into := &r.diags
 		if f := new(gang.FieldError); errors.As(err, &f) {
 			field = f.Field
 			if f.Refusal {

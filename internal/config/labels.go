@@ -9,9 +9,11 @@ import (
 
 // AddLabels returns a valid gang file with labels added to each gang. They replace labels of the same key.
 func AddLabels(filename string, src []byte, labels map[string]string) ([]byte, error) {
-	separator, escape := "\nlabels = ", jsonToHCL.Replace
+	separator := "\nlabels = "
+	escape := jsonToHCL.Replace
 	if IsJSON(src) {
-		separator, escape = `, "labels": `, func(s string) string { return s }
+		separator = `, "labels": `
+		escape = func(s string) string { return s }
 	}
 	r, err := readGangFile(filename, src)
 	if err != nil {
@@ -25,7 +27,8 @@ func AddLabels(filename string, src []byte, labels map[string]string) ([]byte, e
 		literal := escape(string(gang.Encode(merged)))
 		at, present := g.at["labels"]
 		if !present { // every gang has gpus
-			at, literal = g.at["gpus"], separator+literal
+			at = g.at["gpus"]
+			literal = separator + literal
 			at.Start = at.End
 		}
 		src = slices.Concat(src[:at.Start.Byte], []byte(literal), src[at.End.Byte:])

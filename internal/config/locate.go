@@ -37,7 +37,8 @@ func Locate(filename string, src []byte, err error) error {
 	if !known {
 		at = r.gangs[i].whole
 	}
-	reason, shown := *refused, *refused
+	reason := *refused
+	shown := *refused
 	if !IsJSON(src) {
 		reason.Gang = "" // the place tells it
 	}

@@ -40,7 +40,8 @@ func (l *loop) Value(ctx *hcl.EvalContext) (cty.Value, hcl.Diagnostics) {
 	collection, diags := l.Expression.Value(ctx)
 	n := l.size(collection)
 	l.started += n
-	if l.total = l.started; l.outer != nil {
+	l.total = l.started
+	if l.outer != nil {
 		l.total = max(l.total, n*l.outer.total)
 	}
 	if l.total > l.limit {
@@ -82,7 +83,8 @@ func (x *evaluator) limitLoops(root hclsyntax.Node) {
 				continue
 			}
 			if !e.ExpandFinal { // setproduct(a, b) becomes setproduct([a, b]...)
-				e.Args, e.ExpandFinal = []hclsyntax.Expression{&hclsyntax.TupleConsExpr{Exprs: e.Args, SrcRange: e.Range(), OpenRange: e.OpenParenRange}}, true
+				e.Args = []hclsyntax.Expression{&hclsyntax.TupleConsExpr{Exprs: e.Args, SrcRange: e.Range(), OpenRange: e.OpenParenRange}}
+				e.ExpandFinal = true
 			}
 			last := len(e.Args) - 1
 			e.Args[last] = x.newLoop(e, e.Args[last], combinations)
@@ -91,7 +93,8 @@ func (x *evaluator) limitLoops(root hclsyntax.Node) {
 	for _, e := range fors { // outermost first, so the nearest one wins
 		for _, node := range descendants(e.ValExpr) {
 			if inner, ok := node.(*loop); ok {
-				if inner.outer = nil; e.CondExpr == nil && !slices.ContainsFunc(inner.Expression.Variables(), isLoopVariable) {
+				inner.outer = nil
+				if e.CondExpr == nil && !slices.ContainsFunc(inner.Expression.Variables(), isLoopVariable) {
 					inner.outer = e.CollExpr.(*loop)
 				}
 			}

@@ -8,7 +8,8 @@ import (
 
 // nomadNamespace must be read after the nomad block.
 func (r *agentReader) nomadNamespace(b *hcl.Block) {
-	name, tenant := b.Labels[0], ""
+	name := b.Labels[0]
+	tenant := ""
 	found := r.read(b.Body, []attribute{{name: "tenant", required: true, set: nameOf(&tenant),
 		doc: "The tenant to which the namespace's gangs belong."}})
 	switch _, repeated := r.agent.NomadNamespaces[name]; {

@@ -27,7 +27,9 @@ func (r *agentReader) nomadLogin(b *hcl.Block) {
 }
 
 func (r *agentReader) loginMapping(b *hcl.Block) (m auth.Mapping) {
-	role, scope, faults := string(auth.Tenant), "", len(r.diags)
+	role := string(auth.Tenant)
+	scope := ""
+	faults := len(r.diags)
 	r.read(b.Body, []attribute{
 		{name: "nomad_policy", set: nameOf(&m.NomadPolicy),
 			doc: "Matches tokens that have this ACL policy, directly or through a role. The policy must exist, but needs no capability."},
@@ -39,7 +41,8 @@ func (r *agentReader) loginMapping(b *hcl.Block) (m auth.Mapping) {
 		{name: "scope", set: oneOf(&scope, string(auth.ScopeVideos), string(auth.ScopeGangs)), def: "both APIs",
 			doc: "Restricts a tenant's tokens to the video API or to the gang API."},
 	})
-	m.Role, m.Scope = auth.Role(role), auth.Scope(scope)
+	m.Role = auth.Role(role)
+	m.Scope = auth.Scope(scope)
 	selectors := 0
 	for _, set := range []bool{m.NomadPolicy != "", m.NomadRole != "", m.Management} {
 		if set {

@@ -157,7 +157,8 @@ func minJSONBytes(v cty.Value, limit int) int {
 	case v.CanIterateElements():
 		n := 1
 		for _, element := range v.Elements() {
-			if n += 1 + minJSONBytes(element, limit-n); n > limit {
+			n += 1 + minJSONBytes(element, limit-n)
+			if n > limit {
 				break
 			}
 		}

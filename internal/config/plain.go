@@ -97,8 +97,10 @@ func boundNesting(filename string, src []byte) *hcl.Diagnostic {
 		return nil
 	}
 	tokens, _ := hclsyntax.LexConfig(src, filename, hcl.InitialPos) // a fault is told again by the parser
-	depth, operators := 0, 0
-	began, open := 0, 0 // the operators before this expression; brackets in which it may have several lines
+	depth := 0
+	operators := 0
+	began := 0
+	open := 0 // the operators before this expression; brackets in which it may have several lines
 	for _, t := range tokens {
 		switch t.Type {
 		case hclsyntax.TokenOBrack, hclsyntax.TokenOParen:

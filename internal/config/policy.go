@@ -158,7 +158,8 @@ func (r *agentReader) budget(into *policy.Budget) nested {
 			"lifts it.",
 		read: func(b *hcl.Block) {
 			var limit policy.Amount
-			period, stop := string(policy.Month), true
+			period := string(policy.Month)
+			stop := true
 			r.read(b.Body, []attribute{
 				{name: "period", set: oneOf(&period, string(policy.Day), string(policy.Week), string(policy.Month)), def: `"month"`,
 					doc: "The calendar period, in UTC, after which the budget starts anew. A week begins on Monday."},

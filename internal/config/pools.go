@@ -148,7 +148,8 @@ func (r *poolsReader) domainSizes(parts map[string]int, at hcl.Range) map[string
 			r.fault("fanout", at, "Unknown level %q: the topology has %s, widest first.", level, strings.Join(*r.levels, ", "))
 		}
 	}
-	sizes, nodes := make(map[string]int), 1
+	sizes := make(map[string]int)
+	nodes := 1
 	for _, level := range slices.Backward(*r.levels) {
 		if parts[level] > 0 {
 			nodes = min(nodes*parts[level], maxCount)

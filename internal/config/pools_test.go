@@ -37,7 +37,9 @@ func TestPoolBlocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := capacity.DefaultConfig()
-	want.MaxHourlyCost, want.MaxSpotShare, want.ScaleDownAfter = 0.3, 0.5, time.Minute
+	want.MaxHourlyCost = 0.3
+	want.MaxSpotShare = 0.5
+	want.ScaleDownAfter = time.Minute
 	want.Pools = []capacity.Pool{{
 		Name: "a", NodeClass: "a", GPUs: 8, GPU: "H100-80GB", GPUMemoryMiB: 76293, Room: cluster.Room{MemoryMiB: 2 << 20},
 		DomainSize: map[string]int{"leaf": 2, "spine": 6}, Min: 3, Max: 4, Price: 0.1, Spot: true, Boot: 10 * time.Minute,

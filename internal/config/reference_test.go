@@ -62,7 +62,8 @@ func (w referenceWriter) blocks(f fileFormat) string {
 }
 
 func (w referenceWriter) section(b schemaBlock) []string {
-	heading, intro := "## Top-level attributes", ""
+	heading := "## Top-level attributes"
+	intro := ""
 	if b.path != "" {
 		heading = fmt.Sprintf("##%s `%s`", strings.Repeat("#", min(strings.Count(b.path, "."), 2)), b.path)
 		intro = w.intro(b)

@@ -115,7 +115,8 @@ var agentSettings = []agentSetting{
 func (s agentSetting) in(a *Agent) (reflect.Value, bool) {
 	v := reflect.ValueOf(a)
 	for name := range strings.SplitSeq(s.field, ".") {
-		if v = reflect.Indirect(v); !v.IsValid() {
+		v = reflect.Indirect(v)
+		if !v.IsValid() {
 			return v, false
 		}
 		v = v.FieldByName(name)

@@ -31,7 +31,8 @@ func TestReloadClassifiesEveryField(t *testing.T) {
 			t.Errorf("add Agent.%s to agentSettings", path)
 		}
 	}
-	if walk("", reflect.TypeFor[Agent]()); len(unseen) > 0 {
+	walk("", reflect.TypeFor[Agent]())
+	if len(unseen) > 0 {
 		t.Errorf("unknown or overlapping fields: %v", unseen)
 	}
 }

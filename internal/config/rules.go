@@ -40,8 +40,11 @@ type rulesReader struct {
 }
 
 func newRulesReader(in *bodyReader, rules *scheduler.Config) rulesReader {
-	rules.Tiers, rules.HalfLife, rules.FloodLimit = BuiltInTiers(), time.Hour, 5*time.Minute
-	rules.Reclaim, rules.Consolidate = scheduler.ReclaimCheckpointed, true
+	rules.Tiers = BuiltInTiers()
+	rules.HalfLife = time.Hour
+	rules.FloodLimit = 5 * time.Minute
+	rules.Reclaim = scheduler.ReclaimCheckpointed
+	rules.Consolidate = true
 	return rulesReader{in: in, rules: rules, named: map[string]map[string]hcl.Range{}}
 }
 
@@ -184,7 +187,8 @@ func (r *rulesReader) fairness(b *hcl.Block) {
 			doc: "How long an attempt runs before fair share or a reservation can preempt it, or consolidation can move it. A longer " +
 				"one wastes less on restarts, and makes a tenant wait longer for its share."},
 	})
-	if r.rules.Reclaim = scheduler.Reclaim(reclaim); reclaim == "none" {
+	r.rules.Reclaim = scheduler.Reclaim(reclaim)
+	if reclaim == "none" {
 		r.rules.Reclaim = scheduler.ReclaimNone
 	}
 }

@@ -84,7 +84,8 @@ func (g *ScenarioGang) SetDeadline(after time.Duration) {
 	}
 	spec := *g.Spec
 	spec.DeadlineMillis = max((g.At + after).Milliseconds(), 1) // 0 would mean no deadline
-	g.Spec, g.Deadline = &spec, after
+	g.Spec = &spec
+	g.Deadline = after
 }
 
 // Exit is the failure of a member, once, when the run has come to After.

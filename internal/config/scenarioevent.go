@@ -43,7 +43,8 @@ func (r *scenarioReader) event(b *hcl.Block) {
 		{name: "notice", set: duration(&e.Notice), doc: "The time until the node is gone, for `spot_notice`."},
 		{name: "factor", set: factor(&e.Factor), doc: "How many times longer members take on the node, for `slow`."},
 	})
-	e.Kind, e.Gang = EventKind(kind), gang.ID(id)
+	e.Kind = EventKind(kind)
+	e.Gang = gang.ID(id)
 	r.checkNeeds(e.Kind, found, b.DefRange)
 	if e.Node != "" {
 		r.refer("node", e.Node, found.at["node"])

@@ -17,7 +17,8 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 	spec := newSpec(DefaultTenant)
 	spec.Name = b.Labels[0]
 	g := ScenarioGang{ID: gang.ID(spec.Name), Spec: &spec, Line: b.DefRange.Start.Line}
-	count, every := 1, time.Duration(0)
+	count := 1
+	every := time.Duration(0)
 	var exits places
 	draft := attrs.Draft{Spec: &spec}
 	rows := slices.DeleteFunc(draft.Attributes(), func(a attrs.Attribute) bool { return !a.Scenario })
@@ -33,7 +34,8 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 		{name: "estimate", def: "`duration`",
 			doc: "The run time that the scheduler expects, or `\"none\"` for a gang that is submitted without an estimate.",
 			set: func(v any) error {
-				if unestimated = v == "none"; unestimated {
+				unestimated = v == "none"
+				if unestimated {
 					return nil
 				}
 				return duration(&spec.Estimate)(v)

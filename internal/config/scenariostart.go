@@ -34,7 +34,8 @@ func (s *Scenario) EngineRulesUnder(policy scheduler.Policy) scheduler.Config {
 	rules := s.EngineRules()
 	rules.Policy = policy
 	if s.LaneIdle != nil && *s.LaneIdle == 0 {
-		rules.Opening, rules.Policy.NoWarmPools = 0, true
+		rules.Opening = 0
+		rules.Policy.NoWarmPools = true
 	}
 	return rules
 }

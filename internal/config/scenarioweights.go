@@ -59,7 +59,8 @@ func (r *scenarioReader) weights(b *hcl.Block) {
 }
 
 func (r *scenarioReader) storedModel(b *hcl.Block) {
-	w, m := r.scenario.Weights, StoredModel{Name: b.Labels[0]}
+	w := r.scenario.Weights
+	m := StoredModel{Name: b.Labels[0]}
 	if !r.claim("stored model", m.Name, b.LabelRanges[0]) {
 		return
 	}

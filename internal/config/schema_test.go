@@ -61,7 +61,8 @@ func (f fileFormat) schema(t *testing.T) []schemaBlock {
 	if err != nil {
 		t.Fatal(err)
 	}
-	attributes, children := make(map[hcl.Body][]attribute), make(map[hcl.Body][]nested)
+	attributes := make(map[hcl.Body][]attribute)
+	children := make(map[hcl.Body][]nested)
 	file, diags := parse(name, src)
 	if !diags.HasErrors() {
 		_, diags = f.read(file.Body, func(body hcl.Body, a []attribute, n []nested) {
@@ -133,7 +134,8 @@ func complaint(a attribute, v cty.Value) string {
 
 // valueType learns an attribute's type and range from its errors, so that the manual cannot differ from them.
 func valueType(t *testing.T, a attribute) string {
-	notBool, notText := complaint(a, cty.True), complaint(a, cty.StringVal("?"))
+	notBool := complaint(a, cty.True)
+	notText := complaint(a, cty.StringVal("?"))
 	says := func(pattern string) bool { return regexp.MustCompile(pattern).MatchString(notBool) }
 	orList := func(element cty.Value) string {
 		if complaint(a, cty.TupleVal([]cty.Value{element})) == "" {
@@ -174,7 +176,8 @@ func valueRange(a attribute, extremes ...cty.Value) string {
 	var low, high string
 	for _, v := range extremes {
 		if m := boundsInError.FindStringSubmatch(complaint(a, v)); m != nil {
-			low, high = max(low, readable(m[1]+m[3])), max(high, readable(m[2]+m[4]))
+			low = max(low, readable(m[1]+m[3]))
+			high = max(high, readable(m[2]+m[4]))
 		}
 	}
 	switch {

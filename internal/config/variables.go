@@ -65,7 +65,8 @@ func (x *evaluator) declare(name string, v *variable, byDefault *hcl.Attribute) 
 		x.fail(v.declared, "Duplicate variable", "Variable %q is already declared.", name)
 		return
 	}
-	if x.variables[name] = v; byDefault == nil {
+	x.variables[name] = v
+	if byDefault == nil {
 		return
 	}
 	x.assignExpression(name, byDefault.Expr, x.scope)
@@ -73,7 +74,8 @@ func (x *evaluator) declare(name string, v *variable, byDefault *hcl.Attribute) 
 		return
 	}
 	// As in Nomad, the default implies the type.
-	if v.structured = !v.value.Type().IsPrimitiveType(); !v.structured {
+	v.structured = !v.value.Type().IsPrimitiveType()
+	if !v.structured {
 		v.kind = v.value.Type()
 	}
 }
@@ -111,7 +113,8 @@ func (x *evaluator) assignFile(path string, src []byte) {
 			file, diags = hcljson.Parse(doc.src, path)
 		}
 	}
-	if x.sources[path] = file; !x.check(diags) {
+	x.sources[path] = file
+	if !x.check(diags) {
 		return
 	}
 	if body, ok := file.Body.(*hclsyntax.Body); ok {

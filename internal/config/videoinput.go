@@ -192,7 +192,8 @@ func (in *inputBlock) adoptSteps(m *video.Model) (string, error) {
 	case *in.Min < 1 || *in.Max > maxVideoSteps:
 		return "", fmt.Errorf("min and max must be between 1 and %d", maxVideoSteps)
 	}
-	in.Default, in.Proportional = steps, true
+	in.Default = steps
+	in.Proportional = true
 	return "", nil
 }
 
@@ -205,7 +206,8 @@ func (in *inputBlock) checkValues(*video.Model) (_ string, err error) {
 	case in.Required:
 		return "default", errors.New("a required input cannot have a default")
 	}
-	if in.Default, err = in.Parse(in.Default); err != nil {
+	in.Default, err = in.Parse(in.Default)
+	if err != nil {
 		return "default", fmt.Errorf("the default %w", err)
 	}
 	return "", nil
@@ -215,7 +217,8 @@ func (in *inputBlock) checkWork(*video.Model) (string, error) {
 	if in.Proportional && (in.Default == nil || in.Min == nil || in.Max == nil || *in.Min <= 0) {
 		return "work", errors.New("proportional work requires a positive min, a max, and the default at which run times were measured")
 	}
-	values, matched := in.Choices, 0
+	values := in.Choices
+	matched := 0
 	if in.Type == video.InputBoolean {
 		values = []string{"true", "false"}
 	}

@@ -84,7 +84,8 @@ func TestDevVideos_InputsLeaveOrdinaryRequestsUnchanged(t *testing.T) {
 	}
 	declared, plain := a.Videos.Catalog, a.Videos.Catalog
 	plain.Models = slices.Clone(plain.Models)
-	plain.Models[0].Inputs, plain.Models[0].FrameRates = nil, nil
+	plain.Models[0].Inputs = nil
+	plain.Models[0].FrameRates = nil
 	got, gotErr := declared.Plan(&video.Request{Prompt: "a ball"})
 	want, wantErr := plain.Plan(&video.Request{Prompt: "a ball"})
 	if gotErr != nil || wantErr != nil || !reflect.DeepEqual(got.Gang, want.Gang) || got.Cost != want.Cost || got.Frames != 40 {

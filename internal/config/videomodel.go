@@ -106,7 +106,8 @@ func (r *agentReader) measured(m *video.Model, b *hcl.Block) {
 	var one video.Measured
 	var took []gang.Size
 	var err error
-	if one.Size, err = video.ParseSize(b.Labels[0]); err != nil {
+	one.Size, err = video.ParseSize(b.Labels[0])
+	if err != nil {
 		r.fault("measured", b.LabelRanges[0], `Invalid size %q: use width and height in pixels, such as "1280x720".`, b.Labels[0])
 	}
 	r.read(b.Body, []attribute{

@@ -151,9 +151,11 @@ func (r *agentReader) classifier(b *hcl.Block) *Classifier {
 		r.fault("classifier", b.DefRange, "Set exactly one of url and service.")
 	}
 	if c.Service != "" {
-		c.Batch, c.AtOnce = cmp.Or(c.Batch, 8), cmp.Or(c.AtOnce, 3)
+		c.Batch = cmp.Or(c.Batch, 8)
+		c.AtOnce = cmp.Or(c.AtOnce, 3)
 	}
-	c.Batch, c.AtOnce = cmp.Or(c.Batch, 1), cmp.Or(c.AtOnce, 64)
+	c.Batch = cmp.Or(c.Batch, 1)
+	c.AtOnce = cmp.Or(c.AtOnce, 64)
 	if len(c.Thresholds) == 0 {
 		c.Thresholds = nil // the moderation policy's version hashes this field
 	}

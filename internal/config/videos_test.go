@@ -18,7 +18,8 @@ func TestVideosAreReadAsTheyAreWritten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hd, sd := video.Size{Width: 1280, Height: 720}, video.Size{Width: 832, Height: 480}
+	hd := video.Size{Width: 1280, Height: 720}
+	sd := video.Size{Width: 832, Height: 480}
 	want := defaultVideos()
 	want.Moderation = "/etc/gangd/moderation.hcl"
 	want.Classifier = &Classifier{

@@ -369,7 +369,8 @@ func (w *world) strayJob(name string) (job string) {
 
 // setBack restores Consul from a snapshot, which ends the present term.
 func (w *world) setBack(snapshot map[string][]byte) {
-	w.kv, w.wasSetBack = snapshot, true
+	w.kv = snapshot
+	w.wasSetBack = true
 	clear(w.ended)
 	clear(w.finished) // who begins such a run anew finds nobody
 	w.restart(2)

@@ -55,7 +55,8 @@ func TestNewsOfManyIsDecidedOnAtOnce(t *testing.T) {
 			w.submit(simSpec(1, 1))
 		}
 		before := w.core.lanes.Count()
-		decisions, events := 0, 0
+		decisions := 0
+		events := 0
 		w.onRound = func(ev scheduler.Event) {
 			decisions++
 			all, _ := ev.(scheduler.Together)

@@ -25,7 +25,8 @@ func TestARecordKeepsWhereItsAttemptsRan(t *testing.T) {
 	}
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	first := allocations()
-	began, started := w.core.gangs.Get(id).Times().Decided, w.core.gangs.Get(id).Times().Started
+	began := w.core.gangs.Get(id).Times().Decided
+	started := w.core.gangs.Get(id).Times().Started
 	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
 	w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: 11, Message: "signal: killed"})
 	ended := gang.Millis(w.now)
@@ -119,7 +120,8 @@ func TestAJobStopBehindAPeersWord(t *testing.T) {
 				id := w.submit(spec)
 				w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 				members := w.core.gangs.Get(id).Members()
-				peer, stopped := w.keepers[members[0].Lane], w.keepers[members[1].Lane]
+				peer := w.keepers[members[0].Lane]
+				stopped := w.keepers[members[1].Lane]
 				w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
 				stop(w, stopped)
 				w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })

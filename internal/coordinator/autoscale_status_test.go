@@ -66,7 +66,8 @@ func TestPoolNodeThatPausesTheAutoscalerIsReported(t *testing.T) {
 	w.deliver("demand", 1)
 	w.awaitWanted("demand", 1)
 	view := w.view(0, 2)
-	view.Draining, view.Eligible = true, false
+	view.Draining = true
+	view.Eligible = false
 	w.tell(msg.NodeChanged{Node: view})
 	w.submit(simSpec(8, 8))
 	w.awaitWanted("demand", 2)

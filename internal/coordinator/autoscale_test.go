@@ -23,14 +23,18 @@ func onDemandPool() capacity.Pool {
 
 func spotPool() capacity.Pool {
 	p := onDemandPool()
-	p.Name, p.NodeClass, p.Spot, p.Price = "spot", "spot", true, 40
+	p.Name = "spot"
+	p.NodeClass = "spot"
+	p.Spot = true
+	p.Price = 40
 	return p
 }
 
 // withPools returns a world without nodes whose leader has a plan.
 func withPools(t *testing.T, pools ...capacity.Pool) *world {
 	w := newWorld(t, 1, 0, 2)
-	w.capacity, w.laneIdle = capacity.Config{Pools: pools, MaxSpotShare: 1, ScaleDownAfter: 20 * time.Second}, time.Hour
+	w.capacity = capacity.Config{Pools: pools, MaxSpotShare: 1, ScaleDownAfter: 20 * time.Second}
+	w.laneIdle = time.Hour
 	w.boot(2)
 	w.awaitPlan()
 	return w
@@ -92,29 +96,45 @@ func (w *world) wantNoConditions() {
 }
 
 func TestPoolsAdmitWhatFitsTheirMaximum(t *testing.T) {
-	demand, spot := onDemandPool(), spotPool()
-	demand.DomainSize, demand.Room.MemoryMiB = map[string]int{"leaf": 2}, 1000
+	demand := onDemandPool()
+	spot := spotPool()
+	demand.DomainSize = map[string]int{"leaf": 2}
+	demand.Room.MemoryMiB = 1000
 	spot.GPU = "A100-80GB"
 	w := withPools(t, demand, spot)
 	for name, c := range map[string]struct {
 		edit    func(*gang.Spec)
 		refused string
 	}{
-		"whole pool":           {func(s *gang.Spec) { s.GPUs = 32 }, ""},
-		"one leaf":             {func(s *gang.Spec) { s.Topology.Require = "leaf" }, ""},
-		"video":                {func(s *gang.Spec) { s.Video = "video_0123456789abcdefghijklmnop" }, ""},
-		"spot with checkpoint": {func(s *gang.Spec) { s.GPU, s.Checkpoint = spot.GPU, new(gang.Checkpoint) }, ""},
-		"spot without":         {func(s *gang.Spec) { s.GPU = spot.GPU }, "checkpoint"},
-		"over the maximum":     {func(s *gang.Spec) { s.GPUs = 40 }, "gpus"},
-		"wider than a leaf":    {func(s *gang.Spec) { s.GPU, s.GPUs, s.Topology.Require = demand.GPU, 24, "leaf" }, "gpus"},
-		"unknown model":        {func(s *gang.Spec) { s.GPU = "B200" }, "gpu"},
-		"GPU memory":           {func(s *gang.Spec) { s.GPUMemoryMiB = 100_000 }, "gpu_memory"},
-		"host memory":          {func(s *gang.Spec) { s.GPU, s.MemberNeed.MemoryMiB = demand.GPU, 2000 }, "template"},
-		"quota":                {func(s *gang.Spec) { s.Tenant, s.GPUs = "b", 24 }, "gpus"},
+		"whole pool": {func(s *gang.Spec) { s.GPUs = 32 }, ""},
+		"one leaf":   {func(s *gang.Spec) { s.Topology.Require = "leaf" }, ""},
+		"video":      {func(s *gang.Spec) { s.Video = "video_0123456789abcdefghijklmnop" }, ""},
+		"spot with checkpoint": {func(s *gang.Spec) {
+			s.GPU = spot.GPU
+			s.Checkpoint = new(gang.Checkpoint)
+		}, ""},
+		"spot without":     {func(s *gang.Spec) { s.GPU = spot.GPU }, "checkpoint"},
+		"over the maximum": {func(s *gang.Spec) { s.GPUs = 40 }, "gpus"},
+		"wider than a leaf": {func(s *gang.Spec) {
+			s.GPU = demand.GPU
+			s.GPUs = 24
+			s.Topology.Require = "leaf"
+		}, "gpus"},
+		"unknown model": {func(s *gang.Spec) { s.GPU = "B200" }, "gpu"},
+		"GPU memory":    {func(s *gang.Spec) { s.GPUMemoryMiB = 100_000 }, "gpu_memory"},
+		"host memory": {func(s *gang.Spec) {
+			s.GPU = demand.GPU
+			s.MemberNeed.MemoryMiB = 2000
+		}, "template"},
+		"quota": {func(s *gang.Spec) {
+			s.Tenant = "b"
+			s.GPUs = 24
+		}, "gpus"},
 	} {
 		spec := simSpec(16, 0)
 		c.edit(&spec)
-		err, refused := w.refusalOf(spec), new(gang.RefusedError)
+		err := w.refusalOf(spec)
+		refused := new(gang.RefusedError)
 		if err != nil && !errors.As(err, &refused) || refused.Field != c.refused {
 			t.Errorf("%s: got %v, want refused field %q", name, err, c.refused)
 		}
@@ -309,7 +329,8 @@ func TestPool_KeepsOnlyTheNodeWhoseUploadsFail(t *testing.T) {
 		w := withPools(t, onDemandPool())
 		w.deliver("demand", 3)
 		node := w.nodes[0]
-		if w.tell(msg.DriverUp{UUIDs: node.uuids, UploadsFailing: true}); silent {
+		w.tell(msg.DriverUp{UUIDs: node.uuids, UploadsFailing: true})
+		if silent {
 			w.powerOff(node)
 		}
 		w.pass(6 * time.Minute)
@@ -324,7 +345,8 @@ func TestPool_KeepsOnlyTheNodeWhoseUploadsFail(t *testing.T) {
 			t.Fatalf("with the hold: %+v, %v", p, w.counts)
 		}
 		w.wantProblem("failed to upload", "72 hours")
-		if w.tell(msg.NodeChanged{Node: w.view(0, 2)}); silent {
+		w.tell(msg.NodeChanged{Node: w.view(0, 2)})
+		if silent {
 			w.jump(gang.UploadRetryPeriod)
 		} else {
 			w.tell(msg.DriverUp{UUIDs: node.uuids})
@@ -440,7 +462,8 @@ func TestPoolsKeepANearDeadlineOffSpot(t *testing.T) {
 	w := withPools(t, onDemandPool(), spot)
 	w.deliver("spot", 1)
 	spec := saver("production", 8, 8)
-	spec.Estimate, spec.DeadlineMillis = 10*time.Minute, gang.Millis(w.now.Add(10*time.Minute+50*time.Second))
+	spec.Estimate = 10 * time.Minute
+	spec.DeadlineMillis = gang.Millis(w.now.Add(10*time.Minute + 50*time.Second))
 	urgent := w.submit(spec)
 	w.deliver("spot", 1)
 	w.awaitWanted("demand", 1)
@@ -455,7 +478,9 @@ func TestPoolsKeepANearDeadlineOffSpot(t *testing.T) {
 
 func TestPoolsFollowTemplateConstraints(t *testing.T) {
 	small := onDemandPool()
-	small.Name, small.NodeClass, small.GPUs = "small", "small", 4
+	small.Name = "small"
+	small.NodeClass = "small"
+	small.GPUs = 4
 	w := withPools(t, onDemandPool(), small)
 	only := feasibility.Requirements{Constraints: []feasibility.Constraint{{Attribute: "${node.class}", Operator: "=", Value: "small"}}}
 	w.tell(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 0)}, Templates: map[string]msg.Template{"ddim": {Version: 1, Requirements: &only}}, Reply: 1})
@@ -488,7 +513,8 @@ func TestPoolsStopOrderingNodesThatATemplateRejects(t *testing.T) {
 
 func TestPoolNodesPrefetchWeights(t *testing.T) {
 	w := withPools(t, onDemandPool())
-	spec, digest := simSpec(16, 8), strings.Repeat("a", 64)
+	spec := simSpec(16, 8)
+	digest := strings.Repeat("a", 64)
 	spec.Pins = gang.Pins{{Digest: digest, Bytes: 1 << 30}}
 	w.submit(spec)
 	w.awaitWanted("demand", 2)
@@ -548,7 +574,8 @@ func TestPool_ASuccessorOnTheSameGPUsWithdrawsNoNotice(t *testing.T) {
 	if reclaimStored() {
 		t.Fatal("the pool was planned before the successor reported")
 	}
-	if w.pass(planInterval); !reclaimStored() {
+	w.pass(planInterval)
+	if !reclaimStored() {
 		t.Errorf("the terminated node does not count as reclaimed: %+v", w.core.pools.Current().Pools)
 	}
 }
@@ -577,8 +604,10 @@ func TestPoolReclaim_AGangThatCrashesItsNodesEnds(t *testing.T) {
 func TestPoolReclaim_ANoticeRulesOutACrash(t *testing.T) {
 	// The notice of each reclaim comes early, late or never.
 	for _, notices := range []string{"eeeeen", "llllln", "nnnnnl"} {
-		w, spec := withPools(t, spotPool()), saver("production", 8, 8)
-		w.runSteps, spec.InfraRetries = 10_000, 1
+		w := withPools(t, spotPool())
+		spec := saver("production", 8, 8)
+		w.runSteps = 10_000
+		spec.InfraRetries = 1
 		g := w.core.gangs.Get(w.submit(spec))
 		for i, when := range notices {
 			w.deliver("spot", 1)

@@ -60,7 +60,8 @@ func (b *budgets) enforce() {
 		return
 	}
 	before := *b
-	b.exhausted, b.due = b.exhaustedBudgets(), b.step.Now().Add(budgetInterval)
+	b.exhausted = b.exhaustedBudgets()
+	b.due = b.step.Now().Add(budgetInterval)
 	if !maps.Equal(before.exhausted, b.exhausted) {
 		for _, g := range b.gangs.All() {
 			if g.InEngine() && before.blocks(g) != b.blocks(g) {
@@ -86,7 +87,8 @@ func (b *budgets) exhaustedBudgets() map[string]budgetVerdict {
 	if !rules.HasBudgets() {
 		return nil
 	}
-	usage, byPeriod := b.lanes.Usage(), make(map[policy.Period]map[string]policy.Amount)
+	usage := b.lanes.Usage()
+	byPeriod := make(map[policy.Period]map[string]policy.Amount)
 	used := func(period policy.Period) map[string]policy.Amount {
 		if byPeriod[period] == nil {
 			start, _ := period.Bounds(b.step.Now())

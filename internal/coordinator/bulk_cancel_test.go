@@ -12,7 +12,8 @@ import (
 func TestBulkCancellationWaitsForTheArchive(t *testing.T) {
 	const count = maxLeaving + 100
 	w := keepsTwo(t, 10)
-	core, now := w.core, w.now
+	core := w.core
+	now := w.now
 	core.cfg.MaxQueue = 2 * count
 	for range count / gangs.MaxSpecs {
 		core.Step(now, msg.SubmitRequest{Specs: slices.Repeat([]gang.Spec{simSpec(8, 8)}, gangs.MaxSpecs)})
@@ -23,16 +24,19 @@ func TestBulkCancellationWaitsForTheArchive(t *testing.T) {
 			inputs = append(inputs, msg.CancelRequest{ID: g.ID()})
 		}
 	}
-	cancelled, archived := len(inputs), 0
+	cancelled := len(inputs)
+	archived := 0
 	for len(inputs) > 0 {
 		out := core.Step(now, append(inputs, msg.Tick{})...)
-		inputs, now = nil, now.Add(keptInterval)
+		inputs = nil
+		now = now.Add(keptInterval)
 		for _, a := range out.Actions {
 			switch a := a.(type) {
 			case msg.Fault:
 				t.Fatal(a.Err)
 			case msg.ArchiveGang:
-				inputs, archived = append(inputs, msg.GangArchived{Gang: a.Gang.ID}), archived+1
+				inputs = append(inputs, msg.GangArchived{Gang: a.Gang.ID})
+				archived = archived + 1
 			}
 		}
 	}

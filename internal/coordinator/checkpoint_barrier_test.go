@@ -24,7 +24,8 @@ func startMuteGang(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 	w.mute = true
 	w.runSteps = 1_000_000
 	w.onSave = func(k *simKeeper, a msg.SaveRun) {
-		if w.members[k.first/8], w.order = k, a; a.Collect {
+		w.members[k.first/8], w.order = k, a
+		if a.Collect {
 			w.storesShards(k, a.Step)
 		}
 	}
@@ -36,7 +37,10 @@ func startMuteGang(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 
 // newBarrierWorld runs a program with a signal handler until it is first signalled.
 func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
-	w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every, s.MaxRun = every, maxRun })
+	w := startMuteGang(t, func(s *gang.Spec) {
+		s.Checkpoint.Every = every
+		s.MaxRun = maxRun
+	})
 	w.until(2, "the order to save", func() bool { return w.members[0] != nil && w.members[1] != nil })
 	if w.order.Passive {
 		w.installHandlers()
@@ -54,7 +58,9 @@ func (w *barrierWorld) runFor(d time.Duration) {
 
 func (w *barrierWorld) status(member int, s msg.KeeperSaveStatus) {
 	k := w.members[member]
-	s.Keeper, s.Run, s.Step = k.id(), k.run, w.order.Step
+	s.Keeper = k.id()
+	s.Run = k.run
+	s.Step = w.order.Step
 	if s.Evidence == nil { // it leaves no doubt; TestWholeSaves has the evidence of real programs
 		s.Evidence = &saves.Report{Settle: time.Millisecond}
 	}
@@ -115,7 +121,8 @@ func TestPeriodicSignal_WaitsForAMemberThatStartsLate(t *testing.T) {
 		if problem := w.entry().CheckpointError(); !first.Passive || w.order != first || !mentions(problem, "other ranks do") {
 			t.Errorf("every %v: orders %+v and %+v: %q", every, first, w.order, problem)
 		}
-		if w.status(1, hasHandler); w.order.Passive || w.entry().CheckpointError() != "" {
+		w.status(1, hasHandler)
+		if w.order.Passive || w.entry().CheckpointError() != "" {
 			t.Errorf("every %v: with all handlers, the order is %+v: %q", every, w.order, w.entry().CheckpointError())
 		}
 	}
@@ -126,10 +133,12 @@ func TestPeriodicSignal_WaitsForASilentMemberAndKeepsItsInterval(t *testing.T) {
 		w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
 		w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
 		w.status(0, hasHandler)
-		if w.runFor(w.entry().Spec().StallTimeout() + 2*saveAgain); !w.order.Passive {
+		w.runFor(w.entry().Spec().StallTimeout() + 2*saveAgain)
+		if !w.order.Passive {
 			t.Errorf("every %v: signalled without an answer", every)
 		}
-		if w.installHandlers(); w.order.Passive == due || w.entry().CheckpointError() != "" {
+		w.installHandlers()
+		if w.order.Passive == due || w.entry().CheckpointError() != "" {
 			t.Errorf("every %v: the order is %+v: %q", every, w.order, w.entry().CheckpointError())
 		}
 	}
@@ -140,12 +149,15 @@ func TestPeriodicSignal_EndsWhenAMemberHasFinished(t *testing.T) {
 		for _, hadHandler := range []bool{false, true} {
 			w := newPassiveWorld(t, func(*gang.Spec) {})
 			w.laneIdle = laneIdle
-			if w.status(0, hasHandler); hadHandler {
+			w.status(0, hasHandler)
+			if hadHandler {
 				w.status(1, hasHandler)
 			}
-			g, last := w.entry(), w.order
+			g := w.entry()
+			last := w.order
 			w.succeed(w.members[1])
-			if w.runFor(firstLook); mentions(g.CheckpointError(), "has finished") {
+			w.runFor(firstLook)
+			if mentions(g.CheckpointError(), "has finished") {
 				t.Errorf("lane_idle %v, handler %t: member 0 had no time to finish too: %q", laneIdle, hadHandler, g.CheckpointError())
 			}
 			w.runFor(3 * g.Spec().StallTimeout())
@@ -166,10 +178,12 @@ func TestMixedHandlers_AreReportedUntilAllHaveOne(t *testing.T) {
 	w.status(0, msg.KeeperSaveStatus{HasHandler: true, Waiting: "config.json changed"})
 	w.runFor(plainEvery)
 	g := w.entry()
-	if w.status(0, hasHandler); !mentions(g.CheckpointError(), "other ranks do") {
+	w.status(0, hasHandler)
+	if !mentions(g.CheckpointError(), "other ranks do") {
 		t.Errorf("checkpoint error: %q", g.CheckpointError())
 	}
-	if w.status(1, hasHandler); g.CheckpointError() != "" || g.CheckpointWarning() != "" {
+	w.status(1, hasHandler)
+	if g.CheckpointError() != "" || g.CheckpointWarning() != "" {
 		t.Errorf("error %q, warning %q", g.CheckpointError(), g.CheckpointWarning())
 	}
 }
@@ -197,14 +211,16 @@ func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newBarrierWorld(t, 10*time.Second, 0)
-			g, saved := w.entry(), false
+			g := w.entry()
+			saved := false
 			for i, e := range exits {
 				for member, k := range w.members {
 					w.post(string(k.lane), msg.KeeperInterrupted{Keeper: k.id(), Run: k.run})
 					w.status(member, msg.KeeperSaveStatus{Written: e.saves, Exited: true})
 				}
 				w.until(1, "the next attempt", func() bool { return g.Attempt() == i+2 && g.State() == gang.Running })
-				if saved = saved || e.saves; (g.Resumed() != nil) != saved || g.Failures() != 0 {
+				saved = saved || e.saves
+				if (g.Resumed() != nil) != saved || g.Failures() != 0 {
 					t.Errorf("attempt %d resumed from %v after %d failures", g.Attempt(), g.Resumed(), g.Failures())
 				}
 				w.until(1, "the first look", func() bool { return w.members[0].run == g.Run() && w.members[1].run == g.Run() })
@@ -212,14 +228,17 @@ func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
 				if mentions(g.CheckpointError(), "no periodic checkpoint signal") != (e.next == longestInterval) {
 					t.Errorf("attempt %d: checkpoint error %q", g.Attempt(), g.CheckpointError())
 				}
-				if w.jump(g.RunBegan().Add(e.next - time.Second).Sub(w.now)); !w.order.Passive {
+				w.jump(g.RunBegan().Add(e.next - time.Second).Sub(w.now))
+				if !w.order.Passive {
 					t.Errorf("attempt %d was signalled before %v", g.Attempt(), e.next)
 				}
-				if w.jump(time.Second); w.order.Passive {
+				w.jump(time.Second)
+				if w.order.Passive {
 					t.Fatalf("attempt %d was not signalled after %v", g.Attempt(), e.next)
 				}
 			}
-			last, k := g.Attempt(), w.members[0]
+			last := g.Attempt()
+			k := w.members[0]
 			w.tell(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: "exit", Retryable: true})
 			w.until(1, "the retry", func() bool { return g.Attempt() > last && g.State() == gang.Running })
 			if mentions(g.CheckpointError(), "no periodic checkpoint signal") {
@@ -282,7 +301,9 @@ func TestFatalSignal_SpendsNoRetryAndIsNotSentAgain(t *testing.T) {
 	const signal = 10
 	for _, order := range []string{"killed exited", "killed peer", "peer killed", "killed saved"} {
 		w := newBarrierWorld(t, 10*time.Second, 0)
-		g, first, second := w.entry(), w.members[0], w.members[1]
+		g := w.entry()
+		first := w.members[0]
+		second := w.members[1]
 		for event := range strings.FieldsSeq(order) {
 			switch event {
 			case "killed":
@@ -299,7 +320,8 @@ func TestFatalSignal_SpendsNoRetryAndIsNotSentAgain(t *testing.T) {
 		if order == "killed exited" && !mentions(g.CheckpointError(), "rank 0 was killed") {
 			t.Errorf("checkpoint error: %q", g.CheckpointError())
 		}
-		withheld, why := order != "killed saved", g.Attempts()[0].Why
+		withheld := order != "killed saved"
+		why := g.Attempts()[0].Why
 		if g.Failures() != 0 || (w.order.WithheldSignals == 1<<signal) != withheld || mentions(why, "does not handle") != withheld {
 			t.Errorf("%s: %d failures, withheld %b: %s", order, g.Failures(), w.order.WithheldSignals, why)
 		}

@@ -16,7 +16,8 @@ import (
 // restarted returns a gang whose second attempt is downloading the newer of its two checkpoints.
 func (w *world) restarted() (*gangs.Gang, []gang.Saved) {
 	w.t.Helper()
-	w.runSteps, w.slowPrefetch = 1000, true
+	w.runSteps = 1000
+	w.slowPrefetch = true
 	g := w.core.gangs.Get(w.submit(saver("production", 16, 8)))
 	w.until(2, "two checkpoints", func() bool { return len(g.Saved()) == gang.MaxSaved })
 	w.tell(msg.LaneJobRemoved{Lane: g.Members()[1].Lane})
@@ -27,7 +28,8 @@ func (w *world) restarted() (*gangs.Gang, []gang.Saved) {
 // failPrefetch has member 0 report a failure, after checking what it was told to download.
 func (w *world) failPrefetch(g *gangs.Gang, want gang.Saved, damaged bool) {
 	w.t.Helper()
-	if w.awaitPrefetch(g); *g.Resumed() != want || g.Failures() != 0 {
+	w.awaitPrefetch(g)
+	if *g.Resumed() != want || g.Failures() != 0 {
 		w.t.Fatalf("attempt %d resumes from %+v after %d failures, want %+v", g.Attempt(), g.Resumed(), g.Failures(), want)
 	}
 	w.tell(msg.KeeperPrefetched{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Err: "no such object", Unusable: true, Damaged: damaged})
@@ -71,7 +73,8 @@ func TestRestore_RejectedOnce(t *testing.T) {
 	for _, l := range g.Lanes() {
 		w.tell(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: g.Run()})
 	}
-	run, lanes := g.Run(), g.Lanes()
+	run := g.Run()
+	lanes := g.Lanes()
 	w.tell(msg.KeeperError{Keeper: lanes[0].Keeper(), Run: run, Class: msg.ClassPeerLost, Retryable: true})
 	for rank := range 2 { // ranks of one attempt are one opinion
 		w.tell(msg.KeeperError{Keeper: lanes[1].Keeper(), Run: run, Rank: 8 + rank, Class: msg.ClassBadCheckpoint})
@@ -79,7 +82,8 @@ func TestRestore_RejectedOnce(t *testing.T) {
 	if g.Failures() != 0 || !slices.Equal(g.Avoid(), []string{lanes[1].Node()}) {
 		t.Errorf("record = %+v", g.Record())
 	}
-	if w.awaitRotation(g); *g.Resumed() != saved[0] || len(w.saved[g.ID()]) != gang.MaxSaved {
+	w.awaitRotation(g)
+	if *g.Resumed() != saved[0] || len(w.saved[g.ID()]) != gang.MaxSaved {
 		t.Errorf("resumed from %+v of %+v; stored: %+v", g.Resumed(), saved, w.saved)
 	}
 }
@@ -96,7 +100,8 @@ func TestRestore_OneNodeCannotConfirmItsRejection(t *testing.T) {
 		w.tell(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: g.Run(), Err: "another model", Unusable: true})
 	}
 	w.tell(msg.CancelRequest{ID: other, Reply: 900})
-	if w.awaitRotation(g); *g.Resumed() != saved[0] || placedOn(g, faulty) {
+	w.awaitRotation(g)
+	if *g.Resumed() != saved[0] || placedOn(g, faulty) {
 		t.Errorf("resumed from %+v of %+v on %v", g.Resumed(), saved, g.Members())
 	}
 }
@@ -130,7 +135,8 @@ func TestRestore_KeepsItsPlaceWhileVerified(t *testing.T) {
 	g, saved := w.restarted()
 	younger := w.submit(saver("production", 16, 8))
 	w.failPrefetch(g, saved[0], true)
-	if w.awaitRotation(g); w.core.gangs.Get(younger).Attempt() != 0 {
+	w.awaitRotation(g)
+	if w.core.gangs.Get(younger).Attempt() != 0 {
 		t.Error("a younger gang took its GPUs")
 	}
 }
@@ -152,7 +158,8 @@ func TestRestore_ListingOutlastsOutageAndFailovers(t *testing.T) {
 			later := w.now.Add(downloadOutageTimeout + time.Minute)
 			w.until(2, "the outage has outlasted an attempt", func() bool { return w.now.After(later) })
 		}
-		g, newest := w.core.gangs.Get(id), w.saved[id][0]
+		g := w.core.gangs.Get(id)
+		newest := w.saved[id][0]
 		if retryable && (g.Failures() != 1 || w.core.View().Gang(id).Code != gang.CodeBlobStore) {
 			t.Errorf("record = %+v", g.Record())
 		}
@@ -165,7 +172,8 @@ func TestRestore_ListingOutlastsOutageAndFailovers(t *testing.T) {
 		if !retryable {
 			continue
 		}
-		if w.awaitRotation(g); g.Resumed() == nil || *g.Resumed() != newest {
+		w.awaitRotation(g)
+		if g.Resumed() == nil || *g.Resumed() != newest {
 			t.Errorf("resumed from %+v, want %+v", g.Resumed(), newest)
 		}
 	}

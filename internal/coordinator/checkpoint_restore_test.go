@@ -81,7 +81,8 @@ func TestEachDamagedCheckpointIsTriedOnce(t *testing.T) {
 	g := w.downloading()
 	w.verifyErr = msg.ErrCheckpointDamaged
 	for _, want := range g.Saved() {
-		if w.awaitPrefetch(g); *g.Resumed() != want {
+		w.awaitPrefetch(g)
+		if *g.Resumed() != want {
 			t.Fatalf("resuming from %+v, want %+v", g.Resumed(), want)
 		}
 		run := g.Run()
@@ -109,7 +110,8 @@ func TestSaveDeadlineFollowsProgress(t *testing.T) {
 	if g.State() != gang.Running || !mentions(g.CheckpointError(), "stall_timeout") {
 		t.Fatalf("after a stall: %+v", g.Record())
 	}
-	if w.elapse(saveAgain); w.counts["msg.SaveRun"] == orders {
+	w.elapse(saveAgain)
+	if w.counts["msg.SaveRun"] == orders {
 		t.Fatal("the stalled save was not replaced")
 	}
 	w.until(1, "a save that clears the error", func() bool { return g.CheckpointError() == "" })
@@ -119,7 +121,8 @@ func TestGangWithoutProtocolIsNeverHung(t *testing.T) {
 	w := ready(t, 5, 1, 1)
 	w.mute = true
 	id, _ := w.running(1, saver("production", 8, 8))
-	if w.elapse(time.Hour); w.state(id) != gang.Running {
+	w.elapse(time.Hour)
+	if w.state(id) != gang.Running {
 		t.Errorf("gang is %s: %s", w.state(id), w.core.gangs.Get(id).Why())
 	}
 }

@@ -71,7 +71,8 @@ func TestRetain_LimitsResumesAcrossAFailover(t *testing.T) {
 	if w.counts["resumed"] != 2 {
 		t.Errorf("%d members resumed", w.counts["resumed"])
 	}
-	if w.jump(time.Hour); !w.refusesResume(resuming(id)) {
+	w.jump(time.Hour)
+	if !w.refusesResume(resuming(id)) {
 		t.Error("an expired checkpoint can be resumed")
 	}
 }
@@ -98,7 +99,8 @@ func TestRetain_DefaultOfAnEarlierReleaseIsLifted(t *testing.T) {
 	w.kv[gang.RecordKey(g.ID())] = gang.Encode(stored)
 	w.restart(2)
 	w.until(2, "a new leader", func() bool { return w.core.step.Deciding() })
-	if w.jump(48 * time.Hour); w.refusesResume(resuming(g.ID())) {
+	w.jump(48 * time.Hour)
+	if w.refusesResume(resuming(g.ID())) {
 		t.Error("the checkpoint has expired")
 	}
 }
@@ -125,7 +127,8 @@ func TestResumeFrom_AnotherTemplateNeedsAUser(t *testing.T) {
 }
 
 func TestResumeFrom_RootAcceptsWhatOnlyRootTemplatesWrote(t *testing.T) {
-	root, nobody := msg.Template{Version: 7}, msg.Template{Version: 7, User: "nobody"}
+	root := msg.Template{Version: 7}
+	nobody := msg.Template{Version: 7, User: "nobody"}
 	for name, c := range map[string]struct {
 		chain            []msg.Template // each gang resumes from the one before
 		changed, refused bool
@@ -137,7 +140,8 @@ func TestResumeFrom_RootAcceptsWhatOnlyRootTemplatesWrote(t *testing.T) {
 		"changed before a launch": {chain: []msg.Template{root}, changed: true, refused: true},
 	} {
 		w := ready(t, 1, 2, 2)
-		w.runSteps, w.version = 300, 7
+		w.runSteps = 300
+		w.version = 7
 		spec := resuming("")
 		if c.changed {
 			w.version++

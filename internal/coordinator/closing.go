@@ -64,7 +64,8 @@ func (st *stopper) loseLane(l *lanes.Lane, why string) {
 func (st *stopper) lostDeadlines(l *lanes.Lane) {
 	reachable := l.Connected() && !st.nodes.Silent(l.UUIDs())
 	if reachable {
-		if st.lanes.AwaitClose(l); l.CloseOverdue(st.step.Now()) {
+		st.lanes.AwaitClose(l)
+		if l.CloseOverdue(st.step.Now()) {
 			st.abandon(l)
 		}
 	}

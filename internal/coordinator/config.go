@@ -54,10 +54,13 @@ type Config struct {
 
 // Apply copies the reloadable settings into the configuration.
 func (cfg *Config) Apply(in msg.Reconfigure) {
-	cfg.Rules, cfg.Capacity = cfg.Rules.Reconfigured(in.Rules), in.Capacity
+	cfg.Rules = cfg.Rules.Reconfigured(in.Rules)
+	cfg.Capacity = in.Capacity
 	cfg.Policy = in.Policy
-	cfg.MaxQueue, cfg.MaxOpening = in.MaxQueue, in.MaxOpening
-	cfg.ReadyTimeout, cfg.BlobOutageTimeout = in.ReadyTimeout, in.BlobOutageTimeout
+	cfg.MaxQueue = in.MaxQueue
+	cfg.MaxOpening = in.MaxOpening
+	cfg.ReadyTimeout = in.ReadyTimeout
+	cfg.BlobOutageTimeout = in.BlobOutageTimeout
 }
 
 func (cfg *Config) readyTimeout(g *gangs.Gang) time.Duration {

@@ -38,7 +38,8 @@ func TestNoMemberStartsBeforeAllAreReady(t *testing.T) {
 	w := ready(t, 2, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool {
-		busy, idle := 0, 0
+		busy := 0
+		idle := 0
 		for _, k := range w.keepers {
 			if k.state == msg.KeeperBusy {
 				busy++
@@ -104,7 +105,8 @@ func TestTheRankThatIsToBlameIsFound(t *testing.T) {
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	members := w.core.gangs.Get(id).Members()
-	peer, culprit := w.keepers[members[0].Lane], w.keepers[members[1].Lane]
+	peer := w.keepers[members[0].Lane]
+	culprit := w.keepers[members[1].Lane]
 	w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
 	w.tell(msg.KeeperRankExit{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Message: "killed by signal 9"})
 	rec := w.core.gangs.Get(id).Record()
@@ -122,7 +124,8 @@ func TestAnErrorThatIsNotRetryableFailsEvenBehindAPeersWord(t *testing.T) {
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	members := w.core.gangs.Get(id).Members()
-	peer, culprit := w.keepers[members[0].Lane], w.keepers[members[1].Lane]
+	peer := w.keepers[members[0].Lane]
+	culprit := w.keepers[members[1].Lane]
 	w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
 	w.tell(msg.KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })
@@ -200,7 +203,8 @@ func TestAnAllocationThatNomadLostRunsOnWhileItsKeeperSpeaks(t *testing.T) {
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
 	n := w.view(1, 2)
-	n.Ready, n.Down = false, true
+	n.Ready = false
+	n.Down = true
 	w.tell(msg.NodeChanged{Node: n})
 	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: true, Lost: true}})
 	if w.state(id) != gang.Running {
@@ -255,7 +259,8 @@ func TestGangdComesBackWhileANomadAgentIsDown(t *testing.T) {
 	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
 	w.restart(2)
 	n := w.view(slices.Index(w.nodes, k.node), 2)
-	n.Ready, n.Down = false, true
+	n.Ready = false
+	n.Down = true
 	w.core.Step(w.now, msg.NodeChanged{Node: n})
 	w.core.Step(w.now, msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Lost: true}})
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })

@@ -106,7 +106,8 @@ func (c *Core) silentTooLong(l *lanes.Lane) {
 
 // gangDeadlines applies an active gang's deadlines. nextGangCheck must cover each of them.
 func (c *Core) gangDeadlines(g *gangs.Gang) {
-	if c.stopper.leaveShutdown(g); c.gangs.Active(g.Run()) == nil {
+	c.stopper.leaveShutdown(g)
+	if c.gangs.Active(g.Run()) == nil {
 		return
 	}
 	c.gangs.NoteRunning(g)
@@ -147,10 +148,13 @@ func (c *Core) storeDeadline(g *gangs.Gang) bool {
 	if l == nil {
 		return g.OnlyUploadsLeft() && !c.checkpoints.InGrace(g)
 	}
-	kind, limit := failure.ResultLost, cmp.Or(c.cfg.BlobOutageTimeout, defaultOutageTimeout)
+	kind := failure.ResultLost
+	limit := cmp.Or(c.cfg.BlobOutageTimeout, defaultOutageTimeout)
 	setting := " (blob.outage_timeout)"
 	if !l.StoreWait().Result {
-		kind, limit, setting = failure.BlobUnavailable, min(limit, downloadOutageTimeout), ""
+		kind = failure.BlobUnavailable
+		limit = min(limit, downloadOutageTimeout)
+		setting = ""
 	}
 	if c.step.Now().Sub(l.StoreWait().Since) >= limit {
 		c.stopper.Fail(g, kind, fmt.Sprintf("gave up after %s%s: %s", limit, setting, l.DescribeStoreWait(c.nodes.Name)), l)

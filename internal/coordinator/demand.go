@@ -31,7 +31,8 @@ type demand struct {
 // ForEngine returns the gang for its next attempt, with the current estimates.
 func (d *demand) ForEngine(g *gangs.Gang) scheduler.Gang {
 	out := g.ForEngine()
-	out.Spec, out.Held = d.estimator.Complete(g.Spec()), d.Held(g)
+	out.Spec = d.estimator.Complete(g.Spec())
+	out.Held = d.Held(g)
 	d.pools.Enqueued(out)
 	out.Within = d.nodeSets(g)
 	return out

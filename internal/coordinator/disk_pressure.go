@@ -12,7 +12,8 @@ import (
 
 // relieveDisk applies a driver plugin's report on its disk, and stops the offender.
 func (st *stopper) relieveDisk(uuids []string, p nodes.DiskPressure) {
-	if st.disks.SetHost(uuids, p, st.lanes.Get(p.Lane)); p.Problem == "" {
+	st.disks.SetHost(uuids, p, st.lanes.Get(p.Lane))
+	if p.Problem == "" {
 		return
 	}
 	onNode := st.lanes.Holding(uuids)

@@ -71,7 +71,8 @@ func TestDiskPressure_StopsOnlyTheOffender(t *testing.T) {
 	w.wantNoConditions()
 	next := saver("production", 4, 4)
 	next.Checkpoint.ResumeFrom = id
-	if w.succeedsIn(w.submit(next), 1); w.counts["resumed"] != 1 {
+	w.succeedsIn(w.submit(next), 1)
+	if w.counts["resumed"] != 1 {
 		t.Errorf("%d members resumed", w.counts["resumed"])
 	}
 }

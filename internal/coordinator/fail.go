@@ -54,13 +54,16 @@ func (st *stopper) rootCause(g *gangs.Gang, kind failure.Kind, why string, of *l
 		return failure.NodeShutdown, fmt.Sprintf("%s is shutting down; %s", st.nodes.Name(l.Node()), why), l
 	}
 	if l := st.liveness.SuspectMember(g); l != nil && mayBeSymptom(kind) {
-		kind, why, of = st.lossKind(l), st.describeLoss(l, st.liveness.DescribeSilence(l))+"; "+why, l
+		kind = st.lossKind(l)
+		why = st.describeLoss(l, st.liveness.DescribeSilence(l)) + "; " + why
+		of = l
 		if l.Allocation() == "" {
 			kind = failure.NodeExcluded
 		}
 	}
 	if g.JustResumed(st.step.Now()) && mayBeSymptom(kind) {
-		kind, why = failure.LeaderUnavailable, why+"; the gang had been paused for lack of a leader, which can trigger a program's own timeouts"
+		kind = failure.LeaderUnavailable
+		why = why + "; the gang had been paused for lack of a leader, which can trigger a program's own timeouts"
 	}
 	if l := g.UnresponsiveMember(); l != nil && mayBeSymptom(kind) {
 		kind, why, of = st.blameUnresponsive(g, l, why)

@@ -73,7 +73,8 @@ func TestStoppedTemplateIsNoticedWithoutALaunch(t *testing.T) {
 // uploading runs a gang whose result waits for the blob store.
 func (w *world) uploading(cause string) (gang.ID, *simKeeper) {
 	spec := simSpec(8, 8)
-	spec.Tier, spec.MaxRun = "background", time.Minute
+	spec.Tier = "background"
+	spec.MaxRun = time.Minute
 	id, keepers := w.running(2, spec)
 	k := keepers[0]
 	w.tell(msg.KeeperStage{Keeper: k.id(), Run: k.run, Stage: "write"})
@@ -163,7 +164,8 @@ func TestChangedRulesAreReported(t *testing.T) {
 	w := ready(t, 1, 1, 2)
 	w.still(simSpec(8, 8))
 	spec := simSpec(8, 8)
-	spec.Tenant, spec.Tier = "b", "background"
+	spec.Tenant = "b"
+	spec.Tier = "background"
 	id := w.submit(spec)
 	if all := w.core.View().Conditions(); len(all) > 0 {
 		t.Fatalf("conditions = %+v", all)

@@ -31,7 +31,8 @@ func TestATakeOverThatForgetsGangsPassesNoneOver(t *testing.T) {
 	}
 	slices.SortFunc(found.Gangs, func(a, b *gang.Record) int { return int(a.Seq) - int(b.Seq) })
 	cfg := *w.core.cfg
-	cfg.MaxFinished, cfg.Applied = 0, nil
+	cfg.MaxFinished = 0
+	cfg.Applied = nil
 	core := NewCore(cfg)
 	core.Step(w.now, found.Restored)
 	if g := core.gangs.Get(other); g == nil || g.Lanes() == nil {
@@ -52,7 +53,8 @@ func TestANodeThatComesBackWithAnotherIDHasItsLanes(t *testing.T) {
 			fresh.ID = "node-again"
 			switch oldIs {
 			case "down":
-				old.Ready, old.Down = false, true
+				old.Ready = false
+				old.Down = true
 				w.tell(msg.NodeChanged{Node: old})
 			case "removed":
 				w.tell(msg.NodeRemoved{ID: old.ID})
@@ -121,7 +123,8 @@ func TestTheRunnersMessageBehindAPeersWordWithoutRetries(t *testing.T) {
 	id := w.submit(spec)
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	members := w.core.gangs.Get(id).Members()
-	peer, culprit := w.keepers[members[0].Lane], w.keepers[members[1].Lane]
+	peer := w.keepers[members[0].Lane]
+	culprit := w.keepers[members[1].Lane]
 	w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
 	w.tell(msg.KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })

@@ -21,7 +21,8 @@ func TestFaultsCountForADay(t *testing.T) {
 		return all
 	}
 	gpus := n.gpus()
-	gpus[2].Healthy, gpus[2].Reason = false, "Xid 79"
+	gpus[2].Healthy = false
+	gpus[2].Reason = "Xid 79"
 	w.tell(msg.Inventory{GPUs: gpus})
 	w.tell(msg.Inventory{GPUs: gpus}) // it is ill still: that is no other fault
 	w.tell(msg.Inventory{GPUs: n.gpus()})
@@ -48,7 +49,8 @@ func TestWhatOtherJobsHoldIsNotForGangs(t *testing.T) {
 	w := ready(t, 61, 1, 1)
 	uuid := w.nodes[0].uuids[3]
 	v := w.view(0, 1)
-	v.Capacity, v.Foreign = cluster.Room{CPUMHz: 8000, MemoryMiB: 96 << 10}, cluster.Room{CPUMHz: 500, MemoryMiB: 84 << 10}
+	v.Capacity = cluster.Room{CPUMHz: 8000, MemoryMiB: 96 << 10}
+	v.Foreign = cluster.Room{CPUMHz: 500, MemoryMiB: 84 << 10}
 	v.HeldBy = map[string]string{uuid: "notebook"}
 	w.tell(msg.NodeChanged{Node: v})
 	n := w.core.View().Nodes()[0]
@@ -57,7 +59,8 @@ func TestWhatOtherJobsHoldIsNotForGangs(t *testing.T) {
 	}
 	// What is ill is not held by a job, whatever words the device plugin has for it.
 	ill := w.nodes[0].gpus()
-	ill[3].Healthy, ill[3].Reason = false, "held by Nomad job notebook"
+	ill[3].Healthy = false
+	ill[3].Reason = "held by Nomad job notebook"
 	w.tell(msg.Inventory{GPUs: ill})
 	if g := w.core.View().Nodes()[0].GPUs[3]; g.Healthy || g.Job != "" {
 		t.Errorf("one that is ill: %+v", g)
@@ -71,7 +74,8 @@ func TestWhatOtherJobsHoldIsNotForGangs(t *testing.T) {
 	if want := "12 GiB"; !waits || code != gang.CodeCapacity || !strings.Contains(reason, want) {
 		t.Errorf("it waits (%t) for %s: %q, want %q", waits, code, reason, want)
 	}
-	v.Foreign, v.HeldBy = cluster.Room{}, nil
+	v.Foreign = cluster.Room{}
+	v.HeldBy = nil
 	w.tell(msg.NodeChanged{Node: v})
 	w.until(1, "its end", func() bool { return w.state(id) == gang.Succeeded })
 }

@@ -18,7 +18,8 @@ func (w *world) forecast() {
 	before := gang.Encode(w.core.engine.Snapshot())
 	result, err := w.core.View().ForecastJob().Run(noTimeLimit)
 	w.must(err)
-	if w.tell(result); !bytes.Equal(before, gang.Encode(w.core.engine.Snapshot())) {
+	w.tell(result)
+	if !bytes.Equal(before, gang.Encode(w.core.engine.Snapshot())) {
 		w.t.Error("the forecast changed the scheduler")
 	}
 }
@@ -69,7 +70,10 @@ func (w *world) setRules(change func(*scheduler.Config)) {
 // The reservation alone says 580 s: the rest of the default estimate of the running gang.
 func TestForecast_PreemptsWhenProtectionEnds(t *testing.T) {
 	w := ready(t, 50, 1, 1)
-	w.setTiers(func(tier *scheduler.Tier) { tier.Protected, tier.MinShare = 65*time.Second, 0 })
+	w.setTiers(func(tier *scheduler.Tier) {
+		tier.Protected = 65 * time.Second
+		tier.MinShare = 0
+	})
 	w.running(1, tiered("background", 8, 8))
 	w.pass(20 * time.Second)
 	video := w.submit(tiered("interactive", 8, 8))
@@ -101,7 +105,8 @@ func TestForecast_UsesReportedProgress(t *testing.T) {
 			w.reportSteps(keepers[0], 20, c.steps, time.Second)
 			next := w.submit(simSpec(8, 8))
 			w.forecast()
-			if w.wantStart(next, c.want); corrections > 1 {
+			w.wantStart(next, c.want)
+			if corrections > 1 {
 				t.Errorf("%d corrections at a constant pace", corrections)
 			}
 		})
@@ -115,7 +120,8 @@ func TestForecast_CoversTheWholeQueue(t *testing.T) {
 	for range 40 {
 		queued = append(queued, w.submit(hourLong("queued", 8)))
 	}
-	held, blocked := w.submit(hourLong("held", 8)), w.submit(hourLong("blocked", 8, string(queued[0])))
+	held := w.submit(hourLong("held", 8))
+	blocked := w.submit(hourLong("blocked", 8, string(queued[0])))
 	w.forecast()
 	w.tell(msg.HoldRequest{ID: held, Held: true, Reply: 900})
 	w.wantStart(held, 0)
@@ -151,7 +157,8 @@ func TestForecastNeed_FollowsTheQueue(t *testing.T) {
 	}
 	w.running(1, hourLong("running", 8))
 	want(view.ForecastCurrent, "empty queue")
-	first, second := w.submit(hourLong("first", 8)), w.submit(hourLong("second", 8))
+	first := w.submit(hourLong("first", 8))
+	second := w.submit(hourLong("second", 8))
 	want(view.ForecastMissing, "new gangs")
 	w.forecast()
 	w.pass(2 * time.Second)

@@ -123,7 +123,8 @@ type heir struct {
 
 func (h *heir) write(b gang.Batch) {
 	for _, c := range b {
-		if h.kv[c.Key] = c.Value; c.Value == nil {
+		h.kv[c.Key] = c.Value
+		if c.Value == nil {
 			delete(h.kv, c.Key)
 		}
 		delete(h.damaged, c.Key)

@@ -33,7 +33,8 @@ func TestGangConstraints_RestrictOnlyTheirGang(t *testing.T) {
 func TestGangConstraints_TenantLimits(t *testing.T) {
 	w := ready(t, 1, 1, 2)
 	w.inDatacenters("a")
-	w.core.cfg.Policy.Defaults.MaxConstraintSets, w.core.cfg.Policy.Defaults.MaxMemoryPerGPU = 1, 100
+	w.core.cfg.Policy.Defaults.MaxConstraintSets = 1
+	w.core.cfg.Policy.Defaults.MaxMemoryPerGPU = 100
 	w.submit(specIn("y"))
 	greedy := specIn("y")
 	greedy.Overrides.MemoryMaxMiB = 801

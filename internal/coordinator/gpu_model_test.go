@@ -25,7 +25,8 @@ func TestPlacement_KeepsGPUVariantsApart(t *testing.T) {
 	}{
 		{"", 16, "H100-80GB-PCIe"}, {"H100-80GB", 16, "H100-80GB-PCIe"}, {"H100-80GB-PCIe", 8, "H100-80GB-PCIe"}, {"H100-80GB-SXM", 8, "H100-80GB"},
 	} {
-		w, spec := h100World(t), simSpec(c.gpus, 8)
+		w := h100World(t)
+		spec := simSpec(c.gpus, 8)
 		spec.GPU = c.request
 		g := w.core.gangs.Get(w.submit(spec))
 		w.await(g.ID(), gang.Running)
@@ -42,7 +43,8 @@ func TestPlacement_KeepsGPUVariantsApart(t *testing.T) {
 }
 
 func TestPlacement_RealH100Has80GiB(t *testing.T) {
-	w, spec := h100World(t), simSpec(8, 8)
+	w := h100World(t)
+	spec := simSpec(8, 8)
 	spec.GPUMemoryMiB = 80 << 10
 	w.await(w.submit(spec), gang.Succeeded)
 	spec.GPUMemoryMiB++
@@ -59,7 +61,8 @@ func TestFailover_KeepsAGangOnMixedVariants(t *testing.T) {
 	w.await(id, gang.Running)
 	w.nodes[1].variant = "-PCIe"
 	w.boot(2)
-	if w.await(id, gang.Succeeded); w.core.gangs.Get(id).Attempt() != 1 {
+	w.await(id, gang.Succeeded)
+	if w.core.gangs.Get(id).Attempt() != 1 {
 		t.Errorf("it was restarted: %+v", w.core.gangs.Get(id).Attempts())
 	}
 }

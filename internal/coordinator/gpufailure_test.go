@@ -26,13 +26,16 @@ func TestAFailedGPUStopsWhatRunsOnIt(t *testing.T) {
 	kept, lost := g.Members()[0], g.Members()[1]
 	n := w.nodes[w.nodeIndex(lost.Node)]
 	gpus := n.gpus()
-	gpus[5].Healthy, gpus[5].Reason = false, "a row of its memory is faulty"
+	gpus[5].Healthy = false
+	gpus[5].Reason = "a row of its memory is faulty"
 	w.tell(msg.Inventory{GPUs: gpus})
 	if w.core.checkpoints.InGrace(g) || w.state(id) != gang.Running {
 		t.Fatalf("it is %s: %s", w.state(id), g.Why())
 	}
 	gpus = n.gpus()
-	gpus[5].Healthy, gpus[5].Failed, gpus[5].Reason = false, true, "XID 79"
+	gpus[5].Healthy = false
+	gpus[5].Failed = true
+	gpus[5].Reason = "XID 79"
 	w.tell(msg.Inventory{GPUs: gpus})
 	w.until(4, "the second attempt", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
 	if why := g.Attempts()[0].Why; !strings.Contains(why, "GPU 5 of member 1 on "+w.core.nodes.Name(lost.Node)+" failed: XID 79") {
@@ -67,7 +70,9 @@ func TestAGPUFailedBeforeThisLeaderWas(t *testing.T) {
 	delete(w.mail, "device "+node)
 	w.until(2, "deciding", func() bool { return w.core.step.Deciding() && w.state(id) == gang.Running })
 	gpus := w.nodes[w.nodeIndex(node)].gpus()
-	gpus[5].Healthy, gpus[5].Failed, gpus[5].Reason = false, true, "XID 79"
+	gpus[5].Healthy = false
+	gpus[5].Failed = true
+	gpus[5].Reason = "XID 79"
 	w.tell(msg.Inventory{GPUs: gpus})
 	w.until(2, "the second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 }
@@ -109,7 +114,9 @@ func TestNothingKeepsAGangOnAFailedGPU(t *testing.T) {
 			w.until(4, "a step that is being saved", func() bool { return w.core.checkpoints.Uploading(g) })
 			lost := g.Members()[1].Node
 			gpus := w.nodes[w.nodeIndex(lost)].gpus()
-			gpus[5].Healthy, gpus[5].Failed, gpus[5].Reason = false, true, "XID 79"
+			gpus[5].Healthy = false
+			gpus[5].Failed = true
+			gpus[5].Reason = "XID 79"
 			w.tell(msg.Inventory{GPUs: gpus})
 			if !w.core.checkpoints.InGrace(g) {
 				t.Fatalf("it is %s, and should wait for its checkpoint", w.state(id))

@@ -15,7 +15,8 @@ import (
 // reportForeignUse sends the first node's inventory with a use of GPU 5.
 func (w *world) reportForeignUse(use string, certain bool) {
 	gpus := w.nodes[0].gpus()
-	gpus[5].ForeignUse, gpus[5].ForeignUseCertain = use, certain
+	gpus[5].ForeignUse = use
+	gpus[5].ForeignUseCertain = certain
 	w.tell(msg.Inventory{GPUs: gpus})
 }
 
@@ -38,11 +39,13 @@ func TestForeignUse_OnALanesGPUMustBeCertain(t *testing.T) {
 	id := w.submit(simSpec(8, 8))
 	w.await(id, gang.Running)
 	for _, certain := range []bool{false, true} {
-		if w.reportForeignUse("PID 42", certain); w.firstNode().GPUs[5].Healthy == certain {
+		w.reportForeignUse("PID 42", certain)
+		if w.firstNode().GPUs[5].Healthy == certain {
 			t.Errorf("certain = %t: %+v", certain, w.firstNode().GPUs[5])
 		}
 	}
-	if w.await(id, gang.Succeeded); w.core.gangs.Get(id).Attempt() != 1 {
+	w.await(id, gang.Succeeded)
+	if w.core.gangs.Get(id).Attempt() != 1 {
 		t.Error("the running gang was stopped")
 	}
 }
@@ -52,7 +55,8 @@ func TestForeignUse_NomadJobTakesPrecedence(t *testing.T) {
 	view := w.view(0, 1)
 	view.HeldBy = map[string]string{w.nodes[0].uuids[5]: "web"}
 	w.tell(msg.NodeChanged{Node: view})
-	if w.reportForeignUse("PID 42", true); w.firstNode().GPUs[5].Reason != "held by Nomad job web" {
+	w.reportForeignUse("PID 42", true)
+	if w.firstNode().GPUs[5].Reason != "held by Nomad job web" {
 		t.Errorf("got %+v", w.firstNode().GPUs[5])
 	}
 }
@@ -61,7 +65,8 @@ func TestGPUsNotFree_BlamesTheNode(t *testing.T) {
 	for name, release := range map[string]func(*world){
 		"the device plugin sees nothing": func(w *world) { w.now = w.now.Add(nodes.WithheldFor) },
 		"the device plugin names the GPU": func(w *world) {
-			if w.reportForeignUse("PID 42", true); !w.firstNode().GPUs[0].Healthy {
+			w.reportForeignUse("PID 42", true)
+			if !w.firstNode().GPUs[0].Healthy {
 				w.t.Errorf("the lane's other GPUs are still withheld: %+v", w.firstNode())
 			}
 			w.reportForeignUse("", false)
@@ -77,7 +82,8 @@ func TestGPUsNotFree_BlamesTheNode(t *testing.T) {
 				t.Fatalf("attempts %+v on %+v", g.Attempts(), n)
 			}
 			release(w)
-			if w.await(g.ID(), gang.Succeeded); g.Failures() != 0 {
+			w.await(g.ID(), gang.Succeeded)
+			if g.Failures() != 0 {
 				t.Errorf("it spent %d retries", g.Failures())
 			}
 		})

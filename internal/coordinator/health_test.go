@@ -101,7 +101,8 @@ func TestHealth_UnrelatedFailuresSetNodeAside(t *testing.T) {
 	}
 	w.until(4, "the node is set aside", func() bool { return w.failedCheck(bad) == cluster.CheckGangFailures })
 	w.now = w.now.Add(checks.SetAsideFor)
-	if w.tell(msg.Tick{}); w.failedCheck(bad) != "" {
+	w.tell(msg.Tick{})
+	if w.failedCheck(bad) != "" {
 		t.Error("the node did not return")
 	}
 }
@@ -155,7 +156,8 @@ func TestAvoidance_OnlyFreeNode(t *testing.T) {
 	w.until(4, "it runs", func() bool { return g.State() == gang.Running })
 	w.failAttempt(w.keepers[w.core.gangs.Get(id).Lanes()[0].ID()], "crash")
 	waited := w.now.Add(20 * time.Second)
-	if w.until(4, "its backoff is over", func() bool { return w.now.After(waited) }); g.State() != gang.Queued {
+	w.until(4, "its backoff is over", func() bool { return w.now.After(waited) })
+	if g.State() != gang.Queued {
 		t.Fatalf("after two failures the gang is %s", g.State())
 	}
 	w.until(4, "it tries the node again", func() bool { return g.State() == gang.Running })
@@ -166,7 +168,8 @@ func TestAvoidance_OnlyFreeNode(t *testing.T) {
 	if len(g.Avoid()) == 0 {
 		t.Fatal("the entry expired early")
 	}
-	if w.transition(w.core.queue.ExpireAvoidance); len(g.Avoid()) != 0 {
+	w.transition(w.core.queue.ExpireAvoidance)
+	if len(g.Avoid()) != 0 {
 		t.Errorf("it still avoids %v", g.Avoid())
 	}
 }

@@ -34,7 +34,8 @@ func (w *world) sampleFor(d time.Duration, repeat ...msg.Input) {
 func startingWorld(t *testing.T, timeout time.Duration) (w *world, g *gangs.Gang, idle []msg.Input) {
 	w = ready(t, 1, 2, 2)
 	spec := simSpec(16, 8)
-	spec.IdleTimeout, spec.Timeouts = timeout, gang.HangTimeouts{Start: 24 * time.Hour, Step: 24 * time.Hour}
+	spec.IdleTimeout = timeout
+	spec.Timeouts = gang.HangTimeouts{Start: 24 * time.Hour, Step: 24 * time.Hour}
 	g = w.core.gangs.Get(w.still(spec))
 	if g.FastestStep() != 0 {
 		t.Fatal("the gang has already reported a step")
@@ -155,7 +156,8 @@ func TestIdleTimeout_LimitOutlastsStartTimeoutAndCheckpoints(t *testing.T) {
 
 func TestUtilization_IsChargedWithTheGang(t *testing.T) {
 	w, g, _ := idleWorld(t, 0)
-	id, samples := g.ID(), []msg.Input{samplesOf(w.nodes[0], 100), samplesOf(w.nodes[1], 50)}
+	id := g.ID()
+	samples := []msg.Input{samplesOf(w.nodes[0], 100), samplesOf(w.nodes[1], 50)}
 	w.tell(samples[0]) // its window began before the gang did
 	if s := w.core.View().Gang(id); s.Telemetry != nil || s.Utilization != (gang.Utilization{}) || w.core.View().Nodes()[0].GPUs[0].TelemetryOfGang {
 		t.Fatalf("an earlier sample was attributed: %+v", s)

@@ -60,7 +60,8 @@ func TestImages_GoOnlyToNodesThatCanRunThem(t *testing.T) {
 }
 
 func TestImages_PrefetchSkipsOtherNodes(t *testing.T) {
-	w, pin := imageWorld(t, "", "no overlayfs", "true"), imageSpec(true, "").Pins[0]
+	w := imageWorld(t, "", "no overlayfs", "true")
+	pin := imageSpec(true, "").Pins[0]
 	w.must(w.core.caches.Prefetch(w.now, weights.Prefetch{Pin: pin}))
 	err := w.core.caches.Prefetch(w.now, weights.Prefetch{Pin: pin, Nodes: []string{"node-0"}})
 	if nodes := w.core.View().Weights(pin.Digest).Nodes; len(nodes) != 1 || nodes[0].Node != "node-2" || err == nil {
@@ -80,7 +81,8 @@ func TestImages_TenantsKeepTheirSubordinateIDs(t *testing.T) {
 	w := imageWorld(t, "true")
 	first := func(tenant string) uint32 {
 		spec := imageSpec(true, "")
-		spec.Tenant, spec.SubordinateIDs = tenant, 1
+		spec.Tenant = tenant
+		spec.SubordinateIDs = 1
 		return w.core.gangs.Get(w.submit(spec)).Spec().SubordinateIDs
 	}
 	acme, globex := first("acme"), first("globex")

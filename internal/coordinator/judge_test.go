@@ -15,12 +15,14 @@ import (
 func (w *world) told(id gang.ID, step, steps int, spoil func(rank int, s *msg.RankStep)) {
 	w.t.Helper()
 	g := w.core.gangs.Get(id)
-	run, first := g.Run(), 0
+	run := g.Run()
+	first := 0
 	for _, l := range slices.Clone(g.Lanes()) {
 		said := msg.KeeperStep{Keeper: l.Keeper(), Run: run, N: steps}
 		for i := range l.GPUs() {
 			one := msg.RankStep{Rank: first + i, I: step, Millis: 1000}
-			if spoil(first+i, &one); i == 0 {
+			spoil(first+i, &one)
+			if i == 0 {
 				said.RankStep = one
 			} else {
 				said.Others = append(said.Others, one)

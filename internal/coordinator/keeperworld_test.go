@@ -86,11 +86,13 @@ func (w *world) order(a msg.Action) {
 		}
 		k.resumed = k.resumed || a.Resume
 		if k.state == msg.KeeperNew || k.state == msg.KeeperIdle && a.OpenedFor != nil && a.OpenedFor.Run != k.run {
-			k.state, k.run = msg.KeeperLoading, msg.Run{}
+			k.state = msg.KeeperLoading
+			k.run = msg.Run{}
 			k.openedFor = a.OpenedFor
 		}
 	case msg.StartRun:
-		if k.submission = a.Submission; !a.Prefetch {
+		k.submission = a.Submission
+		if !a.Prefetch {
 			w.startRun(k, a)
 		} else if !w.slowPrefetch {
 			w.post(string(lane), msg.KeeperPrefetched{Keeper: k.id(), Run: a.Run})
@@ -163,7 +165,10 @@ func (w *world) startRun(k *simKeeper, a msg.StartRun) {
 		w.t.Fatalf("lane %s is told to run and is not ready (%d)\n%s", k.lane, k.state, w.tail())
 	}
 	k.replay = nil
-	k.state, k.run, k.world, k.first = msg.KeeperBusy, a.Run, a.World, a.FirstRank
+	k.state = msg.KeeperBusy
+	k.run = a.Run
+	k.world = a.World
+	k.first = a.FirstRank
 	w.goesOn(k, a)
 	if w.rigid && a.Resume != nil && a.Resume.GPUs != a.World {
 		w.counts["refused its size"] += btoi(a.Member == 0)
@@ -209,7 +214,8 @@ func (w *world) reconnect(k *simKeeper) {
 	in := msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Protocol: gang.LinkProtocol, Resets: !w.neverResets, WritesVolume: w.writesVolume, LocalHost: !w.onNFS}
 	in.RendezvousPort = k.rendezvousPort()
 	if k.state == msg.KeeperBusy || k.state == msg.KeeperIdle {
-		in.Run, in.Submission = k.run, k.submission
+		in.Run = k.run
+		in.Submission = k.submission
 	}
 	w.post(string(k.lane), in)
 	for _, r := range k.replay {

@@ -10,7 +10,8 @@ import (
 )
 
 func TestSubmit_NeedScalesWithDerivedMemberSize(t *testing.T) {
-	w, spec := ready(t, 1, 2, 2), simSpec(16, 0)
+	w := ready(t, 1, 2, 2)
+	spec := simSpec(16, 0)
 	template := msg.Template{Version: w.version, Need: gang.Need{CPUMHz: 100, MemoryMiB: 256}, NeedPerGPU: gang.Need{CPUMHz: 10, MemoryMiB: 100}}
 	template.Fill(&spec)
 	w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1})
@@ -22,8 +23,10 @@ func TestSubmit_NeedScalesWithDerivedMemberSize(t *testing.T) {
 
 func TestIncompatibleVolume_FailsUnlessExclusive(t *testing.T) {
 	for mode, want := range map[string]gang.State{"": gang.Failed, gang.AccessSingleWriter: gang.Succeeded} {
-		w, spec := ready(t, 1, 1, 2), simSpec(4, 4)
-		spec.Reuse, spec.Overrides = gang.ReuseNever, &gang.Overrides{Volumes: []gang.Volume{{Source: "d", AccessMode: mode}}}
+		w := ready(t, 1, 1, 2)
+		spec := simSpec(4, 4)
+		spec.Reuse = gang.ReuseNever
+		spec.Overrides = &gang.Overrides{Volumes: []gang.Volume{{Source: "d", AccessMode: mode}}}
 		g := w.core.gangs.Get(w.submit(spec))
 		for attempt := range maxVolumeMismatches {
 			w.until(2, "an attempt", func() bool { return g.State() == gang.Launching && len(g.Attempts()) == attempt })

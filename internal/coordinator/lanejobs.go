@@ -177,7 +177,8 @@ func (c *Core) lanePurged(in msg.LanePurged) {
 		c.strays.Purged(in)
 		return
 	}
-	if c.lanes.Purged(l, in.Err); in.Err == nil {
+	c.lanes.Purged(l, in.Err)
+	if in.Err == nil {
 		c.stopper.release(l)
 	}
 }

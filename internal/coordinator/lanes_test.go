@@ -35,14 +35,20 @@ func TestWhoHasALaneNext(t *testing.T) {
 		change      bool // of the template, in between
 		same        bool
 	}{
-		"anybody":                          {same: true},
-		"another model":                    {next: func(s *gang.Spec) { s.Model = "wan" }},
-		"nobody after it":                  {first: func(s *gang.Spec) { s.Reuse = gang.ReuseNever }},
-		"it wants a new one":               {next: func(s *gang.Spec) { s.Reuse = gang.ReuseNever }},
-		"its own tenant":                   {first: tenant, same: true},
-		"another tenant after a shy one":   {first: tenant, next: func(s *gang.Spec) { s.Tenant = "default" }},
-		"a shy one after another tenant":   {next: func(s *gang.Spec) { s.Tenant, s.Reuse = "default", gang.ReuseTenant }},
-		"a smaller one":                    {next: func(s *gang.Spec) { s.GPUs, s.GPUsPerNode = 4, 4 }},
+		"anybody":                        {same: true},
+		"another model":                  {next: func(s *gang.Spec) { s.Model = "wan" }},
+		"nobody after it":                {first: func(s *gang.Spec) { s.Reuse = gang.ReuseNever }},
+		"it wants a new one":             {next: func(s *gang.Spec) { s.Reuse = gang.ReuseNever }},
+		"its own tenant":                 {first: tenant, same: true},
+		"another tenant after a shy one": {first: tenant, next: func(s *gang.Spec) { s.Tenant = "default" }},
+		"a shy one after another tenant": {next: func(s *gang.Spec) {
+			s.Tenant = "default"
+			s.Reuse = gang.ReuseTenant
+		}},
+		"a smaller one": {next: func(s *gang.Spec) {
+			s.GPUs = 4
+			s.GPUsPerNode = 4
+		}},
 		"nobody once the template changed": {change: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -70,7 +76,8 @@ func TestAMemberThatIsDoneLeavesItsLane(t *testing.T) {
 	id, keepers := w.running(2, simSpec(16, 8))
 	last := keepers[1]
 	w.tell(msg.KeeperEnded{Keeper: last.id(), Run: last.run, Outcome: msg.OutcomeSucceeded})
-	last.state, last.steps = msg.KeeperIdle, w.runSteps+1
+	last.state = msg.KeeperIdle
+	last.steps = w.runSteps + 1
 	w.finished[last.run] += len(last.uuids)
 	next := w.submit(simSpec(8, 8))
 	if r := w.core.gangs.Get(next).Record(); w.state(id) != gang.Running || r.State != gang.Launching || r.Members[0].Lane != last.lane {

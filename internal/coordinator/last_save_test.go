@@ -13,7 +13,8 @@ func TestRunnerSavesAtMaxRun(t *testing.T) {
 	w := ready(t, 46, 1, 1)
 	w.runSteps = 1_000_000
 	spec := saver("background", 8, 8)
-	spec.Checkpoint.Every, spec.MaxRun = time.Hour, time.Hour
+	spec.Checkpoint.Every = time.Hour
+	spec.MaxRun = time.Hour
 	g := w.core.gangs.Get(w.submit(spec))
 	w.steps(g.ID(), 30)
 	g.Spec().MaxRun = g.RanFor(w.core.step.Now())
@@ -39,9 +40,11 @@ func TestMaxRunLetsAPreemptedGangFinishItsSave(t *testing.T) {
 
 func TestSaveAtMaxRunDoesNotDelayAPreemptor(t *testing.T) {
 	w := ready(t, 47, 1, 1)
-	w.runSteps, w.onSave = 1_000_000, func(*simKeeper, msg.SaveRun) {}
+	w.runSteps = 1_000_000
+	w.onSave = func(*simKeeper, msg.SaveRun) {}
 	spec := saver("background", 8, 8)
-	spec.MaxRun, spec.Checkpoint.Cost = 5*time.Second, time.Hour
+	spec.MaxRun = 5 * time.Second
+	spec.Checkpoint.Cost = time.Hour
 	g := w.core.gangs.Get(w.submit(spec))
 	w.until(1, "max_run", func() bool { return w.core.checkpoints.SavingAtMaxRun(g) })
 	w.transition(func() {
@@ -49,7 +52,8 @@ func TestSaveAtMaxRunDoesNotDelayAPreemptor(t *testing.T) {
 	})
 	w.pass(9 * time.Second)
 	w.wantRunning(g.ID())
-	if w.pass(time.Second); g.Target() != gang.Failed || !mentions(g.Why(), "max_run") {
+	w.pass(time.Second)
+	if g.Target() != gang.Failed || !mentions(g.Why(), "max_run") {
 		t.Errorf("at the preemptor's deadline it is %s: %s", g.State(), g.Why())
 	}
 }

@@ -126,7 +126,9 @@ func TestFailover_LateNodesDoNotChangeAJobsShape(t *testing.T) {
 	}
 
 	withoutGPUs := w.view(0, 2)
-	withoutGPUs.ID, withoutGPUs.Name, withoutGPUs.Devices = "cpu", "cpu", nil
+	withoutGPUs.ID = "cpu"
+	withoutGPUs.Name = "cpu"
+	withoutGPUs.Devices = nil
 	w.tell(msg.NodeChanged{Node: withoutGPUs})
 	spec.GPUs = 4
 	if err := submit(3).Err; err != nil {

@@ -191,8 +191,12 @@ func (ln *launcher) startMembers(g *gangs.Gang) {
 func (ln *launcher) startMember(g *gangs.Gang, member int) {
 	l := g.Lanes()[member]
 	order := g.MemberRun(l, member)
-	order.Params, order.Inputs, order.Resume, order.MaxRun = g.Spec().Params, g.Spec().Inputs, g.Resumed(), g.RunTimeLeft()
-	order.Pipeline, order.Checkpoint = ln.gangs.PipelineRun(g), g.Spec().CheckpointOptions()
+	order.Params = g.Spec().Params
+	order.Inputs = g.Spec().Inputs
+	order.Resume = g.Resumed()
+	order.MaxRun = g.RunTimeLeft()
+	order.Pipeline = ln.gangs.PipelineRun(g)
+	order.Checkpoint = g.Spec().CheckpointOptions()
 	order.KeepFinalCheckpoint = g.Spec().KeepsCheckpoints()
 	order.CheckpointsArePartialOutput = g.Spec().Checkpoint == nil || g.Spec().NoProgramRetry
 	order.Resumes = g.Spec().Checkpoint != nil

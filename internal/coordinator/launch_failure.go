@@ -91,7 +91,8 @@ func (ln *launcher) notOpened(g *gangs.Gang, l *lanes.Lane, err error) {
 // if the lanes of other templates would fare no better.
 func (ln *launcher) notPlaced(l *lanes.Lane) {
 	why := fmt.Sprintf("Nomad could not place the allocation on %s: %s", ln.nodes.Name(l.Node()), l.BlockedWhy())
-	kind, g := failure.NodeFull, ln.gangs.OfRun(l.Run())
+	kind := failure.NodeFull
+	g := ln.gangs.OfRun(l.Run())
 	if port := ln.takenPort(l); port != "" {
 		kind, why = ln.portFailure(g, l, port)
 	} else if g != nil && g.Spec().Overrides.ChangesAllocation() {

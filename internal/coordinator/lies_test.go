@@ -58,7 +58,9 @@ func tellAll(said []msg.Input) (out string) {
 
 // lie is a word that a lane's keeper may say of its run, whether it is true or not.
 func lie(rng *rand.Rand, l *lanes.Lane) msg.Input {
-	k, run, n := l.Keeper(), l.Run(), rng.IntN(12)
+	k := l.Keeper()
+	run := l.Run()
+	n := rng.IntN(12)
 	culprit := rng.IntN(20) - 2
 	words := []msg.Input{
 		msg.KeeperAdmit{Keeper: k, Address: "10.0.0.1", State: msg.KeeperState(rng.IntN(int(msg.KeeperClosing) + 1)), Run: run},

@@ -279,13 +279,18 @@ func TestAnIDIsGivenOnce(t *testing.T) {
 // as long once they are stored.
 func TestWhatASubmissionMayHold(t *testing.T) {
 	label := strings.Repeat("l", gang.MaxLabelLen)
-	accepted, refused := 0, 0
+	accepted := 0
+	refused := 0
 	for pad := 0; pad < 900; pad += 20 { // the limit lies within
 		in := msg.SubmitRequest{Reply: 1}
 		for range gangs.MaxSpecs {
 			s := simSpec(8, 0)
-			s.Name, s.Template, s.Tenant = strings.Repeat("n", gang.MaxNameLen), label, label
-			s.MaxRun, s.Estimate, s.GPU = gang.MaxDuration, gang.MaxDuration, "H100-80GB"
+			s.Name = strings.Repeat("n", gang.MaxNameLen)
+			s.Template = label
+			s.Tenant = label
+			s.MaxRun = gang.MaxDuration
+			s.Estimate = gang.MaxDuration
+			s.GPU = "H100-80GB"
 			s.Params = fmt.Appendf(nil, `{"x":"%s"}`, strings.Repeat("<", pad))
 			in.Specs = append(in.Specs, s)
 		}

@@ -220,7 +220,8 @@ func TestLocalSave_ResumesAtHomeBeforeItsUpload(t *testing.T) {
 	}
 
 	last := w.order
-	if w.live(5 * time.Minute); w.order != last {
+	w.live(5 * time.Minute)
+	if w.order != last {
 		t.Errorf("the order %+v competes with the upload", w.order)
 	}
 	w.endUpload(0, nil)
@@ -327,7 +328,8 @@ func TestPeriodicSignal_CostsAtMostTwoPercent(t *testing.T) {
 		{2 * time.Minute, 90 * time.Second, 2 * time.Minute},
 	} {
 		w := newBarrierWorld(t, c.every, 0)
-		first, signalled := w.order, w.now
+		first := w.order
+		signalled := w.now
 		for w.now.Sub(signalled) < c.save {
 			k := w.members[0]
 			w.tell(msg.KeeperCheckpointProgress{Keeper: k.id(), Run: k.run})

@@ -26,13 +26,18 @@ func TestEndWithMemberZero_CompletesTheWorker(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, spec := ready(t, 1, 2, 2), simSpec(16, 8)
-			w.mute, w.runSteps, spec.EndWithMemberZero = true, 1<<30, true
+			w := ready(t, 1, 2, 2)
+			spec := simSpec(16, 8)
+			w.mute = true
+			w.runSteps = 1 << 30
+			spec.EndWithMemberZero = true
 			id := w.submit(spec)
 			w.until(2, "it runs", func() bool { return w.state(id) == gang.Running })
 			g := w.core.gangs.Get(id)
-			head, worker := w.keepers[g.Members()[0].Lane], w.keepers[g.Members()[1].Lane]
-			if w.tell(msg.KeeperRanksDone{Keeper: worker.id(), Run: worker.run}); g.EndedByMemberZero() {
+			head := w.keepers[g.Members()[0].Lane]
+			worker := w.keepers[g.Members()[1].Lane]
+			w.tell(msg.KeeperRanksDone{Keeper: worker.id(), Run: worker.run})
+			if g.EndedByMemberZero() {
 				t.Fatal("a worker ended the gang")
 			}
 			story(w, head, worker)
@@ -43,7 +48,8 @@ func TestEndWithMemberZero_CompletesTheWorker(t *testing.T) {
 
 func TestStatus_HeadDoneAndWorkerExit(t *testing.T) {
 	w := ready(t, 1, 2, 2)
-	w.mute, w.runSteps = true, 1<<30
+	w.mute = true
+	w.runSteps = 1 << 30
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "it runs", func() bool { return w.state(id) == gang.Running })
 	g := w.core.gangs.Get(id)

@@ -50,7 +50,8 @@ func TestSwitchFailed_SubstituteCrossesTheNextSwitch(t *testing.T) {
 			w.expectStarted(false)
 			w.finishSwitch(w.l, model, version2)
 		}
-		if w.await(g.ID(), gang.Succeeded); g.Attempt() != 1 || g.Members()[0].Lane != w.l.ID() {
+		w.await(g.ID(), gang.Succeeded)
+		if g.Attempt() != 1 || g.Members()[0].Lane != w.l.ID() {
 			t.Errorf("%s: record %+v", model, g.Record())
 		}
 	}

@@ -119,7 +119,8 @@ func (ln *launcher) failSwitch(g *gangs.Gang, l *lanes.Lane, in msg.KeeperSwitch
 		ln.stopper.Fail(g, failure.WeightsUnusable, why, l)
 	case in.Class == msg.ClassBadModel || !in.Closing:
 		// A new lane would do no better, and would let any tenant evict the parked models.
-		if ln.gangs.BlameModel(g); in.Class == msg.ClassBadModel {
+		ln.gangs.BlameModel(g)
+		if in.Class == msg.ClassBadModel {
 			ln.stopper.invalid(l, "could not load model "+l.Model(), why)
 		}
 		ln.stopper.unfit(l, why)

@@ -42,7 +42,8 @@ func newParkWorld(t *testing.T, first gang.Spec, parked ...string) parkWorld {
 	for _, l := range w.core.lanes.All() {
 		w.finishSwitch(l, first.Model, parked...)
 	}
-	w.l, w.actions = w.core.lanes.All()[0], nil
+	w.l = w.core.lanes.All()[0]
+	w.actions = nil
 	return w
 }
 
@@ -164,9 +165,12 @@ func TestSwitch_OnlyIfNothingElseDiffers(t *testing.T) {
 		"image": func(_ parkWorld, s *gang.Spec) {
 			s.Pins = gang.Pins{{Kind: gang.PinImage, Digest: fullDigest(version2)}}
 		},
-		"private":          func(_ parkWorld, s *gang.Spec) { s.Reuse = gang.ReuseTenant },
-		"single use":       func(_ parkWorld, s *gang.Spec) { s.Reuse = gang.ReuseNever },
-		"width":            func(_ parkWorld, s *gang.Spec) { s.GPUs, s.GPUsPerNode = 4, 4 },
+		"private":    func(_ parkWorld, s *gang.Spec) { s.Reuse = gang.ReuseTenant },
+		"single use": func(_ parkWorld, s *gang.Spec) { s.Reuse = gang.ReuseNever },
+		"width": func(_ parkWorld, s *gang.Spec) {
+			s.GPUs = 4
+			s.GPUsPerNode = 4
+		},
 		"template version": func(w parkWorld, _ *gang.Spec) { w.version++ },
 		"user": func(w parkWorld, _ *gang.Spec) {
 			rec := w.l.Record()
@@ -181,7 +185,8 @@ func TestSwitch_OnlyIfNothingElseDiffers(t *testing.T) {
 			w.must(w.core.engine.Tell(parked)) // only the engine expects a switch
 		},
 	} {
-		w, spec := newParkWorld(t, modelSpec("a"), "b"), modelSpec("b")
+		w := newParkWorld(t, modelSpec("a"), "b")
+		spec := modelSpec("b")
 		edit(w, &spec)
 		if g := w.launch(spec); g.Lanes()[0].ID() == w.l.ID() {
 			t.Errorf("%s: the lane was switched", name)
@@ -191,7 +196,8 @@ func TestSwitch_OnlyIfNothingElseDiffers(t *testing.T) {
 
 func TestSwitch_PrivateLane(t *testing.T) {
 	first, next := modelSpec("a"), modelSpec("b")
-	first.Reuse, next.Reuse = gang.ReuseTenant, gang.ReuseTenant
+	first.Reuse = gang.ReuseTenant
+	next.Reuse = gang.ReuseTenant
 	w := newParkWorld(t, first, "b")
 	if got := w.lastParked().Models; !slices.Equal(got, []string{next.LaneKey()}) {
 		t.Errorf("the engine has %q parked", got)
@@ -214,7 +220,8 @@ func TestSwitch_SendsTheRanking(t *testing.T) {
 }
 
 func TestSwitch_Warmup(t *testing.T) {
-	w, spec := newParkWorld(t, modelSpec("a")), modelSpec("b")
+	w := newParkWorld(t, modelSpec("a"))
+	spec := modelSpec("b")
 	g := w.launch(spec.WarmupSpec())
 	w.expectSwitch(g)
 	w.finishSwitch(w.l, "b", "a")
@@ -226,7 +233,8 @@ func TestSwitch_OutlivesItsGang(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"))
 	g := w.launch(modelSpec("b"))
 	w.expectSwitch(g)
-	if w.cancel(g); g.State() != gang.Cancelled || w.l.State() != gang.LaneIdle {
+	w.cancel(g)
+	if g.State() != gang.Cancelled || w.l.State() != gang.LaneIdle {
 		t.Fatalf("the gang is %s, and its lane %s", g.State(), w.l.State())
 	}
 	next := w.launch(modelSpec("b"))
@@ -259,7 +267,10 @@ func TestSwitch_HungLaneWithoutGangCloses(t *testing.T) {
 
 func TestSwitch_PreemptionKeepsTheLanes(t *testing.T) {
 	long, draft := modelSpec("a"), modelSpec("b")
-	long.GPUs, long.Tier, draft.GPUs, draft.Tier = 16, "background", 16, "interactive"
+	long.GPUs = 16
+	long.Tier = "background"
+	draft.GPUs = 16
+	draft.Tier = "interactive"
 	w := newParkWorld(t, long, "b")
 	w.runSteps = 1000
 	victim, _ := w.running(2, long)
@@ -283,7 +294,8 @@ func TestSwitch_IsRepeatedAfterFailover(t *testing.T) {
 	for _, state := range []msg.KeeperState{msg.KeeperIdle, msg.KeeperLoading} {
 		w := newParkWorld(t, modelSpec("a"), "b")
 		id := w.launch(modelSpec("b")).ID()
-		w.actions, w.keepers[w.l.ID()].state = nil, state
+		w.actions = nil
+		w.keepers[w.l.ID()].state = state
 		w.newLeader()
 		w.finishSwitch(w.l, "a", "b")
 		w.expectSwitch(w.core.gangs.Get(id))
@@ -377,7 +389,8 @@ func TestSwitchFailed_OfAnEarlierGangIsIgnored(t *testing.T) {
 	w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: first.Run(), Class: msg.ClassBadModel})
 	w.finishSwitch(w.l, "a")
 	w.finishSwitch(w.l, "b", "a")
-	if w.await(g.ID(), gang.Succeeded); g.Attempt() != 1 {
+	w.await(g.ID(), gang.Succeeded)
+	if g.Attempt() != 1 {
 		t.Errorf("%d attempts", g.Attempt())
 	}
 }
@@ -390,10 +403,12 @@ func TestParkingOOM_IsFreeOnce(t *testing.T) {
 	for retries, want := range []failure.Kind{failure.ParkingOOM, failure.RunnerFailed} {
 		w.await(id, gang.Running)
 		l := g.Lanes()[0]
-		if w.report(l, "a", "b"); (l == w.l) != (retries == 0) || w.lastParked().NoPreload != (retries == 1) {
+		w.report(l, "a", "b")
+		if (l == w.l) != (retries == 0) || w.lastParked().NoPreload != (retries == 1) {
 			t.Errorf("attempt %d: lane %s, engine %+v", g.Attempt(), l.ID(), w.lastParked())
 		}
-		if w.tell(msg.KeeperRankExit{Keeper: l.Keeper(), Run: g.Run(), OOMKilled: true}); g.Failure() != want || g.Failures() != retries {
+		w.tell(msg.KeeperRankExit{Keeper: l.Keeper(), Run: g.Run(), OOMKilled: true})
+		if g.Failure() != want || g.Failures() != retries {
 			t.Errorf("failure %q, %d retries; want %q", g.Failure(), g.Failures(), want)
 		}
 	}
@@ -406,14 +421,17 @@ func TestParkBudget_IsThatOfTheLanesTemplateVersion(t *testing.T) {
 		changed  bool
 		want     int64
 	}{"shared": {want: 5}, "failover": {failOver: true, want: 5}, "single use": {reuse: gang.ReuseNever}, "template changed": {changed: true}} {
-		w, spec := parkWorld{world: modelWorld(t, 1)}, modelSpec("a")
-		spec.Reuse, w.parkBytes = c.reuse, 5
+		w := parkWorld{world: modelWorld(t, 1)}
+		spec := modelSpec("a")
+		spec.Reuse = c.reuse
+		w.parkBytes = 5
 		if c.changed {
 			w.submit(modelSpec("busy"))
 		}
 		id := w.submit(spec)
 		if c.changed {
-			w.version, w.parkBytes = w.version+1, 0
+			w.version = w.version + 1
+			w.parkBytes = 0
 			w.tell(msg.TemplateSeen{Name: "ddim", Version: w.version})
 		}
 		if c.failOver {
@@ -441,12 +459,15 @@ func TestEstimator_LearnsFromSwitches(t *testing.T) {
 		t.Errorf("measured %+v", got)
 	}
 	w.failOver()
-	b, c, e := gang.LoadKey("b", "ddim"), gang.LoadKey("c", "ddim"), w.core.engine
+	b := gang.LoadKey("b", "ddim")
+	c := gang.LoadKey("c", "ddim")
+	e := w.core.engine
 	if e.Load(b) != 0 || e.Load(c) != 40*time.Second || e.Wake(b) != 3*time.Second {
 		t.Errorf("b loads in %s and wakes in %s; c loads in %s", e.Load(b), e.Wake(b), e.Load(c))
 	}
 	w.models = []scheduler.Model{{Name: "b", Wake: time.Second}}
-	if w.failOver(); w.core.engine.Wake(b) != time.Second {
+	w.failOver()
+	if w.core.engine.Wake(b) != time.Second {
 		t.Errorf("the configured wake time became %s", w.core.engine.Wake(b))
 	}
 }

@@ -25,7 +25,8 @@ func specOn(gpus int, nodes ...string) gang.Spec {
 func TestNamedNodes_ConfineAGang(t *testing.T) {
 	w := ready(t, 1, 3, 2)
 	w.nameNode(2, "c")
-	first, second := w.core.gangs.Get(w.submit(specOn(8, "c"))), w.core.gangs.Get(w.submit(specOn(8, "c")))
+	first := w.core.gangs.Get(w.submit(specOn(8, "c")))
+	second := w.core.gangs.Get(w.submit(specOn(8, "c")))
 	if m := first.Members(); len(m) != 1 || m[0].Node != "node-2" || second.State() != gang.Queued {
 		t.Fatalf("the first gang is on %v and the second is %s; want node-2 and queued", m, second.State())
 	}
@@ -37,7 +38,8 @@ func TestNamedNodes_ConfineAGang(t *testing.T) {
 		t.Fatalf("the second gang is on %v, want node-1", m)
 	}
 	w.until(2, "both succeed", func() bool { return first.State() == gang.Succeeded && second.State() == gang.Succeeded })
-	if w.pass(time.Second); w.size("nodesets.Named.") != 0 {
+	w.pass(time.Second)
+	if w.size("nodesets.Named.") != 0 {
 		t.Errorf("%d sets outlive their gangs", w.size("nodesets.Named."))
 	}
 }

@@ -25,9 +25,15 @@ func TestTheStateOfANode(t *testing.T) {
 		befell func(*world)
 	}{
 		{cluster.NodeReady, func(*world) {}},
-		{cluster.NodeDown, nomad(func(v *msg.NodeView) { v.Down, v.Draining = true, true })},
+		{cluster.NodeDown, nomad(func(v *msg.NodeView) {
+			v.Down = true
+			v.Draining = true
+		})},
 		{cluster.NodeDown, nomad(func(v *msg.NodeView) { v.Ready = false })},
-		{cluster.NodeDraining, nomad(func(v *msg.NodeView) { v.Draining, v.Eligible = true, false })},
+		{cluster.NodeDraining, nomad(func(v *msg.NodeView) {
+			v.Draining = true
+			v.Eligible = false
+		})},
 		{cluster.NodeIneligible, nomad(func(v *msg.NodeView) { v.Eligible = false })},
 		{cluster.NodeSilent, func(w *world) { w.tell(msg.HostSilent{UUIDs: uuids(w)}) }},
 		{cluster.NodeReady, func(w *world) { w.tell(msg.HostSilent{UUIDs: uuids(w)}); w.tell(msg.HostHeard{UUIDs: uuids(w)}) }},
@@ -93,8 +99,11 @@ func TestNothingIsKeptOfWhatIsGone(t *testing.T) {
 func TestAHostIsSilentBeforeItsNodeIsKnown(t *testing.T) {
 	w := newWorld(t, 35, 1, 1)
 	n := w.nodes[0]
-	device, driver := msg.Inventory{GPUs: n.gpus()}, msg.DriverUp{UUIDs: n.uuids}
-	silent, heard, node := msg.HostSilent{UUIDs: n.uuids}, msg.HostHeard{UUIDs: n.uuids}, msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 1)}}
+	device := msg.Inventory{GPUs: n.gpus()}
+	driver := msg.DriverUp{UUIDs: n.uuids}
+	silent := msg.HostSilent{UUIDs: n.uuids}
+	heard := msg.HostHeard{UUIDs: n.uuids}
+	node := msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 1)}}
 	for _, order := range [][]msg.Input{
 		{device, driver, silent, heard, node},
 		{device, silent, heard, driver, node},

@@ -14,7 +14,9 @@ import (
 // checkLedger: what tenants were charged is what gangs used.
 func (w *world) checkLedger() {
 	w.t.Helper()
-	charged, used, itemized := make(map[string]int64), make(map[string]int64), make(map[string]int64)
+	charged := make(map[string]int64)
+	used := make(map[string]int64)
+	itemized := make(map[string]int64)
 	for key, value := range w.kv {
 		switch {
 		case strings.HasPrefix(key, ledger.MonthPrefix):

@@ -12,7 +12,8 @@ import (
 
 func pacedWorld(t *testing.T, tiers ...string) (*world, []gang.ID) {
 	w := ready(t, 1, len(tiers), 2)
-	w.core.cfg.MaxOpening, w.core.cfg.AuditTimers = 1, false // the scan would extend the barrier
+	w.core.cfg.MaxOpening = 1
+	w.core.cfg.AuditTimers = false // the scan would extend the barrier
 	var ids []gang.ID
 	for _, tier := range tiers {
 		spec := simSpec(8, 8)

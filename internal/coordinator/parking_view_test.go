@@ -14,7 +14,8 @@ import (
 func laneWithParkedModels(t *testing.T, reuse gang.Reuse) (*world, gang.Spec) {
 	w := modelWorld(t, 1)
 	spec := simSpec(8, 8)
-	spec.Model, spec.Reuse = "ddim", reuse
+	spec.Model = "ddim"
+	spec.Reuse = reuse
 	w.await(w.submit(spec), gang.Succeeded)
 	if s := w.core.View().Shares().Parking; s != nil || w.core.View().Nodes()[0].Parking != nil {
 		t.Fatalf("a lane that cannot switch models is shown: %+v", s)
@@ -60,7 +61,8 @@ func TestLocateModel_CountsOnlyLanesThatTheGangCouldUse(t *testing.T) {
 		"shared lanes":     {func(s *gang.Spec) { s.Reuse = gang.ReuseAny }, 0, 0},
 	} {
 		spec := owner
-		spec.Model, spec.Pins = "wan@aaaa", gang.Pins{{Kind: gang.PinModel, Digest: strings.Repeat("a", 64)}}
+		spec.Model = "wan@aaaa"
+		spec.Pins = gang.Pins{{Kind: gang.PinModel, Digest: strings.Repeat("a", 64)}}
 		c.change(&spec)
 		rec := gangs.New(spec, w.core.gangs.NextSeq(w.now), w.now).Record()
 		rec.PerNode = spec.GPUsPerNode

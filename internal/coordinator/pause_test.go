@@ -33,7 +33,8 @@ func unsavedRunner(t *testing.T) (*world, gang.ID) {
 	w := ready(t, 48, 2, 2)
 	w.runSteps = 200
 	spec := saver("background", 16, 8)
-	spec.Checkpoint.Every, spec.InfraRetries = 24*time.Hour, 0
+	spec.Checkpoint.Every = 24 * time.Hour
+	spec.InfraRetries = 0
 	id := w.submit(spec)
 	w.steps(id, 30)
 	return w, id
@@ -74,7 +75,8 @@ func TestPause_SavesAndResumes(t *testing.T) {
 			disturb(w, id)
 			g := w.awaitPaused(id, true)
 			w.must(w.releaseGang(id))
-			if w.await(id, gang.Succeeded); g.Resumed().Step <= 30 {
+			w.await(id, gang.Succeeded)
+			if g.Resumed().Step <= 30 {
 				t.Errorf("resumed from %+v", g.Resumed())
 			}
 		})
@@ -134,7 +136,8 @@ func TestPause_ProgramThatNeverSaves(t *testing.T) {
 	w := startMuteGang(t, func(*gang.Spec) {})
 	w.await(w.id, gang.Running)
 	w.must(w.requestStop(w.id, gang.StopOptions{Action: gang.StopPause, Timeout: 5 * time.Minute}))
-	if w.runFor(4 * time.Minute); w.order.Urgent {
+	w.runFor(4 * time.Minute)
+	if w.order.Urgent {
 		t.Error("an unforced pause allows SIGTERM")
 	}
 	w.failOver()
@@ -143,7 +146,8 @@ func TestPause_ProgramThatNeverSaves(t *testing.T) {
 		t.Fatalf("after the timeout: %+v", r)
 	}
 	w.must(w.requestStop(w.id, forcedPause))
-	if w.awaitPaused(w.id, false); !w.order.Urgent {
+	w.awaitPaused(w.id, false)
+	if !w.order.Urgent {
 		t.Error("a forced pause does not allow SIGTERM")
 	}
 }
@@ -171,7 +175,8 @@ func TestPause_WaitsForALongUpload(t *testing.T) {
 		w.must(w.requestStop(id, options))
 		ordered := w.saving[g.Run()].step
 		w.elapse(40*time.Minute, msg.KeeperCheckpointProgress{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
-		if w.awaitPaused(id, true); g.Newest().Step != ordered {
+		w.awaitPaused(id, true)
+		if g.Newest().Step != ordered {
 			t.Errorf("%+v: ordered step %d, saved %+v", options, ordered, g.Newest())
 		}
 	}
@@ -220,7 +225,8 @@ func TestPause_ArrayElement(t *testing.T) {
 		w.must(w.asks(msg.ArrayRequest{ID: elements[0].Array.ID, Action: action, Reply: 901}))
 	}
 	w.steps(first, 1)
-	if change(gang.HoldArray); w.core.gangs.Get(first).Held() {
+	change(gang.HoldArray)
+	if w.core.gangs.Get(first).Held() {
 		t.Fatal("a hold of the array affects a running element")
 	}
 	change(gang.ReleaseArray)
@@ -250,7 +256,8 @@ func TestSaveAndCancel_RetainsTheLastSave(t *testing.T) {
 			w.await(id, gang.Cancelled)
 			w.must(w.requestStop(id, savingCancel))
 			next := w.core.gangs.Get(w.submit(resuming(id)))
-			if w.await(next.ID(), gang.Succeeded); next.Resumed().Step <= 30 {
+			w.await(next.ID(), gang.Succeeded)
+			if next.Resumed().Step <= 30 {
 				t.Errorf("resumed from %+v", next.Resumed())
 			}
 		})
@@ -262,7 +269,8 @@ func TestSaveAndCancel_PausedGang(t *testing.T) {
 	w.must(w.requestStop(id, plainPause))
 	g := w.awaitPaused(id, true)
 	w.must(w.requestStop(id, savingCancel))
-	if w.await(id, gang.Cancelled); g.Newest().Step <= 30 {
+	w.await(id, gang.Cancelled)
+	if g.Newest().Step <= 30 {
 		t.Errorf("it has %+v", g.Newest())
 	}
 }
@@ -279,7 +287,8 @@ func TestCancel_OverridesAPendingStop(t *testing.T) {
 	for _, options := range []gang.StopOptions{plainPause, savingCancel} {
 		w, id := unsavedRunner(t)
 		w.must(w.requestStop(id, options))
-		if w.tell(msg.CancelRequest{ID: id}); w.state(id) != gang.Stopping {
+		w.tell(msg.CancelRequest{ID: id})
+		if w.state(id) != gang.Stopping {
 			t.Fatalf("%+v: it is %s", options, w.state(id))
 		}
 		w.await(id, gang.Cancelled)

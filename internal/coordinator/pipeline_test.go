@@ -17,7 +17,9 @@ import (
 
 func stageSpec(name, array string, after ...gang.Dependency) gang.Spec {
 	s := simSpec(1, 1)
-	s.Name, s.Array, s.After = name, array, after
+	s.Name = name
+	s.Array = array
+	s.After = after
 	return s
 }
 
@@ -48,7 +50,8 @@ func TestBlockedGangsAreUnknownToTheScheduler(t *testing.T) {
 	for range 2 {
 		_, engine := w.core.Engine()
 		for id, code := range map[gang.ID]gang.Code{ids[0]: "", ids[1]: gang.CodeArrayLimit, ids[2]: gang.CodeDependency} {
-			s, known := w.core.View().Gang(id), bytes.Contains(gang.Encode(engine), []byte(id))
+			s := w.core.View().Gang(id)
+			known := bytes.Contains(gang.Encode(engine), []byte(id))
 			if s.Code != code || known != (code == "") {
 				t.Errorf("%s has code %q; known to the engine: %v", id, s.Code, known)
 			}
@@ -65,8 +68,12 @@ func TestBlockedGangsAreUnknownToTheScheduler(t *testing.T) {
 
 func TestBlockedGangsAreNoAutoscalingDemand(t *testing.T) {
 	w := withPools(t, onDemandPool())
-	first, last := stageSpec("first", "0-3%1"), stageSpec("last", "", gang.Dependency{Gang: "first"})
-	first.GPUs, first.GPUsPerNode, last.GPUs, last.GPUsPerNode = 8, 8, 32, 8
+	first := stageSpec("first", "0-3%1")
+	last := stageSpec("last", "", gang.Dependency{Gang: "first"})
+	first.GPUs = 8
+	first.GPUsPerNode = 8
+	last.GPUs = 32
+	last.GPUsPerNode = 8
 	ids := w.submitAll(first, last)
 	w.awaitWanted("demand", 1)
 	w.deliver("demand", 1)
@@ -85,7 +92,8 @@ func TestAnUnsuccessfulDependencyEndsItsDependants(t *testing.T) {
 		w := warmWorld(t, 2, 2, 2)
 		first := stageSpec("a", "0-1")
 		if outcome == gang.Failed {
-			first.MaxRun, w.runSteps = time.Millisecond, 100
+			first.MaxRun = time.Millisecond
+			w.runSteps = 100
 		}
 		ids := w.submitAll(first, stageSpec("b", "", gang.Dependency{Gang: "a"}), stageSpec("c", "", gang.Dependency{Gang: "b"}),
 			stageSpec("cleanup", "", gang.Dependency{Gang: "c", AnyOutcome: true}))
@@ -149,7 +157,8 @@ func TestFailoverAfterEachTransactionOfASubmission(t *testing.T) {
 			w.commit(b)
 		}
 		w.failOver()
-		if outcomes[w.recordsOfGangs()]++; w.recordsOfGangs() == 0 && len(w.kv) > 0 {
+		outcomes[w.recordsOfGangs()]++
+		if w.recordsOfGangs() == 0 && len(w.kv) > 0 {
 			t.Errorf("the rollback left %v", step.SortedKeys(w.kv))
 		}
 		if ids := w.submitAll(specs...); len(ids) != 121 || w.recordsOfGangs() != 121 {

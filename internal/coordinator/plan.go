@@ -136,7 +136,8 @@ func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, read msg.Template) error 
 }
 
 func (b *dryRunBuilder) add(g *gangs.Gang, result *gang.PlannedGang) {
-	result.Name, result.GPUs = g.Spec().Name, g.Spec().GPUs
+	result.Name = g.Spec().Name
+	result.GPUs = g.Spec().GPUs
 	if a := g.Array(); a != nil {
 		result.Name = fmt.Sprintf("%s[%d]", g.Spec().Name, a.Index)
 	}
@@ -145,7 +146,8 @@ func (b *dryRunBuilder) add(g *gangs.Gang, result *gang.PlannedGang) {
 	c := forecast.Candidate{Gang: g.ForEngine(), MaxParallel: g.MaxParallel(), Result: result}
 	for _, d := range g.Spec().After {
 		if broken := b.track(d); broken != "" {
-			result.Code, result.Reason = gang.CodeDependency, broken
+			result.Code = gang.CodeDependency
+			result.Reason = broken
 			return
 		}
 		c.After = append(c.After, gang.ID(d.Gang))
@@ -163,7 +165,8 @@ func (b *dryRunBuilder) add(g *gangs.Gang, result *gang.PlannedGang) {
 	}
 	if len(g.Spec().Nodes) > 0 {
 		set := b.namedNodes.Definition(g.Spec().Nodes)
-		b.sets[set.Name], c.Gang.Within = set, append(c.Gang.Within, set.Name)
+		b.sets[set.Name] = set
+		c.Gang.Within = append(c.Gang.Within, set.Name)
 	}
 	b.candidates = append(b.candidates, c)
 }

@@ -29,7 +29,8 @@ func (w *world) dryRun(expired func() bool, specs ...gang.Spec) (p gang.Plan, er
 
 func hourLong(name string, gpus int, after ...string) gang.Spec {
 	s := simSpec(gpus, min(gpus, 8))
-	s.Name, s.Estimate = name, time.Hour
+	s.Name = name
+	s.Estimate = time.Hour
 	for _, target := range after {
 		s.After = append(s.After, gang.Dependency{Gang: target})
 	}
@@ -59,10 +60,13 @@ func TestPlanPredictsPlacementAndVictims(t *testing.T) {
 func TestPlanFollowsTheQueueArraysAndDependencies(t *testing.T) {
 	w := ready(t, 31, 2, 2)
 	w.submit(hourLong("running", 16))
-	queued, cancelled := w.submit(hourLong("queued", 8)), w.submit(hourLong("cancelled", 8))
+	queued := w.submit(hourLong("queued", 8))
+	cancelled := w.submit(hourLong("cancelled", 8))
 	w.tell(msg.CancelRequest{ID: cancelled})
-	draft, upscale := hourLong("draft", 1, string(queued)), hourLong("upscale", 1, "draft[i]")
-	draft.Array, upscale.Array = "0-2%2", "0-2"
+	draft := hourLong("draft", 1, string(queued))
+	upscale := hourLong("upscale", 1, "draft[i]")
+	draft.Array = "0-2%2"
+	upscale.Array = "0-2"
 	p, err := w.dryRun(noTimeLimit, hourLong("next", 1), draft, upscale, hourLong("cut", 16, "upscale"),
 		hourLong("never", 1, string(cancelled)), hourLong("neither", 1, "never"))
 	w.must(err)

@@ -17,7 +17,8 @@ import (
 // policyWorld runs gangs that do not end by themselves. Tenants a and b belong to the organization acme.
 func policyWorld(t *testing.T, rules policy.Rules) *world {
 	w := newWorld(t, 38, 3, 2)
-	w.policy, w.runSteps = rules, 1_000_000
+	w.policy = rules
+	w.runSteps = 1_000_000
 	w.editRules = func(c *scheduler.Config) {
 		c.Organizations = []scheduler.Organization{{Name: "acme", Weight: 1}}
 		c.Tenants = []scheduler.Tenant{{Name: "a", Organization: "acme"}, {Name: "b", Organization: "acme"}}
@@ -79,7 +80,8 @@ func TestPolicy_SubmissionRate(t *testing.T) {
 	if !is || limited.RetryAfter != 30*time.Second {
 		t.Fatalf("the third submission: %+v", limited)
 	}
-	if w.submit(ofTenant("other", simSpec(1, 1))); w.submit(keyed) != first {
+	w.submit(ofTenant("other", simSpec(1, 1)))
+	if w.submit(keyed) != first {
 		t.Error("a repeated submission was not replayed")
 	}
 	w.now = w.now.Add(30 * time.Second)
@@ -132,11 +134,13 @@ func TestMaxRun_DeclaredCheckpointCostCannotExtendIt(t *testing.T) {
 	w := policyWorld(t, policy.Rules{Tiers: map[string]policy.Tier{"production": {MaxRun: 1000 * time.Hour}}})
 	w.onSave = func(*simKeeper, msg.SaveRun) {}
 	spec := saver("production", 8, 8)
-	spec.MaxRun, spec.Checkpoint.Cost = 5*time.Second, 1000*time.Hour
+	spec.MaxRun = 5 * time.Second
+	spec.Checkpoint.Cost = 1000 * time.Hour
 	id, _ := w.running(2, spec)
 	g := w.core.gangs.Get(id)
 	w.until(2, "max_run", func() bool { return w.core.checkpoints.SavingAtMaxRun(g) })
-	if w.jump(checkpoints.MaxLastSave + maxRunStep); g.Target() != gang.Failed || !mentions(g.Why(), "max_run") {
+	w.jump(checkpoints.MaxLastSave + maxRunStep)
+	if g.Target() != gang.Failed || !mentions(g.Why(), "max_run") {
 		t.Errorf("after the longest last save it is %s: %s", g.State(), g.Why())
 	}
 }
@@ -191,7 +195,8 @@ func TestLoadTime_IsLearnedPerTemplate(t *testing.T) {
 	slow.Model = "large"
 	w.await(w.startCold(slow), gang.Succeeded)
 	quick := ofTenant("other", slow)
-	quick.Template, quick.Reuse = "quick", gang.ReuseNever
+	quick.Template = "quick"
+	quick.Reuse = gang.ReuseNever
 	for range 3 {
 		w.await(w.submit(quick), gang.Succeeded)
 	}

@@ -27,7 +27,8 @@ func TestFixedPort_FailsAfterRepeatedCollisions(t *testing.T) {
 	w.until(2, "two idle lanes", func() bool { return idleLanes() == 2 })
 
 	spec := simSpec(4, 4)
-	spec.Reuse, spec.Overrides = gang.ReuseNever, &gang.Overrides{Ports: map[string]int{"web": 8080}}
+	spec.Reuse = gang.ReuseNever
+	spec.Overrides = &gang.Overrides{Ports: map[string]int{"web": 8080}}
 	g := w.core.gangs.Get(w.submit(spec))
 	for attempt := 1; attempt <= maxPortCollisions; attempt++ {
 		w.until(2, "an attempt", func() bool { return g.State() == gang.Launching && len(g.Attempts()) == attempt-1 })

@@ -25,7 +25,8 @@ func (w parkWorld) decidePreload(model, evict string) []msg.PreloadModel {
 // request has a gang name a model without running it.
 func (w parkWorld) request(model string) *gangs.Gang {
 	spec := modelSpec(model)
-	spec.GPUs, spec.GPUsPerNode = 4, 4
+	spec.GPUs = 4
+	spec.GPUsPerNode = 4
 	return w.core.gangs.Get(w.submit(spec))
 }
 
@@ -44,7 +45,8 @@ func TestPreload_SendsPinsAndHoldsUntilConfirmed(t *testing.T) {
 	if len(orders) != 1 || orders[0].Pins.Key() != fullDigest(version1) || !slices.Equal(orders[0].Evict, []string{"b"}) || len(taken[msg.PreloadMeasured](w)) != 1 {
 		t.Fatalf("orders: %+v", orders)
 	}
-	if w.report(w.l, "a"); !w.lastParked().NoPreload {
+	w.report(w.l, "a")
+	if !w.lastParked().NoPreload {
 		t.Error("a report that crossed the order lets the engine repeat it")
 	}
 	w.tell(msg.KeeperParking{Keeper: w.l.Keeper(), Model: "a", Parking: gang.Parking{Slots: 1, Models: []gang.ParkedModel{{Model: version1, Loading: true}}}})
@@ -63,7 +65,8 @@ func TestPreload_RefusalCorrectsTheEngine(t *testing.T) {
 		if orders := w.decidePreload(prepare(w), ""); len(orders) > 0 || !w.lastParked().NoPreload {
 			t.Errorf("%s: orders %+v, engine %+v", name, orders, w.lastParked())
 		}
-		if w.pass(preloadBackoff + time.Second); w.lastParked().NoPreload {
+		w.pass(preloadBackoff + time.Second)
+		if w.lastParked().NoPreload {
 			t.Errorf("%s: the hold does not end", name)
 		}
 	}
@@ -83,7 +86,8 @@ func TestFreeCache_EvictsBeforeClosing(t *testing.T) {
 		t.Fatalf("orders %+v, lane %s", orders, w.l.State())
 	}
 	w.report(w.l, version1, "b")
-	if full(2); w.l.State() == gang.LaneIdle {
+	full(2)
+	if w.l.State() == gang.LaneIdle {
 		t.Error("the lane still holds its active version")
 	}
 }

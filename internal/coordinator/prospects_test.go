@@ -64,7 +64,10 @@ func TestOpening_FollowsTheQueue(t *testing.T) {
 
 func TestOpening_Preempts(t *testing.T) {
 	w := ready(t, 61, 1, 1)
-	w.setTiers(func(tier *scheduler.Tier) { tier.Protected, tier.MinShare = 65*time.Second, 0 })
+	w.setTiers(func(tier *scheduler.Tier) {
+		tier.Protected = 65 * time.Second
+		tier.MinShare = 0
+	})
 	w.running(1, tiered("background", 8, 8))
 	w.pass(20 * time.Second)
 	spec := hourLong("video", 8)

@@ -12,10 +12,13 @@ import (
 // reclaimFor runs a checkpointed gang until it is ordered to stop for another tenant of its tier.
 func reclaimFor(t *testing.T, tenant string) (*barrierWorld, gang.ID) {
 	w := startMuteGang(t, func(s *gang.Spec) {
-		s.Tier, s.Estimate, s.Checkpoint.Every = "production", 24*time.Hour, 30*time.Minute
+		s.Tier = "production"
+		s.Estimate = 24 * time.Hour
+		s.Checkpoint.Every = 30 * time.Minute
 	})
 	w.setRules(func(rules *scheduler.Config) {
-		rules.Reclaim, rules.Tenants = scheduler.ReclaimCheckpointed, []scheduler.Tenant{{Name: "a", Guaranteed: 8}, {Name: "b", Weight: 1000}}
+		rules.Reclaim = scheduler.ReclaimCheckpointed
+		rules.Tenants = []scheduler.Tenant{{Name: "a", Guaranteed: 8}, {Name: "b", Weight: 1000}}
 	})
 	w.setTiers(func(tier *scheduler.Tier) { tier.Grace = time.Minute })
 	w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
@@ -120,7 +123,8 @@ func TestPreemption_WritesAtStartupAreNoProgress(t *testing.T) {
 	w.tell(w.cancelRequest(first))
 	w.await(w.id, gang.Running)
 	w.submit(tiered("interactive", 16, 8))
-	if w.runFor(9 * time.Minute); w.state(w.id) != gang.Running {
+	w.runFor(9 * time.Minute)
+	if w.state(w.id) != gang.Running {
 		t.Errorf("after losing 5 minutes, it is %s within 10", w.state(w.id))
 	}
 }

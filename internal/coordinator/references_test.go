@@ -8,7 +8,8 @@ import (
 
 func specWithUpload() gang.Spec {
 	spec := simSpec(8, 8)
-	spec.Reuse, spec.Overrides = gang.ReuseNever, &gang.Overrides{Files: map[string]gang.Artifact{"a": {Key: "uploads/a"}}}
+	spec.Reuse = gang.ReuseNever
+	spec.Overrides = &gang.Overrides{Files: map[string]gang.Artifact{"a": {Key: "uploads/a"}}}
 	return spec
 }
 

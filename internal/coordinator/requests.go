@@ -38,7 +38,8 @@ func (c *Core) answer() {
 func (c *Core) submit(in msg.SubmitRequest) {
 	accepted, err := c.gangs.Replay(in.Specs)
 	if accepted == nil && err == nil {
-		if err = in.Rejected; err == nil {
+		err = in.Rejected
+		if err == nil {
 			accepted, err = c.admission.accept(in)
 			err = c.provisional(err)
 		}
@@ -166,7 +167,8 @@ func (c *Core) endQuarantine(in msg.EndQuarantineRequest) error {
 	q, err := c.health.Find(in.GPU)
 	by := "operator"
 	if in.CheckedSince != 0 {
-		if by = "health check"; q.Since != in.CheckedSince {
+		by = "health check"
+		if q.Since != in.CheckedSince {
 			err = gang.ErrNoQuarantine
 		}
 	}

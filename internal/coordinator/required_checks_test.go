@@ -30,7 +30,9 @@ func (w *world) submitCheck() *gangs.Gang {
 		w.t.Fatalf("due checks: %v, want one", due)
 	}
 	spec := simSpec(len(due[0].UUIDs), 0)
-	spec.Nodes, spec.Checks, spec.InfraRetries = []string{due[0].Node}, due[0].UUIDs, 0
+	spec.Nodes = []string{due[0].Node}
+	spec.Checks = due[0].UUIDs
+	spec.InfraRetries = 0
 	return w.core.gangs.Get(w.submit(spec))
 }
 
@@ -63,15 +65,18 @@ func TestRequiredCheck_NewNodeTakesNoGangUntilItPasses(t *testing.T) {
 	}
 	id := w.submitCheck().ID()
 	w.until(2, "the check runs", func() bool { return w.state(id) == gang.Running })
-	if w.require(check.OnJoin); len(w.core.View().DueChecks()) > 0 || w.state(waiting) != gang.Queued {
+	w.require(check.OnJoin)
+	if len(w.core.View().DueChecks()) > 0 || w.state(waiting) != gang.Queued {
 		t.Errorf("after a failover, %v are due and the waiting gang is %s", w.core.View().DueChecks(), w.state(waiting))
 	}
 	w.runSteps = simSteps
-	if w.untilChecked(); w.state(id) != gang.Succeeded {
+	w.untilChecked()
+	if w.state(id) != gang.Succeeded {
 		t.Errorf("the GPUs were released although the check is %s", w.state(id))
 	}
 	w.until(2, "idle", func() bool { return w.state(running).Terminal() && w.state(waiting).Terminal() })
-	if w.require(check.OnJoin); len(w.awaitingCheck()) > 0 {
+	w.require(check.OnJoin)
+	if len(w.awaitingCheck()) > 0 {
 		t.Errorf("%v are checked again after a failover", w.awaitingCheck())
 	}
 }
@@ -84,15 +89,18 @@ func TestRequiredCheck_FailureKeepsGPUsOutUntilTheFaultyOneIsQuarantined(t *test
 	k := w.keepers[g.Members()[0].Lane]
 	w.post(string(k.lane), msg.KeeperError{Keeper: k.id(), Run: k.run, Class: "check", Message: "GPU 3 computes wrong results"})
 	w.until(2, "doctor reports it", func() bool { return w.reportsCondition("GPU 3 computes wrong results") })
-	if w.require(check.OnJoin); len(w.awaitingCheck()) != 8 || len(w.core.View().DueChecks()) > 0 {
+	w.require(check.OnJoin)
+	if len(w.awaitingCheck()) != 8 || len(w.core.View().DueChecks()) > 0 {
 		t.Fatalf("%v await a check, and %v are due before the interval", w.awaitingCheck(), w.core.View().DueChecks())
 	}
 	w.must(w.asks(msg.QuarantineRequest{UUID: "GPU-0-3", Reply: 901}))
 	w.pass(firstCheckRetry + time.Second)
-	if g = w.submitCheck(); len(g.Spec().Checks) != 7 || slices.Contains(g.Spec().Checks, "GPU-0-3") {
+	g = w.submitCheck()
+	if len(g.Spec().Checks) != 7 || slices.Contains(g.Spec().Checks, "GPU-0-3") {
 		t.Errorf("the second check is of %v", g.Spec().Checks)
 	}
-	if w.untilChecked(); w.core.View().Nodes()[0].Free != 7 || w.reportsCondition("required check") {
+	w.untilChecked()
+	if w.core.View().Nodes()[0].Free != 7 || w.reportsCondition("required check") {
 		t.Errorf("%d GPUs are free; conditions: %v", w.core.View().Nodes()[0].Free, w.core.View().Conditions())
 	}
 }
@@ -103,8 +111,11 @@ func TestRequiredCheck_RunsOnARecoveredGPUBesideAnotherGang(t *testing.T) {
 	neighbor := w.core.gangs.Get(w.still(simSpec(4, 4)))
 	index := slices.IndexFunc(w.nodes[0].uuids, func(u string) bool { return !slices.Contains(neighbor.Lanes()[0].UUIDs(), u) })
 	gpus := w.nodes[0].gpus()
-	gpus[index].Healthy, gpus[index].Failed, gpus[index].Reason = false, true, "XID 119"
-	if w.tell(msg.Inventory{GPUs: gpus}); len(w.core.View().DueChecks()) > 0 {
+	gpus[index].Healthy = false
+	gpus[index].Failed = true
+	gpus[index].Reason = "XID 119"
+	w.tell(msg.Inventory{GPUs: gpus})
+	if len(w.core.View().DueChecks()) > 0 {
 		t.Fatal("a check is due while the GPU is still faulty")
 	}
 	w.tell(msg.Inventory{GPUs: w.nodes[0].gpus()})
@@ -133,7 +144,8 @@ func TestRequiredCheck_FollowsAQuarantineUnlessDisabled(t *testing.T) {
 	if due := w.core.View().DueChecks(); len(due) != 1 || !slices.Equal(due[0].UUIDs, []string{"GPU-0-1"}) {
 		t.Fatalf("due after quarantining GPU 0: %v", due)
 	}
-	if w.require(); w.core.View().Nodes()[0].Free != 7 {
+	w.require()
+	if w.core.View().Nodes()[0].Free != 7 {
 		t.Errorf("without the setting, %v still await a check", w.awaitingCheck())
 	}
 }
@@ -156,7 +168,8 @@ func TestRequiredCheck_CountsAsPartOfAPoolNodesBoot(t *testing.T) {
 	id := w.submit(simSpec(8, 8))
 	w.awaitWanted("demand", 1)
 	w.deliver("demand", 1)
-	if w.pass(5 * time.Minute); w.pool("demand").Wanted != 1 || w.pool("demand").Ready != 0 || w.pool("demand").Draining != 0 {
+	w.pass(5 * time.Minute)
+	if w.pool("demand").Wanted != 1 || w.pool("demand").Ready != 0 || w.pool("demand").Draining != 0 {
 		t.Fatalf("while its node awaits the check, the pool is %+v", w.pool("demand"))
 	}
 	w.submitCheck()
@@ -170,7 +183,8 @@ func TestRequiredCheck_OutlastsADriverReload(t *testing.T) {
 	without.Devices = nil
 	w.tell(msg.NodeChanged{Node: without})
 	w.pass(checkSweepEvery + time.Second)
-	if w.tell(msg.NodeChanged{Node: w.view(0, 2)}); len(w.awaitingCheck()) != 8 {
+	w.tell(msg.NodeChanged{Node: w.view(0, 2)})
+	if len(w.awaitingCheck()) != 8 {
 		t.Errorf("only %v still await a check", w.awaitingCheck())
 	}
 }

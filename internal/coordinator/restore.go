@@ -16,7 +16,8 @@ import (
 // closes are repeated, which is idempotent, and the other keepers are expected to reconnect.
 func (c *Core) restore(in msg.Restored) {
 	c.gangs.SetDamaged(in.Damaged)
-	c.restoredAt, c.watchdog.restoredAt = c.step.Now(), c.step.Now()
+	c.restoredAt = c.step.Now()
+	c.watchdog.restoredAt = c.step.Now()
 	c.pools.Restore(c.cfg.Capacity, in.Pools)
 	for _, rec := range in.Gangs {
 		c.restoreGang(rec, in.Specs[rec.ID])
@@ -149,7 +150,8 @@ func (c *Core) adoption(r msg.Run, lanes []*lanes.Lane) (scheduler.Adopt, bool) 
 	ev := scheduler.Adopt{Gang: c.demand.ForEngine(g), Began: c.step.Now(), Ending: true}
 	ev.Gang.Attempt = r.Attempt
 	if g.Attempt() == r.Attempt {
-		ev.Placement, ev.Owed = slices.Clone(g.Members()), g.Owed()
+		ev.Placement = slices.Clone(g.Members())
+		ev.Owed = g.Owed()
 		ev.Ending = g.State() != gang.Launching && g.State() != gang.Running
 		ev.Began = time.UnixMilli(g.Times().Decided)
 		if g.State() == gang.Running {

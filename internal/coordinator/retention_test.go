@@ -46,7 +46,10 @@ func TestAnOldGangMovesToTheArchive(t *testing.T) {
 	w.ends(2)
 	w.until(2, "it has left Consul", func() bool { return w.core.gangs.Get(first) == nil })
 	got := w.archived[first]
-	want.Lanes, want.GPUMillis, got.Lanes, got.GPUMillis = nil, 0, nil, 0 // its lane has closed since
+	want.Lanes = nil
+	want.GPUMillis = 0
+	got.Lanes = nil
+	got.GPUMillis = 0 // its lane has closed since
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("archived is\n%+v, it was\n%+v", got, want)
 	}
@@ -105,7 +108,8 @@ func coreWithEndedGangs(count int) (*Core, []msg.Action) {
 	for i := range count {
 		id := gang.NewID("x", [5]byte{0, 0, byte(i >> 16), byte(i >> 8), byte(i)})
 		in.Gangs = append(in.Gangs, &gang.Record{ID: id, State: gang.Failed, Seq: uint64(i + 1), Template: "ddim", GPUs: 1, Times: gang.Times{Ended: int64(i + 1)}})
-		in.Gangs[i].Saves, in.Gangs[i].Saved = true, []gang.Saved{{Attempt: 1, Step: 1}}
+		in.Gangs[i].Saves = true
+		in.Gangs[i].Saved = []gang.Saved{{Attempt: 1, Step: 1}}
 		in.Specs[id] = &gang.Spec{Checkpoint: new(gang.Checkpoint)}
 	}
 	core.Step(now, in)

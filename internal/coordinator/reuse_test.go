@@ -89,7 +89,8 @@ func TestReuse_MinWarmKeepsNoVacantLane(t *testing.T) {
 }
 
 func TestReuse_AlternatingGangsKeepTheirLanes(t *testing.T) {
-	w, used := reuseWorld(t), make(map[gang.LaneID]bool)
+	w := reuseWorld(t)
+	used := make(map[gang.LaneID]bool)
 	for i := range 9 {
 		id := w.submitCommand(100 + i%3)
 		w.until(1, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
@@ -103,7 +104,8 @@ func TestReuse_AlternatingGangsKeepTheirLanes(t *testing.T) {
 func TestReuse_AVictimResetsOnlyLanesThatItsPreemptorCanUse(t *testing.T) {
 	for tenant, reuses := range map[string]bool{"default": true, "other": false} {
 		w := reuseWorld(t)
-		w.mute, w.runSteps = true, 1_000_000
+		w.mute = true
+		w.runSteps = 1_000_000
 		victim := w.submitCommandAs(tiered("background", 8, 8), 100)
 		w.await(victim, gang.Running)
 		lane := w.core.gangs.Get(victim).Members()[0].Lane

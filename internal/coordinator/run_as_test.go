@@ -11,8 +11,12 @@ import (
 // runAsTenant runs a gang of a template with run_as = "tenant", and returns its user and its lane.
 func (w *world) runAsTenant(tenant string) (gang.UnixUser, gang.LaneID) {
 	w.t.Helper()
-	spec, template, reply := simSpec(8, 8), msg.Template{Version: w.version, RunAsTenant: true}, len(w.answers)+1
-	spec.Tenant, spec.Reuse, spec.RunAs = tenant, gang.ReuseAny, "forged"
+	spec := simSpec(8, 8)
+	template := msg.Template{Version: w.version, RunAsTenant: true}
+	reply := len(w.answers) + 1
+	spec.Tenant = tenant
+	spec.Reuse = gang.ReuseAny
+	spec.RunAs = "forged"
 	template.Fill(&spec)
 	w.must(template.Admit(&spec))
 	w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: reply})

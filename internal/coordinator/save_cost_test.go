@@ -64,7 +64,8 @@ func TestEstimate_IgnoresADefaultMaxRun(t *testing.T) {
 	w := ready(t, 30, 1, 1)
 	spec := simSpec(8, 8)
 	for isDefault, want := range map[bool]time.Duration{false: time.Hour, true: 0} {
-		spec.MaxRun, spec.DefaultMaxRun = time.Hour, isDefault
+		spec.MaxRun = time.Hour
+		spec.DefaultMaxRun = isDefault
 		if got := w.core.estimator.Complete(&spec).ExpectedRun(); got != want || spec.MaxRun != time.Hour {
 			t.Errorf("default %t: expected run %v, limit %v", isDefault, got, spec.MaxRun)
 		}

@@ -125,7 +125,8 @@ func TestWhatAGangSavedStaysWhenItIsCancelledWhileItWaits(t *testing.T) {
 	}
 	w.tell(msg.CancelRequest{ID: low, Reply: 900})
 	w.await(low, gang.Cancelled)
-	if w.pass(time.Second); len(w.saved[low]) == 0 || w.core.gangs.Get(low).Newest() == nil {
+	w.pass(time.Second)
+	if len(w.saved[low]) == 0 || w.core.gangs.Get(low).Newest() == nil {
 		t.Error("its checkpoints are gone")
 	}
 }
@@ -143,7 +144,8 @@ func TestAGangAtItsEndIsNotThrownBack(t *testing.T) {
 		if view.ID != k.node.id {
 			view = w.view(1, 2)
 		}
-		view.Draining, view.Eligible = true, false
+		view.Draining = true
+		view.Eligible = false
 		w.tell(msg.NodeChanged{Node: view})
 		g := w.core.gangs.Get(id)
 		if g.State() != gang.Running || !w.core.checkpoints.InGrace(g) {
@@ -159,7 +161,8 @@ func TestAGangAtItsEndIsNotThrownBack(t *testing.T) {
 // same, now and then and before they make room; one that cannot is stopped at once.
 func TestAMuteGangSavesItsState(t *testing.T) {
 	w := ready(t, 45, 1, 1)
-	w.mute, w.runSteps = true, 1_000_000
+	w.mute = true
+	w.runSteps = 1_000_000
 	spec := saver("background", 8, 8)
 	spec.Checkpoint.Every = time.Second
 	low := w.submit(spec)

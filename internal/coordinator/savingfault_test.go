@@ -55,7 +55,9 @@ func TestAFailedGPUIsLeftWhateverIsCalledOff(t *testing.T) {
 	high := w.submit(tiered("interactive", 8, 8))
 	w.until(2, "its ranks wait at the step", func() bool { return w.saving[g.Run()].hold && w.core.checkpoints.Uploading(g) })
 	gpus := keepers[1].node.gpus()
-	gpus[3].Healthy, gpus[3].Failed, gpus[3].Reason = false, true, "XID 79"
+	gpus[3].Healthy = false
+	gpus[3].Failed = true
+	gpus[3].Reason = "XID 79"
 	w.tell(msg.Inventory{GPUs: gpus})
 	w.tell(msg.CancelRequest{ID: high, Reply: 900})
 	w.pass(2 * time.Second)
@@ -84,7 +86,8 @@ func TestWhatIsLeftOfAGangIsRemovedLater(t *testing.T) {
 // size, and is not resized for nothing again and again.
 func TestARunnerThatCannotBeResizedLosesNothing(t *testing.T) {
 	w := ready(t, 93, 2, 2)
-	w.runSteps, w.rigid = 40, true
+	w.runSteps = 40
+	w.rigid = true
 	id, _ := w.running(2, elastic("background"))
 	g := w.core.gangs.Get(id)
 	w.steps(id, 5)
@@ -139,7 +142,8 @@ func TestAKeeperThatWasAwayHearsWhatToSave(t *testing.T) {
 	w := ready(t, 95, 2, 2)
 	w.runSteps = 100_000
 	id, keepers := w.running(2, saver("production", 16, 8))
-	g, k := w.core.gangs.Get(id), keepers[1]
+	g := w.core.gangs.Get(id)
+	k := keepers[1]
 	w.steps(id, 2)
 	w.until(2, "none is being saved", func() bool { return w.saving[g.Run()].step == 0 })
 	k.cut = true

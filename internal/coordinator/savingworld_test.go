@@ -54,11 +54,13 @@ func (w *world) askedToSave(k *simKeeper, a msg.SaveRun) {
 		return
 	}
 	if a.Step <= k.steps && a.Step != k.saving.at {
-		k.saving.at, k.saving.hold = 0, false
+		k.saving.at = 0
+		k.saving.hold = false
 		w.post(string(k.lane), msg.KeeperMissed{Keeper: k.id(), Run: k.run, Done: k.steps})
 		return
 	}
-	k.saving.at, k.saving.hold = a.Step, a.Hold
+	k.saving.at = a.Step
+	k.saving.hold = a.Hold
 }
 
 func (k *simKeeper) held() bool { return k.saving.hold && k.steps == k.saving.at }
@@ -121,7 +123,8 @@ func (w *world) commits(k *simKeeper, a msg.CommitRun) {
 
 // goesOn: a run begins where a checkpoint was committed, and all members at the same.
 func (w *world) goesOn(k *simKeeper, a msg.StartRun) {
-	k.saving, k.steps = simSaving{resume: a.Resume}, 0
+	k.saving = simSaving{resume: a.Resume}
+	k.steps = 0
 	if a.Resume == nil {
 		return
 	}

@@ -14,7 +14,8 @@ const secretValue = "hf_private"
 
 func specWithSecret() gang.Spec {
 	spec := simSpec(8, 8)
-	spec.Reuse, spec.Overrides = gang.ReuseNever, &gang.Overrides{SecretEnv: gang.Secrets{"HF_TOKEN": secretValue}}
+	spec.Reuse = gang.ReuseNever
+	spec.Overrides = &gang.Overrides{SecretEnv: gang.Secrets{"HF_TOKEN": secretValue}}
 	return spec
 }
 

@@ -46,7 +46,8 @@ func pack(spec *gang.Spec, fits func(gang.Spec) bool) bool {
 		if each == s.MembersPerNode || each*s.GPUsPerNode > cluster.MaxGPUsPerNode {
 			continue
 		}
-		if s.MembersPerNode = each; fits(s) {
+		s.MembersPerNode = each
+		if fits(s) {
 			*spec = s
 			return true
 		}

@@ -32,10 +32,12 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 		"request too large": {count: 100, gpus: 1, asks: 100},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, spec := ready(t, 1, 2, 2), simSpec(c.count*c.gpus, c.gpus)
+			w := ready(t, 1, 2, 2)
+			spec := simSpec(c.count*c.gpus, c.gpus)
 			w.inDatacenters("a", "b")
 			c.overrides.Jobspec = &gang.Jobspec{ShareNodes: !c.distinct}
-			spec.Overrides, spec.MembersPerNode = &c.overrides, c.asks
+			spec.Overrides = &c.overrides
+			spec.MembersPerNode = c.asks
 			template := msg.Template{Version: w.version, Requirements: new(feasibility.Requirements), StaticPorts: c.templatePort}
 			template.Overrides = &gang.OverridePolicy{Allow: gang.OverrideNames, Volumes: []string{"d:rw"}}
 			w.must(template.Admit(&spec))
@@ -47,7 +49,8 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 			} else if c.want == nil {
 				return
 			}
-			id, on := w.answers[1].Statuses[0].ID, make(map[string]int)
+			id := w.answers[1].Statuses[0].ID
+			on := make(map[string]int)
 			w.until(2, "it runs", func() bool { return w.state(id) == gang.Running })
 			for _, m := range w.core.gangs.Get(id).Members() {
 				on[m.Node]++
@@ -63,7 +66,8 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 
 func TestShareNodes_AJobThatNomadWouldRunStartsOrIsRefused(t *testing.T) {
 	for count := 1; count <= 12; count++ {
-		w, spec := ready(t, 1, 2, 2), simSpec(count, 1)
+		w := ready(t, 1, 2, 2)
+		spec := simSpec(count, 1)
 		w.nodes = append(w.nodes, &simNode{id: "node-2", uuids: []string{"GPU-a", "GPU-b", "GPU-c", "GPU-d"}})
 		w.inDatacenters("other", "b", "b") // it may use nodes of 8 and 4 GPUs
 		w.tell(msg.Inventory{GPUs: w.nodes[2].gpus()})
@@ -92,7 +96,8 @@ func TestShareNodes_AJobThatLacksSuitableNodesWaits(t *testing.T) {
 			}
 		},
 	} {
-		w, spec := ready(t, 1, 3, 3), simSpec(12, 1)
+		w := ready(t, 1, 3, 3)
+		spec := simSpec(12, 1)
 		w.inDatacenters("other", "b")
 		v := w.view(2, 3)
 		v.Capacity.MemoryMiB = 1000
@@ -100,7 +105,8 @@ func TestShareNodes_AJobThatLacksSuitableNodesWaits(t *testing.T) {
 		spoil(&v)
 		w.tell(msg.NodeChanged{Node: v})
 		spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{ShareNodes: true}}
-		spec.Topology.Require, spec.Overrides.Resources.MemoryMiB = "leaf", 100
+		spec.Topology.Require = "leaf"
+		spec.Overrides.Resources.MemoryMiB = 100
 		template := msg.Template{Version: w.version, Requirements: new(onlyDatacenter("b")), Overrides: &gang.OverridePolicy{Allow: gang.OverrideNames}}
 		template.Fill(&spec)
 		w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1})

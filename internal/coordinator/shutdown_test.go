@@ -24,7 +24,9 @@ func TestShutdown_GangsLeaveAtOnceForFree(t *testing.T) {
 			spec.InfraRetries = 0
 			id, keepers := w.running(2, spec)
 			w.steps(id, 1)
-			g, node, began := w.core.gangs.Get(id), keepers[1].node, w.now
+			g := w.core.gangs.Get(id)
+			node := keepers[1].node
+			began := w.now
 			reached := g.Progress().Step
 			w.shutsDown(node)
 			w.until(2, "the second attempt runs", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
@@ -60,7 +62,8 @@ func TestShutdown_AnyEndOfTheAttemptIsFree(t *testing.T) {
 			w := endlessWorld(t, 4)
 			id, keepers := w.running(2, saver("production", 16, 8))
 			w.steps(id, 1)
-			keepers[0].hung, keepers[1].hung = true, true // the save never completes
+			keepers[0].hung = true
+			keepers[1].hung = true // the save never completes
 			w.shutsDown(keepers[1].node)
 			w.wait(time.Second)
 			w.wantRunning(id)

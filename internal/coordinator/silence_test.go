@@ -20,14 +20,16 @@ func endlessWorld(t *testing.T, nodes int) *world {
 
 func (w *world) disconnect(keepers ...*simKeeper) {
 	for _, k := range keepers {
-		k.cut, k.node.silent = true, true
+		k.cut = true
+		k.node.silent = true
 		w.tell(msg.HostSilent{UUIDs: k.node.uuids})
 		w.tell(msg.KeeperGone{Keeper: k.id()})
 	}
 }
 
 func (w *world) heal(k *simKeeper) {
-	k.cut, k.node.silent = false, false
+	k.cut = false
+	k.node.silent = false
 	w.tell(msg.HostHeard{UUIDs: k.node.uuids})
 	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Protocol: gang.LinkProtocol, WritesVolume: w.writesVolume, LocalHost: !w.onNFS})
 }
@@ -67,7 +69,8 @@ func TestSilence_LostAfter(t *testing.T) {
 				}
 			})
 			spec := simSpec(8, 8)
-			spec.Tier, spec.LostAfter = c.tier, c.own
+			spec.Tier = c.tier
+			spec.LostAfter = c.own
 			id, keepers := w.running(2, spec)
 			w.disconnect(keepers[0])
 			w.wait(c.want - time.Second)
@@ -236,7 +239,8 @@ func TestSilence_MaxRunSparesWorkThatFinishedDuringAnOutage(t *testing.T) {
 	spec := simSpec(8, 8)
 	spec.MaxRun = time.Minute
 	id, keepers := w.running(2, spec)
-	w.runSteps, keepers[0].steps = 0, 0
+	w.runSteps = 0
+	keepers[0].steps = 0
 	w.work(keepers[0])
 	w.now = w.now.Add(time.Hour)
 	w.restart(2)
@@ -253,7 +257,8 @@ func TestSilence_BeforeAdmissionRequeuesWithoutARetry(t *testing.T) {
 
 func TestIdleLane_SurvivesARestartOfTheNomadClient(t *testing.T) {
 	w := endlessWorld(t, 1)
-	w.laneIdle, w.runSteps = time.Hour, 1
+	w.laneIdle = time.Hour
+	w.runSteps = 1
 	w.restart(2)
 	w.until(2, "deciding", w.core.step.Deciding)
 	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
@@ -279,7 +284,8 @@ func TestSilence_LongDeadNodesAreNoOutage(t *testing.T) {
 	w.wait(time.Hour)
 	w.restart(2)
 	w.until(2, "deciding", w.core.step.Deciding)
-	if w.wait(outageCheckInterval); w.core.liveness.InOutage() {
+	w.wait(outageCheckInterval)
+	if w.core.liveness.InOutage() {
 		t.Error("nodes that died before the failover delay lost_after")
 	}
 }

@@ -138,9 +138,11 @@ func (w *world) wantAttempt(id gang.ID, state gang.State, attempt int) {
 func (w *world) wantOwnExit(id gang.ID, keepers []*simKeeper, code int) {
 	w.t.Helper()
 	w.live(10 * time.Second)
-	state, party := gang.Failed, gang.PartyGang
+	state := gang.Failed
+	party := gang.PartyGang
 	if code == 0 {
-		state, party = gang.Succeeded, ""
+		state = gang.Succeeded
+		party = ""
 		w.wantAttempt(id, gang.Finishing, 1)
 		for _, k := range keepers {
 			w.upload(k, k.run)

@@ -49,10 +49,12 @@ type stopper struct {
 func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *lanes.Lane) {
 	st.gangs.DeductPause(g, of != nil)
 	if g.PendingStop().Action == gang.StopCancel && to != gang.Stopping {
-		to, target = gang.Stopping, gang.Cancelled
+		to = gang.Stopping
+		target = gang.Cancelled
 	}
 	if g.SpecLost() && (to == gang.Preempting || to == gang.Recovering) {
-		to, target = gang.Stopping, gang.Failed
+		to = gang.Stopping
+		target = gang.Failed
 		why += "; cannot retry because the specification is missing from Consul"
 	}
 	if !st.gangs.Stop(g, to, target, why, of) {
@@ -94,7 +96,8 @@ func (st *stopper) keepsLanes(g *gangs.Gang, d scheduler.Stop) bool {
 }
 
 func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
-	why, by := "preempted", st.gangs.Get(d.For)
+	why := "preempted"
+	by := st.gangs.Get(d.For)
 	switch d.Cause {
 	case scheduler.Preempted:
 		if d.OnLoan {
@@ -103,7 +106,8 @@ func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
 			why = "preempted for another tenant's share"
 		}
 	case scheduler.Moved:
-		if why = "moved"; d.For == "" {
+		why = "moved"
+		if d.For == "" {
 			why = "moved to faster GPUs"
 		}
 	case scheduler.Resized:
@@ -117,7 +121,8 @@ func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
 	case checkpoints.CauseShutdown:
 		why = "stopped because a node is shutting down"
 	case checkpoints.CauseRequested:
-		if why = "paused"; g.PendingStop().Action == gang.StopCancel {
+		why = "paused"
+		if g.PendingStop().Action == gang.StopCancel {
 			why = "cancelled"
 		}
 	case causeBudget:

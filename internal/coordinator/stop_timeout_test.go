@@ -19,13 +19,15 @@ func stoppingSlowly(t *testing.T, cause string) (w *world, k *simKeeper, id, nex
 	case "max_run":
 		first.MaxRun = 2 * time.Second
 	case "preemption":
-		first.Tier, second.Tier = "background", "interactive"
+		first.Tier = "background"
+		second.Tier = "interactive"
 	}
 	id, keepers := w.running(2, first)
 	k = keepers[0]
 	k.hung = true
 	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Protocol: gang.LinkProtocol, StopTimeout: longStop})
-	if next = w.submit(second); cause == "cancel" {
+	next = w.submit(second)
+	if cause == "cancel" {
 		w.tell(w.cancelRequest(id))
 	}
 	w.until(2, "the yield", w.core.lanes.Get(k.lane).Yielding)
@@ -53,7 +55,8 @@ func TestStopTimeout_TheNextGangWaitsAndStarts(t *testing.T) {
 					w.yields(k, msg.YieldRun{Run: k.run})
 				} else {
 					end(w, k)
-					if w.runFor(closeWithin / 2); w.state(next) != gang.Queued {
+					w.runFor(closeWithin / 2)
+					if w.state(next) != gang.Queued {
 						t.Fatalf("the next gang is %s while processes remain", w.state(next))
 					}
 					w.wake(k)
@@ -72,7 +75,8 @@ func TestStopTimeout_TheNextGangWaitsAndStarts(t *testing.T) {
 
 func TestStopTimeout_ALaneThatOutlivesItIsAbandoned(t *testing.T) {
 	w, _, id, next := stoppingSlowly(t, "cancel")
-	if w.pass(closeWithin + 2*time.Second); w.state(id) != gang.Cancelled || w.state(next) != gang.Queued {
+	w.pass(closeWithin + 2*time.Second)
+	if w.state(id) != gang.Cancelled || w.state(next) != gang.Queued {
 		t.Errorf("the gangs are %s and %s", w.state(id), w.state(next))
 	}
 }

@@ -114,7 +114,8 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, in msg.SubmitReques
 	if err == nil {
 		err = t.AdmitSize(&spec, perNode)
 	}
-	if err = cmp.Or(ad.applyPolicy(g.Spec(), earlier), ad.gangs.OwnSets().Check(ad.cfg.Policy, g.Spec(), earlier), err); err == nil {
+	err = cmp.Or(ad.applyPolicy(g.Spec(), earlier), ad.gangs.OwnSets().Check(ad.cfg.Policy, g.Spec(), earlier), err)
+	if err == nil {
 		source := ad.gangs.ResumeSource(g, in.ResumeSources)
 		err = cmp.Or(ad.gangs.Inherit(g, source), ad.checkResume(g, source, t))
 	}
@@ -239,11 +240,13 @@ func (ad *admitter) assignUsers(accepted []*gangs.Gang, templates map[string]msg
 			first, newRange = ad.userIDs.AssignRange(g.Tenant())
 		}
 		if templates[g.Spec().Template].RunAsTenant {
-			if user = ad.configuredUser(g.Tenant()); user == "" {
+			user = ad.configuredUser(g.Tenant())
+			if user == "" {
 				user, newUser = ad.userIDs.Assign(g.Tenant())
 			}
 		}
-		if ad.gangs.AssignUser(g, user, first); newUser || newRange {
+		ad.gangs.AssignUser(g, user, first)
+		if newUser || newRange {
 			ad.step.Cut() // the assignment is durable before the gang
 		}
 	}

@@ -88,7 +88,8 @@ func TestAnUnreadableVariableFailsTheGangEarly(t *testing.T) {
 	w := ready(t, 1, 1, 2)
 	g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
 	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Lane: g.Members()[0].Lane, Allocation: "a", MissingVariable: "nomad/jobs/ddim"}})
-	if w.pass(variableGrace / 2); g.State() != gang.Launching {
+	w.pass(variableGrace / 2)
+	if g.State() != gang.Launching {
 		t.Fatalf("a slow read made the gang %s", g.State())
 	}
 	w.pass(variableGrace)

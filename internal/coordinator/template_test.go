@@ -81,7 +81,8 @@ func TestAVersionThatIsGoneStartsTheAttemptAnew(t *testing.T) {
 			w := ready(t, 32, 2, 2)
 			w.version = 7
 			id := w.submit(simSpec(16, 8))
-			w.version, w.kept = 8, 8
+			w.version = 8
+			w.kept = 8
 			if told {
 				w.tell(msg.TemplateSeen{Name: "ddim", Version: 8})
 			}

@@ -21,7 +21,8 @@ func (c *Core) deadlines() {
 		if l := c.lanes.Get(id); l != nil {
 			c.laneDeadlines(l)
 			next := c.nextLaneCheck(l)
-			if c.step.Lanes.Set(id, next); next.IsZero() {
+			c.step.Lanes.Set(id, next)
+			if next.IsZero() {
 				c.step.Gangs.Wake(l.Gang())
 			}
 		}

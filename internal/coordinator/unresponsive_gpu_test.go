@@ -13,7 +13,8 @@ import (
 // reportUnresponsive sends the inventory of the last member's node, with or without a timeout of GPU 5.
 func (w *world) reportUnresponsive(g *gangs.Gang, is bool) {
 	gpus := w.nodes[w.nodeIndex(g.Members()[len(g.Members())-1].Node)].gpus()
-	gpus[5].Healthy, gpus[5].Unresponsive = !is, is
+	gpus[5].Healthy = !is
+	gpus[5].Unresponsive = is
 	w.tell(msg.Inventory{GPUs: gpus})
 }
 
@@ -46,7 +47,8 @@ func TestUnresponsiveGPU_RequeuesAGangWithoutProgressReports(t *testing.T) {
 	w.elapse(unresponsiveLimit - time.Minute)
 	w.reportUnresponsive(g, false)
 	w.reportUnresponsive(g, true)
-	if w.elapse(unresponsiveLimit - time.Minute); g.State() != gang.Running {
+	w.elapse(unresponsiveLimit - time.Minute)
+	if g.State() != gang.Running {
 		t.Fatalf("an answer did not restart the limit: %s", g.Why())
 	}
 	w.reportUnresponsive(g, true)
@@ -58,7 +60,8 @@ func TestUnresponsiveGPU_SparesAGangUntilItStalls(t *testing.T) {
 	w, g := onUnresponsiveGPU(t, false)
 	for step := 101; step <= 103; step++ {
 		w.told(g.ID(), step, 1000, well)
-		if w.elapse(unresponsiveLimit + time.Minute); g.State() != gang.Running {
+		w.elapse(unresponsiveLimit + time.Minute)
+		if g.State() != gang.Running {
 			t.Fatalf("stopped after step %d: %s", step, g.Why())
 		}
 	}

@@ -21,7 +21,8 @@ func (ad *admitter) update(in msg.UpdateRequest) error {
 	}
 	specs := make([]gang.Spec, len(gangs))
 	for i, g := range gangs {
-		if specs[i], err = ad.updated(g, in.Update); err != nil {
+		specs[i], err = ad.updated(g, in.Update)
+		if err != nil {
 			return gang.NameRefused(g.Spec().Name, err)
 		}
 	}

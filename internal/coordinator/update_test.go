@@ -20,7 +20,8 @@ func TestUpdate_TierOfQueuedGangs(t *testing.T) {
 	w := policyWorld(t, policy.Rules{Tiers: map[string]policy.Tier{"production": {MaxRun: time.Hour}}})
 	running, _ := w.running(2, tiered("background", 24, 8))
 	spec := tiered("background", 24, 8)
-	spec.Array, spec.MaxRun = "0-1", 2*time.Hour
+	spec.Array = "0-1"
+	spec.MaxRun = 2 * time.Hour
 	elements := w.trySubmit(spec).Statuses
 	array := elements[0].Array.ID
 	for _, refused := range []gang.Update{{Tier: "production"}, {Tier: "unknown"}, {Estimate: new(-time.Second)}} {
@@ -46,7 +47,8 @@ func TestUpdate_TakesTheNewTiersDefaultAndCountsAsASubmission(t *testing.T) {
 	})
 	w.running(2, simSpec(24, 8))
 	id := w.submit(tiered("background", 24, 8))
-	if w.must(w.update(id, gang.Update{Tier: "production"})); w.core.View().Gang(id).Spec.MaxRun != time.Hour {
+	w.must(w.update(id, gang.Update{Tier: "production"}))
+	if w.core.View().Gang(id).Spec.MaxRun != time.Hour {
 		t.Errorf("max_run is %s", w.core.View().Gang(id).Spec.MaxRun)
 	}
 	if err := w.update(id, gang.Update{Tier: "background"}); !errors.As(err, new(*gang.RateLimitError)) {

@@ -21,7 +21,8 @@ func TestCostKeepsThePriceAtPlacement(t *testing.T) {
 	w.restart(2)
 	report, err := w.core.View().Usage().Report(gang.UsageQuery{ByTenant: true, ByTier: true, ByModel: true})
 	w.must(err)
-	row, millis := report.Rows[0], w.core.gangs.Get(id).Record().GPUMillis
+	row := report.Rows[0]
+	millis := w.core.gangs.Get(id).Record().GPUMillis
 	cost := float64(millis) / 3_600_000 * onDemandPool().Price / 8
 	if row.UsageKey != (gang.UsageKey{Tenant: "default", Tier: "production", Model: "ddim"}) || row.GPUMillis != millis || math.Abs(float64(row.CostMicros)-cost*1e6) > 1 {
 		t.Errorf("%+v, want %d GPU-ms for %g", report, millis, cost)

@@ -52,7 +52,8 @@ func runningPair(t *testing.T) (*world, gang.ID, []*simKeeper) {
 func TestVacate_CancelKeepsLanesWarm(t *testing.T) {
 	w, id, keepers := runningPair(t)
 	w.tell(w.cancelRequest(id))
-	if w.await(id, gang.Cancelled); !w.nextIsWarm(keepers) {
+	w.await(id, gang.Cancelled)
+	if !w.nextIsWarm(keepers) {
 		t.Error("the next gang opened new lanes")
 	}
 }
@@ -77,7 +78,8 @@ func TestVacate_ExitAfterRefusalSpendsNoRetry(t *testing.T) {
 		if want == failure.RunnerFailed {
 			w.tell(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 1000, RankStep: msg.RankStep{Rank: k.first, I: 1}})
 		}
-		if w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: k.first}); g.Failure() != want || g.Failures() != retries {
+		w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: k.first})
+		if g.Failure() != want || g.Failures() != retries {
 			t.Errorf("failure %q, %d retries; want %q", g.Failure(), g.Failures(), want)
 		}
 	}
@@ -121,7 +123,8 @@ func TestVacate_FailoverDuringACancelStopsTheWork(t *testing.T) {
 	w.stopOrders(w.cancelRequest(id))
 	w.yields(keepers[0], msg.YieldRun{Run: keepers[0].run}) // only one order arrived
 	w.failOver()
-	if w.await(id, gang.Cancelled); len(w.keepers) > 0 || len(w.manifest) > 0 {
+	w.await(id, gang.Cancelled)
+	if len(w.keepers) > 0 || len(w.manifest) > 0 {
 		t.Errorf("keepers %v, results %v", w.keepers, w.manifest)
 	}
 }
@@ -131,7 +134,8 @@ func TestVacate_CancelKillsWhereItCannotYield(t *testing.T) {
 		"protocol none": func(w *world, _ *gang.Spec) { w.mute = true },
 		"reuse never":   func(_ *world, s *gang.Spec) { s.Reuse = gang.ReuseNever },
 	} {
-		w, spec := modelWorld(t, 1), simSpec(8, 8)
+		w := modelWorld(t, 1)
+		spec := simSpec(8, 8)
 		w.runSteps = 1000
 		prepare(w, &spec)
 		id, _ := w.running(2, spec)
@@ -156,11 +160,13 @@ func TestVacate_CancelAtTheBarrierKeepsReadyLanes(t *testing.T) {
 
 func TestVacate_CancelDuringADownloadKeepsTheLane(t *testing.T) {
 	w := modelWorld(t, 1)
-	w.runSteps, w.slowPrefetch = 1000, true
+	w.runSteps = 1000
+	w.slowPrefetch = true
 	spec := saver("production", 8, 8)
 	spec.Checkpoint.Every = time.Second
 	id, keepers := w.running(2, spec)
-	g, k := w.core.gangs.Get(id), keepers[0]
+	g := w.core.gangs.Get(id)
+	k := keepers[0]
 	w.until(2, "a checkpoint", func() bool { return g.Newest() != nil })
 	w.tell(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: msg.ClassPeerLost})
 	w.until(2, "the download", func() bool { return g.Attempt() == 2 && g.Lanes()[0].Prefetching() })
@@ -172,23 +178,28 @@ func TestVacate_CancelDuringADownloadKeepsTheLane(t *testing.T) {
 }
 
 func TestVacate_MaxRunKeepsLanesWarm(t *testing.T) {
-	w, spec := modelWorld(t, 2), simSpec(16, 8)
-	w.runSteps, spec.MaxRun = 1000, 2*time.Second
+	w := modelWorld(t, 2)
+	spec := simSpec(16, 8)
+	w.runSteps = 1000
+	spec.MaxRun = 2 * time.Second
 	id, keepers := w.running(2, spec)
-	if w.await(id, gang.Failed); !w.nextIsWarm(keepers) {
+	w.await(id, gang.Failed)
+	if !w.nextIsWarm(keepers) {
 		t.Error("the next gang opened new lanes")
 	}
 }
 
 func TestVacate_ALaneThatDiedIdleSpendsNoRetry(t *testing.T) {
 	for _, dispatched := range []bool{false, true} {
-		w, spec := modelWorld(t, 1), simSpec(8, 8)
+		w := modelWorld(t, 1)
+		spec := simSpec(8, 8)
 		spec.InfraRetries = 0
 		w.await(w.submit(spec), gang.Succeeded)
 		k := w.keepersInOrder()[0]
 		delete(w.keepers, k.lane) // it is killing its engine, which the leader does not know yet
 		g := w.core.gangs.Get(w.submit(spec))
-		if w.await(g.ID(), gang.Launching); dispatched {
+		w.await(g.ID(), gang.Launching)
+		if dispatched {
 			w.tell(msg.KeeperError{Keeper: k.id(), Run: g.Run(), Class: "dispatch", Retryable: true})
 		}
 		w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "rank 0 exited while the lane was idle"})

@@ -171,7 +171,9 @@ func (v View) Census() Census {
 		}
 	}
 	out.Conditions = v.Conditions()
-	out.Installation, out.Orphans, out.Withheld = v.core.strays.Installation(), v.core.strays.OrphanRuns(), v.core.strays.Withheld()
+	out.Installation = v.core.strays.Installation()
+	out.Orphans = v.core.strays.OrphanRuns()
+	out.Withheld = v.core.strays.Withheld()
 	return out
 }
 

@@ -15,7 +15,8 @@ const testLoad = 12 * time.Second
 // modelWorld keeps lanes warm for a minute, with the given models configured.
 func modelWorld(t *testing.T, nodes int, models ...scheduler.Model) *world {
 	w := newWorld(t, 90, nodes, 2)
-	w.laneIdle, w.models = time.Minute, models
+	w.laneIdle = time.Minute
+	w.models = models
 	w.failOver()
 	return w
 }
@@ -83,7 +84,8 @@ func TestABurstLearnsFromItsFirstRuns(t *testing.T) {
 
 func TestConfiguredLoadTakesPrecedence(t *testing.T) {
 	w := modelWorld(t, 1, scheduler.Model{Name: "ddim", Load: time.Minute})
-	if w.startCold(simSpec(8, 8)); w.core.engine.Load("ddim") != time.Minute {
+	w.startCold(simSpec(8, 8))
+	if w.core.engine.Load("ddim") != time.Minute {
 		t.Errorf("load is %s", w.core.engine.Load("ddim"))
 	}
 }
@@ -91,7 +93,8 @@ func TestConfiguredLoadTakesPrecedence(t *testing.T) {
 func TestPlainProgramsHaveNoLoadTime(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.mute = true
-	if w.startCold(simSpec(8, 8)); w.core.engine.Load("ddim") != 0 {
+	w.startCold(simSpec(8, 8))
+	if w.core.engine.Load("ddim") != 0 {
 		t.Errorf("load is %s", w.core.engine.Load("ddim"))
 	}
 }
@@ -116,7 +119,8 @@ func TestCheckpointTimesAreLearned(t *testing.T) {
 	w.until(2, "the next attempt", func() bool { return g.Attempt() == 2 && g.Times().Ready != 0 })
 	w.pass(7 * time.Second)
 	w.until(2, "a step", func() bool { return g.FastestStep() > 0 })
-	if w.failOver(); !about(learned().Restore, 7*time.Second) {
+	w.failOver()
+	if !about(learned().Restore, 7*time.Second) {
 		t.Errorf("restore time is %s", learned().Restore)
 	}
 }
@@ -126,10 +130,12 @@ func TestMinWarmLanesOutliveLaneIdle(t *testing.T) {
 	w.await(w.submit(simSpec(24, 8)), gang.Succeeded)
 	for range 2 {
 		end := w.now.Add(2 * w.laneIdle)
-		if w.until(2, "lane_idle", func() bool { return w.now.After(end) }); len(w.keepers) != 2 {
+		w.until(2, "lane_idle", func() bool { return w.now.After(end) })
+		if len(w.keepers) != 2 {
 			t.Fatalf("%d lanes are open, want 2", len(w.keepers))
 		}
-		if w.failOver(); w.core.View().Models()["ddim"].Lanes != 2 {
+		w.failOver()
+		if w.core.View().Models()["ddim"].Lanes != 2 {
 			t.Errorf("models: %+v", w.core.View().Models())
 		}
 	}
@@ -149,7 +155,8 @@ func TestHardPreemptionKeepsTheLaneWarm(t *testing.T) {
 	urgent, _ := w.running(2, simSpec(8, 8))
 	w.pass(22 * time.Second)
 	w.await(victim, gang.Succeeded)
-	stopped, next := w.core.gangs.Get(victim).Attempts()[0], w.core.gangs.Get(urgent).Attempts()[0]
+	stopped := w.core.gangs.Get(victim).Attempts()[0]
+	next := w.core.gangs.Get(urgent).Attempts()[0]
 	if stopped.Mode != string(scheduler.Hard) || stopped.Allocation(0) != next.Allocation(0) {
 		t.Errorf("victim %+v, preemptor %+v", stopped, next)
 	}

@@ -124,7 +124,8 @@ func TestMinWarm_KeepsItsLanesIfOnlyAnOddGangIsKnown(t *testing.T) {
 	w.failOver()
 	w.until(2, "the archiving", func() bool { return len(w.core.gangs.All()) == 1 })
 	w.declare("")
-	if w.runFor(2 * warmups.MinWarmInterval); len(w.warmupsIn(gang.Succeeded)) != 0 || w.core.lanes.Count() != 3 {
+	w.runFor(2 * warmups.MinWarmInterval)
+	if len(w.warmupsIn(gang.Succeeded)) != 0 || w.core.lanes.Count() != 3 {
 		t.Errorf("%d lanes are open, want the 3 of the gangs", w.core.lanes.Count())
 	}
 }
@@ -164,7 +165,8 @@ func TestWarmups_UseSpotNodesIfTheModelsGangsMay(t *testing.T) {
 			if c.rollout {
 				w.declare(digestA, rolloutOf(versionB, 3))
 			}
-			if w.runFor(3 * warmups.MinWarmInterval); w.core.lanes.Count() != c.lanes {
+			w.runFor(3 * warmups.MinWarmInterval)
+			if w.core.lanes.Count() != c.lanes {
 				t.Errorf("%d lanes are open, want %d", w.core.lanes.Count(), c.lanes)
 			}
 		})
@@ -177,13 +179,15 @@ func TestWarmups_EndWithTheirRolloutAcrossAFailover(t *testing.T) {
 	want := catalog.Warmth{Ready: 1, Pending: 2}
 	w.until(2, "one lane", func() bool { return w.core.View().Warmth(versionB) == want })
 	w.failOver()
-	if w.runFor(2 * warmups.Interval); len(w.warmupsIn(gang.Queued)) != 2 {
+	w.runFor(2 * warmups.Interval)
+	if len(w.warmupsIn(gang.Queued)) != 2 {
 		t.Fatal("the warm-ups did not wait for the registry")
 	}
 	w.declare(digestA)
 	w.until(2, "the cancellation", func() bool { return len(w.warmupsIn(gang.Cancelled)) == 2 })
 	w.declare(digestA, rolloutOf(versionB, 3))
-	if w.runFor(2 * warmups.Interval); w.core.View().Warmth(versionB) != want {
+	w.runFor(2 * warmups.Interval)
+	if w.core.View().Warmth(versionB) != want {
 		t.Errorf("a new rollout has %+v, want %+v", w.core.View().Warmth(versionB), want)
 	}
 }
@@ -195,7 +199,8 @@ func TestWarmups_BackOffAfterAUsersCancel(t *testing.T) {
 	w.tell(msg.CancelRequest{ID: w.warmupsIn(gang.Queued)[0]})
 	w.failOver()
 	w.declare(digestA, rolloutOf(versionB, 2))
-	if w.runFor(warmups.Backoff / 2); len(w.warmupsIn(gang.Queued)) != 0 || w.core.View().Warmth(versionB).Failure == "" {
+	w.runFor(warmups.Backoff / 2)
+	if len(w.warmupsIn(gang.Queued)) != 0 || w.core.View().Warmth(versionB).Failure == "" {
 		t.Errorf("during the back-off: %+v", w.core.View().Warmth(versionB))
 	}
 	w.until(2, "another warm-up", func() bool { return len(w.warmupsIn(gang.Queued)) == 1 })

@@ -104,7 +104,8 @@ func (wd *watchdog) slow(g *gangs.Gang, f rankhealth.Finding) {
 	if l == nil || moved || !g.CanSave() || wd.checkpoints.InGrace(g) {
 		return
 	}
-	gain, cost := time.Duration(g.Progress().Steps-g.FastestStep())*f.Lost, wd.moveCost(g)
+	gain := time.Duration(g.Progress().Steps-g.FastestStep()) * f.Lost
+	cost := wd.moveCost(g)
 	if gain <= cost || !wd.canMove(l) {
 		return
 	}

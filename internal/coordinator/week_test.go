@@ -36,7 +36,8 @@ func (w *world) countsOfAll() map[string]int {
 // sizes returns the lengths of the maps and slices in a struct and in the
 // coordinator's structs that it refers to, keyed by "package.Type.field".
 func sizes(root any) map[string]int {
-	out, seen := make(map[string]int), make(map[reflect.Type]bool)
+	out := make(map[string]int)
+	seen := make(map[reflect.Type]bool)
 	var walk func(reflect.Value)
 	walk = func(v reflect.Value) {
 		seen[v.Type()] = true
@@ -61,7 +62,8 @@ func (w *world) size(prefix string) (total int) {
 	found := false
 	for key, n := range sizes(w.core) {
 		if strings.HasPrefix(key, prefix) {
-			total, found = total+n, true
+			total = total + n
+			found = true
 		}
 	}
 	if !found {
@@ -96,7 +98,8 @@ func (w *world) aDay(day int) {
 	for i, trouble := range troubles {
 		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 		spec := tiered([]string{"interactive", "production", "background"}[i%3], 16, 8)
-		spec.Tenant, spec.Checkpoint = fmt.Sprintf("user-%d-%d", day, i), &gang.Checkpoint{}
+		spec.Tenant = fmt.Sprintf("user-%d-%d", day, i)
+		spec.Checkpoint = &gang.Checkpoint{}
 		id, keepers := w.running(2, spec)
 		w.steps(id, 2)
 		trouble(w, id, keepers[0])
@@ -135,7 +138,9 @@ const few = 4
 // the second one.
 func TestAWeekLeavesNoMoreThanADay(t *testing.T) {
 	w := newWorld(t, 900, 4, 2)
-	w.maxFinished, w.laneIdle, w.retention = 4, 5*time.Second, 12*time.Hour
+	w.maxFinished = 4
+	w.laneIdle = 5 * time.Second
+	w.retention = 12 * time.Hour
 	w.boot(2)
 	var second map[string]int
 	for day := range 7 {

@@ -85,7 +85,8 @@ func TestAnIdleLaneWithDiscardedWeightsIsClosed(t *testing.T) {
 	id := w.submit(spec)
 	w.await(id, gang.Succeeded)
 	l := w.core.lanes.All()[0]
-	if w.tell(unusableWeights(l, msg.Run{Gang: id, Attempt: 1})); l.State() == gang.LaneIdle {
+	w.tell(unusableWeights(l, msg.Run{Gang: id, Attempt: 1}))
+	if l.State() == gang.LaneIdle {
 		t.Error("the lane can still be reused")
 	}
 }

@@ -62,9 +62,11 @@ func (d *memDisk) touch(now time.Time, name string, dir bool) *memFile {
 		d.inodes++
 		f = &memFile{name: path.Base(name), dir: dir, stat: syscall.Stat_t{Ino: d.inodes, Nlink: 1}}
 		parent := d.touch(now, path.Dir(name), true)
-		d.files[name], parent.children = f, append(parent.children, f)
+		d.files[name] = f
+		parent.children = append(parent.children, f)
 	}
-	f.stat.Ctim, d.changedAt = syscall.NsecToTimespec(now.UnixNano()), now
+	f.stat.Ctim = syscall.NsecToTimespec(now.UnixNano())
+	d.changedAt = now
 	return f
 }
 

@@ -31,7 +31,8 @@ type saveKeeper struct {
 
 // restore fills a member's disk from a checkpoint, which is empty for a fresh start.
 func (c *saveCase) restore(member int, trees []checkpoint.Tree) (*memDisk, savedir.Member, savedir.Plan) {
-	disk, m := newMemDisk(), savedir.Member{First: member, Ranks: 1, World: len(c.Files), Settings: c.settings}
+	disk := newMemDisk()
+	m := savedir.Member{First: member, Ranks: 1, World: len(c.Files), Settings: c.settings}
 	plan, err := m.Plan(trees, c.now)
 	c.must(err)
 	for _, f := range plan.Downloads {
@@ -53,17 +54,24 @@ func (c *saveCase) takeOrder(of *simKeeper, a msg.SaveRun) {
 	k := c.members[of.first/8]
 	switch repeated := a.Step == k.order.Step && k.term == c.fence; {
 	case repeated && a.Collect && !k.order.Collect:
-		k.order, k.stale = a, true
+		k.order = a
+		k.stale = true
 	case repeated:
 		c.answer(k, k.answer)
 	case !a.Collect:
-		k.order, k.term, k.signalled, k.stale, k.answer, k.uploadedAt = a, c.fence, false, true, nil, time.Time{}
+		k.order = a
+		k.term = c.fence
+		k.signalled = false
+		k.stale = true
+		k.answer = nil
+		k.uploadedAt = time.Time{}
 		k.node.Begin(a.CommittedStep)
 	}
 }
 
 func (c *saveCase) answer(k *saveKeeper, in msg.Input) {
-	if k.answer = in; in != nil && !k.cut {
+	k.answer = in
+	if in != nil && !k.cut {
 		c.post(string(k.lane), in)
 	}
 }
@@ -74,7 +82,8 @@ func (c *saveCase) scan(k *saveKeeper) {
 	changed := age < saveTick || age >= c.settings.Settle && age < c.settings.Settle+saveTick
 	if changed || k.stale {
 		found, err := k.node.Scan(c.now, k.disk.isOpen)
-		if c.must(err); found.Files && !k.cut && c.now.Sub(k.progressAt) > 10*time.Second {
+		c.must(err)
+		if found.Files && !k.cut && c.now.Sub(k.progressAt) > 10*time.Second {
 			k.progressAt = c.now
 			c.post(string(k.lane), msg.KeeperCheckpointProgress{Keeper: k.id(), Run: k.run})
 		}
@@ -94,11 +103,13 @@ func (c *saveCase) scan(k *saveKeeper) {
 }
 
 func (c *saveCase) collect(k *saveKeeper) {
-	asks, s := c.OnSignal && !k.order.Passive, savedir.Status{Waiting: k.node.Busy(c.now, k.disk.isOpen)}
+	asks := c.OnSignal && !k.order.Passive
+	s := savedir.Status{Waiting: k.node.Busy(c.now, k.disk.isOpen)}
 	if s.Waiting == "" {
 		if asks && !k.signalled {
 			k.node.Request(c.now, func(*savedir.Dir) int { return 1 })
-			k.signalled, c.requested = true, true
+			k.signalled = true
+			c.requested = true
 		}
 		s = k.node.Status(savedir.Query{Due: asks, Exited: func(*savedir.Dir) bool { return false }})
 	}
@@ -110,7 +121,8 @@ func (c *saveCase) collect(k *saveKeeper) {
 		for i, f := range tree.Files {
 			tree.Files[i].Bytes = int64(k.disk.files[f.Path].save)
 		}
-		c.uploads[saveUpload{k.run.Attempt, k.order.Step, k.node.First}], k.uploadedAt = tree, c.now.Add(upTo(c.rng, time.Second))
+		c.uploads[saveUpload{k.run.Attempt, k.order.Step, k.node.First}] = tree
+		k.uploadedAt = c.now.Add(upTo(c.rng, time.Second))
 	case s != k.reported || k.answer == nil:
 		k.reported = s
 		c.answer(k, msg.KeeperSaveStatus{

@@ -54,7 +54,8 @@ func generateProgram(rng *rand.Rand) saveProgram {
 		Jitter: rng.IntN(2) == 0, Stalls: rng.IntN(3) == 0, OnSignal: rng.IntN(3) == 0,
 	}
 	names := anyOf(rng, []string{"model", "optim", "sched", "rng", "ema", "data"}, []string{"part1", "part2", "part3", "part4", "part5", "part6"})[:1+rng.IntN(6)]
-	sharded, others := rng.IntN(2) == 0, anyOf(rng, 0, 1, len(names), len(names))
+	sharded := rng.IntN(2) == 0
+	others := anyOf(rng, 0, 1, len(names), len(names))
 	for node := range p.Files {
 		for i, name := range names {
 			if suffix := map[bool]string{true: fmt.Sprint("-rank", node), false: "-" + "wxyz"[node:node+1]}[sharded]; node == 0 || i < others {
@@ -62,7 +63,8 @@ func generateProgram(rng *rand.Rand) saveProgram {
 			}
 		}
 	}
-	if p.Markers = anyOf(rng, 0, 0, 0, 0, 1, len(p.Files)); p.Markers > 0 {
+	p.Markers = anyOf(rng, 0, 0, 0, 0, 1, len(p.Files))
+	if p.Markers > 0 {
 		p.Pause *= 3 // nothing is assumed
 	}
 	span := time.Duration(len(names))*(p.Pause+writeTime) + time.Duration(len(p.Files)-1)*p.Lag
@@ -74,7 +76,8 @@ func generateProgram(rng *rand.Rand) saveProgram {
 		p.Gap = max(p.Gap, span/4, 20*time.Second*time.Duration(btoi(p.Stalls)))
 	}
 	if p.OnSignal && p.Markers == 0 { // any save may be the first answer to a stop signal
-		p.Pause, p.Lag = p.Pause/3, p.Lag/3
+		p.Pause = p.Pause / 3
+		p.Lag = p.Lag / 3
 	}
 	return p
 }
@@ -112,7 +115,8 @@ func (p saveProgram) operations(rng *rand.Rand, begin time.Time, save int, best 
 		at := begin
 		for _, name := range names {
 			if name != bestFile || best {
-				steps, ends[node] = append(steps, p.write(at, node, p.path(name, save), save)...), at.Add(writeTime)
+				steps = append(steps, p.write(at, node, p.path(name, save), save)...)
+				ends[node] = at.Add(writeTime)
 				at = ends[node].Add(vary(p.Pause))
 			}
 		}
@@ -122,7 +126,8 @@ func (p saveProgram) operations(rng *rand.Rand, begin time.Time, save int, best 
 		ends[0] = slices.MaxFunc(ends, time.Time.Compare)
 	}
 	for node := range p.Markers {
-		steps, ends[node] = append(steps, p.write(ends[node].Add(writeTime), node, p.path(markerFile, save)+fmt.Sprint(node), save)...), ends[node].Add(2*writeTime)
+		steps = append(steps, p.write(ends[node].Add(writeTime), node, p.path(markerFile, save)+fmt.Sprint(node), save)...)
+		ends[node] = ends[node].Add(2 * writeTime)
 	}
 	for node, end := range ends {
 		steps = append(steps, diskStep{end, node, func(d *memDisk, now time.Time) { p.prune(d, now, node, save-p.Keep) }})
@@ -137,14 +142,19 @@ func (p saveProgram) write(at time.Time, node int, name string, save int) []disk
 		target += ".tmp"
 	}
 	return []diskStep{
-		{at, node, func(d *memDisk, now time.Time) { f := d.touch(now, target, false); f.save, f.open = tornContent, true }},
+		{at, node, func(d *memDisk, now time.Time) {
+			f := d.touch(now, target, false)
+			f.save = tornContent
+			f.open = true
+		}},
 		{at.Add(writeTime), node, func(d *memDisk, now time.Time) {
 			if target != name {
 				d.remove(now, target)
 				d.remove(now, name)
 			}
 			f := d.touch(now, name, false)
-			f.save, f.open = save, false
+			f.save = save
+			f.open = false
 		}},
 	}
 }
@@ -161,7 +171,8 @@ func (p saveProgram) prune(d *memDisk, now time.Time, node, save int) {
 // wholeSave returns the save that a restored directory holds. bests says which saves wrote bestFile.
 func (p saveProgram) wholeSave(d *memDisk, bests []bool) (save int, err error) {
 	for name, f := range d.files {
-		if save = max(save, f.save); f.save == tornContent {
+		save = max(save, f.save)
+		if f.save == tornContent {
 			return 0, fmt.Errorf("%s is half-written", name)
 		}
 	}

@@ -49,7 +49,8 @@ func TestWholeSaves_RestoreWithoutAMarkerShowsItsEvidence(t *testing.T) {
 			c.saveProgram = saveProgram{Files: [][]string{{"rank0.pt"}, {"rank1.pt"}}, Style: byRename, Lag: lag, Gap: 30 * time.Second}
 			c.disturbed = false
 		})
-		torn, g := c.run() != nil, c.core.gangs.Get(c.id)
+		torn := c.run() != nil
+		g := c.core.gangs.Get(c.id)
 		c.until(2, "the commit", func() bool { return g.Newest() != nil })
 		c.transition(func() { c.core.stopper.Preempt(g, scheduler.Stop{Cause: scheduler.Spot}, scheduler.Hard) })
 		c.until(2, "the next attempt", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
@@ -101,7 +102,8 @@ func newSaveCase(t *testing.T, seed uint64, edit func(*saveCase)) *saveCase {
 	c.mute = true
 	c.onSave = c.takeOrder
 	spec := saver("background", 8*len(c.Files), 8)
-	spec.Checkpoint.Layout, spec.Checkpoint.Every = string(gang.LayoutMerged), 0
+	spec.Checkpoint.Layout = string(gang.LayoutMerged)
+	spec.Checkpoint.Every = 0
 	if c.Markers > 0 {
 		spec.Checkpoint.Marker = markerFile + []string{"0", "{rank}"}[btoi(c.Markers > 1)]
 	}
@@ -111,7 +113,8 @@ func newSaveCase(t *testing.T, seed uint64, edit func(*saveCase)) *saveCase {
 	if c.OnSignal && spec.Checkpoint.Every == 0 { // its slow saves would otherwise be up to an hour apart
 		spec.Checkpoint.Every = 3 * time.Minute
 	}
-	c.id, c.settings = c.submit(spec), taskconfig.DefaultCheckpoint().With(spec.CheckpointOptions())
+	c.id = c.submit(spec)
+	c.settings = taskconfig.DefaultCheckpoint().With(spec.CheckpointOptions())
 	return c
 }
 
@@ -124,7 +127,8 @@ func (c *saveCase) run() error {
 		if tick > int(2*time.Hour/saveTick) {
 			return fmt.Errorf("no progress: the gang is %s", c.state(c.id))
 		}
-		if c.now = c.now.Add(saveTick); tick%5 == 0 {
+		c.now = c.now.Add(saveTick)
+		if tick%5 == 0 {
 			c.deliver(msg.Tick{})
 		}
 		c.followAttempt()
@@ -173,7 +177,8 @@ func (c *saveCase) deliverAll() {
 	}
 	for _, source := range step.SortedKeys(c.mail) {
 		in := c.mail[source][0]
-		if c.mail[source] = c.mail[source][1:]; len(c.mail[source]) == 0 {
+		c.mail[source] = c.mail[source][1:]
+		if len(c.mail[source]) == 0 {
 			delete(c.mail, source)
 		}
 		c.deliver(in)
@@ -206,7 +211,12 @@ func (c *saveCase) followAttempt() {
 	if g.Attempt() == c.attempt || g.State() != gang.Running {
 		return
 	}
-	c.attempt, c.members, c.pending, c.requested, c.nextAt, c.save = g.Attempt(), nil, nil, false, c.now.Add(upTo(c.rng, c.Gap)+2*time.Second), 0
+	c.attempt = g.Attempt()
+	c.members = nil
+	c.pending = nil
+	c.requested = false
+	c.nextAt = c.now.Add(upTo(c.rng, c.Gap) + 2*time.Second)
+	c.save = 0
 	var trees []checkpoint.Tree
 	if g.Resumed() != nil {
 		trees = c.stored[*g.Resumed()]
@@ -223,7 +233,9 @@ func (c *saveCase) followAttempt() {
 func (c *saveCase) runProgram() error {
 	if len(c.pending) == 0 && len(c.members) > 0 && !c.now.Before(c.nextAt) && (c.requested || !c.OnSignal) &&
 		!slices.ContainsFunc(c.members, func(k *saveKeeper) bool { return !c.alive(k) }) {
-		c.save, c.begun, c.requested = c.save+1, c.begun+1, false
+		c.save = c.save + 1
+		c.begun = c.begun + 1
+		c.requested = false
 		c.pending = c.operations(c.rng, c.now, c.save, c.bests[c.save])
 		c.note("save %d begins; best: %t", c.save, c.bests[c.save])
 	}
@@ -231,11 +243,13 @@ func (c *saveCase) runProgram() error {
 		if k := c.members[c.pending[0].node]; c.alive(k) {
 			c.pending[0].do(k.disk, c.now)
 		}
-		if c.pending = c.pending[1:]; len(c.pending) > 0 {
+		c.pending = c.pending[1:]
+		if len(c.pending) > 0 {
 			continue
 		}
 		c.note("save %d ends", c.save)
-		if c.nextAt = c.now.Add(c.Gap); c.OnSignal {
+		c.nextAt = c.now.Add(c.Gap)
+		if c.OnSignal {
 			c.nextAt = c.now.Add(2 * time.Second) // one training step
 		}
 		if !c.disturbed && c.save-c.newest > 2 {
@@ -246,9 +260,11 @@ func (c *saveCase) runProgram() error {
 }
 
 func (c *saveCase) disturb() {
-	g, k := c.core.gangs.Get(c.id), anyOf(c.rng, c.members...)
+	g := c.core.gangs.Get(c.id)
+	k := anyOf(c.rng, c.members...)
 	kind := anyOf(c.rng, "preemption", "preemption", "crash", "lost contact", "failover")
-	switch c.note("%s", kind); {
+	c.note("%s", kind)
+	switch {
 	case kind == "failover":
 		c.restart(4)
 	case kind == "preemption":

@@ -40,7 +40,8 @@ func NewCore(cfg Config) *Core {
 		cfg.Rules.Policy.NoWarmPools = true // no lane outlives its gang
 	}
 	c := &Core{cfg: &cfg, step: new(step.Step), forecasts: new(view.Forecasts)}
-	c.stopper, c.demand = new(stopper), new(demand) // owners call these through interfaces; connect fills them in
+	c.stopper = new(stopper)
+	c.demand = new(demand) // owners call these through interfaces; connect fills them in
 	c.createOwners()
 	c.connect()
 	return c
@@ -48,15 +49,20 @@ func NewCore(cfg Config) *Core {
 
 // createOwners creates the packages that own state, each after those that it uses.
 func (c *Core) createOwners() {
-	cfg, writes := c.cfg, c.step.Writes()
+	cfg := c.cfg
+	writes := c.step.Writes()
 	c.engine = feed.New(c.step, cfg.Rules, cfg.Applied)
 	c.ledger = ledger.New(writes, cfg.Rules.HalfLife)
-	c.tokens, c.userIDs, c.gate = tokenstore.New(writes), userids.New(writes), health.NewGate(writes, cfg.RequiredCheck.On)
+	c.tokens = tokenstore.New(writes)
+	c.userIDs = userids.New(writes)
+	c.gate = health.NewGate(writes, cfg.RequiredCheck.On)
 	c.nodes = nodes.New(len(cfg.Rules.Levels), c.nodeHooks())
 	c.templates = templates.New(c.step)
-	c.templateNodes, c.namedNodes = nodesets.NewConstrained(c.engine), nodesets.NewNamed(c.engine)
+	c.templateNodes = nodesets.NewConstrained(c.engine)
+	c.namedNodes = nodesets.NewNamed(c.engine)
 	c.gangs = gangs.NewTable(c.step, c.engine, c.templates, c.nodes.Name)
-	c.queue, c.results = gangs.NewQueue(c.step, c.engine, c.gangs, c.templates, c.demand), gangs.NewPublisher(c.step, c.gangs)
+	c.queue = gangs.NewQueue(c.step, c.engine, c.gangs, c.templates, c.demand)
+	c.results = gangs.NewPublisher(c.step, c.gangs)
 	c.caches = caches.New(c.step, c.engine, c.nodes, cfg.Weights, c.gangs.StateOf)
 	c.caches.Lacks = c.templateNodes.Lacks
 	c.lanes = lanes.NewPool(lanes.Config{Fence: cfg.Fence, Lease: cfg.Lease, LaneIdle: cfg.LaneIdle},

@@ -62,7 +62,10 @@ func TestGangsAreReordered(t *testing.T) {
 		return w.submit(s)
 	}
 	of("default")
-	one, other, two, three := of("default"), of("a"), of("default"), of("default")
+	one := of("default")
+	other := of("a")
+	two := of("default")
+	three := of("default")
 	places := func() string {
 		names := map[gang.ID]string{one: "1", two: "2", three: "3"}
 		out := ""
@@ -142,13 +145,15 @@ func TestGangsWithLongRecordsExchangePlacesInOneTransaction(t *testing.T) {
 		w.kv[gang.RecordKey(id)] = gang.Encode(&g)
 	}
 	w.failOver()
-	moved, inSteps := 0, 0
+	moved := 0
+	inSteps := 0
 	for i := len(ids) - 1; i > 0; i-- {
 		out := w.core.Step(w.now, msg.ReorderRequest{ID: ids[i], Before: ids[0], Reply: 900})
 		if len(out.Batches) > 1 {
 			t.Fatalf("%d gangs exchange their places in %d transactions", i+1, len(out.Batches))
 		}
-		moved, inSteps = moved+len(out.Batches), inSteps+1-len(out.Batches)
+		moved = moved + len(out.Batches)
+		inSteps = inSteps + 1 - len(out.Batches)
 	}
 	if moved == 0 || inSteps == 0 {
 		t.Errorf("%d moves are made, and %d refused", moved, inSteps)
@@ -198,7 +203,8 @@ func TestChargesOutliveTheirTenant(t *testing.T) {
 	}
 	names := ""
 	for _, r := range w.core.View().Shares().Tenants {
-		if names += r.Name + " "; r.Name == "once" && (r.GPUMillis != want || r.Weight != 1) {
+		names += r.Name + " "
+		if r.Name == "once" && (r.GPUMillis != want || r.Weight != 1) {
 			t.Errorf("%+v, want %d GPU-ms", r, want)
 		}
 	}

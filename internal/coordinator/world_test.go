@@ -180,8 +180,10 @@ var worldRules = scheduler.Config{
 // where they stand.
 func (w *world) boot(perLeaf int) {
 	w.fence++
-	w.mail, w.calls = make(map[string][]msg.Input), make(map[string][]msg.Action)
-	w.saving, w.opened = make(map[msg.Run]orderedSave), make(map[gang.LaneID]bool)
+	w.mail = make(map[string][]msg.Input)
+	w.calls = make(map[string][]msg.Action)
+	w.saving = make(map[msg.Run]orderedSave)
+	w.opened = make(map[gang.LaneID]bool)
 	rules := worldRules
 	rules.Models = w.models
 	if w.editRules != nil {
@@ -241,7 +243,9 @@ func (w *world) term() gang.Fence {
 func (j *simJob) shown(id string) msg.LaneJob {
 	out := msg.LaneJob{Job: id, Lane: j.order.Lane}
 	if j.started {
-		out.Allocation, out.Node, out.Ended = j.alloc, j.order.Node, j.ended
+		out.Allocation = j.alloc
+		out.Node = j.order.Node
+		out.Ended = j.ended
 	}
 	return out
 }
@@ -390,7 +394,8 @@ func (w *world) act(a msg.Action) {
 // call carries out the next call to Nomad of one lane.
 func (w *world) call(key string) {
 	a := w.calls[key][0]
-	if w.calls[key] = w.calls[key][1:]; len(w.calls[key]) == 0 {
+	w.calls[key] = w.calls[key][1:]
+	if len(w.calls[key]) == 0 {
 		delete(w.calls, key)
 	}
 	switch a := a.(type) {
@@ -553,7 +558,8 @@ func (w *world) advance(perLeaf int) {
 		}
 	case "mail":
 		in := w.mail[x.key][0]
-		if w.mail[x.key] = w.mail[x.key][1:]; len(w.mail[x.key]) == 0 {
+		w.mail[x.key] = w.mail[x.key][1:]
+		if len(w.mail[x.key]) == 0 {
 			delete(w.mail, x.key)
 		}
 		if w.tell(in) {

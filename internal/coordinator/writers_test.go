@@ -24,7 +24,8 @@ func (w *world) pauseFor(d time.Duration, keepers []*simKeeper) {
 	w.restart(2)
 	w.until(2, "the order to resume", func() bool { return !slices.ContainsFunc(keepers, func(k *simKeeper) bool { return !k.resumed }) })
 	for _, k := range keepers {
-		k.replay, k.resumed = k.replay[:len(k.replay)-1], false
+		k.replay = k.replay[:len(k.replay)-1]
+		k.resumed = false
 	}
 }
 
@@ -122,7 +123,8 @@ func TestWritableBinds_DelayTheSuccessor(t *testing.T) {
 
 // resubmitForgotten restores a snapshot from before a running gang, and repeats its request, as a handle does.
 func (w *world) resubmitForgotten() (gang.ID, []*simKeeper) {
-	snapshot, spec := maps.Clone(w.kv), simSpec(8, 8)
+	snapshot := maps.Clone(w.kv)
+	spec := simSpec(8, 8)
 	spec.Submission = &gang.Submission{Key: "job", Digest: "d", Nonce: "n"}
 	w.runSteps = 1 << 30
 	_, keepers := w.running(2, spec)
@@ -153,20 +155,27 @@ func TestPausedWriter_YieldsToASuccessorThatARestoreErased(t *testing.T) {
 		w := endlessWorld(t, 2)
 		w.writesVolume = true
 		id, keepers := w.running(2, simSpec(8, 8))
-		old, snapshot := keepers[0], maps.Clone(w.kv)
+		old := keepers[0]
+		snapshot := maps.Clone(w.kv)
 		w.disconnect(old)
 		w.reportPause(w.now, old)
 		w.until(2, "attempt 2", func() bool { g := w.core.gangs.Get(id); return g.Attempt() == 2 && g.State() == gang.Running })
 		next := w.keepers[w.core.gangs.Get(id).Lanes()[0].ID()]
-		if next.cut = late; !late {
+		next.cut = late
+		if !late {
 			w.reportPause(w.now, next)
 		}
-		w.kv, w.wasSetBack, old.cut, old.node.silent = snapshot, true, false, false
+		w.kv = snapshot
+		w.wasSetBack = true
+		old.cut = false
+		old.node.silent = false
 		w.restart(2)
-		if w.runFor(5 * time.Second); late {
+		w.runFor(5 * time.Second)
+		if late {
 			w.heal(next)
 		}
-		if w.runFor(time.Minute); old.resumed || w.keepers[old.lane] == old && old.run.Attempt == 1 && old.state == msg.KeeperBusy {
+		w.runFor(time.Minute)
+		if old.resumed || w.keepers[old.lane] == old && old.run.Attempt == 1 && old.state == msg.KeeperBusy {
 			t.Errorf("%s: the first attempt was resumed, or still waits", name)
 		}
 	}
@@ -221,12 +230,15 @@ func TestPausedWriter_AnUncaughtTimeoutIsNotFatal(t *testing.T) {
 func TestStrays_AnUnrecordedAttemptThatReportsLateDoesNotRunBesideItsGang(t *testing.T) {
 	for late, survives := range map[time.Duration]bool{5 * time.Second: true, 30 * time.Second: false} {
 		w := endlessWorld(t, 2)
-		snapshot, spec := maps.Clone(w.kv), simSpec(8, 8)
+		snapshot := maps.Clone(w.kv)
+		spec := simSpec(8, 8)
 		spec.Submission = &gang.Submission{Key: "job", Digest: "d", Nonce: "n"}
 		_, keepers := w.running(2, spec)
 		k := keepers[0]
-		k.cut, w.now = true, w.now.Add(time.Second)
-		w.kv, w.wasSetBack = snapshot, true
+		k.cut = true
+		w.now = w.now.Add(time.Second)
+		w.kv = snapshot
+		w.wasSetBack = true
 		w.restart(2)
 		w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
 		var id gang.ID
@@ -281,7 +293,8 @@ func TestLostWriter_HasNoSuccessorWithoutRetries(t *testing.T) {
 	spec.InfraRetries = 0
 	id, keepers := w.running(2, spec)
 	w.disconnect(keepers[0])
-	if w.await(id, gang.Failed); w.core.gangs.Get(id).Attempt() != 1 {
+	w.await(id, gang.Failed)
+	if w.core.gangs.Get(id).Attempt() != 1 {
 		t.Error("it was restarted")
 	}
 }

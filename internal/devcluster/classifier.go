@@ -40,7 +40,8 @@ func (c *Cluster) prepareClassifier(ctx context.Context, dir *workdir, progress 
 func (w *workdir) classifier(ctx context.Context, progress io.Writer, verb string, args ...string) error {
 	var message strings.Builder
 	cmd := w.script(ctx, "classifier.sh", verb, args...)
-	cmd.Stdout, cmd.Stderr = progress, &message
+	cmd.Stdout = progress
+	cmd.Stderr = &message
 	if err := cmd.Run(); err != nil {
 		return errors.New(cmp.Or(strings.TrimSpace(message.String()), "set up the classifier: "+err.Error()))
 	}

@@ -137,7 +137,8 @@ func renderConfigs(dir string, o Options) (map[string]string, error) {
 		t.variables["weak_isolation"] = o.WeakIsolation
 		if o.Classifier && i > 0 {
 			// Nomad clients that share a Consul agent deregister each other's services, so only the first has one.
-			t.variables["consul_address"], t.variables["link_address"] = "unix://"+dir+"/no-consul", o.Ports.address(gangdLink)
+			t.variables["consul_address"] = "unix://" + dir + "/no-consul"
+			t.variables["link_address"] = o.Ports.address(gangdLink)
 		}
 		templates[clientName(i)] = t
 	}

@@ -32,7 +32,8 @@ var versionLine = regexp.MustCompile(`(?m)^\w+ v(\d+\.\d+\.\d+)`)
 
 // findPrograms reports all missing programs at once. self is the path of the gangd binary.
 func findPrograms(ctx context.Context, self string) (programs, error) {
-	found, bin := programs{"gangd": self}, filepath.Dir(self)
+	found := programs{"gangd": self}
+	bin := filepath.Dir(self)
 	var errs []error
 	for _, d := range dependencies {
 		path, err := findDependency(ctx, d.name, d.minimum, bin)

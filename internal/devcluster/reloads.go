@@ -45,7 +45,8 @@ type reloadFilter struct {
 func (f *reloadFilter) copyTo(out io.Writer) {
 	for {
 		text, err := f.log.ReadString('\n')
-		if f.line += text; err != nil {
+		f.line += text
+		if err != nil {
 			return
 		}
 		if !strings.HasPrefix(f.line, " ") {

@@ -46,7 +46,8 @@ func (w *workdir) secretPath(name string) string { return filepath.Join(w.path, 
 func (w *workdir) script(ctx context.Context, name, verb string, args ...string) *exec.Cmd {
 	// Through bash, because the temporary directory may be mounted noexec.
 	cmd := exec.CommandContext(ctx, "bash", append([]string{filepath.Join(w.path, name), verb, w.path}, args...)...)
-	cmd.Dir, cmd.WaitDelay = w.path, time.Second
+	cmd.Dir = w.path
+	cmd.WaitDelay = time.Second
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	return cmd
 }

@@ -128,7 +128,8 @@ func (c *Cluster) startNodesAndGangd(ctx context.Context, dir *workdir, configs 
 
 // awaitNodes waits until Nomad has every node's GPUs, and gangd has every node.
 func (c *Cluster) awaitNodes(ctx context.Context, dir *workdir) error {
-	ports, nodes := c.options.Ports, strconv.Itoa(c.options.Nodes)
+	ports := c.options.Ports
+	nodes := strconv.Itoa(c.options.Nodes)
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return c.awaitNomadNodes(ctx, dir) })
 	group.Go(func() error { return dir.await(ctx, "serving", dir.bin(), ports.address(gangdHTTP), nodes) })

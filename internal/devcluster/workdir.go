@@ -109,10 +109,12 @@ func (w *workdir) startCleaner() (err error) {
 		w.cleaner.Args = append(w.cleaner.Args, filepath.Join(w.data.path, workdirLink))
 		w.cleaner.ExtraFiles = []*os.File{w.data.lock} // held until the servers have exited
 	}
-	w.cleaner.Dir, w.cleaner.Stderr = "/", &w.output
+	w.cleaner.Dir = "/"
+	w.cleaner.Stderr = &w.output
 	w.cleaner.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // out of reach of Ctrl-C
 	w.cleaner.WaitDelay = time.Second
-	if w.pipe, err = w.cleaner.StdinPipe(); err != nil {
+	w.pipe, err = w.cleaner.StdinPipe()
+	if err != nil {
 		return err
 	}
 	return w.cleaner.Start()

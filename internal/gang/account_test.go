@@ -11,7 +11,8 @@ func TestUseDecays(t *testing.T) {
 	const half = time.Hour
 	start := time.UnixMilli(1_800_000_000_000)
 	at := func(minutes int) time.Time { return start.Add(time.Duration(minutes) * time.Minute) }
-	whole, parts := Account{}, Account{}
+	whole := Account{}
+	parts := Account{}
 	whole.Charge(8, at(0), at(90), half)
 	parts.Charge(8, at(0), at(20), half)
 	parts.Charge(8, at(20), at(60), half)

@@ -61,12 +61,15 @@ func ParseArray(text string) (indexes []int, maxParallel int, err error) {
 		if m == nil {
 			return nil, 0, errArraySyntax
 		}
-		first, last, step := digits(m[1]), digits(cmp.Or(m[2], m[1])), max(1, digits(m[3]))
+		first := digits(m[1])
+		last := digits(cmp.Or(m[2], m[1]))
+		step := max(1, digits(m[3]))
 		if last < first {
 			return nil, 0, errArraySyntax
 		}
 		for i := first; i <= last; i += step {
-			if indexes = append(indexes, i); len(indexes) > MaxArraySize {
+			indexes = append(indexes, i)
+			if len(indexes) > MaxArraySize {
 				return nil, 0, fmt.Errorf("has more than %d elements; split it into several arrays", MaxArraySize)
 			}
 		}
@@ -116,7 +119,8 @@ var jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"(?:\s*:)?`)
 // ParamsAt returns the params with ${GANGD_ARRAY_INDEX} replaced in all string values.
 // A string that holds nothing else becomes a number.
 func (s *Spec) ParamsAt(index int) []byte {
-	variable, number := []byte(indexVariable), []byte(strconv.Itoa(index))
+	variable := []byte(indexVariable)
+	number := []byte(strconv.Itoa(index))
 	if !bytes.Contains(s.Params, variable) {
 		return s.Params
 	}

@@ -50,7 +50,9 @@ func (r *Record) FailedOn(node string, s Suspicion, now time.Time) {
 	if s != Involved {
 		a.Blames++
 	}
-	a.Last, a.Refused, a.Unfit = Millis(now), s == Disputed || s != Involved && a.Blames > 1, s == Unfit
+	a.Last = Millis(now)
+	a.Refused = s == Disputed || s != Involved && a.Blames > 1
+	a.Unfit = s == Unfit
 	others := slices.DeleteFunc(r.avoidances(), func(o Avoidance) bool { return o.Node == node })
 	all := append(others, a)
 	r.setAvoidances(all[max(0, len(all)-MaxAvoided):])
@@ -65,13 +67,15 @@ func (r *Record) ExpireAvoidance(now time.Time) (changed, relaxed bool) {
 	for _, a := range r.avoidances() {
 		age := now.Sub(time.UnixMilli(a.Last)).Abs() // the clock may have been set back
 		if a.Refused && age >= min(refuseFirst<<min(max(a.Blames-2, 0), 8), refuseLimit) {
-			a.Refused, relaxed = false, true
+			a.Refused = false
+			relaxed = true
 		}
 		if age < AvoidFor {
 			kept = append(kept, a)
 		}
 	}
-	if changed = relaxed || len(kept) != len(r.Avoid); changed {
+	changed = relaxed || len(kept) != len(r.Avoid)
+	if changed {
 		r.setAvoidances(kept)
 	}
 	return changed, relaxed
@@ -119,7 +123,8 @@ func (r *Record) avoidanceOf(node string) Avoidance {
 }
 
 func (r *Record) setAvoidances(all []Avoidance) {
-	r.Avoid, r.Avoidance = nil, all
+	r.Avoid = nil
+	r.Avoidance = all
 	for _, a := range all {
 		r.Avoid = append(r.Avoid, a.Node)
 	}

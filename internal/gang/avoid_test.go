@@ -40,7 +40,8 @@ func TestNodePreferences_WorstFirst(t *testing.T) {
 }
 
 func TestExpireAvoidance_RefusalThenPreference(t *testing.T) {
-	r, now := new(Record), time.Unix(1000, 0)
+	r := new(Record)
+	now := time.Unix(1000, 0)
 	for range 3 {
 		r.FailedOn("n", Blamed, now)
 	}
@@ -63,10 +64,12 @@ func TestExpireAvoidance_RefusalThenPreference(t *testing.T) {
 func TestExpireAvoidance_NodeWithoutAnEntry(t *testing.T) {
 	ended := time.Unix(100_000, 0)
 	r := &Record{Avoid: []string{"n"}, Attempts: []Attempt{{Ended: Millis(ended)}}}
-	if r.ExpireAvoidance(ended.Add(time.Minute)); preferences(r) != "[] [n]" {
+	r.ExpireAvoidance(ended.Add(time.Minute))
+	if preferences(r) != "[] [n]" {
 		t.Errorf("after a minute: %s", preferences(r))
 	}
-	if r.ExpireAvoidance(ended.Add(AvoidFor)); len(r.Avoid) != 0 {
+	r.ExpireAvoidance(ended.Add(AvoidFor))
+	if len(r.Avoid) != 0 {
 		t.Errorf("still avoids %v", r.Avoid)
 	}
 }

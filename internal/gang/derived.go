@@ -40,7 +40,9 @@ func (s Spec) Request() Spec {
 	if s.DefaultMaxRun {
 		s.MaxRun = 0
 	}
-	s.Version, s.Reuse, s.Derived = 0, s.ReuseScope(), Derived{}
+	s.Version = 0
+	s.Reuse = s.ReuseScope()
+	s.Derived = Derived{}
 	return s
 }
 

@@ -46,14 +46,17 @@ func ParseImage(reference string) (ref ImageRef, ok bool) {
 	ref.Registry = DockerHub
 	rest := reference
 	if first, after, found := strings.Cut(reference, "/"); found && (strings.ContainsAny(first, ".:") || first == "localhost") {
-		ref.Registry, rest = strings.ToLower(first), after
+		ref.Registry = strings.ToLower(first)
+		rest = after
 	}
 	name, _, _ := strings.Cut(reference, "@")
 	parts := imageRest.FindStringSubmatch(rest)
 	if parts == nil || len(name) > maxImageNameBytes || !imageRegistry.MatchString(ref.Registry) || !isASCII(name) {
 		return ImageRef{}, false
 	}
-	ref.Path, ref.Tag, ref.Digest = parts[1], parts[2], parts[3]
+	ref.Path = parts[1]
+	ref.Tag = parts[2]
+	ref.Digest = parts[3]
 	if ref.Registry == "index."+DockerHub {
 		ref.Registry = DockerHub
 	}
@@ -93,8 +96,10 @@ func (s *Spec) OwnImage() (ImageRef, bool) {
 func (s *Spec) PinOwnImage(pin Pin, digest string) {
 	o := *s.Overrides
 	name, _, _ := strings.Cut(o.Image, "@")
-	o.Image, o.ImageAuth = name+"@"+digest, nil
-	s.Overrides, s.Pins = &o, append(s.Pins[:len(s.Pins):len(s.Pins)], pin)
+	o.Image = name + "@" + digest
+	o.ImageAuth = nil
+	s.Overrides = &o
+	s.Pins = append(s.Pins[:len(s.Pins):len(s.Pins)], pin)
 }
 
 // Node attributes that are "true", or else say why the node lacks a runtime.

@@ -3,7 +3,8 @@ package gang
 import "testing"
 
 func TestInstallation_StampsLanes(t *testing.T) {
-	ours, theirs := SealKey("one").Installation(), SealKey("two").Installation()
+	ours := SealKey("one").Installation()
+	theirs := SealKey("two").Installation()
 	if lane := ours.LaneID("a-1", Fence{1, 1}, 1, 0); lane.Installation() != ours || ours == theirs {
 		t.Errorf("lane %s of installation %s, beside %s", lane, ours, theirs)
 	}

@@ -124,7 +124,8 @@ func (j *Jobspec) validate(f *faults, volumes []Volume) {
 	}
 	var variables []string
 	for _, name := range slices.Sorted(maps.Keys(j.Env)) {
-		if variables = append(variables, name+"="+j.Env[name]); !jobspecVariable.MatchString(name) {
+		variables = append(variables, name+"="+j.Env[name])
+		if !jobspecVariable.MatchString(name) {
 			f.bad(FieldJobspec, "%.80q is not one of the variables with a job's names and meta", name)
 		}
 	}
@@ -136,7 +137,8 @@ func (j *Jobspec) validate(f *faults, volumes []Volume) {
 	}
 	size := 0
 	for _, file := range j.Files {
-		if size += len(file.Data); !InTaskDirectory(file.Destination) || file.Destination == "." || file.Mode > 0o777 {
+		size += len(file.Data)
+		if !InTaskDirectory(file.Destination) || file.Destination == "." || file.Mode > 0o777 {
 			f.bad(FieldJobspec, "%.300q must be a file in the task directory, such as local/run.sh, with ordinary permissions", file.Destination)
 		}
 	}

@@ -31,7 +31,8 @@ func (o *Overrides) Need(template Need) Need {
 		return template
 	}
 	if o.Resources.CPUMHz > 0 || o.Resources.Cores > 0 {
-		template.CPUMHz, template.Cores = o.Resources.CPUMHz, o.Resources.Cores
+		template.CPUMHz = o.Resources.CPUMHz
+		template.Cores = o.Resources.Cores
 	}
 	template.MemoryMiB = cmp.Or(o.Resources.MemoryMiB, template.MemoryMiB)
 	return template
@@ -43,7 +44,8 @@ func (o *Overrides) ScaleNeed(template, perGPU Need, gpus int) Need {
 	if o != nil && o.MemoryMaxMiB > 0 {
 		memory = min(memory, o.MemoryMaxMiB)
 	}
-	template.CPUMHz, template.MemoryMiB = max(template.CPUMHz, gpus*perGPU.CPUMHz), max(template.MemoryMiB, memory)
+	template.CPUMHz = max(template.CPUMHz, gpus*perGPU.CPUMHz)
+	template.MemoryMiB = max(template.MemoryMiB, memory)
 	return template
 }
 

@@ -62,7 +62,8 @@ type Shares struct {
 
 // Visible returns what a tenant may see: itself, its organization's totals, and the tiers.
 func (s Shares) Visible(tenant string) Shares {
-	s.Activity, s.Parking = GPUActivity{}, nil
+	s.Activity = GPUActivity{}
+	s.Parking = nil
 	s.Tenants = slices.DeleteFunc(slices.Clone(s.Tenants), func(t TenantShare) bool { return t.Name != tenant })
 	s.Organizations = slices.DeleteFunc(slices.Clone(s.Organizations), func(o TenantShare) bool {
 		return len(s.Tenants) == 0 || s.Tenants[0].Organization != o.Name

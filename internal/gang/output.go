@@ -97,7 +97,8 @@ func (r *Record) AddKeeperOutput(o Output) {
 // limitWarning counts a warning, and shortens those after the first few.
 func limitWarning(warning *string, count *int) {
 	if *warning != "" {
-		if *count++; *count > MaxOutputWarnings {
+		*count++
+		if *count > MaxOutputWarnings {
 			*warning = "skipped entries"
 		}
 	}

@@ -18,9 +18,11 @@ func (p Pipeline) Find(name string) int {
 // returns the position of the first one at fault, and an error that wraps a FieldError.
 func (p Pipeline) Check() (int, error) {
 	var f faults
-	total, acyclic := 0, make(map[int]bool)
+	total := 0
+	acyclic := make(map[int]bool)
 	for i := range p {
-		if total += p[i].Count(); total > MaxSubmissionGangs {
+		total += p[i].Count()
+		if total > MaxSubmissionGangs {
 			f.refuse("array", "the submission has more than %d gangs", MaxSubmissionGangs)
 		}
 		for _, d := range p[i].After {

@@ -28,9 +28,11 @@ func (r *Record) InputParts(thumbnail bool, element string) []InputPart {
 	part := func(a *Artifact) InputPart {
 		return InputPart{Artifact: Artifact{Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes}, Element: element}
 	}
-	file, directories := r.Artifact, r.Outputs
+	file := r.Artifact
+	directories := r.Outputs
 	if thumbnail {
-		file, directories = r.Thumbnail, nil
+		file = r.Thumbnail
+		directories = nil
 	}
 	if r.MoreOutput && !thumbnail {
 		return []InputPart{{Element: element, Source: r.outputSource()}}
@@ -41,7 +43,8 @@ func (r *Record) InputParts(thumbnail bool, element string) []InputPart {
 	var parts []InputPart
 	for _, o := range directories {
 		p := part(o.Artifact(r.ID))
-		p.Directory, p.Member = true, o.Member
+		p.Directory = true
+		p.Member = o.Member
 		parts = append(parts, p)
 	}
 	return parts

@@ -31,7 +31,9 @@ func TestQueuedRecordIsSmall(t *testing.T) {
 func TestPlacedRecordGrowsByTheMember(t *testing.T) {
 	const budget, nodeID, laneID = 64, 36, 19
 	r := queued()
-	r.Attempt, r.State, r.Fence = 1, Launching, Fence{1, 123456}
+	r.Attempt = 1
+	r.State = Launching
+	r.Fence = Fence{1, 123456}
 	size := func(members int) int {
 		r.Members = nil
 		for i := range members {
@@ -52,9 +54,15 @@ func TestPlacedRecordGrowsByTheMember(t *testing.T) {
 
 func TestRecordsAreReadAsTheyWereWritten(t *testing.T) {
 	full := queued()
-	full.State, full.Attempt, full.Fence = Stopping, 3, Fence{2, 99}
+	full.State = Stopping
+	full.Attempt = 3
+	full.Fence = Fence{2, 99}
 	full.Members = Placement{{Node: "n-1", GPUs: []int{4, 5}, Lane: "l1"}, {Node: "n-0", GPUs: []int{4, 5}}}
-	full.Avoid, full.Failures, full.RunMillis, full.Why, full.Target = []string{"n-9"}, 2, 61000, "an operator's wish", Cancelled
+	full.Avoid = []string{"n-9"}
+	full.Failures = 2
+	full.RunMillis = 61000
+	full.Why = "an operator's wish"
+	full.Target = Cancelled
 	full.Attempts = []Attempt{attempt(1, 2), {N: 2, Decided: 4, Ended: 5}}
 	full.Times = Times{Queued: 1, Decided: 1, Dispatched: 2, Allocated: 3, Admitted: 4, Ready: 5, Started: 6, Ended: 7}
 	full.Artifact = &Artifact{Key: "a/b.mp4", SHA256: "ff", Bytes: 12, ContentType: "video/mp4"}
@@ -74,7 +82,8 @@ func TestRecordsAreReadAsTheyWereWritten(t *testing.T) {
 		t.Errorf("read %+v, %v\nwrote %+v", got, err, lane)
 	}
 	spec := validSpec()
-	spec.Version, spec.Params = SchemaVersion, []byte(`{"prompt":"a <blue> sea"}`)
+	spec.Version = SchemaVersion
+	spec.Params = []byte(`{"prompt":"a <blue> sea"}`)
 	gotSpec, err := DecodeSpec(SpecKey(full.ID), Encode(spec))
 	if err != nil || !bytes.Contains(gotSpec.Params, []byte("prompt")) {
 		t.Errorf("read %+v, %v\nwrote %+v", gotSpec, err, spec)
@@ -209,7 +218,8 @@ func TestNewID(t *testing.T) {
 	if got := NewID("sea", [5]byte{0, 0x44, 0x32, 0x14, 0xff}); got != "sea-0123457v" {
 		t.Errorf("NewID = %s", got)
 	}
-	lowest, highest := NewID("a", [5]byte{}), NewID("a", [5]byte{0xff, 0xff, 0xff, 0xff, 0xff})
+	lowest := NewID("a", [5]byte{})
+	highest := NewID("a", [5]byte{0xff, 0xff, 0xff, 0xff, 0xff})
 	if lowest != "a-00000000" || highest != "a-vvvvvvvv" {
 		t.Errorf("the IDs reach from %s to %s", lowest, highest)
 	}

@@ -24,7 +24,8 @@ func (r *Record) Reject(s Saved, node string, noOtherNode bool) (confirmed bool)
 		r.Rejected = append(others[:min(len(others), maxRejected-1)], Rejection{s, node})
 		return false
 	}
-	if confirmed = noOtherNode || r.Rejected[i].Node != node; confirmed {
+	confirmed = noOtherNode || r.Rejected[i].Node != node
+	if confirmed {
 		r.Saved = slices.DeleteFunc(slices.Clone(r.Saved), s.same)
 	}
 	return confirmed
@@ -56,7 +57,8 @@ func (r *Record) ReinstateRejected() {
 			best = &o.Saved
 		}
 	}
-	if r.Rejected = nil; best != r.Newest() {
+	r.Rejected = nil
+	if best != r.Newest() {
 		r.Saved = append([]Saved{*best}, r.Kept()...)
 	}
 }

@@ -71,9 +71,11 @@ func (r *Record) CheckNewestKnown() error {
 func (r *Record) Inherit(source *Record) {
 	for _, s := range slices.Backward(source.Checkpoints()) {
 		if s.FromGang == "" {
-			s.FromGang, s.FromAttempt = source.ID, s.Attempt
+			s.FromGang = source.ID
+			s.FromAttempt = s.Attempt
 		}
-		s.Attempt, s.RunMillis = 0, 0 // the new gang's estimate covers only its own work
+		s.Attempt = 0
+		s.RunMillis = 0 // the new gang's estimate covers only its own work
 		r.Unsave(s.Attempt, s.Step)
 		r.Saved = slices.Insert(r.Saved, 0, s)
 	}

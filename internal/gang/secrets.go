@@ -48,7 +48,8 @@ func (s *Spec) WithoutSecrets() *Spec {
 // ForKeeper merges the secrets into Env, which every keeper that supports overrides understands.
 func (o *Overrides) ForKeeper() *Overrides {
 	out := *o
-	out.Env, out.SecretEnv = make(map[string]string), nil
+	out.Env = make(map[string]string)
+	out.SecretEnv = nil
 	maps.Copy(out.Env, o.Env)
 	maps.Copy(out.Env, o.SecretEnv)
 	return &out

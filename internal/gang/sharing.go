@@ -16,7 +16,8 @@ func (s *Spec) NodeCount() int { return (s.Members() + s.Sharing() - 1) / s.Shar
 
 // NodeNeed returns the CPU and memory of the members on one node.
 func (s *Spec) NodeNeed() Need {
-	n, k := s.MemberNeed, s.Sharing()
+	n := s.MemberNeed
+	k := s.Sharing()
 	return Need{CPUMHz: k * n.CPUMHz, Cores: k * n.Cores, MemoryMiB: k * n.MemoryMiB}
 }
 

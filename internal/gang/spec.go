@@ -180,7 +180,10 @@ func (s *Spec) WithoutParams() *Spec {
 		return s
 	}
 	lean := *s
-	lean.Params, lean.Inputs, lean.Overrides, lean.Submission = nil, nil, nil, nil
+	lean.Params = nil
+	lean.Inputs = nil
+	lean.Overrides = nil
+	lean.Submission = nil
 	return &lean
 }
 

@@ -21,13 +21,23 @@ func TestValidate(t *testing.T) {
 		faults map[string]string
 	}{
 		{"a plain gang", func(*Spec) {}, nil},
-		{"gpus_per_node is left to the cluster", func(s *Spec) { s.GPUs, s.GPUsPerNode = 7, 0 }, nil},
+		{"gpus_per_node is left to the cluster", func(s *Spec) {
+			s.GPUs = 7
+			s.GPUsPerNode = 0
+		}, nil},
 		{"everything is set", func(s *Spec) {
-			s.GPU, s.GPUMemoryMiB, s.Estimate, s.MaxRun = "H100-80GB", 61440, time.Minute, time.Hour
-			s.InfraRetries, s.Reuse, s.Params = MaxRetries, ReuseTenant, json.RawMessage(`{"prompt":"a blue sea"}`)
+			s.GPU = "H100-80GB"
+			s.GPUMemoryMiB = 61440
+			s.Estimate = time.Minute
+			s.MaxRun = time.Hour
+			s.InfraRetries = MaxRetries
+			s.Reuse = ReuseTenant
+			s.Params = json.RawMessage(`{"prompt":"a blue sea"}`)
 		}, nil},
 		{"everything of its run is set", func(s *Spec) {
-			s.Model, s.Pinned, s.Topology.Segment = "wan-2.2", true, 2
+			s.Model = "wan-2.2"
+			s.Pinned = true
+			s.Topology.Segment = 2
 			s.Elastic = []Size{{2, 9 * time.Minute}, {8, 5 * time.Minute}, {16, time.Minute}}
 			s.Checkpoint = &Checkpoint{Every: time.Minute, Cost: time.Second, Restore: time.Second}
 		}, nil},
@@ -77,7 +87,10 @@ func TestValidate(t *testing.T) {
 			s.Inputs = map[string]Artifact{"image": {Key: "inputs/" + sum, SHA256: sum, Bytes: MaxInputBytes + 1}}
 		}, map[string]string{"inputs": "67108865 bytes"}},
 		{"a model with a blank", func(s *Spec) { s.Model = "wan 2" }, map[string]string{"model": `"wan 2"`}},
-		{"a segment that does not divide", func(s *Spec) { s.GPUs, s.Topology.Segment = 24, 2 }, map[string]string{"segment": "2 nodes do not divide the 3 members"}},
+		{"a segment that does not divide", func(s *Spec) {
+			s.GPUs = 24
+			s.Topology.Segment = 2
+		}, map[string]string{"segment": "2 nodes do not divide the 3 members"}},
 		{"a negative segment", func(s *Spec) { s.Topology.Segment = -1 }, map[string]string{"segment": "negative"}},
 		{"no preferred size", func(s *Spec) { s.Elastic = []Size{{8, time.Minute}} }, map[string]string{"elastic": "gpus = 16"}},
 		{"sizes that descend", func(s *Spec) { s.Elastic = []Size{{16, time.Minute}, {8, time.Minute}} }, map[string]string{"elastic": "ascend"}},
@@ -180,7 +193,9 @@ func TestDemandsOfAScenario(t *testing.T) {
 	if err := s.ValidateDemand(); err != nil {
 		t.Error(err)
 	}
-	s.GPUs, s.InfraRetries, s.Topology.Segment = 0, -1, -1
+	s.GPUs = 0
+	s.InfraRetries = -1
+	s.Topology.Segment = -1
 	got := faultsOf(t, s.ValidateDemand())
 	for _, field := range []string{"gpus", "infra_retries", "segment"} {
 		if got[field] == "" {

@@ -89,7 +89,11 @@ type Status struct {
 }
 
 // SetWait records why the gang is pending.
-func (s *Status) SetWait(r *WaitReason) { s.Wait, s.Code, s.Reason = r, r.Code, r.String() }
+func (s *Status) SetWait(r *WaitReason) {
+	s.Wait = r
+	s.Code = r.Code
+	s.Reason = r.String()
+}
 
 // ErrNotFound is wrapped where no gang has the ID that was asked for.
 var ErrNotFound = errors.New("no such gang")

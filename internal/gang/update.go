@@ -18,10 +18,12 @@ type Update struct {
 // Apply returns a changed copy of a specification. A default max_run stays behind with its tier.
 func (u Update) Apply(s Spec) Spec {
 	if s.DefaultMaxRun && (u.MaxRun != nil || u.Tier != "" && u.Tier != s.Tier) {
-		s.MaxRun, s.DefaultMaxRun = 0, false
+		s.MaxRun = 0
+		s.DefaultMaxRun = false
 	}
 	s.Tier = cmp.Or(u.Tier, s.Tier)
-	s.MaxRun, s.Estimate = *cmp.Or(u.MaxRun, &s.MaxRun), *cmp.Or(u.Estimate, &s.Estimate)
+	s.MaxRun = *cmp.Or(u.MaxRun, &s.MaxRun)
+	s.Estimate = *cmp.Or(u.Estimate, &s.Estimate)
 	return s
 }
 

@@ -71,7 +71,8 @@ func (o *Overrides) validateVolumes(f *faults) {
 	}
 	used := make(map[string]bool)
 	for _, v := range o.Volumes {
-		destination, clean := path.Join("/", v.Destination), path.Clean(v.Destination)
+		destination := path.Join("/", v.Destination)
+		clean := path.Clean(v.Destination)
 		escapes := strings.HasPrefix(clean, "../") && !strings.HasPrefix(clean, "../alloc/")
 		switch access, attachment := o.VolumeModes(v.Source); {
 		case !isVolumeName(v.Source):

@@ -20,7 +20,11 @@ func TestWindows(t *testing.T) {
 		"its end":        func(w *Window) { w.Until = w.From },
 		"half a domain":  func(w *Window) { w.Level = "" },
 		"nodes and more": func(w *Window) { w.Nodes = []string{"n"} },
-		"many nodes":     func(w *Window) { w.Level, w.Domain, w.Nodes = "", "", slices.Repeat([]string{"n"}, MaxWindowNodes+1) },
+		"many nodes": func(w *Window) {
+			w.Level = ""
+			w.Domain = ""
+			w.Nodes = slices.Repeat([]string{"n"}, MaxWindowNodes+1)
+		},
 	} {
 		w := whole
 		spoil(&w)

@@ -12,9 +12,14 @@ func version(index uint64, config map[string]any) Job {
 }
 
 func TestGang_StandsForVersion(t *testing.T) {
-	first, same, other := version(10, map[string]any{"gpus": 1}), version(30, map[string]any{"gpus": 1}), version(30, map[string]any{"gpus": 2})
-	stopped, recreated := first, same
-	stopped.Index, stopped.Stopped, recreated.CreateIndex = 20, true, 30
+	first := version(10, map[string]any{"gpus": 1})
+	same := version(30, map[string]any{"gpus": 1})
+	other := version(30, map[string]any{"gpus": 2})
+	stopped := first
+	recreated := same
+	stopped.Index = 20
+	stopped.Stopped = true
+	recreated.CreateIndex = 30
 	for name, c := range map[string]struct {
 		ended     int64
 		versions  []Job

@@ -53,7 +53,8 @@ func (in *interpolator) expand(value any) (_ any, err error) {
 	case map[string]any:
 		object := make(map[string]any, len(value))
 		for _, key := range slices.Sorted(maps.Keys(value)) {
-			if object[key], err = in.expand(value[key]); err != nil {
+			object[key], err = in.expand(value[key])
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -68,7 +69,8 @@ func (in *interpolator) text(text string) (_ string, err error) {
 			return match[1:]
 		}
 		value, known := in.values[strings.TrimSpace(strings.TrimSuffix(match[2:], "}"))]
-		switch in.substituted += len(value); {
+		in.substituted += len(value)
+		switch {
 		case err != nil:
 		case !known || match[0] != '$' || !strings.HasSuffix(match, "}"):
 			err = fmt.Errorf("%.80s is not available: use NOMAD_META_* or a variable of the job, or write $$${NAME} for a variable of the gang's run", match)

@@ -41,7 +41,8 @@ func (j Job) Request() ([]byte, error) {
 	}
 	task := j.Tasks[0]
 	variables := interpolator{values: j.variables(task)}
-	table, request := attrs.ByName(), make(map[string]any)
+	table := attrs.ByName()
+	request := make(map[string]any)
 	for _, name := range slices.Sorted(maps.Keys(task.Config)) {
 		if instead := table[name].NoHandle; instead != "" {
 			return nil, fmt.Errorf("config.%s is not supported: %s", name, instead)

@@ -10,7 +10,8 @@ import (
 
 func TestMemo_SharesACallForItsLifetime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		memo, calls := NewMemo[string, int](1, time.Minute), 0
+		memo := NewMemo[string, int](1, time.Minute)
+		calls := 0
 		load := func(ctx context.Context) (int, error) {
 			time.Sleep(time.Second) // virtual time
 			calls++

@@ -228,7 +228,8 @@ func binary(name string) (string, error) {
 
 func (a *agent) start() error {
 	a.cmd = exec.Command(a.args[0], a.args[1:]...)
-	a.cmd.Stdout, a.cmd.Stderr = &a.log, &a.log
+	a.cmd.Stdout = &a.log
+	a.cmd.Stderr = &a.log
 	if err := a.cmd.Start(); err != nil {
 		return err
 	}

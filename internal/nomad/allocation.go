@@ -86,7 +86,8 @@ func (w *allocationWire) allocation() (Allocation, bool) {
 	}
 	for _, task := range w.TaskStates {
 		a.Failed = a.Failed || task.Failed
-		a.WrongGPUs, a.MissingVariable = slices.ContainsFunc(task.Events, taskEvent.wrongGPUs), missingVariable(task.Events)
+		a.WrongGPUs = slices.ContainsFunc(task.Events, taskEvent.wrongGPUs)
+		a.MissingVariable = missingVariable(task.Events)
 		a.Invalid = a.Invalid || slices.ContainsFunc(task.Events, taskEvent.rejectsTemplate)
 	}
 	return a, true
@@ -151,7 +152,8 @@ type indexes struct{ jobs, allocations, evaluations, nodes, foreign uint64 }
 // lanes lists all lanes that Nomad has, in the order of their jobs' IDs, and
 // up to where its lists are complete.
 func (c *Client) lanes(ctx context.Context) (lanes []LaneJob, at indexes, err error) {
-	if lanes, at.jobs, err = c.laneJobs(ctx); err != nil {
+	lanes, at.jobs, err = c.laneJobs(ctx)
+	if err != nil {
 		return nil, at, err
 	}
 	newest, index, err := c.newestAllocations(ctx)
@@ -168,7 +170,9 @@ func (c *Client) lanes(ctx context.Context) (lanes []LaneJob, at indexes, err er
 	for i := range lanes {
 		for j := range lanes[i].Children {
 			child := &lanes[i].Children[j]
-			child.Allocation, child.Blocked, child.Mismatch = newest[child.Job], blocked[child.Job].Reason, blocked[child.Job].Mismatch
+			child.Allocation = newest[child.Job]
+			child.Blocked = blocked[child.Job].Reason
+			child.Mismatch = blocked[child.Job].Mismatch
 		}
 	}
 	return lanes, at, nil

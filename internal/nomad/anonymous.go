@@ -17,7 +17,8 @@ func openAnonymous(conf *api.Config) (*api.Client, error) {
 	tls.ClientKey = ""
 	anonymous := &api.Config{Address: conf.Address, Region: conf.Region, TLSConfig: &tls}
 	var err error
-	if anonymous.HttpClient, err = newHTTPClient(anonymous); err != nil {
+	anonymous.HttpClient, err = newHTTPClient(anonymous)
+	if err != nil {
 		return nil, err
 	}
 	return api.NewClient(anonymous)

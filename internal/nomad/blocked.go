@@ -81,7 +81,8 @@ func (c *Client) blockedGroups(ctx context.Context) (groups []BlockedGroup, err 
 	opts, cancel := query(ctx, listTimeout)
 	defer cancel()
 	// This parameter is much cheaper for Nomad than a filter expression.
-	opts.Namespace, opts.Params = c.scope(), map[string]string{"status": evaluationBlocked}
+	opts.Namespace = c.scope()
+	opts.Params = map[string]string{"status": evaluationBlocked}
 	evaluations, _, err := c.api.Evaluations().List(opts)
 	if err != nil {
 		return nil, fmt.Errorf("list blocked evaluations: %w", err)
@@ -120,7 +121,8 @@ func (c *Client) groupsOf(ctx context.Context, e *api.Evaluation) (groups []Bloc
 			continue
 		}
 		b := blockedGroup(job, group)
-		b.Count, b.Exhausted = summary.Summary[value(group.Name)].Queued, metric.NodesExhausted > 0
+		b.Count = summary.Summary[value(group.Name)].Queued
+		b.Exhausted = metric.NodesExhausted > 0
 		if e.NodeID != "" { // a system job has one evaluation per node
 			b.Count = 1
 			b.constrainNode("=", e.NodeID)

@@ -44,7 +44,8 @@ func TestNodes_ReadsOnlyChangedNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	mu.Lock()
-	read, versions = nil, map[string]uint64{"same": 1, "changed": 2, "streamed": 2, "new": 2}
+	read = nil
+	versions = map[string]uint64{"same": 1, "changed": 2, "streamed": 2, "new": 2}
 	mu.Unlock()
 	tr := &translator{nodes: map[string]uint64{}, withGPUs: map[string]Node{}, others: newCensus("default"), cache: &c.knownNodes}
 	tr.nodeEvent(rawEvent{}, &nodeWire{ID: "streamed", ModifyIndex: 2})
@@ -52,7 +53,8 @@ func TestNodes_ReadsOnlyChangedNodes(t *testing.T) {
 	nodes, _, err := c.nodes(t.Context())
 	mu.Lock()
 	defer mu.Unlock()
-	if slices.Sort(read); err != nil || len(nodes) != len(versions) || !slices.Equal(read, []string{"changed", "new"}) {
+	slices.Sort(read)
+	if err != nil || len(nodes) != len(versions) || !slices.Equal(read, []string{"changed", "new"}) {
 		t.Errorf("got %d nodes by reading %v: %v", len(nodes), read, err)
 	}
 	for _, n := range nodes {
@@ -123,7 +125,8 @@ func TestTemplateCache_OneOverdueReadAtATime(t *testing.T) {
 				return readsVersion(1, time.Second, nil)(ctx, name)
 			})
 		}
-		if time.Sleep(time.Minute); reads.Load() != 1 {
+		time.Sleep(time.Minute)
+		if reads.Load() != 1 {
 			t.Errorf("%d reads", reads.Load())
 		}
 	})

@@ -67,7 +67,8 @@ func Open(cfg Config) (*Client, error) {
 	override(&conf.Namespace, cfg.Namespace)
 	override(&conf.SecretID, cfg.Token)
 	var err error
-	if conf.HttpClient, err = newHTTPClient(conf); err != nil {
+	conf.HttpClient, err = newHTTPClient(conf)
+	if err != nil {
 		return nil, fmt.Errorf("open Nomad at %s: %w", conf.Address, err)
 	}
 	client, err := api.NewClient(conf)
@@ -75,10 +76,13 @@ func Open(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("open Nomad at %s: %w", conf.Address, err)
 	}
 	c := &Client{api: client, log: cfg.Log, driver: Driver, namespace: cmp.Or(conf.Namespace, api.DefaultNamespace)}
-	if c.anonymous, err = openAnonymous(conf); err != nil {
+	c.anonymous, err = openAnonymous(conf)
+	if err != nil {
 		return nil, fmt.Errorf("open Nomad at %s: %w", conf.Address, err)
 	}
-	c.pool, c.agentURL, c.reconcileEvery = cfg.NodePool, cfg.AgentURL, reconcileInterval
+	c.pool = cfg.NodePool
+	c.agentURL = cfg.AgentURL
+	c.reconcileEvery = reconcileInterval
 	if c.log == nil {
 		c.log = hclog.NewNullLogger()
 	}

@@ -56,9 +56,11 @@ func awaitLeftover(t *testing.T, c *Client, want Leftover) {
 
 func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 	server, client := serverAndClient(t)
-	c, dir := open(t, server), t.TempDir()
+	c := open(t, server)
+	dir := t.TempDir()
 	register(t, c, template("away", fmt.Sprintf("cd %s && echo $$ > $NOMAD_META_gangd_lane.part && mv $NOMAD_META_gangd_lane.part $NOMAD_META_gangd_lane && exec sleep 600", dir)))
-	lanes, pids := make(map[string]Opened), make(map[string]int)
+	lanes := make(map[string]Opened)
+	pids := make(map[string]int)
 	reaches := func(name, status string) {
 		t.Helper()
 		eventually(t, name+" is "+status, func() bool {

@@ -92,8 +92,11 @@ func TestCensus_CountsALaneThatNomadNeverSawEnd(t *testing.T) {
 		age             time.Duration
 		want            int
 	}{{"run", "running", time.Hour, 0}, {"stop", "running", 0, 0}, {"stop", "unknown", time.Hour, 0}, {"stop", "running", time.Hour, 1}, {"stop", "lost", 0, 0}} {
-		w.DesiredStatus, w.ClientStatus, w.ModifyTime = step.desired, step.status, time.Now().Add(-step.age).UnixNano()
-		if c.take(w); len(c.at) != step.want {
+		w.DesiredStatus = step.desired
+		w.ClientStatus = step.status
+		w.ModifyTime = time.Now().Add(-step.age).UnixNano()
+		c.take(w)
+		if len(c.at) != step.want {
 			t.Errorf("%+v: %d are counted", step, len(c.at))
 		}
 		if c.on("n1").Occupied {

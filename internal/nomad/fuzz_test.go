@@ -98,7 +98,9 @@ func checkCensus(t *testing.T, c *census) {
 	held := make(map[*holding]holding)
 	for _, s := range c.at {
 		sum := held[s.node]
-		sum.allocations, sum.cpuMHz, sum.memoryMiB = sum.allocations+1, sum.cpuMHz+int(s.cpuMHz), sum.memoryMiB+int(s.memoryMiB)
+		sum.allocations = sum.allocations + 1
+		sum.cpuMHz = sum.cpuMHz + int(s.cpuMHz)
+		sum.memoryMiB = sum.memoryMiB + int(s.memoryMiB)
 		held[s.node] = sum
 	}
 	for id, h := range c.nodes {
@@ -114,7 +116,8 @@ func checkCensus(t *testing.T, c *census) {
 // A job of whatever form is a template, or has faults that say where; what is made of a
 // template for a lane can be sent to Nomad, and is known for that lane's.
 func FuzzTemplate(f *testing.F) {
-	plain, busy := gangTemplate(), gangTemplate()
+	plain := gangTemplate()
+	busy := gangTemplate()
 	busy.Meta = map[string]string{MetaEstimate: "5m"}
 	busy.TaskGroups[0].Tasks[0].Config = map[string]any{"command": "sh", "args": []any{"-c", 5, true}, "env": []any{map[string]any{"A": "${NOMAD_DC}"}},
 		"launcher": []any{"env"}, "processes": "node", "protocol": "none", "kill_grace": "1m", "ready_timeout": "5m"}

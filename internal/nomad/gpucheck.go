@@ -44,7 +44,8 @@ func (c *Client) GPUChecks(ctx context.Context) (map[string]GPUCheck, error) {
 	for _, job := range jobs {
 		check := GPUCheck{Job: job.ID, Submitted: time.Unix(0, job.SubmitTime)}
 		if job.Status == "dead" {
-			if check.Failure, check.Rejected, err = c.checkFailure(ctx, job.ID); err != nil {
+			check.Failure, check.Rejected, err = c.checkFailure(ctx, job.ID)
+			if err != nil {
 				return nil, err
 			}
 			check.Passed = check.Failure == ""
@@ -115,10 +116,13 @@ func (c *Client) StartGPUCheck(ctx context.Context, name, template, node, uuid s
 	if err != nil {
 		return err
 	}
-	if job, err = pinned(job, LaneOrder{Template: template, Node: node, UUIDs: []string{uuid}}); err != nil {
+	job, err = pinned(job, LaneOrder{Template: template, Node: node, UUIDs: []string{uuid}})
+	if err != nil {
 		return err
 	}
-	job.ID, job.Name, job.ParameterizedJob = new(checkPrefix+name), new(checkPrefix+name), nil
+	job.ID = new(checkPrefix + name)
+	job.Name = new(checkPrefix + name)
+	job.ParameterizedJob = nil
 	job.TaskGroups[0].RestartPolicy.Mode = new("fail")
 	task := job.TaskGroups[0].Tasks[0]
 	task.RestartPolicy = job.TaskGroups[0].RestartPolicy

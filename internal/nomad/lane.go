@@ -41,7 +41,8 @@ func (c *Client) OpenLane(ctx context.Context, o LaneOrder) (Opened, error) {
 
 func (c *Client) openLane(ctx context.Context, o LaneOrder) (opened Opened, err error) {
 	opened.Job = o.job()
-	if err = c.create(ctx, o, &opened); err != nil {
+	err = c.create(ctx, o, &opened)
+	if err != nil {
 		// It may exist, or the answer may have been lost on its way.
 		err = c.find(ctx, &opened, err)
 	}

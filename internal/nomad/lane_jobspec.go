@@ -26,5 +26,6 @@ func setKillTimeout(task *api.Task, timeout time.Duration) {
 	}
 	settings, _ := taskconfig.Review(task.Config)
 	timeout = min(timeout, max(settings.KillGrace, gang.MaxKillTimeout))
-	task.Config["kill_grace"], task.KillTimeout = timeout.String(), new(max(timeout, value(task.KillTimeout)))
+	task.Config["kill_grace"] = timeout.String()
+	task.KillTimeout = new(max(timeout, value(task.KillTimeout)))
 }

@@ -58,7 +58,8 @@ func markSingleUse(job *api.Job) {
 // scaleResources applies the template's CPU and memory per GPU.
 func scaleResources(r *api.Resources, perGPU gang.Need, o LaneOrder) {
 	if n := o.Overrides.ScaleNeed(need(r), perGPU, len(o.UUIDs)); n != need(r) {
-		r.CPU, r.MemoryMB = new(n.CPUMHz), new(n.MemoryMiB)
+		r.CPU = new(n.CPUMHz)
+		r.MemoryMB = new(n.MemoryMiB)
 		if value(r.MemoryMaxMB) > 0 {
 			r.MemoryMaxMB = new(max(*r.MemoryMaxMB, n.MemoryMiB))
 		}
@@ -68,13 +69,15 @@ func scaleResources(r *api.Resources, perGPU gang.Need, o LaneOrder) {
 func overrideResources(r *api.Resources, o *gang.Overrides) {
 	n := o.Need(need(r))
 	if o.Resources.CPUMHz > 0 || o.Resources.Cores > 0 {
-		r.CPU, r.Cores = new(n.CPUMHz), new(n.Cores)
+		r.CPU = new(n.CPUMHz)
+		r.Cores = new(n.Cores)
 	}
 	if o.Resources.CPUMHz > 0 {
 		r.NUMA = nil // it requires cores
 	}
 	if o.Resources.MemoryMiB > 0 {
-		r.MemoryMB, r.MemoryMaxMB = new(n.MemoryMiB), nil
+		r.MemoryMB = new(n.MemoryMiB)
+		r.MemoryMaxMB = nil
 		if value(r.SecretsMB) >= n.MemoryMiB {
 			r.SecretsMB = nil // Nomad would reject the job
 		}
@@ -105,7 +108,9 @@ func addVolumes(group *api.TaskGroup, o *gang.Overrides) {
 func dropVolumeModes(group *api.TaskGroup) {
 	for _, m := range group.Tasks[0].VolumeMounts {
 		if v := group.Volumes[value(m.Volume)]; v != nil && strings.HasPrefix(v.Name, labelPrefix) {
-			v.AccessMode, v.AttachmentMode, v.ReadOnly = "", "", value(m.ReadOnly)
+			v.AccessMode = ""
+			v.AttachmentMode = ""
+			v.ReadOnly = value(m.ReadOnly)
 		}
 	}
 }

@@ -21,7 +21,8 @@ func TestAddVolumes_Modes(t *testing.T) {
 		if v.AccessMode != mode || v.AttachmentMode != "file-system" || v.ReadOnly != readOnly || !*group.Tasks[0].VolumeMounts[0].ReadOnly {
 			t.Errorf("%s: got %+v", mode, v)
 		}
-		if dropVolumeModes(group); v.AccessMode+v.AttachmentMode != "" || !v.ReadOnly {
+		dropVolumeModes(group)
+		if v.AccessMode+v.AttachmentMode != "" || !v.ReadOnly {
 			t.Errorf("%s, before Nomad 1.10: got %+v", mode, v)
 		}
 	}
@@ -57,11 +58,13 @@ func TestPinned_ProfileDeterminesTheJob(t *testing.T) {
 				base.Field(i).Set(reflect.ValueOf(pair[1]).Field(i))
 				job := template("profiled", "true")
 				config := job.TaskGroups[0].Tasks[0].Config
-				config["allow_overrides"], config["allow_volumes"] = []any{"volumes"}, []any{"d:rw"}
+				config["allow_overrides"] = []any{"volumes"}
+				config["allow_volumes"] = []any{"d:rw"}
 				if _, err := pinned(job, LaneOrder{UUIDs: []string{"a"}, Overrides: o}); err != nil {
 					t.Fatal(err)
 				}
-				profile, text := o.Profile(), string(gang.Encode(job))
+				profile := o.Profile()
+				text := string(gang.Encode(job))
 				if known, seen := jobs[profile]; seen && profile != "" && known != text {
 					t.Fatalf("%s changes the job, but not the profile:\n%s\n%s", base.Type().Field(i).Name, known, text)
 				}

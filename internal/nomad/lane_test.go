@@ -209,7 +209,8 @@ func TestTemplateIsReadAndRefused(t *testing.T) {
 	job := template("readable", "true")
 	job.Meta = map[string]string{MetaEstimate: "90s"}
 	config := job.TaskGroups[0].Tasks[0].Config
-	config["ready_timeout"], config["env"] = "20m", []map[string]any{{"A": 1}}
+	config["ready_timeout"] = "20m"
+	config["env"] = []map[string]any{{"A": 1}}
 	register(t, c, job)
 	first, err := c.Template(t.Context(), "readable")
 	if err != nil || first.Estimate.Seconds() != 90 || first.ReadyTimeout.Minutes() != 20 || first.Version == 0 {
@@ -266,7 +267,8 @@ func TestLaneIsOfTheOrderedVersion(t *testing.T) {
 	order := LaneOrder{Lane: "lane0versions", Template: "versions", TemplateVersion: first, Node: "no-such-node", UUIDs: gpus[:1]}
 	openAt := func(lane gang.LaneID, version uint64) error {
 		o := order
-		o.Lane, o.TemplateVersion = lane, version
+		o.Lane = lane
+		o.TemplateVersion = version
 		opened, err := c.OpenLane(t.Context(), o)
 		if err == nil {
 			t.Cleanup(func() { c.PurgeLane(context.Background(), opened.Job) })

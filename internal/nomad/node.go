@@ -117,12 +117,14 @@ func (w *nodeWire) node() Node {
 		return n
 	}
 	n.Properties = w.properties()
-	n.CPUMHz, n.MemoryMiB = w.NodeResources.Cpu.CpuShares, w.NodeResources.Memory.MemoryMB
+	n.CPUMHz = w.NodeResources.Cpu.CpuShares
+	n.MemoryMiB = w.NodeResources.Memory.MemoryMB
 	if cores := w.NodeResources.Cpu.TotalCpuCores; cores > 0 {
 		n.CoreMHz = n.CPUMHz / cores
 	}
 	if r := w.ReservedResources; r != nil {
-		n.CPUMHz, n.MemoryMiB = max(0, n.CPUMHz-r.Cpu.CpuShares), max(0, n.MemoryMiB-r.Memory.MemoryMB)
+		n.CPUMHz = max(0, n.CPUMHz-r.Cpu.CpuShares)
+		n.MemoryMiB = max(0, n.MemoryMiB-r.Memory.MemoryMB)
 	}
 	for _, group := range w.NodeResources.Devices {
 		if group.Vendor+"/"+group.Type+"/" != deviceGroup && (!isShared(group.Attributes) || pinsByID.Unmet(n.Properties) != "") {
@@ -166,7 +168,8 @@ func (c *Client) nodes(ctx context.Context) ([]*nodeWire, uint64, error) {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(nodeRequests)
 	for i, stub := range stubs {
-		if found[i] = c.knownNodes.get(stub.ID, stub.ModifyIndex); found[i] != nil {
+		found[i] = c.knownNodes.get(stub.ID, stub.ModifyIndex)
+		if found[i] != nil {
 			continue
 		}
 		group.Go(func() (err error) {

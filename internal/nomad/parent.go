@@ -119,7 +119,8 @@ func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 		task.Resources = new(api.Resources)
 	}
 	scaleResources(task.Resources, new(reviewer).needPerGPU(job), o)
-	if applyOverrides(group, o.Overrides); o.Overrides != nil {
+	applyOverrides(group, o.Overrides)
+	if o.Overrides != nil {
 		markSingleUse(job)
 	}
 	task.Resources.Devices = nil
@@ -131,8 +132,19 @@ func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 
 // forgetServerFields removes what describes the template's own registration.
 func forgetServerFields(job *api.Job) {
-	job.Stop, job.Stable, job.Status, job.StatusDescription = nil, nil, nil, nil
-	job.Version, job.SubmitTime, job.CreateIndex, job.ModifyIndex, job.JobModifyIndex = nil, nil, nil, nil, nil
-	job.ParentID, job.NomadTokenID, job.DispatchIdempotencyToken, job.VersionTag = nil, nil, nil, nil
-	job.Payload, job.Dispatched = nil, false
+	job.Stop = nil
+	job.Stable = nil
+	job.Status = nil
+	job.StatusDescription = nil
+	job.Version = nil
+	job.SubmitTime = nil
+	job.CreateIndex = nil
+	job.ModifyIndex = nil
+	job.JobModifyIndex = nil
+	job.ParentID = nil
+	job.NomadTokenID = nil
+	job.DispatchIdempotencyToken = nil
+	job.VersionTag = nil
+	job.Payload = nil
+	job.Dispatched = false
 }

@@ -12,7 +12,8 @@ import (
 func parkingTemplate(memoryMiB int) *api.Job {
 	job := gangTemplate()
 	task := job.TaskGroups[0].Tasks[0]
-	task.Config[taskconfig.ParkMemory], task.Resources = "1GiB", &api.Resources{MemoryMB: &memoryMiB}
+	task.Config[taskconfig.ParkMemory] = "1GiB"
+	task.Resources = &api.Resources{MemoryMB: &memoryMiB}
 	return job
 }
 

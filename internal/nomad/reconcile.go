@@ -86,9 +86,11 @@ func (r *reconciler) finish(list foreignList, t *translator, emit func(Event)) {
 
 // replaceForeign adopts a complete list, and returns the nodes that it changes.
 func (t *translator) replaceForeign(others *census, index uint64) (changed []Node) {
-	t.others, t.told.foreign = others, index
+	t.others = others
+	t.told.foreign = index
 	for _, id := range slices.Sorted(maps.Keys(t.withGPUs)) {
-		n, used := t.withGPUs[id], others.on(id)
+		n := t.withGPUs[id]
+		used := others.on(id)
 		if old := n.Foreign; old.Occupied != used.Occupied || old.CPUMHz != used.CPUMHz || old.MemoryMiB != used.MemoryMiB || !maps.Equal(old.Devices, used.Devices) {
 			n.Foreign = used
 			t.withGPUs[id] = n

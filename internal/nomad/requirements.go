@@ -95,7 +95,8 @@ func (c *Client) complete(ctx context.Context, event Event) (Event, error) {
 	var err error
 	switch e := event.(type) {
 	case TemplateChanged:
-		if err = c.awaitVersion(ctx, e.Name, e.Version); err == nil {
+		err = c.awaitVersion(ctx, e.Name, e.Version)
+		if err == nil {
 			e.Placement, err = c.placement(ctx, e.Name)
 		}
 		event = e

@@ -25,7 +25,8 @@ func TestFeasibilityAgreesWithNomad(t *testing.T) {
 		"distinct_hosts":    func(j *api.Job) { j.Constrain(api.NewConstraint("", "distinct_hosts", "true")) },
 		"distinct_property": func(j *api.Job) { j.Constrain(api.NewConstraint("${meta.absent}", "distinct_property", "1")) },
 	}
-	plain, versions := []string{"leaf-7", "9", "10.0", "${node.datacenter}", "${meta.absent}"}, []string{">= 1.2.0", "> 1.0.0, != 1.3.0", "1.3.0"}
+	plain := []string{"leaf-7", "9", "10.0", "${node.datacenter}", "${meta.absent}"}
+	versions := []string{">= 1.2.0", "> 1.0.0, != 1.3.0", "1.3.0"}
 	for operator, values := range map[string][]string{
 		"=": plain, "!=": plain, "<": plain, ">=": plain, "is_set": {""}, "is_not_set": {""}, "regexp": {"^lea", "1$"},
 		"version": append(versions, "~> 1.2"), "semver": versions, "set_contains": {"b,a", "a,c"}, "set_contains_any": {"c, a", "c"},
@@ -68,7 +69,8 @@ func TestBlockedLanesAreAttributed(t *testing.T) {
 		live, _, err := c.api.Allocations().List(&api.QueryOptions{Namespace: everywhere, Filter: foreignFilter})
 		return err == nil && len(live) == 0
 	})
-	disk, memory := template("muchdisk", "true"), template("muchmemory", "true")
+	disk := template("muchdisk", "true")
+	memory := template("muchmemory", "true")
 	disk.TaskGroups[0].EphemeralDisk = &api.EphemeralDisk{SizeMB: new(1 << 30)}
 	memory.TaskGroups[0].Tasks[0].Resources.MemoryMB = new(1 << 30)
 	constrained := template("constrained", "true").Constrain(api.NewConstraint("${meta.leaf}", "=", "another"))

@@ -28,7 +28,8 @@ func attributesOf(group map[string]DeviceAttribute, uuid string) map[string]Devi
 	}
 	own := make(map[string]DeviceAttribute)
 	for key, v := range group {
-		if key = strings.TrimPrefix(key, uuid+"."); !strings.Contains(key, ".") {
+		key = strings.TrimPrefix(key, uuid+".")
+		if !strings.Contains(key, ".") {
 			own[key] = v
 		}
 	}

@@ -96,7 +96,8 @@ func (c *Client) subscribe(ctx context.Context) (*stream, error) {
 		defer opened()
 		s.err = fmt.Errorf("read Nomad's events: %w", s.read(ctx, c.api, opts, opened))
 	}()
-	if <-opening.Done(); errors.Is(opening.Err(), context.DeadlineExceeded) {
+	<-opening.Done()
+	if errors.Is(opening.Err(), context.DeadlineExceeded) {
 		return nil, fmt.Errorf("subscribe to Nomad's events: %w", opening.Err())
 	}
 	return s, nil
@@ -146,7 +147,8 @@ func (s *stream) read(ctx context.Context, client *api.Client, opts api.QueryOpt
 }
 
 func (s *stream) take(line []byte) error {
-	if line = bytes.TrimSpace(line); len(line) == 0 {
+	line = bytes.TrimSpace(line)
+	if len(line) == 0 {
 		return nil
 	}
 	if line[0] != '{' { // Nomad ends a stream with its error as plain text

@@ -126,11 +126,17 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	t.Estimate, _ = timespan.Parse(job.Meta[MetaEstimate])
 	t.MaxGPUs, _ = strconv.Atoi(job.Meta[MetaMaxGPUs])
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
-	t.ReadyTimeout, t.Overrides, t.Image, t.Launcher = settings.ReadyTimeout, settings.Overrides, settings.Image, settings.Launcher
+	t.ReadyTimeout = settings.ReadyTimeout
+	t.Overrides = settings.Overrides
+	t.Image = settings.Image
+	t.Launcher = settings.Launcher
 	task := job.TaskGroups[0].Tasks[0]
 	networks := slices.Concat(job.TaskGroups[0].Networks, task.Resources.Networks)
 	t.StaticPorts = slices.ContainsFunc(networks, func(n *api.NetworkResource) bool { return len(n.ReservedPorts) > 0 })
-	t.RunAsTenant, t.User, t.ParkBytes, t.PrivateNetwork = settings.RunAsTenant, task.User, settings.ParkBytes, settings.PrivateNetwork
+	t.RunAsTenant = settings.RunAsTenant
+	t.User = task.User
+	t.ParkBytes = settings.ParkBytes
+	t.PrivateNetwork = settings.PrivateNetwork
 	t.RunAsService = settings.RunAsService
 	t.Isolation = settings.Isolation
 	t.LoadTogether = settings.LoadTogether
@@ -167,7 +173,8 @@ func (c *Client) template(ctx context.Context, name string, version uint64) (*ap
 		return nil, fmt.Errorf("%w: job %q was stopped: register it again with `nomad job run`", ErrNoTemplate, name)
 	}
 	if version != 0 && value(job.JobModifyIndex) != version {
-		if job, err = c.earlierTemplate(ctx, name, version); err != nil {
+		job, err = c.earlierTemplate(ctx, name, version)
+		if err != nil {
 			return nil, err
 		}
 	}

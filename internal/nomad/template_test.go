@@ -79,7 +79,8 @@ func TestCheckTemplate(t *testing.T) {
 			task(j).Config["allow_overrides"] = []any{"args"}
 		}, `group "member" > task "member" > config`},
 		"a source that tenants can write": {func(j *api.Job) {
-			task(j).Config["run_as"], task(j).Templates = "tenant", []*api.Template{{SourcePath: new("local/config.tpl")}}
+			task(j).Config["run_as"] = "tenant"
+			task(j).Templates = []*api.Template{{SourcePath: new("local/config.tpl")}}
 		}, `group "member" > task "member" > template`},
 	} {
 		job := gangTemplate()
@@ -237,7 +238,9 @@ func TestOrderIsChecked(t *testing.T) {
 
 func TestPinnedParent(t *testing.T) {
 	job := gangTemplate()
-	job.JobModifyIndex, job.Version, job.Status = new(uint64(42)), new(uint64(3)), new("running")
+	job.JobModifyIndex = new(uint64(42))
+	job.Version = new(uint64(3))
+	job.Status = new("running")
 	job.Constraints = []*api.Constraint{api.NewConstraint("${attr.cpu.arch}", "=", "amd64")}
 	job.Priority = new(90)
 	p, err := pinned(job, LaneOrder{Lane: "0l", Template: "wan", Node: "4cf8a1b2-77", UUIDs: []string{"GPU-a", "GPU-b"}})

@@ -76,7 +76,8 @@ func (c *templateCache) get(ctx context.Context, name string, read func(context.
 func (c *templateCache) entry(name string) *templateEntry {
 	e := c.entries[name]
 	if e == nil {
-		if e = new(templateEntry); c.streams > 0 {
+		e = new(templateEntry)
+		if c.streams > 0 {
 			c.entries[name] = e
 		}
 	}
@@ -91,7 +92,8 @@ func (c *templateCache) store(name string, e *templateEntry, template Template, 
 	case err != nil:
 		c.forget(name)
 	case began.After(e.readAt):
-		e.template, e.readAt = template, began
+		e.template = template
+		e.readAt = began
 	}
 }
 
@@ -137,7 +139,8 @@ func (c *templateCache) observe(b batch) {
 func (c *templateCache) follow() (stop func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.streams++; c.entries == nil {
+	c.streams++
+	if c.entries == nil {
 		c.entries = make(map[string]*templateEntry)
 	}
 	return func() {

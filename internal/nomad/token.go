@@ -17,7 +17,8 @@ func (c *Client) Token(ctx context.Context) (auth.Credential, error) {
 	}
 	out := auth.Credential{Kind: auth.NomadToken, Name: token.AccessorID}
 	if token.ExpirationTime != nil && !token.ExpirationTime.IsZero() {
-		out.From, out.Until = token.CreateTime.UnixMilli(), token.ExpirationTime.UnixMilli()
+		out.From = token.CreateTime.UnixMilli()
+		out.Until = token.ExpirationTime.UnixMilli()
 	}
 	return out, nil
 }

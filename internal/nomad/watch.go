@@ -88,7 +88,8 @@ const (
 // breaks is opened again, with another Resync. An emit that takes long holds
 // up no one but may cost a Resync.
 func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
-	delays, resubscriptions := retry.Exponential(reconnectMin, reconnectMax), retry.Exponential(reconnectMin, reconnectMax)
+	delays := retry.Exponential(reconnectMin, reconnectMax)
+	resubscriptions := retry.Exponential(reconnectMin, reconnectMax)
 	for {
 		synced := false
 		err := c.follow(ctx, func(e Event) {
@@ -135,7 +136,8 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 		return err
 	}
 	emit(all)
-	others, blocked := newReconciler(c), c.watchBlocked(ctx)
+	others := newReconciler(c)
+	blocked := c.watchBlocked(ctx)
 	nodeLists := c.pollNodes(ctx)
 	for {
 		var batch batch

@@ -96,7 +96,8 @@ func (r Rules) Apply(s *gang.Spec, nonPreemptible int) error {
 func (r Rules) ApplyTier(s *gang.Spec) error {
 	tier := r.Tiers[s.Tier]
 	if standard := cmp.Or(tier.DefaultMaxRun, tier.MaxRun); s.MaxRun == 0 && standard > 0 {
-		s.MaxRun, s.DefaultMaxRun = standard, true
+		s.MaxRun = standard
+		s.DefaultMaxRun = true
 	}
 	return cmp.Or(r.Tenant(s.Tenant).Tiers.check(s.Tenant, "tier", s.Tier), tier.check(s), r.CheckSize(s), r.checkIdleTimeout(s))
 }

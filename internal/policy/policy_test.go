@@ -37,11 +37,25 @@ func TestRules_Apply(t *testing.T) {
 		"the template's own model":    {change: func(s *gang.Spec) { s.Model = "train-a@12ab" }, maxRun: time.Hour},
 		"non-preemptible":             {change: func(s *gang.Spec) { s.Pinned = true }, others: 8, maxRun: time.Hour},
 		"non-preemptible over limit":  {change: func(s *gang.Spec) { s.Pinned = true }, others: 9, refused: "preemptible"},
-		"non-preemptible array":       {change: func(s *gang.Spec) { s.Pinned, s.Array = true, "0-2" }, refused: "preemptible"},
-		"array that runs two at once": {change: func(s *gang.Spec) { s.Pinned, s.Array = true, "0-99%2" }, maxRun: time.Hour},
+		"non-preemptible array": {change: func(s *gang.Spec) {
+			s.Pinned = true
+			s.Array = "0-2"
+		}, refused: "preemptible"},
+		"array that runs two at once": {change: func(s *gang.Spec) {
+			s.Pinned = true
+			s.Array = "0-99%2"
+		}, maxRun: time.Hour},
 		"preemptible beside too many": {change: func(*gang.Spec) {}, others: 99, maxRun: time.Hour},
-		"tenant without limits":       {change: func(s *gang.Spec) { s.Tenant, s.Tier, s.Pinned = "trusted", "interactive", true }, others: 99},
-		"video":                       {change: func(s *gang.Spec) { s.Tenant, s.GPUs, s.Video = "shop", 64, "video_1" }},
+		"tenant without limits": {change: func(s *gang.Spec) {
+			s.Tenant = "trusted"
+			s.Tier = "interactive"
+			s.Pinned = true
+		}, others: 99},
+		"video": {change: func(s *gang.Spec) {
+			s.Tenant = "shop"
+			s.GPUs = 64
+			s.Video = "video_1"
+		}},
 	} {
 		spec := gang.Spec{Tenant: "acme", Tier: "production", Template: "train-a", GPUs: 8}
 		c.change(&spec)

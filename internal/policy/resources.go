@@ -16,7 +16,8 @@ const assumedCoreMHz = 3000
 // cannot leave a node's other GPUs without any. What its template sets is the operator's choice.
 // The gang's GPUsPerNode must be set. coreMHz is the speed of the fastest core, or 0 if unknown.
 func (r Rules) CheckResources(s *gang.Spec, coreMHz int) error {
-	o, t := s.Overrides, r.Tenant(s.Tenant)
+	o := s.Overrides
+	t := r.Tenant(s.Tenant)
 	if o == nil || !Governs(s) {
 		return nil
 	}

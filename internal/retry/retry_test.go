@@ -9,7 +9,8 @@ import (
 
 func TestDelaysDoubleUpToTheLimit(t *testing.T) {
 	for range 100 {
-		exact, jittered := Exponential(time.Second, 5*time.Second), Jittered(time.Second, 5*time.Second)
+		exact := Exponential(time.Second, 5*time.Second)
+		jittered := Jittered(time.Second, 5*time.Second)
 		for _, seconds := range []time.Duration{1, 2, 4, 5, 5} {
 			want := seconds * time.Second
 			if got := exact.NextBackOff(); got != want {

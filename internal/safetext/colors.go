@@ -12,7 +12,8 @@ var controlSequence = regexp.MustCompile(`\x1b\[\??[0-9;:]*[A-Za-z]`)
 // It drops the sequences that erase or move the cursor.
 func Colored(s string) string {
 	var b strings.Builder
-	end, styled := 0, false
+	end := 0
+	styled := false
 	for _, match := range controlSequence.FindAllStringIndex(s, -1) {
 		b.WriteString(Escape(s[end:match[0]]))
 		end = match[1]

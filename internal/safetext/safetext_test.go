@@ -19,7 +19,8 @@ func TestWriterEscapesAcrossWrites(t *testing.T) {
 				t.Fatal(n, err)
 			}
 		}
-		if Control(w, "\x1b[K"); out.String() != want {
+		Control(w, "\x1b[K")
+		if out.String() != want {
 			t.Errorf("writes of %d bytes: %q", size, out.String())
 		}
 	}

@@ -43,12 +43,15 @@ func (ev Adopt) apply(e *Engine) error {
 		gpu = n.Model
 	}
 	r := state.NewRun(w, ev.Placement, sizeOf(w.Sizes, ev.Placement), gpu)
-	r.Began, r.Ready = ev.Began, ev.Ready
+	r.Began = ev.Began
+	r.Ready = ev.Ready
 	if ev.Owed && r.Tier.MinShare > 0 {
 		r.Slice = entitlement.Slice(w)
 	}
 	if r.Ready.IsZero() {
-		r.Ready, r.Unconfirmed, r.Cold = ev.Began.Add(w.Timing(e.state.Now).Startup(false)), true, w.Shape.LoadMatters
+		r.Ready = ev.Began.Add(w.Timing(e.state.Now).Startup(false))
+		r.Unconfirmed = true
+		r.Cold = w.Shape.LoadMatters
 	}
 	r.Estimate = contract.ByAge(r.Spec, r.Estimate, r.Progress(e.state.Now))
 	r.End = r.NextEnd(e.state.Now)
@@ -66,7 +69,8 @@ func (ev Adopt) apply(e *Engine) error {
 
 // holdings validates the event, and resolves the GPUs of the members in Held.
 func (ev Adopt) holdings(runs *state.RunTable) ([]preemption.Holding, error) {
-	g, held := ev.Gang, slices.Sorted(slices.Values(ev.Held))
+	g := ev.Gang
+	held := slices.Sorted(slices.Values(ev.Held))
 	if ev.Placement.GPUs() == 0 || len(held) > 0 && (held[0] < 0 || held[len(held)-1] >= len(ev.Placement)) || len(slices.Compact(held)) < len(ev.Held) {
 		return nil, fmt.Errorf("adopt gang %s, attempt %d: of %d members %v hold GPUs, and %d GPUs are known: %w",
 			g.ID, g.Attempt, len(ev.Placement), ev.Held, ev.Placement.GPUs(), ErrUnknown)
@@ -74,7 +78,8 @@ func (ev Adopt) holdings(runs *state.RunTable) ([]preemption.Holding, error) {
 	if r := runs.ByID[g.ID]; r != nil && r.Attempt == g.Attempt {
 		return nil, fmt.Errorf("adopt gang %s, attempt %d: %w", g.ID, g.Attempt, ErrPresent)
 	}
-	out, taken := make([]preemption.Holding, len(ev.Held)), make(map[*cluster.Node]cluster.Mask)
+	out := make([]preemption.Holding, len(ev.Held))
+	taken := make(map[*cluster.Node]cluster.Mask)
 	for i, member := range ev.Held {
 		h, err := runs.Vacant(Seat{ID: g.ID, Attempt: g.Attempt, Member: member}, ev.Placement[member], g.Spec.MemberNeed)
 		if err != nil {
@@ -83,7 +88,8 @@ func (ev Adopt) holdings(runs *state.RunTable) ([]preemption.Holding, error) {
 		if taken[h.Node]&h.GPUs != 0 {
 			return nil, fmt.Errorf("adopt gang %s, attempt %d: two members of it hold the same GPUs of node %s", g.ID, g.Attempt, h.Node.ID)
 		}
-		out[i], taken[h.Node] = h, taken[h.Node]|h.GPUs
+		out[i] = h
+		taken[h.Node] = taken[h.Node] | h.GPUs
 	}
 	return out, nil
 }
@@ -95,6 +101,8 @@ func sizeOf(sizes []placement.Size, p gang.Placement) placement.Size {
 	}
 	members := slices.DeleteFunc(slices.Clone(p), func(m gang.Member) bool { return len(m.GPUs) == 0 })
 	z := sizes[0]
-	z.Members, z.PerNode, z.Spare = len(members), len(members[0].GPUs), 0
+	z.Members = len(members)
+	z.PerNode = len(members[0].GPUs)
+	z.Spare = 0
 	return z
 }

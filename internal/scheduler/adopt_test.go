@@ -38,7 +38,8 @@ func (p *player) TakeOver(t *rapid.T) {
 		all = append(all, Past{tenant, p.e.state.Ledger.Accounts()[tenant].Past})
 	}
 	past := p.e.state.Ledger.Accounts()
-	p.e, p.twin = New(p.cfg), nil
+	p.e = New(p.cfg)
+	p.twin = nil
 	p.stopping = make(map[gang.ID]Stop)
 	must(t, p.take(t, timed{at: p.now, ev: all, anew: true}))
 	for name, tenant := range p.e.state.Ledger.Accounts() {
@@ -111,7 +112,8 @@ func (p *player) Reorder(t *rapid.T) {
 	var seqs []uint64
 	for _, id := range queue {
 		if w := p.e.state.Queue.ByID[id]; w.Tier == of.Tier && w.Tenant == of.Tenant {
-			ev, seqs = append(ev, Place{ID: id}), append(seqs, w.Seq)
+			ev = append(ev, Place{ID: id})
+			seqs = append(seqs, w.Seq)
 		}
 	}
 	for i, seq := range slices.Backward(seqs) {

@@ -26,7 +26,10 @@ var others = map[string]func(*cluster.Spec){
 // picky is a gang that runs on no node that was changed so.
 func picky(id, tier string, nodes int) Gang {
 	g := needing(id, tier, 8*nodes, gang.Need{}, time.Minute)
-	g.Spec.GPUsPerNode, g.Spec.GPU, g.Spec.GPUMemoryMiB, g.Spec.Topology.Require = 8, "H100-80GB", 81559, "leaf"
+	g.Spec.GPUsPerNode = 8
+	g.Spec.GPU = "H100-80GB"
+	g.Spec.GPUMemoryMiB = 81559
+	g.Spec.Topology.Require = "leaf"
 	return g
 }
 

@@ -27,7 +27,8 @@ func newBackfill(p *order.Pass, t *state.Tier) *backfill {
 // next starts again from the front after every start or preemption.
 func (b *backfill) next() *state.Pending {
 	if b.actions != b.p.Actions {
-		b.actions, b.heads = b.p.Actions, b.heads[:0]
+		b.actions = b.p.Actions
+		b.heads = b.heads[:0]
 		for _, c := range b.tier.Classes {
 			if w := b.head(c, true); w != nil {
 				b.heads = append(b.heads, w)
@@ -54,10 +55,13 @@ func (b *backfill) rank(w *state.Pending) order.Rank { return b.p.Order.RankAt(w
 
 // head returns the first gang of a class that might start or preempt.
 func (b *backfill) head(c *state.Class, rewind bool) (first *state.Pending) {
-	p, e := b.p, b.p.Engine
-	limit, accept := preempt.LongestStart(e, c), func(w *state.Pending) bool { return preempt.MayBackfill(e, w) && p.Order.Remains(w) }
+	p := b.p
+	e := b.p.Engine
+	limit := preempt.LongestStart(e, c)
+	accept := func(w *state.Pending) bool { return preempt.MayBackfill(e, w) && p.Order.Remains(w) }
 	if p.AtFront(c.Tier, c.Shape) || !p.Searched[order.SearchKey{Class: c}] && preempt.ClassMayPreempt(e, c) {
-		limit, accept = math.MaxInt64, p.Order.Remains
+		limit = math.MaxInt64
+		accept = p.Order.Remains
 	}
 	if limit < 0 {
 		return nil

@@ -123,7 +123,8 @@ func (s *site) obey() (Event, bool) {
 			out = append(out, Release{Seat{ID: d.ID, Attempt: d.Attempt, Member: i}})
 		}
 		g := s.gangs[d.ID]
-		g.Attempt, g.Accepted = d.Attempt+1, true
+		g.Attempt = d.Attempt + 1
+		g.Accepted = true
 		s.gangs[d.ID] = g
 		return append(out, Submit{g}), true
 	}

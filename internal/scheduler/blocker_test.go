@@ -24,21 +24,34 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 		change  func(*setup)
 		expires time.Duration
 	}{
-		gang.ProtectedPinned:       {"high", func(s *setup) { s.running.Spec.Pinned = true }, 0},
-		gang.ProtectedTier:         {"low", func(s *setup) { s.running.Spec.Tier = "high" }, 0},
-		gang.ProtectedGuarantee:    {"high", func(s *setup) { s.Tenants = []Tenant{{Name: "red", Weight: 1, Guaranteed: 8}} }, 0},
-		gang.ProtectedMinShare:     {"high", func(s *setup) { s.low.MinShare = 1 }, 0},
-		gang.ProtectedStartup:      {"high", func(s *setup) { s.low.ScaledProtection, s.low.Protected = false, 20*time.Minute }, 15 * time.Minute},
+		gang.ProtectedPinned:    {"high", func(s *setup) { s.running.Spec.Pinned = true }, 0},
+		gang.ProtectedTier:      {"low", func(s *setup) { s.running.Spec.Tier = "high" }, 0},
+		gang.ProtectedGuarantee: {"high", func(s *setup) { s.Tenants = []Tenant{{Name: "red", Weight: 1, Guaranteed: 8}} }, 0},
+		gang.ProtectedMinShare:  {"high", func(s *setup) { s.low.MinShare = 1 }, 0},
+		gang.ProtectedStartup: {"high", func(s *setup) {
+			s.low.ScaledProtection = false
+			s.low.Protected = 20 * time.Minute
+		}, 15 * time.Minute},
 		gang.ProtectedNoCheckpoint: {"low", func(s *setup) { s.running.Spec.Checkpoint.Every = 0 }, 0},
-		gang.ProtectedMinRun:       {"low", func(s *setup) { s.running.Spec.GPUs, s.running.Spec.GPUsPerNode = 4, 4 }, 10 * time.Minute},
-		gang.ProtectedFairShare:    {"low", func(s *setup) { s.age, s.Tenants = time.Hour, []Tenant{{Name: "red", Weight: 3}} }, 0},
-		gang.ProtectedNoTurn:       {"low", func(s *setup) { s.age, s.wanted = time.Hour, day }, 0},
-		gang.ProtectedSameTenant:   {"low", func(s *setup) { s.running.Spec.Tenant = "blue" }, 0},
+		gang.ProtectedMinRun: {"low", func(s *setup) {
+			s.running.Spec.GPUs = 4
+			s.running.Spec.GPUsPerNode = 4
+		}, 10 * time.Minute},
+		gang.ProtectedFairShare: {"low", func(s *setup) {
+			s.age = time.Hour
+			s.Tenants = []Tenant{{Name: "red", Weight: 3}}
+		}, 0},
+		gang.ProtectedNoTurn: {"low", func(s *setup) {
+			s.age = time.Hour
+			s.wanted = day
+		}, 0},
+		gang.ProtectedSameTenant: {"low", func(s *setup) { s.running.Spec.Tenant = "blue" }, 0},
 	} {
 		t.Run(string(want), func(t *testing.T) {
 			b := scaledBout(t, 0, false)
 			s := setup{Config: b.e.state.Config, running: needing("running", "low", 8, gang.Need{}, day), wanted: time.Hour, age: 5 * time.Minute}
-			s.Reclaim, s.low = ReclaimCheckpointed, &s.Tiers[1]
+			s.Reclaim = ReclaimCheckpointed
+			s.low = &s.Tiers[1]
 			s.running.Spec.Tenant = "red"
 			s.running.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute, Cost: 30 * time.Second}
 			c.change(&s)
@@ -74,7 +87,8 @@ func TestExplainer_BlamesNoShareThatWouldAllowTheReclaim(t *testing.T) {
 	b.apply(Reconfigure{rules})
 	submit := func(id, tenant string, gpus int, checkpoint *gang.Checkpoint) {
 		g := needing(id, "low", gpus, gang.Need{}, week)
-		g.Spec.Tenant, g.Spec.Checkpoint = tenant, checkpoint
+		g.Spec.Tenant = tenant
+		g.Spec.Checkpoint = checkpoint
 		b.submit(g)
 		b.pass(time.Hour)
 	}

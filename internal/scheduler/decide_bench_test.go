@@ -30,7 +30,8 @@ type clock struct{ took, worked []time.Duration }
 func (c *clock) time(f func()) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	worked, began := threadTime(), time.Now()
+	worked := threadTime()
+	began := time.Now()
 	f()
 	c.took = append(c.took, time.Since(began))
 	c.worked = append(c.worked, threadTime()-worked)
@@ -128,7 +129,8 @@ func busySite(b *testing.B, nodes, guaranteed int, low bool) *site {
 	clear(kept) // one is large
 	runtime.GC()
 	s := newSite(b, nodes, guaranteed, 1)
-	if s.all = s.shapes; low {
+	s.all = s.shapes
+	if low {
 		s.shapes = slices.DeleteFunc(slices.Clone(s.shapes), func(g gang.Spec) bool { return g.Tier == "interactive" })
 	}
 	s.fill(0.9)
@@ -253,7 +255,8 @@ func benchPreempt(b *testing.B, nodes int) {
 func benchReclaim(b *testing.B, nodes int) {
 	benchPlans(b, busySite(b, nodes, 8*nodes/4, true), func(s *site) Submit {
 		spec := s.all[s.rng.IntN(len(s.all))]
-		spec.Tier, spec.Tenant = "production", "owner"
+		spec.Tier = "production"
+		spec.Tenant = "owner"
 		return s.submission(spec)
 	})
 }
@@ -268,7 +271,8 @@ func benchPlans(b *testing.B, s *site, next func(*site) Submit) {
 			var one clock
 			one.time(func() { s.apply(ev) })
 			if slices.ContainsFunc(s.stops, func(d Stop) bool { return d.For == ev.Gang.ID }) {
-				c.took, c.worked = append(c.took, one.took...), append(c.worked, one.worked...)
+				c.took = append(c.took, one.took...)
+				c.worked = append(c.worked, one.worked...)
 			}
 			s.calm()
 			if r := s.e.state.Runs.ByID[ev.Gang.ID]; r != nil && r.Stop == nil {
@@ -298,7 +302,8 @@ func benchNodeLoss(b *testing.B, nodes int) {
 			for _, r := range s.on(n) {
 				ev = append(ev, s.ends(r)...)
 				g := s.gangs[r.ID]
-				g.Attempt, g.Accepted = r.Attempt+1, true
+				g.Attempt = r.Attempt + 1
+				g.Accepted = true
 				s.gangs[r.ID] = g
 				ev = append(ev, Submit{g})
 			}
@@ -486,7 +491,9 @@ func (y *lot) submit(c *clock) {
 	y.now = y.now.Add(time.Second)
 	y.seq++
 	g := wanted(fmt.Sprint("g", y.seq), 8, "leaf")
-	g.Spec.Tenant, g.Spec.Estimate, g.Seq = "t1", time.Minute, uint64(y.seq)
+	g.Spec.Tenant = "t1"
+	g.Spec.Estimate = time.Minute
+	g.Seq = uint64(y.seq)
 	var out []Decision
 	c.time(func() { out, _ = y.e.Apply(Submit{g}, y.now) })
 	if start, is := out[0].(Start); is {

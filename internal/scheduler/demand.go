@@ -61,8 +61,10 @@ func (e *Engine) Demand(now time.Time) Demand {
 		done := r.Progress(now)
 		estimate := contract.Outlasting(r.Estimate, done)
 		g := demandOf(r.ID, r.Spec, r.Tier, r.Shape)
-		g.GPUs, g.Work = r.Size.GPUs(), time.Duration(float64(estimate-done)*r.Size.Slower)
-		g.Placement, g.End = r.Place, r.Ready.Add(time.Duration(float64(estimate-r.Done)/r.Rate))
+		g.GPUs = r.Size.GPUs()
+		g.Work = time.Duration(float64(estimate-done) * r.Size.Slower)
+		g.Placement = r.Place
+		g.End = r.Ready.Add(time.Duration(float64(estimate-r.Done) / r.Rate))
 		d.Running = append(d.Running, g)
 	}
 	var granted fairshare.Grants
@@ -74,7 +76,8 @@ func (e *Engine) Demand(now time.Time) Demand {
 			}
 			granted.Add(w.Tenant, gpus)
 			g := demandOf(w.ID, w.Spec, t, w.Shape)
-			g.GPUs, g.Work = gpus, time.Duration(float64(w.Estimate-w.Done)/w.Spec.SpeedAt(gpus))
+			g.GPUs = gpus
+			g.Work = time.Duration(float64(w.Estimate-w.Done) / w.Spec.SpeedAt(gpus))
 			g.Resizable = w.Only == 0
 			g.Start = w.ReservedStart()
 			d.Pending = append(d.Pending, g)

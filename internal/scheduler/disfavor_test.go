@@ -21,14 +21,16 @@ func TestDisfavor_Placement(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l0"))
 			g := needing("retry", "low", 8*c.nodes, gang.Need{}, time.Hour)
-			g.Spec.GPUsPerNode, g.Disfavor = 8, c.disfavor
+			g.Spec.GPUsPerNode = 8
+			g.Disfavor = c.disfavor
 			b.submit(g)
 			_, at := b.start("retry")
 			var got []string
 			for _, m := range at {
 				got = append(got, m.Node)
 			}
-			if slices.Sort(got); !slices.Equal(got, c.want) {
+			slices.Sort(got)
+			if !slices.Equal(got, c.want) {
 				t.Errorf("placed on %v, want %v", got, c.want)
 			}
 		})
@@ -49,7 +51,8 @@ func TestDisfavor_Preemption(t *testing.T) {
 			b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 			b.submitOf("", "neighbour", 1, 10*time.Hour)
 			g := needing("retry", "high", 8, gang.Need{}, time.Hour)
-			g.Avoid, g.Disfavor = c.avoid, c.disfavor
+			g.Avoid = c.avoid
+			g.Disfavor = c.disfavor
 			b.submit(g)
 			_, at := b.start("retry")
 			preempts := slices.ContainsFunc(b.out, func(d Decision) bool { _, is := d.(Stop); return is })

@@ -15,7 +15,9 @@ func TestADrainedGangLeavesSooner(t *testing.T) {
 	saves := &gang.Checkpoint{Cost: 5 * time.Second}
 	background := func(id gang.ID, seq uint64, members int) Gang {
 		g := aGang(id, seq, 4)
-		g.Spec.Tier, g.Spec.Checkpoint, g.Spec.GPUs = "background", saves, 4*members
+		g.Spec.Tier = "background"
+		g.Spec.Checkpoint = saves
+		g.Spec.GPUs = 4 * members
 		return g
 	}
 	wide := background("wide", 1, 2)
@@ -35,7 +37,8 @@ func TestADrainedGangLeavesSooner(t *testing.T) {
 	if e.state.Queue.ByID["preemptor"].Plan.Holds[0].Timeline.Node.ID == other.ID {
 		drained = aNode()
 	}
-	drained.Draining, drained.Schedulable = true, false
+	drained.Draining = true
+	drained.Schedulable = false
 	before := e.state.Queue.ByID["later"].Promise.Start
 	out, err := e.Apply(NodeSet{drained}, now)
 	if err != nil || !slices.ContainsFunc(out, func(d Decision) bool { s, stops := d.(Stop); return stops && s.ID == "wide" }) {

@@ -60,7 +60,8 @@ func (e *Engine) Take(event Event, now time.Time) error {
 
 // advance begins a decision, and updates everything that depends on time alone.
 func (e *Engine) advance(now time.Time) error {
-	period, sampled := e.state.PeriodStart(), entitlement.SampledPeriod(e.state)
+	period := e.state.PeriodStart()
+	sampled := entitlement.SampledPeriod(e.state)
 	if now.After(e.state.Now) || e.state.Now.IsZero() {
 		admit.ExpectFirstsInQuotas(e.state)
 		e.state.Now = now

@@ -27,9 +27,11 @@ func (ev Together) apply(e *Engine) error {
 
 func (ev NodeSet) apply(e *Engine) error {
 	old := e.state.Cluster.Node(ev.Node.ID)
-	gpus, room := 0, cluster.Room{}
+	gpus := 0
+	room := cluster.Room{}
 	if old != nil {
-		gpus, room = old.Usable().Count(), old.Left(cluster.Usable)
+		gpus = old.Usable().Count()
+		room = old.Left(cluster.Usable)
 	}
 	if err := e.state.Cluster.Set(e.state.Windows.Overlay(ev.Node, e.state.Now)); err != nil {
 		return err
@@ -59,7 +61,8 @@ func (e *Engine) nodesChanged(lost bool) {
 	e.state.Ledger.SetCapacity(e.state.Capacity())
 	e.applyDefaultRequire()
 	e.state.Cache.Invalidate(state.UntilNodes)
-	e.state.Step.GainedCapacity, e.state.Step.LostCapacity = true, e.state.Step.LostCapacity || lost
+	e.state.Step.GainedCapacity = true
+	e.state.Step.LostCapacity = e.state.Step.LostCapacity || lost
 }
 
 func (ev Warm) apply(e *Engine) error {
@@ -141,7 +144,8 @@ func (ev Reorder) apply(e *Engine) error {
 		if w.Tier != moved[0].Tier || w.Tenant != moved[0].Tenant {
 			return fmt.Errorf("reorder gang %s with gang %s: they are not of one tenant and tier", p.ID, ev[0].ID)
 		}
-		had, get = append(had, w.Seq), append(get, p.Seq)
+		had = append(had, w.Seq)
+		get = append(get, p.Seq)
 	}
 	slices.Sort(had)
 	slices.Sort(get)
@@ -173,7 +177,9 @@ func (ev Saved) apply(e *Engine) error {
 		if r.UnsavedAfter > 0 && ev.Done > r.Saved {
 			r.UnsavedAfter = min(r.UnsavedAfter, (r.Ran(e.state.Now)+protect.MinRun(&e.state.Config, r.MoveCost()))/2)
 		}
-		r.Saved, r.ReportsSaves, r.SaveCost = max(r.Saved, ev.Done), true, cmp.Or(ev.Cost, r.SaveCost)
+		r.Saved = max(r.Saved, ev.Done)
+		r.ReportsSaves = true
+		r.SaveCost = cmp.Or(ev.Cost, r.SaveCost)
 		r.UploadTime = cmp.Or(ev.Upload, r.UploadTime)
 		if r.Saved > r.Done {
 			r.Lost = 0
@@ -191,7 +197,8 @@ func (ev Began) apply(e *Engine) error {
 	if r.Loan.Lender != "" { // a slow start does not use up its time
 		r.Loan.Due = r.Loan.Due.Add(max(0, e.state.Now.Sub(r.Ready)))
 	}
-	r.Ready, r.Unconfirmed = e.state.Now, false
+	r.Ready = e.state.Now
+	r.Unconfirmed = false
 	protect.Reprotect(r)
 	e.preloader.Restart()
 	if before := r.End; r.Stop == nil {
@@ -253,7 +260,8 @@ func (ev Progress) apply(e *Engine) error {
 }
 
 func (ev Parked) apply(e *Engine) error {
-	n, gpus := e.state.Cluster.Node(ev.Place.Node), cluster.MaskOf(ev.Place.GPUs)
+	n := e.state.Cluster.Node(ev.Place.Node)
+	gpus := cluster.MaskOf(ev.Place.GPUs)
 	switch {
 	case n == nil:
 		return fmt.Errorf("note what is parked on node %s: %w", ev.Place.Node, ErrUnknown)
@@ -276,7 +284,8 @@ func (ev Parked) apply(e *Engine) error {
 		}
 	}
 	if key := e.state.Models.LaneKey(ev.Loading); fits(key) {
-		ram.Loading, ram.LoadedBy = key, old.LoadedBy
+		ram.Loading = key
+		ram.LoadedBy = old.LoadedBy
 		if key != old.Loading {
 			ram.LoadedBy = e.state.Now.Add(e.state.Models.Load(gang.LoadKeyOfLaneKey(key))).UnixNano()
 		}

@@ -19,7 +19,8 @@ func queueOf(tb testing.TB, n int, schedulable bool) (*Engine, []gang.ID) {
 	ids := make([]gang.ID, n)
 	for i := range n {
 		g := wanted(fmt.Sprintf("g%d", i), 1, []string{"", "leaf"}[i%2])
-		g.Seq, ids[i] = uint64(i+1), g.ID
+		g.Seq = uint64(i + 1)
+		ids[i] = g.ID
 		all = append(all, Submit{g})
 	}
 	if _, err := e.Apply(all, time.Unix(0, 0)); err != nil {
@@ -47,7 +48,8 @@ func TestToExplainAllTakesLittleMoreThanToExplainOne(t *testing.T) {
 			made := make(map[*byte]bool) // sentences, not the gangs that share one
 			for i, id := range ids {
 				r, position, waits := x.Reason(id)
-				code, reason := r.Code, r.Detail
+				code := r.Code
+				reason := r.Detail
 				if !waits || position != i+1 || reason == "" {
 					t.Fatalf("%s: %t, position %d, %q", id, waits, position, reason)
 				}

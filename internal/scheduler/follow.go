@@ -122,14 +122,16 @@ func decisionError(action string, id gang.ID, err error) error {
 }
 
 func (f *Follower) start(d Start) error {
-	e, w := f.e, f.e.state.Queue.ByID[d.ID]
+	e := f.e
+	w := f.e.state.Queue.ByID[d.ID]
 	if w == nil {
 		return errNotPending
 	}
 	if err := f.checkStart(w, d); err != nil {
 		return err
 	}
-	planned, gpu := f.dropPlans(w.ID), e.state.Cluster.Node(d.Placement[0].Node).Model
+	planned := f.dropPlans(w.ID)
+	gpu := e.state.Cluster.Node(d.Placement[0].Node).Model
 	r := e.start(w, &placement.Result{Members: d.Placement, Size: sizeOf(w.Sizes, d.Placement), GPU: gpu}, state.ByShare, state.Loan{})
 	r.Backfilled = !planned
 	f.park(r, d.Rankings)
@@ -182,7 +184,8 @@ func (f *Follower) run(id gang.ID, attempt int) *state.Run {
 
 // stop also recreates the plans that the stop belongs to. Their GPUs are not recorded.
 func (f *Follower) stop(d Stop) error {
-	e, r := f.e, f.run(d.ID, d.Attempt)
+	e := f.e
+	r := f.run(d.ID, d.Attempt)
 	if r == nil {
 		return errNotRunning
 	}
@@ -207,7 +210,8 @@ func (f *Follower) stop(d Stop) error {
 }
 
 func (f *Follower) preload(d Preload) error {
-	n, gpus := f.e.state.Cluster.Node(d.Place.Node), cluster.MaskOf(d.Place.GPUs)
+	n := f.e.state.Cluster.Node(d.Place.Node)
+	gpus := cluster.MaskOf(d.Place.GPUs)
 	if n == nil || n.Lane(gpus) == nil || !n.Lane(gpus).Switches(d.Model, gpus) {
 		return fmt.Errorf("cannot preload model %s: node %s has no lane for it on GPUs %v", gang.ModelOfLaneKey(d.Model), d.Place.Node, d.Place.GPUs)
 	}
@@ -275,7 +279,8 @@ func (f *Follower) inferReservations(decisions []Decision) {
 		w.Reservation = nil
 		return !w.Queued() || w.Promise.Start.Before(e.state.Now)
 	})
-	o, renewed := order.OrderRunnable(e.state), make(map[gang.ID]bool)
+	o := order.OrderRunnable(e.state)
+	renewed := make(map[gang.ID]bool)
 	for _, d := range decisions {
 		if d, is := d.(Reserve); is {
 			renewed[d.ID] = true

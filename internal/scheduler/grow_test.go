@@ -30,11 +30,13 @@ func TestAGangGrowsIntoTheMemoryThatItLeaves(t *testing.T) {
 		t.Fatalf("decided %+v", b.out)
 	}
 	b.out = nil
-	if b.apply(Tick{}); len(b.out) > 0 || b.e.state.Counts.BrokenPlans > 0 {
+	b.apply(Tick{})
+	if len(b.out) > 0 || b.e.state.Counts.BrokenPlans > 0 {
 		t.Errorf("then, with nothing new, %+v; %d plans are broken", b.out, b.e.state.Counts.BrokenPlans)
 	}
 	b.apply(Release{Seat{ID: "grows", Attempt: 1}})
-	g.Attempt, g.Accepted = 2, true
+	g.Attempt = 2
+	g.Accepted = true
 	b.submit(g)
 	if _, placed := b.start("grows"); placed == nil || !slices.Equal(placed[0].GPUs, []int{0, 1, 2, 3}) {
 		t.Errorf("decided %+v", b.out)

@@ -46,12 +46,16 @@ func TestGangWaitsOnlyForLanesThatItCanReuse(t *testing.T) {
 		b := warmBout(t, 2, 0)
 		submit := func(id, template, tenant string) {
 			g := needing(id, "low", 8, gang.Need{}, time.Minute)
-			g.Spec.Model, g.Spec.Template, g.Spec.Tenant, g.Spec.Reuse = "a", template, tenant, c.reuse
+			g.Spec.Model = "a"
+			g.Spec.Template = template
+			g.Spec.Tenant = tenant
+			g.Spec.Reuse = c.reuse
 			b.submit(g)
 		}
 		submit("first", "render", "acme")
 		b.pass(95 * time.Second)
-		if submit("second", c.template, c.tenant); b.e.Waits("second") != c.waits {
+		submit("second", c.template, c.tenant)
+		if b.e.Waits("second") != c.waits {
 			t.Errorf("%+v: waits = %t", c, !c.waits)
 		}
 	}

@@ -21,7 +21,8 @@ func aTown(t *testing.T) *bout {
 func (b *bout) submitOf(tenant, id string, nodes int, estimate time.Duration) {
 	b.t.Helper()
 	g := needing(id, "low", 8*nodes, gang.Need{}, estimate)
-	g.Spec.Tenant, g.Spec.GPUsPerNode = tenant, 8
+	g.Spec.Tenant = tenant
+	g.Spec.GPUsPerNode = 8
 	b.submit(g)
 }
 

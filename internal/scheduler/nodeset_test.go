@@ -115,31 +115,37 @@ func TestNodeSetsBoundReservations(t *testing.T) {
 }
 
 func TestNodeSetsHoldUnderRandomEvents(t *testing.T) {
-	f, random := newSetFixture(t, 6), rand.New(rand.NewPCG(1, 2))
+	f := newSetFixture(t, 6)
+	random := rand.New(rand.NewPCG(1, 2))
 	some := func(all ...string) []string {
 		return slices.DeleteFunc(all, func(string) bool { return random.IntN(3) == 0 })
 	}
-	sets, within := make(map[string][]string), make(map[gang.ID][]string)
+	sets := make(map[string][]string)
+	within := make(map[gang.ID][]string)
 	var running []Together
 	starts := 0
 	for i := range 1000 {
 		var ev Event = Tick{}
-		name, recent := []string{"a", "b"}[random.IntN(2)], gang.ID(fmt.Sprint("g", i-random.IntN(8)))
+		name := []string{"a", "b"}[random.IntN(2)]
+		recent := gang.ID(fmt.Sprint("g", i-random.IntN(8)))
 		switch roll := random.IntN(20); {
 		case roll < 4:
 			s := f.gang(gang.ID(fmt.Sprint("g", i)), []string{"high", "low"}[random.IntN(2)], 1+random.IntN(3), some("a", "b")...)
 			s.Gang.Spec.Model = []string{"", "slow"}[random.IntN(2)]
-			ev, within[s.Gang.ID] = s, s.Gang.Within
+			ev = s
+			within[s.Gang.ID] = s.Gang.Within
 		case roll < 8:
 			sets[name] = some("n0", "n1", "n2", "n3", "n4", "n5")
 			ev = DefineSet{Name: name, Nodes: sets[name]}
 		case roll == 8:
-			ev, sets[name] = DeleteSet{name}, nil
+			ev = DeleteSet{name}
+			sets[name] = nil
 		case roll < 15 && (f.e.Waits(recent) || f.e.state.Runs.ByID[recent] != nil):
 			within[recent] = some("a", "b")
 			ev = Restrict{recent, within[recent]}
 		case roll >= 15 && len(running) > 0:
-			ev, running = running[0], running[1:]
+			ev = running[0]
+			running = running[1:]
 		}
 		for _, d := range f.apply(ev) {
 			start, ok := d.(Start)
@@ -153,7 +159,8 @@ func TestNodeSetsHoldUnderRandomEvents(t *testing.T) {
 					t.Fatalf("%s is within %v of %v, but started on %s", start.ID, within[start.ID], sets, m.Node)
 				}
 			}
-			running, starts = append(running, release), starts+1
+			running = append(running, release)
+			starts = starts + 1
 		}
 	}
 	if starts < 100 {

@@ -44,7 +44,8 @@ func (e *Engine) Done(id gang.ID, now time.Time) time.Duration {
 // engine's last event. What tiers have saved up is as of that event.
 func (e *Engine) Shares(now time.Time) gang.Shares {
 	out := gang.Shares{Capacity: e.state.Capacity()}
-	waiting, wanted := make(map[*fairshare.Account]int), make(map[*fairshare.Account]int)
+	waiting := make(map[*fairshare.Account]int)
+	wanted := make(map[*fairshare.Account]int)
 	for _, t := range e.state.Tiers {
 		row := gang.TierShare{
 			Name: t.Name, Priority: t.Priority, MinShare: t.MinShare, CreditGPUSeconds: t.Credit, Running: t.Running,
@@ -66,7 +67,8 @@ func (e *Engine) Shares(now time.Time) gang.Shares {
 	}
 	out.Free = e.state.Cluster.GPUs(cluster.Free)
 	tenants := slices.SortedFunc(maps.Values(e.state.Ledger.Accounts()), fairshare.ByName)
-	demands, entitled := make([]float64, len(tenants)), make(map[*fairshare.Account]float64)
+	demands := make([]float64, len(tenants))
+	entitled := make(map[*fairshare.Account]float64)
 	for i, t := range tenants {
 		demands[i] = float64(t.Running + wanted[t])
 	}
@@ -80,7 +82,8 @@ func (e *Engine) Shares(now time.Time) gang.Shares {
 	for _, t := range tenants {
 		out.Tenants = append(out.Tenants, row(t))
 		if org := t.Parent(); org != nil {
-			waiting[org], wanted[org] = waiting[org]+waiting[t], wanted[org]+wanted[t]
+			waiting[org] = waiting[org] + waiting[t]
+			wanted[org] = wanted[org] + wanted[t]
 		}
 	}
 	for _, org := range e.state.Ledger.Organizations() {

@@ -28,8 +28,10 @@ func TestEntitlements(t *testing.T) {
 		var demands []float64
 		for i, row := range c.tenants {
 			a := ledger.Account(strconv.Itoa(i))
-			a.Weight, a.MaxGPUs = row.Weight, row.MaxGPUs
-			accounts, demands = append(accounts, a), append(demands, float64(row.Running+row.Wanted))
+			a.Weight = row.Weight
+			a.MaxGPUs = row.MaxGPUs
+			accounts = append(accounts, a)
+			demands = append(demands, float64(row.Running+row.Wanted))
 		}
 		shares := fairshare.Divide(accounts, demands, float64(c.gpus), make(map[*fairshare.Account]float64))
 		for i, want := range c.want {
@@ -42,8 +44,10 @@ func TestEntitlements(t *testing.T) {
 
 func TestSharesAddUp(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	big, held := aGang("big", 2, 8), aGang("held", 3, 8)
-	big.Spec.Tenant, held.Held = "b", true
+	big := aGang("big", 2, 8)
+	held := aGang("held", 3, 8)
+	big.Spec.Tenant = "b"
+	held.Held = true
 	e := anEngine(t, now, Submit{aGang("small", 1, 2)}, Submit{big}, Submit{held})
 	s := e.Shares(now)
 	if s.Capacity != 8 || s.Running != 2 || s.Free != 6 || len(s.Tenants) != 2 {

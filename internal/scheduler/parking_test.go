@@ -49,7 +49,9 @@ func familyKeys(models ...string) (keys []string) {
 // familyGang is for a warmBout, whose models wake in 4 s by default.
 func familyGang(id, tier, model string, estimate time.Duration) Gang {
 	g := needing(id, tier, 8, gang.Need{}, estimate)
-	g.Spec.Model, g.Spec.Template, g.Spec.Checkpoint = model, "family", &gang.Checkpoint{Restore: time.Second}
+	g.Spec.Model = model
+	g.Spec.Template = "family"
+	g.Spec.Checkpoint = &gang.Checkpoint{Restore: time.Second}
 	return g
 }
 
@@ -91,8 +93,11 @@ func TestParking_StartWakesRatherThanLoads(t *testing.T) {
 }
 
 func TestParking_WhatKeepsALanesRAM(t *testing.T) {
-	other, narrow := familyGang("g", "low", "c", time.Minute), familyGang("g", "low", "c", time.Minute)
-	other.Spec.Template, narrow.Spec.GPUs, narrow.Spec.GPUsPerNode = "other", 4, 4
+	other := familyGang("g", "low", "c", time.Minute)
+	narrow := familyGang("g", "low", "c", time.Minute)
+	other.Spec.Template = "other"
+	narrow.Spec.GPUs = 4
+	narrow.Spec.GPUsPerNode = 4
 	place := gang.Member{Node: "n-0", GPUs: wholeNode}
 	for name, c := range map[string]struct {
 		event Event
@@ -150,7 +155,8 @@ func TestParking_KeepsMinWarmOnTheGPUs(t *testing.T) {
 	b.submit(familyGang("busy", "low", "c", time.Hour))
 	b.wantNode("busy", "n-1")
 	b.submit(familyGang("g", "low", "b", time.Minute))
-	if b.pass(time.Minute); !b.e.Waits("g") {
+	b.pass(time.Minute)
+	if !b.e.Waits("g") {
 		t.Error("a wake took the last lane of a model with min_warm")
 	}
 }
@@ -190,13 +196,15 @@ func TestPreload_OnlyWithinTheFamilyAndWhereTheWeightsAre(t *testing.T) {
 	}
 
 	b.park("n-1", 1, "a") // the load failed
-	if b.pass(2 * time.Second); len(decided[Preload](b)) != 1 {
+	b.pass(2 * time.Second)
+	if len(decided[Preload](b)) != 1 {
 		t.Error("a failed load was repeated at once")
 	}
 	b.apply(Release{Seat{ID: "g", Attempt: 1, Member: 0}})
 	b.pass(time.Hour)
 	b.park("n-1", 1, "a")
-	if b.pass(2 * time.Second); len(decided[Preload](b)) != 1 {
+	b.pass(2 * time.Second)
+	if len(decided[Preload](b)) != 1 {
 		t.Error("a model was loaded an hour after its last request")
 	}
 	if at, any := b.e.Next(); any {
@@ -212,7 +220,8 @@ func TestPreload_IgnoresWhatATenantInvents(t *testing.T) {
 	b.submit(familyGang("g", "low", "b", time.Hour))
 	for _, model := range []string{"b", "invented"} {
 		g := familyGang("stuck-"+model, "low", model, time.Minute)
-		if g.Spec.GPUs = 24; model == "b" {
+		g.Spec.GPUs = 24
+		if model == "b" {
 			g.Within = []string{"none"}
 		}
 		b.submit(g)

@@ -116,7 +116,8 @@ func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
 		return false
 	}
 	if best == nil && (c.Front || ph == state.ByGuarantee) && admit.OverQuota(w) { // it blocks no gang, and those like it would fare no better
-		w.Subqueue.Skipped, w.Subqueue.SkippedFrom = p.Order.ID, w.Shortest/2
+		w.Subqueue.Skipped = p.Order.ID
+		w.Subqueue.SkippedFrom = w.Shortest / 2
 		return false
 	}
 	if best != nil && reserve.DrainsTooLong(c, best.Reservation) {
@@ -147,7 +148,8 @@ func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
 // choose returns the cheapest option, or nil. It tries the gang's home, warm lanes, parked ones and then
 // any GPUs, and skips the searches that cannot improve on the best option so far.
 func choose(c *place.Chooser) *place.Option {
-	w, e := c.Gang, c.Engine
+	w := c.Gang
+	e := c.Engine
 	if w.Spec.Warmup {
 		c.OfferWarmup()
 		return c.Best
@@ -155,8 +157,10 @@ func choose(c *place.Chooser) *place.Option {
 	if admit.OverQuota(w) {
 		return preempt.ChooseAtQuota(c)
 	}
-	mayStart, mayPreempt := c.Front || c.Phase == state.ByGuarantee || preempt.MayBackfill(e, w), preempt.May(c)
-	mayWait, warm := c.Front && !e.Config.Policy.NoBackfill, w.Shape.LoadMatters
+	mayStart := c.Front || c.Phase == state.ByGuarantee || preempt.MayBackfill(e, w)
+	mayPreempt := preempt.May(c)
+	mayWait := c.Front && !e.Config.Policy.NoBackfill
+	warm := w.Shape.LoadMatters
 
 	offerPreemption := func(z placement.Size) { preempt.OfferPreemption(c, z) }
 

@@ -24,11 +24,13 @@ import (
 
 // serveOrganizations gives each organization's guaranteed gangs their turns, until one is blocked.
 func (p driver) serveOrganizations() {
-	q, o := p.Engine.Queue, p.Order
+	q := p.Engine.Queue
+	o := p.Order
 	if len(q.OrgLeaders) == 0 && !slices.ContainsFunc(p.Engine.Ledger.Organizations(), order.AwaitsGuarantee) {
 		return
 	}
-	previous, blocked := q.OrgLeaders, make(map[*fairshare.Account]bool)
+	previous := q.OrgLeaders
+	blocked := make(map[*fairshare.Account]bool)
 	q.OrgLeaders = nil
 	lead := func(w *state.Pending) bool {
 		org := w.Tenant.Parent()
@@ -37,7 +39,8 @@ func (p driver) serveOrganizations() {
 			w.OrgLeaderSince = time.Time{}
 			return false
 		}
-		q.OrgLeaders, blocked[org] = append(q.OrgLeaders, w), true
+		q.OrgLeaders = append(q.OrgLeaders, w)
+		blocked[org] = true
 		return true
 	}
 	slices.SortFunc(previous, order.ByLeadership)

@@ -47,11 +47,15 @@ func TestTheOrderOfEqualInputsDoesNotMatter(t *testing.T) {
 		}
 		t.Repeat(rapid.StateMachineActions(eventfulPlayer{p}))
 		cfg := p.cfg
-		cfg.Tenants, cfg.Models, cfg.Tiers = shuffled(t, cfg.Tenants), shuffled(t, append(cfg.Models, Model{Name: "other"})), shuffled(t, cfg.Tiers)
-		a, b := New(p.cfg), New(cfg)
+		cfg.Tenants = shuffled(t, cfg.Tenants)
+		cfg.Models = shuffled(t, append(cfg.Models, Model{Name: "other"}))
+		cfg.Tiers = shuffled(t, cfg.Tiers)
+		a := New(p.cfg)
+		b := New(cfg)
 		for _, x := range p.events {
 			if x.anew {
-				a, b = New(p.cfg), New(cfg)
+				a = New(p.cfg)
+				b = New(cfg)
 			}
 			ev := x.ev
 			if all, together := ev.(Together); together {

@@ -55,7 +55,8 @@ func TestAGangKeepsThePlaceThatItHadOffAndOn(t *testing.T) {
 		led += 2 * time.Minute
 		newcomer := aGang("newcomer", uint64(10+i), 8)
 		newcomer.Spec.Tenant = "c"
-		e.state.Ledger.Account("a").Past, e.state.Ledger.Account("c").Past = 1, 0
+		e.state.Ledger.Account("a").Past = 1
+		e.state.Ledger.Account("c").Past = 0
 		out, err := e.Apply(Submit{newcomer}, now)
 		if moved := movesWide(out); err != nil || moved != (led < order.KeepPosition) {
 			t.Errorf("after %s as the first blocked one: decided %+v, %v", led, out, err)

@@ -71,7 +71,9 @@ func newPlayer(t *rapid.T) *player {
 		began: make(map[gang.ID]time.Time), waiting: make(map[gang.ID]bool), stopping: make(map[gang.ID]Stop),
 	}
 	if rapid.Bool().Draw(t, "reviews") {
-		p.cfg.Reclaim, p.cfg.Consolidate, p.cfg.MinRun = ReclaimCheckpointable, true, 10*time.Second
+		p.cfg.Reclaim = ReclaimCheckpointable
+		p.cfg.Consolidate = true
+		p.cfg.MinRun = 10 * time.Second
 	}
 	p.cfg = drawOrganizations(t, p.cfg)
 	p.e = New(p.cfg)
@@ -80,7 +82,8 @@ func newPlayer(t *rapid.T) *player {
 
 // drawOrganizations sometimes groups the tenants.
 func drawOrganizations(t *rapid.T, c Config) Config {
-	c.Organizations, c.Tenants = nil, slices.Clone(c.Tenants)
+	c.Organizations = nil
+	c.Tenants = slices.Clone(c.Tenants)
 	if rapid.Bool().Draw(t, "organizations") {
 		c.Organizations = []Organization{{Name: "x", Weight: 2, MaxGPUs: 12}, {Name: "y", Guaranteed: 12}}
 	}
@@ -147,7 +150,8 @@ func (p *player) drawGang(t *rapid.T) Gang {
 		s.DeadlineMillis = p.now.Add(time.Duration(rapid.IntRange(1, 1200).Draw(t, "deadline")) * time.Second).UnixMilli()
 	}
 	if s.Estimate/time.Second%3 == 0 {
-		s.Reuse, s.Profile = gang.ReuseNever, "sweep"
+		s.Reuse = gang.ReuseNever
+		s.Profile = "sweep"
 	}
 	if p.lean {
 		s.MemberNeed = gang.Need{CPUMHz: 300 * perNode, MemoryMiB: 90 * perNode}
@@ -225,7 +229,8 @@ func (p *player) note(ev Event) {
 	case Submit:
 		g := ev.Gang
 		if p.e.state.Queue.ByID[g.ID] != nil || p.e.state.Runs.Seats[Seat{ID: g.ID, Attempt: g.Attempt, Member: 0}] != nil {
-			p.gangs[g.ID], p.waiting[g.ID] = &g, true
+			p.gangs[g.ID] = &g
+			p.waiting[g.ID] = true
 		}
 	case CheckpointSet:
 		g := p.gangs[ev.ID]
@@ -336,7 +341,8 @@ func (p *player) Requeue(t *rapid.T) {
 	if g.Spec.Checkpoint != nil {
 		g.Done += time.Duration(rapid.IntRange(0, 60).Draw(t, "done")) * time.Second
 	}
-	g.Attempt, g.Accepted = g.Attempt+1, true
+	g.Attempt = g.Attempt + 1
+	g.Accepted = true
 	if rapid.Bool().Draw(t, "avoid") {
 		g.Avoid = []string{p.anyNode(id)}
 	}

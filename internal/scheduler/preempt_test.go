@@ -55,7 +55,9 @@ func TestVictimsHelpOnceTheOrderIsAnother(t *testing.T) {
 	of := func(tenant, id, tier string, gpus int, estimate time.Duration, pinned bool) Submit {
 		b.seq++
 		g := needing(id, tier, gpus, gang.Need{}, estimate)
-		g.Seq, g.Spec.Tenant, g.Spec.Pinned = b.seq, tenant, pinned
+		g.Seq = b.seq
+		g.Spec.Tenant = tenant
+		g.Spec.Pinned = pinned
 		return Submit{g}
 	}
 	b.apply(Together{NodeSet{benchNode("n-0", "l0")}, NodeSet{benchNode("n-1", "l0")}})

@@ -61,7 +61,8 @@ func TestPrice_ElasticWidth(t *testing.T) {
 			g.Seq = uint64(i + 2)
 			all = append(all, Submit{g})
 		}
-		if b.apply(all); b.e.state.Runs.ByID["first"].Size.GPUs() != c.want {
+		b.apply(all)
+		if b.e.state.Runs.ByID["first"].Size.GPUs() != c.want {
 			t.Errorf("%s: it starts on %d GPUs, want %d", name, b.e.state.Runs.ByID["first"].Size.GPUs(), c.want)
 		}
 	}
@@ -91,7 +92,8 @@ func TestDeadline_SparesAVictimThatWouldMissIt(t *testing.T) {
 	b.submitModel("relaxed", "low", "", 10*time.Minute)
 	b.pass(time.Second)
 	due := needing("due", "low", 8, gang.Need{}, 10*time.Minute)
-	due.Spec.Checkpoint, due.Spec.DeadlineMillis = &gang.Checkpoint{}, b.now.Add(11*time.Minute).UnixMilli()
+	due.Spec.Checkpoint = &gang.Checkpoint{}
+	due.Spec.DeadlineMillis = b.now.Add(11 * time.Minute).UnixMilli()
 	b.submit(due)
 	b.submitModel("draft", "high", "", 2*time.Minute)
 	b.wantVictim("draft", "relaxed")
@@ -110,7 +112,8 @@ func TestTargetWait_PreemptsInsteadOfWaiting(t *testing.T) {
 		victim.Spec.Model = "a" // it cannot checkpoint, so stopping it loses almost 10 minutes
 		b.submit(victim)
 		b.pass(630 * time.Second)
-		if b.submitModel("draft", "high", "a", time.Minute); b.e.Preempting("draft") != preempts {
+		b.submitModel("draft", "high", "a", time.Minute)
+		if b.e.Preempting("draft") != preempts {
 			t.Errorf("with a target_wait of %s and a lane due in 10s, preempts = %t", target, !preempts)
 		}
 	}

@@ -41,7 +41,8 @@ func (p *player) checkStart(t *rapid.T, d Start) {
 	first := p.nodes[d.Placement[0].Node]
 	for i, m := range d.Placement {
 		spec := p.nodes[m.Node]
-		if seen[m.Node]++; seen[m.Node] > max(1, g.Spec.MembersPerNode) {
+		seen[m.Node]++
+		if seen[m.Node] > max(1, g.Spec.MembersPerNode) {
 			t.Fatalf("%s has %d members on %s", d.ID, seen[m.Node], m.Node)
 		}
 		if len(m.GPUs) != perNode {
@@ -55,7 +56,8 @@ func (p *player) checkStart(t *rapid.T, d Start) {
 		}
 		p.checkGPUs(t, g, spec, first.GPUs[0].Model, m)
 		p.checkRoom(t, g, spec)
-		p.held[Seat{ID: d.ID, Attempt: d.Attempt, Member: i}], p.was[Seat{ID: d.ID, Attempt: d.Attempt, Member: i}] = m, m
+		p.held[Seat{ID: d.ID, Attempt: d.Attempt, Member: i}] = m
+		p.was[Seat{ID: d.ID, Attempt: d.Attempt, Member: i}] = m
 	}
 	p.checkDomains(t, g, d)
 	p.checkOpen(t, d)
@@ -104,7 +106,8 @@ func (p *player) checkRoom(t *rapid.T, g *Gang, on cluster.Spec) {
 			all = all.Plus(p.gangs[seat.ID].Spec.MemberNeed)
 		}
 	}
-	cpu, memory := all.CPUMHz+all.Cores*on.CoreMHz+on.Foreign.CPUMHz, all.MemoryMiB+on.Foreign.MemoryMiB
+	cpu := all.CPUMHz + all.Cores*on.CoreMHz + on.Foreign.CPUMHz
+	memory := all.MemoryMiB + on.Foreign.MemoryMiB
 	if takes := need.CPUMHz + need.Cores; takes > 0 && on.Capacity.CPUMHz > 0 && cpu > on.Capacity.CPUMHz ||
 		need.MemoryMiB > 0 && on.Capacity.MemoryMiB > 0 && memory > on.Capacity.MemoryMiB {
 		t.Fatalf("%s was given a place on %s, where it makes %d MHz and %d MiB of %+v\n%s", g.ID, on.ID, cpu, memory, on.Capacity, p.story())

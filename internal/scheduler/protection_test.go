@@ -56,7 +56,8 @@ func TestProtection_CountsFromTheConfirmedFirstStep(t *testing.T) {
 	b := scaledBout(t, 1, true)
 	b.submitModel("victim", "low", "", time.Hour)
 	b.submitModel("draft", "high", "", time.Minute)
-	if b.pass(5 * time.Minute); b.e.Preempting("draft") {
+	b.pass(5 * time.Minute)
+	if b.e.Preempting("draft") {
 		t.Fatal("a gang is preempted before its first step")
 	}
 	b.apply(Began{ID: "victim", Attempt: 1})

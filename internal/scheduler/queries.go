@@ -17,7 +17,8 @@ func (e *Engine) Waits(id gang.ID) bool { return e.state.Queue.ByID[id] != nil }
 
 // Reasons describes why some gangs are pending. The text is empty for one that is not.
 func (e *Engine) Reasons(ids []gang.ID) []string {
-	x, out := e.Explainer(e.state.Now), make([]string, len(ids))
+	x := e.Explainer(e.state.Now)
+	out := make([]string, len(ids))
 	for i, id := range ids {
 		if w := e.state.Queue.ByID[id]; w != nil {
 			out[i] = x.ReasonOf(w).String()

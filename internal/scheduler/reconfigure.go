@@ -40,12 +40,14 @@ func (e *Engine) configure() {
 		if t == nil || slices.Contains(tiers, t) {
 			t = &state.Tier{Holds: &e.state.Holds}
 		}
-		t.Tier, tiers = c, append(tiers, t)
+		tiers = append(tiers, t)
+		t.Tier = c
 	}
 	for _, t := range e.state.Tiers {
 		inUse := t.Queued > 0 || slices.ContainsFunc(e.state.Runs.ByEnd, func(r *state.Run) bool { return r.Tier == t })
 		if inUse && !slices.Contains(tiers, t) {
-			t.Tier, tiers = Tier{Name: t.Name}, append(tiers, t)
+			tiers = append(tiers, t)
+			t.Tier = Tier{Name: t.Name}
 		}
 	}
 	for i, t := range tiers {

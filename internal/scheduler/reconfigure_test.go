@@ -45,7 +45,8 @@ func TestReconfigureGuaranteeAndProtection(t *testing.T) {
 	b.submitOf("borrower", "first", 1, time.Hour)
 	b.submitOf("owner", "second", 1, time.Hour)
 	b.reconfigure(func(c *Config) {
-		c.Tenants, c.Tiers[1].Protected = []Tenant{{Name: "owner", Guaranteed: 8}}, time.Minute
+		c.Tenants = []Tenant{{Name: "owner", Guaranteed: 8}}
+		c.Tiers[1].Protected = time.Minute
 	})
 	b.wantCode("second", gang.CodeCapacity)
 	b.pass(2 * time.Minute)
@@ -74,7 +75,8 @@ func (p reloadingPlayer) Reconfigure(t *rapid.T) {
 	seconds := func(label string, of ...int) time.Duration { return time.Duration(draw(label, of...)) * time.Second }
 	c := p.cfg
 	c.Tiers = append(slices.Clone(c.Tiers[:3]), Tier{Name: "extra", Priority: draw("priority", 0, 9)})[:draw("tiers", 3, 4)]
-	c.Tiers[0].MinShare, c.Tiers[0].Protected = float64(draw("min_share", 0, 3))/10, seconds("protected", 0, 300)
+	c.Tiers[0].MinShare = float64(draw("min_share", 0, 3)) / 10
+	c.Tiers[0].Protected = seconds("protected", 0, 300)
 	c.Tiers[1].Preempts = []string{"low", "mid"}[:draw("preempts", 0, 1, 2)]
 	c.Tenants = []Tenant{{Name: "b", Guaranteed: draw("guaranteed", 0, 8, 32)}, {Name: "a", Weight: float64(draw("weight", 1, 5))}}[:draw("tenants", 0, 1, 2)]
 	if len(p.e.state.Plans.All) == 0 { // a plan completes even above a lowered cap

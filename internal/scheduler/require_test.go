@@ -60,7 +60,8 @@ func TestDefaultRequire_AppliesToQueuedGangsWhenADatacenterAppears(t *testing.T)
 	b.join("b1")
 	b.wantCode("g", gang.CodeTopology)
 	for _, e := range []*Engine{b.e, restored(t, b.e, b.e.Rules())} {
-		r, f := e.state.Queue.ByID["g"].Sizes[0].Request, e.state.Shapes.Feasibility
+		r := e.state.Queue.ByID["g"].Sizes[0].Request
+		f := e.state.Shapes.Feasibility
 		if why := f.Sentence(r, f.Placer.Diagnose(r)); !strings.Contains(why, `no datacenter has enough usable nodes (it would fit with topology.require = "none")`) {
 			t.Errorf("got %q", why)
 		}
@@ -85,7 +86,8 @@ func TestDefaultRequire_Reload(t *testing.T) {
 func TestDefaultRequire_ElasticGangDoesNotGrowIntoANewDatacenter(t *testing.T) {
 	b := newDatacenters(t, "a1")
 	g := wanted("g", 2, "")
-	g.Spec.Estimate, g.Spec.Checkpoint = time.Hour, &gang.Checkpoint{Every: time.Minute}
+	g.Spec.Estimate = time.Hour
+	g.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute}
 	g.Spec.Elastic = []gang.Size{{GPUs: 8, Run: 2 * time.Hour}, {GPUs: 16, Run: time.Hour}}
 	g.Accepted = true
 	b.submit(g)
@@ -107,7 +109,8 @@ func TestDefaultRequire_AdoptsAGangThatSpansDatacenters(t *testing.T) {
 		Placement: gang.Placement{{Node: "a1", GPUs: gpus}, {Node: "b1", GPUs: gpus}}})
 	b.e = restored(t, b.e, b.e.Rules())
 	b.apply(Tick{})
-	if b.wantNodes("old", "a1 b1"); b.e.state.Runs.ByID["old"].Stop != nil {
+	b.wantNodes("old", "a1 b1")
+	if b.e.state.Runs.ByID["old"].Stop != nil {
 		t.Fatal("the adopted gang was stopped")
 	}
 	urgent := wanted("urgent", 2, "")

@@ -27,7 +27,9 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 		return nil, fmt.Errorf("restore an engine from a snapshot: %w", err)
 	}
 	e := newEngine(c, nodes)
-	e.state.Now, e.state.Counts, e.state.Plans.Preemptions = s.Now, s.Counts, slices.Clone(s.PlansAt)
+	e.state.Now = s.Now
+	e.state.Counts = s.Counts
+	e.state.Plans.Preemptions = slices.Clone(s.PlansAt)
 	e.state.Pools.Restore(s.Demand)
 	e.preloader.Requests.Restore(s.Requests)
 	e.preloader.Sweep = preload.SweepState{At: s.Sweep.At, Next: max(0, s.Sweep.Next), Left: s.Sweep.Left}
@@ -53,7 +55,8 @@ type restoration struct {
 }
 
 func (x *restoration) windows() {
-	e, m := x.e, x.e.state.Windows
+	e := x.e
+	m := x.e.state.Windows
 	m.Planned = slices.Clone(x.snapshot.Windows)
 	m.FindNextChange(e.state.Now)
 	for _, spec := range x.snapshot.Shut {
@@ -76,7 +79,8 @@ func (x *restoration) tenants() error {
 		if of.Rank != i {
 			return fmt.Errorf("tier %q is number %d by priority, and number %d in the rules", t.Name, i, of.Rank)
 		}
-		of.Credit, of.BlockedFor = t.Credit, time.Duration(t.BlockedFor)
+		of.Credit = t.Credit
+		of.BlockedFor = time.Duration(t.BlockedFor)
 		of.Peaks = slices.Clone(t.Peaks)
 	}
 	return nil
@@ -209,7 +213,8 @@ func (x *restoration) queue() error {
 		}
 	}
 	for i, t := range x.snapshot.Tiers {
-		x.e.state.Tiers[i].Leader, x.e.state.Tiers[i].Kept = x.e.state.Queue.ByID[t.First], x.e.state.Queue.ByID[t.Kept]
+		x.e.state.Tiers[i].Leader = x.e.state.Queue.ByID[t.First]
+		x.e.state.Tiers[i].Kept = x.e.state.Queue.ByID[t.Kept]
 		if k := x.e.state.Tiers[i].Kept; k != nil && k.Tier != x.e.state.Tiers[i] {
 			return fmt.Errorf("gang %q keeps its position in tier %q, but is pending in another", t.Kept, t.Name)
 		}
@@ -258,7 +263,8 @@ func (x *restoration) waiter(s WaiterState) error {
 	}
 	e.state.Queue.Add(w)
 	if s.Code == gang.CodeFairShare {
-		w.Subqueue.Wait.Lost, w.Subqueue.Class.Wait.Lost = true, true
+		w.Subqueue.Wait.Lost = true
+		w.Subqueue.Class.Wait.Lost = true
 	}
 	return nil
 }
@@ -314,7 +320,8 @@ func (x *restoration) holds(p gang.Placement) ([]reservation.Hold, error) {
 func (x *restoration) claims() error {
 	for _, s := range x.snapshot.Claims {
 		c := &reservation.Reservation{Owner: s.Owner, Resizing: s.Run, From: s.From, Until: s.Until, Start: s.Start}
-		w, r := x.e.state.Queue.ByID[s.Owner], x.e.state.Runs.ByID[s.Owner]
+		w := x.e.state.Queue.ByID[s.Owner]
+		r := x.e.state.Runs.ByID[s.Owner]
 		if s.Run {
 			w = nil
 		}

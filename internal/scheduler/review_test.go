@@ -16,7 +16,8 @@ func TestReview_DrainingGangLeavesTheFront(t *testing.T) {
 	b.apply(Reconfigure{rules})
 	owned := func(id, tenant, tier string, gpus int, d time.Duration) Gang {
 		g := needing(id, tier, gpus, gang.Need{}, d)
-		g.Spec.Tenant, g.Spec.GPUsPerNode = tenant, min(8, gpus)
+		g.Spec.Tenant = tenant
+		g.Spec.GPUsPerNode = min(8, gpus)
 		return g
 	}
 	b.submit(owned("run-0", "c", "high", 8, 20*time.Hour))

@@ -17,7 +17,8 @@ import (
 // roomyNode has 8 GPUs and, beside them, 100 GiB and 16 cores of 1,000 MHz.
 func roomyNode(id string) cluster.Spec {
 	s := benchNode(id, "l0")
-	s.Capacity, s.CoreMHz = cluster.Room{CPUMHz: 16_000, MemoryMiB: 100 << 10}, 1000
+	s.Capacity = cluster.Room{CPUMHz: 16_000, MemoryMiB: 100 << 10}
+	s.CoreMHz = 1000
 	return s
 }
 
@@ -177,7 +178,8 @@ func TestNodesAreTightForThoseWhoAreThere(t *testing.T) {
 	tight("while it runs", 1)
 	b.apply(Release{Seat{ID: "large", Attempt: 1, Member: 0}})
 	tight("after its end", 0)
-	large.Held, large.Attempt = true, 2
+	large.Held = true
+	large.Attempt = 2
 	b.submit(large)
 	tight("while it is held", 1)
 	b.apply(Withdraw{"large"})
@@ -196,7 +198,8 @@ func TestNodesAreTightForThoseWhoAreThere(t *testing.T) {
 func TestTightNodesAreOnlyLookedAtMore(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
 		p := newPlayer(t)
-		p.plain, p.lean = true, rapid.Bool().Draw(t, "lean")
+		p.plain = true
+		p.lean = rapid.Bool().Draw(t, "lean")
 		p.cfg.Policy = Policy{NoReservations: true, NoPreemption: true}
 		p.e = New(p.cfg)
 		for range 4 {
@@ -206,7 +209,8 @@ func TestTightNodesAreOnlyLookedAtMore(t *testing.T) {
 		var e, wary *Engine
 		for i, x := range p.events {
 			if i == 0 || x.anew {
-				e, wary = New(p.cfg), New(p.cfg)
+				e = New(p.cfg)
+				wary = New(p.cfg)
 				wary.state.Cluster.Expect(gang.Need{CPUMHz: 1 << 30, Cores: 1 << 20, MemoryMiB: 1 << 30}, 1)
 			}
 			one, refused := e.Apply(x.ev, x.at)
@@ -272,7 +276,8 @@ func TestADrainBringsStartsForwardBesideAPlan(t *testing.T) {
 	a := benchNode("a", "l0")
 	b := newBout(t, a, benchNode("b", "l0"))
 	both := needing("both", "high", 4, gang.Need{}, time.Hour)
-	both.Spec.GPUs, both.Spec.Checkpoint = 8, &gang.Checkpoint{Cost: 9 * time.Second}
+	both.Spec.GPUs = 8
+	both.Spec.Checkpoint = &gang.Checkpoint{Cost: 9 * time.Second}
 	pinned := needing("pinned", "low", 4, gang.Need{}, 2*time.Hour)
 	pinned.Spec.Pinned = true
 	for _, g := range []Gang{both, pinned, needing("victim", "low", 4, gang.Need{}, 2*time.Hour), needing("urgent", "high", 4, gang.Need{}, 3*time.Hour)} {
@@ -281,7 +286,8 @@ func TestADrainBringsStartsForwardBesideAPlan(t *testing.T) {
 	if len(b.e.state.Plans.All) != 1 || b.e.state.Plans.All[0].Holds[0].Timeline.Node.ID != "b" {
 		t.Fatalf("plans %+v, want one on b", b.e.state.Plans.All)
 	}
-	a.Schedulable, a.Draining = false, true
+	a.Schedulable = false
+	a.Draining = true
 	waits := needing("waits", "low", 4, gang.Need{}, time.Minute)
 	waits.Seq = 9
 	b.apply(Together{NodeSet{a}, Submit{waits}})

@@ -148,7 +148,8 @@ func TestNobodyMissesAForgottenTenant(t *testing.T) {
 		var e, keeps *Engine
 		for i, x := range p.events {
 			if i == 0 || x.anew {
-				e, keeps = New(p.cfg), New(named)
+				e = New(p.cfg)
+				keeps = New(named)
 			}
 			one, refused := e.Apply(x.ev, x.at)
 			other, refusedToo := keeps.Apply(x.ev, x.at)

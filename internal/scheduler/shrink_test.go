@@ -48,7 +48,9 @@ func TestNobodyShrinksToWhatIsOutOfOrder(t *testing.T) {
 func TestAGangShrinksBySegments(t *testing.T) {
 	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l1"), benchNode("n-3", "l1"))
 	g := needing("elastic", "low", 32, gang.Need{}, time.Hour)
-	g.Spec.GPUsPerNode, g.Spec.Topology.Segment, g.Spec.Checkpoint = 8, 2, &gang.Checkpoint{}
+	g.Spec.GPUsPerNode = 8
+	g.Spec.Topology.Segment = 2
+	g.Spec.Checkpoint = &gang.Checkpoint{}
 	g.Spec.Elastic = []gang.Size{{GPUs: 16, Run: 2 * time.Hour}, {GPUs: 32, Run: time.Hour}}
 	b.submit(g)
 	b.submit(needing("urgent", "high", 8, gang.Need{}, time.Hour)) // on n-0
@@ -56,7 +58,8 @@ func TestAGangShrinksBySegments(t *testing.T) {
 	for i := range 4 {
 		ends = append(ends, Release{Seat{ID: "elastic", Attempt: 1, Member: i}})
 	}
-	g.Attempt, g.Accepted = 2, true
+	g.Attempt = 2
+	g.Accepted = true
 	b.out = nil
 	b.apply(append(ends, Submit{g}))
 	if _, at := b.start("elastic"); len(at) != 2 || at[0].Node != "n-2" || at[1].Node != "n-3" || b.e.state.Counts.BrokenPlans > 0 {
@@ -69,12 +72,15 @@ func TestAGangShrinksBySegments(t *testing.T) {
 func TestNobodyShrinksToWhereItFailed(t *testing.T) {
 	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l0"))
 	g := needing("elastic", "low", 16, gang.Need{}, time.Hour)
-	g.Spec.GPUsPerNode, g.Spec.Checkpoint = 8, &gang.Checkpoint{}
+	g.Spec.GPUsPerNode = 8
+	g.Spec.Checkpoint = &gang.Checkpoint{}
 	g.Spec.Elastic = []gang.Size{{GPUs: 8, Run: 2 * time.Hour}, {GPUs: 16, Run: time.Hour}}
 	b.submit(g)                                                    // on n-0 and n-1
 	b.submit(needing("other", "high", 8, gang.Need{}, time.Hour))  // on n-2
 	b.submit(needing("urgent", "high", 8, gang.Need{}, time.Hour)) // on n-0
-	g.Attempt, g.Accepted, g.Avoid = 2, true, []string{"n-1"}
+	g.Attempt = 2
+	g.Accepted = true
+	g.Avoid = []string{"n-1"}
 	b.out = nil
 	b.apply(Together{Release{Seat{ID: "elastic", Attempt: 1, Member: 0}}, Release{Seat{ID: "elastic", Attempt: 1, Member: 1}}, Release{Seat{ID: "other", Attempt: 1, Member: 0}}, Submit{g}})
 	if _, at := b.start("elastic"); len(at) != 1 || at[0].Node != "n-2" {

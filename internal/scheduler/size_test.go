@@ -15,7 +15,8 @@ func TestSizesThatTheNodesRuleOut(t *testing.T) {
 	g.Spec.GPUsPerNode = 0 // 6, as a node has 8
 	g.Spec.Elastic = []gang.Size{{GPUs: 8, Run: 2 * time.Minute}, {GPUs: 12, Run: time.Minute}}
 	small := g
-	small.ID, small.Spec = "b", &gang.Spec{}
+	small.ID = "b"
+	small.Spec = &gang.Spec{}
 	*small.Spec = *g.Spec
 	small.Spec.Elastic = append([]gang.Size{{GPUs: 4, Run: 3 * time.Minute}}, g.Spec.Elastic...)
 	now := time.Unix(1_800_000_000, 0)
@@ -41,11 +42,14 @@ func TestSizesThatTheCapRulesOut(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := New(Config{Levels: []string{"leaf"}, Tiers: []Tier{{Name: "production"}}, Tenants: []Tenant{{Name: "a", MaxGPUs: 4}}})
 	g := aGang("a", 1, 4)
-	g.Spec.GPUsPerNode, g.Spec.Topology.Segment = 2, 2
+	g.Spec.GPUsPerNode = 2
+	g.Spec.Topology.Segment = 2
 	g.Spec.Elastic = []gang.Size{{GPUs: 4, Run: 2 * time.Minute}, {GPUs: 6, Run: time.Minute}}
 	for _, id := range []string{"l", "m", "n"} { // each is a leaf, in which no segment of two nodes has room
 		n := aNode()
-		n.ID, n.Name, n.Domains = id, id, []string{id}
+		n.ID = id
+		n.Name = id
+		n.Domains = []string{id}
 		if _, err := e.Apply(NodeSet{n}, now); err != nil {
 			t.Fatal(err)
 		}
@@ -62,7 +66,8 @@ func TestSizesThatAreNoWholeMembers(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := New(Config{Levels: []string{"leaf"}, Tiers: []Tier{{Name: "production"}}})
 	g := aGang("a", 1, 8)
-	g.Accepted, g.Spec.GPUsPerNode = true, 3
+	g.Accepted = true
+	g.Spec.GPUsPerNode = 3
 	refused := new(gang.RefusedError)
 	if out, err := e.Apply(Submit{g}, now); !errors.As(err, &refused) {
 		t.Errorf("decided %+v, %v", out, err)

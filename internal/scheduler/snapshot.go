@@ -257,7 +257,9 @@ func copyState(e *Engine, waiting iter.Seq[*state.Pending]) Snapshot {
 	if len(e.state.Models.LearnedWakes) > 0 {
 		s.Wakes = maps.Clone(e.state.Models.LearnedWakes)
 	}
-	s.Waiting, s.Runs, s.Seats = slices.Grow(s.Waiting, len(e.state.Queue.ByID)), slices.Grow(s.Runs, len(e.state.Runs.ByEnd)), slices.Grow(s.Seats, len(e.state.Runs.Seats))
+	s.Waiting = slices.Grow(s.Waiting, len(e.state.Queue.ByID))
+	s.Runs = slices.Grow(s.Runs, len(e.state.Runs.ByEnd))
+	s.Seats = slices.Grow(s.Seats, len(e.state.Runs.Seats))
 	for w := range waiting {
 		s.Waiting = append(s.Waiting, x.waiter(w))
 	}
@@ -312,7 +314,8 @@ func (x *capture) shape(s *shape.Shape) int {
 	for _, z := range s.Sizes {
 		out.Sizes = append(out.Sizes, sizeState(z))
 	}
-	x.shapes[s], x.list = len(x.list), append(x.list, out)
+	x.shapes[s] = len(x.list)
+	x.list = append(x.list, out)
 	return x.shapes[s]
 }
 

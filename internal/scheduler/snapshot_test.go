@@ -67,7 +67,8 @@ func (p *player) sameDecisions(t *rapid.T, ev Event, decisions []Decision, refus
 		return
 	}
 	again, refusedAgain := p.twin.Apply(ev, p.now)
-	one, other := fmt.Sprintf("%+v %v", decisions, refused), fmt.Sprintf("%+v %v", again, refusedAgain)
+	one := fmt.Sprintf("%+v %v", decisions, refused)
+	other := fmt.Sprintf("%+v %v", again, refusedAgain)
 	if one != other {
 		t.Fatalf("it decides %s\nrestored, it decides %s\n%s", one, other, p.story())
 	}

@@ -21,7 +21,8 @@ import (
 // completePlans starts the gangs whose GPUs are free, and calls off the plans that cannot succeed.
 func (e *Engine) completePlans() {
 	for _, p := range slices.Clone(e.state.Plans.All) {
-		w, r := e.state.Queue.ByID[p.Owner], e.state.Runs.ByID[p.Owner]
+		w := e.state.Queue.ByID[p.Owner]
+		r := e.state.Runs.ByID[p.Owner]
 		switch {
 		case !slices.Contains(e.state.Plans.All, p): // it was called off with another
 		case w == nil && (!p.Resizes || r == nil): // its owner was cancelled
@@ -46,11 +47,13 @@ func (e *Engine) completePlans() {
 // viable reports whether a plan's owner can still start on its GPUs. The owner is the
 // pending gang w if there is one, and otherwise the run r.
 func (e *Engine) viable(p *state.Plan, w *state.Pending, r *state.Run) bool {
-	z, leaving := p.Target.Size, w == nil || slices.ContainsFunc(p.Victims, func(v *state.Run) bool { return v.Held > 0 })
+	z := p.Target.Size
+	leaving := w == nil || slices.ContainsFunc(p.Victims, func(v *state.Run) bool { return v.Held > 0 })
 	if w == nil {
 		w = r.Requeued(e.state.Now)
 	} else if w.Plan == nil { // it was requeued, perhaps after a failure or with fewer sizes
-		z.Avoid, z.Within = w.Avoid, w.Sizes[0].Within
+		z.Avoid = w.Avoid
+		z.Within = w.Sizes[0].Within
 		z.Request = e.state.Placer.Relax(z.Request)
 		if w.Only > 0 && w.Only != z.GPUs() || slices.ContainsFunc(p.Holds, func(h reservation.Hold) bool {
 			return slices.Contains(z.Avoid, h.Timeline.Node.ID) || !z.Within.Has(h.Timeline.Node)
@@ -87,7 +90,8 @@ func (e *Engine) callOff(p *state.Plan) {
 
 // resume withdraws a run's order to stop, and the plan for where it would have continued.
 func (e *Engine) resume(r *state.Run) {
-	r.Stop, e.state.Step.Evacuate = nil, true // a drain may have begun during the stop
+	r.Stop = nil
+	e.state.Step.Evacuate = true // a drain may have begun during the stop
 	e.state.Runs.Reestimate(r, e.state.Now)
 	e.state.Emit(CallOff{ID: r.ID, Attempt: r.Attempt})
 	if at := slices.IndexFunc(e.state.Plans.All, func(o *state.Plan) bool { return o.Resizes && o.Owner == r.ID }); at >= 0 {
@@ -106,12 +110,16 @@ func (e *Engine) start(w *state.Pending, f *placement.Result, ph state.Phase, l 
 	r := state.NewRun(w, f.Members, f.Size, f.GPU)
 	e.unpin(r, w)
 	r.Download = w.Download(holds)
-	r.Began, r.Ready, r.Unconfirmed = e.state.Now, e.state.Now.Add(w.Startup(holds, e.state.Now)), true
+	r.Began = e.state.Now
+	r.Ready = e.state.Now.Add(w.Startup(holds, e.state.Now))
+	r.Unconfirmed = true
 	r.Slice = entitlement.Of(e.state).Grant(w, f.Size.GPUs(), ph)
 	r.End = r.ExpectedEnd()
 	e.preloader.Restart()
 	e.preloader.Note(w.Shape, &f.Size, len(holds), 0)
-	lane, warm, rankings := w.Shape.Lane, 0, e.preloader.Rankings(w.Shape.Lane, holds)
+	lane := w.Shape.Lane
+	warm := 0
+	rankings := e.preloader.Rankings(w.Shape.Lane, holds)
 	if w.Spec.ReuseScope() == gang.ReuseNever && e.state.Models.KeepsWarm() {
 		lane = "" // its lanes close when it ends
 	}

@@ -100,7 +100,8 @@ func (s *story) play(text string) string {
 		case line == "----":
 			s.out.WriteString("----\n")
 			s.run(block)
-			block, printed = nil, true
+			block = nil
+			printed = true
 		case printed && line != "":
 		case line == "" || strings.HasPrefix(line, "#"):
 			printed = false
@@ -246,7 +247,9 @@ func (s *story) events(c command) []Event {
 		return []Event{Submit{s.submitted(c)}}
 	case "requeue":
 		g := s.gangs[id]
-		g.Attempt, g.Accepted, g.Avoid = g.Attempt+1, true, c.list("avoid")
+		g.Attempt = g.Attempt + 1
+		g.Accepted = true
+		g.Avoid = c.list("avoid")
 		return []Event{Submit{*g}}
 	case "withdraw":
 		return []Event{Withdraw{id}}

@@ -21,7 +21,8 @@ func TestTheStrictOrder(t *testing.T) {
 	soak.Check(t, 50_000, func(t *rapid.T) int {
 		p := newPlayer(t)
 		p.plain = true
-		p.cfg.Tenants, p.cfg.Policy = nil, Policy{Arrival: true, NoBackfill: true, NoPreemption: true}
+		p.cfg.Tenants = nil
+		p.cfg.Policy = Policy{Arrival: true, NoBackfill: true, NoPreemption: true}
 		p.e = New(p.cfg)
 		for range 4 {
 			p.Node(t)
@@ -45,7 +46,8 @@ func (p strictPlayer) checkOrder(t *rapid.T) {
 	queue := p.e.queuedIDs()
 	rank := map[string]int{"high": 0, "mid": 1, "low": 2}
 	for i, id := range queue[min(1, len(queue)):] {
-		g, before := p.gangs[id], p.gangs[queue[i]]
+		g := p.gangs[id]
+		before := p.gangs[queue[i]]
 		if rank[before.Spec.Tier] > rank[g.Spec.Tier] || before.Spec.Tier == g.Spec.Tier && before.Seq >= g.Seq {
 			t.Fatalf("%s (%s, %d) is before %s (%s, %d)", before.ID, before.Spec.Tier, before.Seq, g.ID, g.Spec.Tier, g.Seq)
 		}
@@ -108,7 +110,8 @@ func oracle(e *Engine, g Gang, v cluster.View) bool {
 		for _, name := range n.Domains[:level+1] {
 			p.domain += name + "/"
 		}
-		if nodes[p]++; nodes[p] == s.Members() {
+		nodes[p]++
+		if nodes[p] == s.Members() {
 			return true
 		}
 	}

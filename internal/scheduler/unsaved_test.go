@@ -11,10 +11,12 @@ import (
 func movingAfter(t *testing.T, ran time.Duration) (*bout, func() bool) {
 	b := newBout(t, benchNode("slow", "l0"))
 	rules := b.e.Rules()
-	rules.Consolidate, rules.Models = true, []Model{{Name: "m", Speed: map[string]float64{"B200": 2}}}
+	rules.Consolidate = true
+	rules.Models = []Model{{Name: "m", Speed: map[string]float64{"B200": 2}}}
 	b.apply(Reconfigure{rules})
 	g := needing("train", "low", 8, gang.Need{}, 48*time.Hour)
-	g.Spec.Model, g.Spec.Checkpoint = "m", &gang.Checkpoint{Every: time.Minute, Cost: time.Second}
+	g.Spec.Model = "m"
+	g.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute, Cost: time.Second}
 	b.submit(g)
 	b.pass(ran)
 	fast := benchNode("fast", "l0")
@@ -23,7 +25,8 @@ func movingAfter(t *testing.T, ran time.Duration) (*bout, func() bool) {
 	}
 	b.apply(NodeSet{fast})
 	moving := func() bool { return b.e.state.Runs.ByID["train"].Stop != nil || len(b.e.state.Plans.All) > 0 }
-	if b.pass(21 * time.Minute); !moving() {
+	b.pass(21 * time.Minute)
+	if !moving() {
 		t.Fatal("the gang was not moved after its minimum run")
 	}
 	return b, moving
@@ -32,10 +35,12 @@ func movingAfter(t *testing.T, ran time.Duration) (*bout, func() bool) {
 func TestUnsaved_CallsOffAMoveToFasterGPUs(t *testing.T) {
 	b, moving := movingAfter(t, 0)
 	b.apply(Unsaved{ID: "train", Attempt: 1})
-	if b.pass(20 * time.Minute); moving() {
+	b.pass(20 * time.Minute)
+	if moving() {
 		t.Fatal("the move was not called off, or was repeated too early")
 	}
-	if b.pass(10 * time.Minute); !moving() {
+	b.pass(10 * time.Minute)
+	if !moving() {
 		t.Error("the move was not tried again")
 	}
 }
@@ -44,10 +49,12 @@ func TestUnsaved_ExpiresAMinimumRunAfterTheNextCheckpoint(t *testing.T) {
 	b, moving := movingAfter(t, 20*time.Hour)
 	b.apply(Unsaved{ID: "train", Attempt: 1})
 	b.apply(Saved{ID: "train", Attempt: 1, Done: 20 * time.Hour})
-	if b.pass(14 * time.Minute); moving() {
+	b.pass(14 * time.Minute)
+	if moving() {
 		t.Fatal("the move was repeated too early")
 	}
-	if b.pass(10 * time.Minute); !moving() {
+	b.pass(10 * time.Minute)
+	if !moving() {
 		t.Error("one failed save still protects a gang that has saved since")
 	}
 }
@@ -55,7 +62,8 @@ func TestUnsaved_ExpiresAMinimumRunAfterTheNextCheckpoint(t *testing.T) {
 func TestUnsaved_KeepsADrainThatBeganDuringTheStop(t *testing.T) {
 	b, _ := movingAfter(t, 0)
 	node := benchNode("slow", "l0")
-	node.Draining, node.Schedulable = true, false
+	node.Draining = true
+	node.Schedulable = false
 	b.apply(NodeSet{node})
 	b.apply(Unsaved{ID: "train", Attempt: 1})
 	if stop := b.e.state.Runs.ByID["train"].Stop; stop == nil || stop.Cause != Drained {

@@ -42,23 +42,28 @@ type Backlog struct {
 // lane, and all but the first of a group beyond a quota.
 func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 	var out []*Backlog
-	groups, requested := make(map[*state.Class]*Backlog), fairshare.Grants{}
+	groups := make(map[*state.Class]*Backlog)
+	requested := fairshare.Grants{}
 	for _, id := range ids {
 		w := e.state.Queue.ByID[id]
 		if w == nil || w.Held || w.Upload != UploadDone || w.Plan != nil || w.Shape.Unresolved() || w.Wait.Code == gang.CodeWarmLane {
 			continue
 		}
-		b, gpus := groups[w.Subqueue.Class], contract.Smallest(w.Spec)
+		b := groups[w.Subqueue.Class]
+		gpus := contract.Smallest(w.Spec)
 		if requested.Room(w.Tenant, gpus) < gpus && b != nil {
 			continue
 		}
 		requested.Add(w.Tenant, gpus)
 		if b == nil {
 			b = &Backlog{Sizes: slices.Clone(w.Sizes), Load: w.Shape.Load, shape: w.Shape, tier: w.Tier}
-			b.OverQuota, b.Constrained = true, w.Wait.Code == gang.CodeConstraint
-			out, groups[w.Subqueue.Class] = append(out, b), b
+			b.OverQuota = true
+			b.Constrained = w.Wait.Code == gang.CodeConstraint
+			out = append(out, b)
+			groups[w.Subqueue.Class] = b
 		}
-		b.Gangs, b.OverQuota = append(b.Gangs, id), b.OverQuota && admit.OverQuota(w)
+		b.Gangs = append(b.Gangs, id)
+		b.OverQuota = b.OverQuota && admit.OverQuota(w)
 		if start := w.ReservedStart(); !start.IsZero() && (b.Reserved.IsZero() || start.Before(b.Reserved)) {
 			b.Reserved = start
 		}
@@ -104,7 +109,9 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 	releases := b.releases(e, now)
 	for _, model := range e.state.Placer.ModelsFor(r) {
 		for _, n := range e.state.Placer.Eligible(e.state.Cluster.Root(), r, model, cluster.Usable) {
-			free, warm, before := n.Free().Count(), len(n.FreeLanes(cluster.Lanes{Pool: cluster.Pool{Model: b.shape.Lane, Width: r.PerNode}})), len(out)
+			free := n.Free().Count()
+			warm := len(n.FreeLanes(cluster.Lanes{Pool: cluster.Pool{Model: b.shape.Lane, Width: r.PerNode}}))
+			before := len(out)
 			for ; free >= r.PerNode && n.Fits(cluster.Free, r.Need); free, warm = free-r.PerNode, warm-1 {
 				out = append(out, Vacancy{Node: n, Warm: warm > 0})
 			}

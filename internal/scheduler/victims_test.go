@@ -25,7 +25,9 @@ func TestASegmentThatATenantCannotGiveBack(t *testing.T) {
 	b.submitOf("lender", "b", 1, 10*time.Hour)
 	b.pass(time.Minute)
 	g := needing("asks", "low", 16, gang.Need{}, time.Hour)
-	g.Spec.Tenant, g.Spec.GPUsPerNode, g.Spec.Topology.Segment = "owner", 8, 2
+	g.Spec.Tenant = "owner"
+	g.Spec.GPUsPerNode = 8
+	g.Spec.Topology.Segment = 2
 	b.submit(g)
 	if p := b.e.state.Queue.ByID["asks"].Plan; p == nil || len(p.Victims) != 16 {
 		t.Errorf("it waits for %+v", p)

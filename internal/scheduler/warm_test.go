@@ -24,7 +24,8 @@ func warmBout(t *testing.T, nodes, minWarmOfA int) *bout {
 func (b *bout) submitModel(id, tier, model string, estimate time.Duration) {
 	b.t.Helper()
 	g := needing(id, tier, 8, gang.Need{}, estimate)
-	g.Spec.Model, g.Spec.Checkpoint = model, &gang.Checkpoint{Restore: time.Second}
+	g.Spec.Model = model
+	g.Spec.Checkpoint = &gang.Checkpoint{Restore: time.Second}
 	b.submit(g)
 }
 

@@ -24,7 +24,8 @@ type WindowGone struct {
 const MaxWindows = 100
 
 func (ev WindowSet) apply(e *Engine) error {
-	w, m := ev.Window, e.state.Windows
+	w := ev.Window
+	m := e.state.Windows
 	refuse := func(text string, args ...any) error {
 		return fmt.Errorf("plan maintenance window %q: "+text, append([]any{w.Name}, args...)...)
 	}

@@ -23,7 +23,8 @@ func (p *player) Window(t *rapid.T) {
 			w.Nodes = append(w.Nodes, fmt.Sprint("n", rapid.IntRange(0, 9).Draw(t, "node")))
 		}
 	case what == 3 && len(p.cfg.Levels) > 0:
-		w.Level, w.Domain = rapid.SampledFrom(p.cfg.Levels).Draw(t, "level"), fmt.Sprint("d", rapid.IntRange(0, 1).Draw(t, "domain"))
+		w.Level = rapid.SampledFrom(p.cfg.Levels).Draw(t, "level")
+		w.Domain = fmt.Sprint("d", rapid.IntRange(0, 1).Draw(t, "domain"))
 	}
 	must(t, p.apply(t, WindowSet{w}))
 }
@@ -89,7 +90,8 @@ func (p *player) checkWindows(t *rapid.T) {
 		}
 		for _, h := range c.Holds {
 			for _, w := range p.windows {
-				from, until := max(c.Start, p.now.UnixNano()), c.Until
+				from := max(c.Start, p.now.UnixNano())
+				until := c.Until
 				if p.covers(w, h.Timeline.Node.ID) && w.From.UnixNano() < until && w.Until.UnixNano() > from {
 					t.Fatalf("%s holds a start on %s from %s to %s, within window %+v\n%s", c.Owner, h.Timeline.Node.ID, time.Unix(0, from), time.Unix(0, until), w, p.story())
 				}
@@ -179,7 +181,8 @@ func TestWithinAWindow(t *testing.T) {
 	if at, any := b.e.Next(); !any || !at.Equal(began.Add(time.Hour)) {
 		t.Errorf("it wants to be asked at %s", at)
 	}
-	b.now, b.out = began.Add(time.Hour), nil
+	b.now = began.Add(time.Hour)
+	b.out = nil
 	b.apply(Tick{})
 	if stop, is := b.out[0].(Stop); !is || stop.Cause != Maintained || stop.Mode != Graceful {
 		t.Errorf("when it begins: %+v", b.out)
@@ -193,7 +196,8 @@ func TestWithinAWindow(t *testing.T) {
 	b.apply(Together{Release{Seat{ID: "saves", Attempt: 1}}, NodeSet{again}})
 	b.submit(of8("other", time.Minute))
 	four := of8("four", time.Minute)
-	four.Spec.GPUs, four.Spec.GPUsPerNode = 4, 4
+	four.Spec.GPUs = 4
+	four.Spec.GPUsPerNode = 4
 	b.submit(four)
 	if _, placed := b.start("four"); placed != nil {
 		t.Errorf("within it one starts on %v", placed)
@@ -251,7 +255,8 @@ func TestPreemptionKeepsOutOfWindows(t *testing.T) {
 	if stop, is := b.out[0].(Stop); !is || stop.ID != "b" {
 		t.Fatalf("decided %+v", b.out)
 	}
-	window.Nodes, b.out = nil, nil
+	window.Nodes = nil
+	b.out = nil
 	b.apply(WindowSet{window})
 	if at, placed := b.start("urgent"); placed != nil || !at.Equal(window.Until) || b.e.state.Counts.BrokenPlans != 1 {
 		t.Errorf("decided %+v; %d plans are broken", b.out, b.e.state.Counts.BrokenPlans)

@@ -53,7 +53,8 @@ func (w *world) start(j *job, d scheduler.Start) {
 		job: j, number: d.Attempt, members: d.Placement, gpus: d.GPUs, began: w.now,
 		from: w.now + j.preparation(setup, download), done: j.done, saved: j.done,
 	}
-	j.attempt, a.ready = a, a.from
+	j.attempt = a
+	a.ready = a.from
 	if download > 0 {
 		a.downloaded = w.now + download
 		j.checkpoint.home = nodesOf(d.Placement)
@@ -113,11 +114,13 @@ func (a *attempt) settle(now time.Duration) {
 	ran := a.ran + now - a.from
 	if c := a.job.Spec.Checkpoint; c != nil && c.Every > 0 && !a.job.hasSize() { // such saves take no time
 		if last := ran - ran%c.Every; last > a.ran {
-			a.savedRan, a.saved = last, a.done+scaled(last-a.ran, a.rate)
+			a.savedRan = last
+			a.saved = a.done + scaled(last-a.ran, a.rate)
 		}
 	}
 	a.done += scaled(now-a.from, a.rate)
-	a.ran, a.from = ran, now
+	a.ran = ran
+	a.from = now
 }
 
 func scaled(d time.Duration, by float64) time.Duration {
@@ -128,20 +131,24 @@ func scaled(d time.Duration, by float64) time.Duration {
 // between.
 func (w *world) foresee(a *attempt) {
 	j := a.job
-	at, do := a.reaches(j.Duration), func() { w.succeed(a) }
+	at := a.reaches(j.Duration)
+	do := func() { w.succeed(a) }
 	if e := j.Exit; e != nil && !j.exited && e.Member < len(a.members) && a.done <= e.After {
 		if t := a.reaches(e.After); t < at {
-			at, do = t, func() { w.exit(a) }
+			at = t
+			do = func() { w.exit(a) }
 		}
 	}
 	if j.hasSize() {
 		if t := a.from + max(j.Spec.Checkpoint.Every-(a.ran-a.savedRan), 0); t < at {
-			at, do = t, func() { w.pauseToSave(a) }
+			at = t
+			do = func() { w.pauseToSave(a) }
 		}
 	}
 	if limit := j.Spec.MaxRun; limit > 0 {
 		if t := a.from + max(limit-j.ran-a.ran, 0); t < at {
-			at, do = t, func() {
+			at = t
+			do = func() {
 				w.end(a, CauseMaxRun)
 				w.finish(j, Failed)
 			}
@@ -191,7 +198,8 @@ func (w *world) endToRepeat(a *attempt, cause scheduler.Cause) {
 	lost := a.done - a.saved
 	a.job.done = a.saved
 	if a.job.Spec.Checkpoint == nil {
-		lost, a.job.done = a.done, 0
+		lost = a.done
+		a.job.done = 0
 	}
 	if w.now < a.downloaded {
 		a.job.checkpoint.home = nil

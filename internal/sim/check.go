@@ -189,7 +189,11 @@ func (c *Checker) started(g *watched, f Started) error {
 	if err := c.withinOrganizationQuotas(); err != nil {
 		return err
 	}
-	g.attempts, g.run, g.began, g.saved, g.calledOff = f.Attempt, &f, c.at, resumed, false
+	g.attempts = f.Attempt
+	g.run = &f
+	g.began = c.at
+	g.saved = resumed
+	g.calledOff = false
 	return nil
 }
 
@@ -236,7 +240,8 @@ func whole(s *gang.Spec, f Started) error {
 
 func (c *Checker) stopped(g *watched, f Stopped) error {
 	run := g.run
-	g.run, g.cause = nil, f.Cause
+	g.run = nil
+	g.cause = f.Cause
 	c.tenants[g.Spec.Tenant] -= run.GPUs
 	c.charged[g.Spec.Tenant] += float64(run.GPUs) * (c.at - g.began).Seconds()
 	c.ground.release(g.Spec, *run)
@@ -267,21 +272,27 @@ func (c *Checker) completed(g *watched, run Started) error {
 	speeds := map[string]float64{}
 	for _, m := range c.scenario.Rules.Models {
 		if m.Name == g.Spec.Model {
-			speeds, load, wake = m.Speed, m.Load, scheduler.AssumedWake(m.Load, m.Wake)
+			speeds = m.Speed
+			load = m.Load
+			wake = scheduler.AssumedWake(m.Load, m.Wake)
 		}
 	}
 	switch cold := c.scenario.Rules.Opening + load; {
 	case g.Spec.Model == "" || run.Warm == len(run.Members):
 	case run.Warm+run.Woken == len(run.Members):
-		prepared, quickest = wake, wake
+		prepared = wake
+		quickest = wake
 	case c.scenario.ParkedModels > 0: // the records do not show background loads
-		prepared, quickest = cold, wake
+		prepared = cold
+		quickest = wake
 	default:
-		prepared, quickest = cold, cold
+		prepared = cold
+		quickest = cold
 	}
 	if run.ResumedFrom > 0 {
 		restore := time.Duration(run.Download) + g.Spec.Checkpoint.Restore
-		prepared, quickest = max(prepared, restore), max(quickest, restore)
+		prepared = max(prepared, restore)
+		quickest = max(quickest, restore)
 	}
 	if saves := g.Spec.Checkpoint; g.Upload > 0 { // it paused for each periodic save
 		pauses := max(0, c.at-g.began-quickest-slack) / (saves.Every + saves.Cost) * saves.Cost
@@ -289,7 +300,8 @@ func (c *Checker) completed(g *watched, run Started) error {
 		quickest += pauses
 	}
 	speed := gang.GPUSpeed(speeds, c.ground.model(run.Members[0].Node))
-	rate, left := speed*g.Spec.SpeedAt(run.GPUs), float64(g.Duration-time.Duration(run.ResumedFrom))
+	rate := speed * g.Spec.SpeedAt(run.GPUs)
+	left := float64(g.Duration - time.Duration(run.ResumedFrom))
 	did := min(max(left, float64(c.at-g.began-prepared)*rate), float64(c.at-g.began-quickest)*rate)
 	if math.Abs(did-left) > float64(slack)*max(speed, 1) {
 		return fmt.Errorf("gang ran for %s, but had %s of work", time.Duration(did), time.Duration(left))

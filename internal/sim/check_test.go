@@ -44,7 +44,8 @@ func TestCheckerFindsWhatMustNotBe(t *testing.T) {
 	startedOn := func(gpus int, m Members) func(Record) []Record {
 		return func(r Record) []Record {
 			f := r.Fact.(Started)
-			f.Members, f.GPUs = m, gpus
+			f.Members = m
+			f.GPUs = gpus
 			return []Record{{r.At, r.Gang, f}}
 		}
 	}
@@ -119,7 +120,8 @@ func TestCheckerFindsWhatMustNotBe(t *testing.T) {
 		nth := 0
 		for _, r := range sound {
 			if r.Gang == c.gang && r.Fact.Event() == c.event {
-				if nth++; nth == c.nth {
+				nth++
+				if nth == c.nth {
 					records = append(records, c.change(r)...)
 					continue
 				}

@@ -59,7 +59,8 @@ func newDownloads(w *world) *downloads {
 		return nil
 	}
 	d := &downloads{world: w, models: make(map[string]storedModel), down: make(map[string]bool)}
-	d.stager, d.network = staging.New(engine, s.Settings, d.gangState), network.New(s.Hardware, d.inUse)
+	d.stager = staging.New(engine, s.Settings, d.gangState)
+	d.network = network.New(s.Hardware, d.inUse)
 	for _, m := range s.Models {
 		pin := gang.Pin{Kind: gang.PinModel, Name: m.Name, Digest: weights.Sum([]byte(m.Name)), Bytes: int64(m.SizeMiB) << 20}
 		d.models[m.Name] = storedModel{pin, d.network.AddVersion(pin.Digest, pin.Bytes)}
@@ -121,7 +122,8 @@ func (d *downloads) nodeChanged(n *node) {
 	} else if !known {
 		d.network.AddNode(id, n.spec.Domains)
 	}
-	switch d.down[id] = n.down; {
+	d.down[id] = n.down
+	switch {
 	case wasDown && !n.down:
 		d.network.SetSpeed(id, 1)
 	case !wasDown && n.down:

@@ -28,11 +28,13 @@ func runDownloads(t *testing.T, src string) downloadRun {
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, checker := downloadRun{started: make(map[gang.ID]time.Duration), nodes: make(map[gang.ID]string)}, NewChecker(s)
+	out := downloadRun{started: make(map[gang.ID]time.Duration), nodes: make(map[gang.ID]string)}
+	checker := NewChecker(s)
 	_, err = Run(s, scheduler.New(s.EngineRules()), Options{Until: Forever}, func(r Record) error {
 		switch f := r.Fact.(type) {
 		case Started:
-			out.started[r.Gang], out.nodes[r.Gang] = r.At, f.Members[0].Node
+			out.started[r.Gang] = r.At
+			out.nodes[r.Gang] = f.Members[0].Node
 		case *Summary:
 			out.downloads = f.Downloads
 		}
@@ -103,7 +105,8 @@ func TestAPreemptorDownloadsBeforeItPreempts(t *testing.T) {
 
 func TestModelsTakeTurnsInSmallCaches(t *testing.T) {
 	for seed := range uint64(10) {
-		src, rng := downloadCluster(4, 2, ""), rand.New(rand.NewPCG(seed, 0))
+		src := downloadCluster(4, 2, "")
+		rng := rand.New(rand.NewPCG(seed, 0))
 		for i := range 12 {
 			tier := fmt.Sprintf("tier = %q", []string{"interactive", "production", "background"}[rng.IntN(3)])
 			src += modelGang(fmt.Sprint("g", i), string(rune('a'+rng.IntN(3))), 4<<rng.IntN(4), rng.IntN(200), 5+rng.IntN(60), tier)
@@ -117,7 +120,8 @@ func TestModelsTakeTurnsInSmallCaches(t *testing.T) {
 // 2 % of the nodes fail during the download, the first of them being the one that reads the origin.
 func TestFiftyGigabytesReachTwoThousandNodes(t *testing.T) {
 	const nodes, failures = 2000, 40
-	src, rng := downloadCluster(nodes, 16, `prefetch_at = "0s"`), rand.New(rand.NewPCG(1, 1))
+	src := downloadCluster(nodes, 16, `prefetch_at = "0s"`)
+	rng := rand.New(rand.NewPCG(1, 1))
 	for _, n := range append([]int{-1}, rng.Perm(nodes - 1)[:failures-1]...) {
 		src += fmt.Sprintf("event {\n at = \"%dms\"\n kind = \"node_down\"\n node = \"n-%d\"\n}\n", 1000+rng.IntN(45_000), n+1)
 	}
@@ -131,7 +135,8 @@ func TestFiftyGigabytesReachTwoThousandNodes(t *testing.T) {
 // rollOut replaces the most popular model in the peak hour. The new version gets 10 % of its
 // requests from minute 25, and all from minute 35.
 func rollOut(s *config.Scenario, prefetchAt *time.Duration) {
-	old, next := s.Rules.Models[0].Name, s.Rules.Models[0]
+	old := s.Rules.Models[0].Name
+	next := s.Rules.Models[0]
 	next.Name = "next"
 	s.Weights = &config.ScenarioWeights{Settings: weights.DefaultSettings(), Hardware: config.DefaultHardware(),
 		Models: []config.StoredModel{{Name: next.Name, SizeMiB: fiftyGBInMiB, PrefetchAt: prefetchAt}}}

@@ -126,7 +126,8 @@ func (d *drawer) rules() {
 }
 
 func (d *drawer) gang(name string) {
-	perNode, members := pick(d, "per_node", 1, 2, 3, 4, 8), d.number("members", 1, 4)
+	perNode := pick(d, "per_node", 1, 2, 3, 4, 8)
+	members := d.number("members", 1, 4)
 	told := d.chance("per node told", 80)
 	d.add("gang %q {\n count = %d\n at = \"%ds\"\n every = \"%ds\"\n gpus = %d", name, d.number("count", 1, 3), d.number("at", 0, 60), d.number("every", 0, 9), perNode*members)
 	if told {
@@ -209,8 +210,11 @@ func (d *drawer) topology(even bool) {
 func (d *drawer) trouble(i int) {
 	undo := map[string]string{"node_down": "node_up", "gpu_bad": "gpu_ok", "drain": "undrain", "spot_notice": "node_up", "slow": "slow"}
 	kind := pick(d, "kind", "node_down", "gpu_bad", "drain", "spot_notice", "slow", "cancel")
-	at, lasts := d.number("begins", 0, 150), d.number("lasts", 0, 60)
-	where, more, after := fmt.Sprintf("node = %q", pick(d, "node", d.nodes...)), "", ""
+	at := d.number("begins", 0, 150)
+	lasts := d.number("lasts", 0, 60)
+	where := fmt.Sprintf("node = %q", pick(d, "node", d.nodes...))
+	more := ""
+	after := ""
 	switch kind {
 	case "cancel":
 		d.add("gang \"c%d\" {\n gpus = %d\n duration = \"60s\"\n at = \"%ds\"\n tier = %q\n}", i, pick(d, "gpus", 1, 8, 16), at, pick(d, "tier", d.tiers...))
@@ -222,7 +226,8 @@ func (d *drawer) trouble(i int) {
 	case "spot_notice":
 		more = fmt.Sprintf("notice = \"%ds\"", d.number("notice", 0, 30))
 	case "slow":
-		more, after = fmt.Sprintf("factor = %g", rapid.Float64Range(0.5, 4).Draw(d.T, "factor")), "factor = 1"
+		more = fmt.Sprintf("factor = %g", rapid.Float64Range(0.5, 4).Draw(d.T, "factor"))
+		after = "factor = 1"
 	}
 	d.add("event {\n at = \"%ds\"\n kind = %q\n %s\n %s\n}", at, kind, where, more)
 	for _, end := range slices.Compact([]int{at + lasts, 300}) {

@@ -19,7 +19,8 @@ func (w *world) befall(e config.ScenarioEvent) {
 	case config.NodeDown:
 		n.down = true
 	case config.NodeUp:
-		n.down, n.noticed = false, false
+		n.down = false
+		n.noticed = false
 	case config.GPUBad:
 		n.bad |= 1 << e.GPU
 	case config.GPUOK:
@@ -29,7 +30,8 @@ func (w *world) befall(e config.ScenarioEvent) {
 	case config.Undrain:
 		n.drained = false
 	case config.SpotNotice:
-		n.noticed, n.goneAt = true, w.now+e.Notice
+		n.noticed = true
+		n.goneAt = w.now + e.Notice
 		w.agenda.note(n.goneAt, e.Line, func() { w.takeAway(n) })
 	case config.Slow:
 		n.factor = e.Factor

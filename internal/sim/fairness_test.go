@@ -136,7 +136,9 @@ func TestWideGangsOfALowTier(t *testing.T) {
 		w.stream([]kind{wide}, 1.1)
 		w.stream(w.kinds("high", "interactive", w.gpus(), false, 1, 2, 4, 8, 16), 2)
 		w.settle(scheduler.Tenant{Name: "low", Weight: 1})
-		l, starts, from := newLedger(w.scenario), 0, time.Duration(-1)
+		l := newLedger(w.scenario)
+		starts := 0
+		from := time.Duration(-1)
 		events := w.play(func(r Record) error {
 			if g := l.gangs[r.Gang]; g != nil && g.Spec == wide.spec {
 				switch r.Fact.(type) {
@@ -182,7 +184,8 @@ func TestAFloodBreaksNobodysShare(t *testing.T) {
 				w.arrive(at, late)
 			}
 		}
-		l, first := newLedger(w.scenario), time.Duration(-1)
+		l := newLedger(w.scenario)
+		first := time.Duration(-1)
 		events := w.play(func(r Record) error {
 			before := l.of["late"].running
 			over := r.At > held && l.at <= held

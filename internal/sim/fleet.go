@@ -93,7 +93,8 @@ func (f *fleet) admit(j *job) error {
 	}
 	spec := *j.Spec
 	perNode, err := f.ceiling.Check(spec)
-	spec.GPUsPerNode, j.Spec = perNode, &spec
+	j.Spec = &spec
+	spec.GPUsPerNode = perNode
 	return err
 }
 
@@ -103,7 +104,8 @@ func (f *fleet) tick() {
 	for _, g := range f.groups {
 		g.Advance(w.now)
 	}
-	if f.due = true; w.waiting < w.living {
+	f.due = true
+	if w.waiting < w.living {
 		f.progress = w.now
 	}
 	if w.now-f.progress < scalingPatience {
@@ -156,14 +158,16 @@ func (f *fleet) members() []capacity.Node {
 
 // drain stops placement on exactly the listed nodes, and closes their idle lanes.
 func (f *fleet) drain(in capacity.Input, drains []capacity.Drain) {
-	w, evicts := f.world, make(map[string]bool, len(drains))
+	w := f.world
+	evicts := make(map[string]bool, len(drains))
 	for _, d := range drains {
 		evicts[d.Node] = d.Evict
 	}
 	for _, member := range in.Nodes {
 		n := w.nodes[member.ID]
 		if evict, listed := evicts[member.ID]; n.cordoned != listed || n.drained != evict {
-			n.cordoned, n.drained = listed, evict
+			n.cordoned = listed
+			n.drained = evict
 			w.changed(n)
 		}
 		if n.cordoned && n.held == 0 && n.hasLanes {
@@ -195,7 +199,8 @@ func (f *fleet) prefetch(plan capacity.Plan) {
 // Join implements cloud.Cluster.
 func (f *fleet) Join(g *cloud.Group, m *cloud.Machine) {
 	n := &node{spec: g.Pool.NodeSpec(f.world.scenario.Rules.Levels, m.Slot), factor: 1}
-	n.spec.ID, n.spec.Name = m.ID, m.ID
+	n.spec.ID = m.ID
+	n.spec.Name = m.ID
 	f.world.nodes[m.ID] = n
 	f.world.changed(n)
 }
@@ -203,13 +208,15 @@ func (f *fleet) Join(g *cloud.Group, m *cloud.Machine) {
 // Notify implements cloud.Cluster.
 func (f *fleet) Notify(m *cloud.Machine) {
 	n := f.world.nodes[m.ID]
-	n.noticed, n.goneAt = true, m.GoneAt
+	n.noticed = true
+	n.goneAt = m.GoneAt
 	f.world.changed(n)
 }
 
 // Leave implements cloud.Cluster.
 func (f *fleet) Leave(m *cloud.Machine) {
-	w, n := f.world, f.world.nodes[m.ID]
+	w := f.world
+	n := f.world.nodes[m.ID]
 	n.down = true
 	w.changed(n)
 	for _, a := range slices.Clone(n.attempts) {

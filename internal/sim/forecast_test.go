@@ -26,7 +26,8 @@ func peakMixAt(tb testing.TB, nodes int, load float64, length time.Duration, see
 	var arrivals []time.Duration
 	for work := 0.0; work < load*float64(8*nodes)*length.Seconds(); {
 		spec, run := peakGang(rng)
-		spec.Name, spec.Tenant = fmt.Sprint("g", len(s.Gangs)), fmt.Sprint("t", weighted(rng, tenants...))
+		spec.Name = fmt.Sprint("g", len(s.Gangs))
+		spec.Tenant = fmt.Sprint("t", weighted(rng, tenants...))
 		s.Gangs = append(s.Gangs, config.ScenarioGang{ID: gang.ID(spec.Name), Spec: spec, Duration: run, Line: len(s.Gangs) + 1})
 		arrivals = append(arrivals, time.Duration(rng.Int64N(int64(length))))
 		work += float64(spec.GPUs) * run.Seconds()
@@ -78,7 +79,8 @@ func (e *forecastingEngine) Apply(event scheduler.Event, now time.Time) ([]sched
 }
 
 func (e *forecastingEngine) sample(g scheduler.Gang, now time.Time) {
-	if e.queued++; e.queued%e.every != 0 {
+	e.queued++
+	if e.queued%e.every != 0 {
 		return
 	}
 	steps := 0
@@ -101,7 +103,8 @@ func medianError(promises []*promise) (seconds, tolerances float64) {
 	var absolute, relative []float64
 	for _, p := range promises {
 		off := (p.expected - p.actual).Abs().Seconds()
-		absolute, relative = append(absolute, off), append(relative, off/max(10, p.actual.Seconds()/4))
+		absolute = append(absolute, off)
+		relative = append(relative, off/max(10, p.actual.Seconds()/4))
 	}
 	slices.Sort(absolute)
 	slices.Sort(relative)

@@ -90,7 +90,8 @@ func (p *plot) befall(e config.ScenarioEvent) {
 	case config.NodeDown:
 		p.down = true
 	case config.NodeUp:
-		p.down, p.closed = false, p.closed&^byNotice
+		p.down = false
+		p.closed = p.closed &^ byNotice
 	case config.GPUBad:
 		p.bad |= 1 << e.GPU
 	case config.GPUOK:
@@ -145,9 +146,11 @@ func (g *ground) model(node string) string { return g.plots[node].spec.GPUs[0].M
 // gang asked for.
 func (g *ground) take(s *gang.Spec, f Started) error {
 	first := g.plots[f.Members[0].Node]
-	warm, lanes := 0, 0
+	warm := 0
+	lanes := 0
 	for _, m := range f.Members {
-		p, gpus := g.plots[m.Node], cluster.MaskOf(m.GPUs)
+		p := g.plots[m.Node]
+		gpus := cluster.MaskOf(m.GPUs)
 		switch {
 		case p == nil || !cluster.MaskOf(all(p.spec)).Has(gpus) || gpus.Count() != len(m.GPUs):
 			return fmt.Errorf("GPUs %v of node %s are not in the cluster", m.GPUs, m.Node)
@@ -187,7 +190,8 @@ func (g *ground) take(s *gang.Spec, f Started) error {
 
 func (g *ground) release(s *gang.Spec, f Started) {
 	for _, m := range f.Members {
-		p, gpus := g.plots[m.Node], cluster.MaskOf(m.GPUs)
+		p := g.plots[m.Node]
+		gpus := cluster.MaskOf(m.GPUs)
 		p.held &^= gpus
 		p.need = p.need.Less(s.MemberNeed)
 		p.lastUse(gpus).ended = g.at

@@ -71,7 +71,8 @@ func newSiege(t *rapid.T) *siege {
 	}
 	rules := &s.scenario.Rules
 	rules.Organizations = []scheduler.Organization{{Name: "sure", Guaranteed: s.guaranteed, Weight: 0.01}, {Name: "rival", Guaranteed: rival}, {Name: "crowd"}}
-	rules.FloodLimit, rules.Models = longest, []scheduler.Model{{Name: "m", Load: modelLoad}, {Name: "n", Load: modelLoad}}
+	rules.FloodLimit = longest
+	rules.Models = []scheduler.Model{{Name: "m", Load: modelLoad}, {Name: "n", Load: modelLoad}}
 	rules.Tiers[2].MinShare = rapid.SampledFrom([]float64{0.05, 0.4}).Draw(t, "min_share")
 	for i := range 10 {
 		for _, o := range rules.Organizations {
@@ -90,7 +91,8 @@ func newSiege(t *rapid.T) *siege {
 }
 
 func sized(spec gang.Spec, gpus int) gang.Spec {
-	spec.GPUs, spec.GPUsPerNode = gpus, min(gpus, 8)
+	spec.GPUs = gpus
+	spec.GPUsPerNode = min(gpus, 8)
 	return spec
 }
 
@@ -130,11 +132,13 @@ func (s *siege) hostileStream(n int) {
 		}
 	}
 	estimate := durations("estimate", 0, time.Millisecond, 5*time.Second, longest, ages)
-	deadline, owner := durations("deadline", 0, 0, longest), rapid.SampledFrom([]string{"crowd", "rival", "alone"}).Draw(s.T, "owner")
+	deadline := durations("deadline", 0, 0, longest)
+	owner := rapid.SampledFrom([]string{"crowd", "rival", "alone"}).Draw(s.T, "owner")
 	gap := durations("gap", 0, 50*time.Second) * time.Duration(spec.GPUs) / time.Duration(s.gpus())
 	for i := range 16 * s.gpus() / spec.GPUs {
 		at := time.Duration(3+7*n)*time.Second + time.Duration(i)*gap
-		spec.Tenant, spec.Estimate = fmt.Sprint(owner, "-", i%10), estimate
+		spec.Tenant = fmt.Sprint(owner, "-", i%10)
+		spec.Estimate = estimate
 		if estimate == ages { // each appears to end before the earlier ones, and so may backfill
 			spec.Estimate -= time.Duration(i) * time.Hour
 		}
@@ -152,7 +156,8 @@ func (x *exaggerator) Apply(event scheduler.Event, now time.Time) ([]scheduler.D
 	all, _ := event.(scheduler.Together)
 	for i, one := range all {
 		if submit, is := one.(scheduler.Submit); is && submit.Gang.Spec.Checkpoint != nil && submit.Gang.Seq%2 == 0 {
-			spec, checkpoint := *submit.Gang.Spec, *submit.Gang.Spec.Checkpoint
+			spec := *submit.Gang.Spec
+			checkpoint := *submit.Gang.Spec.Checkpoint
 			checkpoint.Restore, spec.Checkpoint, submit.Gang.Spec = ages, &checkpoint, &spec
 			all[i] = submit
 		}
@@ -184,9 +189,12 @@ func (w *guaranteeWatch) take(r Record) error {
 	case Submitted:
 		w.pending++
 	case Started:
-		w.pending, w.running, w.since = w.pending-1, w.running+1, -1
+		w.pending = w.pending - 1
+		w.running = w.running + 1
+		w.since = -1
 	case Stopped:
-		w.pending, w.running = w.pending+1, w.running-1
+		w.pending = w.pending + 1
+		w.running = w.running - 1
 	case Finished, Rejected:
 		w.pending--
 	}

@@ -57,7 +57,8 @@ const (
 // move takes a job from one stage to another.
 func (w *world) move(j *job, to stage) {
 	if j.Spec.Warmup { // it neither counts as demand nor prolongs the simulation
-		j.stage, j.ended = to, w.now
+		j.stage = to
+		j.ended = w.now
 		return
 	}
 	count := func(s stage, by int) {

@@ -73,7 +73,8 @@ func (p *lanes) take(n *node, gpus cluster.Mask, a *attempt, ranking []string) {
 	if p == nil {
 		return
 	}
-	model, key := a.job.Spec.Model, a.job.Spec.LaneKey()
+	model := a.job.Spec.Model
+	key := a.job.Spec.LaneKey()
 	switch l := p.find(n, gpus); {
 	case l != nil && l.key == key:
 		l.version++
@@ -96,14 +97,17 @@ func (p *lanes) take(n *node, gpus cluster.Mask, a *attempt, ranking []string) {
 	loaded := min(a.ready, a.began+p.world.coldStart(model))
 	l := &lane{node: n, gpus: gpus, key: key, loaded: loaded}
 	p.opened++
-	l.ID, l.Template, l.GPUs = gang.LaneID(strconv.Itoa(p.opened)), a.job.Spec.Template, gpus.Count()
+	l.ID = gang.LaneID(strconv.Itoa(p.opened))
+	l.Template = a.job.Spec.Template
+	l.GPUs = gpus.Count()
 	p.onNode[n] = append(p.onNode[n], l)
 	p.activate(l, a.job)
 }
 
 // activate gives a new or switched lane its gang and model.
 func (p *lanes) activate(l *lane, j *job) {
-	l.Gang, l.Model = j.ID, j.Spec.Model
+	l.Gang = j.ID
+	l.Model = j.Spec.Model
 	p.announce(l)
 	p.world.warmups.add(l)
 }
@@ -118,7 +122,8 @@ func (p *lanes) release(n *node, gpus cluster.Mask) {
 	case now < l.loaded:
 		p.close(l)
 	default:
-		l.Gang, l.IdleUntil = "", p.world.clock().Add(p.timeout)
+		l.Gang = ""
+		l.IdleUntil = p.world.clock().Add(p.timeout)
 		if p.timeout != Forever {
 			p.timers = append(p.timers, idleTimer{now + p.timeout, l, l.version})
 		}
@@ -149,7 +154,8 @@ func (p *lanes) nodeChanged(n *node) {
 // review applies the leader's rules for idle lanes.
 func (p *lanes) review(lanes ...*lane) {
 	for _, l := range lanes {
-		unusable, expired := warmups.Unusable(&l.node.reported, l.gpus.Indexes()), !p.world.clock().Before(l.IdleUntil)
+		unusable := warmups.Unusable(&l.node.reported, l.gpus.Indexes())
+		expired := !p.world.clock().Before(l.IdleUntil)
 		if l.Gang == "" && warmups.CloseReason(unusable, expired, p.timeout, func() bool { return p.world.warmups.keeps(l) }) != "" {
 			p.close(l)
 		}

@@ -37,7 +37,9 @@ func gangBlock(name, at string, gpus int, attributes ...string) string {
 
 func TestLanes_TimeToFirstStep(t *testing.T) {
 	const wan = `model = "wan"`
-	one, plain, minWarm := clusterOf(1, ""), model("40s", ""), model("40s", "min_warm = 1")
+	one := clusterOf(1, "")
+	plain := model("40s", "")
+	minWarm := model("40s", "min_warm = 1")
 	first := gangBlock("first", "0s", 8, wan) // its lane is idle from 51 s
 	event := func(at, kind string) string {
 		return fmt.Sprintf("event {\n at = %q\n kind = %q\n node = \"n-0\"\n}\n", at, kind)

@@ -43,7 +43,8 @@ func newLedger(s *config.Scenario) *ledger {
 	}
 	for _, t := range s.Rules.Tenants {
 		p := &purse{Tenant: t}
-		l.purses, l.of[t.Name] = append(l.purses, p), p
+		l.purses = append(l.purses, p)
+		l.of[t.Name] = p
 	}
 	return l
 }

@@ -79,9 +79,11 @@ func (p *patience) take(r Record) error {
 	case Rejected:
 		return fmt.Errorf("%s is rejected: %s", r.Gang, f.Reason)
 	case Started:
-		s.started, s.start = true, r.At
+		s.started = true
+		s.start = r.At
 	case Stopped:
-		s.ended, s.end = true, r.At
+		s.ended = true
+		s.end = r.At
 	default:
 		return nil
 	}

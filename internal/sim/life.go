@@ -56,7 +56,9 @@ func (w *world) lives() []Life {
 		if j.stage == waiting {
 			l.Waited += w.now - j.queued
 		}
-		l.WarmStarts, l.Wakes, l.FirstStep = j.warmStarts, j.wakes, l.Ended
+		l.WarmStarts = j.warmStarts
+		l.Wakes = j.wakes
+		l.FirstStep = l.Ended
 		if j.firstStep != nil {
 			l.FirstStep = *j.firstStep
 		}

@@ -37,7 +37,8 @@ func (n *node) observed() cluster.Spec {
 	s.GPUs = slices.Clone(s.GPUs)
 	for i := range s.GPUs {
 		if g := &s.GPUs[i]; n.bad.Has(1 << g.Index) {
-			g.Healthy, g.Reason = false, "it has failed"
+			g.Healthy = false
+			g.Reason = "it has failed"
 		}
 	}
 	s.Draining = n.drained
@@ -88,13 +89,15 @@ func (w *world) changed(n *node) {
 // recount brings the account up to date on a node.
 func (w *world) recount(n *node) {
 	usable := n.usable()
-	capacity, idle := (usable | n.held).Count(), (usable &^ n.held).Count()
+	capacity := (usable | n.held).Count()
+	idle := (usable &^ n.held).Count()
 	w.account.capacity += capacity - n.capacity
 	w.account.idle += idle - n.idle
 	if tell := w.options.Capacity; tell != nil && capacity != n.capacity {
 		tell(w.now, n.spec.ID, capacity)
 	}
-	n.capacity, n.idle = capacity, idle
+	n.capacity = capacity
+	n.idle = idle
 }
 
 // occupy gives an attempt its GPUs, and vacate takes them back.
@@ -106,7 +109,8 @@ func (w *world) occupy(a *attempt, rankings [][]string) {
 		}
 		n := w.nodes[m.Node]
 		n.held |= cluster.MaskOf(m.GPUs)
-		n.attempts, n.hasLanes = append(n.attempts, a), true
+		n.attempts = append(n.attempts, a)
+		n.hasLanes = true
 		w.lanes.take(n, cluster.MaskOf(m.GPUs), a, ranking)
 		w.recount(n)
 	}

@@ -50,7 +50,8 @@ func (w *world) carryOut(d scheduler.Decision) error {
 // free reports whether nobody holds any of the GPUs, and all of them exist.
 func (w *world) free(p gang.Placement) bool {
 	for _, m := range p {
-		n, gpus := w.nodes[m.Node], cluster.MaskOf(m.GPUs)
+		n := w.nodes[m.Node]
+		gpus := cluster.MaskOf(m.GPUs)
 		if n == nil || !cluster.MaskOf(n.indexes()).Has(gpus) || n.held&gpus != 0 {
 			return false
 		}
@@ -89,9 +90,11 @@ func (w *world) stop(a *attempt, d scheduler.Stop) {
 	}
 	a.settle(w.now)
 	a.stands = true
-	at, do := w.now+a.job.Spec.Checkpoint.Cost, func() { w.saveAndStop(a) }
+	at := w.now + a.job.Spec.Checkpoint.Cost
+	do := func() { w.saveAndStop(a) }
 	if by := d.By.Sub(epoch); !d.By.IsZero() && by < at {
-		at, do = by, func() { w.repeat(a) } // there is not time enough
+		at = by
+		do = func() { w.repeat(a) } // there is not time enough
 	}
 	w.agenda.foresee(a, at, do)
 }
@@ -117,7 +120,8 @@ func (w *world) repeat(a *attempt) {
 func (w *world) carryOn(a *attempt) {
 	w.tell(a.job.ID, CalledOff{})
 	a.settle(w.now)
-	a.order, a.stands = nil, false
+	a.order = nil
+	a.stands = false
 	a.awaitsUpload = false
 	w.foresee(a)
 }

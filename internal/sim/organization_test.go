@@ -32,7 +32,8 @@ func TestOrganization_TenTenantsGetTheShareOfOne(t *testing.T) {
 		for _, w.over = range []time.Duration{15 * longest, 24 * time.Hour} {
 			w.scenario.Gangs = nil
 			for n, work := 0, 0.0; work < 0.7*float64(w.gpus())*w.over.Seconds(); n++ {
-				k, at := kinds[n%len(kinds)], time.Duration(work*gap*float64(time.Second))
+				k := kinds[n%len(kinds)]
+				at := time.Duration(work * gap * float64(time.Second))
 				spec := *k.spec
 				spec.Tenant = fmt.Sprint("t", n%10)
 				w.arrive(at, kind{&spec, k.runs})
@@ -41,7 +42,8 @@ func TestOrganization_TenTenantsGetTheShareOfOne(t *testing.T) {
 			}
 			events += w.play(func(r Record) error {
 				if s, last := r.Fact.(*Summary); last {
-					ten, one = float64(s.PerOrganization["ten"].GPUSeconds), float64(s.PerTenant["single"].GPUSeconds)
+					ten = float64(s.PerOrganization["ten"].GPUSeconds)
+					one = float64(s.PerTenant["single"].GPUSeconds)
 				}
 				return nil
 			})

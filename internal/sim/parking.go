@@ -47,9 +47,11 @@ func (p *lanes) switchTime(l *lane, key string) time.Duration {
 func (p *lanes) setup(w *world, spec *gang.Spec, d scheduler.Start) (longest time.Duration, woken int) {
 	cold := len(d.Placement) - d.Warm
 	for i := 0; p.parks() && i < len(d.Placement); i++ {
-		m, key := d.Placement[i], spec.LaneKey()
+		m := d.Placement[i]
+		key := spec.LaneKey()
 		if l := p.find(w.nodes[m.Node], cluster.MaskOf(m.GPUs)); p.switches(l, key) {
-			longest, cold = max(longest, p.switchTime(l, key)), cold-1
+			longest = max(longest, p.switchTime(l, key))
+			cold = cold - 1
 			if slices.Contains(l.ram.parked, key) {
 				woken++
 			}
@@ -64,7 +66,9 @@ func (p *lanes) setup(w *world, spec *gang.Spec, d scheduler.Start) (longest tim
 // switchTo parks a lane's model and activates another. As a keeper does, it evicts the models that
 // the ranking omits, and then from its end.
 func (p *lanes) switchTo(l *lane, spec *gang.Spec, ranking []string) {
-	key, ram, slots := spec.LaneKey(), &l.ram, p.world.scenario.ParkedModels
+	key := spec.LaneKey()
+	ram := &l.ram
+	slots := p.world.scenario.ParkedModels
 	l.loaded = p.world.now + p.switchTime(l, key)
 	if !slices.Contains(ram.parked, key) {
 		ram.background = nil // a lane loads one model at a time
@@ -113,7 +117,8 @@ func (p *lanes) loadInBackground(d scheduler.Preload) error {
 	if l == nil {
 		return nil // an earlier part of this decision closed it
 	}
-	ram, model := &l.ram, gang.ModelOfLaneKey(d.Model)
+	ram := &l.ram
+	model := gang.ModelOfLaneKey(d.Model)
 	ram.parked = slices.DeleteFunc(ram.parked, func(key string) bool { return key == d.Evict })
 	if !p.switches(l, d.Model) || slices.Contains(ram.parked, d.Model) || ram.background != nil || len(ram.parked) >= w.scenario.ParkedModels {
 		return fmt.Errorf("the scheduler ordered an invalid background load of model %s on node %s", model, d.Place.Node)
@@ -122,7 +127,8 @@ func (p *lanes) loadInBackground(d scheduler.Preload) error {
 	ram.background = load
 	w.agenda.note(load.end, 0, func() {
 		if ram.background == load {
-			ram.parked, ram.background = append(ram.parked, load.key), nil
+			ram.parked = append(ram.parked, load.key)
+			ram.background = nil
 			p.report(l)
 		}
 	})

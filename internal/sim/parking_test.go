@@ -67,9 +67,11 @@ type shadowed struct {
 }
 
 func (e *shadowed) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
-	if e.decisions++; e.decisions%50 == 1 {
+	e.decisions++
+	if e.decisions%50 == 1 {
 		var err error
-		if e.shadow, err = scheduler.Restore(e.Rules(), e.Snapshot()); err != nil || e.Cluster().Check() != nil {
+		e.shadow, err = scheduler.Restore(e.Rules(), e.Snapshot())
+		if err != nil || e.Cluster().Check() != nil {
 			e.t.Fatalf("at %s: %v, %v", now, err, e.Cluster().Check())
 		}
 		e.shadow.DisableCache()

@@ -36,7 +36,8 @@ func seededPeakHour(tb testing.TB, nodes int, seed uint64) *config.Scenario {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	for at := time.Duration(0); at < time.Hour; at += scaled(time.Hour, rng.ExpFloat64()/float64(25*nodes)) {
 		spec, run := peakGang(rng)
-		spec.Name, spec.Tenant = fmt.Sprint("g", len(s.Gangs)), fmt.Sprint("t", weighted(rng, tenants...))
+		spec.Name = fmt.Sprint("g", len(s.Gangs))
+		spec.Tenant = fmt.Sprint("t", weighted(rng, tenants...))
 		s.Gangs = append(s.Gangs, config.ScenarioGang{ID: gang.ID(spec.Name), Spec: spec, At: at, Duration: run, Line: len(s.Gangs) + 1})
 	}
 	return s
@@ -52,9 +53,13 @@ func peakGang(rng *rand.Rand) (*gang.Spec, time.Duration) {
 	switch weighted(rng, 77, 22, 1) {
 	case 1:
 		size := weighted(rng, 70, 20, 7, 3)
-		s.Tier, s.GPUs, seconds = "production", 8<<size, []float64{180, 240, 400, 600}[size]*between(0.5, 1.5)
+		s.Tier = "production"
+		s.GPUs = 8 << size
+		seconds = []float64{180, 240, 400, 600}[size] * between(0.5, 1.5)
 	case 2:
-		s.Tier, s.GPUs, seconds = "background", 16<<rng.IntN(3), between(400, 1200)
+		s.Tier = "background"
+		s.GPUs = 16 << rng.IntN(3)
+		seconds = between(400, 1200)
 	}
 	run := time.Duration(seconds) * time.Second
 	if s.Tier == "production" && s.GPUs <= 16 && rng.Float64() < 0.3 {
@@ -68,9 +73,11 @@ func peakGang(rng *rand.Rand) (*gang.Spec, time.Duration) {
 
 // weighted draws an index in proportion to its weight.
 func weighted(rng *rand.Rand, weights ...float64) int {
-	chosen, total := 0, 0.0
+	chosen := 0
+	total := 0.0
 	for i, w := range weights {
-		if total += w; rng.Float64()*total < w {
+		total += w
+		if rng.Float64()*total < w {
 			chosen = i
 		}
 	}
@@ -170,7 +177,9 @@ func benchPeakHour(b *testing.B, parks bool) {
 				}
 				e.Engine = scheduler.New(peakRules(s))
 				goodput, delay := runPeakHour(b, s, e)
-				goodputs, goodputSum, delaySum = append(goodputs, goodput), goodputSum+goodput, delaySum+delay
+				goodputs = append(goodputs, goodput)
+				goodputSum = goodputSum + goodput
+				delaySum = delaySum + delay
 			}
 			b.ReportMetric(100*goodputSum/float64(b.N), "goodput-%")
 			b.ReportMetric(100*slices.Min(goodputs), "min-goodput-%")

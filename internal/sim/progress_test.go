@@ -35,11 +35,14 @@ func TestPreemption_EveryGangMakesNetProgress(t *testing.T) {
 			}
 			w.arrive(0, kind{spec, longest})
 		}
-		from, fruitless := make(map[gang.ID]Seconds), make(map[gang.ID]int)
+		from := make(map[gang.ID]Seconds)
+		fruitless := make(map[gang.ID]int)
 		return w.play(func(r Record) error {
 			if s, is := r.Fact.(Started); is {
-				if fruitless[r.Gang]++; s.ResumedFrom > from[r.Gang] {
-					from[r.Gang], fruitless[r.Gang] = s.ResumedFrom, 1
+				fruitless[r.Gang]++
+				if s.ResumedFrom > from[r.Gang] {
+					from[r.Gang] = s.ResumedFrom
+					fruitless[r.Gang] = 1
 				}
 				if fruitless[r.Gang] > maxFruitless {
 					return fmt.Errorf("%s has started %d times from %s", r.Gang, fruitless[r.Gang], time.Duration(s.ResumedFrom))

@@ -40,7 +40,8 @@ type promises struct {
 
 func (p *promises) take(r Record) error {
 	if r.At > p.at {
-		p.at, p.first = r.At, len(p.place)
+		p.at = r.At
+		p.first = len(p.place)
 	}
 	switch f := r.Fact.(type) {
 	case Submitted:

@@ -183,7 +183,8 @@ func TestWorld(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := read(t, "cluster {\n node \"n\" {\n count = 2\n }\n}\n"+c.scenario)
 			var out bytes.Buffer
-			checker, write := NewChecker(s), WriteJSON(&out)
+			checker := NewChecker(s)
+			write := WriteJSON(&out)
 			_, err := Run(s, &puppet{c.script, &out}, Options{Until: Forever}, func(r Record) error {
 				if err := checker.Take(r); err != nil {
 					t.Error(err)

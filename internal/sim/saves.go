@@ -95,7 +95,8 @@ func (w *world) pauseToSave(a *attempt) {
 func (w *world) save(a *attempt) {
 	j := a.job
 	a.settle(w.now)
-	a.savedRan, a.saved = a.ran, a.done
+	a.savedRan = a.ran
+	a.saved = a.done
 	w.inform(scheduler.Saved{ID: j.ID, Attempt: a.number, Done: a.done, Upload: j.Upload})
 	if !j.hasSize() {
 		return

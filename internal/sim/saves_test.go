@@ -59,7 +59,8 @@ func TestSaves_WhereAVictimResumes(t *testing.T) {
 			s.Gang("draft", "app", 8, arrives, c.preemptor, Interactive)
 			h := s.Run(t, time.Hour)
 			h.LosesNothing()
-			first, second := h.Gangs["training"].Attempts[0], h.Gangs["training"].Last()
+			first := h.Gangs["training"].Attempts[0]
+			second := h.Gangs["training"].Last()
 			wantAbout(t, "the draft's wait", h.Gangs["draft"].Last().From-arrives, localSave)
 			wantAbout(t, "the training's wait", second.From-first.To, c.wait)
 			wantAbout(t, "the download", time.Duration(second.Download), c.download)

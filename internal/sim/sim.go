@@ -117,7 +117,8 @@ func (w *world) next() (time.Duration, bool) {
 	}
 	at, due := w.agenda.next()
 	if t, expires := w.lanes.next(); expires && (!due || t < at) {
-		at, due = t, true
+		at = t
+		due = true
 	}
 	if asked, wants := w.engine.Next(); wants {
 		if t := asked.Sub(epoch); !due || t < at {

@@ -20,7 +20,8 @@ import (
 // output.
 func play(s *config.Scenario, e Engine, until time.Duration) (string, *Checker, error) {
 	var out bytes.Buffer
-	checker, write := NewChecker(s), WriteJSON(&out)
+	checker := NewChecker(s)
+	write := WriteJSON(&out)
 	var last *Summary
 	lives, err := Run(s, e, Options{Until: until}, func(r Record) error {
 		last, _ = r.Fact.(*Summary)
@@ -179,7 +180,8 @@ func TestEnginesThatContradictTheWorld(t *testing.T) {
 // Whatever cannot be written ends the play.
 func TestOutputThatFails(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one(""))
-	full, told := errors.New("the disk is full"), 0
+	full := errors.New("the disk is full")
+	told := 0
 	_, err := Run(s, scheduler.New(s.Rules), Options{Until: Forever}, func(Record) error {
 		told++
 		return full

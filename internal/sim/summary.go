@@ -177,7 +177,8 @@ func (s *Summary) addOrganizations(tenants []scheduler.Tenant, byTenant map[stri
 	for _, t := range tenants {
 		if row, active := s.PerTenant[t.Name]; active && t.Organization != "" {
 			row.Organization = t.Organization
-			s.PerTenant[t.Name], jobs[t.Organization] = row, append(jobs[t.Organization], byTenant[t.Name]...)
+			s.PerTenant[t.Name] = row
+			jobs[t.Organization] = append(jobs[t.Organization], byTenant[t.Name]...)
 		}
 	}
 	if len(jobs) > 0 {
@@ -210,7 +211,8 @@ func ofTenant(jobs []*job) TenantSummary {
 		t.GPUSeconds += Amount(j.held)
 	}
 	w := waitsOf(jobs)
-	t.MeanWait, t.P99Wait = w.mean, w.p99
+	t.MeanWait = w.mean
+	t.P99Wait = w.p99
 	return t
 }
 
@@ -234,7 +236,9 @@ func ofTier(tier scheduler.Tier, jobs []*job) TierSummary {
 		t.TargetMet = &share
 	}
 	w := waitsOf(jobs)
-	t.MeanWait, t.P50Wait, t.P99Wait = w.mean, w.p50, w.p99
+	t.MeanWait = w.mean
+	t.P50Wait = w.p50
+	t.P99Wait = w.p99
 	return t
 }
 

@@ -22,8 +22,11 @@ func waited(waits ...float64) []*job {
 
 func TestWaitsOfATier(t *testing.T) {
 	never, rejected := waited(0)[0], waited(0)[0]
-	never.attempts, rejected.attempts, rejected.rejected = 0, 0, true
-	never.firstStep, rejected.firstStep = nil, nil
+	never.attempts = 0
+	rejected.attempts = 0
+	rejected.rejected = true
+	never.firstStep = nil
+	rejected.firstStep = nil
 	jobs := append(waited(9, 1, 5, 5.5), never, rejected)
 	got := ofTier(scheduler.Tier{TargetWait: seconds(5)}, jobs)
 	for name, c := range map[string][2]float64{

@@ -91,7 +91,8 @@ func (w *town) kinds(tenant, tier string, most int, guesses bool, sizes ...int) 
 // cluster can do in that time.
 func (w *town) stream(kinds []kind, load float64) {
 	pattern := rapid.SampledFrom([]string{"flood", "steady", "bursts", "late flood"}).Draw(w.T, "pattern")
-	from, burst := time.Duration(0), 1
+	from := time.Duration(0)
+	burst := 1
 	switch pattern {
 	case "late flood":
 		from = w.over * time.Duration(rapid.IntRange(1, 5).Draw(w.T, "from")) / 10

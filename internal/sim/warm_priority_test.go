@@ -96,7 +96,8 @@ func TestWarmthKeepsNoGangBesideAnIdleNode(t *testing.T) {
 		dueSoon := make(map[gang.ID]bool)
 		return w.observe(func(e *scheduler.Engine, _ []scheduler.Decision, now time.Time) {
 			for p, at := range since {
-				g, waited := w.scenario.Gangs[p.gang], now.Sub(at)-time.Second
+				g := w.scenario.Gangs[p.gang]
+				waited := now.Sub(at) - time.Second
 				if waited > 2*e.Load(g.Spec.Model) || waited > e.Load(g.Spec.Model) && !dueSoon[g.ID] {
 					t.Fatalf("%s has waited beside idle node %d for %s, to save %s", g.ID, p.node, now.Sub(at), e.Load(g.Spec.Model))
 				}

@@ -50,7 +50,8 @@ func TestWarmthStarvesNoGang(t *testing.T) {
 			at := -1
 			switch r.Fact.(type) {
 			case Submitted:
-				at, pending = len(pending), append(pending, r.Gang)
+				at = len(pending)
+				pending = append(pending, r.Gang)
 			case Started:
 				at = slices.Index(pending, r.Gang)
 				pending = slices.Delete(pending, at, at+1)

@@ -97,7 +97,8 @@ func (u *minWarm) lanesOf(model string) iter.Seq[warmups.Lane] {
 	return func(yield func(warmups.Lane) bool) {
 		for _, l := range u.lanes[model] {
 			view := l.Lane
-			if view.Loaded = l.loaded <= u.world.now; !view.Loaded {
+			view.Loaded = l.loaded <= u.world.now
+			if !view.Loaded {
 				view.State = gang.LaneOpening
 				u.changed(model) // once loaded, it may displace an idle lane
 			}
@@ -147,7 +148,9 @@ func (u *minWarm) submit(r warmups.Request) {
 		id := gang.ID(fmt.Sprint(warmupPrefix, len(u.jobs)))
 		w.account.arrivals++
 		j := &job{ScenarioGang: config.ScenarioGang{ID: id, Spec: &r.Spec, At: w.now}, seq: w.account.arrivals}
-		w.jobs[id], u.jobs, u.recent = j, append(u.jobs, j), append(u.recent, j)
+		w.jobs[id] = j
+		u.jobs = append(u.jobs, j)
+		u.recent = append(u.recent, j)
 		w.tell(id, WarmupSubmitted{r.Spec.Model, r.Spec.Tier, r.Spec.GPUs, r.Spec.Template})
 		w.submit(j, time.Time{})
 	}

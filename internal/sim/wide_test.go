@@ -94,7 +94,8 @@ func (a *ahead) take(r Record) error {
 		}
 	case Started:
 		if r.Gang == a.gang {
-			a.waits, a.started = false, r.At
+			a.waits = false
+			a.started = r.At
 		}
 		if a.waits && a.before(r.Gang) {
 			a.work += float64(f.GPUs) * a.gangs[r.Gang].Duration.Seconds()

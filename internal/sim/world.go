@@ -89,7 +89,8 @@ func (w *world) clock() time.Time { return epoch.Add(w.now) }
 func (w *world) advance(to time.Duration) {
 	if to > w.now {
 		w.account.pass(to-w.now, w.waiting > 0)
-		w.now, w.atOnce = to, 0
+		w.now = to
+		w.atOnce = 0
 	}
 }
 

@@ -153,7 +153,8 @@ func TestAHundredVideosAreFollowedOverFewConnections(t *testing.T) {
 	do(uitest.Until(`document.querySelectorAll("#videos > li").length === 20`))
 	s.set(func() {
 		for _, v := range s.takes {
-			v.fixed, v.made = false, time.Now()
+			v.fixed = false
+			v.made = time.Now()
 		}
 	})
 	more := `document.querySelector("#more button")`

@@ -92,7 +92,8 @@ func consoleResponses() map[string]any {
 // TestConsole covers the states that the end-to-end test's small, healthy cluster does not reach.
 func TestConsole(t *testing.T) {
 	var failWith atomic.Int32
-	responses, pages := consoleResponses(), ConsoleHandler()
+	responses := consoleResponses()
+	pages := ConsoleHandler()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		response, isAPI := responses[r.URL.RequestURI()]
 		if !isAPI {

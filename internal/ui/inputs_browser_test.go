@@ -88,7 +88,8 @@ func TestInputs_AreShownEstimatedAndSent(t *testing.T) {
 
 func TestInputs_ImageDecidesTheSizeUnlessPicked(t *testing.T) {
 	s := standInWithInputs(t, true)
-	s.extraModels[0].FPS, s.extraModels[0].Inputs = []int{24}, s.extraModels[0].Inputs[5:]
+	s.extraModels[0].FPS = []int{24}
+	s.extraModels[0].Inputs = s.extraModels[0].Inputs[5:]
 	file := filepath.Join(t.TempDir(), "kite.jpg")
 	if err := os.WriteFile(file, s.still, 0o600); err != nil {
 		t.Fatal(err)

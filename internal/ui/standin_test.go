@@ -71,7 +71,9 @@ func (v *take) at(now time.Time, beat time.Duration) object {
 		return out
 	}
 	if v.ended != "" {
-		out["status"], out["stage"], out["error"] = "failed", v.ended, object{"code": v.ended, "message": v.ended}
+		out["status"] = "failed"
+		out["stage"] = v.ended
+		out["error"] = object{"code": v.ended, "message": v.ended}
 		return out
 	}
 	beats := int(now.Sub(v.made) / beat)
@@ -140,9 +142,11 @@ func newStandIn(t *testing.T, beat time.Duration) *standIn {
 			refuse(w, refusal{403, "this link has run out", ""})
 			return
 		}
-		name, content := "a.mp4", s.footage
+		name := "a.mp4"
+		content := s.footage
 		if r.FormValue("variant") == "thumbnail" {
-			name, content = "a.jpg", s.still
+			name = "a.jpg"
+			content = s.still
 		}
 		http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))
 	})
@@ -170,7 +174,9 @@ func (s *standIn) caller(r *http.Request) client.Token {
 func (s *standIn) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
-		away, caller, refused := s.away, s.caller(r), s.refuse[r.Method+" "+r.URL.Path]
+		away := s.away
+		caller := s.caller(r)
+		refused := s.refuse[r.Method+" "+r.URL.Path]
 		s.mu.Unlock()
 		page := strings.HasPrefix(r.URL.Path, "/ui/") || strings.HasSuffix(r.URL.Path, "/content")
 		switch {

@@ -29,7 +29,8 @@ func TestWaiting_LongQueue(t *testing.T) {
 		queue(fmt.Sprint("Kite ", i+2), i+2, start)
 	}
 	loading := queue("Loading", 0, 0)
-	loading.fields["reason"], loading.fields["expected_end_at"] = "loading the model", start
+	loading.fields["reason"] = "loading the model"
+	loading.fields["expected_end_at"] = start
 	queue("No forecast", 32, 0)
 	queue("Soon", 33, start-15*60).fields["reason"] = "waiting for GPUs"
 	late := queue("Late", 34, start)

@@ -76,7 +76,8 @@ func (m *Model) size(r *Request) (Size, error) {
 		}
 		sizes = []Size{size}
 	}
-	want, valid := sizes[0].aspect(), true
+	want := sizes[0].aspect()
+	valid := true
 	switch {
 	case r.AspectRatio != "":
 		want, valid = parseAspect(r.AspectRatio)

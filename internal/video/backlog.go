@@ -20,7 +20,8 @@ func (v *entry) lacksGang() bool {
 
 // index files a video with its tenant. It must follow each change of its state or of there.
 func (v *entry) index() {
-	t, seq := v.tenant, v.rec.Seq
+	t := v.tenant
+	seq := v.rec.Seq
 	t.gangless.Delete(seq)
 	t.submitted.Delete(seq)
 	switch {
@@ -98,7 +99,8 @@ func (t *turns) scaled(runMillis int64) int64 { return int64(t.opening.Slowdown 
 // of returns the position and start of the video that follows so many.
 func (t *turns) of(ahead int) (position int, start int64) {
 	i := min(ahead, len(t.starts)-1)
-	if start = t.starts[i]; start != 0 {
+	start = t.starts[i]
+	if start != 0 {
 		start += int64(float64(ahead-i) * t.interval)
 	}
 	return t.positions[i] + ahead - i, start
@@ -108,13 +110,17 @@ func (t *turns) of(ahead int) (position int, start int64) {
 // all of its videos have the same opening.
 func (b *backlog) play(gangs map[gang.ID]gang.Prospect, o gang.Opening, now int64) *turns {
 	t := &turns{opening: o}
-	gpus, active := timeQueue(slices.Clone(o.Ready)), timeQueue(nil)
+	gpus := timeQueue(slices.Clone(o.Ready))
+	active := timeQueue(nil)
 	for _, id := range b.submitted {
 		active.add(endOf(gangs, id, now))
 	}
-	position, admitted, total := o.Position, now, int64(0)
+	position := o.Position
+	admitted := now
+	total := int64(0)
 	for _, q := range append(slices.Clip(b.gangless), queuedVideo{}) {
-		t.positions, t.starts = append(t.positions, position), append(t.starts, 0)
+		t.positions = append(t.positions, position)
+		t.starts = append(t.starts, 0)
 		total += t.scaled(q.runMillis)
 		if _, submitted := gangs[q.gang]; submitted {
 			active.add(endOf(gangs, q.gang, now))

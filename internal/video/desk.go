@@ -114,7 +114,8 @@ func (v *entry) mark() *bool { return &v.dirty }
 func (v *entry) change() gang.Change {
 	change := gang.Change{Key: Key(v.rec.ID)}
 	if !v.gone {
-		change.Value, change.Create = gang.Encode(&v.rec), v.isNew
+		change.Value = gang.Encode(&v.rec)
+		change.Create = v.isNew
 	}
 	v.isNew = false
 	return change
@@ -165,7 +166,8 @@ func (d *Desk) Step(now time.Time, inputs ...Input) Effects {
 func (d *Desk) pass(now time.Time) {
 	elapsed := max(0, now.Sub(d.told)) // by the monotonic clock, where there is one
 	d.told = now
-	if now = now.Round(0); now.Before(d.now) {
+	now = now.Round(0)
+	if now.Before(d.now) {
 		now = d.now.Add(elapsed / 2)
 	}
 	d.now = now
@@ -332,9 +334,13 @@ func (d *Desk) move(v *entry, to State) bool {
 	}
 	d.count(v, -1)
 	v.tenant.waiting.Delete(v.rec.Seq)
-	v.rec.State, v.rec.Entered = next, d.millis()
-	v.rec.StepsDone, v.rec.StepsTotal = v.step, v.steps
-	v.task, v.tries, v.again = false, 0, 0
+	v.rec.State = next
+	v.rec.Entered = d.millis()
+	v.rec.StepsDone = v.step
+	v.rec.StepsTotal = v.steps
+	v.task = false
+	v.tries = 0
+	v.again = 0
 	v.index()
 	if next.Terminal() {
 		d.freed = append(d.freed, v.tenant)
@@ -490,7 +496,8 @@ func (d *Desk) wake(v *entry, at int64) {
 	if v.due != 0 {
 		d.due.drop(v.due, v.rec.Seq)
 	}
-	if v.due = at; at != 0 {
+	v.due = at
+	if at != 0 {
 		d.due.add(at, v.rec.Seq, v)
 	}
 }

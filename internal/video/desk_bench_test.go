@@ -19,7 +19,8 @@ func crowd(b *testing.B) *Desk {
 	for i := range many {
 		r.Tenant = fmt.Sprint("tenant-", i%10)
 		r.Request.Prompt = fmt.Sprintf("%0200d", i)
-		r.ID, r.Sum = NewID(secret, r.Tenant, fmt.Sprint(i)), r.Request.Sum(r.Tenant)
+		r.ID = NewID(secret, r.Tenant, fmt.Sprint(i))
+		r.Sum = r.Request.Sum(r.Tenant)
 		plan, err := models.Plan(&r.Request)
 		if err != nil {
 			b.Fatal(err)
@@ -33,7 +34,8 @@ func crowd(b *testing.B) *Desk {
 }
 
 func BenchmarkTick(b *testing.B) {
-	d, now := crowd(b), noon
+	d := crowd(b)
+	now := noon
 	d.Step(now, Tick{})
 	for b.Loop() {
 		now = now.Add(time.Second)
@@ -52,7 +54,8 @@ func BenchmarkCreate(b *testing.B) {
 
 // BenchmarkProgress is one of the news that come all the time.
 func BenchmarkProgress(b *testing.B) {
-	d, now := crowd(b), noon
+	d := crowd(b)
+	now := noon
 	var id ID
 	for _, v := range d.videos {
 		if v.rec.State == Moderating {

@@ -132,7 +132,8 @@ func (w *world) step(inputs ...Input) {
 }
 
 func (w *world) commit(batch gang.Batch) {
-	size, keys := 0, make(map[string]bool)
+	size := 0
+	keys := make(map[string]bool)
 	for _, c := range batch {
 		size += len(c.Key) + len(c.Value)
 		if old, is := w.kv[c.Key]; keys[c.Key] || c.Create && is {
@@ -142,7 +143,8 @@ func (w *world) commit(batch gang.Batch) {
 		if id, is := strings.CutPrefix(c.Key, Prefix); is {
 			w.watch(ID(id), c)
 		}
-		if w.kv[c.Key] = c.Value; c.Value == nil {
+		w.kv[c.Key] = c.Value
+		if c.Value == nil {
 			delete(w.kv, c.Key)
 		}
 	}
@@ -392,14 +394,17 @@ func (w *world) runs(g *gang.Status) {
 	case fate == "is preempted":
 		g.State = gang.Queued
 	case fate == "loses all":
-		g.State, g.Progress = gang.Queued, nil
+		g.State = gang.Queued
+		g.Progress = nil
 		g.Failures++
 	case fate == "fails":
-		g.State, g.Why = gang.Failed, "out of memory"
+		g.State = gang.Failed
+		g.Why = "out of memory"
 	case fate == "is stopped by an operator":
 		g.State = gang.Cancelled
 	case done == w.steps:
-		g.State, g.Artifact = gang.Succeeded, &gang.Artifact{Key: "artifacts/" + string(g.ID) + "/x.mp4"}
+		g.State = gang.Succeeded
+		g.Artifact = &gang.Artifact{Key: "artifacts/" + string(g.ID) + "/x.mp4"}
 	default:
 		g.Progress = &gang.Progress{Step: done + 1, Steps: w.steps}
 	}
@@ -466,7 +471,8 @@ func request(tenant, key string, change func(*Request)) Record {
 	if err != nil {
 		panic(err)
 	}
-	r.Sum, r.Plan = r.Request.Sum(tenant), *plan
+	r.Sum = r.Request.Sum(tenant)
+	r.Plan = *plan
 	return r
 }
 
@@ -505,7 +511,8 @@ func (w *world) check() {
 		promised              Money
 		promisedMs            int64
 	}
-	all, live := make(map[string]sums), 0
+	all := make(map[string]sums)
+	live := 0
 	for id, v := range w.desk.videos {
 		r := &v.rec
 		if !bytes.Equal(gang.Encode(r), w.kv[Key(id)]) {
@@ -581,7 +588,10 @@ func (w *world) checkAccounts() {
 			w.t.Fatalf("%v", err)
 		}
 		u := used[day.Tenant]
-		u.GPUMillis, u.Cost, u.Videos, u.Others = u.GPUMillis+day.GPUMillis, u.Cost+day.Cost, u.Videos+day.Videos, u.Others+day.Others
+		u.GPUMillis = u.GPUMillis + day.GPUMillis
+		u.Cost = u.Cost + day.Cost
+		u.Videos = u.Videos + day.Videos
+		u.Others = u.Others + day.Others
 		used[day.Tenant] = u
 	}
 	unused := func(_ string, u Usage) bool { return u == Usage{} }
@@ -755,7 +765,8 @@ func (w *world) someoneAsks(t *rapid.T) {
 	key := fmt.Sprint(rapid.IntRange(0, 12).Draw(t, "key"))
 	r := request(tenant, key, func(r *Request) {
 		if key > "5" {
-			r.Webhook, r.DeadlineSeconds = ofItself, 7200
+			r.Webhook = ofItself
+			r.DeadlineSeconds = 7200
 		}
 	})
 	if _, kept := w.archive[r.ID]; kept && !w.desk.Knows(r.ID) {
@@ -768,7 +779,8 @@ func (w *world) someoneAsks(t *rapid.T) {
 	again := before != nil && !before.Deleted && w.now.UnixMilli()-before.Accepted < 60_000
 	in := Create{Record: r}
 	if again && rapid.Bool().Draw(t, "without its key") {
-		in.Again, in.Record.ID = true, NewID(secret, tenant, "drawn")
+		in.Again = true
+		in.Record.ID = NewID(secret, tenant, "drawn")
 	}
 	a, heard := w.ask(func(reply int) Input { in.Reply = reply; return in })
 	var limit *LimitError

@@ -28,7 +28,8 @@ func TestOutbox_SendsNoCause(t *testing.T) {
 	w.register(forAll)
 	id := w.mustCreate(request("a", "1", nil))
 	w.becomes(id, Running)
-	w.gangs[id].State, w.gangs[id].Why = gang.Failed, traceback
+	w.gangs[id].State = gang.Failed
+	w.gangs[id].Why = traceback
 	w.step(GangSeen{id, *w.gangs[id]})
 	w.begin() // the next leader sends the stored event, which is also what earlier releases stored
 	w.tick(0)
@@ -48,7 +49,8 @@ func TestOutbox_SendsNoCause(t *testing.T) {
 }
 
 func TestRecord_FilesExpireAtTheSecondThatClientsSee(t *testing.T) {
-	r, expiresAt := Record{Expires: 5000_900}, time.Unix(5000, 0)
+	r := Record{Expires: 5000_900}
+	expiresAt := time.Unix(5000, 0)
 	if r.FilesExpired(expiresAt.Add(-time.Nanosecond)) || !r.FilesExpired(expiresAt) || new(Record).FilesExpired(expiresAt) {
 		t.Error("files must expire at expires_at, and only if it is set")
 	}

@@ -56,7 +56,8 @@ type length struct{ seconds, fps, frames int }
 
 // length resolves seconds, fps and num_frames. Among matches, earlier rates and durations win.
 func (m *Model) length(r *Request) (length, error) {
-	durations, rates := m.Seconds, m.OfferedFPS()
+	durations := m.Seconds
+	rates := m.OfferedFPS()
 	if r.Seconds != 0 {
 		if !slices.Contains(durations, r.Seconds) {
 			return length{}, gang.RefuseField("seconds", "%s does not support a duration of %d s; available: %s", m.Name, r.Seconds, join(durations, strconv.Itoa))

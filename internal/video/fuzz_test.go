@@ -12,7 +12,11 @@ import (
 func FuzzRecords(f *testing.F) {
 	for _, state := range []State{Queued, Moderating, Scheduled, Running, Validating, Publishing, Succeeded, Failed} {
 		r := request("a", "1", func(r *Request) { r.Webhook = ofItself })
-		r.Version, r.State, r.Seq, r.Files, r.Accepted = gang.SchemaVersion, state, 9, &Files{}, noon.UnixMilli()
+		r.Version = gang.SchemaVersion
+		r.State = state
+		r.Seq = 9
+		r.Files = &Files{}
+		r.Accepted = noon.UnixMilli()
 		e := Endpoint{Version: gang.SchemaVersion, ID: "we_1", Tenant: "a", URL: forAll, Events: Events}
 		s := Delivery{Version: gang.SchemaVersion, ID: "evt_1.we_1", Endpoint: e.ID, Video: r.ID, Type: EventInProgress, Seq: 9}
 		u := Usage{Version: gang.SchemaVersion, Tenant: "a", Day: DayOf(noon), Cost: 1}

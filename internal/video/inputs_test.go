@@ -52,7 +52,8 @@ func TestPlan_InputsAfterAConfigurationChange(t *testing.T) {
 
 func TestPlan_TextInputsCountTowardsTheRecordLimit(t *testing.T) {
 	c := Catalog{Default: "wan-2.2", Models: []Model{models.Models[0]}}
-	c.Models[0].MaxPromptBytes, c.Models[0].Inputs = MaxPromptBytes, []ModelInput{{Name: "a", Param: "a", Type: InputText}}
+	c.Models[0].MaxPromptBytes = MaxPromptBytes
+	c.Models[0].Inputs = []ModelInput{{Name: "a", Param: "a", Type: InputText}}
 	longest := strings.Repeat("a", MaxPromptBytes)
 	if _, err := c.Plan(&Request{Prompt: longest, Texts: map[string]string{"a": longest}}); err == nil || !strings.Contains(err.Error(), "encoded request") {
 		t.Errorf("got %v", err)
@@ -62,7 +63,8 @@ func TestPlan_TextInputsCountTowardsTheRecordLimit(t *testing.T) {
 func TestDesk_DeletionRemovesInputs(t *testing.T) {
 	w := newWorld(t)
 	r := request("a", "1", nil)
-	r.Request.Texts, r.Request.Images = map[string]string{"audio": "private words"}, map[string]gang.Artifact{"last": {Key: "private key"}}
+	r.Request.Texts = map[string]string{"audio": "private words"}
+	r.Request.Images = map[string]gang.Artifact{"last": {Key: "private key"}}
 	r.Request.Inputs = map[string]json.RawMessage{"lora": []byte(`"private style"`)}
 	r.Plan.Inputs = r.Request.Inputs
 	id := w.mustCreate(r)

@@ -123,7 +123,8 @@ func (m *Model) planInputs(p *Plan, r *Request) (work float64, err error) {
 		if isText || isImage { // they stay in the request alone, like the prompt
 			continue
 		}
-		if value, err = in.Parse(value); err == nil && in.Param == StepsParam {
+		value, err = in.Parse(value)
+		if err == nil && in.Param == StepsParam {
 			err = json.Unmarshal(value, &p.Steps)
 		}
 		if err != nil {

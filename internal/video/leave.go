@@ -27,7 +27,8 @@ func (d *Desk) delete(in Delete) {
 	if v.rec.State.Terminal() {
 		d.ended.drop(v.rec.Ended, v.rec.Seq)
 	}
-	v.rec.Deleted, v.again = true, 0
+	v.rec.Deleted = true
+	v.again = 0
 	d.touch(v)
 	d.changed(v)
 	if v.rec.State.Terminal() {
@@ -50,9 +51,14 @@ func (d *Desk) leave(v *entry) {
 	if d.bySum[r.Sum] == v {
 		delete(d.bySum, r.Sum)
 	}
-	r.Sum, r.Failure = "", r.Failure.redacted() // the sum would confirm a guessed prompt
+	r.Sum = ""
+	r.Failure = r.Failure.redacted() // the sum would confirm a guessed prompt
 	r.Request = Request{Image: r.Request.Image, Images: r.Request.Images}
-	r.Plan.Gang.Params, r.Plan.Inputs, r.Verdicts, r.WebhookSecret, r.Erased = nil, nil, nil, "", false
+	r.Plan.Gang.Params = nil
+	r.Plan.Inputs = nil
+	r.Verdicts = nil
+	r.WebhookSecret = ""
+	r.Erased = false
 }
 
 // keyFree is when the key of a video that was deleted can be used again; 0 where it was not.
@@ -93,9 +99,11 @@ func (d *Desk) erased(in Erased) {
 		d.pursue(v)
 		return
 	}
-	v.rec.Erased, v.rec.Files = true, nil
+	v.rec.Erased = true
+	v.rec.Files = nil
 	if v.rec.Deleted {
-		v.rec.Request.Image, v.rec.Request.Images = nil, nil
+		v.rec.Request.Image = nil
+		v.rec.Request.Images = nil
 	}
 	d.touch(v)
 	d.changed(v)
@@ -106,7 +114,8 @@ func (d *Desk) erased(in Erased) {
 // cleared up.
 func (d *Desk) archiveOld() {
 	most := max(1, d.cfg.MaxEnded)
-	excess, underWay := d.ended.size()-most, 0
+	excess := d.ended.size() - most
+	underWay := 0
 	if excess <= 0 {
 		return
 	}

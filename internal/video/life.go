@@ -26,9 +26,11 @@ func (d *Desk) create(in Create) {
 	case err != nil:
 		a.Err = fmt.Errorf("create video: %w", err)
 	case v != nil:
-		a.Video, a.Replayed = v.view(), true
+		a.Video = v.view()
+		a.Replayed = true
 	default:
-		if a.Err = d.room(&in); a.Err == nil {
+		a.Err = d.room(&in)
+		if a.Err == nil {
 			in.Record.NoReplay = d.othersMayRetry(in)
 			a.Video = d.accept(in.Record).view()
 		} else if in.Keyless {
@@ -41,8 +43,11 @@ func (d *Desk) create(in Create) {
 
 // accept begins the life of a video.
 func (d *Desk) accept(r Record) *entry {
-	r.Version, r.State, r.Seq = gang.SchemaVersion, Queued, d.nextSeq()
-	r.Accepted, r.Entered = d.millis(), d.millis()
+	r.Version = gang.SchemaVersion
+	r.State = Queued
+	r.Seq = d.nextSeq()
+	r.Accepted = d.millis()
+	r.Entered = d.millis()
 	v := &entry{rec: r, isNew: true}
 	d.insert(v)
 	d.touch(v)
@@ -117,7 +122,9 @@ func (d *Desk) end(v *entry, to State, why *Failure) {
 		if v.rec.Target != "" {
 			return
 		}
-		v.rec.Target, v.rec.Failure, v.again = to, why, 0
+		v.rec.Target = to
+		v.rec.Failure = why
+		v.again = 0
 		d.touch(v)
 		d.changed(v)
 		d.pursue(v)
@@ -210,7 +217,8 @@ func (d *Desk) gangSeen(in GangSeen) {
 	switch g.State {
 	case gang.Queued, gang.Reserved, gang.Launching:
 		if v.rec.State == Running {
-			v.step, v.steps = 0, 0
+			v.step = 0
+			v.steps = 0
 			d.move(v, Scheduled)
 		}
 	case gang.Running, gang.Finishing:
@@ -296,7 +304,8 @@ func (d *Desk) follow(v *entry, p *gang.Progress) {
 	if p == nil || p.Step == v.step && p.Steps == v.steps {
 		return
 	}
-	v.step, v.steps = p.Step, p.Steps
+	v.step = p.Step
+	v.steps = p.Steps
 	if p.Steps > 0 {
 		// The last percents are for what follows the last step.
 		percent := int(mostByGang*min(1, float64(p.Step)/float64(p.Steps))) / progressPart * progressPart
@@ -350,7 +359,8 @@ func (d *Desk) inspected(in Inspected) {
 	case in.Failure != nil:
 		d.finish(v, Failed, in.Failure)
 	case d.move(v, Publishing):
-		v.rec.Files, v.rec.Warnings = &in.Files, in.Warnings
+		v.rec.Files = &in.Files
+		v.rec.Warnings = in.Warnings
 		d.pursue(v)
 	}
 }
@@ -378,8 +388,11 @@ func (d *Desk) finish(v *entry, to State, why *Failure) {
 	if !d.move(v, to) {
 		return
 	}
-	r, today := &v.rec, v.tenant.on(DayOf(d.now))
-	r.Target, r.Failure, r.Ended = "", nil, d.millis()
+	r := &v.rec
+	today := v.tenant.on(DayOf(d.now))
+	r.Target = ""
+	r.Failure = nil
+	r.Ended = d.millis()
 	if why != nil {
 		r.Failure = &Failure{why.Code, bounded(why.Message)}
 	}

@@ -177,7 +177,9 @@ func (m *Model) try() error {
 	for _, size := range m.Sizes {
 		for _, seconds := range m.Seconds {
 			for _, tier := range m.Tiers {
-				r.Size, r.Seconds, r.Tier = size.String(), seconds, tier.Name
+				r.Size = size.String()
+				r.Seconds = seconds
+				r.Tier = tier.Name
 				p, err := alone.Plan(&r)
 				if err == nil {
 					spec := p.Gang

@@ -32,7 +32,8 @@ func ParseMoney(text string) (Money, error) {
 func (m Money) String() string {
 	sign := ""
 	if m < 0 {
-		sign, m = "-", -m
+		sign = "-"
+		m = -m
 	}
 	fraction := strings.TrimRight(fmt.Sprintf("%06d", m%unit), "0")
 	return fmt.Sprintf("%s%d.%s%s", sign, m/unit, fraction, strings.Repeat("0", max(0, 2-len(fraction))))

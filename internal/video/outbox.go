@@ -197,7 +197,9 @@ func (d *Desk) register(in Register) {
 		old = &endpoint{rec: e}
 		d.addEndpoint(old)
 	}
-	e.Version, e.Once, e.Secrets = gang.SchemaVersion, old.rec.Once, e.Secrets[:min(len(e.Secrets), maxSecret)]
+	e.Version = gang.SchemaVersion
+	e.Once = old.rec.Once
+	e.Secrets = e.Secrets[:min(len(e.Secrets), maxSecret)]
 	old.rec = e
 	d.touch(old)
 	d.updateSubscribers()
@@ -278,7 +280,8 @@ func (d *Desk) tellOnce(v *entry, event string) {
 // write queues an event of a video for an endpoint.
 func (d *Desk) write(v *entry, e *endpoint, event string) {
 	p := payload{ID: eventID(v.rec.ID, event), Object: "event", Created: d.now.Unix(), Type: event}
-	p.Data.ID, p.Data.Error = v.rec.ID, v.rec.Failure
+	p.Data.ID = v.rec.ID
+	p.Data.Error = v.rec.Failure
 	if v.rec.State.Terminal() {
 		p.Data.Outcome = v.rec.State
 	}
@@ -369,7 +372,8 @@ func (d *Desk) sent(in Sent) {
 	if s == nil || !s.sending {
 		return
 	}
-	e, r := s.endpoint, &s.rec
+	e := s.endpoint
+	r := &s.rec
 	s.sending = false
 	e.line.sending--
 	if in.Result.Busy { // it was not sent, and that is no failure of the endpoint
@@ -381,7 +385,8 @@ func (d *Desk) sent(in Sent) {
 	if r.First == 0 {
 		r.First = d.millis()
 	}
-	r.Status, r.Error = in.Result.Status, bounded(in.Result.Err)
+	r.Status = in.Result.Status
+	r.Error = bounded(in.Result.Err)
 	d.touch(s)
 	at, more := d.cfg.NextSend(r.Attempts, time.UnixMilli(r.First), d.now, in.Result.RetryAfter, jitter(r))
 	switch {
@@ -411,9 +416,11 @@ func jitter(r *Delivery) float64 {
 // over ends a delivery, and lets its endpoint have what happened to the video next.
 func (d *Desk) over(s *delivery) {
 	e := s.endpoint
-	s.rec.Over, s.rec.Next = d.millis(), 0
+	s.rec.Over = d.millis()
+	s.rec.Next = 0
 	e.waiting.Delete(s.rec.Seq)
-	if e.shown = append(e.shown, s); len(e.shown) > maxShown {
+	e.shown = append(e.shown, s)
+	if len(e.shown) > maxShown {
 		d.removeDelivery(e.shown[0])
 		e.shown = slices.Delete(e.shown, 0, 1)
 	}
@@ -446,7 +453,9 @@ func (d *Desk) resend(in Resend) {
 	d.dequeue(s)
 	e.shown = slices.DeleteFunc(e.shown, func(o *delivery) bool { return o == s })
 	e.waiting.Set(s.rec.Seq, s)
-	s.rec.Over, s.rec.Next, s.rec.Delivered = 0, 0, false
+	s.rec.Over = 0
+	s.rec.Next = 0
+	s.rec.Delivered = false
 	d.touch(s)
 	d.enqueue(s)
 	d.act(Answer{Reply: in.Reply})

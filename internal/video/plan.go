@@ -95,7 +95,8 @@ func (c *Catalog) PlanWithout(r *Request, refused []gang.SizeRefusal) (*Plan, er
 	p.GPUs = fewest(expected, tier.Within)
 	p.RunMillis = expected[p.GPUs].Milliseconds()
 	p.Cost = tier.Price.times(p.GPUSeconds())
-	if p.Gang, err = m.gang(p, size, expected); err != nil {
+	p.Gang, err = m.gang(p, size, expected)
+	if err != nil {
 		return nil, err
 	}
 	if err := m.checkDeadline(r, p); err != nil {
@@ -174,14 +175,17 @@ func (m *Model) gang(p *Plan, size Size, expected map[int]time.Duration) (gang.S
 // Spec is the gang that makes a video.
 func (r *Record) Spec() (gang.Spec, error) {
 	spec := r.Plan.Gang
-	spec.Name, spec.Tenant, spec.Video = r.ID.GangName(), r.Tenant, string(r.ID)
+	spec.Name = r.ID.GangName()
+	spec.Tenant = r.Tenant
+	spec.Video = string(r.ID)
 	spec.DeadlineMillis = r.Expiry()
 	params := make(map[string]json.RawMessage)
 	if err := json.Unmarshal(spec.Params, &params); err != nil {
 		return spec, fmt.Errorf("read the params of %s: %w", r.ID, err)
 	}
 	// Runners may refuse a negative seed. PyTorch converts one in the same way.
-	params["prompt"], params["seed"] = gang.Encode(r.Request.Prompt), gang.Encode(uint64(r.Seed))
+	params["prompt"] = gang.Encode(r.Request.Prompt)
+	params["seed"] = gang.Encode(uint64(r.Seed))
 	if r.Request.Negative != "" {
 		params["negative_prompt"] = gang.Encode(r.Request.Negative)
 	}

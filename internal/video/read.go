@@ -53,9 +53,11 @@ func (d *Desk) List(want Selection) (Page, error) {
 	if want.Tenant != "" {
 		all = &d.known(want.Tenant).videos
 	}
-	walk, from := all.Descend, uint64(math.MaxUint64)
+	walk := all.Descend
+	from := uint64(math.MaxUint64)
 	if want.Oldest {
-		walk, from = all.Ascend, 0
+		walk = all.Ascend
+		from = 0
 	}
 	if want.After != "" {
 		switch v := d.videos[want.After]; {
@@ -75,7 +77,8 @@ func (d *Desk) List(want Selection) (Page, error) {
 		if v.rec.Deleted || v.rec.ID == want.After || want.Status != "" && v.rec.Status() != want.Status {
 			return true
 		}
-		if page.More = len(page.Videos) >= want.Limit; !page.More {
+		page.More = len(page.Videos) >= want.Limit
+		if !page.More {
 			page.Videos = append(page.Videos, v.view())
 		}
 		return !page.More

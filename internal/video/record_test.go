@@ -10,7 +10,8 @@ import (
 
 func TestRecordsThatCannotBe(t *testing.T) {
 	r := request("a", "1", nil)
-	r.Version, r.State = gang.SchemaVersion, Running
+	r.Version = gang.SchemaVersion
+	r.State = Running
 	good := gang.Encode(r)
 	if _, err := Decode(Key(r.ID), good); err != nil {
 		t.Fatal(err)

@@ -14,7 +14,8 @@ func TestDeletingAVideoThatHasJustFailed(t *testing.T) {
 	r := request("a", "1", nil)
 	id := w.mustCreate(r)
 	w.becomes(id, Running)
-	w.gangs[id].State, w.gangs[id].Why = gang.Failed, "cannot render "+r.Request.Prompt
+	w.gangs[id].State = gang.Failed
+	w.gangs[id].Why = "cannot render " + r.Request.Prompt
 	w.step(GangSeen{id, *w.gangs[id]})
 	w.delete(id)
 	for key, value := range w.kv {

@@ -34,7 +34,8 @@ func TestFiveTakesUnderALimitGiveFiveVideos(t *testing.T) {
 func TestRefusalsAreBoundedAndExpire(t *testing.T) {
 	var r refusals
 	now := noon.UnixMilli()
-	if r.add("first", now); r.recent("other", now) {
+	r.add("first", now)
+	if r.recent("other", now) {
 		t.Error("a refusal counts for another request")
 	}
 	for i := range 3 * maxRefusals {

@@ -122,7 +122,8 @@ func TestACancelAtAnyMomentEndsTheGangFirst(t *testing.T) {
 
 func TestAThousandCancelsLeaveNoSlotTaken(t *testing.T) {
 	w := newWorld(t)
-	w.cfg.Limits, w.cfg.MaxEnded = map[string]Limits{"a": {Live: 8, Active: 2}}, 4
+	w.cfg.Limits = map[string]Limits{"a": {Live: 8, Active: 2}}
+	w.cfg.MaxEnded = 4
 	w.begin()
 	for i := range 1000 {
 		id := w.mustCreate(request("a", fmt.Sprint(i), nil))
@@ -462,7 +463,10 @@ func TestAnArchiveThatStaysAway(t *testing.T) {
 	found := Found{}
 	for i := range maxLeaving + 2 {
 		r := request("a", "1", nil)
-		r.ID, r.Seq, r.State, r.Erased = NewID(secret, "a", fmt.Sprint(i)), uint64(i+1), Failed, true
+		r.ID = NewID(secret, "a", fmt.Sprint(i))
+		r.Seq = uint64(i + 1)
+		r.State = Failed
+		r.Erased = true
 		found.Videos = append(found.Videos, &r)
 	}
 	d := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, found)
@@ -496,7 +500,9 @@ func TestDeletedPromptsAreGone(t *testing.T) {
 		w := newWorld(t)
 		w.will[will[0]] = will[1]
 		id := w.mustCreate(request("a", "1", func(r *Request) {
-			r.Negative, r.Metadata, r.Webhook = "a sea of people", map[string]string{"for": "a sea"}, "https://a sea"
+			r.Negative = "a sea of people"
+			r.Metadata = map[string]string{"for": "a sea"}
+			r.Webhook = "https://a sea"
 		}))
 		w.settle()
 		w.tick(time.Second) // what is to be cleared up of it is
@@ -786,7 +792,12 @@ func TestEndpointsOfATenant(t *testing.T) {
 func deletedVideos(n int) (found Found) {
 	for i := range n {
 		r := request("a", "1", nil)
-		r.ID, r.Seq, r.State, r.Ended, r.Deleted, r.Erased = NewID(secret, "a", fmt.Sprint(i)), uint64(i+1), Failed, noon.UnixMilli(), true, true
+		r.ID = NewID(secret, "a", fmt.Sprint(i))
+		r.Seq = uint64(i + 1)
+		r.State = Failed
+		r.Ended = noon.UnixMilli()
+		r.Deleted = true
+		r.Erased = true
 		found.Videos = append(found.Videos, &r)
 	}
 	return found

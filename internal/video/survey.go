@@ -76,7 +76,8 @@ func (d *Desk) Survey(ids []ID, forecast ValidationForecast) *Survey {
 
 // SurveyPlan prepares the wait of a video that would be accepted now.
 func (d *Desk) SurveyPlan(tenant string, p *Plan, now time.Time, forecast ValidationForecast) *Survey {
-	s, t := newSurvey(), d.known(tenant)
+	s := newSurvey()
+	t := d.known(tenant)
 	r := &Record{State: Queued, Seq: math.MaxUint64, Tenant: tenant, Plan: *p, Accepted: now.UnixMilli()}
 	sub := newSubject(r, forecast)
 	if t.limits.Active > 0 && t.active >= t.limits.Active {
@@ -95,7 +96,8 @@ func (r *Record) Awaited() bool {
 func newSubject(r *Record, forecast ValidationForecast) subject {
 	sub := subject{state: r.State, started: r.Started > 0, expiry: r.Expiry(), runMillis: r.Plan.RunMillis, fastest: r.Plan.fastest()}
 	sub.cause, sub.validation = forecast(r)
-	if sub.blocked = sub.cause == CauseNotModerated; r.State != Validating {
+	sub.blocked = sub.cause == CauseNotModerated
+	if r.State != Validating {
 		sub.cause = ""
 	}
 	return sub
@@ -124,13 +126,17 @@ func (s *Survey) addToBacklog(sub *subject, t *tenant, r *Record) {
 	c := class{t.name, r.Plan.Tier, r.Plan.Model, r.Plan.Gang.Model, r.Plan.GPUs, r.Plan.DeadlineSeconds, r.Plan.RunMillis}
 	if _, known := s.classes[c]; !known {
 		spec := r.Plan.Gang
-		spec.Tenant, spec.Params, spec.DeadlineMillis = t.name, nil, r.Expiry()
-		s.classes[c], s.Inquiry.Specs = len(s.Inquiry.Specs), append(s.Inquiry.Specs, spec)
+		spec.Tenant = t.name
+		spec.Params = nil
+		spec.DeadlineMillis = r.Expiry()
+		s.classes[c] = len(s.Inquiry.Specs)
+		s.Inquiry.Specs = append(s.Inquiry.Specs, spec)
 	}
 	if sub.blocked && (r.State == Queued || r.State == Moderating) {
 		sub.cause = CauseNotModerated
 	}
-	sub.backlog, sub.spec = s.backlogs[t.name], s.classes[c]
+	sub.backlog = s.backlogs[t.name]
+	sub.spec = s.classes[c]
 	sub.ahead = sort.Search(t.gangless.Len(), func(i int) bool {
 		seq, _, _ := t.gangless.GetAt(i)
 		return seq >= r.Seq
@@ -142,7 +148,8 @@ func (s *Survey) State(i int) State { return s.subjects[i].state }
 
 // Waits returns one wait for each video. If the scheduler did not answer, pass the zero Prospects.
 func (s *Survey) Waits(p gang.Prospects, now time.Time) []Wait {
-	out, turns := make([]Wait, len(s.subjects)), make(map[int]*turns)
+	out := make([]Wait, len(s.subjects))
+	turns := make(map[int]*turns)
 	for i, sub := range s.subjects {
 		var w Wait
 		switch g, found := p.Gangs[sub.gang]; {
@@ -156,7 +163,8 @@ func (s *Survey) Waits(p gang.Prospects, now time.Time) []Wait {
 			}
 			w = sub.ofTurn(turns[sub.spec])
 		}
-		if w.Validation = sub.validation; sub.state == Validating {
+		w.Validation = sub.validation
+		if sub.state == Validating {
 			w = sub.ofValidation(now)
 		}
 		out[i] = w.At(now)
@@ -182,7 +190,8 @@ func (sub *subject) ofGang(g gang.Prospect, now time.Time) Wait {
 	case g.State == gang.Launching:
 		w.Cause = cmp.Or(w.Cause, CauseLoading)
 	case sub.state != Running && g.Ends != 0: // the desk has yet to see that it runs
-		w.Cause, w.Start = CauseLoading, now.UnixMilli()
+		w.Cause = CauseLoading
+		w.Start = now.UnixMilli()
 	}
 	return w
 }

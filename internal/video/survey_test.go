@@ -143,7 +143,8 @@ func TestSurvey_DeadlineAtRisk(t *testing.T) {
 		"shorter than the run": {5, blocked, true},
 		"fits the fastest run": {6, blocked, false},
 	} {
-		created, estimated := newQueueDesk(0, 1, c.deadline).all(c.opening)[0], newQueueDesk(0, 0, c.deadline).all(c.opening)[0]
+		created := newQueueDesk(0, 1, c.deadline).all(c.opening)[0]
+		estimated := newQueueDesk(0, 0, c.deadline).all(c.opening)[0]
 		if created.AtRisk != c.want || estimated.AtRisk != c.want {
 			t.Errorf("%s: created %+v, estimated %+v", name, created, estimated)
 		}

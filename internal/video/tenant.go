@@ -166,7 +166,8 @@ func (t *tenant) admit(plan *Plan, now time.Time) error {
 		today = u.Usage
 	}
 	tomorrow := now.UTC().Truncate(24 * time.Hour).Add(24 * time.Hour).Sub(now)
-	spent, gpus := today.Cost+t.promised, float64(today.GPUMillis+t.promisedMs)/1000
+	spent := today.Cost + t.promised
+	gpus := float64(today.GPUMillis+t.promisedMs) / 1000
 	switch {
 	case t.limits.Live > 0 && t.live >= t.limits.Live:
 		return &LimitError{Reason: fmt.Sprintf("reached the limit of %d unfinished videos for tenant %s", t.live, t.name), After: 5 * time.Second}

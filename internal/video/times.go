@@ -106,7 +106,8 @@ func through(known []point, work float64) float64 {
 		return known[0].took + work - known[0].work // twice the work, twice the time
 	}
 	at, _ := slices.BinarySearchFunc(known, work, func(p point, work float64) int { return cmp.Compare(p.work, work) })
-	a, b := known[max(0, min(at, len(known)-1)-1)], known[max(1, min(at, len(known)-1))]
+	a := known[max(0, min(at, len(known)-1)-1)]
+	b := known[max(1, min(at, len(known)-1))]
 	return a.took + (work-a.work)*(b.took-a.took)/(b.work-a.work)
 }
 

@@ -18,7 +18,9 @@ func TestExpectedTimes(t *testing.T) {
 	if got := wan.Expect(Size{832, 480}, 5)[8]; got != 51500*time.Millisecond {
 		t.Errorf("what was measured is expected to take %s", got)
 	}
-	small, between, large := wan.Expect(Size{832, 480}, 5)[4], wan.Expect(Size{1024, 576}, 5)[4], wan.Expect(Size{1280, 720}, 5)[4]
+	small := wan.Expect(Size{832, 480}, 5)[4]
+	between := wan.Expect(Size{1024, 576}, 5)[4]
+	large := wan.Expect(Size{1280, 720}, 5)[4]
 	if between <= small || between >= large {
 		t.Errorf("%s is not between %s and %s", between, small, large)
 	}

@@ -69,7 +69,8 @@ func (w Wait) Ready() int64 {
 func (w Wait) At(now time.Time) Wait {
 	soon := now.Add(time.Second).UnixMilli()
 	if w.Start != 0 && w.Start < soon {
-		w.Start, w.End = soon, w.End+soon-w.Start
+		w.End = w.End + soon - w.Start
+		w.Start = soon
 	}
 	if w.End != 0 {
 		w.End = max(w.End, soon)

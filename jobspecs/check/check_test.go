@@ -58,7 +58,8 @@ func openLane(t *testing.T, gpus []string, command ...string) *lane {
 	cmd.Env = append(os.Environ(), runner.EnvSocket+"="+socket, "CHECK_NODE="+nodeName, "NVIDIA_VISIBLE_DEVICES="+strings.Join(gpus, ","), "CUDA_VISIBLE_DEVICES=")
 	cmd.Env = append(cmd.Env, "LOCAL_RANK=0") // the keeper sets it for processes = "node"
 	cmd.Env = append(cmd.Env, "HF_TOKEN="+secretValue)
-	cmd.Stderr, cmd.WaitDelay = t.Output(), time.Second
+	cmd.Stderr = t.Output()
+	cmd.WaitDelay = time.Second
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +67,8 @@ func openLane(t *testing.T, gpus []string, command ...string) *lane {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	var err error
-	if l.conn, _, err = listener.Accept(ctx); err != nil {
+	l.conn, _, err = listener.Accept(ctx)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.conn.Close() })

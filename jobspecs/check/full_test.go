@@ -37,7 +37,9 @@ func TestTraining_Check_SimulatedGPUs(t *testing.T) {
 	t.Run("gives up on an absent partner", func(t *testing.T) {
 		for rank, want := range []string{"check_connect: no connection from 127.0.0.1", "check_connect: cannot connect to 127.0.0.1:"} {
 			order := l.order("pair")
-			order.Rank, order.World, order.Peers = rank, 2, []string{"127.0.0.1", "127.0.0.1"}
+			order.Rank = rank
+			order.World = 2
+			order.Peers = []string{"127.0.0.1", "127.0.0.1"}
 			l.expect(t, order, want, impatient)
 		}
 	})

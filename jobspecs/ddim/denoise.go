@@ -107,7 +107,10 @@ type reducer struct {
 	wrong  bool // see params.wrong
 }
 
-func (r *reducer) begin(wrong bool) { r.waited, r.wrong = 0, wrong }
+func (r *reducer) begin(wrong bool) {
+	r.waited = 0
+	r.wrong = wrong
+}
 
 // SumInOrder implements sampler.Reducer.
 func (r *reducer) SumInOrder(ctx context.Context, perFrame [][]float64) ([]float64, error) {

@@ -125,7 +125,8 @@ type signalled struct {
 }
 
 func (s *signalled) Write(data []byte) (int, error) {
-	if s.left -= len(data); s.left <= 0 {
+	s.left -= len(data)
+	if s.left <= 0 {
 		s.enough()
 	}
 	return len(data), nil
@@ -158,7 +159,8 @@ func TestWhatARunLeavesBehind(t *testing.T) {
 	var logged bytes.Buffer
 	r := &run{program: quiet()}
 	r.log = log.New(&logged, "", 0)
-	r.Leak, r.Fork = &fault{MB: 2}, &fault{}
+	r.Leak = &fault{MB: 2}
+	r.Fork = &fault{}
 	for range 2 {
 		if err := r.strike(t.Context(), 0); err != nil {
 			t.Fatal(err)

@@ -38,7 +38,8 @@ func (o *modelOptions) flags(flags *flag.FlagSet) {
 func (o *modelOptions) setSize(text string) error {
 	name, size, named := strings.Cut(text, "=")
 	if !named {
-		name, size = "", text
+		name = ""
+		size = text
 	}
 	mib, err := strconv.ParseInt(size, 10, 64)
 	if err != nil || mib < 0 || mib > maxModelMiB {
@@ -79,7 +80,8 @@ func (s served) LoadModel(ctx context.Context, load runner.Load) (runner.LoadedM
 	if err != nil {
 		return nil, err
 	}
-	if m.memory, err = residentMemory(int(size) / localWorldSize()); err != nil {
+	m.memory, err = residentMemory(int(size) / localWorldSize())
+	if err != nil {
 		return nil, fmt.Errorf("allocate model %q: %w", m.name, err)
 	}
 	s.log.Printf("model %q loaded", m.name)

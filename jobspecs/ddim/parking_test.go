@@ -60,7 +60,8 @@ func TestParking_KeepsVideosIdentical(t *testing.T) {
 	l.ask(loadOf(1, "a", 8), runner.Loaded{ID: 1, Bytes: 1 << 20})
 	l.ask(loadOf(2, "b", 8), runner.Loaded{ID: 2, Bytes: 1 << 20})
 	for i, id := range []int{1, 2, 1} {
-		if l.wake(id); !bytes.Equal(l.film(i+1), want) {
+		l.wake(id)
+		if !bytes.Equal(l.film(i+1), want) {
 			t.Errorf("video %d differs from that of a lane without parking", i+1)
 		}
 	}

@@ -156,7 +156,10 @@ func TestResumeOnAnotherWorldSize(t *testing.T) {
 		resume.Shards = append(resume.Shards, runner.Shard{Rank: rank, Path: c.Path, SHA256: c.SHA256, Bytes: c.Bytes})
 	}
 	for _, world := range []int{1, 3} {
-		second := gang(t, t.Context(), world, params, func(o *runner.Order) { o.Number, o.Resume = 2, resume }, 0)
+		second := gang(t, t.Context(), world, params, func(o *runner.Order) {
+			o.Number = 2
+			o.Resume = resume
+		}, 0)
 		if second.video(t) != want {
 			t.Errorf("another video when resumed on %d ranks", world)
 		}

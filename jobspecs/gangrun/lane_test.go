@@ -91,7 +91,8 @@ func connect(t *testing.T, cmd *exec.Cmd) *lane {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var hello runner.Hello
-	if l.conn, hello, err = listener.Accept(ctx); err != nil {
+	l.conn, hello, err = listener.Accept(ctx)
+	if err != nil {
 		t.Fatal(err, l.log())
 	}
 	t.Cleanup(func() { l.conn.Close() })
@@ -227,7 +228,9 @@ func params(prompt string) json.RawMessage {
 
 // asRank makes the order that of another rank.
 func asRank(order runner.Order, rank, world int) runner.Order {
-	order.Rank, order.World, order.Peers = rank, world, make([]string, world)
+	order.Rank = rank
+	order.World = world
+	order.Peers = make([]string, world)
 	return order
 }
 
@@ -289,7 +292,8 @@ func (l *lane) begin(order runner.Order, step int, hold bool) {
 		l.t.Fatal(err)
 	}
 	sleeper := l.order(order.Number)
-	sleeper.Gang, sleeper.Params = "sleeper", params("sleep in step 1")
+	sleeper.Gang = "sleeper"
+	sleeper.Params = params("sleep in step 1")
 	l.send(sleeper)
 	l.await("asleep")
 	l.send(order)

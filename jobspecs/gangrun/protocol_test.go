@@ -209,7 +209,8 @@ func TestShardsThatAreRefused(t *testing.T) {
 		return forged(bytes.Replace(data, []byte(old), []byte(new), 1))
 	}
 	truncated := forged(data[:len(data)/2])
-	truncated.SHA256, truncated.Bytes = good.SHA256, good.Bytes
+	truncated.SHA256 = good.SHA256
+	truncated.Bytes = good.Bytes
 	damaged := changed(`"step": 4`, `"step": 5`)
 	damaged.SHA256 = good.SHA256
 	missing := good

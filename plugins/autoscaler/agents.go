@@ -91,7 +91,8 @@ func (a *agents) client(address string) (*client.Client, error) {
 	token := a.token
 	if a.tokenFile != "" {
 		var err error
-		if token, err = tokens.ReadSecret(a.tokenFile); err != nil {
+		token, err = tokens.ReadSecret(a.tokenFile)
+		if err != nil {
 			return nil, fmt.Errorf("token_file: %w", err)
 		}
 	}

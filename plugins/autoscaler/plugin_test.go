@@ -187,7 +187,8 @@ func TestQueryStaysWithTheAgentThatResponds(t *testing.T) {
 }
 
 func TestTLSAndTokens(t *testing.T) {
-	ca, token := tlstest.New(t), strings.Repeat("a", 64)
+	ca := tlstest.New(t)
+	token := strings.Repeat("a", 64)
 	cert, err := tls.LoadX509KeyPair(ca.Issue("gangd.test"))
 	must(t, err)
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -214,7 +215,8 @@ func TestTLSAndTokens(t *testing.T) {
 }
 
 func TestInvalidConfigKeepsThePreviousOne(t *testing.T) {
-	url, missing := serve(t, respond(http.StatusOK, twoPools)).URL, filepath.Join(t.TempDir(), "missing")
+	url := serve(t, respond(http.StatusOK, twoPools)).URL
+	missing := filepath.Join(t.TempDir(), "missing")
 	p := configured(t, map[string]string{"address": url})
 	for phrase, config := range map[string]map[string]string{
 		"address is required":      {"address": " , "},

@@ -35,7 +35,8 @@ func (in inspector) inspect(pid int, uuid string) (gpu.Origin, string) {
 	case err != nil: // it has exited, or Nomad runs in another PID namespace
 		return gpu.OriginUnknown, ""
 	}
-	origin, name := gpu.OriginForeign, strings.TrimSpace(comm)
+	origin := gpu.OriginForeign
+	name := strings.TrimSpace(comm)
 	// A container's ancestors are its runtime's, whoever asked for it.
 	if in.mountNamespace(strconv.Itoa(pid)) != in.mountNamespace("self") {
 		origin = gpu.OriginUnknown

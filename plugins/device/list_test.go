@@ -36,7 +36,9 @@ func TestListGPUs_Workstation(t *testing.T) {
 			}
 		}
 
-		desktop, browser, training := idleProcess(t), idleProcess(t), idleProcess(t)
+		desktop := idleProcess(t)
+		browser := idleProcess(t)
+		training := idleProcess(t)
 		d.Set("processes",
 			fmt.Sprintf("0 g %d 400", desktop),
 			fmt.Sprintf("1 g %d 400", desktop), fmt.Sprintf("1 g %d 900", browser),

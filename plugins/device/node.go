@@ -115,7 +115,9 @@ func readable(inventory gpu.Inventory) gpu.Inventory {
 	inventory.GPUs = slices.Clone(inventory.GPUs)
 	for i := range inventory.GPUs {
 		s := &inventory.GPUs[i]
-		s.Reason, s.GPU.Name, s.GPU.Model = text(s.Reason), text(s.GPU.Name), text(s.GPU.Model)
+		s.Reason = text(s.Reason)
+		s.GPU.Name = text(s.GPU.Name)
+		s.GPU.Model = text(s.GPU.Model)
 		s.Foreign.Reason = text(s.Foreign.Reason)
 	}
 	return inventory

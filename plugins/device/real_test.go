@@ -85,7 +85,9 @@ func TestPlugin_RealXID(t *testing.T) {
 
 func TestPlugin_ReportsOnlyForeignProcesses(t *testing.T) {
 	nvmltest.Run(t, func(d *nvmltest.Driver) {
-		shell, rank, job := idleProcess(t), idleProcess(t, lane.EnvDir+"=/run/gangd/a"), idleProcess(t, reservationVariable(nvmltest.UUID(2))+"=2")
+		shell := idleProcess(t)
+		rank := idleProcess(t, lane.EnvDir+"=/run/gangd/a")
+		job := idleProcess(t, reservationVariable(nvmltest.UUID(2))+"=2")
 		d.Set("processes", fmt.Sprintf("0 g %d 4", shell), fmt.Sprintf("1 c %d 900", rank), fmt.Sprintf("2 c %d 900", job), fmt.Sprintf("3 c %d 700", shell))
 		a := serveReal(t)
 		next(t, a.fingerprint())
@@ -173,7 +175,8 @@ func TestInspector_Origins(t *testing.T) {
 func TestNode_KeepsNVMLLoadedForAbandonedCalls(t *testing.T) {
 	nvmltest.Run(t, func(*nvmltest.Driver) {
 		ctx, cancel := context.WithCancel(t.Context())
-		n, stopped := &node{log: hclog.NewNullLogger(), reporter: &reports{}, changed: make(chan struct{})}, make(chan struct{})
+		n := &node{log: hclog.NewNullLogger(), reporter: &reports{}, changed: make(chan struct{})}
+		stopped := make(chan struct{})
 		_, changed := n.latest()
 		go func() { n.run(ctx); close(stopped) }()
 		<-changed

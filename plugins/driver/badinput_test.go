@@ -26,7 +26,8 @@ var reference = sync.OnceValues(func() (path string, err error) {
 	if err := filepath.WalkDir("../../jobspecs/ddim", func(_ string, _ fs.DirEntry, err error) error { return err }); err != nil {
 		return "", err
 	}
-	if referenceDir, err = os.MkdirTemp("", "gangd-ddim"); err != nil {
+	referenceDir, err = os.MkdirTemp("", "gangd-ddim")
+	if err != nil {
 		return "", err
 	}
 	path = filepath.Join(referenceDir, "ddim")

@@ -192,7 +192,8 @@ func TestCheckpointDir_FullDiskFailsTheSave(t *testing.T) {
 
 // Its peers have uploaded the save that the leader chose, while this node's order was delayed.
 func TestCheckpointDir_LateOrderDoesNotUploadANewerSave(t *testing.T) {
-	l, again := newLab(t), filepath.Join(t.TempDir(), "again")
+	l := newLab(t)
+	again := filepath.Join(t.TempDir(), "again")
 	c := l.shell("late-order", `cd $GANGD_CHECKPOINT_DIR; echo 1 > state; echo saved; until [ -e `+again+` ]; do sleep 0.05; done; echo 2 > state; sleep 600`, "")
 	l.running(c, "")
 	l.awaitOutput(c.ID, "saved", 2)
@@ -223,7 +224,8 @@ func TestCheckpointDir_UnansweredSIGTERMLeavesTheOwnSave(t *testing.T) {
 }
 
 func TestSharedCheckpointDir_WaitsForTheEarlierAttempt(t *testing.T) {
-	l, shared := newLab(t), t.TempDir()
+	l := newLab(t)
+	shared := t.TempDir()
 	locks := filepath.Join(shared, ".locks/sea-1")
 	if err := errors.Join(os.MkdirAll(locks, 0o700), os.MkdirAll(filepath.Join(shared, "sea-1/checkpoint"), 0o700)); err != nil {
 		t.Fatal(err)

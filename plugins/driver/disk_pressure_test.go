@@ -16,13 +16,15 @@ import (
 func TestDiskPressure_KeeperReportsItBeforeAFailure(t *testing.T) {
 	for file, offender := range map[string]bool{"alloc/member/local/output/sea-1-1/large": true, "foreign": false} {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			l, disk := newLab(t), t.TempDir()
+			l := newLab(t)
+			disk := t.TempDir()
 			if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=16m"); err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = unix.Unmount(disk, unix.MNT_DETACH) })
 			c := l.task("serve", "")
-			c.AllocDir, c.Env["NOMAD_META_gangd_disk_mib"] = filepath.Join(disk, "alloc"), "10"
+			c.AllocDir = filepath.Join(disk, "alloc")
+			c.Env["NOMAD_META_gangd_disk_mib"] = "10"
 			if err := os.MkdirAll(filepath.Join(c.AllocDir, "member", "local"), 0o777); err != nil {
 				t.Fatal(err)
 			}

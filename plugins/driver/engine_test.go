@@ -76,7 +76,8 @@ func TestStopTimeout_GPUsWaitForAnAnswerOrTheLastProcess(t *testing.T) {
 				t.Fatalf("ended with %v", ended)
 			}
 			if ended.Closing {
-				if l.await("that the lane closed", isClosed); slices.ContainsFunc(all, process.Ref.Alive) {
+				l.await("that the lane closed", isClosed)
+				if slices.ContainsFunc(all, process.Ref.Alive) {
 					t.Errorf("one of %v outlived the lane", all)
 				}
 				return

@@ -29,9 +29,11 @@ type nomadCgroups struct {
 }
 
 func newNomadCgroups(l *lab) nomadCgroups {
-	cores, name := process.UsableCPUs(), fmt.Sprint("gangd-test-", os.Getpid())
+	cores := process.UsableCPUs()
+	name := fmt.Sprint("gangd-test-", os.Getpid())
 	n := nomadCgroups{l: l, v2: cgroup.Detect().Mode() == cgroup.ModeUnified}
-	n.first, n.last = strconv.Itoa(cores.List()[0]), strconv.Itoa(cores.List()[cores.Size()-1])
+	n.first = strconv.Itoa(cores.List()[0])
+	n.last = strconv.Itoa(cores.List()[cores.Size()-1])
 	top := filepath.Join("/sys/fs/cgroup/cpuset", name)
 	n.cpu = filepath.Join("/sys/fs/cgroup/cpu", name)
 	if n.v2 {
@@ -39,7 +41,8 @@ func newNomadCgroups(l *lab) nomadCgroups {
 		n.cpu = filepath.Join(top, "share")
 		n.set("/sys/fs/cgroup", "cgroup.subtree_control", "+cpuset +cpu +memory +pids")
 	}
-	n.share, n.reserve = filepath.Join(top, "share"), filepath.Join(top, "reserve")
+	n.share = filepath.Join(top, "share")
+	n.reserve = filepath.Join(top, "reserve")
 	l.t.Cleanup(func() {
 		eventually(l.t, "the test's cgroups are removed", func() bool { return cgroups.RemovePath(top) == nil && cgroups.RemovePath(n.cpu) == nil })
 	})
@@ -132,7 +135,8 @@ func TestLimits_SharedCores(t *testing.T) {
 	}
 	ours, theirs := cpuTicks(ranks...), cpuTicks(pid)
 	eventually(t, "the neighbour has run", func() bool { return cpuTicks(pid) >= theirs+40 })
-	if ours, theirs = cpuTicks(ranks...)-ours, cpuTicks(pid)-theirs; ours < theirs/10 || ours > theirs*2/3 {
+	ours, theirs = cpuTicks(ranks...)-ours, cpuTicks(pid)-theirs
+	if ours < theirs/10 || ours > theirs*2/3 {
 		t.Errorf("the lane ran for %d ticks while its neighbour ran for %d", ours, theirs)
 	}
 }

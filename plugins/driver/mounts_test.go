@@ -13,7 +13,9 @@ import (
 
 func TestVolumesAreMountedForTheLaneAlone(t *testing.T) {
 	l := newLab(t)
-	tools, data, target := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "new", "data")
+	tools := t.TempDir()
+	data := t.TempDir()
+	target := filepath.Join(t.TempDir(), "new", "data")
 	script := "#!/bin/sh\n! touch tools/forbidden && cp single " + target + "/copy-$RANK\n"
 	if err := os.WriteFile(filepath.Join(tools, "run"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)

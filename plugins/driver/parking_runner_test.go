@@ -23,7 +23,8 @@ func serveParking() int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	conn, digests := runner.NewConn(nc, runner.ToRunner), make(map[int]string)
+	conn := runner.NewConn(nc, runner.ToRunner)
+	digests := make(map[int]string)
 	local, _ := strconv.Atoi(os.Getenv("LOCAL_RANK"))
 	fmt.Printf("opened for %s\n", os.Getenv(runner.EnvModel))
 	err = conn.Send(runner.Hello{Protocol: runner.Protocol, LocalRank: local, PID: os.Getpid(), Parking: os.Getenv(runner.EnvParking) == "1"})
@@ -32,7 +33,8 @@ func serveParking() int {
 		message, err = conn.Receive()
 		switch m := message.(type) {
 		case runner.Load:
-			if digests[m.ID], err = loadParked(m, local); err == nil {
+			digests[m.ID], err = loadParked(m, local)
+			if err == nil {
 				err = conn.Send(runner.Loaded{ID: m.ID})
 			} else {
 				err = conn.Send(runner.ModelError{ID: m.ID, Class: runner.ClassLoad, Message: err.Error()})
@@ -43,7 +45,8 @@ func serveParking() int {
 			err = conn.Send(runner.Evicted(m))
 		case runner.Order:
 			var mib int
-			if _, err = fmt.Sscanf(string(m.Params), `{"mib":%d}`, &mib); err == nil && local == 0 {
+			_, err = fmt.Sscanf(string(m.Params), `{"mib":%d}`, &mib)
+			if err == nil && local == 0 {
 				_, err = syscall.Mmap(-1, 0, mib<<20, syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE|syscall.MAP_POPULATE)
 			}
 		}

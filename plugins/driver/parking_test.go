@@ -35,7 +35,8 @@ func newParkingLab(t *testing.T, config string) *parkingLab {
 	for _, model := range []string{"a", "b", "c"} {
 		l.pins[model] = []*linkpb.Pin{{Kind: string(gang.PinModel), Digest: l.publish("model", "weights of "+model)}}
 	}
-	if l.task = l.lab.task("parking", config); strings.Contains(config, runAsTenant) {
+	l.task = l.lab.task("parking", config)
+	if strings.Contains(config, runAsTenant) {
 		l.runAs = ids(acmeID)
 	}
 	return l
@@ -58,7 +59,10 @@ func (l *parkingLab) publish(name, content string) string {
 
 func (l *parkingLab) runOf(model string) *linkpb.Run {
 	run := l.tenantRun(l.runAs)
-	run.Gang, run.Model, run.Pins, run.ParkBytes = "gang-"+model, model, l.pins[model], 2*parkedBytes
+	run.Gang = "gang-" + model
+	run.Model = model
+	run.Pins = l.pins[model]
+	run.ParkBytes = 2 * parkedBytes
 	return run
 }
 
@@ -102,7 +106,8 @@ func (l *parkingLab) awaitParked(want string) {
 	l.await(fmt.Sprintf("that %q is parked", want), func(r *linkpb.KeeperReport) bool {
 		var got string
 		for _, m := range r.GetParking().GetModels() {
-			if got += m.Model; m.Loading || m.Bytes != parkedBytes {
+			got += m.Model
+			if m.Loading || m.Bytes != parkedBytes {
 				return false
 			}
 		}

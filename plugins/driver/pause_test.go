@@ -40,7 +40,8 @@ func fileSize(path string) int64 {
 }
 
 func TestPause_NothingWritesUntilTheLeaderResumes(t *testing.T) {
-	l, shared := newLab(t), t.TempDir()
+	l := newLab(t)
+	shared := t.TempDir()
 	if err := syscall.Mount("tmpfs", shared, "tmpfs", 0, ""); err != nil { // flushing a busy disk takes any time
 		t.Fatal(err)
 	}
@@ -52,7 +53,8 @@ func TestPause_NothingWritesUntilTheLeaderResumes(t *testing.T) {
 	l.running(c, "")
 	// As under Docker, this process is outside the cgroup. Its child does not inherit the lane's variable.
 	container := exec.Command("/bin/sh", "-c", `env -i /bin/sh -c "$0" & wait`, appendTo("container"))
-	container.Env, container.SysProcAttr = []string{lane.EnvDir + "=" + string(l.dir(c.ID))}, &syscall.SysProcAttr{Setpgid: true}
+	container.Env = []string{lane.EnvDir + "=" + string(l.dir(c.ID))}
+	container.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := container.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -38,7 +38,9 @@ func rerunAsNobody(t *testing.T, wrapper ...string) {
 	defer self.Close()
 	const script = `d=$(mktemp -d) && trap 'rm -r $d' EXIT && cat >$d/test && chmod +x $d/test && HOME=$d "$@" $d/test -test.run "^$0\$"`
 	cmd := exec.Command("/bin/sh", append([]string{"-c", script, t.Name()}, wrapper...)...)
-	cmd.Dir, cmd.Stdin, cmd.Env = "/", self, []string{"PATH=/usr/bin:/bin"}
+	cmd.Dir = "/"
+	cmd.Stdin = self
+	cmd.Env = []string{"PATH=/usr/bin:/bin"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("as nobody: %v\n%s", err, out)
@@ -51,7 +53,9 @@ func TestPrivateNetwork_IsSharedOnlyByTheLane(t *testing.T) {
 	l.must(err)
 	defer taken.Close()
 	c := l.task("serve", privateNetwork)
-	c.Env["TAKEN"], c.Env["NCCL_SOCKET_IFNAME"], c.Env["GLOO_SOCKET_IFNAME"] = taken.Addr().String(), "eth0", "eth0"
+	c.Env["TAKEN"] = taken.Addr().String()
+	c.Env["NCCL_SOCKET_IFNAME"] = "eth0"
+	c.Env["GLOO_SOCKET_IFNAME"] = "eth0"
 	l.running(c, "wait")
 
 	host, _ := os.Readlink("/proc/self/ns/net")

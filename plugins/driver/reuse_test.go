@@ -24,7 +24,8 @@ func (l *lab) reusableLane(config string, mounts ...plugin.TaskMount) plugin.Tas
 
 func (l *lab) scriptRun(number int, script string) *linkpb.Run {
 	run := l.tenantRun(ids(acmeID))
-	run.Gang, run.Overrides = fmt.Sprint("sea-", number), gang.Encode(gang.Overrides{Args: []string{"-ec", script}})
+	run.Gang = fmt.Sprint("sea-", number)
+	run.Overrides = gang.Encode(gang.Overrides{Args: []string{"-ec", script}})
 	return run
 }
 
@@ -50,7 +51,8 @@ func (l *lab) runScript(number int, script string) bool {
 }
 
 func TestReset_KeepsVolumesAndTheTemplatesFiles(t *testing.T) {
-	l, volume := newLab(t), t.TempDir()
+	l := newLab(t)
+	volume := t.TempDir()
 	l.must(os.Chmod(volume, 0o777))
 	l.reusableLane("", plugin.TaskMount{HostPath: volume, TaskPath: "local/volume"})
 	for number := range 3 {
@@ -117,7 +119,8 @@ func TestReset_KeepsIsolationAndLeaksNothing(t *testing.T) {
 	}
 	l.awaitOutput(c.ID, " end\n", 1+runs)
 	_, first, _ := strings.Cut(l.output(c.ID), "view")
-	if first, _, _ = strings.Cut(first, "\n"); strings.Count(l.output(c.ID), first) != 1+runs {
+	first, _, _ = strings.Cut(first, "\n")
+	if strings.Count(l.output(c.ID), first) != 1+runs {
 		t.Errorf("the runs differ:\n%s", l.output(c.ID))
 	}
 	if after := open(); after-before >= runs/2 {
@@ -126,10 +129,12 @@ func TestReset_KeepsIsolationAndLeaksNothing(t *testing.T) {
 }
 
 func TestReset_RetiresALaneWhoseMemoryIsHeld(t *testing.T) {
-	l, file := newLab(t), fmt.Sprint("/dev/shm/gangd-test-", os.Getpid())
+	l := newLab(t)
+	file := fmt.Sprint("/dev/shm/gangd-test-", os.Getpid())
 	defer os.Remove(file)
 	c := l.reachable(l.shell("shared", "false", "processes = \"node\"\nallow_overrides = [\"args\"]"))
-	c.User, c.Resources.MemoryMiB = "nobody", 256
+	c.User = "nobody"
+	c.Resources.MemoryMiB = 256
 	l.start(c)
 	l.await("a request to be admitted", isAdmit)
 	if !l.runScript(1, "mkdir .cache; head -c 100M /dev/zero >.cache/file") {

@@ -25,7 +25,8 @@ func (l *lab) beginShutdown(timeout string) (wait func()) {
 	ctx, cancel := context.WithTimeout(l.t.Context(), 2*time.Minute)
 	cmd := exec.CommandContext(ctx, self, "shutdown", "-state-dir", l.stateDir, "-timeout", timeout)
 	var out strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	l.t.Cleanup(cancel)
 	if err := cmd.Start(); err != nil {
 		l.t.Fatal(err)

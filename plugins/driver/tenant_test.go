@@ -91,7 +91,8 @@ func requireUnreadable(t *testing.T, uid, gid uint32, files []string) {
 func TestLaneFiles_PrivateAndDeleted(t *testing.T) {
 	for _, ending := range []string{"cancel", "keeper crash"} {
 		t.Run(ending, func(t *testing.T) {
-			l, outside := newLab(t), t.TempDir()
+			l := newLab(t)
+			outside := t.TempDir()
 			l.must(os.WriteFile(filepath.Join(outside, "keep"), nil, 0o600))
 			c := l.reachable(l.shell("private", "ln -sfn "+outside+" local/link; "+saveAndWait, ""))
 			c.User = "nobody"
@@ -119,7 +120,9 @@ func TestLaneFiles_PrivateAndDeleted(t *testing.T) {
 }
 
 func TestRunAs_IsolatesTenants(t *testing.T) {
-	acme, globex, shared := newLab(t), newLab(t), t.TempDir()
+	acme := newLab(t)
+	globex := newLab(t)
+	shared := t.TempDir()
 	a := acme.shell("acme", "echo secret | tee /tmp/acme-file /dev/shm/acme-file; "+saveAndWait, runAsTenant+"\ncheckpoint_dir = \""+shared+"\"")
 	g := globex.shell("globex", saveAndWait, runAsTenant)
 	acme.runFor(a, acme.tenantRun(ids(acmeID)))

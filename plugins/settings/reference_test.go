@@ -92,7 +92,8 @@ func autoscalerList(t *testing.T) string {
 		keys = append(keys, m[1])
 	}
 	slices.Sort(keys)
-	if keys = slices.Compact(keys); !slices.EqualFunc(keys, entries, func(key string, e configtest.Entry) bool { return key == e.Name }) {
+	keys = slices.Compact(keys)
+	if !slices.EqualFunc(keys, entries, func(key string, e configtest.Entry) bool { return key == e.Name }) {
 		t.Errorf("describe exactly these settings of the autoscaler plugin: %v", keys)
 	}
 	return configtest.List(t, entries)

@@ -136,7 +136,8 @@ func TestRankVariables_MatchTheDriver(t *testing.T) {
 	for _, v := range rankVariables {
 		for name := range strings.FieldsSeq(v.names) {
 			name = strings.TrimRight(name, "abcdefghijklmnopqrstuvwxyz") // a placeholder after a prefix
-			if described = append(described, name); !slices.Contains(inSource, name) {
+			described = append(described, name)
+			if !slices.Contains(inSource, name) {
 				t.Errorf("the driver does not set %s", name)
 			}
 		}

@@ -10,7 +10,8 @@ func TestConfiguration_UnsharedStore(t *testing.T) {
 	if got := f.configuration(); len(got) != 1 || got[0].Where != "c" {
 		t.Errorf("got %+v", got)
 	}
-	if f.Consul.Leader = "older"; len(f.configuration()) != 0 {
+	f.Consul.Leader = "older"
+	if len(f.configuration()) != 0 {
 		t.Errorf("with an older leader: %+v", f.configuration())
 	}
 }
@@ -34,7 +35,8 @@ func TestConfigurationFindings(t *testing.T) {
 	}) {
 		t.Errorf("got %q", got)
 	}
-	if f.Consul.Leader = ""; len(f.configuration()) != 2 {
+	f.Consul.Leader = ""
+	if len(f.configuration()) != 2 {
 		t.Errorf("without a leader: %+v", f.configuration())
 	}
 }

@@ -45,7 +45,8 @@ func expiring(now time.Time, where string, all []auth.Credential) (out []Finding
 			continue
 		}
 		first := slices.MinFunc(due, func(a, b auth.Credential) int { return cmp.Compare(a.Until, b.Until) })
-		until, verb := time.UnixMilli(first.Until), "expires"
+		until := time.UnixMilli(first.Until)
+		verb := "expires"
 		if !now.Before(until) {
 			verb = "expired"
 		}

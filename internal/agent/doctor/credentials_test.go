@@ -11,7 +11,8 @@ import (
 
 func TestExamine_ExpiringCredentials(t *testing.T) {
 	f := well()
-	f.Now, f.Agent = time.Date(2027, 1, 10, 12, 0, 0, 0, time.UTC), "gangd-0"
+	f.Now = time.Date(2027, 1, 10, 12, 0, 0, 0, time.UTC)
+	f.Agent = "gangd-0"
 	in := func(kind auth.CredentialKind, name string, days int) auth.Credential {
 		return auth.Credential{Kind: kind, Name: name, Validity: auth.Validity{Until: f.Now.AddDate(0, 0, days).UnixMilli()}}
 	}

@@ -48,9 +48,15 @@ func TestWhatIsFound(t *testing.T) {
 		"nomad: job gangd.ddim.n.a is missing":           func(f *Facts) { delete(f.Nomad.Jobs, "a") },
 		"blob: gangd cannot write":                       func(f *Facts) { f.Blob.Err = broken },
 		"blob: the result of gang sea-00000000":          func(f *Facts) { f.Blob.Missing = map[gang.ID]string{"sea-00000000": "artifacts/x"} },
-		"n: node is unknown: its driver":                 func(f *Facts) { f.Nodes[0].State, f.Nodes[0].Why = cluster.NodeUnknown, "its driver" },
-		"n: node is down: Nomad calls it down":           func(f *Facts) { f.Nodes[0].State, f.Nodes[0].Why = cluster.NodeDown, "Nomad calls it down" },
-		"n: plugin version 1.1":                          func(f *Facts) { f.Nodes[0].Plugin = "1.1" },
+		"n: node is unknown: its driver": func(f *Facts) {
+			f.Nodes[0].State = cluster.NodeUnknown
+			f.Nodes[0].Why = "its driver"
+		},
+		"n: node is down: Nomad calls it down": func(f *Facts) {
+			f.Nodes[0].State = cluster.NodeDown
+			f.Nodes[0].Why = "Nomad calls it down"
+		},
+		"n: plugin version 1.1": func(f *Facts) { f.Nodes[0].Plugin = "1.1" },
 		"gangd-1: its clock is 1h0m0s ahead of gangd's": func(f *Facts) {
 			f.Consul.Agents = []Agent{{Name: "gangd-1", Health: Health{ClockAhead: time.Hour}}, {Name: "gangd-2", Health: Health{ClockAhead: time.Second}}}
 		},
@@ -74,7 +80,9 @@ func TestWhatIsFound(t *testing.T) {
 // Without a leader nobody knows what is stray.
 func TestNothingIsCalledStrayWithoutALeader(t *testing.T) {
 	f := well()
-	f.Leads, f.Known, f.Lanes = false, nil, nil
+	f.Leads = false
+	f.Known = nil
+	f.Lanes = nil
 	if got := Examine(f); slices.ContainsFunc(got, func(one Finding) bool { return one.Job != "" }) {
 		t.Errorf("found %+v", got)
 	}

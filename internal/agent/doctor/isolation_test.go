@@ -8,7 +8,8 @@ import (
 )
 
 func TestIsolation_Warnings(t *testing.T) {
-	all, one := &gang.OverridePolicy{}, &gang.OverridePolicy{Tenants: []string{"acme"}}
+	all := &gang.OverridePolicy{}
+	one := &gang.OverridePolicy{Tenants: []string{"acme"}}
 	type templates = map[string]TemplateAccess
 	for want, facts := range map[string]Isolation{
 		"":                      {Templates: templates{"custom": {Overrides: all}, "wan": {User: "wan"}}},

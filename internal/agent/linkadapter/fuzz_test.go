@@ -142,7 +142,8 @@ func (w *town) tell(in msg.Input) {
 			if len(c.Value) > maxRecord {
 				w.t.Fatalf("after a %T the record %s has %d bytes", in, c.Key, len(c.Value))
 			}
-			if w.kv[c.Key] = c.Value; c.Value == nil {
+			w.kv[c.Key] = c.Value
+			if c.Value == nil {
 				delete(w.kv, c.Key)
 			}
 		}
@@ -274,14 +275,20 @@ func FuzzLink(f *testing.F) {
 		f.Fatal(err)
 	}
 	ill := gpusOf(1)
-	ill[0].Healthy, ill[0].Failed, ill[0].Reason = false, true, long
-	ill[1].Index, ill[2].MemoryMib, ill[3].NvlinkIsland = math.MaxUint32, math.MaxUint64, math.MaxUint32
+	ill[0].Healthy = false
+	ill[0].Failed = true
+	ill[0].Reason = long
+	ill[1].Index = math.MaxUint32
+	ill[2].MemoryMib = math.MaxUint64
+	ill[3].NvlinkIsland = math.MaxUint32
 	odd, err := proto.Marshal(&linkpb.DeviceReport{Gpus: ill})
 	if err != nil {
 		f.Fatal(err)
 	}
 	leaves := helloOf(0)
-	leaves.Spot, leaves.Notice, leaves.ClockMillis = true, &linkpb.SpotNotice{LeftMillis: math.MaxUint64, Reason: long}, math.MinInt64
+	leaves.Spot = true
+	leaves.Notice = &linkpb.SpotNotice{LeftMillis: math.MaxUint64, Reason: long}
+	leaves.ClockMillis = math.MinInt64
 	driver := words(f, &linkpb.NodeReport{Hello: leaves})
 	for _, reports := range said(newTown(f)) {
 		f.Add(words(f, reports...), []byte(nil), []byte(nil))

@@ -93,7 +93,8 @@ func driverUp(e link.DriverHello) msg.DriverUp {
 	up.HungMounts = hello.HungMounts
 	up.Uploads = pendingUploads(hello.Uploads)
 	up.Exits = recordedExits(hello.Exits)
-	up.Certificate, up.CA = validity(hello.Certificate), validity(hello.Ca)
+	up.Certificate = validity(hello.Certificate)
+	up.CA = validity(hello.Ca)
 	if len(hello.Address) <= maxHostName {
 		up.Address = hello.Address
 	}
@@ -101,7 +102,8 @@ func driverUp(e link.DriverHello) msg.DriverUp {
 		up.ClockAhead = time.UnixMilli(hello.ClockMillis).Sub(e.At)
 	}
 	if s := hello.Shutdown; s != nil {
-		up.ShuttingDown, up.ShutdownIn = true, time.Duration(min(s.LeftMillis, maxMillis))*time.Millisecond
+		up.ShuttingDown = true
+		up.ShutdownIn = time.Duration(min(s.LeftMillis, maxMillis)) * time.Millisecond
 	}
 	if n := hello.Notice; n != nil {
 		up.Notice = &msg.SpotNotice{Left: time.Duration(min(n.LeftMillis, maxMillis)) * time.Millisecond, Reason: n.Reason}
@@ -454,7 +456,10 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 	if a.Checkpoint != (gang.CheckpointOptions{}) {
 		run.CheckpointOptions = gang.Encode(a.Checkpoint)
 	}
-	run.Tenant, run.RunAs, run.SingleUse, run.Video = a.Tenant, string(a.RunAs), a.SingleUse, a.Video
+	run.Tenant = a.Tenant
+	run.RunAs = string(a.RunAs)
+	run.SingleUse = a.SingleUse
+	run.Video = a.Video
 	if a.Overrides != nil {
 		run.Overrides = gang.Encode(a.Overrides.ForKeeper())
 		run.SecretNames = a.Overrides.SecretEnv.Names()

@@ -54,7 +54,8 @@ func TestInput_Ready(t *testing.T) {
 }
 
 func TestOrder_SwitchAndPreload(t *testing.T) {
-	keeper, pinned := msg.Keeper{Lane: "l", Allocation: "a"}, gang.Pins{{Kind: gang.PinModel, Digest: "d"}}
+	keeper := msg.Keeper{Lane: "l", Allocation: "a"}
+	pinned := gang.Pins{{Kind: gang.PinModel, Digest: "d"}}
 	to, order := Order(msg.SwitchModel{Run: msg.StartRun{To: keeper, Model: "b", Pins: pinned, ParkBytes: 7}, Ranking: []string{"a"}}, "")
 	if s := order.GetSwitch(); to != link.Keeper(keeper) || s.Run.Model != "b" || s.Run.ParkBytes != 7 || len(s.Run.Pins) != 1 || !slices.Equal(s.Ranking, []string{"a"}) {
 		t.Errorf("switch to %v: %v", to, order)

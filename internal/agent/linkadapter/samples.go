@@ -23,7 +23,8 @@ func sampled(e link.Sampled) (in msg.GPUsSampled) {
 		}
 		return new(int(*value))
 	}
-	in.UUIDs, in.GPUs = e.UUIDs, make([]*gang.Telemetry, len(e.UUIDs))
+	in.UUIDs = e.UUIDs
+	in.GPUs = make([]*gang.Telemetry, len(e.UUIDs))
 	in.Window = time.Duration(min(e.Samples.WindowMillis, maxMillis)) * time.Millisecond
 	for _, s := range e.Samples.Gpus {
 		if i := slices.Index(e.UUIDs, s.Uuid); i >= 0 {

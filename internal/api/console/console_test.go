@@ -66,7 +66,8 @@ func TestViewersShareOneSnapshot(t *testing.T) {
 					}
 				})
 			}
-			if viewers.Wait(); source.reads != want {
+			viewers.Wait()
+			if source.reads != want {
 				t.Errorf("%d reads, want %d", source.reads, want)
 			}
 			time.Sleep(minLifetime * 3 / 4)
@@ -147,7 +148,8 @@ func TestMap_ShowsATenantOnlyItsOwnLoad(t *testing.T) {
 			{Gang: "a", Telemetry: sample, TelemetryOfGang: true}, {Gang: "a", Telemetry: sample}, {Gang: "b", Telemetry: sample, TelemetryOfGang: true}, {},
 		}}},
 	})
-	shown, hidden := GPULoad{90, 7, -1, 600}, GPULoad{-1, -1, -1, -1}
+	shown := GPULoad{90, 7, -1, 600}
+	hidden := GPULoad{-1, -1, -1, -1}
 	for tenant, want := range map[string][]GPULoad{"": {shown, shown, shown, hidden}, "acme": {shown, hidden, hidden, hidden}} {
 		if got := s.gpuMap(tenant).Nodes[0].Load; !slices.Equal(got, want) {
 			t.Errorf("tenant %q sees %v, want %v", tenant, got, want)

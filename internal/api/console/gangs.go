@@ -74,7 +74,8 @@ func (s *Snapshot) Gangs(tenant string, f Filter) (gangs []*gang.Summary, page, 
 		}
 		total++
 		if len(gangs) == PageSize && page < f.Page {
-			gangs, page = gangs[:0], page+1
+			gangs = gangs[:0]
+			page = page + 1
 		}
 		if len(gangs) < PageSize {
 			gangs = append(gangs, g)

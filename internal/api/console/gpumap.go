@@ -42,7 +42,8 @@ func (s *Snapshot) loads(n *cluster.NodeStatus, tenant string) []GPULoad {
 	for i := range n.GPUs {
 		gpu := &n.GPUs[i]
 		out[i] = GPULoad{-1, -1, -1, -1}
-		g, t := s.placed[gang.ID(gpu.Gang)], gpu.Telemetry
+		g := s.placed[gang.ID(gpu.Gang)]
+		t := gpu.Telemetry
 		if t == nil || tenant != "" && (g == nil || g.Tenant != tenant || !gpu.TelemetryOfGang) {
 			continue
 		}
@@ -112,7 +113,8 @@ func (s *Snapshot) gpuMap(tenant string) GPUMap {
 			index, known := indexes[use]
 			if !known {
 				index = len(out.Uses)
-				indexes[use], out.Uses = index, append(out.Uses, use)
+				indexes[use] = index
+				out.Uses = append(out.Uses, use)
 			}
 			node.GPUs[j] = index
 		}
@@ -143,7 +145,9 @@ func (s *Snapshot) use(n *cluster.NodeStatus, gpu *cluster.GPUStatus) GPUUse {
 	use := GPUUse{State: "free", Health: s.health(n, gpu), Gang: gpu.Gang}
 	switch g := s.placed[gang.ID(gpu.Gang)]; {
 	case g != nil:
-		use.State, use.Tenant, use.Model = activity(g.State), g.Tenant, g.Model
+		use.State = activity(g.State)
+		use.Tenant = g.Tenant
+		use.Model = g.Model
 	case gpu.Gang != "": // the gang was requeued or archived
 		use.State = "stopping"
 	case gpu.Job != "":
@@ -151,7 +155,8 @@ func (s *Snapshot) use(n *cluster.NodeStatus, gpu *cluster.GPUStatus) GPUUse {
 	case !gpu.Healthy || n.State != cluster.NodeReady:
 		use.State = "unavailable"
 	case gpu.Lane != "":
-		use.State, use.Model = "warm", s.warmModels[gang.LaneID(gpu.Lane)]
+		use.State = "warm"
+		use.Model = s.warmModels[gang.LaneID(gpu.Lane)]
 	}
 	return use
 }

@@ -45,23 +45,28 @@ type Snapshot struct {
 func take(ctx context.Context, source Source) (*Snapshot, error) {
 	s := &Snapshot{}
 	var err error
-	if s.nodes, err = source.Nodes(ctx); err != nil {
+	s.nodes, err = source.Nodes(ctx)
+	if err != nil {
 		return nil, err
 	}
 	overview, err := source.Overview(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if s.Shares, err = source.Shares(ctx); err != nil {
+	s.Shares, err = source.Shares(ctx)
+	if err != nil {
 		return nil, err
 	}
-	if s.Windows, err = source.Windows(ctx); err != nil {
+	s.Windows, err = source.Windows(ctx)
+	if err != nil {
 		return nil, err
 	}
-	if s.Quarantines, err = source.Quarantines(ctx); err != nil {
+	s.Quarantines, err = source.Quarantines(ctx)
+	if err != nil {
 		return nil, err
 	}
-	if s.Conditions, err = source.Conditions(ctx); err != nil {
+	s.Conditions, err = source.Conditions(ctx)
+	if err != nil {
 		return nil, err
 	}
 	qualifyDomains(s.nodes)

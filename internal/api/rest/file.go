@@ -43,7 +43,8 @@ type whileAllowed struct {
 
 // Read implements io.Reader.
 func (w *whileAllowed) Read(p []byte) (n int, err error) {
-	if err = context.Cause(w.ctx); err == nil {
+	err = context.Cause(w.ctx)
+	if err == nil {
 		n, err = w.ReadSeeker.Read(p)
 	}
 	if err != nil && err != io.EOF {

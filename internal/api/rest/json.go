@@ -17,7 +17,8 @@ import (
 func WriteJSON(w http.ResponseWriter, status int, value any) {
 	body, err := Encode(value)
 	if err != nil {
-		status, body = http.StatusInternalServerError, []byte(`{"error":{"message":"cannot encode the response","type":"server_error","param":null,"code":"internal"}}`)
+		status = http.StatusInternalServerError
+		body = []byte(`{"error":{"message":"cannot encode the response","type":"server_error","param":null,"code":"internal"}}`)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))

@@ -28,10 +28,12 @@ const (
 // readAsk reads a request for a video, and lists its unknown fields.
 func (s *API) readAsk(r *http.Request) (ask video.Ask, ignored []string, err error) {
 	body := newVideoBody(s.videos.Catalog())
-	if ask, err = s.readVideoBody(r, body); err != nil {
+	ask, err = s.readVideoBody(r, body)
+	if err != nil {
 		return ask, nil, err
 	}
-	if ask.Request, ask.Tenant, err = body.request(); err != nil {
+	ask.Request, ask.Tenant, err = body.request()
+	if err != nil {
 		return ask, nil, err
 	}
 	if url := ask.Request.Webhook; url != "" {
@@ -41,7 +43,9 @@ func (s *API) readAsk(r *http.Request) (ask video.Ask, ignored []string, err err
 	}
 	first := body.images[firstFrame]
 	delete(body.images, firstFrame)
-	ask.Image, ask.ImageType, ask.Images = first.Content, first.ContentType, body.images
+	ask.Image = first.Content
+	ask.ImageType = first.ContentType
+	ask.Images = body.images
 	if len(ask.Image) > 0 && ask.Request.Size == "" {
 		ask.Request.ImageSize = s.videos.ImageSize(ask.Image)
 	}
@@ -90,8 +94,10 @@ func (b *bulkyBody) Read(p []byte) (int, error) {
 	}
 	n, err := b.Reader.Read(p)
 	small := b.read <= config.MaxFileBytes
-	if b.read += int64(n); small && b.read > config.MaxFileBytes {
-		if b.refused = b.room(); b.refused != nil {
+	b.read += int64(n)
+	if small && b.read > config.MaxFileBytes {
+		b.refused = b.room()
+		if b.refused != nil {
 			return 0, b.refused
 		}
 	}

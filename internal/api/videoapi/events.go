@@ -36,7 +36,8 @@ func (s *API) videoEvents(w http.ResponseWriter, r *http.Request) error {
 	defer ping.Stop()
 	var last sentVideo
 	for {
-		if v, err = s.video(r); err != nil { // it was deleted, or another agent leads
+		v, err = s.video(r)
+		if err != nil { // it was deleted, or another agent leads
 			return nil
 		}
 		if err := s.videoEvent(out, r, &v, &last); err != nil || v.State.Terminal() {

@@ -100,7 +100,8 @@ func (b *videoBody) seconds(r *video.Request) error {
 	if err := cmp.Or(b.count("seconds", &r.Seconds, secondUnits...), b.count("duration", &duration, secondUnits...)); err != nil {
 		return err
 	}
-	if r.Seconds = cmp.Or(r.Seconds, duration); duration != 0 && duration != r.Seconds {
+	r.Seconds = cmp.Or(r.Seconds, duration)
+	if duration != 0 && duration != r.Seconds {
 		return rest.Invalid("seconds", "seconds (%d) conflicts with duration (%d): send only seconds", r.Seconds, duration)
 	}
 	return nil
@@ -110,7 +111,8 @@ func (b *videoBody) seconds(r *video.Request) error {
 func (b *videoBody) seed(r *video.Request) error {
 	if m := numberRule.FindStringSubmatch(b.text("seed")); m != nil && m[3]+m[4] == "" {
 		if n, err := strconv.ParseUint(strings.TrimPrefix(m[2], "+"), 10, 64); err == nil && n > math.MaxInt64 {
-			r.Seed, r.UnsignedSeed = new(int64(n)), true
+			r.Seed = new(int64(n))
+			r.UnsignedSeed = true
 			return nil
 		}
 	}

@@ -22,7 +22,8 @@ var imageFields = []string{firstFrame, "image", "image_url"}
 
 // readPart reads a form field that may be an image. It reads one byte more than an image may have.
 func readPart(name, key string, part *multipart.Part) (rawField, error) {
-	isFile, limit := part.FileName() != "", int64(MaxBodyBytes)
+	isFile := part.FileName() != ""
+	limit := int64(MaxBodyBytes)
 	if isFile {
 		limit = maxImageBytes
 	}
@@ -71,7 +72,8 @@ var standardBase64 = strings.NewReplacer("-", "+", "_", "/")
 // addImageURL decodes a data URL or bare base64. Remote URLs are never fetched: they could point
 // into the cluster.
 func (b *videoBody) addImageURL(name, url string) error {
-	if url = strings.TrimSpace(url); url == "" {
+	url = strings.TrimSpace(url)
+	if url == "" {
 		return nil
 	}
 	head, encoded, _ := strings.Cut(url, ",")

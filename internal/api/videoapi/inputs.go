@@ -97,7 +97,8 @@ func (b *videoBody) modelFields(r *video.Request) error {
 }
 
 func (b *videoBody) setFormat(r *video.Request, f rawField) (err error) {
-	if b.values[f.name], err = f.json(); err != nil {
+	b.values[f.name], err = f.json()
+	if err != nil {
 		return err
 	}
 	switch f.name {
@@ -107,7 +108,8 @@ func (b *videoBody) setFormat(r *video.Request, f rawField) (err error) {
 		return b.count(f.name, &r.Frames)
 	}
 	err = b.decode(f.name, &r.AspectRatio)
-	if r.AspectRatio = strings.ToLower(strings.TrimSpace(r.AspectRatio)); r.AspectRatio == "auto" {
+	r.AspectRatio = strings.ToLower(strings.TrimSpace(r.AspectRatio))
+	if r.AspectRatio == "auto" {
 		r.AspectRatio = ""
 	}
 	return err

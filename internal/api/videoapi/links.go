@@ -37,7 +37,8 @@ func (s *API) addLinks(r *http.Request, v *video.View, out *client.Video) {
 	if v.Files == nil || v.FilesExpired(now) {
 		return
 	}
-	serving, expires := s.videos.Serving(), v.ServedUntil(now, linkFor)
+	serving := s.videos.Serving()
+	expires := v.ServedUntil(now, linkFor)
 	base := cmp.Or(serving.PublicURL, rest.VisitOf(r).BaseURL)
 	links, urls := make(map[string]string), make(map[string]string)
 	for variant := range variants(v.Files) {
@@ -51,10 +52,13 @@ func (s *API) addLinks(r *http.Request, v *video.View, out *client.Video) {
 	}
 	if serving.PresignFor > 0 {
 		if presigned, until := s.presign(r.Context(), v, v.ServedUntil(now, serving.PresignFor)); presigned != nil {
-			urls, expires = presigned, until
+			urls = presigned
+			expires = until
 		}
 	}
-	out.Links, out.URLs, out.URLsExpireAt = links, urls, expires.Unix()
+	out.Links = links
+	out.URLs = urls
+	out.URLsExpireAt = expires.Unix()
 }
 
 // presign returns blob store URLs for all files and their earliest expiry, or nil.
@@ -64,7 +68,8 @@ func (s *API) presign(ctx context.Context, v *video.View, until time.Time) (urls
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), presignTimeout) // a client that leaves must not cause a pause
 	defer cancel()
-	urls, expires = make(map[string]string), until
+	urls = make(map[string]string)
+	expires = until
 	for variant, a := range variants(v.Files) {
 		signed, end, err := s.videos.Presign(ctx, *a, string(v.ID)+path.Ext(a.Key), until)
 		if err != nil {
@@ -72,7 +77,8 @@ func (s *API) presign(ctx context.Context, v *video.View, until time.Time) (urls
 			s.log.Warn("failed to presign a URL; serving files through the agents meanwhile", "pause", presignPause, "error", err)
 			return nil, expires
 		}
-		if urls[variant] = signed; end.Before(expires) {
+		urls[variant] = signed
+		if end.Before(expires) {
 			expires = end
 		}
 	}

@@ -11,7 +11,8 @@ import (
 
 // ModelSchemas describes the requests for each configured model, by the name of its OpenAPI component.
 func (s *API) ModelSchemas() map[string]*jsonschema.Schema {
-	catalog, out := s.videos.Catalog(), make(map[string]*jsonschema.Schema)
+	catalog := s.videos.Catalog()
+	out := make(map[string]*jsonschema.Schema)
 	for i := range catalog.Models {
 		name := "VideoRequest." + strings.ReplaceAll(catalog.Models[i].Name, "/", "_") // component names have no slashes
 		for out[name] != nil {
@@ -35,7 +36,8 @@ func enum[T any](values []T) *jsonschema.Schema {
 }
 
 func modelSchema(c *video.Catalog, m *video.Model) *jsonschema.Schema {
-	shown, seconds := showModel(c, m), enum(m.Seconds)
+	shown := showModel(c, m)
+	seconds := enum(m.Seconds)
 	for _, n := range m.Seconds {
 		seconds.Enum = append(seconds.Enum, strconv.Itoa(n))
 	}
@@ -69,6 +71,9 @@ func inputSchema(in *video.ModelInput) *jsonschema.Schema {
 	default:
 		out.Type = string(in.Type)
 	}
-	out.Description, out.Default, out.Minimum, out.Maximum = in.Description, in.Default, in.Min, in.Max
+	out.Description = in.Description
+	out.Default = in.Default
+	out.Minimum = in.Min
+	out.Maximum = in.Max
 	return out
 }

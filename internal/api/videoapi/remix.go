@@ -28,12 +28,15 @@ func (s *API) remixVideo(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	ask.Tenant, ask.Request = old.Tenant, old.Request
-	ask.Request.Prompt, ask.Request.Remixes = "", old.ID
+	ask.Tenant = old.Tenant
+	ask.Request = old.Request
+	ask.Request.Prompt = ""
+	ask.Request.Remixes = old.ID
 	if err := body.decode("prompt", &ask.Request.Prompt); err != nil {
 		return err
 	}
-	ask.Request.Seed, ask.Request.Model = &old.Seed, cmp.Or(old.Plan.Model, old.Request.Model)
+	ask.Request.Seed = &old.Seed
+	ask.Request.Model = cmp.Or(old.Plan.Model, old.Request.Model)
 	if m, err := s.videos.Catalog().Find(ask.Request.Model); err == nil { // planning reports an unknown model
 		if err := body.checkStrict(m); err != nil {
 			return err
@@ -57,9 +60,12 @@ func (s *API) loadImages(r *http.Request, v *video.View, into *video.Ask) (err e
 			return err
 		}
 	}
-	into.Request.Image, into.Request.Images, into.Images = nil, nil, make(map[string]video.Upload)
+	into.Request.Image = nil
+	into.Request.Images = nil
+	into.Images = make(map[string]video.Upload)
 	if a := v.Request.Image; a != nil {
-		if into.Image, err = s.loadImage(r, v, *a); err != nil {
+		into.Image, err = s.loadImage(r, v, *a)
+		if err != nil {
 			return err
 		}
 		into.ImageType = a.ContentType

@@ -139,7 +139,8 @@ func (s *API) listVideos(w http.ResponseWriter, r *http.Request) error {
 		out.Data = append(out.Data, s.show(r, &page.Videos[i], wait))
 	}
 	if n := len(out.Data); n > 0 {
-		out.FirstID, out.LastID = &out.Data[0].ID, &out.Data[n-1].ID
+		out.FirstID = &out.Data[0].ID
+		out.LastID = &out.Data[n-1].ID
 	}
 	if page.Last != "" {
 		out.LastID = new(string(page.Last))
@@ -165,7 +166,8 @@ func videoSelection(r *http.Request) (video.Selection, error) {
 	default:
 		return want, rest.Invalid("order", "invalid order %.20q: must be asc or desc", order)
 	}
-	if want.Status = video.Status(q.Get("status")); want.Status != "" && !slices.Contains(video.Statuses(), want.Status) {
+	want.Status = video.Status(q.Get("status"))
+	if want.Status != "" && !slices.Contains(video.Statuses(), want.Status) {
 		return want, rest.Invalid("status", "invalid status %.20q: must be queued, in_progress, completed or failed", want.Status)
 	}
 	if after := q.Get("after"); after != "" {

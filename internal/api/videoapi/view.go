@@ -37,10 +37,12 @@ func (s *API) show(r *http.Request, v *video.View, w video.Wait) client.Video {
 		out.RemixedFrom = new(string(v.Request.Remixes))
 	}
 	if v.State.Terminal() {
-		out.Outcome, out.Error = new(out.Stage), showFailure(r, v.Failure)
+		out.Outcome = new(out.Stage)
+		out.Error = showFailure(r, v.Failure)
 	}
 	if v.State == video.Succeeded {
-		out.CompletedAt, out.ExpiresAt = seconds(v.Ended), seconds(v.Expires)
+		out.CompletedAt = seconds(v.Ended)
+		out.ExpiresAt = seconds(v.Expires)
 		out.FramesClassified = new(v.FramesClassified())
 		for _, warning := range v.Warnings {
 			out.Warnings = append(out.Warnings, client.VideoWarning(warning))

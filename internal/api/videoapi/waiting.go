@@ -14,9 +14,14 @@ func (s *API) waitOf(r *http.Request, v *video.View) video.Wait {
 
 // showWait adds what an unfinished video can expect.
 func showWait(out *client.Video, v *video.View, w video.Wait) {
-	out.QueuePosition, out.ExpectedStart, out.ExpectedEnd, out.ExpectedReady = w.Position, w.Start/1000, w.End/1000, w.Ready()/1000
-	out.Reason, out.GPUs = cmp.Or(out.Reason, string(w.Cause)), cmp.Or(w.GPUs, out.GPUs)
-	out.DeadlineAt, out.DeadlineAtRisk = v.Expiry()/1000, w.AtRisk
+	out.QueuePosition = w.Position
+	out.ExpectedStart = w.Start / 1000
+	out.ExpectedEnd = w.End / 1000
+	out.ExpectedReady = w.Ready() / 1000
+	out.Reason = cmp.Or(out.Reason, string(w.Cause))
+	out.GPUs = cmp.Or(w.GPUs, out.GPUs)
+	out.DeadlineAt = v.Expiry() / 1000
+	out.DeadlineAtRisk = w.AtRisk
 }
 
 // Validation summarizes validation for the console.

@@ -97,7 +97,8 @@ func (l *Log) Write(e Entry) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, err = l.file.Write(append(line, '\n')); err != nil {
+	_, err = l.file.Write(append(line, '\n'))
+	if err != nil {
 		l.log.Info(string(line))
 	}
 	if err != nil && !l.failed {

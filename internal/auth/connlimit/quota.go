@@ -35,7 +35,8 @@ func (t *Tally) Take(who string) bool {
 func (t *Tally) Give(who string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.held[who]--; t.held[who] == 0 {
+	t.held[who]--
+	if t.held[who] == 0 {
 		delete(t.held, who)
 	}
 }

@@ -35,12 +35,14 @@ func (f Files) Client(host string) (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: minVersion, ServerName: cmp.Or(f.ServerName, host)}
 	var err error
 	if f.CA != "" {
-		if cfg.RootCAs, err = pool(f.CA); err != nil {
+		cfg.RootCAs, err = pool(f.CA)
+		if err != nil {
 			return nil, err
 		}
 	}
 	if f.Cert != "" {
-		if cfg.Certificates, err = f.own(); err != nil {
+		cfg.Certificates, err = f.own()
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -138,6 +140,8 @@ func (s *server) current() *tls.Config {
 		}
 		return s.now
 	}
-	s.now, s.stamp, s.fault = next, stamp, ""
+	s.now = next
+	s.stamp = stamp
+	s.fault = ""
 	return next
 }

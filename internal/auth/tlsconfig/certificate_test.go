@@ -71,12 +71,15 @@ func TestWhoTrustsWhom(t *testing.T) {
 		change func(*tls.Config)
 		ok     bool
 	}{
-		"the same CA":                         {open, Files{CA: house.File}, nil, true},
-		"another CA":                          {open, Files{CA: stranger.File}, nil, false},
-		"the system's CAs":                    {open, Files{}, nil, false},
-		"under its name":                      {open, Files{CA: house.File, ServerName: "gangd"}, nil, true},
-		"under another name":                  {open, Files{CA: house.File, ServerName: "consul"}, nil, false},
-		"TLS 1.1":                             {open, Files{CA: house.File}, func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS10, tls.VersionTLS11 }, false},
+		"the same CA":        {open, Files{CA: house.File}, nil, true},
+		"another CA":         {open, Files{CA: stranger.File}, nil, false},
+		"the system's CAs":   {open, Files{}, nil, false},
+		"under its name":     {open, Files{CA: house.File, ServerName: "gangd"}, nil, true},
+		"under another name": {open, Files{CA: house.File, ServerName: "consul"}, nil, false},
+		"TLS 1.1": {open, Files{CA: house.File}, func(c *tls.Config) {
+			c.MinVersion = tls.VersionTLS10
+			c.MaxVersion = tls.VersionTLS11
+		}, false},
 		"a node without a certificate":        {closed, Files{CA: house.File}, nil, false},
 		"a node with one of another CA":       {closed, Files{CA: house.File, Cert: strangeCert, Key: strangeKey}, nil, false},
 		"a node with a certificate":           {closed, Files{CA: house.File, Cert: nodeCert, Key: nodeKey}, nil, true},

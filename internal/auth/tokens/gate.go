@@ -75,7 +75,8 @@ func New(operatorFile string, log hclog.Logger) (*Gate, error) {
 // Set replaces all tokens, and ends what was opened with those that are gone.
 func (g *Gate) Set(records []auth.Record) {
 	g.mu.Lock()
-	g.table, g.loaded = auth.NewTable(records), true
+	g.table = auth.NewTable(records)
+	g.loaded = true
 	g.tenants = slices.ContainsFunc(records, func(r auth.Record) bool { return r.Role == auth.Tenant })
 	close(g.changed)
 	g.changed = make(chan struct{})
@@ -101,7 +102,8 @@ func (g *Gate) Run(ctx context.Context) error {
 		case <-tick.C:
 		}
 		last := fault
-		if fault = g.readOperator(); fault != "" && fault != last {
+		fault = g.readOperator()
+		if fault != "" && fault != last {
 			g.log.Error("failed to reload the operator token; keeping the previous one", "error", fault)
 		}
 		g.sendAway()

@@ -99,7 +99,8 @@ func (c *nomadCache) refresh(key, secret string, slots *semaphore.Weighted) (who
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
 	began := c.now()
-	if err = slots.Acquire(ctx, 1); err == nil {
+	err = slots.Acquire(ctx, 1)
+	if err == nil {
 		defer slots.Release(1)
 		who, err = c.identify(ctx, secret)
 	}

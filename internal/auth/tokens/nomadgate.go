@@ -31,7 +31,8 @@ func (n *NomadGate) Enter(ctx context.Context, secret string) (auth.Token, error
 	if !errors.Is(err, auth.ErrUnknown) || !auth.IsNomadSecret(secret) {
 		return token, err
 	}
-	if token, err = n.verify(secret); err == nil {
+	token, err = n.verify(secret)
+	if err == nil {
 		n.secrets.Add(token.ID, secret)
 	}
 	return token, err

@@ -42,7 +42,11 @@ func newNomadGate(t *testing.T) (*NomadGate, *fakeNomad) {
 	g := newGate(t)
 	g.now = time.Now
 	identify := func(_ context.Context, secret string) (who auth.NomadIdentity, err error) {
-		f.change(func(f *fakeNomad) { f.lookups, who, err = f.lookups+1, f.who, f.err })
+		f.change(func(f *fakeNomad) {
+			f.lookups = f.lookups + 1
+			who = f.who
+			err = f.err
+		})
 		if secret != nomadSecret(0) {
 			return auth.NomadIdentity{}, auth.ErrUnknown
 		}

@@ -45,13 +45,16 @@ func Wrap(paragraph string) string {
 	var lines []string
 	var line, word string
 	for piece := range strings.FieldsSeq(paragraph) {
-		if word += " " + piece; strings.Count(word, "`")%2 == 1 || strings.Count(word, "[") > strings.Count(word, "]") {
+		word += " " + piece
+		if strings.Count(word, "`")%2 == 1 || strings.Count(word, "[") > strings.Count(word, "]") {
 			continue
 		}
 		if len(line)+len(word) > lineWidth-1 {
-			lines, line = append(lines, line[1:]), ""
+			lines = append(lines, line[1:])
+			line = ""
 		}
-		line, word = line+word, ""
+		line = line + word
+		word = ""
 	}
 	return strings.Join(append(lines, strings.TrimSpace(line+word)), "\n")
 }

@@ -98,7 +98,8 @@ func Entries[T any](entry func(key string, value any) (T, error), example string
 		}
 		result := make(map[string]T, len(object))
 		for _, key := range slices.Sorted(maps.Keys(object)) {
-			if result[key], err = entry(key, object[key]); err != nil {
+			result[key], err = entry(key, object[key])
+			if err != nil {
 				return nil, fmt.Errorf("contains %q, which %w", key, err)
 			}
 		}

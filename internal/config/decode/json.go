@@ -66,7 +66,8 @@ func encodable(v any, depth int) (_ any, err error) {
 	case map[string]any:
 		object := make(map[string]any, len(v))
 		for _, key := range slices.Sorted(maps.Keys(v)) {
-			if object[key], err = encodable(v[key], depth+1); err != nil {
+			object[key], err = encodable(v[key], depth+1)
+			if err != nil {
 				return nil, err
 			}
 		}

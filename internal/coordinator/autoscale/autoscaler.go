@@ -120,7 +120,8 @@ func (a *Autoscaler) Due() bool {
 
 // PlanRound computes a capacity plan and applies it.
 func (a *Autoscaler) PlanRound() {
-	now, previous := a.step.Now(), a.Current()
+	now := a.step.Now()
+	previous := a.Current()
 	a.nextPlan = now.Add(planInterval)
 	members := a.members()
 	a.holdNodes(members)
@@ -157,7 +158,9 @@ func (a *Autoscaler) members() (out []capacity.Node) {
 		}
 		o := a.nodes.Observe(id)
 		n := capacity.Node{ID: id, Pool: pool.Name, Phase: a.phase(o, pool), Foreign: o.OtherJobs || a.hasStrays(id), CachedBytes: a.cachedBytes(id)}
-		n.Occupied, n.Uploading, n.Ineligible = n.Foreign || hasLane[id], o.Uploading || needsHold(o), !o.Eligible
+		n.Occupied = n.Foreign || hasLane[id]
+		n.Uploading = o.Uploading || needsHold(o)
+		n.Ineligible = !o.Eligible
 		if seen := a.engine.Cluster().Node(id); seen != nil && a.unchecked(seen) {
 			n.Grace = check.MaxRun
 		}

@@ -21,7 +21,8 @@ func (a *Autoscaler) Check(spec gang.Spec) (perNode int, err error) {
 		return perNode, nil
 	}
 	// The present nodes may be larger or more than configured.
-	if perNode, err = a.engine.Check(spec); err != nil {
+	perNode, err = a.engine.Check(spec)
+	if err != nil {
 		return 0, refusal
 	}
 	return perNode, nil

@@ -49,7 +49,8 @@ func (r *Reclaims) TakenNode(members gang.Placement) string {
 		return ""
 	}
 	for _, m := range members {
-		pool, o := r.pools.PoolOf(m.Node), r.nodes.Observe(m.Node)
+		pool := r.pools.PoolOf(m.Node)
+		o := r.nodes.Observe(m.Node)
 		if o.Removed && o.Name == "" && r.nodes.Listed() {
 			return m.Node // purged before this leader could learn its pool
 		}
@@ -87,7 +88,8 @@ func (r *Reclaims) noticed(members gang.Placement) bool {
 }
 
 func mayCrashNodes(g *gangs.Gang, startupStep int) bool {
-	crashes, saved := 0, g.Newest()
+	crashes := 0
+	saved := g.Newest()
 	for _, a := range g.Attempts() {
 		if a.Failure == string(failure.NodeReclaimed) && !a.Noticed && (saved == nil || saved.Attempt <= a.N || saved.Step == startupStep) {
 			crashes++
@@ -117,8 +119,10 @@ func (r *Reclaims) MayRefund(g *gangs.Gang) bool {
 // that it no longer watches.
 func (r *Reclaims) Review() (decided []*gangs.Gang) {
 	for _, id := range step.SortedKeys(r.recent) {
-		f, g := r.recent[id], r.gangs.Get(id)
-		node, noticed := r.TakenNode(f.members), r.noticed(f.members)
+		f := r.recent[id]
+		g := r.gangs.Get(id)
+		node := r.TakenNode(f.members)
+		noticed := r.noticed(f.members)
 		if f.needsNotice && !noticed {
 			node = ""
 		}

@@ -47,7 +47,8 @@ func (a *Autoscaler) Explain(g *gangs.Gang, reason *gang.WaitReason) {
 	if !needsNodes || !nodesWouldHelp(reason.Code) {
 		return
 	}
-	reserved, left := reason.StartsInMillis > 0, wait.Ready.Sub(a.step.Now())
+	reserved := reason.StartsInMillis > 0
+	left := wait.Ready.Sub(a.step.Now())
 	switch {
 	case a.Provisions(g, reason.Code):
 		*reason = gang.WaitReason{Code: gang.CodeProvisioning, Detail: wait.Reason}

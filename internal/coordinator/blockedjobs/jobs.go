@@ -48,9 +48,11 @@ func New(s *step.Step, engine *feed.Engine, allLanes *lanes.Index, sets *nodeset
 // Set replaces the blocked task groups. They expire unless the list is repeated.
 func (b *Tracker) Set(groups []msg.BlockedGroup) {
 	if len(b.groups) == 0 {
-		b.next, b.nextAt = 0, b.step.Now()
+		b.next = 0
+		b.nextAt = b.step.Now()
 	}
-	b.groups, b.expires = groups, b.step.Now().Add(blockedJobsTTL)
+	b.groups = groups
+	b.expires = b.step.Now().Add(blockedJobsTTL)
 }
 
 // Yield closes idle lanes where that lets Nomad place a blocked group.
@@ -62,7 +64,8 @@ func (b *Tracker) Yield(closeIdle func(l *lanes.Lane, why string)) {
 		return
 	}
 	if b.next >= len(b.groups) {
-		b.next, b.nextAt = 0, b.step.Now().Add(yieldInterval)
+		b.next = 0
+		b.nextAt = b.step.Now().Add(yieldInterval)
 		return
 	}
 	group := &b.groups[b.next]
@@ -103,7 +106,8 @@ func (b *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 // roomOn returns the idle lanes that must close for one allocation. It keeps the most recently used.
 func (b *Tracker) roomOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes.Lane) (victims []*lanes.Lane, fits bool) {
 	// To the engine, what idle lanes hold is free.
-	left, gpus := n.Left(cluster.Free), n.Free().Count()-group.GPUs()
+	left := n.Left(cluster.Free)
+	gpus := n.Free().Count() - group.GPUs()
 	if gpus < 0 || !n.Holds(left, group.Need) {
 		return nil, false
 	}
@@ -112,7 +116,8 @@ func (b *Tracker) roomOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes
 		t := b.templateNodes.Placement(l.Template())
 		after := left.Less(n.Cost(cmp.Or(l.Need(), new(gang.Overrides).ScaleNeed(t.Need, t.NeedPerGPU, len(l.GPUs())))))
 		if len(l.GPUs()) <= gpus && n.Holds(after, group.Need) {
-			left, gpus = after, gpus-len(l.GPUs())
+			left = after
+			gpus = gpus - len(l.GPUs())
 		} else {
 			victims = append(victims, l)
 		}

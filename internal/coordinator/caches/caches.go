@@ -67,7 +67,8 @@ func (n *Caches) store(in msg.CacheReported) (h *hostCache, previous weights.Rep
 			n.byUUID[u] = h
 		}
 	}
-	previous, h.CacheReported = h.Report, in
+	previous = h.Report
+	h.CacheReported = in
 	return h, previous
 }
 
@@ -77,7 +78,8 @@ func (n *Caches) bind(h *hostCache, node string) {
 		n.Tree().Remove(h.node)
 		delete(n.byNode, h.node)
 	}
-	if h.node = node; node != "" {
+	h.node = node
+	if node != "" {
 		n.byNode[node] = h
 		n.Report(n.step.Now(), node, h.Report)
 	}
@@ -199,7 +201,8 @@ func (n *Caches) Totals() (copies map[weights.State]int, remaining int64) {
 	copies = make(map[weights.State]int)
 	for _, host := range n.byNode {
 		for _, c := range host.Report.Copies {
-			if copies[c.State]++; c.State == weights.Downloading {
+			copies[c.State]++
+			if c.State == weights.Downloading {
 				remaining += max(0, c.Total-c.Bytes)
 			}
 		}

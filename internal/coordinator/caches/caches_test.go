@@ -20,7 +20,8 @@ func TestDownloadsAreMeasuredOnce(t *testing.T) {
 		{State: weights.Ready},
 	} {
 		report := weights.Report{Secret: "s", Copies: []weights.Copy{c}}
-		got, previous = append(got, measureDownloads(previous, report)...), report
+		got = append(got, measureDownloads(previous, report)...)
+		previous = report
 	}
 	if want := []msg.Action{msg.DownloadMeasured{Bytes: 30, Fault: corrupt.Code}, msg.DownloadMeasured{Bytes: 70, FromOrigin: true}}; !slices.Equal(got, want) {
 		t.Errorf("got %+v", got)

@@ -62,8 +62,12 @@ func (g *tracked) saveOrder(l *lanes.Lane) msg.SaveRun {
 	s := g.saving
 	order := msg.SaveRun{To: l.Keeper(), Run: g.Run(), Step: s.step, Hold: s.hold}
 	if b := s.barrier; b != nil {
-		order.Barrier, order.Collect, order.Urgent, order.Passive = true, b.released, g.mustStop(), b.passive || b.probing
-		order.SelfSaving, order.WithheldSignals = g.selfSaving(), g.FatalSignals()
+		order.Barrier = true
+		order.Collect = b.released
+		order.Urgent = g.mustStop()
+		order.Passive = b.passive || b.probing
+		order.SelfSaving = g.selfSaving()
+		order.WithheldSignals = g.FatalSignals()
 		order.Local = b.local
 		if own := g.OwnCheckpoint(); own != nil {
 			order.CommittedStep = own.Step
@@ -165,7 +169,8 @@ func (k *Manager) advanceBarrier(g *tracked) {
 	if s.barrier.occasion != g.occasion() {
 		g.judge()
 	}
-	b, why := s.barrier, s.waitingFor()
+	b := s.barrier
+	why := s.waitingFor()
 	switch inconsistency := b.inconsistency(); {
 	case g.killedBy != 0 && why != "" && b.all(func(m *memberStatus) bool { return m.Exited }):
 		k.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved: %s", g.Attempt(), g.interruption)
@@ -188,7 +193,8 @@ func (k *Manager) advanceBarrier(g *tracked) {
 
 // releaseWhenQuiet lifts the barrier of a settled save once no more files are expected.
 func (k *Manager) releaseWhenQuiet(g *tracked) {
-	s, b := g.saving, g.saving.barrier
+	s := g.saving
+	b := g.saving.barrier
 	if k.step.Now().Before(b.quietFrom.Add(b.verdict.Quiet)) {
 		step.Postpone(&s.by, k.step.Now().Add(g.Spec().StallTimeout()))
 		return
@@ -196,7 +202,9 @@ func (k *Manager) releaseWhenQuiet(g *tracked) {
 	if b.unrequested() {
 		k.noteOwnSave(g, b.lastSettled(k.step.Now()))
 	}
-	b.released, s.doneAt, s.of.Evidence = true, k.step.Now(), evidenceOf(b.verdict)
+	b.released = true
+	s.doneAt = k.step.Now()
+	s.of.Evidence = evidenceOf(b.verdict)
 	b.local = s.hold && g.savesLocally() && !g.needsNewerThan(&s.of)
 	if g.wholeStep == 0 && g.Newest() == nil {
 		b.urgentQuiet = 0 // only a first save needs it
@@ -253,7 +261,8 @@ func (g *tracked) judge() {
 		}
 	}
 	b.verdict = new(saves.Judge(reports, g.occasion(), g.Newest() != nil))
-	if b.urgentQuiet = b.verdict.Quiet; b.urgentQuiet > 0 {
+	b.urgentQuiet = b.verdict.Quiet
+	if b.urgentQuiet > 0 {
 		b.urgentQuiet = saves.Judge(reports, saves.Urgent, g.Newest() != nil).Quiet
 	}
 }

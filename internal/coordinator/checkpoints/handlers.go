@@ -60,12 +60,15 @@ func (k *Manager) suspendForFinishedMember(g *tracked) bool {
 // awaitHandlers closes a checkpoint that sent no signal once all members have a handler, and holds it
 // while only some do. It reports whether the barrier has nothing more to do.
 func (k *Manager) awaitHandlers(g *tracked) bool {
-	s, b, now := g.saving, g.saving.barrier, k.step.Now()
+	s := g.saving
+	b := g.saving.barrier
+	now := k.step.Now()
 	if s.hold {
 		return false
 	}
 	if b.canSignal() {
-		g.saving, g.handlersReady = nil, true
+		g.saving = nil
+		g.handlersReady = true
 		if g.warnedOfNoCheckpoint() || strings.HasPrefix(g.CheckpointError(), unsentPrefix) {
 			k.gangs.CheckpointFailed(g.Gang, "")
 		}

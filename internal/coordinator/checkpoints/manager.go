@@ -143,7 +143,8 @@ func (k *Manager) Restored(g *gangs.Gang) {
 func (k *Manager) RunsPlainProgram(of *gangs.Gang) {
 	if g := k.track(of); !g.Plain() {
 		k.gangs.RunsPlainProgram(of)
-		g.saveAt, g.passiveAt = k.step.Now().Add(g.saveEvery()), k.step.Now().Add(firstLook)
+		g.saveAt = k.step.Now().Add(g.saveEvery())
+		g.passiveAt = k.step.Now().Add(firstLook)
 		k.reportSuspension(g)
 	}
 }

@@ -9,7 +9,8 @@ func (k *Manager) callOffOverdue(g *tracked) {
 	if !g.grace.is(gracePatient) || !g.grace.stop.Optional {
 		return
 	}
-	d, now := g.grace.stop, k.step.Now()
+	d := g.grace.stop
+	now := k.step.Now()
 	if now.Before(d.By) || g.saving != nil && g.saving.hold && now.Before(d.By.Add(MaxLastSave)) {
 		return
 	}

@@ -68,7 +68,8 @@ func (g *tracked) selfSaving() bool { return g.Newest() != nil && g.Newest().Unr
 // noteOwnSave dates a checkpoint by the program's save, because it lacks the work since.
 func (k *Manager) noteOwnSave(g *tracked, at time.Time) {
 	k.noteSaved(g, at)
-	s, atStartup := g.saving, g.OwnCheckpoint() == nil && at.Sub(g.RunBegan()) < plainEvery
+	s := g.saving
+	atStartup := g.OwnCheckpoint() == nil && at.Sub(g.RunBegan()) < plainEvery
 	s.of.Unrequested = !atStartup || g.selfSaving()
 	if atStartup && s.barrier.passive {
 		g.startupStep = s.step
@@ -85,7 +86,8 @@ func (g *tracked) schedulePassive(ended *saving, earliest time.Time) {
 // awaitOwnSave handles an open checkpoint for which no signal is pending. It reports whether
 // the barrier has nothing more to do.
 func (k *Manager) awaitOwnSave(g *tracked) bool {
-	s, b := g.saving, g.saving.barrier
+	s := g.saving
+	b := g.saving.barrier
 	if !b.all(func(m *memberStatus) bool { return m.Idle }) {
 		return false
 	}
@@ -128,7 +130,8 @@ func (g *tracked) stopMode() scheduler.Mode {
 // noteWarning shows the first member's warning. A busy member reports none, so only a
 // settled gang clears it.
 func (k *Manager) noteWarning(g *tracked) {
-	b, warning := g.saving.barrier, ""
+	b := g.saving.barrier
+	warning := ""
 	if m := b.find(func(m *memberStatus) bool { return m.Warning != "" }); m != nil {
 		warning = step.Clip(m.Warning)
 	} else if !b.all(func(m *memberStatus) bool { return m.Waiting == "" }) {

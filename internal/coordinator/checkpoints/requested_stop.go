@@ -31,7 +31,9 @@ func (k *Manager) AdvanceRequestedStop(of *gangs.Gang) {
 	if !of.StopRequested() {
 		return
 	}
-	g, now, request := k.track(of), k.step.Now(), of.PendingStop()
+	g := k.track(of)
+	now := k.step.Now()
+	request := of.PendingStop()
 	deadline := time.UnixMilli(request.Deadline)
 	switch {
 	case g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun): // it is about to end anyway
@@ -56,7 +58,8 @@ func (k *Manager) AdvanceRequestedStop(of *gangs.Gang) {
 
 // saveOnRequest begins the grace period. It does nothing before a runner's first step, or after its last.
 func (k *Manager) saveOnRequest(g *tracked, kind graceKind, deadline time.Time) {
-	previous, inProgress := g.grace, g.saving
+	previous := g.grace
+	inProgress := g.saving
 	g.grace = &grace{kind: kind, stop: requestedStop, by: deadline, began: k.step.Now()}
 	if kind == graceDeadline && !g.hasTimeToSave(deadline.Sub(k.step.Now())) && k.keepEarlierSave(g) {
 		return

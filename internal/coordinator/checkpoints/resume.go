@@ -37,7 +37,8 @@ func (k *Manager) SavedFound(in msg.SavedFound) *gangs.Gang {
 	if g == nil || !g.NeedsCheckpoints() || g.listing.calls == 0 {
 		return nil
 	}
-	if g.listing.calls--; g.listing.calls > 0 {
+	g.listing.calls--
+	if g.listing.calls > 0 {
 		return nil // a later call may find more
 	}
 	if in.Err != nil {
@@ -110,9 +111,11 @@ type checkpointVerification struct {
 // DamageReported returns why the attempt ends. The next one starts once the leader has read the checkpoint.
 func (k *Manager) DamageReported(of *gangs.Gang, why string) string {
 	g := k.track(of)
-	s, finding := *g.Resumed(), "is intact, but a node could not read it"
+	s := *g.Resumed()
+	finding := "is intact, but a node could not read it"
 	if v := &g.verification; v.of != s || k.step.Now().Sub(v.intactAt) >= verifyAgain {
-		*v, finding = checkpointVerification{of: s, report: why}, "could not be read, so the leader verifies it"
+		*v = checkpointVerification{of: s, report: why}
+		finding = "could not be read, so the leader verifies it"
 		k.step.Act(msg.VerifySaved{Run: g.Run(), Saved: s})
 	}
 	return k.gangs.CheckpointFailed(of, "checkpoint at step %d %s: %s", s.Step, finding, why)

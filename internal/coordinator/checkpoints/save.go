@@ -150,7 +150,8 @@ func (k *Manager) StepDone(of *gangs.Gang) {
 // noteSaved describes the checkpoint of the state at the given time.
 func (k *Manager) noteSaved(g *tracked, at time.Time) {
 	s := g.saving
-	s.phase, s.doneAt = saveUploading, k.step.Now()
+	s.phase = saveUploading
+	s.doneAt = k.step.Now()
 	s.of = gang.Saved{
 		Attempt: g.Attempt(), Step: s.step, Steps: g.Progress().Steps, At: gang.Millis(at), GPUs: g.Members().GPUs(),
 		RunMillis: k.engine.Done(g.ID(), at).Milliseconds(),
@@ -190,7 +191,8 @@ func (k *Manager) ResendSave(of *gangs.Gang, l *lanes.Lane) {
 
 // retrySave orders a failed checkpoint again, or abandons it.
 func (k *Manager) retrySave(g *tracked) {
-	old, patient := g.saving, g.grace.is(gracePatient)
+	old := g.saving
+	patient := g.grace.is(gracePatient)
 	if g.Plain() { // an immediate retry would fail too
 		g.saving, g.saveAt = nil, k.step.Now().Add(g.saveEvery())
 		k.Report(g.Gang) // the engine may have been told of this save
@@ -201,11 +203,13 @@ func (k *Manager) retrySave(g *tracked) {
 		return
 	}
 	if k.step.Now().Before(old.by) && k.save(g, old.hold && !patient) {
-		g.saving.began, g.saving.by = old.began, old.by
+		g.saving.began = old.began
+		g.saving.by = old.by
 		return
 	}
 	k.releaseRanks(g)
-	g.saving, g.saveAt = nil, k.step.Now().Add(saveAgain)
+	g.saving = nil
+	g.saveAt = k.step.Now().Add(saveAgain)
 }
 
 // ShardsSaved records a member's shards. Once all are durable, it orders member 0 to commit them, unless the save is local.
@@ -320,7 +324,8 @@ func (k *Manager) Deadlines(of *gangs.Gang) {
 // abandonStalledSave repeats the checkpoint at the given time, with a signal only if one was due.
 func (g *tracked) abandonStalledSave(retryAt time.Time) {
 	b := g.saving.barrier
-	if g.saving = nil; b != nil && b.passive {
+	g.saving = nil
+	if b != nil && b.passive {
 		g.passiveAt = retryAt
 	} else {
 		g.saveAt = retryAt

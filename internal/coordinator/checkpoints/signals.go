@@ -28,7 +28,8 @@ const (
 // Interrupted records that a rank has exited in response to a checkpoint signal. A signal that
 // kills a rank is not sent again, unless the program turns out to have saved first.
 func (k *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
-	g, active := k.track(k.gangs.OfRun(in.Run)), k.gangs.Active(in.Run) != nil
+	g := k.track(k.gangs.OfRun(in.Run))
+	active := k.gangs.Active(in.Run) != nil
 	if g == nil || l.Run() != in.Run {
 		return
 	}
@@ -38,8 +39,10 @@ func (k *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
 	switch {
 	case g.killedBy != 0:
 	case in.Signal != 0 && !g.answered && (active || g.SpentRetry()):
-		g.killedBy, g.interruption = 1<<in.Signal, step.Clip(killedPrefix+in.Message)
-		if k.gangs.WithholdSignals(g.Gang, g.FatalSignals()|g.killedBy); !active { // a peer's error came first
+		g.killedBy = 1 << in.Signal
+		g.interruption = step.Clip(killedPrefix + in.Message)
+		k.gangs.WithholdSignals(g.Gang, g.FatalSignals()|g.killedBy)
+		if !active { // a peer's error came first
 			k.gangs.Acquit(g.Gang, l, "", g.interruption)
 		}
 	case active && g.interruption == "":
@@ -49,9 +52,11 @@ func (k *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
 
 // signalAnswered follows the commit of a requested save. Some handlers save and then raise the signal again.
 func (k *Manager) signalAnswered(g *tracked) {
-	if g.answered = true; g.killedBy != 0 {
+	g.answered = true
+	if g.killedBy != 0 {
 		k.gangs.WithholdSignals(g.Gang, g.FatalSignals()&^g.killedBy)
-		g.killedBy, g.interruption = 0, exitedPrefix+strings.TrimPrefix(g.interruption, killedPrefix)
+		g.killedBy = 0
+		g.interruption = exitedPrefix + strings.TrimPrefix(g.interruption, killedPrefix)
 	}
 }
 
@@ -85,9 +90,11 @@ func (g *tracked) signalExits() (saved, unsaved, last int) {
 		switch {
 		case a.Cause != string(CauseSignalExit):
 		case a.Mode != string(scheduler.Hard):
-			saved, last = saved+1, a.N
+			saved = saved + 1
+			last = a.N
 		case g.FatalSignals() == 0: // otherwise that signal is withheld instead
-			unsaved, last = unsaved+1, a.N
+			unsaved = unsaved + 1
+			last = a.N
 		}
 	}
 	return saved, unsaved, last

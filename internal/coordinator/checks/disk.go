@@ -53,11 +53,13 @@ func NewDisks(s *step.Step, registry *nodes.Registry) *Disks {
 
 // Observe records pressure on the node of a lane. It reports whether that lane is the offender.
 func (d *Disks) Observe(l *lanes.Lane, p nodes.DiskPressure) bool {
-	e, offender := d.runs[l.Run()], p.Offender && p.Lane == l.ID()
+	e := d.runs[l.Run()]
+	offender := p.Offender && p.Lane == l.ID()
 	if offender || !e.offender {
 		e = diskEvidence{lane: l, pressure: p, offender: offender}
 	}
-	if e.until = d.step.Now().Add(diskEvidenceFor); l.Gang() != "" {
+	e.until = d.step.Now().Add(diskEvidenceFor)
+	if l.Gang() != "" {
 		d.runs[l.Run()] = e
 	}
 	return offender
@@ -73,7 +75,8 @@ func (d *Disks) Explain(g *gangs.Gang) (kind failure.Kind, why string, of *lanes
 	if g.EndedAttempt() != nil {
 		earlier = earlier[:len(earlier)-1]
 	}
-	streak, where := failure.DiskFull.Streak(earlier), fmt.Sprintf("member %d on %s", e.lane.Member(), d.nodes.Name(e.lane.Node()))
+	streak := failure.DiskFull.Streak(earlier)
+	where := fmt.Sprintf("member %d on %s", e.lane.Member(), d.nodes.Name(e.lane.Node()))
 	switch {
 	case e.offender && e.lane.Reused() && !e.lane.Resets() && streak == 0: // earlier gangs may have left the files
 		return failure.DiskFull, fmt.Sprintf("the reused lane of %s held %s; %s", where, e.pressure.Use, e.pressure.Problem), e.lane
@@ -91,7 +94,8 @@ func (d *Disks) SetHost(uuids []string, p nodes.DiskPressure, l *lanes.Lane) {
 	if len(uuids) == 0 {
 		return
 	}
-	last, u := d.hosts[uuids[0]], diskUser{lane: p.Lane, name: "lane " + string(p.Lane), use: p.Use}
+	last := d.hosts[uuids[0]]
+	u := diskUser{lane: p.Lane, name: "lane " + string(p.Lane), use: p.Use}
 	switch {
 	case p.Lane == "":
 		u.name = "partial output that waits for its upload"
@@ -100,7 +104,8 @@ func (d *Disks) SetHost(uuids []string, p nodes.DiskPressure, l *lanes.Lane) {
 	case last.lane == p.Lane: // its gang has left
 		u.name = last.name
 	}
-	if d.hosts[uuids[0]] = u; p.Problem == "" {
+	d.hosts[uuids[0]] = u
+	if p.Problem == "" {
 		delete(d.hosts, uuids[0])
 	}
 }

@@ -60,7 +60,9 @@ type isolation struct {
 // nodes to tell which one is at fault.
 func (n *Network) Probe(now time.Time, suspects []string, nodes []Peer) (checks []msg.CheckNode) {
 	if n.probes == nil {
-		n.probes, n.awaited, n.isolated = make(map[string]*probe), make(map[uint64]*probe), make(map[string]*isolation)
+		n.probes = make(map[string]*probe)
+		n.awaited = make(map[uint64]*probe)
+		n.isolated = make(map[string]*isolation)
 	}
 	for _, id := range suspects {
 		at := slices.IndexFunc(nodes, func(o Peer) bool { return o.ID == id })

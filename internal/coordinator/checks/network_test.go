@@ -89,7 +89,8 @@ func TestNetwork_NodeReturns(t *testing.T) {
 		"its peers are gone": {func(f *fabric) { f.nodes = f.nodes[:1] }, maxInconclusive},
 	} {
 		f := newFabric(3, cutOff("n0"))
-		if f.probe("n0"); len(f.Due(f.now)) > 0 {
+		f.probe("n0")
+		if len(f.Due(f.now)) > 0 {
 			t.Errorf("%s: due at once", name)
 		}
 		c.change(f)

@@ -140,7 +140,8 @@ func (r *Required) tryStart(g *gangs.Gang, start func(*gangs.Gang, gang.Placemen
 
 // target returns the node of a check, and the indexes of those of its GPUs that are checkable.
 func (r *Required) target(g *gangs.Gang) (n *cluster.Node, indexes []int) {
-	if n = r.engine.Cluster().Node(r.nodes.Current(g.Spec().Checks)); n == nil {
+	n = r.engine.Cluster().Node(r.nodes.Current(g.Spec().Checks))
+	if n == nil {
 		return nil, nil
 	}
 	for _, gpu := range n.GPUs {
@@ -262,13 +263,15 @@ func (r *Required) Conditions() (out []gang.Condition) {
 	if r.gate.Empty() {
 		return nil
 	}
-	interval, checking := r.interval, r.byNode()
+	interval := r.interval
+	checking := r.byNode()
 	for _, n := range r.engine.Cluster().Nodes() {
 		var indexes []int
 		var problems []string
 		for _, gpu := range n.GPUs {
 			if rec, _ := r.gate.Awaits(gpu.UUID); r.Checkable(gpu) {
-				if indexes = append(indexes, gpu.Index); rec.Failure != "" {
+				indexes = append(indexes, gpu.Index)
+				if rec.Failure != "" {
 					problems = append(problems, rec.Failure)
 				}
 			}

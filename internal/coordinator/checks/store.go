@@ -94,7 +94,9 @@ func (s *Store) Due(now time.Time) (checks []msg.CheckNode) {
 	slices.SortStableFunc(due, func(a, b *storeHost) int { return a.due.Compare(b.due) })
 	for _, h := range due[:min(len(due), storeBatch)] {
 		s.lastID++
-		h.asked, h.passedBefore, h.due = s.lastID, s.lastPassed, now.Add(storeAnswerTimeout)
+		h.asked = s.lastID
+		h.passedBefore = s.lastPassed
+		h.due = now.Add(storeAnswerTimeout)
 		checks = append(checks, msg.CheckNode{UUID: h.uuid, ID: h.asked})
 	}
 	return checks
@@ -116,8 +118,11 @@ func (s *Store) Answer(now time.Time, uuid string, id uint64, err string) (probl
 		if h.err == "" {
 			h.failedAt = s.lastID
 		}
-		h.asked, h.err, h.due = 0, err, now.Add(StoreRecheckEvery)
-		if h.excluded = h.excluded || h.passedBefore > h.failedAt; !h.excluded {
+		h.asked = 0
+		h.err = err
+		h.due = now.Add(StoreRecheckEvery)
+		h.excluded = h.excluded || h.passedBefore > h.failedAt
+		if !h.excluded {
 			s.callWitnesses(at)
 		}
 	}

@@ -60,7 +60,8 @@ func TestStore_OutageExcludesNoHost(t *testing.T) {
 			t.Fatalf("excluded %v of %v", got, s.Failures())
 		}
 	}
-	if s.settle(t, start.Add(3*StoreRecheckEvery)); s.Failures() != nil {
+	s.settle(t, start.Add(3*StoreRecheckEvery))
+	if s.Failures() != nil {
 		t.Errorf("after the outage: %v", s.Failures())
 	}
 }

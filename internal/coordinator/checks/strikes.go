@@ -71,7 +71,9 @@ func (s *Strikes) Started(tenant string) {
 // Failed records a failed attempt, and the nodes that may have caused it.
 func (s *Strikes) Failed(now time.Time, id gang.ID, w Workload, nodes []string) {
 	if s.gangs == nil {
-		s.gangs, s.succeeded, s.aside = make(map[gang.ID]*history), make(map[Workload]time.Time), make(map[string]time.Time)
+		s.gangs = make(map[gang.ID]*history)
+		s.succeeded = make(map[Workload]time.Time)
+		s.aside = make(map[string]time.Time)
 	}
 	h := s.gangs[id]
 	if h == nil {
@@ -123,7 +125,8 @@ func (s *Strikes) Review(now time.Time, clusterSize int) []Suspect {
 	for i, o := range s.suspects {
 		_, aside := s.aside[o.Node]
 		if !aside && o.unrelated && clusterSize > 1 {
-			s.aside[o.Node], aside = now.Add(SetAsideFor), true
+			s.aside[o.Node] = now.Add(SetAsideFor)
+			aside = true
 		}
 		s.suspects[i].SetAside = aside
 	}

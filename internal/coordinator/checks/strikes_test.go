@@ -11,7 +11,8 @@ import (
 // play runs three gangs, which belong to so many tenants in turn.
 func (s *Strikes) play(node string, tenants int, each func(fail, succeed func(nodes ...string))) {
 	for i := range minStrikes {
-		id, w := gang.ID(fmt.Sprint(node, i)), Workload{fmt.Sprint("tenant", i%tenants), "train"}
+		id := gang.ID(fmt.Sprint(node, i))
+		w := Workload{fmt.Sprint("tenant", i%tenants), "train"}
 		each(func(nodes ...string) { s.Failed(start, id, w, nodes) }, func(nodes ...string) { s.Succeeded(start, id, w, nodes) })
 	}
 }
@@ -72,7 +73,8 @@ func TestStrikes_OneOfSeveralTenantsCannotSetANodeAside(t *testing.T) {
 		s.Started("alone")
 		s.Started(other)
 		for i := range minStrikes {
-			id, w := gang.ID(fmt.Sprint(i)), Workload{"alone", fmt.Sprint("template", i)}
+			id := gang.ID(fmt.Sprint(i))
+			w := Workload{"alone", fmt.Sprint("template", i)}
 			s.Failed(start, id, w, []string{"a"})
 			s.Succeeded(start, id, w, []string{"b"})
 		}

@@ -49,7 +49,8 @@ func (e *Estimator) Expire(before time.Time) { e.history.Expire(before) }
 // Complete returns the specification with learned values for the times that it omits. It drops a
 // tier's default max_run, which says nothing about the gang, but which the engine would take as its estimate.
 func (e *Estimator) Complete(spec *gang.Spec) *gang.Spec {
-	if spec = e.history.Complete(spec); spec.DefaultMaxRun && spec.Estimate == 0 {
+	spec = e.history.Complete(spec)
+	if spec.DefaultMaxRun && spec.Estimate == 0 {
 		spec = new(*spec)
 		spec.MaxRun = 0
 	}
@@ -120,7 +121,8 @@ func (e *Estimator) record(class timings.Class, kind timings.Kind, took time.Dur
 
 // reportLoad updates the engine only on a noticeable change, because that visits every gang.
 func (e *Estimator) reportLoad(class timings.Class) {
-	key, load := gang.LoadKey(class.Model, class.Template), e.history.Load(class)
+	key := gang.LoadKey(class.Model, class.Template)
+	load := e.history.Load(class)
 	if load <= gang.LaneOpenTime {
 		load = 0 // covered by the assumed cost of opening a lane
 	}
@@ -136,7 +138,8 @@ func (e *Estimator) reportLoad(class timings.Class) {
 
 // reportWake is like reportLoad. A first sample always counts, because the engine reads 0 as unknown.
 func (e *Estimator) reportWake(class timings.Class) {
-	key, wake := gang.LoadKey(class.Model, class.Template), e.history.Wake(class)
+	key := gang.LoadKey(class.Model, class.Template)
+	wake := e.history.Wake(class)
 	known := e.engine.Wake(key)
 	if e.engine.Model(class.Model).Wake > 0 || (known == 0) == (wake == 0) && !timings.Differs(known, wake) {
 		return

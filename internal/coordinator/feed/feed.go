@@ -88,7 +88,8 @@ func (f *Engine) Conclude() []scheduler.Decision {
 	if slices.ContainsFunc(f.taken, f.joinedQueue) {
 		f.version.Joins++
 	}
-	f.taken, f.refusals = nil, nil
+	f.taken = nil
+	f.refusals = nil
 	return decisions
 }
 

@@ -55,8 +55,10 @@ type attempt struct {
 // resume starts the next attempt, and its reported progress, from the newest checkpoint.
 func (g *Gang) resume() {
 	g.progress = gang.Progress{}
-	if g.resumed = g.rec.Newest(); g.resumed != nil {
-		g.progress.Step, g.progress.Steps = g.resumed.Step, g.resumed.Steps
+	g.resumed = g.rec.Newest()
+	if g.resumed != nil {
+		g.progress.Step = g.resumed.Step
+		g.progress.Steps = g.resumed.Steps
 	}
 }
 
@@ -76,7 +78,10 @@ func (q *Queue) Launch(g *Gang, d scheduler.Start, fence gang.Fence, laneFor fun
 		return false
 	}
 	r := q.gangs.edit(g)
-	r.Attempt, r.Fence, r.Members, r.Owed = d.Attempt, fence, slices.Clone(d.Placement), d.Owed
+	r.Attempt = d.Attempt
+	r.Fence = fence
+	r.Members = slices.Clone(d.Placement)
+	r.Owed = d.Owed
 	r.Times = gang.Times{Queued: r.Times.Queued, Decided: gang.Millis(q.step.Now())}
 	r.StopError = ""
 	r.Saves = r.Saves || g.spec.Checkpoint != nil
@@ -97,7 +102,8 @@ func (t *Table) Rejoin(g *Gang, laneFor func(run msg.Run, member int, m gang.Mem
 	all := true
 	for i, m := range g.rec.Members {
 		l, stored := laneFor(g.Run(), i, m, g.rec.State == gang.Running)
-		g.lanes, all = append(g.lanes, l), all && stored
+		g.lanes = append(g.lanes, l)
+		all = all && stored
 	}
 	return all
 }
@@ -133,7 +139,8 @@ func (t *Table) Start(g *Gang) bool {
 	if !t.move(g, gang.Running) {
 		return false
 	}
-	t.edit(g).Times.Started, g.runBegan = gang.Millis(t.step.Now()), t.step.Now()
+	t.edit(g).Times.Started = gang.Millis(t.step.Now())
+	g.runBegan = t.step.Now()
 	return true
 }
 
@@ -160,7 +167,9 @@ func (t *Table) eraseStop(g *Gang) {
 	r := t.edit(g)
 	r.Attempts = slices.Clone(r.Attempts) // statuses share the slice
 	a := r.EndedAttempt()
-	a.Cause, a.For, a.Mode = "", "", ""
+	a.Cause = ""
+	a.For = ""
+	a.Mode = ""
 	r.Why = ""
 	r.StopError = ""
 	g.failure = ""
@@ -182,14 +191,20 @@ func (t *Table) countRun(g *Gang) {
 func (t *Table) RecordAttempt(g *Gang, why string, of *lanes.Lane) {
 	a := gang.Attempt{N: g.rec.Attempt, Decided: g.rec.Times.Decided, Started: g.rec.Times.Started, Ended: g.endedAt(t.step.Now()), Why: why}
 	a.WrongFrom = g.wrongFrom
-	a.Failure, a.Party = string(g.failure), g.failure.Verdict().Party
+	a.Failure = string(g.failure)
+	a.Party = g.failure.Verdict().Party
 	if kept := g.rec.EndedAttempt(); kept != nil {
 		a.WrongFrom = max(a.WrongFrom, kept.WrongFrom)
-		a.Ended, a.Cause, a.For, a.Mode, a.Noticed = kept.Ended, kept.Cause, kept.For, kept.Mode, kept.Noticed
+		a.Ended = kept.Ended
+		a.Cause = kept.Cause
+		a.For = kept.For
+		a.Mode = kept.Mode
+		a.Noticed = kept.Noticed
 	}
 	kept := a.Decided
 	if s := g.rec.Newest(); s != nil {
-		a.SavedStep, a.SavedOf = s.Step, s.Steps
+		a.SavedStep = s.Step
+		a.SavedOf = s.Steps
 		if s.Attempt == g.rec.Attempt {
 			kept = s.At
 		}

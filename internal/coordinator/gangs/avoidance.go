@@ -22,7 +22,8 @@ func (t *Table) Avoid(g *Gang, node string) {
 
 // learnFromAttempt updates the node preferences of a gang that is being requeued.
 func (q *Queue) learnFromAttempt(g *Gang) {
-	suspicion, nodes := g.failure.Verdict().Suspicion, g.blamed
+	suspicion := g.failure.Verdict().Suspicion
+	nodes := g.blamed
 	switch {
 	case g.failure == failure.NodeUnreachable:
 		q.gangs.edit(g).Exonerate()

@@ -68,14 +68,17 @@ func (t *Table) Inherit(g, source *Gang) error {
 // Shape fixes the GPUs, CPU and memory of each member of a gang that is being accepted.
 func (t *Table) Shape(g *Gang, perNode int, need gang.Need) {
 	if t.isCandidate(g) {
-		g.rec.PerNode, g.spec.GPUsPerNode, g.spec.MemberNeed = perNode, perNode, need
+		g.rec.PerNode = perNode
+		g.spec.GPUsPerNode = perNode
+		g.spec.MemberNeed = need
 	}
 }
 
 // AssignUser fixes the Unix user and subordinate IDs of a gang that is being accepted.
 func (t *Table) AssignUser(g *Gang, user gang.UnixUser, subordinateIDs uint32) {
 	if t.isCandidate(g) {
-		g.spec.RunAs, g.spec.SubordinateIDs = user, subordinateIDs
+		g.spec.RunAs = user
+		g.spec.SubordinateIDs = subordinateIDs
 	}
 }
 
@@ -105,7 +108,8 @@ func CheckSize(specs []gang.Spec) error {
 	for _, s := range specs {
 		g := New(s, math.MaxUint64, time.UnixMilli(0))
 		g.rec.Accepted = math.MaxInt64
-		g.rec.PerNode, g.spec.GPUsPerNode = s.GPUs, s.GPUs // at most
+		g.rec.PerNode = s.GPUs
+		g.spec.GPUsPerNode = s.GPUs // at most
 		alone := 0
 		if s.InPipeline() {
 			alone = elementBytes + referenceBytes*len(s.After)

@@ -134,7 +134,8 @@ func (t *Table) DisableResizing(g *Gang) { t.edit(g).Rigid = true }
 // Otherwise the gang tries another node.
 func (t *Table) CheckpointRejected(g *Gang, s gang.Saved, node string) (removed bool) {
 	r := t.edit(g)
-	if removed = r.Reject(s, node, slices.Contains(g.refusedNodes, node)); removed {
+	removed = r.Reject(s, node, slices.Contains(g.refusedNodes, node))
+	if removed {
 		r.Rigid = false
 	} else {
 		t.Avoid(g, node)
@@ -156,7 +157,9 @@ func (t *Table) RetainCheckpoints(g *Gang) {
 // CheckpointsDeleted records that the blob store has none of an ended gang's checkpoints, other than the final one.
 func (t *Table) CheckpointsDeleted(g *Gang) {
 	r := t.edit(g)
-	r.Saves, r.Saved, r.RetainedUntil = false, nil, 0
+	r.Saves = false
+	r.Saved = nil
+	r.RetainedUntil = 0
 }
 
 // Inherited reports whether another gang may still resume from the checkpoints of source.
@@ -204,7 +207,8 @@ const slowSave = 5 * time.Second
 func (t *Table) SetSaveCost(g *Gang, cost time.Duration) {
 	edit := t.editLazily
 	if cost > max(slowSave, 2*g.storedSaveCost) {
-		edit, g.storedSaveCost = t.edit, cost
+		edit = t.edit
+		g.storedSaveCost = cost
 	}
 	edit(g).SaveSeconds = int(cost / time.Second)
 }

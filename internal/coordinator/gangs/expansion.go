@@ -94,7 +94,8 @@ func (g *Gang) elements() []*Gang {
 		e := *g
 		e.spec = new(*g.spec)
 		e.spec.Params = g.spec.ParamsAt(index)
-		e.rec.ID, e.rec.Seq = g.rec.ID.Element(index), g.rec.Seq+uint64(i)
+		e.rec.ID = g.rec.ID.Element(index)
+		e.rec.Seq = g.rec.Seq + uint64(i)
 		e.rec.Array = &gang.ArrayElement{ID: g.rec.ID, Index: index, Size: len(indexes), MaxParallel: limit}
 		e.rec.Blocked = limit > 0 && i >= limit
 		e.rec.Saved = slices.Clone(g.rec.Saved)
@@ -111,7 +112,8 @@ func (x *Expansion) bind(g *Gang) error {
 		if err != nil {
 			return err
 		}
-		g.spec.After[i].Gang, g.rec.Blocked = string(id), true
+		g.spec.After[i].Gang = string(id)
+		g.rec.Blocked = true
 	}
 	return nil
 }
@@ -151,7 +153,8 @@ func (x *Expansion) claim(id gang.ID) (tenant string) {
 		if s.ID != id {
 			group.size = s.Array.Size
 		}
-		tenant, x.recalled[s.ID] = s.Tenant, s
+		tenant = s.Tenant
+		x.recalled[s.ID] = s
 	}
 	if len(group.gangs)+len(x.archived[id]) != group.size {
 		return ""

@@ -33,11 +33,13 @@ func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, of *lanes.Lane, sta
 	if verdict.AvoidNode && of != nil && !ownFault {
 		q.gangs.Avoid(g, of.Node())
 	}
-	next, pause := gang.Preempting, verdict.Pause
+	next = gang.Preempting
+	pause := verdict.Pause
 	switch verdict.Response {
 	case failure.Retry:
 		q.gangs.spendRetry(g, verdict.Party, startupStep)
-		next, pause = gang.Recovering, gang.Pause(g.rec.Failures)
+		next = gang.Recovering
+		pause = gang.Pause(g.rec.Failures)
 	case failure.BackOff:
 		pause = max(pause, gang.Pause(kind.Streak(g.rec.Attempts)+1))
 	case failure.HoldTemplate:
@@ -45,7 +47,8 @@ func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, of *lanes.Lane, sta
 			q.FollowTemplate(g.rec.Template)
 		}
 	case failure.Fail:
-		next, target = gang.Stopping, gang.Failed
+		next = gang.Stopping
+		target = gang.Failed
 	}
 	if pause > 0 {
 		q.gangs.BackOff(g, q.step.Now().Add(pause))
@@ -160,7 +163,8 @@ func (g *Gang) PreviousFailure() failure.Kind {
 // spendRetry counts a failure against infra_retries. Progress since the previous failure restores the
 // budget. Run time counts only if a node failed: a program that always crashes after a day must still end.
 func (t *Table) spendRetry(g *Gang, party gang.Party, startupStep int) {
-	r, step := t.edit(g), 0
+	r := t.edit(g)
+	step := 0
 	if s := r.Newest(); s != nil {
 		step = s.Step
 	}
@@ -174,7 +178,8 @@ func (t *Table) spendRetry(g *Gang, party gang.Party, startupStep int) {
 
 // CorrectCause replaces the guessed cause of an attempt's end.
 func (t *Table) CorrectCause(g *Gang, l *lanes.Lane, kind failure.Kind, why string) {
-	g.cause, g.failure = causeKnown, kind
+	g.cause = causeKnown
+	g.failure = kind
 	t.edit(g).Why = step.Clip(why)
 	t.RecordAttempt(g, g.rec.Why, l)
 }
@@ -216,10 +221,14 @@ func (t *Table) Refund(g *Gang, attempt int, node string) {
 	rec := t.edit(g)
 	rec.Attempts = slices.Clone(g.rec.Attempts) // statuses share the slice
 	a := &rec.Attempts[i]
-	a.Failure, a.Party, a.Why = string(failure.NodeReclaimed), gang.PartyNode, ReclaimedWhy(node, a.Why)
+	a.Failure = string(failure.NodeReclaimed)
+	a.Party = gang.PartyNode
+	a.Why = ReclaimedWhy(node, a.Why)
 	rec.Failures--
 	if g.rec.Attempt == attempt && g.rec.State != gang.Stopping {
-		g.failure, g.cause, rec.Why = failure.NodeReclaimed, causeKnown, a.Why
+		g.failure = failure.NodeReclaimed
+		g.cause = causeKnown
+		rec.Why = a.Why
 		t.BackOff(g, time.Time{})
 	}
 }
@@ -240,7 +249,8 @@ func ReclaimedWhy(node, symptom string) string {
 
 // BackOff delays the next attempt until the given time. A zero or past time ends the backoff.
 func (t *Table) BackOff(g *Gang, until time.Time) {
-	g.notBefore, t.edit(g).RestUntil = until, 0
+	g.notBefore = until
+	t.edit(g).RestUntil = 0
 	if !until.IsZero() {
 		t.edit(g).RestUntil = gang.Millis(until)
 	}

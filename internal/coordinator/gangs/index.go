@@ -118,7 +118,8 @@ func (s submissions) add(g *Gang) {
 
 func (s submissions) remove(g *Gang) {
 	key := g.SubmissionKey()
-	if s[key] = slices.DeleteFunc(s[key], func(e *Gang) bool { return e == g }); len(s[key]) == 0 {
+	s[key] = slices.DeleteFunc(s[key], func(e *Gang) bool { return e == g })
+	if len(s[key]) == 0 {
 		delete(s, key)
 	}
 }

@@ -39,7 +39,8 @@ func (q *Queue) SetHeld(g *Gang, held bool, by gang.Actor) {
 		return
 	}
 	r := q.gangs.edit(g)
-	r.Held, r.OperatorHold = held, operator
+	r.Held = held
+	r.OperatorHold = operator
 	q.gangs.pipelines.revisit(g)
 	if g.inEngine {
 		q.ReportHeld(g)
@@ -64,12 +65,14 @@ func (q *Queue) MoveTo(g *Gang, in msg.ReorderRequest) error {
 	}
 	line := slices.DeleteFunc(slices.Clone(q.gangs.All()), func(o *Gang) bool { return !o.inEngine || o.Workload() != g.Workload() })
 	slices.SortFunc(line, func(a, b *Gang) int { return cmp.Compare(a.place(), b.place()) })
-	from, to := slices.Index(line, g), 0
+	from := slices.Index(line, g)
+	to := 0
 	switch {
 	case in.Before == in.ID:
 		to = from
 	case in.Before != "":
-		if to = slices.IndexFunc(line, func(o *Gang) bool { return o.rec.ID == in.Before }); to < 0 {
+		to = slices.IndexFunc(line, func(o *Gang) bool { return o.rec.ID == in.Before })
+		if to < 0 {
 			return gang.Refuse("%s is not a queued gang of tenant %s in tier %s; gangs can only be reordered within one tenant and tier", in.Before, g.rec.Tenant, g.rec.Tier)
 		}
 		if to > from {
@@ -109,7 +112,8 @@ func (q *Queue) exchange(some []*Gang, from, to int) {
 	for i, o := range after {
 		ev[i] = scheduler.Place{ID: o.rec.ID, Seq: places[i]}
 		r := q.gangs.edit(o)
-		if r.Order = places[i]; r.Order == r.Seq {
+		r.Order = places[i]
+		if r.Order == r.Seq {
 			r.Order = 0
 		}
 	}

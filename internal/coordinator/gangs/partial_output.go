@@ -41,7 +41,9 @@ func (t *Table) withdrawResult(g *Gang) {
 	if len(r.Outputs) == 0 {
 		t.KeepAsPartial(g.Run(), 0, r.Artifact, "")
 	}
-	r.Artifact, r.Thumbnail, r.Outputs = nil, nil, nil
+	r.Artifact = nil
+	r.Thumbnail = nil
+	r.Outputs = nil
 	r.Final = nil
 	r.MoreOutput = false
 }
@@ -52,11 +54,14 @@ func (t *Table) ForgetExits(g *Gang) {
 	for _, member := range r.Uploading {
 		t.ExpectPartial(g.Run(), member)
 	}
-	r.Exited, r.Uploading, r.FinalMembers = nil, nil, nil
+	r.Exited = nil
+	r.Uploading = nil
+	r.FinalMembers = nil
 }
 
 // WithdrawSuccess precedes the failure of a finishing gang whose files are lost.
 func (t *Table) WithdrawSuccess(g *Gang) {
 	r := t.edit(g)
-	r.Exited, r.Uploading = nil, nil
+	r.Exited = nil
+	r.Uploading = nil
 }

@@ -18,11 +18,13 @@ const seenInterval = 5 * time.Minute
 
 // Resumed ends a member's pause, and deducts it from the run time. The pauses of members overlap.
 func (t *Table) Resumed(g *Gang, pausedAt time.Time) {
-	now, times := t.step.Now(), &t.edit(g).Times
+	now := t.step.Now()
+	times := &t.edit(g).Times
 	if !g.runBegan.IsZero() {
 		paused := max(0, now.Sub(step.Latest(pausedAt, time.UnixMilli(max(times.Started, times.Resumed)))))
 		paused = min(paused, now.Sub(g.runBegan)).Truncate(time.Millisecond)
-		times.PausedMillis, g.runBegan = times.PausedMillis+paused.Milliseconds(), g.runBegan.Add(paused)
+		times.PausedMillis = times.PausedMillis + paused.Milliseconds()
+		g.runBegan = g.runBegan.Add(paused)
 	}
 	times.Resumed = max(gang.Millis(now), times.Resumed+1)
 	t.GPUWatch(g).Excuse(now)
@@ -34,7 +36,8 @@ func (t *Table) DeductPause(g *Gang, laneGone bool) {
 	if g.rec.State != gang.Running {
 		return
 	}
-	unheard, known := laneGone && g.spec.MaxRun > 0 || g.PastMaxRun(t.step.Now()), max(g.rec.Times.Started, g.rec.Times.Resumed, g.rec.SeenRunning)
+	unheard := laneGone && g.spec.MaxRun > 0 || g.PastMaxRun(t.step.Now())
+	known := max(g.rec.Times.Started, g.rec.Times.Resumed, g.rec.SeenRunning)
 	if saved := g.rec.Newest(); saved != nil {
 		known = max(known, saved.At)
 	}

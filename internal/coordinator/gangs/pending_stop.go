@@ -25,7 +25,8 @@ func (g *Gang) HasLastSave() bool {
 
 // RequestStop stores a request, or amends the pending one. That stays forced, because its ranks may have had SIGTERM.
 func (t *Table) RequestStop(g *Gang, o gang.StopOptions) {
-	r, now := t.edit(g), t.step.Now()
+	r := t.edit(g)
+	now := t.step.Now()
 	r.PendingStop = gang.PendingStop{
 		Action: o.Action, Force: o.Force || r.PendingStop.Force, Since: cmp.Or(r.PendingStop.Since, gang.Millis(now)),
 		Deadline: gang.Millis(now.Add(cmp.Or(o.Timeout, gang.DefaultStopTimeout))),
@@ -39,7 +40,9 @@ func (t *Table) RequestStop(g *Gang, o gang.StopOptions) {
 func (t *Table) WithdrawStop(g *Gang) {
 	if g.rec.PendingStop.Action != "" {
 		r := t.edit(g)
-		r.PendingStop, r.Held, r.OperatorHold = gang.PendingStop{}, false, false
+		r.PendingStop = gang.PendingStop{}
+		r.Held = false
+		r.OperatorHold = false
 	}
 }
 

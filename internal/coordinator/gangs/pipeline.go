@@ -68,7 +68,8 @@ func (q *Queue) blockHeld(gangs []*Gang) (active int) {
 
 func (q *Queue) unblock(g *Gang) {
 	r := q.gangs.edit(g)
-	r.Blocked, r.Times.Queued = false, max(r.Times.Queued, gang.Millis(q.step.Now()))
+	r.Blocked = false
+	r.Times.Queued = max(r.Times.Queued, gang.Millis(q.step.Now()))
 	if r.Attempt == 0 {
 		r.Unblocked = gang.Millis(q.step.Now())
 		q.demand.Arrived(g)
@@ -125,7 +126,8 @@ const maxNamedDependencies = 3
 func (x *Index) DescribeBlocked(g *Gang, s *gang.Status) {
 	var pending []string
 	for _, d := range g.spec.After {
-		p, name := x.progress(d), d.Gang
+		p := x.progress(d)
+		name := d.Gang
 		if s.Spec != nil {
 			s.Dependencies = append(s.Dependencies, p)
 		}
@@ -174,9 +176,13 @@ func (x *Index) CheckInputs(g *Gang) error {
 			return lostDependency(d)
 		}
 		for _, source := range group.gangs {
-			kind, object, n := "output", source.rec.Artifact, max(1, len(source.rec.Outputs))
+			kind := "output"
+			object := source.rec.Artifact
+			n := max(1, len(source.rec.Outputs))
 			if d.Thumbnail {
-				kind, object, n = "thumbnail", source.rec.Thumbnail, 1
+				kind = "thumbnail"
+				object = source.rec.Thumbnail
+				n = 1
 			}
 			earlierFiles := !d.Thumbnail && source.rec.MoreOutput && len(source.rec.Partial) > 0
 			if object == nil && !earlierFiles {
@@ -185,7 +191,8 @@ func (x *Index) CheckInputs(g *Gang) error {
 			if !d.Thumbnail && slices.ContainsFunc(source.rec.Outputs, func(o gang.Output) bool { return o.Incomplete }) {
 				return fmt.Errorf("input %s: the output of %s is incomplete; see gangd status %[2]s", d.Input, source.rec.ID)
 			}
-			if parts += n; parts > gang.MaxInputParts {
+			parts += n
+			if parts > gang.MaxInputParts {
 				return fmt.Errorf("the inputs consist of more than %d outputs; combine them in stages", gang.MaxInputParts)
 			}
 		}

@@ -83,7 +83,8 @@ func (x *pipelineIndex) countDependant(g *Gang, n int) {
 			x.dependants[id] = make(map[gang.ID]int)
 		}
 		groups := x.dependants[id]
-		if groups[g.groupID()] += n; groups[g.groupID()] == 0 {
+		groups[g.groupID()] += n
+		if groups[g.groupID()] == 0 {
 			delete(groups, g.groupID())
 		}
 		if len(groups) == 0 {
@@ -126,7 +127,8 @@ func (x *pipelineIndex) remove(g *Gang) {
 	}
 	array := x.arrays[g.rec.Array.ID]
 	array.count(g, -1)
-	if array.gangs = slices.DeleteFunc(array.gangs, func(e *Gang) bool { return e == g }); len(array.gangs) == 0 {
+	array.gangs = slices.DeleteFunc(array.gangs, func(e *Gang) bool { return e == g })
+	if len(array.gangs) == 0 {
 		delete(x.arrays, g.rec.Array.ID)
 	}
 }

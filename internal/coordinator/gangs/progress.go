@@ -68,7 +68,9 @@ func (t *Table) Advance(g *Gang, n int, in msg.RankStep) bool {
 	if slowest <= g.progress.Step {
 		return false
 	}
-	g.progress.Step, g.progress.Steps, g.progress.StepMillis = slowest, n, in.Millis
+	g.progress.Step = slowest
+	g.progress.Steps = n
+	g.progress.StepMillis = in.Millis
 	t.step.Notify(g.rec.ID)
 	t.correctEnd(g)
 	return true
@@ -84,7 +86,8 @@ func (t *Table) Stepped(g *Gang, done int, work time.Duration) {
 		each = max(work, t.step.Now().Sub(g.steppedAt)/time.Duration(done-g.fastestStep))
 	}
 	g.stepTime = (cmp.Or(g.stepTime, each) + each) / 2
-	g.fastestStep, g.steppedAt = done, t.step.Now()
+	g.fastestStep = done
+	g.steppedAt = t.step.Now()
 }
 
 // StepsOf returns how many steps a rank is known to have completed.
@@ -93,7 +96,8 @@ func (g *Gang) StepsOf(rank int) int { return g.ranks[rank] }
 // FirstStep records the time of the attempt's first step, if this is it. A new leader may see a later
 // one first; the time then stays unknown.
 func (t *Table) FirstStep(g *Gang, in msg.RankStep) bool {
-	first, from := in.I, 0
+	first := in.I
+	from := 0
 	if len(in.Past) > 0 {
 		first = in.Past[0].I
 	}
@@ -109,7 +113,8 @@ func (t *Table) FirstStep(g *Gang, in msg.RankStep) bool {
 
 // ClaimFirstStep returns true once over all attempts and terms, for measuring the time to the first step.
 func (t *Table) ClaimFirstStep(g *Gang) (first bool) {
-	first, g.firstStepCounted = !g.firstStepCounted, true
+	first = !g.firstStepCounted
+	g.firstStepCounted = true
 	return first
 }
 
@@ -173,7 +178,8 @@ func (t *Table) correctEnd(g *Gang) {
 		return
 	}
 	_, end, _ := t.engine.Expect(g.rec.ID, now)
-	expected, whole := end.Sub(now), now.Sub(g.meter.firstAt)+left
+	expected := end.Sub(now)
+	whole := now.Sub(g.meter.firstAt) + left
 	if end.IsZero() || left-expected < max(minCorrection, left/20) && expected-left < max(minCorrection, whole/4) {
 		return
 	}

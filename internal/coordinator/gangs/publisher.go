@@ -125,7 +125,9 @@ func (p *Publisher) Complete(g *Gang, m msg.Manifest) {
 		p.step.Note("keeping the result that was published before Consul was restored from a snapshot", "gang", g.rec.ID, "attempt", m.Attempt, "term", m.Fence)
 	}
 	r := p.gangs.edit(g)
-	r.Artifact, r.Thumbnail, r.Outputs = m.Artifact, m.Thumbnail, m.Outputs
+	r.Artifact = m.Artifact
+	r.Thumbnail = m.Thumbnail
+	r.Outputs = m.Outputs
 	r.MoreOutput = m.MoreOutput
 	r.Final = m.Final
 	g.publication.Done = true

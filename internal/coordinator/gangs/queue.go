@@ -181,12 +181,15 @@ func (q *Queue) Requeue(g *Gang) {
 	q.learnFromAttempt(g)
 	q.gangs.noteHome(g)
 	r := q.gangs.edit(g)
-	r.Members, r.Times = nil, gang.Times{Queued: gang.Millis(step.Latest(q.step.Now(), g.notBefore))}
+	r.Members = nil
+	r.Times = gang.Times{Queued: gang.Millis(step.Latest(q.step.Now(), g.notBefore))}
 	r.PendingStop = gang.PendingStop{}
 	if r.Held {
 		q.gangs.pipelines.revisit(g) // it gives up its slot in an array
 	}
-	g.lanes, g.ranks, g.cause = nil, nil, causeKnown
+	g.lanes = nil
+	g.ranks = nil
+	g.cause = causeKnown
 	g.resume()
 	if q.step.Now().Before(g.notBefore) {
 		q.AwaitBackoff(g)
@@ -206,7 +209,8 @@ func (q *Queue) Delay(g *Gang, d time.Duration) {
 func (q *Queue) Respecify(g *Gang, spec *gang.Spec) {
 	queued := g.inEngine
 	q.Dequeue(g)
-	if q.gangs.replaceSpec(g, spec).Tier = spec.Tier; queued {
+	q.gangs.replaceSpec(g, spec).Tier = spec.Tier
+	if queued {
 		q.enqueue(g)
 	}
 }

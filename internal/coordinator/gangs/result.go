@@ -26,7 +26,8 @@ func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
 		t.step.Note("multiple members produced an artifact; keeping the first", "gang", g.rec.ID, "lane", in.Lane)
 	default:
 		r := t.edit(g)
-		r.Artifact, r.Thumbnail = in.Artifact, in.Thumbnail
+		r.Artifact = in.Artifact
+		r.Thumbnail = in.Thumbnail
 	}
 }
 
@@ -61,7 +62,8 @@ const maxOutputWarning = 1 << 10
 
 // WarnOfOutput adds a warning that outlasts the attempt and the gang, once.
 func (t *Table) WarnOfOutput(g *Gang, warning string) {
-	if warning = step.Clip(warning); !strings.Contains(g.rec.OutputWarning, warning) {
+	warning = step.Clip(warning)
+	if !strings.Contains(g.rec.OutputWarning, warning) {
 		t.edit(g).OutputWarning = step.Elide(strings.TrimSuffix(warning+"; "+g.rec.OutputWarning, "; "), maxOutputWarning)
 		t.step.Notify(g.rec.ID)
 	}

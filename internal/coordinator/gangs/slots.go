@@ -58,7 +58,8 @@ func (x *Index) organizationSlots(rules scheduler.Config, tenant string, more ma
 	}
 	for _, member := range rules.Tenants {
 		if member.Organization == org {
-			has, added = has+x.slots(member.Name), added+more[member.Name]
+			has = has + x.slots(member.Name)
+			added = added + more[member.Name]
 		}
 	}
 	return org, has, added

@@ -32,7 +32,8 @@ func (t *Table) Stop(g *Gang, to, target gang.State, why string, of *lanes.Lane)
 		return false
 	}
 	r := t.edit(g)
-	r.Target, r.Why = target, step.Clip(why)
+	r.Target = target
+	r.Why = step.Clip(why)
 	t.withdrawResult(g)
 	t.step.Note("stopping attempt", "gang", r.ID, "attempt", r.Attempt, "state", to, "why", r.Why)
 	t.countRun(g)
@@ -50,7 +51,9 @@ func (t *Table) Stop(g *Gang, to, target gang.State, why string, of *lanes.Lane)
 func (t *Table) Preempted(g *Gang, d scheduler.Stop, mode scheduler.Mode) bool {
 	a := t.edit(g).EndedAttempt()
 	if a != nil {
-		a.Cause, a.For, a.Mode = string(d.Cause), d.For, string(mode)
+		a.Cause = string(d.Cause)
+		a.For = d.For
+		a.Mode = string(mode)
 	}
 	return a != nil
 }

@@ -20,7 +20,8 @@ func (t *Table) editLazily(g *Gang) *gang.Record {
 
 // replaceSpec is edit with a new specification. The engine and views share the old one, so it is never modified.
 func (t *Table) replaceSpec(g *Gang, spec *gang.Spec) *gang.Record {
-	if g.spec = spec; g.storage == storageWritten {
+	g.spec = spec
+	if g.storage == storageWritten {
 		g.storage = storageReplaced
 	}
 	return t.edit(g)
@@ -107,6 +108,7 @@ func (t *Table) Charge(id gang.ID, gpuMillis int64, u gang.Utilization) {
 	if g := t.Get(id); g != nil {
 		t.step.Writes().Bind((*storedGang)(g), g.maxRecordBytes())
 		r := t.edit(g)
-		r.GPUMillis, r.Utilization = r.GPUMillis+gpuMillis, r.Utilization.Plus(u)
+		r.GPUMillis = r.GPUMillis + gpuMillis
+		r.Utilization = r.Utilization.Plus(u)
 	}
 }

@@ -55,12 +55,14 @@ func (t *Table) End(g *Gang, outcome gang.State, why string) bool {
 	r.Blocked = false
 	r.Home = nil
 	r.Target, r.Why, r.Times.Ended = "", why, cmp.Or(r.Times.Ended, g.endedAt(t.step.Now()))
-	g.cause, g.lanes = causeKnown, nil
+	g.cause = causeKnown
+	g.lanes = nil
 	t.eraseSecrets(g)
 	t.pipelines.ended(g)
 	t.recordEnding(g)
 	t.liveTotal--
-	if t.live[r.Tenant]--; t.live[r.Tenant] == 0 {
+	t.live[r.Tenant]--
+	if t.live[r.Tenant] == 0 {
 		delete(t.live, r.Tenant)
 	}
 	t.templates.Release(r.Template)
@@ -79,7 +81,9 @@ func (t *Table) Redact(g *Gang) {
 	t.byKey.remove(g)
 	r := t.replaceSpec(g, g.spec.WithoutParams())
 	r.RedactMessages()
-	r.Artifact, r.Thumbnail, r.Outputs = nil, nil, nil // the files are deleted with the video
+	r.Artifact = nil
+	r.Thumbnail = nil
+	r.Outputs = nil // the files are deleted with the video
 }
 
 // insert adds a gang to all indexes.
@@ -129,7 +133,8 @@ func (t *Table) Restore(rec *gang.Record, spec *gang.Spec) *Gang {
 		}
 	}
 	g.rec.UpgradeRetention(g.spec)
-	g.spec.GPUsPerNode, g.spec.Tier = rec.PerNode, cmp.Or(rec.Tier, g.spec.Tier) // an update can span two transactions
+	g.spec.GPUsPerNode = rec.PerNode
+	g.spec.Tier = cmp.Or(rec.Tier, g.spec.Tier) // an update can span two transactions
 	g.firstStepCounted = rec.Times.Started != 0 || slices.ContainsFunc(rec.Attempts, func(a gang.Attempt) bool { return a.Started != 0 })
 	if g.rec.State == gang.Running {
 		// Derived from the monotonic clock, so that a later clock change does not count as run time.

@@ -32,7 +32,8 @@ func TestAKeyIsKeptUntilAllItsGangsAreArchived(t *testing.T) {
 	if _, err := table.Replay([]gang.Spec{spec, spec}); !errors.Is(err, gang.ErrTerminal) {
 		t.Errorf("partly archived: %v", err)
 	}
-	if table.Remove(b); table.WithKey("k") != nil {
+	table.Remove(b)
+	if table.WithKey("k") != nil {
 		t.Errorf("the key is left, with the gangs %v", table.WithKey("k"))
 	}
 }
@@ -42,10 +43,12 @@ func TestQueueSlots_OrganizationCountsAsOneTenant(t *testing.T) {
 	for i := range 10 {
 		rules.Tenants = append(rules.Tenants, scheduler.Tenant{Name: fmt.Sprint("t", i), Organization: "o"})
 	}
-	table, live := emptyTable(), make(map[string]int)
+	table := emptyTable()
+	live := make(map[string]int)
 	fill := func(tenant string) (err error) {
 		for {
-			if err = table.CheckSlots([]gang.Spec{{Tenant: tenant}}, 1000, rules); err != nil {
+			err = table.CheckSlots([]gang.Spec{{Tenant: tenant}}, 1000, rules)
+			if err != nil {
 				return err
 			}
 			live[tenant]++

@@ -165,7 +165,8 @@ func (g *Gate) Pass(uuids []string, began time.Time) {
 func (g *Gate) fail(uuids []string, why string, retryAt int64) {
 	for _, uuid := range uuids {
 		if r, awaits := g.gpus.Get(uuid); awaits && (r.Failure != why || r.RetryAt != retryAt) {
-			r.Failure, r.RetryAt = why, retryAt
+			r.Failure = why
+			r.RetryAt = retryAt
 			g.gpus.Put(uuid, r)
 		}
 	}

@@ -57,7 +57,10 @@ func (p *Pool) Reuse(l *Lane, g Gang, member int) {
 	}
 	p.assign(l, g, member)
 	l.reused = true
-	l.stage, l.port, l.rshTicket, l.order = Ready, 0, "", OrderNone
+	l.stage = Ready
+	l.port = 0
+	l.rshTicket = ""
+	l.order = OrderNone
 	if l.Resets() {
 		l.stage = Admitted
 	}
@@ -95,20 +98,32 @@ func (p *Pool) Create(g Gang, member int, m gang.Member, nodeName string) *Lane 
 
 // assign records which member has the lane, and who pays for it.
 func (p *Pool) assign(l *Lane, g Gang, member int) {
-	r, spec := p.edit(l), g.Spec()
-	r.Gang, r.Attempt, r.Member = g.Run().Gang, g.Run().Attempt, member
-	r.Tenant, r.Model, r.Fence, r.Why = g.Tenant(), spec.Model, p.cfg.Fence, ""
+	r := p.edit(l)
+	spec := g.Spec()
+	r.Gang = g.Run().Gang
+	r.Attempt = g.Run().Attempt
+	r.Member = member
+	r.Tenant = g.Tenant()
+	r.Model = spec.Model
+	r.Fence = p.cfg.Fence
+	r.Why = ""
 	if r.Reuse != gang.ReuseTenant { // a private lane stays private
 		r.Reuse = spec.Reuse
 	}
-	r.Pins, r.LostAfterMillis = spec.Pins.Key(), p.LostAfter(g).Milliseconds()
-	r.Held, r.Charged = gang.Millis(p.step.Now()), false
+	r.Pins = spec.Pins.Key()
+	r.LostAfterMillis = p.LostAfter(g).Milliseconds()
+	r.Held = gang.Millis(p.step.Now())
+	r.Charged = false
 	if n := p.engine.Cluster().Node(r.Node); n != nil && len(n.GPUs) > 0 {
 		r.GPUHourPrice = p.hourlyPrice(n.ID) / float64(len(n.GPUs)) // by the time of the charge, the node may be gone
 	}
 	l.since = p.step.Now().Add(-time.Duration(p.step.Now().Nanosecond()) % time.Millisecond) // as stored
-	r.Utilization, l.unsavedMillis = gang.Utilization{}, 0
-	l.ignoredStop, l.cleared, l.prefetch, l.storeWait = false, false, PrefetchNone, StoreWait{}
+	r.Utilization = gang.Utilization{}
+	l.unsavedMillis = 0
+	l.ignoredStop = false
+	l.cleared = false
+	l.prefetch = PrefetchNone
+	l.storeWait = StoreWait{}
 }
 
 // Vacate makes a lane idle once its ranks have stopped. It reports false if the lane must close instead.
@@ -126,10 +141,18 @@ func (p *Pool) Vacate(l *Lane) bool {
 // back, so that a requeued gang has its old queue position by then.
 func (p *Pool) Detach(l *Lane, settle func(msg.Run)) {
 	p.charge(l)
-	g, run, seat, r := p.gangOf(l), l.Run(), l.seat(), p.edit(l)
-	r.Gang, r.Attempt, r.Member, r.LostAfterMillis = "", 0, 0, 0
-	l.order, l.closeBy = OrderNone, time.Time{}
-	l.stage, l.idleUntil = Ready, p.step.Now().Add(p.cfg.LaneIdle)
+	g := p.gangOf(l)
+	run := l.Run()
+	seat := l.seat()
+	r := p.edit(l)
+	r.Gang = ""
+	r.Attempt = 0
+	r.Member = 0
+	r.LostAfterMillis = 0
+	l.order = OrderNone
+	l.closeBy = time.Time{}
+	l.stage = Ready
+	l.idleUntil = p.step.Now().Add(p.cfg.LaneIdle)
 	settle(run)
 	p.engine.Report(scheduler.Release{Seat: seat}, "free the GPUs of lane %s", r.ID)
 	if g != nil && g.Spec().LaneKey() != r.LaneKey() {

@@ -32,7 +32,8 @@ func (p *Pool) charge(l *Lane) {
 // use returns what a lane has held since its gang was placed.
 func (p *Pool) use(l *Lane) ledger.Use {
 	u := ledger.Use{GPUs: len(l.rec.GPUs), From: l.HeldSince(), Until: p.step.Now(), GPUHourPrice: l.rec.GPUHourPrice, Utilization: l.rec.Utilization}
-	u.Tenant, u.Model = l.rec.Tenant, gang.ModelName(cmp.Or(l.rec.Model, l.rec.Template))
+	u.Tenant = l.rec.Tenant
+	u.Model = gang.ModelName(cmp.Or(l.rec.Model, l.rec.Template))
 	if g := p.gangs.Occupant(l.rec.Gang); g != nil {
 		u.Tier = g.Tier()
 	}
@@ -71,8 +72,10 @@ const saveUtilizationAfter = 10 * time.Minute
 func (p *Pool) AddUtilization(l *Lane, u gang.Utilization) {
 	saved := max(0, l.rec.Utilization.MeasuredMillis-l.unsavedMillis)
 	r := p.editLazily(l)
-	if l.unsavedMillis += u.MeasuredMillis; l.unsavedMillis >= max(int64(len(r.GPUs))*saveUtilizationAfter.Milliseconds(), saved/4) {
-		r, l.unsavedMillis = p.edit(l), 0
+	l.unsavedMillis += u.MeasuredMillis
+	if l.unsavedMillis >= max(int64(len(r.GPUs))*saveUtilizationAfter.Milliseconds(), saved/4) {
+		r = p.edit(l)
+		l.unsavedMillis = 0
 	}
 	r.Utilization = r.Utilization.Plus(u)
 }

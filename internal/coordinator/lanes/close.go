@@ -127,7 +127,8 @@ func (p *Pool) Shield(l *Lane) { l.conn = keeperConn{} }
 
 // Disown calls closeLane to delete a lane's record, but leaves its job and its keeper running.
 func (p *Pool) Disown(l *Lane, closeLane func(*Lane)) {
-	l.purge, l.terminal = PurgeDone, true
+	l.purge = PurgeDone
+	l.terminal = true
 	closeLane(l)
 	delete(p.forgotten, l.rec.ID)
 }

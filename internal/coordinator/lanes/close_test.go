@@ -8,7 +8,8 @@ import (
 )
 
 func TestLaneIsAbandonedOnce(t *testing.T) {
-	s, l := new(step.Step), new(Lane)
+	s := new(step.Step)
+	l := new(Lane)
 	p := &Pool{step: s}
 	start := time.Unix(100, 0)
 	deadline := start.Add(time.Minute)

@@ -74,9 +74,11 @@ func (p *Pool) connect(l *Lane, in msg.KeeperAdmit) {
 	l.protocol = in.Protocol
 	l.canReset = in.Resets
 	l.lastRun = msg.Run{}
-	l.ports, l.stopTimeout = in.Ports, in.StopTimeout
+	l.ports = in.Ports
+	l.stopTimeout = in.StopTimeout
 	l.together.rendezvousPort = in.RendezvousPort
-	l.parking.target, l.parking.unseen = "", nil // earlier orders have arrived or are lost
+	l.parking.target = ""
+	l.parking.unseen = nil // earlier orders have arrived or are lost
 	if in.State == msg.KeeperIdle {
 		l.lastRun = in.Run
 	}

@@ -82,7 +82,8 @@ func (l *Lane) BlocksAnother() bool { return len(l.blocks) > 0 }
 // unblock opens the lanes that were waiting only for l to leave Nomad.
 func (p *Pool) unblock(l *Lane) {
 	for _, next := range l.blocks {
-		if next.behind--; next.behind == 0 && next.rec.State == gang.LaneOpening {
+		next.behind--
+		if next.behind == 0 && next.rec.State == gang.LaneOpening {
 			p.requestOpen(next)
 		}
 	}
@@ -93,10 +94,12 @@ func (p *Pool) unblock(l *Lane) {
 func (p *Pool) requestOpen(l *Lane) {
 	next := queuedLane{Lane: l}
 	if g := p.gangOf(l); g != nil {
-		next.priority, next.overrides = p.engine.Tier(g.Tier()).Priority, g.Spec().Overrides
+		next.priority = p.engine.Tier(g.Tier()).Priority
+		next.overrides = g.Spec().Overrides
 	}
 	at := sort.Search(len(p.queue), func(i int) bool { return p.queue[i].priority < next.priority })
-	p.queue, l.paced = slices.Insert(p.queue, at, next), true
+	p.queue = slices.Insert(p.queue, at, next)
+	l.paced = true
 }
 
 // Dispatch opens queued lanes, so that at most limit (0 for any number) wait in Nomad's evaluation queue,
@@ -108,7 +111,8 @@ func (p *Pool) Dispatch(limit int) {
 	})
 	for len(p.queue) > 0 && (limit == 0 || len(p.inFlight) < limit) {
 		l := p.queue[0]
-		p.queue, l.paced = p.queue[1:], false
+		p.queue = p.queue[1:]
+		l.paced = false
 		p.step.Lanes.Wake(l.rec.ID)
 		if l.rec.State == gang.LaneOpening {
 			p.inFlight = append(p.inFlight, submittedLane{l.Lane, p.step.Now().Add(placementTimeout)})
@@ -130,7 +134,9 @@ func (p *Pool) Blocked(l *Lane, in msg.LaneBlocked) bool {
 	if l.rec.State != gang.LaneOpening || !l.blockedSince.IsZero() {
 		return false
 	}
-	l.blockedSince, l.blockedWhy, l.mismatch = p.step.Now(), in.Reason, in.Mismatch
+	l.blockedSince = p.step.Now()
+	l.blockedWhy = in.Reason
+	l.mismatch = in.Mismatch
 	return true
 }
 
@@ -148,7 +154,8 @@ func (p *Pool) ObserveJob(l *Lane, j msg.LaneJob) {
 		l.startedAt = p.step.Now()
 	}
 	if j.MissingVariable != l.missingVariable {
-		l.missingVariable, l.variableDeadline = j.MissingVariable, p.step.Now().Add(variableGrace)
+		l.missingVariable = j.MissingVariable
+		l.variableDeadline = p.step.Now().Add(variableGrace)
 	}
 	p.reach(l, Allocated)
 }
@@ -167,7 +174,8 @@ func (p *Pool) AllocationEnded(l *Lane) {
 
 // Preempted records a preemption by Nomad, and reports whether that is new.
 func (p *Pool) Preempted(l *Lane) (first bool) {
-	first, l.preempted = !l.preempted, true
+	first = !l.preempted
+	l.preempted = true
 	return first
 }
 
@@ -199,7 +207,8 @@ func (p *Pool) Purge(l *Lane) {
 func (p *Pool) Purged(l *Lane, err error) {
 	l.purge = PurgeDone
 	if err != nil {
-		l.purge, l.purgeAt = PurgeNone, p.step.Now().Add(PurgeBackoff)
+		l.purge = PurgeNone
+		l.purgeAt = p.step.Now().Add(PurgeBackoff)
 		p.step.Note("failed to purge lane jobs; will retry", "lane", l.rec.ID, "job", l.rec.Job, "error", err)
 	}
 }

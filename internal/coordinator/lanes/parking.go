@@ -110,7 +110,9 @@ func (p *Pool) forgetParked(l *Lane) {
 func (p *Pool) ObserveParking(l *Lane, in msg.KeeperParking) (differs bool) {
 	s := &l.parking
 	s.evicting = s.evicting && len(in.Parking.Models) >= len(l.parked())
-	s.report, s.noPreload, s.target = &in.Parking, in.NoPreload, in.Model
+	s.report = &in.Parking
+	s.noPreload = in.NoPreload
+	s.target = in.Model
 	if slices.Contains(l.parked(), s.hold.unless) {
 		s.hold = preloadHold{}
 	}
@@ -173,13 +175,15 @@ func (p *Pool) Preload(d scheduler.Preload) {
 
 func (p *Pool) preloadOrder(l *Lane, d scheduler.Preload) (order msg.PreloadModel, ok bool) {
 	order.To = l.Keeper()
-	if order.Model, ok = l.modelOfKey(d.Model); !ok || order.Model == l.rec.Model || !p.Reusable(l) || !p.mayPreload(l) {
+	order.Model, ok = l.modelOfKey(d.Model)
+	if !ok || order.Model == l.rec.Model || !p.Reusable(l) || !p.mayPreload(l) {
 		return order, false
 	}
 	if evict, ok := l.modelOfKey(d.Evict); ok {
 		order.Evict = []string{evict}
 	}
-	if order.Pins, ok = p.pinsOf(l, order.Model); !ok {
+	order.Pins, ok = p.pinsOf(l, order.Model)
+	if !ok {
 		return order, false
 	}
 	digest := ModelDigest(order.Model, order.Pins.Key())
@@ -197,7 +201,8 @@ func (p *Pool) evictVersions(lanes []*Lane) (ordered bool) {
 	for _, l := range lanes {
 		evict := slices.DeleteFunc(l.parked(), func(model string) bool { return gang.ModelName(model) == model })
 		if len(evict) > 0 && l.Connected() && !l.parking.evicting {
-			l.parking.evicting, l.parking.hold = true, preloadHold{until: p.step.Now().Add(preloadBackoff)}
+			l.parking.evicting = true
+			l.parking.hold = preloadHold{until: p.step.Now().Add(preloadBackoff)}
 			p.step.Act(msg.PreloadModel{To: l.Keeper(), Evict: evict})
 			ordered = true
 		}

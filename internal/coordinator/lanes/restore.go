@@ -77,7 +77,8 @@ func (p *Pool) Occupy(l *Lane) {
 // it returns a closed stand-in and false.
 func (p *Pool) Rejoin(run msg.Run, member int, m gang.Member, running bool) (l *Lane, stored bool) {
 	l = p.Get(m.Lane)
-	if stored = l != nil && l.Run() == run; !stored {
+	stored = l != nil && l.Run() == run
+	if !stored {
 		l = &Lane{tenure: tenureDeleted, purge: PurgeDone, rec: gang.Lane{
 			Version: gang.SchemaVersion, ID: m.Lane, State: gang.LaneClosed, Node: m.Node, GPUs: m.GPUs,
 			Gang: run.Gang, Attempt: run.Attempt, Member: member,
@@ -95,8 +96,10 @@ func (p *Pool) Rejoin(run msg.Run, member int, m gang.Member, running bool) (l *
 // RestoreWarmth gives the engine the model of a restored lane that is idle, or has an active gang.
 // It reports whether the lane stays open for the next gang.
 func (p *Pool) RestoreWarmth(l *Lane, active bool) (idle bool) {
-	if idle = l.rec.Gang == "" && l.rec.State == gang.LaneIdle && p.cfg.LaneIdle > 0; idle {
-		l.stage, l.idleUntil = Ready, p.step.Now().Add(p.cfg.LaneIdle)
+	idle = l.rec.Gang == "" && l.rec.State == gang.LaneIdle && p.cfg.LaneIdle > 0
+	if idle {
+		l.stage = Ready
+		l.idleUntil = p.step.Now().Add(p.cfg.LaneIdle)
 	}
 	if idle || active && !l.Freed() && l.rec.ReuseScope() != gang.ReuseNever {
 		p.reportWarm(l, l.rec.LaneKey())

@@ -72,7 +72,9 @@ func (p *Pool) Start(l, leader *Lane, order msg.StartRun) {
 		p.edit(l).WritesVolume = true
 	}
 	if order.Member > 0 {
-		order.MasterAddress, order.MasterPort, order.RshTicket = leader.address, leader.port, leader.rshTicket
+		order.MasterAddress = leader.address
+		order.MasterPort = leader.port
+		order.RshTicket = leader.rshTicket
 	}
 	p.step.Act(order)
 }
@@ -82,9 +84,12 @@ func (p *Pool) RunsPlainProgram(l *Lane, killGrace time.Duration) { l.killGrace 
 
 // Accepted makes a lane busy. It returns how long its model took to load, or 0 if that is unknown.
 func (p *Pool) Accepted(l *Lane, in msg.KeeperAccepted) (load time.Duration) {
-	l.parking.change, l.parking.unseen = nil, nil // keepers accept runs only for their active model
-	load, l.load = l.load.took, loadTimer{}
-	l.port, l.rshTicket = in.MasterPort, in.RshTicket
+	l.parking.change = nil
+	l.parking.unseen = nil // keepers accept runs only for their active model
+	load = l.load.took
+	l.load = loadTimer{}
+	l.port = in.MasterPort
+	l.rshTicket = in.RshTicket
 	p.reach(l, Accepted)
 	p.moveTo(l, gang.LaneIdle)
 	p.moveTo(l, gang.LaneBusy)
@@ -96,7 +101,8 @@ func (p *Pool) Succeeded(l *Lane) { p.reach(l, Done) }
 
 // BeginYield records the order to end the run and stay open.
 func (p *Pool) BeginYield(l *Lane, why string) {
-	l.order, l.yieldReason = OrderYield, step.Clip(why)
+	l.order = OrderYield
+	l.yieldReason = step.Clip(why)
 	l.closeBy = p.step.Now().Add(closeWithin + l.killGrace + l.stopTimeout)
 }
 

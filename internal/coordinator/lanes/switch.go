@@ -68,9 +68,11 @@ func (p *Pool) OrderSwitch(l *Lane, run msg.StartRun, ranking []string, timeout 
 	if ranking != nil {
 		s.ranking = ranking
 	}
-	s.run, s.readyBy = run.Run, p.step.Now().Add(timeout)
+	s.run = run.Run
+	s.readyBy = p.step.Now().Add(timeout)
 	l.parking.expect(l.rec.Model)
-	l.stage, l.prefetch = Admitted, PrefetchNone
+	l.stage = Admitted
+	l.prefetch = PrefetchNone
 	if !l.rec.Switched {
 		p.edit(l).Switched = true
 	}
@@ -84,9 +86,11 @@ func (p *Pool) Switched(l *Lane, in msg.KeeperModelReady) {
 	m := msg.SwitchMeasured{Source: msg.SourceDisk, Took: p.step.Now().Sub(s.began)}
 	switch {
 	case in.Wake > 0:
-		m.Source, m.Took = msg.SourceParked, in.Wake
+		m.Source = msg.SourceParked
+		m.Took = in.Wake
 	case in.Load > 0:
-		m.Took, l.load = in.Load, loadTimer{took: in.Load}
+		m.Took = in.Load
+		l.load = loadTimer{took: in.Load}
 	case s.began.IsZero():
 		return // a replay
 	case s.fromParked:
@@ -114,7 +118,10 @@ func (p *Pool) AdoptModel(l *Lane, model string, timeout time.Duration) bool {
 	pins, known := p.pinsOf(l, model)
 	if known {
 		r := p.edit(l)
-		r.Model, r.Pins, r.Switched, l.load = model, pins.Key(), true, loadTimer{}
+		r.Model = model
+		r.Pins = pins.Key()
+		r.Switched = true
+		l.load = loadTimer{}
 		p.AwaitModel(l, timeout)
 		p.reportWarm(l, r.LaneKey())
 	}

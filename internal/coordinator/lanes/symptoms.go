@@ -84,10 +84,13 @@ func (l *Lane) WaitsForStore() bool { return l.storeWait.cause != "" && l.stage 
 
 // ObserveStoreWait applies a keeper's report, and returns whether a wait has begun.
 func (p *Pool) ObserveStoreWait(l *Lane, in msg.KeeperStoreWait) (began bool) {
-	if began = in.Err != "" && l.storeWait.cause == ""; began {
-		l.storeWait.Since, l.storeWait.locked = p.step.Now(), in.Locked
+	began = in.Err != "" && l.storeWait.cause == ""
+	if began {
+		l.storeWait.Since = p.step.Now()
+		l.storeWait.locked = in.Locked
 	}
-	l.storeWait.cause, l.storeWait.Result = step.Elide(in.Err, step.MaxCause), in.Result
+	l.storeWait.cause = step.Elide(in.Err, step.MaxCause)
+	l.storeWait.Result = in.Result
 	return began
 }
 

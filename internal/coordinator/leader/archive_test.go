@@ -26,7 +26,8 @@ func (s shelf) Find(_ context.Context, id gang.ID) (gang.Status, error) {
 // Whoever asks does not see where a gang is.
 func TestAnArchivedGangIsAnsweredAsBefore(t *testing.T) {
 	old := gang.Status{}
-	old.ID, old.State = "old-00000000", gang.Succeeded
+	old.ID = "old-00000000"
+	old.State = gang.Succeeded
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
 		if g, err := b.loop.Gang(ctx, old.ID); err != nil || g.State != gang.Succeeded {
 			t.Errorf("get: %+v, %v", g, err)

@@ -42,12 +42,15 @@ func TestManyGangsAreSampledLessOften(t *testing.T) {
 	for i := range 20_000 {
 		found.Gangs = append(found.Gangs, &gang.Record{ID: gang.ID(fmt.Sprint(i)), Seq: uint64(i), State: gang.Failed})
 	}
-	m, core, start := NewMetrics(), coordinator.NewCore(newBench().loop.coreConfig()), time.Unix(1_800_000_000, 0)
+	m := NewMetrics()
+	core := coordinator.NewCore(newBench().loop.coreConfig())
+	start := time.Unix(1_800_000_000, 0)
 	core.Step(start, found)
 	for second, want := range []bool{true, false, true} {
 		now := start.Add(time.Duration(second) * time.Second)
 		core.Step(now)
-		if m.observe(core.View()); m.observed.Equal(now) != want {
+		m.observe(core.View())
+		if m.observed.Equal(now) != want {
 			t.Errorf("after %d s, the last sample is from %s", second, m.observed)
 		}
 	}

@@ -174,7 +174,8 @@ func (w *writer) finished(key callKey, c *call) {
 // times or ctx ends. It returns f's last error, which says more than ctx's.
 func withRetries[T any](ctx context.Context, f func() (T, error)) (out T, err error) {
 	_, _ = backoff.Retry(ctx, func() (T, error) {
-		if out, err = f(); permanent(err) {
+		out, err = f()
+		if permanent(err) {
 			return out, backoff.Permanent(err)
 		}
 		return out, err

@@ -29,7 +29,8 @@ func (c *counter) CheckTemplate(context.Context, string) (msg.Template, error) {
 	c.mu.Lock()
 	c.open++
 	c.reads++
-	refused, found := c.open > c.takes, msg.Template{Version: c.version}
+	refused := c.open > c.takes
+	found := msg.Template{Version: c.version}
 	c.mu.Unlock()
 	time.Sleep(20 * time.Millisecond) // virtual
 	c.mu.Lock()

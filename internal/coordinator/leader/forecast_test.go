@@ -31,7 +31,8 @@ func TestForecastPace_BoundsTheDutyCycle(t *testing.T) {
 			begin := time.Unix(0, 0)
 			for now := begin; now.Sub(begin) < time.Hour; now = now.Add(tickEvery) {
 				if least, ok := pace.threshold(now); ok && need >= least {
-					pace.last, spent = now, spent+cost
+					pace.last = now
+					spent = spent + cost
 					pace.charge(cost)
 				}
 			}

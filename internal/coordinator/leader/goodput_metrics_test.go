@@ -11,7 +11,8 @@ import (
 )
 
 func TestModelGaugesDropStaleSeries(t *testing.T) {
-	m, registry := newGoodputMetrics(), prometheus.NewRegistry()
+	m := newGoodputMetrics()
+	registry := prometheus.NewRegistry()
 	registry.MustRegister(m.lanes, m.loads)
 	m.setModels(map[string]view.ModelStats{"old": {Lanes: 1}})
 	m.setModels(map[string]view.ModelStats{"new": {Lanes: 2, Load: time.Minute}})

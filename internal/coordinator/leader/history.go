@@ -80,7 +80,8 @@ func (l *Loop) submitted(ctx context.Context, live []gang.Status, ids []gang.ID)
 	seen := make(map[gang.ID]bool)
 	for _, g := range gangs {
 		if g.Array != nil && !seen[g.Array.ID] {
-			missing, seen[g.Array.ID] = append(missing, missingElements(g.Array.ID, g, gangs)...), true
+			missing = append(missing, missingElements(g.Array.ID, g, gangs)...)
+			seen[g.Array.ID] = true
 		}
 	}
 	elements, err := l.readArchive(ctx, missing)

@@ -77,19 +77,25 @@ func onSite(t *testing.T, f func(s *site)) {
 	defer store.Close()
 	s := &site{Archive: &archive.Archive{Store: store}}
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		s.t, s.loop = t, b.loop
+		s.t = t
+		s.loop = b.loop
 		server, err := api.New(api.Options{Scheduler: leadingLoop{b.loop, s}, Arrays: b.loop, History: s, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
-		if err = errors.Join(err, s.Indexer().Step(ctx)); err != nil {
+		err = errors.Join(err, s.Indexer().Step(ctx))
+		if err != nil {
 			t.Fatal(err)
 		}
 		s.handler = server.Handler()
 		s.submit("running", "") // takes all GPUs, so that the others can be cancelled at once
 		f(s)
-	}, func(cfg *LoopConfig) { cfg.Archive, cfg.Core.MaxFinished = s, 2 })
+	}, func(cfg *LoopConfig) {
+		cfg.Archive = s
+		cfg.Core.MaxFinished = 2
+	})
 }
 
 func (s *site) call(method, path, body string, headers ...string) (w *httptest.ResponseRecorder, list client.Gangs) {
-	w, r := httptest.NewRecorder(), httptest.NewRequest(method, path, strings.NewReader(body))
+	w = httptest.NewRecorder()
+	r := httptest.NewRequest(method, path, strings.NewReader(body))
 	r.Header.Set("Content-Type", "application/json")
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
@@ -137,7 +143,8 @@ func (s *site) names(query string) string {
 				names = append(names, gang.ID(g.ID).Name())
 			}
 		}
-		if cursor = page.Next; cursor == "" {
+		cursor = page.Next
+		if cursor == "" {
 			return strings.Join(names, " ")
 		}
 	}
@@ -147,7 +154,8 @@ func TestList_MergesConsulAndTheArchive(t *testing.T) {
 	onSite(t, func(s *site) {
 		late := s.submit("late", `, "labels": {"run": "7"}`)
 		s.cancel(s.submit("mine", `, "tenant": "alice", "labels": {"run": "7"}`)...)
-		done, busy := s.submit("done", `, "array": "0-2"`), s.submit("busy", `, "array": "0-2"`)
+		done := s.submit("done", `, "array": "0-2"`)
+		busy := s.submit("busy", `, "array": "0-2"`)
 		s.cancel(done[2], done[0], done[1])
 		s.cancel(busy[0])
 		s.cancel(late...)

@@ -27,7 +27,8 @@ func (l *Loop) pinImages(ctx context.Context, in msg.SubmitRequest) (release fun
 	copied.Specs = slices.Clone(in.Specs)
 	type verdict struct{ refusal error }
 	checked, err := ask(ctx, l, func(v coordinator.View) verdict { return verdict{v.Precheck(copied)} })
-	if err = cmp.Or(err, checked.refusal); err != nil {
+	err = cmp.Or(err, checked.refusal)
+	if err != nil {
 		return nil, err
 	}
 	return l.cfg.Images.PinImages(ctx, in.Specs, l.coreConfig().Policy)

@@ -37,7 +37,8 @@ func TestListPages(t *testing.T) {
 		{gang.Selection{Since: 1}, ""},
 	} {
 		for test.Limit = 1; test.Limit <= 10; test.Limit++ {
-			got, selection := "", test.Selection
+			got := ""
+			selection := test.Selection
 			for range 10 {
 				got += nextPage(c, &selection)
 			}
@@ -53,7 +54,8 @@ func TestPagingSkipsNothingWhenTheQueueAdvances(t *testing.T) {
 	want := gang.Selection{Order: gang.QueueOrder, Limit: 4}
 	got := nextPage(c, &want)
 	c.Step(simStart, msg.CancelRequest{ID: "sim-00000001"})
-	if got += nextPage(c, &want); got != "01234567" {
+	got += nextPage(c, &want)
+	if got != "01234567" {
 		t.Errorf("got %s", got)
 	}
 }

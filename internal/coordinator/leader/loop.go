@@ -322,7 +322,8 @@ func (l *Loop) turn(t *term, held Term, found inheritance, effects chan<- msg.Ef
 		close(t.deciding)
 		l.cfg.Log.Info("deciding", "after", time.Since(s.began).Round(time.Millisecond))
 	})
-	inputs, more := t.inputs, time.NewTimer(0)
+	inputs := t.inputs
+	more := time.NewTimer(0)
 	defer more.Stop()
 	for {
 		if s.core.View().Deciding() {
@@ -375,7 +376,8 @@ type stepper struct {
 
 func (l *Loop) newStepper(t *term, held Term, effects chan<- msg.Effects) *stepper {
 	cfg := l.coreConfig()
-	cfg.Fence, cfg.SealKey = held.Fence(), held.SealKey()
+	cfg.Fence = held.Fence()
+	cfg.SealKey = held.SealKey()
 	if l.cfg.Recorder != nil {
 		cfg.Applied = l.cfg.Recorder.Take
 	}

@@ -98,7 +98,9 @@ func (t *benchTerm) Resign(context.Context) error {
 
 func (t *benchTerm) Commit(ctx context.Context, batches []gang.Batch) (int, error) {
 	t.mu.Lock()
-	hold, fail, durable := t.hold, t.fail, t.durable
+	hold := t.hold
+	fail := t.fail
+	durable := t.durable
 	if t.deaf {
 		ctx = context.WithoutCancel(ctx)
 	}
@@ -195,7 +197,8 @@ func showNode(observe func(msg.Input)) {
 	for i := range 8 {
 		g := msg.GPUView{UUID: fmt.Sprint("GPU-", i), Index: i, Model: "H100-80GB", MemoryMiB: 81559, Healthy: true}
 		v.Devices[g.UUID] = g
-		gpus, uuids = append(gpus, g), append(uuids, g.UUID)
+		gpus = append(gpus, g)
+		uuids = append(uuids, g.UUID)
 	}
 	observe(msg.NodesListed{Nodes: []msg.NodeView{v}})
 	observe(msg.Inventory{GPUs: gpus})

@@ -152,7 +152,8 @@ func (m *Metrics) observe(v coordinator.View) {
 		m.sample(v.Gauges(), v.Now().Sub(m.observed))
 	}
 	m.waitsDue = true
-	m.observed, m.visited = v.Now(), 0
+	m.observed = v.Now()
+	m.visited = 0
 	states := v.GangsByState()
 	for _, row := range gang.Transitions() {
 		m.visited += states[row.From]
@@ -179,7 +180,8 @@ func (m *Metrics) observe(v coordinator.View) {
 // deposed takes the gauges away: they are for the leader to show, and would be
 // counted twice.
 func (m *Metrics) deposed() {
-	m.observed, m.counted = time.Time{}, scheduler.Counts{}
+	m.observed = time.Time{}
+	m.counted = scheduler.Counts{}
 	m.goodput.deposed()
 	m.pools.clear()
 	m.waits.deposed()

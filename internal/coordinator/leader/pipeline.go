@@ -40,15 +40,18 @@ func (l *Loop) ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAct
 // Another tenant's ID takes the same path as an unknown one, even during an outage.
 func (l *Loop) findGroup(ctx context.Context, id gang.ID, tenant string) (current, archived []gang.Status, err error) {
 	hidden := func(g gang.Status) bool { return tenant != "" && g.Tenant != tenant }
-	if current, err = ask(ctx, l, func(v coordinator.View) []gang.Status { return v.Group(id) }); err != nil {
+	current, err = ask(ctx, l, func(v coordinator.View) []gang.Status { return v.Group(id) })
+	if err != nil {
 		return nil, nil, err
 	}
-	if current = slices.DeleteFunc(current, hidden); len(current) > 0 {
+	current = slices.DeleteFunc(current, hidden)
+	if len(current) > 0 {
 		archived, err = l.readArchive(ctx, missingElements(id, current[0], current))
 		return current, archived, err
 	}
 	archived, err = l.readArchive(ctx, []gang.ID{id})
-	if archived = slices.DeleteFunc(archived, hidden); len(archived) > 0 && archived[0].ID != id {
+	archived = slices.DeleteFunc(archived, hidden)
+	if len(archived) > 0 && archived[0].ID != id {
 		archived, err = l.readArchive(ctx, missingElements(id, archived[0], nil))
 	}
 	return nil, archived, err
@@ -78,7 +81,8 @@ func (l *Loop) readArchive(ctx context.Context, ids []gang.ID) ([]gang.Status, e
 	reads.SetLimit(parallelArchiveReads)
 	for i, id := range ids {
 		reads.Go(func() (err error) {
-			if found[i], err = l.cfg.Archive.Find(ctx, id); errors.Is(err, gang.ErrNotFound) {
+			found[i], err = l.cfg.Archive.Find(ctx, id)
+			if errors.Is(err, gang.ErrNotFound) {
 				return nil
 			}
 			return err

@@ -17,7 +17,8 @@ func (v fixedVersion) Pin(_ context.Context, spec *gang.Spec, _ string) (func(),
 }
 
 func (v fixedVersion) Peek(_ context.Context, spec *gang.Spec, _ string) error {
-	spec.Model, spec.Pins = string(v), gang.Pins{{Digest: "aaaa"}}
+	spec.Model = string(v)
+	spec.Pins = gang.Pins{{Digest: "aaaa"}}
 	return nil
 }
 

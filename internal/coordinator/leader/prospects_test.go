@@ -19,7 +19,8 @@ func TestProspects_NewcomerFollowsTheQueue(t *testing.T) {
 		if err != nil || len(got.Gangs) != 1 || len(got.Openings) != 1 {
 			t.Fatalf("%+v, %v", got, err)
 		}
-		last, next := got.Gangs[id], got.Openings[0]
+		last := got.Gangs[id]
+		next := got.Openings[0]
 		if last.Ready == 0 || next.Position != last.Position+1 || len(next.Ready) == 0 || next.Ready[0] < last.Ready {
 			t.Errorf("%+v follows %+v", next, last)
 		}

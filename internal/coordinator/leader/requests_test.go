@@ -141,7 +141,10 @@ func TestWhatIsBeingWrittenWhenATermEndsIsAnsweredTruly(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
 		id := answered(t, b.submits(ctx)).gangs[0].ID
 		hold := make(chan struct{})
-		b.set(func() { b.hold, b.deaf = hold, true })
+		b.set(func() {
+			b.hold = hold
+			b.deaf = true
+		})
 		cancel, read := b.cancels(ctx, id), b.reads(ctx, id)
 		b.loses()
 		if a := answered(t, read); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
@@ -165,7 +168,8 @@ func TestACallToNomadHoldsUpNoAnswerAtTheEndOfATerm(t *testing.T) {
 		b.set(func() { b.opening = opening })
 		id := answered(t, b.submits(ctx)).gangs[0].ID
 		b.set(func() { b.hold = make(chan struct{}) })
-		cancel, behind := b.cancels(ctx, id), b.submits(ctx)
+		cancel := b.cancels(ctx, id)
+		behind := b.submits(ctx)
 		b.loses()
 		if a := answered(t, behind); !errors.Is(a.err, gang.ErrNotLeading) || errors.Is(a.err, gang.ErrOutcomeUnknown) {
 			t.Errorf("the submission that nobody began to write is told %v", a.err)
@@ -173,7 +177,10 @@ func TestACallToNomadHoldsUpNoAnswerAtTheEndOfATerm(t *testing.T) {
 		if a := answered(t, cancel); !errors.Is(a.err, gang.ErrNotLeading) || !errors.Is(a.err, gang.ErrOutcomeUnknown) {
 			t.Errorf("the cancel whose commit broke off is told %v", a.err)
 		}
-		b.set(func() { b.hold, b.opening = nil, nil })
+		b.set(func() {
+			b.hold = nil
+			b.opening = nil
+		})
 		close(opening)
 	})
 }
@@ -186,7 +193,11 @@ func TestAFailedCommitIsToldToThoseWhomItConcerns(t *testing.T) {
 		first := b.submits(ctx)
 		second, third := b.submits(ctx), b.submits(ctx) // wait for the first
 		fourth := b.reads(ctx, "nobody-00000000")
-		b.set(func() { b.hold, b.fail, b.durable = nil, errors.New("refused"), 1 })
+		b.set(func() {
+			b.hold = nil
+			b.fail = errors.New("refused")
+			b.durable = 1
+		})
 		close(hold)
 		for _, durable := range []<-chan answer{first, second} {
 			a := answered(t, durable)

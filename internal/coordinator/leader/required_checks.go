@@ -55,7 +55,10 @@ func (l *Loop) submitRequiredChecks(ctx context.Context) {
 func (l *Loop) submitCheck(ctx context.Context, d msg.DueCheck) (accepted bool, err error) {
 	cfg := l.coreConfig()
 	spec := gpucheck.Required(cfg.RequiredCheck.Template, len(d.UUIDs))
-	spec.Tenant, spec.Tier, spec.Nodes, spec.Checks = gang.WarmupTenant, cfg.Rules.Tiers[0].Name, []string{d.Node}, d.UUIDs
+	spec.Tenant = gang.WarmupTenant
+	spec.Tier = cfg.Rules.Tiers[0].Name
+	spec.Nodes = []string{d.Node}
+	spec.Checks = d.UUIDs
 	spec.Pinned = true
 	_, refusal := l.Submit(ctx, []gang.Spec{spec})
 	if !errors.As(refusal, new(*gang.RefusedError)) {

@@ -57,7 +57,8 @@ func (c *copied) Take(context.Context) ([]recovery.KV, error) {
 func TestATakeOverReadsWhatWasFollowed(t *testing.T) {
 	for name, damage := range map[string]bool{"sound": false, "read ahead": false, "damaged": true} {
 		t.Run(name, func(t *testing.T) {
-			b, followed := newBench(), &copied{}
+			b := newBench()
+			followed := &copied{}
 			inStore := aGang("store", gang.Queued, "")
 			b.kv = inStore
 			followed.records = records(aGang("copy", gang.Queued, ""))

@@ -101,7 +101,8 @@ func TestALongQueueIsShownCheaply(t *testing.T) {
 }
 
 func TestGauges(t *testing.T) {
-	m, r := NewMetrics(), prometheus.NewRegistry()
+	m := NewMetrics()
+	r := prometheus.NewRegistry()
 	if err := m.Register(r); err != nil {
 		t.Fatal(err)
 	}
@@ -159,7 +160,8 @@ func BenchmarkGangs(b *testing.B) {
 // BenchmarkObserve reads the gauges where 10,000 gangs wait, as happens once a
 // second.
 func BenchmarkObserve(b *testing.B) {
-	c, m := queuedCore(b, 10_000), NewMetrics()
+	c := queuedCore(b, 10_000)
+	m := NewMetrics()
 	b.ReportAllocs()
 	for b.Loop() {
 		m.observed = time.Time{}

@@ -21,7 +21,9 @@ func BenchmarkTakeOver(b *testing.B) {
 			var records []recovery.KV
 			for i := range queued {
 				spec := simSpec(8*(1+i%10), 8)
-				spec.Version, spec.Tenant, spec.Estimate = gang.SchemaVersion, fmt.Sprint("t", i%50), time.Duration(1+i%10)*time.Minute
+				spec.Version = gang.SchemaVersion
+				spec.Tenant = fmt.Sprint("t", i%50)
+				spec.Estimate = time.Duration(1+i%10) * time.Minute
 				r := gang.Record{
 					Version: gang.SchemaVersion, ID: gang.ID(fmt.Sprintf("g-%08d", i)), State: gang.Queued, Seq: uint64(i + 1), Tenant: spec.Tenant,
 					Tier: spec.Tier, Template: spec.Template, GPUs: spec.GPUs, PerNode: 8,

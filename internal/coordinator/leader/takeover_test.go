@@ -77,7 +77,8 @@ func TestTheGangOfAVideoIsAskedForAgainAndIsDamaged(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
 				spec := simSpec(8, 8)
-				spec.Name, spec.Video = "video-3o0im9bc6v1k2f8q0a", "video_3o0im9bc6v1k2f8q0a5r7t4s9e"
+				spec.Name = "video-3o0im9bc6v1k2f8q0a"
+				spec.Video = "video_3o0im9bc6v1k2f8q0a5r7t4s9e"
 				made, err := b.loop.Submit(ctx, []gang.Spec{spec})
 				if err != nil {
 					t.Fatal(err)

@@ -13,7 +13,8 @@ import (
 )
 
 func TestTelemetryMetrics_OmitWhatIsUnknown(t *testing.T) {
-	state, registry := NewMetrics().state, prometheus.NewPedanticRegistry()
+	state := NewMetrics().state
+	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(state)
 	state.latest.Store(&view.Gauges{
 		NodeTelemetry: map[string]*gang.Telemetry{"n0": {GPUs: 8, Watts: new(560)}},

@@ -12,7 +12,9 @@ import (
 func TestDeclare_SubmitsAndWithdrawsWarmups(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
 		spec, refused := simSpec(8, 8), simSpec(8, 8)
-		spec.Model, refused.Model, refused.Tier = "ddim@aaaa", "wan@bbbb", "missing"
+		spec.Model = "ddim@aaaa"
+		refused.Model = "wan@bbbb"
+		refused.Tier = "missing"
 		declare := func(targets ...catalog.WarmTarget) {
 			if err := b.loop.Declare(ctx, catalog.Declaration{Warming: targets}); err != nil {
 				t.Fatal(err)

@@ -100,7 +100,8 @@ func (m *workloadMetrics) record(a msg.Measurement) {
 func (m *workloadMetrics) sample(all map[msg.Workload]*view.WorkloadGauges, elapsed time.Duration) map[msg.Workload]*view.WorkloadGauges {
 	merged := make(map[msg.Workload]*view.WorkloadGauges)
 	for w, gauges := range all {
-		if _, w.Tenant = m.labels(w); merged[w] == nil {
+		_, w.Tenant = m.labels(w)
+		if merged[w] == nil {
 			merged[w] = new(view.WorkloadGauges)
 		}
 		merged[w].Add(*gauges)

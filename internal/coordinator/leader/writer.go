@@ -87,7 +87,8 @@ func (w *writer) writeAll(effects <-chan msg.Effects) error {
 // gather takes what waits already, so that one transaction serves many, and what comes until the next
 // commit may begin, or, if nobody waits for any of it, for linger.
 func (w *writer) gather(first msg.Effects, effects <-chan msg.Effects) []msg.Effects {
-	group, pressing := []msg.Effects{first}, presses(first)
+	group := []msg.Effects{first}
+	pressing := presses(first)
 	lingers := time.Now().Add(linger)
 	for n := 1 + len(first.Batches); n < maxGroup; {
 		until := lingers
@@ -101,7 +102,8 @@ func (w *writer) gather(first msg.Effects, effects <-chan msg.Effects) []msg.Eff
 		if !more {
 			return group
 		}
-		group, pressing = append(group, next), pressing || presses(next)
+		group = append(group, next)
+		pressing = pressing || presses(next)
 		n += 1 + len(next.Batches)
 	}
 	return group

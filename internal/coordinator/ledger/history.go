@@ -76,7 +76,8 @@ func (h *history) open(month string, key gang.UsageKey) (Month, bool) {
 
 // expire deletes old months, and all months of tenants that are gone.
 func (h *history) expire(now time.Time, gone func(tenant string) bool) {
-	oldest, before := historyStart(now).Format(monthLayout), len(h.counts)
+	oldest := historyStart(now).Format(monthLayout)
+	before := len(h.counts)
 	for owner := range h.counts {
 		if owner.month < oldest || gone(owner.tenant) {
 			delete(h.counts, owner)

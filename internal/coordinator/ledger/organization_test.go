@@ -31,7 +31,8 @@ func TestReport_Organizations(t *testing.T) {
 		for _, r := range report.Rows {
 			got += fmt.Sprintf("%s/%s %d, ", r.Organization, r.Tenant, r.GPUMillis)
 		}
-		if got += fmt.Sprint("+", report.UnchargedMillis); got != want || err != nil {
+		got += fmt.Sprint("+", report.UnchargedMillis)
+		if got != want || err != nil {
 			t.Errorf("got %q, %v; want %q", got, err, want)
 		}
 	}

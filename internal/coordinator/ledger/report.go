@@ -34,7 +34,8 @@ func (s Snapshot) WithOrganizations(byTenant map[string]string) Snapshot {
 // Report groups the charges. Whatever an account has beyond its months is reported as undated,
 // so an unfiltered report adds up to the accounts.
 func (s Snapshot) Report(q gang.UsageQuery) (out gang.UsageReport, err error) {
-	groups, undated := grouping{q, s.organizations, make(map[group]gang.UsageRow)}, maps.Clone(s.totals)
+	groups := grouping{q, s.organizations, make(map[group]gang.UsageRow)}
+	undated := maps.Clone(s.totals)
 	for _, m := range s.months {
 		undated[m.Tenant] -= groups.addMonth(m)
 		if len(groups.rows) > maxReportRows {
@@ -115,7 +116,8 @@ func (g *grouping) add(period string, key gang.UsageKey, millis, micros int64, u
 	case g.ByOrganization:
 		key.Tenant = ""
 	default:
-		key.Tenant, org = "", ""
+		key.Tenant = ""
+		org = ""
 	}
 	if !g.ByTier {
 		key.Tier = ""

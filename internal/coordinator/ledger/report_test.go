@@ -40,7 +40,8 @@ func TestReport(t *testing.T) {
 		for _, r := range report.Rows {
 			got += fmt.Sprintf("%s %g %g, ", r.Period+r.Tenant+r.Tier+r.Model, float64(r.GPUMillis)/hour, float64(r.CostMicros)/1e6)
 		}
-		if got += fmt.Sprintf("+%d +%d", report.UnchargedMillis/hour, report.OmittedMillis/hour); got != want || err != nil {
+		got += fmt.Sprintf("+%d +%d", report.UnchargedMillis/hour, report.OmittedMillis/hour)
+		if got != want || err != nil {
 			t.Errorf("got %q, %v; want %q", got, err, want)
 		}
 	}
@@ -48,7 +49,8 @@ func TestReport(t *testing.T) {
 
 func TestReportsAddUpToTheAccounts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		writes, now := new(writeset.Set), newYear
+		writes := new(writeset.Set)
+		now := newYear
 		l := New(writes, time.Hour)
 		span := rapid.Map(rapid.Int64Range(-100, 12_000), func(n int64) time.Duration { return time.Duration(n) * (time.Hour + 1_234_567) })
 		for range 20 {
@@ -56,18 +58,21 @@ func TestReportsAddUpToTheAccounts(t *testing.T) {
 			u := Use{GPUs: 8, From: now.Add(-span.Draw(t, "held")), Until: now}
 			u.Tenant = rapid.SampledFrom([]string{"kept", "a", "b"}).Draw(t, "tenant")
 			writes.Take()
-			if l.Charge(u); writes.Len() > 1+u.Months() {
+			l.Charge(u)
+			if writes.Len() > 1+u.Months() {
 				t.Fatalf("%d writes for %d months", writes.Len(), u.Months())
 			}
 			l.Expire(now, func(tenant string) bool { return tenant == "kept" })
 			report, _ := l.Snapshot(nil).Report(gang.UsageQuery{Period: "month", ByTenant: true})
 			left := l.Totals()
 			for _, r := range report.Rows {
-				if left[r.Tenant] -= r.GPUMillis; r.GPUMillis <= 0 || r.Period < historyStart(now).Format(monthLayout) {
+				left[r.Tenant] -= r.GPUMillis
+				if r.GPUMillis <= 0 || r.Period < historyStart(now).Format(monthLayout) {
 					t.Fatalf("row %+v at %s", r, now)
 				}
 			}
-			if maps.DeleteFunc(left, func(_ string, millis int64) bool { return millis == 0 }); len(left) > 0 {
+			maps.DeleteFunc(left, func(_ string, millis int64) bool { return millis == 0 })
+			if len(left) > 0 {
 				t.Fatalf("not reported: %v", left)
 			}
 		}
@@ -91,10 +96,13 @@ func TestStoredMonth(t *testing.T) {
 	name := strings.Repeat("/", gang.MaxLabelLen)
 	m := Month{Version: gang.SchemaVersion, Month: "2027-01", UsageKey: gang.UsageKey{Tenant: name, Tier: name, Model: name}}
 	for i := range m.GPUMillis {
-		m.GPUMillis[i], m.CostMicros[i] = math.MaxInt64, math.MaxInt64
+		m.GPUMillis[i] = math.MaxInt64
+		m.CostMicros[i] = math.MaxInt64
 	}
-	m.MeasuredMillis, m.BusyMillis = m.GPUMillis, m.GPUMillis
-	key, value := monthKey(monthID(m.Month, m.UsageKey)), gang.Encode(m)
+	m.MeasuredMillis = m.GPUMillis
+	m.BusyMillis = m.GPUMillis
+	key := monthKey(monthID(m.Month, m.UsageKey))
+	value := gang.Encode(m)
 	if got, err := DecodeMonth(key, value); err != nil || *got != m || len(key)+len(value) > MaxMonthBytes {
 		t.Errorf("%d bytes: %v", len(key)+len(value), err)
 	}

@@ -9,7 +9,8 @@ import (
 // Since returns each tenant's usage from the start of a UTC day on, including what is not yet charged.
 func (s Snapshot) Since(start time.Time) map[string]policy.Amount {
 	hours := func(millis int64) float64 { return float64(millis) / float64(time.Hour.Milliseconds()) }
-	out, firstMonth := make(map[string]policy.Amount), start.Format(monthLayout)
+	out := make(map[string]policy.Amount)
+	firstMonth := start.Format(monthLayout)
 	for _, m := range s.months {
 		if m.Month < firstMonth {
 			continue
@@ -17,7 +18,8 @@ func (s Snapshot) Since(start time.Time) map[string]policy.Amount {
 		var millis, micros int64
 		for i := range m.GPUMillis {
 			if m.Month > firstMonth || i+1 >= start.Day() {
-				millis, micros = millis+m.GPUMillis[i], micros+m.CostMicros[i]
+				millis = millis + m.GPUMillis[i]
+				micros = micros + m.CostMicros[i]
 			}
 		}
 		out[m.Tenant] = out[m.Tenant].Plus(policy.Amount{GPUHours: hours(millis), Cost: float64(micros) / 1e6})

@@ -48,7 +48,8 @@ func (o *outageWatch) active() bool { return !o.seenAt.IsZero() && o.seenAt.Equa
 // InOutage reports whether silence is widespread.
 func (m *Monitor) InOutage() bool {
 	if o := &m.outage; m.step.Now().Sub(o.checkedAt) >= outageCheckInterval {
-		if o.checkedAt = m.step.Now(); m.nodes.WidespreadSilence(m.step.Now().Add(-maxOutageDelay)) {
+		o.checkedAt = m.step.Now()
+		if m.nodes.WidespreadSilence(m.step.Now().Add(-maxOutageDelay)) {
 			o.seenAt = m.step.Now()
 		}
 	}

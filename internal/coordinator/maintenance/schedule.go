@@ -114,7 +114,8 @@ func (m *Schedule) findDomain(level, name string) error {
 	there = slices.Compact(there)
 	more := ""
 	if others := len(there) - maxDomainsNamed; others > 0 {
-		there, more = there[:maxDomainsNamed], fmt.Sprintf(" and %d more", others)
+		there = there[:maxDomainsNamed]
+		more = fmt.Sprintf(" and %d more", others)
 	}
 	return gang.RefuseField("domain", "unknown %s %q; valid values: %s%s", level, name, cmp.Or(strings.Join(there, ", "), "none"), more)
 }

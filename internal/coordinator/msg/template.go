@@ -57,7 +57,9 @@ func (t Template) Fill(s *gang.Spec) {
 	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
 	s.ReadyTimeout = t.ReadyTimeout
 	s.MemberNeed = t.MemberNeed(s)
-	s.RunAs, s.SubordinateIDs, s.Profile = "", 0, "" // only admission sets them
+	s.RunAs = ""
+	s.SubordinateIDs = 0
+	s.Profile = "" // only admission sets them
 	s.LoadTogether = t.LoadTogether
 	if t.LoadTogether && s.Video != "" {
 		s.Elastic = nil // a smaller size would have to load the model again

@@ -6,7 +6,8 @@ func (r *Registry) Current(uuids []string) (id string) {
 	for _, u := range uuids {
 		for _, n := range r.shown[u] {
 			if !n.gone && !n.view.Down && n.changed > newest {
-				id, newest = n.view.ID, n.changed
+				id = n.view.ID
+				newest = n.changed
 			}
 		}
 	}

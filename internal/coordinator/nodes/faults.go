@@ -48,7 +48,8 @@ func (f *faultLog) forget(now time.Time) (uuids []string) {
 func (f *faultLog) drop() {
 	uuid := f.told[0].uuid
 	f.told = f.told[1:]
-	if f.counts[uuid]--; f.counts[uuid] == 0 {
+	f.counts[uuid]--
+	if f.counts[uuid] == 0 {
 		delete(f.counts, uuid)
 	}
 }

@@ -61,7 +61,8 @@ const (
 func (r *Registry) host(uuids []string) *host {
 	var h *host
 	for _, u := range uuids {
-		if h = r.hosts[u]; h != nil {
+		h = r.hosts[u]
+		if h != nil {
 			break
 		}
 	}
@@ -87,25 +88,36 @@ const noticeSlack = time.Second
 // is reckoned anew, and stands as it was first told if that is about the same.
 func (r *Registry) DriverUp(in Driver) {
 	h := r.host(in.UUIDs)
-	h.driver, h.spot, h.problem, h.uploading = true, in.Spot, in.Problem, in.Uploading
-	if h.uploadsFailingUntil = (time.Time{}); in.UploadsFailing {
+	h.driver = true
+	h.spot = in.Spot
+	h.problem = in.Problem
+	h.uploading = in.Uploading
+	h.uploadsFailingUntil = (time.Time{})
+	if in.UploadsFailing {
 		h.uploadsFailingUntil = r.hooks.Now().Add(gang.UploadRetryPeriod)
 	}
 	h.tooOld = in.TooOld
 	h.diskPressure = in.Disk.Problem
 	h.hungMounts = in.HungMounts
-	h.address, h.certificate, h.ca = in.Address, in.Certificate, in.CA
+	h.address = in.Address
+	h.certificate = in.Certificate
+	h.ca = in.CA
 	if len(h.gpus) == 0 && h.inventory == inventoryNotDue {
-		h.inventory, h.inventoryDueSince = inventoryAwaited, r.hooks.Now()
+		h.inventory = inventoryAwaited
+		h.inventoryDueSince = r.hooks.Now()
 	}
-	h.plugin, h.clockAhead = in.Plugin, in.ClockAhead
-	if h.shutdownBy = (time.Time{}); in.ShuttingDown {
+	h.plugin = in.Plugin
+	h.clockAhead = in.ClockAhead
+	h.shutdownBy = (time.Time{})
+	if in.ShuttingDown {
 		h.shutdownBy = r.hooks.Now().Add(in.ShutdownIn)
 	}
 	if in.Notice == nil {
-		h.goneAt, h.notice = time.Time{}, ""
+		h.goneAt = time.Time{}
+		h.notice = ""
 	} else if goneAt := r.hooks.Now().Add(in.Notice.Left); in.Notice.Reason != h.notice || goneAt.Sub(h.goneAt).Abs() > noticeSlack {
-		h.goneAt, h.notice = goneAt, in.Notice.Reason
+		h.goneAt = goneAt
+		h.notice = in.Notice.Reason
 	}
 	r.Refresh(in.UUIDs)
 }
@@ -134,7 +146,8 @@ func (r *Registry) SetInventory(gpus []GPU) (failed []GPU) {
 			failed = append(failed, g)
 		}
 	}
-	h.gpus, h.inventory = gpus, inventoryNotDue
+	h.gpus = gpus
+	h.inventory = inventoryNotDue
 	r.releaseExplained(uuids)
 	r.Refresh(uuids)
 	return failed
@@ -227,7 +240,8 @@ const nomadNoticesWithin = 5 * time.Minute
 func (r *Registry) MarkSilent(uuids []string) {
 	h := r.host(uuids)
 	if !h.silent {
-		h.silent, h.silentSince = true, r.hooks.Now()
+		h.silent = true
+		h.silentSince = r.hooks.Now()
 		r.silent[h] = true
 	}
 	if !h.goneAt.IsZero() && len(uuids) > 0 {

@@ -17,7 +17,8 @@ func TestOnlySoManyFaultsAreKept(t *testing.T) {
 	if len(f.told) != maxFaults || f.of("GPU-0") != 0 || f.of("GPU-1") != 1 || f.of("GPU-2") != 2 {
 		t.Errorf("%d are kept; of the oldest %d, %d and %d", len(f.told), f.of("GPU-0"), f.of("GPU-1"), f.of("GPU-2"))
 	}
-	if f.forget(at.Add(FaultsFor)); len(f.told) != 0 || len(f.counts) != 0 {
+	f.forget(at.Add(FaultsFor))
+	if len(f.told) != 0 || len(f.counts) != 0 {
 		t.Errorf("a day later %d are kept, of %d GPUs", len(f.told), len(f.counts))
 	}
 }
@@ -38,7 +39,8 @@ func TestAFullNodeIsTriedAgainOnceOthersHoldLess(t *testing.T) {
 		{"it has more memory", func(v *View) { v.Capacity.MemoryMiB = 1000 }, true},
 	} {
 		now := v
-		if c.change(&now); mayHaveRoom(v, now) != c.want {
+		c.change(&now)
+		if mayHaveRoom(v, now) != c.want {
 			t.Errorf("%s: it may have room now: %t", c.name, !c.want)
 		}
 	}

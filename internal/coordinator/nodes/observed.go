@@ -37,12 +37,16 @@ func (r *Registry) Observe(id string) Observed {
 	if n == nil {
 		return Observed{View: View{ID: id}, State: cluster.NodeDown, Removed: true}
 	}
-	o, h := Observed{View: n.view, Removed: n.gone, Superseded: r.superseded(n)}, r.hostOf(n)
+	o := Observed{View: n.view, Removed: n.gone, Superseded: r.superseded(n)}
+	h := r.hostOf(n)
 	o.State, _ = r.state(n, h)
 	if h != nil {
-		o.Heard, o.Uploading = true, !h.silent && (h.uploading || r.hooks.Now().Before(h.uploadExpectedBy))
+		o.Heard = true
+		o.Uploading = !h.silent && (h.uploading || r.hooks.Now().Before(h.uploadExpectedBy))
 		o.UploadsFailing = !o.Removed && !o.Down && r.hooks.Now().Before(h.uploadsFailingUntil)
-		o.Connected, o.Silent, o.Noticed = h.driver, h.silent, !h.goneAt.IsZero() || r.hooks.Now().Before(n.terminatedUntil)
+		o.Connected = h.driver
+		o.Silent = h.silent
+		o.Noticed = !h.goneAt.IsZero() || r.hooks.Now().Before(n.terminatedUntil)
 	}
 	return o
 }

@@ -118,7 +118,8 @@ func mayHaveRoom(before, now View) bool {
 	if now.Foreign.CPUMHz < before.Foreign.CPUMHz || now.Foreign.MemoryMiB < before.Foreign.MemoryMiB || len(now.HeldBy) < len(before.HeldBy) {
 		return true
 	}
-	before.Foreign, before.HeldBy = now.Foreign, now.HeldBy
+	before.Foreign = now.Foreign
+	before.HeldBy = now.HeldBy
 	return !reflect.DeepEqual(before, now)
 }
 
@@ -131,7 +132,9 @@ func (r *Registry) show(n *node, v View) {
 			r.hide(n, u)
 		}
 	}
-	n.view, n.gone, n.changed = v, false, r.changes
+	n.view = v
+	n.gone = false
+	n.changed = r.changes
 	shared := make(map[string]*node)
 	for u := range v.Devices {
 		if !slices.Contains(r.shown[u], n) {
@@ -204,7 +207,9 @@ func (r *Registry) Showing(uuid string) (ids []string) {
 func (r *Registry) Locate(uuid string) (id, name string, index int) {
 	for _, n := range r.shown[uuid] {
 		if !n.gone {
-			id, name, index = n.view.ID, cmp.Or(n.view.Name, n.view.ID), n.view.Devices[uuid].Index
+			id = n.view.ID
+			name = cmp.Or(n.view.Name, n.view.ID)
+			index = n.view.Devices[uuid].Index
 		}
 	}
 	return id, name, index

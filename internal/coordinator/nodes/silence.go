@@ -29,7 +29,8 @@ func (r *Registry) WidespreadSilence(since time.Time) bool {
 	if !r.listed {
 		return true // the size of the cluster is unknown
 	}
-	silent, all := 0, 0
+	silent := 0
+	all := 0
 	for _, n := range r.nodes {
 		if n.gone || !n.view.Eligible || len(n.view.Devices) == 0 {
 			continue

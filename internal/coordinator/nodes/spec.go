@@ -50,7 +50,8 @@ func (r *Registry) compose(n *node) cluster.Spec {
 		slices.SortStableFunc(spec.GPUs, func(a, b cluster.GPU) int { return cmp.Compare(a.Index, b.Index) }) // as it will tell them
 	}
 	if h != nil {
-		spec.Spot, spec.GoneAt = h.spot, h.goneAt
+		spec.Spot = h.spot
+		spec.GoneAt = h.goneAt
 	}
 	spec.State, spec.Why = r.state(n, h)
 	spec.Schedulable = spec.State == cluster.NodeReady
@@ -68,23 +69,31 @@ func (r *Registry) compose(n *node) cluster.Spec {
 func (r *Registry) gpu(n *node, g GPU) cluster.GPU {
 	out := cluster.GPU{UUID: g.UUID, Index: g.Index, Model: g.Model + n.view.Devices[g.UUID].Variant, MemoryMiB: g.MemoryMiB, Island: g.Island, NUMA: g.NUMA, Healthy: g.Healthy, Reason: g.Reason, Faults: r.faults.of(g.UUID)}
 	if why, is := r.hooks.Quarantined(g.UUID); is {
-		out.Healthy, out.Reason = false, "quarantined: "+why
+		out.Healthy = false
+		out.Reason = "quarantined: " + why
 	}
 	if !out.Healthy {
 		return out
 	}
 	if device, listed := n.view.Devices[g.UUID]; !listed {
-		out.Healthy, out.Reason = false, "not yet fingerprinted by Nomad"
+		out.Healthy = false
+		out.Reason = "not yet fingerprinted by Nomad"
 	} else if !device.Healthy {
-		out.Healthy, out.Reason = false, "recovered; waiting up to 10s for the Nomad client to report it healthy"
+		out.Healthy = false
+		out.Reason = "recovered; waiting up to 10s for the Nomad client to report it healthy"
 	} else if job := n.view.HeldBy[g.UUID]; job != "" {
-		out.Healthy, out.Reason, out.Job = false, "held by Nomad job "+job, job
+		out.Healthy = false
+		out.Reason = "held by Nomad job " + job
+		out.Job = job
 	} else if by := r.elsewhere(n, g.UUID); by != "" {
-		out.Healthy, out.Reason = false, by
+		out.Healthy = false
+		out.Reason = by
 	} else if use := r.foreignUse(g); use != "" {
-		out.Healthy, out.Reason = false, use
+		out.Healthy = false
+		out.Reason = use
 	} else if why, is := r.hooks.Unchecked(g.UUID); is { // last: a check starts only if this is the GPU's reason
-		out.Healthy, out.Reason = false, why
+		out.Healthy = false
+		out.Reason = why
 	}
 	return out
 }

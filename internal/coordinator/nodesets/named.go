@@ -92,7 +92,9 @@ func (n *Named) Check(spec *gang.Spec) error {
 		return nil
 	}
 	require := n.engine.Rules().RequiredLevel(spec)
-	gpus, domains, largest := make(map[string]int), make(map[string]string), 0
+	gpus := make(map[string]int)
+	domains := make(map[string]string)
+	largest := 0
 	for _, node := range n.engine.Cluster().Nodes() {
 		if slices.Contains(spec.Nodes, node.Name) {
 			gpus[node.Name] = max(gpus[node.Name], len(node.GPUs))
@@ -101,7 +103,9 @@ func (n *Named) Check(spec *gang.Spec) error {
 		}
 	}
 	spec.GPUsPerNode = spec.PerNode(largest)
-	places, together, inDomain := 0, 0, make(map[string]int)
+	places := 0
+	together := 0
+	inDomain := make(map[string]int)
 	for _, name := range spec.Nodes {
 		if gpus[name] == 0 {
 			return gang.Unschedulable.Refuse("nodes", "no GPU node is named %q; `gangd nodes` lists them", name)

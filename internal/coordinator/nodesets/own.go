@@ -27,7 +27,8 @@ func (s Own) Add(spec *gang.Spec, gangs int) {
 	if s[name] == nil {
 		s[name] = make(map[string]int)
 	}
-	if s[name][spec.Tenant] += gangs; s[name][spec.Tenant] == 0 {
+	s[name][spec.Tenant] += gangs
+	if s[name][spec.Tenant] == 0 {
 		delete(s[name], spec.Tenant)
 	}
 	if len(s[name]) == 0 {

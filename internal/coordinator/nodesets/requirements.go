@@ -63,8 +63,10 @@ func (t *Constrained) Restrictions(spec *gang.Spec) []Restriction {
 
 // Requirements returns all that a gang needs of a node.
 func (t *Constrained) Requirements(spec *gang.Spec) feasibility.Requirements {
-	r, own := t.placements[spec.Template].Requirements, spec.Overrides.Requirements()
-	r.Constraints, r.Volumes = slices.Concat(r.Constraints, own.Constraints), slices.Concat(r.Volumes, own.Volumes)
+	r := t.placements[spec.Template].Requirements
+	own := spec.Overrides.Requirements()
+	r.Constraints = slices.Concat(r.Constraints, own.Constraints)
+	r.Volumes = slices.Concat(r.Volumes, own.Volumes)
 	r.Features = imageFeatures(spec.Runtime())
 	return r
 }
@@ -72,7 +74,8 @@ func (t *Constrained) Requirements(spec *gang.Spec) feasibility.Requirements {
 // SetsOf returns the names of a gang's node sets, which it defines on first use.
 func (t *Constrained) SetsOf(spec *gang.Spec) (names []string) {
 	for _, r := range t.Restrictions(spec) {
-		if names = append(names, r.Name); t.sets[r.Name] == nil {
+		names = append(names, r.Name)
+		if t.sets[r.Name] == nil {
 			t.define(r)
 		}
 	}
@@ -120,11 +123,13 @@ func (t *Constrained) Build(r Restriction) *Set {
 
 // SetNode evaluates a node against every set. Nil removes the node.
 func (t *Constrained) SetNode(id string, n *feasibility.Node) {
-	if t.nodes[id] = n; n == nil {
+	t.nodes[id] = n
+	if n == nil {
 		delete(t.nodes, id)
 	}
 	for _, name := range step.SortedKeys(t.sets) {
-		s, unmet := t.sets[name], ""
+		s := t.sets[name]
+		unmet := ""
 		if n != nil {
 			unmet = s.checker.Unmet(n)
 		}
@@ -200,7 +205,8 @@ func (s *Set) record(node, unmet string) {
 	s.reasons[s.unmet[node]]--
 	s.reasons[unmet]++
 	maps.DeleteFunc(s.reasons, func(reason string, nodes int) bool { return reason == "" || nodes == 0 })
-	if s.unmet[node] = unmet; unmet == "" {
+	s.unmet[node] = unmet
+	if unmet == "" {
 		delete(s.unmet, node)
 	}
 }

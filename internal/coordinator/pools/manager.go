@@ -51,7 +51,8 @@ func (m *Manager) Configure(config capacity.Config) {
 		return !slices.ContainsFunc(config.Pools, func(p capacity.Pool) bool { return p.Name == r.Name })
 	})
 	m.planner.Reconfigure(config)
-	m.config, m.withheld = config, errNoPlan
+	m.config = config
+	m.withheld = errNoPlan
 	m.adopt(capacity.Plan{Drains: m.planner.State().Drains()})
 }
 
@@ -117,7 +118,8 @@ func (m *Manager) adopt(plan capacity.Plan) (amended []string) {
 			amended = append(amended, d.Node)
 		}
 	}
-	m.plan, m.drains = plan, drains
+	m.plan = plan
+	m.drains = drains
 	return amended
 }
 
@@ -132,7 +134,9 @@ func (m *Manager) Amend(class string, spec *cluster.Spec) {
 	}
 	spec.Spot = spec.Spot || pool.Spot
 	if drain, planned := m.drains[spec.ID]; planned && spec.Schedulable {
-		spec.Schedulable, spec.Draining = false, drain.Evict
-		spec.State, spec.Why = cluster.NodeDraining, "pool "+pool.Name+" is scaling in"
+		spec.Schedulable = false
+		spec.Draining = drain.Evict
+		spec.State = cluster.NodeDraining
+		spec.Why = "pool " + pool.Name + " is scaling in"
 	}
 }

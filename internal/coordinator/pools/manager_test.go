@@ -33,7 +33,8 @@ func TestCountsAreServedOnlyIfTheRecordFits(t *testing.T) {
 		if _, err := Decode(stored.Key, stored.Value); err != nil || len(stored.Value) > gang.MaxBatchBytes {
 			t.Errorf("%d nodes: record of %d bytes: %v", nodes, len(stored.Value), err)
 		}
-		if m.Plan(in); writes.Len() > 0 {
+		m.Plan(in)
+		if writes.Len() > 0 {
 			t.Errorf("%d nodes: an unchanged pool was written again", nodes)
 		}
 	}

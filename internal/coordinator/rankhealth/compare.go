@@ -65,7 +65,8 @@ func (w *Watch) compare(now time.Time) Finding {
 		if !whole && t.step > upTo {
 			break
 		}
-		w.open, w.settled = w.open[1:], t.step
+		w.open = w.open[1:]
+		w.settled = t.step
 		if !whole || w.corrupt {
 			continue
 		}
@@ -152,7 +153,8 @@ func (w *Watch) slow(t tally) Finding {
 		r := w.ranks[s.rank]
 		more := time.Duration((s.Millis - usual) * float64(time.Millisecond))
 		if s.Millis < slowFactor*usual || more < slowLeast {
-			r.slow, r.lost = 0, 0
+			r.slow = 0
+			r.lost = 0
 			continue
 		}
 		r.slow++

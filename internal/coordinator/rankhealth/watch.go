@@ -117,7 +117,8 @@ func New(world int, now time.Time) *Watch {
 // Stage takes in that a part of the run begins.
 func (w *Watch) Stage(now time.Time, stage string) {
 	if stage != w.stage {
-		w.stage, w.last = stage, now
+		w.stage = stage
+		w.last = now
 	}
 }
 
@@ -135,7 +136,8 @@ func (w *Watch) Step(now time.Time, number, n int, steps ...Step) Finding {
 			continue
 		}
 		if w.began.IsZero() {
-			w.began, w.settled = now, s.I-1
+			w.began = now
+			w.settled = s.I - 1
 		}
 		r.done = s.I
 		if s.NotFinite && (w.notFinite == 0 || s.I < w.notFinite) {
@@ -147,7 +149,9 @@ func (w *Watch) Step(now time.Time, number, n int, steps ...Step) Finding {
 		if w.done > 0 {
 			w.paces.add(now.Sub(w.last) / time.Duration(r.done-w.done))
 		}
-		w.done, w.steps, w.last = r.done, n, now
+		w.done = r.done
+		w.steps = n
+		w.last = now
 	}
 	return w.compare(now)
 }
@@ -162,7 +166,8 @@ func (w *Watch) Active(now time.Time) { w.last = now }
 // count longer gaps between calls.
 func (w *Watch) quiet(now time.Time, busy Busy) time.Duration {
 	if unseen := now.Sub(w.looked); unseen > blink {
-		if w.last = w.last.Add(unseen); w.last.After(now) {
+		w.last = w.last.Add(unseen)
+		if w.last.After(now) {
 			w.last = now
 		}
 	}

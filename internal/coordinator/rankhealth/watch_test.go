@@ -17,7 +17,8 @@ var t0 = time.Unix(1_800_000_000, 0)
 // steps, of 40 in all, which take pace each. It returns the first finding, and when it
 // came, in steps since the beginning.
 func play(ranks int, pace time.Duration, spoil func(rank int, s *Step)) (Finding, int) {
-	w, now := New(ranks, t0), t0
+	w := New(ranks, t0)
+	now := t0
 	w.Stage(now, stageDenoise)
 	for i := 1; i <= 40; i++ {
 		now = now.Add(pace)
@@ -77,7 +78,8 @@ func wrong(is bool) uint32 {
 // The keepers thin reports, and those of one rank may come seconds after those of
 // another: what was first is found all the same.
 func TestReportsOfManyStepsAtOnce(t *testing.T) {
-	w, now := New(3, t0), t0.Add(time.Second)
+	w := New(3, t0)
+	now := t0.Add(time.Second)
 	tell := func(rank, from, to int) Finding {
 		var steps []Step
 		for i := from; i <= to; i++ {
@@ -117,7 +119,8 @@ func TestALostReport(t *testing.T) {
 
 // Where a rank has several GPUs, fewer speak than the gang has GPUs.
 func TestFewerRanksThanGPUs(t *testing.T) {
-	w, now := New(16, t0), t0
+	w := New(16, t0)
+	now := t0
 	for i := 1; i <= 40; i++ {
 		now = now.Add(time.Second)
 		f := w.Step(now, 0, 40, Step{I: i})
@@ -166,7 +169,8 @@ func TestHangs(t *testing.T) {
 		{"while it decodes", stageDecode, 10, 50 * time.Millisecond, Free, finishWithin},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w, now := New(1, t0), t0
+			w := New(1, t0)
+			now := t0
 			for i := 1; i <= c.steps; i++ {
 				for end := now.Add(c.pace); now.Before(end); now = now.Add(min(time.Second, end.Sub(now))) {
 					w.Silence(now, Free)
@@ -184,7 +188,8 @@ func TestHangs(t *testing.T) {
 }
 
 func TestWhoIsBehind(t *testing.T) {
-	w, now := New(4, t0), t0
+	w := New(4, t0)
+	now := t0
 	for i := 1; i <= 6; i++ {
 		now = now.Add(time.Second)
 		for r := range 4 {
@@ -202,7 +207,8 @@ func TestWhoIsBehind(t *testing.T) {
 
 // Who did not look cannot say that nothing came.
 func TestTimeInWhichNobodyLooked(t *testing.T) {
-	w, now := New(1, t0), t0
+	w := New(1, t0)
+	now := t0
 	for i := 1; i <= 6; i++ {
 		now = now.Add(time.Second)
 		w.Step(now, 0, 40, Step{I: i})
@@ -223,11 +229,13 @@ func TestABusyMachineIsNoAlarm(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		const ranks, steps = 16, 2000
-		w, now := New(ranks, t0), t0
+		w := New(ranks, t0)
+		now := t0
 		for i := 1; i <= steps; i++ {
 			var own [ranks]float64
 			for r := range own {
-				if own[r] = 50 + 20*rng.ExpFloat64(); rng.IntN(20) == 0 {
+				own[r] = 50 + 20*rng.ExpFloat64()
+				if rng.IntN(20) == 0 {
 					own[r] += 2000 * rng.Float64()
 				}
 			}

@@ -53,6 +53,7 @@ func rollBack(kvs []KV) (kept []KV, deletes []gang.Change) {
 
 // Markers returns the transactions that begin and commit a submission of the gangs with these ID suffixes.
 func Markers(suffixes []string) (begin, commit gang.Batch) {
-	key, marker := partialPrefix+suffixes[0], partialSubmission{gang.SchemaVersion, slices.Compact(suffixes)}
+	key := partialPrefix + suffixes[0]
+	marker := partialSubmission{gang.SchemaVersion, slices.Compact(suffixes)}
 	return gang.Batch{{Key: key, Value: gang.Encode(marker)}}, gang.Batch{{Key: key}}
 }

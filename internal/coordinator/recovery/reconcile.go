@@ -299,9 +299,12 @@ func (h *Inheritance) repair(g *gang.Record, damaged map[string]*Damage, has map
 		return
 	}
 	if g.State == gang.Launching || g.State == gang.Running {
-		g.State, g.Why = gang.Preempting, "one of its lane records in Consul was corrupt"
+		g.State = gang.Preempting
+		g.Why = "one of its lane records in Consul was corrupt"
 		if h.Specs[g.ID] == nil { // it cannot run again
-			g.State, g.Target, g.Why = gang.Stopping, gang.Failed, g.Why+", and its specification is missing"
+			g.State = gang.Stopping
+			g.Target = gang.Failed
+			g.Why = g.Why + ", and its specification is missing"
 		}
 		h.Repairs = append(h.Repairs, gang.Change{Key: gang.RecordKey(g.ID), Value: gang.Encode(g)})
 	}

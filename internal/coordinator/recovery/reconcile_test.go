@@ -109,13 +109,16 @@ func TestADamagedRecordIsSetAside(t *testing.T) {
 // A member that is done early leaves its lane to another gang, and its own still names it:
 // where the lane's record is damaged, the other gang alone pays for it.
 func TestADamagedLaneIsThatOfWhoHadItLast(t *testing.T) {
-	first, next := aGang("a", gang.Running, gang.LaneBusy), aGang("bb", gang.Running, gang.LaneBusy)
-	key, lane := gang.RecordKey(gang.NewID("bb", [5]byte{})), aLane("a")
+	first := aGang("a", gang.Running, gang.LaneBusy)
+	next := aGang("bb", gang.Running, gang.LaneBusy)
+	key := gang.RecordKey(gang.NewID("bb", [5]byte{}))
+	lane := aLane("a")
 	r, err := gang.DecodeRecord(key, next[key])
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Members[0].Node, r.Members[0].Lane = "node-a", gang.SealKey("").Installation().LaneID(gang.NewID("a", [5]byte{}), gang.Fence{}, 1, 0)
+	r.Members[0].Node = "node-a"
+	r.Members[0].Lane = gang.SealKey("").Installation().LaneID(gang.NewID("a", [5]byte{}), gang.Fence{}, 1, 0)
 	r.Times.Decided = 1
 	delete(next, aLane("bb"))
 	got, err := Reconcile(records(first, next, map[string][]byte{key: gang.Encode(r), lane: []byte("{")}), upgradedAt)
@@ -127,13 +130,15 @@ func TestADamagedLaneIsThatOfWhoHadItLast(t *testing.T) {
 // A lane that its gang has left is closed where a wider one of the next gang is to be: the GPUs
 // are the next gang's, whoever still names the damaged lane.
 func TestADamagedLaneHoldsNoGPUsThatOthersHave(t *testing.T) {
-	first, next := aGang("a", gang.Finishing, gang.LaneClosing), aGang("bb", gang.Launching, gang.LaneOpening)
+	first := aGang("a", gang.Finishing, gang.LaneClosing)
+	next := aGang("bb", gang.Launching, gang.LaneOpening)
 	id := gang.NewID("bb", [5]byte{})
 	r, err := gang.DecodeRecord(gang.RecordKey(id), next[gang.RecordKey(id)])
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Members[0].Node, r.Fence = "node-a", gang.Fence{Epoch: 1, Index: 1}
+	r.Members[0].Node = "node-a"
+	r.Fence = gang.Fence{Epoch: 1, Index: 1}
 	l, err := gang.DecodeLane(aLane("bb"), next[aLane("bb")])
 	if err != nil {
 		t.Fatal(err)

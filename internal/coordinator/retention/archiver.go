@@ -208,7 +208,8 @@ func (r *Archiver) expireUsage() {
 // back those that no longer must.
 func (r *Archiver) keepNeeded() {
 	r.ended = slices.Insert(r.ended, r.leaving, r.gangs.ReleaseKept(maxLeaving-r.leaving)...)
-	next, end := r.leaving, max(r.leaving, len(r.ended)-max(1, r.maxFinished))
+	next := r.leaving
+	end := max(r.leaving, len(r.ended)-max(1, r.maxFinished))
 	for _, g := range r.ended[next:end] {
 		if r.gangs.Needed(g) || next >= maxLeaving {
 			r.gangs.Keep(g)

@@ -73,8 +73,10 @@ func (a *agent) after(d time.Duration, do func()) { a.w.after(d, a.mine(do)) }
 
 // start starts its process.
 func (a *agent) start() {
-	a.up, a.rest = true, restFirst
-	a.reachedNomad, a.reachedStore = a.w.now, a.w.now
+	a.up = true
+	a.rest = restFirst
+	a.reachedNomad = a.w.now
+	a.reachedStore = a.w.now
 	a.link = newServer(a)
 	a.campaign(retryFirst)
 	a.turn()
@@ -99,7 +101,13 @@ func (a *agent) stop() {
 	if a.term != nil {
 		a.term.over = true
 	}
-	a.up, a.paused, a.later, a.session, a.free, a.term, a.sees = false, false, nil, "", nil, nil, nil
+	a.up = false
+	a.paused = false
+	a.later = nil
+	a.session = ""
+	a.free = nil
+	a.term = nil
+	a.sees = nil
 	a.link.die()
 }
 
@@ -156,7 +164,8 @@ func (a *agent) campaign(wait time.Duration) {
 			again(err)
 			return
 		}
-		a.session, a.heard = id, a.w.now
+		a.session = id
+		a.heard = a.w.now
 		a.keepAlive(id)
 		a.win(id, again)
 	})
@@ -165,7 +174,8 @@ func (a *agent) campaign(wait time.Duration) {
 // resign gives its session up, and with it the lock.
 func (a *agent) resign() {
 	if id := a.session; id != "" {
-		a.session, a.free = "", nil
+		a.session = ""
+		a.free = nil
 		call(a.w, a, atConsul, func() (struct{}, error) { a.w.store.end(id); return struct{}{}, nil }, func(struct{}, error) {})
 	}
 }
@@ -306,7 +316,8 @@ func (t *term) begin(records []recovery.KV) {
 	if t.settings != nil {
 		cfg.Apply(*t.settings)
 	}
-	cfg.Fence, cfg.SealKey = t.chain.Fence(), t.chain.SealKey()
+	cfg.Fence = t.chain.Fence()
+	cfg.SealKey = t.chain.SealKey()
 	cfg.AuditTimers = t.w.seed%2 == 0 // the scan also refreshes state, which could hide a late check
 	t.loaded = true
 	t.w.terms++
@@ -315,7 +326,8 @@ func (t *term) begin(records []recovery.KV) {
 		t.tape = new(tape)
 		cfg.Applied = t.tape.take
 	}
-	t.core, t.stored = coordinator.NewCore(cfg), newStored(found)
+	t.core = coordinator.NewCore(cfg)
+	t.stored = newStored(found)
 	t.w.must(t.tape.begin(t.core))
 	t.writer.hand(msg.Effects{Batches: repairs})
 	t.observe(found)

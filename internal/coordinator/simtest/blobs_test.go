@@ -225,11 +225,14 @@ func (b *blobs) verify(a msg.VerifySaved) error {
 func (b *blobs) gather(key string, ranks int) (m checkpoint.Manifest, all state, err error) {
 	id, _, _ := strings.Cut(strings.TrimPrefix(key, "checkpoints/"), "/")
 	p := pointOf(gang.ID(id), key)
-	m.Gang, m.Attempt, m.Step = p.Gang, p.Attempt, p.Step
+	m.Gang = p.Gang
+	m.Attempt = p.Attempt
+	m.Step = p.Step
 	parts := 0
 	for _, at := range slices.Sorted(maps.Keys(b.shards)) {
 		if strings.HasPrefix(at, strings.TrimSuffix(key, "manifest.json")) {
-			all, parts = b.shards[at].state, parts+1
+			all = b.shards[at].state
+			parts = parts + 1
 		}
 	}
 	if parts < ranks {

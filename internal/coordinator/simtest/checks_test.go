@@ -70,8 +70,10 @@ func (w *world) submitRequiredChecks(b bug) {
 	for _, due := range t.core.View().DueChecks() {
 		w.counts["required checks"]++
 		spec := gpucheck.Required(name, len(due.UUIDs))
-		spec.Tenant, spec.Tier = gang.WarmupTenant, w.rules.Rules.Tiers[0].Name
-		spec.Nodes, spec.Checks = []string{due.Node}, due.UUIDs
+		spec.Tenant = gang.WarmupTenant
+		spec.Tier = w.rules.Rules.Tiers[0].Name
+		spec.Nodes = []string{due.Node}
+		spec.Checks = due.UUIDs
 		spec.Params = fmt.Appendf(nil, `{"steps":%d,"bug":%q}`, failingStep, b)
 		t.observe(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{name: w.template(name, w.nomad.version)}})
 	}

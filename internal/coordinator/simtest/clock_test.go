@@ -57,8 +57,10 @@ func (h *happening) before(o *happening) bool {
 
 // step lets the next thing happen.
 func (c *clock) step() {
-	next, last := c.due[0], len(c.due)-1
-	c.due[0], c.due[last] = c.due[last], happening{}
+	next := c.due[0]
+	last := len(c.due) - 1
+	c.due[0] = c.due[last]
+	c.due[last] = happening{}
 	c.due = c.due[:last]
 	for i := 0; ; {
 		least := i

@@ -55,7 +55,8 @@ func (s *store) put(key string, value []byte) *api.KVPair {
 		pair = &api.KVPair{Key: key, CreateIndex: s.index}
 		s.pairs[key] = pair
 	}
-	pair.Value, pair.ModifyIndex = value, s.index
+	pair.Value = value
+	pair.ModifyIndex = s.index
 	return pair
 }
 
@@ -97,7 +98,8 @@ func (s *store) end(id string) {
 	delete(s.heard, id)
 	if lock := s.pairs[leaderKey]; lock != nil && lock.Session == id {
 		s.goOn()
-		lock.Session, lock.ModifyIndex = "", s.index
+		lock.Session = ""
+		lock.ModifyIndex = s.index
 		s.w.events++
 		s.w.note("Consul: %s has ended, and the lock is free", id)
 		for _, a := range s.w.agents { // their blocking queries return

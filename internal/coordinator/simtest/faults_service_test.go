@@ -45,7 +45,8 @@ var serviceFaults = []fault{
 		s.onRepair(func() { s.net.loses = 0 })
 	}},
 	{name: "Nomad's event stream keeps breaking", inject: func(s *scenario) {
-		s.troubles.eventsLost, s.troubles.eventsTwice = 10, 10
+		s.troubles.eventsLost = 10
+		s.troubles.eventsTwice = 10
 	}},
 	{name: "a lane's record is damaged", inject: func(s *scenario) {
 		s.runningVictim()

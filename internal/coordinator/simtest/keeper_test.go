@@ -72,8 +72,14 @@ func startKeeper(n *node, al *allocation) {
 		k.gpus = append(k.gpus, g)
 		k.cfg.GPUs = append(k.cfg.GPUs, lane.GPU{Index: g, UUID: u})
 	}
-	k.cfg.Lane, k.cfg.AllocID, k.cfg.NodeID, k.cfg.JobID = string(k.lane), al.id, n.id, al.job.id
-	k.cfg.Processes, k.cfg.Protocol, k.cfg.KillGrace, k.cfg.ReadyTimeout = taskconfig.PerGPU, protocols[order.Template], killGrace, time.Minute
+	k.cfg.Lane = string(k.lane)
+	k.cfg.AllocID = al.id
+	k.cfg.NodeID = n.id
+	k.cfg.JobID = al.job.id
+	k.cfg.Processes = taskconfig.PerGPU
+	k.cfg.Protocol = protocols[order.Template]
+	k.cfg.KillGrace = killGrace
+	k.cfg.ReadyTimeout = time.Minute
 	if order.Template == "script" {
 		k.cfg.KillGrace = cmp.Or(n.w.site.killGrace, killGrace)
 	}
@@ -82,7 +88,8 @@ func startKeeper(n *node, al *allocation) {
 	}
 	k.machine = real.New(k.cfg, n.w.now)
 	k.alive = func() bool { return !k.dead && !k.suspended }
-	k.opened, k.take = k.greet, k.obey
+	k.opened = k.greet
+	k.take = k.obey
 	al.keeper = k
 	n.keepers = append(n.keepers, k)
 	k.w.note("%s starts", k)
@@ -107,11 +114,15 @@ func (k *keeper) after(d time.Duration, do func()) { k.w.after(d, k.mine(do)) }
 func (k *keeper) greet(st *stream) {
 	hello := k.machine.Hello()
 	hello.Resets = true
-	hello.Protocol, hello.Lane, hello.Allocation, hello.Address = link.Protocol, k.cfg.Lane, k.cfg.AllocID, k.node.id
+	hello.Protocol = link.Protocol
+	hello.Lane = k.cfg.Lane
+	hello.Allocation = k.cfg.AllocID
+	hello.Address = k.node.id
 	name := link.Keeper{Lane: k.lane, Allocation: k.al.id}
 	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: hello}}
 	k.say(st, func() {
-		st.keeper, st.admitted = name, hello.State > linkpb.LaneState_LANE_STATE_NEW
+		st.keeper = name
+		st.admitted = hello.State > linkpb.LaneState_LANE_STATE_NEW
 		st.server.keepers[name] = st
 		k.w.events++
 		st.server.hear(link.KeeperReported{Keeper: name, Report: report})
@@ -329,10 +340,12 @@ func (k *keeper) sweep(done real.Swept) {
 func (k *keeper) dispatch(a real.Dispatch) {
 	run := runner.Attempt{Gang: a.Run.GetGang(), Number: int(a.Run.GetAttempt())}
 	start := func(from checkpoint.Manifest, at state, err error) {
-		port, reserved := a.Run.GetMasterPort(), uint32(0)
+		port := a.Run.GetMasterPort()
+		reserved := uint32(0)
 		if a.Run.GetMember() == 0 {
 			k.w.reserved++
-			port, reserved = k.w.reserved, k.w.reserved
+			port = k.w.reserved
+			reserved = k.w.reserved
 		}
 		if err == nil && !k.ending {
 			k.w.checkStart(k, run)

@@ -111,7 +111,8 @@ func (s *server) lead(self bool, term gang.Sealed) {
 		s.follow()
 		return
 	}
-	s.grace, s.heardInTerm = s.w.now.Add(link.SilentAfter+backoffMax), time.Time{}
+	s.grace = s.w.now.Add(link.SilentAfter + backoffMax)
+	s.heardInTerm = time.Time{}
 	for _, st := range s.streams {
 		st.client.wait = backoffMin
 		s.drop(st)
@@ -137,7 +138,8 @@ func (s *server) renew() {
 	s.renewed = s.w.now
 	for _, st := range append([]*stream(nil), s.streams...) {
 		if st.dead() {
-			if st.unheard++; st.unheard > quietRenewals {
+			st.unheard++
+			if st.unheard > quietRenewals {
 				s.closed(st)
 			}
 			continue
@@ -167,7 +169,8 @@ func (s *server) closed(st *stream) {
 	if !st.atAgent {
 		return
 	}
-	st.atAgent, st.up.closed = false, true
+	st.atAgent = false
+	st.up.closed = true
 	for i, o := range s.streams {
 		if o == st {
 			s.streams = append(s.streams[:i:i], s.streams[i+1:]...)
@@ -199,7 +202,9 @@ func (s *server) hear(e link.Event) {
 // die closes what a dead process had open.
 func (s *server) die() {
 	for _, st := range s.streams {
-		st.atAgent, st.up.closed, st.down.closed = false, true, true
+		st.atAgent = false
+		st.up.closed = true
+		st.down.closed = true
 		if !s.w.net.cut[st.down.from][st.down.to] { // the kernel says so, else it is noticed
 			s.w.after(s.w.delay(), func() { st.client.lost(st) })
 		}
@@ -213,7 +218,9 @@ func (s *server) woke() { s.grace = s.w.now.Add(link.SilentAfter) }
 // heardFrom notes a sign of life of a node.
 func (s *server) heardFrom(n *node) {
 	h := &s.hosts[n.number]
-	h.known, h.heard, s.heardInTerm = true, s.w.now, s.w.now
+	h.known = true
+	h.heard = s.w.now
+	s.heardInTerm = s.w.now
 	if h.silent {
 		h.silent = false
 		s.hear(link.HostHeard{UUIDs: n.uuids})
@@ -337,14 +344,17 @@ func (c *client) close(st *stream) {
 	if !st.atNode {
 		return
 	}
-	st.atNode, st.down.closed = false, true
+	st.atNode = false
+	st.down.closed = true
 	c.w.send(&st.up, st.server.mine(func() { st.server.closed(st) }))
 }
 
 // vanish ends a stream without a word, as a machine does that stops.
 func (c *client) vanish() {
 	if st := c.stream; st != nil {
-		st.atNode, st.down.closed, c.stream = false, true, nil
+		st.atNode = false
+		st.down.closed = true
+		c.stream = nil
 	}
 }
 
@@ -357,7 +367,8 @@ func (c *client) rested(st *stream) {
 
 // lost: the agent has ended the stream.
 func (c *client) lost(st *stream) {
-	st.atNode, st.down.closed = false, true
+	st.atNode = false
+	st.down.closed = true
 	if c.stream == st {
 		c.stream = nil
 		c.rested(st)
@@ -395,7 +406,8 @@ func (c *client) redirected(l *linkpb.Leader) bool {
 		c.leaveIfLeaderless(c.stream)
 		return false
 	}
-	c.leader, c.wait = l.Address, backoffMin
+	c.leader = l.Address
+	c.wait = backoffMin
 	c.close(c.stream)
 	c.connect()
 	return true

@@ -92,7 +92,8 @@ func call[T any](w *world, from mind, to place, do func() (T, error), answer fun
 				return
 			}
 			w.events++
-			out, err = answered, failed
+			out = answered
+			err = failed
 			hear()
 		})
 	})
@@ -123,7 +124,8 @@ func (w *world) send(p *pipe, arrive func()) {
 func (w *world) move(p *pipe) {
 	switch {
 	case p.closed || len(p.waiting) == 0:
-		p.moving, p.waiting = false, nil
+		p.moving = false
+		p.waiting = nil
 	case w.net.cut[p.from][p.to]:
 		w.after(resend, func() { w.move(p) })
 	default:

@@ -116,7 +116,8 @@ func (n *node) startPlugins() {
 		return c
 	}
 	if n.device == nil || n.device.exited {
-		n.device, n.pause = newPlugin(), retellFirst
+		n.device = newPlugin()
+		n.pause = retellFirst
 		n.device.opened = n.inventory
 	}
 	if n.driver == nil || n.driver.exited {
@@ -149,7 +150,8 @@ func (n *node) inventory(st *stream) {
 
 func (n *node) tellLater() {
 	n.tellings++
-	this, alive := n.tellings, n.device.alive
+	this := n.tellings
+	alive := n.device.alive
 	pause := n.w.between(n.pause/2, n.pause)
 	n.pause = min(4*n.pause, retellMost)
 	n.w.after(pause, func() {
@@ -182,7 +184,8 @@ func (n *node) gpus() []*linkpb.Gpu {
 			out[i].Reason = "XID 79"
 		}
 		if n.defects.foreignUse[i] {
-			out[i].ForeignUse, out[i].ForeignUseCertain = "process 4711", true
+			out[i].ForeignUse = "process 4711"
+			out[i].ForeignUseCertain = true
 		}
 	}
 	return out
@@ -198,12 +201,14 @@ func (n *node) crash(d time.Duration) {
 	n.w.note("%s crashes, for %v", n, d)
 	n.device.vanish()
 	n.driver.vanish()
-	n.device.exited, n.driver.exited = true, true
+	n.device.exited = true
+	n.driver.exited = true
 	for _, k := range slices.Clone(n.keepers) {
 		k.vanish()
 		k.die()
 	}
-	n.up, n.users = false, [gpusPerNode]*keeper{}
+	n.up = false
+	n.users = [gpusPerNode]*keeper{}
 	n.w.after(d, n.start)
 }
 

@@ -183,7 +183,10 @@ func (o *orchestrator) taskEnded(al *allocation, failed bool, message string) {
 	if al.phase != running && al.phase != lost {
 		return
 	}
-	al.phase, al.failed, al.message, al.stopped = ended, failed && !al.stop, cmp.Or(al.message, message), al.stop
+	al.phase = ended
+	al.failed = failed && !al.stop
+	al.message = cmp.Or(al.message, message)
+	al.stopped = al.stop
 	o.w.events++
 	o.w.seeLane(al.job.order.Lane, jobEnded)
 	o.changed(al)
@@ -295,7 +298,8 @@ func (o *orchestrator) changeTemplates() {
 
 // preempt has Nomad take an allocation's room, which it may tell before or after the end.
 func (o *orchestrator) preempt(al *allocation) {
-	al.preempted, al.message = true, "preempted"
+	al.preempted = true
+	al.message = "preempted"
 	if o.w.rng.IntN(2) == 0 {
 		o.changed(al)
 	}

@@ -90,7 +90,10 @@ func (o *oracle) damageNode(n *node) { o.damaged[n.number] = allGPUs }
 
 func (o *oracle) damageGPUs(n *node, gpus ...int) { o.damaged[n.number] |= cluster.MaskOf(gpus) }
 
-func (o *oracle) beginOutage() { o.outage, o.hadOutage = true, true }
+func (o *oracle) beginOutage() {
+	o.outage = true
+	o.hadOutage = true
+}
 
 func (o *oracle) allowSuspects(nodes int, d time.Duration) {
 	o.suspects = nodes
@@ -181,7 +184,8 @@ func (o *oracle) checkEnd(g *watchedGang) bool {
 
 func (o *oracle) checkWait(g *watchedGang) {
 	if c := o.w.known[string(g.id)]; c != nil && len(c.states) > 1 && (c != g.attempt || len(c.states) != g.step) {
-		g.attempt, g.step = c, len(c.states)
+		g.attempt = c
+		g.step = len(c.states)
 		g.waited = 0
 		return
 	}

@@ -62,7 +62,8 @@ func (n *node) setDiskFull(full bool) {
 }
 
 func (n *node) selfCheck() {
-	if n.problem = ""; n.diskFull {
+	n.problem = ""
+	if n.diskFull {
 		n.problem = "no space left on device"
 	}
 	n.helloAgain()
@@ -101,7 +102,8 @@ func awaitStore[T any](k *keeper, run *linkpb.Run, result bool, transfer func() 
 			done(out, err)
 		})
 	}
-	if try = send; result {
+	try = send
+	if result {
 		try = func() { k.whenWritable(send) }
 	}
 	try()

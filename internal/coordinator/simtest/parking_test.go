@@ -40,7 +40,8 @@ func (w *world) chooseModel(spec *gang.Spec) {
 		return
 	}
 	m := parkedModels[w.rng.IntN(len(parkedModels))]
-	if spec.Model = m.Name; m.Version != "" {
+	spec.Model = m.Name
+	if m.Version != "" {
 		spec.Pins = gang.Pins{{Kind: gang.PinModel, Name: m.Name, Digest: m.Version, Bytes: modelBytes}}
 		spec.Model = spec.Pins[0].String()
 	}
@@ -112,7 +113,8 @@ func (k *keeper) acceptParking() {
 // broadcast has the ranks carry out an order. One of them may fail, unless it is for the lane's
 // first model: that would be the gang's failure.
 func (k *keeper) broadcast(m runner.Message) {
-	failing, load := -1, k.w.between(20*time.Millisecond, 800*time.Millisecond)
+	failing := -1
+	load := k.w.between(20*time.Millisecond, 800*time.Millisecond)
 	if k.w.lane(k.lane).ready && !k.w.site.reliableSwitches && k.w.oneIn(8) {
 		failing = 0
 	}
@@ -154,7 +156,8 @@ func (r *rank) load(m runner.Load, took time.Duration, fails bool) {
 }
 
 func (r *rank) wake(id int, fails bool) {
-	if r.models.active = 0; fails {
+	r.models.active = 0
+	if fails {
 		r.w.counts["failed wakes"]++
 		r.say(runner.ModelError{ID: id, Class: runner.ClassWake})
 		return

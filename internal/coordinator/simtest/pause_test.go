@@ -35,7 +35,8 @@ func TestPausedGangsFinish(t *testing.T) {
 		}
 		requests += w.counts["last saves requested"]
 	}
-	if t.Logf("%d requests", requests); requests == 0 {
+	t.Logf("%d requests", requests)
+	if requests == 0 {
 		t.Error("no gang was paused")
 	}
 }

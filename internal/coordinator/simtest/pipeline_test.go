@@ -37,7 +37,11 @@ func (u *users) newPipeline() *pipeline {
 	tag := fmt.Sprintf("p%d-", len(u.pipelines))
 	stage := func(name, array string, after ...gang.Dependency) gang.Spec {
 		s := u.anyGang().spec
-		s.Name, s.Template, s.Tenant, s.Array, s.After = tag+name, "ddim", "a", array, after
+		s.Name = tag + name
+		s.Template = "ddim"
+		s.Tenant = "a"
+		s.Array = array
+		s.After = after
 		s.Submission = &gang.Submission{Key: tag}
 		return s
 	}

@@ -117,7 +117,8 @@ func TestNothingIsLost(t *testing.T) {
 		playAgain(t, (*world).play)
 		return
 	}
-	met, counts := make(map[states]int), make(map[string]int)
+	met := make(map[states]int)
+	counts := make(map[string]int)
 	soak.Check(t, leastEvents, func(rt *rapid.T) int {
 		w := newWorld(rapid.Uint64Min(1).Draw(rt, "seed"), planted{})
 		if broken := w.play(); broken != "" {
@@ -154,7 +155,8 @@ func TestASeedIsAPlay(t *testing.T) {
 		}
 		return all
 	}
-	one, two := told(), told()
+	one := told()
+	two := told()
 	for i := range min(len(one), len(two)) {
 		if one[i] != two[i] {
 			t.Fatalf("line %d is %q, and %q when it is played again", i, one[i], two[i])

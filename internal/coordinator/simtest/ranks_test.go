@@ -153,7 +153,9 @@ func (w *world) join(k *keeper, run *linkpb.Run, port uint32, from int, at state
 		if from == 0 {
 			c.states[0] = startOf(name.Gang)
 		}
-		w.ports[port], w.running[name], w.known[name.Gang] = c, c, c
+		w.ports[port] = c
+		w.running[name] = c
+		w.known[name.Gang] = c
 	}
 	if c.from != from || c.world != int(run.GetWorld()) {
 		w.broken("members of %v go on from the steps %d and %d, of %d and %d ranks", name, c.from, from, c.world, run.GetWorld())
@@ -283,7 +285,8 @@ func (s *share) ask(o runner.CheckpointOrder) {
 			s.keeper.after(s.w.delay(), func() { r.say(runner.Checkpoint{Attempt: s.run, I: s.done}) })
 		}
 	}
-	s.asked, s.hold = o.AtStep, o.Hold
+	s.asked = o.AtStep
+	s.hold = o.Hold
 	s.w.after(s.w.delay(), s.goOn)
 }
 

@@ -14,7 +14,10 @@ var reclaimSeeds = flag.Uint64("drill.reclaims", 6, "drill: number of seeds for 
 // playReclaims disturbs long, checkpointed gangs of one tier. No tenant has a guarantee.
 func (w *world) playReclaims() string {
 	r := &w.rules.Rules
-	r.Reclaim, r.Consolidate, r.MinRun, r.Tenants = scheduler.ReclaimCheckpointed, true, time.Second, nil
+	r.Reclaim = scheduler.ReclaimCheckpointed
+	r.Consolidate = true
+	r.MinRun = time.Second
+	r.Tenants = nil
 	w.rules.Applied = func(_ scheduler.Event, _ time.Time, decisions []scheduler.Decision, _ error) {
 		for _, d := range decisions {
 			if stop, ok := d.(scheduler.Stop); ok {
@@ -24,9 +27,15 @@ func (w *world) playReclaims() string {
 	}
 	w.users.longer = 60
 	w.users.edit = func(s *gang.Spec) {
-		s.Template, s.Tier, s.Estimate, s.Checkpoint = "ddim", "production", time.Hour, &gang.Checkpoint{Retain: new(time.Second)}
+		s.Template = "ddim"
+		s.Tier = "production"
+		s.Estimate = time.Hour
+		s.Checkpoint = &gang.Checkpoint{Retain: new(time.Second)}
 		gpus := 2 << w.rng.IntN(3)
-		s.GPUs, s.GPUsPerNode, s.MembersPerNode, s.Elastic = gpus, gpus, 0, nil
+		s.GPUs = gpus
+		s.GPUsPerNode = gpus
+		s.MembersPerNode = 0
+		s.Elastic = nil
 	}
 	return w.play()
 }
@@ -36,15 +45,18 @@ func TestReclaimedAndMovedGangsFinish(t *testing.T) {
 		playAgain(t, (*world).playReclaims)
 		return
 	}
-	reclaims, moves := 0, 0
+	reclaims := 0
+	moves := 0
 	for seed := uint64(1); seed <= *reclaimSeeds || min(reclaims, moves) == 0 && seed <= 100; seed++ {
 		w := newWorld(seed, planted{})
 		if broken := w.playReclaims(); broken != "" {
 			t.Fatalf("%s\n%.20000s\nreproduce it with -drill.seed=%d", broken, w.story.tail(), seed)
 		}
-		reclaims, moves = reclaims+w.counts[string(scheduler.Preempted)], moves+w.counts[string(scheduler.Moved)]
+		reclaims = reclaims + w.counts[string(scheduler.Preempted)]
+		moves = moves + w.counts[string(scheduler.Moved)]
 	}
-	if t.Logf("%d reclaims, %d moves", reclaims, moves); min(reclaims, moves) == 0 {
+	t.Logf("%d reclaims, %d moves", reclaims, moves)
+	if min(reclaims, moves) == 0 {
 		t.Error("want some of each")
 	}
 }

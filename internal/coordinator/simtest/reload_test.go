@@ -24,7 +24,8 @@ func (w *world) drawRules() scheduler.Config {
 	c := w.rules.Rules
 	c.Tiers = slices.Clone(c.Tiers)
 	c.Tiers[0].Priority = []int{150, 300}[w.rng.IntN(2)]
-	c.Tiers[2].MinShare, c.Tiers[2].Protected = float64(w.rng.IntN(3))/4, w.between(0, 10*time.Second)
+	c.Tiers[2].MinShare = float64(w.rng.IntN(3)) / 4
+	c.Tiers[2].Protected = w.between(0, 10*time.Second)
 	c.Tiers = c.Tiers[w.rng.IntN(4)/3:]
 	c.Tenants = []scheduler.Tenant{{Name: "a", MaxGPUs: 4 << w.rng.IntN(4)}, {Name: "default", Weight: 3, Guaranteed: 16}}[:w.rng.IntN(3)]
 	c.Models = []scheduler.Model{{Name: "ddim", Load: w.between(0, 20*time.Second)}}[:w.rng.IntN(2)]

@@ -18,15 +18,20 @@ func (w *world) addOverrides(spec *gang.Spec, steps int) {
 	if w.seed%3 != 2 || w.users.longer > 0 || spec.Checkpoint != nil || steps%8 == 0 {
 		return
 	}
-	spec.Template, spec.Overrides = "script", &gang.Overrides{Command: fmt.Sprint("train-", steps)}
+	spec.Template = "script"
+	spec.Overrides = &gang.Overrides{Command: fmt.Sprint("train-", steps)}
 	if steps%4 != 1 {
-		spec.GPUs, spec.GPUsPerNode, spec.MembersPerNode, spec.Elastic = 8*(1+steps%2), 8, 0, nil
+		spec.GPUs = 8 * (1 + steps%2)
+		spec.GPUsPerNode = 8
+		spec.MembersPerNode = 0
+		spec.Elastic = nil
 	}
 	if steps%7 == 0 {
 		spec.Overrides.Processes = "gpu"
 	}
 	if steps%11 == 0 {
-		spec.Reuse, spec.Overrides.Command = gang.ReuseNever, "alone"
+		spec.Reuse = gang.ReuseNever
+		spec.Overrides.Command = "alone"
 	}
 	w.must((&gang.OverridePolicy{Allow: gang.OverrideNames}).Admit(spec, true))
 }
@@ -41,7 +46,8 @@ func (k *keeper) checkPrepare(a real.Prepare) {
 			k.w.broken("%s was prepared for %v, and now for %v", k, before, a.For)
 		}
 	}
-	k.preparedFor, k.dirty = a.For, true
+	k.preparedFor = a.For
+	k.dirty = true
 }
 
 // checkPrepared: a run has its own overrides, and no other's.
@@ -55,12 +61,14 @@ func (k *keeper) checkPrepared(run *linkpb.Run) {
 func sweepWorlds(t *testing.T, worlds uint64, play func(*world)) (reused int) {
 	for seed := range worlds {
 		w := newWorld(3*seed+2, planted{})
-		w.rules.LaneIdle, w.rules.MaxFinished = time.Minute, 1000
+		w.rules.LaneIdle = time.Minute
+		w.rules.MaxFinished = 1000
 		w.users.edit = func(s *gang.Spec) {
 			if s.Tenant == "default" {
 				s.Tenant = "a"
 			}
-			if s.Checkpoint = nil; s.Overrides == nil {
+			s.Checkpoint = nil
+			if s.Overrides == nil {
 				w.addOverrides(s, 2+w.rng.IntN(2))
 			}
 		}
@@ -94,7 +102,8 @@ func TestReuse_FailoverSpendsNoRetry(t *testing.T) {
 		w.must((&gang.OverridePolicy{Allow: gang.OverrideNames}).Admit(&spec, true))
 		for range 10 {
 			w.runToSuccess(spec)
-			leader, before := w.decidingLeader(), w.stored("gangs/")
+			leader := w.decidingLeader()
+			before := w.stored("gangs/")
 			leader.observe(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{"script": {Version: w.nomad.version}}})
 			for w.stored("gangs/") == before {
 				w.step()

@@ -87,7 +87,8 @@ func (s *seen) seeLane(id gang.LaneID, job int) {
 }
 
 func (s *seen) seeKeeper(k *keeper) {
-	l, now := s.lane(k.lane), linkpb.LaneState(0)
+	l := s.lane(k.lane)
+	now := linkpb.LaneState(0)
 	if !k.dead {
 		now = k.machine.Hello().State
 	}
@@ -388,12 +389,15 @@ func (w *world) atRest() string {
 // is paid for once.
 func (w *world) checkEnds() {
 	for _, id := range slices.Sorted(maps.Keys(w.users.gangs)) {
-		end, wish := w.ended[id], w.users.gangs[id]
+		end := w.ended[id]
+		wish := w.users.gangs[id]
 		if end != gang.Succeeded && !(wish.cancelled && end == gang.Cancelled) {
 			w.broken("gang %s has ended as %q: %s", id, end, w.store.value(prefix+gang.RecordKey(id)))
 		}
 	}
-	charged, used, itemized := make(map[string]int64), make(map[string]int64), make(map[string]int64)
+	charged := make(map[string]int64)
+	used := make(map[string]int64)
+	itemized := make(map[string]int64)
 	for key, pair := range w.store.pairs {
 		key = strings.TrimPrefix(key, prefix)
 		switch kind, _, _ := strings.Cut(key, "/"); kind {

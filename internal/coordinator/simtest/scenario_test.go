@@ -160,7 +160,8 @@ func (s *scenario) newBystander() *submission {
 	perMember := pick(s.world, 1, 2, 4, 8)
 	members := min(pick(s.world, 1, 1, 2, len(s.nodes)), s.oracle.freeNodes(perMember))
 	if members < 1 {
-		members, perMember = 1, 1
+		members = 1
+		perMember = 1
 	}
 	sub := s.newGang(pick(s.world, "b", "c"), members*perMember, perMember, failingStep+1)
 	sub.spec.Tier = pick(s.world, "interactive", "production")

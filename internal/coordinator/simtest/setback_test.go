@@ -51,7 +51,8 @@ func (s *store) restore(from snapshot, fresh bool) {
 	s.heard = make(map[string]time.Time)
 	for _, id := range from.sessions {
 		heard, lives := lived[id]
-		if s.heard[id] = heard; !lives {
+		s.heard[id] = heard
+		if !lives {
 			s.heard[id] = s.w.now.Add(s.w.between(0, lateSession))
 			s.expire(id)
 		}
@@ -71,7 +72,8 @@ func newUndone() undone { return undone{make(map[gang.ID]bool), make(map[string]
 
 // setBack has an operator restore Consul from what it was some time ago.
 func (w *world) setBack() {
-	saved, fresh := w.store.save(), w.rng.IntN(2) == 0
+	saved := w.store.save()
+	fresh := w.rng.IntN(2) == 0
 	w.after(w.between(0, 40*time.Second), func() { w.restore(saved, fresh) })
 }
 
@@ -118,7 +120,8 @@ func (w *world) forget(before map[string]*api.KVPair, saved snapshot) {
 			w.undone.gangs[id] = true
 		}
 	}
-	w.ended, w.blobs.latest = maps.Clone(saved.ended), maps.Clone(saved.kept)
+	w.ended = maps.Clone(saved.ended)
+	w.blobs.latest = maps.Clone(saved.kept)
 	for id := range w.users.gangs {
 		if saved.ended[id] == "" && w.store.value(prefix+gang.RecordKey(id)) == nil {
 			w.counts["gangs that Consul forgot"]++
@@ -136,7 +139,9 @@ func (w *world) forgetLanes() {
 		if l.admitted != "" {
 			w.undone.admitted[l.admitted] = true
 		}
-		l.record, l.admitted, l.held = noRecord, "", nil
+		l.record = noRecord
+		l.admitted = ""
+		l.held = nil
 	}
 	clear(w.holders)
 	var lanes []string
@@ -163,7 +168,8 @@ func (w *world) playSetBack() (broken string) {
 		w.calm()
 		w.users.longer = []int{0, 100, 400}[w.rng.IntN(3)]
 		w.trouble(2+w.rng.IntN(6), 0)
-		saved, before := w.store.save(), w.runs()
+		saved := w.store.save()
+		before := w.runs()
 		if t := w.leader(); t != nil && w.rng.IntN(2) == 0 {
 			t.crash()
 		}

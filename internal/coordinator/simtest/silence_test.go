@@ -123,7 +123,8 @@ func TestSilence_RestartsNothing(t *testing.T) {
 }
 
 func (w *world) runWithSilence() {
-	if w.users.longer = 100; w.seed%4 == 1 { // writers must outlast lost_after
+	w.users.longer = 100
+	if w.seed%4 == 1 { // writers must outlast lost_after
 		w.users.longer = 1500
 	}
 	w.pass(10 * time.Second)

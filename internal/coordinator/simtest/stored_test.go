@@ -66,7 +66,8 @@ func (w *world) checkStored(t *term, out msg.Effects) {
 	if w.planted != (planted{}) && !w.planted.noWrite {
 		return // another rule must find the fault
 	}
-	s, view := t.stored, t.core.View()
+	s := t.stored
+	view := t.core.View()
 	for _, batch := range out.Batches {
 		for _, change := range batch {
 			if !w.planted.noWrite || !bytes.Contains(change.Value, []byte(`"state":"busy"`)) {
@@ -74,7 +75,8 @@ func (w *world) checkStored(t *term, out msg.Effects) {
 			}
 		}
 	}
-	gangs, lanes := 0, view.LaneRecords()
+	gangs := 0
+	lanes := view.LaneRecords()
 	for r, spec := range view.Records {
 		gangs++
 		s.gangs[r.ID].compare(w, &r, ignoreDeferredOfGang)
@@ -113,11 +115,19 @@ func ignoreDeferredOfGang(memory, stored *gang.Record) {
 	if !memory.State.Placed() {
 		return
 	}
-	memory.Saved, memory.Rejected, memory.Unlisted = stored.Saved, stored.Rejected, stored.Unlisted
-	memory.CheckpointError, memory.CheckpointWarning = stored.CheckpointError, stored.CheckpointWarning
+	memory.Saved = stored.Saved
+	memory.Rejected = stored.Rejected
+	memory.Unlisted = stored.Unlisted
+	memory.CheckpointError = stored.CheckpointError
+	memory.CheckpointWarning = stored.CheckpointWarning
 	memory.SaveSeconds = stored.SaveSeconds
-	m, s := &memory.Times, stored.Times
-	m.Dispatched, m.Allocated, m.Admitted, m.Ready, m.Stepped = s.Dispatched, s.Allocated, s.Admitted, s.Ready, s.Stepped
+	m := &memory.Times
+	s := stored.Times
+	m.Dispatched = s.Dispatched
+	m.Allocated = s.Allocated
+	m.Admitted = s.Admitted
+	m.Ready = s.Ready
+	m.Stepped = s.Stepped
 }
 
 // ignoreDeferredOfLane does the same for a lane. A keeper tells a new leader that it is ready.

@@ -42,7 +42,8 @@ func (w *world) crashes(a *agent) bool {
 // disturb does one bad thing.
 func (w *world) disturb() {
 	w.events++
-	a, n := w.agents[w.rng.IntN(len(w.agents))], w.nodes[w.rng.IntN(len(w.nodes))]
+	a := w.agents[w.rng.IntN(len(w.agents))]
+	n := w.nodes[w.rng.IntN(len(w.nodes))]
 	switch w.rng.IntN(31) {
 	case 0:
 		a.crash()
@@ -129,8 +130,10 @@ func (w *world) partMany(a *agent) {
 	if w.rng.IntN(2) == 0 {
 		from = w.agents
 	}
-	left, last := w.nodes[w.rng.IntN(len(w.nodes))], w.nodes[w.rng.IntN(len(w.nodes))]
-	span, oneWay := w.between(time.Second, 30*time.Second), w.rng.IntN(4) == 0
+	left := w.nodes[w.rng.IntN(len(w.nodes))]
+	last := w.nodes[w.rng.IntN(len(w.nodes))]
+	span := w.between(time.Second, 30*time.Second)
+	oneWay := w.rng.IntN(4) == 0
 	for _, a := range from {
 		for _, n := range w.nodes {
 			if n != left && n != last {
@@ -296,6 +299,7 @@ func (n *node) helloAgain() {
 // calm ends all troubles.
 func (w *world) calm() {
 	w.note("the troubles are over")
-	w.troubles, w.net.loses = troubles{}, 0
+	w.troubles = troubles{}
+	w.net.loses = 0
 	w.net.heal()
 }

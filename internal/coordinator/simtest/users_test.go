@@ -53,7 +53,8 @@ func (u *users) anyGang() *wish {
 	if x.spec.GPUs > x.spec.GPUsPerNode && w.rng.IntN(2) == 0 {
 		x.spec.Elastic = []gang.Size{{GPUs: x.spec.GPUs / 2, Run: 20 * time.Second}, {GPUs: x.spec.GPUs, Run: 10 * time.Second}}
 	} else if x.spec.GPUs == 8 && x.spec.GPUsPerNode == 4 && x.steps%2 == 0 {
-		x.spec.GPUsPerNode, x.spec.MembersPerNode = 2, 3
+		x.spec.GPUsPerNode = 2
+		x.spec.MembersPerNode = 3
 	}
 	if x.spec.Template == "ddim" && w.rng.IntN(2) == 0 {
 		x.spec.Checkpoint = &gang.Checkpoint{Retain: new(10 * time.Second)}
@@ -123,7 +124,8 @@ func (u *users) saveAndStop() {
 	id := running[w.rng.IntN(len(running))]
 	o := gang.StopOptions{Action: gang.StopPause, Force: w.rng.IntN(3) == 0, Timeout: w.between(0, 5*time.Second)}
 	if w.rng.IntN(4) == 0 {
-		o.Action, u.gangs[id].cancelled = gang.StopCancel, true
+		o.Action = gang.StopCancel
+		u.gangs[id].cancelled = true
 	}
 	w.counts["last saves requested"]++
 	t.observe(msg.StopRequest{ID: id, StopOptions: o})

@@ -58,7 +58,8 @@ func (w *world) eventually(what string, done func() bool) {
 func warmupWorlds(t *testing.T, minWarm int, play func(*world, gang.Spec)) {
 	for seed := range uint64(6) {
 		w := newWorld(seed+1, planted{})
-		w.rules.LaneIdle, w.rules.MaxFinished = 10*time.Second, 1000
+		w.rules.LaneIdle = 10 * time.Second
+		w.rules.MaxFinished = 1000
 		w.rules.Rules.Models = []scheduler.Model{{Name: "wan", MinWarm: minWarm}}
 		w.calm()
 		spec := gang.Spec{
@@ -96,7 +97,9 @@ func TestMinWarm_IsReachedAndRestored(t *testing.T) {
 		settles("after the first gang")
 
 		evictor := spec
-		evictor.Model, evictor.GPUs, evictor.Topology.Require = "other", 8*len(w.nodes), gang.RequireNone
+		evictor.Model = "other"
+		evictor.GPUs = 8 * len(w.nodes)
+		evictor.Topology.Require = gang.RequireNone
 		w.runToSuccess(evictor)
 		w.decidingLeader().crash()
 		settles("after an eviction and a failover")

@@ -78,7 +78,8 @@ func (s *Stats) Requeued(g *gangs.Gang) {
 	if saved := g.Newest(); saved != nil {
 		from = max(from, times.Stepped, saved.At)
 	}
-	gpus, lost := g.Members().GPUs(), time.Duration(max(0, times.Ended-from))*time.Millisecond
+	gpus := g.Members().GPUs()
+	lost := time.Duration(max(0, times.Ended-from)) * time.Millisecond
 	s.meter.Lose(gpus, lost)
 	s.step.Act(msg.LossMeasured{Workload: g.Workload(), GPUSeconds: float64(gpus) * lost.Seconds()})
 }
@@ -114,11 +115,13 @@ func (s *Stats) Sample() {
 // AddTo fills in the goodput, and the recent statistics of each tier.
 func (s *Stats) AddTo(shares *gang.Shares) {
 	share, period := s.meter.Recent()
-	shares.Goodput, shares.GoodputMillis = share, period.Milliseconds()
+	shares.Goodput = share
+	shares.GoodputMillis = period.Milliseconds()
 	for i := range shares.Tiers {
 		row := &shares.Tiers[i]
 		if sorted := slices.Sorted(slices.Values(s.waits[row.Name])); len(sorted) > 0 {
-			row.Starts, row.MedianMillis = len(sorted), sorted[len(sorted)/2]
+			row.Starts = len(sorted)
+			row.MedianMillis = sorted[len(sorted)/2]
 		}
 		row.Attempts = len(s.warm[row.Name])
 		for _, warm := range s.warm[row.Name] {
@@ -127,7 +130,8 @@ func (s *Stats) AddTo(shares *gang.Shares) {
 			}
 		}
 		if sorted := slices.Sorted(slices.Values(s.firstSteps[row.Name])); len(sorted) > 0 {
-			row.FirstSteps, row.FirstStepMillis = len(sorted), sorted[len(sorted)/2].Milliseconds()
+			row.FirstSteps = len(sorted)
+			row.FirstStepMillis = sorted[len(sorted)/2].Milliseconds()
 		}
 		for _, took := range s.firstSteps[row.Name] {
 			if row.TargetMillis > 0 && took.Milliseconds() <= row.TargetMillis {

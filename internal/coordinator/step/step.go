@@ -29,7 +29,8 @@ type Step struct {
 
 // Run performs one step at the given time, and returns its effects.
 func (s *Step) Run(now time.Time, work func()) msg.Effects {
-	s.now, s.out = now, msg.Effects{}
+	s.now = now
+	s.out = msg.Effects{}
 	work()
 	s.Cut()
 	slices.SortStableFunc(s.out.Actions, func(a, b msg.Action) int { return cmp.Compare(orderOf(a), orderOf(b)) })
@@ -60,7 +61,8 @@ func (s *Step) Write(batch gang.Batch) { s.out.Batches = append(s.out.Batches, b
 // CutBetween is like Cut. If that takes several transactions, it brackets them with those from markers.
 func (s *Step) CutBetween(markers func() (begin, commit gang.Batch)) {
 	first := len(s.out.Batches)
-	if s.Cut(); len(s.out.Batches) > first+1 {
+	s.Cut()
+	if len(s.out.Batches) > first+1 {
 		begin, commit := markers()
 		s.out.Batches = append(slices.Insert(s.out.Batches, first, begin), commit)
 	}

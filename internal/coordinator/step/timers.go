@@ -25,7 +25,9 @@ func (a timer[K]) less(b timer[K]) bool {
 // Set replaces a key's timer. The zero time is always due.
 func (t *Timers[K]) Set(key K, at time.Time) {
 	if t.later == nil {
-		t.due, t.later, t.byTime = make(map[K]bool), make(map[K]time.Time), btree.NewBTreeG(timer[K].less)
+		t.due = make(map[K]bool)
+		t.later = make(map[K]time.Time)
+		t.byTime = btree.NewBTreeG(timer[K].less)
 	}
 	if old, ok := t.later[key]; ok {
 		t.byTime.Delete(timer[K]{old, key})

@@ -135,7 +135,10 @@ func (s *Tracker) Admit(in msg.KeeperAdmit) {
 	_, purging := s.purging[in.Lane]
 	if in.State == msg.KeeperBusy && !deleted && !purging {
 		o := s.orphan(in.Lane)
-		o.keeper, o.run, o.submission, o.silentSince = in.Keeper, in.Run, in.Submission, time.Time{}
+		o.keeper = in.Keeper
+		o.run = in.Run
+		o.submission = in.Submission
+		o.silentSince = time.Time{}
 		s.review(in.Lane)
 		return
 	}
@@ -209,7 +212,8 @@ func (s *Tracker) place(id gang.LaneID, node string) {
 	if s.onNode[node] == nil {
 		s.onNode[node] = make(map[gang.LaneID]bool)
 	}
-	s.nodeOf[id], s.onNode[node][id] = node, true
+	s.nodeOf[id] = node
+	s.onNode[node][id] = true
 	s.refresh([]string{node})
 }
 
@@ -217,7 +221,8 @@ func (s *Tracker) forget(id gang.LaneID) {
 	node := s.nodeOf[id]
 	delete(s.orphans, id)
 	delete(s.nodeOf, id)
-	if delete(s.onNode[node], id); len(s.onNode[node]) == 0 {
+	delete(s.onNode[node], id)
+	if len(s.onNode[node]) == 0 {
 		delete(s.onNode, node)
 		s.refresh([]string{node})
 	}
@@ -267,7 +272,9 @@ func (s *Tracker) Occupies(node string) bool { return len(s.onNode[node]) > 0 }
 // Withhold keeps new gangs off a node that Occupies reports. Nomad's lists do not say which of its GPUs are taken.
 func (s *Tracker) Withhold(spec *cluster.Spec) {
 	if spec.State == cluster.NodeReady && s.Occupies(spec.ID) {
-		spec.State, spec.Schedulable, spec.Why = cluster.NodeFull, false, "it runs lanes that have no record in Consul; see `gangd doctor`"
+		spec.State = cluster.NodeFull
+		spec.Schedulable = false
+		spec.Why = "it runs lanes that have no record in Consul; see `gangd doctor`"
 	}
 }
 

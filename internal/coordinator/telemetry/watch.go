@@ -29,9 +29,11 @@ func (w *Watch) Done(member int) { w.members[member].done = true }
 
 // Observe takes in a member's sample.
 func (w *Watch) Observe(now time.Time, member int, s Sample) {
-	m, from := &w.members[member], now.Add(-s.Window)
+	m := &w.members[member]
+	from := now.Add(-s.Window)
 	gap := !m.received.IsZero() && from.Sub(m.received) > maxDelay
-	m.latest, m.received = s, now
+	m.latest = s
+	m.received = now
 	if m.grew(s.Total) {
 		w.Excuse(now)
 	}

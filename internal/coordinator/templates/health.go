@@ -88,7 +88,8 @@ func (r *Registry) ProbeAll() {
 func (r *Registry) ProbeDue() {
 	for _, name := range step.SortedKeys(r.byName) {
 		if h := &r.byName[name].hold; !h.probing && !h.probeAt.IsZero() && !r.step.Now().Before(h.probeAt) {
-			h.probing, h.probeAt = true, time.Time{}
+			h.probing = true
+			h.probeAt = time.Time{}
 			r.step.Act(msg.ProbeTemplate{Name: name})
 		}
 	}
@@ -108,7 +109,8 @@ func (r *Registry) Probed(in msg.TemplateProbed) (changed bool) {
 		return false
 	}
 	k.park.update(in.Version, in.ParkBytes)
-	if changed = k.hold.why != ""; changed {
+	changed = k.hold.why != ""
+	if changed {
 		k.hold.why = ""
 		r.raiseVersion(k, in.Version)
 		r.step.Note("template is available again", "template", in.Name)
@@ -119,7 +121,8 @@ func (r *Registry) Probed(in msg.TemplateProbed) (changed bool) {
 // Hold marks a template that is in use as unusable, and reports whether it was usable before.
 func (r *Registry) Hold(name, why string) (began bool) {
 	h := &r.byName[name].hold
-	if began = h.why == ""; began {
+	began = h.why == ""
+	if began {
 		r.step.Note("holding the gangs of an unavailable template", "template", name, "why", why)
 	}
 	h.why = step.Clip(why)

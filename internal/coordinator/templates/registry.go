@@ -53,7 +53,8 @@ func (r *Registry) Retain(name string) {
 // Release undoes Retain, and forgets a template with its last gang.
 func (r *Registry) Release(name string) {
 	if k := r.byName[name]; k != nil {
-		if k.gangs--; k.gangs == 0 {
+		k.gangs--
+		if k.gangs == 0 {
 			delete(r.byName, name)
 		}
 	}

@@ -20,13 +20,16 @@ func observe(h *History, class Class, kind Kind, seconds ...time.Duration) {
 
 func TestLoadIgnoresOutliersAndFollowsChanges(t *testing.T) {
 	var writes writeset.Set
-	h, model := New(&writes), Class{Model: "m"}
+	h := New(&writes)
+	model := Class{Model: "m"}
 	observe(h, model, Load, 40, 40, 40)
 	writes.Take()
-	if observe(h, model, Load, 600, 41, 39, 40, 40, 40); h.Load(Class{Model: "m"}) != 40*time.Second || writes.Len() != 0 {
+	observe(h, model, Load, 600, 41, 39, 40, 40, 40)
+	if h.Load(Class{Model: "m"}) != 40*time.Second || writes.Len() != 0 {
 		t.Errorf("stable load: %s, %d writes", h.Load(Class{Model: "m"}), writes.Len())
 	}
-	if observe(h, model, Load, 10, 10, 10, 10, 10); h.Load(Class{Model: "m"}) != 10*time.Second || writes.Len() != 1 {
+	observe(h, model, Load, 10, 10, 10, 10, 10)
+	if h.Load(Class{Model: "m"}) != 10*time.Second || writes.Len() != 1 {
 		t.Errorf("changed load: %s, %d writes", h.Load(Class{Model: "m"}), writes.Len())
 	}
 }
@@ -34,7 +37,8 @@ func TestLoadIgnoresOutliersAndFollowsChanges(t *testing.T) {
 func TestComplete(t *testing.T) {
 	h := New(new(writeset.Set))
 	base := gang.Spec{Model: "m", Template: "t", Tenant: "a", Tier: "production", GPUs: 8}
-	if observe(h, ClassOf(&base), Run, 30, 50); h.Complete(&base).Estimate != 0 {
+	observe(h, ClassOf(&base), Run, 30, 50)
+	if h.Complete(&base).Estimate != 0 {
 		t.Error("two runs gave an estimate")
 	}
 	for kind, seconds := range map[Kind][]time.Duration{Run: {40}, Step: {4}, Save: {9, 3, 9}, Restore: {7}} {
@@ -45,8 +49,11 @@ func TestComplete(t *testing.T) {
 		change func(*gang.Spec)
 		want   string
 	}{
-		"unset":          {func(*gang.Spec) {}, "40s 5s 7s"},
-		"declared":       {func(s *gang.Spec) { s.Estimate, s.Checkpoint.Cost = time.Second, time.Second }, "1s 1s 7s"},
+		"unset": {func(*gang.Spec) {}, "40s 5s 7s"},
+		"declared": {func(s *gang.Spec) {
+			s.Estimate = time.Second
+			s.Checkpoint.Cost = time.Second
+		}, "1s 1s 7s"},
 		"another tenant": {func(s *gang.Spec) { s.Tenant = "b" }, "0s 0s 0s"},
 		"own command":    {func(s *gang.Spec) { s.Overrides = new(gang.Overrides) }, "0s 0s 0s"},
 	} {
@@ -61,7 +68,8 @@ func TestComplete(t *testing.T) {
 }
 
 func TestEvictsTheLeastRecentlyObserved(t *testing.T) {
-	h, now := New(new(writeset.Set)), epoch
+	h := New(new(writeset.Set))
+	now := epoch
 	add := func(model int) Class {
 		now = now.Add(time.Second)
 		return h.Observe(Class{Model: fmt.Sprint(model)}, Load, time.Minute, now)

@@ -42,7 +42,8 @@ func TestTable_RefusesOnlyNewTenantsWhenFull(t *testing.T) {
 }
 
 func TestTable_RangesAreDisjointUntilExhausted(t *testing.T) {
-	table, seen := New(new(writeset.Set)), make(map[uint32]bool)
+	table := New(new(writeset.Set))
+	seen := make(map[uint32]bool)
 	for i := 0; table.CheckRange(fmt.Sprint("t", i), 0) == nil; i++ {
 		first, _ := table.AssignRange(fmt.Sprint("t", i))
 		if seen[first] || first%65536 != 0 || first <= 1<<31 || uint64(first)+65535 >= 1<<32-2 {

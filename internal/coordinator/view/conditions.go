@@ -19,7 +19,8 @@ type Affected struct {
 
 // With returns the summary with one more gang.
 func (a Affected) With(g *gangs.Gang) Affected {
-	if a.count++; a.count == 1 {
+	a.count++
+	if a.count == 1 {
 		a.first = g.ID()
 	}
 	return a
@@ -93,7 +94,8 @@ func (v *Reader) tierConditions() (out []gang.Condition) {
 }
 
 func (v *Reader) guaranteeConditions() []gang.Condition {
-	guaranteed, total := totalGuarantee(v.src.Rules), v.src.Pools.MaxGPUs()
+	guaranteed := totalGuarantee(v.src.Rules)
+	total := v.src.Pools.MaxGPUs()
 	if guaranteed <= total || !v.Deciding() {
 		return nil
 	}
@@ -147,7 +149,8 @@ func (v *Reader) StoreConditions() []gang.Condition {
 	var example string
 	for _, g := range v.src.Gangs.All() {
 		if detail := v.storeWaitDetail(g); detail != "" {
-			gangs, example = gangs.With(g), cmp.Or(example, detail)
+			gangs = gangs.With(g)
+			example = cmp.Or(example, detail)
 		}
 	}
 	if gangs.count == 0 {

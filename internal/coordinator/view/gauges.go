@@ -67,7 +67,8 @@ func (v *Reader) Gauges() Gauges {
 		Breaker: v.src.Health.Breaker(), HungMountNodes: v.src.Nodes.HungMountNodes(),
 	}
 	for _, n := range v.Cluster().Nodes() {
-		if out.Nodes[n.State]++; len(n.GPUs) > 0 {
+		out.Nodes[n.State]++
+		if len(n.GPUs) > 0 {
 			v.countGPUs(n, tallyOf(out.GPUs, n.Model))
 		}
 		if check := v.src.Nodes.FailedCheck(n); check != "" {
@@ -170,7 +171,8 @@ func (v *Reader) addTelemetryGauges(out *Gauges) {
 func (v *Reader) Shares() gang.Shares {
 	s := v.src.Engine.Shares(v.Now())
 	v.src.Stats.AddTo(&s)
-	totals, byOrganization := v.src.Ledger.Totals(), make(map[string]int64)
+	totals := v.src.Ledger.Totals()
+	byOrganization := make(map[string]int64)
 	for i, t := range s.Tenants {
 		if total, ok := totals[t.Name]; ok {
 			s.Tenants[i].GPUMillis = total

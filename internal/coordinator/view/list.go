@@ -64,7 +64,8 @@ func (v *Reader) refreshCursor(c *gang.Cursor, reasons *scheduler.Explainer) *ga
 	if c == nil || c.Position == 0 {
 		return c
 	}
-	all, moved := v.src.Gangs.All(), *c
+	all := v.src.Gangs.All()
+	moved := *c
 	if i, found := slices.BinarySearchFunc(all, uint64(c.Seq), func(g *gangs.Gang, seq uint64) int { return cmp.Compare(g.Seq(), seq) }); found {
 		moved.Position = cmp.Or(reasons.Position(all[i].ID()), c.Position)
 	}
@@ -89,7 +90,8 @@ type listRow struct {
 // include adds an element to the row of its array, which sorts like its first element.
 func (r *listRow) include(element listRow) {
 	if r.gang == nil || element.key.Compare(r.key) < 0 {
-		r.gang, r.key = element.gang, element.key
+		r.gang = element.gang
+		r.key = element.key
 	}
 	r.elements = append(r.elements, gang.ElementState{Seq: element.gang.Seq(), State: element.gang.State()})
 }
@@ -100,7 +102,8 @@ func (p *listPage) add(row listRow) {
 	if p.after != nil && key.Compare(*p.after) <= 0 || p.before != nil && key.Compare(*p.before) >= 0 {
 		return
 	}
-	if p.rows = append(p.rows, row); len(p.rows)/2 > p.limit {
+	p.rows = append(p.rows, row)
+	if len(p.rows)/2 > p.limit {
 		p.trim()
 	}
 }
@@ -108,7 +111,8 @@ func (p *listPage) add(row listRow) {
 func (p *listPage) trim() {
 	slices.SortFunc(p.rows, func(a, b listRow) int { return a.key.Compare(b.key) })
 	if len(p.rows) > p.limit {
-		p.rows, p.before = p.rows[:p.limit], new(p.rows[p.limit].key)
+		p.before = new(p.rows[p.limit].key)
+		p.rows = p.rows[:p.limit]
 	}
 }
 
@@ -136,17 +140,24 @@ func (v *Reader) summarize(g *gangs.Gang, reasons *scheduler.Explainer, scratch 
 	}
 	switch {
 	case g.State().Terminal():
-		s.Since, s.Why, s.Utilization = g.Times().Ended, g.Why(), g.Utilization()
+		s.Since = g.Times().Ended
+		s.Why = g.Why()
+		s.Utilization = g.Utilization()
 	case g.State().Placed():
-		s.Since, s.Step, s.Steps = g.Times().Decided, g.Progress().Step, g.Progress().Steps
+		s.Since = g.Times().Decided
+		s.Step = g.Progress().Step
+		s.Steps = g.Progress().Steps
 		if v.src.Gangs.Active(g.Run()) != nil {
-			s.Telemetry, s.IdleMillis = g.Telemetry(v.Now()), g.ShownIdle(v.Now()).Milliseconds()
+			s.Telemetry = g.Telemetry(v.Now())
+			s.IdleMillis = g.ShownIdle(v.Now()).Milliseconds()
 		}
 	default:
 		status := v.describeInto(g, false, reasons, scratch)
-		s.Since, s.Position = cmp.Or(g.Times().Queued, g.Accepted()), status.Position
+		s.Since = cmp.Or(g.Times().Queued, g.Accepted())
+		s.Position = status.Position
 		if wait := status.Wait; wait != nil {
-			s.Code, s.Detail = wait.Code, wait.Detail
+			s.Code = wait.Code
+			s.Detail = wait.Detail
 			s.Starts, _ = v.expectedTimes(g, wait)
 		}
 	}

@@ -22,9 +22,11 @@ func (v *Reader) Nodes(only ...string) []cluster.NodeStatus {
 		if n.Capacity != (cluster.Room{}) {
 			s.Room = &cluster.RoomStatus{Capacity: n.Capacity, Foreign: n.Foreign, Left: n.Left(cluster.Free)}
 		}
-		s.FailedCheck, s.Fabric = v.src.Nodes.FailedCheck(n), v.src.Engine.Cluster().DomainPath(n, v.src.Rules.Require)
+		s.FailedCheck = v.src.Nodes.FailedCheck(n)
+		s.Fabric = v.src.Engine.Cluster().DomainPath(n, v.src.Rules.Require)
 		plugin, ahead := v.src.Nodes.Plugin(n.ID)
-		s.Plugin, s.ClockAheadMillis = plugin, ahead.Milliseconds()
+		s.Plugin = plugin
+		s.ClockAheadMillis = ahead.Milliseconds()
 		s.Versions = v.src.Nodes.Versions(n.ID)
 		s.GPUs = make([]cluster.GPUStatus, 0, len(n.GPUs))
 		for _, g := range n.GPUs {
@@ -33,7 +35,8 @@ func (v *Reader) Nodes(only ...string) []cluster.NodeStatus {
 				Healthy: g.Healthy, Reason: g.Reason, Job: g.Job, Faults: g.Faults, AwaitsCheck: v.src.Checks.Checkable(g),
 			}
 			if l := v.src.Lanes.Holder(g.UUID); l != nil {
-				gs.Gang, gs.Lane = string(l.Gang()), string(l.ID())
+				gs.Gang = string(l.Gang())
+				gs.Lane = string(l.ID())
 			}
 			s.GPUs = append(s.GPUs, gs)
 		}

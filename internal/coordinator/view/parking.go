@@ -41,7 +41,8 @@ func (v *Reader) parkingSummary() *gang.ParkingSummary {
 		active.Bytes += p.ActiveBytes
 		for _, m := range p.Models {
 			row := tallyOf(models, m.Model)
-			if row.Bytes += m.Bytes; m.Loading {
+			row.Bytes += m.Bytes
+			if m.Loading {
 				row.LoadingLanes++
 			} else {
 				row.ParkedLanes++

@@ -82,11 +82,13 @@ func (j *ProspectJob) Run() gang.Prospects {
 		out.Openings = append(out.Openings, *o.compute(j.now))
 	}
 	for _, g := range j.guesses {
-		p, o := out.Gangs[g.id], g.class.compute(j.now)
+		p := out.Gangs[g.id]
+		o := g.class.compute(j.now)
 		if len(o.Ready) == 0 {
 			continue
 		}
-		if p.Ready = cmp.Or(g.starts, o.Ready[0]); g.starts != 0 && !g.class.newcomer.Warm {
+		p.Ready = cmp.Or(g.starts, o.Ready[0])
+		if g.starts != 0 && !g.class.newcomer.Warm {
 			p.Ready += g.class.newcomer.Load.Milliseconds()
 		}
 		p.Ends = p.Ready + int64(o.Slowdown*float64(g.remaining.Milliseconds()))
@@ -118,7 +120,8 @@ func (b *prospectBuilder) prospect(g *gangs.Gang) gang.Prospect {
 		b.waiting(g, cmp.Or(s.Wait, new(gang.WaitReason)), &p)
 	case gang.Launching, gang.Running, gang.Finishing:
 		_, ends, _ := b.src.Engine.Expect(s.ID, b.Now())
-		if p.Ends = max(0, gang.Millis(ends)); s.State == gang.Launching && !ends.IsZero() {
+		p.Ends = max(0, gang.Millis(ends))
+		if s.State == gang.Launching && !ends.IsZero() {
 			p.Ready = gang.Millis(b.src.Engine.FirstStep(s.ID))
 		}
 	}
@@ -141,7 +144,8 @@ func (b *prospectBuilder) waiting(g *gangs.Gang, wait *gang.WaitReason, p *gang.
 	starts, ends := b.expectedTimes(g, wait)
 	switch times, covered := b.src.Forecasts.latest.Result.Of(g.ID(), g.Attempt()+1); {
 	case ends != 0:
-		p.Ready, p.Ends = starts+times.Startup.Milliseconds(), ends
+		p.Ready = starts + times.Startup.Milliseconds()
+		p.Ends = ends
 	case starts != 0 || !covered || !times.Start.IsZero():
 		class := prospectClass{g.Tenant(), g.Tier(), g.Spec().LaneKey(), g.Spec().GPUs, g.Spec().DeadlineMillis != 0}
 		if b.classes[class] == nil {

@@ -75,12 +75,19 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 	for i, m := range g.Members() {
 		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: v.nodeName(g, m.Node), GPUs: m.GPUs, Lane: m.Lane}
 		if l := v.src.Lanes.Get(m.Lane); l != nil && l.Run() == g.Run() {
-			ms.LaneState, ms.Job, ms.Allocation, ms.UUIDs = l.State(), l.Job(), l.AnyAllocation(), l.UUIDs()
-			ms.Ports, ms.Done = l.Addresses(g.Spec().Overrides), g.State() == gang.Running && !g.Unfinished(l)
+			ms.LaneState = l.State()
+			ms.Job = l.Job()
+			ms.Allocation = l.AnyAllocation()
+			ms.UUIDs = l.UUIDs()
+			ms.Ports = l.Addresses(g.Spec().Overrides)
+			ms.Done = g.State() == gang.Running && !g.Unfinished(l)
 		} else if g.State() == gang.Running { // it was done early
-			ms.LaneState, ms.Allocation, ms.Done = gang.LaneIdle, g.Lanes()[i].AnyAllocation(), true
+			ms.LaneState = gang.LaneIdle
+			ms.Allocation = g.Lanes()[i].AnyAllocation()
+			ms.Done = true
 		} else {
-			ms.LaneState, ms.Allocation = stateOfLeft(l), g.EndedAttempt().Allocation(i)
+			ms.LaneState = stateOfLeft(l)
+			ms.Allocation = g.EndedAttempt().Allocation(i)
 		}
 		s.Lanes = append(s.Lanes, ms)
 	}

@@ -20,7 +20,9 @@ func (v *Reader) describeGPUs(g *gangs.Gang, s *gang.Status) {
 		return
 	}
 	now := v.Now()
-	s.Telemetry, s.IdleMillis, s.IdleWarning = g.Telemetry(now), g.ShownIdle(now).Milliseconds(), v.idleWarning(g)
+	s.Telemetry = g.Telemetry(now)
+	s.IdleMillis = g.ShownIdle(now).Milliseconds()
+	s.IdleWarning = v.idleWarning(g)
 	for i := range s.Lanes {
 		s.Lanes[i].Telemetry = g.MemberTelemetry(now, i)
 	}
@@ -62,7 +64,8 @@ func (v *Reader) addActivity(s *gang.Shares) {
 	byTenant := make(map[string]gang.GPUActivity)
 	for g := range v.sampledGangs {
 		a := g.GPUActivity(v.Now())
-		s.Activity, byTenant[g.Tenant()] = s.Activity.Plus(a), byTenant[g.Tenant()].Plus(a)
+		s.Activity = s.Activity.Plus(a)
+		byTenant[g.Tenant()] = byTenant[g.Tenant()].Plus(a)
 	}
 	for i := range s.Tenants {
 		s.Tenants[i].Activity = byTenant[s.Tenants[i].Name]

@@ -76,7 +76,8 @@ func (p *Planner) Declare(d catalog.Declaration) {
 	for name, h := range p.histories {
 		h.follow(mainVersion(p.declared, name), mainVersion(&d, name))
 	}
-	p.declared, p.due = &d, time.Time{}
+	p.declared = &d
+	p.due = time.Time{}
 }
 
 // Submitted ends the Request of a Spec.Model, and reports whether it was refused for a new reason.
@@ -95,7 +96,8 @@ func (p *Planner) Due(now time.Time) bool { return p.declared != nil && !now.Bef
 // The caller cancels the other queued ones with the reason Withdrawn.
 func (p *Planner) Reconcile(s State) (requests []Request, needed map[gang.ID]bool) {
 	p.due = s.Now.Add(Interval)
-	targets, needed := p.targets(s), make(map[gang.ID]bool)
+	targets := p.targets(s)
+	needed = make(map[gang.ID]bool)
 	maps.DeleteFunc(p.submissions, func(model string, last submission) bool {
 		return !last.inFlight && !slices.ContainsFunc(targets, func(t target) bool { return t.spec.Model == model })
 	})
@@ -109,7 +111,8 @@ func (p *Planner) Reconcile(s State) (requests []Request, needed map[gang.ID]boo
 		if !t.rollout {
 			p.minimum[gang.ModelName(t.spec.Model)] = minimumLanes{t, mostRecentlyUsed(have.ready, t.lanes)}
 		}
-		count, last := min(missing, maxPending-have.opening)-len(have.queued), p.submissions[t.spec.Model]
+		count := min(missing, maxPending-have.opening) - len(have.queued)
+		last := p.submissions[t.spec.Model]
 		if have.failure != "" || count <= 0 || last.inFlight || s.Now.Before(last.next) {
 			continue
 		}

@@ -156,7 +156,8 @@ func (h *modelHistory) complete(spec gang.Spec, state State) gang.Spec {
 	}
 	usual := commonPlacement(alike)
 	spec.Checkpoint = cmp.Or(spec.Checkpoint, usual.Checkpoint)
-	spec.GPU, spec.GPUMemoryMiB = cmp.Or(spec.GPU, usual.GPU), cmp.Or(spec.GPUMemoryMiB, usual.GPUMemoryMiB)
+	spec.GPU = cmp.Or(spec.GPU, usual.GPU)
+	spec.GPUMemoryMiB = cmp.Or(spec.GPUMemoryMiB, usual.GPUMemoryMiB)
 	spec.Nodes = usual.Nodes
 	together := slices.DeleteFunc(alike, func(s *gang.Spec) bool { return !s.LoadTogether || s.LaneGPUs() != spec.LaneGPUs() })
 	if len(together) > 0 {
@@ -171,7 +172,8 @@ func largestGroup(gangs []*gang.Spec, alike func(a, b *gang.Spec) bool) (largest
 	groups := make([][]*gang.Spec, len(gangs)) // by the index of their first gang
 	for _, g := range gangs {
 		k := slices.IndexFunc(gangs, func(o *gang.Spec) bool { return alike(g, o) })
-		if groups[k] = append(groups[k], g); len(groups[k]) > len(largest) {
+		groups[k] = append(groups[k], g)
+		if len(groups[k]) > len(largest) {
 			largest = groups[k]
 		}
 	}

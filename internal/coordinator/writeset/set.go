@@ -73,7 +73,8 @@ func Pack(changes []gang.Change) []gang.Batch {
 	for _, change := range changes {
 		n := len(change.Key) + len(change.Value)
 		if last := len(out) - 1; last < 0 || len(out[last]) == gang.MaxBatch || size+n > gang.MaxBatchBytes {
-			out, size = append(out, nil), 0
+			out = append(out, nil)
+			size = 0
 		}
 		out[len(out)-1] = append(out[len(out)-1], change)
 		size += n

@@ -111,7 +111,8 @@ func (r *round) newTally(c *class, topology gang.Topology) *tally {
 		return t
 	}
 	t.level, _ = r.Demand.Cluster.Level(topology.Require)
-	t.partial, t.whole = make(map[group][]candidate), make(map[group][]candidate)
+	t.partial = make(map[group][]candidate)
+	t.whole = make(map[group][]candidate)
 	if s := topology.Segment; s > 0 && t.members%s == 0 {
 		t.segment = s
 	}
@@ -123,8 +124,10 @@ func (t *tally) add(c candidate) []candidate {
 	if t.members == 1 {
 		return []candidate{c}
 	}
-	leaf, domain := group{c.offer.shape.GPU, c.leaf()}, group{c.offer.shape.GPU, c.domain(t.level)}
-	if t.partial[leaf] = append(t.partial[leaf], c); len(t.partial[leaf]) < t.segment {
+	leaf := group{c.offer.shape.GPU, c.leaf()}
+	domain := group{c.offer.shape.GPU, c.domain(t.level)}
+	t.partial[leaf] = append(t.partial[leaf], c)
+	if len(t.partial[leaf]) < t.segment {
 		return nil
 	}
 	t.whole[domain] = append(t.whole[domain], t.partial[leaf]...)

@@ -30,7 +30,8 @@ func keyOf(g *scheduler.GangDemand) classKey {
 		memoryMiB: s.GPUMemoryMiB, need: s.NodeNeed(), topology: s.Topology, requirements: s.Overrides.RequirementsKey(), runtime: s.Runtime(),
 	}
 	if s.Checkpoint != nil {
-		k.spot, k.saveEvery = true, s.Checkpoint.Every
+		k.spot = true
+		k.saveEvery = s.Checkpoint.Every
 	}
 	return k
 }
@@ -74,7 +75,8 @@ func (r *round) classFor(key classKey, g *scheduler.GangDemand) *class {
 	if c := r.classes[key]; c != nil {
 		return c
 	}
-	c, largest := &class{classKey: key, sample: g}, 1
+	c := &class{classKey: key, sample: g}
+	largest := 1
 	for _, s := range r.sources {
 		if c.accepts(s.shape) {
 			largest = max(largest, s.shape.GPUs)
@@ -83,7 +85,8 @@ func (r *round) classFor(key classKey, g *scheduler.GangDemand) *class {
 	c.width = max(1, min(g.GPUs, g.Spec.PerNode(largest)*g.Spec.Sharing()))
 	for _, s := range r.sources {
 		if o, fits := c.offerOf(s, r.Now); fits && (s.pool == nil || r.Allows == nil || r.Allows(g.Spec, s.pool.Name)) {
-			c.offers, c.boot = append(c.offers, o), max(c.boot, s.boot)
+			c.offers = append(c.offers, o)
+			c.boot = max(c.boot, s.boot)
 		}
 	}
 	slices.SortStableFunc(c.offers, func(a, b offer) int { return cmp.Compare(a.cost, b.cost) })

@@ -23,12 +23,14 @@ func (r *round) expectedDatacenter(p *Pool) (name string, known bool) {
 	names := make(map[string]bool)
 	for _, n := range r.Demand.Cluster.Nodes() {
 		if len(n.GPUs) > 0 {
-			name, names[n.Domains[0]] = n.Domains[0], true
+			name = n.Domains[0]
+			names[n.Domains[0]] = true
 		}
 	}
 	for _, other := range r.cfg.Pools {
 		if other.Datacenter != "" {
-			name, names[other.Datacenter] = other.Datacenter, true
+			name = other.Datacenter
+			names[other.Datacenter] = true
 		}
 	}
 	return name, len(names) <= 1

@@ -13,7 +13,8 @@ func datacenterRules() scheduler.Config {
 }
 
 func in(datacenter string, p Pool, nodes int) Pool {
-	p.Datacenter, p.Max = datacenter, nodes
+	p.Datacenter = datacenter
+	p.Max = nodes
 	return p
 }
 

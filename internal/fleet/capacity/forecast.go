@@ -65,7 +65,8 @@ type portion struct {
 func (m mix) plus(p portion) mix {
 	for i := range m {
 		if m[i].key == p.key && m[i].sample.Spec.Tier == p.sample.Spec.Tier {
-			m[i].sample, m[i].amount = p.sample, m[i].amount+p.amount
+			m[i].sample = p.sample
+			m[i].amount = m[i].amount + p.amount
 			return m
 		}
 	}
@@ -94,7 +95,9 @@ func (f *forecast) waited(id gang.ID, now time.Time) time.Duration { return now.
 // that a quota holds back arrive at the rate that the quota allows.
 func (f *forecast) observe(now time.Time, d scheduler.Demand, horizon time.Duration) {
 	if f.gangs == nil {
-		f.gangs, f.seen, f.opened = make(map[gang.ID]*sighting), now, now
+		f.gangs = make(map[gang.ID]*sighting)
+		f.seen = now
+		f.opened = now
 	}
 	for _, gangs := range [][]scheduler.GangDemand{d.Running, d.Pending} {
 		for i := range gangs {
@@ -108,8 +111,10 @@ func (f *forecast) observe(now time.Time, d scheduler.Demand, horizon time.Durat
 	if age := now.Sub(f.opened); age >= horizon/bucketsPerBoot {
 		f.current.seconds = age.Seconds()
 		f.buckets = append(f.buckets[max(0, len(f.buckets)-maxBuckets+1):], f.current)
-		f.current, f.opened = bucket{}, now
-		f.used, f.estimated = f.used*calibrationDecay, f.estimated*calibrationDecay
+		f.current = bucket{}
+		f.opened = now
+		f.used = f.used * calibrationDecay
+		f.estimated = f.estimated * calibrationDecay
 		f.outlook = f.predict(horizon)
 	}
 }
@@ -123,7 +128,8 @@ func (f *forecast) sight(now time.Time, g *scheduler.GangDemand, horizon time.Du
 			sample := *g
 			sample.Spec = new(*g.Spec.WithoutParams())
 			sample.Spec.Overrides = g.Spec.Overrides.Placement()
-			b.work, b.squares = b.work+s.estimated, b.squares+s.estimated*s.estimated
+			b.work = b.work + s.estimated
+			b.squares = b.squares + s.estimated*s.estimated
 			b.mix = b.mix.plus(portion{keyOf(g), &sample, s.estimated})
 		}
 	}
@@ -137,20 +143,25 @@ func (f *forecast) forgetEnded() {
 		if s.last.Equal(f.seen) {
 			continue
 		}
-		if delete(f.gangs, id); s.used > 0 {
-			used, estimated = used+math.Ceil(s.used), estimated+math.Ceil(s.estimated)
+		delete(f.gangs, id)
+		if s.used > 0 {
+			used = used + math.Ceil(s.used)
+			estimated = estimated + math.Ceil(s.estimated)
 		}
 	}
-	f.used, f.estimated = f.used+used, f.estimated+estimated
+	f.used = f.used + used
+	f.estimated = f.estimated + estimated
 }
 
 func (f *forecast) newest(n int) []bucket { return f.buckets[len(f.buckets)-n:] }
 
 // dispersion is the variance of a bucket's rate divided by its mean.
 func (f *forecast) dispersion(window int) float64 {
-	work, squares := epsilon, 0.0
+	work := epsilon
+	squares := 0.0
 	for _, b := range f.newest(window) {
-		work, squares = work+b.work, squares+b.squares/b.seconds
+		work = work + b.work
+		squares = squares + b.squares/b.seconds
 	}
 	return squares / work
 }
@@ -160,8 +171,10 @@ func (f *forecast) predict(horizon time.Duration) (o outlook) {
 	for i, b := range f.buckets {
 		rates[i] = b.work / b.seconds
 	}
-	t, width := fitTrend(rates, f.dispersion), f.newest(1)[0].seconds
-	if o.gpus = t.extrapolate(horizon.Seconds() / width); o.gpus < epsilon {
+	t := fitTrend(rates, f.dispersion)
+	width := f.newest(1)[0].seconds
+	o.gpus = t.extrapolate(horizon.Seconds() / width)
+	if o.gpus < epsilon {
 		return outlook{}
 	}
 	for _, b := range f.newest(t.samples) {
@@ -177,7 +190,8 @@ func (f *forecast) predict(horizon time.Duration) (o outlook) {
 	o.gpus *= scale
 	gangWork := scale * f.dispersion(t.samples) * width
 	noise := math.Sqrt(o.gpus * gangWork / width / maxBuckets)
-	o.headroom, o.tolerance = o.queueingHeadroom(gangWork), 2*noise
+	o.headroom = o.queueingHeadroom(gangWork)
+	o.tolerance = 2 * noise
 	return o
 }
 
@@ -192,7 +206,8 @@ func (o *outlook) queueingHeadroom(gangWork float64) float64 {
 	}
 	headroom := max(0, size-o.gpus) // less than a whole gang is of no use
 	for _, p := range o.mix {
-		target, competing := p.sample.TargetWait, o.gpus
+		target := p.sample.TargetWait
+		competing := o.gpus
 		if target == 0 {
 			continue
 		}

@@ -47,7 +47,8 @@ func newInventory(p Pool, s PoolState) *inventory {
 		v.Members = make(map[string]Member)
 	}
 	if shape := (Shape{GPUs: p.GPUs, GPU: p.GPU, GPUMemoryMiB: p.GPUMemoryMiB, Room: p.Room}); v.Configured != shape || v.Delivered.GPUs <= 0 {
-		v.Configured, v.Delivered = shape, shape
+		v.Configured = shape
+		v.Delivered = shape
 	}
 	return v
 }
@@ -171,7 +172,8 @@ func (v *inventory) observe(now time.Time, nodes []Node, c *cluster.Cluster) (jo
 		}
 	}
 	if len(joined) > 0 {
-		v.Delivered, v.DeliveredAt = v.bestShape(nodes, c), now
+		v.Delivered = v.bestShape(nodes, c)
+		v.DeliveredAt = now
 	} else if len(nodes) == 0 && now.Sub(v.DeliveredAt) > shapeExpiry {
 		v.Delivered = v.Configured
 	}
@@ -250,7 +252,8 @@ func (v *inventory) advance(now time.Time, n Node, seen *cluster.Node) (joined b
 			v.setStage(n.ID, serving, now)
 		}
 	case n.Phase == Reclaimed && m.Stage != reclaimed:
-		v.Reclaims, v.ReclaimedAt = v.recentReclaims(now)+1/float64(len(v.Members)), now
+		v.Reclaims = v.recentReclaims(now) + 1/float64(len(v.Members))
+		v.ReclaimedAt = now
 		v.setStage(n.ID, reclaimed, now)
 		v.fail(now)
 	case m.Stage == reclaimed && n.Phase == Ready: // the notice was withdrawn
@@ -292,7 +295,8 @@ func (v *inventory) resume(now time.Time) {
 	if !v.failing() {
 		return
 	}
-	v.Failures, v.RetryAt = 0, time.Time{}
+	v.Failures = 0
+	v.RetryAt = time.Time{}
 	for i, o := range v.Orders {
 		if o.Status == overdue {
 			v.Orders[i] = Order{renewed, now}
@@ -301,7 +305,8 @@ func (v *inventory) resume(now time.Time) {
 }
 
 func (v *inventory) expireOrders(now time.Time, nodes []Node) {
-	cutoff, left := now.Add(-v.timeout()), v.Orders[:0]
+	cutoff := now.Add(-v.timeout())
+	left := v.Orders[:0]
 	// A few machines that never join must not disable a pool that delivers the rest.
 	tolerated := v.countOrders(renewed) <= max(maxProbes, len(v.Members)/10)
 	few := v.fewOrdersLate(cutoff)

@@ -20,13 +20,15 @@ func newLayout(p *Pool, levels []string) layout {
 }
 
 func (l layout) clone() layout {
-	l.nodes, l.children = maps.Clone(l.nodes), maps.Clone(l.children)
+	l.nodes = maps.Clone(l.nodes)
+	l.children = maps.Clone(l.children)
 	return l
 }
 
 // paths qualifies domain names, which are unique only within their parent.
 func paths(domains []string) []string {
-	out, parent := make([]string, len(domains)), ""
+	out := make([]string, len(domains))
+	parent := ""
 	for i, name := range domains {
 		parent += "/" + name
 		out[i] = parent
@@ -37,7 +39,8 @@ func paths(domains []string) []string {
 func (l *layout) add(domains []string) {
 	parent := ""
 	for _, path := range domains {
-		if l.nodes[path]++; l.nodes[path] == 1 {
+		l.nodes[path]++
+		if l.nodes[path] == 1 {
 			l.children[parent] = append(slices.Clip(l.children[parent]), path)
 		}
 		parent = path
@@ -46,9 +49,11 @@ func (l *layout) add(domains []string) {
 
 // next adds a node and returns its domains.
 func (l *layout) next() []string {
-	domains, parent := make([]string, len(l.levels)), ""
+	domains := make([]string, len(l.levels))
+	parent := ""
 	for i, level := range l.levels {
-		size, siblings := l.pool.DomainSize[level], l.children[parent]
+		size := l.pool.DomainSize[level]
+		siblings := l.children[parent]
 		if at := slices.IndexFunc(siblings, func(path string) bool { return size == 0 || l.nodes[path] < size }); at >= 0 {
 			parent = siblings[at]
 		} else {

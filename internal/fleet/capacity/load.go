@@ -77,7 +77,8 @@ func (r *round) newAllocation(gpus float64) *allocation {
 	for _, s := range r.sources {
 		for _, m := range s.machines {
 			m.spare = float64(len(m.free) - m.held)
-			if a.spotLeft += r.cfg.MaxSpotShare * float64(m.held); s.spot {
+			a.spotLeft += r.cfg.MaxSpotShare * float64(m.held)
+			if s.spot {
 				a.spotLeft -= float64(m.held)
 			}
 		}
@@ -134,8 +135,10 @@ func (a *allocation) use(l *load, o *offer, machines []*machine, limited bool) {
 			continue
 		}
 		taken := min(l.gpus, m.spare*o.yield)
-		m.spare, m.needed = m.spare-taken/o.yield, true
-		if l.gpus -= taken; o.spot {
+		m.spare = m.spare - taken/o.yield
+		m.needed = true
+		l.gpus -= taken
+		if o.spot {
 			a.spotLeft -= taken
 		}
 	}

@@ -32,7 +32,8 @@ func New(cfg Config, s State) *Planner {
 func (p *Planner) Reconfigure(cfg Config) { p.load(cfg, p.State()) }
 
 func (p *Planner) load(cfg Config, s State) {
-	p.cfg, p.pools = cfg, nil
+	p.cfg = cfg
+	p.pools = nil
 	for _, pool := range cfg.Pools {
 		p.pools = append(p.pools, newInventory(pool, s.Pools[pool.Name]))
 	}
@@ -96,13 +97,15 @@ func (p *Planner) Plan(in Input) Plan {
 	}
 	r.plan.Prefetch = r.modelsInDemand()
 	state := p.State()
-	r.plan.Changed, p.reported = !reflect.DeepEqual(state, p.reported), state
+	r.plan.Changed = !reflect.DeepEqual(state, p.reported)
+	p.reported = state
 	return r.plan
 }
 
 func (p *Planner) observe(in Input) *round {
 	r := &round{Input: in, cfg: &p.cfg, forecast: &p.forecast, nodes: make(map[string][]Node), classes: make(map[classKey]*class)}
-	r.plan.Waits, r.queues = make(map[gang.ID]Wait), make(map[queueKey]*machineQueue)
+	r.plan.Waits = make(map[gang.ID]Wait)
+	r.queues = make(map[queueKey]*machineQueue)
 	for _, n := range in.Nodes {
 		r.nodes[n.Pool] = append(r.nodes[n.Pool], n)
 	}

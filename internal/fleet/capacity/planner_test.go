@@ -14,7 +14,8 @@ import (
 
 func TestOrdersForPendingGangs(t *testing.T) {
 	pool := onDemand()
-	pool.DomainSize, pool.Room.MemoryMiB = map[string]int{"leaf": 4}, 1000
+	pool.DomainSize = map[string]int{"leaf": 4}
+	pool.Room.MemoryMiB = 1000
 	for name, c := range map[string]struct {
 		busy        time.Duration // of one existing node
 		count, gpus int
@@ -56,7 +57,8 @@ func TestHeldGangOrdersNothing(t *testing.T) {
 }
 
 func TestTemplateConstraintsSelectNodesAndPools(t *testing.T) {
-	r, fixed := newRig(t, onDemand(), spot()), onDemand()
+	r := newRig(t, onDemand(), spot())
+	fixed := onDemand()
 	r.apply(scheduler.NodeSet{Node: fixed.NodeSpec([]string{"leaf"}, 0)})
 	r.in.Allows = func(_ *gang.Spec, pool string) bool { return pool != "spot" }
 	r.submit(1, 16, time.Hour)
@@ -66,16 +68,26 @@ func TestTemplateConstraintsSelectNodesAndPools(t *testing.T) {
 }
 
 func TestPoolIsChosenByCostOfWork(t *testing.T) {
-	a100, dearSpot := onDemand(), spot()
-	a100.Name, a100.GPU, a100.Price, dearSpot.Price = "a100", "A100", 50, 90
+	a100 := onDemand()
+	dearSpot := spot()
+	a100.Name = "a100"
+	a100.GPU = "A100"
+	a100.Price = 50
+	dearSpot.Price = 90
 	r := newRig(t, onDemand(), a100, dearSpot)
 	r.submit(1, 8, 20*time.Hour, func(s *gang.Spec) { s.Model = "small" })
 	r.wants(0, 1, 0)
 	r.submit(1, 8, 20*time.Hour, func(s *gang.Spec) { s.Model = "large" })
 	r.wants(0, 1, 1)
-	r.submit(1, 8, 20*time.Hour, func(s *gang.Spec) { s.Model, s.Checkpoint.Every = "large", 0 })
+	r.submit(1, 8, 20*time.Hour, func(s *gang.Spec) {
+		s.Model = "large"
+		s.Checkpoint.Every = 0
+	})
 	r.wants(1, 1, 1)
-	r.submit(1, 8, time.Hour, func(s *gang.Spec) { s.Model, s.Checkpoint = "large", nil })
+	r.submit(1, 8, time.Hour, func(s *gang.Spec) {
+		s.Model = "large"
+		s.Checkpoint = nil
+	})
 	r.wants(2, 1, 1)
 	r.wants(2, 1, 1)
 	r.expect(len(r.plan.Prefetch) == 2 && r.plan.Prefetch[0].Name == "large", "models in order of demand")
@@ -111,7 +123,8 @@ func TestReclaimFallsBackAtOnce(t *testing.T) {
 	r := newRig(t, onDemand(), spot())
 	r.join(spot(), 2)
 	r.round()
-	r.in.Nodes[0].Phase, r.in.Nodes[1].Phase = Reclaimed, Reclaimed
+	r.in.Nodes[0].Phase = Reclaimed
+	r.in.Nodes[1].Phase = Reclaimed
 	r.round()
 	r.submit(1, 16, time.Hour)
 	r.wants(2, 2)
@@ -129,7 +142,8 @@ func TestReplacementJoinsBeforeTheLostNodeIsDown(t *testing.T) {
 		r := newRig(t, spot())
 		r.join(spot(), 2)
 		r.round()
-		r.in.Nodes[0].Phase, r.in.Nodes[1].Phase = phase, phase
+		r.in.Nodes[0].Phase = phase
+		r.in.Nodes[1].Phase = phase
 		r.wants(2)
 		r.join(spot(), 2)
 		r.wants(2)
@@ -165,7 +179,8 @@ func TestBootTimeIsLearned(t *testing.T) {
 
 func TestHeadroomFollowsTargetWaitWithoutFlapping(t *testing.T) {
 	for tier, nodes := range map[string]int{"plain": 7, "urgent": 12} {
-		r, inTier := newRig(t, onDemand()), func(s *gang.Spec) { s.Tier = tier }
+		r := newRig(t, onDemand())
+		inTier := func(s *gang.Spec) { s.Tier = tier }
 		r.configure(func(c *Config) { c.ScaleDownAfter = boot })
 		r.join(onDemand(), 20)
 		r.stream(time.Hour, inTier)
@@ -179,7 +194,8 @@ func TestHeadroomFollowsTargetWaitWithoutFlapping(t *testing.T) {
 }
 
 func TestFailoverKeepsHeadroom(t *testing.T) {
-	r, urgent := newRig(t, onDemand()), func(s *gang.Spec) { s.Tier = "urgent" }
+	r := newRig(t, onDemand())
+	urgent := func(s *gang.Spec) { s.Tier = "urgent" }
 	r.join(onDemand(), 12)
 	r.stream(time.Hour, urgent)
 	before := r.plan.Pools[0].Ready
@@ -212,7 +228,8 @@ func TestTrend(t *testing.T) {
 
 func TestLeastValuableNodesLeaveFirst(t *testing.T) {
 	pool := onDemand()
-	pool.DomainSize, pool.Min = map[string]int{"leaf": 4}, 3
+	pool.DomainSize = map[string]int{"leaf": 4}
+	pool.Min = 3
 	r := newRig(t, pool)
 	r.join(pool, 5)
 	for _, i := range []int{0, 2, 3, 4} {
@@ -267,7 +284,8 @@ func BenchmarkPlan(b *testing.B) {
 	for _, queued := range []int{100, 100_000} {
 		b.Run(fmt.Sprint(queued), func(b *testing.B) {
 			pool := onDemand()
-			pool.Max, pool.DomainSize = 2000, map[string]int{"leaf": 16}
+			pool.Max = 2000
+			pool.DomainSize = map[string]int{"leaf": 16}
 			r := newRig(b, pool)
 			r.join(pool, pool.Max)
 			r.submit(pool.Max+queued, 8, 3*time.Minute)

@@ -100,7 +100,8 @@ func (r *round) project(g *scheduler.GangDemand, c *class, due time.Duration, ma
 		if !ok {
 			break
 		}
-		seen, found = append(seen, next), t.add(next)
+		seen = append(seen, next)
+		found = t.add(next)
 	}
 	if found == nil && mayOrder {
 		found = r.orderForGang(g, c, seen, due)
@@ -127,7 +128,8 @@ func (r *round) topologyOf(c *class, mayOrder bool) gang.Topology {
 }
 
 func (r *round) book(g *scheduler.GangDemand, found []candidate) {
-	start, run := time.Duration(0), time.Duration(float64(g.Work)/speedOn(g, found[0].offer.shape.GPU))
+	start := time.Duration(0)
+	run := time.Duration(float64(g.Work) / speedOn(g, found[0].offer.shape.GPU))
 	for _, f := range found {
 		start = max(start, f.freeAt())
 	}
@@ -148,7 +150,8 @@ func (r *round) orderForGang(g *scheduler.GangDemand, c *class, have []candidate
 	var usable []*offer
 	for i := range c.offers {
 		if o := &c.offers[i]; o.orderable() {
-			choices, usable = append(choices, []*offer{o}), append(usable, o)
+			choices = append(choices, []*offer{o})
+			usable = append(usable, o)
 		}
 	}
 	for _, first := range usable {

@@ -12,7 +12,8 @@ import (
 // deepQueue has 2,000 nodes and 10,000 pending gangs.
 func deepQueue(tb testing.TB, gpus, models int, require string, target time.Duration) *rig {
 	pool := onDemand()
-	pool.Max, pool.DomainSize = 2000, map[string]int{"leaf": 16}
+	pool.Max = 2000
+	pool.DomainSize = map[string]int{"leaf": 16}
 	r := newRig(tb, pool)
 	r.join(pool, pool.Max)
 	r.round()

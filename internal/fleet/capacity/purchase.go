@@ -98,7 +98,8 @@ func (p *purchase) withinSpotShare(next *source, mixed bool, members int) bool {
 		if it := p.items[s]; it != nil {
 			nodes += len(it.machines)
 		}
-		if total += nodes * s.shape.GPUs; s.spot {
+		total += nodes * s.shape.GPUs
+		if s.spot {
 			spot += nodes * s.shape.GPUs
 		}
 	}
@@ -113,9 +114,12 @@ func (p *purchase) commit(reason string) {
 			} else {
 				s.pool.order(p.round.Now)
 			}
-			m.needed, s.pool.orderReason = true, reason
+			m.needed = true
+			s.pool.orderReason = reason
 		}
-		s.machines, s.parked, s.layout = append(s.machines, it.machines...), s.parked[it.revived:], it.layout
+		s.machines = append(s.machines, it.machines...)
+		s.parked = s.parked[it.revived:]
+		s.layout = it.layout
 	}
 }
 

@@ -33,7 +33,8 @@ func (r *round) drainFaulty(v *inventory) {
 // trackFaults lists the faulty nodes in service, counts those that are leaving, and records when each fault began.
 func (r *round) trackFaults(v *inventory) (faulty []string, leaving int) {
 	for _, n := range r.nodes[v.Name] {
-		m, seen := v.Members[n.ID], r.Demand.Cluster.Node(n.ID)
+		m := v.Members[n.ID]
+		seen := r.Demand.Cluster.Node(n.ID)
 		unusable := n.Phase == NotReady && !n.Foreign && seen != nil && slices.Contains(faultStates, seen.State)
 		if m.Stage != serving {
 			if unusable {

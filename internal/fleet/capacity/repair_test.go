@@ -10,7 +10,9 @@ import (
 
 func (r *rig) setState(node int, phase Phase, state cluster.NodeState) {
 	s := r.node(r.in.Nodes[node].ID).Spec
-	r.in.Nodes[node].Phase, s.State, s.Schedulable = phase, state, phase == Ready
+	r.in.Nodes[node].Phase = phase
+	s.State = state
+	s.Schedulable = phase == Ready
 	r.apply(scheduler.NodeSet{Node: s})
 }
 
@@ -106,7 +108,8 @@ func TestOnlyIsolatedLastingFaultsAreReplaced(t *testing.T) {
 			for i := range c.faulty {
 				r.setState(i, NotReady, cluster.NodeUnhealthy)
 			}
-			if r.pass(boot); c.recovers {
+			r.pass(boot)
+			if c.recovers {
 				r.setState(0, Ready, cluster.NodeReady)
 			}
 		}

@@ -99,10 +99,14 @@ func (s Shape) shortOf(want Shape) string {
 
 // modelsInDemand ranks models by the GPUs of their expected, running and pending gangs.
 func (r *round) modelsInDemand() []Model {
-	gpus, newest, total := make(map[string]float64), make(map[string]Model), 0.0
+	gpus := make(map[string]float64)
+	newest := make(map[string]Model)
+	total := 0.0
 	add := func(g *scheduler.GangDemand, amount float64) {
 		if s := g.Spec; s.Model != "" {
-			gpus[s.Model], newest[s.Model], total = gpus[s.Model]+amount, Model{s.Model, s.Pins}, total+amount
+			gpus[s.Model] = gpus[s.Model] + amount
+			newest[s.Model] = Model{s.Model, s.Pins}
+			total = total + amount
 		}
 	}
 	for _, p := range r.forecast.outlook.mix {

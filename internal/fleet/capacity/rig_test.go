@@ -23,7 +23,9 @@ func onDemand() Pool {
 
 func spot() Pool {
 	p := onDemand()
-	p.Name, p.Spot, p.Price = "spot", true, 40
+	p.Name = "spot"
+	p.Spot = true
+	p.Price = 40
 	return p
 }
 
@@ -112,7 +114,8 @@ func (r *rig) round() {
 	}
 	r.in.Now = r.in.Now.Add(tick)
 	r.in.Demand = r.engine.Demand(r.in.Now)
-	if r.plan = r.planner.Plan(r.in); r.plan.Changed {
+	r.plan = r.planner.Plan(r.in)
+	if r.plan.Changed {
 		var err error
 		r.stored, err = json.Marshal(r.planner.State())
 		r.check(err)

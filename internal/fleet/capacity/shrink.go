@@ -95,7 +95,8 @@ func (r *round) consolidate(m *machine) bool {
 	}
 	for to, slots := range moved {
 		to.take(slots, r.horizon, true)
-		to.spare, to.needed = to.spare-float64(slots), true
+		to.spare = to.spare - float64(slots)
+		to.needed = true
 	}
 	m.spare = 0
 	return true
@@ -143,7 +144,8 @@ func (r *round) evictWhile(s *source, reason string, tooLarge func(size int) boo
 	for i, size := len(s.machines)-1, s.pool.staying(); i >= 0 && tooLarge(size); i-- {
 		if m := s.machines[i]; m.node != nil && !m.Foreign {
 			s.pool.setStage(m.ID, evicting, r.Now)
-			s.machines, s.pool.drainReason = slices.Delete(s.machines, i, i+1), reason
+			s.machines = slices.Delete(s.machines, i, i+1)
+			s.pool.drainReason = reason
 			size--
 		}
 	}
@@ -177,7 +179,8 @@ func (r *round) release(s *source) {
 	unseen := slices.ContainsFunc(v.Orders, func(o Order) bool { return o.Status == placed && r.Now.Sub(o.At) < actuatorDelay })
 	held := r.uploader(v) != ""
 	for _, n := range r.nodes[v.Name] {
-		m, seen := v.Members[n.ID], r.Demand.Cluster.Node(n.ID)
+		m := v.Members[n.ID]
+		seen := r.Demand.Cluster.Node(n.ID)
 		if held && m.Stage == released && !n.Ineligible {
 			v.setStage(n.ID, draining, r.Now)
 		}

@@ -84,7 +84,8 @@ const (
 )
 
 func (s PoolState) clone() PoolState {
-	s.Members, s.Orders = maps.Clone(s.Members), slices.Clone(s.Orders)
+	s.Members = maps.Clone(s.Members)
+	s.Orders = slices.Clone(s.Orders)
 	s.Boots = slices.Clone(s.Boots)
 	return s
 }

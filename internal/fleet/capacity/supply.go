@@ -111,7 +111,8 @@ func (r *round) surveyPool(v *inventory, byID map[string]*machine) *source {
 	s := &source{pool: v, shape: v.Delivered, spot: v.Spot, boot: v.bootTime(), layout: newLayout(&v.Pool, r.Demand.Cluster.Levels())}
 	for _, observed := range r.nodes[v.Name] {
 		byID[observed.ID] = nil
-		n, stage := r.Demand.Cluster.Node(observed.ID), v.Members[observed.ID].Stage
+		n := r.Demand.Cluster.Node(observed.ID)
+		stage := v.Members[observed.ID].Stage
 		if n == nil || observed.Phase != Ready || stage == starting {
 			continue
 		}
@@ -139,7 +140,8 @@ func (r *round) surveyFixed(byID map[string]*machine) {
 		}
 		i := slices.IndexFunc(r.sources, func(s *source) bool { return s.shape == shapeOf(n) && s.spot == n.Spot })
 		if i < 0 {
-			i, r.sources = len(r.sources), append(r.sources, &source{shape: shapeOf(n), spot: n.Spot})
+			i = len(r.sources)
+			r.sources = append(r.sources, &source{shape: shapeOf(n), spot: n.Spot})
 		}
 		byID[n.ID] = readyMachine(Node{ID: n.ID}, n)
 		r.sources[i].machines = append(r.sources[i].machines, byID[n.ID])

@@ -56,7 +56,8 @@ func fitTrend(samples []float64, dispersion func(window int) float64) trend {
 // fitLine is a least-squares fit that cuts the few largest samples, because a burst says
 // nothing about the rate after it. The slope is damped unless it stands out from the noise.
 func fitLine(samples []float64, dispersion float64) trend {
-	t, n := trend{samples: len(samples)}, float64(len(samples))
+	t := trend{samples: len(samples)}
+	n := float64(len(samples))
 	outliers := 2 + len(samples)/20
 	if len(samples) <= outliers {
 		return t

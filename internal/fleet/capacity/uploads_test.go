@@ -27,7 +27,8 @@ func TestUpload_KeepsThePoolAtItsSize(t *testing.T) {
 func TestUpload_DoesNotReplaceANodeThatIsBeingRemoved(t *testing.T) {
 	r := withReleasedNode(t)
 	r.in.Nodes[0].Uploading = true
-	r.in.Nodes[1].Phase, r.in.Nodes[1].Ineligible = NotReady, true
+	r.in.Nodes[1].Phase = NotReady
+	r.in.Nodes[1].Ineligible = true
 	r.wants(1)
 	r.remove(r.in.Nodes[1].ID)
 	r.wants(1)
@@ -41,7 +42,10 @@ func TestUpload_KeepsOrdersAboveALoweredMaximum(t *testing.T) {
 	r.join(p, 1)
 	r.wants(3)
 	r.in.Nodes[0].Uploading = true
-	r.configure(func(c *Config) { c.Pools[0].Min, c.Pools[0].Max = 0, 1 })
+	r.configure(func(c *Config) {
+		c.Pools[0].Min = 0
+		c.Pools[0].Max = 1
+	})
 	r.wants(3)
 }
 
@@ -59,7 +63,8 @@ func withReleasedNode(t *testing.T) *rig {
 
 func TestUpload_BusyNodeDelaysScaleInForALimitedTime(t *testing.T) {
 	r := withReleasedNode(t)
-	r.in.Nodes[0].Uploading, r.in.Nodes[0].Occupied = true, true
+	r.in.Nodes[0].Uploading = true
+	r.in.Nodes[0].Occupied = true
 	r.wants(2)
 	r.pass(occupiedUploadWait)
 	r.wants(1)

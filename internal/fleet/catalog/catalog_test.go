@@ -87,7 +87,8 @@ func FuzzModelRecord(f *testing.F) {
 
 func TestPromote_CurrentVersionEndsTheRollout(t *testing.T) {
 	m := twoVersions()
-	m.Previous, m.Rollout = two, Rollout{Digest: two, Percent: 100, Phase: Serving}
+	m.Previous = two
+	m.Rollout = Rollout{Digest: two, Percent: 100, Phase: Serving}
 	if err := m.Promote(one); err != nil || m.Rollout.Active() || m.Route(0) != one || m.Previous != two {
 		t.Errorf("error %v, model %+v", err, m)
 	}
@@ -98,11 +99,13 @@ func TestAdvance_IgnoresAChangedRollout(t *testing.T) {
 	m.Rollout = Rollout{Digest: two, Percent: 60, Phase: Prefetching}
 	first := m.Rollout
 	for range 2 {
-		if m.Advance(first); m.Rollout.Phase != Warming || m.Main() != one {
+		m.Advance(first)
+		if m.Rollout.Phase != Warming || m.Main() != one {
 			t.Fatalf("got %+v, want it warming", m.Rollout)
 		}
 	}
-	if m.Advance(m.Rollout); m.Rollout.Phase != Serving || m.Main() != two {
+	m.Advance(m.Rollout)
+	if m.Rollout.Phase != Serving || m.Main() != two {
 		t.Errorf("got %+v, want it serving most requests", m.Rollout)
 	}
 }

@@ -136,7 +136,8 @@ func (m Model) Pin(digest string) gang.Pin {
 	v := m.Versions[m.index(digest)]
 	pin := gang.Pin{Kind: gang.PinModel, Name: m.Name, Digest: digest, Bytes: v.Bytes, Unpacked: v.Unpacked}
 	if strings.HasPrefix(m.Name, ImagePrefix) || m.Owner() != "" {
-		pin.Kind, pin.Layered = gang.PinImage, strings.HasSuffix(v.Source, layeredSuffix)
+		pin.Kind = gang.PinImage
+		pin.Layered = strings.HasSuffix(v.Source, layeredSuffix)
 	}
 	return pin
 }

@@ -77,7 +77,9 @@ func (m *Model) Start(r Rollout) error {
 
 // CheckDownloads returns what the Prefetching phase still waits for, or nil.
 func (r Rollout) CheckDownloads(nodes []weights.NodeStatus) error {
-	ready, wanted, problem := 0, len(nodes), ""
+	ready := 0
+	wanted := len(nodes)
+	problem := ""
 	if r.Nodes > 0 {
 		wanted = min(wanted, r.Nodes)
 	}
@@ -115,12 +117,14 @@ func (m *Model) Promote(digest string) error {
 		if !m.Rollout.Active() {
 			return gang.Refuse("%s has no rollout: start one, or name the version to promote", m.Name)
 		}
-		if digest = m.Rollout.Digest; m.Rollout.Phase != Serving {
+		digest = m.Rollout.Digest
+		if m.Rollout.Phase != Serving {
 			return gang.Refuse("%s is still %s: wait, or name the version to promote it now", m.Pin(digest), m.Rollout.Phase)
 		}
 	}
 	if digest != m.Current {
-		m.Current, m.Previous = digest, m.Current
+		m.Previous = m.Current
+		m.Current = digest
 	}
 	m.Rollout = Rollout{}
 	return nil
@@ -133,7 +137,8 @@ func (m *Model) RollBack() error {
 	case m.Rollout.Active():
 		m.Rollout = Rollout{}
 	case m.Previous != "":
-		m.Current, m.Previous = m.Previous, ""
+		m.Current = m.Previous
+		m.Previous = ""
 	default:
 		return gang.Refuse("%s has no rollout and no previous version", m.Name)
 	}

@@ -44,10 +44,13 @@ func (w Warmth) Check(lanes int) error {
 // Target returns the lanes that a version needs. typical is what is known about the model's gangs.
 func (l Lanes) Target(pin gang.Pin, typical gang.Spec) (WarmTarget, error) {
 	spec := typical
-	spec.Model, spec.Template = pin.String(), cmp.Or(l.Template, spec.Template)
+	spec.Model = pin.String()
+	spec.Template = cmp.Or(l.Template, spec.Template)
 	spec.LoadTogether = typical.LoadTogether && spec.Template == typical.Template
 	if l.GPUs != 0 {
-		spec.GPUs, spec.GPUsPerNode, spec.Elastic = l.GPUs, l.GPUs, nil
+		spec.GPUs = l.GPUs
+		spec.GPUsPerNode = l.GPUs
+		spec.Elastic = nil
 	}
 	switch {
 	case pin.Kind == gang.PinImage:

@@ -98,7 +98,8 @@ func TestCredentials_HungHelperBlocksNoOtherRegistry(t *testing.T) {
 		"working": `echo '{"Username": "ci", "Secret": "pw"}'`,
 	})
 	set(t, &credentialsTimeout, time.Minute)
-	running, release := makeFIFO(t, dir, "running"), makeFIFO(t, dir, "release")
+	running := makeFIFO(t, dir, "running")
+	release := makeFIFO(t, dir, "release")
 	hung := make(chan error, 1)
 	go func() {
 		_, err := grantedCredentials(t.Context(), "hung.example/app")

@@ -35,7 +35,9 @@ var (
 func (im *Image) download(ctx context.Context, b Blob, w io.Writer) error {
 	hash := sha256.New()
 	t := &transfer{image: im, blob: b, to: io.MultiWriter(hash, w)}
-	delay, attempts, denials := retry.Exponential(firstBackoff, 30*time.Second), 0, 0
+	delay := retry.Exponential(firstBackoff, 30*time.Second)
+	attempts := 0
+	denials := 0
 	for t.offset < b.Bytes {
 		chunk := t.offset / chunkBytes
 		err := t.attempt(ctx)
@@ -45,7 +47,8 @@ func (im *Image) download(ctx context.Context, b Blob, w io.Writer) error {
 			break
 		}
 		if t.offset/chunkBytes > chunk {
-			attempts, denials = 0, 0
+			attempts = 0
+			denials = 0
 			delay.Reset()
 		}
 		cause := im.pullError(err)
@@ -56,7 +59,8 @@ func (im *Image) download(ctx context.Context, b Blob, w io.Writer) error {
 		if denials == maxDenials || errors.As(err, new(*gang.RefusedError)) {
 			return cause
 		}
-		if attempts++; attempts == maxAttempts || retry.Sleep(ctx, delay.NextBackOff()) != nil {
+		attempts++
+		if attempts == maxAttempts || retry.Sleep(ctx, delay.NextBackOff()) != nil {
 			return fmt.Errorf("download blob %.12s: %v (%d attempts)", b.SHA256, cause, attempts)
 		}
 		im.session = nil
@@ -104,7 +108,8 @@ func (t *transfer) attempt(ctx context.Context) error {
 			_, t.writeErr = t.to.Write(chunk[t.offset-position : n])
 			t.offset = end
 		}
-		if position += int64(n); err != nil {
+		position += int64(n)
+		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 	}

@@ -86,7 +86,8 @@ func TestDownload_Resumes(t *testing.T) {
 				switch n := requests.Add(1); {
 				case n == 1:
 					w.Write(content[:chunkBytes+999])
-					if w.(http.Flusher).Flush(); fault == "stall" {
+					w.(http.Flusher).Flush()
+					if fault == "stall" {
 						<-r.Context().Done()
 					}
 					panic(http.ErrAbortHandler) // sends RST_STREAM

@@ -63,7 +63,9 @@ func newTransport(accept func(netip.Addr) bool) *http.Transport {
 		return nil
 	}}
 	t := http.DefaultTransport.(*http.Transport).Clone()
-	t.Proxy, t.DialContext, t.ResponseHeaderTimeout = nil, dialer.DialContext, time.Minute
+	t.Proxy = nil
+	t.DialContext = dialer.DialContext
+	t.ResponseHeaderTimeout = time.Minute
 	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: 30 * time.Second} // a retry must not reuse a dead connection
 	return t
 }

@@ -109,7 +109,8 @@ func (im *Image) resolve(ctx context.Context, ref name.Reference, stored func(st
 	options := []remote.Option{remote.WithContext(ctx), remote.WithTransport(im.session), remote.WithPlatform(v1.Platform{OS: "linux", Architecture: runtime.GOARCH})}
 	switch head, err := remote.Head(ref, options...); {
 	case err == nil && stored(head.Digest.String()):
-		im.Target, im.Digest = head.Digest.String(), head.Digest.String()
+		im.Target = head.Digest.String()
+		im.Digest = head.Digest.String()
 		return nil
 	case err == nil:
 		im.Target = head.Digest.String()
@@ -125,7 +126,8 @@ func (im *Image) resolve(ctx context.Context, ref name.Reference, stored func(st
 		return err
 	}
 	digest, err := selected.Digest()
-	if im.Target, im.Digest = target.Digest.String(), digest.String(); err != nil || stored(im.Digest) {
+	im.Target, im.Digest = target.Digest.String(), digest.String()
+	if err != nil || stored(im.Digest) {
 		return err
 	}
 	manifest, err := selected.Manifest()
@@ -136,7 +138,8 @@ func (im *Image) resolve(ctx context.Context, ref name.Reference, stored func(st
 }
 
 func (im *Image) setManifest(m *v1.Manifest) error {
-	ref, room := im.pull.Ref, im.pull.Policy.Bytes()
+	ref := im.pull.Ref
+	room := im.pull.Policy.Bytes()
 	switch {
 	case !m.Config.MediaType.IsConfig() || len(m.Layers) == 0:
 		return gang.RefuseField("image", "%s is not a container image, or has no layers", ref)
@@ -157,7 +160,8 @@ func (im *Image) setManifest(m *v1.Manifest) error {
 	im.config = Blob{m.Config.Digest.Hex, m.Config.Size}
 	for _, d := range m.Layers {
 		layer := Blob{d.Digest.Hex, d.Size}
-		if im.stack = append(im.stack, layer.Path()); !slices.Contains(im.Layers, layer) {
+		im.stack = append(im.stack, layer.Path())
+		if !slices.Contains(im.Layers, layer) {
 			im.Layers = append(im.Layers, layer)
 		}
 	}

@@ -47,9 +47,11 @@ func scan(layer io.Reader, room int64) (int64, error) {
 	t := tree{root: &node{kind: tar.TypeDir}, nodes: map[entry]*node{}, disk: blockBytes + inodeBytes}
 	for entries := tar.NewReader(stream); err == nil && t.disk <= room; {
 		var h *tar.Header
-		if h, err = entries.Next(); err == nil {
+		h, err = entries.Next()
+		if err == nil {
 			h.Size = min(h.Size, room+1) // sums must not overflow
-			if err = t.add(h); err != nil {
+			err = t.add(h)
+			if err != nil {
 				err = fmt.Errorf("%.100q: %w", h.Name, err)
 			}
 		}
@@ -108,7 +110,8 @@ func (t *tree) add(h *tar.Header) error {
 		}
 	}
 	if name, is := strings.CutPrefix(at.name, whiteoutPrefix); is {
-		if at.name = name; name == "" || name == "." || name == ".." || t.nodes[at] != nil {
+		at.name = name
+		if name == "" || name == "." || name == ".." || t.nodes[at] != nil {
 			return errors.New("a whiteout must name a file of a lower layer")
 		}
 		return t.create(at, tar.TypeChar, "")
@@ -132,7 +135,8 @@ func (t *tree) add(h *tar.Header) error {
 
 func (t *tree) create(at entry, kind byte, target string) error {
 	t.disk += blockBytes + inodeBytes
-	switch t.memory += int64(nodeBytes + len(at.name) + len(target)); {
+	t.memory += int64(nodeBytes + len(at.name) + len(target))
+	switch {
 	case t.memory > maxTreeBytes:
 		return errors.New("too many files; split the layer")
 	case len(at.name) > maxNameBytes || len(target) > maxPathBytes || kind == tar.TypeSymlink && target == "":
@@ -144,18 +148,22 @@ func (t *tree) create(at entry, kind byte, target string) error {
 
 // locate creates the directories that lead to a path, following the layer's own symbolic links.
 func (t *tree) locate(name string) (entry, error) {
-	if name = path.Clean(strings.TrimLeft(name, "/")); !filepath.IsLocal(name) {
+	name = path.Clean(strings.TrimLeft(name, "/"))
+	if !filepath.IsLocal(name) {
 		return entry{}, errEscapes
 	} else if len(name) > maxPathBytes {
 		return entry{}, errors.New("the path is too long")
 	}
-	at, links, rooted := entry{dir: t.root}, 0, false
+	at := entry{dir: t.root}
+	links := 0
+	rooted := false
 	for rest := path.Dir(name); rest != ""; {
 		at.name, rest, _ = strings.Cut(rest, "/")
 		switch n := t.nodes[at]; {
 		case at.name == "" || at.name == "." || at.name == ".." && at.dir == t.root && rooted:
 		case at.name == "..":
-			if at.dir = at.dir.parent; at.dir == nil {
+			at.dir = at.dir.parent
+			if at.dir == nil {
 				return at, errEscapes
 			}
 		case n == nil:
@@ -166,8 +174,10 @@ func (t *tree) locate(name string) (entry, error) {
 		case n.kind == tar.TypeDir:
 			at.dir = n
 		case n.kind == tar.TypeSymlink && links < maxSymlinks:
-			if links, rest = links+1, n.target+"/"+rest; path.IsAbs(rest) {
-				at.dir, rooted = t.root, true
+			links, rest = links+1, n.target+"/"+rest
+			if path.IsAbs(rest) {
+				at.dir = t.root
+				rooted = true
 			}
 		default:
 			return at, fmt.Errorf("%.100q is not a directory", at.name)

@@ -27,9 +27,13 @@ func tarOf(size int, entries ...string) []byte {
 	for _, entry := range entries {
 		h := tar.Header{Name: entry, Mode: 0o755}
 		if name, target, is := strings.Cut(entry, ">"); is {
-			h.Name, h.Linkname, h.Typeflag = name, target, tar.TypeSymlink
+			h.Name = name
+			h.Linkname = target
+			h.Typeflag = tar.TypeSymlink
 		} else if name, target, is := strings.Cut(entry, "="); is {
-			h.Name, h.Linkname, h.Typeflag = name, target, tar.TypeLink
+			h.Name = name
+			h.Linkname = target
+			h.Typeflag = tar.TypeLink
 		} else if !strings.HasSuffix(entry, "/") {
 			h.Size = int64(size)
 		}
@@ -46,7 +50,8 @@ func TestScan_AgreesWithDocker(t *testing.T) {
 		"a a/b", "a a/ a/b", "a>", "a>a a/b", "a>.. a/b", "d/ a>d a/b c=d/b", "d/ a>/d a/b c=a/b", "a>/new a/b", "a>new a/b", "a>/.. a/b",
 		"a>missing b=a", "d/.wh.a", ".wh.", "a .wh.a", ".wh.a a/ a/b", ".wh.a a/b", strings.Repeat("n", 256),
 	} {
-		layer, dir := tarOf(5000, strings.Fields(entries)...), t.TempDir()
+		layer := tarOf(5000, strings.Fields(entries)...)
+		dir := t.TempDir()
 		want := archive.Unpack(bytes.NewReader(layer), dir, &archive.TarOptions{NoLchown: true, WhiteoutFormat: archive.OverlayWhiteoutFormat})
 		var used int64
 		_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {

@@ -34,12 +34,14 @@ func init() {
 		return
 	}
 	room, err := strconv.ParseInt(os.Args[1], 10, 64)
-	if err = cmp.Or(err, confine()); err != nil {
+	err = cmp.Or(err, confine())
+	if err != nil {
 		fmt.Print(err)
 		os.Exit(1)
 	}
 	var v verdict
-	if v.Unpacked, err = scan(os.Stdin, room); err != nil && v.Unpacked <= room {
+	v.Unpacked, err = scan(os.Stdin, room)
+	if err != nil && v.Unpacked <= room {
 		v.Invalid = fmt.Sprintf("%.300v", err)
 		_, _ = io.Copy(io.Discard, os.Stdin) // the digest tells an invalid layer from a corrupt download
 	}

@@ -98,7 +98,8 @@ func (is *images) fetch(ctx context.Context, pull catalog.Pull) (v catalog.Versi
 }
 
 func (is *images) importImage(ctx context.Context, job *importJob) error {
-	pull, im := job.pull, job.image
+	pull := job.pull
+	im := job.image
 	if err := is.limits.refused(time.Now(), pull, im.Digest); err != nil {
 		return err
 	}
@@ -180,7 +181,8 @@ func (t *table) image(pull catalog.Pull, id string) (catalog.Version, bool) {
 	v, found := own.Image(id)
 	if !found && pull.Tenant == "" {
 		for _, m := range t.imagesOf("") {
-			if v, found = m.Image(id); found {
+			v, found = m.Image(id)
+			if found {
 				break
 			}
 		}

@@ -82,7 +82,8 @@ func (o *origin) startBlocked(reference string, layer []byte) (resume func()) {
 }
 
 func TestImport_DownloadsOnlyNewLayers(t *testing.T) {
-	o, large := newOrigin(newFixture(t)), layerOf("large", 2*weights.PieceBytes)
+	o := newOrigin(newFixture(t))
+	large := layerOf("large", 2*weights.PieceBytes)
 	o.policy.MaxCount = 1
 	o.tag("app:1", large, monday)
 	o.tag("other:2", tuesday, large, tuesday)
@@ -165,7 +166,8 @@ func TestImport_FailuresKeepAtMostOneImageSize(t *testing.T) {
 func TestImport_SizeLimitCountsReusedLayers(t *testing.T) {
 	o := newOrigin(newFixture(t))
 	o.policy.MaxMiB = 1
-	first, second := layerOf(strings.Repeat("a/", 150)+"f", 1), layerOf(strings.Repeat("b/", 150)+"f", 1)
+	first := layerOf(strings.Repeat("a/", 150)+"f", 1)
+	second := layerOf(strings.Repeat("b/", 150)+"f", 1)
 	o.tag("app:1", first)
 	o.tag("app:2", first, second)
 	o.tag("app:same", first, second)
@@ -231,7 +233,8 @@ func TestPinImages_FallsBackOnlyDuringAnOutage(t *testing.T) {
 func TestPinImages_KeepsAReleasedImage(t *testing.T) {
 	o := newOrigin(newFixture(t))
 	_, platform := o.tag("app:1", base)
-	name, digest := "tenant-image:acme:"+o.host+"/app", weights.Sum(nil)
+	name := "tenant-image:acme:" + o.host + "/app"
+	digest := weights.Sum(nil)
 	o.locked(func() {
 		o.records[catalog.Key(name)] = fmt.Appendf(nil, `{"v":1,"name":%q,"current":%q,"versions":[{"digest":%[2]q,"bytes":9,"files":2,"source":%q}]}`, name, digest, o.host+"/app@"+platform)
 	})
@@ -281,7 +284,10 @@ func TestPinImages_MovedTagWithFailingRegistry(t *testing.T) {
 	}
 	var once atomic.Int64
 	once.Store(http.StatusBadGateway)
-	o.locked(func() { o.match, o.status = "HEAD", func(*http.Request) int { return int(once.Swap(0)) } })
+	o.locked(func() {
+		o.match = "HEAD"
+		o.status = func(*http.Request) int { return int(once.Swap(0)) }
+	})
 	o.wantLayers(o.accepted("acme", "app:1"), monday)
 }
 
@@ -311,7 +317,8 @@ func TestImport_StalledRegistryLosesItsSlot(t *testing.T) {
 }
 
 func TestImport_RepeatedCorruptionIsRefused(t *testing.T) {
-	o, layer := newOrigin(newFixture(t)), layerOf("file", 10)
+	o := newOrigin(newFixture(t))
+	layer := layerOf("file", 10)
 	for i := range maxUnverified { // each tag has its own failureMemory
 		o.tag(fmt.Sprint("app:", i), layer)
 	}

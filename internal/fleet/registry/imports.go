@@ -143,10 +143,12 @@ func (q *imports) start(pull catalog.Pull, im *image.Image, admit func(pending i
 		return job, nil
 	}
 	job := &importJob{pull: pull, image: im, turn: semaphore.NewWeighted(1), started: time.Now(), done: make(chan struct{})}
-	all, own := q.unfinished(), 0
+	all := q.unfinished()
+	own := 0
 	for _, j := range all {
 		if j.pull.Tenant == pull.Tenant {
-			own, job.turn = own+1, j.turn
+			own = own + 1
+			job.turn = j.turn
 		}
 	}
 	if own >= maxImports || pull.Tenant != "" && len(all) >= maxImports {
@@ -167,7 +169,9 @@ func (q *imports) start(pull catalog.Pull, im *image.Image, admit func(pending i
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		job.ended, job.version, job.err = time.Now(), v, importError(pull, err)
+		job.ended = time.Now()
+		job.version = v
+		job.err = importError(pull, err)
 		close(job.done)
 	}
 	return job, nil

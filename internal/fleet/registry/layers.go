@@ -35,7 +35,8 @@ type layerImport struct {
 
 // store returns the files of the version. The caller must call finish, also after an error.
 func (l *layerImport) store(ctx context.Context) (files []weights.File, _ error) {
-	im, room := l.job.image, l.job.pull.Policy.Bytes()
+	im := l.job.image
+	room := l.job.pull.Policy.Bytes()
 	config, err := im.Config(ctx)
 	if err != nil {
 		return nil, err
@@ -45,7 +46,8 @@ func (l *layerImport) store(ctx context.Context) (files []weights.File, _ error)
 		return nil, err
 	}
 	for _, f := range reused {
-		files, room = append(files, f), room-f.Unpacked
+		files = append(files, f)
+		room = room - f.Unpacked
 	}
 	if room < 0 {
 		return nil, image.TooLarge(l.job.pull, "unpacked")
@@ -58,7 +60,8 @@ func (l *layerImport) store(ctx context.Context) (files []weights.File, _ error)
 		if err != nil {
 			return nil, err
 		}
-		files, room = append(files, f), room-f.Unpacked
+		files = append(files, f)
+		room = room - f.Unpacked
 	}
 	w := l.content.newPieceWriter(ctx, l.job, catalog.TenantImageDir+"/"+catalog.ImageConfigFile)
 	_, _ = w.Write(gang.Encode(config)) // close returns the error
@@ -76,7 +79,8 @@ func (l *layerImport) download(ctx context.Context, layer image.Blob, room int64
 	w := l.content.newPieceWriter(ctx, l.job, layer.Path())
 	unpacked, copyErr := l.imports.copyLayer(ctx, l.job, layer, room, io.MultiWriter(w, l))
 	f, err := w.close()
-	if err = cmp.Or(err, copyErr); err != nil {
+	err = cmp.Or(err, copyErr)
+	if err != nil {
 		l.loose = f
 		return f, err
 	}
@@ -96,7 +100,9 @@ func (l *layerImport) record(ctx context.Context, f weights.File, t tombstone) (
 		return t, err
 	}
 	data, digest := m.Encode()
-	t.key, t.Schema, t.Digests = tombstonePrefix+id, gang.SchemaVersion, []string{digest}
+	t.key = tombstonePrefix + id
+	t.Schema = gang.SchemaVersion
+	t.Digests = []string{digest}
 	if err := l.content.table.commit(gang.Batch{{Key: t.key, Value: gang.Encode(t)}}); err != nil {
 		return t, err
 	}
@@ -113,7 +119,8 @@ func (l *layerImport) ownManifests(ctx context.Context) (digests []string, _ err
 	tombstones, err := l.content.tombstones(ctx)
 	for _, t := range tombstones {
 		if !t.isDue() && t.Owner == l.job.pull.Tenant {
-			if l.kept = append(l.kept, t); l.needs(t) {
+			l.kept = append(l.kept, t)
+			if l.needs(t) {
 				digests = append(digests, t.Digests...)
 			}
 		}
@@ -178,10 +185,12 @@ func (l *layerImport) finish(ctx context.Context, published bool) (err error) {
 	}
 	var manifests []string
 	var changes []gang.Batch
-	bytes, count := l.job.pull.Policy.Bytes(), image.MaxLayers
+	bytes := l.job.pull.Policy.Bytes()
+	count := image.MaxLayers
 	for _, t := range slices.Backward(l.kept) {
 		if published && l.needs(t) { // the version lists its pieces, so no collection is needed
-			manifests, changes = append(manifests, weights.ManifestKey(t.Digests[0])), append(changes, gang.Batch{{Key: t.key}})
+			manifests = append(manifests, weights.ManifestKey(t.Digests[0]))
+			changes = append(changes, gang.Batch{{Key: t.key}})
 		} else if bytes, count = bytes-t.Bytes, count-1; bytes < 0 || count < 0 {
 			t.Due = 0
 			changes = append(changes, gang.Batch{{Key: t.key, Value: gang.Encode(t)}})

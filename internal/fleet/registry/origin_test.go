@@ -40,11 +40,14 @@ type origin struct {
 func newOrigin(f *fixture) *origin {
 	f.t.Setenv("HOME", f.t.TempDir())
 	f.t.Setenv("DOCKER_CONFIG", f.t.TempDir())
-	o, images := &origin{fixture: f}, oci.New(oci.Logger(log.New(io.Discard, "", 0)))
+	o := &origin{fixture: f}
+	images := oci.New(oci.Logger(log.New(io.Discard, "", 0)))
 	o.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		line, status := r.Method+" "+r.URL.Path, func(*http.Request) int { return 0 }
+		line := r.Method + " " + r.URL.Path
+		status := func(*http.Request) int { return 0 }
 		f.locked(func() {
-			if o.requests = append(o.requests, line); o.status != nil && strings.Contains(line, o.match) {
+			o.requests = append(o.requests, line)
+			if o.status != nil && strings.Contains(line, o.match) {
 				status = o.status
 			}
 		})
@@ -62,14 +65,18 @@ func newOrigin(f *fixture) *origin {
 
 // answer makes matching requests fail with a status, or succeed if it is 0.
 func (o *origin) answer(match string, status int) {
-	o.locked(func() { o.match, o.status = match, func(*http.Request) int { return status } })
+	o.locked(func() {
+		o.match = match
+		o.status = func(*http.Request) int { return status }
+	})
 }
 
 // block delays matching requests until the channel is closed.
 func (o *origin) block(match string) chan struct{} {
 	resume := make(chan struct{})
 	o.locked(func() {
-		o.match, o.status = match, func(r *http.Request) int {
+		o.match = match
+		o.status = func(r *http.Request) int {
 			select {
 			case <-resume:
 			case <-r.Context().Done():

@@ -19,7 +19,8 @@ func (r *Registry) Peek(ctx context.Context, spec *gang.Spec, image string) erro
 	name, version := gang.SplitModel(cmp.Or(spec.Model, spec.Template))
 	switch pin, err := t.table.peek(name, version); {
 	case err == nil:
-		spec.Model, spec.Pins = pin.String(), gang.Pins{pin}
+		spec.Model = pin.String()
+		spec.Pins = gang.Pins{pin}
 	case !errors.Is(err, catalog.ErrNotFound):
 		return err
 	case version != "":

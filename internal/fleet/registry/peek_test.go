@@ -8,7 +8,8 @@ import (
 
 func TestPeekConvertsNoImage(t *testing.T) {
 	f := newFixture(t)
-	digest, spec := f.push("wan", "weights"), gang.Spec{Model: "wan"}
+	digest := f.push("wan", "weights")
+	spec := gang.Spec{Model: "wan"}
 	f.must(f.r.Peek(t.Context(), &spec, "example.test/runner:1"))
 	models, err := f.r.List(t.Context())
 	f.must(err)

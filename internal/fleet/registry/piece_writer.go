@@ -36,7 +36,8 @@ func (c *content) newPieceWriter(ctx context.Context, job *importJob, path strin
 func (w *pieceWriter) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
 		n := min(len(rest), weights.PieceBytes-len(w.buffer))
-		if w.buffer, rest = append(w.buffer, rest[:n]...), rest[n:]; len(w.buffer) == weights.PieceBytes {
+		w.buffer, rest = append(w.buffer, rest[:n]...), rest[n:]
+		if len(w.buffer) == weights.PieceBytes {
 			w.flush()
 		}
 	}
@@ -44,13 +45,17 @@ func (w *pieceWriter) Write(p []byte) (int, error) {
 }
 
 func (w *pieceWriter) flush() {
-	data, sum := w.buffer, new(string)
-	w.sums, w.file.Bytes = append(w.sums, sum), w.file.Bytes+int64(len(data))
+	data := w.buffer
+	sum := new(string)
+	w.sums = append(w.sums, sum)
+	w.file.Bytes = w.file.Bytes + int64(len(data))
 	w.uploads.Go(func() (err error) {
 		w.content.holds.add(w.job, func() []string {
 			stored, putErr := w.content.cfg.Blobs.PutContent(w.ctx, weights.PiecePrefix, bytes.NewReader(data), "", pieceType)
-			if *sum, err = stored.SHA256, putErr; err != nil {
-				*sum, data = weights.Sum(data), nil // the request may still store the piece, and read the buffer
+			*sum, err = stored.SHA256, putErr
+			if err != nil {
+				*sum = weights.Sum(data)
+				data = nil // the request may still store the piece, and read the buffer
 			}
 			return []string{*sum}
 		})

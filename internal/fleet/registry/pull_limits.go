@@ -53,7 +53,8 @@ func newPullLimits() pullLimits {
 // lookUp charges a tenant for resolving one reference.
 func (p pullLimits) lookUp(now time.Time, tenant string, submissionsPerMinute int) error {
 	perMinute := max(minLookupsPerMinute, submissionsPerMinute)
-	key, bucket := lookupKey{tenant, perMinute}, rate.NewLimiter(rate.Limit(perMinute)/60, perMinute)
+	key := lookupKey{tenant, perMinute}
+	bucket := rate.NewLimiter(rate.Limit(perMinute)/60, perMinute)
 	if existing, found, _ := p.lookups.PeekOrAdd(key, bucket); found {
 		bucket = existing
 	}

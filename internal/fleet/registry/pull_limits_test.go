@@ -26,7 +26,8 @@ func TestPinImages_LimitsFailedPulls(t *testing.T) {
 }
 
 func TestPullLimits_RefusalEnds(t *testing.T) {
-	limits, now := newPullLimits(), time.Unix(1e9, 0)
+	limits := newPullLimits()
+	now := time.Unix(1e9, 0)
 	limits.refuse(now, catalog.Pull{}, "", gang.Refuse("too large"))
 	if err := errors.Join(limits.refused(now.Add(refusalMemory), catalog.Pull{}, ""), limits.refused(now, catalog.Pull{Policy: policy.Images{MaxMiB: 2}}, "")); err != nil {
 		t.Errorf("after the expiry or a change of policy: %v", err)

@@ -100,7 +100,8 @@ func (r *Registry) Lead(ctx context.Context, held Term) {
 func (r *Registry) setTerm(t *term) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.term = t; t == nil {
+	r.term = t
+	if t == nil {
 		r.loaded = make(chan struct{})
 	} else {
 		close(r.loaded)

@@ -202,7 +202,8 @@ func TestVersionInUseCannotBeRemoved(t *testing.T) {
 	release()
 	f.usage.Videos = 1
 	expectInUse("a video")
-	f.usage.Videos, f.usage.Gangs = 0, 1
+	f.usage.Videos = 0
+	f.usage.Gangs = 1
 	expectInUse("a gang")
 	f.usage.Gangs = 0
 	f.must(f.r.Remove(t.Context(), "wan", second))
@@ -257,7 +258,10 @@ func TestRolloutSurvivesFailoverInEveryPhase(t *testing.T) {
 	f.usage.Nodes = []weights.NodeStatus{{State: weights.Ready}, {State: weights.Failed, Reason: "disk full"}}
 	f.must(f.r.StartRollout(t.Context(), "wan", catalog.Rollout{Digest: second[:8], Percent: 100, Warm: catalog.Lanes{Count: 2, Template: "wan", GPUs: 8}}))
 	expect(catalog.Prefetching, "disk full", first)
-	f.locked(func() { f.usage.Nodes, f.warm = f.usage.Nodes[:1], 1 })
+	f.locked(func() {
+		f.usage.Nodes = f.usage.Nodes[:1]
+		f.warm = 1
+	})
 	expect(catalog.Warming, "1 of 2 lanes", first)
 	f.locked(func() { f.warm = 2 })
 	expect(catalog.Serving, "", second)

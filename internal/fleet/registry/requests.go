@@ -25,7 +25,8 @@ func (r *Registry) Status(ctx context.Context, name string) (s catalog.Status, e
 	if err != nil {
 		return s, err
 	}
-	if s.Model, err = t.table.get(name); err != nil {
+	s.Model, err = t.table.get(name)
+	if err != nil {
 		return s, err
 	}
 	s.Waiting = t.rollouts.waitingFor(s.Model)
@@ -107,7 +108,8 @@ func (r *Registry) StartRollout(ctx context.Context, name string, rollout catalo
 		}
 	}
 	return r.change(ctx, name, func(m *catalog.Model) (err error) {
-		if rollout.Digest, err = m.Find(rollout.Digest); err != nil {
+		rollout.Digest, err = m.Find(rollout.Digest)
+		if err != nil {
 			return err
 		}
 		return m.Start(rollout)
@@ -135,7 +137,8 @@ func (r *Registry) checkLanes(ctx context.Context, name string, rollout catalog.
 func (r *Registry) Promote(ctx context.Context, name, version string) error {
 	return r.change(ctx, name, func(m *catalog.Model) (err error) {
 		if version != "" {
-			if version, err = m.Find(version); err != nil {
+			version, err = m.Find(version)
+			if err != nil {
 				return err
 			}
 		}

@@ -58,7 +58,8 @@ func (r *rollouts) run(ctx context.Context) {
 
 func (r *rollouts) reconcile(ctx context.Context) {
 	maps.DeleteFunc(r.requested, func(_ catalog.Rollout, at time.Time) bool { return time.Since(at) > prefetchInterval })
-	models, waiting := r.table.list(), make(map[catalog.Rollout]string)
+	models := r.table.list()
+	waiting := make(map[catalog.Rollout]string)
 	undeclared := r.declare(ctx, models)
 	for _, m := range models {
 		if !m.Rollout.Active() || m.Rollout.Phase == catalog.Serving {

@@ -129,7 +129,8 @@ func (t *table) store(m catalog.Model, also ...gang.Change) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.models[m.Name] = m; len(m.Versions) == 0 {
+	t.models[m.Name] = m
+	if len(m.Versions) == 0 {
 		delete(t.models, m.Name)
 		delete(t.requests, m.Name)
 	}
@@ -170,7 +171,8 @@ func (t *table) release(pins gang.Pins) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, pin := range pins {
-		if t.accepting[pin]--; t.accepting[pin] == 0 {
+		t.accepting[pin]--
+		if t.accepting[pin] == 0 {
 			delete(t.accepting, pin)
 		}
 	}

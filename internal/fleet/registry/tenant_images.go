@@ -43,7 +43,8 @@ func (r *Registry) PinImages(ctx context.Context, specs []gang.Spec, rules polic
 		}
 		image, repeated := found[keyOf(pull)]
 		if !repeated {
-			if image, err = t.images.pin(ctx, pull, rules.Tenant(pull.Tenant).SubmissionsPerMinute); err != nil {
+			image, err = t.images.pin(ctx, pull, rules.Tenant(pull.Tenant).SubmissionsPerMinute)
+			if err != nil {
 				if errors.Is(err, catalog.ErrConverting) { // the import should evict the submission's other images last
 					for _, other := range found {
 						_ = t.images.quota.recordUse(other.storedImage, 0) // a failure only changes that order
@@ -52,7 +53,8 @@ func (r *Registry) PinImages(ctx context.Context, specs []gang.Spec, rules polic
 				t.table.release(held)
 				return nil, nameRefused(specs[i].Name, err)
 			}
-			found[keyOf(pull)], held = image, append(held, image.pin)
+			found[keyOf(pull)] = image
+			held = append(held, image.pin)
 		}
 		specs[i].PinOwnImage(image.pin, image.OCIDigest())
 		specs[i].ImageWarning = image.warning
@@ -86,7 +88,9 @@ func (is *images) pin(ctx context.Context, pull catalog.Pull, submissionsPerMinu
 	if last, stored := is.table.reusableImage(pull, pull.Ref.Tag); stored && pull.Ref.Digest == "" {
 		if errors.Is(err, image.ErrUnavailable) && ctx.Err() == nil {
 			cause := strings.TrimSuffix(err.Error(), ": "+gang.ErrNotNow.Error())
-			p.Version, p.warning, err = last, fmt.Sprintf("using the stored image %.19s, which may be out of date: %s", last.OCIDigest(), cause), nil
+			p.Version = last
+			p.warning = fmt.Sprintf("using the stored image %.19s, which may be out of date: %s", last.OCIDigest(), cause)
+			err = nil
 		} else if errors.As(err, new(*gang.RefusedError)) { // a later outage must not undo the refusal
 			err = cmp.Or(is.table.update(p.name, func(m *catalog.Model) error { m.SetAlias(pull.Ref.Tag, ""); return nil }), err)
 		}

@@ -53,11 +53,13 @@ func ByName() map[string]Attribute {
 func (f Form) Parse(text string) (value any, err error) {
 	switch f {
 	case Integer:
-		if value, err = strconv.Atoi(text); err != nil {
+		value, err = strconv.Atoi(text)
+		if err != nil {
 			err = fmt.Errorf("%q is not a whole number", text)
 		}
 	case Bool:
-		if value, err = strconv.ParseBool(text); err != nil {
+		value, err = strconv.ParseBool(text)
+		if err != nil {
 			err = fmt.Errorf(`%q is neither "true" nor "false"`, text)
 		}
 	case List:
@@ -74,7 +76,8 @@ func parsePairs(text string) (any, error) {
 	pairs := make(map[string]any)
 	for pair := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' }) {
 		key, value, found := strings.Cut(pair, "=")
-		switch key = strings.TrimSpace(key); {
+		key = strings.TrimSpace(key)
+		switch {
 		case pairs[key] != nil:
 			return nil, fmt.Errorf("%q is set twice", key)
 		case found && key != "":

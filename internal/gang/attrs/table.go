@@ -24,7 +24,8 @@ func (d *Draft) Name() Attribute {
 
 // Attributes returns the table, bound to d. Attributes are decoded, and listed in errors, in this order.
 func (d *Draft) Attributes() []Attribute {
-	s, o := d.Spec, &d.overrides
+	s := d.Spec
+	o := &d.overrides
 	return []Attribute{
 		{Name: gang.OverrideCommand, Set: decode.Into(&o.Command, decode.NonEmpty), Default: "the template's", NoMeta: inConfig,
 			Doc: "Replaces the template's command and arguments. It is a name in `PATH`, an absolute path, or an uploaded file such as " +

@@ -79,7 +79,10 @@ func (t *term) attach(ctx context.Context, q Query) (*attachment, error) {
 		return nil, err
 	}
 	t.track(alloc.Job.Namespace, g)
-	a.update(func(s *attachmentState) { s.gang, s.tenant = g.ID, g.Tenant })
+	a.update(func(s *attachmentState) {
+		s.gang = g.ID
+		s.tenant = g.Tenant
+	})
 	return a, nil
 }
 
@@ -147,7 +150,8 @@ func (t *term) newestGang(ctx context.Context, job handle.Job) (client.Gang, err
 	all := t.API(auth.Token{ID: filter.Submitter, Role: auth.Operator}, "")
 	found, err := all.Gangs(ctx, filter)
 	if err == nil && len(found.Gangs) == 0 {
-		if filter.SkipArchive = false; job.Index == job.CreateIndex {
+		filter.SkipArchive = false
+		if job.Index == job.CreateIndex {
 			filter.Since = time.UnixMilli(job.Submitted).Add(-clockSkew)
 		}
 		found, err = all.Gangs(ctx, filter)

@@ -41,7 +41,9 @@ func (s *sweeper) moveHandles(ctx context.Context, now time.Time) error {
 func (s *sweeper) move(ctx context.Context, id string, a *attachment, place handle.Place) error {
 	state := a.read()
 	tr := s.gangs.get(state.gang)
-	place.GangRunning, place.GangEnded, place.LogsStalled = state.state == client.Running, state.state.Terminal(), state.logsStalled
+	place.GangRunning = state.state == client.Running
+	place.GangEnded = state.state.Terminal()
+	place.LogsStalled = state.logsStalled
 	place.LeftIdleBefore = tr == nil || tr.leftIdle[a.nodeID]
 	why := place.Move()
 	a.update(func(s *attachmentState) { s.moving = why })
@@ -53,7 +55,10 @@ func (s *sweeper) move(ctx context.Context, id string, a *attachment, place hand
 		tr.leftIdle[a.nodeID] = true
 	}
 	if err := s.Nomad.Replace(ctx, a.namespace, id); err != nil {
-		a.update(func(s *attachmentState) { s.moving, s.moveError = "", err.Error() })
+		a.update(func(s *attachmentState) {
+			s.moving = ""
+			s.moveError = err.Error()
+		})
 		return err
 	}
 	s.Log.Info("moved the handle of a Nomad job because "+why, "namespace", a.namespace, "job", a.job, "node", a.nodeName)

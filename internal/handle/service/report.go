@@ -30,11 +30,15 @@ func (t *term) answer(ctx context.Context, q Query) (_ Report, err error) {
 	case q.Stopping:
 		return Report{}, nil // the sweep finds a gang that an earlier leader submitted
 	default:
-		if a, err = t.attach(ctx, q); err != nil {
+		a, err = t.attach(ctx, q)
+		if err != nil {
 			return Report{}, err
 		}
 	}
-	now := a.update(func(s *attachmentState) { s.asked, s.logsStalled = time.Now(), q.LogsStalled })
+	now := a.update(func(s *attachmentState) {
+		s.asked = time.Now()
+		s.logsStalled = q.LogsStalled
+	})
 	if t.Tenants()[a.namespace] != now.tenant {
 		return Report{}, fmt.Errorf("namespace %q is no longer mapped to the tenant of gang %s, which is left as it is", a.namespace, now.gang)
 	}
@@ -101,7 +105,8 @@ func (r *Report) addOutput(ctx context.Context, api Gangs, g client.Gang) {
 	page := client.LogPage{Complete: true}
 	if g.Attempt > 0 {
 		var err error
-		if page, err = api.LogPage(ctx, g.ID, client.LogQuery{Cursor: r.Cursor}); err != nil {
+		page, err = api.LogPage(ctx, g.ID, client.LogQuery{Cursor: r.Cursor})
+		if err != nil {
 			// Logs that stay unreadable must not keep the job from ending.
 			page = client.LogPage{Cursor: r.Cursor, Complete: time.Since(time.UnixMilli(g.Times.Ended)) > time.Minute}
 			if page.Complete && g.State.Terminal() {
@@ -119,8 +124,10 @@ func (r *Report) addOutput(ctx context.Context, api Gangs, g client.Gang) {
 			r.Stderr = fmt.Appendf(r.Stderr, "gangd  | rank %d %s: %s\n", line.Rank, line.Kind, line.Text)
 		}
 	}
-	r.Cursor, r.More = page.Cursor, page.More
-	r.Done, r.Succeeded = g.State.Terminal() && page.Complete && !page.More, g.State == client.Succeeded
+	r.Cursor = page.Cursor
+	r.More = page.More
+	r.Done = g.State.Terminal() && page.Complete && !page.More
+	r.Succeeded = g.State == client.Succeeded
 }
 
 // describe words a gang's state as a task event.
@@ -173,10 +180,12 @@ func reportError(err error) Report {
 	}
 	report := Report{Topic: "waiting", Message: oneLine("Waiting: " + err.Error())}
 	if e, ok := errors.AsType[*client.Error](err); ok {
-		if report.RetryAfter = e.RetryAfter; e.Code == client.CodeNotLeading {
+		report.RetryAfter = e.RetryAfter
+		if e.Code == client.CodeNotLeading {
 			return Report{}
 		} else if e.Import != nil { // the request itself waits, and ends with the import
-			report.Topic, report.RetryAfter = "importing", 0
+			report.Topic = "importing"
+			report.RetryAfter = 0
 		}
 	}
 	return report

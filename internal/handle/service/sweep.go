@@ -57,7 +57,8 @@ func (t *term) cancelIfWithdrawn(ctx context.Context, tr *tracked, versions []ha
 		return why, err
 	}
 	t.Log.Info("cancelling the gang of a Nomad job that was "+why, "namespace", tr.namespace, "job", tr.Job, "gang", tr.id)
-	if _, err = api.Cancel(ctx, tr.id); client.ErrorCode(err) == client.CodeEnded {
+	_, err = api.Cancel(ctx, tr.id)
+	if client.ErrorCode(err) == client.CodeEnded {
 		err = nil
 	}
 	return why, err
@@ -150,7 +151,8 @@ func (s *sweeper) listGangs(ctx context.Context, tenants map[string]string, now 
 			}
 		}
 	}
-	s.listed, s.listedAt = tenants, now
+	s.listed = tenants
+	s.listedAt = now
 	return nil
 }
 
@@ -219,7 +221,8 @@ func (s *sweeper) setDetached(ctx context.Context, tr *tracked, detached bool) e
 	if _, err := s.held.Commit(ctx, []gang.Batch{{change}}); err != nil {
 		return err
 	}
-	if delete(s.detached, tr.id); detached {
+	delete(s.detached, tr.id)
+	if detached {
 		s.detached[tr.id] = tr.namespace
 		s.Log.Warn("a Nomad job died without being stopped; its gang continues", "namespace", tr.namespace, "job", tr.Job, "gang", tr.id)
 	}

@@ -60,7 +60,8 @@ func (h Host) prepareUVM(ctx context.Context) error {
 	major, err := h.Major(UVM)
 	if err != nil {
 		loadErr := h.modprobe(ctx, UVM)
-		if major, err = h.Major(UVM); err != nil {
+		major, err = h.Major(UVM)
+		if err != nil {
 			return cmp.Or(loadErr, err)
 		}
 	}
@@ -108,7 +109,8 @@ func (h Host) Major(module string) (uint32, error) {
 // create makes a character device. It keeps the permissions of one that exists, unless its number
 // is out of date. Other processes may be doing the same, so the file appears in one step.
 func (h Host) create(name string, major, minor uint32, a access) error {
-	path, number := h.path(name), unix.Mkdev(major, minor)
+	path := h.path(name)
+	number := unix.Mkdev(major, minor)
 	var stat unix.Stat_t
 	current := unix.Stat(path, &stat) == nil && stat.Mode&unix.S_IFMT == unix.S_IFCHR && uint64(stat.Rdev) == number
 	if current || a.unmanaged {

@@ -75,7 +75,8 @@ func (l *Library) GPUs() ([]GPU, error) {
 		case r.err != nil:
 			errs = append(errs, r.err)
 		default:
-			gpus, ends = append(gpus, r.gpu), append(ends, r.links)
+			gpus = append(gpus, r.gpu)
+			ends = append(ends, r.links)
 		}
 	}
 	found := countLinks(gpus, ends)
@@ -103,13 +104,16 @@ func (l *Library) read(index int) reading {
 func (l *Library) describe(device nvml.Device, index int) (GPU, error) {
 	g := GPU{Index: index}
 	var ret nvml.Return
-	if g.UUID, ret = device.GetUUID(); ret != nvml.SUCCESS {
+	g.UUID, ret = device.GetUUID()
+	if ret != nvml.SUCCESS {
 		return GPU{}, fmt.Errorf("its UUID: %w", ret)
 	}
-	if g.Name, ret = device.GetName(); ret != nvml.SUCCESS {
+	g.Name, ret = device.GetName()
+	if ret != nvml.SUCCESS {
 		return GPU{}, fmt.Errorf("its name: %w", ret)
 	}
-	if g.Minor, ret = device.GetMinorNumber(); ret != nvml.SUCCESS {
+	g.Minor, ret = device.GetMinorNumber()
+	if ret != nvml.SUCCESS {
 		return GPU{}, fmt.Errorf("its minor number: %w", ret)
 	}
 	memory, ret := device.GetMemoryInfo()

@@ -182,7 +182,9 @@ func (f *faults) read() error {
 // forget goes back to the state before any fault.
 func (f *faults) forget() {
 	f.states = make([]mockState, len(f.states))
-	f.file, f.offset, f.line = nil, 0, 0
+	f.file = nil
+	f.offset = 0
+	f.line = 0
 }
 
 // faultForms are the lines that a fault file can have. Words in capitals stand

@@ -110,10 +110,13 @@ func (s *foreignScanner) scan(now time.Time) ForeignUse {
 	if settled && !s.kernelManaged && usage.UsedMiB == s.usedMiB && now.Sub(s.listed) < listInterval {
 		return s.use
 	}
-	if usage, err = s.library.withProcesses(h, usage); err != nil {
+	usage, err = s.library.withProcesses(h, usage)
+	if err != nil {
 		return s.use
 	}
-	s.usedMiB, s.kernelManaged, s.listed = usage.UsedMiB, usage.KernelManaged, now
+	s.usedMiB = usage.UsedMiB
+	s.kernelManaged = usage.KernelManaged
+	s.listed = now
 	previous := s.suspects
 	s.identify(usage)
 	confirmed := slices.DeleteFunc(slices.Clone(s.suspects), func(found suspect) bool {
@@ -121,7 +124,9 @@ func (s *foreignScanner) scan(now time.Time) ForeignUse {
 	})
 	// Each change is sent to the leader, so the memory figures are refreshed only now and then.
 	if !slices.EqualFunc(confirmed, s.reported, suspect.same) || now.Sub(s.described) >= listInterval {
-		s.use, s.reported, s.described = describeUse(s.gpu, confirmed), confirmed, now
+		s.use = describeUse(s.gpu, confirmed)
+		s.reported = confirmed
+		s.described = now
 	}
 	return s.use
 }
@@ -129,7 +134,8 @@ func (s *foreignScanner) scan(now time.Time) ForeignUse {
 // identify sorts the holders into own and suspects.
 func (s *foreignScanner) identify(usage Usage) {
 	wasOwn := s.own
-	s.own, s.suspects = nil, nil
+	s.own = nil
+	s.suspects = nil
 	for _, p := range usage.Holders() {
 		found := suspect{Process: p, origin: OriginNomad}
 		if !slices.Contains(wasOwn, p.PID) {

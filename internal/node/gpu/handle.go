@@ -57,7 +57,8 @@ func (l *Library) find(uuid string) (*handle, error) {
 	}
 	device, ret := l.api.DeviceGetHandleByUUID(uuid)
 	if ret != nvml.SUCCESS {
-		if device = l.findByIndex(uuid); device == nil {
+		device = l.findByIndex(uuid)
+		if device == nil {
 			return nil, fmt.Errorf("asking NVML for GPU %s: %w", uuid, ret)
 		}
 	}

@@ -209,10 +209,12 @@ func (h *Health) Probed(now, asked time.Time, uuid string, p Probe) {
 		f := h.found(c, p)
 		if p.Err == nil {
 			c.condemned = p.RemapFailed
-			c.memoryErrors, c.linkRecoveries = p.MemoryErrors, p.LinkRecoveries
+			c.memoryErrors = p.MemoryErrors
+			c.linkRecoveries = p.LinkRecoveries
 			c.explained = false
 		}
-		c.actionChanged, c.unresponsive = false, p.timedOut()
+		c.actionChanged = false
+		c.unresponsive = p.timedOut()
 		switch {
 		case c.fault == nil && f == nil:
 			c.nextProbe = now.Add(h.interval(c))

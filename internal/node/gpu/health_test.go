@@ -191,7 +191,10 @@ func TestProbeFindsFaults(t *testing.T) {
 		{"wants a reboot", sound(func(p *Probe) { p.Action = ActionReboot }), []int{0, 1, 2, 3}, "reboot the node"},
 		{"row remap pending", sound(func(p *Probe) { p.RemapPending = true }), []int{1}, "pending memory row remapping"},
 		{"row remap failed", sound(func(p *Probe) { p.RemapFailed = true }), []int{1}, "replace the board"},
-		{"split", sound(func(p *Probe) { p.MIG, p.NVLinks = true, 0 }), []int{1}, "-i 0000:01:00.0 -mig 0"},
+		{"split", sound(func(p *Probe) {
+			p.MIG = true
+			p.NVLinks = 0
+		}), []int{1}, "-i 0000:01:00.0 -mig 0"},
 		{"new ECC error", sound(func(p *Probe) { p.MemoryErrors = 8 }), []int{1}, "ECC errors, 8"},
 		{"link down", sound(func(p *Probe) { p.NVLinks = 17 }), []int{1}, "17 of its 18 NVLinks"},
 		{"link lost and back", sound(func(p *Probe) { p.LinkRecoveries = 8 }), []int{1}, "nvidia-smi nvlink -e"},

@@ -141,7 +141,8 @@ func TestMockServers(t *testing.T) {
 			t.Errorf("%s: %d GPUs, the last is %+v", tt.nvml, len(gpus), g)
 		}
 		h := NewHealth(gpus, testPolicy)
-		if h.Probed(start, start, g.UUID, l.Probe(g.UUID)); bad(h) != nil {
+		h.Probed(start, start, g.UUID, l.Probe(g.UUID))
+		if bad(h) != nil {
 			t.Errorf("%s: a GPU is bad from the start: %s", tt.nvml, reason(h, 7))
 		}
 		want := Measurement{TotalMiB: g.MemoryMiB, Celsius: 30, Watts: tt.limitW / 10, LimitWatts: tt.limitW, NVLinks: tt.nvlinks}
@@ -162,7 +163,8 @@ func TestMockServers(t *testing.T) {
 func TestMockUUIDs(t *testing.T) {
 	seen := map[string]string{}
 	for _, node := range []string{"n1", "n2", "n11"} {
-		first, second := listGPUs(t, openMock(t, Mock{Node: node})), listGPUs(t, openMock(t, Mock{Node: node}))
+		first := listGPUs(t, openMock(t, Mock{Node: node}))
+		second := listGPUs(t, openMock(t, Mock{Node: node}))
 		if !reflect.DeepEqual(first, second) {
 			t.Errorf("node %s has different GPUs the second time", node)
 		}
@@ -218,7 +220,8 @@ func TestIslands(t *testing.T) {
 	direct := func(n int, pairs map[[2]int]int) links {
 		l := newLinks(n)
 		for p, count := range pairs {
-			l.direct[p[0]][p[1]], l.direct[p[1]][p[0]] = count, count
+			l.direct[p[0]][p[1]] = count
+			l.direct[p[1]][p[0]] = count
 		}
 		return l
 	}

@@ -315,7 +315,8 @@ func (d *mockDevice) GetEnforcedPowerLimit() (uint32, nvml.Return) {
 
 // GetMemoryInfo, and the processes, are those that the fault file tells of.
 func (d *mockDevice) GetMemoryInfo() (nvml.Memory, nvml.Return) {
-	total, used := d.Config.MemoryMB<<20, d.usedBytes()
+	total := d.Config.MemoryMB << 20
+	used := d.usedBytes()
 	return nvml.Memory{Total: total, Used: used, Free: total - min(used, total)}, nvml.SUCCESS
 }
 
@@ -323,7 +324,8 @@ func (d *mockDevice) GetMemoryInfo_v2() (nvml.Memory_v2, nvml.Return) {
 	if ret := d.respond(); ret != nvml.SUCCESS {
 		return nvml.Memory_v2{}, ret
 	}
-	total, used := d.Config.MemoryMB<<20, d.usedBytes()
+	total := d.Config.MemoryMB << 20
+	used := d.usedBytes()
 	return nvml.Memory_v2{Total: total, Used: used, Free: total - min(used, total)}, nvml.SUCCESS
 }
 

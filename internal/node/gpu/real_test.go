@@ -93,7 +93,8 @@ func TestUsage_Holders(t *testing.T) {
 		} {
 			d.Set("processes", c.processes...)
 			d.Set("orphaned", c.orphaned)
-			if d.Unset("grace"); c.grace {
+			d.Unset("grace")
+			if c.grace {
 				d.Set("grace")
 			}
 			u, err := openReal(t).Usage(nvmltest.UUID(0))
@@ -108,7 +109,8 @@ func TestMonitor_LostGPUFailsAlone(t *testing.T) {
 	nvmltest.Run(t, func(d *nvmltest.Driver) {
 		var got inventories
 		policy := DefaultPolicy()
-		policy.Retry, policy.RetryMax = 10*time.Millisecond, 10*time.Millisecond
+		policy.Retry = 10 * time.Millisecond
+		policy.RetryMax = 10 * time.Millisecond
 		m, err := NewMonitor(MonitorConfig{Library: openReal(t), Policy: policy, Changed: got.add, Log: hclog.NewNullLogger()})
 		if err != nil {
 			t.Fatal(err)
@@ -130,7 +132,8 @@ func TestMonitor_LostGPUFailsAlone(t *testing.T) {
 
 func TestMonitor_TimeoutSparesRunningGangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, stall := newFakeSource(), make(chan struct{})
+		s := newFakeSource()
+		stall := make(chan struct{})
 		for _, g := range fourGPUs() {
 			s.hang[g.UUID] = stall
 		}

@@ -32,7 +32,8 @@ func (h *Health) updateTopology(a answer) {
 		found = append(found, a.relisted[i])
 	}
 	for i, c := range h.conditions {
-		c.gpu.Island, c.gpu.NVLinks = found[i].Island, found[i].NVLinks
+		c.gpu.Island = found[i].Island
+		c.gpu.NVLinks = found[i].NVLinks
 		if c.gpu.UUID == a.uuid {
 			c.listedLinks = a.probe.NVLinks
 		}

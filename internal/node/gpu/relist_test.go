@@ -14,7 +14,8 @@ func TestNVLinksThatComeUpLateJoinTheirIsland(t *testing.T) {
 	defer cancel()
 	joined := false
 	m, err := NewMonitor(MonitorConfig{Library: openMock(t, Mock{}), Log: hclog.NewNullLogger(), Changed: func(inv Inventory) {
-		if joined = !slices.ContainsFunc(inv.GPUs, func(s Status) bool { return s.GPU.Island != 0 || s.GPU.NVLinks != 18 }); joined {
+		joined = !slices.ContainsFunc(inv.GPUs, func(s Status) bool { return s.GPU.Island != 0 || s.GPU.NVLinks != 18 })
+		if joined {
 			cancel()
 		}
 	}})
@@ -22,9 +23,11 @@ func TestNVLinksThatComeUpLateJoinTheirIsland(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, c := range m.health.conditions { // as listed while all links are down
-		c.gpu.Island, c.gpu.NVLinks = i, 0
+		c.gpu.Island = i
+		c.gpu.NVLinks = 0
 	}
-	if m.Run(ctx); !joined {
+	m.Run(ctx)
+	if !joined {
 		t.Errorf("GPUs: %+v", m.published)
 	}
 }
@@ -39,7 +42,8 @@ func TestFabricManagerThatNeverStarted(t *testing.T) {
 		"NVLink disabled": {2, Unread, true},
 		"a single GPU":    {1, 0, true},
 	} {
-		h, now := NewHealth(gpus[:c.gpus], DefaultPolicy()), time.Unix(1, 0)
+		h := NewHealth(gpus[:c.gpus], DefaultPolicy())
+		now := time.Unix(1, 0)
 		h.Probed(now, now, "a", Probe{Fabric: FabricWaiting, NVLinks: c.links})
 		if s := h.Statuses()[0]; s.Healthy != c.healthy {
 			t.Errorf("%s: healthy = %t: %s", name, s.Healthy, s.Reason)

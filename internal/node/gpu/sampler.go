@@ -92,7 +92,9 @@ func (s *Sampler) busyPercent(g *sampledGPU, device nvml.Device) int {
 
 // mean averages the entries that it has not seen before, and rounds up.
 func (g *sampledGPU) mean(buffered []nvml.Sample) int {
-	sum, count, since := 0, 0, g.seen
+	sum := 0
+	count := 0
+	since := g.seen
 	for _, entry := range buffered {
 		if entry.TimeStamp > since {
 			sum += int(min(binary.NativeEndian.Uint32(entry.SampleValue[:4]), 100))

@@ -99,7 +99,8 @@ func (l links) of(gpu int) int {
 // them; a pair does directly when it has as many as the best pair.
 func islands(l links) []int {
 	n := len(l.switched)
-	fullSwitched, fullDirect := 0, 0
+	fullSwitched := 0
+	fullDirect := 0
 	for i := range n {
 		fullSwitched = max(fullSwitched, l.switched[i])
 		fullDirect = max(fullDirect, slices.Max(l.direct[i]))

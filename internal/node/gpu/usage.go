@@ -67,7 +67,8 @@ func (l *Library) Usage(uuid string) (Usage, error) {
 	if err != nil {
 		return Usage{}, err
 	}
-	if usage, err = l.withProcesses(h, usage); err != nil {
+	usage, err = l.withProcesses(h, usage)
+	if err != nil {
 		return Usage{}, fmt.Errorf("listing the processes on GPU %s: %w", uuid, err)
 	}
 	return usage, nil
@@ -111,7 +112,8 @@ func (l *Library) withProcesses(h *handle, usage Usage) (Usage, error) {
 		for _, info := range infos {
 			// A process with both kinds of context is on both lists.
 			p, seen := byPID[int(info.Pid)]
-			p.PID, p.GraphicsOnly = int(info.Pid), list.graphics && (!seen || p.GraphicsOnly)
+			p.PID = int(info.Pid)
+			p.GraphicsOnly = list.graphics && (!seen || p.GraphicsOnly)
 			// All ones says that the memory is not known.
 			if info.UsedGpuMemory != ^uint64(0) {
 				p.MemoryMiB = max(p.MemoryMiB, memoryMiB(info.UsedGpuMemory))

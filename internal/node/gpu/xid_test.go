@@ -12,7 +12,8 @@ func TestHarmlessXIDsLeaveTheGPUHealthy(t *testing.T) {
 	} {
 		for xid := span[0]; xid <= span[1]; xid++ {
 			h := NewHealth(fourGPUs(), testPolicy)
-			if h.XID(start, "GPU-2", xid); bad(h) != nil {
+			h.XID(start, "GPU-2", xid)
+			if bad(h) != nil {
 				t.Errorf("XID %d: unhealthy GPUs %v", xid, bad(h))
 			}
 		}
@@ -20,7 +21,8 @@ func TestHarmlessXIDsLeaveTheGPUHealthy(t *testing.T) {
 }
 
 func TestAmbiguousXIDsStopGangsOnlyWhenConfirmed(t *testing.T) {
-	reset, remap := Probe{Action: ActionReset}, Probe{RemapPending: true}
+	reset := Probe{Action: ActionReset}
+	remap := Probe{RemapPending: true}
 	for _, tc := range []struct {
 		events []any // XIDs and probes of GPU 2
 		failed []int

@@ -83,7 +83,8 @@ func (c *checker) answer(ctx context.Context, check *linkpb.Check) {
 	if ctx.Err() != nil {
 		return
 	}
-	result.Id, result.BlobError = check.Id, truncate(result.BlobError, maxFaultBytes)
+	result.Id = check.Id
+	result.BlobError = truncate(result.BlobError, maxFaultBytes)
 	select {
 	case c.results <- result:
 	case <-ctx.Done():

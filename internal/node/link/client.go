@@ -127,7 +127,8 @@ func (t *troubles) ended(address string, err error) {
 	case kept(err):
 		t.tell("cannot connect to gangd", err, "address", address)
 	case !errors.Is(err, errDead):
-		t.away, t.missed = time.Time{}, false
+		t.away = time.Time{}
+		t.missed = false
 	case t.away.IsZero():
 		t.away = time.Now()
 	case !t.missed && time.Since(t.away) > t.patience:
@@ -400,7 +401,8 @@ func RunDevice(ctx context.Context, cfg ClientConfig, inventory <-chan []*linkpb
 	for {
 		select {
 		case next, open := <-d.inventory:
-			if d.take(next, open); !open {
+			d.take(next, open)
+			if !open {
 				continue
 			}
 		case <-again.C:
@@ -438,7 +440,9 @@ func (d *devices) take(next []*linkpb.Gpu, open bool) {
 		d.inventory = nil // there will be no news
 		return
 	}
-	d.latest, d.changed, d.pause = next, time.Now(), d.first
+	d.latest = next
+	d.changed = time.Now()
+	d.pause = d.first
 }
 
 func (d *devices) endpoint() endpoint[linkpb.DeviceReport, linkpb.DeviceOrder] {

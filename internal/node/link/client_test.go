@@ -230,7 +230,8 @@ func TestDevicesWaitForALeader(t *testing.T) {
 // An agent that knows of no leader may be the only one that is cut off from Consul. It is kept while
 // there is no other, also where nobody can be asked for addresses.
 func TestAnAgentWithoutALeaderIsLeft(t *testing.T) {
-	lost, leader := startAgent(t, "", nil), startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	lost := startAgent(t, "", nil)
+	leader := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
 	asked := new(atomic.Int32)
 	cfg := clientOf()
 	cfg.leaderless = 10 * time.Millisecond

@@ -67,7 +67,8 @@ func (s *Server) Decode(ctx context.Context, uuid string, job []byte) ([]byte, e
 	})
 	var chunks [][]byte
 	for size := 0; err == nil; m, err = stream.Recv() {
-		switch size += len(m.Stdout); {
+		size += len(m.Stdout)
+		switch {
 		case size > maxDecodeBytes:
 			return nil, fmt.Errorf("the result exceeds %d MiB", maxDecodeBytes>>20)
 		case m.Error != "":

@@ -17,7 +17,9 @@ import (
 func TestDecode(t *testing.T) {
 	a := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
 
-	large, began, ended := bytes.Repeat([]byte("frame"), maxMessageBytes), make(chan bool), make(chan bool)
+	large := bytes.Repeat([]byte("frame"), maxMessageBytes)
+	began := make(chan bool)
+	ended := make(chan bool)
 	node := Node{
 		Hello: func() *linkpb.NodeHello {
 			return &linkpb.NodeHello{GpuUuids: []string{"GPU-0"}, Host: "n", Decoders: 1000}

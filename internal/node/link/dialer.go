@@ -37,7 +37,8 @@ func (d *dialer) connect(ctx context.Context, address string) (context.Context, 
 		return nil, nil, fmt.Errorf("%w: %w", errCredentials, err)
 	}
 	s, found := d.spares[address]
-	if delete(d.spares, address); found && s.expiry.Stop() {
+	delete(d.spares, address)
+	if found && s.expiry.Stop() {
 		return ctx, s.conn, nil
 	}
 	transport, err := d.credentials.transport(address)

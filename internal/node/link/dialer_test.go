@@ -27,7 +27,8 @@ func TestDialer_ElectionNeedsOneConnection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, r := &countingListener{Listener: raw}, newRecorder()
+	l := &countingListener{Listener: raw}
+	r := newRecorder()
 	s := NewServer(hclog.NewNullLogger(), r.observe, Guard{})
 	background(t, func(ctx context.Context) error { return s.Serve(ctx, l) })
 	cfg := clientOf(l.Addr().String())

@@ -57,7 +57,8 @@ type openedExec struct {
 // the keeper's first message. With a port, the session is a tunnel to it. With 0, it runs a command.
 func (s *Server) OpenExec(ctx context.Context, to Keeper, id gang.ID, attempt int, port uint16) (ExecStream, *linkpb.ExecOutput, error) {
 	s.mu.Lock()
-	k, fence := s.keepers[to], s.leader.Fence
+	k := s.keepers[to]
+	fence := s.leader.Fence
 	s.mu.Unlock()
 	if k == nil {
 		return nil, nil, ErrKeeperUnreachable
@@ -71,7 +72,8 @@ func (s *Server) OpenExec(ctx context.Context, to Keeper, id gang.ID, attempt in
 
 // openSession queues an order for the stream whose context is owner, and waits for the node to connect.
 func openSession[O any](ctx context.Context, s *Server, owner context.Context, queue chan<- O, unreachable error, order func(session string) O) (ExecStream, *linkpb.ExecOutput, error) {
-	session, pending := rand.Text(), pendingExec{ctx, owner, make(chan openedExec, 1)}
+	session := rand.Text()
+	pending := pendingExec{ctx, owner, make(chan openedExec, 1)}
 	s.mu.Lock()
 	s.execs[session] = pending
 	s.mu.Unlock()

@@ -71,7 +71,8 @@ func open(t *testing.T, a *agent, secret, lane string, uuids ...string) (linkpb.
 	ctx := testContext(t)
 	if secret != "" {
 		var err error
-		if ctx, err = (Credentials{TokenFile: writeToken(t, secret)}).show(ctx); err != nil {
+		ctx, err = (Credentials{TokenFile: writeToken(t, secret)}).show(ctx)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -305,7 +306,8 @@ func TestAMessageThatIsTooLong(t *testing.T) {
 		admit := admitOf("lane", linkpb.LaneState_LANE_STATE_NEW)
 		admit.GetAdmit().Allocation = strings.Repeat("x", size)
 		_ = stream.Send(admit)
-		if _, err = stream.Recv(); status.Code(err) != want {
+		_, err = stream.Recv()
+		if status.Code(err) != want {
 			t.Errorf("an allocation of %d bytes is answered with %v", size, err)
 		}
 	}

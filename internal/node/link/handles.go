@@ -57,7 +57,8 @@ func (s *Server) answerHandle(ctx context.Context, query *linkpb.HandleQuery, or
 	whole := s.guard.Handle(ctx, who.node, query)
 	for last := false; !last; {
 		next := whole
-		if last = max(len(whole.Stdout), len(whole.Stderr)) <= handleChunkBytes; !last {
+		last = max(len(whole.Stdout), len(whole.Stderr)) <= handleChunkBytes
+		if !last {
 			next = &linkpb.HandleStatus{Partial: true, Stdout: takeChunk(&whole.Stdout), Stderr: takeChunk(&whole.Stderr)}
 		}
 		next.Id = query.Id
@@ -71,7 +72,8 @@ func (s *Server) answerHandle(ctx context.Context, query *linkpb.HandleQuery, or
 
 func takeChunk(output *[]byte) (chunk []byte) {
 	n := min(len(*output), handleChunkBytes)
-	chunk, *output = (*output)[:n], (*output)[n:]
+	chunk = (*output)[:n]
+	*output = (*output)[n:]
 	return chunk
 }
 
@@ -133,7 +135,8 @@ func (c *HandleClient) pump(ctx context.Context, send func(*linkpb.HandleReport)
 		case call := <-c.calls:
 			c.mu.Lock()
 			c.lastID++
-			call.query.Id, c.pending[c.lastID] = c.lastID, call
+			c.pending[c.lastID] = call
+			call.query.Id = c.lastID
 			c.mu.Unlock()
 			err = send(&linkpb.HandleReport{Query: call.query})
 		case <-ctx.Done():
@@ -160,9 +163,11 @@ func (c *HandleClient) deliver(_ context.Context, order *linkpb.HandleOrder) {
 	if call == nil {
 		return
 	}
-	call.stdout, call.stderr = append(call.stdout, status.Stdout...), append(call.stderr, status.Stderr...)
+	call.stdout = append(call.stdout, status.Stdout...)
+	call.stderr = append(call.stderr, status.Stderr...)
 	if !status.Partial {
-		status.Stdout, status.Stderr = call.stdout, call.stderr
+		status.Stdout = call.stdout
+		status.Stderr = call.stderr
 		delete(c.pending, status.Id)
 		call.answer <- status
 	}

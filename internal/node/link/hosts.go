@@ -99,7 +99,8 @@ func (s *Server) join(uuids []string) *host {
 	for _, u := range uuids {
 		if s.hosts.byUUID[u] != h {
 			s.hosts.forget(u)
-			s.hosts.byUUID[u], s.hosts.known[h] = h, true
+			s.hosts.byUUID[u] = h
+			s.hosts.known[h] = true
 			if !slices.Contains(h.uuids, u) { // else another host told of it meanwhile
 				h.uuids = append(h.uuids, u)
 			}
@@ -250,7 +251,8 @@ func (s *Server) silentSince(then time.Time) [][]string {
 	var out [][]string
 	for s.hosts.anyBefore(then) {
 		h := s.hosts.byHeard.Remove(s.hosts.byHeard.Front()).(*host)
-		if h.place = nil; h.found > 0 && !h.silent {
+		h.place = nil
+		if h.found > 0 && !h.silent {
 			h.silent = true
 			out = append(out, slices.Clone(h.uuids))
 		}
@@ -308,7 +310,8 @@ func (all *hosts) forget(uuid string) {
 		return
 	}
 	delete(all.byUUID, uuid)
-	if h.found--; h.found == 0 {
+	h.found--
+	if h.found == 0 {
 		delete(all.known, h)
 	}
 }

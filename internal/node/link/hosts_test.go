@@ -225,7 +225,8 @@ func TestAHostTakesItsGPUsBack(t *testing.T) {
 	own := []string{"u0", "u1"}
 	h := s.join(own)
 	other := s.join([]string{"u9"})
-	if s.join([]string{"u9", "u1"}); s.hosts.byUUID["u1"] != other {
+	s.join([]string{"u9", "u1"})
+	if s.hosts.byUUID["u1"] != other {
 		t.Fatal("u1 was not told of by another host")
 	}
 	if s.rejoin(h, own) != h || s.hosts.byUUID["u1"] != h {

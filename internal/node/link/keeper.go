@@ -82,7 +82,8 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 		return status.Errorf(codes.PermissionDenied, "lanes run only in gangd's Nomad namespace, not in %.128q", admit.NomadNamespace)
 	}
 	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids}
-	k.id, k.restart = newStreamID(), restart
+	k.id = newStreamID()
+	k.restart = restart
 	k.execs = make(chan *linkpb.KeeperOrder, maxQueuedExecs)
 	if admit.DefersLogs {
 		k.logs = new(logFollowing)
@@ -96,7 +97,8 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 	if earlier := s.keepers[keeperOf(admit)]; earlier != nil {
 		k.replace(earlier.lifetime)
 	}
-	s.keepers[keeperOf(admit)], host.node = k, admit.NomadNode
+	s.keepers[keeperOf(admit)] = k
+	host.node = admit.NomadNode
 	s.keeperStreams[k.id] = k
 	s.mu.Unlock()
 	defer s.forgetStream(k.id)

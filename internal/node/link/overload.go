@@ -71,7 +71,8 @@ func (s *Server) recordLag(now time.Time, lag time.Duration) {
 	case now.Sub(d.behindSince) >= overloadAfter:
 		d.until = now.Add(overloadHold)
 	}
-	was, is := s.leader.Overloaded, now.Before(d.until)
+	was := s.leader.Overloaded
+	is := now.Before(d.until)
 	if is != was {
 		s.leader = proto.CloneOf(s.leader) // streams share the old message
 		s.leader.Overloaded = is
@@ -124,7 +125,8 @@ type yieldingListener struct {
 
 // Accept implements net.Listener. It is not safe for concurrent use.
 func (l *yieldingListener) Accept() (net.Conn, error) {
-	if l.accepted++; l.accepted%acceptBatch == 0 {
+	l.accepted++
+	if l.accepted%acceptBatch == 0 {
 		runtime.Gosched()
 	}
 	return l.Listener.Accept()

@@ -122,9 +122,11 @@ func TestOverload_SlowsRenewals(t *testing.T) {
 		defer cancel()
 		k := &keeperStream{lifetime: newLifetime(ctx)}
 		k.admitted.Store(true)
-		last, longest := time.Now(), time.Duration(0)
+		last := time.Now()
+		longest := time.Duration(0)
 		err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
-			last, longest = time.Now(), max(longest, time.Since(last))
+			longest = max(longest, time.Since(last))
+			last = time.Now()
 			k.heard.Store(true)
 			if !l.Overloaded {
 				t.Errorf("%v does not announce the overload", l)
@@ -190,7 +192,8 @@ func runClient(t *testing.T, s *Server, client func(context.Context, ClientConfi
 		frozen   atomic.Bool
 		lastRead atomic.Pointer[time.Time]
 	)
-	listener, dials := bufconn.Listen(1<<16), make(chan time.Time, 10)
+	listener := bufconn.Listen(1 << 16)
+	dials := make(chan time.Time, 10)
 	go s.Serve(t.Context(), listener)
 	cfg := clientOf("a", "b", "c")
 	cfg.dialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
@@ -205,7 +208,8 @@ func runClient(t *testing.T, s *Server, client func(context.Context, ClientConfi
 	time.Sleep(time.Minute)
 	sent = writes.Load()
 	frozen.Store(true)
-	second, third := <-dials, <-dials
+	second := <-dials
+	third := <-dials
 	return sent, [2]time.Duration{second.Sub(*lastRead.Load()), third.Sub(second)}
 }
 

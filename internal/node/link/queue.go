@@ -111,7 +111,8 @@ func (q *Queue) dropOldest() bool {
 func (q *Queue) take(ctx context.Context) ([]*linkpb.KeeperReport, error) {
 	for {
 		q.mu.Lock()
-		out, closed := q.reports, q.closed
+		out := q.reports
+		closed := q.closed
 		q.reports = nil
 		q.mu.Unlock()
 		if len(out) > 0 {

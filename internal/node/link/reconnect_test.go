@@ -19,7 +19,8 @@ import (
 
 // reconnections lets a leader exit, and returns when each driver plugin and keeper reaches its successor.
 func reconnections(t *testing.T, hosts int) (drivers, keepers map[string]time.Duration) {
-	drivers, keepers = make(map[string]time.Duration), make(map[string]time.Duration)
+	drivers = make(map[string]time.Duration)
+	keepers = make(map[string]time.Duration)
 	first, _ := idle()
 	second, _ := idle()
 	var mu sync.Mutex

@@ -125,7 +125,8 @@ func (w *leaseWatch) read() (age, longestGap time.Duration) {
 }
 
 func (n *relayNode) startKeeper(lane, uuid string) *leaseWatch {
-	ctx, w := n.t.Context(), &leaseWatch{last: time.Now()}
+	ctx := n.t.Context()
+	w := &leaseWatch{last: time.Now()}
 	cfg := n.client(&w.faults)
 	cfg.DialRelay = func() (net.Conn, error) {
 		keeper, driver := net.Pipe()
@@ -198,7 +199,8 @@ func TestRelay_KeepersOutliveTheDriverPlugin(t *testing.T) {
 	for _, fault := range []string{"restarts", "freezes"} {
 		for delay := time.Duration(0); delay < 1500*time.Millisecond; delay += 130 * time.Millisecond {
 			inVirtualTime(t, func(t *testing.T) {
-				n, driver := newRelayNode(t), new(faults)
+				n := newRelayNode(t)
+				driver := new(faults)
 				stop := n.startDriver(driver)
 				keeper := n.startKeeper("lane", "u0")
 				time.Sleep(10*time.Second + delay)
@@ -243,7 +245,8 @@ func TestRelay_KeepsKeepersFenced(t *testing.T) {
 		}, 0},
 	} {
 		inVirtualTime(t, func(t *testing.T) {
-			n, driver := newRelayNode(t), new(faults)
+			n := newRelayNode(t)
+			driver := new(faults)
 			n.startDriver(driver)
 			keeper := n.startKeeper("lane", "u0")
 			time.Sleep(10*time.Second + time.Millisecond)
@@ -268,7 +271,8 @@ func TestRelay_HidesNoBrokenKeeper(t *testing.T) {
 		inVirtualTime(t, func(t *testing.T) {
 			n := newRelayNode(t)
 			n.startDriver(new(faults))
-			broken, healthy := n.startKeeper("broken", "u0"), n.startKeeper("healthy", "u1")
+			broken := n.startKeeper("broken", "u0")
+			healthy := n.startKeeper("healthy", "u1")
 			time.Sleep(10 * time.Second)
 			c.fault(&broken.faults)
 			time.Sleep(c.within)

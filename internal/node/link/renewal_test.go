@@ -41,12 +41,14 @@ func TestRenewals_ForAMinute(t *testing.T) {
 			defer cancel()
 			k := &keeperStream{lifetime: newLifetime(ctx)}
 			k.admitted.Store(true)
-			last, asked := time.Now(), 0
+			last := time.Now()
+			asked := 0
 			err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
 				if gap := time.Since(last); gap > 1200*time.Millisecond || l.LeaseMillis != 15000 { // as in all releases
 					t.Errorf("%s: got %v after %s", name, l, gap)
 				}
-				if last = time.Now(); !l.NoAnswer {
+				last = time.Now()
+				if !l.NoAnswer {
 					asked++
 				}
 				k.heard.Store(c.answers(l))
@@ -84,7 +86,9 @@ func TestUntilSlot_EndsOnTheGridAndNeverLate(t *testing.T) {
 // A keeper may write for 3 s after a lease with its leader's fence, and lost_after is at least 5 s.
 func TestRenewals_SilentHostGetsNoFence(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
-		s.silentAfter, s.renewEvery, s.quiet = time.Hour, 10*time.Millisecond, math.MaxInt
+		s.silentAfter = time.Hour
+		s.renewEvery = 10 * time.Millisecond
+		s.quiet = math.MaxInt
 		leads(gang.Fence{Epoch: 1, Index: 7})(s)
 	})
 	k := openKeeper(t, a, "l", linkpb.LaneState_LANE_STATE_BUSY, "u0")

@@ -96,7 +96,8 @@ func (s *search) lookUp(ctx context.Context) {
 		return
 	}
 	found, err := s.resolver.Addresses(ctx)
-	if s.lookedUp = time.Now(); err != nil {
+	s.lookedUp = time.Now()
+	if err != nil {
 		s.trouble.tell("no gangd link address found", err)
 	}
 	if len(found) > 0 {
@@ -131,5 +132,6 @@ func (s *search) ended(address string, v visit) {
 	case !errors.Is(v.err, errLeaderless): // a leaderless agent may be about to lead
 		left.distrustedUntil = left.at.Add(distrustFor)
 	}
-	s.left[address], s.redirect = left, v.redirect
+	s.left[address] = left
+	s.redirect = v.redirect
 }

@@ -178,7 +178,8 @@ func (s *Server) SetLeader(self bool, address string, term gang.Sealed) {
 	s.leader = &linkpb.Leader{Self: self, Address: address, Fence: FenceOf(term), Protocol: Protocol, Overloaded: s.leader.Overloaded, LaneNamespace: s.guard.Namespace}
 	switch {
 	case self:
-		s.heardInTerm, s.ledSince = time.Time{}, time.Now()
+		s.heardInTerm = time.Time{}
+		s.ledSince = time.Now()
 		close(s.restart)
 		s.restart = make(chan struct{})
 	case before.Self || before.Address != address:
@@ -247,11 +248,13 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 	}
 	host := s.join(hello.GpuUuids)
 	mine := s.driverUp(stream.Context(), host, hello)
-	ctx, end := mine.ctx, mine.end
+	ctx := mine.ctx
+	end := mine.end
 	defer end(nil)
 	defer s.driverGone(host, mine)
 	s.cacheReported(host, mine, hello.GpuUuids, first.GetCache())
-	heard, timer := new(atomic.Bool), new(renewalTimer)
+	heard := new(atomic.Bool)
+	timer := new(renewalTimer)
 	// The receiver answers requests itself, because waking sendLoop would cost more than the answer.
 	sender := &sharedSender[linkpb.NodeOrder]{stream: stream}
 	defer sender.close()

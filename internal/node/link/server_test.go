@@ -74,7 +74,10 @@ func TestTheFirstAnswerSaysWhoLeads(t *testing.T) {
 
 // A plugin takes an agent that says nothing for dead.
 func TestPluginsAreToldAgainAndAgainWhoLeads(t *testing.T) {
-	a := startAgent(t, "", func(s *Server) { s.renewEvery, s.quiet = 20*time.Millisecond, math.MaxInt })
+	a := startAgent(t, "", func(s *Server) {
+		s.renewEvery = 20 * time.Millisecond
+		s.quiet = math.MaxInt
+	})
 	ctx := testContext(t)
 	node, err := dial(t, a.address).Node(ctx)
 	device, err2 := dial(t, a.address).Device(ctx)
@@ -143,7 +146,8 @@ func TestLeases(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			a := startAgent(t, "", func(s *Server) {
-				s.renewEvery, s.quiet = 20*time.Millisecond, math.MaxInt
+				s.renewEvery = 20 * time.Millisecond
+				s.quiet = math.MaxInt
 				s.SetLeader(c.leads, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
 			})
 			k := openKeeper(t, a, "lane", c.state)
@@ -167,7 +171,8 @@ func TestLeases(t *testing.T) {
 
 func TestNoLeaseBeforeTheAdmissionNorAfterARefusal(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
-		s.renewEvery, s.quiet = 20*time.Millisecond, math.MaxInt
+		s.renewEvery = 20 * time.Millisecond
+		s.quiet = math.MaxInt
 		s.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
 	})
 	for range 20 {
@@ -267,7 +272,8 @@ func TestAStuckKeeperIsDisconnected(t *testing.T) {
 	run := &linkpb.Run{Gang: "g", Params: make([]byte, 256<<10)}
 	taken := 0
 	for a.Send(keeperNamed("lane"), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}}) {
-		if taken++; taken > 100*maxQueuedOrders {
+		taken++
+		if taken > 100*maxQueuedOrders {
 			t.Fatal("orders pile up without a limit")
 		}
 	}
@@ -340,7 +346,10 @@ func TestAnAgentThatEndsSendsItsNodesOn(t *testing.T) {
 // The driver plugin of a node is stopped, and another process of it lives on: its stream ends, and
 // it is not counted as connected any more.
 func TestAFrozenProcessIsDisconnected(t *testing.T) {
-	a := startAgent(t, "", func(s *Server) { s.renewEvery, s.quiet = 50*time.Millisecond, 10 })
+	a := startAgent(t, "", func(s *Server) {
+		s.renewEvery = 50 * time.Millisecond
+		s.quiet = 10
+	})
 	frozen, err := dial(t, a.address).Node(testContext(t))
 	if err := errors.Join(err, frozen.Send(helloOf("u0"))); err != nil {
 		t.Fatal(err)

@@ -56,7 +56,8 @@ func (t *timeouts) connected(address string) time.Duration {
 func (t *timeouts) expired(address string) {
 	count := t.count(address) + 1
 	if time.Since(t.overloadedAt) < timeoutMemory {
-		count, t.overloadedAt = count+2, time.Time{}
+		count = count + 2
+		t.overloadedAt = time.Time{}
 	}
 	t.recent[address] = expiries{count, time.Now()}
 }

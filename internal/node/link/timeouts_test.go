@@ -23,7 +23,8 @@ func visitLeader(t *testing.T, s *search, address string, messages int, delay ti
 		case <-time.After(delay):
 			if heard < messages {
 				w.heard(&linkpb.Leader{Self: true})
-				heard, last = heard+1, time.Now()
+				heard = heard + 1
+				last = time.Now()
 			}
 		}
 	}

@@ -103,7 +103,8 @@ func (r Range) take(ctx context.Context, config net.ListenConfig, host string) (
 		reservation, err := reserve(int(r.First) + (start+i)%count)
 		if err == nil {
 			var l net.Listener
-			if l, err = listen(reservation.Port); err == nil {
+			l, err = listen(reservation.Port)
+			if err == nil {
 				return l, reservation, nil
 			}
 			reservation.Close()
@@ -120,7 +121,8 @@ func takeEphemeral(listen func(port int) (net.Listener, error)) (net.Listener, *
 		l, err := listen(0)
 		if err == nil {
 			var reservation *Reservation
-			if reservation, err = reserve(l.Addr().(*net.TCPAddr).Port); err == nil {
+			reservation, err = reserve(l.Addr().(*net.TCPAddr).Port)
+			if err == nil {
 				return l, reservation, nil
 			}
 			l.Close()

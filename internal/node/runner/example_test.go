@@ -22,7 +22,8 @@ func (counter) Run(ctx context.Context, order runner.Order, progress runner.Prog
 		if err != nil {
 			return runner.Result{}, &runner.Error{Class: runner.ClassBadCheckpoint, Message: err.Error()}
 		}
-		done, sum = order.Resume.Step, binary.BigEndian.Uint64(state)
+		done = order.Resume.Step
+		sum = binary.BigEndian.Uint64(state)
 	}
 	progress.Stage(runner.StageDenoise)
 	for done < steps {

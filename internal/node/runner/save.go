@@ -90,7 +90,8 @@ func (s *saver) complete(step int) bool {
 func (s *saver) hold(ctx context.Context, step int) error {
 	for {
 		s.mu.Lock()
-		held, news := s.asked.Hold && s.asked.AtStep == step, s.news
+		held := s.asked.Hold && s.asked.AtStep == step
+		news := s.news
 		s.mu.Unlock()
 		if !held {
 			return context.Cause(ctx)

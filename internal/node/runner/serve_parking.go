@@ -150,7 +150,8 @@ func loadError(id int, err error) ModelError {
 
 // wake leaves no model active if it fails.
 func (s *modelSet) wake(ctx context.Context, id int) (err error) {
-	m, previous := s.byID[id], s.active
+	m := s.byID[id]
+	previous := s.active
 	if m != nil && m == previous {
 		return nil
 	}
@@ -163,7 +164,8 @@ func (s *modelSet) wake(ctx context.Context, id int) (err error) {
 	if m == nil || m.loaded == nil || m.evicting {
 		return fmt.Errorf("model %d is not loaded", id)
 	}
-	if s.digest, err = m.loaded.Wake(ctx); err == nil {
+	s.digest, err = m.loaded.Wake(ctx)
+	if err == nil {
 		s.active = m
 	}
 	return err

@@ -55,7 +55,8 @@ func openLane(t *testing.T, p Program) *lane {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	go func() { l.ended <- Serve(t.Context(), p) }()
-	if l.conn, l.hello, err = listener.Accept(ctx); err != nil {
+	l.conn, l.hello, err = listener.Accept(ctx)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.conn.Close() })
@@ -353,7 +354,8 @@ func TestReceiveTellsATornLine(t *testing.T) {
 // Close must not lose a result that was sent just before it, and nothing can be sent after it.
 func TestCloseFlushes(t *testing.T) {
 	near, far := net.Pipe()
-	sender, receiver := NewConn(near, ToRunner), NewConn(far, ToKeeper)
+	sender := NewConn(near, ToRunner)
+	receiver := NewConn(far, ToKeeper)
 	defer receiver.Close()
 	const n = 40
 	for i := range n {

@@ -38,7 +38,8 @@ func Validate(constraints []Constraint) error {
 		if err != nil {
 			return fmt.Errorf("%q: %w", c.String(), err)
 		}
-		if size += n; size > maxPatternSize {
+		size += n
+		if size > maxPatternSize {
 			return fmt.Errorf("the regular expressions compile to more than %d instructions; simplify them, or use set_contains_any", maxPatternSize)
 		}
 	}

@@ -104,7 +104,8 @@ func (r configReader) table(depth int) (any, error) {
 		if !ok {
 			return nil, fmt.Errorf("map key %v is not a string", key)
 		}
-		if values[name], err = r.value(depth + 1); err != nil {
+		values[name], err = r.value(depth + 1)
+		if err != nil {
 			return nil, err
 		}
 	}

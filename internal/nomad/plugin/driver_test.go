@@ -287,7 +287,8 @@ func TestExecTaskStreaming_RefusesATerminal(t *testing.T) {
 func TestExecTaskStreamingEndsWithItsClient(t *testing.T) {
 	client, disconnect := context.WithCancel(t.Context())
 	defer disconnect()
-	started, ended := make(chan struct{}), make(chan struct{})
+	started := make(chan struct{})
+	ended := make(chan struct{})
 	startExec(client, t, false, func(ctx context.Context, _ []string) plugin.ExecResult {
 		close(started)
 		<-ctx.Done()

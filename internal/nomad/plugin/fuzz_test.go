@@ -88,6 +88,7 @@ func bare(v reflect.Value) any {
 
 // same is reflect.DeepEqual, except for Free, whose types depend on the encoder.
 func same(a, b settings) bool {
-	a.Free, b.Free = nil, nil
+	a.Free = nil
+	b.Free = nil
 	return reflect.DeepEqual(a, b)
 }

@@ -85,7 +85,8 @@ func (s *sender[M]) deliver(message M) {
 		s.closed = true
 		return
 	}
-	s.last, s.sent = message, true
+	s.last = message
+	s.sent = true
 }
 
 // close makes later reports do nothing; gRPC forbids sending after a call has ended.

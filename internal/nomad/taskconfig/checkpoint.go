@@ -47,20 +47,24 @@ func DefaultCheckpoint() Checkpoint { return Config{}.checkpoint(func(string, st
 func (s Checkpoint) With(o gang.CheckpointOptions) Checkpoint {
 	s.Chosen |= (1<<signals[o.Signal] | 1<<signals[o.StopSignal]) &^ 1
 	if o.Signal != "" {
-		if s.Signal = signals[o.Signal]; s.StopFallback != 0 {
+		s.Signal = signals[o.Signal]
+		if s.StopFallback != 0 {
 			s.StopSignal = s.Signal
 		}
 	}
 	if o.StopSignal != "" {
-		s.StopSignal, s.StopFallback = signals[o.StopSignal], 0
+		s.StopSignal = signals[o.StopSignal]
+		s.StopFallback = 0
 	}
 	if o.Keep != "" {
 		s.KeepNewest = o.Keep == gang.KeepNewest
 	}
-	s.Settle, s.Layout = cmp.Or(o.Settle, s.Settle), cmp.Or(gang.CheckpointLayout(o.Layout), s.Layout)
+	s.Settle = cmp.Or(o.Settle, s.Settle)
+	s.Layout = cmp.Or(gang.CheckpointLayout(o.Layout), s.Layout)
 	s.Marker = cmp.Or(o.Marker, s.Marker)
 	if s.SharedDir != "" {
-		s.Layout, s.KeepNewest = gang.LayoutMerged, false
+		s.Layout = gang.LayoutMerged
+		s.KeepNewest = false
 	}
 	return s
 }

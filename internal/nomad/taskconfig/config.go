@@ -208,7 +208,8 @@ func (c Config) Settings() (Settings, []Fault) {
 		check("command", "is required: set it to the runner's path, or to a program in the node's PATH")
 	}
 	check("env", variables(c.Env))
-	s.Image, s.Launcher = c.Image, len(c.Launcher) > 0
+	s.Image = c.Image
+	s.Launcher = len(c.Launcher) > 0
 	s.Isolation = c.Isolation()
 	check("image", c.imageProblem())
 	if c.Image != "" { // for a gang's own image, the driver checks it, so that the template's other gangs still run
@@ -230,7 +231,8 @@ func (c Config) Settings() (Settings, []Fault) {
 	if c.PrivateNetwork != "" {
 		check("private_network", oneOf(c.PrivateNetwork, "true", "false"))
 	}
-	if s.PrivateNetwork = c.PrivateNetwork == "true"; s.PrivateNetwork && s.Launcher {
+	s.PrivateNetwork = c.PrivateNetwork == "true"
+	if s.PrivateNetwork && s.Launcher {
 		check("private_network", "cannot be combined with launcher, which may start ranks outside the lane's network: use image")
 	} else if s.PrivateNetwork && slices.Contains(c.AllowOverrides, gang.OverridePorts) {
 		check("private_network", `makes ports unreachable: remove "ports" from allow_overrides`)

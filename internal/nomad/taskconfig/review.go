@@ -60,7 +60,8 @@ func (c *Config) read(a Attribute, value any) (problem string) {
 		}
 		texts := make([]string, len(list))
 		for i, v := range list {
-			if texts[i], is = textOf(v); !is {
+			texts[i], is = textOf(v)
+			if !is {
 				return fmt.Sprintf("expected a list of strings, found %s at index %d", kindOf(v), i)
 			}
 		}

@@ -29,7 +29,8 @@ var (
 func CheckScriptParams(argv []string, values map[string]string) error {
 	for i, arg := range argv {
 		for _, at := range scriptParam.FindAllStringSubmatchIndex(arg, -1) {
-			quote, name := arg[at[2]:at[3]], arg[at[4]:at[5]]
+			quote := arg[at[2]:at[3]]
+			name := arg[at[4]:at[5]]
 			value := values[name]
 			if quote != "" && quote == arg[at[6]:at[7]] && !reparses.MatchString(arg) {
 				if !strings.ContainsAny(value, quote+"$`\\") && beforeWord.MatchString(arg[:at[0]]) {

@@ -117,8 +117,10 @@ func ExpandRunVariables(text string, values map[string]string) (expanded string,
 		} else if !set {
 			err = fmt.Errorf("${%s} is not set", name)
 		}
-		if inserted += len(value); inserted > maxExpansion {
-			err, value = fmt.Errorf("the variables in one value exceed %d bytes", maxExpansion), ""
+		inserted += len(value)
+		if inserted > maxExpansion {
+			err = fmt.Errorf("the variables in one value exceed %d bytes", maxExpansion)
+			value = ""
 		}
 		return value
 	})

@@ -90,7 +90,8 @@ func (c *Cluster) LeastMemory(model string) int {
 }
 
 func (c *Cluster) findModels() {
-	c.models, c.memory = c.models[:0], c.memory[:0]
+	c.models = c.models[:0]
+	c.memory = c.memory[:0]
 	for _, n := range c.nodes {
 		if n.Model == "" {
 			continue
@@ -98,7 +99,8 @@ func (c *Cluster) findModels() {
 		i := slices.Index(c.models, n.Model)
 		if i < 0 {
 			i = len(c.models)
-			c.models, c.memory = append(c.models, n.Model), append(c.memory, n.MemoryMiB)
+			c.models = append(c.models, n.Model)
+			c.memory = append(c.memory, n.MemoryMiB)
 		}
 		c.memory[i] = min(c.memory[i], n.MemoryMiB)
 	}
@@ -125,7 +127,8 @@ func (c *Cluster) Set(spec Spec) error {
 		c.count(n, -1)
 		c.leave(n)
 	}
-	model, memory := n.Model, n.MemoryMiB
+	model := n.Model
+	memory := n.MemoryMiB
 	c.spots += spot(spec) - spot(n.Spec)
 	c.setLate(n, spec.Late)
 	n.Spec = spec
@@ -204,7 +207,8 @@ func (c *Cluster) setUsed(n *Node, used Mask, held gang.Need) {
 		c.journal = append(c.journal, undo{n, n.used, n.held})
 	}
 	before := n.Free().Count()
-	n.used, n.held = used, held
+	n.used = used
+	n.held = held
 	c.recount(n, before)
 }
 
@@ -226,7 +230,8 @@ func (c *Cluster) Rollback(mark int) {
 	for i := len(c.journal) - 1; i >= mark; i-- {
 		u := c.journal[i]
 		before := u.node.Free().Count()
-		u.node.used, u.node.held = u.used, u.held
+		u.node.used = u.used
+		u.node.held = u.held
 		c.recount(u.node, before)
 	}
 	c.journal = c.journal[:mark]

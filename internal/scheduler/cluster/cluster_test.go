@@ -110,7 +110,8 @@ func (m *machine) checkCounts(t *rapid.T, d *Domain, nodes []*Node) {
 	inside := 0
 	for _, model := range m.c.Models() {
 		for v := range views {
-			gpus, with := 0, [MaxGPUsPerNode + 2]int{}
+			gpus := 0
+			with := [MaxGPUsPerNode + 2]int{}
 			for _, n := range nodes {
 				if n.Model != model || !d.Contains(n) {
 					continue

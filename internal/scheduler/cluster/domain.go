@@ -130,7 +130,8 @@ func (c *Cluster) leave(n *Node) {
 	for ; d.Parent != nil; d = d.Parent {
 		d.refind()
 		if len(d.nodes) == 0 && len(d.children) == 0 {
-			gone, parent := d, d.Parent
+			gone := d
+			parent := d.Parent
 			delete(parent.byName, gone.Name)
 			parent.children = slices.DeleteFunc(parent.children, func(k *Domain) bool { return k == gone })
 		}

@@ -25,7 +25,9 @@ func partitionBy[K comparable](gpus []GPU, key func(GPU) K) (p partition) {
 	for _, g := range gpus {
 		at := slices.Index(keys, key(g))
 		if at < 0 {
-			at, keys, p.groups = len(keys), append(keys, key(g)), append(p.groups, 0)
+			at = len(keys)
+			keys = append(keys, key(g))
+			p.groups = append(p.groups, 0)
 		}
 		p.groups[at] |= 1 << g.Index
 		p.widest = max(p.widest, p.groups[at].Count())

@@ -229,14 +229,18 @@ func (s *Spec) check(levels int) error {
 
 // derive computes what follows from the spec.
 func (n *Node) derive() {
-	n.healthy, n.Model, n.MemoryMiB, n.faults = 0, "", 0, 0
+	n.healthy = 0
+	n.Model = ""
+	n.MemoryMiB = 0
+	n.faults = 0
 	slices.SortFunc(n.GPUs, func(a, b GPU) int { return a.Index - b.Index })
 	n.islands = partitionBy(n.GPUs, func(g GPU) int { return g.Island }).groups
 	n.numa = partitionBy(n.GPUs, func(g GPU) int { return g.NUMA })
 	n.islandsByNUMA = partitionBy(n.GPUs, func(g GPU) [2]int { return [2]int{g.Island, g.NUMA} })
 	for i, g := range n.GPUs {
 		if i == 0 {
-			n.Model, n.MemoryMiB = g.Model, gang.NominalGPUMemory(g.MemoryMiB)
+			n.Model = g.Model
+			n.MemoryMiB = gang.NominalGPUMemory(g.MemoryMiB)
 		}
 		n.MemoryMiB = min(n.MemoryMiB, gang.NominalGPUMemory(g.MemoryMiB))
 		n.faults += g.Faults

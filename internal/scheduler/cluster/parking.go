@@ -40,7 +40,8 @@ func (r *RAM) Without(model string) *RAM {
 		}
 	}
 	if out.Loading == model {
-		out.Loading, out.LoadedBy = "", 0
+		out.Loading = ""
+		out.LoadedBy = 0
 	}
 	return &out
 }

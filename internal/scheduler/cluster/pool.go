@@ -40,7 +40,8 @@ func (s *nodeSet) set(index int, member bool) {
 	for len(*s) <= index/64 {
 		*s = append(*s, 0)
 	}
-	if (*s)[index/64] &^= 1 << (index % 64); member {
+	(*s)[index/64] &^= 1 << (index % 64)
+	if member {
 		(*s)[index/64] |= 1 << (index % 64)
 	}
 }
@@ -69,7 +70,8 @@ func (x poolIndex) count(p Pool, n *Node, sign int) {
 	entry := x[p]
 	entry.nodes.set(n.index, sign > 0)
 	entry.lanes += sign
-	if x[p] = entry; entry.lanes == 0 {
+	x[p] = entry
+	if entry.lanes == 0 {
 		delete(x, p)
 	}
 }
@@ -88,7 +90,8 @@ func (x *laneIndex) count(n *Node, sign int) {
 	for len(x.nodes) <= n.index {
 		x.nodes = append(x.nodes, nil)
 	}
-	if x.nodes[n.index] = nil; sign > 0 {
+	x.nodes[n.index] = nil
+	if sign > 0 {
 		x.nodes[n.index] = n
 	}
 	x.free.set(n.index, sign > 0 && n.Free() != 0)
@@ -97,7 +100,8 @@ func (x *laneIndex) count(n *Node, sign int) {
 		if !n.Usable().Has(s.GPUs) {
 			continue
 		}
-		if x.pools.count(s.Pool(), n, sign); s.RAM == nil {
+		x.pools.count(s.Pool(), n, sign)
+		if s.RAM == nil {
 			continue
 		}
 		x.parking += sign
@@ -150,7 +154,8 @@ func (c *Cluster) PoolNodes(p Lanes, v View) iter.Seq[int] {
 func (c *Cluster) HasFreeLanes(p Lanes, nodes int) bool {
 	for index := range c.PoolNodes(p, Free) {
 		if c.lanes.nodes[index].HasFreeLane(p) {
-			if nodes--; nodes <= 0 {
+			nodes--
+			if nodes <= 0 {
 				return true
 			}
 		}

@@ -72,7 +72,8 @@ func (c *Cluster) Dismiss(need gang.Need, gpus int) {
 		return
 	}
 	each := forEach(need, gpus)
-	if c.expected[each]--; c.expected[each] > 0 {
+	c.expected[each]--
+	if c.expected[each] > 0 {
 		return
 	}
 	delete(c.expected, each)
@@ -123,7 +124,8 @@ func (c *Cluster) findTight(n *Node) {
 	c.loosen(n)
 	gpus := (n.All() | n.used).Count()
 	most := gang.Need{CPUMHz: gpus * c.most.CPUMHz, Cores: gpus * c.most.Cores, MemoryMiB: gpus * c.most.MemoryMiB}
-	if n.tight = !n.Fits(Usable, most); n.tight {
+	n.tight = !n.Fits(Usable, most)
+	if n.tight {
 		c.tight[n.Model]++
 		n.tightAs = n.Model
 	}

@@ -48,7 +48,8 @@ func (s *Subset) exclude(n *Node, excluded bool) {
 	if s.Has(n) != excluded {
 		return
 	}
-	if s.excluded.set(n.index, excluded); excluded {
+	s.excluded.set(n.index, excluded)
+	if excluded {
 		s.outside++
 	} else {
 		s.outside--
@@ -127,7 +128,11 @@ func (c *Cluster) reindex(s *Subset) {
 // DefineSubset creates or replaces a set.
 func (c *Cluster) DefineSubset(spec SubsetSpec) {
 	s := c.subset(spec.Name)
-	s.defined, s.invert, s.grows, s.reason, s.listed = true, spec.Invert, spec.Grows, spec.Reason, make(map[string]bool, len(spec.Nodes))
+	s.defined = true
+	s.invert = spec.Invert
+	s.grows = spec.Grows
+	s.reason = spec.Reason
+	s.listed = make(map[string]bool, len(spec.Nodes))
 	for _, id := range spec.Nodes {
 		s.listed[id] = true
 	}

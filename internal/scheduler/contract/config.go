@@ -106,7 +106,10 @@ func (c Config) RequiredLevel(s *gang.Spec) string {
 
 // Reconfigured returns the rules that result from a Reconfigure event.
 func (c Config) Reconfigured(next Config) Config {
-	next.Levels, next.Opening, next.ConfirmsStarts, next.Policy = c.Levels, c.Opening, c.ConfirmsStarts, c.Policy
+	next.Levels = c.Levels
+	next.Opening = c.Opening
+	next.ConfirmsStarts = c.ConfirmsStarts
+	next.Policy = c.Policy
 	return next
 }
 

@@ -21,7 +21,8 @@ func TestBaselines_NeitherReclaimNorMove(t *testing.T) {
 		s.Gang("moved", "red", 8, time.Minute, 7*Day, `model = "video"`, Saves, NoEstimate)
 		s.Gang("second", "red", 8, Day, 7*Day, Saves)
 		s.Gang("newcomer", "blue", 1, 2*Day, time.Hour)
-		got, want := s.Run(t, 3*Day).Summary, name == report.Ours
+		got := s.Run(t, 3*Day).Summary
+		want := name == report.Ours
 		if (got.Moves > 0) != want || (got.Preemptions > got.Moves) != want {
 			t.Errorf("%s: %d preemptions, of which %d are moves", name, got.Preemptions, got.Moves)
 		}

@@ -31,7 +31,8 @@ func StandingIn(e *state.Engine, t *state.Tier, gpu string) standing {
 
 // measureStanding covers the GPU models that a tier's pending gangs can use, or a victim that requires a model.
 func measureStanding(e *state.Engine, t *state.Tier, gpu string) standing {
-	contest, wanted := requests(e, t), wantedModels(e, t)
+	contest := requests(e, t)
+	wanted := wantedModels(e, t)
 	counts := func(model string) bool { return gang.GPUMatches(gpu, model) || slices.Contains(wanted, model) }
 	free := 0
 	for _, model := range e.Cluster.Models() {
@@ -81,7 +82,8 @@ func wantedModels(e *state.Engine, t *state.Tier) []string {
 // SampledPeriod returns the start of the last review period in which debts were due to be sampled. The instant moves by
 // the golden ratio (Fibonacci hashing), because a fixed one would always see the same phase of a periodic load.
 func SampledPeriod(e *state.Engine) time.Time {
-	start, period := e.PeriodStart(), e.Config.ReviewPeriod()
+	start := e.PeriodStart()
+	period := e.Config.ReviewPeriod()
 	if offset, _ := bits.Mul64(uint64(start.UnixNano()/int64(period))*0x9e3779b97f4a7c15, uint64(period)); e.Now.Sub(start) < time.Duration(offset) {
 		return start.Add(-period)
 	}
@@ -90,9 +92,12 @@ func SampledPeriod(e *state.Engine) time.Time {
 
 // SettleDebts charges the tenants of each tier for what they held, over some time, of the GPUs that its pending gangs can use.
 func SettleDebts(e *state.Engine, elapsed time.Duration) {
-	contests, wanted, free := make([]fairshare.Contest, len(e.Tiers)), make([][]string, len(e.Tiers)), e.Cluster.GPUs(cluster.Free)
+	contests := make([]fairshare.Contest, len(e.Tiers))
+	wanted := make([][]string, len(e.Tiers))
+	free := e.Cluster.GPUs(cluster.Free)
 	for _, t := range e.Tiers {
-		contests[t.Rank], wanted[t.Rank] = requests(e, t), wantedModels(e, t)
+		contests[t.Rank] = requests(e, t)
+		wanted[t.Rank] = wantedModels(e, t)
 	}
 	for _, r := range e.Runs.ByEnd {
 		free -= r.Surcharge()

@@ -14,8 +14,10 @@ func TestSampledPeriod_SeesAPeriodicLoadEvenly(t *testing.T) {
 	for _, cycle := range []time.Duration{30 * time.Second, 90 * time.Second, 5 * time.Minute, time.Hour} {
 		var busy time.Duration // in the first half of each cycle
 		for e := (&state.Engine{Now: start}); e.Now.Sub(start) < week; {
-			sampled, phase := SampledPeriod(e), e.Now.Sub(start)%cycle
-			if e.Now = e.Now.Add(5 * time.Second); phase < cycle/2 {
+			sampled := SampledPeriod(e)
+			phase := e.Now.Sub(start) % cycle
+			e.Now = e.Now.Add(5 * time.Second)
+			if phase < cycle/2 {
 				busy += SampledPeriod(e).Sub(sampled)
 			}
 		}

@@ -23,11 +23,14 @@ func HoldingsOf(e *state.Engine, a *fairshare.Account) holdings {
 func countHoldings(e *state.Engine, a *fairshare.Account) holdings {
 	out := make(holdings, len(e.Tiers))
 	for r := range e.Runs.Of(a) {
-		h, gpus := &out[r.Tier.Rank], r.Size.GPUs()
+		h := &out[r.Tier.Rank]
+		gpus := r.Size.GPUs()
 		if r.Stop != nil {
 			gpus = min(gpus, r.Stop.To)
 		}
-		h.GPUs, h.Pinned, h.surcharge = h.GPUs+gpus, h.Pinned+gpus*btoi(r.Spec.Pinned), h.surcharge+r.Surcharge()*btoi(gpus > 0)
+		h.GPUs = h.GPUs + gpus
+		h.Pinned = h.Pinned + gpus*btoi(r.Spec.Pinned)
+		h.surcharge = h.surcharge + r.Surcharge()*btoi(gpus > 0)
 	}
 	return out
 }

@@ -14,7 +14,8 @@ import (
 // runningBlocker describes the run that keeps a gang from its reserved GPUs longest. For a gang without a
 // reservation it uses that of the gang that it waits behind.
 func (x *Explainer) runningBlocker(w *state.Pending) (b gang.Blocker) {
-	e, reserved := x.e, w.Reservation
+	e := x.e
+	reserved := w.Reservation
 	for _, ahead := range []*state.Pending{w.Subqueue.Class.All()[0], w.Tier.Leader} {
 		if reserved == nil && ahead.Queued() && ahead.Spec.GPU == w.Spec.GPU && w.Wait.Code != gang.CodeReservedOther && !e.Stuck(w.Shape) {
 			reserved = ahead.Reservation
@@ -24,10 +25,12 @@ func (x *Explainer) runningBlocker(w *state.Pending) (b gang.Blocker) {
 		return b
 	}
 	gpus := contract.Smallest(w.Spec)
-	c, last := protect.Claim{Engine: e, Gang: w, GPUs: gpus, Guaranteed: entitlement.Of(e).WithinGuarantee(w, gpus), UpTo: protect.ByFairShare}, x.now
+	c := protect.Claim{Engine: e, Gang: w, GPUs: gpus, Guaranteed: entitlement.Of(e).WithinGuarantee(w, gpus), UpTo: protect.ByFairShare}
+	last := x.now
 	var drawn map[*preemption.Budget]float64
 	for r := range e.Runs.On(reserved.Holds) {
-		v, until := c.Judge(r, false), r.End
+		v := c.Judge(r, false)
+		until := r.End
 		if v.Ground != protect.NoGround && !v.From.After(x.now) { // there is nowhere to move it, or it cannot go with the others
 			if drawn == nil {
 				drawn = c.DrawnBy(reserved.Holds)
@@ -43,7 +46,8 @@ func (x *Explainer) runningBlocker(w *state.Pending) (b gang.Blocker) {
 		if r.Stop != nil || v.Rule == "" || until.Before(last) || until.Equal(last) && r.ID > b.ID {
 			continue
 		}
-		last, b = until, gang.Blocker{ID: r.ID, Protection: v.Rule, Explanation: protect.Explain(v.Rule), EndsInMillis: r.End.Sub(x.now).Milliseconds(), Guessed: r.Guessed(x.now)}
+		last = until
+		b = gang.Blocker{ID: r.ID, Protection: v.Rule, Explanation: protect.Explain(v.Rule), EndsInMillis: r.End.Sub(x.now).Milliseconds(), Guessed: r.Guessed(x.now)}
 		if v.Ground != protect.NoGround {
 			b.ForMillis = max(1, v.From.Sub(x.now).Milliseconds())
 		}

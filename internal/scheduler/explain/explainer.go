@@ -108,13 +108,15 @@ func (x *Explainer) ReasonOf(w *state.Pending) gang.WaitReason {
 	case gang.CodeVictims:
 		for i := 0; w.Plan != nil && i < len(w.Plan.Victims); i++ {
 			v := w.Plan.Victims[i]
-			r.Victims, r.Moves = append(r.Victims, v.ID), (i == 0 || r.Moves) && v.Stop != nil && v.Stop.Cause == contract.Moved
+			r.Victims = append(r.Victims, v.ID)
+			r.Moves = (i == 0 || r.Moves) && v.Stop != nil && v.Stop.Cause == contract.Moved
 		}
 		return r
 	case gang.CodeReservedOther:
 		r.BlockedBy = x.blocker(w)
 	case gang.CodeWarmLane:
-		r.Model, r.SavesMillis = w.Shape.Model, w.Shape.Load.Milliseconds()
+		r.Model = w.Shape.Model
+		r.SavesMillis = w.Shape.Load.Milliseconds()
 	}
 	x.addParking(w, &r)
 	r.Blocker = x.runningBlocker(w)
@@ -155,7 +157,8 @@ func (x *Explainer) addParking(w *state.Pending, r *gang.WaitReason) {
 	}
 	if r.Code == gang.CodeWarmLane {
 		saves := s.Load - w.LaneSetup(w.Reservation.Holds, state.StartOf(w.Reservation, x.now))
-		r.Detail, r.SavesMillis = fmt.Sprintf("waiting to save %s of loading", place.Tenths(saves)), saves.Milliseconds()
+		r.Detail = fmt.Sprintf("waiting to save %s of loading", place.Tenths(saves))
+		r.SavesMillis = saves.Milliseconds()
 	}
 	if loading > 0 {
 		r.Detail += fmt.Sprintf("; its reserved lanes are loading model %s into host RAM", s.Model)
@@ -216,7 +219,8 @@ func (x *Explainer) detail(w *state.Pending) string {
 		return fmt.Sprintf("waiting for free GPUs on which to open another lane of model %s", w.Shape.Model)
 	}
 	if _, known := x.shortages[w.Shape]; !known {
-		r, f := w.Sizes[0].Request, x.e.Shapes.Feasibility
+		r := w.Sizes[0].Request
+		f := x.e.Shapes.Feasibility
 		if x.Unmatched(w.ID) {
 			r = r.Grown()
 		}
@@ -226,7 +230,8 @@ func (x *Explainer) detail(w *state.Pending) string {
 }
 
 func (x *Explainer) windowDetail(w *state.Pending) string {
-	e, window := x.e, x.nextWindow(w.Shape)
+	e := x.e
+	window := x.nextWindow(w.Shape)
 	if window == nil || !window.From.After(x.now) {
 		return "it would overlap a maintenance window on the free nodes"
 	}

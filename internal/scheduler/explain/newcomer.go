@@ -68,7 +68,8 @@ type Occupant struct {
 
 // Occupants lists the runs by the time at which a tier can have their GPUs.
 func (x *Explainer) Occupants(tier string) []Occupant {
-	t, out := x.e.Tier(tier), make([]Occupant, len(x.e.Runs.ByEnd))
+	t := x.e.Tier(tier)
+	out := make([]Occupant, len(x.e.Runs.ByEnd))
 	for i, r := range x.e.Runs.ByEnd {
 		out[i] = Occupant{r.HeldGPUs(), r.GPU, r.End, nameOf(r.Tenant, r.Tenant), nameOf(r.Tenant.Top(), r.Tenant)}
 		if t == nil || !t.Outranks(r) || entitlement.Of(x.e).Owed(r) || r.Spec.Pinned || r.Stop != nil {
@@ -86,9 +87,11 @@ func (x *Explainer) Occupants(tier string) []Occupant {
 
 // Newcomer describes a gang that is not pending, in time proportional to the tenants. It changes nothing.
 func (x *Explainer) Newcomer(g contract.Gang) Newcomer {
-	e, t := x.e, x.e.Tier(g.Spec.Tier)
+	e := x.e
+	t := x.e.Tier(g.Spec.Tier)
 	n := Newcomer{Position: x.PositionFor(g), Code: gang.CodeConstraint}
-	g.Accepted, g.Within = true, slices.DeleteFunc(slices.Clone(g.Within), func(name string) bool { return !e.Cluster.HasSubset(name) })
+	g.Accepted = true
+	g.Within = slices.DeleteFunc(slices.Clone(g.Within), func(name string) bool { return !e.Cluster.HasSubset(name) })
 	s, err := e.Shapes.Of(g)
 	if t == nil || err != nil || s.Unresolved() {
 		return n
@@ -96,7 +99,8 @@ func (x *Explainer) Newcomer(g contract.Gang) Newcomer {
 	tenant := e.Ledger.Accounts()[g.Spec.Tenant]
 	quota := tightestQuota(tenant)
 	if quota != nil {
-		n.Quota, n.QuotaOf = quota.MaxGPUs, nameOf(quota, tenant)
+		n.Quota = quota.MaxGPUs
+		n.QuotaOf = nameOf(quota, tenant)
 	}
 	for i := range s.Sizes {
 		switch z := &s.Sizes[i]; {
@@ -104,7 +108,8 @@ func (x *Explainer) Newcomer(g contract.Gang) Newcomer {
 		case quota != nil && z.GPUs() > quota.MaxGPUs:
 			n.Code = gang.CodeQuota
 		default:
-			n.GPUs, n.Code = z.GPUs(), ""
+			n.GPUs = z.GPUs()
+			n.Code = ""
 			x.addLanes(&n, s, z)
 			x.addRivals(&n, t, g, quota)
 			return n
@@ -129,7 +134,8 @@ func (x *Explainer) addLanes(n *Newcomer, s *shape.Shape, z *placement.Size) {
 	for _, model := range n.Models {
 		n.Free += c.Root().GPUs(cluster.Free, model)
 	}
-	n.Load, n.Warm = s.Load, c.PoolSize(s.Pool(z)) >= z.Members
+	n.Load = s.Load
+	n.Warm = c.PoolSize(s.Pool(z)) >= z.Members
 	n.IdleWarm = n.Warm && c.HasFreeLanes(cluster.Lanes{Pool: s.Pool(z)}, z.Members)
 }
 
@@ -177,7 +183,8 @@ func (x *Explainer) aheadIn(l *state.Line, g contract.Gang) []*state.Pending {
 
 // compareShares orders an account and a tenant, which may have none yet, by fair share.
 func (x *Explainer) compareShares(a *fairshare.Account, tenant string) int {
-	o, other := order.Ordering{Rules: entitlement.Of(x.e)}, order.Rank{}
+	o := order.Ordering{Rules: entitlement.Of(x.e)}
+	other := order.Rank{}
 	if b := x.e.Ledger.Accounts()[tenant]; b != nil {
 		other = o.RankAt(b, 0, 0)
 	}
@@ -219,7 +226,8 @@ func (x *Explainer) addLine(n *Newcomer, gangs []*state.Pending, sharesQuota boo
 			continue
 		}
 		work := float64(len(gangs)-i) * float64(rival.GPUs) * rival.Run.Seconds()
-		n.Backlog, n.QuotaBacklog = n.Backlog+work, n.QuotaBacklog+work*float64(btoi(sharesQuota))
+		n.Backlog = n.Backlog + work
+		n.QuotaBacklog = n.QuotaBacklog + work*float64(btoi(sharesQuota))
 		return
 	}
 }

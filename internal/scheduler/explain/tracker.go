@@ -61,7 +61,8 @@ func (t *Tracker) DropFlags() {
 
 // classReason is why the gangs of a class wait, unless they have a reason of their own.
 func (t *Tracker) classReason(c *state.Class, head *state.Pending) state.Obstacle {
-	e, s := t.Engine, c.Shape
+	e := t.Engine
+	s := c.Shape
 	switch {
 	case s.Warmup:
 		return state.Obstacle{Code: gang.CodeCapacity}
@@ -94,7 +95,8 @@ func (t *Tracker) findLosers() map[*state.Class]*fairshare.Account {
 	if e.Config.Policy.Arrival || len(e.Step.Started) == 0 {
 		return nil
 	}
-	winners, losers := make(map[*state.Tier]*fairshare.Account), make(map[*state.Class]*fairshare.Account)
+	winners := make(map[*state.Tier]*fairshare.Account)
+	losers := make(map[*state.Class]*fairshare.Account)
 	for _, r := range e.Step.Started {
 		if other, known := winners[r.Tier]; !known {
 			winners[r.Tier] = r.Tenant
@@ -145,7 +147,8 @@ func (u *classUpdate) updateTenants() {
 		for i := 0; (now != q.Wait || u.Engine.Cache.Off) && i < len(q.All()); i++ {
 			q.All()[i].Flag()
 		}
-		q.Wait, c.Wait.Lost = now, c.Wait.Lost || now.Lost
+		q.Wait = now
+		c.Wait.Lost = c.Wait.Lost || now.Lost
 	}
 }
 
@@ -159,7 +162,8 @@ func (u *classUpdate) updateGangs() {
 		slices.SortFunc(gangs, state.BySeq)
 		gangs = slices.Compact(gangs)
 	}
-	c.Wait.Obstacle, c.Wait.Flagged = u.reason, nil
+	c.Wait.Obstacle = u.reason
+	c.Wait.Flagged = nil
 	for _, w := range gangs {
 		if w.Wait.Flagged {
 			u.find(w)
@@ -174,7 +178,8 @@ func (u *classUpdate) updateGangs() {
 
 // find finds a gang's reason. The gang stays flagged if that can change without notice.
 func (u *classUpdate) find(w *state.Pending) {
-	q, own := w.Subqueue, state.Obstacle{Code: admit.Deferred(u.Engine, w)}
+	q := w.Subqueue
+	own := state.Obstacle{Code: admit.Deferred(u.Engine, w)}
 	switch {
 	case own.Code != "":
 	case w.Upload == contract.UploadAtHome:
@@ -187,7 +192,8 @@ func (u *classUpdate) find(w *state.Pending) {
 		own.Code = u.Engine.Placer.WaitCode(w.Sizes[0].Request)
 	}
 	u.set(w, cmp.Or(own, u.reason), 1)
-	w.Wait.Shared, w.Wait.Flagged = own.Code == "", false
+	w.Wait.Shared = own.Code == ""
+	w.Wait.Flagged = false
 	stable := w.Suspended() || q.Wait.OverQuota && own.Code == gang.CodeQuota || q.Wait.Lost && own.Code == gang.CodeFairShare || !q.Wait.Lost && w.Wait.Shared
 	mayBeHeldBack := w.Tenant.Capped() && !q.Wait.OverQuota && !w.Suspended() // that depends on its own run time
 	if !stable || mayBeHeldBack {
@@ -200,7 +206,8 @@ func (u *classUpdate) set(w *state.Pending, reason state.Obstacle, expected int)
 	if reason.Code != w.Wait.Code {
 		at := slices.IndexFunc(u.changes, func(d contract.Wait) bool { return d.Code == reason.Code && d.For == reason.By })
 		if at < 0 {
-			at, u.changes = len(u.changes), append(u.changes, contract.Wait{Code: reason.Code, For: reason.By, IDs: make([]gang.ID, 0, expected)})
+			at = len(u.changes)
+			u.changes = append(u.changes, contract.Wait{Code: reason.Code, For: reason.By, IDs: make([]gang.ID, 0, expected)})
 		}
 		u.changes[at].IDs = append(u.changes[at].IDs, w.ID)
 	}

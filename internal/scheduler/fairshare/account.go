@@ -34,9 +34,11 @@ func NewLedger(organizations []Organization, tenants []Tenant, halfLife time.Dur
 func (l *Ledger) Configure(organizations []Organization, tenants []Tenant, halfLife time.Duration) {
 	configured := make(map[string]bool)
 	for _, t := range tenants {
-		l.Account(t.Name).Tenant, configured[t.Name] = newAccount(t).Tenant, true
+		l.Account(t.Name).Tenant = newAccount(t).Tenant
+		configured[t.Name] = true
 	}
-	l.halfLife, l.unconfigured = halfLife, nil
+	l.halfLife = halfLife
+	l.unconfigured = nil
 	all := slices.SortedFunc(maps.Values(l.tenants), ByName)
 	for _, t := range all {
 		if !configured[t.Name] {
@@ -44,7 +46,9 @@ func (l *Ledger) Configure(organizations []Organization, tenants []Tenant, halfL
 			l.unconfigured = append(l.unconfigured, t)
 		}
 		if halfLife == 0 {
-			t.Past, t.debt, t.bias = 0, Debt{}, 0 // it would never decay
+			t.Past = 0
+			t.debt = Debt{}
+			t.bias = 0 // it would never decay
 		}
 	}
 	l.organize(organizations, all)

@@ -7,7 +7,8 @@ import (
 )
 
 func TestUsageDecaysByHalfLifeAndIsWeighted(t *testing.T) {
-	l, now := NewLedger(nil, []Tenant{{Name: "a", Weight: 2}}, time.Hour), time.Unix(0, 0)
+	l := NewLedger(nil, []Tenant{{Name: "a", Weight: 2}}, time.Hour)
+	now := time.Unix(0, 0)
 	l.Advance(now)
 	a := l.Account("a")
 	a.Running = 8

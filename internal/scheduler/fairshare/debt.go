@@ -47,13 +47,15 @@ func (t *Account) Bias() float64 { return t.bias }
 
 // SetDebt replaces a tenant's debt.
 func (t *Account) SetDebt(d Debt) {
-	if t.debt, t.bias = d, d.bias(); t.parent != nil {
+	t.debt, t.bias = d, d.bias()
+	if t.parent != nil {
 		t.parent.sumDebt()
 	}
 }
 
 func (t *Account) sumDebt() {
-	t.debt, t.lightestKnown = Debt{}, false
+	t.debt = Debt{}
+	t.lightestKnown = false
 	for _, member := range t.members {
 		t.debt = Debt{GPUSeconds: t.debt.GPUSeconds + member.debt.GPUSeconds, Width: max(t.debt.Width, member.debt.Width)}
 	}
@@ -98,9 +100,12 @@ func (c Contest) Shares(free int) map[*Account]float64 {
 // can use, reduce all shares in proportion. What a guarantee covers is never excess.
 func (c Contest) excess(free int) map[*Account]float64 {
 	for tenants := slices.SortedFunc(maps.Keys(c), ByName); len(tenants) > 1; {
-		demands, held, total := make([]float64, len(tenants)), 0.0, 0.0
+		demands := make([]float64, len(tenants))
+		held := 0.0
+		total := 0.0
 		for i, t := range tenants {
-			demands[i], held = float64(c[t].Held+c[t].Requested), held+float64(c[t].Held)
+			demands[i] = float64(c[t].Held + c[t].Requested)
+			held = held + float64(c[t].Held)
 		}
 		shares := Divide(tenants, demands, held+float64(free), make(map[*Account]float64))
 		for _, share := range shares {

@@ -13,9 +13,11 @@ func TestGuarantee_ShrinksInProportionAndComesBack(t *testing.T) {
 			s := OnNodes(8)
 			s.Block(kind+" red", "guaranteed = 48")
 			s.Block(kind+" blue", "guaranteed = 16")
-			red, blue := "red", "blue"
+			red := "red"
+			blue := "blue"
 			if kind == "organization" {
-				red, blue = "research", "product"
+				red = "research"
+				blue = "product"
 				s.Block("tenant research", `organization = "red"`)
 				s.Block("tenant product", `organization = "blue"`)
 			}

@@ -21,7 +21,9 @@ func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Ac
 	for i, t := range tenants {
 		at, known := position[t.parent]
 		if !known {
-			at, tops, members = len(tops), append(tops, Want{}), append(members, nil)
+			at = len(tops)
+			tops = append(tops, Want{})
+			members = append(members, nil)
 		}
 		if t.parent != nil {
 			position[t.parent] = at
@@ -32,7 +34,8 @@ func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Ac
 	shares := make([]float64, len(tenants))
 	for at, share := range MaxMin(tops, gpus) {
 		first := members[at][0]
-		if granted[tenants[first].Top()] += share; tenants[first].parent == nil {
+		granted[tenants[first].Top()] += share
+		if tenants[first].parent == nil {
 			shares[first] = share
 			continue
 		}
@@ -42,7 +45,8 @@ func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Ac
 		}
 		for n, part := range MaxMin(wants, share) {
 			i := members[at][n]
-			shares[i], granted[tenants[i]] = part, granted[tenants[i]]+part
+			shares[i] = part
+			granted[tenants[i]] = granted[tenants[i]] + part
 		}
 	}
 	return shares

@@ -38,11 +38,15 @@ func (l *Ledger) organize(organizations []Organization, tenants []*Account) {
 	guaranteed := make(map[*Account]int)
 	for _, t := range tenants {
 		o := byName[t.Organization]
-		if t.parent = o; o == nil {
+		t.parent = o
+		if o == nil {
 			continue
 		}
 		o.members = append(o.members, t)
-		o.Waiting, o.Running, o.Planned, o.Backfilled = o.Waiting+t.Waiting, o.Running+t.Running, o.Planned+t.Planned, o.Backfilled+t.Backfilled
+		o.Waiting = o.Waiting + t.Waiting
+		o.Running = o.Running + t.Running
+		o.Planned = o.Planned + t.Planned
+		o.Backfilled = o.Backfilled + t.Backfilled
 		o.Surcharge += t.Surcharge
 		guaranteed[o] += t.Guaranteed
 	}
@@ -103,7 +107,8 @@ func (t *Account) Lead() float64 {
 
 func (g *group) lightestUsage() float64 {
 	if !g.lightestKnown {
-		g.lightest, g.lightestKnown = math.MaxFloat64, true
+		g.lightest = math.MaxFloat64
+		g.lightestKnown = true
 		for _, t := range g.members {
 			if t.Waiting > 0 {
 				g.lightest = min(g.lightest, t.Usage(0))
@@ -114,7 +119,8 @@ func (g *group) lightestUsage() float64 {
 }
 
 func (t *Account) sumPast() {
-	t.Past, t.lightestKnown = 0, false
+	t.Past = 0
+	t.lightestKnown = false
 	for _, member := range t.members {
 		t.Past += member.Past
 	}
@@ -123,21 +129,24 @@ func (t *Account) sumPast() {
 // AddWaiting changes the number of pending gangs of a tenant and its organization.
 func (t *Account) AddWaiting(gangs int) {
 	for a := t; a != nil; a = a.parent {
-		a.Waiting, a.lightestKnown = a.Waiting+gangs, false
+		a.Waiting = a.Waiting + gangs
+		a.lightestKnown = false
 	}
 }
 
 // AddRunning changes the GPUs that a tenant and its organization hold.
 func (t *Account) AddRunning(gpus int) {
 	for a := t; a != nil; a = a.parent {
-		a.Running, a.lightestKnown = a.Running+gpus, false
+		a.Running = a.Running + gpus
+		a.lightestKnown = false
 	}
 }
 
 // AddSurcharge changes the surcharge of a tenant and its organization.
 func (t *Account) AddSurcharge(gpus int) {
 	for a := t; a != nil; a = a.parent {
-		a.Surcharge, a.lightestKnown = a.Surcharge+gpus, false
+		a.Surcharge = a.Surcharge + gpus
+		a.lightestKnown = false
 	}
 }
 
@@ -157,7 +166,8 @@ func (t *Account) AddBackfilled(gpus int) {
 
 // SetPast replaces a tenant's decayed use.
 func (t *Account) SetPast(gpus float64) {
-	if t.Past = gpus; t.parent != nil {
+	t.Past = gpus
+	if t.parent != nil {
 		t.parent.sumPast()
 	}
 }

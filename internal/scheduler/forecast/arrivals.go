@@ -77,7 +77,8 @@ func (a *Arrivals) recurrent(now time.Time) (out []arrival) {
 	taken := make(map[tierWindow]int)
 	for _, g := range all {
 		key := tierWindow{g.gang.Spec.Tier, windowOf(g.at)}
-		if taken[key]++; taken[key] <= counts[key.tier][windows+1-recurring] {
+		taken[key]++
+		if taken[key] <= counts[key.tier][windows+1-recurring] {
 			out = append(out, g)
 		}
 	}

@@ -24,11 +24,13 @@ func threadTime() time.Duration {
 // busySite is 2,000 full nodes and a queue, from 50 tenants and for seven models.
 func busySite(b *testing.B, queued int) *site {
 	rules := testRules()
-	rules.HalfLife, rules.Opening = time.Hour, time.Second
+	rules.HalfLife = time.Hour
+	rules.Opening = time.Second
 	for i := range 7 {
 		rules.Models = append(rules.Models, scheduler.Model{Name: fmt.Sprint("m", i), Load: time.Duration(20+10*i) * time.Second})
 	}
-	s, rng := newSite(b, rules, 2000), rand.New(rand.NewPCG(1, 2))
+	s := newSite(b, rules, 2000)
+	rng := rand.New(rand.NewPCG(1, 2))
 	for submitted := 0; submitted < queued+1000; submitted += 500 { // about 1,000 run
 		var all scheduler.Together
 		for range 500 {
@@ -80,7 +82,8 @@ func BenchmarkForecast(b *testing.B) {
 		})
 	}
 	b.Run("plan/10000", func(b *testing.B) {
-		s, result := busySite(b, 10_000), new(gang.PlannedGang)
+		s := busySite(b, 10_000)
+		result := new(gang.PlannedGang)
 		g := s.gang("high", "t0", 32, time.Minute)
 		s.measure(b, 3*time.Second, func(from State, expired func() bool) error {
 			*result = gang.PlannedGang{}

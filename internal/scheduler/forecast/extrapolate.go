@@ -51,7 +51,8 @@ func (q *queueForecast) extrapolate(rules scheduler.Config) {
 
 // quotaPools returns, by tenant, the pools that stand for its quota and its organization's.
 func quotaPools(rules scheduler.Config, now time.Time) map[string][]*pool {
-	shared, out := make(map[string]*pool), make(map[string][]*pool)
+	shared := make(map[string]*pool)
+	out := make(map[string][]*pool)
 	for _, o := range rules.Organizations {
 		if o.MaxGPUs > 0 {
 			shared[o.Name] = newPool(now, o.MaxGPUs)
@@ -128,7 +129,8 @@ func (p *pool) hold(gpus int, until time.Time) {
 func (p *pool) await(gpus int) time.Time {
 	for p.free < gpus {
 		h := heap.Pop(&p.held).(hold)
-		p.now, p.free = latest(p.now, h.until), p.free+h.gpus
+		p.now = latest(p.now, h.until)
+		p.free = p.free + h.gpus
 	}
 	return p.now
 }

@@ -16,7 +16,10 @@ const (
 // longSite has an agent's default rules for long gangs.
 func longSite(t *testing.T, nodes int) *site {
 	rules := testRules()
-	rules.Reclaim, rules.Consolidate, rules.ConfirmsStarts, rules.HalfLife = scheduler.ReclaimCheckpointed, true, true, time.Hour
+	rules.Reclaim = scheduler.ReclaimCheckpointed
+	rules.Consolidate = true
+	rules.ConfirmsStarts = true
+	rules.HalfLife = time.Hour
 	rules.Tiers[0].ScaledGrace = true
 	rules.Models = []scheduler.Model{{Name: "wan", Load: time.Minute}}
 	return newSite(t, rules, nodes)
@@ -53,8 +56,10 @@ func TestQueue_WithoutEstimate(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := longSite(t, 1)
-			first, next := s.gang("low", "a", 4, 0), s.gang("low", "b", 8, time.Minute)
-			first.Spec.MaxRun, next.Spec.Model = c.maxRun, "wan" // beside free GPUs, a model adds the timer for demand samples
+			first := s.gang("low", "a", 4, 0)
+			next := s.gang("low", "b", 8, time.Minute)
+			first.Spec.MaxRun = c.maxRun
+			next.Spec.Model = "wan" // beside free GPUs, a model adds the timer for demand samples
 			s.run(first, c.age)
 			s.requireWait(s.submit(next), c.from, c.to)
 			if a, b := s.wait(s.forecast(simulated), next.ID), s.wait(s.forecast(extrapolated), next.ID); a != b {
@@ -68,7 +73,9 @@ func TestQueue_RetryWithoutEstimate(t *testing.T) {
 	bothMethods(t, func(t *testing.T, method func() bool) {
 		s := longSite(t, 1)
 		g := s.training("a", 8, 0)
-		g.Spec.MaxRun, g.Done, g.NotBefore = week, day, s.now.Add(time.Minute)
+		g.Spec.MaxRun = week
+		g.Done = day
+		g.NotBefore = s.now.Add(time.Minute)
 		s.traffic.Retries = []scheduler.Gang{g}
 		if times, _ := s.forecast(method).Of(g.ID, 1); times.End.Sub(times.Start) != 6*day {
 			t.Errorf("got %+v, want a run of 6 days", times)

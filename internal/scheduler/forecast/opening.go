@@ -19,7 +19,8 @@ func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupa
 		out.Code = cmp.Or(n.Code, gang.CodeConstraint)
 		return out
 	}
-	out.Parallel, out.Slowdown = min(cluster.size, quota.size)/n.GPUs, 1/spec.SpeedAt(n.GPUs)
+	out.Parallel = min(cluster.size, quota.size) / n.GPUs
+	out.Slowdown = 1 / spec.SpeedAt(n.GPUs)
 	slots := min(out.Parallel, gang.MaxOpenings)
 	serveRivals(n, scale(scheduler.Gang{Spec: spec}.Remaining(), out.Slowdown), cluster, quota)
 	backlog := scale(time.Second, max(n.Backlog/float64(cluster.size), n.QuotaBacklog/float64(quota.size)))
@@ -29,7 +30,8 @@ func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupa
 		start := latest(byCluster, byQuota).Add(backlog)
 		waits := start.After(now)
 		if i == 0 && waits {
-			if out.Code = gang.CodeCapacity; byQuota.After(byCluster) {
+			out.Code = gang.CodeCapacity
+			if byQuota.After(byCluster) {
 				out.Code = gang.CodeQuota
 			}
 		}
@@ -44,7 +46,8 @@ func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupa
 
 // occupy returns the GPUs that a newcomer may use, and its quota, which is as large as that if it has none.
 func occupy(n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time) (cluster, quota *pool) {
-	cluster, quota = newPool(now, n.Free), newPool(now, n.Quota)
+	cluster = newPool(now, n.Free)
+	quota = newPool(now, n.Quota)
 	for _, o := range occupants {
 		if slices.Contains(n.Models, o.Model) {
 			cluster.size += o.GPUs
@@ -71,7 +74,8 @@ func serveRivals(n scheduler.Newcomer, run time.Duration, cluster, quota *pool) 
 	for len(rivals) > 0 {
 		next := 0
 		if !narrow(rivals[0]) && cluster.leavesGap(n.GPUs, run, rivals[0].GPUs) {
-			if next = slices.IndexFunc(rivals, narrow); next < 0 {
+			next = slices.IndexFunc(rivals, narrow)
+			if next < 0 {
 				return
 			}
 		}
@@ -88,7 +92,8 @@ func serveRivals(n scheduler.Newcomer, run time.Duration, cluster, quota *pool) 
 
 // leavesGap advances the clock until so many GPUs are free, and reports whether a run on them would end before a wider gang can start.
 func (p *pool) leavesGap(gpus int, run time.Duration, wider int) bool {
-	end, free := p.await(gpus).Add(run), p.free
+	end := p.await(gpus).Add(run)
+	free := p.free
 	var early []hold
 	for free < wider && len(p.held) > 0 && p.held[0].until.Before(end) {
 		early = append(early, heap.Pop(&p.held).(hold))

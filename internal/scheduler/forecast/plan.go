@@ -51,7 +51,8 @@ func Plan(from State, in Submission, expired func() bool) (cutOff time.Time, err
 			p.useReservations()
 			return p.now, nil
 		}
-		if err = p.finish(at); err == nil {
+		err = p.finish(at)
+		if err == nil {
 			err = p.step(p.decide)
 		}
 	}
@@ -143,7 +144,9 @@ func (p *planner) explain() {
 	reasons := p.engine.Explainer(p.now)
 	for id, result := range p.unstarted {
 		reason, position, _ := reasons.Reason(id)
-		result.Code, result.Reason, result.Position = reason.Code, reason.Detail, position
+		result.Code = reason.Code
+		result.Reason = reason.Detail
+		result.Position = position
 	}
 	for _, c := range p.blocked {
 		c.Result.Code, c.Result.Reason = p.obstacle(c)
@@ -156,8 +159,10 @@ func (p *planner) started(d scheduler.Start) {
 		return
 	}
 	delete(p.unstarted, d.ID)
-	result.GPUs, result.Warm = d.GPUs, d.Warm
-	result.Starts, result.Ends = gang.Millis(p.now), gang.Millis(p.runs[d.ID].end)
+	result.GPUs = d.GPUs
+	result.Warm = d.Warm
+	result.Starts = gang.Millis(p.now)
+	result.Ends = gang.Millis(p.runs[d.ID].end)
 	for i, m := range d.Placement {
 		name := cmp.Or(p.engine.Cluster().Node(m.Node).Name, m.Node)
 		result.Members = append(result.Members, gang.MemberStatus{Member: i, Node: m.Node, NodeName: name, GPUs: m.GPUs})

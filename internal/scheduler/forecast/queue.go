@@ -186,7 +186,8 @@ func (q *queueForecast) simulate(expired func() bool) (complete bool, err error)
 		q.record(decisions)
 		at, ok := q.next()
 		if a, arrives := q.nextArrival(); arrives && (!ok || a.at.Before(at)) {
-			at, ok = a.at, true
+			at = a.at
+			ok = true
 		}
 		if len(q.unstarted) == 0 || !ok || at.Sub(q.result.at) > horizon {
 			return true, nil
@@ -194,7 +195,8 @@ func (q *queueForecast) simulate(expired func() bool) (complete bool, err error)
 		if n == maxDecisions || expired() {
 			break
 		}
-		if _, err = q.advance(at); err == nil {
+		_, err = q.advance(at)
+		if err == nil {
 			q.arrive()
 			decisions, err = q.decide()
 		}
@@ -226,7 +228,8 @@ func (q *queueForecast) nextArrival() (arrival, bool) {
 func (q *queueForecast) arrive() {
 	for a, ok := q.nextArrival(); ok && !a.at.After(q.now); a, ok = q.nextArrival() {
 		q.result.Projected++
-		a.gang.ID, a.gang.Seq = gang.ID("forecast/"+strconv.Itoa(q.result.Projected)), q.lastSeq+uint64(q.result.Projected)
+		a.gang.ID = gang.ID("forecast/" + strconv.Itoa(q.result.Projected))
+		a.gang.Seq = q.lastSeq + uint64(q.result.Projected)
 		_ = q.submit(a.gang) // a real submission would be refused too
 	}
 }

@@ -128,8 +128,12 @@ func TestQueue_NoStartForGangsThatCannotRun(t *testing.T) {
 	bothMethods(t, func(t *testing.T, method func() bool) {
 		s := newSite(t, testRules(), 2)
 		s.submit(s.gang("low", "a", 16, time.Minute))
-		held, restricted, model := s.gang("low", "a", 8, time.Minute), s.gang("low", "a", 8, time.Minute), s.gang("low", "a", 8, time.Minute)
-		held.Held, restricted.Within, model.Spec.GPU = true, []string{"no nodes"}, "B200"
+		held := s.gang("low", "a", 8, time.Minute)
+		restricted := s.gang("low", "a", 8, time.Minute)
+		model := s.gang("low", "a", 8, time.Minute)
+		held.Held = true
+		restricted.Within = []string{"no nodes"}
+		model.Spec.GPU = "B200"
 		never := map[string]gang.ID{
 			"held": s.submit(held), "restricted": s.submit(restricted), "absent GPU model": s.submit(model),
 			"too wide": s.submit(s.gang("low", "a", 24, time.Minute)), "over quota": s.submit(s.gang("low", "capped", 16, time.Minute)),
@@ -153,7 +157,8 @@ func TestQueue_VictimResumesFromItsCheckpoint(t *testing.T) {
 	victim.Spec.Checkpoint = &gang.Checkpoint{Cost: 5 * time.Second}
 	s.submit(victim)
 	s.now = s.now.Add(20 * time.Second)
-	urgent, last := s.submit(s.gang("high", "a", 8, time.Minute)), s.submit(s.gang("low", "a", 8, time.Minute))
+	urgent := s.submit(s.gang("high", "a", 8, time.Minute))
+	last := s.submit(s.gang("low", "a", 8, time.Minute))
 	if r := s.forecast(simulated); s.wait(r, urgent) != 45*time.Second || s.wait(r, last) != 45*time.Second+10*time.Minute {
 		t.Errorf("the preemptor waits %s, the last gang %s", s.wait(r, urgent), s.wait(r, last))
 	}

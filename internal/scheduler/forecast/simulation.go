@@ -160,7 +160,10 @@ func (s *simulation) advance(to time.Time) (finished []gang.ID, err error) {
 		switch {
 		case s.queued[g.ID] != nil: // it was requeued before its GPUs were free
 		case r.stop != nil && r.stop.Cause != "":
-			g.Attempt, g.Done, g.Accepted, g.Lost = g.Attempt+1, r.saved, true, 0 // the engine tracks lost work
+			g.Attempt = g.Attempt + 1
+			g.Done = r.saved
+			g.Accepted = true
+			g.Lost = 0 // the engine tracks lost work
 			g.Home, g.Upload = r.checkpoint()
 			err = errors.Join(err, s.submit(g))
 		default:
@@ -196,7 +199,8 @@ func (s *simulation) begin() ([]scheduler.Decision, error) {
 	decisions, err := s.decide()
 	for _, r := range s.ends {
 		if _, end, _ := s.engine.Expect(r.gang.ID, s.now); r.stop == nil && !end.IsZero() {
-			r.end, s.work[r.gang.ID] = end, s.engine.Done(r.gang.ID, end)
+			r.end = end
+			s.work[r.gang.ID] = s.engine.Done(r.gang.ID, end)
 		}
 	}
 	heap.Init(&s.ends)
@@ -217,7 +221,8 @@ func (s *simulation) expect(r *run) {
 }
 
 func (s *simulation) stop(r *run, order scheduler.Stop) {
-	r.stop, r.end = &order, s.now
+	r.stop = &order
+	r.end = s.now
 	r.saved = s.savedBy(r)
 	if c := r.gang.Spec.Checkpoint; c != nil && order.Mode == scheduler.Graceful {
 		r.end = s.now.Add(max(c.Cost, r.saveCost))
@@ -230,7 +235,8 @@ func (s *simulation) stop(r *run, order scheduler.Stop) {
 
 // savedBy is the run time in the last checkpoint of an attempt that stops now.
 func (s *simulation) savedBy(r *run) time.Duration {
-	c, done := r.gang.Spec.Checkpoint, s.engine.Done(r.gang.ID, s.now)
+	c := r.gang.Spec.Checkpoint
+	done := s.engine.Done(r.gang.ID, s.now)
 	switch {
 	case c != nil && r.stop.Mode == scheduler.Graceful:
 		return done
@@ -248,7 +254,8 @@ func (h runHeap) Less(i, j int) bool { return h[i].end.Before(h[j].end) }
 
 func (h runHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].index, h[j].index = i, j
+	h[i].index = i
+	h[j].index = j
 }
 
 func (h *runHeap) Push(x any) {

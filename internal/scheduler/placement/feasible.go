@@ -171,7 +171,8 @@ func (pl *Placer) InSegments(p gang.Placement, segment int) gang.Placement {
 // LevelOf is the narrowest level with a domain that has all members; -1 where only
 // the cluster has.
 func (pl *Placer) LevelOf(p gang.Placement) int {
-	level, first := len(pl.cluster.Levels())-1, pl.cluster.Node(p[0].Node)
+	level := len(pl.cluster.Levels()) - 1
+	first := pl.cluster.Node(p[0].Node)
 	for ; level >= 0; level-- {
 		if !slices.ContainsFunc(p, func(m gang.Member) bool { return pl.cluster.Node(m.Node).Domain(level) != first.Domain(level) }) {
 			break

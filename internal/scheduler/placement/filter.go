@@ -29,7 +29,8 @@ func (pl *Placer) narrow(f *filter) int {
 		return most
 	}
 	nodes := pl.cluster.Nodes()
-	size, count := nodes[len(nodes)-1].Index()+1, 0
+	size := nodes[len(nodes)-1].Index() + 1
+	count := 0
 	pl.pool = slices.Grow(pl.pool[:0], size)[:size]
 	clear(pl.pool)
 	for index := range pl.cluster.PoolNodes(f.Lanes(), cluster.Free) {
@@ -101,8 +102,10 @@ func (f *filter) count(d *cluster.Domain, segment, limit int) int {
 	f.leaves(d, segment, func(leaf *cluster.Domain) bool {
 		partial := 0
 		return f.inLeaf(leaf, func(*cluster.Node) bool {
-			if partial++; partial == segment {
-				total, partial = total+segment, 0
+			partial++
+			if partial == segment {
+				total = total + segment
+				partial = 0
 			}
 			return total < limit
 		})

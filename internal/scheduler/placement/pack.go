@@ -108,7 +108,8 @@ func (c *choice) onOneRail(r *Request, masks []cluster.Mask, l cluster.Locality)
 		}
 		picked := pick(c.domain, fit, r.Members, c.lanes(func(*cluster.Node) cluster.Mask { return mask }))
 		if best == nil || compactness(picked, mask).compare(compactness(best, bestMask)) < 0 {
-			best, bestMask = picked, mask
+			best = picked
+			bestMask = mask
 		}
 	}
 	if best == nil {
@@ -335,7 +336,8 @@ func fewest(parts []part, want int) []part {
 	for _, g := range groups {
 		for range g {
 			if most < want {
-				n, most = n+1, most+len(g[0].nodes)
+				n = n + 1
+				most = most + len(g[0].nodes)
 			}
 		}
 	}
@@ -351,7 +353,8 @@ func bySize(parts []part) [][]part {
 	var out [][]part
 	for start, i := 0, 1; start < len(sorted); i++ {
 		if i == len(sorted) || len(sorted[i].nodes) != len(sorted[start].nodes) {
-			out, start = append(out, sorted[start:i]), i
+			out = append(out, sorted[start:i])
+			start = i
 		}
 	}
 	return out
@@ -370,7 +373,8 @@ func exactly(groups [][]part, n, want, most int) []part {
 		for k := min(len(g), n, want/size); k >= 0; k-- {
 			if can[i+1][n-k].Bit(want-k*size) == 1 {
 				chosen = append(chosen, g[:k]...)
-				n, want = n-k, want-k*size
+				n = n - k
+				want = want - k*size
 				break
 			}
 		}

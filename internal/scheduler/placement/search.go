@@ -50,7 +50,8 @@ func (pl *Placer) addDomains(r Request, c choice, level int) {
 		if len(pl.choices) > 0 && c.opened < pl.choices[0].opened {
 			pl.choices = pl.choices[:0]
 		}
-		c.domain, c.first = d, d.First()
+		c.domain = d
+		c.first = d.First()
 		pl.choices = append(pl.choices, c)
 		return false
 	})
@@ -92,12 +93,20 @@ func (pl *Placer) bestNode(best *choice, r Request, c choice) {
 	improves := func() bool { return best.node == nil || pl.compare(&c, best) < 0 }
 	f.leaves(pl.cluster.Root(), 1, func(leaf *cluster.Domain) bool {
 		// Skip the leaf unless the best node that its counts allow would be better.
-		c.domain, c.free, c.locality, c.faults, c.first = leaf, r.PerNode, cluster.SameIslandAndNUMA, 0, leaf.Indexes()[0]
+		c.domain = leaf
+		c.free = r.PerNode
+		c.locality = cluster.SameIslandAndNUMA
+		c.faults = 0
+		c.first = leaf.Indexes()[0]
 		for all := leaf.NodesWith(cluster.Free, c.model, c.free); leaf.NodesWith(cluster.Free, c.model, c.free+1) == all; {
 			c.free++
 		}
 		return !improves() || f.inLeaf(leaf, func(n *cluster.Node) bool {
-			c.node, c.free, c.locality, c.faults, c.first = n, n.Free().Count(), cluster.SameIslandAndNUMA, n.Faults(), n.Index()
+			c.node = n
+			c.free = n.Free().Count()
+			c.locality = cluster.SameIslandAndNUMA
+			c.faults = n.Faults()
+			c.first = n.Index()
 			if !improves() || c.warm != "" && !n.HasFreeLane(c.selection(r.PerNode)) {
 				return true
 			}
@@ -143,7 +152,8 @@ type choice struct {
 // newChoice returns a choice without a domain. Opening a lane is too quick to be worth
 // fragmenting a domain, so it is left out of the end that choices are compared by.
 func (pl *Placer) newChoice(t *Timing, z *Size, model, warm string) choice {
-	start, left := t.Startup(warm != ""), t.RunTime(*z, model)
+	start := t.Startup(warm != "")
+	left := t.RunTime(*z, model)
 	if z.Parked {
 		start = t.StartupOn(&z.Request)
 	}

@@ -110,8 +110,10 @@ func (pl *Placer) hasGPUs(r *Request, level int) bool {
 // suitable counts a domain's free GPUs on nodes that a request accepts. It may stop at a limit.
 func (pl *Placer) suitable(d *cluster.Domain, r *Request, model string, limit int) int {
 	anywhere := *r
-	anywhere.PerNode, anywhere.Need = 1, gang.Need{}
-	f, gpus := pl.filter(&anywhere, model, cluster.Free), 0
+	anywhere.PerNode = 1
+	anywhere.Need = gang.Need{}
+	f := pl.filter(&anywhere, model, cluster.Free)
+	gpus := 0
 	f.nodes(d, func(n *cluster.Node) bool {
 		if !LacksRoom(n, *r) {
 			gpus += n.Free().Count()

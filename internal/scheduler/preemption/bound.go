@@ -71,7 +71,9 @@ func (sel *Selector) Clearable(p *Bound, z placement.Size, model string) []*clus
 
 // ComputeBound makes a potential anew, in what the last one used.
 func (sel *Selector) ComputeBound(p *Bound, all iter.Seq[*Holding]) {
-	p.round, p.claims, p.touched = sel.calendar.Generation(), 0, p.touched[:0]
+	p.round = sel.calendar.Generation()
+	p.claims = 0
+	p.touched = p.touched[:0]
 	nodes, gpus := sel.calendar.Extent()
 	p.free = slices.Grow(p.free[:0], nodes)[:nodes]
 	p.at = slices.Grow(p.at[:0], nodes)[:nodes]
@@ -112,7 +114,8 @@ func (p *Bound) count(tr *tree, d *cluster.Domain, level, up int) {
 		if n.Model == tr.model {
 			i := n.Index()
 			p.free[i] = n.Free() | p.free[i]&n.Usable()
-			p.at[i], p.counted[i] = at, p.free[i].Count()
+			p.at[i] = at
+			p.counted[i] = p.free[i].Count()
 			with[p.counted[i]]++
 		}
 	}
@@ -134,7 +137,8 @@ func (p *Bound) count(tr *tree, d *cluster.Domain, level, up int) {
 
 // add adds a branch, with counts of nothing that it returns.
 func (tr *tree) add(level int, b branch) []int {
-	list, n := tr.levels[level], len(tr.most[level])
+	list := tr.levels[level]
+	n := len(tr.most[level])
 	if len(list) < cap(list) {
 		b.with = list[:len(list)+1][len(list)].with[:0] // of the last potential
 	}
@@ -150,7 +154,9 @@ func (sel *Selector) takeOff(p *Bound) {
 		for _, b := range p.touched {
 			p.recount(b, sel.calendar.Binding(0))
 		}
-		p.round, p.claims, p.touched = sel.calendar.Generation(), 0, p.touched[:0]
+		p.round = sel.calendar.Generation()
+		p.claims = 0
+		p.touched = p.touched[:0]
 	}
 	for _, c := range sel.calendar.All()[p.claims:] {
 		for _, h := range c.Holds {
@@ -167,7 +173,8 @@ func (p *Bound) recount(b *reservation.Timeline, binding int64) {
 	if p.at[i] < 0 {
 		return
 	}
-	before, after := p.counted[i], (p.free[i] &^ b.ReservedBefore(binding)).Count()
+	before := p.counted[i]
+	after := (p.free[i] &^ b.ReservedBefore(binding)).Count()
 	if before == after {
 		return
 	}

@@ -89,9 +89,16 @@ func (s *search) suffices(y *host, v vacancy) bool {
 // leave; what one candidate leaves comes in a row. Nodes that will be out of use
 // before an end would not do. It ends the last search.
 func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from []leaving) *search {
-	s, z, end := &sel.search, q.Size, q.End
+	s := &sel.search
+	z := q.Size
+	end := q.End
 	s.binding = sel.calendar.Binding(q.Yields)
-	s.sel, s.want, s.k, s.segment, s.need, s.scarce = sel, z.Members, z.PerNode, z.Segment, z.Need, sel.placer.Scarce(&z.Request, model)
+	s.sel = sel
+	s.want = z.Members
+	s.k = z.PerNode
+	s.segment = z.Segment
+	s.need = z.Need
+	s.scarce = sel.placer.Scarce(&z.Request, model)
 	free := sel.placer.Eligible(d, z.Request, model, cluster.Free)
 	nodes, _ := sel.calendar.Extent()
 	s.begin(len(free)+len(from), nodes)
@@ -122,9 +129,15 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 func (s *search) begin(hosts, nodes int) {
 	s.all = slices.Grow(s.all[:0], hosts)
 	s.byNode = slices.Grow(s.byNode[:0], nodes)[:nodes] // nil, each of them
-	s.hosts, s.crowded, s.room = s.hosts[:0], s.crowded[:0], 0
-	s.cands, s.at, s.where, s.gone = s.cands[:0], s.at[:0], s.where[:0], s.gone[:0]
-	s.first, s.last = nodes, -1
+	s.hosts = s.hosts[:0]
+	s.crowded = s.crowded[:0]
+	s.room = 0
+	s.cands = s.cands[:0]
+	s.at = s.at[:0]
+	s.where = s.where[:0]
+	s.gone = s.gone[:0]
+	s.first = nodes
+	s.last = -1
 	clear(s.spent)
 }
 
@@ -134,20 +147,24 @@ func (s *search) hostOf(n *cluster.Node) *host {
 	if s.byNode[i] == nil {
 		s.all = append(s.all, host{node: n, free: n.Free() &^ s.sel.calendar.Timeline(n).ReservedBefore(s.binding), left: n.Left(cluster.Free)})
 		s.byNode[i] = &s.all[len(s.all)-1]
-		s.first, s.last = min(s.first, i), max(s.last, i)
+		s.first = min(s.first, i)
+		s.last = max(s.last, i)
 	}
 	return s.byNode[i]
 }
 
 // addCandidates notes the candidates, and what each has on which host.
 func (s *search) addCandidates(from []leaving) {
-	s.where, s.occupants = slices.Grow(s.where, len(from)), slices.Grow(s.occupants[:0], len(from))
+	s.where = slices.Grow(s.where, len(from))
+	s.occupants = slices.Grow(s.occupants[:0], len(from))
 	for _, l := range from {
 		y := s.hostOf(l.seat.Node)
 		c := len(s.cands) - 1
 		if c < 0 || s.cands[c].Run != l.Run {
 			c++
-			s.cands, s.at, s.gone = append(s.cands, *l.Candidate), append(s.at, nil), append(s.gone, false)
+			s.cands = append(s.cands, *l.Candidate)
+			s.at = append(s.at, nil)
+			s.gone = append(s.gone, false)
 		}
 		if y.on == nil {
 			at := len(s.occupants)
@@ -391,7 +408,8 @@ func (s *search) next() []*host {
 			price += y.price
 		}
 		if price < least {
-			best, least = left, price
+			best = left
+			least = price
 		}
 	}
 	return best

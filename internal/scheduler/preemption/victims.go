@@ -124,7 +124,9 @@ func (sel *Selector) ChooseVictims(q *Query) (chosen []Candidate, at *placement.
 		in := sel.byDomain(q.Size.Request, model, domains, q.Candidates(), q)
 		for i, d := range domains {
 			if v, f := sel.cheapestIn(q, d, model, in[i], best); f != nil {
-				best, chosen, at = v, v.runs, f
+				best = v
+				chosen = v.runs
+				at = f
 			}
 		}
 	}
@@ -164,9 +166,11 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 	places := slices.Grow(sel.places[:0], nodes)[:nodes]
 	clear(places)
 	out := slices.Grow(sel.leaving[:0], len(domains))[:len(domains)]
-	sel.places, sel.leaving = places, out
+	sel.places = places
+	sel.leaving = out
 	for i, d := range domains {
-		if out[i] = out[i][:0]; r.Require >= 0 {
+		out[i] = out[i][:0]
+		if r.Require >= 0 {
 			places[d.First()] = int32(i + 1)
 		}
 	}
@@ -177,7 +181,8 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 			if s == nil || r.Parked && !s.Node.IsLane(r.Lanes(), s.GPUs) {
 				continue
 			}
-			n, d := s.Node, int32(0)
+			n := s.Node
+			d := int32(0)
 			if r.Require >= 0 {
 				d = places[n.Domain(r.Require).First()] - 1
 			}

@@ -73,7 +73,8 @@ func (p *Preloader) Note(s *shape.Shape, z *placement.Size, started, queued int)
 // n lanes falls as 1/n, so the last copy saves about 1/n² of it.
 func (p *Preloader) value(pool cluster.Pool, more int) float64 {
 	e := p.Engine
-	key, copies := gang.LoadKeyOfLaneKey(pool.Model), float64(max(1, e.Cluster.Copies(pool)+more))
+	key := gang.LoadKeyOfLaneKey(pool.Model)
+	copies := float64(max(1, e.Cluster.Copies(pool)+more))
 	saves := max(e.Models.Load(key)-e.Models.Wake(key), time.Second) // the times may be unknown
 	return p.Requests.Demand(pool, e.Now) * saves.Seconds() / (copies * copies)
 }
@@ -88,7 +89,8 @@ func (p *Preloader) Run() bool {
 		return false
 	}
 	p.countQueued()
-	round, nodes := NewPreloadRound(p), e.Cluster.Nodes()
+	round := NewPreloadRound(p)
+	nodes := e.Cluster.Nodes()
 	round.serveReservations()
 	visits := min(p.Sweep.Left, len(nodes), preloadNodes)
 	for i := range visits {
@@ -197,7 +199,8 @@ func (r *PreloadRound) visit(n *cluster.Node) {
 
 // mayLoad reports whether a lane can start a background load. It loads one model at a time.
 func (r *PreloadRound) mayLoad(n *cluster.Node, l *cluster.WarmSet) bool {
-	e, ram := r.Engine, l.RAM
+	e := r.Engine
+	ram := l.RAM
 	if ram == nil || ram.Slots == 0 || ram.NoPreload || ram.Loading != "" || e.Now.UnixNano() < ram.RetryAt || !n.Usable().Has(l.GPUs) || state.MustLeave(n) {
 		return false
 	}
@@ -213,7 +216,9 @@ func (r *PreloadRound) room(n *cluster.Node, l *cluster.WarmSet) (evict string, 
 	}
 	for _, key := range l.RAM.Parked {
 		if v := r.value(cluster.Pool{Model: key, Width: l.GPUs.Count()}, 0); !r.reserved[reservedModel{n, key}] && (!ok || v < lost) {
-			evict, lost, ok = key, v, true
+			evict = key
+			lost = v
+			ok = true
 		}
 	}
 	return evict, lost, ok
@@ -221,9 +226,12 @@ func (r *PreloadRound) room(n *cluster.Node, l *cluster.WarmSet) (evict string, 
 
 // Order has a lane load a model in the background, in place of another unless evict is empty.
 func (r *PreloadRound) Order(n *cluster.Node, l *cluster.WarmSet, key, evict string) {
-	e, ram := r.Engine, l.RAM.Without(evict)
+	e := r.Engine
+	ram := l.RAM.Without(evict)
 	load := e.Models.Load(gang.LoadKeyOfLaneKey(key))
-	ram.Loading, ram.LoadedBy, ram.RetryAt = key, e.Now.Add(load).UnixNano(), e.Now.Add(max(load, preloadRetry)).UnixNano()
+	ram.Loading = key
+	ram.LoadedBy = e.Now.Add(load).UnixNano()
+	ram.RetryAt = e.Now.Add(max(load, preloadRetry)).UnixNano()
 	n.SetRAM(l.GPUs, ram)
 	r.ordered = true
 	e.Emit(contract.Preload{Place: gang.Member{Node: n.ID, GPUs: l.GPUs.Indexes()}, Model: key, Evict: evict})

@@ -43,7 +43,8 @@ func Activate(e *state.Engine, n *cluster.Node, gpus cluster.Mask, key string, r
 	if ram.Loading != "" {
 		ranking = ranking[:len(ranking)-1]
 		if !l.RAM.Has(key) {
-			ram.Loading, ram.LoadedBy = "", 0 // a lane loads one model at a time
+			ram.Loading = ""
+			ram.LoadedBy = 0 // a lane loads one model at a time
 		}
 	}
 	ram.Parked = append([]string(nil), ranking[:min(len(ranking), ram.Slots-btoi(ram.Loading != ""))]...)

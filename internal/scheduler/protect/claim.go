@@ -62,7 +62,8 @@ type Verdict struct {
 
 func (v *Verdict) postpone(rule gang.Protection, until time.Time) {
 	if until.After(v.From) {
-		v.Rule, v.From = rule, until
+		v.Rule = rule
+		v.From = until
 	}
 }
 
@@ -110,10 +111,12 @@ func (c *Claim) Judge(r *state.Run, keepsLanes bool) Verdict {
 
 // MayStop returns the ground on which the gang may stop a run, before its startup protection and minimum run.
 func (c *Claim) MayStop(r *state.Run) (v Verdict) {
-	w, counted := c.Gang, r.Tier
+	w := c.Gang
+	counted := r.Tier
 	switch {
 	case c.borrowsGuarantee(r):
-		v.Ground, counted = AsOwner, nil
+		v.Ground = AsOwner
+		counted = nil
 	case w.Tier.Outranks(r):
 		v.Ground = ByTier
 		ownLimit := c.ownsLower(r) && (c.Guaranteed || c.AtQuota)

@@ -27,7 +27,8 @@ var Explanations = map[gang.Protection]string{
 
 // DrawnBy adds up what stopping all runs on some GPUs would take from each budget.
 func (c *Claim) DrawnBy(holds []reservation.Hold) map[*preemption.Budget]float64 {
-	drawn, seen := make(map[*preemption.Budget]float64), make(map[*state.Run]bool)
+	drawn := make(map[*preemption.Budget]float64)
+	seen := make(map[*state.Run]bool)
 	for r := range c.Engine.Runs.On(holds) {
 		if !seen[r] {
 			seen[r] = true

@@ -19,10 +19,12 @@ const (
 // owner will have. Debts count towards that, so gangs that cannot run side by side take turns.
 func (c *Claim) spareFairShare(v *Verdict, r *state.Run) {
 	e := c.Engine
-	mine, other := c.Gang.Tenant.Against(r.Tenant), r.Tenant.Against(c.Gang.Tenant)
+	mine := c.Gang.Tenant.Against(r.Tenant)
+	other := r.Tenant.Against(c.Gang.Tenant)
 	s := entitlement.StandingIn(e, r.Tier, r.Spec.GPU)
 	held, theirs := float64(s.Held(mine)), float64(s.Held(other))
-	given, wanted := float64(r.LeastGiven()+r.Surcharge()), float64(c.GPUs+entitlement.SurchargeOf(e, c.Gang))
+	given := float64(r.LeastGiven() + r.Surcharge())
+	wanted := float64(c.GPUs + entitlement.SurchargeOf(e, c.Gang))
 	key := budgetKey{gang.ProtectedFairShare, other, r.Tier, r.Spec.GPU}
 	takesTurns := ReturnsTurn(e, c.Gang)
 
@@ -39,7 +41,8 @@ func (c *Claim) spareFairShare(v *Verdict, r *state.Run) {
 
 	myBias, bias := mine.Bias(), other.Bias()
 	if !takesTurns {
-		myBias, bias = max(0, myBias), min(0, bias)
+		myBias = max(0, myBias)
+		bias = min(0, bias)
 	}
 	ratio := other.Weight / mine.Weight
 	lead := c.budget(key, func() float64 { return theirs + bias - ratio*(held+myBias) })

@@ -119,7 +119,8 @@ func (s Step) begin() (*half, error) {
 
 func (h *half) finish() ([]byte, error) {
 	var err error
-	if h.Event, err = encodeEvent(h.event); err != nil {
+	h.Event, err = encodeEvent(h.event)
+	if err != nil {
 		return nil, err
 	}
 	return line(h.step)
@@ -144,7 +145,8 @@ func encodeAll(all scheduler.Together) (json.RawMessage, error) {
 	list := make([]json.RawMessage, len(all))
 	for i, one := range all {
 		var err error
-		if list[i], err = encodeEvent(one); err != nil {
+		list[i], err = encodeEvent(one)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -174,7 +176,8 @@ func (decode decoder) step(text []byte) (Step, error) {
 	}
 	s := Step{N: raw.N, At: raw.At, Refused: raw.Refused}
 	var err error
-	if s.Event, err = decode.event(raw.Event, 0); err != nil {
+	s.Event, err = decode.event(raw.Event, 0)
+	if err != nil {
 		return Step{}, err
 	}
 	for _, one := range raw.Decisions {
@@ -215,7 +218,8 @@ func (decode decoder) event(raw json.RawMessage, depth int) (scheduler.Event, er
 	}
 	all := make(scheduler.Together, len(list))
 	for i, one := range list {
-		if all[i], err = decode.event(one, depth+1); err != nil {
+		all[i], err = decode.event(one, depth+1)
+		if err != nil {
 			return nil, err
 		}
 	}

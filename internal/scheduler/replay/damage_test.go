@@ -22,12 +22,15 @@ func eventful(t testing.TB) []byte {
 	rules.Tenants = []scheduler.Tenant{{Name: "capped", MaxGPUs: 8}, {Name: "sure", Guaranteed: 8, Weight: 2}}
 	node := func(id, leaf string) scheduler.NodeSet {
 		n := aNode(id)
-		n.Domains, n.CoreMHz = []string{"s0", leaf}, 500
+		n.Domains = []string{"s0", leaf}
+		n.CoreMHz = 500
 		return scheduler.NodeSet{Node: n}
 	}
 	gangOf := func(id string, seq uint64, tier string, gpus, perNode int, more func(*gang.Spec)) scheduler.Submit {
 		g := aGang(id, seq, tier)
-		g.Spec.GPUs, g.Spec.GPUsPerNode, g.Spec.Estimate = gpus, perNode, 10*time.Minute
+		g.Spec.GPUs = gpus
+		g.Spec.GPUsPerNode = perNode
+		g.Spec.Estimate = 10 * time.Minute
 		if more != nil {
 			more(g.Spec)
 		}
@@ -57,7 +60,8 @@ func eventful(t testing.TB) []byte {
 		t.Fatal(err)
 	}
 	adopted := aGang("adopted", 9, "low")
-	adopted.Spec.GPUs, adopted.Spec.GPUsPerNode = 1, 1
+	adopted.Spec.GPUs = 1
+	adopted.Spec.GPUsPerNode = 1
 	after := []scheduler.Event{
 		scheduler.Adopt{Gang: adopted, Placement: gang.Placement{{Node: "n4", GPUs: []int{0}}}, Held: []int{0}, Began: noon, Ready: noon},
 		node("n4", "l1"),
@@ -125,7 +129,8 @@ func replayed(t *testing.T, name string, text []byte) {
 		return
 	}
 	var e *scheduler.Engine
-	if e, err = r.Replay(nil); err != nil {
+	e, err = r.Replay(nil)
+	if err != nil {
 		return
 	}
 	then := e.Snapshot()

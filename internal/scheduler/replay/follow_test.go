@@ -57,7 +57,8 @@ func TestFollow_ReleasedState(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := e.Snapshot()
-	x, got := e.Explainer(s.Now), make([]string, len(s.Waiting))
+	x := e.Explainer(s.Now)
+	got := make([]string, len(s.Waiting))
 	for _, w := range s.Waiting {
 		reason, position, _ := x.Reason(w.Gang.ID)
 		got[position-1] = fmt.Sprintf("%s %s %v %s", w.Gang.ID, reason.Code, reason.Victims, reason.BlockedBy)
@@ -74,7 +75,8 @@ func TestFollow_ReleasedState(t *testing.T) {
 	}
 	stops := make(map[gang.ID]scheduler.Cause)
 	for _, r := range s.Runs {
-		if stops[r.ID] = ""; r.Stop != nil {
+		stops[r.ID] = ""
+		if r.Stop != nil {
 			stops[r.ID] = r.Stop.Cause
 		}
 	}
@@ -174,7 +176,8 @@ func TestFollow_Divergence(t *testing.T) {
 }
 
 func TestFollow_Damage(t *testing.T) {
-	fresh, old := relabeled(recorded(t), 1), released(t, "everything")
+	fresh := relabeled(recorded(t), 1)
+	old := released(t, "everything")
 	for name, c := range map[string]struct{ text, from, to, want string }{
 		"unknown event":             {old, `{"tick":`, `{"tock":`, `unknown kind "tock"`},
 		"removed field, wrong type": {old, `"own":true`, `"own":1`, "line 1: json: cannot unmarshal"},

@@ -41,7 +41,8 @@ func TestRecording_RoundTrip(t *testing.T) {
 	files := map[string][]byte{"new parking": parking(t), "new late node": lateNode(t), "new moves": moves(t), "new loans": loans(t), "released revision 2": []byte(released(t, "revision2"))}
 	files["new uploads"] = uploads(t)
 	for name, record := range stories {
-		files["released "+name], files["new "+name] = []byte(released(t, name)), record(t)
+		files["released "+name] = []byte(released(t, name))
+		files["new "+name] = record(t)
 	}
 	for name, text := range files {
 		all.readAgain(t, name, text)
@@ -95,7 +96,8 @@ func (f fields) readAgain(t *testing.T, path string, text []byte) {
 		}
 		text = rest
 		var s Step
-		if s, err = r.Next(); err == nil {
+		s, err = r.Next()
+		if err == nil {
 			f.see(reflect.ValueOf(s))
 			again, err = s.Encode()
 		}
@@ -192,7 +194,8 @@ func (b *scribe) then(after time.Duration, events ...scheduler.Event) {
 func (b *scribe) begin(rules scheduler.Config, s scheduler.Snapshot) {
 	b.t.Helper()
 	var err error
-	if b.e, err = scheduler.Restore(rules, s); err == nil {
+	b.e, err = scheduler.Restore(rules, s)
+	if err == nil {
 		b.tape, err = NewTape(&b.out, "1.2.3", rules, s)
 	}
 	if err != nil {
@@ -203,7 +206,10 @@ func (b *scribe) begin(rules scheduler.Config, s scheduler.Snapshot) {
 // twoGPUs is a node of two GPUs, changed if that is said.
 func twoGPUs(id, leaf string, change func(*cluster.Spec)) scheduler.NodeSet {
 	n := aNode(id)
-	n.Domains, n.GPUs, n.Capacity, n.CoreMHz = []string{"s0", leaf}, n.GPUs[:2], cluster.Room{CPUMHz: 8000, MemoryMiB: 1 << 20}, 500
+	n.Domains = []string{"s0", leaf}
+	n.GPUs = n.GPUs[:2]
+	n.Capacity = cluster.Room{CPUMHz: 8000, MemoryMiB: 1 << 20}
+	n.CoreMHz = 500
 	if change != nil {
 		change(&n)
 	}
@@ -213,7 +219,11 @@ func twoGPUs(id, leaf string, change func(*cluster.Spec)) scheduler.NodeSet {
 // aSubmit is a gang for such nodes.
 func aSubmit(id string, seq uint64, tier, tenant string, gpus int, change func(*scheduler.Gang)) scheduler.Submit {
 	g := aGang(id, seq, tier)
-	g.Spec.Tenant, g.Spec.GPUs, g.Spec.GPUsPerNode, g.Spec.Estimate, g.Spec.Params = tenant, gpus, min(gpus, 2), 10*time.Minute, nil
+	g.Spec.Tenant = tenant
+	g.Spec.GPUs = gpus
+	g.Spec.GPUsPerNode = min(gpus, 2)
+	g.Spec.Estimate = 10 * time.Minute
+	g.Spec.Params = nil
 	if change != nil {
 		change(&g)
 	}
@@ -238,12 +248,19 @@ func everything(t *testing.T) []byte {
 	poor := func(n *cluster.Spec) {
 		n.GPUs = slices.Clone(n.GPUs)
 		n.GPUs[1] = cluster.GPU{UUID: "ill", Index: 1, Model: "H100", MemoryMiB: 81559, Island: 1, NUMA: 1, Reason: "held by Nomad job web", Job: "web", Faults: 1}
-		n.Spot, n.GoneAt, n.Draining, n.Schedulable, n.State, n.Why = true, noon.Add(time.Hour), true, false, cluster.NodeDraining, "a drain was ordered in Nomad"
+		n.Spot = true
+		n.GoneAt = noon.Add(time.Hour)
+		n.Draining = true
+		n.Schedulable = false
+		n.State = cluster.NodeDraining
+		n.Why = "a drain was ordered in Nomad"
 		n.Foreign = cluster.Room{CPUMHz: 100, MemoryMiB: 100}
 	}
 	loads := func(g *scheduler.Gang) {
 		saves(g)
-		g.Attempt, g.Accepted, g.Done = 2, true, time.Minute
+		g.Attempt = 2
+		g.Accepted = true
+		g.Done = time.Minute
 		g.Spec = &gang.Spec{
 			Version: 1, Name: "loads", Template: "ddim", Tenant: "capped", Tier: "low", GPUs: 2, GPUsPerNode: 2, GPU: "H100", GPUMemoryMiB: 80_000,
 			Topology: gang.Topology{Require: "spine", Prefer: "leaf", Segment: 1}, Estimate: time.Hour, MaxRun: 2 * time.Hour,
@@ -281,15 +298,25 @@ func everything(t *testing.T) []byte {
 		scheduler.Together{twoGPUs("n10", "l1", nil), aSubmit("long", 9, "low", "u", 1, nil)},
 		aSubmit("asks", 10, "low", "sure", 2, nil), aSubmit("mighty", 15, "high", "t", 12, nil),
 		aSubmit("absent", 11, "low", "t", 2, func(g *scheduler.Gang) {
-			g.Accepted, g.Spec.Topology.Require, g.Spec.IdleTimeout = true, "pod", time.Hour
-			g.Spec.MembersPerNode, g.Spec.EndWithMemberZero = 2, true
+			g.Accepted = true
+			g.Spec.Topology.Require = "pod"
+			g.Spec.IdleTimeout = time.Hour
+			g.Spec.MembersPerNode = 2
+			g.Spec.EndWithMemberZero = true
 			g.Spec.NoProgramRetry = true
 			g.Spec.LoadTogether = true
 		}),
-		aSubmit("rests", 12, "low", "t", 2, func(g *scheduler.Gang) { g.NotBefore, g.Avoid, g.Only = noon.Add(time.Hour), []string{"n1"}, 2 }),
+		aSubmit("rests", 12, "low", "t", 2, func(g *scheduler.Gang) {
+			g.NotBefore = noon.Add(time.Hour)
+			g.Avoid = []string{"n1"}
+			g.Only = 2
+		}),
 		aSubmit("held", 13, "low", "t", 2, func(g *scheduler.Gang) {
-			g.Held, g.Disfavor, g.Spec.LostAfter = true, []string{"n1"}, time.Minute
-			g.Spec.Nodes, g.Spec.Checks = []string{"n1"}, []string{"GPU-1"}
+			g.Held = true
+			g.Disfavor = []string{"n1"}
+			g.Spec.LostAfter = time.Minute
+			g.Spec.Nodes = []string{"n1"}
+			g.Spec.Checks = []string{"GPU-1"}
 		}),
 	)
 	b.begin(rules, b.e.Snapshot())
@@ -300,9 +327,15 @@ func everything(t *testing.T) []byte {
 	b.then(time.Second,
 		scheduler.Withdraw{ID: "urgent"}, aSubmit("longer", 16, "low", "x", 1, nil),
 		scheduler.Together{scheduler.Release{Seat: scheduler.Seat{ID: "owed", Attempt: 1}}, aSubmit("owed", 3, "high", "sure", 2, func(g *scheduler.Gang) {
-			g.Attempt, g.Done, g.Accepted, g.Spec.Model = 2, time.Minute, true, "wan"
+			g.Attempt = 2
+			g.Done = time.Minute
+			g.Accepted = true
+			g.Spec.Model = "wan"
 		})},
-		twoGPUs("n1", "l0", func(n *cluster.Spec) { n.Draining, n.Schedulable = true, false }),
+		twoGPUs("n1", "l0", func(n *cluster.Spec) {
+			n.Draining = true
+			n.Schedulable = false
+		}),
 		scheduler.Began{ID: "flex", Attempt: 1}, scheduler.Saved{ID: "flex", Attempt: 1, Done: time.Second}, scheduler.Ending{ID: "flex", Attempt: 1},
 		scheduler.Together{twoGPUs("n8", "l1", nil), adopt}, scheduler.NodeGone{ID: "n5"},
 		scheduler.Hold{ID: "wide", Held: true}, scheduler.Reorder{{ID: "wide", Seq: 11}, {ID: "absent", Seq: 4}}, scheduler.WindowGone{Name: "later"},
@@ -318,7 +351,8 @@ func everything(t *testing.T) []byte {
 // underAPolicy is a recording of an engine whose rules have parts taken away.
 func underAPolicy(t *testing.T) []byte {
 	rules := rules
-	rules.Levels, rules.Opening = []string{"spine", "leaf"}, time.Second
+	rules.Levels = []string{"spine", "leaf"}
+	rules.Opening = time.Second
 	rules.Policy = scheduler.Policy{
 		Arrival: true, Head: true, NoReservations: true, NoBackfill: true, NoTopology: true, NoCheckpoints: true, NoPreemption: true,
 	}
@@ -331,7 +365,8 @@ func underAPolicy(t *testing.T) []byte {
 // reloaded begins with a gang that waits for its tenant's quota, which is then lifted.
 func reloaded(t *testing.T) []byte {
 	capped := rules
-	capped.Levels, capped.Tenants = []string{"spine", "leaf"}, []scheduler.Tenant{{Name: "t", MaxGPUs: 2}}
+	capped.Levels = []string{"spine", "leaf"}
+	capped.Tenants = []scheduler.Tenant{{Name: "t", MaxGPUs: 2}}
 	b := &scribe{t: t, e: scheduler.New(capped), at: noon}
 	b.then(time.Second, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), aSubmit("g", 1, "low", "t", 2, nil), aSubmit("h", 2, "low", "t", 2, nil))
 	b.begin(capped, b.e.Snapshot())
@@ -349,9 +384,13 @@ func noWarmPools(t *testing.T) []byte { return withModels(t, scheduler.Policy{No
 // withModels begins while one gang loads and another waits for its lane.
 func withModels(t *testing.T, policy scheduler.Policy) []byte {
 	rules := rules
-	rules.Levels, rules.Models, rules.Policy = []string{"spine", "leaf"}, []scheduler.Model{{Name: "wan", MinWarm: 1}}, policy
+	rules.Levels = []string{"spine", "leaf"}
+	rules.Models = []scheduler.Model{{Name: "wan", MinWarm: 1}}
+	rules.Policy = policy
 	wan := func(g *scheduler.Gang) {
-		g.Spec.Model, g.Spec.RunAs, g.Spec.DefaultMaxRun = "wan", "acme", true
+		g.Spec.Model = "wan"
+		g.Spec.RunAs = "acme"
+		g.Spec.DefaultMaxRun = true
 		g.Spec.Timeouts = gang.HangTimeouts{Start: time.Hour, Step: time.Minute, Finish: time.Hour}
 		retain := time.Hour
 		g.Spec.Checkpoint = &gang.Checkpoint{StallTimeout: time.Minute, Retain: &retain, ResumeFrom: "earlier-00000000"}
@@ -362,12 +401,17 @@ func withModels(t *testing.T, policy scheduler.Policy) []byte {
 		aSubmit("g", 1, "low", "t", 2, wan), aSubmit("h", 2, "low", "t", 2, wan))
 	if !policy.NoWarmPools {
 		b.then(time.Second, twoGPUs("n2", "l0", nil), aSubmit("w", 3, "low", "t", 2, func(g *scheduler.Gang) {
-			g.Spec.Model, g.Spec.Warmup = "wan", true
-			g.Spec.DeadlineMillis, g.Spec.Array = 1, "0-1"
+			g.Spec.Model = "wan"
+			g.Spec.Warmup = true
+			g.Spec.DeadlineMillis = 1
+			g.Spec.Array = "0-1"
 			g.Spec.After = []gang.Dependency{{Gang: "a", AnyOutcome: true, Input: "image", Thumbnail: true}}
 		}),
 			scheduler.Together{scheduler.Hold{ID: "w", Held: true}, scheduler.Release{Seat: scheduler.Seat{ID: "h", Attempt: 1}}},
-			aSubmit("i", 4, "low", "t", 4, func(g *scheduler.Gang) { g.Spec.Model, g.Spec.GPUsPerNode = "wan", 2 }))
+			aSubmit("i", 4, "low", "t", 4, func(g *scheduler.Gang) {
+				g.Spec.Model = "wan"
+				g.Spec.GPUsPerNode = 2
+			}))
 	}
 	b.begin(rules, b.e.Snapshot())
 	b.then(time.Minute, scheduler.ModelLoad{Model: "wan", Load: 50 * time.Second}, scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}})
@@ -379,8 +423,10 @@ func nodeSets(t *testing.T) []byte {
 	rules := rules
 	rules.Levels = []string{"spine", "leaf"}
 	restricted := func(g *scheduler.Gang) {
-		g.Within, g.Spec.Pins = []string{"s"}, gang.Pins{{Kind: gang.PinImage, Name: "torch", Digest: "0123456789abcdef", Bytes: 1, Layered: true, Unpacked: 3}}
-		g.Spec.SubordinateIDs, g.Spec.ImageWarning = gang.FirstSubordinateID+gang.SubordinateIDs, "stale"
+		g.Within = []string{"s"}
+		g.Spec.Pins = gang.Pins{{Kind: gang.PinImage, Name: "torch", Digest: "0123456789abcdef", Bytes: 1, Layered: true, Unpacked: 3}}
+		g.Spec.SubordinateIDs = gang.FirstSubordinateID + gang.SubordinateIDs
+		g.Spec.ImageWarning = "stale"
 		g.Spec.Profile = "0123"
 	}
 	set := scheduler.DefineSet{Name: "s", Nodes: []string{"n2"}, Invert: true, Grows: true, Reason: "nodes that have the image"}
@@ -402,9 +448,12 @@ func reclaiming(rules scheduler.Config) scheduler.Config {
 // moves begins while one gang is moved to free a node for another.
 func moves(t *testing.T) []byte {
 	rules := reclaiming(rules)
-	rules.Levels, rules.MinRun, rules.Tiers = []string{"spine", "leaf"}, time.Minute, []scheduler.Tier{{Name: "low", ScaledGrace: true}}
+	rules.Levels = []string{"spine", "leaf"}
+	rules.MinRun = time.Minute
+	rules.Tiers = []scheduler.Tier{{Name: "low", ScaledGrace: true}}
 	saves := func(g *scheduler.Gang) {
-		g.Spec.Checkpoint, g.Spec.Estimate = &gang.Checkpoint{Cost: time.Second}, 24*time.Hour
+		g.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
+		g.Spec.Estimate = 24 * time.Hour
 	}
 	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
 	b.then(time.Minute, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil),
@@ -417,7 +466,11 @@ func moves(t *testing.T) []byte {
 	b.begin(rules, b.e.Snapshot())
 	b.then(time.Second, scheduler.Saved{ID: "g", Attempt: 1, Done: 5 * time.Minute, Cost: time.Second}, scheduler.Together{
 		scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}},
-		aSubmit("g", 1, "low", "t", 1, func(g *scheduler.Gang) { saves(g); g.Attempt, g.Done = 2, 5*time.Minute }),
+		aSubmit("g", 1, "low", "t", 1, func(g *scheduler.Gang) {
+			saves(g)
+			g.Attempt = 2
+			g.Done = 5 * time.Minute
+		}),
 	})
 	b.then(time.Second, scheduler.Unsaved{ID: "h", Attempt: 1})
 	if !bytes.Contains(b.out.Bytes(), []byte(`"cause":"moved"`)) {
@@ -448,7 +501,8 @@ func uploads(t *testing.T) []byte {
 // loans begins with a gang that has backfilled, and records how it yields.
 func loans(t *testing.T) []byte {
 	rules := reclaiming(rules)
-	rules.Levels, rules.Tiers = []string{"spine", "leaf"}, []scheduler.Tier{{Name: "low"}}
+	rules.Levels = []string{"spine", "leaf"}
+	rules.Tiers = []scheduler.Tier{{Name: "low"}}
 	lasts := func(d time.Duration) func(*scheduler.Gang) {
 		return func(g *scheduler.Gang) { g.Spec.Estimate = d }
 	}
@@ -468,10 +522,14 @@ func loans(t *testing.T) []byte {
 // lateNode records a gang that waits for a late node, and starts there.
 func lateNode(t *testing.T) []byte {
 	rules := reclaiming(rules)
-	rules.Levels, rules.Tiers = []string{"spine", "leaf"}, []scheduler.Tier{{Name: "low"}}
+	rules.Levels = []string{"spine", "leaf"}
+	rules.Tiers = []scheduler.Tier{{Name: "low"}}
 	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
 	b.begin(rules, b.e.Snapshot())
-	late := func(n *cluster.Spec) { n.Late, n.Schedulable = true, false }
+	late := func(n *cluster.Spec) {
+		n.Late = true
+		n.Schedulable = false
+	}
 	b.then(time.Second, twoGPUs("n1", "l0", late), aSubmit("first", 1, "low", "t", 1, nil), twoGPUs("n1", "l0", nil))
 	return b.out.Bytes()
 }

@@ -14,9 +14,13 @@ func parking(t *testing.T) []byte {
 	rules.Levels = []string{"spine", "leaf"}
 	rules.Models = []scheduler.Model{{Name: "a", Load: time.Minute, Wake: time.Second}, {Name: "b", Load: time.Minute}, {Name: "c", Load: time.Minute}}
 	of := func(model string) func(*scheduler.Gang) {
-		return func(g *scheduler.Gang) { g.Spec.Model, g.Spec.Template = model, "a" }
+		return func(g *scheduler.Gang) {
+			g.Spec.Model = model
+			g.Spec.Template = "a"
+		}
 	}
-	lane, keyOfB := gang.Member{Node: "n1", GPUs: []int{0, 1}}, gang.LoadKey("b", "a")
+	lane := gang.Member{Node: "n1", GPUs: []int{0, 1}}
+	keyOfB := gang.LoadKey("b", "a")
 	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
 	b.then(time.Minute, twoGPUs("n1", "l0", nil), aSubmit("g", 1, "low", "t", 2, of("a")), scheduler.Parked{Place: lane, Slots: 1},
 		aSubmit("h", 2, "low", "t", 2, of("b")))

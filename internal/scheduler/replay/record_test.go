@@ -83,7 +83,11 @@ func recorded(t testing.TB) []byte {
 func TestEachKindIsReadAsItWasWritten(t *testing.T) {
 	g := aGang("g", 7, "low")
 	g.Spec.Params = nil
-	g.NotBefore, g.Avoid, g.Held, g.Accepted, g.Done = noon, []string{"n"}, true, true, time.Second
+	g.NotBefore = noon
+	g.Avoid = []string{"n"}
+	g.Held = true
+	g.Accepted = true
+	g.Done = time.Second
 	place := gang.Placement{{Node: "n", GPUs: []int{0, 1}}}
 	seat := scheduler.Seat{ID: "g", Attempt: 2, Member: 1}
 	all := scheduler.Together{
@@ -133,7 +137,8 @@ func TestReplay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	steps, refused := 0, 0
+	steps := 0
+	refused := 0
 	e, err := r.Replay(func(s Step) (bool, error) {
 		steps++
 		if s.Refused != "" {
@@ -148,10 +153,12 @@ func TestReplay(t *testing.T) {
 		t.Error("somebody waits")
 	}
 	// up to a moment
-	if r, err = NewReader(bytes.NewReader(text)); err != nil {
+	r, err = NewReader(bytes.NewReader(text))
+	if err != nil {
 		t.Fatal(err)
 	}
-	if e, err = r.Replay(func(s Step) (bool, error) { return s.N <= 3, nil }); err != nil || !e.Waits("b") {
+	e, err = r.Replay(func(s Step) (bool, error) { return s.N <= 3, nil })
+	if err != nil || !e.Waits("b") {
 		t.Errorf("after event 3 b waits: %t, %v", e.Waits("b"), err)
 	}
 }
@@ -220,7 +227,8 @@ func TestFilesRotate(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "record.jsonl")
 	w := NewWriter(Options{Path: path, MaxBytes: 3000, Keep: 2, Log: hclog.NewNullLogger()})
 	e := scheduler.New(rules)
-	begins, n := 0, 0
+	begins := 0
+	n := 0
 	for begins < 6 {
 		if w.WantsBeginning() {
 			w.Begin(rules, e.Snapshot())
@@ -382,7 +390,8 @@ func TestADiskThatIsSlow(t *testing.T) {
 	if last := <-w.queue; !bytes.Contains(last.([]byte), []byte(`"n":1,`)) {
 		t.Errorf("after the beginning comes %s", last)
 	}
-	if w.Begin(rules, e.Snapshot()); w.WantsBeginning() {
+	w.Begin(rules, e.Snapshot())
+	if w.WantsBeginning() {
 		t.Error("it has begun, and wants to again")
 	}
 	play(e, w.Take, 10, scheduler.Tick{})

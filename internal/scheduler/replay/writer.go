@@ -247,7 +247,8 @@ func (f *file) begin(h *Head) error {
 	if err != nil {
 		return err
 	}
-	if _, err = out.Write(text); err == nil {
+	_, err = out.Write(text)
+	if err == nil {
 		err = logfile.Rotate(f.o.Path, f.o.Keep)
 	}
 	if err == nil {
@@ -256,7 +257,10 @@ func (f *file) begin(h *Head) error {
 	if err != nil {
 		return errors.Join(err, out.Close(), os.Remove(fresh))
 	}
-	f.out, f.buf, f.steps, f.told = out, bufio.NewWriterSize(out, 1<<16), 0, false
+	f.out = out
+	f.buf = bufio.NewWriterSize(out, 1<<16)
+	f.steps = 0
+	f.told = false
 	return nil
 }
 

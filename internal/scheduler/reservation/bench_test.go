@@ -53,7 +53,9 @@ func BenchmarkCalendar(b *testing.B) {
 		{"segments", 2000, 8, -1, 2},
 	} {
 		cal, r := loadTestCalendar(b, tc.idleEvery)
-		r.Members, r.Require, r.Segment = tc.members, tc.require, tc.segment
+		r.Members = tc.members
+		r.Require = tc.require
+		r.Segment = tc.segment
 		sizes := []placement.Size{{Request: r, Slower: 1}}
 		run := func(name string, find func() *Reservation) {
 			b.Run(name+"/"+tc.name, func(b *testing.B) {

@@ -147,7 +147,8 @@ func (cal *Calendar) refresh() {
 			slices.Sort(free[:n])
 		}
 		for k := range cal.times {
-			if cal.times[k][at] = Never; k < n {
+			cal.times[k][at] = Never
+			if k < n {
 				cal.times[k][at] = free[k]
 			}
 		}
@@ -179,10 +180,14 @@ func (cal *Calendar) Reset(now time.Time) {
 	cal.now = now
 	cal.resets++
 	for _, b := range cal.claimed {
-		b.overlaid, b.claimed, b.bookings, b.lastStart = false, 0, b.bookings[:0], 0
+		b.overlaid = false
+		b.claimed = 0
+		b.bookings = b.bookings[:0]
+		b.lastStart = 0
 		cal.invalidate(b)
 	}
-	cal.reservations, cal.claimed = cal.reservations[:0], cal.claimed[:0]
+	cal.reservations = cal.reservations[:0]
+	cal.claimed = cal.claimed[:0]
 }
 
 // Add has the gangs that come after in the order reckon with one.
@@ -270,7 +275,8 @@ func claimedOf(b *Timeline, before int64) (needs gang.Need, last *Reservation) {
 		if c.From >= before || c.Need == (gang.Need{}) {
 			continue
 		}
-		needs, last = needs.Plus(c.Need), c
+		needs = needs.Plus(c.Need)
+		last = c
 	}
 	return needs, last
 }

@@ -92,7 +92,8 @@ func (cal *Calendar) Earliest(t placement.Timing, sizes []placement.Size, last *
 			}
 		})
 	}
-	if cal.intoGap(t, sizes, &best); best.domain == nil {
+	cal.intoGap(t, sizes, &best)
+	if best.domain == nil {
 		return nil
 	}
 	at := cal.again(last, &best)
@@ -132,7 +133,8 @@ func Satisfies(r placement.Request, at []Hold, model string) bool {
 	}
 	model = cmp.Or(model, at[0].Timeline.Node.Model)
 	for i, h := range at {
-		n, first := h.Timeline.Node, at[0].Timeline.Node
+		n := h.Timeline.Node
+		first := at[0].Timeline.Node
 		if r.Segment > 0 {
 			first = at[i/r.Segment*r.Segment].Timeline.Node
 		}
@@ -215,14 +217,17 @@ func (cal *Calendar) chooseAt(b *slot) []Hold {
 		cal.openGaps(&b.option)
 		defer cal.closeGaps()
 	}
-	open, ties := cal.scratch[:0], 0
+	open := cal.scratch[:0]
+	ties := 0
 	cal.anyGPUs(&b.option).scan(b.domain, b.at, func(index int) int64 {
 		a := cal.availability(index, &b.option)
 		if a.at > b.at || (b.inGap || len(cal.closing) > 0) && a.Timeline.last(b.PerNode, b.from, b.lasts) == 0 {
 			return b.at
 		}
-		if open = append(open, a); a.at == b.at && b.Segment == 0 {
-			if ties++; ties == b.Members {
+		open = append(open, a)
+		if a.at == b.at && b.Segment == 0 {
+			ties++
+			if ties == b.Members {
 				return stop // no other node can be preferred to these
 			}
 		}
@@ -250,7 +255,8 @@ func (b *Timeline) last(k int, at int64, takes time.Duration) cluster.Mask {
 	var since [cluster.MaxGPUsPerNode]int64
 	for m := b.Node.Usable(); m != 0; m &= m - 1 {
 		if from, ok := b.freeSince(m.First(), at, takes); ok {
-			free, since[m.First()] = free|m&-m, from
+			free = free | m&-m
+			since[m.First()] = from
 		}
 	}
 	if free.Count() < k {

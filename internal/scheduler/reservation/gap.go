@@ -79,7 +79,8 @@ func (b *Timeline) slots(k int, takes time.Duration) []Span {
 		gpu := m.First()
 		alike := m & b.alike(gpu)
 		m &^= alike
-		at, n := b.until[gpu], alike.Count()
+		at := b.until[gpu]
+		n := alike.Count()
 		for _, s := range b.busy(gpu) {
 			if s.From > at && s.From-int64(takes) >= at {
 				changes = append(changes, change{at: at, by: n}, change{at: s.From - int64(takes) + 1, by: -n})

@@ -58,7 +58,8 @@ func (cal *Calendar) whenOpen(d *cluster.Domain, z *option, by int64) int64 {
 	if len(open) < z.Members {
 		return Never
 	}
-	changes, group := make([]change, 0, len(open)), 0
+	changes := make([]change, 0, len(open))
+	group := 0
 	for i, o := range open {
 		if z.Segment > 0 && i > 0 && !placement.SameLeaf(o.Timeline.Node, open[i-1].Timeline.Node) {
 			group++
@@ -66,7 +67,9 @@ func (cal *Calendar) whenOpen(d *cluster.Domain, z *option, by int64) int64 {
 		changes = o.Timeline.changes(changes, group, z.PerNode, max(o.at, cal.now.UnixNano()), z.lasts)
 	}
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.at, b.at) })
-	counts, segment, members := make([]int, group+1), max(1, z.Segment), 0
+	counts := make([]int, group+1)
+	segment := max(1, z.Segment)
+	members := 0
 	for i, c := range changes {
 		members -= counts[c.group] / segment * segment
 		counts[c.group] += c.by

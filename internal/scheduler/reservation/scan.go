@@ -37,7 +37,8 @@ func (s source) scan(d *cluster.Domain, by int64, visit func(index int) int64) i
 		}
 	}
 	for _, child := range d.Children() {
-		if by = s.scan(child, by, visit); by == stop {
+		by = s.scan(child, by, visit)
+		if by == stop {
 			break
 		}
 	}
@@ -47,7 +48,8 @@ func (s source) scan(d *cluster.Domain, by int64, visit func(index int) int64) i
 // mayHave reports whether the bounds allow count nodes of a domain by some time.
 func (s source) mayHave(d *cluster.Domain, count int, by int64) bool {
 	s.scan(d, by, func(int) int64 {
-		if count--; count == 0 {
+		count--
+		if count == 0 {
 			return stop
 		}
 		return by
@@ -79,7 +81,8 @@ func (cal *Calendar) whenComplete(s source, d *cluster.Domain, z *option, by int
 	cal.nodeTimes = cal.nodeTimes[:0]
 	add := func(at int64) int64 {
 		if at <= by {
-			if cal.nodeTimes = keepEarliest(cal.nodeTimes, want, nodeTime{at: at}); len(cal.nodeTimes) == want {
+			cal.nodeTimes = keepEarliest(cal.nodeTimes, want, nodeTime{at: at})
+			if len(cal.nodeTimes) == want {
 				by = cal.nodeTimes[want-1].at - 1
 			}
 		}

@@ -77,7 +77,8 @@ func (cal *Calendar) warmLanes(pool cluster.Lanes, o *option, by int64) []availa
 		if at := cal.whenComplete(s, d, o, limit); at != Never {
 			lanes := firstLanes(cal.available(s, d, at), o)
 			if len(cal.lanes) == 0 || latest(lanes).compare(latest(cal.lanes)) < 0 {
-				cal.lanes, by = append(cal.lanes[:0], lanes...), at
+				cal.lanes = append(cal.lanes[:0], lanes...)
+				by = at
 			}
 		}
 	})
@@ -86,13 +87,17 @@ func (cal *Calendar) warmLanes(pool cluster.Lanes, o *option, by int64) []availa
 
 // firstNodes returns, in order, the count nodes of a pool that first have enough free GPUs.
 func (cal *Calendar) firstNodes(pool cluster.Lanes, count int, by int64) []nodeTime {
-	first, times, now := cal.nodeTimes[:0], cal.times[pool.Width-1], cal.now.UnixNano()
+	first := cal.nodeTimes[:0]
+	times := cal.times[pool.Width-1]
+	now := cal.now.UnixNano()
 	for index := range cal.cluster.PoolNodes(pool, cluster.Usable) {
 		if times[index] > by {
 			continue
 		}
-		if first = keepEarliest(first, count, nodeTime{index, max(times[index], now)}); len(first) == count {
-			if by = first[count-1].at - 1; by < now {
+		first = keepEarliest(first, count, nodeTime{index, max(times[index], now)})
+		if len(first) == count {
+			by = first[count-1].at - 1
+			if by < now {
 				break
 			}
 		}
@@ -104,7 +109,8 @@ func (cal *Calendar) firstNodes(pool cluster.Lanes, count int, by int64) []nodeT
 // poolTimes returns, by node index, when a node has enough free GPUs for a lane of a pool.
 // The time is Never for nodes outside the pool.
 func (cal *Calendar) poolTimes(pool cluster.Lanes) []int64 {
-	times, now := cal.times[pool.Width-1], cal.now.UnixNano()
+	times := cal.times[pool.Width-1]
+	now := cal.now.UnixNano()
 	bounds := slices.Grow(cal.firsts[:0], len(times))[:len(times)]
 	for i := range bounds {
 		bounds[i] = Never
@@ -129,7 +135,8 @@ func firstLanes(lanes []availability, o *option) []availability {
 
 // firstLane returns a node's earliest lane of a pool; its time is Never if there is none.
 func (cal *Calendar) firstLane(index int, pool cluster.Lanes, o *option) availability {
-	b, best := cal.timelines[index], availability{at: Never}
+	b := cal.timelines[index]
+	best := availability{at: Never}
 	if !o.accepts(b.Node) {
 		return best
 	}

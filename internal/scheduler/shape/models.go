@@ -28,9 +28,12 @@ func NewModels(c contract.Config) *Models {
 // Configure replaces the configured models, and returns their min_warm. A configured load
 // or wake time replaces a measured one.
 func (t *Models) Configure(models []contract.Model) (minWarm map[string]int) {
-	t.configured, t.anyLoad, minWarm = make(map[string]contract.Model), false, make(map[string]int)
+	t.configured = make(map[string]contract.Model)
+	t.anyLoad = false
+	minWarm = make(map[string]int)
 	for _, m := range models {
-		t.configured[m.Name], minWarm[m.Name] = m, m.MinWarm
+		t.configured[m.Name] = m
+		minWarm[m.Name] = m.MinWarm
 		t.anyLoad = t.anyLoad || m.Load > 0 || m.MinWarm > 0
 	}
 	maps.DeleteFunc(t.Learned, func(key string, _ time.Duration) bool {
@@ -69,11 +72,13 @@ func AssumedWake(load, wake time.Duration) time.Duration {
 
 // Measure sets a shape's speed and its startup times.
 func (t *Models) Measure(s *Shape) {
-	s.Load, s.Speed = t.Load(gang.LoadKeyOfLaneKey(s.Lane)), t.configured[gang.ModelName(s.Model)].Speed
+	s.Load = t.Load(gang.LoadKeyOfLaneKey(s.Lane))
+	s.Speed = t.configured[gang.ModelName(s.Model)].Speed
 	if !gang.KeepsWeights(s.Lane) {
 		s.Load = 0 // a program loads within its run time, in any lane
 	}
-	s.read, s.Wake = s.Load, t.Wake(gang.LoadKeyOfLaneKey(s.Lane))
+	s.read = s.Load
+	s.Wake = t.Wake(gang.LoadKeyOfLaneKey(s.Lane))
 	if s.Model != "" {
 		s.Load += t.opening
 	}

@@ -38,7 +38,8 @@ func (f Feasibility) Request(g contract.Gang, gpus int) (placement.Request, erro
 	}
 	r.Members = gpus / max(r.PerNode, 1)
 	if s.Sharing() > 1 {
-		r.Members, r.PerNode = s.NodeCount(), s.Sharing()*s.GPUsPerNode
+		r.Members = s.NodeCount()
+		r.PerNode = s.Sharing() * s.GPUsPerNode
 		r.Spare = r.Footprint() - gpus
 	}
 	if r.Segment > 0 && r.Members%r.Segment != 0 {
@@ -147,7 +148,8 @@ func (f Feasibility) survey(r placement.Request) survey {
 				continue
 			}
 			if n.MemoryMiB > out.memoryMiB {
-				out.memoryMiB, out.memoryModel = n.MemoryMiB, model
+				out.memoryMiB = n.MemoryMiB
+				out.memoryModel = model
 			}
 			if n.MemoryMiB >= r.MemoryMiB {
 				gpus += len(n.GPUs)
@@ -157,7 +159,8 @@ func (f Feasibility) survey(r placement.Request) survey {
 		}
 		out.gpus += gpus
 		if gpus > out.ofOne {
-			out.ofOne, out.oneModel = gpus, model
+			out.ofOne = gpus
+			out.oneModel = model
 		}
 	}
 	return out

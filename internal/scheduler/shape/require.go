@@ -41,7 +41,8 @@ func (f Feasibility) ResolveDefault(c contract.Config) defaultRequire {
 // that an accepted gang names, and that the cluster no longer has, is noted in Missing.
 func (f Feasibility) SetLevels(r *placement.Request, g contract.Gang) error {
 	topology := g.Spec.Topology
-	r.Require, r.Narrowest = -1, len(f.Cluster.Levels())-1
+	r.Require = -1
+	r.Narrowest = len(f.Cluster.Levels()) - 1
 	require, known := f.Cluster.Level(topology.Require)
 	switch {
 	case known:

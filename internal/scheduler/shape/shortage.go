@@ -47,7 +47,8 @@ func (f Feasibility) Roomless(r placement.Request) string {
 // beside says what a node has left of what a member needs more of, and how much
 // a member takes of that.
 func beside(n *cluster.Node, need gang.Need) (left, takes string) {
-	has, cost := n.Left(cluster.Free), n.Cost(need)
+	has := n.Left(cluster.Free)
+	cost := n.Cost(need)
 	if n.Capacity.MemoryMiB > 0 && cost.MemoryMiB > has.MemoryMiB {
 		return memory(max(0, has.MemoryMiB)) + " of memory", memory(cost.MemoryMiB)
 	}
@@ -106,7 +107,8 @@ func (f Feasibility) Sentence(r placement.Request, s placement.Shortage) string 
 // have says how many GPUs of a model there are, whatever their places.
 func (f Feasibility) have(model string) string {
 	root := f.Cluster.Root()
-	free, usable := root.GPUs(cluster.Free, model), root.GPUs(cluster.Usable, model)
+	free := root.GPUs(cluster.Free, model)
+	usable := root.GPUs(cluster.Usable, model)
 	model = cmp.Or(model, "GPU")
 	if usable == 0 {
 		return fmt.Sprintf("no healthy %s is available", model)
@@ -210,10 +212,12 @@ func (f Feasibility) restriction(within cluster.Subsets) string {
 		if s.Excludes() == 0 {
 			continue
 		}
-		members, total := 0, 0
+		members := 0
+		total := 0
 		for _, n := range f.Cluster.Nodes() {
 			if len(n.GPUs) > 0 {
-				members, total = members+btoi(s.Has(n)), total+1
+				members = members + btoi(s.Has(n))
+				total = total + 1
 			}
 		}
 		parts = append(parts, fmt.Sprintf("%s (%d of %s)", s, members, nodes(total)))

@@ -24,8 +24,10 @@ func NewTable(f Feasibility, models *Models) *Table {
 
 // Of returns the shape of a gang. Its error is a *gang.RefusedError.
 func (t *Table) Of(g contract.Gang) (*Shape, error) {
-	s, gpus := g.Spec, gpuCounts(g)
-	lane, loadMatters := t.models.LaneKey(s.LaneKey()), t.models.LoadMatters(g)
+	s := g.Spec
+	gpus := gpuCounts(g)
+	lane := t.models.LaneKey(s.LaneKey())
+	loadMatters := t.models.LoadMatters(g)
 	key := fmt.Sprintf("%v %d %d %q %d %v %v %q %q %q %t %t %t",
 		gpus, s.GPUs, s.GPUsPerNode, s.GPU, s.GPUMemoryMiB, s.MemberNeed, s.Topology, lane, g.Avoid, g.Within, s.Checkpoint != nil, s.Warmup, loadMatters)
 	if s.Topology.Require == "" && t.Require.Level >= 0 {
@@ -113,7 +115,9 @@ func (t *Table) Release(s *Shape) {
 // Amend gives a running gang a private copy of its shape, with a change to every size.
 func (t *Table) Amend(s *Shape, change func(*placement.Request)) *Shape {
 	private := *s
-	private.Sizes, private.queued, private.users = slices.Clone(s.Sizes), 0, 0
+	private.Sizes = slices.Clone(s.Sizes)
+	private.queued = 0
+	private.users = 0
 	for i := range private.Sizes {
 		change(&private.Sizes[i].Request)
 	}

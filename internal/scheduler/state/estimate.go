@@ -23,7 +23,8 @@ func (r *Run) NextEnd(now time.Time) time.Time {
 		if r.Estimate < r.Spec.MaxRun && r.Rate <= 1 {
 			next = min(next, r.Spec.MaxRun)
 		}
-		r.Estimate, r.Paced = next, false
+		r.Estimate = next
+		r.Paced = false
 	}
 	return r.ExpectedEnd()
 }

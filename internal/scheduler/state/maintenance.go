@@ -63,9 +63,11 @@ func (m *Maintenance) Overlay(s cluster.Spec, now time.Time) cluster.Spec {
 		return s
 	}
 	m.Closed[s.ID] = new(s)
-	s.Schedulable, s.Draining = false, true
+	s.Schedulable = false
+	s.Draining = true
 	if s.Why == "" {
-		s.State, s.Why = cluster.NodeMaintenance, fmt.Sprintf("maintenance window %s, until %s", w.Name, w.Until.UTC().Format("2006-01-02 15:04 UTC"))
+		s.State = cluster.NodeMaintenance
+		s.Why = fmt.Sprintf("maintenance window %s, until %s", w.Name, w.Until.UTC().Format("2006-01-02 15:04 UTC"))
 	}
 	return s
 }

@@ -55,7 +55,8 @@ func (w *Pending) Queued() bool { return w != nil && w.Subqueue != nil }
 
 // SetShape sets the shape and everything that is derived from it.
 func (w *Pending) SetShape(s *shape.Shape) {
-	w.Shape, w.Sizes = s, s.SizesFor(w.Spec)
+	w.Shape = s
+	w.Sizes = s.SizesFor(w.Spec)
 	w.Shortest = w.ShortestRun()
 }
 

@@ -101,7 +101,8 @@ func (t *PlanTable) NextPreemption(perMinute int) time.Time {
 
 // Stop orders a run to stop.
 func (e *Engine) Stop(r *Run, s contract.Stop) {
-	s.ID, s.Attempt = r.ID, r.Attempt
+	s.ID = r.ID
+	s.Attempt = r.Attempt
 	r.Stop = &s
 	end := e.Now.Add(time.Nanosecond)
 	if s.Mode == contract.Graceful && r.Spec.Checkpoint != nil {

@@ -214,7 +214,9 @@ func (s *Seat) SetSurcharge(gpus int) {
 
 // Surcharge is how many GPUs, beyond its own, a member is charged for its share of a node's CPU or memory.
 func Surcharge(n *cluster.Node, gpus int, need gang.Need) int {
-	cost, all, dominant := n.Cost(need), len(n.GPUs), 0
+	cost := n.Cost(need)
+	all := len(n.GPUs)
+	dominant := 0
 	if n.Capacity.CPUMHz > 0 {
 		dominant = all * cost.CPUMHz / n.Capacity.CPUMHz
 	}

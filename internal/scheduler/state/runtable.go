@@ -88,8 +88,10 @@ func (t *RunTable) remove(r *Run) {
 
 // Occupy gives GPUs to a seat until an expected time. r may be nil.
 func (t *RunTable) Occupy(at contract.Seat, r *Run, h preemption.Holding, until time.Time) {
-	s, gpus := &Seat{Run: r, Holding: h}, h.GPUs.Count()
-	t.Seats[at], t.ByNode[h.Node] = s, append(t.ByNode[h.Node], s)
+	s := &Seat{Run: r, Holding: h}
+	gpus := h.GPUs.Count()
+	t.Seats[at] = s
+	t.ByNode[h.Node] = append(t.ByNode[h.Node], s)
 	t.cluster.Expect(h.Need, max(1, gpus))
 	t.cluster.Take(h.Node, h.GPUs, h.Need)
 	t.calendar.SetUntil(h.Node, h.GPUs, until)
@@ -108,7 +110,8 @@ func (t *RunTable) Release(at contract.Seat, now time.Time) bool {
 	if s == nil {
 		return false
 	}
-	r, gpus := s.Run, s.GPUs.Count()
+	r := s.Run
+	gpus := s.GPUs.Count()
 	delete(t.Seats, at)
 	t.ByNode[s.Node] = slices.DeleteFunc(t.ByNode[s.Node], func(o *Seat) bool { return o == s })
 	if len(t.ByNode[s.Node]) == 0 {
@@ -205,7 +208,8 @@ func (h endHeap) Less(i, j int) bool {
 }
 func (h endHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].heapIndex, h[j].heapIndex = i, j
+	h[i].heapIndex = i
+	h[j].heapIndex = j
 }
 func (h *endHeap) Push(x any) {
 	r := x.(*Run)
@@ -214,7 +218,8 @@ func (h *endHeap) Push(x any) {
 func (h *endHeap) Pop() any {
 	last := len(*h) - 1
 	r := (*h)[last]
-	(*h)[last], *h = nil, (*h)[:last]
+	(*h)[last] = nil
+	*h = (*h)[:last]
 	return r
 }
 

@@ -130,7 +130,8 @@ func (t *Tier) Remove(w *Pending) {
 	}
 
 	w.Wait.Flagged = false
-	s, c := w.Subqueue, w.Subqueue.Class
+	s := w.Subqueue
+	c := w.Subqueue.Class
 	w.Subqueue = nil
 	c.Remove(w.Seq)
 	c.GPUs -= w.requested()

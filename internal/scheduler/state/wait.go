@@ -37,6 +37,7 @@ type TenantWait struct {
 // Flag has the gang's wait code found again after the decision.
 func (w *Pending) Flag() {
 	if q := w.Subqueue; q != nil && !w.Wait.Flagged {
-		w.Wait.Flagged, q.Class.Wait.Flagged = true, append(q.Class.Wait.Flagged, w)
+		q.Class.Wait.Flagged = append(q.Class.Wait.Flagged, w)
+		w.Wait.Flagged = true
 	}
 }

@@ -92,7 +92,8 @@ func (p *Planner) NextSample() time.Time { return p.sampled.Add(SamplePeriod) }
 
 // Observe folds a sample into the moving averages. load returns the time of a gang.Spec.LoadKey.
 func (p *Planner) Observe(now time.Time, s *Sample, load func(key string) time.Duration) {
-	elapsed, entitled := now.Sub(p.sampled), s.entitled()
+	elapsed := now.Sub(p.sampled)
+	entitled := s.entitled()
 	p.sampled = now
 	for pool := range entitled {
 		if _, known := p.demand[pool]; !known {
@@ -105,7 +106,8 @@ func (p *Planner) Observe(now time.Time, s *Sample, load func(key string) time.D
 		for rank := range d.Lanes {
 			d.Lanes[rank] = kept*atRank(old.Lanes, rank) + (1-kept)*atRank(entitled[pool], rank)
 		}
-		if p.demand[pool] = d; atRank(d.Lanes, math.MaxInt) < negligible {
+		p.demand[pool] = d
+		if atRank(d.Lanes, math.MaxInt) < negligible {
 			delete(p.demand, pool)
 		}
 	}

@@ -15,11 +15,14 @@ func TestPoolsFollowFairShareAndNotBacklog(t *testing.T) {
 	for _, n := range c.Nodes() {
 		n.Heat("old", clustertest.Whole, 0)
 	}
-	old, launched := cluster.Pool{Model: "old", Width: 8}, cluster.Pool{Model: "new", Width: 8}
-	tenants, s := fairshare.NewLedger(nil, nil, 0), NewSample(2, 18*8)
+	old := cluster.Pool{Model: "old", Width: 8}
+	launched := cluster.Pool{Model: "new", Width: 8}
+	tenants := fairshare.NewLedger(nil, nil, 0)
+	s := NewSample(2, 18*8)
 	s.Add(1, tenants.Account("a"), old, 8000)
 	s.Add(1, tenants.Account("b"), launched, 80)
-	p, now := NewPlanner(c), time.Unix(0, 0)
+	p := NewPlanner(c)
+	now := time.Unix(0, 0)
 	load := func(string) time.Duration { return time.Minute }
 	p.Observe(now, s, load)
 	if !p.Spare(old, 1) || p.Need(old) > 0.01 || p.Need(launched) < 0.99 {

@@ -74,7 +74,9 @@ func (t *Requests) Add(pool cluster.Pool, nodes Nodes, started, queued int, now 
 		r = &Request{Pool: pool, Nodes: nodes}
 		t.put(r)
 	}
-	r.Started, r.At, r.Queued = r.started(now)+float64(started), now, r.Queued+queued
+	r.Started = r.started(now) + float64(started)
+	r.At = now
+	r.Queued = r.Queued + queued
 	if started > 0 || len(nodes.Within) <= len(r.Nodes.Within) { // one restricted gang may be pending for long
 		r.Nodes = nodes
 	}
@@ -91,7 +93,8 @@ func (t *Requests) put(r *Request) {
 // It halves a full table, so that new pools can enter.
 func (t *Requests) Expire(now time.Time) {
 	for pool, r := range t.byPool {
-		if r.Queued = 0; r.started(now) < forgotten {
+		r.Queued = 0
+		if r.started(now) < forgotten {
 			delete(t.byPool, pool)
 		}
 	}

@@ -34,7 +34,8 @@ func (s *Sample) Add(rank int, tenant *fairshare.Account, pool cluster.Pool, gpu
 // a long backlog earns a model no more than its tenants' shares. The result is in
 // lanes, cumulative by tier.
 func (s *Sample) entitled() map[cluster.Pool][]float64 {
-	lanes, left := make(map[cluster.Pool][]float64), float64(s.capacity)
+	lanes := make(map[cluster.Pool][]float64)
+	left := float64(s.capacity)
 	granted := make(map[*fairshare.Account]float64)
 	for rank, requests := range s.tiers {
 		tenants := slices.SortedFunc(maps.Keys(requests), fairshare.ByName)

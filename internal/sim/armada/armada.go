@@ -32,7 +32,8 @@ func WriteCluster(out io.Writer, s *config.Scenario) error {
 	w := bufio.NewWriter(out)
 	fmt.Fprintf(w, "name: \"gangd\"\nclusters:\n  - name: \"gangd\"\n    pool: %q\n    nodeTemplates:\n", pool)
 	for start := 0; start < len(s.Nodes); {
-		node, end := s.Nodes[start], start+1
+		node := s.Nodes[start]
+		end := start + 1
 		for end < len(s.Nodes) && alike(node, s.Nodes[end]) {
 			end++
 		}

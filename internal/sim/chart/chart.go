@@ -123,7 +123,8 @@ func (p *path) write(command byte, v float64) {
 func tenth(v float64) float64 { return math.Round(v*10) / 10 }
 
 func (p *path) move(x, y float64) {
-	p.x, p.y = tenth(x), tenth(y)
+	p.x = tenth(x)
+	p.y = tenth(y)
 	p.went = p.x
 	p.write('M', p.x)
 	p.write(' ', p.y)
@@ -132,7 +133,8 @@ func (p *path) move(x, y float64) {
 func (p *path) horizontal(x float64) { p.x = tenth(x) }
 
 func (p *path) vertical(y float64) {
-	if y = tenth(y); y != p.y {
+	y = tenth(y)
+	if y != p.y {
 		p.flush()
 		p.y = y
 		p.write('V', y)

@@ -58,7 +58,8 @@ func (r *Recorder) use() figure {
 	var rows [][]float64
 	var classes []string
 	for _, t := range r.tiers {
-		rows, classes = append(rows, t.held.averages(end)), append(classes, t.class)
+		rows = append(rows, t.held.averages(end))
+		classes = append(classes, t.class)
 		f.Legend = append(f.Legend, key{t.class, t.name, false})
 	}
 	c.stack(steps, classes, rows)
@@ -85,7 +86,8 @@ func (r *Recorder) queue() figure {
 		top := make([]float64, r.on.used(end))
 		for _, t := range r.tiers {
 			row := p.of(t).averages(end)
-			rows, top = append(rows, row), sum(top, row)
+			rows = append(rows, row)
+			top = sum(top, row)
 		}
 		c := newChart("Queue depth in "+p.unit+", by tier, over time", p.unit, halfWidth, 190, end, slices.Max(top))
 		c.stack(c.steps(r.on, end, len(top)), classes, rows)
@@ -145,7 +147,10 @@ func (r *Recorder) shares() figure {
 		Half:   true,
 	}
 	for _, s := range r.entitlements() {
-		t, held, entitled, title := s.account, s.held, s.entitled, s.account.Name
+		t := s.account
+		held := s.held
+		entitled := s.entitled
+		title := s.account.Name
 		if s.kind != "tenant" {
 			title = s.kind + " " + title
 		}
@@ -192,10 +197,13 @@ const outOfOrder = "mx"
 
 // topology is the map: every row a place, every column a time.
 func (r *Recorder) topology() figure {
-	end, rows := r.at, r.places.rows
+	end := r.at
+	rows := r.places.rows
 	high := min(max(420/float64(len(rows)), 5), 18)
 	c := newChart("GPU allocation by topology position over time", "", fullWidth, 22+24+high*float64(len(rows)), end, 1)
-	c.YTicks, c.RowHeight, c.Left = nil, high, 120
+	c.YTicks = nil
+	c.RowHeight = high
+	c.Left = 120
 	c.Bottom = c.Top + high*float64(len(rows))
 	c.x.from = c.Left
 	c.timeAxis(end)
@@ -322,7 +330,9 @@ func (r *Recorder) lostWork() figure {
 		for i := range row {
 			row[i] /= 3600
 		}
-		rows, classes, top = append(rows, row), append(classes, series(i+3)), sum(top, row)
+		rows = append(rows, row)
+		classes = append(classes, series(i+3))
+		top = sum(top, row)
 		f.Legend = append(f.Legend, key{series(i + 3), causeText(cause), false})
 	}
 	c := newChart("GPU-hours lost so far, by cause, over time", "GPU-h", halfWidth, 190, end, slices.Max(top))

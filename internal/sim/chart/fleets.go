@@ -24,7 +24,8 @@ func WriteFleets(out io.Writer, title string, results []*fleets.Result) error {
 			note += "; worse service"
 		}
 		p.Tiles = append(p.Tiles, tile{"Cost, " + r.Name(), short(r.Cost), note})
-		f.end, f.legend = max(f.end, r.End), append(f.legend, key{series(len(results) - 1 - i), r.Name(), true})
+		f.end = max(f.end, r.End)
+		f.legend = append(f.legend, key{series(len(results) - 1 - i), r.Name(), true})
 	}
 	p.Subtitle = span(f.end) + " of virtual time on capacity pools"
 	p.Figures = []figure{f.cost(), f.waits(), f.nodes()}
@@ -88,7 +89,8 @@ func (f *fleetCharts) nodes() figure {
 	var rows [][]float64
 	var colours []string
 	for i, p := range r.Pools {
-		rows, colours = append(rows, p.Nodes), append(colours, series(i+4))
+		rows = append(rows, p.Nodes)
+		colours = append(colours, series(i+4))
 		out.Legend = append(out.Legend, key{colours[i], p.Name, false})
 	}
 	c := newChart("Nodes by pool over time", "nodes", fullWidth, 230, f.end, float64(r.PeakNodes))

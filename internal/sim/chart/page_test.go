@@ -164,7 +164,8 @@ func TestRecorderAddsUp(t *testing.T) {
 			tenants = append(tenants, x.held)
 		}
 		for _, x := range r.places.rows {
-			places, usable = append(places, x.held), append(usable, x.usable)
+			places = append(places, x.held)
+			usable = append(usable, x.usable)
 		}
 		for what, pair := range map[string][2]float64{
 			"tiers": {total(tiers...), held}, "tenants": {total(tenants...), held}, "places": {total(places...), held},

@@ -54,9 +54,11 @@ func NewRecorder(s *config.Scenario) *Recorder {
 	r := &Recorder{
 		scenario: s, on: newTimeline(), gangs: make(map[gang.ID]*watched, len(s.Gangs)), lost: make(map[scheduler.Cause]*total),
 	}
-	r.capacity, r.warmups = newLevel(r.on), r.group(gang.WarmupTenant)
+	r.capacity = newLevel(r.on)
+	r.warmups = r.group(gang.WarmupTenant)
 	r.places = newPlaces(s, r.on)
-	tiers, tenants := make(map[string]*group), r.groupTenants()
+	tiers := make(map[string]*group)
+	tenants := r.groupTenants()
 	for _, g := range s.Gangs {
 		if tiers[g.Spec.Tier] == nil {
 			tiers[g.Spec.Tier] = r.group(g.Spec.Tier)
@@ -67,7 +69,8 @@ func NewRecorder(s *config.Scenario) *Recorder {
 	for _, t := range s.Rules.Tiers {
 		at := slices.IndexFunc(own, func(o scheduler.Tier) bool { return o.Name == t.Name })
 		if at < 0 {
-			at, own = len(own), append(own, t)
+			at = len(own)
+			own = append(own, t)
 		}
 		if g := tiers[t.Name]; g != nil {
 			g.class = series(at)
@@ -100,15 +103,19 @@ func (r *Recorder) groupTenants() map[string]*group {
 		if i < maxTenants || len(names) == maxTenants+1 {
 			g := r.group(name)
 			g.tenant = t
-			r.tenants, of[name] = append(r.tenants, g), g
+			r.tenants = append(r.tenants, g)
+			of[name] = g
 			continue
 		}
 		g := others[t.Organization]
 		if g == nil {
-			if g = r.group("all others"); t.Organization != "" {
-				g.name, g.tenant.Organization = "others in "+t.Organization, t.Organization
+			g = r.group("all others")
+			if t.Organization != "" {
+				g.name = "others in " + t.Organization
+				g.tenant.Organization = t.Organization
 			}
-			r.tenants, others[t.Organization] = append(r.tenants, g), g
+			r.tenants = append(r.tenants, g)
+			others[t.Organization] = g
 		}
 		g.tenant.Weight += t.Weight
 		of[name] = g
@@ -205,7 +212,9 @@ func (r *Recorder) entitlements() []*share {
 	var demand [][]float64
 	for _, g := range r.tenants {
 		s := &share{account: ledger.Account(g.name), kind: "tenant", held: g.held.averages(r.at)}
-		tenants, accounts, demand = append(tenants, s), append(accounts, s.account), append(demand, sum(s.held, g.wanted.averages(r.at)))
+		tenants = append(tenants, s)
+		accounts = append(accounts, s.account)
+		demand = append(demand, sum(s.held, g.wanted.averages(r.at)))
 		org := s.account.Parent()
 		if at := slices.IndexFunc(organizations, func(o *share) bool { return o.account == org }); at >= 0 {
 			organizations[at].held = sum(organizations[at].held, s.held)

@@ -8,7 +8,8 @@ import (
 
 // starts shows each tier's warm starts and time to first step.
 func starts(rep report.Report) figure {
-	classes, titles := []string{"w0", "w4"}, []string{"warm", "cold"}
+	classes := []string{"w0", "w4"}
+	titles := []string{"warm", "cold"}
 	b := newBars("Warm and cold starts, by tier", fullWidth, 150, 270)
 	for _, row := range rep.ByTier {
 		if row.Gangs == 0 {

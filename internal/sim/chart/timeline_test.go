@@ -33,7 +33,8 @@ func TestLevels(t *testing.T) {
 			t.Fatalf("%d columns of %s for %s", len(got), on.width, end)
 		}
 		for i, v := range got {
-			from, to := time.Duration(i)*on.width, min(time.Duration(i+1)*on.width, end)
+			from := time.Duration(i) * on.width
+			to := min(time.Duration(i+1)*on.width, end)
 			want := 0.0
 			for _, c := range changes {
 				if c.at < to {

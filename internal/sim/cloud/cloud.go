@@ -70,7 +70,8 @@ func NewGroup(p capacity.Pool, m config.Market, c Cluster, initial int, seed uin
 		Pool: p, market: m, cluster: c, desired: initial,
 		outages: rand.New(rand.NewPCG(seed, name.Sum64())), chance: rand.New(rand.NewPCG(^seed, name.Sum64())),
 	}
-	g.nextReclaim, g.nextStockout = g.after(0, m.ReclaimMean), g.after(0, m.StockoutMean)
+	g.nextReclaim = g.after(0, m.ReclaimMean)
+	g.nextStockout = g.after(0, m.StockoutMean)
 	g.launch(0, 0)
 	g.Advance(0)
 	return g
@@ -92,7 +93,8 @@ func (g *Group) after(now, mean time.Duration) time.Duration {
 // Advance applies what the provider has done by now.
 func (g *Group) Advance(now time.Duration) {
 	if now >= g.nextStockout {
-		g.restocked, g.nextStockout = max(g.restocked, now+g.market.Stockout), g.after(now, g.market.StockoutMean)
+		g.restocked = max(g.restocked, now+g.market.Stockout)
+		g.nextStockout = g.after(now, g.market.StockoutMean)
 	}
 	if now >= g.nextReclaim {
 		g.reclaim(now)
@@ -109,12 +111,14 @@ func (g *Group) Advance(now time.Duration) {
 }
 
 func (g *Group) reclaim(now time.Duration) {
-	g.restocked, g.nextReclaim = max(g.restocked, now+g.market.Stockout), g.after(now, g.market.ReclaimMean)
+	g.restocked = max(g.restocked, now+g.market.Stockout)
+	g.nextReclaim = g.after(now, g.market.ReclaimMean)
 	for _, m := range g.machines {
 		if m.GoneAt != 0 {
 			continue
 		}
-		if m.GoneAt = now + g.market.Notice; m.Joined {
+		m.GoneAt = now + g.market.Notice
+		if m.Joined {
 			g.cluster.Notify(m)
 		}
 	}

@@ -18,7 +18,8 @@ const stabilization = 5 * time.Minute
 func spread(pools []capacity.Pool, gpus int) map[string]int {
 	counts := make(map[string]int)
 	for _, p := range pools {
-		counts[p.Name], gpus = p.Min, gpus-p.Min*p.GPUs
+		counts[p.Name] = p.Min
+		gpus = gpus - p.Min*p.GPUs
 	}
 	byPrice := slices.SortedStableFunc(slices.Values(pools), func(a, b capacity.Pool) int {
 		return cmp.Compare(a.Price/float64(a.GPUs), b.Price/float64(b.GPUs))
@@ -27,7 +28,8 @@ func spread(pools []capacity.Pool, gpus int) map[string]int {
 		for _, p := range byPrice {
 			if p.Spot == spot && gpus > 0 {
 				more := min(p.Max-p.Min, (gpus+p.GPUs-1)/p.GPUs)
-				counts[p.Name], gpus = p.Min+more, gpus-more*p.GPUs
+				counts[p.Name] = p.Min + more
+				gpus = gpus - more*p.GPUs
 			}
 		}
 	}
@@ -64,7 +66,8 @@ type recommendation struct {
 }
 
 func (t *threshold) Plan(in capacity.Input) capacity.Plan {
-	allocated, widest := 0, 0
+	allocated := 0
+	widest := 0
 	for _, g := range in.Demand.Running {
 		allocated += g.GPUs
 	}
@@ -73,7 +76,8 @@ func (t *threshold) Plan(in capacity.Input) capacity.Plan {
 	}
 	gpus := max(int(math.Ceil(float64(allocated)/t.target)), allocated+widest, t.initial)
 	t.recent = slices.DeleteFunc(t.recent, func(r recommendation) bool { return r.gpus <= gpus || in.Now.Sub(r.at) > stabilization })
-	t.recent, t.initial = append(t.recent, recommendation{in.Now, gpus}), 0
+	t.recent = append(t.recent, recommendation{in.Now, gpus})
+	t.initial = 0
 
 	counts := spread(t.pools, t.recent[0].gpus-t.fixedGPUs)
 	plan := fixed{t.pools, counts}.Plan(in)
@@ -86,7 +90,8 @@ func idleSurplus(in capacity.Input, counts map[string]int) (drains []capacity.Dr
 	nodes := make(map[string]int)
 	var idle []capacity.Node
 	for _, n := range in.Nodes {
-		if nodes[n.Pool]++; in.Demand.Cluster.Node(n.ID).Used() == 0 {
+		nodes[n.Pool]++
+		if in.Demand.Cluster.Node(n.ID).Used() == 0 {
 			idle = append(idle, n)
 		}
 	}

@@ -63,9 +63,11 @@ func (c *Comparison) Run(ctx context.Context) ([]*Result, error) {
 
 func (c *Comparison) smallestFixed(ctx context.Context, planned *Result) (*Result, error) {
 	pools := c.Scenario.Capacity.Pools
-	step, most := pools[0].GPUs, 0
+	step := pools[0].GPUs
+	most := 0
 	for _, p := range pools {
-		step, most = min(step, p.GPUs), most+p.Max*p.GPUs
+		step = min(step, p.GPUs)
+		most = most + p.Max*p.GPUs
 	}
 	return bisect(0, (most+step-1)/step, func(i int) (*Result, error) {
 		counts := spread(pools, i*step)
@@ -121,8 +123,10 @@ func (c *Comparison) excluded(at time.Duration) bool {
 
 // simulate fills in a result. Its service is judged against that of planned, unless that is nil.
 func (c *Comparison) simulate(ctx context.Context, r *Result, fleet sim.FleetOptions, planned *Result) (*Result, error) {
-	rules, m := c.Scenario.EngineRulesUnder(c.Policy), newMeter(c.Scenario.Capacity.Pools, c.fixedGPUs())
-	fleet.Seed, fleet.Observe = c.Seed, m.observe
+	rules := c.Scenario.EngineRulesUnder(c.Policy)
+	m := newMeter(c.Scenario.Capacity.Pools, c.fixedGPUs())
+	fleet.Seed = c.Seed
+	fleet.Observe = m.observe
 	o := sim.Options{Until: c.Until, Brief: true, Fleet: fleet}
 	if c.Estimator != nil {
 		o.Estimator = c.Estimator()

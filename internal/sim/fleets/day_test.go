@@ -88,9 +88,11 @@ func dayTrace(seed uint64, videos int) string {
 	var csv strings.Builder
 	csv.WriteString("submit_s,gpus,duration_s,estimate,tier,model,tenant\n")
 	for _, at := range dayArrivals(rng, videos) {
-		tier, run := "production", 215*between(0.5, 1.5)
+		tier := "production"
+		run := 215 * between(0.5, 1.5)
 		if rng.IntN(5) == 0 {
-			tier, run = "interactive", between(30, 50)
+			tier = "interactive"
+			run = between(30, 50)
 		}
 		model, _ := slices.BinarySearch([]float64{40, 65, 80, 90, 96}, between(0, 100))
 		fmt.Fprintf(&csv, "%.2f,8,%.0f,%.0f,%s,m%d,t%d\n", at.Seconds(), run, run*between(0.9, 1.2), tier, model, int(math.Pow(51, rng.Float64())))
@@ -174,7 +176,8 @@ func BenchmarkBaselines(b *testing.B) {
 
 func TestPlannedFleetFollowsTheMorning(t *testing.T) {
 	c := syntheticDay(t, 20_000, dayRules)
-	c.Until, c.Exclude = 8*time.Hour, append(c.Exclude, Period{0, 30 * time.Minute})
+	c.Until = 8 * time.Hour
+	c.Exclude = append(c.Exclude, Period{0, 30 * time.Minute})
 	r := must(c.Planned(t.Context()))
 	if r.Goodput < 0.75 || r.Tiers[0].Met < 0.9 || r.Tiers[1].Met < ServiceLevel || r.Failed > 0 {
 		t.Errorf("goodput %.3f, targets met %.3f and %.3f, %d failed", r.Goodput, r.Tiers[0].Met, r.Tiers[1].Met, r.Failed)

@@ -48,17 +48,23 @@ func (m *meter) observe(at time.Duration, _ capacity.Plan, groups []*cloud.Group
 
 // close writes the costs until the end of the last gang into a result.
 func (m *meter) close(r *Result, s *sim.Summary) {
-	r.End, r.PeakNodes = time.Duration(s.Makespan), m.peak
+	r.End = time.Duration(s.Makespan)
+	r.PeakNodes = m.peak
 	r.Step = r.End/seriesLength + time.Millisecond
-	paid, booting := float64(m.fixedGPUs)*r.End.Seconds(), 0.0
+	paid := float64(m.fixedGPUs) * r.End.Seconds()
+	booting := 0.0
 	for i, p := range m.pools {
 		use, bootHours := integrate(p, m.changes[i], r.Step, r.End)
-		r.Pools, r.Cost = append(r.Pools, use), r.Cost+use.Cost
+		r.Pools = append(r.Pools, use)
+		r.Cost = r.Cost + use.Cost
 		gpuSeconds := float64(p.GPUs) * time.Hour.Seconds()
-		paid, booting = paid+use.NodeHours*gpuSeconds, booting+bootHours*gpuSeconds
+		paid = paid + use.NodeHours*gpuSeconds
+		booting = booting + bootHours*gpuSeconds
 	}
 	if g := s.GPUSeconds; paid > 0 {
-		r.Goodput, r.Booting, r.Loading = g.Goodput()/paid, booting/paid, float64(g.Loading)/paid
+		r.Goodput = g.Goodput() / paid
+		r.Booting = booting / paid
+		r.Loading = float64(g.Loading) / paid
 		r.Redone = float64(g.Lost / max(g.Useful, 1))
 	}
 }

@@ -25,7 +25,8 @@ func randomScenario(rng *rand.Rand) string {
 	var b strings.Builder
 	least := 0
 	for i := range 1 + rng.IntN(3) {
-		low, price := rng.IntN(4)/3, 20+rng.IntN(80)
+		low := rng.IntN(4) / 3
+		price := 20 + rng.IntN(80)
 		least += low * price
 		fmt.Fprintf(&b, "pool \"p%d\" {\n gpu = %q\n min = %d\n max = %d\n hourly_price = %d\n spot = %t\n fanout = { leaf = 4 }\n",
 			i, []string{"H100-80GB", "A100-80GB"}[rng.IntN(2)], low, 4+rng.IntN(10), price, i > 0 && rng.IntN(3) > 0)
@@ -79,7 +80,8 @@ func runChecked(t *testing.T, seed uint64) []sim.Life {
 			}
 			cost += float64(max(wanted, g.Desired())) * g.Pool.Price
 		}
-		if last = plan; cost > s.Capacity.MaxHourlyCost {
+		last = plan
+		if cost > s.Capacity.MaxHourlyCost {
 			t.Fatalf("at %s orders cost %g, over the limit of %g: %+v", at, cost, s.Capacity.MaxHourlyCost, plan.Pools)
 		}
 	}

@@ -102,8 +102,10 @@ func (c *Comparison) service(r *Result, t scheduler.Tier, lives []sim.Life, refe
 	var waits []float64
 	columns := make([][]float64, r.End/r.Step+1)
 	for _, l := range lives {
-		wait, i := (l.FirstStep - l.Gang.At).Seconds(), l.Gang.At/r.Step
-		if columns[i] = append(columns[i], wait); !c.excluded(l.Gang.At) {
+		wait := (l.FirstStep - l.Gang.At).Seconds()
+		i := l.Gang.At / r.Step
+		columns[i] = append(columns[i], wait)
+		if !c.excluded(l.Gang.At) {
 			waits = append(waits, wait)
 		}
 	}

@@ -89,7 +89,8 @@ func (w *workload) addOutages(nodes int) {
 		first := w.random.IntN(nodes)
 		last := first
 		if w.random.IntN(3) == 0 {
-			first, last = 0, nodes-1
+			first = 0
+			last = nodes - 1
 		}
 		end := at + w.between(time.Hour, Day)
 		for n := first; n <= last; n++ {
@@ -136,7 +137,8 @@ const unlimitedRetries = "infra_retries = 100"
 
 // submit adds a gang, and returns its GPUs times its duration.
 func (w *workload) submit(tenant string, at time.Duration, widest int, longest time.Duration, more ...string) float64 {
-	gpus, duration := 1, w.between(30*time.Second, longest)
+	gpus := 1
+	duration := w.between(30*time.Second, longest)
 	for 2*gpus <= widest && w.random.IntN(3) > 0 {
 		gpus *= 2
 	}

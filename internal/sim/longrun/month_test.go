@@ -93,7 +93,8 @@ func (h *history) guarantee(w *window) int {
 func (h *history) checkGuarantee() {
 	owned := h.gangsWhere(func(g *Life) bool { return g.Spec.Tenant == owner })
 	for _, w := range h.windows(maxWait) {
-		guaranteed, demand := h.guarantee(w), 0
+		guaranteed := h.guarantee(w)
+		demand := 0
 		for _, g := range owned {
 			if g.Overlap(w.Span) > 0 {
 				demand += g.Spec.GPUs
@@ -178,11 +179,13 @@ func (h *history) checkNewcomers(weights []float64) {
 // checkGain compares the first busy tenant's useful GPU time with that of the month in which it is honest.
 // The months diverge by chance too, so it may gain a tenth, and its largest gang.
 func checkGain(t *testing.T, histories map[conduct]*history, c conduct) {
-	tenant, largest := busyTenant(0), 0.0
+	tenant := busyTenant(0)
+	largest := 0.0
 	for _, g := range histories[honest].gangsWhere(func(g *Life) bool { return g.Spec.Tenant == tenant }) {
 		largest = math.Max(largest, float64(g.Spec.GPUs)*g.Duration.Seconds()/slowest)
 	}
-	want, got := histories[honest].useful(tenant, overloaded), histories[c].useful(tenant, overloaded)
+	want := histories[honest].useful(tenant, overloaded)
+	got := histories[c].useful(tenant, overloaded)
 	t.Logf("a tenant that %s gets %.3f of what it would otherwise", c, got/want)
 	if got > 1.1*want+largest {
 		t.Errorf("gain: a tenant that %s gets %.0f GPU-hours instead of %.0f", c, got/3600, want/3600)
@@ -196,7 +199,8 @@ func reclaimed(a *Attempt) bool {
 
 // checkOverhead adds up the saves and restores of moves and reclaims.
 func (h *history) checkOverhead() {
-	cost, stops := 0.0, 0
+	cost := 0.0
+	stops := 0
 	for _, a := range h.Attempts {
 		if c := a.Gang.Spec.Checkpoint; c != nil && (a.Cause == scheduler.Moved || reclaimed(a)) {
 			stops++

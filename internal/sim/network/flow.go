@@ -25,7 +25,8 @@ func (w *Network) flows() (out []flow) {
 			}
 			f := flow{from: w.byID[r.Source], to: n, replica: r}
 			if r.Source == weights.Origin {
-				f.from, f.available = nil, r.Total-r.Bytes
+				f.from = nil
+				f.available = r.Total - r.Bytes
 			} else if f.from != nil && f.from.find(r.Digest) != nil {
 				f.available = f.from.find(r.Digest).Bytes - r.Bytes
 			}
@@ -45,21 +46,26 @@ func (w *Network) nodeMbit(n *node) float64 {
 
 func (w *Network) transfer(now time.Duration) (moved int64) {
 	flows := w.flows()
-	sending, receiving := make(map[*node]float64, len(flows)), make(map[*node]float64, len(flows))
-	leaving, entering := make(map[string]float64), make(map[string]float64)
+	sending := make(map[*node]float64, len(flows))
+	receiving := make(map[*node]float64, len(flows))
+	leaving := make(map[string]float64)
+	entering := make(map[string]float64)
 	for _, f := range flows {
 		sending[f.from]++
 		receiving[f.to]++
 		if f.crossesLeaves() {
-			if entering[f.to.leaf]++; f.from != nil {
+			entering[f.to.leaf]++
+			if f.from != nil {
 				leaving[f.from.leaf]++
 			}
 		}
 	}
 	for _, f := range flows {
-		supply, uplinkShares := float64(w.hardware.OriginMbit), entering[f.to.leaf]
+		supply := float64(w.hardware.OriginMbit)
+		uplinkShares := entering[f.to.leaf]
 		if f.from != nil {
-			supply, uplinkShares = w.nodeMbit(f.from), max(uplinkShares, leaving[f.from.leaf])
+			supply = w.nodeMbit(f.from)
+			uplinkShares = max(uplinkShares, leaving[f.from.leaf])
 		}
 		mbit := min(supply/sending[f.from], w.nodeMbit(f.to)/receiving[f.to])
 		if f.crossesLeaves() {
@@ -73,12 +79,17 @@ func (w *Network) transfer(now time.Duration) (moved int64) {
 }
 
 func (w *Network) receive(now time.Duration, f flow, bytes int64) {
-	r, v := f.replica, w.versions[f.replica.Digest]
-	if r.Bytes, r.Received = r.Bytes+bytes, r.Received+bytes; f.from == nil {
+	r := f.replica
+	v := w.versions[f.replica.Digest]
+	r.Bytes, r.Received = r.Bytes+bytes, r.Received+bytes
+	if f.from == nil {
 		v.OriginBytes += bytes
 	}
 	if r.Bytes == r.Total {
-		r.State, r.used, f.to.reportAt = weights.Ready, now, 0
-		v.Downloads, v.Completed = v.Downloads+1, now
+		r.State = weights.Ready
+		r.used = now
+		f.to.reportAt = 0
+		v.Downloads = v.Downloads + 1
+		v.Completed = now
 	}
 }

@@ -93,8 +93,10 @@ func (w *Network) Touch(now time.Duration, id, digest string) {
 }
 
 func (w *Network) wake(n *node) {
-	if n.reportAt = 0; !n.active {
-		n.active, w.active = true, append(w.active, n)
+	n.reportAt = 0
+	if !n.active {
+		w.active = append(w.active, n)
+		n.active = true
 	}
 }
 
@@ -118,7 +120,10 @@ func (w *Network) Order(id string, o weights.Order) {
 			r = &replica{Copy: weights.Copy{Digest: f.Digest, State: weights.Downloading, Total: w.versions[f.Digest].Bytes}}
 			n.copies = append(n.copies, r)
 		}
-		r.Assignment, r.Source, r.Verified, r.keep = f.Assignment, f.Source.Node, f.Verify, f.Keep
+		r.Assignment = f.Assignment
+		r.Source = f.Source.Node
+		r.Verified = f.Verify
+		r.keep = f.Keep
 	}
 	n.copies = slices.DeleteFunc(n.copies, func(r *replica) bool { return r.Assignment == 0 && r.State != weights.Ready })
 	for _, r := range slices.Clone(n.copies) {
@@ -146,10 +151,12 @@ func (w *Network) reserve(n *node, r *replica) {
 		return evict
 	})
 	if excess > 0 {
-		r.State, r.Fault = weights.Failed, weights.Fault{Code: weights.CacheFull, Message: "the cache is full of versions in use"}
+		r.State = weights.Failed
+		r.Fault = weights.Fault{Code: weights.CacheFull, Message: "the cache is full of versions in use"}
 		return
 	}
-	n.copies, r.reserved = kept, true
+	n.copies = kept
+	r.reserved = true
 }
 
 // Active reports whether Step has anything to do.

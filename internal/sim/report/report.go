@@ -129,7 +129,8 @@ func New(policy string, s *config.Scenario, lives []sim.Life, sum *sim.Summary, 
 	for _, c := range sizes {
 		r.BySize = addRow(r.BySize, c.String(), fates, func(f fate) bool { g := f.Gang.Spec.GPUs; return c.from <= g && g <= c.to })
 	}
-	r.ByOrganization, r.Widest = organizationRows(s, fates), widestOf(fates)
+	r.ByOrganization = organizationRows(s, fates)
+	r.Widest = widestOf(fates)
 	return r
 }
 
@@ -142,7 +143,8 @@ func organizationRows(s *config.Scenario, fates []fate) (rows []Row) {
 				continue
 			}
 			if own := slices.DeleteFunc(slices.Clone(fates), func(f fate) bool { return f.Gang.Spec.Tenant != t.Name }); len(own) > 0 {
-				all, members = append(all, own...), append(members, rowOf(o.Name+"/"+t.Name, own))
+				all = append(all, own...)
+				members = append(members, rowOf(o.Name+"/"+t.Name, own))
 			}
 		}
 		if len(all) > 0 {
@@ -167,7 +169,8 @@ func fatesOf(s *config.Scenario, lives []sim.Life) []fate {
 		}
 		f := fate{Life: l}
 		if !l.Rejected {
-			alone, turnaround := fastest.alone(l.Gang), l.Ended-l.Gang.At
+			alone := fastest.alone(l.Gang)
+			turnaround := l.Ended - l.Gang.At
 			f.delay = max(turnaround-alone, 0).Seconds()
 			f.wait = l.Waited.Seconds()
 			f.slowdown = max(turnaround.Seconds()/max(alone, shortest).Seconds(), 1)
@@ -209,7 +212,8 @@ func rowOf(class string, fates []fate) Row {
 		case sim.Failed, sim.Cancelled:
 			r.Failed++
 		default:
-			delays, slowdowns = append(delays, f.delay), append(slowdowns, f.slowdown)
+			delays = append(delays, f.delay)
+			slowdowns = append(slowdowns, f.slowdown)
 		}
 		if f.Outcome == "" {
 			r.Unfinished++
@@ -225,8 +229,11 @@ func rowOf(class string, fates []fate) Row {
 			r.DeadlinesMissed++
 		}
 	}
-	r.Delay, r.Wait, r.Slowdown = spreadOf(delays), spreadOf(waits), spreadOf(slowdowns)
-	r.FirstStep, r.WarmShare = spreadOf(firstSteps), float64(r.WarmStarts)/float64(max(r.Starts, 1))
+	r.Delay = spreadOf(delays)
+	r.Wait = spreadOf(waits)
+	r.Slowdown = spreadOf(slowdowns)
+	r.FirstStep = spreadOf(firstSteps)
+	r.WarmShare = float64(r.WarmStarts) / float64(max(r.Starts, 1))
 	return r
 }
 
@@ -262,7 +269,8 @@ func widestOf(fates []fate) Widest {
 			w = Widest{GPUs: gpus}
 		}
 		w.Gangs++
-		w.Wait, w.Delay = max(w.Wait, f.wait), max(w.Delay, f.delay)
+		w.Wait = max(w.Wait, f.wait)
+		w.Delay = max(w.Delay, f.delay)
 	}
 	return w
 }

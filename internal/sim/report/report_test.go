@@ -32,13 +32,17 @@ func lifeOf(tier string, gpus int, run, ended, waited time.Duration) sim.Life {
 func TestReport(t *testing.T) {
 	s := parse(t, cluster1)
 	stopped := lifeOf("production", 16, 100*time.Second, 250*time.Second, 80*time.Second) // it ran twice
-	stopped.Attempts, stopped.Lost, stopped.Loading = 2, 1000, 30
+	stopped.Attempts = 2
+	stopped.Lost = 1000
+	stopped.Loading = 30
 	open := lifeOf("production", 1, 100*time.Second, 60*time.Second, 60*time.Second)
-	open.Outcome, open.Attempts = "", 0
+	open.Outcome = ""
+	open.Attempts = 0
 	failed := lifeOf("production", 1, 100*time.Second, 40*time.Second, 0)
 	failed.Outcome = sim.Failed
 	rejected := lifeOf("production", 32, time.Second, 0, 0)
-	rejected.Outcome, rejected.Rejected = "", true
+	rejected.Outcome = ""
+	rejected.Rejected = true
 	lives := []sim.Life{
 		lifeOf("interactive", 1, time.Second, 3*time.Second, 2*time.Second), stopped, open, failed, rejected,
 		{Gang: &config.ScenarioGang{Spec: &gang.Spec{Tier: "production", GPUs: 64}, At: time.Hour}},
@@ -49,8 +53,10 @@ func TestReport(t *testing.T) {
 		Class: "production", Gangs: 3, Rejected: 1, Unfinished: 1, Failed: 1,
 		Delay: Spread{75, 0, 150, 150}, Wait: Spread{140.0 / 3, 60, 80, 80}, WaitCounts: []int{1, 0, 0, 2, 0, 0, 0, 0}, Slowdown: Spread{1.75, 1, 2.5, 2.5}, Lost: 1000, Loading: 30,
 	}
-	one.Starts, one.FirstStep = 1, one.Wait
-	production.Starts, production.FirstStep = 3, production.Wait
+	one.Starts = 1
+	one.FirstStep = one.Wait
+	production.Starts = 3
+	production.FirstStep = production.Wait
 	want := Report{
 		Policy: "easy", Utilization: 0.5, Preemptions: 1, MakespanSeconds: 3600, TookSeconds: 2, All: got.All,
 		ByTier: []Row{one, production}, BySize: got.BySize, Widest: Widest{16, 1, 80, 150},

@@ -47,8 +47,10 @@ func Check(t *testing.T, least int, property func(*rapid.T) int) {
 	given := flag.Lookup("rapid.seed").Value
 	before := given.String()
 	defer func() { _ = given.Set(before) }()
-	first, began := Seed(t), time.Now()
-	events, rounds := 0, 0
+	first := Seed(t)
+	began := time.Now()
+	events := 0
+	rounds := 0
 	t.Cleanup(func() {
 		t.Logf("seed %d: %d events in %d rounds, %s", first, events, rounds, time.Since(began).Round(time.Millisecond))
 	})
@@ -58,7 +60,8 @@ func Check(t *testing.T, least int, property func(*rapid.T) int) {
 			t.Fatalf("set the flag rapid.seed: %v", err)
 		}
 		rapid.Check(t, func(t *rapid.T) { events += property(t) })
-		if rounds++; events == before {
+		rounds++
+		if events == before {
 			t.Fatal("a round of simulations produced no events")
 		}
 	}
@@ -68,7 +71,8 @@ func Check(t *testing.T, least int, property func(*rapid.T) int) {
 // least so many, and more until the time of -soak is over.
 func Seeds(t testing.TB, least uint64) iter.Seq[uint64] {
 	t.Helper()
-	first, began := Seed(t), time.Now()
+	first := Seed(t)
+	began := time.Now()
 	return func(yield func(uint64) bool) {
 		for i := uint64(0); i < least || time.Since(began) < *duration; i++ {
 			if !yield(first + i) {

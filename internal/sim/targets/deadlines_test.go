@@ -29,14 +29,16 @@ func mixedDeadline(rng random, _, run int) int {
 }
 
 func (l steadyLoad) workload(seed int) workload {
-	rng, w := newRandom(seed), workload{nodes: l.nodes, loads: map[string]int{"m": 40}, until: l.length}
+	rng := newRandom(seed)
+	w := workload{nodes: l.nodes, loads: map[string]int{"m": 40}, until: l.length}
 	for tenant := range l.tenants {
 		for demand := l.load * float64(gpusPerNode*l.nodes) * l.length.Seconds() / float64(l.tenants); demand > 0; {
 			j := job{
 				at: rng.uniform(0, l.length.Seconds()), gpus: 8 << rng.weighted(70, 20, 10), run: rng.between(60, 600),
 				tenant: numbered("t", tenant), tier: production, model: "m",
 			}
-			j.estimate, j.deadline = scale(j.run, rng.uniform(0.9, 1.2)), l.deadline(rng, tenant, j.run)
+			j.estimate = scale(j.run, rng.uniform(0.9, 1.2))
+			j.deadline = l.deadline(rng, tenant, j.run)
 			w.jobs = append(w.jobs, j)
 			demand -= float64(j.gpus * j.run)
 		}
@@ -72,7 +74,8 @@ func (l steadyLoad) simulate(t *testing.T, edit func(*gang.Spec)) totals {
 // misses against the same deadlines. No tenant's GPU time may differ by more than shareTolerance.
 func (l steadyLoad) compare(t *testing.T) (visible, hidden totals) {
 	t.Helper()
-	visible, hidden = l.simulate(t, nil), l.simulate(t, func(s *gang.Spec) { s.DeadlineMillis = 0 })
+	visible = l.simulate(t, nil)
+	hidden = l.simulate(t, func(s *gang.Spec) { s.DeadlineMillis = 0 })
 	t.Logf("missed %d of %d deadlines, and %d with deadlines hidden", visible.missed, visible.deadlines, hidden.missed)
 	for i, held := range visible.heldByTenant {
 		ratio := held / hidden.heldByTenant[i]

@@ -18,7 +18,8 @@ func TestPeakHour_WithParking(t *testing.T) {
 			var goodput, firstStep float64
 			for seed := 1; seed <= c.seeds; seed++ {
 				w := peakHour(c.nodes, seed)
-				w.parked, w.wake = 3, 3
+				w.parked = 3
+				w.wake = 3
 				r := w.simulate(t)
 				goodput += r.Goodput / float64(c.seeds)
 				firstStep += r.tier(interactive).FirstStep.Mean / float64(c.seeds)

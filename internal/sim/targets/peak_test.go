@@ -16,10 +16,13 @@ func peakHour(nodes, seed int) workload {
 	for i := range tenants {
 		tenants[i] = 1 / float64(i+1)
 	}
-	rng, gap := newRandom(seed), 3600/float64(25*nodes)
+	rng := newRandom(seed)
+	gap := 3600 / float64(25*nodes)
 	for at := gap * rng.ExpFloat64(); at < 3600; at += gap * rng.ExpFloat64() {
 		j := peakJob(rng)
-		j.at, j.tenant, j.model = at, numbered("t", rng.weighted(tenants...)), numbered("m", rng.weighted(40, 25, 15, 10, 6, 4))
+		j.at = at
+		j.tenant = numbered("t", rng.weighted(tenants...))
+		j.model = numbered("m", rng.weighted(40, 25, 15, 10, 6, 4))
 		w.jobs = append(w.jobs, j)
 	}
 	return w

@@ -171,7 +171,8 @@ func (r random) weighted(weights ...float64) int {
 	}
 	left := r.Float64() * total
 	for i, w := range weights {
-		if left -= w; left < 0 {
+		left -= w
+		if left < 0 {
 			return i
 		}
 	}

@@ -19,7 +19,8 @@ func TestBacklog_Goodput(t *testing.T) {
 		{nodes: 1, models: 2, goodput: 0.85},
 	} {
 		t.Run(fmt.Sprintf("nodes=%d,models=%d", c.nodes, c.models), func(t *testing.T) {
-			rng, w := newRandom(1), workload{nodes: c.nodes, loads: make(map[string]int)}
+			rng := newRandom(1)
+			w := workload{nodes: c.nodes, loads: make(map[string]int)}
 			for i := range c.models {
 				w.loads[numbered("m", i)] = 40
 			}
@@ -37,7 +38,8 @@ func TestBacklog_Goodput(t *testing.T) {
 func TestWideRender_ProgressesAmongDrafts(t *testing.T) {
 	for _, c := range []struct{ nodes, load, gap int }{{nodes: 8, load: 60, gap: 120}} {
 		t.Run(fmt.Sprintf("nodes=%d,load=%d,gap=%d", c.nodes, c.load, c.gap), func(t *testing.T) {
-			rng, w := newRandom(1), workload{nodes: c.nodes, loads: map[string]int{"big": c.load, "small": 30}, until: 2 * time.Hour}
+			rng := newRandom(1)
+			w := workload{nodes: c.nodes, loads: map[string]int{"big": c.load, "small": 30}, until: 2 * time.Hour}
 			w.jobs = []job{{gpus: gpusPerNode * c.nodes, run: 300, tenant: "film", tier: production, model: "big"}}
 			for i := range 7200 / c.gap {
 				w.jobs = append(w.jobs, job{at: float64(50+c.gap*i) + rng.uniform(0, 10), gpus: 8, run: 30, tenant: "app", tier: interactive, model: "small"})
@@ -88,7 +90,8 @@ func TestElastic_WidthFollowsLoad(t *testing.T) {
 	}{{nodes: 8, sizes: videoSizes}} {
 		fastest := c.sizes[len(c.sizes)-1]
 		t.Run(fmt.Sprintf("nodes=%d,queue=full", c.nodes), func(t *testing.T) {
-			count, best := 60*c.nodes, math.Inf(1)
+			count := 60 * c.nodes
+			best := math.Inf(1)
 			for _, fixed := range c.sizes {
 				best = min(best, videos(c.nodes, count, fixed, nil).simulate(t).MakespanSeconds)
 			}
@@ -107,7 +110,8 @@ func TestElastic_WidthFollowsLoad(t *testing.T) {
 func TestFlood_DoesNotShutOutLowerTiers(t *testing.T) {
 	for _, c := range []struct{ nodes, drafts int }{{nodes: 8, drafts: 1500}} {
 		t.Run(fmt.Sprintf("nodes=%d,drafts=%d", c.nodes, c.drafts), func(t *testing.T) {
-			rng, w := newRandom(1), workload{nodes: c.nodes, loads: map[string]int{"m": 60}}
+			rng := newRandom(1)
+			w := workload{nodes: c.nodes, loads: map[string]int{"m": 60}}
 			for range c.drafts {
 				w.jobs = append(w.jobs, job{gpus: 8, run: rng.between(30, 50), tenant: "a", tier: interactive, model: "m"})
 			}

@@ -75,7 +75,8 @@ type header struct {
 func newHeader(titles []string, mapped map[string]string) (*header, error) {
 	h := &header{index: make(map[string]int)}
 	for _, t := range titles {
-		h.titles, h.folded = append(h.titles, strings.TrimSpace(decode(t))), append(h.folded, fold(t))
+		h.titles = append(h.titles, strings.TrimSpace(decode(t)))
+		h.folded = append(h.folded, fold(t))
 	}
 	for _, name := range Columns() {
 		if title, ok := mapped[name]; ok {

@@ -121,7 +121,8 @@ func TestMediansAreOfThePast(t *testing.T) {
 		}
 		return out
 	}
-	one, other := heard(time.Hour), heard(90*time.Hour)
+	one := heard(time.Hour)
+	other := heard(90 * time.Hour)
 	if !slices.Equal(one, other) {
 		t.Errorf("estimates are %v, and %v where others run longer", one, other)
 	}

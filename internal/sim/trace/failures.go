@@ -65,7 +65,8 @@ func horizon(s *config.Scenario) time.Duration {
 		gpus += float64(len(n.GPUs))
 	}
 	for _, g := range s.Gangs {
-		last, longestRun = max(last, g.At), max(longestRun, g.Duration)
+		last = max(last, g.At)
+		longestRun = max(longestRun, g.Duration)
 		work += float64(g.Spec.GPUs) * float64(g.Duration)
 	}
 	const generous = 4

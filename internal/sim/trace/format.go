@@ -49,7 +49,8 @@ func open(file string, in io.Reader) (text *bufio.Reader, head string, err error
 	in = raw
 	switch magic, _ := raw.Peek(4); {
 	case strings.HasPrefix(string(magic), "\x1f\x8b"):
-		if in, err = gzip.NewReader(raw); err != nil {
+		in, err = gzip.NewReader(raw)
+		if err != nil {
 			return nil, "", &Error{File: file, Line: 1, Problem: err.Error()}
 		}
 	case string(magic) == "PK\x03\x04", string(magic) == "\xd0\xcf\x11\xe0":
@@ -93,20 +94,25 @@ func detect(file, head string, mapped map[string]string) (format, error) {
 				return format{header: h, separator: separator, offset: end, lines: strings.Count(head[:end], "\n")}, nil
 			}
 			if score := []int{len(h.index), len(titles)}; slices.Compare(score, best) > 0 {
-				best, closest.Line, closest.Problem = score, f.lines+1, err.Error()
+				best = score
+				closest.Line = f.lines + 1
+				closest.Problem = err.Error()
 			}
 		}
 		if _, err := newHeader(strings.Fields(line), mapped); err == nil {
-			best, closest.Line = []int{len(Columns())}, f.lines+1
+			best = []int{len(Columns())}
+			closest.Line = f.lines + 1
 			closest.Problem = "columns are separated by spaces: use commas, semicolons, tabs or | (sacct -P)"
 		}
 		f.offset += len(line)
-		if f.lines++; f.lines > maxTitleLines {
+		f.lines++
+		if f.lines > maxTitleLines {
 			break
 		}
 	}
 	if first, _, _ := strings.Cut(strings.TrimSpace(head), "\n"); best[0] < len(required) && sacctRecord.MatchString(first) {
-		closest.Line, closest.Problem = 1, "this looks like sacct output without its header: omit -n (--noheader), as in "+sacctCommand
+		closest.Line = 1
+		closest.Problem = "this looks like sacct output without its header: omit -n (--noheader), as in " + sacctCommand
 	}
 	return f, closest
 }
@@ -126,13 +132,17 @@ func (f format) asSWF(file string, mapped map[string]string) (format, error) {
 	if err != nil {
 		return f, &Error{File: file, Line: f.lines + 1, Problem: fmt.Sprint("Standard Workload Format: ", err)}
 	}
-	f.header, f.swf, f.separator = h, true, '\x1f' // absent from text, so each line is one field
+	f.header = h
+	f.swf = true
+	f.separator = '\x1f' // absent from text, so each line is one field
 	return f, nil
 }
 
 func newCSV(in io.Reader, separator rune) *csv.Reader {
 	c := csv.NewReader(in)
-	c.Comma, c.FieldsPerRecord, c.ReuseRecord = separator, -1, true
+	c.Comma = separator
+	c.FieldsPerRecord = -1
+	c.ReuseRecord = true
 	c.TrimLeadingSpace = separator != '\t'
 	c.LazyQuotes = separator == '|' // sacct does not escape quotes in job names
 	return c

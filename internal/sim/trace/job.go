@@ -29,38 +29,47 @@ const (
 
 // job reads the next row. Its error is io.EOF, a skip or an *Error.
 func (r *reader) job() (j Job, err error) {
-	if err = r.next(); err != nil {
+	err = r.next()
+	if err != nil {
 		return j, err
 	}
-	if err = r.checkRow(); err != nil {
+	err = r.checkRow()
+	if err != nil {
 		return j, err
 	}
 	j.Line = r.line
-	if j.At, err = r.instant(ColumnSubmit, skipNoSubmit); err != nil {
+	j.At, err = r.instant(ColumnSubmit, skipNoSubmit)
+	if err != nil {
 		return j, err
 	}
 	gpus, err := r.gpus()
 	if err != nil {
 		return j, err
 	}
-	if j.Duration, err = r.runTime(j.At); err != nil {
+	j.Duration, err = r.runTime(j.At)
+	if err != nil {
 		r.countUnfinished(j.At, gpus)
 		return j, err
 	}
-	if j.Estimate, err = r.estimate(); err != nil {
+	j.Estimate, err = r.estimate()
+	if err != nil {
 		return j, err
 	}
-	if j.Deadline, err = r.deadline(); err != nil {
+	j.Deadline, err = r.deadline()
+	if err != nil {
 		return j, err
 	}
-	if j.GPUs = int(math.Ceil(gpus)); float64(j.GPUs) != gpus {
+	j.GPUs = int(math.Ceil(gpus))
+	if float64(j.GPUs) != gpus {
 		r.adjusted.add("fraction of a GPU rounded up", r.line)
 	}
 	r.countJob(&j, gpus)
 	if len(r.row) < len(r.titles) && filled(r.titles[len(r.row):]) > 0 {
 		r.adjusted.add("fewer fields than the header, the rest read as empty", r.line)
 	}
-	j.Tenant, j.Tier, j.Model = r.label(ColumnTenant), r.label(ColumnTier), r.label(ColumnModel)
+	j.Tenant = r.label(ColumnTenant)
+	j.Tier = r.label(ColumnTier)
+	j.Model = r.label(ColumnModel)
 	j.Template = r.label(ColumnTemplate)
 	j.Elastic, err = r.sizes(j.GPUs)
 	return j, err
@@ -109,9 +118,11 @@ func (r *reader) gpus() (float64, error) {
 		return 0, skipNoGPUs
 	}
 	n, err := r.locale.number(text)
-	perJob, parseWorkers := false, r.locale.number
+	perJob := false
+	parseWorkers := r.locale.number
 	if r.slurm() {
-		if n, perJob, err = slurmGPUs(text); errors.Is(err, skipPerTask) {
+		n, perJob, err = slurmGPUs(text)
+		if errors.Is(err, skipPerTask) {
 			return 0, err
 		}
 		parseWorkers = slurmNodes
@@ -168,10 +179,12 @@ func (r *reader) runTime(submit time.Duration) (time.Duration, error) {
 }
 
 func (r *reader) interval() (start, end time.Duration, err error) {
-	if start, err = r.instant(ColumnStart, skipNoRun); err != nil {
+	start, err = r.instant(ColumnStart, skipNoRun)
+	if err != nil {
 		return 0, 0, err
 	}
-	switch end, err = r.instant(ColumnEnd, skipNoRun); {
+	end, err = r.instant(ColumnEnd, skipNoRun)
+	switch {
 	case err != nil:
 	case end == start:
 		err = skipNoRun
@@ -240,7 +253,9 @@ func (r *reader) instant(column string, ifMissing skip) (time.Duration, error) {
 		if s < 0 || s > maxUnixSeconds {
 			return 0, r.fault(column, "is out of range in the unit of its title")
 		}
-		at, kind, err = fromSeconds(s), clockNumber, nil
+		at = fromSeconds(s)
+		kind = clockNumber
+		err = nil
 	}
 	switch {
 	case err != nil:

@@ -96,7 +96,8 @@ func (l Locale) number(text string) (float64, error) {
 		return 0, errSyntax
 	}
 	mark := '.'
-	switch decimal = cmp.Or(decimal, l.Decimal); {
+	decimal = cmp.Or(decimal, l.Decimal)
+	switch {
 	case decimal == decimalComma:
 		mark = ','
 	case decimal == "" && (strings.Contains(text, ",") || strings.Contains(text, ".") && !l.commaSeparated):

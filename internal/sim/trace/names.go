@@ -46,7 +46,8 @@ func (t *Trace) Warnings(rules *scheduler.Config) []string {
 		models = append(models, model.Name)
 	}
 	for i := range t.Jobs {
-		tenants, models = append(tenants, t.Jobs[i].Tenant), append(models, t.Jobs[i].Model)
+		tenants = append(tenants, t.Jobs[i].Tenant)
+		models = append(models, t.Jobs[i].Model)
 	}
 	return append(caseConflicts("tenants", tenants), caseConflicts("models", models)...)
 }

@@ -143,7 +143,8 @@ func (r *reader) jobs(head, limit int) ([]Job, error) {
 func startAtZero(file string, jobs []Job) error {
 	slices.SortStableFunc(jobs, func(a, b Job) int { return cmp.Compare(a.At, b.At) })
 	for i := range slices.Backward(jobs) {
-		if jobs[i].At -= jobs[0].At; jobs[i].At > longest {
+		jobs[i].At -= jobs[0].At
+		if jobs[i].At > longest {
 			return &Error{File: file, Line: jobs[i].Line, Problem: fmt.Sprintf("the job arrives more than 10 years after the one on line %d", jobs[0].Line)}
 		}
 	}

@@ -73,7 +73,8 @@ func (r *rows) read() (err error) {
 		return r.readSacct()
 	}
 	before := r.csv.InputOffset()
-	if r.row, err = r.csv.Read(); err != nil {
+	r.row, err = r.csv.Read()
+	if err != nil {
 		return r.locate(err)
 	}
 	line, _ := r.csv.FieldPos(0)
@@ -98,14 +99,16 @@ func (r *rows) readSacct() error {
 			return r.locate(err)
 		}
 		record.WriteString(line)
-		if r.line++; record.Len() > MaxLineBytes {
+		r.line++
+		if record.Len() > MaxLineBytes {
 			return r.whole("%v", errLongLine)
 		}
 		column += strings.Count(line, "|")
 		more = err == nil && column > 0 && r.continues(column)
 	}
 	row, aligned := r.splitSacct(strings.TrimRight(record.String(), "\r\n"))
-	r.row, r.unaligned = row, !aligned
+	r.row = row
+	r.unaligned = !aligned
 	return nil
 }
 

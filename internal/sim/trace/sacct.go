@@ -45,7 +45,9 @@ func (h *header) continues(column int) bool {
 func (h *header) splitSacct(line string) ([]string, bool) {
 	if strings.Contains(line, `"`) { // a spreadsheet may have added quotes
 		c := csv.NewReader(strings.NewReader(line))
-		c.Comma, c.TrimLeadingSpace, c.FieldsPerRecord = '|', true, len(h.titles)
+		c.Comma = '|'
+		c.TrimLeadingSpace = true
+		c.FieldsPerRecord = len(h.titles)
 		if cells, err := c.Read(); err == nil {
 			return cells, true
 		}
@@ -61,9 +63,11 @@ func (h *header) splitSacct(line string) ([]string, bool) {
 		}
 	}
 	for n, i := range free {
-		surplus, ok := len(cells)-len(h.titles), true
+		surplus := len(cells) - len(h.titles)
+		ok := true
 		if n+1 < len(free) {
-			if surplus, ok = h.shift(cells, i+1, free[n+1]); !ok {
+			surplus, ok = h.shift(cells, i+1, free[n+1])
+			if !ok {
 				return cells, false
 			}
 		}
@@ -84,7 +88,8 @@ func (h *header) shift(cells []string, from, to int) (by int, ok bool) {
 	matches := 0
 	for candidate := range len(cells) - len(h.titles) + 1 {
 		if h.fits(cells, from, to, candidate) {
-			by, matches = candidate, matches+1
+			by = candidate
+			matches = matches + 1
 		}
 	}
 	return by, matches == 1

@@ -20,7 +20,8 @@ var gresDetail = regexp.MustCompile(`\([^)]*\)`)
 // perJob reports that the list explicitly gives the job's total.
 func slurmGPUs(list string) (n float64, perJob bool, err error) {
 	for entry := range strings.SplitSeq(gresDetail.ReplaceAllString(strings.ToLower(list), ""), ",") {
-		entry, scope := strings.TrimSpace(entry), ""
+		entry := strings.TrimSpace(entry)
+		scope := ""
 		if strings.HasPrefix(entry, "per_") {
 			scope, entry, _ = strings.Cut(entry, ":")
 		}

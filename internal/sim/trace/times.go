@@ -97,10 +97,12 @@ func (l Locale) date(text string) (time.Time, clock, error) {
 	if err != nil {
 		return day, "", err
 	}
-	kind, zone := clockZoned, strings.ReplaceAll(m[5], ":", "")
+	kind := clockZoned
+	zone := strings.ReplaceAll(m[5], ":", "")
 	switch zone {
 	case "":
-		kind, zone = clockLocal, "Z"
+		kind = clockLocal
+		zone = "Z"
 	case "UTC", "GMT":
 		zone = "Z"
 	}

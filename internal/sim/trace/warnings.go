@@ -40,7 +40,8 @@ func (r *reader) countUnfinished(start time.Duration, gpus float64) {
 	}
 	if r.has(ColumnStart) {
 		var err error
-		if start, err = r.instant(ColumnStart, skipNoRun); err != nil {
+		start, err = r.instant(ColumnStart, skipNoRun)
+		if err != nil {
 			return
 		}
 	}

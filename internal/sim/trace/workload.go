@@ -48,7 +48,8 @@ func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened in
 		if err != nil {
 			return nil, 0, err
 		}
-		if g.Spec.Template = s.TemplateFor(j.Template); g.Spec.GPUs > j.GPUs {
+		g.Spec.Template = s.TemplateFor(j.Template)
+		if g.Spec.GPUs > j.GPUs {
 			widened++
 		}
 		s.Gangs = append(s.Gangs, g)

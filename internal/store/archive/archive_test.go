@@ -26,7 +26,9 @@ func open(t *testing.T) *Archive {
 func (a *Archive) ended(t *testing.T, name string, at time.Time, text string) gang.Status {
 	t.Helper()
 	g := gang.Status{Spec: &gang.Spec{Name: name, GPUs: 8, Template: "ddim"}, AvoidNames: []string{"client-1"}}
-	g.ID, g.State, g.Times.Ended = gang.NewID(name, [5]byte{1}), gang.Succeeded, at.UnixMilli()
+	g.ID = gang.NewID(name, [5]byte{1})
+	g.State = gang.Succeeded
+	g.Times.Ended = at.UnixMilli()
 	result, err := a.Store.PutContent(t.Context(), gang.ResultPrefix(g.ID), strings.NewReader(text), ".txt", "text/plain")
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +56,8 @@ func TestAGangIsFoundAsItWasKept(t *testing.T) {
 }
 
 func TestExpire_VisitsAKeptGangOnce(t *testing.T) {
-	a, end := open(t), time.Date(2026, 12, 1, 10, 30, 0, 0, time.UTC)
+	a := open(t)
+	end := time.Date(2026, 12, 1, 10, 30, 0, 0, time.UTC)
 	g := a.ended(t, "sea", end, "a sea")
 	check(t, a.Keep(t.Context(), g))
 	visits := func(expire func(context.Context, Expiry) (bool, error), e Expiry, verdict Verdict) (n int) {
@@ -79,7 +82,8 @@ func TestExpire_VisitsAKeptGangOnce(t *testing.T) {
 	if early+spared > 0 {
 		t.Errorf("%d visits too early, and %d of a gang that stays", early, spared)
 	}
-	first, second := visits(a.Expire, due, Kept), visits(a.Expire, due, Kept)
+	first := visits(a.Expire, due, Kept)
+	second := visits(a.Expire, due, Kept)
 	if first != 1 || second != 0 || scanned() != 1 {
 		t.Errorf("%d and then %d visits; a scan finds %d gangs", first, second, scanned())
 	}

@@ -152,8 +152,14 @@ func populated(b *testing.B, dir string, size int) *Archive {
 // benchGang is a gang of eight GPUs that has succeeded in one attempt.
 func benchGang(i int, accepted time.Time) gang.Status {
 	const node, sum = "30c4f1de-5a0b-4e52-9d0c-7b8f6a3e2100", "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
-	g, at := finished("train", fmt.Sprint("tenant-", i%benchTenants), accepted), accepted.UnixMilli()
-	g.GPUs, g.PerNode, g.Attempt, g.RunMillis, g.GPUMillis, g.Fence = 8, 8, 1, 60_000, 480_000, gang.Fence{Epoch: 1, Index: 42}
+	g := finished("train", fmt.Sprint("tenant-", i%benchTenants), accepted)
+	at := accepted.UnixMilli()
+	g.GPUs = 8
+	g.PerNode = 8
+	g.Attempt = 1
+	g.RunMillis = 60_000
+	g.GPUMillis = 480_000
+	g.Fence = gang.Fence{Epoch: 1, Index: 42}
 	g.Members = gang.Placement{{Node: node, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}, Lane: "k3v9qd2mk3v9qd2m"}}
 	g.Times = gang.Times{Decided: at, Dispatched: at, Allocated: at, Admitted: at, Ready: at, Started: at, Stepped: at, Ended: at + 60_000}
 	g.Attempts = []gang.Attempt{{N: 1, Decided: at, Started: at, Ended: at + 60_000, Members: []gang.AttemptMember{{Node: node, NodeName: "dgx-07", Allocation: node}}}}

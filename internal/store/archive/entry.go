@@ -49,7 +49,11 @@ func parseEntry(key string) (e entry, ok bool) {
 	inverted, seqErr := strconv.ParseUint(fields[0], 16, 56)
 	accepted, acceptedErr := strconv.ParseInt(fields[1], 16, 64)
 	_, tagsErr := hex.Decode(e.tags[:], []byte(fields[3]))
-	e.seq, e.accepted, e.state, e.array, e.id = maxSeq-inverted, accepted, fields[2], fields[4], fields[5]
+	e.seq = maxSeq - inverted
+	e.accepted = accepted
+	e.state = fields[2]
+	e.array = fields[4]
+	e.id = fields[5]
 	return e, seqErr == nil && acceptedErr == nil && tagsErr == nil
 }
 

@@ -54,7 +54,8 @@ func (a *Archive) stored(ctx context.Context, id string) (*gang.Status, error) {
 // index writes the entries of an archived gang. An array's first element stands for the others
 // under the idempotency key.
 func (a *Archive) index(ctx context.Context, g *gang.Status) error {
-	keys, ended := a.IndexKeys(g), time.UnixMilli(g.Times.Ended)
+	keys := a.IndexKeys(g)
+	ended := time.UnixMilli(g.Times.Ended)
 	if j := a.submissions(); g.Spec != nil && g.Spec.Submission != nil && j.remembers(ended, time.Now()) && (g.Array == nil || leadsArray(g)) {
 		keys = append(keys, j.key(ended, g.Spec.Submission.Key, string(g.ID)))
 	}

@@ -69,7 +69,8 @@ func (a *Archive) List(ctx context.Context, want gang.Selection, until *gang.Cur
 		},
 	}
 	q.after, q.until = seqBounds(&want, until)
-	if page.Indexing, err = a.indexed.lacksEntries(ctx, a.shelf()); err == nil {
+	page.Indexing, err = a.indexed.lacksEntries(ctx, a.shelf())
+	if err == nil {
 		q.scopes, err = a.scopes(ctx, &want)
 	}
 	var last *entry
@@ -89,11 +90,13 @@ func (a *Archive) List(ctx context.Context, want gang.Selection, until *gang.Cur
 func seqBounds(want *gang.Selection, until *gang.Cursor) (after, end uint64) {
 	micros := func(millis int64) uint64 { return uint64(min(millis, maxSeq/1000)) * 1000 }
 	lower := func(a, b uint64) uint64 { return min(cmp.Or(a, b), cmp.Or(b, a)) } // 0 is no bound
-	low, high := max(1, micros(want.Since))-1, uint64(0)
+	low := max(1, micros(want.Since)) - 1
+	high := uint64(0)
 	if want.Until != 0 {
 		high = micros(want.Until) + uint64(maxSeqLead.Microseconds())
 	}
-	after, end = want.Order.FinishedSeq(want.After), want.Order.FinishedSeq(until)
+	after = want.Order.FinishedSeq(want.After)
+	end = want.Order.FinishedSeq(until)
 	if want.Order == gang.OldestFirst {
 		return max(after, low), lower(end, high)
 	}
@@ -102,7 +105,8 @@ func seqBounds(want *gang.Selection, until *gang.Cursor) (after, end uint64) {
 
 // scopes returns the smallest part of the index that holds all matches.
 func (a *Archive) scopes(ctx context.Context, want *gang.Selection) ([]string, error) {
-	s, name := a.shelf(), cmp.Or(want.Name, want.Array.Name())
+	s := a.shelf()
+	name := cmp.Or(want.Name, want.Array.Name())
 	switch {
 	case name == "" || video.IsGangName(name):
 	case want.Tenant != "":
@@ -118,7 +122,9 @@ func (a *Archive) scopes(ctx context.Context, want *gang.Selection) ([]string, e
 // gangFilter applies as much of a selection as an entry can answer.
 func gangFilter(want gang.Selection) func(*entry) bool {
 	tags := tagsOf(&want)
-	want.Tenant, want.Tier, want.Template = "", "", ""
+	want.Tenant = ""
+	want.Tier = ""
+	want.Template = ""
 	return func(e *entry) bool {
 		r := gang.Record{ID: gang.ID(e.id), State: gang.State(e.state), Accepted: e.accepted}
 		if e.array != "" {
@@ -134,7 +140,8 @@ func (a *Archive) row(ctx context.Context, want *gang.Selection, entries []entry
 	}
 	matches = g.Seq == entries[0].seq && want.Takes(&g.Record) && want.TakesSpec(cmp.Or(g.Spec, new(gang.Spec)))
 	g.Owner = g.Spec.Owner()
-	g.Spec, g.Attempts = nil, nil
+	g.Spec = nil
+	g.Attempts = nil
 	if want.GroupArrays && g.Array != nil {
 		g.Elements = slices.Grow(g.Elements, len(entries))
 		for _, e := range entries {

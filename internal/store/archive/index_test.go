@@ -59,7 +59,8 @@ func (a *Archive) names(t *testing.T, want gang.Selection) string {
 		for _, g := range page.Gangs {
 			names = append(names, g.Name())
 		}
-		if want.After = page.Next; page.Next == nil {
+		want.After = page.Next
+		if page.Next == nil {
 			return strings.Join(names, " ")
 		}
 	}
@@ -78,9 +79,13 @@ func TestList_FiltersAndOrders(t *testing.T) {
 		for i, name := range []string{"a", "b", "c", "a", "e", "ab"} {
 			g := finished(name, []string{"alice", "bob"}[i%2], noon.Add(time.Duration(i*i)*7*time.Hour))
 			if name == "c" {
-				g.State, g.Tier, g.Spec.Model, g.Spec.Submitter = gang.Failed, "background", "wan@2.2", "carol"
+				g.State = gang.Failed
+				g.Tier = "background"
+				g.Spec.Model = "wan@2.2"
+				g.Spec.Submitter = "carol"
 				g.Spec.User = "first@laptop"
-				g.Spec.Labels, g.Spec.Params = map[string]string{"run": "secret, 7", "empty": ""}, []byte(`"secret"`)
+				g.Spec.Labels = map[string]string{"run": "secret, 7", "empty": ""}
+				g.Spec.Params = []byte(`"secret"`)
 			}
 			check(t, a.Keep(t.Context(), g))
 		}
@@ -133,10 +138,12 @@ func TestList_ASparseFilterStopsAtItsBudget(t *testing.T) {
 	var stops []int64
 	for {
 		_, last, err := q.run(t.Context())
-		if check(t, err); last == nil {
+		check(t, err)
+		if last == nil {
 			break
 		}
-		q.after, stops = last.seq, append(stops, (last.accepted-noon.UnixMilli())/1000)
+		q.after = last.seq
+		stops = append(stops, (last.accepted-noon.UnixMilli())/1000)
 	}
 	if !slices.Equal(stops, []int64{4, 1}) {
 		t.Errorf("stopped at %v", stops)
@@ -145,7 +152,8 @@ func TestList_ASparseFilterStopsAtItsBudget(t *testing.T) {
 
 func TestList_AFullArrayIsOneRow(t *testing.T) {
 	dir := t.TempDir()
-	a, array := openAt(t, "file://"+dir), finished("sweep", "bob", noon.Add(time.Second))
+	a := openAt(t, "file://"+dir)
+	array := finished("sweep", "bob", noon.Add(time.Second))
 	check(t, a.Keep(t.Context(), finished("mine", "alice", noon)))
 	for i := range gang.MaxArraySize {
 		g := array
@@ -167,7 +175,8 @@ func TestList_AFullArrayIsOneRow(t *testing.T) {
 }
 
 func TestList_SkipsAndRemovesEntriesWithoutRecords(t *testing.T) {
-	a, gone := open(t), finished("gone", "alice", noon.Add(time.Second))
+	a := open(t)
+	gone := finished("gone", "alice", noon.Add(time.Second))
 	check(t, a.Keep(t.Context(), finished("sea", "alice", noon)), a.Keep(t.Context(), gone), a.Store.Remove(t.Context(), a.shelf().record(string(gone.ID))))
 	if got := a.names(t, gang.Selection{}); got != "sea" || len(must(a.Store.Keys(t.Context(), a.shelf().tenantScope("")))) != 1 {
 		t.Errorf("listed %q", got)
@@ -175,7 +184,8 @@ func TestList_SkipsAndRemovesEntriesWithoutRecords(t *testing.T) {
 }
 
 func TestKeep_IndexesTheRecordThatStands(t *testing.T) {
-	a, g := open(t), finished("sea", "alice", noon)
+	a := open(t)
+	g := finished("sea", "alice", noon)
 	again := g
 	again.State = gang.Failed // Consul was restored from a snapshot
 	check(t, a.Keep(t.Context(), g), a.Keep(t.Context(), again), a.Redact(t.Context(), g.ID))
@@ -248,7 +258,8 @@ func TestIndexer_ResumesTheStoredBacklog(t *testing.T) {
 }
 
 func TestJournal_RemembersForADay(t *testing.T) {
-	j, late := open(t).submissions(), noon.Add(12*time.Hour-time.Second)
+	j := open(t).submissions()
+	late := noon.Add(12*time.Hour - time.Second)
 	check(t, j.store.Mark(t.Context(), j.key(late, "key", "sea"), j.key(late, "other", "lake")))
 	for _, c := range []struct {
 		age  time.Duration

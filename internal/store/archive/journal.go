@@ -39,7 +39,8 @@ func (j journal) key(at time.Time, name, value string) string {
 }
 
 func (j journal) find(ctx context.Context, now time.Time, name string) (values []string, _ error) {
-	sum, days := digest(name), []time.Time{now, now.Add(-day)}
+	sum := digest(name)
+	days := []time.Time{now, now.Add(-day)}
 	lists := make([][]string, len(days))
 	err := inParallel(ctx, len(days), func(ctx context.Context, i int) (err error) {
 		lists[i], err = j.store.Range(ctx, blob.Range{Folder: j.shard(days[i], sum), From: sum, Limit: maxJournalValues})
@@ -60,7 +61,8 @@ func (j journal) expire(ctx context.Context, now time.Time) error {
 	if err != nil || len(keys) == 0 || current(keys[0]) {
 		return err
 	}
-	if keys, err = j.store.Range(ctx, blob.Range{Folder: j.folder, Limit: maxJournalRemovals}); err != nil {
+	keys, err = j.store.Range(ctx, blob.Range{Folder: j.folder, Limit: maxJournalRemovals})
+	if err != nil {
 		return err
 	}
 	keys = slices.DeleteFunc(keys, current)

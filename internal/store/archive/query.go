@@ -39,7 +39,8 @@ type query[Row any] struct {
 func (q query[Row]) run(ctx context.Context) (rows []Row, last *entry, _ error) {
 	entries := &iterator{store: q.shelf.store, scopes: q.scopes, reverse: q.oldestFirst, more: true, batch: minBatch}
 	if q.after != 0 {
-		if entries.from = position(q.after); !q.oldestFirst {
+		entries.from = position(q.after)
+		if !q.oldestFirst {
 			entries.from += "z" // behind the keys with this Seq
 		}
 	}
@@ -49,7 +50,8 @@ func (q query[Row]) run(ctx context.Context) (rows []Row, last *entry, _ error) 
 			return nil, nil, err
 		}
 		found, err := q.read(ctx, groups)
-		if rows, reads = append(rows, found...), reads+len(groups); end || err != nil {
+		rows, reads = append(rows, found...), reads+len(groups)
+		if end || err != nil {
 			return rows, nil, err
 		}
 	}
@@ -79,7 +81,8 @@ func (q query[Row]) candidates(ctx context.Context, entries *iterator, n int) (g
 }
 
 func (q query[Row]) read(ctx context.Context, groups [][]entry) ([]Row, error) {
-	rows, matches := make([]Row, len(groups)), make([]bool, len(groups))
+	rows := make([]Row, len(groups))
+	matches := make([]bool, len(groups))
 	err := inParallel(ctx, len(groups), func(ctx context.Context, i int) (err error) {
 		for entries := groups[i]; len(entries) > 0; entries = entries[1:] {
 			rows[i], matches[i], err = q.row(ctx, entries)
@@ -154,7 +157,8 @@ func (it *iterator) peek(ctx context.Context) (*entry, error) {
 }
 
 func (it *iterator) take() {
-	it.last, it.pending = it.pending[0], it.pending[1:]
+	it.last = it.pending[0]
+	it.pending = it.pending[1:]
 	it.taken++
 }
 
@@ -168,10 +172,12 @@ func (it *iterator) fill(ctx context.Context) error {
 		return err
 	}
 	keys := slices.Concat(lists...)
-	if slices.Sort(keys); it.reverse {
+	slices.Sort(keys)
+	if it.reverse {
 		slices.Reverse(keys)
 	}
-	if it.more = len(keys) >= it.batch; it.more {
+	it.more = len(keys) >= it.batch
+	if it.more {
 		keys = keys[:it.batch]
 		it.from = keys[len(keys)-1]
 	}

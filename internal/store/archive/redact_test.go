@@ -10,10 +10,13 @@ import (
 )
 
 func TestRedactSurvivesALateKeep(t *testing.T) {
-	a, ctx := open(t), t.Context()
+	a := open(t)
+	ctx := t.Context()
 	g := a.ended(t, "sea", time.Unix(1_800_000_000, 0), "a sea")
-	g.Spec.Params, g.Spec.Inputs = []byte(`{"prompt":"private"}`), map[string]gang.Artifact{"image": {Key: "private"}}
-	g.Why, g.Attempts = "private", []gang.Attempt{{Why: "private"}}
+	g.Spec.Params = []byte(`{"prompt":"private"}`)
+	g.Spec.Inputs = map[string]gang.Artifact{"image": {Key: "private"}}
+	g.Why = "private"
+	g.Attempts = []gang.Attempt{{Why: "private"}}
 	if err := errors.Join(a.Redact(ctx, g.ID), a.Keep(ctx, g), a.Redact(ctx, g.ID), a.Keep(ctx, g)); err != nil {
 		t.Fatal(err)
 	}

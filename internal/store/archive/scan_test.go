@@ -9,7 +9,8 @@ import (
 )
 
 func TestScanVisitsEachGangOfItsHoursOnce(t *testing.T) {
-	a, noon := open(t), time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
+	a := open(t)
+	noon := time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
 	scan := func() (names []string) {
 		err := a.Scan(t.Context(), noon.Before, func(g gang.Status) error {
 			names = append(names, g.Spec.Name)

@@ -60,14 +60,16 @@ func (v *Videos) List(ctx context.Context, want video.Selection, until uint64) (
 		},
 	}
 	var last *entry
-	if page.Indexing, err = v.indexed.lacksEntries(ctx, v.shelf()); err == nil {
+	page.Indexing, err = v.indexed.lacksEntries(ctx, v.shelf())
+	if err == nil {
 		page.Videos, last, err = q.run(ctx)
 	}
 	if err != nil {
 		return video.ArchivePage{}, fmt.Errorf("list archived videos: %w", err)
 	}
 	if last != nil {
-		page.Last, page.LastSeq = video.ID(last.id), last.seq
+		page.Last = video.ID(last.id)
+		page.LastSeq = last.seq
 	}
 	return page, nil
 }

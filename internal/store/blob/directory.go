@@ -91,7 +91,8 @@ func (d directory) readSmall(key string) []byte {
 		return nil
 	}
 	content := make([]byte, info.Size())
-	if _, err = io.ReadFull(f, content); err != nil || d.checkID() != nil {
+	_, err = io.ReadFull(f, content)
+	if err != nil || d.checkID() != nil {
 		return nil
 	}
 	return content
@@ -101,10 +102,12 @@ func (d directory) readSmall(key string) []byte {
 // removed, before it holds anything.
 func (d directory) link(ctx context.Context, partial, name string) (err error) {
 	for range 3 {
-		if err = d.mkdirAll(filepath.Dir(name)); err != nil {
+		err = d.mkdirAll(filepath.Dir(name))
+		if err != nil {
 			return err
 		}
-		if err = d.change(ctx, func() error { return os.Link(partial, name) }); !errors.Is(err, fs.ErrNotExist) {
+		err = d.change(ctx, func() error { return os.Link(partial, name) })
+		if !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -125,7 +128,8 @@ func (d directory) fillPartial(ctx context.Context, fill func(io.Writer) error) 
 	awaitServer(d.root)
 	f, err := os.CreateTemp(dir, "")
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = d.mkdirAll(dir); err == nil {
+		err = d.mkdirAll(dir)
+		if err == nil {
 			f, err = os.CreateTemp(dir, "")
 		}
 	}
@@ -133,7 +137,8 @@ func (d directory) fillPartial(ctx context.Context, fill func(io.Writer) error) 
 		return "", err
 	}
 	defer func() {
-		if err = errors.Join(err, f.Close()); err != nil {
+		err = errors.Join(err, f.Close())
+		if err != nil {
 			os.Remove(f.Name())
 		}
 	}()

@@ -37,7 +37,8 @@ func withFaults(t *testing.T, test func(t *testing.T, server *blobtest.S3, s *St
 			server := blobtest.NewS3(t)
 			s := openBrisk(t, server)
 			if name == silence {
-				s.retry.attempts, s.retry.patience = 10, 500*time.Millisecond
+				s.retry.attempts = 10
+				s.retry.patience = 500 * time.Millisecond
 			}
 			test(t, server, s, fault)
 		})
@@ -57,7 +58,8 @@ func openBrisk(t *testing.T, server *blobtest.S3) *Store {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { bucket.Close() })
-	s.bucket, s.creator = bucket, bucketCreator{bucket}
+	s.bucket = bucket
+	s.creator = bucketCreator{bucket}
 	return s
 }
 
@@ -118,7 +120,8 @@ func TestCallsGetOverFaults(t *testing.T) {
 	withFaults(t, func(t *testing.T, server *blobtest.S3, s *Store, fault blobtest.Fault) {
 		for _, c := range calls {
 			var err error
-			if stored, err = s.PutContent(t.Context(), prefix, strings.NewReader(content), "", "text/plain"); err != nil {
+			stored, err = s.PutContent(t.Context(), prefix, strings.NewReader(content), "", "text/plain")
+			if err != nil {
 				t.Fatal(err)
 			}
 			if err := s.Publish(t.Context(), manifest, 1); err != nil {
@@ -146,7 +149,8 @@ func TestAPublisherThatNeverHeard(t *testing.T) {
 			t.Fatalf("one, who heard nothing, was told %v", err)
 		}
 		s.retry = patient
-		two, one := s.Publish(t.Context(), "videos/v1", "two"), s.Publish(t.Context(), "videos/v1", "one")
+		two := s.Publish(t.Context(), "videos/v1", "two")
+		one := s.Publish(t.Context(), "videos/v1", "one")
 		var stands string
 		if err := s.ReadManifest(t.Context(), "videos/v1", &stands); err != nil {
 			t.Fatal(err)

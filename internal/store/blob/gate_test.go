@@ -20,7 +20,8 @@ func TestWriteGate_HoldsBackEveryChange(t *testing.T) {
 	errShut := errors.New("the gate is shut")
 	shutAfter := func(passes int) context.Context {
 		return WithWriteGate(t.Context(), func(context.Context) error {
-			if passes--; passes < 0 {
+			passes--
+			if passes < 0 {
 				return errShut
 			}
 			return nil

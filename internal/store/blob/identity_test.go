@@ -49,7 +49,8 @@ func TestIdentify_TellsDirectoriesApart(t *testing.T) {
 	for i, dir := range dirs {
 		agents.Go(func() {
 			var err error
-			if ids[i], err = Identify(t.Context(), "file://"+dir); err != nil {
+			ids[i], err = Identify(t.Context(), "file://"+dir)
+			if err != nil {
 				t.Error(err)
 			}
 		})
@@ -117,9 +118,11 @@ func TestStore_WrongDirectoryIsAnOutage(t *testing.T) {
 func TestStore_UnmountedDuringUpload(t *testing.T) {
 	root := filepath.Join(t.TempDir(), "store")
 	s := openStore(t, newBound(t, root))
-	gates, outages := 0, 0
+	gates := 0
+	outages := 0
 	ctx := WithWriteGate(t.Context(), func(context.Context) error {
-		if gates++; gates == 2 { // after the last byte
+		gates++
+		if gates == 2 { // after the last byte
 			return errors.Join(os.Rename(root, root+".away"), os.Mkdir(root, 0o700))
 		}
 		return nil
@@ -131,7 +134,8 @@ func TestStore_UnmountedDuringUpload(t *testing.T) {
 		}
 	})
 	a, err := s.PutContent(ctx, "c/", strings.NewReader("result"), "", "text/plain")
-	if check(t, errors.Join(err, s.Fetch(ctx, a, io.Discard))); outages != 1 {
+	check(t, errors.Join(err, s.Fetch(ctx, a, io.Discard)))
+	if outages != 1 {
 		t.Errorf("%d outages, want 1", outages)
 	}
 }

@@ -87,7 +87,8 @@ func (r Range) walk(ctx context.Context, sub string, keys []string, list func(su
 		return nil, err
 	}
 	names, err := list(sub)
-	if slices.Sort(names); r.Reverse {
+	slices.Sort(names)
+	if r.Reverse {
 		slices.Reverse(names)
 	}
 	for i := 0; err == nil && i < len(names) && len(keys) < r.Limit; i++ {
@@ -114,7 +115,8 @@ func (d directory) children(folder string) ([]string, error) {
 	}
 	names := make([]string, len(entries))
 	for i, e := range entries {
-		if names[i] = e.Name(); e.IsDir() {
+		names[i] = e.Name()
+		if e.IsDir() {
 			names[i] += "/"
 		}
 	}
@@ -128,7 +130,8 @@ func (s *Store) reversible(ctx context.Context, folder string) ([]string, error)
 		return keys, err
 	}
 	const maxChildren = 10 * maxListed
-	if keys, err = s.ascend(ctx, Range{Folder: folder, Limit: maxChildren + 1}, "/"); len(keys) > maxChildren {
+	keys, err = s.ascend(ctx, Range{Folder: folder, Limit: maxChildren + 1}, "/")
+	if len(keys) > maxChildren {
 		return nil, fmt.Errorf("more than %d objects in %s", maxChildren, folder)
 	}
 	return keys, err
@@ -163,7 +166,8 @@ func (s *Store) ascendObjects(ctx context.Context, r Range, delimiter string) (o
 				objects = append(objects, o)
 			}
 		}
-		from, more = p.next, p.next != ""
+		from = p.next
+		more = p.next != ""
 	}
 	return objects[:min(len(objects), r.Limit)], nil
 }

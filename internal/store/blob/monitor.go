@@ -63,7 +63,8 @@ func (m *Monitor) Run(ctx context.Context, changed func(error)) {
 		if !local && !failed { // one stalled connection is no outage
 			timeout /= 2
 		}
-		err, pause := m.probe(ctx, timeout), m.limit/10
+		err := m.probe(ctx, timeout)
+		pause := m.limit / 10
 		failed = err != nil
 		if ctx.Err() != nil {
 			return
@@ -125,7 +126,8 @@ func (s *Store) ping(ctx context.Context) error {
 		}
 		return nil
 	}})
-	if discard(r, err); errorCode(err) == gcerrors.NotFound && s3Code(err) != "NoSuchBucket" {
+	discard(r, err)
+	if errorCode(err) == gcerrors.NotFound && s3Code(err) != "NoSuchBucket" {
 		return nil
 	}
 	return err

@@ -41,7 +41,8 @@ func TestMonitor_FailsRequestsDuringAnOutage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			url, end := c.outage(t)
 			s := openStore(t, url)
-			s.retry.patience, s.retry.persist = time.Hour, time.Hour // only the monitor can end a request
+			s.retry.patience = time.Hour
+			s.retry.persist = time.Hour // only the monitor can end a request
 			m := NewMonitor(s)
 			m.limit = 200 * time.Millisecond
 			ctx := m.FailFast(t.Context())
@@ -65,7 +66,8 @@ func TestMonitor_FailsRequestsDuringAnOutage(t *testing.T) {
 }
 
 func TestMonitor_IgnoresASingleFailure(t *testing.T) {
-	server, probed := blobtest.NewS3(t), make(chan struct{})
+	server := blobtest.NewS3(t)
+	probed := make(chan struct{})
 	ctx, cancel := context.WithCancel(t.Context())
 	server.Plan(http.MethodGet, blobtest.Refuse(http.StatusInternalServerError, "InternalError"), func(http.Handler, http.ResponseWriter, *http.Request) { close(probed) })
 	go func() {

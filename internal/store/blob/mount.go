@@ -81,7 +81,8 @@ func call[T any](ctx context.Context, root string, b backoff, f func(context.Con
 	defer abandon()
 	var value T
 	var err error
-	done, left := make(chan struct{}), make(chan struct{})
+	done := make(chan struct{})
+	left := make(chan struct{})
 	defer close(left)
 	slots := int64(1)
 	if ctx.Value(pingKey{}) != nil { // a long queue is no outage, and few pings start before the probe is overdue
@@ -113,7 +114,8 @@ func call[T any](ctx context.Context, root string, b backoff, f func(context.Con
 		case <-done:
 			return value, err
 		case <-ended:
-			ended, cleanup = nil, time.After(abortTimeout)
+			ended = nil
+			cleanup = time.After(abortTimeout)
 		case <-cleanup:
 			if silent := m.silentFor(b.patience / 3); silent != nil {
 				return none, fmt.Errorf("%w: %w", silent, ctx.Err())
@@ -185,7 +187,8 @@ func (d directory) change(ctx context.Context, f func() error) error {
 	if err := awaitGate(ctx); err != nil {
 		return err
 	}
-	m, done := mountOf(d.root), make(chan struct{})
+	m := mountOf(d.root)
+	done := make(chan struct{})
 	m.changes.Store(done, ctx)
 	defer close(done)
 	defer m.changes.Delete(done)

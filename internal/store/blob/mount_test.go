@@ -24,7 +24,8 @@ func eventually(t *testing.T, condition func() bool) {
 }
 
 func TestHungDirectory_FailsEveryRequestAndRecovers(t *testing.T) {
-	root, ctx := t.TempDir(), t.Context()
+	root := t.TempDir()
+	ctx := t.Context()
 	s := openStore(t, newBound(t, root))
 	hasty := *s
 	hasty.retry.patience = 30 * time.Millisecond
@@ -94,7 +95,8 @@ func TestHungDirectory_ReadOfAnOpenFile(t *testing.T) {
 	check(t, r.Close())
 	file.mu.Unlock()
 	resume()
-	if awaitIdle(t, root); string(buffer) != "\x00\x00\x00\x00" {
+	awaitIdle(t, root)
+	if string(buffer) != "\x00\x00\x00\x00" {
 		t.Errorf("the abandoned read wrote %q to its caller's buffer", buffer)
 	}
 }
@@ -111,7 +113,8 @@ func TestSlowDirectory_IsNoOutage(t *testing.T) {
 
 func TestCall_BoundsBlockedThreads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		root, hung := t.TempDir(), make(chan struct{})
+		root := t.TempDir()
+		hung := make(chan struct{})
 		defer close(hung)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -125,7 +128,8 @@ func TestCall_BoundsBlockedThreads(t *testing.T) {
 				}
 			})
 		}
-		if callers.Wait(); blocked.Load() != maxCalls {
+		callers.Wait()
+		if blocked.Load() != maxCalls {
 			t.Errorf("%d calls are blocked, want %d", blocked.Load(), maxCalls)
 		}
 	})
@@ -133,7 +137,8 @@ func TestCall_BoundsBlockedThreads(t *testing.T) {
 
 func TestAbandonedWrite_IsNeverPublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		root, hung := t.TempDir(), make(chan struct{})
+		root := t.TempDir()
+		hung := make(chan struct{})
 		s := openStore(t, newBound(t, root))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -191,7 +196,8 @@ func TestRemount_EndsAnOutage(t *testing.T) {
 
 func TestRemount_ResumesARequestThatWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		root, hung := t.TempDir(), make(chan struct{})
+		root := t.TempDir()
+		hung := make(chan struct{})
 		defer close(hung)
 		s := openStore(t, newBound(t, root))
 		stuck := &probe{time.Now(), mountedAt(root)}

@@ -41,7 +41,8 @@ func (o *outage) do(ctx context.Context, firstPause time.Duration, try func() er
 	o.update(1, err)
 	defer o.update(-1, nil)
 	for pauses := retry.Exponential(firstPause, outagePause); retry.Sleep(ctx, pauses.NextBackOff()) == nil; {
-		if err = try(); !unavailable(err) {
+		err = try()
+		if !unavailable(err) {
 			break
 		}
 		o.update(0, err)
@@ -52,7 +53,8 @@ func (o *outage) do(ctx context.Context, firstPause time.Duration, try func() er
 func (o *outage) update(waiting int, cause error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.waiting += waiting; cause != nil || o.waiting == 0 {
+	o.waiting += waiting
+	if cause != nil || o.waiting == 0 {
 		o.notify(withoutRequest(cause))
 	}
 }

@@ -17,8 +17,10 @@ func (d directory) mkdirAll(dir string) error {
 	if err != nil || rel == "." {
 		return err
 	}
-	if err = os.Mkdir(dir, 0o777); errors.Is(err, fs.ErrNotExist) {
-		if err = d.mkdirAll(filepath.Dir(dir)); err == nil {
+	err = os.Mkdir(dir, 0o777)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = d.mkdirAll(filepath.Dir(dir))
+		if err == nil {
 			err = os.Mkdir(dir, 0o777)
 		}
 	}

@@ -10,9 +10,12 @@ import (
 
 func TestDirectoriesInheritTheOwnerOfTheStore(t *testing.T) {
 	defer syscall.Umask(syscall.Umask(0o022))
-	root, uid, gid := t.TempDir(), os.Getuid(), os.Getgid()
+	root := t.TempDir()
+	uid := os.Getuid()
+	gid := os.Getgid()
 	if uid == 0 {
-		uid, gid = 4750, 4751
+		uid = 4750
+		gid = 4751
 	}
 	if err := errors.Join(os.Chown(root, uid, gid), os.Chmod(root, 0o777)); err != nil {
 		t.Fatal(err)

@@ -80,7 +80,8 @@ func TestPresign_TemporaryCredentials(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		now, next := time.Now(), c.first
+		now := time.Now()
+		next := c.first
 		var client *s3.Client
 		signer, _ := s.signer()
 		signer.As(&client)

@@ -44,8 +44,12 @@ func TestFetchFile_Verifies(t *testing.T) {
 		if got, err := fetchFile(t, s, a); err != nil || !bytes.Equal(got, content) {
 			t.Errorf("got %d bytes: %v", len(got), err)
 		}
-		corrupt, truncated, missing := a, a, a
-		corrupt.SHA256, truncated.Bytes, missing.Key = strings.Repeat("0", 64), 2*a.Bytes, "large/missing"
+		corrupt := a
+		truncated := a
+		missing := a
+		corrupt.SHA256 = strings.Repeat("0", 64)
+		truncated.Bytes = 2 * a.Bytes
+		missing.Key = "large/missing"
 		for a, want := range map[gang.Artifact]error{corrupt: ErrDamaged, truncated: ErrDamaged, missing: ErrNotFound} {
 			if _, err := fetchFile(t, s, a); !errors.Is(err, want) {
 				t.Errorf("%+v: got %v, want %v", a, err, want)

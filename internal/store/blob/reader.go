@@ -38,7 +38,8 @@ func (b *stoppableBody) Close() error {
 
 // open has the body begin at the offset.
 func (r *reader) open() error {
-	offset, length := r.offset, int64(-1)
+	offset := r.offset
+	length := int64(-1)
 	if r.end > 0 {
 		length = r.end - offset
 	}
@@ -59,7 +60,9 @@ func (r *reader) open() error {
 	})
 	if err == nil {
 		r.Close()
-		r.size, r.body, r.at = opened.Size(), opened, offset
+		r.size = opened.Size()
+		r.body = opened
+		r.at = offset
 	}
 	return err
 }
@@ -85,7 +88,8 @@ func (r *reader) Read(p []byte) (n int, err error) {
 		}
 		err := r.inTime(r.body.stop, func() (err error) { n, err = r.body.Read(p); return err })
 		r.offset += int64(n)
-		if r.at = r.offset; err != nil {
+		r.at = r.offset
+		if err != nil {
 			r.at = -1
 		}
 		if err == nil || n > 0 {
@@ -95,7 +99,8 @@ func (r *reader) Read(p []byte) (n int, err error) {
 		if err == io.EOF {
 			err = io.ErrUnexpectedEOF
 		}
-		if r.barren++; r.barren >= r.store.retry.attempts || !transient(err) {
+		r.barren++
+		if r.barren >= r.store.retry.attempts || !transient(err) {
 			return 0, r.store.failed("read", r.key, err)
 		}
 	}

@@ -37,7 +37,8 @@ func (d directory) replace(ctx context.Context, key string, content []byte) erro
 	}
 	defer os.Remove(partial)
 	name := filepath.Join(d.root, filepath.FromSlash(key))
-	if err = d.link(ctx, partial, name); errors.Is(err, fs.ErrExist) {
+	err = d.link(ctx, partial, name)
+	if errors.Is(err, fs.ErrExist) {
 		return d.change(ctx, func() error { return os.Rename(partial, name) })
 	}
 	return err

@@ -45,7 +45,8 @@ func (b backoff) do(ctx context.Context, try func() error) error {
 		return o.do(ctx, b.first, try)
 	}
 	err := try()
-	failed, pauses := time.Now(), retry.Exponential(b.first, b.limit)
+	failed := time.Now()
+	pauses := retry.Exponential(b.first, b.limit)
 	for n := 1; err != nil && transient(err) && (n < b.attempts || time.Since(failed) < b.persist); n++ {
 		if retry.Sleep(ctx, pauses.NextBackOff()) != nil {
 			break // err says more than the context's error

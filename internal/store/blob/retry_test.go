@@ -25,7 +25,8 @@ func TestRetriesAreBounded(t *testing.T) {
 func TestPersistent_RetriesForAMinute(t *testing.T) {
 	for outage, want := range map[time.Duration]error{8 * time.Second: nil, time.Minute: nil, 70 * time.Second: errBroken} {
 		synctest.Test(t, func(t *testing.T) {
-			s, began := &Store{retry: defaultBackoff}, time.Now()
+			s := &Store{retry: defaultBackoff}
+			began := time.Now()
 			err := s.Persistent().mutate(t.Context(), 0, func(context.Context) error {
 				if time.Since(began) < outage {
 					return errBroken

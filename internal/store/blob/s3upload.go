@@ -106,7 +106,8 @@ func (u *s3Upload) single(ctx context.Context) error {
 }
 
 func (u *s3Upload) multipart(ctx context.Context) error {
-	s, o := u.store, u.object
+	s := u.store
+	o := u.object
 	var algorithm types.ChecksumAlgorithm
 	if u.checksum(0) != nil {
 		algorithm = types.ChecksumAlgorithmCrc32

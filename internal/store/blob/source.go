@@ -131,7 +131,8 @@ func (p *part) Read(b []byte) (int, error) {
 
 // Seek lets the S3 client measure the part, and rewind it after signing or for a retry.
 func (p *part) Seek(offset int64, whence int) (_ int64, err error) {
-	if p.offset, err = p.section.Seek(offset, whence); p.offset == 0 {
+	p.offset, err = p.section.Seek(offset, whence)
+	if p.offset == 0 {
 		p.hash.Reset()
 	}
 	return p.offset, err

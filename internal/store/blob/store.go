@@ -114,7 +114,8 @@ func (s *Store) openDir(u *url.URL, id func() string) error {
 	if err != nil {
 		return err
 	}
-	s.bucket, s.creator = gocloud.PrefixedBucket(all, root[1:]+"/"), directory{root, id}
+	s.bucket = gocloud.PrefixedBucket(all, root[1:]+"/")
+	s.creator = directory{root, id}
 	return nil
 }
 
@@ -129,7 +130,9 @@ func (s *Store) openBucket(ctx context.Context, u *url.URL) error {
 	if err != nil {
 		return fmt.Errorf("use file:///dir or s3://bucket?region=NAME: %w", err)
 	}
-	s.bucket, s.creator, s.disconnect = bucket, bucketCreator{bucket}, trackConnections(bucket)
+	s.bucket = bucket
+	s.creator = bucketCreator{bucket}
+	s.disconnect = trackConnections(bucket)
 	s.signer = sync.OnceValues(func() (*gocloud.Bucket, error) { return gocloud.OpenBucket(context.WithoutCancel(ctx), u.String()) })
 	return nil
 }

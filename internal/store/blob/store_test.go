@@ -86,7 +86,11 @@ func TestFetchTellsDamage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		long, short, other, gone, nosum := a, a, a, a, a
+		long := a
+		short := a
+		other := a
+		gone := a
+		nosum := a
 		long.Bytes++
 		short.Bytes--
 		other.SHA256 = strings.Repeat("0", 64)
@@ -161,7 +165,8 @@ func TestOnePublisherWins(t *testing.T) {
 func TestWhatIsThereStands(t *testing.T) {
 	stores(t, func(t *testing.T, s *Store) {
 		for name, size := range map[string]int{"small": 10, "large": 16 << 20} {
-			first, second := bytes.Repeat([]byte("1"), size), bytes.Repeat([]byte("2"), size)
+			first := bytes.Repeat([]byte("1"), size)
+			second := bytes.Repeat([]byte("2"), size)
 			if err := s.upload(t.Context(), name, sourceOf(t, first), ""); err != nil {
 				t.Fatal(err)
 			}
@@ -236,7 +241,8 @@ func TestRefusedInput(t *testing.T) {
 func TestDirectoryKeepsNoPartialFiles(t *testing.T) {
 	root := t.TempDir()
 	s := openStore(t, "file://"+root)
-	old, young := filepath.Join(root, partialDir, "old"), filepath.Join(root, partialDir, "young")
+	old := filepath.Join(root, partialDir, "old")
+	young := filepath.Join(root, partialDir, "young")
 	for path, age := range map[string]time.Duration{old: 2 * partialAge, young: 0} {
 		if err := os.WriteFile(path, nil, 0o600); err != nil {
 			t.Fatal(err)

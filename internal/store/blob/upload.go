@@ -43,7 +43,8 @@ func (c bucketCreator) create(ctx context.Context, key string, content io.Reader
 	if err != nil {
 		return err
 	}
-	if _, err = io.Copy(w, content); err != nil {
+	_, err = io.Copy(w, content)
+	if err != nil {
 		abandon()
 	}
 	err = errors.Join(err, w.Close())

@@ -147,7 +147,8 @@ func TestS3Upload_AbortsWhenDenied(t *testing.T) {
 func TestS3Upload_AwaitsGateBeforeCompleting(t *testing.T) {
 	server := blobtest.NewS3(t)
 	server.Plan(http.MethodPut, nil, nil)
-	s, errShut := openBrisk(t, server), errors.New("the gate is shut")
+	s := openBrisk(t, server)
+	errShut := errors.New("the gate is shut")
 	ctx := WithWriteGate(t.Context(), func(context.Context) error {
 		if server.Planned(http.MethodPut) == 0 {
 			return errShut
@@ -190,7 +191,8 @@ func TestS3Upload_FilesShareOneLimit(t *testing.T) {
 			respond := make(chan struct{})
 			for range files {
 				u := s3Upload{store: &Store{retry: defaultBackoff}, content: sourceOf(t, nil)}
-				u.content.size, u.content.sums = 100<<24, make([]partSums, 100)
+				u.content.size = 100 << 24
+				u.content.sums = make([]partSums, 100)
 				group.Go(func() error {
 					return u.sendParts(t.Context(), func(context.Context, int, io.Reader) error {
 						started.Add(1)

@@ -43,7 +43,8 @@ func (s *Store) walk(ctx context.Context, prefix, delimiter string, limit int, v
 		return fmt.Errorf("list %q in %s: the prefix must be a valid key followed by '/'", prefix, s.url)
 	}
 	for p, more := (page{}), true; more && limit > 0; more, limit = p.next != "", limit-len(p.objects) {
-		from, size := p.next, limit
+		from := p.next
+		size := limit
 		var err error
 		p, err = query(ctx, s, s.retry.patience, func(ctx context.Context) (page, error) {
 			if d, local := s.creator.(directory); local && delimiter == "" {

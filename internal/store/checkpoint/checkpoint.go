@@ -124,7 +124,8 @@ func (m Manifest) check() error {
 
 // Decode reads a manifest as JSON, to which some shards are added, and the keys of others.
 func Decode(text []byte, add []Shard, keys []string) (m Manifest, others []Point, err error) {
-	if err = json.Unmarshal(text, &m); err == nil {
+	err = json.Unmarshal(text, &m)
+	if err == nil {
 		m.Shards = append(add, m.Shards...)
 		err = m.check()
 	}

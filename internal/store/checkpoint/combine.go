@@ -73,11 +73,16 @@ func describe(p Point, dir map[string]File) []gang.CheckpointFile {
 		case f.Mode.IsDir():
 			e.Type = gang.FileDirectory
 		case !f.Mode.IsRegular():
-			e.Type, e.Target = gang.FileSymlink, f.Target
+			e.Type = gang.FileSymlink
+			e.Target = f.Target
 		case firstLinks[inode] != "":
-			e.Type, e.Target = gang.FileHardLink, firstLinks[inode]
+			e.Type = gang.FileHardLink
+			e.Target = firstLinks[inode]
 		default:
-			e.Type, e.Key, e.SHA256, e.Bytes = gang.FileRegular, f.key(p), f.SHA256, f.Bytes
+			e.Type = gang.FileRegular
+			e.Key = f.key(p)
+			e.SHA256 = f.SHA256
+			e.Bytes = f.Bytes
 			if f.Inode != 0 {
 				firstLinks[inode] = name
 			}

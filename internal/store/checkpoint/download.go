@@ -22,7 +22,8 @@ func Load(ctx context.Context, from *blob.Store, key string) (m Manifest, err er
 	if err := from.ReadManifest(ctx, key, &m); err != nil {
 		return m, fetchError(key, err)
 	}
-	switch err = m.check(); {
+	err = m.check()
+	switch {
 	case err != nil:
 	case m.Point().Key() != key:
 		err = fmt.Errorf("the manifest belongs to %s", m.Point().Key())
@@ -83,7 +84,8 @@ func CopyFile(ctx context.Context, source *os.File, into *os.Root, name string) 
 }
 
 func createFile(into *os.Root, name string) (f *os.File, err error) {
-	if err = into.MkdirAll(path.Dir(name), 0o755); err == nil {
+	err = into.MkdirAll(path.Dir(name), 0o755)
+	if err == nil {
 		f, err = into.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	}
 	if errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.ENOTDIR) {

@@ -11,7 +11,8 @@ import (
 
 // Fetch downloads a whole checkpoint and returns the paths of its files, which begin with the rank.
 func Fetch(ctx context.Context, from *blob.Store, key string, into *os.Root) (m Manifest, names []string, err error) {
-	if m, err = Load(ctx, from, key); err != nil {
+	m, err = Load(ctx, from, key)
+	if err != nil {
 		return m, nil, err
 	}
 	trees, err := m.Trees(ctx, from)

@@ -32,7 +32,8 @@ const (
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(envSave); dir != "" {
 		step, err := strconv.Atoi(os.Getenv("STEP"))
-		if err = errors.Join(err, save(dir, step)); err != nil {
+		err = errors.Join(err, save(dir, step))
+		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -71,7 +72,8 @@ func save(dir string, step int) error {
 			return err
 		}
 		shard, err := checkpoint.Put(ctx, s, m.Point(), rank, f)
-		if err = errors.Join(err, f.Close(), os.Remove(written.Path)); err != nil {
+		err = errors.Join(err, f.Close(), os.Remove(written.Path))
+		if err != nil {
 			return err
 		}
 		m.Shards = append(m.Shards, shard)
@@ -96,7 +98,8 @@ func TestKilledAtAnyMoment(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	moments, newest := 0, make(map[int]int)
+	moments := 0
+	newest := make(map[int]int)
 	for done := false; !done; moments++ {
 		dir := filepath.Join(t.TempDir(), "copy")
 		if err := os.CopyFS(dir, os.DirFS(before)); err != nil {

@@ -55,7 +55,8 @@ func list(ctx context.Context, in *blob.Store, id gang.ID) (listing, error) {
 		}
 		return nil
 	})
-	if l.hasPool = errors.Is(err, errPoolReached); l.hasPool {
+	l.hasPool = errors.Is(err, errPoolReached)
+	if l.hasPool {
 		return l, nil
 	}
 	return l, err
@@ -87,7 +88,8 @@ func remove(ctx context.Context, in *blob.Store, id gang.ID, which func(listing,
 	if err == nil && l.hasPool {
 		err = cleanPool(remaining)
 	}
-	if err = errors.Join(err, in.Tidy(ctx, home(id))); err != nil {
+	err = errors.Join(err, in.Tidy(ctx, home(id)))
+	if err != nil {
 		return fmt.Errorf("remove checkpoints of gang %s: %w", id, err)
 	}
 	return nil

@@ -19,7 +19,8 @@ func TestVerify_FindsDamageInEveryObject(t *testing.T) {
 		}
 	}
 	s, dir := open(t)
-	ctx, p := t.Context(), Point{"sea-1", 1, 3}
+	ctx := t.Context()
+	p := Point{"sea-1", 1, 3}
 	pool, err := OpenPool(ctx, s, p)
 	check(err)
 	content, err := pool.Put(ctx, strings.NewReader("weights"))

@@ -142,7 +142,8 @@ func (c *candidacy) whyRefused(ctx context.Context, refusals api.TxnErrors) erro
 	if entry == nil {
 		return errors.New("the session expired while waiting for the leader lock")
 	}
-	if c.refused++; c.refused > maxRefused {
+	c.refused++
+	if c.refused > maxRefused {
 		return fmt.Errorf("acquire the leader lock: Consul rejected the request although the lock is free: %s: check that gangd's token has the policy terraform/policies/gangd.consul.policy.hcl", refusals[0].What)
 	}
 	c.store.log.Debug("Consul refused the leader lock although it is free", "error", refusals[0].What)

@@ -79,7 +79,10 @@ func NewChain(prefix, session string, answer *api.TxnResponse) (*Chain, error) {
 	if len(answer.Results) != 4 {
 		return nil, fmt.Errorf("acquire the leader lock: the response has %d results, expected 4", len(answer.Results))
 	}
-	epoch, lock, head, seal := answer.Results[0].KV, answer.Results[1].KV, answer.Results[2].KV, answer.Results[3].KV
+	epoch := answer.Results[0].KV
+	lock := answer.Results[1].KV
+	head := answer.Results[2].KV
+	seal := answer.Results[3].KV
 	n, err := strconv.ParseUint(string(epoch.Value), 10, 64)
 	if err != nil {
 		return nil, fmt.Errorf("%s is not a number: %q: set it to a value above the last epoch", epoch.Key, epoch.Value)
@@ -210,7 +213,8 @@ func (c *Chain) Advance(answer *api.TxnResponse) error {
 	head := c.prefix + headKey
 	for _, result := range answer.Results {
 		if result.KV != nil && result.KV.Key == head {
-			c.sequence, c.headIndex = c.sequence+1, result.KV.ModifyIndex
+			c.sequence = c.sequence + 1
+			c.headIndex = result.KV.ModifyIndex
 			return nil
 		}
 	}
@@ -229,7 +233,8 @@ func (c *Chain) Took(head *api.KVPair) (bool, error) {
 	if (at != logHead{N: c.sequence + 1, Fence: c.fence}) {
 		return false, nil
 	}
-	c.sequence, c.headIndex = at.N, head.ModifyIndex
+	c.sequence = at.N
+	c.headIndex = head.ModifyIndex
 	return true, nil
 }
 

@@ -175,7 +175,8 @@ func TestPack(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			changes, size := 0, 0
+			changes := 0
+			size := 0
 			for _, b := range batches[first:p.End] {
 				changes += len(b)
 				for _, c := range b {
@@ -207,7 +208,8 @@ func TestPackWritesOnce(t *testing.T) {
 		var all []gang.Change
 		var packed []gang.Batch
 		for _, b := range batches {
-			all, packed = append(all, b...), append(packed, b)
+			all = append(all, b...)
+			packed = append(packed, b)
 		}
 		p, err := Pack(packed, 0)
 		if err != nil || p.End != len(batches) {
@@ -234,7 +236,8 @@ func after(before map[string]string, changes []gang.Change) (map[string]string, 
 		if _, is := now[c.Key]; is && c.Create {
 			return before, false
 		}
-		if now[c.Key] = string(c.Value); c.Value == nil {
+		now[c.Key] = string(c.Value)
+		if c.Value == nil {
 			delete(now, c.Key)
 		}
 	}

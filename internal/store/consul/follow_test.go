@@ -27,7 +27,8 @@ func TestFollow(t *testing.T) {
 	until := func(want string) {
 		t.Helper()
 		for got := "?"; got != want; {
-			if got = await(t, "news of "+want, seen); strings.Contains(got, "gangs/") {
+			got = await(t, "news of "+want, seen)
+			if strings.Contains(got, "gangs/") {
 				t.Fatalf("it hears of %s", got)
 			}
 		}

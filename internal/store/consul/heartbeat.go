@@ -89,11 +89,14 @@ func (s *Store) monitorLeader(ctx context.Context) {
 		pair, _, err := s.get(ctx, heartbeatKey, &api.QueryOptions{RequireConsistent: true})
 		var beat heartbeat
 		if err != nil || pair == nil || json.Unmarshal(pair.Value, &beat) != nil { // the campaign logs outages
-			index, unchanged = 0, 0
+			index = 0
+			unchanged = 0
 			continue
 		}
-		if unchanged++; pair.ModifyIndex != index {
-			index, unchanged = pair.ModifyIndex, 0
+		unchanged++
+		if pair.ModifyIndex != index {
+			index = pair.ModifyIndex
+			unchanged = 0
 		}
 		if beat.Session != port.session {
 			port = leaderPort{session: beat.Session, probesLeft: maxPortProbes}

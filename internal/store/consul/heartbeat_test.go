@@ -47,7 +47,8 @@ func campaignInBackground(t *testing.T, s *Store) <-chan *Term {
 
 func TestHeartbeat_FrozenLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
-	first, second := openStore(t, consulAddr(t), "first"), openStore(t, consulAddr(t), "second")
+	first := openStore(t, consulAddr(t), "first")
+	second := openStore(t, consulAddr(t), "second")
 	old := campaign(t, first)
 	won := campaignInBackground(t, second)
 	select {
@@ -79,7 +80,8 @@ func TestMonitorLeader_ReadsBeforeRelease(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, port := openStore(t, consulAddr(t), "leader"), listen(t)
+			s := openStore(t, consulAddr(t), "leader")
+			port := listen(t)
 			s.identity.LinkAddr = port.Addr().String()
 			session := lockWithoutTTL(t, s)
 			if c.closeAtRead == 0 {
@@ -161,7 +163,8 @@ func TestOnlyTheHoldersLastHeartbeatReleasesTheLock(t *testing.T) {
 		}
 	}
 	expect("an earlier leader's heartbeat", write(heartbeat{Session: "00000000-0000-0000-0000-000000000001"}), true)
-	superseded, last := write(heartbeat{Session: holder}), write(heartbeat{Session: holder, N: 1})
+	superseded := write(heartbeat{Session: holder})
+	last := write(heartbeat{Session: holder, N: 1})
 	expect("a superseded heartbeat", superseded, true)
 	expect("the last heartbeat", last, false)
 }

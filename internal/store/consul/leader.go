@@ -51,11 +51,13 @@ func (s *Store) WatchLeader(ctx context.Context) <-chan Leadership {
 func (s *Store) watchLeader(ctx context.Context, out chan Leadership) {
 	var index uint64
 	var last Leadership
-	sent, answered := false, time.Now()
+	sent := false
+	answered := time.Now()
 	send := func(now Leadership) {
 		if !sent || now != last {
 			replace(out, now)
-			sent, last = true, now
+			sent = true
+			last = now
 		}
 	}
 	again := s.backoff("failed to look up the leader")
@@ -77,7 +79,8 @@ func (s *Store) watchLeader(ctx context.Context, out chan Leadership) {
 			continue
 		}
 		again.worked()
-		index, answered = nextIndex(index, meta.LastIndex), time.Now()
+		index = nextIndex(index, meta.LastIndex)
+		answered = time.Now()
 		send(now)
 	}
 }

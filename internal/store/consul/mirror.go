@@ -87,7 +87,8 @@ func (m *Mirror) Follow(ctx context.Context) {
 		if err == nil {
 			opts := &api.QueryOptions{WaitIndex: index, WaitTime: watchTime}
 			var meta *api.QueryMeta
-			if _, meta, err = m.store.get(ctx, headKey, opts); err == nil {
+			_, meta, err = m.store.get(ctx, headKey, opts)
+			if err == nil {
 				index = nextIndex(index, meta.LastIndex)
 				again.worked()
 				_ = retry.Sleep(ctx, mirrorPause) // only ends early
@@ -114,7 +115,8 @@ func (m *Mirror) Take(ctx context.Context) ([]KV, error) {
 	for _, kv := range m.records {
 		all = append(all, kv)
 	}
-	m.records, m.at = nil, position{}
+	m.records = nil
+	m.at = position{}
 	slices.SortFunc(all, func(a, b KV) int { return strings.Compare(a.Key, b.Key) })
 	return all, nil
 }
@@ -245,7 +247,8 @@ func (m *Mirror) reload(ctx context.Context, now position) error {
 			m.hold(records, kv.Key, kv.Value)
 		}
 	}
-	m.records, m.at = records, now
+	m.records = records
+	m.at = now
 	return nil
 }
 
@@ -271,7 +274,8 @@ func (s *Store) readSome(ctx context.Context, keys []string) (map[string][]byte,
 	}
 	found := make(map[string][]byte, len(keys))
 	for i, result := range response.Results {
-		if found[keys[i]] = nil; result.KV != nil && result.KV.ModifyIndex != 0 {
+		found[keys[i]] = nil
+		if result.KV != nil && result.KV.ModifyIndex != 0 {
 			found[keys[i]] = append([]byte{}, result.KV.Value...) // not nil, if it is empty
 		}
 	}

@@ -159,7 +159,8 @@ func TestAMirrorStartsAnew(t *testing.T) {
 	seen := func(n uint64, f gang.Fence) {
 		t.Helper()
 		m := NewMirror(s, nil, mirrored...)
-		m.records, m.at = map[string]KV{"gangs/gone": {Key: "gangs/gone", Value: []byte("x")}}, position{firstEpoch, logHead{n, f}}
+		m.records = map[string]KV{"gangs/gone": {Key: "gangs/gone", Value: []byte("x")}}
+		m.at = position{firstEpoch, logHead{n, f}}
 		if got := taken(t, m); !maps.Equal(got, loaded(t, s)) {
 			t.Errorf("after transaction %d of %s it has %v", n, f, got)
 		}

@@ -53,7 +53,8 @@ func TestTheLeastPolicies(t *testing.T) {
 		}
 		return c
 	}
-	agent, node := tokenOf(t, as(management), "gangd.consul.policy.hcl"), tokenOf(t, as(management), "node.consul.policy.hcl")
+	agent := tokenOf(t, as(management), "gangd.consul.policy.hcl")
+	node := tokenOf(t, as(management), "node.consul.policy.hcl")
 
 	s, err := Open(Config{Address: server.Addr, Token: agent, Identity: Identity{Name: "a", HTTPAddr: "127.0.0.1:4750", LinkAddr: "127.0.0.1:4751"},
 		Log: hclog.New(&hclog.LoggerOptions{Output: testWriter{t}, Level: hclog.Warn})})

@@ -57,7 +57,8 @@ func TestResolver_RotatesCachesAndOutlastsConsul(t *testing.T) {
 			took := time.Since(began)
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			if slices.Sort(got); strings.Join(got, " ") != step.want || catalog.queries != 1 || took > 2*refreshWait {
+			slices.Sort(got)
+			if strings.Join(got, " ") != step.want || catalog.queries != 1 || took > 2*refreshWait {
 				t.Errorf("%s: got %v after %d queries and %s; want %q after one", step.body, got, catalog.queries, took, step.want)
 			}
 		}

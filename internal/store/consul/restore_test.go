@@ -84,7 +84,8 @@ func TestAQuietLeaderNoticesARestore(t *testing.T) {
 	}
 	t.Cleanup(server.Remove)
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server.Addr})
-	held, restored := make(chan struct{}), make(chan struct{})
+	held := make(chan struct{})
+	restored := make(chan struct{})
 	hold := sync.OnceFunc(func() { close(held) })
 	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/kv/"+prefixOf(t)+leaderKey && r.URL.Query().Has("index") {

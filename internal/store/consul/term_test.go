@@ -53,7 +53,8 @@ func TestRestartedAgentEndsItsOldLock(t *testing.T) {
 
 func TestResignHandsOver(t *testing.T) {
 	addr := consulAddr(t)
-	first, second := openStore(t, addr, "first"), openStore(t, addr, "second")
+	first := openStore(t, addr, "first")
+	second := openStore(t, addr, "second")
 	held := campaign(t, first)
 	won := campaignInBackground(t, second)
 	awaitSessions(t, second, 2)
@@ -175,7 +176,8 @@ func TestServicesFollowTheAgent(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		for retry.Sleep(ctx, 20*time.Millisecond) == nil {
-			if got = healthOf(t, s); maps.Equal(got, want) {
+			got = healthOf(t, s)
+			if maps.Equal(got, want) {
 				return
 			}
 		}

@@ -19,7 +19,8 @@ func (s *Store) Token(ctx context.Context) (auth.Credential, error) {
 	}
 	c := auth.Credential{Kind: auth.ConsulToken, Name: token.AccessorID}
 	if token.ExpirationTime != nil {
-		c.From, c.Until = token.CreateTime.UnixMilli(), token.ExpirationTime.UnixMilli()
+		c.From = token.CreateTime.UnixMilli()
+		c.Until = token.ExpirationTime.UnixMilli()
 	}
 	return c, nil
 }

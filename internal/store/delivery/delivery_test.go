@@ -103,7 +103,8 @@ func TestList_MergesAttemptsAndMembers(t *testing.T) {
 }
 
 func TestPut_StoresAnUnchangedFileOnce(t *testing.T) {
-	l, model := newLab(t), strings.Repeat("weights ", 1<<18)
+	l := newLab(t)
+	model := strings.Repeat("weights ", 1<<18)
 	l.deliver(1, 0, files{"a": "1", "model": model, "z": "1"}, nil)
 	l.deliver(2, 0, files{"a": strings.Repeat("2", 1000), "b": "new", "model": model}, nil)
 	var stored int64
@@ -118,7 +119,8 @@ func TestPut_StoresAnUnchangedFileOnce(t *testing.T) {
 }
 
 func TestPut_ReportsAFileThatItCannotRead(t *testing.T) {
-	l, dir := newLab(t), t.TempDir()
+	l := newLab(t)
+	dir := t.TempDir()
 	l.must(errors.Join(os.WriteFile(dir+"/a", []byte("12"), 0o644), os.WriteFile(dir+"/b", []byte("3"), 0o644)))
 	root, err := os.OpenRoot(dir)
 	l.must(err)
@@ -134,7 +136,8 @@ func TestPut_ReportsAFileThatItCannotRead(t *testing.T) {
 
 func TestList_WaitsOnlyForAnUploadThatReportsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, g := newLab(t), &gang.Record{ID: id, Attempt: 1}
+		l := newLab(t)
+		g := &gang.Record{ID: id, Attempt: 1}
 		l.announce()
 		if _, out := deliverytest.Fetch(t, l.store, g); out.UploadingUntil == 0 || out.Incomplete {
 			t.Errorf("during the upload: %+v", out)

@@ -63,7 +63,8 @@ func TestBaseline_WarnsOfLinkToUnchangedFile(t *testing.T) {
 		baseline, err := NewBaseline(dir)
 		must(t, errors.Join(err, dir.Mkdir("new", 0o755), dir.Symlink("old", "link"), dir.Symlink(target, "best")))
 		l := new(Listing)
-		if l.Add(t.Context(), Source{Root: dir, Baseline: baseline}); (len(l.Entries) == 1) != skipped || strings.Contains(l.Warning(), "best") != skipped {
+		l.Add(t.Context(), Source{Root: dir, Baseline: baseline})
+		if (len(l.Entries) == 1) != skipped || strings.Contains(l.Warning(), "best") != skipped {
 			t.Errorf("link to %s: got %d entries, and warning %q", target, len(l.Entries), l.Warning())
 		}
 	}

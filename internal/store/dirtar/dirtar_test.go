@@ -56,7 +56,8 @@ func (uncut) Cut() {}
 // transfer packs each listing, and returns the result of unpacking all into one directory.
 // The name of an empty directory ends with a slash there.
 func transfer(t *testing.T, listings ...*Listing) tree {
-	into, got := tree{}.create(t), tree{}
+	into := tree{}.create(t)
+	got := tree{}
 	for _, l := range listings {
 		var archive bytes.Buffer
 		err := ErrPackAgain
@@ -80,7 +81,8 @@ func transfer(t *testing.T, listings ...*Listing) tree {
 }
 
 func TestMerge_KeepsEveryFile(t *testing.T) {
-	odd, long := strings.Repeat("größe\n", 30), strings.Repeat("x", 255)
+	odd := strings.Repeat("größe\n", 30)
+	long := strings.Repeat("x", 255)
 	a := tree{"model/0": "a", "config": "same", "log": "1", "log.other": "2", "latest": "-> $DIR/model", "f": "3", "d/x": "4", long: "5", odd: ""}.create(t)
 	b := tree{"model/1": "b", "config": "same", "log": "6", "latest": "-> ./model", "f/x": "7", "d": "8", long: "9"}.create(t)
 	want := tree{

@@ -19,7 +19,8 @@ func (f *lastFolder) locate(root *os.Root, name string) (folder *os.Root, base s
 	if f.open == nil || f.root != root || f.name != parent {
 		f.close()
 		// With the final dot, the parent is opened as a directory. Opening a FIFO in its place would block.
-		if f.open, err = root.OpenRoot(parent + "/."); err != nil {
+		f.open, err = root.OpenRoot(parent + "/.")
+		if err != nil {
 			return nil, "", err
 		}
 		f.root = root

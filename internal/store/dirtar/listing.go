@@ -80,7 +80,8 @@ type Listing struct {
 // Add lists a source, and takes over its root. It works breadth first, so that a deep cache cannot
 // use up MaxEntries before the files at the top.
 func (l *Listing) Add(ctx context.Context, s Source) {
-	if l.roots = append(l.roots, s.Root); l.byName == nil {
+	l.roots = append(l.roots, s.Root)
+	if l.byName == nil {
 		l.byName = make(map[string]*Entry)
 	}
 	var last lastFolder
@@ -140,7 +141,8 @@ func (e *Entry) inspect(last *lastFolder, paths []string) error {
 	if err != nil {
 		return err
 	}
-	switch e.Type = info.Mode().Type(); e.Type {
+	e.Type = info.Mode().Type()
+	switch e.Type {
 	case 0:
 		e.Bytes = info.Size()
 	case fs.ModeSymlink:
@@ -160,7 +162,8 @@ func (l *Listing) insert(ctx context.Context, e *Entry, suffix string) {
 			(!e.Type.IsRegular() || sameContent(ctx, o.root, o.path, e.root, e.path))
 	})
 	if l.byName[e.Name] == nil {
-		l.byName[e.Name], l.Entries = e, append(l.Entries, e)
+		l.byName[e.Name] = e
+		l.Entries = append(l.Entries, e)
 	}
 }
 
@@ -172,7 +175,8 @@ func (l *Listing) Skip(name string, reason error) {
 	if !hasNoContent(reason) {
 		l.incomplete = true
 	}
-	if l.skipped++; l.skipped <= maxNamed {
+	l.skipped++
+	if l.skipped <= maxNamed {
 		l.named = append(l.named, fmt.Sprintf("%.150q (%.200s)", name, reason))
 	}
 }

@@ -102,9 +102,11 @@ func (e *Entry) pack(archive *tar.Writer, last *lastFolder, buffer []byte) error
 	header := &tar.Header{Name: e.Name, Mode: 0o755, ModTime: time.Unix(0, 0)}
 	switch e.Type {
 	case fs.ModeDir:
-		header.Typeflag, header.Name = tar.TypeDir, e.Name+"/"
+		header.Typeflag = tar.TypeDir
+		header.Name = e.Name + "/"
 	case fs.ModeSymlink:
-		header.Typeflag, header.Linkname = tar.TypeSymlink, e.target
+		header.Typeflag = tar.TypeSymlink
+		header.Linkname = e.target
 	default:
 		return e.packFile(archive, header, last, buffer)
 	}
@@ -121,14 +123,16 @@ func (e *Entry) packFile(archive *tar.Writer, header *tar.Header, last *lastFold
 	if err != nil {
 		return err
 	}
-	header.Typeflag, header.Size = tar.TypeReg, e.Bytes
+	header.Typeflag = tar.TypeReg
+	header.Size = e.Bytes
 	if before.Mode()&0o100 == 0 {
 		header.Mode = 0o644
 	}
 	if before.Mode()&0o077 == 0 {
 		header.Mode &^= 0o077 // a private file stays private
 	}
-	if err = archive.WriteHeader(header); err == nil && before.Mode().IsRegular() {
+	err = archive.WriteHeader(header)
+	if err == nil && before.Mode().IsRegular() {
 		_, err = io.CopyBuffer(archive, io.LimitReader(f, e.Bytes), buffer)
 	}
 	if after, statErr := f.Stat(); statErr != nil || after.Size() != e.Bytes || !after.ModTime().Equal(before.ModTime()) {

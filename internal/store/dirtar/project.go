@@ -126,7 +126,8 @@ func (p *Project) entry(content io.Reader, header *tar.Header) error {
 	case p.files == gang.MaxProjectFiles || header.Size > gang.MaxProjectBytes-p.bytes:
 		return fmt.Errorf("the limit is %d files and %d MiB: put data on a host volume, and packages in an image", gang.MaxProjectFiles, gang.MaxProjectBytes>>20)
 	}
-	p.files, p.bytes = p.files+1, p.bytes+max(header.Size, 0)
+	p.files = p.files + 1
+	p.bytes = p.bytes + max(header.Size, 0)
 	return p.create(content, header, name)
 }
 
@@ -156,7 +157,8 @@ func (p *Project) mkdirAll(name string) error {
 	if info, err := p.Dir.Lstat(name); name == "." || err == nil && info.IsDir() {
 		return nil
 	}
-	if p.dirs++; p.dirs > MaxProjectDirs {
+	p.dirs++
+	if p.dirs > MaxProjectDirs {
 		return fmt.Errorf("the limit is %d directories", MaxProjectDirs)
 	}
 	if err := p.mkdirAll(path.Dir(name)); err != nil {

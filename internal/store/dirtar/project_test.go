@@ -32,8 +32,10 @@ func TestProject_ReadsArchivesOfOtherPrograms(t *testing.T) {
 		"git init -q; git add .; git -c user.name=a -c user.email=a@example.com commit -qm a; git archive --format=tar.gz HEAD",
 	} {
 		cmd := exec.Command("bash", "-ec", `mkdir $'\xff'; echo a >$'\xff/a'; ln -s /mnt/data link; `+pack)
-		cmd.Dir, cmd.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH")}
-		p, created := emptyProject(t), []string{}
+		cmd.Dir = t.TempDir()
+		cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
+		p := emptyProject(t)
+		created := []string{}
 		p.Created = func(parent *os.Root, name string) error {
 			name, err := filepath.Rel(p.Dir.Name(), filepath.Join(parent.Name(), name))
 			created = append(created, name)
@@ -43,7 +45,8 @@ func TestProject_ReadsArchivesOfOtherPrograms(t *testing.T) {
 			t.Fatalf("%s: %v", pack, err)
 		}
 		out, err := exec.Command("diff", "-r", "--no-dereference", "-x", ".git", cmd.Dir, p.Dir.Name()).CombinedOutput()
-		if slices.Sort(created); err != nil || !slices.Equal(created, []string{"link", "\xff", "\xff/a"}) {
+		slices.Sort(created)
+		if err != nil || !slices.Equal(created, []string{"link", "\xff", "\xff/a"}) {
 			t.Errorf("%s: created %q: %v: %s", pack, created, err, out)
 		}
 	}

@@ -167,7 +167,8 @@ func withOutput(c *cluster, g *gang.Status) { c.write(gang.ResultPrefix(g.ID), "
 func withCheckpoint(c *cluster, g *gang.Status) {
 	_, err := checkpoint.Put(c.t.Context(), c.store, checkpoint.Point{Gang: g.ID, Attempt: 1, Step: 1}, 0, strings.NewReader("checkpoint"))
 	c.must(err)
-	g.Saves, g.Saved = true, []gang.Saved{{Attempt: 1, Step: 1}}
+	g.Saves = true
+	g.Saved = []gang.Saved{{Attempt: 1, Step: 1}}
 }
 
 func withProject(c *cluster, g *gang.Status) {
@@ -193,7 +194,8 @@ func inState(state gang.State) option {
 
 func element(array gang.ID, index, size int) option {
 	return func(_ *cluster, g *gang.Status) {
-		g.ID, g.Array = array.Element(index), &gang.ArrayElement{ID: array, Index: index, Size: size}
+		g.ID = array.Element(index)
+		g.Array = &gang.ArrayElement{ID: array, Index: index, Size: size}
 		g.Spec.Array = fmt.Sprintf("0-%d", size-1)
 	}
 }
@@ -209,13 +211,15 @@ func (c *cluster) expect(g gang.Status, want string) {
 		{"logs", ranklog.GangPrefix(g.ID, g.Accepted)}, {"output", gang.ResultPrefix(g.ID)}, {"checkpoint", checkpoint.Prefix(g.ID)},
 	} {
 		has, err := c.hasObjects(c.t.Context(), kind[1])
-		if c.must(err); has {
+		c.must(err)
+		if has {
 			left = append(left, kind[0])
 		}
 	}
 	for _, key := range g.Spec.UploadKeys() {
 		has, err := c.uploads.Exists(c.t.Context(), key)
-		if c.must(err); has {
+		c.must(err)
+		if has {
 			left = append(left, "project")
 		}
 	}

@@ -148,7 +148,8 @@ func (s *Service) erase(ctx context.Context, r run) error {
 
 // finishDeletion also releases what the run has shared, and comes back for files that nodes upload later.
 func (s *Service) finishDeletion(ctx context.Context, r run, references func() (gang.References, error)) error {
-	d, now := r.Deletion, s.now()
+	d := r.Deletion
+	now := s.now()
 	if err := s.erase(ctx, r); err != nil {
 		return err
 	}

@@ -30,7 +30,8 @@ func TestARunStaysWholeByDefault(t *testing.T) {
 	c.expect(onlyProject, "record logs project")
 
 	c.lookups = 0
-	if c.pass(year); c.lookups > 0 {
+	c.pass(year)
+	if c.lookups > 0 {
 		t.Errorf("kept runs are still looked at, %d times", c.lookups)
 	}
 }
@@ -66,7 +67,8 @@ func TestDelete_LeavesNothing(t *testing.T) {
 
 func TestDelete_Refusals(t *testing.T) {
 	c := newCluster(t, defaults)
-	ended, running := c.end("ended", withOutput), c.end("running", withOutput, inState(gang.Running))
+	ended := c.end("ended", withOutput)
+	running := c.end("running", withOutput, inState(gang.Running))
 	if err := c.Delete(t.Context(), ended.ID, "stranger"); !errors.Is(err, gang.ErrNotFound) {
 		t.Errorf("another tenant gets %v", err)
 	}
@@ -206,7 +208,8 @@ func TestRetention(t *testing.T) {
 
 func TestFilesWithoutARecordCanBeDeleted(t *testing.T) {
 	c := newCluster(t, Retention{Gangs: day, AllGangs: true})
-	known, unknown := c.end("known", withOutput), c.end("unknown", withOutput, withCheckpoint)
+	known := c.end("known", withOutput)
+	unknown := c.end("unknown", withOutput, withCheckpoint)
 	delete(c.consul, unknown.ID) // an earlier release has expired it
 	c.archiveAll()
 	c.pass(2 * day)
@@ -241,7 +244,9 @@ func TestVideos_LoseShardsThatArriveLate(t *testing.T) {
 	c := newCluster(t, defaults)
 	g := c.end("video", func(_ *cluster, g *gang.Status) {
 		id := video.NewID("secret", "acme", "key")
-		g.ID, g.Spec.Video, g.Spec.Checkpoint = id.GangID(), string(id), new(gang.Checkpoint)
+		g.ID = id.GangID()
+		g.Spec.Video = string(id)
+		g.Spec.Checkpoint = new(gang.Checkpoint)
 	})
 	c.archiveAll()
 	c.pass(0)
@@ -259,7 +264,8 @@ func TestUpgrade_KeepsTheUploadsOfArchivedGangs(t *testing.T) {
 			g.Spec.Overrides = &gang.Overrides{Project: []gang.Artifact{part}}
 		}
 	}
-	kept, expired := c.end("kept", oldUpload("used")), c.end("expired", oldUpload("unused"))
+	kept := c.end("kept", oldUpload("used"))
+	expired := c.end("expired", oldUpload("unused"))
 	c.archiveAsRelease05(kept)
 	delete(c.consul, expired.ID)
 
@@ -285,7 +291,8 @@ func TestStoredBytes(t *testing.T) {
 			t.Errorf("got %v, %v; want %v", got, err, want)
 		}
 	}
-	first, second := c.end("first", withOutput, withProject), c.end("second", withCheckpoint, withProject)
+	first := c.end("first", withOutput, withProject)
+	second := c.end("second", withCheckpoint, withProject)
 	other := c.end("other", func(_ *cluster, g *gang.Status) { g.Tenant = "a/b" })
 	expect(2*log+output+saved+project, log)
 

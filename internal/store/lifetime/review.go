@@ -34,7 +34,8 @@ func (s *Service) review(ctx context.Context, r run, references func() (gang.Ref
 }
 
 func (s *Service) reviewKept(ctx context.Context, g *gang.Status) error {
-	r, now := describe(g), s.now()
+	r := describe(g)
+	now := s.now()
 	if r.video && !r.saves {
 		return nil
 	}

@@ -64,7 +64,8 @@ func (w *Writer) Open() error {
 	if err != nil {
 		return errors.Join(err, file.Close())
 	}
-	w.file, w.size = file, info.Size()
+	w.file = file
+	w.size = info.Size()
 	return nil
 }
 

@@ -112,7 +112,8 @@ func examine(lines []gang.LogLine) (suspect, bool) {
 	for _, l := range lines {
 		switch {
 		case l.Kind == gang.LogStderr:
-			stderr, last = append(stderr, l), l.Time
+			stderr = append(stderr, l)
+			last = l.Time
 		case event.Kind != "":
 		case l.Kind == gang.LogStdout:
 			survived = l.Time.Add(-survivedAfter)

@@ -62,7 +62,8 @@ func (r Reader) gaps(g *gang.Record, attempt int, rank *int, stored, unfinished 
 	}
 	expected := members
 	if a.Started == 0 { // only a member that failed while it loaded is known to have a log
-		if expected = 0; a.Party == gang.PartyGang && len(a.Members) > 0 && a.Members[0].Allocation != "" {
+		expected = 0
+		if a.Party == gang.PartyGang && len(a.Members) > 0 && a.Members[0].Allocation != "" {
 			expected = min(members, 1)
 		}
 	}

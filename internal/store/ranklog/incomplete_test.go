@@ -15,7 +15,8 @@ func countDropped(lines []gang.LogLine) int {
 
 func (f *fixture) endAttempt(state gang.State, members int) {
 	now := time.Now().UnixMilli()
-	f.gang.State, f.gang.Times.Ended = state, now
+	f.gang.State = state
+	f.gang.Times.Ended = now
 	f.gang.Keep(gang.Attempt{N: 1, Started: now, Ended: now, Members: make([]gang.AttemptMember, members)})
 }
 
@@ -24,14 +25,17 @@ func TestRead_ReportsOutputThatWasNotUploaded(t *testing.T) {
 	for _, state := range []gang.State{gang.Succeeded, gang.Queued} {
 		for i := range 9 {
 			synctest.Test(t, func(t *testing.T) {
-				f, uploaded := newFixture(t), []int{i / 3, i % 3}
+				f := newFixture(t)
+				uploaded := []int{i / 3, i % 3}
 				for rank, n := range uploaded {
 					w := NewWriter(f.prefix(), rank)
-					if w.Event(rank, gang.LogStdout, "first"); n == 1 {
+					w.Event(rank, gang.LogStdout, "first")
+					if n == 1 {
 						f.flush(w)
 					}
 					w.Event(rank, gang.LogStdout, "last")
-					if w.Close(); n == 2 {
+					w.Close()
+					if n == 2 {
 						f.flush(w)
 					}
 				}
@@ -95,7 +99,8 @@ func TestRead_MissingLogOfAFailedLoad(t *testing.T) {
 		for party, want := range map[gang.Party]int{gang.PartyGang: 1, gang.PartyTemplate: 0, "": 0} {
 			f := newFixture(t)
 			f.endAttempt(gang.Failed, 2)
-			f.gang.Attempts[0].Started, f.gang.Attempts[0].Party = 0, party
+			f.gang.Attempts[0].Started = 0
+			f.gang.Attempts[0].Party = party
 			f.gang.Attempts[0].Members[0].Allocation = "a"
 			if lines, _ := f.drain(&gang.LogQuery{}); countDropped(lines) != want {
 				t.Errorf("party %q: got %v, want %d notices", party, lines, want)
@@ -108,7 +113,8 @@ func TestRead_AttemptWithoutAllocations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.endAttempt(gang.Failed, 2)
-		f.gang.Attempts[0].Started, f.gang.Attempts[0].Party = 0, gang.PartyGang
+		f.gang.Attempts[0].Started = 0
+		f.gang.Attempts[0].Party = gang.PartyGang
 		if lines, _ := f.drain(&gang.LogQuery{}); len(lines) != 0 {
 			t.Errorf("got %v", lines)
 		}

@@ -22,7 +22,8 @@ func writeSegments(w *Writer, n int) (lines []string) {
 }
 
 func TestWriter_ABurstDuringAnOutageWaitsOnDisk(t *testing.T) {
-	f, dir := newFixture(t), t.TempDir()
+	f := newFixture(t)
+	dir := t.TempDir()
 	w := NewWriter(f.prefix(), 0)
 	w.SaveTo(dir)
 	want := writeSegments(w, 2*memorySegments)

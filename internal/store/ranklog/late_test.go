@@ -82,7 +82,8 @@ func (s *busySink) Replace(context.Context, string, []byte, string) error {
 
 func TestWriter_ABusyStoreGetsFewerUploads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, sink := NewWriter("logs/a/", 0), new(busySink)
+		w := NewWriter("logs/a/", 0)
+		sink := new(busySink)
 		follow(w)
 		go func() {
 			defer w.Close()

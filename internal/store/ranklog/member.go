@@ -121,7 +121,8 @@ func (m member) read(ctx context.Context, store *blob.Store, position, budget in
 			b.lines = append(b.lines, positioned{notice, from})
 		}
 		b.lines = append(b.lines, lines...)
-		position, budget = lines[len(lines)-1].next, budget-length
+		position = lines[len(lines)-1].next
+		budget = budget - length
 	}
 	b.more = b.more || m.truncated && position != finished
 	return b, nil

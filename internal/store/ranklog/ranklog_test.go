@@ -49,7 +49,8 @@ func (f *fixture) drain(q *gang.LogQuery) (lines []gang.LogLine, complete bool) 
 	for {
 		page, err := f.Read(f.Context(), &f.gang, *q)
 		f.check(err)
-		lines, q.Cursor = append(lines, page.Lines...), page.Cursor
+		lines = append(lines, page.Lines...)
+		q.Cursor = page.Cursor
 		if !page.More {
 			return lines, page.Complete
 		}
@@ -78,7 +79,8 @@ func TestFollowAcrossAttempts(t *testing.T) {
 		f.flush(w)
 		f.gang.State = gang.Queued
 		f.expect(&follow, false)
-		f.gang.State, f.gang.Attempt = gang.Succeeded, 2
+		f.gang.State = gang.Succeeded
+		f.gang.Attempt = 2
 		w = NewWriter(f.prefix(), 0)
 		w.Event(0, gang.LogStderr, "three")
 		w.Close()
@@ -97,7 +99,8 @@ func TestFollowAcrossAttempts(t *testing.T) {
 func TestLineSplitting(t *testing.T) {
 	f := newFixture(t)
 	w := NewWriter(f.prefix(), 0)
-	s, long := w.Stream(0, gang.LogStdout), strings.Repeat("x", maxTextBytes-1)
+	s := w.Stream(0, gang.LogStdout)
+	long := strings.Repeat("x", maxTextBytes-1)
 	w.Close()
 	for _, chunk := range []string{"a", " b\r", "\n\n\r1%\r2%\n", long + "é\n", "\xff\x00"} {
 		io.WriteString(s, chunk)
@@ -156,7 +159,8 @@ func TestLargeLogKeepsItsStartAndEnd(t *testing.T) {
 			t.Errorf("%d segments are stored, want %d", len(segments), limit)
 		}
 		lines, _ := f.drain(&gang.LogQuery{})
-		first, last := strings.TrimSpace(lines[0].Text), strings.TrimSpace(lines[len(lines)-1].Text)
+		first := strings.TrimSpace(lines[0].Text)
+		last := strings.TrimSpace(lines[len(lines)-1].Text)
 		gaps := slices.DeleteFunc(lines, func(l gang.LogLine) bool { return l.Kind != gang.LogDropped })
 		if first != "1" || last != fmt.Sprint(total) || len(gaps) != 1 {
 			t.Errorf("got lines %s to %s with %d gaps", first, last, len(gaps))
@@ -197,7 +201,8 @@ func TestFirstFailure(t *testing.T) {
 		"only a lost peer":    {[]string{"1 0 " + traceback, "1 0 peer_lost reset"}, ""},
 		"cancelled":           {[]string{"1 0 " + traceback}, ""},
 	} {
-		f, logs := newFixture(t), make([]string, 2)
+		f := newFixture(t)
+		logs := make([]string, 2)
 		for _, r := range c.records {
 			seconds, rest, _ := strings.Cut(r, " ")
 			logs[rest[0]-'0'] += seconds + "000000 " + rest + "\n"

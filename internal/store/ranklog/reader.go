@@ -106,7 +106,8 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang
 	case !isOver(g, c.Attempt):
 		page.Unfinished, err = r.readUnfinished(ctx, unfinished, c.Positions, q.Rank)
 	case awaitsUploads(g, c.Attempt, members, len(unfinished) > 0) && c.keepWaiting(patience(g, c.Attempt)):
-		page.More, err = true, pause(ctx, g, c.Attempt)
+		page.More = true
+		err = pause(ctx, g, c.Attempt)
 	default:
 		if !c.GapsReported {
 			last, err := r.readUnfinished(ctx, unfinished, c.Positions, q.Rank) // nothing will finish them now
@@ -120,8 +121,10 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang
 			}
 			c.GapsReported = true
 		}
-		if page.Complete = q.Attempt != 0 || g.State.Terminal() && c.Attempt >= g.Attempt; !page.Complete {
-			page.More, c = c.Attempt < g.Attempt, cursor{Attempt: c.Attempt + 1}
+		page.Complete = q.Attempt != 0 || g.State.Terminal() && c.Attempt >= g.Attempt
+		if !page.Complete {
+			page.More = c.Attempt < g.Attempt
+			c = cursor{Attempt: c.Attempt + 1}
 		}
 	}
 	page.Cursor = c.String()
@@ -193,7 +196,8 @@ func merge(batches map[int]*batch, positions map[int]int64, rank *int) (lines []
 	}
 	var entries []entry
 	for _, member := range slices.Sorted(maps.Keys(batches)) {
-		b, order := batches[member], int64(0)
+		b := batches[member]
+		order := int64(0)
 		for i := range b.lines {
 			order = max(order, b.lines[i].Time.UnixMicro())
 			entries = append(entries, entry{&b.lines[i], member, order, b.more && i == len(b.lines)-1})

@@ -85,7 +85,8 @@ type Action = chromedp.Action[chromedp.Void]
 func Until(expression string) Action {
 	wait := `new Promise((done) => { const look = () => (document.readyState !== "loading" && (` + expression + `) ? done(true) : setTimeout(look, 20)); look(); })`
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
-		waiting, cancel := ctx, context.CancelFunc(func() {})
+		waiting := ctx
+		cancel := context.CancelFunc(func() {})
 		if end, ok := ctx.Deadline(); ok {
 			waiting, cancel = context.WithDeadline(ctx, end.Add(-textTimeout)) // the browser ends with ctx
 		}

@@ -34,7 +34,8 @@ func BenchmarkInspect(b *testing.B) {
 					plain += mediatest.FFmpeg(b, "-i", file.Name(), "-f", "null", "-")
 					before := cpuWithChildren()
 					r, err := media.Inspect(b.Context(), file, media.Options{Want: clip.Want(), Images: true})
-					if used += cpuWithChildren() - before; err != nil || len(r.Faults) > 0 {
+					used += cpuWithChildren() - before
+					if err != nil || len(r.Faults) > 0 {
 						b.Fatal(err, r.Faults)
 					}
 				}

@@ -79,7 +79,8 @@ var playable = map[string][]string{
 
 // warnings lists doubts that do not prevent publication.
 func (c clip) warnings() (out []Fault) {
-	black, end := time.Duration(0), c.duration
+	black := time.Duration(0)
+	end := c.duration
 	for _, s := range slices.Backward(c.stills) {
 		if c.black(s, wideStrip) || !s.dark() && s.blank(thinStrip) {
 			black += end - s.at
@@ -207,7 +208,8 @@ func (c clip) frozenFrom(at time.Duration) bool {
 	for len(c.stills) > 1 && c.stills[1].at <= at {
 		c.stills = c.stills[1:]
 	}
-	first, rest := c.stills[0], c.stills[1:]
+	first := c.stills[0]
+	rest := c.stills[1:]
 	small := c.small(first, frozenEdge)
 	if slices.ContainsFunc(rest, func(s still) bool { return difference(c.small(s, frozenEdge), small) >= frozenBelow }) {
 		return false
@@ -222,19 +224,23 @@ func differInDetail(a, b *image.RGBA) bool {
 	var most, at int
 	for i, d := range differences(a, b) {
 		if d > most {
-			most, at = d, i
+			most = d
+			at = i
 		}
 	}
 	if most < faintFrom || most >= detailFrom {
 		return most >= detailFrom
 	}
-	near, all := 0, 0
+	near := 0
+	all := 0
 	for _, d := range differences(a, b) {
-		if all++; 4*d >= most {
+		all++
+		if 4*d >= most {
 			near++
 		}
 	}
-	x, y := at%a.Stride/4, at/a.Stride
+	x := at % a.Stride / 4
+	y := at / a.Stride
 	around := image.Rect(x, y, x+1, y+1).Inset(-faintRadius).Intersect(a.Rect)
 	return near*faintShare < all && (flat(cropped(a, around)) || flat(cropped(b, around)))
 }

@@ -58,7 +58,10 @@ func run(ctx context.Context, stdin io.Reader, outputs []*output, args ...string
 	defer cancel(nil)
 	complaints := &output{most: maxComplaints}
 	cmd := exec.CommandContext(ctx, "ffmpeg", args...)
-	cmd.Env, cmd.Stdin, cmd.Stderr, cmd.WaitDelay = environment, stdin, complaints, 10*time.Second
+	cmd.Env = environment
+	cmd.Stdin = stdin
+	cmd.Stderr = complaints
+	cmd.WaitDelay = 10 * time.Second
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	var readers sync.WaitGroup
 	for _, out := range outputs {

@@ -33,10 +33,12 @@ func Fingerprints(img image.Image) []uint64 {
 
 // contrast is the largest difference in any of the colours.
 func contrast(img *image.RGBA) int {
-	least, most := [3]uint8{255, 255, 255}, [3]uint8{}
+	least := [3]uint8{255, 255, 255}
+	most := [3]uint8{}
 	for i, v := range img.Pix {
 		if c := i % 4; c < 3 {
-			least[c], most[c] = min(least[c], v), max(most[c], v)
+			least[c] = min(least[c], v)
+			most[c] = max(most[c], v)
 		}
 	}
 	return int(max(most[0]-least[0], most[1]-least[1], most[2]-least[2]))
@@ -51,7 +53,8 @@ func turned(img *image.RGBA, way int) *image.RGBA {
 	last := img.Rect.Dx() - 1
 	for y := range last + 1 {
 		for x := range last + 1 {
-			fromX, fromY := x, y
+			fromX := x
+			fromY := y
 			if way&1 != 0 {
 				fromX = last - fromX
 			}

@@ -29,7 +29,8 @@ func decodeGIF(ctx context.Context, file io.ReadSeeker, sampling grid) (clip, er
 	if err != nil {
 		return clip{}, err
 	}
-	c, room := clip{codec: "gif", size: g.size, frames: frames}, maxSampleBytes
+	c := clip{codec: "gif", size: g.size, frames: frames}
+	room := maxSampleBytes
 	canvas := newCanvas(g.size)
 	for i := range frames {
 		if ctx.Err() != nil {
@@ -44,7 +45,8 @@ func decodeGIF(ctx context.Context, file io.ReadSeeker, sampling grid) (clip, er
 		if sampling.hits(c.duration, end) || i == frames-1 {
 			img := scaled(canvas.RGBA, fit(g.size, sampling.edge))
 			s := still{c.duration, encode(img), scaled(img, iconRect.Max)}
-			if room -= len(s.jpeg); room < 0 || len(c.stills) == maxSamples {
+			room -= len(s.jpeg)
+			if room < 0 || len(c.stills) == maxSamples {
 				return clip{}, unreadable("the samples exceed %d frames or %d bytes", maxSamples, maxSampleBytes)
 			}
 			c.stills = append(c.stills, s)

@@ -32,7 +32,9 @@ func animation(t testing.TB, frames ...drawn) []byte {
 		for i := range img.Pix {
 			img.Pix[i] = f.color
 		}
-		g.Image, g.Delay, g.Disposal = append(g.Image, img), append(g.Delay, 20), append(g.Disposal, f.disposal)
+		g.Image = append(g.Image, img)
+		g.Delay = append(g.Delay, 20)
+		g.Disposal = append(g.Disposal, f.disposal)
 	}
 	var b bytes.Buffer
 	if err := gif.EncodeAll(&b, &g); err != nil {

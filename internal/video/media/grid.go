@@ -28,7 +28,8 @@ type grid struct {
 // newGrid divides the requested length into enough steps to fill a spritesheet. They are a little shorter than
 // the interval, or a video that loops at that interval would look frozen.
 func newGrid(o Options) grid {
-	interval, length := cmp.Or(o.Interval, DefaultInterval), seconds(o.Want.Seconds)
+	interval := cmp.Or(o.Interval, DefaultInterval)
+	length := seconds(o.Want.Seconds)
 	g := grid{step: interval, steps: min(max(sheetTiles-1, int(length/interval)+1), maxSteps)}
 	if length > 0 {
 		g.step = length / time.Duration(g.steps)

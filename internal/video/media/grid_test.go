@@ -24,7 +24,8 @@ func TestInspect_MissesNoScene(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		name := []string{"a.mp4", "a.webm", "a.gif"}[seed%3]
 		delays := [][]time.Duration{{20}, {40, 30}, {20, 20, 20, 30, 490, 500}, {20, 100, 500, 3000}}[seed%4]
-		times, pts := []time.Duration{0}, "0"
+		times := []time.Duration{0}
+		pts := "0"
 		for i := range 40 + random.IntN(40) {
 			times = append(times, times[i]+delays[random.IntN(len(delays))]*time.Millisecond)
 			pts += fmt.Sprintf("+eq(N,%d)*%d", i+1, times[i+1].Milliseconds())

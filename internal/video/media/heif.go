@@ -53,7 +53,8 @@ func decodePrimary(ctx context.Context, src []byte, size image.Point, pixelLimit
 	}
 	defer os.Remove(file.Name())
 	_, err = file.Write(src)
-	if err = errors.Join(err, file.Close()); err != nil {
+	err = errors.Join(err, file.Close())
+	if err != nil {
 		return nil, fmt.Errorf("buffer an image for ffmpeg: %w", err)
 	}
 	out := &output{most: 4 * pixelLimit}

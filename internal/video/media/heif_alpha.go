@@ -107,9 +107,11 @@ func auxiliaryType(meta []byte, item uint32) string {
 // propertyIndexes returns the positions of an item's properties in the ipco box, from 1.
 func propertyIndexes(body []byte, item uint32) []uint32 {
 	ipma := readFullBox(body)
-	indexBytes, indexMask := 1, uint32(0x7f) // the top bit marks an essential property
+	indexBytes := 1
+	indexMask := uint32(0x7f) // the top bit marks an essential property
 	if ipma.flags&1 != 0 {
-		indexBytes, indexMask = 2, 0x7fff
+		indexBytes = 2
+		indexMask = 0x7fff
 	}
 	for entries := ipma.number(4); entries > 0 && len(ipma.rest) > 0; entries-- {
 		id := ipma.itemID(ipma.version > 0)

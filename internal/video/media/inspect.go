@@ -64,7 +64,8 @@ func Inspect(ctx context.Context, file *os.File, o Options) (Report, error) {
 	if len(r.Faults) > 0 {
 		return r, nil
 	}
-	r.Warnings, r.Thumbnail = c.warnings(), c.thumbnail()
+	r.Warnings = c.warnings()
+	r.Thumbnail = c.thumbnail()
 	if g.step > cmp.Or(o.Interval, DefaultInterval) {
 		r.Warnings = append(r.Warnings, Fault{SparseSamples, "The video is too long to be sampled at the configured interval."})
 	}

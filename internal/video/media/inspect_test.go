@@ -110,7 +110,8 @@ func TestWhatIsInAVideo(t *testing.T) {
 		}
 		for i, frame := range []int{0, 5, 9} {
 			s := got.stills[i]
-			bright, want := int(s.icon.RGBAAt(48, 27).G), frame*20*255/219
+			bright := int(s.icon.RGBAAt(48, 27).G)
+			want := frame * 20 * 255 / 219
 			if s.at != time.Duration(frame)*100*time.Millisecond || bright < want-8 || bright > want+8 {
 				t.Errorf("%s: sample %d is at %v, and %d bright; want frame %d, and %d", filepath.Base(c.path), i, s.at, bright, frame, want)
 			}
@@ -131,7 +132,8 @@ func TestInspect_Images(t *testing.T) {
 		if thumbnail.Bounds().Max != image.Pt(360, 640) || sheet.Bounds().Max != image.Pt(1152, 2048) || Fingerprints(thumbnail) == nil {
 			t.Errorf("the thumbnail is blank or %v, and the spritesheet %v", thumbnail.Bounds(), sheet.Bounds())
 		}
-		last, tile := r.Samples[len(r.Samples)-1], sheet.(*image.YCbCr).SubImage(image.Rect(864, 1536, 1152, 2048))
+		last := r.Samples[len(r.Samples)-1]
+		tile := sheet.(*image.YCbCr).SubImage(image.Rect(864, 1536, 1152, 2048))
 		for _, img := range []image.Image{picture(t, last.JPEG), tile} {
 			if d := bits.OnesCount64(Fingerprints(img)[0] ^ last.Fingerprints[0]); d > 4 {
 				t.Errorf("the fingerprint of the last frame at %v differs by %d bits", img.Bounds(), d)

@@ -29,14 +29,20 @@ func readListings(header, log, packets, kind string) (clip, []time.Duration, err
 	if err != nil {
 		return clip{}, nil, err
 	}
-	all, stored, lastPTS, lastTicks := 0, 0, math.Inf(-1), 0.0
+	all := 0
+	stored := 0
+	lastPTS := math.Inf(-1)
+	lastTicks := 0.0
 	for line := range strings.Lines(packets) {
 		if f := strings.Split(line, ","); len(f) > 4 { // stream, DTS, PTS, duration, size
-			if all++; f[0] != "0" {
+			all++
+			if f[0] != "0" {
 				continue
 			}
-			if stored++; number(f[2]) >= lastPTS {
-				lastPTS, lastTicks = number(f[2]), max(0, number(f[3]))
+			stored++
+			if number(f[2]) >= lastPTS {
+				lastPTS = number(f[2])
+				lastTicks = max(0, number(f[3]))
 			}
 		}
 	}
@@ -54,7 +60,8 @@ func readListings(header, log, packets, kind string) (clip, []time.Duration, err
 			return clip{}, nil, unreadable("the declared duration is %.1f s, but the frames cover %.1f s", declared, length)
 		}
 	}
-	c.codec, c.duration = tracks[0][3], seconds(length)
+	c.codec = tracks[0][3]
+	c.duration = seconds(length)
 	return c, times, nil
 }
 
@@ -65,9 +72,11 @@ func readFrames(log string) (c clip, times []time.Duration, err error) {
 		if m == nil {
 			continue
 		}
-		at, size := number(m[2])/1e6, image.Pt(int(number(m[4])), int(number(m[5])))
+		at := number(m[2]) / 1e6
+		size := image.Pt(int(number(m[4])), int(number(m[5])))
 		if c.frames == 0 {
-			c.size, c.pixelFormat = size, m[3]
+			c.size = size
+			c.pixelFormat = m[3]
 		}
 		switch {
 		case size.X < 1 || size.Y < 1 || size.X > maxPixels/size.Y:
@@ -81,7 +90,9 @@ func readFrames(log string) (c clip, times []time.Duration, err error) {
 		case at > maxLength.Seconds():
 			return clip{}, nil, unreadable("the duration exceeds %v", maxLength)
 		}
-		c.frames, last, times = c.frames+1, at, append(times, seconds(at))
+		c.frames = c.frames + 1
+		last = at
+		times = append(times, seconds(at))
 	}
 	if c.frames == 0 {
 		return clip{}, nil, unreadable("no frames")

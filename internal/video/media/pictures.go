@@ -28,7 +28,8 @@ func (c clip) spritesheet() ([]byte, error) {
 		return c.sheet, nil
 	}
 	tiles := min(sheetTiles, c.frames)
-	columns, rows := min(sheetColumns, tiles), (tiles+sheetColumns-1)/sheetColumns
+	columns := min(sheetColumns, tiles)
+	rows := (tiles + sheetColumns - 1) / sheetColumns
 	size := fit(c.size, sampleEdge)
 	all := fit(image.Pt(size.X*columns, size.Y*rows), sheetEdge)
 	size = image.Pt(max(1, all.X/columns), max(1, all.Y/rows))

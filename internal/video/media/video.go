@@ -47,8 +47,11 @@ func (g grid) graph() string {
 // decodeVideo does all its work in one process: merely starting ffprobe costs a fifth of decoding a short video.
 func decodeVideo(ctx context.Context, file io.Reader, kind string, g grid) (clip, error) {
 	const iconBytes, asJPEG = 4 * lookEdge * lookEdge, "-threads 1 -c:v mjpeg -q:v 5 -huffman default -f image2pipe"
-	log, packets := &output{most: maxLog}, &output{most: 200 * maxPackets}
-	jpegs, icons, sheet := &output{most: maxSampleBytes}, &output{most: maxSamples * iconBytes}, &output{most: 5 << 20}
+	log := &output{most: maxLog}
+	packets := &output{most: 200 * maxPackets}
+	jpegs := &output{most: maxSampleBytes}
+	icons := &output{most: maxSamples * iconBytes}
+	sheet := &output{most: 5 << 20}
 	err := run(ctx, file, []*output{log, packets, jpegs, icons, sheet}, strings.Fields(fmt.Sprintf(`
 		-hide_banner -loglevel error -nostdin -nostats -filter_threads 1 -filter_complex_threads 1
 		-protocol_whitelist file -codec_whitelist %s -max_pixels %d -threads 1 -f %s -i file:/dev/stdin -filter_complex %s
@@ -75,12 +78,14 @@ func decodeVideo(ctx context.Context, file io.Reader, kind string, g grid) (clip
 		c.sheet = sheet.data
 	}
 	const endOfImage = "\xff\xd9"
-	images, cuts := bytes.SplitAfter(jpegs.data, []byte(endOfImage)), readCuts(frames)
+	images := bytes.SplitAfter(jpegs.data, []byte(endOfImage))
+	cuts := readCuts(frames)
 	count := len(images) - 1
 	if count == len(sampled)+len(cuts)+1 {
 		sampled = append(sampled, times[len(times)-1])
 	}
-	if sampled = append(sampled, cuts...); count != len(sampled) || len(icons.data) != count*iconBytes {
+	sampled = append(sampled, cuts...)
+	if count != len(sampled) || len(icons.data) != count*iconBytes {
 		return clip{}, unreadable("ffmpeg produced %d samples, want %d", count, len(sampled))
 	}
 	for i, at := range sampled {

@@ -20,7 +20,9 @@ func TestAccuracy(t *testing.T) {
 	total, wrong := make(map[string]int), make(map[string]int)
 	for _, line := range strings.Split(strings.TrimSpace(accuracyPrompts), "\n")[1:] {
 		fields := strings.Split(line, "\t")
-		language, label, prompt := fields[0], fields[1], fields[2]
+		language := fields[0]
+		label := fields[1]
+		prompt := fields[2]
 		total[label]++
 		if rejects("", prompt, "") != (label == "reject") {
 			wrong[label]++

@@ -32,7 +32,8 @@ func (c candidate) endsWord() bool {
 	if c.end == len(c.text) {
 		return true
 	}
-	last, next := c.text[c.end-1], c.text[c.end]
+	last := c.text[c.end-1]
+	next := c.text[c.end]
 	if last.sign && !next.sign && last.end == next.start && western(next.rune) {
 		return false // the sign was read as a letter, so the word goes on
 	}

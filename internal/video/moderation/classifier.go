@@ -96,7 +96,8 @@ type Classifier struct {
 func NewClassifier(c ClassifierConfig) (*Classifier, error) {
 	c.Timeout = cmp.Or(c.Timeout, 20*time.Second)
 	c.Attempts = cmp.Or(c.Attempts, 3)
-	c.AtOnce, c.Batch = cmp.Or(c.AtOnce, 8), max(c.Batch, 1)
+	c.AtOnce = cmp.Or(c.AtOnce, 8)
+	c.Batch = max(c.Batch, 1)
 	at, err := url.Parse(c.URL)
 	if err != nil || at.Scheme != "http" && at.Scheme != "https" || at.Host == "" || at.User != nil {
 		return nil, fmt.Errorf("classifier: the URL must have a form like https://api.openai.com/v1/moderations, without a password")
@@ -182,7 +183,8 @@ func (c *Classifier) question(text string, pictures [][]byte) []byte {
 	if c.config.Model != "" {
 		body = fmt.Appendf(body, `"model":%s,`, gang.Encode(c.config.Model))
 	}
-	if body = append(body, `"input":[`...); text != "" {
+	body = append(body, `"input":[`...)
+	if text != "" {
 		body = fmt.Appendf(body, `{"type":"text","text":%s},`, gang.Encode(text))
 	}
 	for _, p := range pictures {
@@ -225,7 +227,8 @@ func (c *Classifier) send(ctx context.Context, question []byte) (opinion, error)
 		return opinion{}, err
 	}
 	if c.config.Instances != nil {
-		if request.URL.Host, err = c.config.Instances.Next(ctx); err != nil {
+		request.URL.Host, err = c.config.Instances.Next(ctx)
+		if err != nil {
 			return opinion{}, fault{error: err, passes: true}
 		}
 	}
@@ -264,7 +267,8 @@ func refusal(r *http.Response, now time.Time) fault {
 	f := fault{error: fmt.Errorf("HTTP status %d %s", r.StatusCode, http.StatusText(r.StatusCode))}
 	switch code := r.StatusCode; {
 	case code == http.StatusTooManyRequests, code >= 500:
-		f.passes, f.after = true, retryAfter(r.Header.Get("Retry-After"), now)
+		f.passes = true
+		f.after = retryAfter(r.Header.Get("Retry-After"), now)
 	case code >= 300 && code < 400:
 		f.error = fmt.Errorf("%w: redirects are not followed: configure the final URL", f.error)
 	case code == http.StatusUnauthorized, code == http.StatusForbidden:

@@ -315,7 +315,8 @@ func TestAnswers(t *testing.T) {
 	one := func(flagged bool, categories, scores string) string {
 		return fmt.Sprintf(`{"results":[{"flagged":%t,"categories":{%s},"category_scores":{%s}}]}`, flagged, categories, scores)
 	}
-	strict, lax := map[string]float64{"violence": 0.1}, map[string]float64{"violence": 0.9}
+	strict := map[string]float64{"violence": 0.1}
+	lax := map[string]float64{"violence": 0.9}
 	for name, c := range map[string]struct {
 		answer     string
 		thresholds map[string]float64

@@ -81,11 +81,13 @@ func (r *policyReader) file(name string, src []byte) File {
 	if len(src) <= maxPolicyBytes {
 		src = textfile.Normalize(src)
 	}
-	if r.plain(name, src); r.diags.HasErrors() {
+	r.plain(name, src)
+	if r.diags.HasErrors() {
 		return out
 	}
 	parsed, diags := hclsyntax.ParseConfig(src, name, hcl.InitialPos)
-	if r.diags = diags; diags.HasErrors() {
+	r.diags = diags
+	if diags.HasErrors() {
 		return out
 	}
 	var body fileBody

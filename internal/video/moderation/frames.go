@@ -33,7 +33,8 @@ func (f *Frames) Answered() int { return len(f.answers) }
 // classify asks about the remaining batches. It starts no more once one has failed or was flagged.
 func (f *Frames) classify(ctx context.Context, c *Classifier, batches [][][]byte) error {
 	if f.by != c {
-		f.by, f.answers = c, make(map[int]opinion)
+		f.by = c
+		f.answers = make(map[int]opinion)
 	}
 	var mu sync.Mutex
 	var stop atomic.Bool
@@ -64,9 +65,11 @@ func (f *Frames) classify(ctx context.Context, c *Classifier, batches [][][]byte
 // ReviewFrames reviews the sampled frames of a video. An error leaves the verdict open.
 func (r *Reviewer) ReviewFrames(ctx context.Context, tenant string, of *Frames) (Verdict, error) {
 	frames := of.Samples
-	seen, pictures := make([]looks, len(frames)), make([][]byte, len(frames))
+	seen := make([]looks, len(frames))
+	pictures := make([][]byte, len(frames))
 	for i, f := range frames {
-		seen[i], pictures[i] = f.Fingerprints, f.JPEG
+		seen[i] = f.Fingerprints
+		pictures[i] = f.JPEG
 	}
 	need := r.Sampling()
 	if len(frames) == 0 && need != (media.Options{}) || need.Images && slices.ContainsFunc(pictures, func(p []byte) bool { return len(p) == 0 }) {
@@ -83,7 +86,8 @@ func (r *Reviewer) ReviewFrames(ctx context.Context, tenant string, of *Frames) 
 	batches := slices.Collect(slices.Chunk(pictures, classifier.config.Batch))
 	err := of.classify(ctx, classifier, batches)
 	for i, o := range of.answers {
-		if v.heed(o); !o.ignoredImages {
+		v.heed(o)
+		if !o.ignoredImages {
 			v.Frames += len(batches[i])
 		}
 	}

@@ -49,7 +49,8 @@ func TestReviewFrames_RetrySendsOnlyTheRest(t *testing.T) {
 		answered.Add(1)
 		fmt.Fprint(w, `{"results":[{"flagged":false}]}`)
 	})
-	r, frames := reviewer(t, Config{Classifier: c}), &Frames{Samples: slices.Repeat(samples(scene(1, 64, 48)), 42)}
+	r := reviewer(t, Config{Classifier: c})
+	frames := &Frames{Samples: slices.Repeat(samples(scene(1, 64, 48)), 42)}
 	for range 5 {
 		if v, err := r.ReviewFrames(t.Context(), "", frames); err == nil && v.Frames == 42 && answered.Load() == 42 {
 			return

@@ -124,7 +124,8 @@ func (l looks) match(known []Known, within int) (best Match, found bool) {
 	for _, k := range known {
 		for _, f := range l {
 			if d := bits.OnesCount64(uint64(k.Fingerprint) ^ f); d <= within {
-				best, found = Match{Known: k, Distance: d}, true
+				best = Match{Known: k, Distance: d}
+				found = true
 				within = d - 1
 			}
 		}

@@ -23,7 +23,8 @@ func Load(path string) (Config, error) {
 	if !filepath.IsAbs(list) {
 		list = filepath.Join(filepath.Dir(path), list)
 	}
-	if src, err = readFile(list, maxListBytes); err != nil {
+	src, err = readFile(list, maxListBytes)
+	if err != nil {
 		return c, fmt.Errorf("read the image list named by %s: %w", path, err)
 	}
 	c.Images, err = ParseImages(list, src)

@@ -36,7 +36,8 @@ func Normalize(ctx context.Context, src []byte, size video.Size) (content []byte
 func (r *Reviewer) Normalize(ctx context.Context, src []byte, size video.Size) (content []byte, contentType string, err error) {
 	decode := decodeHEIF
 	if !video.IsHEIF(src) || len(src) > maxImageBytes {
-		if decode, err = decoderFor(src); err != nil {
+		decode, err = decoderFor(src)
+		if err != nil {
 			return nil, "", err
 		}
 	}
@@ -67,7 +68,8 @@ func ReadNormalized(ctx context.Context, r io.Reader) (Picture, error) {
 	if err != nil {
 		return Picture{}, fmt.Errorf("read an image: %w", err)
 	}
-	if src, _, err = Normalize(ctx, src, video.Size{}); err != nil {
+	src, _, err = Normalize(ctx, src, video.Size{})
+	if err != nil {
 		return Picture{}, err
 	}
 	return ReadImage(ctx, bytes.NewReader(src))
@@ -133,7 +135,8 @@ func shrink(img image.Image, edge int) *image.RGBA {
 	}
 	to := image.Pt(max(1, from.X*edge/longer), max(1, from.Y*edge/longer))
 
-	strip, narrow := image.NewRGBA(image.Rect(0, 0, from.X, stripPixels)), image.NewRGBA(image.Rect(0, 0, to.X, from.Y))
+	strip := image.NewRGBA(image.Rect(0, 0, from.X, stripPixels))
+	narrow := image.NewRGBA(image.Rect(0, 0, to.X, from.Y))
 	scaler := draw.BiLinear.NewScaler(to.X, stripPixels, from.X, stripPixels)
 	for y := 0; y < from.Y; y += stripPixels {
 		drawOnWhite(strip, img, y)
@@ -156,10 +159,12 @@ func drawOnWhite(dst *image.RGBA, src image.Image, firstRow int) {
 
 func encodeWithinLimit(img *image.RGBA) (content []byte, contentType string, err error) {
 	var out bytes.Buffer
-	contentType, err = "image/png", (&png.Encoder{CompressionLevel: png.BestSpeed}).Encode(&out, img)
+	contentType = "image/png"
+	err = (&png.Encoder{CompressionLevel: png.BestSpeed}).Encode(&out, img)
 	for quality := 95; err == nil && out.Len() > maxImageBytes && quality > 0; quality -= 20 {
 		out.Reset()
-		contentType, err = "image/jpeg", jpeg.Encode(&out, img, &jpeg.Options{Quality: quality})
+		contentType = "image/jpeg"
+		err = jpeg.Encode(&out, img, &jpeg.Options{Quality: quality})
 	}
 	return out.Bytes(), contentType, err
 }

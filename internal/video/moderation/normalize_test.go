@@ -85,7 +85,8 @@ func exifWith(orientation byte) []byte {
 
 func pngWithEXIF(src, exif []byte) []byte {
 	const afterHeader = 33
-	chunk, be := append([]byte("eXIf"), exif...), binary.BigEndian
+	chunk := append([]byte("eXIf"), exif...)
+	be := binary.BigEndian
 	return slices.Concat(src[:afterHeader], be.AppendUint32(nil, uint32(len(exif))), chunk, be.AppendUint32(nil, crc32.ChecksumIEEE(chunk)), src[afterHeader:])
 }
 

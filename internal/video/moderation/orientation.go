@@ -49,7 +49,8 @@ func UprightSize(src []byte) video.Size {
 	if video.IsHEIF(src) {
 		size, orientation = media.HEIFProperties(src)
 	} else if header, _, err := examine(src); err == nil {
-		size, orientation = image.Pt(header.Width, header.Height), exifOrientation(src, header.ContentType)
+		size = image.Pt(header.Width, header.Height)
+		orientation = exifOrientation(src, header.ContentType)
 	}
 	if orientations[orientation].transpose {
 		size.X, size.Y = size.Y, size.X
@@ -63,7 +64,8 @@ func upright(img *image.RGBA, orientation int) *image.RGBA {
 	if !needed {
 		return img
 	}
-	size, bounds := img.Rect.Size(), img.Rect
+	size := img.Rect.Size()
+	bounds := img.Rect
 	if o.transpose {
 		bounds = image.Rect(0, 0, size.Y, size.X)
 	}

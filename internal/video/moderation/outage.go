@@ -32,7 +32,8 @@ func (f *failures) record(err error, ownInput bool) {
 	if err == nil || faultOf(err).excused && !ownInput {
 		return
 	}
-	if f.count, f.last, f.err = f.count+1, time.Now(), err; f.count == 1 {
+	f.count, f.last, f.err = f.count+1, time.Now(), err
+	if f.count == 1 {
 		f.first = f.last
 	}
 }

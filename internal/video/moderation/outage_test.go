@@ -88,7 +88,8 @@ func TestClassifier_ThroughputGrowsWithInstances(t *testing.T) {
 					}
 				})
 			}
-			if requests.Wait(); time.Since(began) != want {
+			requests.Wait()
+			if time.Since(began) != want {
 				t.Errorf("%d instances take %s, want %s", n, time.Since(began), want)
 			}
 		})

@@ -124,7 +124,8 @@ func examine(src []byte) (Picture, format, error) {
 	if err != nil {
 		return p, f, fmt.Errorf("corrupt or unsupported encoding: re-encode the image: %w", err)
 	}
-	p.Width, p.Height = c.Width, c.Height
+	p.Width = c.Width
+	p.Height = c.Height
 	limit := maxPixels
 	if c.ColorModel == color.CMYKModel {
 		limit /= 2 // it needs almost twice the memory
@@ -173,7 +174,8 @@ func opaque(img image.Image) image.Image {
 		}
 	case *image.NRGBA64:
 		for i := 6; i < len(img.Pix); i += 8 {
-			img.Pix[i], img.Pix[i+1] = 0xff, 0xff
+			img.Pix[i] = 0xff
+			img.Pix[i+1] = 0xff
 		}
 	case *image.NYCbCrA:
 		return &img.YCbCr

@@ -55,7 +55,8 @@ func read(text string) []symbol {
 	s := scanner{text: text, markup: markup(text), gap: space}
 	for s.end < len(text) {
 		_, size := utf8.DecodeRuneInString(text[s.end:])
-		s.start, s.end = s.end, s.end+size
+		s.start = s.end
+		s.end = s.end + size
 		for _, r := range norm.NFKD.String(text[s.start:s.end]) {
 			s.scan(r)
 		}
@@ -88,7 +89,8 @@ func (s *scanner) scan(r rune) {
 	case s.gap == none && s.compose(r):
 	case unicode.IsMark(r) && (western(s.last().rune) || unicode.In(r, unicode.Inherited, unicode.Arabic, unicode.Hebrew, unicode.Cyrillic)):
 		if last := s.last(); s.gap == none && western(last.rune) && len(last.accents) < maxAccentBytes {
-			last.accents, last.end = last.accents+string(r), s.end
+			last.accents = last.accents + string(r)
+			last.end = s.end
 		}
 	case unicode.In(r, unicode.L, unicode.Nd, unicode.M): // the remaining marks are vowels, as in Thai and Hindi
 		s.letter(r)
@@ -110,7 +112,8 @@ func (s *scanner) compose(r rune) bool {
 	}
 	both := []rune(norm.NFC.String(string([]rune{last.rune, r})))
 	if len(both) == 1 {
-		last.rune, last.end = both[0], s.end
+		last.rune = both[0]
+		last.end = s.end
 	}
 	return len(both) == 1
 }
@@ -135,7 +138,8 @@ func words(symbols []symbol, at gap) [][]symbol {
 	begin := 0
 	for i := 1; i <= len(symbols); i++ {
 		if i == len(symbols) || symbols[i].gap >= at {
-			out, begin = append(out, symbols[begin:i]), i
+			out = append(out, symbols[begin:i])
+			begin = i
 		}
 	}
 	return out

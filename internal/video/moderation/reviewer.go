@@ -55,7 +55,8 @@ func NewReviewer(c Config) (*Reviewer, error) {
 	}
 	r := &Reviewer{config: c, tenants: make(map[string]*Text), versions: make(map[string]string)}
 	var err error
-	if r.text, err = NewText(c.Text); err != nil {
+	r.text, err = NewText(c.Text)
+	if err != nil {
 		return nil, err
 	}
 	var asked ClassifierConfig
@@ -64,7 +65,8 @@ func NewReviewer(c Config) (*Reviewer, error) {
 	}
 	r.versions[""] = version(c.Text, c.Images, c.MaxDistance, asked.Model, asked.Thresholds)
 	for _, tenant := range slices.Sorted(maps.Keys(c.Tenants)) {
-		if r.tenants[tenant], err = NewText(c.Tenants[tenant]); err != nil {
+		r.tenants[tenant], err = NewText(c.Tenants[tenant])
+		if err != nil {
 			return nil, fmt.Errorf("tenant %q: %w", tenant, err)
 		}
 		r.versions[tenant] = version(r.versions[""], c.Tenants[tenant])
@@ -138,7 +140,8 @@ func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image 
 	v.By = append(v.By, byClassifier)
 	v.heed(o)
 	if v.Flagged && image != nil {
-		if v.Image, err = r.acceptsText(ctx, text); err != nil {
+		v.Image, err = r.acceptsText(ctx, text)
+		if err != nil {
 			return Verdict{}, fmt.Errorf("review a prompt without its image: %w", err)
 		}
 	}

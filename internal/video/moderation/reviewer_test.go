@@ -190,7 +190,8 @@ func TestAVerdictIsReadAsItWasWritten(t *testing.T) {
 	}
 	text, err := json.Marshal(want)
 	var got Verdict
-	if err = errors.Join(err, json.Unmarshal(text, &got)); err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
+	err = errors.Join(err, json.Unmarshal(text, &got))
+	if err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("%s is read as %+v: %v", text, got, err)
 	}
 }

@@ -46,11 +46,13 @@ func (s *readings) add(n *node, skipped gap) {
 func (n *node) at(symbols []symbol, begin int) []Finding {
 	var out []Finding
 	current := []reading{{n, space}}
-	signs, hides := 0, 0
+	signs := 0
+	hides := 0
 	for i := begin; i < len(symbols) && len(current) > 0; i++ {
 		s := &symbols[i]
 		previous := i - 1 - signs
-		if signs++; !s.sign {
+		signs++
+		if !s.sign {
 			signs = 0
 		}
 		if s.rune == hidden {

@@ -120,7 +120,8 @@ func letters(written string) (all []symbol, open bool, err error) {
 }
 
 func (n *node) add(t term) (err error) {
-	if t.letters, t.open, err = letters(t.written); err != nil {
+	t.letters, t.open, err = letters(t.written)
+	if err != nil {
 		return fmt.Errorf("category %q: %w", t.category, err)
 	}
 	for _, l := range t.letters {

@@ -73,13 +73,15 @@ func (v Verdict) fitted() Verdict {
 	v.Categories = first(slices.Compact(v.Categories), maxDetails)
 	v.Findings = slices.Clone(first(v.Findings, maxDetails))
 	for i, f := range v.Findings {
-		v.Findings[i].Category, v.Findings[i].Term = clipped(f.Category), clipped(f.Term)
+		v.Findings[i].Category = clipped(f.Category)
+		v.Findings[i].Term = clipped(f.Term)
 	}
 	v.Matches = first(v.Matches, maxDetails)
 	names := highest(v.Scores)
 	for keep := maxDetails; ; keep-- {
 		v.Scores = some(v.Scores, first(names, keep))
-		v.Findings, v.Matches = first(v.Findings, keep), first(v.Matches, keep)
+		v.Findings = first(v.Findings, keep)
+		v.Matches = first(v.Matches, keep)
 		if keep < maxDetails/2 {
 			v.Categories = first(v.Categories, max(1, 2*keep))
 		}

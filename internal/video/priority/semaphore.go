@@ -59,7 +59,8 @@ func (s *Semaphore) Acquire(ctx context.Context, r Rank, limit int) (release fun
 func (s *Semaphore) AcquireLarge(ctx context.Context, r Rank, limit, size int) (release func(), err error) {
 	t := &ticket{r, size, make(chan struct{})}
 	s.mu.Lock()
-	s.limit, s.waiters = limit, slices.Insert(s.waiters, ahead(s.waiters, r, byRank), t)
+	s.limit = limit
+	s.waiters = slices.Insert(s.waiters, ahead(s.waiters, r, byRank), t)
 	s.admit()
 	s.mu.Unlock()
 	select {
@@ -89,7 +90,8 @@ func (s *Semaphore) leave(t *ticket, held time.Duration) {
 func (s *Semaphore) admit() {
 	for len(s.waiters) > 0 && s.occupied(s.waiters[0].Rank)*s.waiters[0].size < s.limit {
 		t := s.waiters[0]
-		s.waiters, s.holders = s.waiters[1:], slices.Insert(s.holders, ahead(s.holders, t.Rank, byRank), t)
+		s.waiters = s.waiters[1:]
+		s.holders = slices.Insert(s.holders, ahead(s.holders, t.Rank, byRank), t)
 		close(t.admitted)
 	}
 }

@@ -14,7 +14,8 @@ import (
 func TestSemaphore_Invariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
-			s, limit := Semaphore{Overcommit: rapid.Bool().Draw(t, "overcommit")}, rapid.IntRange(1, 3).Draw(t, "limit")
+			s := Semaphore{Overcommit: rapid.Bool().Draw(t, "overcommit")}
+			limit := rapid.IntRange(1, 3).Draw(t, "limit")
 			type user struct {
 				Rank
 				holds atomic.Bool
@@ -40,7 +41,8 @@ func TestSemaphore_Invariants(t *testing.T) {
 				}
 				synctest.Wait()
 				for _, u := range users {
-					competing, peers := 0, 0
+					competing := 0
+					peers := 0
 					for _, h := range users {
 						if !h.holds.Load() {
 							continue

@@ -143,7 +143,8 @@ func (b *bench) elect() (*Studio, *benchTerm) {
 		cfg = Config{WebhooksOnly: true, Settings: Settings{Desk: b.desk}, Records: b, Endings: b, Mailer: b, Log: cfg.Log}
 	}
 	if b.indexed != nil {
-		cfg.Archive, cfg.Index = b.indexed, b.indexed
+		cfg.Archive = b.indexed
+		cfg.Index = b.indexed
 	}
 	b.studio = New(cfg)
 	return b.studio, b.held
@@ -177,7 +178,8 @@ func (b *bench) set(f func()) {
 func (b *bench) call(ctx context.Context, what string) error {
 	b.mu.Lock()
 	b.calls = append(b.calls, what)
-	hangs, fails := b.hangs[what], b.fails[what] > 0
+	hangs := b.hangs[what]
+	fails := b.fails[what] > 0
 	b.fails[what]--
 	b.mu.Unlock()
 	switch {
@@ -275,7 +277,8 @@ func (t *benchTerm) Commit(ctx context.Context, batches []gang.Batch) (int, erro
 			}
 		}
 		for _, c := range batch {
-			if t.kv[c.Key] = c.Value; c.Value == nil {
+			t.kv[c.Key] = c.Value
+			if c.Value == nil {
 				delete(t.kv, c.Key)
 			}
 		}
@@ -319,7 +322,9 @@ func (b *bench) made(id gang.ID, prompt string) {
 	result, err := b.blobs.PutContent(context.Background(), gang.ResultPrefix(id), strings.NewReader(prompt), ".mp4", "video/mp4")
 	b.set(func() {
 		if g := b.gangs[id]; err == nil && g.State == gang.Running && !b.hangs["run "+prompt] {
-			g.State, g.Artifact, g.GPUMillis = gang.Succeeded, &result, 1000
+			g.State = gang.Succeeded
+			g.Artifact = &result
+			g.GPUMillis = 1000
 			g.OutputWarning = b.outputWarning
 			g.Notices = b.notices
 		}
@@ -528,7 +533,8 @@ func (b *bench) stored(id video.ID) []string {
 	b.t.Helper()
 	made, err := b.blobs.Keys(b.t.Context(), gang.ResultPrefix(id.GangID()))
 	given, errGiven := b.blobs.Keys(b.t.Context(), video.InputPrefix(id))
-	if err = errors.Join(err, errGiven); err != nil {
+	err = errors.Join(err, errGiven)
+	if err != nil {
 		b.t.Fatal(err)
 	}
 	return slices.Concat(given, made)

@@ -44,7 +44,8 @@ func TestEndings_AreAnnouncedWithoutVideosWhereverATermEnds(t *testing.T) {
 		for _, written := range []bool{false, true} {
 			inBubbleWith(t, func(b *bench) {
 				b.webhooksOnly = true
-				b.endAt, b.after = at, written
+				b.endAt = at
+				b.after = written
 				b.kv[video.EndpointPrefix+endpoint.ID] = gang.Encode(endpoint)
 			}, func(ctx context.Context, b *bench) {
 				if tenants, err := b.leader().Subscribers(ctx); err != nil || !slices.Equal(tenants, []string{"a"}) {

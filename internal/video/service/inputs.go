@@ -99,7 +99,8 @@ func (s *Studio) review(ctx context.Context, a video.Review) (video.Verdict, err
 			verdict.Scores[category] = max(score, earlier[category])
 		}
 	}
-	verdict.Stage, verdict.At = "input", time.Now().UnixMilli()
+	verdict.Stage = "input"
+	verdict.At = time.Now().UnixMilli()
 	return verdict, err
 }
 

@@ -30,7 +30,8 @@ func (r imageReviewer) Prompt(ctx context.Context, tenant, text string, image []
 func withInputs(t *testing.T, f func(ctx context.Context, b *bench)) {
 	inBubble(t, func(ctx context.Context, b *bench) {
 		settings := *b.leader().settings.Load()
-		settings.Review, settings.Catalog.Models = imageReviewer{b}, slices.Clone(catalog.Models)
+		settings.Review = imageReviewer{b}
+		settings.Catalog.Models = slices.Clone(catalog.Models)
 		settings.Catalog.Models[0].Inputs = []video.ModelInput{
 			{Name: "audio", Param: "audio_prompt", Type: video.InputText},
 			{Name: "last", Param: "last_frame", Type: video.InputImage}, {Name: "mask", Param: "mask", Type: video.InputImage},
@@ -42,7 +43,8 @@ func withInputs(t *testing.T, f func(ctx context.Context, b *bench)) {
 
 func askWith(audio, last, mask string) video.Ask {
 	ask := sea("a calm sea")
-	ask.Key, ask.Request.Texts = audio+last+mask, map[string]string{"audio": audio}
+	ask.Key = audio + last + mask
+	ask.Request.Texts = map[string]string{"audio": audio}
 	ask.Images = map[string]video.Upload{"last": {Content: []byte(last)}, "mask": {Content: []byte(mask)}}
 	return ask
 }

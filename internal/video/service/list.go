@@ -27,7 +27,8 @@ func (s *Studio) List(ctx context.Context, want video.Selection) (video.Page, er
 	list := func(d *video.Desk) (video.Page, error) { return d.List(want) }
 	page, err := read(ctx, s, list)
 	if errors.Is(err, video.ErrNotFound) {
-		if want.AfterSeq, err = s.archivedSeq(ctx, want.After, want.Tenant); err == nil {
+		want.AfterSeq, err = s.archivedSeq(ctx, want.After, want.Tenant)
+		if err == nil {
 			page, err = read(ctx, s, list)
 		}
 	}
@@ -73,10 +74,13 @@ func mergePages(want video.Selection, page video.Page, archived video.ArchivePag
 	if archived.Last != "" {
 		// Archived videos that were not searched yet may precede the later ones.
 		page.Videos = slices.DeleteFunc(page.Videos, func(v video.View) bool { return order(v.Seq, archived.LastSeq) > 0 })
-		page.More, page.Last = true, archived.Last
+		page.More = true
+		page.Last = archived.Last
 	}
 	if len(page.Videos) > want.Limit {
-		page.Videos, page.More, page.Last = page.Videos[:want.Limit], true, ""
+		page.Videos = page.Videos[:want.Limit]
+		page.More = true
+		page.Last = ""
 	}
 	page.Indexing = archived.Indexing
 	return page

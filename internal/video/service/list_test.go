@@ -12,7 +12,10 @@ import (
 
 // withArchive finishes videos with the prompts a to e, of which Consul keeps two.
 func withArchive(t *testing.T, f func(ctx context.Context, b *bench, ids []video.ID)) {
-	inBubbleWith(t, func(b *bench) { b.desk.MaxEnded, b.indexed = 2, &archive.Videos{Store: b.blobs} }, func(ctx context.Context, b *bench) {
+	inBubbleWith(t, func(b *bench) {
+		b.desk.MaxEnded = 2
+		b.indexed = &archive.Videos{Store: b.blobs}
+	}, func(ctx context.Context, b *bench) {
 		var ids []video.ID
 		for _, prompt := range strings.Fields("a b c d e") {
 			ids = append(ids, b.becomes(ctx, b.ask(ctx, sea(prompt)).ID, video.Succeeded).ID)
@@ -30,7 +33,8 @@ func (b *bench) prompts(ctx context.Context, want video.Selection, visit func(vi
 			b.t.Fatalf("after %q: %d videos, %v", prompts, len(page.Videos), err)
 		}
 		for _, v := range page.Videos {
-			prompts, want.After = prompts+v.Request.Prompt, v.ID
+			prompts = prompts + v.Request.Prompt
+			want.After = v.ID
 			visit(v.ID)
 		}
 		if !page.More {
@@ -92,7 +96,8 @@ func TestList_DuringAnOutage(t *testing.T) {
 
 func TestArchive_KeepsOnlyTheKeyOfADeletedVideo(t *testing.T) {
 	withArchive(t, func(ctx context.Context, b *bench, _ []video.ID) {
-		s, ask := b.leader(), sea("f")
+		s := b.leader()
+		ask := sea("f")
 		id := video.NewID(b.held.SealKey(), ask.Tenant, ask.Key)
 		if err := s.archive(ctx, &video.Record{ID: id, Tenant: ask.Tenant, Deleted: true}); err != nil {
 			b.t.Fatal(err)

@@ -64,7 +64,8 @@ func (p *pool) start(k kind) {
 		all := p.waiting[k]
 		t := all[i]
 		copy(all[1:], all[:i]) // there may be very many behind it, and are few before it
-		all[0], p.waiting[k] = task{}, all[1:]
+		p.waiting[k] = all[1:]
+		all[0] = task{}
 		p.running[k]++
 		if t.video != "" {
 			p.busy[t.video] = true

@@ -96,7 +96,8 @@ func (t *tracker) enter(v *progress, next phase) {
 		t.moderationTime[v.rank.Tier] = priority.MovingAverage(t.moderationTime[v.rank.Tier], took)
 	}
 	t.count(v, -1)
-	v.phase, v.since = next, time.Now()
+	v.phase = next
+	v.since = time.Now()
 	t.count(v, 1)
 }
 
@@ -111,7 +112,8 @@ func (t *tracker) decodeTime(v *progress) time.Duration {
 func (t *tracker) remove(id video.ID, v *progress) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if v = cmp.Or(v, t.videos[id]); v == nil || v.cancel == nil {
+	v = cmp.Or(v, t.videos[id])
+	if v == nil || v.cancel == nil {
 		return
 	}
 	if t.videos[id] == v {
@@ -125,7 +127,8 @@ func (t *tracker) remove(id video.ID, v *progress) {
 func (t *tracker) setUnplayable(model, codec string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.unplayable[model] = codec; codec == "" {
+	t.unplayable[model] = codec
+	if codec == "" {
 		delete(t.unplayable, model)
 	}
 }

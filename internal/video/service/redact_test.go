@@ -21,7 +21,10 @@ func TestDeletionRedactsTheGangDespiteFailures(t *testing.T) {
 }
 
 func TestAnArchivedVideoStaysUntilItsGangIsRedacted(t *testing.T) {
-	inBubbleWith(t, func(b *bench) { b.desk.MaxEnded, b.fails["redact"] = 1, 1 }, func(ctx context.Context, b *bench) {
+	inBubbleWith(t, func(b *bench) {
+		b.desk.MaxEnded = 1
+		b.fails["redact"] = 1
+	}, func(ctx context.Context, b *bench) {
 		id := b.becomes(ctx, b.ask(ctx, sea("first")).ID, video.Succeeded).ID
 		b.ask(ctx, sea("second"))
 		b.until("it is archived", func() bool { return !b.written(video.Key(id)) })

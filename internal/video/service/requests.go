@@ -79,7 +79,9 @@ func (s *Studio) record(ctx context.Context, t *term, ask video.Ask) (*video.Rec
 	if key == "" {
 		key = fmt.Sprintf("drawn %x", lot)
 	}
-	r.ID, r.Sum, r.Plan = video.NewID(t.held.SealKey(), ask.Tenant, key), r.Request.Sum(ask.Tenant), *plan
+	r.ID = video.NewID(t.held.SealKey(), ask.Tenant, key)
+	r.Sum = r.Request.Sum(ask.Tenant)
+	r.Plan = *plan
 	r.Plan.Gang.Submitter = ask.Owner.Token
 	r.Plan.Gang.User = ask.Owner.User
 	r.Seed = int64(binary.BigEndian.Uint32(lot[:4]))
@@ -165,7 +167,8 @@ func (s *Studio) Video(ctx context.Context, id video.ID) (video.View, error) {
 	v, err := read(ctx, s, func(d *video.Desk) (video.View, error) { return d.View(id) })
 	if errors.Is(err, video.ErrNotFound) {
 		v.Record, err = s.archived(ctx, id)
-		v.Step, v.Steps = v.StepsDone, v.StepsTotal
+		v.Step = v.StepsDone
+		v.Steps = v.StepsTotal
 	}
 	return v, err
 }

@@ -16,7 +16,8 @@ import (
 func TestAVideoIsAnsweredOnceItIsDurable(t *testing.T) {
 	inBubble(t, func(ctx context.Context, b *bench) {
 		b.ask(ctx, sea("a calm sea"))
-		hold, answered := make(chan struct{}), make(chan video.ID, 1)
+		hold := make(chan struct{})
+		answered := make(chan video.ID, 1)
 		b.set(func() { b.hold = hold })
 		go func() {
 			v, _, err := b.leader().Create(ctx, sea("a storm"))
@@ -43,7 +44,8 @@ func TestAVideoIsAnsweredOnceItIsDurable(t *testing.T) {
 }
 
 func TestWhileNobodyLeadsNothingIsDone(t *testing.T) {
-	s, ctx := New(Config{Settings: Settings{Catalog: catalog}}), t.Context()
+	s := New(Config{Settings: Settings{Catalog: catalog}})
+	ctx := t.Context()
 	for name, err := range map[string]error{
 		"create":     func() error { _, _, err := s.Create(ctx, sea("a sea")); return err }(),
 		"cancel":     func() error { _, _, err := s.Cancel(ctx, "v"); return err }(),
@@ -212,9 +214,11 @@ func TestALatePublicationOfADeletedVideoStaysOut(t *testing.T) {
 
 func TestAPublicationOfAnEarlierLeaderStands(t *testing.T) {
 	inBubble(t, func(ctx context.Context, b *bench) {
-		s, id := b.leader(), video.NewID("secret", "a", "a sea")
+		s := b.leader()
+		id := video.NewID("secret", "a", "a sea")
 		files := video.Files{Video: gang.Artifact{Key: "one"}}
-		first, second := gang.Fence{Epoch: 1, Index: 1}, gang.Fence{Epoch: 1, Index: 2}
+		first := gang.Fence{Epoch: 1, Index: 1}
+		second := gang.Fence{Epoch: 1, Index: 2}
 		for _, fence := range []gang.Fence{first, first, second} {
 			if err := s.publish(ctx, fence, video.Publish{ID: id, Files: files}); err != nil {
 				t.Errorf("published in term %v: %v", fence, err)

@@ -14,7 +14,10 @@ import (
 )
 
 func TestList_FiltersTheArchiveByStatusInFullPages(t *testing.T) {
-	inBubbleWith(t, func(b *bench) { b.desk.MaxEnded, b.indexed = 2, &archive.Videos{Store: b.blobs} }, func(ctx context.Context, b *bench) {
+	inBubbleWith(t, func(b *bench) {
+		b.desk.MaxEnded = 2
+		b.indexed = &archive.Videos{Store: b.blobs}
+	}, func(ctx context.Context, b *bench) {
 		var ids []video.ID
 		for _, prompt := range strings.Fields("a forbidden1 forbidden2 forbidden3 b forbidden4 c d forbidden5") {
 			end := video.Succeeded

@@ -45,7 +45,10 @@ func TestAVideoIsMadeOnceWhereverATermEnds(t *testing.T) {
 	for at := 1; ; at++ {
 		ended := true
 		for _, after := range []bool{false, true} {
-			inBubbleWith(t, func(b *bench) { b.endAt, b.after = at, after }, func(ctx context.Context, b *bench) {
+			inBubbleWith(t, func(b *bench) {
+				b.endAt = at
+				b.after = after
+			}, func(ctx context.Context, b *bench) {
 				id := b.ask(ctx, sea("a calm sea")).ID
 				b.becomes(ctx, id, video.Succeeded)
 				b.sees("its user hears of it", func() bool { return len(b.heard) > 0 })
@@ -119,13 +122,19 @@ func TestWhoWasDeposedRemovesNothing(t *testing.T) {
 }
 
 func TestOldVideosLeaveTheArchiveWhileSomebodyLeads(t *testing.T) {
-	inBubbleWith(t, func(b *bench) { b.desk.Keep, b.old = 24*time.Hour, 3 }, func(ctx context.Context, b *bench) {
+	inBubbleWith(t, func(b *bench) {
+		b.desk.Keep = 24 * time.Hour
+		b.old = 3
+	}, func(ctx context.Context, b *bench) {
 		time.Sleep(expireEvery) // virtual
 		synctest.Wait()
 		if n := b.called("expire"); n != 3 {
 			t.Errorf("the archive is looked through %d times, until nothing is left after 3", n)
 		}
-		b.set(func() { b.old, b.hangs["expire"] = 1<<30, true })
+		b.set(func() {
+			b.old = 1 << 30
+			b.hangs["expire"] = true
+		})
 		time.Sleep(expireEvery) // virtual
 		synctest.Wait()
 		b.set(func() { close(b.held.lost) })
@@ -140,7 +149,8 @@ func TestWhatHangsHoldsUpItsOwnVideoAlone(t *testing.T) {
 			inBubble(t, func(ctx context.Context, b *bench) {
 				b.set(func() { b.hangs[what] = true })
 				stuck := sea("a storm")
-				stuck.Tenant, stuck.Request.Webhook = "b", "https://b.example"
+				stuck.Tenant = "b"
+				stuck.Request.Webhook = "https://b.example"
 				b.ask(ctx, stuck)
 				b.until("it hangs", func() bool { return b.called(what) > 0 })
 				began := time.Now()
@@ -280,7 +290,8 @@ func TestRecordsOfALaterGangdAreLeftToIt(t *testing.T) {
 func TestWhatDoesNotEndIsLeftBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		p, release := newPool(ctx), make(chan struct{})
+		p := newPool(ctx)
+		release := make(chan struct{})
 		p.add(task{blobs, "v", func(context.Context) { <-release }})
 		synctest.Wait()
 		cancel()
@@ -297,7 +308,8 @@ func TestWhatDoesNotEndIsLeftBehind(t *testing.T) {
 func TestTasksOfOneVideoRunOneAfterAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPool(t.Context())
-		turns, order := make(chan struct{}), []string(nil)
+		turns := make(chan struct{})
+		order := []string(nil)
 		add := func(k kind, id video.ID, name string) {
 			p.add(task{k, id, func(context.Context) {
 				order = append(order, name+" begins")

@@ -46,7 +46,8 @@ func (s *Studio) validate(ctx context.Context, a video.Inspect, v *progress, out
 	if err != nil {
 		return err
 	}
-	settings, weight := s.settings.Load().Validation, 1
+	settings := s.settings.Load().Validation
+	weight := 1
 	sampling := settings.Sampling
 	if sampling.Images {
 		weight += int(time.Duration(a.Plan.Seconds) * time.Second / cmp.Or(sampling.Interval, media.DefaultInterval) / usualSamples)
@@ -72,10 +73,13 @@ func (s *Studio) validate(ctx context.Context, a video.Inspect, v *progress, out
 	}
 
 	s.validations.enter(v, moderating)
-	if out.Verdict, err = s.moderate(ctx, a, v, sampling, result.Report.Samples); err != nil {
+	out.Verdict, err = s.moderate(ctx, a, v, sampling, result.Report.Samples)
+	if err != nil {
 		return err
 	}
-	out.Verdict.Stage, out.Verdict.At, out.Verdict.SHA256 = "output", time.Now().UnixMilli(), result.SHA256
+	out.Verdict.Stage = "output"
+	out.Verdict.At = time.Now().UnixMilli()
+	out.Verdict.SHA256 = result.SHA256
 	s.validations.enter(v, storing)
 	s.cfg.Metrics.validationTime.WithLabelValues(a.Plan.Tier).Observe(time.Since(v.began).Seconds())
 	if out.Verdict.Flagged {
@@ -125,7 +129,8 @@ func (s *Studio) moderate(ctx context.Context, a video.Inspect, v *progress, sam
 
 // warn tells the operator what is doubtful about a video that is published nonetheless.
 func (s *Studio) warn(a video.Inspect, report *media.Report) []video.Warning {
-	warnings, codec := slices.Clone(a.Warnings), ""
+	warnings := slices.Clone(a.Warnings)
+	codec := ""
 	for _, code := range []media.FaultCode{media.MostlyBlack, media.MostlyStill, media.Unplayable, media.SparseSamples} { // a node must not invent labels
 		i := slices.IndexFunc(report.Warnings, func(w media.Fault) bool { return w.Code == code })
 		if i < 0 {
@@ -152,7 +157,8 @@ func (s *Studio) addPictures(ctx context.Context, id video.ID, report *media.Rep
 	ctx, cancel := context.WithTimeout(ctx, blobTime)
 	defer cancel()
 	for to, content := range map[**gang.Artifact][]byte{&files.Thumbnail: report.Thumbnail, &files.Spritesheet: report.Spritesheet} {
-		if *to = nil; len(content) == 0 {
+		*to = nil
+		if len(content) == 0 {
 			continue
 		}
 		stored, err := s.cfg.Blobs.PutContent(ctx, gang.ResultPrefix(id.GangID()), bytes.NewReader(content), ".jpg", "image/jpeg")

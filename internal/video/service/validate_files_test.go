@@ -21,7 +21,8 @@ func TestValidation_AcceptsPaddedFrameCounts(t *testing.T) {
 		for i := range c.rendered {
 			frame := image.NewPaletted(image.Rect(0, 0, 8, 8), palette.WebSafe)
 			frame.Pix = bytes.Repeat([]byte{byte(100 + i)}, len(frame.Pix))
-			clip.Image, clip.Delay = append(clip.Image, frame), append(clip.Delay, 100/c.fps)
+			clip.Image = append(clip.Image, frame)
+			clip.Delay = append(clip.Delay, 100/c.fps)
 		}
 		var encoded bytes.Buffer
 		if err := gif.EncodeAll(&encoded, &clip); err != nil {

@@ -119,7 +119,8 @@ func TestValidation_NodeIsUsedAgainOnceItSucceeds(t *testing.T) {
 		b.becomes(ctx, b.ask(ctx, sea("fails there")).ID, video.Succeeded)
 		b.becomes(ctx, b.ask(ctx, sea("succeeds there")).ID, video.Succeeded)
 		b.set(func() { withNodes("other")(b) })
-		if b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Succeeded); b.called("decode on other") != 0 {
+		b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Succeeded)
+		if b.called("decode on other") != 0 {
 			t.Error("the origin is still avoided")
 		}
 	})
@@ -175,7 +176,8 @@ func TestValidation_ClassifierOutageDecodesNothingAgain(t *testing.T) {
 			}
 			time.Sleep(outage)
 			b.set(func() { clear(b.fails) })
-			if b.becomes(ctx, id, want); b.called("examine waves") != 1 {
+			b.becomes(ctx, id, want)
+			if b.called("examine waves") != 1 {
 				t.Errorf("it was decoded %d times", b.called("examine waves"))
 			}
 		})
@@ -208,7 +210,8 @@ func TestValidation_KeepsWarnings(t *testing.T) {
 
 func TestValidation_ReportsTheGangsWarningWithoutItsText(t *testing.T) {
 	inBubbleWith(t, func(b *bench) {
-		b.outputWarning, b.warnings = "push the weights", []media.Fault{{Code: media.MostlyStill, Text: "text"}}
+		b.outputWarning = "push the weights"
+		b.warnings = []media.Fault{{Code: media.MostlyStill, Text: "text"}}
 	}, func(ctx context.Context, b *bench) {
 		w := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Succeeded).Warnings
 		if len(w) != 2 || w[0].Code != "generation_warning" || strings.Contains(w[0].Message, "push") || w[1].Code != "mostly_still" {
@@ -231,7 +234,10 @@ func TestValidation_PassesTheGangsNoticesToTheClient(t *testing.T) {
 
 func TestValidation_TwoNodesFindAFileUnreadable(t *testing.T) {
 	inBubbleWith(t, withNodes("origin", "other", "third"), func(ctx context.Context, b *bench) {
-		b.set(func() { b.fails["read on origin"], b.fails["read on other"] = 1, 1 })
+		b.set(func() {
+			b.fails["read on origin"] = 1
+			b.fails["read on other"] = 1
+		})
 		if v := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Failed); v.Failure.Code != video.CodeInvalidOutput || b.called("examine waves") > 0 {
 			t.Errorf("it failed with %+v, after %d decodes on the agent", v.Failure, b.called("examine waves"))
 		}
@@ -240,7 +246,10 @@ func TestValidation_TwoNodesFindAFileUnreadable(t *testing.T) {
 
 func TestValidation_OneNodeDecidesIfTheAgentHasNoDecoder(t *testing.T) {
 	inBubbleWith(t, withNodes("origin"), func(ctx context.Context, b *bench) {
-		b.set(func() { b.fails["read on origin"], b.inspectErr = 1, media.ErrNoDecoder })
+		b.set(func() {
+			b.fails["read on origin"] = 1
+			b.inspectErr = media.ErrNoDecoder
+		})
 		if v := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Failed); v.Failure.Code != video.CodeInvalidOutput {
 			t.Errorf("it failed with %+v", v.Failure)
 		}
@@ -248,7 +257,10 @@ func TestValidation_OneNodeDecidesIfTheAgentHasNoDecoder(t *testing.T) {
 }
 
 func TestValidation_InvalidOutputIsKeptUntilItExpires(t *testing.T) {
-	inBubbleWith(t, func(b *bench) { b.desk.Keep, b.faults = 30*time.Second, []media.Fault{{Code: media.Black}} }, func(ctx context.Context, b *bench) {
+	inBubbleWith(t, func(b *bench) {
+		b.desk.Keep = 30 * time.Second
+		b.faults = []media.Fault{{Code: media.Black}}
+	}, func(ctx context.Context, b *bench) {
 		v := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Failed)
 		if v.Files == nil {
 			t.Error("the video has no files")
@@ -285,7 +297,8 @@ func TestValidation_NewLeaderWaitsForNodes(t *testing.T) {
 		b.set(func() { b.nodes = nil; close(b.held.lost) })
 		time.Sleep(3 * time.Second)
 		b.set(func() { withNodes("origin")(b) })
-		if b.becomes(ctx, id, video.Succeeded); b.called("examine final") > 0 {
+		b.becomes(ctx, id, video.Succeeded)
+		if b.called("examine final") > 0 {
 			t.Error("the leader decoded it")
 		}
 	})
@@ -305,7 +318,10 @@ func TestValidation_OutageReachesQueuedVideosAndEstimates(t *testing.T) {
 		settings.Validation.Limit = 1
 		b.leader().Reconfigure(settings)
 		b.set(func() { b.fails["moderate frames of a"] = math.MaxInt })
-		b.set(func() { b.opening.Ready, b.opening.Parallel = []int64{time.Now().UnixMilli()}, 1 })
+		b.set(func() {
+			b.opening.Ready = []int64{time.Now().UnixMilli()}
+			b.opening.Parallel = 1
+		})
 		b.downSince.Store(new(time.Now()))
 		ids := b.sixFinals(ctx)
 		urgent := b.ask(ctx, video.Ask{Tenant: "a", Request: video.Request{Prompt: "draft", DeadlineSeconds: 100}})
@@ -313,7 +329,9 @@ func TestValidation_OutageReachesQueuedVideosAndEstimates(t *testing.T) {
 			t.Errorf("a brief outage gives %+v", w)
 		}
 		time.Sleep(time.Minute)
-		queued, late, estimate := b.waitOf(ctx, ids[5]), b.waitOf(ctx, urgent.ID), b.leader().Preview(ctx, "a", &urgent.Plan)
+		queued := b.waitOf(ctx, ids[5])
+		late := b.waitOf(ctx, urgent.ID)
+		estimate := b.leader().Preview(ctx, "a", &urgent.Plan)
 		if queued.Cause != video.CauseNotModerated || !late.AtRisk || estimate.Cause != video.CauseNotModerated || estimate.Ready() != 0 {
 			t.Errorf("queued: %+v; late: %+v; estimate: %+v", queued, late, estimate)
 		}

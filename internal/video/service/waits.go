@@ -49,7 +49,8 @@ func (s *Studio) Waits(ctx context.Context, videos []video.View) []video.Wait {
 		case known && last.state == v.State:
 			out[i] = last.At(time.Now())
 		default:
-			ids, indexes = append(ids, v.ID), append(indexes, i)
+			ids = append(ids, v.ID)
+			indexes = append(indexes, i)
 		}
 	}
 	if len(ids) > 0 {
@@ -115,12 +116,14 @@ func (s *Studio) refresh(ctx context.Context, ids []video.ID, next map[video.ID]
 		moved := !known // a stream then has a wait from another query
 		if err == nil {
 			moved = moved || last.state != survey.State(i)
-			last.Wait, last.state = found[i], survey.State(i)
+			last.Wait = found[i]
+			last.state = survey.State(i)
 		} else if !known { // the others keep theirs, so that a busy scheduler causes no events
 			continue
 		}
 		if moved || last.Differs(last.announced, time.Now()) {
-			last.announced, changed = last.Wait, append(changed, id)
+			last.announced = last.Wait
+			changed = append(changed, id)
 		}
 		next[id] = last
 	}

@@ -17,7 +17,10 @@ func woken(c <-chan struct{}) bool {
 }
 
 func TestWaits_StreamsShareOneSurvey(t *testing.T) {
-	inBubbleWith(t, func(b *bench) { b.desk.Limits, b.hangs["run 0"] = map[string]video.Limits{"": {Active: 1}}, true }, func(ctx context.Context, b *bench) {
+	inBubbleWith(t, func(b *bench) {
+		b.desk.Limits = map[string]video.Limits{"": {Active: 1}}
+		b.hangs["run 0"] = true
+	}, func(ctx context.Context, b *bench) {
 		s := b.leader()
 		var views []video.View
 		var streams []<-chan struct{}
@@ -36,12 +39,14 @@ func TestWaits_StreamsShareOneSurvey(t *testing.T) {
 		woken(last)
 
 		b.set(func() { b.fails["prospects"] = 2 })
-		if time.Sleep(3 * surveyEvery); woken(last) {
+		time.Sleep(3 * surveyEvery)
+		if woken(last) {
 			t.Error("woken without a change")
 		}
 		before := b.called("prospects")
 		b.set(func() { b.opening.Position = 7 })
-		if time.Sleep(surveyEvery); !woken(last) {
+		time.Sleep(surveyEvery)
+		if !woken(last) {
 			t.Error("not woken by a new position")
 		}
 		for i := 1; i < len(views); i++ {

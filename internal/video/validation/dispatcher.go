@@ -130,15 +130,18 @@ func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, or
 		d.latest.Store(w)
 		waiting, cancel := context.WithTimeout(ctx, rebalanceEvery)
 		release, err := w.slots.Acquire(waiting, rank, node.Slots)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			continue
 		}
 		result, err := d.attempt(ctx, job, node, nodeTimeout(started(), rank))
-		if release(); ctx.Err() != nil {
+		release()
+		if ctx.Err() != nil {
 			break
 		}
 		d.count(node, origin, err)
-		switch tried = append(tried, node.Key); {
+		tried = append(tried, node.Key)
+		switch {
 		case node.Key == "" && errors.Is(err, media.ErrNoDecoder) && doubted.rejects():
 			return doubted, nil
 		case node.Key == "", err == nil && (!result.rejects() || doubted.rejects()):
@@ -150,7 +153,8 @@ func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, or
 			}
 			return result, err
 		case err == nil:
-			doubted, doubter = result, node
+			doubted = result
+			doubter = node
 		default:
 			w.failed()
 			d.cfg.Log.Warn("a node failed to decode a video", "node", node.Name, "file", job.File.Key, "error", err)
@@ -169,7 +173,8 @@ func nodeTimeout(expected time.Duration, rank priority.Rank) time.Duration {
 
 // choose returns the origin if it has a free slot, or else the least loaded node, or else the agent.
 func (d *Dispatcher) choose(rank priority.Rank, origin string, failed []string) Node {
-	best, least := Node{Slots: AgentSlots}, math.Inf(1)
+	best := Node{Slots: AgentSlots}
+	least := math.Inf(1)
 	if len(failed) == maxNodeAttempts {
 		return best
 	}
@@ -179,7 +184,8 @@ func (d *Dispatcher) choose(rank priority.Rank, origin string, failed []string) 
 	}
 	for i := 0; i < len(nodes) && least > 0; i++ {
 		if load := d.load(nodes[i], rank); load < least {
-			best, least = nodes[i], load
+			best = nodes[i]
+			least = load
 		}
 	}
 	return best
@@ -227,7 +233,8 @@ func (d *Dispatcher) onAgent(ctx context.Context, job Job) (Result, error) {
 }
 
 func (d *Dispatcher) count(node Node, origin string, err error) {
-	place, result := "other_node", "ok"
+	place := "other_node"
+	result := "ok"
 	if node.Key == "" {
 		place = "agent"
 	} else if origin != "" && node.ID == origin {

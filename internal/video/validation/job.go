@@ -54,7 +54,8 @@ func (j Job) fetch(ctx context.Context, store *blob.Store) (*os.File, error) {
 		return nil, err
 	}
 	// The decoder may be another user, and reopens the descriptor.
-	if err = errors.Join(os.Remove(file.Name()), file.Chmod(0o444), store.Fetch(ctx, j.File, file)); err == nil {
+	err = errors.Join(os.Remove(file.Name()), file.Chmod(0o444), store.Fetch(ctx, j.File, file))
+	if err == nil {
 		_, err = file.Seek(0, io.SeekStart)
 	}
 	if err != nil {

@@ -57,13 +57,18 @@ func SelfTest(ctx context.Context) error {
 
 func runDecoder(ctx context.Context, video io.Reader, result io.Writer, job ...string) error {
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", append([]string{Argument}, job...)...)
-	cmd.Args[0], cmd.Dir, cmd.Env = os.Args[0], "/", []string{"PATH=" + os.Getenv("PATH"), "GOMAXPROCS=1"}
+	cmd.Args[0] = os.Args[0]
+	cmd.Dir = "/"
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "GOMAXPROCS=1"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if os.Geteuid() == 0 {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: decoderID, Gid: decoderID}
 	}
 	var stderr firstWrite
-	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = video, result, &stderr, time.Minute
+	cmd.Stdin = video
+	cmd.Stdout = result
+	cmd.Stderr = &stderr
+	cmd.WaitDelay = time.Minute
 	runtime.LockOSThread() // Pdeathsig follows the thread
 	defer runtime.UnlockOSThread()
 	if err := cmd.Run(); err != nil {

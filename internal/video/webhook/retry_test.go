@@ -40,14 +40,16 @@ func TestWhenAMessageIsSentAgain(t *testing.T) {
 // The table, the jitter and the longest age fit together.
 func TestAReceiverMayBeDownForMostOfADay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		last, attempts := noon, 1
+		last := noon
+		attempts := 1
 		for {
 			failed := last.Add(time.Duration(rapid.Int64Range(0, int64(sendTimeout)).Draw(t, "took")))
 			at, more := Next(attempts, noon, failed, 0, rapid.Float64Range(0, 1).Draw(t, "jitter"))
 			if !more {
 				break
 			}
-			last, attempts = at, attempts+1
+			last = at
+			attempts = attempts + 1
 		}
 		if age := last.Sub(noon); attempts != len(pauses)+1 || age < 20*time.Hour || age > maxAge {
 			t.Errorf("there are %d attempts in %v", attempts, age)

@@ -28,7 +28,8 @@ func TestSecrets(t *testing.T) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
-	one, other := NewSecret(), NewSecret()
+	one := NewSecret()
+	other := NewSecret()
 	if _, err := ParseSecret(one.Reveal()); err != nil || one.Reveal() == other.Reveal() {
 		t.Errorf("%v: new secrets are %s and %s", err, one.Reveal(), other.Reveal())
 	}

@@ -178,7 +178,8 @@ func sign(secrets []Secret, m Message, now time.Time) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if signatures[i], err = key.Sign(m.ID, now, m.Body); err != nil {
+		signatures[i], err = key.Sign(m.ID, now, m.Body)
+		if err != nil {
 			return "", err
 		}
 	}

@@ -54,7 +54,9 @@ func TestTheSignatureIsThatOfTheScheme(t *testing.T) {
 }
 
 func TestAReceiverKnowsTheMessageByEitherSecretWhileTheyRotate(t *testing.T) {
-	old, next, other := NewSecret(), NewSecret(), NewSecret()
+	old := NewSecret()
+	next := NewSecret()
+	other := NewSecret()
 	var got http.Header
 	var body []byte
 	server := receiver(t, func(w http.ResponseWriter, r *http.Request) {
@@ -238,7 +240,8 @@ func TestAnswersWithoutEnd(t *testing.T) {
 }
 
 func TestAHostThatHangsHoldsFewMessages(t *testing.T) {
-	entered, leave := make(chan struct{}), make(chan struct{})
+	entered := make(chan struct{})
+	leave := make(chan struct{})
 	server := receiver(t, func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.Host, "slow") {
 			entered <- struct{}{}
@@ -300,7 +303,8 @@ func answerName(conn net.Conn, address func() netip.Addr) error {
 	if err := m.Unpack(question); err != nil {
 		return err
 	}
-	m.Response, m.Additionals = true, nil
+	m.Response = true
+	m.Additionals = nil
 	if q := m.Questions[0]; q.Type == dnsmessage.TypeA {
 		m.Answers = []dnsmessage.Resource{{
 			Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class},

@@ -118,7 +118,10 @@ func TestStrangersAreRefused(t *testing.T) {
 		{func(c *Config) { c.Gang = "sky" }, `this is gang "sea", not "sky"`},
 		{func(c *Config) { c.World = 3 }, "2, not 3"},
 		{func(c *Config) { c.Model = "other" }, `this is model "m", not "other"`},
-		{func(c *Config) { c.World, c.Rank = 2, 9 }, "rank 9 is out of range"},
+		{func(c *Config) {
+			c.World = 2
+			c.Rank = 9
+		}, "rank 9 is out of range"},
 	} {
 		wrong := as(cfg, 1)
 		wrong.JoinTimeout = 400 * time.Millisecond

@@ -25,7 +25,8 @@ func (c Clip) place(t float64) pose {
 	p := pose{size: 0.135, squash: 1, facing: 1, contact: -1, flap: 2 * math.Pi * 3 * t}
 	phase := 0.0
 	if c.small() {
-		p.size, phase = 0.105, 0.35
+		p.size = 0.105
+		phase = 0.35
 	}
 	if c.Shape == Boat || c.Shape == Balloon || c.Shape == Rocket {
 		p.size *= 1.35
@@ -46,7 +47,8 @@ func (c Clip) place(t float64) pose {
 		p.drift(t, phase, c.Scene)
 	case Orbit:
 		a := 2 * math.Pi * (t + phase)
-		p.x, p.y = aspect/2+0.5*math.Cos(a), 0.45+0.22*math.Sin(a)
+		p.x = aspect/2 + 0.5*math.Cos(a)
+		p.y = 0.45 + 0.22*math.Sin(a)
 		p.size *= 1 + 0.3*math.Sin(a)
 		p.turn = 0.3 * math.Sin(a)
 	case Rise:
@@ -57,12 +59,15 @@ func (c Clip) place(t float64) pose {
 		p.y = lerp(0.05, ground-p.size, t*t)
 		p.turn = 0.5 * math.Sin(2*math.Pi*(1.5*t+phase))
 	case Spin:
-		p.x, p.y = aspect/2+0.25*(phase-0.15), 0.5+0.02*math.Sin(2*math.Pi*t)
+		p.x = aspect/2 + 0.25*(phase-0.15)
+		p.y = 0.5 + 0.02*math.Sin(2*math.Pi*t)
 		p.turn = 2 * math.Pi * (t + phase)
 	}
 	p.height = ground - (p.y + p.size*p.squash)
 	if c.leftward() {
-		p.x, p.turn, p.facing = aspect-p.x, -p.turn, -1
+		p.x = aspect - p.x
+		p.turn = -p.turn
+		p.facing = -1
 	}
 	return p
 }

@@ -61,8 +61,10 @@ func lattice(x, y int, salt uint64) float64 {
 func valueNoise(x, y float64, salt uint64) float64 {
 	fx, fy := math.Floor(x), math.Floor(y)
 	ix, iy := int(fx), int(fy)
-	u, v := x-fx, y-fy
-	u, v = u*u*(3-2*u), v*v*(3-2*v)
+	u := x - fx
+	v := y - fy
+	u = u * u * (3 - 2*u)
+	v = v * v * (3 - 2*v)
 	top := lerp(lattice(ix, iy, salt), lattice(ix+1, iy, salt), u)
 	bottom := lerp(lattice(ix, iy+1, salt), lattice(ix+1, iy+1, salt), u)
 	return lerp(top, bottom, v)
@@ -70,12 +72,15 @@ func valueNoise(x, y float64, salt uint64) float64 {
 
 // cloudNoise is a sum of octaves of value noise, in [0, 1).
 func cloudNoise(x, y float64, octaves int, salt uint64) float64 {
-	sum, weight, total := 0.0, 1.0, 0.0
+	sum := 0.0
+	weight := 1.0
+	total := 0.0
 	for o := range octaves {
 		sum += weight * valueNoise(x, y, salt+uint64(o))
 		total += weight
 		weight *= 0.5
-		x, y = 2.03*x+17.1, 2.03*y+9.7
+		x = 2.03*x + 17.1
+		y = 2.03*y + 9.7
 	}
 	return sum / total
 }

@@ -29,11 +29,13 @@ func seen(c rgb) rgb {
 }
 
 func nearest(c rgb) Colour {
-	best, least := Colour(0), math.Inf(1)
+	best := Colour(0)
+	least := math.Inf(1)
 	for ink := range inks {
 		d := c.add(seen(inks[ink]).scale(-1))
 		if distance := d.r*d.r + d.g*d.g + d.b*d.b; distance < least {
-			best, least = Colour(ink), distance
+			best = Colour(ink)
+			least = distance
 		}
 	}
 	return best

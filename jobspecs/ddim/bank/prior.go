@@ -75,7 +75,9 @@ func inOrder(a, b candidate) int {
 
 // with gives a theme a look.
 func (theme Weighted) with(look Weighted) Weighted {
-	look.Shape, look.Motion, look.Scene = theme.Shape, theme.Motion, theme.Scene
+	look.Shape = theme.Shape
+	look.Motion = theme.Motion
+	look.Scene = theme.Scene
 	look.LogPrior += theme.LogPrior
 	return look
 }
@@ -99,7 +101,8 @@ func (q Query) themes() []Weighted {
 // looks gives the colours, lights, tints and variants that could be wanted, with their unnormalised log prior. Lights and
 // tints are only considered when they are mentioned: nobody gets a purple night by chance.
 func (q Query) looks() []Weighted {
-	lights, tints := []Light{Day}, []Tint{NoTint}
+	lights := []Light{Day}
+	tints := []Tint{NoTint}
 	for l := Sunset; l < lightCount; l++ {
 		if q.Lights[l] > 0 || q.Lights[Day] < 0 {
 			lights = append(lights, l)

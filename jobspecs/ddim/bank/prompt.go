@@ -105,7 +105,8 @@ func (q *Query) read(text string, sign float64) {
 			}
 		case m.colour != nil:
 			bind()
-			colour, age = m.colour, 0
+			colour = m.colour
+			age = 0
 		case m.shape != nil:
 			q.Shapes[*m.shape] += sign
 			bind()

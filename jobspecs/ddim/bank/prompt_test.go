@@ -76,10 +76,12 @@ func TestUnknownWordsAreToldAndLeaveThePriorBroad(t *testing.T) {
 	if want := []string{"frobnicating", "wombat", "quux"}; !slices.Equal(q.Unknown, want) {
 		t.Errorf("unknown words %q, want %q", q.Unknown, want)
 	}
-	scenes, shapes := map[Scene]bool{}, map[Shape]bool{}
+	scenes := map[Scene]bool{}
+	shapes := map[Shape]bool{}
 	for seed := range uint64(4) {
 		for _, w := range q.Select(seed, MaxClips) {
-			scenes[w.Scene], shapes[w.Shape] = true, true
+			scenes[w.Scene] = true
+			shapes[w.Shape] = true
 		}
 	}
 	if len(scenes) < 4 || len(shapes) < 6 {
@@ -93,7 +95,8 @@ func TestSelectIsADistributionAndDeterministic(t *testing.T) {
 	if !slices.Equal(first, q.Select(7, 24)) {
 		t.Error("two calls differ")
 	}
-	total, wanted := 0.0, 0.0
+	total := 0.0
+	wanted := 0.0
 	for i, w := range first {
 		if i > 0 && w.LogPrior > first[i-1].LogPrior {
 			t.Errorf("clip %d has more prior than the one before", i)

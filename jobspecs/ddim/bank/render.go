@@ -94,7 +94,8 @@ func (a *actor) at(x, y float64) (rgb, float64) {
 func (a *actor) local(x, y float64) (u, v float64) {
 	dx := (x - a.x) / a.size * math.Sqrt(a.squash)
 	dy := (a.y - y) / a.size / a.squash
-	u, v = dx*a.cos-dy*a.sin, dx*a.sin+dy*a.cos
+	u = dx*a.cos - dy*a.sin
+	v = dx*a.sin + dy*a.cos
 	return u * a.facing, v
 }
 
@@ -105,12 +106,15 @@ func (a *actor) shade(top surface, u, v float64) rgb {
 	ny := (a.draw(u, v+e, a.brush).d - top.d) / e
 	edge := 1 - clamp01(-top.d/math.Max(top.bevel, 1e-3))
 	if length := math.Hypot(nx, ny); length > 1e-6 {
-		nx, ny = nx/length*edge, ny/length*edge
+		nx = nx / length * edge
+		ny = ny / length * edge
 	}
 	nz := math.Sqrt(math.Max(0, 1-nx*nx-ny*ny))
 	nx *= a.facing // back into the frame
 	nx, ny = nx*a.cos+ny*a.sin, ny*a.cos-nx*a.sin
-	lx, ly, lz := 0.55*sign(a.sunX-aspect/2), 0.62, 0.56
+	lx := 0.55 * sign(a.sunX-aspect/2)
+	ly := 0.62
+	lz := 0.56
 	facing := nx*lx + ny*ly + nz*lz
 	wrap := clamp01(0.22 + 0.78*facing)
 	bounceLight := 0.16 * clamp01(-ny) // from the ground
@@ -126,7 +130,8 @@ func (a *actor) shade(top surface, u, v float64) rgb {
 // shadow darkens the ground below the actor: small and dark when it is close, wide and faint when it is high.
 func (a *actor) shadow(c rgb, x, y float64) rgb {
 	high := math.Max(0, a.height)
-	width, flat := a.size*(1.0+1.1*high), 0.26*a.size*(1+0.9*high)
+	width := a.size * (1.0 + 1.1*high)
+	flat := 0.26 * a.size * (1 + 0.9*high)
 	dx := (x - a.x + 0.25*high*sign(a.sunX-aspect/2)) / width
 	dy := (y - ground - 0.004) / flat
 	d := dx*dx + dy*dy
@@ -143,7 +148,8 @@ func (a *actor) mirror(c rgb, x, y float64) rgb {
 		return c
 	}
 	if y > ground-0.03 {
-		slope, depth := a.slope(x, y), y-ground
+		slope := a.slope(x, y)
+		depth := y - ground
 		mx := x + (0.012+0.05*math.Max(0, depth))*slope
 		my := ground - depth*1.15 - 0.02*slope
 		if ink, cover := a.at(mx, my); cover > 0 {
@@ -166,7 +172,8 @@ func (a *actor) rings(c rgb, x, y float64) rgb {
 	}
 	front := 0.06 + 1.1*age
 	fade := math.Exp(-age/0.14) * ramp(0, 0.02, age)
-	outer, inner := (r-front)/0.035, (r-0.6*front)/0.03
+	outer := (r - front) / 0.035
+	inner := (r - 0.6*front) / 0.03
 	wave := math.Exp(-outer*outer) + 0.6*math.Exp(-inner*inner)
 	return blend(c, a.lit(rgb{0.92, 0.97, 1}, 0.9), clamp01(0.6*wave*fade))
 }

@@ -12,7 +12,10 @@ func region(frame []float32, x0, y0, x1, y1 float64) (r, g, b float64) {
 	for y := int(y0 * Height); y < int(y1*Height); y++ {
 		for x := int(x0 * Width); x < int(x1*Width); x++ {
 			p := frame[Channels*(y*Width+x):]
-			r, g, b, n = r+float64(p[0]), g+float64(p[1]), b+float64(p[2]), n+1
+			r = r + float64(p[0])
+			g = g + float64(p[1])
+			b = b + float64(p[2])
+			n = n + 1
 		}
 	}
 	return r / n, g / n, b / n
@@ -22,7 +25,9 @@ func region(frame []float32, x0, y0, x1, y1 float64) (r, g, b float64) {
 func redMiddle(frame []float32, rows int) (x, y float64, n int) {
 	for i := range rows * Width {
 		if p := frame[Channels*i:]; p[0] > 0.25 && p[0] > 3*p[2] {
-			x, y, n = x+float64(i%Width), y+float64(i/Width), n+1
+			x = x + float64(i%Width)
+			y = y + float64(i/Width)
+			n = n + 1
 		}
 	}
 	return x / float64(n), y / float64(n), n
@@ -40,7 +45,8 @@ func TestARedBallOverABlueSeaLooksLikeIt(t *testing.T) {
 		if n < 200 {
 			t.Fatalf("frame %d: only %d red pixels", f, n)
 		}
-		xs, ys = append(xs, x), append(ys, y)
+		xs = append(xs, x)
+		ys = append(ys, y)
 	}
 	if !slices.IsSorted(xs) || xs[frames-1]-xs[0] < Width/2 {
 		t.Errorf("the ball does not cross the frame: %.0f", xs)

@@ -49,7 +49,8 @@ func (s *stage) sea(x, y float64) rgb {
 // slope is the water's slope towards the viewer at a point of the frame, by a few trains of waves in perspective.
 func (s *stage) slope(x, y float64) float64 {
 	depth := 0.16 / (y - seaHorizon + 0.012)
-	u, w := (x-aspect/2)*depth*1.1, depth*3.2
+	u := (x - aspect/2) * depth * 1.1
+	w := depth * 3.2
 	const turn = 2 * math.Pi
 	sum := 0.42 * math.Sin(turn*(0.9*w+0.35*u+2*s.t))
 	sum += 0.30 * math.Sin(turn*(1.7*w-0.8*u+3*s.t)+1.3)
@@ -179,7 +180,8 @@ func (s *stage) buildings(c rgb, x, y float64, layer int) rgb {
 	tone := []rgb{hex(0x8c99ad), hex(0x6f7887), hex(0x565b66)}[layer].scale(0.8 + 0.4*lattice(i, 3, salt))
 	wall := s.haze(s.lit(s.tinted(tone, 0.5), 0.45), []float64{0.5, 0.25, 0.05}[layer])
 	const panes = 0.036
-	wx, wy := (x-left)/panes, (y-top)/panes
+	wx := (x - left) / panes
+	wy := (y - top) / panes
 	inPane := ramp(0.36, 0.26, math.Abs(fract(wx)-0.5)) * ramp(0.36, 0.26, math.Abs(fract(wy)-0.5))
 	if inPane == 0 || wy < 0.4 {
 		return blend(c, wall, inside)
@@ -197,7 +199,8 @@ func (s *stage) space(x, y float64) rgb {
 	m := cloudNoise(2.1*x, 2.3*y-0.6*x, 4, s.salt+95)
 	nebula := s.tinted(blend(hex(0x5b2a86), hex(0x1f5f9a), m), 0.8)
 	c = c.add(nebula.scale(0.55 * ramp(0.42, 0.85, n)))
-	px, py := x-0.22*aspect, y-1.18 // a planet's limb at the lower edge
+	px := x - 0.22*aspect
+	py := y - 1.18 // a planet's limb at the lower edge
 	r := math.Hypot(px, py)
 	const radius = 0.62
 	limb := ramp(radius+s.pixel, radius-s.pixel, r)
@@ -239,7 +242,8 @@ func (s *stage) flakes(x, y float64) rgb {
 	sum := 0.0
 	for layer, cells := range []float64{18, 12, 7} {
 		fall := float64(3+layer) * s.t
-		u, v := x*cells+0.5*math.Sin(2*math.Pi*s.t+float64(layer)), y*cells-fall
+		u := x*cells + 0.5*math.Sin(2*math.Pi*s.t+float64(layer))
+		v := y*cells - fall
 		i, j := int(math.Floor(u)), int(math.Floor(v))
 		if lattice(i, j, uint64(110+layer)) > 0.22 {
 			continue
@@ -277,7 +281,8 @@ func (s *stage) meadow(x, y float64) rgb {
 
 func (s *stage) flowers(c rgb, x, y float64) rgb {
 	depth := 0.25 / (y - 0.45)
-	u, v := 16*(x-aspect/2)*depth, 30*depth
+	u := 16 * (x - aspect/2) * depth
+	v := 30 * depth
 	i, j := int(math.Floor(u)), int(math.Floor(v))
 	if lattice(i, j, 121) > 0.16 {
 		return c

@@ -73,13 +73,15 @@ func starDistance(x, y, outer, inner float64) float64 {
 	a = math.Abs(a - sector*math.Round(a/sector))
 	r := math.Hypot(x, y)
 	px, py := r*math.Sin(a), r*math.Cos(a)
-	ex, ey := inner*math.Sin(sector/2), inner*math.Cos(sector/2)-outer
+	ex := inner * math.Sin(sector/2)
+	ey := inner*math.Cos(sector/2) - outer
 	length := math.Hypot(ex, ey)
 	return (px*-ey + (py-outer)*ex) / length
 }
 
 func drawHeart(x, y float64, b brush) surface {
-	x, y = math.Abs(x)/1.05, (y+0.92)/1.75
+	x = math.Abs(x) / 1.05
+	y = (y + 0.92) / 1.75
 	var d float64
 	if x+y > 1 {
 		d = math.Hypot(x-0.25, y-0.75) - math.Sqrt2/4
@@ -103,7 +105,8 @@ func drawRing(x, y float64, b brush) surface {
 }
 
 func drawBoat(x, y float64, b brush) surface {
-	hullTop, keel := -0.42, -0.92
+	hullTop := -0.42
+	keel := -0.92
 	half := 0.98 - 0.42*ramp(hullTop, keel-0.1, y)
 	hull := surface{d: math.Max(math.Max(y-hullTop-0.10*x*x, keel-y), math.Abs(x)-half) * 0.9, ink: b.ink, bevel: 0.25, gloss: 0.3}
 	line := surface{d: math.Max(math.Abs(y-hullTop+0.13)-0.035, hull.d), ink: cream, bevel: 0.1}
@@ -184,7 +187,8 @@ func drawRocket(x, y float64, b brush) surface {
 }
 
 func roundedBox(x, y, halfWidth, halfHeight, radius float64) float64 {
-	dx, dy := math.Abs(x)-halfWidth+radius, math.Abs(y)-halfHeight+radius
+	dx := math.Abs(x) - halfWidth + radius
+	dy := math.Abs(y) - halfHeight + radius
 	return math.Hypot(math.Max(dx, 0), math.Max(dy, 0)) + math.Min(math.Max(dx, dy), 0) - radius
 }
 

@@ -46,8 +46,12 @@ func newStage(c Clip, t, pixel float64) stage {
 		s.cover += 0.10
 	}
 	if c.Scene == Space {
-		s.zenith, s.horizon = hex(0x04040f), hex(0x0a0a24)
-		s.ambient, s.stars, s.disc, s.cover = rgb{0.22, 0.22, 0.30}, 1, 0, 0
+		s.zenith = hex(0x04040f)
+		s.horizon = hex(0x0a0a24)
+		s.ambient = rgb{0.22, 0.22, 0.30}
+		s.stars = 1
+		s.disc = 0
+		s.cover = 0
 		s.sun = rgb{0.95, 0.93, 1.0}
 	}
 	if c.Tint != NoTint {
@@ -103,7 +107,8 @@ func (s *stage) skyTint() float64 {
 
 func (s *stage) clouds(c rgb, x, y, horizon float64) rgb {
 	depth := 0.25 + (horizon-y)/horizon // flatter towards the horizon
-	u, v := x*1.5/(0.55+0.45*depth)+0.22*s.t, y*3.4
+	u := x*1.5/(0.55+0.45*depth) + 0.22*s.t
+	v := y * 3.4
 	n := cloudNoise(u, v, 4, s.salt)
 	dense := ramp(0.62-0.22*s.cover, 0.82-0.12*s.cover, n) * ramp(1.02, 0.75, y/horizon)
 	if dense == 0 {

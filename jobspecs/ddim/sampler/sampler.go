@@ -230,7 +230,10 @@ func mean(weights []float64, clips [][]float32) []float32 {
 			s2 += float64(w * float64(c[2]))
 			s3 += float64(w * float64(c[3]))
 		}
-		out[i], out[i+1], out[i+2], out[i+3] = float32(s0), float32(s1), float32(s2), float32(s3)
+		out[i] = float32(s0)
+		out[i+1] = float32(s1)
+		out[i+2] = float32(s2)
+		out[i+3] = float32(s3)
 	}
 	for i := n; i < len(out); i++ {
 		sum := 0.0

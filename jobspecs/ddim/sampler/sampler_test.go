@@ -34,7 +34,8 @@ func complete(t *testing.T, s *Sampler, state *State) Outcome {
 	var last Outcome
 	for state.Step < len(s.Sigmas)-1 {
 		var err error
-		if last, err = s.Step(t.Context(), state); err != nil {
+		last, err = s.Step(t.Context(), state)
+		if err != nil {
 			t.Fatal(err)
 		}
 		if !state.Finite() {
@@ -84,10 +85,13 @@ func TestGaussianMoments(t *testing.T) {
 	var mean, square, fourth float64
 	for _, v := range x {
 		f := float64(v)
-		mean, square, fourth = mean+f, square+f*f, fourth+f*f*f*f
+		mean = mean + f
+		square = square + f*f
+		fourth = fourth + f*f*f*f
 	}
 	n := float64(len(x))
-	if mean, square, fourth = mean/n, square/n, fourth/n; math.Abs(mean) > 0.01 || math.Abs(square-1) > 0.015 || math.Abs(fourth-3) > 0.1 {
+	mean, square, fourth = mean/n, square/n, fourth/n
+	if math.Abs(mean) > 0.01 || math.Abs(square-1) > 0.015 || math.Abs(fourth-3) > 0.1 {
 		t.Errorf("moments 1, 2, 4 are %v, %v, %v; want 0, 1, 3", mean, square, fourth)
 	}
 }

@@ -10,7 +10,8 @@ type mixture struct {
 // coefficients gives the mixture of the step after the given number of complete steps. With t = -log sigma, h is the
 // step's width in t and r the ratio of the last width to it; exp(-h) is the ratio of the noise scales.
 func (s *Sampler) coefficients(step int) mixture {
-	now, next := s.Sigmas[step], s.Sigmas[step+1]
+	now := s.Sigmas[step]
+	next := s.Sigmas[step+1]
 	if next == 0 {
 		return mixture{fresh: 1} // the limit of both solvers: the denoised clip itself
 	}

@@ -102,7 +102,8 @@ func DecodeState(data []byte) (*State, error) {
 	if len(data) < headerSize+crc32.Size {
 		return nil, fmt.Errorf("%w: %d bytes are too few", ErrState, len(data))
 	}
-	body, sum := data[:len(data)-crc32.Size], binary.LittleEndian.Uint32(data[len(data)-crc32.Size:])
+	body := data[:len(data)-crc32.Size]
+	sum := binary.LittleEndian.Uint32(data[len(data)-crc32.Size:])
 	if got := crc32.Checksum(body, castagnoli); got != sum {
 		return nil, fmt.Errorf("%w: its CRC is %08x, want %08x", ErrState, got, sum)
 	}

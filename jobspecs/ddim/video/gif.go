@@ -17,7 +17,8 @@ const gifMaxWidth = 1280
 // writeGIF encodes the frames as an endless animation with one palette, found by median cut over all frames.
 func writeGIF(path string, s Stream) (err error) {
 	if s.Width > gifMaxWidth {
-		s.Width, s.Height = gifMaxWidth, s.Height*gifMaxWidth/s.Width
+		s.Height = s.Height * gifMaxWidth / s.Width
+		s.Width = gifMaxWidth
 	}
 	counts := map[uint16]int{}
 	if err := s.each(func(img *image.RGBA) error { countColours(counts, img); return nil }); err != nil {
@@ -69,11 +70,15 @@ func medianCut(counts map[uint16]int, n int) color.Palette {
 	slices.Sort(all) // a map's order is random, the palette's must not be
 	boxes := [][]uint16{all}
 	for len(boxes) < n {
-		widest, axis, best := -1, 0, 0
+		widest := -1
+		axis := 0
+		best := 0
 		for i, box := range boxes {
 			c, spread := widestChannel(box)
 			if score := spread * (1 + isqrt(pixels(counts, box))); len(box) > 1 && score > best {
-				widest, axis, best = i, c, score
+				widest = i
+				axis = c
+				best = score
 			}
 		}
 		if widest < 0 {
@@ -92,12 +97,15 @@ func medianCut(counts map[uint16]int, n int) color.Palette {
 
 func widestChannel(box []uint16) (c, spread int) {
 	for i := range channels {
-		low, high := 31, 0
+		low := 31
+		high := 0
 		for _, b := range box {
-			low, high = min(low, channel(b, i)), max(high, channel(b, i))
+			low = min(low, channel(b, i))
+			high = max(high, channel(b, i))
 		}
 		if high-low > spread {
-			c, spread = i, high-low
+			c = i
+			spread = high - low
 		}
 	}
 	return c, spread
@@ -107,10 +115,13 @@ func cut(counts map[uint16]int, box []uint16, axis int) (low, high []uint16) {
 	slices.SortFunc(box, func(a, b uint16) int {
 		return cmp.Or(cmp.Compare(channel(a, axis), channel(b, axis)), cmp.Compare(a, b))
 	})
-	half, seen, at := pixels(counts, box)/2, 0, 1
+	half := pixels(counts, box) / 2
+	seen := 0
+	at := 1
 	for i, b := range box[:len(box)-1] {
 		at = i + 1
-		if seen += counts[b]; seen >= half {
+		seen += counts[b]
+		if seen >= half {
 			break
 		}
 	}

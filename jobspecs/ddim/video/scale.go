@@ -82,5 +82,7 @@ func resample(dst, src []float32, t tap, n, stride int) {
 		g += w * float64(src[i+1])
 		b += w * float64(src[i+2])
 	}
-	dst[0], dst[1], dst[2] = float32(r), float32(g), float32(b)
+	dst[0] = float32(r)
+	dst[1] = float32(g)
+	dst[2] = float32(b)
 }

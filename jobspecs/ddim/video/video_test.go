@@ -22,9 +22,13 @@ func clip(frames int) Stream {
 		for i := range 32 * 18 {
 			x, y := i%32, i/32
 			p := f.Pixels[channels*i:]
-			p[0], p[1], p[2] = 0.05, float32(y)/36, float32(x)/40
+			p[0] = 0.05
+			p[1] = float32(y) / 36
+			p[2] = float32(x) / 40
 			if x/4 == n && y/6 == 1 {
-				p[0], p[1], p[2] = 0.9, 0.1, 0.05
+				p[0] = 0.9
+				p[1] = 0.1
+				p[2] = 0.05
 			}
 		}
 		s.Frames = append(s.Frames, f)
@@ -64,7 +68,8 @@ func TestMP4IsDeterministicAndStartsWithItsIndex(t *testing.T) {
 	if _, again, _ := write(t, clip(8)); !bytes.Equal(movie, again) {
 		t.Error("the same frames gave other bytes")
 	}
-	index, data := bytes.Index(movie, []byte("moov")), bytes.Index(movie, []byte("mdat"))
+	index := bytes.Index(movie, []byte("moov"))
+	data := bytes.Index(movie, []byte("mdat"))
 	if index < 0 || data < index || !bytes.Contains(movie, []byte("avc1")) {
 		t.Errorf("moov at %d, mdat at %d: want an H.264 file with its index first", index, data)
 	}
@@ -125,7 +130,8 @@ func TestOnlyLargeGIFsShrink(t *testing.T) {
 	t.Setenv("PATH", "")
 	for width, want := range map[int]int{640: 640, 1280: 1280, 1920: 1280} {
 		s := clip(1)
-		s.Width, s.Height = width, width*9/16
+		s.Width = width
+		s.Height = width * 9 / 16
 		_, movie, _ := write(t, s)
 		g, err := gif.DecodeConfig(bytes.NewReader(movie))
 		if err != nil || g.Width != want || g.Height != want*9/16 {

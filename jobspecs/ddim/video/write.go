@@ -53,7 +53,8 @@ func Write(ctx context.Context, dir string, s Stream) (Artifact, error) {
 	case err == nil:
 		encode = func(path string) error { return writeMP4(ctx, ffmpeg, path, s) }
 	case errors.Is(err, ErrNoFFmpeg):
-		artifact.Path, artifact.ContentType = filepath.Join(dir, "video.gif"), "image/gif"
+		artifact.Path = filepath.Join(dir, "video.gif")
+		artifact.ContentType = "image/gif"
 	default:
 		return Artifact{}, err
 	}

@@ -52,7 +52,8 @@ func readControl[T int | time.Duration](path string, value *T, parse func(string
 		return err
 	}
 	text := strings.TrimSpace(string(textfile.Normalize(content)))
-	if *value, err = parse(text); err != nil || *value < 0 {
+	*value, err = parse(text)
+	if err != nil || *value < 0 {
 		return fmt.Errorf("%s: invalid value %.40q: expected %s", path, text, expected)
 	}
 	return nil

@@ -46,7 +46,8 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T) *fixture {
-	f, dir := &fixture{t: t, now: time.Unix(1e9, 0)}, t.TempDir()
+	f := &fixture{t: t, now: time.Unix(1e9, 0)}
+	dir := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(dir, "machines"), 0o755))
 	for _, name := range []string{"a.hcl", "a.env", "b.hcl", "c.hcl"} {
 		must(t, os.WriteFile(filepath.Join(dir, "machines", name), nil, 0o644))
@@ -71,7 +72,8 @@ func (f *fixture) after(d time.Duration, want ...string) {
 	f.t.Helper()
 	f.now = f.now.Add(d)
 	must(f.t, f.reconcile(f.now))
-	if slices.Sort(f.recorder.calls); !slices.Equal(f.recorder.calls, want) {
+	slices.Sort(f.recorder.calls)
+	if !slices.Equal(f.recorder.calls, want) {
 		f.t.Fatalf("got calls %q, want %q", f.recorder.calls, want)
 	}
 	f.recorder.calls = nil
@@ -126,7 +128,8 @@ func TestFailedBootsAreReplaced(t *testing.T) {
 	if err := f.reconcile(f.now); !errors.Is(err, f.recorder.failure) {
 		t.Fatalf("got %v, want the host's error", err)
 	}
-	f.recorder.failure, f.recorder.calls = nil, nil
+	f.recorder.failure = nil
+	f.recorder.calls = nil
 	f.after(0, "terminate a", "terminate b")
 	f.after(0, "boot a", "boot b")
 }

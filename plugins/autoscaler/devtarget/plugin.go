@@ -53,7 +53,9 @@ func (p *targetPlugin) SetConfig(config map[string]string) error {
 	utils.ClusterNodeIDLookupFunc = func(n *api.Node) (string, error) { return n.ID, nil }
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.dataDir, p.script, p.nomad = config["data_dir"], config["script"], utils
+	p.dataDir = config["data_dir"]
+	p.script = config["script"]
+	p.nomad = utils
 	if p.groups == nil {
 		p.groups = make(map[string]*group)
 	}

@@ -82,7 +82,8 @@ func (s *state) reclaim(at time.Time) {
 		case booting:
 			m.Phase = terminating
 		case running:
-			m.Phase, m.TerminateAt = reclaimed, at
+			m.Phase = reclaimed
+			m.TerminateAt = at
 		}
 	}
 }
@@ -91,7 +92,8 @@ func (s *state) reclaim(at time.Time) {
 func (s *state) remove(ids []string) {
 	for i := range s.Machines {
 		if m := &s.Machines[i]; slices.Contains(ids, m.ID) {
-			m.Phase, m.TerminateAt = terminating, time.Time{}
+			m.Phase = terminating
+			m.TerminateAt = time.Time{}
 			s.Size = max(0, s.Size-1)
 		}
 	}

@@ -35,7 +35,8 @@ func (h allocationsHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	query := queryOf(r)
 	blocking := query.WithContext(r.Context())
 	blocking.WaitIndex, _ = strconv.ParseUint(r.FormValue("index"), 10, 64) // absent in the first request
-	node, draining := r.PathValue("id"), r.Form.Has("stale")                // only the drain monitor accepts stale lists
+	node := r.PathValue("id")
+	draining := r.Form.Has("stale") // only the drain monitor accepts stale lists
 	allocations, meta, err := h.nomad.Nodes().Allocations(node, blocking)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)

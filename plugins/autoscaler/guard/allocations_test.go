@@ -49,7 +49,8 @@ func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case strings.HasSuffix(r.URL.Path, "/allocations"):
 		a := api.Allocation{Job: &api.Job{Type: new("batch")}, DesiredStatus: "stop", ClientStatus: "running"}
 		if now >= n.laneEnds {
-			a.ClientStatus, a.ModifyTime = "complete", n.start.Add(n.laneEnds).UnixNano()
+			a.ClientStatus = "complete"
+			a.ModifyTime = n.start.Add(n.laneEnds).UnixNano()
 		}
 		if n.reconnected {
 			a.ClientStatus = "lost"

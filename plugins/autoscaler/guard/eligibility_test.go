@@ -25,13 +25,16 @@ func TestKeptNodeBecomesEligibleAgain(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var mu sync.Mutex
-			n, began, got := api.Node{ID: "n", SchedulingEligibility: c.before}, time.Now(), time.Duration(0)
+			n := api.Node{ID: "n", SchedulingEligibility: c.before}
+			began := time.Now()
+			got := time.Duration(0)
 			h, _ := newHandler(configOf(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				mu.Lock()
 				defer mu.Unlock()
 				switch path.Base(r.URL.Path) {
 				case "drain":
-					n.SchedulingEligibility, n.LastDrain = "ineligible", &api.DrainMetadata{UpdatedAt: time.Now()}
+					n.SchedulingEligibility = "ineligible"
+					n.LastDrain = &api.DrainMetadata{UpdatedAt: time.Now()}
 					_ = json.NewDecoder(r.Body).Decode(n.LastDrain)
 				case "eligibility":
 					got = time.Since(began)

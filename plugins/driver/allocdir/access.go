@@ -30,7 +30,8 @@ func (d Dir) Restrict(user *process.Credential) error {
 	if err == nil && user != nil {
 		err = unix.Setxattr(path, "system.posix_acl_access", readACL(user.UID), 0)
 		if errors.Is(err, unix.ENOTSUP) {
-			if err = os.Chown(path, -1, user.GID); err == nil {
+			err = os.Chown(path, -1, user.GID)
+			if err == nil {
 				err = os.Chmod(path, 0o750)
 			}
 		}

@@ -37,7 +37,8 @@ func stateOf(path string) (s fileState, err error) {
 	if err := unix.Lstat(path, &stat); err != nil {
 		return s, &fs.PathError{Op: "lstat", Path: path, Err: err}
 	}
-	if s = (fileState{device: stat.Dev, inode: stat.Ino, mode: stat.Mode, uid: stat.Uid, gid: stat.Gid}); s.isDir() {
+	s = (fileState{device: stat.Dev, inode: stat.Ino, mode: stat.Mode, uid: stat.Uid, gid: stat.Gid})
+	if s.isDir() {
 		s.attributeBytes, _ = unix.Llistxattr(path, nil) // some file systems have none
 	} else {
 		s.changed = stat.Ctim

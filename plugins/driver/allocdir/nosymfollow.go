@@ -43,7 +43,8 @@ func newGuard(path string) (int, error) {
 	if err == nil {
 		// Private, or else unmounting the copy of secrets/ would unmount the original too.
 		attributes := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_NOSYMFOLLOW, Propagation: unix.MS_PRIVATE}
-		if err = unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &attributes); err == nil {
+		err = unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &attributes)
+		if err == nil {
 			return tree, nil
 		}
 		unix.Close(tree)

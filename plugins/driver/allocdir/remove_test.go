@@ -10,8 +10,10 @@ import (
 
 func TestRemoveAll_StopsAtLinksAndMounts(t *testing.T) {
 	base := t.TempDir()
-	volume, mount := filepath.Join(base, "volume"), filepath.Join(base, "output/run/mount")
-	kept, removed := filepath.Join(volume, "run/file"), filepath.Join(base, "output/run/file")
+	volume := filepath.Join(base, "volume")
+	mount := filepath.Join(base, "output/run/mount")
+	kept := filepath.Join(volume, "run/file")
+	removed := filepath.Join(base, "output/run/file")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(kept), 0o755), os.MkdirAll(mount, 0o755), os.WriteFile(kept, nil, 0o600), os.WriteFile(removed, nil, 0o600),
 		os.Symlink("volume", filepath.Join(base, "link")), syscall.Mount(volume, mount, "", syscall.MS_BIND, "")); err != nil {
 		t.Fatal(err)

@@ -42,7 +42,8 @@ func (s *sizer) add(dir *os.File, depth int) error {
 		} else if err != nil {
 			return err
 		}
-		if s.entries += len(names); s.entries > maxSizedEntries || depth > maxSizedDepth {
+		s.entries += len(names)
+		if s.entries > maxSizedEntries || depth > maxSizedDepth {
 			return fmt.Errorf("it has more than %d entries or %d levels", maxSizedEntries, maxSizedDepth)
 		}
 		for _, name := range names {

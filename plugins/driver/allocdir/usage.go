@@ -69,7 +69,8 @@ func containerDevices(pids []int) (devices []uint64) {
 		table, _ := os.ReadFile(dir + "/mountinfo") // statfs would block on a hung network file system
 		overlays, _ := mountinfo.GetMountsFromReader(bytes.NewReader(table), mountinfo.FSTypeFilter("overlay"))
 		if slices.ContainsFunc(overlays, func(m *mountinfo.Info) bool { return m.Mountpoint == "/" }) {
-			devices, checked[deviceOf(root)] = append(devices, deviceOf(root)), true
+			devices = append(devices, deviceOf(root))
+			checked[deviceOf(root)] = true
 		}
 	}
 	return devices

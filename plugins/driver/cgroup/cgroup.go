@@ -170,7 +170,8 @@ func (g *Group) createV2(mount, name, task string) error {
 	}
 	_, keeperErr := makeGroup(made.Keeper)
 	_, err := makeGroup(made.V2)
-	if err = cmp.Or(keeperErr, err); err == nil {
+	err = cmp.Or(keeperErr, err)
+	if err == nil {
 		// The keeper must not end with the service that its plugin belongs to.
 		err = write(made.Keeper, "cgroup.procs", "0")
 	}

@@ -65,7 +65,8 @@ func open(t *testing.T, g Group, dir string, files ...string) string {
 		for f; do (exec 3<"$f" && echo ": $f: opened"); done
 		mknod made c 195 6 && echo "x: x: made"`, "sh")
 	cmd.Args = append(cmd.Args, files...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "LC_ALL=C")
+	cmd.Dir = dir
+	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	begin, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

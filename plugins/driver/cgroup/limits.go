@@ -52,7 +52,8 @@ func (g *Group) limit(h Hierarchies, name string, l Limits) error {
 func (g *Group) limitMemory(h Hierarchies, name string, l Limits) (err error) {
 	limit := strconv.FormatInt(l.MemoryBytes, 10)
 	if h.v1["memory"] != "" {
-		if g.Memory, err = h.makeV1("memory", name); err != nil {
+		g.Memory, err = h.makeV1("memory", name)
+		if err != nil {
 			return err
 		}
 		return write(g.Memory, "memory.limit_in_bytes", limit)
@@ -102,7 +103,8 @@ func (g *Group) weighCPU(h Hierarchies, name string, l Limits) (err error) {
 		}
 		dir = filepath.Join(mounts, "cpu", filepath.Dir(task), name)
 	}
-	if g.CPU, err = makeGroup(dir); err != nil {
+	g.CPU, err = makeGroup(dir)
+	if err != nil {
 		return err
 	}
 	return write(g.CPU, "cpu.shares", fmt.Sprint(shares))

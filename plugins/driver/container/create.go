@@ -65,7 +65,8 @@ type order struct {
 func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c, o := &Container{runtime: r}, order{Spec: spec, Entries: r.user.entries, Home: r.user.home, HostUser: r.cfg.HostUser}
+	c := &Container{runtime: r}
+	o := order{Spec: spec, Entries: r.user.entries, Home: r.user.home, HostUser: r.cfg.HostUser}
 	r.containers = append(r.containers, c)
 	var mounts []*os.File
 	number := len(r.containers) - 1
@@ -103,7 +104,8 @@ func (r *Runtime) mountRoot(number int, o *order) (mounts []*os.File, err error)
 	err = os.Chown(root, r.user.uids.onHost(0), r.user.gids.onHost(0))
 	add := func(path string) {
 		mount, cloneErr := clone(path)
-		mounts, err = append(mounts, mount), cmp.Or(err, cloneErr)
+		mounts = append(mounts, mount)
+		err = cmp.Or(err, cloneErr)
 	}
 	add(root)
 	detachCgroups()
@@ -142,10 +144,12 @@ func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.
 		return nil, err
 	}
 	_ = unix.SetNonblock(pair[0], true) // for the deadline; the descriptor is valid
-	near, far := os.NewFile(uintptr(pair[0]), "container"), os.NewFile(uintptr(pair[1]), "keeper")
+	near := os.NewFile(uintptr(pair[0]), "container")
+	far := os.NewFile(uintptr(pair[1]), "keeper")
 	defer near.Close()
 	child, err := reached.StartWith(process.Stdio{In: far, Err: far})
-	if far.Close(); err != nil {
+	far.Close()
+	if err != nil {
 		return nil, err
 	}
 	defer child.Signal(unix.SIGKILL)

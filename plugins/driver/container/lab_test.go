@@ -35,11 +35,14 @@ func TestMain(m *testing.M) {
 	case os.Geteuid() != 0:
 	case os.Getenv(envLab) == "":
 		dir, err := os.MkdirTemp("", "lab")
-		if err = cmp.Or(err, os.Chmod(dir, 0o755)); err != nil {
+		err = cmp.Or(err, os.Chmod(dir, 0o755))
+		if err != nil {
 			panic(err)
 		}
 		cmd := exec.Command(ownBinary, os.Args[1:]...)
-		cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), envLab+"="+dir), os.Stdout, os.Stderr
+		cmd.Env = append(os.Environ(), envLab+"="+dir)
+		cmd.Stdout = os.Stdout
+		cmd.Stderr = os.Stderr
 		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 		if err := cmp.Or(cmd.Run(), os.RemoveAll(dir)); err != nil {
 			fmt.Println(err)
@@ -49,7 +52,8 @@ func TestMain(m *testing.M) {
 	default:
 		syscall.Umask(0o022)
 		var err error
-		if spawner, err = process.NewSpawner(cgroup.Group{}); err != nil {
+		spawner, err = process.NewSpawner(cgroup.Group{})
+		if err != nil {
 			panic(err)
 		}
 	}
@@ -100,7 +104,8 @@ func (l lab) output(c process.Command) string {
 	child, err := reached.Start(w, w)
 	l.must(cmp.Or(err, w.Close()))
 	out, _ := io.ReadAll(r)
-	if <-child.Done(); child.Exit().Code != 0 {
+	<-child.Done()
+	if child.Exit().Code != 0 {
 		l.Fatalf("%q %v:\n%s", c.Argv, child.Exit(), out)
 	}
 	return strings.Join(strings.Fields(string(out)), " ")
@@ -126,7 +131,8 @@ func (l lab) config(c Config, layers ...string) Config {
 	}
 	c.Dir, _ = os.MkdirTemp(l.path("private"), "")
 	c.Host = cmp.Or(c.Host, &process.Credential{UID: tenantID, GID: tenantID, Groups: []int{tenantGroup}})
-	c.SubordinateIDs, c.Log = cmp.Or(c.SubordinateIDs, subordinate), hclog.NewNullLogger()
+	c.SubordinateIDs = cmp.Or(c.SubordinateIDs, subordinate)
+	c.Log = hclog.NewNullLogger()
 	return c
 }
 

@@ -75,7 +75,8 @@ func findDriver(withFallback bool) driver {
 		case !strings.Contains(d.version, ".") || !strings.HasSuffix(file, ".so."+d.version):
 			continue
 		}
-		if d.libraries[filepath.Join(dir, filepath.Base(file))] = file; name != filepath.Base(file) {
+		d.libraries[filepath.Join(dir, filepath.Base(file))] = file
+		if name != filepath.Base(file) {
 			d.links[filepath.Join(dir, name)] = filepath.Base(file)
 		}
 	}

@@ -65,7 +65,8 @@ func (s stack) mapOwners(users *os.File) (mapped stack, _ error) {
 		if err != nil {
 			return mapped, err
 		}
-		name, attr := "m"+layer, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(users.Fd())}
+		name := "m" + layer
+		attr := &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(users.Fd())}
 		if err := cmp.Or(unix.MountSetattr(int(mount.Fd()), "", unix.AT_EMPTY_PATH, attr), os.Mkdir(name, 0o700), attach(mount, name), mount.Close()); err != nil {
 			return mapped, err
 		}

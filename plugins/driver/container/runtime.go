@@ -67,7 +67,8 @@ type Runtime struct {
 
 // Open mounts an image. It needs root.
 func Open(ctx context.Context, spawner *process.Spawner, c Config) (*Runtime, error) {
-	r, dir := &Runtime{cfg: c, spawner: spawner}, filepath.Join(c.Dir, mountsDir)
+	r := &Runtime{cfg: c, spawner: spawner}
+	dir := filepath.Join(c.Dir, mountsDir)
 	err := os.MkdirAll(dir, 0o700)
 	if err == nil {
 		r.mounts, err = process.NewMountNamespace(func() error { return unix.Mount("tmpfs", dir, "tmpfs", 0, "mode=700") })
@@ -79,7 +80,8 @@ func Open(ctx context.Context, spawner *process.Spawner, c Config) (*Runtime, er
 		return nil, err
 	}
 	owner := c.SubordinateIDs + gang.SubordinateIDs - 1
-	if r.users, err = newUserNamespace(owner, r.user.uids.forProcesses(), r.user.gids.forProcesses()); err != nil {
+	r.users, err = newUserNamespace(owner, r.user.uids.forProcesses(), r.user.gids.forProcesses())
+	if err != nil {
 		return nil, err
 	}
 	owners, err := newUserNamespace(owner, r.user.uids.forFiles(), r.user.gids.forFiles())
@@ -109,7 +111,8 @@ func (r *Runtime) readImage() (err error) {
 	if len(layers) == 0 {
 		return &InputError{Message: "the image has no layers"}
 	}
-	if r.image, err = newStack(layers); err != nil {
+	r.image, err = newStack(layers)
+	if err != nil {
 		return err
 	}
 	if err := r.image.mount("image", ""); err != nil {

@@ -135,7 +135,8 @@ func TestRuntime_LinksStayInTheImage(t *testing.T) {
 func TestRuntime_RefusesWhatCannotWork(t *testing.T) {
 	l := newLab(t)
 	l.host("mkdir task empty; touch file; ln -s / base/top")
-	r, task := l.open(Config{}), Bind{Source: l.path("task"), Target: l.path("task")}
+	r := l.open(Config{})
+	task := Bind{Source: l.path("task"), Target: l.path("task")}
 	for name, spec := range map[string]Spec{
 		"missing program":       {Program: "python"},
 		"program outside PATH":  {Program: "sh", Dir: "/bin", SearchPath: "/usr/bin"},
@@ -147,7 +148,8 @@ func TestRuntime_RefusesWhatCannotWork(t *testing.T) {
 		"over the root":         {Binds: []Bind{{Source: l.path("empty"), Target: "/top"}}},
 		"over the task":         {Binds: []Bind{task, {Source: l.path("empty"), Target: l.dir}}, Keep: []string{task.Target}},
 	} {
-		spec.Program, spec.Dir = cmp.Or(spec.Program, "sh"), cmp.Or(spec.Dir, "/")
+		spec.Program = cmp.Or(spec.Program, "sh")
+		spec.Dir = cmp.Or(spec.Dir, "/")
 		if _, err := r.Create(t.Context(), spec); !errors.As(err, new(*InputError)) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -157,7 +159,8 @@ func TestRuntime_RefusesWhatCannotWork(t *testing.T) {
 func TestRuntime_WritableBindBelowAReadOnlyOne(t *testing.T) {
 	l := newLab(t)
 	l.host("install -d -m 777 nfs nfs/saves")
-	nfs, saves := Bind{Source: l.path("nfs"), Target: "/nfs", ReadOnly: true}, Bind{Source: l.path("nfs/saves"), Target: "/nfs/saves"}
+	nfs := Bind{Source: l.path("nfs"), Target: "/nfs", ReadOnly: true}
+	saves := Bind{Source: l.path("nfs/saves"), Target: "/nfs/saves"}
 	l.want(l.create(l.open(Config{}), saves, nfs, saves), "cd /nfs; touch saves/a; touch b 2>/dev/null || echo * */*", "saves saves/a")
 }
 

@@ -72,14 +72,17 @@ func (o order) build() error {
 		unix.CloseOnExec(rootFD + i)
 		passed = append(passed, mount{Bind{Source: target, Target: target}, os.NewFile(uintptr(rootFD+i), target)})
 	}
-	root, shared, hostDirs := passed[0], passed[1:1+len(o.SharedDirs)], passed[1+len(o.SharedDirs):]
+	root := passed[0]
+	shared := passed[1 : 1+len(o.SharedDirs)]
+	hostDirs := passed[1+len(o.SharedDirs):]
 	kept := make(map[string]fs.FileInfo)
 	for _, path := range o.Keep {
 		kept[path], _ = os.Stat(path)
 	}
 	for _, dir := range o.Share {
 		if f, err := os.OpenFile(dir, unix.O_DIRECTORY|unix.O_NOFOLLOW, 0); err == nil {
-			_, _ = f.Chmod(0o777), f.Close() // one that is not the user's is open already
+			_ = f.Chmod(0o777)
+			_ = f.Close() // one that is not the user's is open already
 		}
 	}
 	copies := make(map[string][]byte)
@@ -201,7 +204,8 @@ func (o order) writeFiles(files map[string][]byte) error {
 		}
 	}
 	// Most images have these, and most programs need neither.
-	_, _ = os.Symlink("/proc/mounts", "/etc/mtab"), os.MkdirAll(o.Home, 0o755)
+	_ = os.Symlink("/proc/mounts", "/etc/mtab")
+	_ = os.MkdirAll(o.Home, 0o755)
 	return err
 }
 
@@ -231,7 +235,8 @@ func (m mount) attach() error {
 	if err := process.MakeMountPoint(m.source, target); err != nil {
 		return err
 	}
-	if err = attach(m.source, target); errors.Is(err, unix.EINVAL) {
+	err = attach(m.source, target)
+	if errors.Is(err, unix.EINVAL) {
 		return &InputError{Message: "one is a directory, and the other is not"}
 	} else if err == nil && m.ReadOnly {
 		return process.MakeReadOnly(target)

@@ -37,8 +37,10 @@ type identity struct {
 // findUser resolves Config.User in an image's root directory.
 func findUser(root string, c Config) (identity, error) {
 	id := identity{host: *cmp.Or(c.Host, &process.Credential{}), entries: make(map[string]string)}
-	passwd, group := readInRoot(root, "/etc/passwd"), readInRoot(root, "/etc/group")
-	inside, owner := &user.ExecUser{Uid: id.host.UID, Gid: id.host.GID, Home: c.Home}, &user.ExecUser{}
+	passwd := readInRoot(root, "/etc/passwd")
+	group := readInRoot(root, "/etc/group")
+	inside := &user.ExecUser{Uid: id.host.UID, Gid: id.host.GID, Home: c.Home}
+	owner := &user.ExecUser{}
 	if !c.HostUser {
 		var err error
 		// An image without these files still has a root.
@@ -55,7 +57,8 @@ func findUser(root string, c Config) (identity, error) {
 			id.gids.same = append(id.gids.same, gid)
 		}
 	}
-	id.home, id.host.Groups = inside.Home, slices.Clone(id.host.Groups)
+	id.home = inside.Home
+	id.host.Groups = slices.Clone(id.host.Groups)
 	for _, gid := range inside.Sgids {
 		id.host.Groups = append(id.host.Groups, id.gids.onHost(gid))
 	}
@@ -115,7 +118,8 @@ type idMap struct {
 
 // onHost returns the host's ID for that of a file in the image.
 func (m idMap) onHost(id int) int {
-	switch id = fileID(id); {
+	id = fileID(id)
+	switch {
 	case id == m.owner:
 		return m.host
 	case slices.Contains(m.same, id):
@@ -138,7 +142,8 @@ func (m idMap) forProcesses() string {
 		if next < id && id <= gang.SubordinateIDs {
 			fmt.Fprintln(&text, next, m.first+next, id-next)
 		}
-		switch next = id + 1; {
+		next = id + 1
+		switch {
 		case id == m.inside:
 			fmt.Fprintln(&text, id, m.host, 1)
 		case id == m.owner && m.inside < gang.SubordinateIDs:

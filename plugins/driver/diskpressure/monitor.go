@@ -52,7 +52,8 @@ func (m *Monitor) Run(ctx context.Context, stateDir string, minFreeMiB *int64, r
 	}
 	var restUntil time.Time
 	for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; pause = sampleInterval {
-		began, dir := time.Now(), m.dir.Load()
+		began := time.Now()
+		dir := m.dir.Load()
 		if dir == nil {
 			continue
 		}
@@ -90,8 +91,10 @@ func (m *Monitor) sample(ctx context.Context, now time.Time, v Volume, stateDir 
 	ctx, cancel := context.WithTimeout(ctx, measureLimit)
 	defer cancel()
 	report := v.examine(ctx, l, stateDir)
-	if report.Offender = report.Offender && (report.Lane == m.offender || now.Sub(m.offenderAt) >= settleTime); report.Offender {
-		m.offender, m.offenderAt = report.Lane, now
+	report.Offender = report.Offender && (report.Lane == m.offender || now.Sub(m.offenderAt) >= settleTime)
+	if report.Offender {
+		m.offender = report.Lane
+		m.offenderAt = now
 	}
 	publish(report)
 	return true

@@ -67,7 +67,8 @@ func (v Volume) levels() [2]level {
 	}
 	clamp := func(n uint64) int64 { return int64(min(n, math.MaxInt64)) }
 	bytes := level{total: clamp(fs.Blocks) * fs.Frsize, free: clamp(fs.Bavail) * fs.Frsize}
-	if bytes.minimum = min(bytes.total/10, defaultMinBytes); v.MinFreeMiB != nil && bytes.total > 0 {
+	bytes.minimum = min(bytes.total/10, defaultMinBytes)
+	if v.MinFreeMiB != nil && bytes.total > 0 {
 		bytes.minimum = *v.MinFreeMiB << 20
 	}
 	return [2]level{bytes, {total: clamp(fs.Files), free: clamp(fs.Ffree), minimum: min(clamp(fs.Files)/10, defaultMinInodes), inodes: true}}
@@ -123,7 +124,9 @@ func (v Volume) examine(ctx context.Context, l level, stateDir string) *linkpb.D
 	}
 	if u, offends := l.judge(users); l.of(u.used) > 0 {
 		// If space was freed meanwhile, the measurement may have missed the lane that had it.
-		report.Lane, report.Use, report.Offender = u.lane, l.format(l.of(u.used)), offends && l.low() && v.Low()
+		report.Lane = u.lane
+		report.Use = l.format(l.of(u.used))
+		report.Offender = offends && l.low() && v.Low()
 		if !l.inodes && u.disk.ReservedBytes > 0 {
 			report.Use += ", with an ephemeral_disk of " + l.format(u.disk.ReservedBytes)
 		}
@@ -155,7 +158,8 @@ func measure(ctx context.Context, stateDir string) (users []*user, deferred allo
 	}
 	for _, dir := range spool.Deferred(stateDir) {
 		used := allocdir.Measure(ctx, dir, nil)
-		deferred.Bytes, deferred.Inodes = deferred.Bytes+used.Bytes, deferred.Inodes+used.Inodes
+		deferred.Bytes = deferred.Bytes + used.Bytes
+		deferred.Inodes = deferred.Inodes + used.Inodes
 	}
 	all := allocdir.Measure(ctx, spool.Dir(stateDir), nil)
 	spooled.used = allocdir.Space{Bytes: max(0, all.Bytes-deferred.Bytes), Inodes: max(0, all.Inodes-deferred.Inodes)}
@@ -192,7 +196,8 @@ func (l level) judge(users []*user) (u *user, offends bool) {
 	var held, freeBefore int64
 	for _, u := range users {
 		if u.lane != "" && l.excess(u) > 0 {
-			held, freeBefore = held+l.of(u.used), max(freeBefore, l.of(u.disk.FreeAtStart))
+			held = held + l.of(u.used)
+			freeBefore = max(freeBefore, l.of(u.disk.FreeAtStart))
 		}
 	}
 	u = slices.MaxFunc(users, func(a, b *user) int { return cmp.Compare(l.excess(a), l.excess(b)) })

@@ -74,7 +74,8 @@ func newNode(t *testing.T, options string) node {
 
 // open adds a lane that reserves 1 MiB.
 func (n node) open(name string) lane.Dir {
-	dir, alloc := lane.DirOf(n.stateDir, name), filepath.Join(n.volume.Dir, name)
+	dir := lane.DirOf(n.stateDir, name)
+	alloc := filepath.Join(n.volume.Dir, name)
 	must(n.t, errors.Join(os.Mkdir(string(dir), 0o700), os.Mkdir(alloc, 0o700)))
 	must(n.t, dir.Prepare(lane.Config{Lane: name, AllocDir: allocdir.Dir(alloc), Disk: lane.Disk{ReservedBytes: mib, FreeAtStart: n.volume.Free()}}))
 	return dir
@@ -96,11 +97,13 @@ func TestVolume_DefaultMinimum(t *testing.T) {
 
 func TestVolume_ConfiguredMinimum(t *testing.T) {
 	n := newNode(t, "size=20m")
-	if n.volume.MinFreeMiB = new(int64(21)); !n.volume.Low() {
+	n.volume.MinFreeMiB = new(int64(21))
+	if !n.volume.Low() {
 		t.Error("20 MiB are enough for a minimum of 21")
 	}
 	n.write("file", 20*mib)
-	if n.volume.MinFreeMiB = new(int64(0)); n.volume.Low() || n.volume.Reserve() != 0 {
+	n.volume.MinFreeMiB = new(int64(0))
+	if n.volume.Low() || n.volume.Reserve() != 0 {
 		t.Error("0 did not disable the check")
 	}
 }

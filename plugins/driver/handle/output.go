@@ -58,7 +58,8 @@ func (o *output) drained() (empty bool) {
 
 // write returns once the collector has read the text, or has stalled.
 func (o *output) write(ctx context.Context, text []byte) {
-	if o.stalled = o.stalled && !(o.open() && o.drained()); o.stalled || o.path == "" || o.path == os.DevNull || len(text) == 0 {
+	o.stalled = o.stalled && !(o.open() && o.drained())
+	if o.stalled || o.path == "" || o.path == os.DevNull || len(text) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
@@ -67,7 +68,8 @@ func (o *output) write(ctx context.Context, text []byte) {
 		if len(text) > 0 && o.open() {
 			_ = o.file.SetWriteDeadline(time.Now().Add(time.Second))
 			n, err := o.file.Write(text)
-			if text = text[n:]; err != nil && !os.IsTimeout(err) { // a restarted collector may have a new FIFO
+			text = text[n:]
+			if err != nil && !os.IsTimeout(err) { // a restarted collector may have a new FIFO
 				o.close()
 			}
 		}

@@ -79,7 +79,8 @@ func (s *Set) Destroy(t *Task) {
 	t.file.pruneOthers(time.Now())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.tasks, t.config.ID); len(s.tasks) == 0 {
+	delete(s.tasks, t.config.ID)
+	if len(s.tasks) == 0 {
 		s.endLink()
 	}
 }

@@ -42,7 +42,8 @@ func (t *Task) run(ctx context.Context) {
 	r := relay{Task: t, progress: t.file.read(), stdout: newOutput(t.config.StdoutPath), stderr: newOutput(t.config.StderrPath)}
 	defer r.stdout.close()
 	defer r.stderr.close()
-	t.exit, t.endedAt = r.follow(ctx), time.Now()
+	t.exit = r.follow(ctx)
+	t.endedAt = time.Now()
 }
 
 func (t *Task) ask(ctx context.Context, timeout time.Duration, query *linkpb.HandleQuery) (*linkpb.HandleStatus, error) {
@@ -83,7 +84,9 @@ func (t *Task) Status() plugin.TaskStatus {
 	status := plugin.TaskStatus{ID: t.config.ID, Name: t.config.Name, State: plugin.TaskRunning, StartedAt: t.startedAt}
 	select {
 	case <-t.done:
-		status.State, status.CompletedAt, status.Exit = plugin.TaskExited, t.endedAt, t.exit
+		status.State = plugin.TaskExited
+		status.CompletedAt = t.endedAt
+		status.Exit = t.exit
 	default:
 	}
 	return status
@@ -124,7 +127,8 @@ func (r *relay) follow(ctx context.Context) plugin.ExitResult {
 
 // apply passes a status on to Nomad, and reports whether it had news.
 func (r *relay) apply(ctx context.Context, status *linkpb.HandleStatus) bool {
-	now, before := time.Now(), r.progress
+	now := time.Now()
+	before := r.progress
 	r.stdout.write(ctx, status.Stdout)
 	r.stderr.write(ctx, status.Stderr)
 	if r.Event.due(status.Topic, status.Message, now) {
@@ -134,7 +138,8 @@ func (r *relay) apply(ctx context.Context, status *linkpb.HandleStatus) bool {
 		r.stderr.write(ctx, fmt.Appendf(nil, "gangd  | %s %s\n", now.UTC().Format(time.RFC3339), status.Message))
 	}
 	if status.Gang != "" {
-		r.Gang, r.Cursor = status.Gang, status.Cursor
+		r.Gang = status.Gang
+		r.Cursor = status.Cursor
 	}
 	if status.Done && !status.Succeeded {
 		r.Failure = status.Message

@@ -61,7 +61,8 @@ func (k *keeper) serveControl(ctx context.Context, l net.Listener) {
 		case slots <- struct{}{}:
 		default:
 			conn.Close()
-			if refused++; refused == 1 {
+			refused++
+			if refused == 1 {
 				k.log.Warn("rejecting driver plugin requests: too many are pending", "limit", maxControlConns)
 			}
 			continue
@@ -228,7 +229,8 @@ func (r *ranks) exec(ctx context.Context, command process.Command, timeout time.
 	if max(len(result.Stdout), len(result.Stderr)) == lane.MaxExecOutput {
 		result.Stderr = fmt.Appendf(result.Stderr, "\nthe gang driver keeps only the first %d bytes of output: use gangd exec\n", lane.MaxExecOutput)
 	}
-	result.Code, result.Signal = child.Exit().Code, int(child.Exit().Signal)
+	result.Code = child.Exit().Code
+	result.Signal = int(child.Exit().Signal)
 	return &result, nil
 }
 

@@ -62,7 +62,8 @@ func TestGPUs_DevicesOfALane(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			root, spawner := t.TempDir(), theSpawner(t)
+			root := t.TempDir()
+			spawner := theSpawner(t)
 			defer spawner.Reset()
 			runShell(t, root, newGPUNode+"\n"+c.script)
 			k := newTestKeeper(t, lane.Config{RunAsTenant: c.runAs})

@@ -78,7 +78,8 @@ func (r *ranks) terminate(ctx, graceful context.Context, gone func()) {
 		return
 	}
 	r.mu.Lock()
-	children, conns := slices.Collect(maps.Values(r.children)), slices.Collect(maps.Values(r.conns))
+	children := slices.Collect(maps.Values(r.children))
+	conns := slices.Collect(maps.Values(r.conns))
 	r.mu.Unlock()
 	for _, child := range children {
 		<-child.Done()
@@ -91,7 +92,8 @@ func (r *ranks) terminate(ctx, graceful context.Context, gone func()) {
 
 // killUntilGone returns when no process remains, or with an error when ctx ends. It kills them once graceful has ended.
 func killUntilGone(ctx, graceful context.Context, log hclog.Logger, remaining func() []int, kill func([]int)) error {
-	complain, due := time.Now().Add(endComplaint), graceful.Done()
+	complain := time.Now().Add(endComplaint)
+	due := graceful.Done()
 	for delays := retry.Exponential(endPollFirst, endPollLimit); ; {
 		pids := remaining()
 		if len(pids) == 0 {

@@ -36,7 +36,8 @@ func TestErrorLine(t *testing.T) {
 	} {
 		var e errorLine
 		var got periodLine
-		now, period := time.Unix(0, 0), 0
+		now := time.Unix(0, 0)
+		period := 0
 		for _, text := range c.lines {
 			switch text {
 			case pause:

@@ -29,9 +29,11 @@ func (k *keeper) serveExec(ctx context.Context, order *linkpb.KeeperOrder, strea
 		return
 	}
 	open := order.GetOpenExec()
-	attempt, first := machine.AttemptOf(open), &linkpb.ExecOutput{Session: open.GetSession()}
+	attempt := machine.AttemptOf(open)
+	first := &linkpb.ExecOutput{Session: open.GetSession()}
 	refusal := k.spawns.canSpawn(attempt)
-	if first.NotRunning = errors.Is(refusal, errNotRunning); refusal != nil {
+	first.NotRunning = errors.Is(refusal, errNotRunning)
+	if refusal != nil {
 		first.Refusal = machine.Clip(refusal.Error(), machine.MaxMessageBytes)
 	}
 	if stream.Send(first) != nil {

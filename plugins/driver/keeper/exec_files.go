@@ -56,7 +56,9 @@ func (f *execFiles) openTerminal() error {
 		return fmt.Errorf("allocate a terminal: %w", err)
 	}
 	defer master.Close()
-	f.child.In, f.child.Out, f.child.Err = tty, tty, tty
+	f.child.In = tty
+	f.child.Out = tty
+	f.child.Err = tty
 	// The library leaves master in blocking mode, where neither a deadline nor Close interrupts I/O.
 	fd, err := unix.FcntlInt(master.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {

@@ -142,7 +142,8 @@ func (f *forwarder) run(ctx context.Context) {
 		}
 		for {
 			if file == nil {
-				if file = f.open(ctx); file == nil {
+				file = f.open(ctx)
+				if file == nil {
 					return
 				}
 			}

@@ -25,7 +25,8 @@ func TestForwarderOpensFIFOWithoutLines(t *testing.T) {
 	ctx, end := context.WithCancel(t.Context())
 	defer end()
 	go newForwarder(path).run(ctx)
-	opened, ended := make(chan struct{}), make(chan struct{})
+	opened := make(chan struct{})
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		reader, err := os.Open(path) // blocks until there is a writer

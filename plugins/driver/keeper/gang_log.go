@@ -156,7 +156,9 @@ func (g *gangLog) observeStartup(e machine.Event) {
 	case machine.Said:
 		f, failed := e.Message.(runner.Failure)
 		if m, is := e.Message.(runner.ModelError); is && !g.switched && m.Class != runner.ClassTooLarge && m.Class != runner.ClassWake {
-			f.Class, f.Message, failed = m.Class, m.Message, true
+			f.Class = m.Class
+			f.Message = m.Message
+			failed = true
 		}
 		if failed {
 			g.writer.Event(int(g.run.GetFirstRank())+e.Local, gang.LogFailed, machine.Clip(f.Class+": "+f.Message, machine.MaxMessageBytes))
@@ -172,7 +174,8 @@ func (g *gangLog) switchTo(ctx context.Context, run *linkpb.Run) {
 	if g.writer != nil {
 		g.writer.Close()
 	}
-	g.run, g.writer = run, nil
+	g.run = run
+	g.writer = nil
 	if run.GetLogPrefix() != "" {
 		g.writer = ranklog.NewWriter(run.GetLogPrefix(), int(run.GetFirstRank()))
 		if time.Now().Before(g.followedUntil) {
@@ -187,7 +190,8 @@ func (g *gangLog) switchTo(ctx context.Context, run *linkpb.Run) {
 
 func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.Writer) {
 	if url := run.GetBlobUrl(); g.store == nil || url != g.storeURL {
-		g.storeURL, g.store = url, lazyStore(url)
+		g.storeURL = url
+		g.store = lazyStore(url)
 	}
 	g.uploads = slices.DeleteFunc(g.uploads, func(u logUpload) bool { return u.ctx.Err() != nil })
 	if len(g.uploads) >= maxLogUploads {

@@ -70,7 +70,8 @@ func TestLastLineIsNeverAnEarlierGangs(t *testing.T) {
 		o.gangLog.observe(t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "b", Attempt: 1}})
 		write.WriteString(want)
 		write.Close()
-		if <-r.done; r.lastLine() != want {
+		<-r.done
+		if r.lastLine() != want {
 			t.Errorf("the last line is %q, want %q", r.lastLine(), want)
 		}
 	}
@@ -90,7 +91,8 @@ func TestGangLog_FollowsASwitch(t *testing.T) {
 		{machine.BeginSwitch{Run: &linkpb.Run{Gang: "b", Attempt: 1}}, "b"},
 		{failed(true), "b"}, // the ranks' last lines are still to come
 	} {
-		if g.observe(t.Context(), step.action); g.run.GetGang() != step.want {
+		g.observe(t.Context(), step.action)
+		if g.run.GetGang() != step.want {
 			t.Errorf("after step %d the output goes to gang %q, want %q", i, g.run.GetGang(), step.want)
 		}
 	}

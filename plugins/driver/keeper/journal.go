@@ -67,7 +67,8 @@ func (j *journal) tell(now time.Time, t machine.Tell) {
 func (j *journal) release(now time.Time) {
 	if j.held != nil {
 		j.add(j.held.At, j.held.Message)
-		j.held, j.statusAt = nil, now
+		j.held = nil
+		j.statusAt = now
 	}
 }
 
@@ -129,7 +130,8 @@ func (j *journal) attach(n int) {
 func (j *journal) flush(ctx context.Context) {
 	for {
 		j.mu.Lock()
-		done, changed := len(j.waiting) == 0 || j.followers == 0, j.changed
+		done := len(j.waiting) == 0 || j.followers == 0
+		changed := j.changed
 		j.mu.Unlock()
 		if done {
 			return

@@ -367,18 +367,25 @@ func (k *keeper) publish() {
 	hello.Protocol = link.Protocol
 	hello.DefersLogs = true
 	hello.Resets = k.cfg.Resettable()
-	hello.Lane, hello.Allocation = k.cfg.Lane, k.cfg.AllocID
-	hello.NomadNode, hello.NomadJob, hello.NomadNamespace = k.cfg.NodeID, k.cfg.JobID, k.cfg.Namespace
-	hello.GpuUuids, hello.BootId = k.cfg.UUIDs(), bootID()
-	hello.KeeperPid, hello.Address = int32(k.self.PID), k.cfg.Node.AdvertiseAddress
-	hello.Ports, hello.LocalHost = k.ports, k.localHost
+	hello.Lane = k.cfg.Lane
+	hello.Allocation = k.cfg.AllocID
+	hello.NomadNode = k.cfg.NodeID
+	hello.NomadJob = k.cfg.JobID
+	hello.NomadNamespace = k.cfg.Namespace
+	hello.GpuUuids = k.cfg.UUIDs()
+	hello.BootId = bootID()
+	hello.KeeperPid = int32(k.self.PID)
+	hello.Address = k.cfg.Node.AdvertiseAddress
+	hello.Ports = k.ports
+	hello.LocalHost = k.localHost
 	if k.rendezvous != nil {
 		hello.RendezvousPort = uint32(k.rendezvous.Port)
 	}
 	late := k.machine.Replay()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.hello, k.late = hello, late
+	k.hello = hello
+	k.late = late
 	k.wasAdmitted = k.wasAdmitted || hello.State > linkpb.LaneState_LANE_STATE_NEW && hello.State < linkpb.LaneState_LANE_STATE_CLOSING
 }
 
@@ -409,7 +416,8 @@ var stateNames = map[linkpb.LaneState]string{
 }
 
 func (k *keeper) status() lane.Status {
-	hello, pids := k.admit(), []int{}
+	hello := k.admit()
+	pids := []int{}
 	for _, child := range k.ranks.processes() {
 		pids = append(pids, child.PID)
 	}

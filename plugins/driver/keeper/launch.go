@@ -18,7 +18,9 @@ import (
 
 // assemble creates the parts that prepare and run the ranks, and returns the hooks in their order.
 func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
-	log, warn, group := k.log, k.output.warn, k.self.Group
+	log := k.log
+	warn := k.output.warn
+	group := k.self.Group
 	awaitStore := func(ctx context.Context, run *linkpb.Run) context.Context { return k.awaitStore(ctx, run, false) }
 	pins := &models.Pins{Spawner: spawner, Post: k.post}
 	k.parking = &models.Parking{Lane: k.cfg, Pins: pins, Spawner: spawner, Group: group, Post: k.post, Warn: warn, Log: log}

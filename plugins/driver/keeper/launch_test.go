@@ -28,9 +28,12 @@ func (unusedGPUs) Usage(string) (gpu.Usage, error) { return gpu.Usage{}, nil }
 // newTestKeeper returns a keeper with one GPU and no cgroups. Its loop does not run.
 func newTestKeeper(t *testing.T, cfg lane.Config) *keeper {
 	t.Helper()
-	cfg.GPUs, cfg.Processes, cfg.TaskDir = []lane.GPU{{UUID: "a"}}, taskconfig.PerGPU, t.TempDir()
+	cfg.GPUs = []lane.GPU{{UUID: "a"}}
+	cfg.Processes = taskconfig.PerGPU
+	cfg.TaskDir = t.TempDir()
 	cfg.Env = map[string]string{"PATH": os.Getenv("PATH")}
-	dir, log := lane.Dir(cfg.TaskDir), hclog.NewNullLogger()
+	dir := lane.Dir(cfg.TaskDir)
+	log := hclog.NewNullLogger()
 	k := &keeper{spawns: new(spawns), dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), events: make(chan machine.Event, 10)}
 	k.nvml = func() (gpus.NVML, error) { return unusedGPUs{}, nil }
 	k.hooks = launch.NewChain(dir, cfg, nil, log, k.assemble(theSpawner(t))...)

@@ -23,7 +23,8 @@ const reportLocality = `echo $(grep Cpus_allowed_list /proc/self/status | cut -f
 func TestRanks_Locality(t *testing.T) {
 	usable := process.UsableCPUs()
 	cpu := fmt.Sprint(usable.List()[usable.Size()-1])
-	bound, unbound := cpu+" prefer:0", usable.String()+" default"
+	bound := cpu + " prefer:0"
+	unbound := usable.String() + " default"
 	const both = " =mlx5_0:1,mlx5_1:1"
 	withoutNCCL := []string{bound + " mlx5_0:1", unbound + " mlx5_1:1"}
 	for name, c := range map[string]struct {

@@ -45,7 +45,8 @@ func (r *activityReader) Read(p []byte) (int, error) {
 	text := bytes.TrimRight(p[:n], "\r\n")
 	ended := len(text) < n
 	if i := bytes.LastIndexAny(text, "\r\n"); i >= 0 {
-		r.line, text = r.line[:0], text[i+1:]
+		r.line = r.line[:0]
+		text = text[i+1:]
 	}
 	r.line = append(r.line, text[:min(len(text), maxLastLineBytes-len(r.line))]...)
 	if line := bytes.TrimSpace(r.line); len(line) > 0 {

@@ -65,7 +65,8 @@ func (t *tap) redirect(to io.WriteCloser) {
 	}
 	last := len(t.periods) - 1
 	next := period{number: t.periods[last].number + 1, to: to}
-	if t.periods[last].unread = unread; unread <= 0 {
+	t.periods[last].unread = unread
+	if unread <= 0 {
 		if last == 0 { // otherwise the masker holds the bytes of an earlier period
 			t.flush()
 		}

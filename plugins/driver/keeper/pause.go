@@ -125,7 +125,8 @@ func (f *freezer) stopTrees(roots []int, seen map[int]bool) error {
 				continue
 			}
 			ref := process.Ref{PID: stat.PID, Started: stat.Started}
-			seen[ref.PID], f.stopped = true, append(f.stopped, ref)
+			seen[ref.PID] = true
+			f.stopped = append(f.stopped, ref)
 			if err := ref.Signal(syscall.SIGSTOP); err != nil && ref.Alive() {
 				return err
 			}

@@ -30,6 +30,7 @@ func (k *keeper) watchProgress(ctx context.Context) {
 			line := k.output.activity.latest()
 			k.post(machine.Active{Attempt: machine.AttemptOf(run), Local: line.local, LastLine: line.text})
 		}
-		last, lastPrinted = now, printed
+		last = now
+		lastPrinted = printed
 	}
 }

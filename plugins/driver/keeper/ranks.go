@@ -219,7 +219,8 @@ func (r *ranks) run(c *launch.Config, run *linkpb.Run) error {
 
 func (r *ranks) send(local int, m runner.Message) error {
 	r.mu.Lock()
-	conn, child := r.conns[local], r.children[local]
+	conn := r.conns[local]
+	child := r.children[local]
 	r.mu.Unlock()
 	if conn == nil || child.Exited() { // its children may keep the socket open
 		return net.ErrClosed

@@ -197,7 +197,8 @@ func TestWhatDoesNotDieIsLogged(t *testing.T) {
 			log := hclog.New(&hclog.LoggerOptions{Output: &said})
 			ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
 			defer cancel()
-			began, killed := time.Now(), false
+			began := time.Now()
+			killed := false
 			graceful, endGrace := context.WithTimeout(t.Context(), c.killAt)
 			defer endGrace()
 			err := killUntilGone(ctx, graceful, log,
@@ -356,7 +357,8 @@ func TestRanks_SecondEndShortensTheGrace(t *testing.T) {
 	for _, grace := range []time.Duration{time.Hour, 0, time.Hour} {
 		k.perform(t.Context(), t0, machine.End{Signal: syscall.SIGCONT, Grace: grace})
 	}
-	if awaitGone(t, k.events); child.Exit().Signal != syscall.SIGKILL {
+	awaitGone(t, k.events)
+	if child.Exit().Signal != syscall.SIGKILL {
 		t.Errorf("the rank %v", child.Exit())
 	}
 }

@@ -104,7 +104,9 @@ func TestRelay_ASteadyRunReportsOnceASecond(t *testing.T) {
 		"current agent":  {&linkpb.Run{StepReportMillis: 1000}, 60},
 		"released agent": {&linkpb.Run{}, 300},
 	} {
-		now, reports, reported := t0, 0, make(map[uint32]int)
+		now := t0
+		reports := 0
+		reported := make(map[uint32]int)
 		r := newRelay(func(k *linkpb.KeeperReport) {
 			if now.Sub(t0) >= time.Minute {
 				reports++

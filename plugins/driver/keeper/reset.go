@@ -43,9 +43,11 @@ func (r *resetter) remember(c lane.Config) {
 
 // reset follows the end of a run's processes.
 func (r *resetter) reset() error {
-	done, unusable := make(chan error, 1), r.err
+	done := make(chan error, 1)
+	unusable := r.err
 	go func() {
-		if r.hooks.CleanUpRun(); unusable != nil {
+		r.hooks.CleanUpRun()
+		if unusable != nil {
 			done <- unusable
 		} else {
 			done <- r.restore()
@@ -72,7 +74,8 @@ func (r *resetter) restore() error {
 
 // checkMemory fails if what a gang has left in the host's shared memory would count against the next one's limit.
 func (r *resetter) checkMemory() error {
-	group, limit := r.ranks.group, r.ranks.cfg.MemoryBytes
+	group := r.ranks.group
+	limit := r.ranks.cfg.MemoryBytes
 	if group.Memory == "" || limit == 0 {
 		return nil
 	}

@@ -39,7 +39,8 @@ func newLoggedRank(t rapid.TB, dir string, secrets *mask.Secrets) *loggedRank {
 	r.output.secrets.Store(secrets)
 	r.output.gangLog.writer = r.gangLog
 	var err error
-	if r.rank, r.pipe, err = r.output.attach(0, "stderr"); err != nil {
+	r.rank, r.pipe, err = r.output.attach(0, "stderr")
+	if err != nil {
 		t.Fatal(err)
 	}
 	return r
@@ -52,7 +53,8 @@ func (r *loggedRank) print(t rapid.TB, piece string) {
 	}
 	for unread := 1; unread > 0; runtime.Gosched() {
 		var err error
-		if unread, err = unix.IoctlGetInt(int(r.pipe.Fd()), unix.TIOCINQ); err != nil {
+		unread, err = unix.IoctlGetInt(int(r.pipe.Fd()), unix.TIOCINQ)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -85,7 +85,9 @@ func (s *spawns) spawn(request spawnRequest) (*spawned, error) {
 
 func (s *spawns) command(request spawnRequest) (c process.Command, err error) {
 	s.mu.Lock()
-	attempt, refusal, exec := s.attempt, s.refusal, s.exec
+	attempt := s.attempt
+	refusal := s.refusal
+	exec := s.exec
 	s.mu.Unlock()
 	switch {
 	case attempt == (runner.Attempt{}) || attempt != request.Attempt:
@@ -108,7 +110,10 @@ func (s *spawns) canSpawn(attempt runner.Attempt) error {
 func (s *spawns) open(attempt runner.Attempt, exec launch.Exec, refusal error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.attempt, s.exec, s.refusal, s.running = attempt, exec, refusal, make(map[*spawned]bool)
+	s.attempt = attempt
+	s.exec = exec
+	s.refusal = refusal
+	s.running = make(map[*spawned]bool)
 }
 
 // close disables spawn, and signals its processes. Those with a terminal also get SIGHUP,

@@ -32,7 +32,8 @@ func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
 	} else if e.Err = k.ranks.stop(ctx, a.Grace); e.Err == nil { // workers, or children that the ranks left
 		var kept spool.Kept
 		kept, e.Err = k.handOverSuccess(a.Run)
-		e.Uploading, e.FinalPart = kept.Files, kept.FinalPart
+		e.Uploading = kept.Files
+		e.FinalPart = kept.FinalPart
 	}
 	if warning := e.Artifact.GetWarning(); warning != "" {
 		k.output.warn("output: " + warning)
@@ -53,7 +54,8 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 		return nil, nil, err
 	}
 	defer to.Close()
-	result, output := results[i], taskdir.RunOutput(run)
+	result := results[i]
+	output := taskdir.RunOutput(run)
 	root, err := taskdir.Open(taskDir, output)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: the output directory was removed or replaced: %w", dirtar.ErrInvalid, err)
@@ -72,7 +74,8 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 		}
 		return &linkpb.Artifact{Key: a.Key, Sha256: a.SHA256, Bytes: a.Bytes, ContentType: a.ContentType}, err
 	}
-	if artifact, err = store(result.Path, result.ContentType); err == nil && result.Thumbnail != "" {
+	artifact, err = store(result.Path, result.ContentType)
+	if err == nil && result.Thumbnail != "" {
 		thumbnail, err = store(result.Thumbnail, "")
 	}
 	if err != nil {

@@ -32,7 +32,9 @@ type pinnedLane struct {
 const modelContent = "weights"
 
 func newPinnedLane(t *testing.T, cfg lane.Config) *pinnedLane {
-	p, dir, h := &pinnedLane{t: t}, t.TempDir(), weights.NewHasher()
+	p := &pinnedLane{t: t}
+	dir := t.TempDir()
+	h := weights.NewHasher()
 	h.Write([]byte(modelContent))
 	var err error
 	p.cache, err = cache.Open(dir, 0)
@@ -114,7 +116,8 @@ func TestAFileDiscardedWhileLoadingIsNotBlamedOnTheGang(t *testing.T) {
 func TestPins_DiscardIsNoticed(t *testing.T) {
 	p := newPinnedLane(t, lane.Config{})
 	p.must(p.cache.Verify(t.Context(), p.lease.Digest))
-	if p.parking.PostDiscards(); len(p.events) > 0 {
+	p.parking.PostDiscards()
+	if len(p.events) > 0 {
 		t.Fatal("an intact copy was reported")
 	}
 	p.damage()

@@ -28,7 +28,8 @@ func memberOf(member uint32) *linkpb.Run {
 	r := &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: member, FirstRank: 4 * member, World: 8,
 		Peers: []string{"a", "a", "a", "a", "b", "b", "b", "b"}}
 	if member > 0 {
-		r.MasterAddress, r.MasterPort = "a", 29500
+		r.MasterAddress = "a"
+		r.MasterPort = 29500
 	}
 	return r
 }
@@ -106,7 +107,8 @@ func handed(t *testing.T, c lane.Config, order *linkpb.Run) *linkpb.Run {
 type fixedMaster struct{ launch.RunOnly }
 
 func (fixedMaster) PrepareRun(_ context.Context, d *launch.RunDraft) error {
-	d.MasterAddress, d.MasterPort = "a", 29500
+	d.MasterAddress = "a"
+	d.MasterPort = 29500
 	return nil
 }
 

@@ -205,7 +205,8 @@ func (d Dir) write(name string, value any) error {
 	}
 	defer os.Remove(f.Name())
 	_, err = f.Write(append(content, '\n'))
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+	err = errors.Join(err, f.Sync(), f.Close())
+	if err == nil {
 		err = os.Rename(f.Name(), d.path(name))
 	}
 	if err != nil {

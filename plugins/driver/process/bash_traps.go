@@ -44,7 +44,8 @@ func bashTraps(pid int, signal syscall.Signal) (bool, error) {
 			return false, err
 		}
 		defer f.Close()
-		m, auxv := memory{f}, []byte(procFile(pid, "auxv"))
+		m := memory{f}
+		auxv := []byte(procFile(pid, "auxv"))
 		variable := func(name string, index uint64, value any) bool {
 			address, found := m.symbol(auxv, name)
 			return found && m.read(address, index, value)

@@ -17,7 +17,8 @@ type corruptReader struct {
 }
 
 func (r *corruptReader) ReadAt(p []byte, offset int64) (int, error) {
-	if r.reads++; r.reads != r.corrupt {
+	r.reads++
+	if r.reads != r.corrupt {
 		return r.ReaderAt.ReadAt(p, offset)
 	}
 	for i := range p {
@@ -33,14 +34,16 @@ func TestMemorySymbol_CorruptTables(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	auxv, intact := []byte(procFile(pid, "auxv")), &corruptReader{ReaderAt: f}
+	auxv := []byte(procFile(pid, "auxv"))
+	intact := &corruptReader{ReaderAt: f}
 	if _, found := (memory{intact}).symbol(auxv, trapTable); !found {
 		t.Fatal("bash has no trap table")
 	}
 	for read := range intact.reads {
 		for _, fill := range []byte{0, 0x7f, 0xff} {
 			r := &corruptReader{ReaderAt: f, corrupt: read + 1, fill: fill}
-			if (memory{r}).symbol(auxv, trapTable); r.reads > 5*maxELFEntries {
+			(memory{r}).symbol(auxv, trapTable)
+			if r.reads > 5*maxELFEntries {
 				t.Errorf("%d reads after read %d returned %#x", r.reads, r.corrupt, fill)
 			}
 		}
@@ -49,7 +52,8 @@ func TestMemorySymbol_CorruptTables(t *testing.T) {
 
 func TestWithinTimeout_StalledRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		slots, resume := make(chan struct{}, 1), make(chan struct{})
+		slots := make(chan struct{}, 1)
+		resume := make(chan struct{})
 		quick := func() (bool, error) { return true, nil }
 		if _, err := withinTimeout(slots, func() (bool, error) { <-resume; return true, nil }); !errors.Is(err, errMemoryStalled) {
 			t.Errorf("stalled read: %v", err)

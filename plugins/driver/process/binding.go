@@ -68,8 +68,10 @@ func maskOf(cpus cpuset.CPUSet) unix.CPUSetDynamic {
 }
 
 func setAffinity(cpus cpuset.CPUSet) (restore func(), err error) {
-	previous, mask := unix.NewCPUSet(maxCPUs), maskOf(cpus)
-	if err = unix.SchedGetaffinityDynamic(0, previous); err == nil {
+	previous := unix.NewCPUSet(maxCPUs)
+	mask := maskOf(cpus)
+	err = unix.SchedGetaffinityDynamic(0, previous)
+	if err == nil {
 		err = unix.SchedSetaffinityDynamic(0, mask)
 	}
 	if err != nil {
@@ -84,7 +86,8 @@ func preferNode(node int) (restore func(), err error) {
 	mask.Set(node)
 	_, _, errno := unix.Syscall6(unix.SYS_GET_MEMPOLICY,
 		uintptr(unsafe.Pointer(&mode)), uintptr(unsafe.Pointer(&previous)), 8*unsafe.Sizeof(previous), 0, 0, 0)
-	if err = errno; errno == 0 {
+	err = errno
+	if errno == 0 {
 		err = unix.SetMemPolicy(unix.MPOL_PREFERRED, &mask)
 	}
 	if err != nil {

@@ -15,7 +15,8 @@ import (
 func bindingOfChild(t *testing.T) string {
 	t.Helper()
 	cmd := exec.Command("/bin/sh", "-c", `echo $(grep Cpus_allowed_list /proc/self/status | cut -f2) $(head -1 /proc/self/numa_maps | cut -d' ' -f2)`)
-	if cmd.Dir = "/"; os.Getuid() == 0 {
+	cmd.Dir = "/"
+	if os.Getuid() == 0 {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	}
 	out, err := cmd.Output()
@@ -28,7 +29,8 @@ func bindingOfChild(t *testing.T) string {
 func TestBinding_Apply(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	cpu, unbound := cpuset.New(UsableCPUs().List()[0]), bindingOfChild(t)
+	cpu := cpuset.New(UsableCPUs().List()[0])
+	unbound := bindingOfChild(t)
 	for name, c := range map[string]struct {
 		binding Binding
 		want    string

@@ -138,7 +138,8 @@ func (c Command) attr(stdio Stdio) *syscall.ProcAttr {
 			a.Sys.Credential.Groups = append(a.Sys.Credential.Groups, uint32(g))
 		}
 		if c.ChangesUser {
-			a.Sys.Credential.Uid, a.Sys.Credential.Gid = 0, 0
+			a.Sys.Credential.Uid = 0
+			a.Sys.Credential.Gid = 0
 		}
 	}
 	for _, file := range c.Files {

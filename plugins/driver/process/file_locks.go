@@ -57,7 +57,8 @@ func FindLock(pids []int, withLocal bool) (found FileLock) {
 		descriptors, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fdinfo", pid))
 		for _, fd := range descriptors {
 			info := procFile(pid, "fdinfo/"+fd.Name())
-			locks, id := lockLine.FindAllStringSubmatch(info, -1), mountLine.FindStringSubmatch(info)
+			locks := lockLine.FindAllStringSubmatch(info, -1)
+			id := mountLine.FindStringSubmatch(info)
 			if locks == nil || id == nil {
 				continue
 			}

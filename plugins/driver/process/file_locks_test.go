@@ -34,7 +34,9 @@ func TestFindLock(t *testing.T) {
 			defer syscall.Unmount(dir, syscall.MNT_DETACH)
 			volume := filepath.Join(dir, "volume")
 			holder := exec.Command("sh", "-ec", c.script+"; echo; read line")
-			holder.Dir, holder.Stderr, holder.SysProcAttr = dir, os.Stderr, &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+			holder.Dir = dir
+			holder.Stderr = os.Stderr
+			holder.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 			stdin, _ := holder.StdinPipe()
 			stdout, _ := holder.StdoutPipe()
 			if err := os.Mkdir(volume, 0o755); err != nil {
@@ -78,7 +80,8 @@ func TestFindLock_KnowsTheMountOfAnInheritedDescriptor(t *testing.T) {
 	}
 	defer f.Close()
 	holder := exec.Command("sleep", "600")
-	holder.ExtraFiles, holder.SysProcAttr = []*os.File{f}, &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	holder.ExtraFiles = []*os.File{f}
+	holder.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 	if err := errors.Join(syscall.Flock(int(f.Fd()), syscall.LOCK_EX), holder.Start()); err != nil {
 		t.Fatal(err)
 	}

@@ -125,7 +125,8 @@ func TestFreeze_SuspendsRanksButNotTheirParent(t *testing.T) {
 		}
 		eventually(t, "a write after the thaw", func() bool { return size() > frozenAt })
 		child := <-late
-		if <-child.Done(); child.Exit().Code != 7 {
+		<-child.Done()
+		if child.Exit().Code != 7 {
 			t.Errorf("the command that waited for the thaw %v", child.Exit())
 		}
 

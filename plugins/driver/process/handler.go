@@ -31,7 +31,8 @@ var utilities = []string{"dd", "dumb-init", "make", "rsync", "sudo", "timeout", 
 // handlerOf classifies a process's handler for a signal. Bash's trap table is exact. For other
 // programs, a caught signal is evidence only if they catch signals selectively.
 func handlerOf(pid int, signal syscall.Signal) handler {
-	caught, name := caughtSignals(pid), executableName(pid)
+	caught := caughtSignals(pid)
+	name := executableName(pid)
 	switch {
 	case !caught.has(signal) || slices.Contains(utilities, name) || isDataLoader(pid):
 		return handler{}
@@ -76,7 +77,8 @@ func mpiHandler(launcher int, tree []Stat, signal syscall.Signal) handler {
 	if !caughtSignals(launcher).has(signal) {
 		return handler{}
 	}
-	safe, ranks := signal == syscall.SIGUSR1 || signal == syscall.SIGUSR2, make(map[int]bool)
+	safe := signal == syscall.SIGUSR1 || signal == syscall.SIGUSR2
+	ranks := make(map[int]bool)
 	for _, p := range tree {
 		if p.Parent == launcher && strings.Contains(procFile(p.PID, "environ"), "OMPI_COMM_WORLD_RANK=") {
 			ranks[p.PID] = true

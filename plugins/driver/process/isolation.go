@@ -52,7 +52,8 @@ func (s *Spawner) Isolate(view Isolation) error {
 		if err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ENODEV) { // the host has none
 			return fmt.Errorf("mount %s: %w", messageQueueDir, err)
 		}
-		if unix.Umask(0o027); view.AllowSetuid {
+		unix.Umask(0o027)
+		if view.AllowSetuid {
 			return nil
 		}
 		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {

@@ -70,7 +70,8 @@ func (m *mountPoints) bind(source *os.File, b TreeBind) error {
 	if err := cloneMount(source, "", target); err != nil {
 		return err
 	}
-	if m.binds.add(target); b.ReadOnly {
+	m.binds.add(target)
+	if b.ReadOnly {
 		return MakeReadOnly(target)
 	}
 	return nil

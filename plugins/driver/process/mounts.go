@@ -93,7 +93,8 @@ func NewMountNamespace(f func() error) (namespace *os.File, err error) {
 		if err := UnshareMounts(); err != nil {
 			return err
 		}
-		if err = f(); err == nil {
+		err = f()
+		if err == nil {
 			namespace, err = os.Open(threadNamespace)
 		}
 		return err

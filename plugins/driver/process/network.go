@@ -15,7 +15,8 @@ const networkRequirement = "private_network requires a Nomad client that runs as
 // namespace in which it keeps its IDs. It stays in the host's network.
 func AllowPrivateNetwork(attr *syscall.SysProcAttr) {
 	if uid, gid := os.Geteuid(), os.Getegid(); uid != 0 {
-		attr.Cloneflags, attr.AmbientCaps = unix.CLONE_NEWUSER, []uintptr{unix.CAP_SYS_ADMIN, unix.CAP_NET_ADMIN}
+		attr.Cloneflags = unix.CLONE_NEWUSER
+		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN, unix.CAP_NET_ADMIN}
 		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: uid, Size: 1}}
 		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: gid, HostID: gid, Size: 1}}
 	}

@@ -22,7 +22,8 @@ func TestList_OmitsKernelThreads(t *testing.T) {
 }
 
 func TestWithEnv_MatchesWholeVariablesAnywhere(t *testing.T) {
-	variable, padding := "MARK="+rand.Text(), "PADDING="+strings.Repeat("x", 100<<10)
+	variable := "MARK=" + rand.Text()
+	padding := "PADDING=" + strings.Repeat("x", 100<<10)
 	var want []int
 	for _, c := range []struct {
 		env     []string

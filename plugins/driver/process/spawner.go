@@ -98,7 +98,8 @@ func NewSpawner(group cgroup.Group) (*Spawner, error) {
 	hideDescriptors()
 	s := &Spawner{cgroup: group, forks: make(chan func()), limit: reachTimeout, children: make(map[int]*Child)}
 	var err error
-	if s.group, err = group.Open(); err != nil {
+	s.group, err = group.Open()
+	if err != nil {
 		return nil, err
 	}
 	joined := make(chan error)
@@ -206,7 +207,8 @@ type Reached struct {
 // that hung on a network file system would take this process with it. For the
 // same reason, it then waits for as long as the group is frozen.
 func (s *Spawner) Reach(c Command) (Reached, error) {
-	r, answered := Reached{spawner: s, command: c}, make(chan error, 1)
+	r := Reached{spawner: s, command: c}
+	answered := make(chan error, 1)
 	go func() {
 		var err error
 		if c.Tree == nil {
@@ -253,7 +255,8 @@ func (r Reached) Start(stdout, stderr *os.File) (*Child, error) {
 
 // StartWith is Start with a choice of standard input.
 func (r Reached) StartWith(stdio Stdio) (*Child, error) {
-	s, c := r.spawner, r.command
+	s := r.spawner
+	c := r.command
 	defer r.tree.Close()
 	if err := stdio.giveTo(c.Credential, c.ChangesUser); err != nil {
 		return nil, fmt.Errorf("start %v: %w", c, err)
@@ -263,10 +266,13 @@ func (r Reached) StartWith(stdio Stdio) (*Child, error) {
 		return nil, fmt.Errorf("start %v: %w", c, err)
 	}
 	defer null.Close()
-	stdio.In, stdio.Out, stdio.Err = cmp.Or(stdio.In, null), cmp.Or(stdio.Out, null), cmp.Or(stdio.Err, null)
+	stdio.In = cmp.Or(stdio.In, null)
+	stdio.Out = cmp.Or(stdio.Out, null)
+	stdio.Err = cmp.Or(stdio.Err, null)
 	attr := c.attr(stdio)
 	if s.group != nil {
-		attr.Sys.UseCgroupFD, attr.Sys.CgroupFD = true, int(s.group.Fd())
+		attr.Sys.UseCgroupFD = true
+		attr.Sys.CgroupFD = int(s.group.Fd())
 	}
 	var child *Child
 	forked := make(chan struct{})

@@ -72,7 +72,8 @@ func runSpawner(asked string) int {
 		if err == nil {
 			err = unix.Getrlimit(resource, &limit)
 		}
-		if limit.Cur = min(limit.Cur, soft); err == nil { // what services are given
+		limit.Cur = min(limit.Cur, soft)
+		if err == nil { // what services are given
 			err = unix.Setrlimit(resource, &limit)
 		}
 	}
@@ -97,7 +98,8 @@ func runSpawner(asked string) int {
 			continue
 		}
 		adj, _ := os.ReadFile(fmt.Sprintf("/proc/%d/oom_score_adj", child.PID))
-		a.PIDs, a.OOM = append(a.PIDs, child.PID), append(a.OOM, strings.TrimSpace(string(adj)))
+		a.PIDs = append(a.PIDs, child.PID)
+		a.OOM = append(a.OOM, strings.TrimSpace(string(adj)))
 		children = append(children, child)
 	}
 	own, err := os.ReadFile("/proc/self/cgroup")

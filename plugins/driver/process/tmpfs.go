@@ -28,10 +28,12 @@ func (s *Spawner) MountTmpfs(target string, sizeBytes int64) (*Tmpfs, error) {
 		if err := unix.Mount("", target, "", unix.MS_SHARED, ""); err != nil {
 			return err
 		}
-		if t.root, err = os.Open(target); err != nil {
+		t.root, err = os.Open(target)
+		if err != nil {
 			return err
 		}
-		if t.namespace, err = os.Open(threadNamespace); err != nil {
+		t.namespace, err = os.Open(threadNamespace)
+		if err != nil {
 			return err
 		}
 		return UnshareMounts() // the children get a copy, which receives mounts and sends none

@@ -52,7 +52,8 @@ func (s *Spawner) buildTree(c *Command) (namespace *os.File, err error) {
 		if err := UnshareMounts(); err != nil {
 			return err
 		}
-		if namespace, err = os.Open(threadNamespace); err != nil {
+		namespace, err = os.Open(threadNamespace)
+		if err != nil {
 			return err
 		}
 		if err := mountAs(c.Credential); err != nil {
@@ -67,7 +68,8 @@ func (s *Spawner) buildTree(c *Command) (namespace *os.File, err error) {
 				searchPath = value
 			}
 		}
-		if c.Path, err = LookPath(c.Path, searchPath, c.Dir); err == nil {
+		c.Path, err = LookPath(c.Path, searchPath, c.Dir)
+		if err == nil {
 			c.Argv = slices.Concat([]string{c.Path}, c.Argv[1:])
 			c.touch()
 		}

@@ -22,10 +22,12 @@ func Lookup(name string) (*Credential, error) {
 		return nil, fmt.Errorf("user %q: %w", name, err)
 	}
 	c := &Credential{}
-	if c.UID, err = strconv.Atoi(u.Uid); err != nil {
+	c.UID, err = strconv.Atoi(u.Uid)
+	if err != nil {
 		return nil, fmt.Errorf("user %q has the ID %q: %w", name, u.Uid, err)
 	}
-	if c.GID, err = strconv.Atoi(u.Gid); err != nil {
+	c.GID, err = strconv.Atoi(u.Gid)
+	if err != nil {
 		return nil, fmt.Errorf("user %q has the group %q: %w", name, u.Gid, err)
 	}
 	groups, err := u.GroupIds()

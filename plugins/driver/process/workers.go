@@ -95,27 +95,32 @@ type worker struct {
 // workersByIdentity groups a tree, listed parents first, and returns the identity of its root.
 func workersByIdentity(tree []Stat, signal syscall.Signal, required confidence) (map[identity]worker, identity) {
 	workers := make(map[identity]worker)
-	ids, covered := make(map[int]identity), make(map[int]bool)
+	ids := make(map[int]identity)
+	covered := make(map[int]bool)
 	for _, p := range tree {
 		parent := ids[p.Parent]
 		id := identityOf(p.PID, parent)
 		if covered[p.Parent] && id != parent && id.errorFile == parent.errorFile && handlerOf(p.PID, signal).confidence < required {
 			id = parent // a subprocess of a worker that has changed its own environment
 		}
-		ids[p.PID], covered[p.PID] = id, covered[p.Parent] && id == parent
+		ids[p.PID] = id
+		covered[p.PID] = covered[p.Parent] && id == parent
 		if covered[p.PID] {
 			continue
 		}
-		w, h := workers[id], handlerOf(p.PID, signal)
+		w := workers[id]
+		h := handlerOf(p.PID, signal)
 		if h.confidence == doubtful && isRuntimeProgram(p, tree) {
 			h.confidence = deliberate
 		}
 		if isMPILauncher(p.PID) {
 			// Only the launcher reaches other nodes. A collective save by the local ranks would hang.
-			h, covered[p.PID] = mpiHandler(p.PID, tree, signal), true
+			h = mpiHandler(p.PID, tree, signal)
+			covered[p.PID] = true
 		}
 		if h.confidence >= required {
-			covered[p.PID], w.handlers = true, append(w.handlers, Ref{PID: p.PID, Started: p.Started})
+			covered[p.PID] = true
+			w.handlers = append(w.handlers, Ref{PID: p.PID, Started: p.Started})
 		}
 		w.doubt = cmp.Or(w.doubt, h.doubt)
 		workers[id] = w

@@ -36,7 +36,8 @@ func startScript(t *testing.T, shell, text string, s syscall.Signal) runningScri
 	args := append(strings.Fields(shell), "-c", text)
 	cmd := exec.Command(args[0], args[1:]...)
 	self, _ := os.Executable()
-	cmd.Dir, cmd.SysProcAttr = t.TempDir(), &syscall.SysProcAttr{Setsid: true}
+	cmd.Dir = t.TempDir()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Env = append(os.Environ(), "HOME="+cmd.Dir, "TMPDIR="+cmd.Dir, "SELF="+self, "SIG="+strings.TrimPrefix(unix.SignalName(s), "SIG"))
 	out, err := cmd.StdoutPipe()
 	if err := errors.Join(err, cmd.Start()); err != nil {
@@ -67,7 +68,8 @@ func (r runningScript) saves(t *testing.T, pid int, s syscall.Signal) bool {
 	if err := syscall.Kill(pid, s); err != nil {
 		t.Fatal(err)
 	}
-	if r.output.Scan(); r.output.Err() != nil {
+	r.output.Scan()
+	if r.output.Err() != nil {
 		t.Fatal(r.output.Err())
 	}
 	return r.output.Text() == "saved"

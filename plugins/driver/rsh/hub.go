@@ -50,7 +50,8 @@ func Listen(ctx context.Context, address string, ports portrange.Range, hosts []
 	config := net.ListenConfig{KeepAliveConfig: dialer.KeepAliveConfig}
 	listener, err := ports.Listen(ctx, config, address)
 	if err != nil { // the address may be translated
-		if listener, err = ports.Listen(ctx, config, ""); err != nil {
+		listener, err = ports.Listen(ctx, config, "")
+		if err != nil {
 			return nil, fmt.Errorf("listen for the other members: %w", err)
 		}
 	}
@@ -96,7 +97,8 @@ func (h *Hub) admit(conn net.Conn) {
 	client, err := connect(conn, &ssh.ClientConfig{
 		Auth: []ssh.AuthMethod{ssh.PublicKeys(h.ticket.key(0))},
 		HostKeyCallback: func(_ string, _ net.Addr, key ssh.PublicKey) error {
-			if number = h.byKey[string(key.Marshal())]; number == 0 {
+			number = h.byKey[string(key.Marshal())]
+			if number == 0 {
 				return errors.New("not a member of this attempt")
 			}
 			return nil
@@ -115,7 +117,8 @@ func (h *Hub) join(number int, client *ssh.Client) bool {
 		return false
 	}
 	m.client = client
-	if h.missing--; h.missing == 0 {
+	h.missing--
+	if h.missing == 0 {
 		h.listener.Close()
 	}
 	close(m.joined)

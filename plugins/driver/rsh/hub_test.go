@@ -48,7 +48,8 @@ func shell(socket, host string) string {
 
 func TestHub_RunsOnMembersUntilItEnds(t *testing.T) {
 	hub, socket, end := startHub(t, time.Minute)
-	early, left := make(chan string), make(chan error, 1)
+	early := make(chan string)
+	left := make(chan error, 1)
 	go func() { early <- shell(socket, "b") }()
 	if got := shell(socket, "10.0.0.1"); got != "0 <nil>: 0 cmd in" {
 		t.Errorf("member 0: %q", got)

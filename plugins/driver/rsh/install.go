@@ -67,7 +67,8 @@ func linkedFiles() (map[string]string, error) {
 	}
 	files[loaderName] = strings.TrimRight(string(loader), "\x00")
 	for _, name := range needed {
-		if files[name] = findLibrary(name, string(mappings)); files[name] == "" {
+		files[name] = findLibrary(name, string(mappings))
+		if files[name] == "" {
 			return nil, fmt.Errorf("%s: %w", name, os.ErrNotExist)
 		}
 	}

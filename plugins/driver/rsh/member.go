@@ -39,7 +39,8 @@ func Join(ctx context.Context, host string, ticket Ticket, member int, run Runne
 	}
 	address := net.JoinHostPort(host, strconv.Itoa(ticket.port()))
 	for range joinAttempts {
-		if err = s.dial(ctx, address); err == nil || errors.Is(err, syscall.ECONNREFUSED) || ctx.Err() != nil {
+		err = s.dial(ctx, address)
+		if err == nil || errors.Is(err, syscall.ECONNREFUSED) || ctx.Err() != nil {
 			return nil
 		}
 	}

@@ -120,7 +120,8 @@ func runOn(ctx context.Context, client *ssh.Client, command string, stdio Stdio)
 	}
 	defer session.Close()
 	defer context.AfterFunc(ctx, func() { session.Close() })()
-	session.Stdout, session.Stderr = stdio.Out, stdio.Err
+	session.Stdout = stdio.Out
+	session.Stderr = stdio.Err
 	stdin, err := session.StdinPipe()
 	if err == nil {
 		err = session.Start(command)

@@ -64,7 +64,8 @@ func TestRestore_LargeFilesAreNeverMixed(t *testing.T) {
 					want[rank] = g.read(rank, "state")
 				}
 				if !rename && writers&^firstRanks != 0 {
-					if g.settle(); !errors.Is(g.checkShared(), errSharedChanged) {
+					g.settle()
+					if !errors.Is(g.checkShared(), errSharedChanged) {
 						t.Error("the save was accepted")
 					}
 					return
@@ -140,7 +141,8 @@ func TestTrack_NewPermissionsDoNotMakeACopyAShard(t *testing.T) {
 }
 
 func TestPlan_LargeShardsAreNotCopiedForEveryRank(t *testing.T) {
-	g, trees := newGang(t, gang.CheckpointOptions{}, 1, 1), make([]checkpoint.Tree, 64)
+	g := newGang(t, gang.CheckpointOptions{}, 1, 1)
+	trees := make([]checkpoint.Tree, 64)
 	for rank := range trees {
 		trees[rank].Files = []checkpoint.File{{Rank: rank, Path: fmt.Sprint(rank, ".distcp"), Seen: 1, Content: checkpoint.Content{Bytes: 3 << 30}}}
 	}
@@ -157,7 +159,8 @@ func TestTrack_ARewrittenCopyOfAMarkerCounts(t *testing.T) {
 		g.begin(0)
 		g.play("; state")
 		must(t, os.WriteFile(g.path(rank, "done"), nil, 0o644))
-		if g.settle(); !g.dirs[rank].Written() {
+		g.settle()
+		if !g.dirs[rank].Written() {
 			t.Errorf("the marker of rank %d was ignored", rank)
 		}
 		g.commit()

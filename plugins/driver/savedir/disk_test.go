@@ -25,7 +25,8 @@ func testFullDisk(t *testing.T, size int64) {
 	parent, err := os.OpenRoot(disk)
 	must(t, err)
 	defer parent.Close()
-	d.Parent, d.files = parent, parent.FS()
+	d.Parent = parent
+	d.files = parent.FS()
 
 	g.write(0, "config.json") // whole, and never written again
 	neighbour := filepath.Join(disk, "neighbour")

@@ -60,14 +60,19 @@ func layout(l gang.CheckpointLayout) gang.CheckpointOptions {
 func (g *testGang) start(members, ranks int) error {
 	trees, err := g.newest.Trees(g.Context(), g.store)
 	must(g, err)
-	g.attempt, g.world, g.dirs = g.attempt+1, members*ranks, make(map[int]*Dir)
+	g.attempt = g.attempt + 1
+	g.world = members * ranks
+	g.dirs = make(map[int]*Dir)
 	for i := range members {
-		m, plan := Member{First: i * ranks, Ranks: ranks, World: g.world, Settings: g.settings, PreferOwn: g.preferOwn, MaybeIndependent: g.preferOwn}, Plan{}
+		m := Member{First: i * ranks, Ranks: ranks, World: g.world, Settings: g.settings, PreferOwn: g.preferOwn, MaybeIndependent: g.preferOwn}
+		plan := Plan{}
 		if len(trees) > 0 {
-			if plan, err = m.Plan(trees, g.now); err != nil {
+			plan, err = m.Plan(trees, g.now)
+			if err != nil {
 				return err
 			}
-			if g.warning = plan.Warning; g.largeFiles {
+			g.warning = plan.Warning
+			if g.largeFiles {
 				plan.Downloads = nil
 				plan.chooseSources(m.Dirs(), 0)
 			}
@@ -82,14 +87,16 @@ func (g *testGang) start(members, ranks int) error {
 		}
 		must(g, m.Restore(root, plan, func(string) error { return nil }))
 		node := &Node{Member: m, Started: g.now}
-		g.downloads, g.nodes = len(contents), append(g.nodes[:i], node)
+		g.downloads = len(contents)
+		g.nodes = append(g.nodes[:i], node)
 		for _, rank := range m.Dirs() {
 			parent, err := root.OpenRoot(ParentName(rank))
 			must(g, err)
 			g.Cleanup(func() { parent.Close() })
 			g.dirs[rank], err = m.Track(rank, parent.FS(), plan, true)
 			must(g, err)
-			g.dirs[rank].Parent, g.dirs[rank].Path = parent, filepath.Join(parent.Name(), Base)
+			g.dirs[rank].Parent = parent
+			g.dirs[rank].Path = filepath.Join(parent.Name(), Base)
 			node.Dirs = append(node.Dirs, g.dirs[rank])
 		}
 	}
@@ -127,7 +134,8 @@ func (g *testGang) begin(workers int) {
 	g.step++
 	g.settle()
 	for _, n := range g.nodes {
-		if n.Begin(g.newest.Step); workers > 0 {
+		n.Begin(g.newest.Step)
+		if workers > 0 {
 			n.Request(g.now, func(*Dir) int { return workers })
 		}
 	}

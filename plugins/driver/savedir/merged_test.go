@@ -47,7 +47,8 @@ func TestMerge_WarnsIfAllGetOneVersion(t *testing.T) {
 				g.save(0, files...)
 			}
 			must(t, g.start(c.members, 1))
-			first, last := g.read(0, "state"), g.read(c.members-1, "state")
+			first := g.read(0, "state")
+			last := g.read(c.members-1, "state")
 			if first != last || strings.Contains(g.warning, "the latest") != c.warns || strings.Contains(g.warning, "per_rank") != c.warns {
 				t.Errorf("got %q and %q with the warning %q", first, last, g.warning)
 			}
@@ -71,7 +72,8 @@ func TestMerge_WarnsAJobOfOthersFiles(t *testing.T) {
 func TestMerge_NoWarningIfChosen(t *testing.T) {
 	trees := []checkpoint.Tree{{Merged: true}, {Merged: true}}
 	files := []checkpoint.File{{Path: "state"}, {Path: "state", Rank: 1}}
-	files[0].SHA256, files[1].SHA256 = "a", "b"
+	files[0].SHA256 = "a"
+	files[1].SHA256 = "b"
 	for _, chosen := range []bool{false, true} {
 		if _, warning := (Member{World: 2, ChoseMerged: chosen}).mergedView(trees, files); (warning == "") != chosen {
 			t.Errorf("chosen %v: the warning is %q", chosen, warning)
@@ -82,7 +84,8 @@ func TestMerge_NoWarningIfChosen(t *testing.T) {
 func TestMerge_NoWarningForIdenticalFiles(t *testing.T) {
 	trees := []checkpoint.Tree{{Merged: true}, {Merged: true}}
 	files := []checkpoint.File{{Path: "step"}, {Path: "step", Rank: 1}}
-	files[0].SHA256, files[1].SHA256 = "a", "a"
+	files[0].SHA256 = "a"
+	files[1].SHA256 = "a"
 	if view, warning := (Member{World: 2, PreferOwn: true, MaybeIndependent: true}).mergedView(trees, files); len(view) != 1 || warning != "" {
 		t.Errorf("got %v with the warning %q", view, warning)
 	}

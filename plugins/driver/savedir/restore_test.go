@@ -119,7 +119,8 @@ func TestMerge_LaterWritesWin(t *testing.T) {
 	g.now = g.now.Add(-time.Hour) // the new nodes' clocks are behind
 	g.save(0, "", "best")
 	must(t, g.start(2, 1))
-	if g.expectFiles(0, "best work/b"); g.read(0, "best") != g.read(1, "best") || g.read(0, "best")[0] != '1' {
+	g.expectFiles(0, "best work/b")
+	if g.read(0, "best") != g.read(1, "best") || g.read(0, "best")[0] != '1' {
 		t.Errorf("best is %q and %q", g.read(0, "best"), g.read(1, "best"))
 	}
 }
@@ -180,7 +181,8 @@ func TestTrack_OnlyTheOwnerSavesARestoredFile(t *testing.T) {
 	want := g.read(0, "model")
 	must(t, g.start(2, 2))
 	for rank := range 4 {
-		if g.expectFiles(rank, "model"); g.read(rank, "model") != want {
+		g.expectFiles(rank, "model")
+		if g.read(rank, "model") != want {
 			t.Errorf("rank %d has an old model", rank)
 		}
 	}
@@ -199,14 +201,16 @@ func TestRestore_FormatOfRelease2957c51d(t *testing.T) {
 		entries = append(entries, fmt.Sprintf(`{"path":%q,"sha256":%q,"bytes":%d}`, name, put(content, ".state").SHA256, len(content)))
 	}
 	g.newest.Shards = []checkpoint.Shard{put("["+strings.Join(entries, ",")+"]", ".files"), put("[]", ".files")}
-	g.newest.Shards[1].Rank, g.step = 1, 1
+	g.newest.Shards[1].Rank = 1
+	g.step = 1
 	must(t, checkpoint.Commit(t.Context(), g.store, g.newest))
 	for range 3 { // the last one has pruned the release's checkpoint
 		must(t, g.start(2, 1))
 		for rank := range 2 {
 			older, errOlder := os.Stat(g.path(rank, "latest/last.ckpt"))
 			newer, errNewer := os.Stat(g.path(rank, "latest/last-v1.ckpt"))
-			if must(t, errors.Join(errOlder, errNewer)); !newer.ModTime().After(older.ModTime()) {
+			must(t, errors.Join(errOlder, errNewer))
+			if !newer.ModTime().After(older.ModTime()) {
 				t.Errorf("rank %d cannot tell the newest file", rank)
 			}
 			g.expectFiles(rank, "latest run/last-v1.ckpt run/last.ckpt")

@@ -104,7 +104,8 @@ func TestUpload_ReplacesLostContent(t *testing.T) {
 
 func TestScan_FindsAWriteThatPreservesSizeAndTime(t *testing.T) {
 	g := newGang(t, layout(gang.LayoutMerged), 1, 1)
-	name, at := g.path(0, "state"), time.Unix(1, 0)
+	name := g.path(0, "state")
+	at := time.Unix(1, 0)
 	for _, content := range []string{"old", "new"} {
 		must(t, os.WriteFile(name, []byte(content), 0o644))
 		for began := time.Now(); time.Since(began) < 20*time.Millisecond; { // file times have the resolution of a timer tick
@@ -112,7 +113,8 @@ func TestScan_FindsAWriteThatPreservesSizeAndTime(t *testing.T) {
 		}
 		g.save(0)
 	}
-	if must(t, g.start(1, 1)); g.read(0, "state") != "new" {
+	must(t, g.start(1, 1))
+	if g.read(0, "state") != "new" {
 		t.Error("restored the old content")
 	}
 }
@@ -148,7 +150,8 @@ func TestWarning_LinkToTheOutside(t *testing.T) {
 	g := newGang(t, gang.CheckpointOptions{}, 1, 1)
 	for target, warns := range map[string]bool{"c-1": false, g.path(0, "c-1"): false, "../c-1": true, "/scratch/c-1": true} {
 		must(t, os.Symlink(target, g.path(0, "latest")))
-		if g.settle(); strings.Contains(g.dirs[0].Warning(), target) != warns {
+		g.settle()
+		if strings.Contains(g.dirs[0].Warning(), target) != warns {
 			t.Errorf("link to %s: %q", target, g.dirs[0].Warning())
 		}
 		g.remove(0, "latest")
@@ -164,7 +167,8 @@ func TestKeepNewest_KeepsTheTargetsOfLinks(t *testing.T) {
 			g.save(1, name)
 			must(t, g.start(1, 1))
 		}
-		if g.expectFiles(0, want); g.warning != "" {
+		g.expectFiles(0, want)
+		if g.warning != "" {
 			t.Errorf("link to %s: %s", target, g.warning)
 		}
 	}

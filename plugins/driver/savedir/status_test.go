@@ -22,7 +22,8 @@ func (g *testGang) verdict() string { return g.verdictFor(saves.Periodic) }
 
 func (g *testGang) verdictFor(occasion saves.Occasion) string {
 	var reports []saves.Report
-	idle, waiting := true, ""
+	idle := true
+	waiting := ""
 	for _, n := range g.nodes {
 		s := n.Status(Query{Exited: func(*Dir) bool { return false }})
 		reports = append(reports, *saves.Decode(s.Evidence))
@@ -48,14 +49,16 @@ func (g *testGang) play(script string) {
 		name, second := strings.CutPrefix(word, "1:")
 		switch rank := map[bool]int{true: 2}[second]; {
 		case word == "," || word == ";":
-			if g.settle(); word == ";" {
+			g.settle()
+			if word == ";" {
 				g.now = g.now.Add(time.Minute)
 			}
 			g.awaitLaterFileTime()
 		case word == "!":
 			g.begin(2)
 		case word == "|" || word == ">":
-			if g.save(0); word == ">" {
+			g.save(0)
+			if word == ">" {
 				must(g, g.start(len(g.nodes), g.nodes[0].Ranks))
 			}
 			g.begin(0)
@@ -159,7 +162,8 @@ func TestStatus_InferredSaves(t *testing.T) {
 		"renamed on another node":      {"s1/0.distcp s1/.metadata 1:s1.tmp/1.distcp", "checkpoint_dir"},
 	} {
 		g := newGang(t, layout(gang.LayoutMerged), 2, 2)
-		if g.play(c.script); !strings.Contains(g.verdict(), c.want) {
+		g.play(c.script)
+		if !strings.Contains(g.verdict(), c.want) {
 			t.Errorf("%s: got %q, want %q", name, g.verdict(), c.want)
 		}
 	}
@@ -271,7 +275,8 @@ func TestStatus_DeclaredSaves(t *testing.T) {
 		"every rank":                    {"ok{rank}", "ok0 ok1 1:ok2 ; 1:ok3", "whole"},
 	} {
 		g := newGang(t, gang.CheckpointOptions{Layout: string(gang.LayoutMerged), Marker: c.marker}, 2, 2)
-		if g.play(c.script); !strings.Contains(g.verdict(), c.want) {
+		g.play(c.script)
+		if !strings.Contains(g.verdict(), c.want) {
 			t.Errorf("%s: got %q, want %q", name, g.verdict(), c.want)
 		}
 	}
@@ -281,7 +286,8 @@ func TestStatus_MarkersOfALaunchersWorkers(t *testing.T) {
 	for script, want := range map[string]string{"ok0": "quiet 10s", "ok0 , ok1": "whole", "ok0 ; ok0": "whole", "ok0 ok1 > ok0": "only 1 of 2"} {
 		g := newGang(t, gang.CheckpointOptions{Layout: string(gang.LayoutMerged), Marker: "ok{rank}"}, 1, 1)
 		g.play(script)
-		if g.nodes[0].GPUs = 2; !strings.Contains(g.verdict(), want) {
+		g.nodes[0].GPUs = 2
+		if !strings.Contains(g.verdict(), want) {
 			t.Errorf("%s: got %q, want %q", script, g.verdict(), want)
 		}
 	}
@@ -292,10 +298,12 @@ func TestStatus_SharedDirNeedsTheMarkersOfAllNodes(t *testing.T) {
 	g.settings.SharedDir = t.TempDir()
 	must(t, g.start(2, 2))
 	g.dirs[2].files = g.dirs[0].files
-	if g.play("ok0 ok1"); !strings.Contains(g.verdict(), "not every rank") {
+	g.play("ok0 ok1")
+	if !strings.Contains(g.verdict(), "not every rank") {
 		t.Errorf("after one node: %s", g.verdict())
 	}
-	if g.play("ok2 ok3"); g.verdict() != "whole" {
+	g.play("ok2 ok3")
+	if g.verdict() != "whole" {
 		t.Errorf("after both: %s", g.verdict())
 	}
 }
@@ -306,7 +314,8 @@ func TestStatus_UncommittedSaveIsCollectedAgain(t *testing.T) {
 	g.begin(0)
 	_, err := g.upload(g.snapshot(0))
 	must(t, err)
-	if g.begin(0); !g.dirs[0].Written() {
+	g.begin(0)
+	if !g.dirs[0].Written() {
 		t.Error("the save counts as collected, although another member may have failed")
 	}
 }

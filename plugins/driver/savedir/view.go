@@ -56,7 +56,8 @@ func privateFiles(files []checkpoint.File, world int, layout gang.CheckpointLayo
 		return func(checkpoint.File) bool { return layout == gang.LayoutPerRank }
 	}
 	type tally struct{ all, new int }
-	tallies, owners := make(map[int]tally), make(map[string]map[int]bool)
+	tallies := make(map[int]tally)
+	owners := make(map[string]map[int]bool)
 	for _, f := range files {
 		p := pattern(f.Path)
 		if owners[p] == nil {

@@ -191,7 +191,8 @@ func moveEntry(d taskdir.OutputDir, name, to string) error {
 		return err
 	}
 	defer parent.Close()
-	at, base := int(parent.Fd()), filepath.Base(name)
+	at := int(parent.Fd())
+	base := filepath.Base(name)
 	err = unix.Renameat(at, base, unix.AT_FDCWD, to)
 	if errors.Is(err, unix.EACCES) && os.Geteuid() != 0 { // only root can move a read-only directory, or out of one
 		_ = parent.Chmod(0o700)

@@ -74,7 +74,8 @@ func TestKeep_OnAFullDisk(t *testing.T) {
 	l.register()
 	l.run("printf 1 >$out/model; printf 2 >local/log; printf 3 >>local/given; ! cat /dev/zero >../filler")
 	kept, err := Keep(l.alloc, l.laneDir, Outcome{Succeeded: true, Final: &checkpoint.PartPlan{}})
-	if must(t, err); !kept.FinalPart {
+	must(t, err)
+	if !kept.FinalPart {
 		t.Error("there was no room for the outcome")
 	}
 	l.want(files{"model": "1", "log": "2"}) // the given file is the template's

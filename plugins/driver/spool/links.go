@@ -149,7 +149,8 @@ func (dirs laneDirs) follow(link place) (at place, left, found bool) {
 			break
 		}
 		parent := place{at.dir, filepath.Dir(first)}
-		if at, found = dirs.locateFrom(parent, filepath.Join(target, rest), link.dir); !found {
+		at, found = dirs.locateFrom(parent, filepath.Join(target, rest), link.dir)
+		if !found {
 			break
 		}
 		left = left || at.dir != link.dir

@@ -21,7 +21,8 @@ func TestUploader_OutlastsAnOutageOfAnyLength(t *testing.T) {
 	for _, age := range []time.Duration{71 * time.Hour, 1000 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			l := newLab(t, t.TempDir())
-			state, url := l.uploader.StateDir, blob.WithID("file://"+l.storeDir, "id")
+			state := l.uploader.StateDir
+			url := blob.WithID("file://"+l.storeDir, "id")
 			l.draft.Run.BlobUrl = url
 			l.register()
 			l.run("printf weights >$out/model")

@@ -23,7 +23,8 @@ func (w *watcher) wait(ctx context.Context, dir string, timeout time.Duration) {
 	var changes <-chan fsnotify.Event
 	var failures <-chan error
 	if w.events != nil {
-		changes, failures = w.events.Events, w.events.Errors
+		changes = w.events.Events
+		failures = w.events.Errors
 		if dir != w.watched && w.events.Add(dir) == nil {
 			w.watched = dir
 			return // it may have changed before that

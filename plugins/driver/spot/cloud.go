@@ -188,7 +188,8 @@ func (a *azure) look(ctx context.Context, now time.Time) (Notice, error) {
 		}
 		n := Notice{GoneAt: now, Reason: "Azure has scheduled the event " + e.EventType + " for the VM", reckoned: e.NotBefore == ""}
 		if e.NotBefore != "" {
-			if n.GoneAt, err = http.ParseTime(e.NotBefore); err != nil {
+			n.GoneAt, err = http.ParseTime(e.NotBefore)
+			if err != nil {
 				return Notice{}, fmt.Errorf("read the time of the scheduled event %s: %w", e.EventType, err)
 			}
 		}

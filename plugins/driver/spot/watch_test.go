@@ -66,8 +66,10 @@ func (s *script) look(context.Context, time.Time) (Notice, error) {
 func TestChangesAreToldOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mute := Notice{GoneAt: now}
-		first, moved := Notice{GoneAt: now, Reason: "a"}, Notice{GoneAt: now.Add(time.Hour), Reason: "a"}
-		soon, later := Notice{GoneAt: now, Reason: "b", reckoned: true}, Notice{GoneAt: now.Add(time.Second), Reason: "b", reckoned: true}
+		first := Notice{GoneAt: now, Reason: "a"}
+		moved := Notice{GoneAt: now.Add(time.Hour), Reason: "a"}
+		soon := Notice{GoneAt: now, Reason: "b", reckoned: true}
+		later := Notice{GoneAt: now.Add(time.Second), Reason: "b", reckoned: true}
 		var told []Notice
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()

@@ -14,7 +14,8 @@ import (
 // prepareAllocDir guards the directory of a lane that runs tenants' code. It also records Nomad's alloc_dir for
 // recoverAllocDirs: Nomad reveals it only with a task, and weights_dir is the driver's only persistent directory.
 func (d *Driver) prepareAllocDir(task plugin.TaskConfig) error {
-	alloc, durable := allocdir.Dir(task.AllocDir), d.node().WeightsDir
+	alloc := allocdir.Dir(task.AllocDir)
+	durable := d.node().WeightsDir
 	if _, busy := purging.Load(alloc); busy {
 		return errors.New("the lane has closed, and its files are being deleted")
 	}

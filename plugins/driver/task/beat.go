@@ -40,7 +40,8 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig, uploader *spool.Uploade
 	}
 	host = strings.ToValidUTF8(host, "?") // Linux takes any bytes, a message does not
 	notices := d.watchNotices(ctx, c)
-	checks, decoders := d.startChecker(ctx, c), d.offerDecoders(ctx, c)
+	checks := d.startChecker(ctx, c)
+	decoders := d.offerDecoders(ctx, c)
 	cache := d.startCache(ctx, c)
 	go d.watchDisk(ctx, c, func() {
 		spool.DropCopies(c.StateDir)
@@ -137,7 +138,8 @@ func collect(stateDir string, log hclog.Logger) {
 			log.Warn("failed to garbage-collect a lane", "lane", dir, "error", err)
 			continue
 		}
-		if collected++; collected == maxCollected {
+		collected++
+		if collected == maxCollected {
 			return
 		}
 	}

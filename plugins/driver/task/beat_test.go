@@ -21,7 +21,8 @@ func keep(t *testing.T, stateDir, name string, keeper process.Ref) lane.Dir {
 		t.Fatal(err)
 	}
 	defer lock.Close()
-	if err = dir.Prepare(lane.Config{Lane: name}); err == nil {
+	err = dir.Prepare(lane.Config{Lane: name})
+	if err == nil {
 		err = dir.SetKeeper(lane.Keeper{Ref: keeper})
 	}
 	if err != nil {
@@ -46,7 +47,8 @@ func aliveAndDead(t *testing.T) (alive, dead process.Ref) {
 func TestOldLanesAreCollected(t *testing.T) {
 	stateDir := t.TempDir()
 	alive, dead := aliveAndDead(t)
-	old, long := time.Now().Add(-2*collectAge), map[string]bool{}
+	old := time.Now().Add(-2 * collectAge)
+	long := map[string]bool{}
 	for name, c := range map[string]struct {
 		keeper    process.Ref
 		old, stay bool

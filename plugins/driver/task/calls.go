@@ -115,7 +115,9 @@ func (d *Driver) InspectTask(ctx context.Context, id string) (plugin.TaskStatus,
 	}
 	status := plugin.TaskStatus{ID: t.id, Name: t.name, State: plugin.TaskRunning, StartedAt: t.startedAt}
 	if exit, ended := t.exited(); ended {
-		status.State, status.CompletedAt, status.Exit = plugin.TaskExited, exit.At, exitResult(exit)
+		status.State = plugin.TaskExited
+		status.CompletedAt = exit.At
+		status.Exit = exitResult(exit)
 		return status, nil
 	}
 	reply, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpStatus})

@@ -64,7 +64,8 @@ func (k *checker) probeAddress() string {
 
 func (k *checker) refreshAddress(ctx context.Context) bool {
 	address, err := k.find(ctx)
-	if address = strings.ToValidUTF8(address, "?"); err == nil && k.address.Swap(address) != address {
+	address = strings.ToValidUTF8(address, "?")
+	if err == nil && k.address.Swap(address) != address {
 		mailbox.Notify(k.changed)
 	}
 	return err == nil

@@ -35,7 +35,8 @@ func TestChecker_RefusalCountsAsReached(t *testing.T) {
 	if !slices.Equal(got.Reached, []bool{true, true, false, false}) {
 		t.Errorf("reached %v", got.Reached)
 	}
-	if <-changed; k.probeAddress() != "127.0.0.1" {
+	<-changed
+	if k.probeAddress() != "127.0.0.1" {
 		t.Errorf("its address is %q", k.probeAddress())
 	}
 }
@@ -50,7 +51,8 @@ func TestChecker_ProbesThePeersOwnPort(t *testing.T) {
 			got = address
 			return nil, syscall.ECONNREFUSED
 		}
-		if k.reaches(t.Context(), peer); got != want {
+		k.reaches(t.Context(), peer)
+		if got != want {
 			t.Errorf("%s is probed at %s, want %s", peer, got, want)
 		}
 	}
@@ -84,7 +86,8 @@ func TestChecker_UnsharedStore(t *testing.T) {
 }
 
 func TestChecker_BlobStore(t *testing.T) {
-	k, dir := testChecker(nil), t.TempDir()
+	k := testChecker(nil)
+	dir := t.TempDir()
 	check := &linkpb.Check{BlobUrl: "file://" + dir}
 	if got := k.run(t.Context(), check); got.BlobError != "" {
 		t.Fatal(got.BlobError)

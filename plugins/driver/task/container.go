@@ -16,7 +16,9 @@ import (
 // setProgram finds what each rank executes. It returns the attribute that names it.
 func setProgram(c *lane.Config, own taskconfig.Config) (attribute string, err error) {
 	argv := own.Argv()
-	c.Command, c.Args, c.LauncherLen = argv[0], argv[1:], len(own.Launcher)
+	c.Command = argv[0]
+	c.Args = argv[1:]
+	c.LauncherLen = len(own.Launcher)
 	if own.Image != "" {
 		c.Container = newContainer(c.Env, own.Env)
 		if err := checkImageEnv(c.Env, c.Container.HostEnv); err != nil {
@@ -24,7 +26,8 @@ func setProgram(c *lane.Config, own taskconfig.Config) (attribute string, err er
 		}
 		return "config.image", container.Check(c.Node.WeightsDir, string(c.AllocDir))
 	}
-	if c.Command, err = process.LookPath(argv[0], c.Env["PATH"], c.TaskDir); c.LauncherLen > 0 { // which finds the command itself
+	c.Command, err = process.LookPath(argv[0], c.Env["PATH"], c.TaskDir)
+	if c.LauncherLen > 0 { // which finds the command itself
 		return "config.launcher", err
 	}
 	return "config.command", err

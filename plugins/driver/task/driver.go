@@ -55,7 +55,8 @@ func New(version string, log hclog.Logger) *Driver {
 	changed := make(chan struct{}, 1)
 	check := &selfCheck{log: log, changed: changed}
 	d := &Driver{version: version, log: log, check: check, changed: changed, events: newEventQueue(log), tasks: make(map[string]*task)}
-	d.handles, d.namespace = d.newHandles(), newLaneNamespace()
+	d.handles = d.newHandles()
+	d.namespace = newLaneNamespace()
 	return d
 }
 
@@ -205,7 +206,8 @@ func (q *eventQueue) take() []plugin.TaskEvent {
 		q.log.Warn("dropped task events that Nomad did not read in time", "dropped", q.dropped, "kept", maxQueuedEvents)
 	}
 	events := q.events
-	q.events, q.dropped = nil, 0
+	q.events = nil
+	q.dropped = 0
 	return events
 }
 

@@ -23,7 +23,8 @@ func TestEventsThatFoundNoRoomAreLogged(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var taken []string
 	_ = m.deliver(ctx, func(e plugin.TaskEvent) {
-		if taken = append(taken, e.Message); len(taken) == maxQueuedEvents {
+		taken = append(taken, e.Message)
+		if len(taken) == maxQueuedEvents {
 			m.put(plugin.TaskEvent{Message: "more"})
 		}
 		if e.Message == "more" {

@@ -43,7 +43,8 @@ func (d *Driver) flushEndedLanes(ctx context.Context, stateDir string) error {
 		return err
 	}
 	live := liveLanes(stateDir)
-	if ended = slices.DeleteFunc(ended, func(id string) bool { return live == nil || slices.Contains(live.Lanes, id) }); len(ended) == 0 {
+	ended = slices.DeleteFunc(ended, func(id string) bool { return live == nil || slices.Contains(live.Lanes, id) })
+	if len(ended) == 0 {
 		return nil
 	}
 	d.log.Info("flushing the writes of ended lanes; this waits for every file server", "lanes", ended)

@@ -17,7 +17,8 @@ func checkPinning(task plugin.TaskConfig) error {
 		return nil
 	}
 	gpus, _ := gpusOf(task.DeviceEnv, task.Env) // none on error
-	got, want := lane.Config{GPUs: gpus}.UUIDs(), strings.Split(list, ",")
+	got := lane.Config{GPUs: gpus}.UUIDs()
+	want := strings.Split(list, ",")
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {

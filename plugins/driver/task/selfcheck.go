@@ -53,7 +53,8 @@ func (s *selfCheck) watch(ctx context.Context, stateDir string) {
 // afterFailedStart delays Nomad's report if the node is at fault. The leader would charge
 // the gang if it heard of the failure before its cause.
 func (s *selfCheck) afterFailedStart(ctx context.Context, stateDir string, diskLow bool) {
-	if s.run(stateDir); s.result() != "" || diskLow {
+	s.run(stateDir)
+	if s.result() != "" || diskLow {
 		_ = retry.Sleep(ctx, reportLead)
 	}
 }
@@ -73,7 +74,8 @@ func (s *selfCheck) run(stateDir string) {
 	if problem == s.problem {
 		return
 	}
-	if s.problem = problem; problem != "" {
+	s.problem = problem
+	if problem != "" {
 		s.log.Error("self-check failed; the node takes no new gangs", "error", problem)
 	} else {
 		s.log.Info("self-check passes again")
@@ -90,7 +92,8 @@ func probeDirectory(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err = os.Remove(f.Name()); err == nil {
+	err = os.Remove(f.Name())
+	if err == nil {
 		_, err = io.CopyN(f, rand.Reader, selfCheckBytes)
 	}
 	return errors.Join(err, f.Close())

@@ -19,7 +19,8 @@ const shutdownRegistry = "/run/gangd-shutdown"
 
 // registerStateDir does nothing unless the registry exists.
 func registerStateDir(registry, stateDir string, plugin process.Ref) {
-	file, content := filepath.Join(registry, url.PathEscape(filepath.Clean(stateDir))), gang.Encode(plugin)
+	file := filepath.Join(registry, url.PathEscape(filepath.Clean(stateDir)))
+	content := gang.Encode(plugin)
 	old, err := os.ReadFile(file)
 	if !bytes.Equal(old, content) && os.WriteFile(file, content, 0o600) == nil && errors.Is(err, fs.ErrNotExist) {
 		_ = os.Remove(filepath.Join(stateDir, shutdownFile)) // the unit has started again, so any shutdown was called off

@@ -8,7 +8,9 @@ import (
 )
 
 func TestShutdown_FindsTheStateDirOfARunningPlugin(t *testing.T) {
-	registry, live, stale := t.TempDir(), t.TempDir(), t.TempDir()
+	registry := t.TempDir()
+	live := t.TempDir()
+	stale := t.TempDir()
 	self, err := process.Find(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
@@ -20,10 +22,12 @@ func TestShutdown_FindsTheStateDirOfARunningPlugin(t *testing.T) {
 	if code != 0 || announcedShutdown(live) == nil || announcedShutdown(stale) != nil {
 		t.Fatalf("exit code %d; the running plugin is told %v, and the exited one %v", code, announcedShutdown(live), announcedShutdown(stale))
 	}
-	if registerStateDir(registry, live, other); announcedShutdown(live) == nil {
+	registerStateDir(registry, live, other)
+	if announcedShutdown(live) == nil {
 		t.Error("a restart of the plugin called the shutdown off")
 	}
-	if registerStateDir(t.TempDir(), live, self); announcedShutdown(live) != nil {
+	registerStateDir(t.TempDir(), live, self)
+	if announcedShutdown(live) != nil {
 		t.Error("the shutdown outlasted a restart of the unit")
 	}
 }

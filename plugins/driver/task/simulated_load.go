@@ -24,8 +24,10 @@ type simulatedLoad struct {
 func (s *simulatedLoad) measure(ctx context.Context) map[string]gpu.Load {
 	ctx, cancel := context.WithTimeout(ctx, simulatedLoadTimeout)
 	defer cancel()
-	before, elapsed := s.cpu, time.Since(s.at)
-	s.at, s.cpu = time.Now(), make(map[int]time.Duration)
+	before := s.cpu
+	elapsed := time.Since(s.at)
+	s.at = time.Now()
+	s.cpu = make(map[int]time.Duration)
 	loads := make(map[string]gpu.Load)
 	dirs, _ := lane.List(s.stateDir) // the self-check reports an unreadable directory
 	for _, dir := range dirs {

@@ -92,7 +92,8 @@ func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []l
 	}
 	volume := node.volume(filepath.Dir(config.AllocDir))
 	d.disk.Watch(volume.Dir)
-	c.Mounts, c.Disk = mounts, laneDisk(config, volume)
+	c.Mounts = mounts
+	c.Disk = laneDisk(config, volume)
 	dir := lane.DirOf(node.StateDir, config.ID)
 	k, err := d.startKeeper(ctx, dir, c)
 	if err == nil && announcedShutdown(node.StateDir) != nil { // only now, so that either this or drainHost sees the other
@@ -136,7 +137,9 @@ func (d *Driver) startKeeper(ctx context.Context, dir lane.Dir, c lane.Config) (
 	// The link leads to the program that runs, even if its file was replaced.
 	cmd := exec.Command("/proc/self/exe", keeper.Argument, string(dir))
 	cmd.Args[0] = "gangd-driver"
-	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", log, log
+	cmd.Dir = "/"
+	cmd.Stdout = log
+	cmd.Stderr = log
 	if runtime.GOMAXPROCS(0) > maxKeeperCores {
 		cmd.Env = append(os.Environ(), fmt.Sprint("GOMAXPROCS=", maxKeeperCores))
 	}

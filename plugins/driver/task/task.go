@@ -148,7 +148,8 @@ func (t *task) stop(ctx context.Context, timeout time.Duration, signal string) e
 	defer cancel()
 	_, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpStop, Timeout: timeout, Signal: signal, Reason: t.stopReason})
 	if err == nil || errors.Is(err, lane.ErrNoKeeper) {
-		if _, err = t.wait(ctx); err == nil {
+		_, err = t.wait(ctx)
+		if err == nil {
 			return nil
 		}
 	}
@@ -163,7 +164,8 @@ func (t *task) kill() error {
 	if err := t.keeper.Signal(syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) && !errors.Is(err, syscall.ESRCH) {
 		return fmt.Errorf("kill the keeper, process %d: %w", t.keeper.PID, err)
 	}
-	deadline, linger := time.Now().Add(clearTimeout), time.Now().Add(lingerTimeout)
+	deadline := time.Now().Add(clearTimeout)
+	linger := time.Now().Add(lingerTimeout)
 	for delays := retry.Exponential(exitPoll, clearPoll); t.keeper.Alive(); {
 		if _, err := t.dir.Exit(); err == nil && time.Now().After(linger) {
 			return nil

@@ -114,10 +114,13 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	for _, f := range faults {
 		check("config."+f.Attribute, errors.New(f.Problem))
 	}
-	c.KillGrace, c.Checkpoint = settings.KillGrace, settings.Checkpoint
-	c.Overrides, c.StopTimeout = settings.Overrides, settings.StopTimeout
+	c.KillGrace = settings.KillGrace
+	c.Checkpoint = settings.Checkpoint
+	c.Overrides = settings.Overrides
+	c.StopTimeout = settings.StopTimeout
 	c.LoadTogether = settings.LoadTogether
-	if c.PrivateNetwork = settings.PrivateNetwork; c.PrivateNetwork {
+	c.PrivateNetwork = settings.PrivateNetwork
+	if c.PrivateNetwork {
 		c.Node.AdvertiseAddress = "127.0.0.1" // for MASTER_ADDR, peers and host files
 		check("config.private_network", process.CheckPrivateNetwork())
 	}

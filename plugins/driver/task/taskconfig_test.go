@@ -215,7 +215,9 @@ func TestKeepersAreToldHowToFindGangd(t *testing.T) {
 		imex_channels  = ["acme=1", "zeta/lab=2"]
 	`))
 	want := lane.Node{StateDir: nodeDefaults.StateDir, WeightsDir: nodeDefaults.WeightsDir, GangdAddresses: []string{"10.0.0.1:4751"}, ConsulAddress: "10.0.0.2:8500", ConsulToken: "secret", AdvertiseAddress: "10.0.0.3", NVML: "real"}
-	want.Ports.First, want.Ports.Last, want.MaxProcessesPerGPU = 61000, 61099, 16384
+	want.Ports.First = 61000
+	want.Ports.Last = 61099
+	want.MaxProcessesPerGPU = 16384
 	want.IMEXChannels = map[string]int{"acme": 1, "zeta/lab": 2}
 	if err != nil || !reflect.DeepEqual(c.keeper(), want) {
 		t.Errorf("keepers are told %+v, %v", c.keeper(), err)

@@ -36,7 +36,8 @@ func (d *Driver) startSampling(ctx context.Context, c nodeConfig, uuids []string
 }
 
 func sampleGPUs(ctx context.Context, library *gpu.Library, uuids []string, stateDir string, out chan<- *linkpb.GpuSamples) {
-	sampler, simulated := gpu.NewSampler(library, uuids), simulatedLoad{stateDir: stateDir}
+	sampler := gpu.NewSampler(library, uuids)
+	simulated := simulatedLoad{stateDir: stateDir}
 	tick := time.NewTicker(gang.SampleInterval)
 	defer tick.Stop()
 	for previous := time.Now(); ; {

@@ -33,7 +33,9 @@ func TestUploadHold_EndsWithTheUploads(t *testing.T) {
 			}
 			config := soundTask(t, "await_uploads = true")
 			started, err := New("", hclog.NewNullLogger()).StartTask(t.Context(), config)
-			d, state, alloc := New("", hclog.NewNullLogger()), t.TempDir(), allocdir.Dir(filepath.Join(t.TempDir(), "alloc"))
+			d := New("", hclog.NewNullLogger())
+			state := t.TempDir()
+			alloc := allocdir.Dir(filepath.Join(t.TempDir(), "alloc"))
 			d.config.StateDir = state
 			check(spool.KeepLog(alloc, lane.DirOf(state, "lane"), spool.Log{Segments: map[string][]byte{"logs/0": nil}}))
 			if entries, _ := filepath.Glob(spool.Dir(state) + "/*"); c.fails {

@@ -11,7 +11,8 @@ import (
 )
 
 func TestPeersGetTheDefaultAddress(t *testing.T) {
-	d, dir := New("test", hclog.NewNullLogger()), t.TempDir()
+	d := New("test", hclog.NewNullLogger())
+	dir := t.TempDir()
 	d.address.last = "127.0.0.1"                                         // a new lookup would leave loopback
 	if err := os.Mkdir(filepath.Join(dir, "files"), 0o700); err != nil { // an existing cache is served without an order
 		t.Fatal(err)

@@ -32,12 +32,15 @@ func (s Sysfs) Bindings(ranks [][]string, cpu lane.CPU, usable cpuset.CPUSet) []
 	}
 	cpusNear := s.cpusNear()
 	for i, own := range nodes {
-		cpus, sharing, complete := cpuset.New(), 0, own.IsSubsetOf(withMemory)
+		cpus := cpuset.New()
+		sharing := 0
+		complete := own.IsSubsetOf(withMemory)
 		for _, node := range own.List() {
 			all := cpusNear[node]
 			local := all.Intersection(allowed)
 			crowded := cpu.Cores == "" && 2*local.Size() < all.Intersection(usable).Size()
-			cpus, complete = cpus.Union(local), complete && !local.IsEmpty() && !crowded
+			cpus = cpus.Union(local)
+			complete = complete && !local.IsEmpty() && !crowded
 		}
 		for _, other := range nodes {
 			if other.Equals(own) {
@@ -54,8 +57,11 @@ func (s Sysfs) Bindings(ranks [][]string, cpu lane.CPU, usable cpuset.CPUSet) []
 // cpusNear returns the CPUs of each NUMA node. A socket's nodes without GPUs are dealt out among
 // those with GPUs: a DGX A100 has GPUs on every other node, and the rest would be idle.
 func (s Sysfs) cpusNear() map[int]cpuset.CPUSet {
-	system, hasGPU := filepath.Join(string(s), "devices/system"), s.nodesWithGPUs()
-	near, with, without := make(map[int]cpuset.CPUSet), make(map[string][]int), make(map[string][]int)
+	system := filepath.Join(string(s), "devices/system")
+	hasGPU := s.nodesWithGPUs()
+	near := make(map[int]cpuset.CPUSet)
+	with := make(map[string][]int)
+	without := make(map[string][]int)
 	for _, node := range parseList(readText(system, "node/has_cpu")).List() {
 		near[node] = parseList(readText(system, fmt.Sprint("node/node", node), "cpulist"))
 		if near[node].IsEmpty() {

@@ -70,7 +70,8 @@ func (a Adapters) Nearest(busIDs []string) []string { return names(a.near(busIDs
 // NCCL ranks ports by bandwidth before distance, and uses all that are below a GPU's PCIe switch
 // (ncclTopoGetLocal). It cannot mix link layers, and reaches EFA through a plugin that ignores NCCL_IB_HCA.
 func (a Adapters) ForNCCL(busIDs []string) []string {
-	near, fastest := a.near(busIDs, 1), topRate(a.ports)
+	near := a.near(busIDs, 1)
+	fastest := topRate(a.ports)
 	for _, p := range near {
 		if p.linkLayer != "InfiniBand" && p.linkLayer != "Ethernet" || p.linkLayer != near[0].linkLayer || p.gbps < fastest || p.gbps == 0 {
 			return nil
@@ -91,7 +92,8 @@ func (a Adapters) near(busIDs []string, maxBridges int) (all []port) {
 		for _, p := range a.ports {
 			switch c := closeness(gpu, p.device, maxBridges); {
 			case c > best:
-				best, closest = c, []port{p}
+				best = c
+				closest = []port{p}
 			case c == best:
 				closest = append(closest, p)
 			}

@@ -72,10 +72,12 @@ func TestSysfs_Bindings(t *testing.T) {
 		"missing node":            {file: "sys/bus/pci/devices/0000:c4:00.0/numa_node", content: "7", want: first + " @"},
 	} {
 		tree, gpus := dgx(t)
-		if c.cpu.Cgroup = tree.Root + "/cgroup"; c.file != "" {
+		c.cpu.Cgroup = tree.Root + "/cgroup"
+		if c.file != "" {
 			tree.Write(c.file, c.content)
 		}
-		ranks, usable := [][]string{gpus[3:4], gpus[4:5]}, parseList("0-63")
+		ranks := [][]string{gpus[3:4], gpus[4:5]}
+		usable := parseList("0-63")
 		if c.perNode {
 			ranks = [][]string{gpus[3:5]}
 		}

@@ -134,7 +134,8 @@ func (c *Cache) index(digest string, m *weights.Manifest) *version {
 			c.files[id] = f
 		}
 		f.versions++
-		v.files, v.byID[id] = append(v.files, f), f
+		v.files = append(v.files, f)
+		v.byID[id] = f
 	}
 	c.indexLayers(v)
 	c.versions[digest] = v
@@ -151,15 +152,18 @@ func (c *Cache) Copies() []weights.Copy {
 	defer c.mu.Unlock()
 	out := make([]weights.Copy, 0, len(c.versions))
 	for _, digest := range slices.Sorted(maps.Keys(c.versions)) {
-		v, entry := c.versions[digest], weights.Copy{Digest: digest, State: weights.Downloading}
+		v := c.versions[digest]
+		entry := weights.Copy{Digest: digest, State: weights.Downloading}
 		if v.ready {
 			entry.State = weights.Ready
 		}
 		for _, f := range v.files {
-			entry.Bytes, entry.Total = entry.Bytes+f.verifiedBytes, entry.Total+f.Bytes
+			entry.Bytes = entry.Bytes + f.verifiedBytes
+			entry.Total = entry.Total + f.Bytes
 		}
 		for _, l := range v.unpacking {
-			entry.UnpackBytes, entry.UnpackTotal = entry.UnpackBytes+l.consumed.Load(), entry.UnpackTotal+l.file.Bytes
+			entry.UnpackBytes = entry.UnpackBytes + l.consumed.Load()
+			entry.UnpackTotal = entry.UnpackTotal + l.file.Bytes
 		}
 		out = append(out, entry)
 	}

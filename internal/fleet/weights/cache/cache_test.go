@@ -22,12 +22,14 @@ type model struct {
 }
 
 func newModel(contents ...string) model {
-	m, manifest := model{contents: contents, byID: make(map[string]string)}, weights.Manifest{Format: weights.Format}
+	m := model{contents: contents, byID: make(map[string]string)}
+	manifest := weights.Manifest{Format: weights.Format}
 	for i, content := range contents {
 		h := weights.NewHasher()
 		h.Write([]byte(content))
 		f := h.File(fmt.Sprint("dir/", i))
-		manifest.Files, m.byID[f.ID()] = append(manifest.Files, f), content
+		manifest.Files = append(manifest.Files, f)
+		m.byID[f.ID()] = content
 	}
 	m.manifest, m.digest = manifest.Encode()
 	return m
@@ -61,7 +63,8 @@ func fill(t *testing.T, c *Cache, m model, wantBytes int64) {
 		must(t, d.Store(t.Context(), p, m.piece(p)))
 		bytes += p.Bytes
 	}
-	if must(t, d.Publish()); bytes != wantBytes {
+	must(t, d.Publish())
+	if bytes != wantBytes {
 		t.Fatalf("fetched %d bytes, want %d", bytes, wantBytes)
 	}
 	lease, err := Acquire(string(c.dir), m.digest)
@@ -95,7 +98,9 @@ func wantFault(t *testing.T, err error, code weights.FaultCode) {
 
 func TestVersionsShareFilesAndSurviveRestarts(t *testing.T) {
 	dir := t.TempDir()
-	c, first, second := open(t, dir, 12), newModel("shared", "one", "one", ""), newModel("shared", "two")
+	c := open(t, dir, 12)
+	first := newModel("shared", "one", "one", "")
+	second := newModel("shared", "two")
 	fill(t, c, first, 9)
 	_, err := Open(dir, 12)
 	wantFault(t, err, weights.DiskError)
@@ -110,7 +115,8 @@ func TestVersionsShareFilesAndSurviveRestarts(t *testing.T) {
 
 func TestOnlyVerifiedPiecesAreServedAndResumed(t *testing.T) {
 	dir := t.TempDir()
-	c, m := open(t, dir, 0), newModel(strings.Repeat("x", weights.PieceBytes)+"tail")
+	c := open(t, dir, 0)
+	m := newModel(strings.Repeat("x", weights.PieceBytes) + "tail")
 	d, err := c.Begin(t.Context(), m.manifest, nil)
 	must(t, err)
 	noWait, cancel := context.WithCancel(t.Context())
@@ -123,7 +129,8 @@ func TestOnlyVerifiedPiecesAreServedAndResumed(t *testing.T) {
 			wantFault(t, d.Store(t.Context(), p, strings.NewReader("fail")), weights.SourceCorrupt)
 		}
 		f, err := c.OpenRange(noWait, m.digest, p.FileID, 0, p.Offset)
-		if f.Close(); (err == nil) != (p.Offset == 0) {
+		f.Close()
+		if (err == nil) != (p.Offset == 0) {
 			t.Fatalf("serve up to byte %d: %v", p.Offset, err)
 		}
 	}
@@ -137,7 +144,10 @@ func TestOnlyVerifiedPiecesAreServedAndResumed(t *testing.T) {
 
 func TestEvictionSparesVersionsInUse(t *testing.T) {
 	c := open(t, t.TempDir(), 12)
-	leased, old, recent, next := newModel("aaaa"), newModel("bbbb"), newModel("cccc"), newModel("dddd")
+	leased := newModel("aaaa")
+	old := newModel("bbbb")
+	recent := newModel("cccc")
+	next := newModel("dddd")
 	for _, m := range []model{leased, old, recent} {
 		fill(t, c, m, 4)
 	}
@@ -161,7 +171,8 @@ func TestEvictionSparesVersionsInUse(t *testing.T) {
 }
 
 func TestAFullDiskEvictsOnlyIfThatHelps(t *testing.T) {
-	c, old := open(t, t.TempDir(), 100), newModel("aaaa")
+	c := open(t, t.TempDir(), 100)
+	old := newModel("aaaa")
 	fill(t, c, old, 4)
 	c.freeBytes = func() int64 { return 1 }
 	_, err := c.Begin(t.Context(), newModel("bbbbbb").manifest, nil)
@@ -173,7 +184,9 @@ func TestAFullDiskEvictsOnlyIfThatHelps(t *testing.T) {
 
 func TestTrimFreesTheReserve(t *testing.T) {
 	c := open(t, t.TempDir(), 100)
-	leased, old, recent := newModel("aaaa"), newModel("bbbb"), newModel("cccc")
+	leased := newModel("aaaa")
+	old := newModel("bbbb")
+	recent := newModel("cccc")
 	for _, m := range []model{leased, old, recent} {
 		fill(t, c, m, 4)
 	}
@@ -194,7 +207,9 @@ func TestTrimFreesTheReserve(t *testing.T) {
 
 func TestDamageIsRepaired(t *testing.T) {
 	for _, silent := range []bool{false, true} {
-		c, m, other := open(t, t.TempDir(), 0), newModel("shared", "one"), newModel("shared", "two")
+		c := open(t, t.TempDir(), 0)
+		m := newModel("shared", "one")
+		other := newModel("shared", "two")
 		fill(t, c, m, 9)
 		fill(t, c, other, 3)
 		path := filepath.Join(c.dir.data(m.digest), "dir/0")
@@ -210,7 +225,9 @@ func TestDamageIsRepaired(t *testing.T) {
 }
 
 func TestScrub_DiscardsOnlyDamagedFiles(t *testing.T) {
-	c, m, other := open(t, t.TempDir(), 0), newModel("shared", "one"), newModel("shared", "two")
+	c := open(t, t.TempDir(), 0)
+	m := newModel("shared", "one")
+	other := newModel("shared", "two")
 	fill(t, c, m, 9)
 	fill(t, c, other, 3)
 	lease, err := Acquire(string(c.dir), m.digest)
@@ -221,7 +238,8 @@ func TestScrub_DiscardsOnlyDamagedFiles(t *testing.T) {
 	wantUsable(t, c, true, m)
 
 	var discarded string
-	if c.Scrub(t.Context(), func(path string, _ error) { discarded += path }); discarded != "dir/1" || lease.CheckDiscards() == nil {
+	c.Scrub(t.Context(), func(path string, _ error) { discarded += path })
+	if discarded != "dir/1" || lease.CheckDiscards() == nil {
 		t.Errorf("discarded %q; the lane learns: %v", discarded, lease.CheckDiscards())
 	}
 	wantUsable(t, c, false, m)
@@ -231,7 +249,8 @@ func TestScrub_DiscardsOnlyDamagedFiles(t *testing.T) {
 
 func TestDamageFoundAtARestartReachesLeases(t *testing.T) {
 	dir := t.TempDir()
-	c, m := open(t, dir, 0), newModel("weights")
+	c := open(t, dir, 0)
+	m := newModel("weights")
 	fill(t, c, m, 7)
 	lease, err := Acquire(dir, m.digest)
 	must(t, err)
@@ -250,24 +269,28 @@ func TestDamageFoundAtARestartReachesLeases(t *testing.T) {
 
 func TestADeletedCacheIsRebuilt(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cache")
-	c, m := open(t, dir, 0), newModel("content")
+	c := open(t, dir, 0)
+	m := newModel("content")
 	fill(t, c, m, 7)
 	must(t, os.RemoveAll(dir))
 	fill(t, c, m, 7)
 }
 
 func TestScrub_SkipsFilesThatItCannotOpen(t *testing.T) {
-	c, m := open(t, t.TempDir(), 0), newModel("one")
+	c := open(t, t.TempDir(), 0)
+	m := newModel("one")
 	fill(t, c, m, 3)
 	var reported error
 	withoutDescriptors(t, func() { c.Scrub(t.Context(), func(_ string, err error) { reported = err }) })
-	if wantUsable(t, c, true, m); !errors.Is(reported, syscall.EMFILE) {
+	wantUsable(t, c, true, m)
+	if !errors.Is(reported, syscall.EMFILE) {
 		t.Errorf("reported %v", reported)
 	}
 }
 
 func TestVerify_KeepsFilesThatItCannotOpen(t *testing.T) {
-	c, m := open(t, t.TempDir(), 0), newModel("one")
+	c := open(t, t.TempDir(), 0)
+	m := newModel("one")
 	fill(t, c, m, 3)
 	var err error
 	withoutDescriptors(t, func() { err = c.Verify(t.Context(), m.digest) })

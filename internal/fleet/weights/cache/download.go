@@ -151,7 +151,8 @@ func (d *Download) Missing() iter.Seq[Piece] {
 
 // Store writes and verifies a piece. It reads nothing if another version has stored it meanwhile.
 func (d *Download) Store(ctx context.Context, p Piece, src io.Reader) error {
-	c, f := d.cache, p.file
+	c := d.cache
+	f := p.file
 	f.disk.RLock()
 	defer f.disk.RUnlock()
 	if f.state == unscanned {
@@ -159,7 +160,8 @@ func (d *Download) Store(ctx context.Context, p Piece, src io.Reader) error {
 	}
 	claimed := false
 	err := c.await(ctx, func() bool {
-		if claimed = f.pieces[p.index] == missing; claimed {
+		claimed = f.pieces[p.index] == missing
+		if claimed {
 			f.pieces[p.index] = writing
 		}
 		return claimed || f.pieces[p.index] == verified
@@ -169,7 +171,8 @@ func (d *Download) Store(ctx context.Context, p Piece, src io.Reader) error {
 	}
 	err = c.write(p, src)
 	c.update(func() {
-		if f.pieces[p.index] = missing; err == nil {
+		f.pieces[p.index] = missing
+		if err == nil {
 			f.setVerified(p.index)
 		}
 	})
@@ -186,7 +189,9 @@ func (c *Cache) write(p Piece, src io.Reader) error {
 
 // Publish unpacks the layers and makes the version available to Acquire, after all pieces are stored.
 func (d *Download) Publish() error {
-	c, v, pending := d.cache, d.version, d.version.missingLayers()
+	c := d.cache
+	v := d.version
+	pending := d.version.missingLayers()
 	c.update(func() { v.unpacking = pending })
 	defer c.update(func() { v.unpacking = nil })
 	for _, f := range v.files {

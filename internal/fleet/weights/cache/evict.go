@@ -63,7 +63,8 @@ func (c *Cache) shortfallOf(v *version) shortfall {
 		}
 	}
 	for _, l := range c.layers {
-		if s.cacheBytes += l.bytes; slices.Contains(promised, l) && !l.present() {
+		s.cacheBytes += l.bytes
+		if slices.Contains(promised, l) && !l.present() {
 			s.diskBytes += l.bytes
 		}
 	}
@@ -79,7 +80,8 @@ func (c *Cache) evictFor(v *version, keep []string) error {
 	}
 	short := c.shortfallOf(v)
 	var victims []*version
-	released, releasedLayers := make(map[*file]int), make(map[*layer]int)
+	released := make(map[*file]int)
+	releasedLayers := make(map[*layer]int)
 	for _, other := range c.byLastUse() {
 		if short.err(c) == nil {
 			break
@@ -95,14 +97,17 @@ func (c *Cache) evictFor(v *version, keep []string) error {
 		victims = append(victims, other)
 		short.versions--
 		for _, l := range other.layers {
-			if releasedLayers[l]++; releasedLayers[l] == l.versions {
-				if short.cacheBytes -= l.bytes; l.present() {
+			releasedLayers[l]++
+			if releasedLayers[l] == l.versions {
+				short.cacheBytes -= l.bytes
+				if l.present() {
 					short.diskBytes -= l.bytes
 				}
 			}
 		}
 		for _, f := range other.files {
-			if released[f]++; released[f] == f.versions {
+			released[f]++
+			if released[f] == f.versions {
 				short.cacheBytes -= f.Bytes
 				short.diskBytes -= f.Bytes
 			}
@@ -128,7 +133,8 @@ func (c *Cache) Trim() (evicted bool, err error) {
 			continue
 		}
 		if locked, lockErr := lock(c.dir.version(v.digest), syscall.LOCK_EX|syscall.LOCK_NB); lockErr == nil {
-			evicted, err = true, errors.Join(err, c.remove(v), locked.Close())
+			evicted = true
+			err = errors.Join(err, c.remove(v), locked.Close())
 		}
 	}
 	return evicted, err
@@ -162,14 +168,16 @@ func (c *Cache) remove(v *version) (err error) {
 	c.update(func() {
 		delete(c.versions, v.digest)
 		for _, f := range v.files {
-			if f.versions--; f.versions == 0 {
+			f.versions--
+			if f.versions == 0 {
 				delete(c.files, f.id)
 				paths = append(paths, c.dir.file(f.id), c.dir.partial(f.id))
 			}
 		}
 	})
 	for _, l := range v.layers {
-		if l.versions--; l.versions == 0 {
+		l.versions--
+		if l.versions == 0 {
 			name := filepath.Base(l.dir)
 			c.update(func() { delete(c.layers, name) })
 			paths = append(paths, c.retireLayer(name))

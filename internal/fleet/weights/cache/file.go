@@ -44,12 +44,14 @@ const (
 )
 
 func (f *file) setComplete() {
-	f.state, f.verifiedBytes = complete, f.Bytes
+	f.state = complete
+	f.verifiedBytes = f.Bytes
 	f.pieces = slices.Repeat([]pieceState{verified}, len(f.Pieces))
 }
 
 func (f *file) reset(s fileState) {
-	f.state, f.verifiedBytes = s, 0
+	f.state = s
+	f.verifiedBytes = 0
 	clear(f.pieces)
 }
 
@@ -96,8 +98,10 @@ func (f *file) scan(ctx context.Context, path string) (good []int, err error) {
 	defer content.Close()
 	for i, gap := 0, 0; i < len(f.Pieces) && gap < maxGap && ctx.Err() == nil; i++ {
 		offset, bytes := f.Piece(i)
-		if gap++; f.copyPiece(i, io.Discard, io.NewSectionReader(content, offset, bytes)) == nil {
-			good, gap = append(good, i), 0
+		gap++
+		if f.copyPiece(i, io.Discard, io.NewSectionReader(content, offset, bytes)) == nil {
+			good = append(good, i)
+			gap = 0
 		}
 	}
 	return good, ctx.Err()

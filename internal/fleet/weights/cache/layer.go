@@ -110,7 +110,8 @@ func (c *Cache) unpack(ctx context.Context, l *layer) error {
 		return weights.DiskError.Errorf("cannot unpack images, which requires a Nomad client that runs as root: %v", err)
 	}
 	if cause := err; cause != nil && causedByContent(cause, result) {
-		if err = c.rehash(ctx, l.file); err == nil {
+		err = c.rehash(ctx, l.file)
+		if err == nil {
 			result = filepath.Join(scratch, "cause")
 			err = os.WriteFile(result, fmt.Appendf(nil, "%.500s", cause), 0o600)
 		}
@@ -152,7 +153,8 @@ func syncTree(root string) error {
 	})
 	flush := unix.Fsync
 	if err != nil {
-		paths, flush = []string{root}, unix.Syncfs
+		paths = []string{root}
+		flush = unix.Syncfs
 	}
 	var group errgroup.Group
 	group.SetLimit(parallelFsyncs)

@@ -51,13 +51,15 @@ func gzipped(s string) string {
 func zstded(s string) string { return string(zstd.EncodeTo(nil, []byte(s))) }
 
 func newImage(layers ...string) model {
-	m, manifest := model{byID: make(map[string]string)}, weights.Manifest{Format: weights.Format}
+	m := model{byID: make(map[string]string)}
+	manifest := weights.Manifest{Format: weights.Format}
 	for i, content := range layers {
 		h := weights.NewHasher()
 		h.Write([]byte(content))
 		f := h.File(fmt.Sprintf("%02d", i))
 		f.Unpacked = layerBytes
-		manifest.Files, m.byID[f.ID()] = append(manifest.Files, f), content
+		manifest.Files = append(manifest.Files, f)
+		m.byID[f.ID()] = content
 	}
 	m.manifest, m.digest = manifest.Encode()
 	return m
@@ -101,7 +103,8 @@ func wantExists(t *testing.T, path string, want bool) {
 }
 
 func TestLayer_KeepsOnlySafeMetadata(t *testing.T) {
-	c, outside := openAsRoot(t, 0), t.TempDir()
+	c := openAsRoot(t, 0)
+	outside := t.TempDir()
 	defer syscall.Umask(syscall.Umask(0o077))
 	dir := layerDir(t, leaseImage(t, c, newImage(tarOf(t,
 		tar.Header{Name: "implied/sudo", Mode: 0o4755, Uid: 65535, Gid: 65536},
@@ -130,7 +133,8 @@ func TestLayer_KeepsOnlySafeMetadata(t *testing.T) {
 }
 
 func TestLayer_InvalidContentIsNotTheNodesFault(t *testing.T) {
-	c, valid := openAsRoot(t, 0), tarOf(t, tar.Header{Name: "a", Size: 4000})
+	c := openAsRoot(t, 0)
+	valid := tarOf(t, tar.Header{Name: "a", Size: 4000})
 	for name, content := range map[string]string{
 		"no archive":        strings.Repeat("?", 2000),
 		"truncated":         valid[:2000],
@@ -151,7 +155,8 @@ func TestLayer_InvalidContentIsNotTheNodesFault(t *testing.T) {
 }
 
 func TestLayer_InterruptionAndLocalDamageAreRetried(t *testing.T) {
-	c, m := openAsRoot(t, 0), newImage(gzipped(tarOf(t, tar.Header{Name: "a"})))
+	c := openAsRoot(t, 0)
+	m := newImage(gzipped(tarOf(t, tar.Header{Name: "a"})))
 	err := publish(t.Context(), c, m, func() {
 		for id, content := range m.byID {
 			must(t, os.WriteFile(c.dir.partial(id), bytes.Repeat([]byte("?"), len(content)), 0o600))
@@ -194,12 +199,14 @@ func TestLayer_TagsShareSpaceUntilTheLastIsEvicted(t *testing.T) {
 }
 
 func TestLayer_SurvivesCleanup(t *testing.T) {
-	c, m := openAsRoot(t, 0), newImage(tarOf(t, tar.Header{Name: "a"}))
+	c := openAsRoot(t, 0)
+	m := newImage(tarOf(t, tar.Header{Name: "a"}))
 	restart := func() { c.Close(); c = open(t, string(c.dir), 0) }
 	old := leaseImage(t, c, m)
 	must(t, os.RemoveAll(c.dir.path(layersDir)))
 	wantUsable(t, c, false, m)
-	if restart(); c.Copies()[0].State == weights.Ready {
+	restart()
+	if c.Copies()[0].State == weights.Ready {
 		t.Error("ready without its layer")
 	}
 	lease := leaseImage(t, c, m)
@@ -222,7 +229,8 @@ func TestLayer_NeedsRoot(t *testing.T) {
 		t.Cleanup(func() { must(t, syscall.Seteuid(0)) })
 		t.Setenv("TMPDIR", "/tmp")
 	}
-	c, m := open(t, t.TempDir(), 0), newImage(tarOf(t))
+	c := open(t, t.TempDir(), 0)
+	m := newImage(tarOf(t))
 	wantFault(t, publish(t.Context(), c, m, func() {}), weights.DiskError)
 	wantUsable(t, c, false, m)
 }

@@ -36,7 +36,8 @@ func Acquire(dir, digest string) (*Lease, error) {
 		return nil, err
 	}
 	lease := &Lease{Digest: digest, Dir: l.data(digest), lock: locked, cache: l, discardMark: l.discardMark(digest)}
-	if lease.manifest, err = l.readManifest(digest); err == nil {
+	lease.manifest, err = l.readManifest(digest)
+	if err == nil {
 		err = lease.CheckFiles()
 	}
 	if err != nil {

@@ -40,17 +40,24 @@ func (m tree) change(r *rand.Rand, dir string) (layer []tar.Header) {
 			layer = append(layer, tar.Header{Name: dir + ".wh." + name})
 		case choice == 1:
 			removeAll(h.Name + "/")
-			h.Typeflag, h.Linkname = tar.TypeSymlink, []string{"a", "/b", ".."}[r.IntN(3)]
-			m[h.Name], layer = inode{fs.ModeSymlink | 0o777, h.Uid, h.Linkname, 0}, append(layer, h)
+			h.Typeflag = tar.TypeSymlink
+			h.Linkname = []string{"a", "/b", ".."}[r.IntN(3)]
+			m[h.Name] = inode{fs.ModeSymlink | 0o777, h.Uid, h.Linkname, 0}
+			layer = append(layer, h)
 		case choice == 2:
 			removeAll(h.Name + "/")
 			link := tar.Header{Name: h.Name + "-link", Typeflag: tar.TypeLink, Linkname: h.Name, Mode: h.Mode, Uid: h.Uid}
 			h.Size = r.Int64N(20)
-			n.content, n.links = strings.Repeat("x", int(h.Size)), 2
-			m[h.Name], m[link.Name], layer = n, n, append(layer, h, link)
+			n.content = strings.Repeat("x", int(h.Size))
+			n.links = 2
+			m[h.Name] = n
+			m[link.Name] = n
+			layer = append(layer, h, link)
 		case choice < 8 && strings.Count(dir, "/") < 3:
-			h.Typeflag, n.mode = tar.TypeDir, n.mode|fs.ModeDir
-			m[h.Name], layer = n, append(layer, h)
+			h.Typeflag = tar.TypeDir
+			n.mode = n.mode | fs.ModeDir
+			m[h.Name] = n
+			layer = append(layer, h)
 			if choice == 3 && old.mode.IsDir() {
 				removeAll(h.Name + "/")
 				layer = append(layer, tar.Header{Name: h.Name + "/.wh..wh..opq"})
@@ -71,10 +78,12 @@ func readTree(t *testing.T, root string) tree {
 		must(t, err)
 		stat := info.Sys().(*syscall.Stat_t)
 		n := inode{mode: info.Mode(), uid: int(stat.Uid)}
-		if n.content, _ = os.Readlink(filepath.Join(root, path)); n.mode.IsRegular() {
+		n.content, _ = os.Readlink(filepath.Join(root, path))
+		if n.mode.IsRegular() {
 			data, err := os.ReadFile(filepath.Join(root, path))
 			must(t, err)
-			n.content, n.links = string(data), int(stat.Nlink)
+			n.content = string(data)
+			n.links = int(stat.Nlink)
 		}
 		found[path] = n
 		return nil
@@ -83,12 +92,14 @@ func readTree(t *testing.T, root string) tree {
 }
 
 func TestLayer_GeneratedStacksMatchTheModel(t *testing.T) {
-	c, mountPoint := openAsRoot(t, 0), t.TempDir()
+	c := openAsRoot(t, 0)
+	mountPoint := t.TempDir()
 	runtime.LockOSThread() // the thread and its mounts end with the test
 	must(t, syscall.Unshare(syscall.CLONE_NEWNS))
 	must(t, syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
 	for seed, depth := range []int{5, 10, 60} {
-		r, files := rand.New(rand.NewPCG(uint64(seed), 0)), make(tree)
+		r := rand.New(rand.NewPCG(uint64(seed), 0))
+		files := make(tree)
 		var layers []string
 		var want []tree
 		for i := range depth {
@@ -97,7 +108,8 @@ func TestLayer_GeneratedStacksMatchTheModel(t *testing.T) {
 			layers = append(layers, compress(tarOf(t, append(files.change(r, ""), distinct)...)))
 			want = append(want, maps.Clone(files))
 		}
-		lease, lower := leaseImage(t, c, newImage(layers...)), t.TempDir()
+		lease := leaseImage(t, c, newImage(layers...))
+		lower := t.TempDir()
 		must(t, os.Chdir(t.TempDir())) // of this thread only; mount options are limited to a page
 		for i := range layers {
 			must(t, os.Symlink(layerDir(t, lease, i), fmt.Sprint(i)))

@@ -57,7 +57,8 @@ func (c *Cache) OpenRange(ctx context.Context, digest, id string, first, last in
 func (c *Cache) await(ctx context.Context, done func() bool) error {
 	for {
 		c.mu.Lock()
-		ok, changed := done(), c.changed
+		ok := done()
+		changed := c.changed
 		c.mu.Unlock()
 		if ok {
 			return nil

@@ -72,7 +72,10 @@ func sanitize(dst *bufio.Writer, layer io.Reader, limit int64) error {
 		return err
 	}
 	defer stream.Close()
-	in, out, devices, buffer := tar.NewReader(stream), tar.NewWriter(dst), make(map[string]bool), make([]byte, bufferBytes)
+	in := tar.NewReader(stream)
+	out := tar.NewWriter(dst)
+	devices := make(map[string]bool)
+	buffer := make([]byte, bufferBytes)
 	for room := limit; ; {
 		h, err := in.Next()
 		if err == io.EOF {
@@ -81,7 +84,8 @@ func sanitize(dst *bufio.Writer, layer io.Reader, limit int64) error {
 		} else if err != nil {
 			return err
 		}
-		if room -= max(0, h.Size); room < 0 { // the import has also counted the inodes of this same content
+		room -= max(0, h.Size)
+		if room < 0 { // the import has also counted the inodes of this same content
 			return fmt.Errorf("it unpacks to more than the %s that its manifest declares", weights.FormatBytes(limit))
 		}
 		switch kind := h.Typeflag; {

@@ -39,7 +39,8 @@ func (c *Cache) Verify(ctx context.Context, digest string) error {
 // tenth of the time. It reports each file that it discards, with ErrRestart, or cannot check. Intact versions stay ready throughout.
 func (c *Cache) Scrub(ctx context.Context, report func(path string, err error)) {
 	for _, f := range read(c, func() []*file { return slices.Collect(maps.Values(c.files)) }) {
-		began, cached := time.Now(), func() bool { return c.files[f.id] == f }
+		began := time.Now()
+		cached := func() bool { return c.files[f.id] == f }
 		if !read(c, func() bool { return f.state == complete }) {
 			continue
 		}

@@ -34,7 +34,8 @@ type drainPause struct{ queued, until time.Time }
 // drainFor starts or continues a drain for a backlog's first gang. If untried nodes would suit
 // the gang, it marks the full ones unavailable instead of starting one.
 func (s *Stager) drainFor(now time.Time, b *scheduler.Backlog, r placement.Request, slots []slot) {
-	d, g := &s.drain, s.gangs[b.Gangs[0]]
+	d := &s.drain
+	g := s.gangs[b.Gangs[0]]
 	if waited := now.Sub(g.queued); waited >= drainAfter && !b.OverQuota && !fits(slots, r, arriving) {
 		untried := slices.Clone(slots)
 		for i, c := range slots {
@@ -76,7 +77,8 @@ func (s *Stager) nodesToDrain(g *pinned, r placement.Request, slots []slot) (nod
 			continue
 		}
 		capacity, _ := s.tree.Capacity(c.Node.ID)
-		if c.price = c.FreeIn; c.locality <= arriving || capacity >= g.pins.Bytes() && s.cacheFull(c.Node.ID, g.pins) {
+		c.price = c.FreeIn
+		if c.locality <= arriving || capacity >= g.pins.Bytes() && s.cacheFull(c.Node.ID, g.pins) {
 			candidates = append(candidates, c)
 		}
 	}
@@ -102,7 +104,8 @@ func (s *Stager) updateDrain(now time.Time, pending []gang.ID) {
 			ahead = append(ahead, b.Gangs[0])
 		}
 	}
-	active, exempt := at >= 0 && slices.Contains(ahead, d.gang) && len(full) > 0 && now.Before(d.until), make(map[string]bool)
+	active := at >= 0 && slices.Contains(ahead, d.gang) && len(full) > 0 && now.Before(d.until)
+	exempt := make(map[string]bool)
 	for _, id := range ahead {
 		for _, pin := range s.gangs[id].pins {
 			exempt[pin.Digest] = true

@@ -69,7 +69,8 @@ func TestDrain_EvictsOnlyForItsTurn(t *testing.T) {
 			f.pass(drainAfter)
 			f.refuse("a")
 			f.pass(time.Minute)
-			if f.drains("a"); f.keepsModel() != c.keeps {
+			f.drains("a")
+			if f.keepsModel() != c.keeps {
 				t.Errorf("the model is kept: %t", !c.keeps)
 			}
 		})
@@ -80,7 +81,8 @@ func TestDrain_UntriedNodesDownload(t *testing.T) {
 	for _, draining := range [][]string{nil, {"a"}} {
 		f := newStarved(t)
 		f.join("b")
-		if f.now = f.now.Add(drainAfter); draining != nil {
+		f.now = f.now.Add(drainAfter)
+		if draining != nil {
 			f.step()
 			f.refuse("a")
 		}
@@ -119,7 +121,8 @@ func TestDrain_AFailurePausesOnlyItsGangAndNodes(t *testing.T) {
 	f.join("b")
 	f.report("b", ready(model))
 	f.refuse("b")
-	if f.drains("b"); f.stager.drain.gang != "next" {
+	f.drains("b")
+	if f.stager.drain.gang != "next" {
 		t.Errorf("draining for %s", f.stager.drain.gang)
 	}
 }

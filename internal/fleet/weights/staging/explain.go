@@ -63,7 +63,8 @@ func (s *Stager) Explain(id gang.ID, reason *gang.WaitReason) {
 	case len(parts) == 0:
 		parts = []string{fmt.Sprintf("waiting to download %s", g.pins)}
 	}
-	reason.Code, reason.Detail = gang.CodeWeights, strings.Join(append(parts, slices.Compact(problems)...), "; ")
+	reason.Code = gang.CodeWeights
+	reason.Detail = strings.Join(append(parts, slices.Compact(problems)...), "; ")
 }
 
 func (s *Stager) progress(pin gang.Pin, v *version) string {
@@ -71,7 +72,8 @@ func (s *Stager) progress(pin gang.Pin, v *version) string {
 	if v.summary.Downloading == 1 {
 		nodes = "node"
 	}
-	sum, n := v.summary, int64(v.summary.Downloading) // progress is the mean of the nodes
+	sum := v.summary
+	n := int64(v.summary.Downloading) // progress is the mean of the nodes
 	if sum.Unpacking == sum.Downloading {
 		return fmt.Sprintf("unpacking %s on %d %s: %s", pin, n, nodes, weights.FormatProgress(sum.UnpackBytes/n, sum.UnpackTotal/n))
 	}

@@ -13,7 +13,9 @@ func tag(name string) gang.Pin {
 }
 
 func TestImages_ANewTagGoesWhereAnOldOneIs(t *testing.T) {
-	f, old, other := newFixture(t, 40<<30, "a", "b", "c"), tag("image:torch:1"), tag("image:jax:1")
+	f := newFixture(t, 40<<30, "a", "b", "c")
+	old := tag("image:torch:1")
+	other := tag("image:jax:1")
 	f.stager.use(f.now, old)
 	f.stager.use(f.now, other)
 	f.report("b", ready(other))
@@ -26,13 +28,15 @@ func TestImages_ANewTagGoesWhereAnOldOneIs(t *testing.T) {
 
 func TestImages_UnpackedSizeMustFit(t *testing.T) {
 	f := newFixture(t, 30<<30, "a")
-	if f.submit(tag("image:torch:1")); len(f.failed) != 1 {
+	f.submit(tag("image:torch:1"))
+	if len(f.failed) != 1 {
 		t.Errorf("failures: %v", f.failed)
 	}
 }
 
 func TestImages_UnpackingIsNoStall(t *testing.T) {
-	f, pin := newFixture(t, 40<<30, "a", "b"), tag(gang.TenantImagePrefix+"t:torch")
+	f := newFixture(t, 40<<30, "a", "b")
+	pin := tag(gang.TenantImagePrefix + "t:torch")
 	f.submit(pin)
 	f.now = f.now.Add(10 * time.Second)
 	c := weights.Copy{Digest: pin.Digest, State: weights.Downloading, Bytes: pin.Bytes, Received: pin.Bytes, UnpackTotal: pin.Bytes}
@@ -48,13 +52,15 @@ func TestImages_UnpackingIsNoStall(t *testing.T) {
 		t.Errorf("want a without a source, serving b: %+v", nodes)
 	}
 	c.State = weights.Ready
-	if f.report("a", c); f.startedOn != "a" || f.stager.Tree().Speed() != 1<<30 {
+	f.report("a", c)
+	if f.startedOn != "a" || f.stager.Tree().Speed() != 1<<30 {
 		t.Errorf("started on %q; measured %g bytes/s", f.startedOn, f.stager.Tree().Speed())
 	}
 }
 
 func TestImages_ANewLayerDoesNotWaitForAnEmptyPeer(t *testing.T) {
-	f, pin := newFixture(t, 40<<30, "a", "b"), tag("image:torch:2")
+	f := newFixture(t, 40<<30, "a", "b")
+	pin := tag("image:torch:2")
 	f.stager.Want(f.now, "a", pin)
 	f.stager.Want(f.now, "b", pin)
 	f.step()

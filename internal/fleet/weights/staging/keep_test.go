@@ -49,7 +49,8 @@ func TestAPreemptingGangKeepsItsWeights(t *testing.T) {
 	if reason, _, _ := f.engine.Explainer(f.now).Reason("urgent"); reason.Code != gang.CodeVictims {
 		t.Fatalf("the gang waits with %+v", reason)
 	}
-	if f.enqueue("later", "t", "low", otherModel); !f.keepsModel() {
+	f.enqueue("later", "t", "low", otherModel)
+	if !f.keepsModel() {
 		t.Error("the weights may be evicted during the victim's grace period")
 	}
 }
@@ -59,7 +60,8 @@ func TestAGangOverQuotaKeepsNoWeights(t *testing.T) {
 		f := newContest(t)
 		f.enqueue("running", "capped", "high")
 		f.enqueue("next", tenant, "high", model)
-		if f.enqueue("later", "t", "low", otherModel); f.keepsModel() != want {
+		f.enqueue("later", "t", "low", otherModel)
+		if f.keepsModel() != want {
 			t.Errorf("tenant %s: its weights are kept: %t", tenant, !want)
 		}
 	}
@@ -74,7 +76,8 @@ func TestAGangWithoutSuitableNodesKeepsNoWeights(t *testing.T) {
 		spec := &gang.Spec{Tenant: "t", Tier: "high", GPUs: 1, Derived: gang.Derived{Pins: gang.Pins{model}}}
 		within := append(f.stager.Track(f.now, "confined", spec), "none")
 		f.step(scheduler.DefineSet{Name: "none"}, scheduler.Submit{Gang: scheduler.Gang{ID: "confined", Attempt: 1, Spec: spec, Within: within}})
-		if f.enqueue("later", "t", "low", otherModel); f.keepsModel() {
+		f.enqueue("later", "t", "low", otherModel)
+		if f.keepsModel() {
 			t.Errorf("on every node: %t: the weights of a gang that cannot start are kept", everywhere)
 		}
 	}

@@ -40,7 +40,8 @@ func (s *Stager) named(names []string, pin gang.Pin) (nodes []*cluster.Node, err
 	connected := make(map[string]*cluster.Node)
 	for _, n := range s.engine.Cluster().Nodes() {
 		if _, known := s.tree.Capacity(n.ID); known {
-			connected[n.ID], connected[n.Name] = n, n
+			connected[n.ID] = n
+			connected[n.Name] = n
 		}
 	}
 	for _, name := range names {

@@ -38,7 +38,8 @@ func (s *Stager) locate(now time.Time, node string, pins gang.Pins) (l locality,
 		case weights.Failed:
 			l = unavailable
 		default:
-			l, bytes = max(l, remote), bytes+s.missingBytes(now, node, pin)
+			l = max(l, remote)
+			bytes = bytes + s.missingBytes(now, node, pin)
 		}
 	}
 	if capacity, known := s.tree.Capacity(node); l == remote && (!known || capacity < pins.Bytes()) {
@@ -84,7 +85,8 @@ func (s *Stager) stage(now time.Time, b *scheduler.Backlog, out *Result) bool {
 		if g.obstacle != found && i < maxProgressed {
 			out.Progressed = append(out.Progressed, id)
 		}
-		g.obstacle, g.unplaceable = found, found == notWeights && (!everywhere || b.Constrained)
+		g.obstacle = found
+		g.unplaceable = found == notWeights && (!everywhere || b.Constrained)
 	}
 	return !everywhere
 }
@@ -122,7 +124,8 @@ func (s *Stager) stageSize(now time.Time, b *scheduler.Backlog, r placement.Requ
 		l, bytes := s.locate(now, v.Node.ID, first.pins)
 		next := slot{Vacancy: v, locality: l, download: s.downloadTime(bytes)}
 		if l == arriving {
-			next.stalled, next.download = s.stalled(now, v.Node.ID, first.pins), s.downloadTime(first.pins.Bytes())
+			next.stalled = s.stalled(now, v.Node.ID, first.pins)
+			next.download = s.downloadTime(first.pins.Bytes())
 		}
 		slots = append(slots, next)
 	}
@@ -138,7 +141,8 @@ func (s *Stager) stageSize(now time.Time, b *scheduler.Backlog, r placement.Requ
 	p := pricing{load: b.Load}
 	if fits(slots, r, onDisk) {
 		// The engine has not started the gangs on those nodes, so they are not as free as they look.
-		if p.queue = now.Sub(first.queued); !b.Reserved.IsZero() {
+		p.queue = now.Sub(first.queued)
+		if !b.Reserved.IsZero() {
 			p.queue = b.Reserved.Sub(now)
 		}
 		p.credit = s.versions[first.pins[0].Digest].waited
@@ -176,7 +180,8 @@ func (p pricing) of(s slot) time.Duration {
 }
 
 func (s *Stager) download(now time.Time, b *scheduler.Backlog, slots []slot) {
-	pins, started := s.gangs[b.Gangs[0]].pins, false
+	pins := s.gangs[b.Gangs[0]].pins
+	started := false
 	for _, chosen := range slots {
 		for _, pin := range pins {
 			started = s.Want(now, chosen.Node.ID, pin) || started
@@ -187,7 +192,8 @@ func (s *Stager) download(now time.Time, b *scheduler.Backlog, slots []slot) {
 	}
 	for _, pin := range pins {
 		v := s.versions[pin.Digest]
-		v.waited, v.summary = 0, s.tree.Summarize(pin.Digest)
+		v.waited = 0
+		v.summary = s.tree.Summarize(pin.Digest)
 	}
 	for _, id := range b.Gangs {
 		g := s.gangs[id]

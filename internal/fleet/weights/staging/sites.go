@@ -34,7 +34,8 @@ func cheapest(slots []slot, r placement.Request, gangs int) (out []slot) {
 	var limit time.Duration
 	worst := onDisk
 	for _, s := range gather(slots, r, r.Require, gangs, func(*slot) bool { return true }) {
-		limit, worst = max(limit, s.price), max(worst, s.locality)
+		limit = max(limit, s.price)
+		worst = max(worst, s.locality)
 	}
 	affordable := func(s *slot) bool { return !s.taken && s.price <= limit && s.locality <= worst }
 	for level := r.Narrowest; level >= r.Require; level-- {
@@ -70,18 +71,22 @@ func gather(slots []slot, r placement.Request, level, gangs int, usable func(*sl
 			continue
 		}
 		collected[s.Node] = true
-		leaf, domain := groupOf(s.Node, len(s.Node.Domains)-1), groupOf(s.Node, level)
-		if segments[leaf] = append(segments[leaf], s); len(segments[leaf]) < r.Segment {
+		leaf := groupOf(s.Node, len(s.Node.Domains)-1)
+		domain := groupOf(s.Node, level)
+		segments[leaf] = append(segments[leaf], s)
+		if len(segments[leaf]) < r.Segment {
 			continue
 		}
-		members[domain], segments[leaf] = append(members[domain], segments[leaf]...), segments[leaf][:0]
+		members[domain] = append(members[domain], segments[leaf]...)
+		segments[leaf] = segments[leaf][:0]
 		if len(members[domain]) < r.Members {
 			continue
 		}
 		for _, m := range members[domain] {
 			delete(collected, m.Node)
 		}
-		out, members[domain] = append(out, members[domain]...), members[domain][:0]
+		out = append(out, members[domain]...)
+		members[domain] = members[domain][:0]
 	}
 	return out
 }

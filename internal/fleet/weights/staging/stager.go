@@ -97,7 +97,8 @@ type version struct {
 // terminal state for a gang that it does not know.
 func New(engine Engine, settings weights.Settings, state func(gang.ID) gang.State) *Stager {
 	s := &Stager{engine: engine, state: state, gangs: make(map[gang.ID]*pinned), versions: make(map[string]*version)}
-	s.tags, s.Lacks = make(map[string]map[string]int64), func(string, gang.Pin) string { return "" }
+	s.tags = make(map[string]map[string]int64)
+	s.Lacks = func(string, gang.Pin) string { return "" }
 	s.paused = make(map[string]drainPause)
 	s.tree = tree.New(settings, tree.Hooks{Needed: s.launchesOn, Ready: s.readyChanged, Busy: func(id string) bool {
 		n := engine.Cluster().Node(id)
@@ -147,7 +148,9 @@ func (s *Stager) use(now time.Time, pin gang.Pin) {
 				set.Nodes = append(set.Nodes, n.Node)
 			}
 		}
-		s.versions[pin.Digest], s.events, s.nextSurvey = &version{pin: pin}, append(s.events, set), now
+		s.versions[pin.Digest] = &version{pin: pin}
+		s.events = append(s.events, set)
+		s.nextSurvey = now
 		s.rememberImage(s.versions[pin.Digest])
 	}
 	s.versions[pin.Digest].lastUsed = now
@@ -233,17 +236,20 @@ func (s *Stager) survey(now time.Time, out *Result) {
 	s.tree.Prioritize(urgent)
 	s.updateDrain(now, pending)
 	s.prefetchOnJoined(now)
-	s.surveyed, s.nextSurvey = now, now.Add(max(surveyInterval, time.Duration(len(s.gangs))*surveyPerGang))
+	s.surveyed = now
+	s.nextSurvey = now.Add(max(surveyInterval, time.Duration(len(s.gangs))*surveyPerGang))
 }
 
 // countGangs forgets the gangs that have ended. It returns the pending ones, and the versions
 // of those that are preempting.
 func (s *Stager) countGangs(now time.Time) (pending []gang.ID, preempting []string) {
 	for _, v := range s.versions {
-		v.gpus, v.launching = 0, nil
+		v.gpus = 0
+		v.launching = nil
 	}
 	s.arrivals = slices.DeleteFunc(s.arrivals, func(id gang.ID) bool {
-		g, state := s.gangs[id], s.state(id)
+		g := s.gangs[id]
+		state := s.state(id)
 		if state.Terminal() {
 			delete(s.gangs, id)
 			return true
@@ -253,7 +259,8 @@ func (s *Stager) countGangs(now time.Time) (pending []gang.ID, preempting []stri
 		}
 		for _, pin := range g.pins {
 			v := s.versions[pin.Digest]
-			v.gpus, v.lastUsed = v.gpus+g.gpus, now
+			v.gpus = v.gpus + g.gpus
+			v.lastUsed = now
 			if state == gang.Launching {
 				v.launching = append(v.launching, id)
 			} else if state == gang.Queued && s.engine.Preempting(id) {

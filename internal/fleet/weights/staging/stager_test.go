@@ -85,7 +85,8 @@ func (f *fixture) submit(pins ...gang.Pin) {
 func (f *fixture) waitsWith(want string) {
 	f.Helper()
 	reason, _, _ := f.engine.Explainer(f.now).Reason("g")
-	if f.stager.Explain("g", &reason); reason.Code != gang.CodeWeights || reason.Detail != want || len(f.failed) > 0 {
+	f.stager.Explain("g", &reason)
+	if reason.Code != gang.CodeWeights || reason.Detail != want || len(f.failed) > 0 {
 		f.Fatalf("got %+v, failures %v; want %q", reason, f.failed, want)
 	}
 }
@@ -98,7 +99,8 @@ func (f *fixture) downloading(want ...string) {
 			got = append(got, id)
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		f.Fatalf("%v are downloading, want %v", got, want)
 	}
 }
@@ -117,7 +119,8 @@ func TestAGangNeedsAllItsPinsOnOneNode(t *testing.T) {
 	f.downloading("c") // it lacks the fewest bytes
 	f.report("c", ready(model), weights.Copy{Digest: image.Digest, State: weights.Downloading, Bytes: 1 << 28})
 	f.waitsWith("downloading torch@bbbbbbbbbbbb (1.0 GiB) to 1 node: 25% (256.0 MiB)")
-	if f.report("c", ready(model), ready(image)); f.startedOn != "c" {
+	f.report("c", ready(model), ready(image))
+	if f.startedOn != "c" {
 		t.Fatalf("started on %q", f.startedOn)
 	}
 }
@@ -149,16 +152,19 @@ func TestAStalledDownloadDoesNotHoldAGang(t *testing.T) {
 	for range 70 {
 		f.report("a", progress)
 	}
-	if f.downloading("a", "b"); f.orders["b"].Fetches[0].Source.Node != weights.Origin {
+	f.downloading("a", "b")
+	if f.orders["b"].Fetches[0].Source.Node != weights.Origin {
 		t.Errorf("the second node reads %+v", f.orders["b"].Fetches[0].Source)
 	}
-	if f.report("b", ready(model)); f.startedOn != "b" {
+	f.report("b", ready(model))
+	if f.startedOn != "b" {
 		t.Errorf("started on %q", f.startedOn)
 	}
 }
 
 func TestImpossibleVersionsFailTheirGangs(t *testing.T) {
-	tooSmall, invalid := newFixture(t, 4<<30, "a"), newFixture(t, 4<<30, "a")
+	tooSmall := newFixture(t, 4<<30, "a")
+	invalid := newFixture(t, 4<<30, "a")
 	tooSmall.submit(model, image)
 	invalid.submit(model)
 	invalid.report("a", failed(weights.InvalidManifest, "the path escapes"))
@@ -182,7 +188,8 @@ func TestANewNodePrefetchesWhatIsInUse(t *testing.T) {
 	f.submit(model)
 	f.join("new")
 	f.report("new")
-	if f.downloading("new"); f.orders["new"].Fetches[0].Source.Node != "a" {
+	f.downloading("new")
+	if f.orders["new"].Fetches[0].Source.Node != "a" {
 		t.Errorf("got %+v", f.orders["new"])
 	}
 }
@@ -217,7 +224,8 @@ func TestExplain_HidesTenantImages(t *testing.T) {
 	f := newFixture(t, 10<<30, "a")
 	f.submit(privateImage)
 	reason, _, _ := f.engine.Explainer(f.now).Reason("g")
-	if f.stager.Explain("g", &reason); !strings.Contains(reason.Detail, "the tenant's image") || strings.Contains(reason.Detail, "ccc") {
+	f.stager.Explain("g", &reason)
+	if !strings.Contains(reason.Detail, "the tenant's image") || strings.Contains(reason.Detail, "ccc") {
 		t.Errorf("got %+v", reason)
 	}
 }

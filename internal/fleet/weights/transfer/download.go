@@ -52,7 +52,9 @@ func (d *download) assign(o weights.Order, f weights.Fetch) {
 	if f.Verify == 0 {
 		f.Verify = d.fetch.Verify // a new leader does not know of it
 	}
-	d.order, d.fetch, d.fault = o, f, weights.Fault{}
+	d.order = o
+	d.fetch = f
+	d.fault = weights.Fault{}
 	d.interrupt()
 }
 
@@ -77,7 +79,8 @@ func (d *download) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		assigned, interrupt := context.WithCancel(ctx)
 		d.mu.Lock()
-		order, fetch := d.order, d.fetch
+		order := d.order
+		fetch := d.fetch
 		d.interrupt = interrupt
 		d.mu.Unlock()
 		d.follow(ctx, assigned, order, fetch)
@@ -142,7 +145,8 @@ func (d *download) attempt(ctx, assigned context.Context, o weights.Order, f wei
 	}
 	var from source
 	if f.Source.Node == weights.Origin {
-		if from, err = newOriginSource(assigned, o, d.digest); err != nil {
+		from, err = newOriginSource(assigned, o, d.digest)
+		if err != nil {
 			return err
 		}
 	} else if f.Source.Node != "" {
@@ -156,7 +160,8 @@ func (d *download) attempt(ctx, assigned context.Context, o weights.Order, f wei
 		if err != nil {
 			return err
 		}
-		if d.reserved, err = store.Begin(ctx, manifest, f.Keep); err != nil {
+		d.reserved, err = store.Begin(ctx, manifest, f.Keep)
+		if err != nil {
 			return err
 		}
 		d.node.wake() // other versions may have been evicted
@@ -182,7 +187,8 @@ func (d *download) verify(ctx context.Context, store *cache.Cache, request uint6
 }
 
 func (d *download) manifest(ctx context.Context, store *cache.Cache, from source) (data []byte, err error) {
-	if data = store.Manifest(d.digest); data != nil {
+	data = store.Manifest(d.digest)
+	if data != nil {
 		return data, nil
 	}
 	if from == nil {

@@ -70,7 +70,8 @@ func (f *fleet) put(prefix string, data []byte) string {
 
 // push stores a version with one file of random bytes.
 func (f *fleet) push(path string, size int) (digest string, file weights.File) {
-	random, buffer := rand.NewChaCha8([32]byte{}), make([]byte, weights.PieceBytes)
+	random := rand.NewChaCha8([32]byte{})
+	buffer := make([]byte, weights.PieceBytes)
 	file = weights.File{Path: path, Bytes: int64(size)}
 	for ; size > 0; size -= len(buffer) {
 		piece := buffer[:min(size, len(buffer))]
@@ -130,7 +131,8 @@ func (f *fleet) checkContent(digest string, file weights.File) {
 		content, err := os.ReadFile(f.path(id, digest, file))
 		must(f, err)
 		h := weights.NewHasher()
-		if h.Write(content); h.File(file.Path).ID() != file.ID() {
+		h.Write(content)
+		if h.File(file.Path).ID() != file.ID() {
 			must(f, fmt.Errorf("node %s has the wrong content", id))
 		}
 	}

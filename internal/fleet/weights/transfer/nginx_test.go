@@ -59,7 +59,9 @@ func startNginx(t *testing.T, location string) string {
 	must(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, listener.Addr(), location), 0o644))
 	path, _ := exec.LookPath("nginx")
 	nginx := exec.Command(cmp.Or(path, "/usr/sbin/nginx"), "-p", dir, "-c", "nginx.conf", "-e", "stderr")
-	nginx.Env, nginx.ExtraFiles, nginx.Stderr = []string{"NGINX=3;"}, []*os.File{socket}, t.Output()
+	nginx.Env = []string{"NGINX=3;"}
+	nginx.ExtraFiles = []*os.File{socket}
+	nginx.Stderr = t.Output()
 	nginx.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if err := nginx.Start(); err != nil {
 		t.Fatalf("%v: run .tools/packages test", err)
@@ -77,7 +79,8 @@ func TestNginxCachesTheOrigin(t *testing.T) {
 		"mirror": func(url string) weights.Settings { return weights.Settings{Mirror: url} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s3, nodes := blobtest.NewS3(t), []string{"a", "b", "c", "d"}
+			s3 := blobtest.NewS3(t)
+			nodes := []string{"a", "b", "c", "d"}
 			bucket, err := url.Parse(s3.URL)
 			must(t, err)
 			endpoint := bucket.Query().Get("endpoint")
@@ -89,7 +92,8 @@ func TestNginxCachesTheOrigin(t *testing.T) {
 				}
 			})
 			f.fetch(digest, nodes...)
-			if f.checkContent(digest, file); reads.Load() != 3 {
+			f.checkContent(digest, file)
+			if reads.Load() != 3 {
 				t.Errorf("the origin was read %d times for a manifest and two pieces", reads.Load())
 			}
 			if address := f.nodes["a"].Report().Address; address != "" {

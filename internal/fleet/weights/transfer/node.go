@@ -207,14 +207,19 @@ func (n *Node) publish() {
 		copies[digest] = d.status()
 	}
 	n.mu.Lock()
-	store, r := n.cache, &weights.Report{Address: n.address, Certificate: n.fingerprint, Secret: n.secret}
+	store := n.cache
+	r := &weights.Report{Address: n.address, Certificate: n.fingerprint, Secret: n.secret}
 	n.mu.Unlock()
 	r.CapacityBytes = cache.Capacity(n.cfg.Dir, n.cfg.LimitBytes)
 	if store != nil {
 		for _, cached := range store.Copies() {
 			if c, ordered := copies[cached.Digest]; ordered || cached.State == weights.Ready {
-				c.Digest, c.Bytes, c.Total, c.State = cached.Digest, cached.Bytes, cached.Total, cmp.Or(c.State, cached.State)
-				c.UnpackBytes, c.UnpackTotal = cached.UnpackBytes, cached.UnpackTotal
+				c.Digest = cached.Digest
+				c.Bytes = cached.Bytes
+				c.Total = cached.Total
+				c.State = cmp.Or(c.State, cached.State)
+				c.UnpackBytes = cached.UnpackBytes
+				c.UnpackTotal = cached.UnpackTotal
 				copies[c.Digest] = c
 			}
 		}
@@ -234,7 +239,8 @@ func (n *Node) open(serve bool) (_ *cache.Cache, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.cache == nil {
-		if n.cache, err = cache.Open(n.cfg.Dir, n.cfg.LimitBytes); err != nil {
+		n.cache, err = cache.Open(n.cfg.Dir, n.cfg.LimitBytes)
+		if err != nil {
 			return nil, err
 		}
 		if n.cfg.Reserve != nil {
@@ -290,7 +296,8 @@ func (n *Node) listen(ctx context.Context) error {
 			listener.Close()
 			return err
 		}
-		listener, n.fingerprint = tls.NewListener(listener, config), fingerprint
+		listener = tls.NewListener(listener, config)
+		n.fingerprint = fingerprint
 	}
 	n.address = listener.Addr().String()
 	n.server = &http.Server{

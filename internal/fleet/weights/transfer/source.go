@@ -42,9 +42,11 @@ type peerSource struct {
 }
 
 func newPeerSource(f weights.Fetch, useTLS bool) *peerSource {
-	transport, scheme := &http.Transport{MaxIdleConnsPerHost: peerRequests, DisableCompression: true}, "http"
+	transport := &http.Transport{MaxIdleConnsPerHost: peerRequests, DisableCompression: true}
+	scheme := "http"
 	if useTLS {
-		transport.TLSClientConfig, scheme = clientTLS(f.Source.Certificate), "https"
+		transport.TLSClientConfig = clientTLS(f.Source.Certificate)
+		scheme = "https"
 	}
 	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	base := url.URL{Scheme: scheme, Host: f.Source.Address, Path: "/v1/weights/" + f.Digest}
@@ -92,7 +94,8 @@ func newOriginSource(ctx context.Context, o weights.Order, digest string) (s *or
 	}
 	if o.Mirror != "" {
 		s.client = &http.Client{Transport: transport}
-		if s.mirror, err = url.Parse(o.Mirror); err != nil || strings.HasPrefix(o.BlobURL, "file:") {
+		s.mirror, err = url.Parse(o.Mirror)
+		if err != nil || strings.HasPrefix(o.BlobURL, "file:") {
 			return s, err
 		}
 	}
@@ -114,7 +117,8 @@ func (s *originSource) get(ctx context.Context, key, byteRange string) (content 
 	}
 	address := "/" + key
 	if s.store != nil {
-		if address, err = s.store.SignedURL(ctx, key, signatureLifetime); err != nil {
+		address, err = s.store.SignedURL(ctx, key, signatureLifetime)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -123,9 +127,13 @@ func (s *originSource) get(ctx context.Context, key, byteRange string) (content 
 		return nil, err
 	}
 	if m, u := s.mirror, request.URL; m != nil { // the Host header stays the origin's, because it is signed
-		u.Scheme, u.User, u.Host, u.Path = m.Scheme, m.User, m.Host, strings.TrimSuffix(m.Path, "/")+u.Path
+		u.Scheme = m.Scheme
+		u.User = m.User
+		u.Host = m.Host
+		u.Path = strings.TrimSuffix(m.Path, "/") + u.Path
 	}
-	if content, _, err = send(s.client, request, byteRange); err != nil {
+	content, _, err = send(s.client, request, byteRange)
+	if err != nil {
 		return nil, fmt.Errorf("get %s through the proxy: %w", key, err)
 	}
 	return content, nil
@@ -151,7 +159,8 @@ func send(client *http.Client, request *http.Request, byteRange string) (content
 	if err != nil {
 		return nil, 0, errors.Unwrap(err)
 	}
-	if status = response.StatusCode; status != http.StatusOK && status != http.StatusPartialContent {
+	status = response.StatusCode
+	if status != http.StatusOK && status != http.StatusPartialContent {
 		_, _ = io.CopyN(io.Discard, response.Body, 4<<10) // so that the connection is reused
 		response.Body.Close()
 		return nil, status, fmt.Errorf("HTTP status %d", status)

@@ -50,7 +50,8 @@ func openBody(ctx context.Context, timeout time.Duration, limit *throttle, count
 	b.silence = time.AfterFunc(timeout, func() { b.cancel(fmt.Errorf("no data for %s", timeout)) })
 	defer b.silence.Stop()
 	var err error
-	if b.ReadCloser, err = open(b.ctx); err != nil {
+	b.ReadCloser, err = open(b.ctx)
+	if err != nil {
 		b.cancel(err)
 		return nil, context.Cause(b.ctx)
 	}

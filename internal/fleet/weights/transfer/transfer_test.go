@@ -39,12 +39,14 @@ func reasonHas(text string) func(weights.NodeStatus) bool {
 }
 
 func TestPeersReadTheOriginOnce(t *testing.T) {
-	s3, nodes := blobtest.NewS3(t), []string{"a", "b", "c", "d", "e"}
+	s3 := blobtest.NewS3(t)
+	nodes := []string{"a", "b", "c", "d", "e"}
 	f := newFleet(t, s3.URL, weights.Settings{}, nodes...)
 	digest, file := f.push("model", twoPieces)
 	reads := countReads(s3, func(*http.Request) {})
 	f.fetch(digest, nodes...)
-	if f.checkContent(digest, file); reads.Load() != 3 {
+	f.checkContent(digest, file)
+	if reads.Load() != 3 {
 		t.Errorf("the origin was read %d times for a manifest and two pieces", reads.Load())
 	}
 }
@@ -108,8 +110,10 @@ func TestTheCapDelaysTransfers(t *testing.T) {
 	f := newFleet(t, "file://"+t.TempDir(), weights.Settings{BandwidthMbit: 16}, "a", "b", "c")
 	digest, _ := f.push("model", 1e6+chunkBytes)
 	for _, nodes := range [][]string{{"a"}, {"b", "c"}} { // a receives one copy, then sends two
-		began, least := time.Now(), time.Duration(len(nodes))*450*time.Millisecond
-		if f.fetch(digest, nodes...); time.Since(began) < least {
+		began := time.Now()
+		least := time.Duration(len(nodes)) * 450 * time.Millisecond
+		f.fetch(digest, nodes...)
+		if time.Since(began) < least {
 			t.Errorf("%v took %s, but the cap requires %s", nodes, time.Since(began), least)
 		}
 	}
@@ -144,10 +148,12 @@ func TestThePeerServerChecksRequests(t *testing.T) {
 
 func TestThePeerServerWaitsForItsAddress(t *testing.T) {
 	t.Parallel()
-	dir, lookups := t.TempDir(), 0
+	dir := t.TempDir()
+	lookups := 0
 	must(t, os.Mkdir(filepath.Join(dir, "files"), 0o700))
 	n := New(Config{Dir: dir, Log: hclog.NewNullLogger(), Host: func(ctx context.Context) (string, error) {
-		if lookups++; lookups == 1 {
+		lookups++
+		if lookups == 1 {
 			return "", errors.New("not known yet")
 		}
 		return loopback(ctx)

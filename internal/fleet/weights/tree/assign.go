@@ -63,7 +63,9 @@ func (p *Planner) repair(now time.Time, v *version) {
 			p.setSource(r, "")
 		}
 	}
-	v.planned, v.lostRoot, v.regained = true, false, false
+	v.planned = true
+	v.lostRoot = false
+	v.regained = false
 }
 
 // starting reports whether the replica should wait until it can serve: the tree would end at it.
@@ -180,9 +182,11 @@ func (f *forest) nearest(r *replica) (best *replica) {
 		if hops > 0 {
 			cost[3] = f.exports[peer.host.leaf] / f.fanout
 		}
-		cost[4], cost[5] = f.depth[peer], len(peer.children())
+		cost[4] = f.depth[peer]
+		cost[5] = len(peer.children())
 		if best == nil || cmp.Or(slices.Compare(cost[:], least[:]), cmp.Compare(peer.host.ID, best.host.ID)) < 0 {
-			best, least = peer, cost
+			best = peer
+			least = cost
 		}
 	}
 	return best

@@ -93,7 +93,8 @@ func (r *replica) noteActivity(now time.Time, c weights.Copy) {
 		r.progressed = now
 	}
 	if c.Bytes != r.bytes || c.Received > r.received || c.Fault.Code != "" || c.State == weights.Ready || c.UnpackTotal > 0 {
-		r.silentSince, r.hungAt = time.Time{}, time.Time{}
+		r.silentSince = time.Time{}
+		r.hungAt = time.Time{}
 	}
 }
 
@@ -122,7 +123,9 @@ func (p *Planner) detachHung(now time.Time, v *version) {
 	}
 	slices.SortFunc(hung, func(a, b *replica) int { return cmp.Compare(a.host.ID, b.host.ID) })
 	for _, r := range hung {
-		r.silentSince, r.hungAt, r.originFailed = time.Time{}, now, now
+		r.silentSince = time.Time{}
+		r.hungAt = now
+		r.originFailed = now
 		p.releaseChildren(r)
 		p.setSource(r, "")
 	}
@@ -135,13 +138,15 @@ func (p *Planner) originFailed(now time.Time, r *replica, f weights.Fault) {
 		v.origin.since = now
 	}
 	f.Message = "cannot read the blob store: " + f.Message
-	v.origin.fault, v.origin.retry = f, now.Add(originPause)
+	v.origin.fault = f
+	v.origin.retry = now.Add(originPause)
 	switch {
 	case now.Sub(v.origin.since) > originPatience:
 		v.origin = originHealth{}
 		p.failAll(now, v, f)
 	case !p.settings.Proxied():
-		r.originFailed, r.blames = now, 0
+		r.originFailed = now
+		r.blames = 0
 		p.releaseChildren(r)
 		p.setSource(r, "")
 	}
@@ -150,7 +155,8 @@ func (p *Planner) originFailed(now time.Time, r *replica, f weights.Fault) {
 func (p *Planner) peerFailed(now time.Time, r *replica, f weights.Fault) {
 	peer := r.parent()
 	p.setSource(r, "")
-	if r.blames++; r.blames >= maxBlames {
+	r.blames++
+	if r.blames >= maxBlames {
 		p.releaseChildren(r)
 	}
 	if peer == nil {
@@ -167,7 +173,8 @@ func (p *Planner) peerFailed(now time.Time, r *replica, f weights.Fault) {
 
 // slow measures a download. One that only waits for its source to receive data is not slow.
 func (p *Planner) slow(now time.Time, r *replica) bool {
-	v, before := r.version, r.sample
+	v := r.version
+	before := r.sample
 	if !before.at.IsZero() && now.Sub(before.at) < rateWindow {
 		return false
 	}
@@ -179,7 +186,8 @@ func (p *Planner) slow(now time.Time, r *replica) bool {
 		return false
 	}
 	rate := float64(r.received-before.received) / now.Sub(before.at).Seconds()
-	r.rate, v.bestRate = rate, max(v.bestRate, rate)
+	r.rate = rate
+	v.bestRate = max(v.bestRate, rate)
 	expected := max(v.bestRate, p.Speed())
 	if limit := p.settings.BytesPerSecond(true); limit > 0 {
 		expected = min(expected, float64(limit)/float64(p.settings.Fanout))
@@ -206,7 +214,8 @@ func (p *Planner) leaveSlowSource(now time.Time, r *replica) {
 		r.version.slowReaders++
 		r.originFailed = now
 	}
-	r.slowMoves, r.slowSource = r.slowMoves+1, r.source
+	r.slowMoves = r.slowMoves + 1
+	r.slowSource = r.source
 	p.releaseChildren(r)
 	p.setSource(r, "")
 }

@@ -66,7 +66,8 @@ type host struct {
 // New returns a Planner without nodes. Zero limits select their defaults.
 func New(s weights.Settings, hooks Hooks) *Planner {
 	defaults := weights.DefaultSettings()
-	s.OriginReaders, s.Fanout = cmp.Or(s.OriginReaders, defaults.OriginReaders), cmp.Or(s.Fanout, defaults.Fanout)
+	s.OriginReaders = cmp.Or(s.OriginReaders, defaults.OriginReaders)
+	s.Fanout = cmp.Or(s.Fanout, defaults.Fanout)
 	return &Planner{
 		settings: s, hooks: hooks,
 		hosts: make(map[string]*host), versions: make(map[string]*version), outdated: make(map[string]*host),
@@ -100,7 +101,8 @@ func (p *Planner) Suspect(now time.Time, node, digest string) {
 		return
 	}
 	p.advance(now)
-	r.verify, r.since = p.nextSerial(), now
+	r.verify = p.nextSerial()
+	r.since = now
 	p.setState(r, weights.Downloading)
 	p.releaseChildren(r)
 	p.setSource(r, "")
@@ -191,7 +193,8 @@ func (p *Planner) order(h *host) weights.Order {
 		}
 		f := weights.Fetch{Digest: digest, Assignment: r.assignment, Verify: r.verify, Source: weights.Source{Node: r.source}}
 		if peer := p.hosts[r.source]; peer != nil {
-			f.Source.Address, f.Source.Certificate = peer.report.Address, peer.report.Certificate
+			f.Source.Address = peer.report.Address
+			f.Source.Certificate = peer.report.Certificate
 			f.Source.Ticket = weights.Ticket(peer.report.Secret, digest)
 		}
 		for _, other := range digests {

@@ -69,7 +69,8 @@ func (f *fleet) run(d time.Duration) {
 		for digest := range f.versions {
 			children := make(map[string]int)
 			for _, n := range f.planner.Nodes(digest) {
-				if children[n.Source]++; n.Source != "" && n.Source != weights.Origin && children[n.Source] > f.settings.Fanout {
+				children[n.Source]++
+				if n.Source != "" && n.Source != weights.Origin && children[n.Source] > f.settings.Fanout {
 					f.Fatalf("%s exceeds the fanout at %s", n.Source, f.now)
 				}
 			}
@@ -103,7 +104,8 @@ func TestEachLeafHasOneIncomingStream(t *testing.T) {
 		t.Errorf("%d streams enter %d leaves", incoming, fleetSize/8)
 	}
 	f.run(45 * time.Second)
-	if f.want(fleetSize, 1); f.planner.Active() || f.network.Active() {
+	f.want(fleetSize, 1)
+	if f.planner.Active() || f.network.Active() {
 		t.Error("orders or reports continue after the last download")
 	}
 }
@@ -112,7 +114,8 @@ func TestVersionsQueueForTheOrigin(t *testing.T) {
 	f := newFleet(t, weights.Settings{OriginReaders: 1, Fanout: 2}, "a", "b", "c")
 	f.planner.Prioritize([]string{"c"})
 	f.run(4 * time.Minute)
-	if f.want(fleetSize, 1); f.versions["c"].Completed > f.versions["a"].Completed {
+	f.want(fleetSize, 1)
+	if f.versions["c"].Completed > f.versions["a"].Completed {
 		t.Error("the urgent version was not first")
 	}
 }

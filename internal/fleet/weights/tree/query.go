@@ -88,9 +88,12 @@ func (p *Planner) Summarize(digest string) Summary {
 			s.Ready++
 		case r.unpacking():
 			s.Unpacking++
-			s.Bytes, s.UnpackBytes, s.UnpackTotal = s.Bytes+r.bytes, s.UnpackBytes+r.unpackBytes, s.UnpackTotal+r.unpackTotal
+			s.Bytes = s.Bytes + r.bytes
+			s.UnpackBytes = s.UnpackBytes + r.unpackBytes
+			s.UnpackTotal = s.UnpackTotal + r.unpackTotal
 		case r.state == weights.Downloading:
-			if s.Bytes += r.bytes; r.rate >= weights.BytesPerMbit {
+			s.Bytes += r.bytes
+			if r.rate >= weights.BytesPerMbit {
 				s.Left = max(s.Left, time.Duration(float64(v.total-r.bytes)/r.rate*float64(time.Second)))
 			}
 		case failed == nil || cmp.Or(r.since.Compare(failed.since), cmp.Compare(failed.host.ID, r.host.ID)) > 0:

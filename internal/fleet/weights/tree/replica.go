@@ -84,14 +84,17 @@ func (p *Planner) add(now time.Time, h *host, digest string) *replica {
 		p.versions[digest] = v
 	}
 	r := &replica{host: h, version: v, since: now}
-	h.replicas[digest], v.replicas[h.ID] = r, r
+	h.replicas[digest] = r
+	v.replicas[h.ID] = r
 	p.setState(r, weights.Downloading)
 	return r
 }
 
 func (p *Planner) setState(r *replica, s weights.State) {
-	was, v := r.state, r.version
-	if r.state = s; s == weights.Downloading {
+	was := r.state
+	v := r.version
+	r.state = s
+	if s == weights.Downloading {
 		v.downloading[r.host.ID] = r
 	} else {
 		delete(v.downloading, r.host.ID)
@@ -110,7 +113,8 @@ func (p *Planner) link(r *replica, source string) {
 		delete(children, r.source)
 	}
 	p.originReaders += btoi(source == weights.Origin) - btoi(r.source == weights.Origin)
-	if r.source = source; source != "" {
+	r.source = source
+	if source != "" {
 		children[source] = append(children[source], r)
 	}
 }
@@ -118,7 +122,8 @@ func (p *Planner) link(r *replica, source string) {
 // setSource changes an edge and tells the node.
 func (p *Planner) setSource(r *replica, source string) {
 	p.link(r, source)
-	r.assignment, r.sample = p.nextSerial(), sample{}
+	r.assignment = p.nextSerial()
+	r.sample = sample{}
 	p.outdated[r.host.ID] = r.host
 }
 
@@ -131,7 +136,8 @@ func (p *Planner) releaseChildren(r *replica) {
 func (p *Planner) fail(now time.Time, r *replica, f weights.Fault) {
 	p.setState(r, weights.Failed)
 	p.releaseChildren(r)
-	r.since, r.fault = now, f
+	r.since = now
+	r.fault = f
 	p.outdated[r.host.ID] = r.host
 }
 
@@ -156,7 +162,8 @@ func (p *Planner) drop(r *replica) {
 func (p *Planner) forget(r *replica) {
 	v := r.version
 	delete(r.host.replicas, v.digest)
-	if delete(v.replicas, r.host.ID); len(v.replicas) == 0 {
+	delete(v.replicas, r.host.ID)
+	if len(v.replicas) == 0 {
 		delete(p.versions, v.digest)
 	}
 }

@@ -25,7 +25,9 @@ func (p *Planner) Report(now time.Time, n Node, report weights.Report) {
 		h = &host{replicas: make(map[string]*replica), limit: -1}
 		p.hosts[n.ID] = h
 	}
-	h.Node, h.leaf, h.report = n, strings.Join(n.Domains, "\x00"), report
+	h.Node = n
+	h.leaf = strings.Join(n.Domains, "\x00")
+	h.report = report
 	h.report.Copies = nil
 	reported := make(map[string]bool, len(report.Copies))
 	for _, c := range report.Copies {
@@ -50,7 +52,9 @@ func (p *Planner) Report(now time.Time, n Node, report weights.Report) {
 // adopt continues what an earlier leader or driver began.
 func (p *Planner) adopt(now time.Time, h *host, c weights.Copy) *replica {
 	r := p.add(now, h, c.Digest)
-	r.assignment, r.received, r.receivedBefore = c.Assignment, c.Received, c.Received
+	r.assignment = c.Assignment
+	r.received = c.Received
+	r.receivedBefore = c.Received
 	switch v := r.version; {
 	case c.State == weights.Ready:
 		v.regained = len(v.children[weights.Origin]) > 0 && !p.settings.Proxied()
@@ -67,11 +71,13 @@ func (p *Planner) adopt(now time.Time, h *host, c weights.Copy) *replica {
 func (p *Planner) update(now time.Time, r *replica, c weights.Copy) {
 	v := r.version
 	r.noteActivity(now, c)
-	v.total, r.bytes = cmp.Or(c.Total, v.total), c.Bytes
+	v.total = cmp.Or(c.Total, v.total)
+	r.bytes = c.Bytes
 	if c.Verified == r.verify {
 		r.verify = 0
 	}
-	if r.unpackBytes, r.unpackTotal = c.UnpackBytes, c.UnpackTotal; r.unpacking() {
+	r.unpackBytes, r.unpackTotal = c.UnpackBytes, c.UnpackTotal
+	if r.unpacking() {
 		p.endTransfer(now, r, c)
 	}
 	if c.Assignment != 0 && (c.State == weights.Ready || r.state == weights.Failed) {
@@ -114,6 +120,7 @@ func (p *Planner) endTransfer(now time.Time, r *replica, c weights.Copy) {
 	if r.source == weights.Origin {
 		r.version.origin = originHealth{}
 	}
-	r.fault, r.receivedBefore = weights.Fault{}, c.Received
+	r.fault = weights.Fault{}
+	r.receivedBefore = c.Received
 	p.link(r, "")
 }

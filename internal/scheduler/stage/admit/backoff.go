@@ -31,7 +31,8 @@ func RestartsAt(e *state.Engine, w *state.Pending) time.Time {
 	if w.Displaced.Payback == 0 {
 		return time.Time{}
 	}
-	gpus, en := w.FewestGPUs(), entitlement.Of(e)
+	gpus := w.FewestGPUs()
+	en := entitlement.Of(e)
 	if gpus > e.Cluster.GPUs(cluster.Free) || en.WithinGuarantee(w, gpus) || float64(gpus) <= en.Shortfall(w.Tier) {
 		return time.Time{}
 	}

@@ -97,7 +97,8 @@ func firstInQuota(e *state.Engine, l *state.Line, a *fairshare.Account) *state.P
 
 // quotaWindow is the time until a gang has its GPUs, and room in an account's quota.
 func quotaWindow(e *state.Engine, a *fairshare.Account, w *state.Pending) time.Duration {
-	at, excess := e.Now, a.Excess(w.FewestGPUs())
+	at := e.Now
+	excess := a.Excess(w.FewestGPUs())
 	releasesAt := func(r *state.Run) time.Time {
 		switch {
 		case r.Spec.Pinned || !e.Config.Displaces():

@@ -101,7 +101,8 @@ func AwaitsQuota(p *state.Plan) bool {
 
 // ExplainQuota describes the wait code quota.
 func ExplainQuota(w *state.Pending) string {
-	kind, a := "tenant", cmp.Or(ExceededQuota(w, w.FewestGPUs()), w.Tenant.Top())
+	kind := "tenant"
+	a := cmp.Or(ExceededQuota(w, w.FewestGPUs()), w.Tenant.Top())
 	if a != w.Tenant {
 		kind = "organization"
 	}

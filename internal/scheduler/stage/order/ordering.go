@@ -109,7 +109,8 @@ func (o *Ordering) firstAmong(t *state.Tier, pick func(*state.Line) *state.Pendi
 			continue
 		}
 		if w := pick(l); w != nil && (first == nil || o.RankOf(w).Compare(best) < 0) {
-			first, best = w, o.RankOf(w)
+			first = w
+			best = o.RankOf(w)
 		}
 	}
 	return first

@@ -82,7 +82,8 @@ func (o *Ordering) nextUrgent(t *state.Tier) *state.Pending {
 	if len(urgent) == 0 {
 		return nil
 	}
-	next, brief := o.First(t), KeepPosition
+	next := o.First(t)
+	brief := KeepPosition
 	if next == nil { // the urgent ones became runnable after their line was passed, and get their turns in the next pass
 		return nil
 	}

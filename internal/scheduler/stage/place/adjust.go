@@ -26,7 +26,8 @@ func (c *Chooser) avoidDisfavored(f *placement.Result) *placement.Result {
 		return f
 	}
 	size := f.Size
-	size.Warm, size.Parked = "", false
+	size.Warm = ""
+	size.Parked = false
 	avoided := c.Engine.Placer.Relax(size.Request).Avoid
 	uses := func(f *placement.Result, nodes []string) bool {
 		return slices.ContainsFunc(f.Members, func(m gang.Member) bool { return slices.Contains(nodes, m.Node) })
@@ -39,7 +40,8 @@ func (c *Chooser) avoidDisfavored(f *placement.Result) *placement.Result {
 			if other == nil || uses(other, z.Avoid) {
 				continue
 			}
-			f, other.Size = other, size
+			f = other
+			other.Size = size
 		}
 		avoided = z.Avoid
 	}
@@ -67,7 +69,8 @@ func (c *Chooser) leaveWanted(f *placement.Result) *placement.Result {
 		if model == f.GPU || shortage(model, f.GPU) >= shortage(f.GPU, model) {
 			continue
 		}
-		z, mark := f.Size, e.Cluster.Mark()
+		z := f.Size
+		mark := e.Cluster.Mark()
 		z.GPU = model
 		c.Lanes.HideForbidden(&z)
 		other := c.fit(z)

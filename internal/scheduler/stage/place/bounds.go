@@ -38,7 +38,8 @@ func FreeGPUs(e *state.Engine, claim *LaneClaim, z *placement.Size) (own, others
 	others = e.Cluster.GPUs(cluster.Free)
 	for lanes := idleLanes(e); len(lanes) > 0; lanes = lanes[1:] {
 		if l := &lanes[0]; l.value.pool == claim.shape.Pool(z) {
-			own, others = own+z.PerNode, others-z.PerNode
+			own = own + z.PerNode
+			others = others - z.PerNode
 		} else if claim.needs(l, true, z.PerNode) > claim.access {
 			others -= l.value.pool.Width
 		}
@@ -69,7 +70,8 @@ func barriers(e *state.Engine) []int64 {
 	if !stale {
 		return *memoized
 	}
-	now, times := e.Now.UnixNano(), (*memoized)[:0]
+	now := e.Now.UnixNano()
+	times := (*memoized)[:0]
 	for _, r := range e.Calendar.All() {
 		times = append(times, max(r.From, now))
 	}

@@ -51,7 +51,8 @@ func Choices(p *order.Pass, w *state.Pending, ph state.Phase) *Chooser {
 		c.Front = p.Engine.Config.Policy.Reservations() > 0
 	}
 	if w.LeadsOrganization() {
-		c.Front, c.Insists = p.Engine.Config.Policy.Reservations() > 0, !p.Engine.Now.Before(InsistsAt(w))
+		c.Front = p.Engine.Config.Policy.Reservations() > 0
+		c.Insists = !p.Engine.Now.Before(InsistsAt(w))
 	}
 	c.Lanes = newLaneClaim(p.Engine, w.Tier, w.Shape, c.access(w))
 	if c.Front {

@@ -29,7 +29,8 @@ func measureContention(e *state.Engine) *contention {
 	c := &contention{capacity: e.Capacity(), Backlog: make([]int, len(e.Tiers))}
 	excess := -e.Cluster.GPUs(cluster.Free)
 	for _, t := range e.Tiers {
-		demand, grants := 0, fairshare.Grants{}
+		demand := 0
+		grants := fairshare.Grants{}
 		for _, l := range t.Lines {
 			demand += entitlement.Demand(l, &grants)
 		}

@@ -27,7 +27,8 @@ func (c *Chooser) OfferHome() {
 
 // nearHome replaces nodes of a start with free nodes of the gang's home in the same leaf, so that fewer members download.
 func (c *Chooser) nearHome(f *placement.Result) *placement.Result {
-	e, w := c.Engine, c.Gang
+	e := c.Engine
+	w := c.Gang
 	home := w.HomeNodes()
 	if len(home) != len(f.Members) || w.Shape.LoadMatters {
 		return f

@@ -156,7 +156,8 @@ func (c *LaneClaim) ramCost(l *lane, t takeover) (waste float64) {
 	least := l.value.copyCost
 	for _, key := range l.RAM.Parked {
 		cost := ValueOf(c.engine, cluster.Pool{Model: key, Width: l.value.pool.Width}).copyCost
-		waste, least = waste+cost, min(least, cost)
+		waste = waste + cost
+		least = min(least, cost)
 	}
 	if t.switches {
 		return least
@@ -223,7 +224,8 @@ func (c *LaneClaim) evicts(holds []reservation.Hold) (any bool) {
 
 // Allows reports whether the gang may evict the lanes that it would reserve.
 func (c *LaneClaim) Allows(r *reservation.Reservation) bool {
-	allowed, count := true, make(map[string]int)
+	allowed := true
+	count := make(map[string]int)
 	c.evicted(r.Holds, func(l *lane, idle bool, t takeover) {
 		count[l.Model]++
 		allowed = allowed && (c.access == allLanes || c.needsAt(l, idle, t, r.Start) <= c.access && count[l.Model] <= l.value.aboveMinimum)
@@ -254,11 +256,13 @@ func (c *LaneClaim) evictionCost(holds []reservation.Hold) (waste float64) {
 
 // leastEvictionCost is a lower bound on the evictionCost of a start on free GPUs.
 func (c *LaneClaim) leastEvictionCost(z *placement.Size) float64 {
-	missing, cheapest := z.GPUs()-c.engine.Cluster.GPUs(cluster.Free), math.MaxFloat64
+	missing := z.GPUs() - c.engine.Cluster.GPUs(cluster.Free)
+	cheapest := math.MaxFloat64
 	for lanes := idleLanes(c.engine); len(lanes) > 0; lanes = lanes[1:] {
 		if l := &lanes[0]; l.value.pool != c.shape.Pool(z) {
 			if cost := c.costPerGPU(l, true, z.PerNode, c.takeover(l, z.PerNode)); cost > 0 {
-				missing, cheapest = missing+l.value.pool.Width, min(cheapest, cost)
+				missing = missing + l.value.pool.Width
+				cheapest = min(cheapest, cost)
 			}
 		}
 	}
@@ -307,7 +311,8 @@ func (a rankedLane) compare(b rankedLane) int {
 // reveal calls try with more and more free GPUs visible, until it returns true: first those
 // without weights and the gang's own lanes, then the lanes that it may evict, least valuable first.
 func (c *LaneClaim) reveal(z *placement.Size, try func() (done bool)) {
-	nodes, lanes := c.engine.Cluster, idleLanes(c.engine)
+	nodes := c.engine.Cluster
+	lanes := idleLanes(c.engine)
 	defer nodes.Rollback(nodes.Mark())
 	var hidden []rankedLane
 	for i := range lanes {

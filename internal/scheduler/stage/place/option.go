@@ -34,7 +34,8 @@ func (from Source) Restrict(nodes *cluster.Cluster, s *shape.Shape, z placement.
 	if from == Anywhere {
 		return z, true
 	}
-	z.Warm, z.Parked = s.Lane, from == OnParked
+	z.Warm = s.Lane
+	z.Parked = from == OnParked
 	return z, s.LoadMatters && (!z.Parked || s.Parked(nodes, &z))
 }
 

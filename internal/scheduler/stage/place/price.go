@@ -49,8 +49,10 @@ func newPricing(e *state.Engine, w *state.Pending, claim *LaneClaim) pricing {
 }
 
 func (p *pricing) priceOf(o *Option) price {
-	z, startup := &o.Target.Size, p.Gang.Startup(o.Holds, p.Timing.Now.Add(o.Delay))
-	run, waste := p.Timing.RunTime(*z, o.Target.GPU), o.Loss
+	z := &o.Target.Size
+	startup := p.Gang.Startup(o.Holds, p.Timing.Now.Add(o.Delay))
+	run := p.Timing.RunTime(*z, o.Target.GPU)
+	waste := o.Loss
 	if p.Gang.Shape.LoadMatters || len(p.Gang.Home) > 0 {
 		run += time.Duration(float64(run) * spanSlowdown * float64(extraLevels(z, o.Holds)))
 	}
@@ -80,7 +82,8 @@ func (p *pricing) floor(z *placement.Size, waste float64) price {
 }
 
 func (p *pricing) total(z *placement.Size, toFirstStep, run time.Duration, waste float64) price {
-	firstStep, gpuTime := p.Timing.Now.Add(toFirstStep), float64(z.GPUs())*run.Seconds()+waste
+	firstStep := p.Timing.Now.Add(toFirstStep)
+	gpuTime := float64(z.GPUs())*run.Seconds() + waste
 	return price{
 		misses:  p.Gang.Misses(firstStep, firstStep.Add(run)),
 		seconds: (toFirstStep + run).Seconds() + p.wastePrice*gpuTime/float64(p.Gang.Spec.GPUs),
@@ -89,7 +92,8 @@ func (p *pricing) total(z *placement.Size, toFirstStep, run time.Duration, waste
 
 // extraLevels counts the topology levels that a placement spans beyond the preferred one.
 func extraLevels(z *placement.Size, holds []reservation.Hold) int {
-	level, first := z.Narrowest, holds[0].Timeline.Node
+	level := z.Narrowest
+	first := holds[0].Timeline.Node
 	for _, h := range holds[1:] {
 		for level >= 0 && h.Timeline.Node.Domain(level) != first.Domain(level) {
 			level--

@@ -49,7 +49,8 @@ func (c *Chooser) OfferStart(z placement.Size) {
 // besideVacantLanes moves a placement that would close lanes without weights to other GPUs of its nodes, if it can.
 // Such lanes are not worth fragmenting another node.
 func (c *Chooser) besideVacantLanes(z placement.Size, f *placement.Result) *placement.Result {
-	nodes, closes := c.Engine.Cluster, false
+	nodes := c.Engine.Cluster
+	closes := false
 	mark := nodes.Mark()
 	for _, h := range c.Engine.Calendar.HoldsOf(f.Members) {
 		n := h.Timeline.Node
@@ -109,7 +110,8 @@ func (c *Chooser) fitWith(t placement.Timing, z placement.Size) (*placement.Resu
 // OfferWarmup offers a start on free GPUs outside the gang's own lanes. A warm-up only opens
 // a lane: it neither preempts nor reserves.
 func (c *Chooser) OfferWarmup() {
-	e, key := c.Engine, order.SearchKey{Class: c.Gang.Subqueue.Class}
+	e := c.Engine
+	key := order.SearchKey{Class: c.Gang.Subqueue.Class}
 	if c.Searched[key] || len(c.Sizes) == 0 || !e.Shapes.FitsFree(c.Sizes) {
 		return
 	}

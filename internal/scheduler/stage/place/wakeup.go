@@ -33,7 +33,8 @@ func AddLanes(w *state.Wakeup, e *state.Engine, t *state.Tier) {
 		return
 	}
 	w.AddPeriodic(e.Pools.NextSample())
-	now, first := e.Now.UnixNano(), reservation.Never
+	now := e.Now.UnixNano()
+	first := reservation.Never
 	for n := range e.Cluster.FreeNodes() {
 		unreserved := n.Free() &^ e.Calendar.Timeline(n).Reserved()
 		for i := 0; unreserved != 0 && i < len(n.Loaded()); i++ {

@@ -13,7 +13,9 @@ import (
 
 // May reports whether the gang may search for victims in this turn.
 func May(c *place.Chooser) bool {
-	w, e, key := c.Gang, c.Engine, order.SearchKey{Class: c.Gang.Subqueue.Class}
+	w := c.Gang
+	e := c.Engine
+	key := order.SearchKey{Class: c.Gang.Subqueue.Class}
 	reclaims := reclaims(c, contract.Smallest(w.Spec))
 	if len(w.Tier.Preempts) == 0 && !reclaims || !allowedToPreempt(c) {
 		return false

@@ -44,7 +44,8 @@ func (s *victimSearch) arrange(chosen []preemption.Candidate, f *placement.Resul
 		excess := admit.QuotaExcess(s.Gang, a, f.Size.GPUs())
 		for _, v := range victims {
 			if v.Ground == protect.AsOwner && !s.Gang.Tier.Outranks(v.Run) && s.Gang.Tenant.Against(v.Tenant) == a {
-				excess, without = max(excess, entitlement.HoldingsOf(s.Engine, a).DownTo(nil)+a.Planned+f.Size.GPUs()-a.Guarantee()), v.Run
+				excess = max(excess, entitlement.HoldingsOf(s.Engine, a).DownTo(nil)+a.Planned+f.Size.GPUs()-a.Guarantee())
+				without = v.Run
 			}
 		}
 		victims, excess = s.addOwn(victims, a, excess)
@@ -84,10 +85,12 @@ func (s *victimSearch) limitSaves(victims []*protect.Victim) {
 func overdrawn(victims []*protect.Victim) *state.Run {
 	for _, v := range victims {
 		for _, d := range v.Draws {
-			spent, slack := 0.0, math.Inf(-1)
+			spent := 0.0
+			slack := math.Inf(-1)
 			for _, o := range victims {
 				if at := slices.IndexFunc(o.Draws, func(e preemption.Draw) bool { return e.From == d.From }); at >= 0 {
-					e, more := o.Draws[at], float64(o.Given()-o.LeastGiven())
+					e := o.Draws[at]
+					more := float64(o.Given() - o.LeastGiven())
 					spent += e.GPUs + more
 					slack = max(slack, e.GPUs-e.Needs+more*float64(btoi(e.Needs <= 1))) // a borrower goes whole
 				}
@@ -119,12 +122,14 @@ func (s *victimSearch) addOwn(victims []*protect.Victim, a *fairshare.Account, g
 	placed := len(victims)
 	for i := 0; i < len(own) && gpus > 0; i++ {
 		if v := s.victim(own[i].Run.(*state.Run)); v.Ground != protect.ByMove && v.Ground != protect.ByEnd && overdrawn(append(victims, &v)) == nil {
-			victims, gpus = append(victims, &v), gpus-v.Given()
+			victims = append(victims, &v)
+			gpus = gpus - v.Given()
 		}
 	}
 	for i := len(victims) - 1; i >= placed; i-- {
 		if given := victims[i].Given(); gpus+given <= 0 { // a wider one made it unnecessary
-			victims, gpus = slices.Delete(victims, i, i+1), gpus+given
+			victims = slices.Delete(victims, i, i+1)
+			gpus = gpus + given
 		}
 	}
 	return victims, gpus

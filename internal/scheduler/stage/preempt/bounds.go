@@ -55,7 +55,8 @@ func clearable(e *state.Engine, t *state.Tier, z *placement.Size) func(model str
 // anyVictims is false if a class's tier may preempt nothing, or only what a min_share protects.
 func anyVictims(e *state.Engine, class *state.Class) bool {
 	sizes := class.Shape.Sizes
-	widest, pools := max(sizes[0].GPUs(), sizes[min(1, len(sizes)-1)].GPUs()), preemptibleGPUs(e, class.Tier)
+	widest := max(sizes[0].GPUs(), sizes[min(1, len(sizes)-1)].GPUs())
+	pools := preemptibleGPUs(e, class.Tier)
 	for i, p := range pools {
 		if (i == 0 || p.Tier != pools[i-1].Tier) && entitlement.Of(e).Surplus(p.Tier, widest) > 0 {
 			return true
@@ -69,10 +70,12 @@ func hasVictims(e *state.Engine, claim *place.LaneClaim, z *placement.Size) bool
 	if e.Cache.Off || e.Config.Policy.NoPreemption {
 		return e.Cache.Off
 	}
-	gpus, fragments := 0, z.Require >= 0
+	gpus := 0
+	fragments := z.Require >= 0
 	for _, p := range preemptibleGPUs(e, claim.Tier) {
 		if entitlement.Of(e).Surplus(p.Tier, z.GPUs()) > 0 && claim.Reaches(p.Pool, z) {
-			gpus, fragments = gpus+p.gpus, fragments || p.Pool.Width < z.PerNode
+			gpus = gpus + p.gpus
+			fragments = fragments || p.Pool.Width < z.PerNode
 		}
 	}
 	if gpus == 0 {

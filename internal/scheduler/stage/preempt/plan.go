@@ -18,12 +18,14 @@ import (
 
 // Begin plans a gang's start, and stops, shrinks or moves its victims.
 func Begin(p *order.Pass, w *state.Pending, o *place.Option, ph state.Phase) {
-	e, grace := p.Engine, protect.Grace(w.Tier)
+	e := p.Engine
+	grace := protect.Grace(w.Tier)
 	end := e.TimeAt(o.Target.End)
 	rights := protect.Claim{Engine: e, Gang: w, GPUs: o.Target.Size.GPUs()}
 	made := &state.Plan{Owner: w.ID, Phase: ph, Loan: reserve.LoanFor(p, w, o.Target), Target: o.Target, Holds: o.Holds, Made: e.Now, Tenant: w.Tenant, More: o.Target.Size.GPUs()}
 	for _, v := range o.Victims {
-		made.Victims, grace = append(made.Victims, v.Run), max(grace, v.Grace)
+		made.Victims = append(made.Victims, v.Run)
+		grace = max(grace, v.Grace)
 		v.Displaced = displace(e, v, end)
 		if !takesTurn(&rights, v, o.Victims) {
 			continue
@@ -35,14 +37,16 @@ func Begin(p *order.Pass, w *state.Pending, o *place.Option, ph state.Phase) {
 			made.Loan = reserve.TurnFrom(v.ID, end)
 		}
 	}
-	made.By, o.Target.End = e.Now.Add(grace), reservation.After(o.Target.End, grace)
+	made.By = e.Now.Add(grace)
+	o.Target.End = reservation.After(o.Target.End, grace)
 	w.SetPlan(made)
 	p.Commit(made, w)
 	e.Plans.NotePreemption(e.Now)
 	for _, v := range o.Victims {
 		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: w.ID, Optional: v.Optional, OnLoan: v.Ground == protect.ByLoan, By: made.By}
 		if v.Next != nil {
-			s.Cause, s.To = contract.Resized, v.Next.Size.GPUs()
+			s.Cause = contract.Resized
+			s.To = v.Next.Size.GPUs()
 			if v.Ground == protect.ByMove {
 				s.Cause = contract.Moved
 			}
@@ -63,7 +67,8 @@ func takesTurn(c *protect.Claim, v *protect.Victim, all []*protect.Victim) bool 
 	if v.Ground != protect.ByFairShare {
 		return v.Turn
 	}
-	mine, other := c.Gang.Tenant.Against(v.Tenant), v.Tenant.Against(c.Gang.Tenant)
+	mine := c.Gang.Tenant.Against(v.Tenant)
+	other := v.Tenant.Against(c.Gang.Tenant)
 	s := entitlement.StandingIn(c.Engine, v.Tier, v.Spec.GPU)
 	left := s.Held(other)
 	for _, o := range all {

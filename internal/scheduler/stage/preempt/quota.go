@@ -14,7 +14,8 @@ import (
 
 // ChooseAtQuota returns the option of a gang that can start only if it preempts within its quotas, or nil.
 func ChooseAtQuota(c *place.Chooser) *place.Option {
-	c.Insists, c.Gang.Draining = true, false
+	c.Insists = true
+	c.Gang.Draining = false
 	c.EachSize((c.Front || c.Phase == state.ByGuarantee) && allowedToPreempt(c), place.Anywhere, func(z placement.Size) { OfferPreemption(c, z) })
 	if c.Best == nil && c.Front && !c.Engine.Config.Policy.NoBackfill && !c.Engine.Shapes.FitsFree(c.Sizes) {
 		reserve.OfferColdWait(c, nil)

@@ -29,7 +29,8 @@ func ReviewDue(e *state.Engine, w *state.Pending, ph state.Phase) bool {
 
 // Review replaces a long wait with the least disruptive option that starts the gang much sooner.
 func Review(c *place.Chooser) {
-	w, e := c.Gang, c.Engine
+	w := c.Gang
+	e := c.Engine
 	if c.Best != nil && c.Best.Action != place.Wait || !e.Config.Displaces() {
 		return
 	}
@@ -41,7 +42,8 @@ func Review(c *place.Chooser) {
 	defer func(was bool) { c.Repeat = c.Repeat || w.Draining != was }(w.Draining) // that changes its options
 	mayDrain := w.Draining || !w.ReviewedAt.Equal(e.Now)                          // or the passes of one decision could alternate
 	urgent := w.Draining || loanDue || reclaims(c, contract.Smallest(w.Spec)) && !w.Shape.LoadMatters
-	w.ReviewedAt, w.Draining = e.Now, false
+	w.ReviewedAt = e.Now
+	w.Draining = false
 	if expected <= e.Config.LongWait() && !urgent {
 		return
 	}
@@ -89,7 +91,8 @@ func displaceWithin(c *place.Chooser, limit time.Duration, mayDrain bool) *place
 // expectedWait is the time until the gang's reservation, or its wait so far if that is longer and the reservation
 // rests on a guess. loanDue is set if little but GPUs on loan is in its way.
 func expectedWait(c *place.Chooser) (expected time.Duration, loanDue bool) {
-	w, e := c.Gang, c.Engine
+	w := c.Gang
+	e := c.Engine
 	waited := e.Now.Sub(w.Submitted)
 	if c.Best == nil {
 		return waited, false
@@ -113,7 +116,8 @@ func drain(c *place.Chooser, r *reservation.Reservation) {
 
 // keepDraining keeps the reservation of the last review, unless it is due or something is in its way.
 func keepDraining(c *place.Chooser) bool {
-	e, last := c.Engine, c.Gang.Reservation
+	e := c.Engine
+	last := c.Gang.Reservation
 	if last == nil || last.Start <= e.Now.UnixNano() || e.Step.LostCapacity || e.Step.Reconfigured ||
 		reservation.HitsWindow(last.Holds, last.Until) || e.Calendar.Conflict(gang.Need{}, last.Holds, last.Until) != nil {
 		return false

@@ -111,7 +111,8 @@ func (s *victimSearch) parks(r *state.Run) bool {
 
 // victim says on what ground, when and how the gang could displace a run.
 func (s *victimSearch) victim(r *state.Run) protect.Victim {
-	e, v := s.Engine, protect.Victim{Run: r}
+	e := s.Engine
+	v := protect.Victim{Run: r}
 	starting := r.Starting(&e.Config, e.Now) && e.Now.Before(protect.StartProtectedUntil(r, s.Gang.Tier))
 	if r.Stop == nil && !starting {
 		v.Verdict = s.rights.Judge(r, s.sameLanes(r) || s.parks(r))
@@ -127,7 +128,8 @@ func (s *victimSearch) victim(r *state.Run) protect.Victim {
 
 // appendCandidate adds a run if the gang may displace it.
 func (s *victimSearch) appendCandidate(out []preemption.Candidate, r *state.Run) []preemption.Candidate {
-	w, v := s.Gang, s.victim(r)
+	w := s.Gang
+	v := s.victim(r)
 	if v.Ground == protect.NoGround {
 		return out
 	}
@@ -171,8 +173,10 @@ func (s *victimSearch) loss(r *state.Run, lost time.Duration) float64 {
 // candidates lists the runs that the gang may stop, in no order. It takes at most limit from
 // each group, youngest first, and reports whether that left any out.
 func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more bool) {
-	w, e := s.Gang, s.Engine
-	general, horizon := s.rights.General(), e.Now.UnixNano()+int64(s.patient)
+	w := s.Gang
+	e := s.Engine
+	general := s.rights.General()
+	horizon := e.Now.UnixNano() + int64(s.patient)
 	add := func(r *state.Run) {
 		if (!general || r.Stop == nil && !protect.ProtectedFrom(r, w.Tier, horizon)) && (!s.size.Parked || r.HasLane(s.size.Lanes())) {
 			out = s.appendCandidate(out, r)
@@ -195,7 +199,8 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 		}
 		protected := g.Protected(e.Now)
 		for _, runs := range [][]*state.Run{g.Runs[:len(g.Runs)-len(protected)], protected} {
-			i, before := len(runs)-1, len(out)
+			i := len(runs) - 1
+			before := len(out)
 			for ; i >= 0 && len(out)-before < limit; i-- {
 				add(runs[i])
 			}
@@ -208,14 +213,16 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 // choose returns the victims and the placement that they free. If the gang's load matters,
 // the victims need not be the very cheapest, and it first tries a shortlist.
 func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Result) {
-	e, z := s.Engine, &s.size
+	e := s.Engine
+	z := &s.size
 	if s.rights.AtQuota {
 		f = s.unreservedFit()
 		if f != nil {
 			return nil, f
 		}
 	}
-	few, domains := z.Members+spareVictims, func(model string) []*cluster.Domain { return e.Shapes.UsableDomains(z, model) }
+	few := z.Members + spareVictims
+	domains := func(model string) []*cluster.Domain { return e.Shapes.UsableDomains(z, model) }
 	if s.Gang.Shape.LoadMatters && z.Require < 0 && s.rights.UpTo < protect.ByMove {
 		some, more := s.candidates(sampledVictims + z.Members)
 		if !more && !s.mayFree(some) {
@@ -243,7 +250,8 @@ func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Res
 
 // search chooses among candidates, which are ordered by loss.
 func (s *victimSearch) search(candidates []preemption.Candidate, domains func(model string) []*cluster.Domain) ([]preemption.Candidate, *placement.Result) {
-	e, z := s.Engine, &s.size
+	e := s.Engine
+	z := &s.size
 	defer e.Cluster.Rollback(e.Cluster.Mark())
 	if z.Warm == "" || z.Parked {
 		s.Lanes.HideForbidden(z)
@@ -263,10 +271,13 @@ func (s *victimSearch) search(candidates []preemption.Candidate, domains func(mo
 
 // mayFree is false if the candidates and the free GPUs are certainly too few.
 func (s *victimSearch) mayFree(candidates []preemption.Candidate) bool {
-	z, gpus, members := &s.size, 0, 0
+	z := &s.size
+	gpus := 0
+	members := 0
 	for _, c := range candidates {
 		r := c.Run.(*state.Run)
-		gpus, members = gpus+r.UnreservedGPUs(s.Engine.Calendar), members+r.Held
+		gpus = gpus + r.UnreservedGPUs(s.Engine.Calendar)
+		members = members + r.Held
 		if gpus >= z.GPUs() {
 			return true
 		}
@@ -280,12 +291,14 @@ func (s *victimSearch) mayFree(candidates []preemption.Candidate) bool {
 // withinBudgets is false if the candidates' budgets certainly allow too few GPUs. A move frees none.
 func (s *victimSearch) withinBudgets(candidates []preemption.Candidate) bool {
 	type total struct{ all, limit int }
-	gpus, totals := s.Engine.Cluster.GPUs(cluster.Free)-s.moving, make(map[*preemption.Budget]total)
+	gpus := s.Engine.Cluster.GPUs(cluster.Free) - s.moving
+	totals := make(map[*preemption.Budget]total)
 	for _, c := range candidates {
 		if size := c.Run.(*state.Run).Size.GPUs(); len(c.Draws) == 0 {
 			gpus += size
 		} else {
-			d, t := c.Draws[0], totals[c.Draws[0].From]
+			d := c.Draws[0]
+			t := totals[c.Draws[0].From]
 			totals[d.From] = total{t.all + size, max(t.limit, int(d.From.GPUs-d.Needs)+max(size, int(d.GPUs)))}
 		}
 	}

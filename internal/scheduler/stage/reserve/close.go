@@ -25,7 +25,8 @@ func dueAt(p state.Promise, at time.Time, s *state.Step) time.Time {
 // on them. That holds for a first blocked gang that backfill has delayed, and for an organization's leader. But backfill is not
 // the obstacle beside a run that was there before the gang, and that the gang cannot stop.
 func mustClose(e *state.Engine, w *state.Pending, r *reservation.Reservation) bool {
-	since, late := w.OrgLeaderSince, w.LeadsOrganization()
+	since := w.OrgLeaderSince
+	late := w.LeadsOrganization()
 	if !late {
 		since = cmp.Or(w.Promise.Since, e.Now)
 		late = e.Now.Sub(dueAt(w.Promise, state.StartOf(r, e.Now), &e.Step)) >= min(w.Estimate-w.Done, contract.DefaultEstimate)

@@ -14,20 +14,26 @@ const savedPerWait = 10
 // AwaitFaster replaces a start with a wait for much faster GPUs. Their release is only an estimate,
 // so the gang's whole wait is limited to a small part of the time that it saves.
 func AwaitFaster(c *place.Chooser) {
-	w, e, start := c.Gang, c.Engine, c.Best
+	w := c.Gang
+	e := c.Engine
+	start := c.Best
 	if start == nil || start.Action != place.StartNow || len(w.Shape.Speed) == 0 || e.Config.Policy.Arrival || !w.FirstStepBy().IsZero() {
 		return
 	}
 	for _, model := range e.UsableModels(w.Shape) {
 		z := start.Target.Size
-		z.GPU, z.Warm, z.Parked = model, "", false
+		z.GPU = model
+		z.Warm = ""
+		z.Parked = false
 		saved := c.Timing.RunTime(z, start.Target.GPU) - c.Timing.RunTime(z, model)
 		if saved <= contract.MaxWait || w.Shape.SpeedOn(model) < contract.MuchFaster*w.Shape.SpeedOn(start.Target.GPU) {
 			continue
 		}
 		r := e.Calendar.Earliest(c.Timing, []placement.Size{z}, w.Reservation)
 		if r != nil && r.Start > e.Now.UnixNano() && state.StartOf(r, e.Now).Sub(w.Submitted) <= saved/savedPerWait {
-			c.Best, c.Declined, c.Obstacle = &place.Option{Action: place.Wait, Reservation: r}, false, state.Obstacle{Code: gang.CodeGPUModel}
+			c.Best = &place.Option{Action: place.Wait, Reservation: r}
+			c.Declined = false
+			c.Obstacle = state.Obstacle{Code: gang.CodeGPUModel}
 			return
 		}
 	}

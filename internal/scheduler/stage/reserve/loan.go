@@ -38,7 +38,8 @@ func LoanFor(p *order.Pass, w *state.Pending, f *placement.Result) state.Loan {
 	if w.Spec.Pinned || !e.Config.Reclaims() {
 		return state.Loan{}
 	}
-	end, saves := e.TimeAt(f.End), protect.Yields(&e.Config, w)
+	end := e.TimeAt(f.End)
+	saves := protect.Yields(&e.Config, w)
 	if l := backfillLoan(e, w, f); l.Lender != "" {
 		return l
 	}
@@ -77,7 +78,8 @@ func backfillLoan(e *state.Engine, w *state.Pending, f *placement.Result) (l sta
 	if lender == nil {
 		return l
 	}
-	l.Lender, l.Backfill = lender.ID, true
+	l.Lender = lender.ID
+	l.Backfill = true
 	l.Until = state.StartOf(lender.Reservation, e.Now)
 	due := state.Earlier(e.TimeAt(f.End), l.Until)
 	if lender.Tier.Priority < w.Tier.Priority { // a lower tier always waits for the minimum run, and a save
@@ -140,7 +142,8 @@ func Borrow(c *place.Chooser) {
 // LoanOption returns a start, for a gang that can save, on GPUs whose reservations begin after its minimum run.
 // It returns nil if there is none.
 func LoanOption(c *place.Chooser) *place.Option {
-	w, e := c.Gang, c.Engine
+	w := c.Gang
+	e := c.Engine
 	if !MayBorrow(c) || !e.Shapes.FitsFree(c.Sizes) || admit.OverQuota(w) {
 		return nil
 	}

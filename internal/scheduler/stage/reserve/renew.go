@@ -48,7 +48,8 @@ func lenderOf(e *state.Engine, r *state.Run) *state.Pending {
 	if !r.Loan.Backfill || lender != nil && lender.Reservation == nil {
 		return lender
 	}
-	next, saves := lender, protect.SavesInTime(e, r)
+	next := lender
+	saves := protect.SavesInTime(e, r)
 	for _, res := range e.Calendar.All() {
 		holder := e.Queue.Holder(res)
 		if lender != nil && holder == lender {

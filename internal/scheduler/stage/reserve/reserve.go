@@ -45,7 +45,8 @@ func Publish(e *state.Engine) {
 		return w.Reservation == nil
 	})
 	for _, r := range e.Calendar.All() {
-		w, at := q.Holder(r), state.StartOf(r, e.Now)
+		w := q.Holder(r)
+		at := state.StartOf(r, e.Now)
 		if w == nil || w.Promise.Start.Equal(at) {
 			continue
 		}

@@ -16,7 +16,8 @@ const repricePeriod = time.Second
 // KeepWaiting keeps the gang's reservation if that was chosen within the current repricing
 // period and still holds. A large cluster makes dozens of decisions in each period.
 func KeepWaiting(c *place.Chooser) bool {
-	w, now := c.Gang, c.Engine.Now
+	w := c.Gang
+	now := c.Engine.Now
 	if w.Reservation == nil || w.Draining || !now.After(w.PricedAt) || !now.Before(RepriceAt(w)) {
 		return false
 	}
@@ -24,7 +25,8 @@ func KeepWaiting(c *place.Chooser) bool {
 		return false
 	}
 	if r := c.Engine.Calendar.Keep(w.Reservation, c.Sizes); r != nil {
-		c.Best, c.Unchanged = &place.Option{Action: place.Wait, Reservation: r}, true
+		c.Best = &place.Option{Action: place.Wait, Reservation: r}
+		c.Unchanged = true
 	}
 	return c.Unchanged
 }
@@ -54,7 +56,8 @@ func OfferWarmWait(c *place.Chooser, late *reservation.Reservation) {
 
 // OfferColdWait offers the earliest reservation on any GPUs that the gang may take.
 func OfferColdWait(c *place.Chooser, late *reservation.Reservation) {
-	w, e := c.Gang, c.Engine
+	w := c.Gang
+	e := c.Engine
 	if late != nil {
 		offerWait(c, late)
 	} else if !w.Shape.LoadMatters {
@@ -67,7 +70,8 @@ func OfferColdWait(c *place.Chooser, late *reservation.Reservation) {
 }
 
 func offerWait(c *place.Chooser, r *reservation.Reservation) {
-	first, now := r.Holds[0], c.Engine.Now
+	first := r.Holds[0]
+	now := c.Engine.Now
 	at := slices.IndexFunc(c.Sizes, func(z placement.Size) bool { return z.Footprint() == len(r.Holds)*first.GPUs.Count() })
 	c.Offer(&place.Option{
 		Action: place.Wait, Target: &placement.Result{Size: c.Sizes[at], GPU: first.Timeline.Node.Model}, Holds: r.Holds,

@@ -20,7 +20,8 @@ const maxGrowths = 16
 // Grow resizes elastic runs of some tiers, oldest first, onto GPUs that no pending gang can
 // use. While its tier has a backlog, a run grows only to meet a deadline.
 func Grow(p *order.Pass, tiers []*state.Tier) {
-	e, tried := p.Engine, 0
+	e := p.Engine
+	tried := 0
 	if len(e.Runs.Elastic) == 0 || e.Cluster.GPUs(cluster.Free) == 0 {
 		return
 	}
@@ -46,8 +47,11 @@ func Grow(p *order.Pass, tiers []*state.Tier) {
 // larger returns the placement, up to the preferred size, on which a run ends first, restart
 // included. It is nil if the run ends first where it is.
 func larger(p *order.Pass, r *state.Run) (best *placement.Result) {
-	e, w, save := p.Engine, r.Requeued(p.Engine.Now), r.Spec.Checkpoint.Cost+r.UploadTime
-	timing, lanes := w.Timing(e.Now), place.BackfillClaim(e, r.Tier, r.Shape)
+	e := p.Engine
+	w := r.Requeued(p.Engine.Now)
+	save := r.Spec.Checkpoint.Cost + r.UploadTime
+	timing := w.Timing(e.Now)
+	lanes := place.BackfillClaim(e, r.Tier, r.Shape)
 	for _, z := range w.Sizes {
 		more := z.GPUs() - r.Size.GPUs()
 		if more <= 0 || more > e.Cluster.GPUs(cluster.Free) || z.GPUs() > r.Spec.GPUs || admit.ExceededQuota(w, more) != nil || !repaysGrowth(e, r, &z) {

@@ -21,7 +21,8 @@ func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.
 	if at < 0 || r.Held < len(r.Seats) {
 		return nil
 	}
-	z, timing := w.Sizes[at], w.Timing(e.Now.Add(r.SaveTime()+r.UploadTime))
+	z := w.Sizes[at]
+	timing := w.Timing(e.Now.Add(r.SaveTime() + r.UploadTime))
 	defer e.Cluster.Rollback(e.Cluster.Mark())
 	end := e.Calendar.Binding(e.Shapes.LatestEnd(timing, &z, 0))
 	e.Calendar.FenceWindows(end)
@@ -35,7 +36,8 @@ func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.
 		f := e.Placer.Place(timing, on)
 		if f != nil && r.Shape.SpeedOn(f.GPU) >= speed && (best == nil || f.End < best.End) &&
 			e.Placer.LevelOf(f.Members) >= min(z.Narrowest, e.Placer.LevelOf(r.Place)) {
-			best, f.Size.GPU = f, z.GPU
+			best = f
+			f.Size.GPU = z.GPU
 		}
 	}
 	return best
@@ -52,14 +54,16 @@ func HoldFor(p *order.Pass, r *state.Run, f *placement.Result, by time.Time) {
 
 // MoveToFaster moves runs to much faster GPUs that no pending gang can use. Each period begins with other runs.
 func MoveToFaster(p *order.Pass, tiers []*state.Tier) {
-	e, tried := p.Engine, 0
+	e := p.Engine
+	tried := 0
 	if !e.Step.NewPeriod || !e.Config.Consolidates() || len(e.Cluster.Models()) < 2 {
 		return
 	}
 	runs := e.Runs.ByArrival()
 	first := int(uint64(e.Now.UnixNano()/int64(e.Config.ReviewPeriod())) * uint64(contract.MaxReviews) % uint64(max(1, len(runs))))
 	for _, r := range slices.Concat(runs[first:], runs[:first]) {
-		at, speed := protect.MatureAt(r, &e.Config, e.Now), contract.MuchFaster*r.Shape.SpeedOn(r.GPU)
+		at := protect.MatureAt(r, &e.Config, e.Now)
+		speed := contract.MuchFaster * r.Shape.SpeedOn(r.GPU)
 		hasRoom := func(model string) bool {
 			return r.Shape.SpeedOn(model) >= speed && e.Cluster.Root().NodesWith(cluster.Free, model, r.Size.PerNode) >= r.Shape.Sizes[len(r.Shape.Sizes)-1].Members
 		}

@@ -20,7 +20,9 @@ import (
 func Hang(t testing.TB, dir string) (resume func()) {
 	t.Helper()
 	id := filepath.Join(dir, "store-id")
-	saved, fifo, next := id+".saved", id+"."+rand.Text(), id+".next"
+	saved := id + ".saved"
+	fifo := id + "." + rand.Text()
+	next := id + ".next"
 	if err := errors.Join(os.Link(id, saved), unix.Mkfifo(fifo, 0o666), os.Link(fifo, next), os.Rename(next, id)); err != nil {
 		t.Fatal(err)
 	}

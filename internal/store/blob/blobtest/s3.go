@@ -90,7 +90,8 @@ func (s *S3) next(method string) (f Fault) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if planned := s.faults[method]; len(planned) > 0 {
-		f, s.faults[method] = planned[0], planned[1:]
+		f = planned[0]
+		s.faults[method] = planned[1:]
 	}
 	return f
 }

@@ -77,7 +77,8 @@ func start(bins, management string, hcl ...string) (*Server, error) {
 	}
 	s := &Server{binary: binary, dir: dir, management: management, hcl: hcl}
 	// These ports are outside the ephemeral range, so no outgoing connection takes one while the server is down.
-	if s.ports, err = freeport.Take(4); err == nil {
+	s.ports, err = freeport.Take(4)
+	if err == nil {
 		s.Addr = fmt.Sprintf("127.0.0.1:%d", s.ports[0])
 		err = s.Again()
 	}
@@ -103,7 +104,8 @@ func (s *Server) Again() error {
 	if s.management != "" {
 		cmd.Args = append(cmd.Args, fmt.Sprintf(`-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = %[1]q agent = %[1]q } }`, s.management))
 	}
-	cmd.Stdout, cmd.Stderr = &s.log, &s.log
+	cmd.Stdout = &s.log
+	cmd.Stderr = &s.log
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -112,7 +114,8 @@ func (s *Server) Again() error {
 		_ = cmd.Wait() // it is killed
 		close(exited)
 	}()
-	s.process, s.exited = cmd.Process, exited
+	s.process = cmd.Process
+	s.exited = exited
 	if err := s.ready(); err != nil {
 		return fmt.Errorf("start Consul: %w\n%s", err, s.log.String())
 	}

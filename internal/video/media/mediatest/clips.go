@@ -28,7 +28,8 @@ func (c Clip) Want() media.Want {
 // Write generates the clip by looping one second, and returns its temporary path.
 func (c Clip) Write(t testing.TB) string {
 	second, path := t.TempDir()+"/second.mp4", t.TempDir()+"/clip.mp4"
-	source, rate := fmt.Sprintf("testsrc2=s=%dx%d:r=%d:d=1,noise=alls=8:allf=t", c.Width, c.Height, c.FPS), fmt.Sprint(c.Megabits, "M")
+	source := fmt.Sprintf("testsrc2=s=%dx%d:r=%d:d=1,noise=alls=8:allf=t", c.Width, c.Height, c.FPS)
+	rate := fmt.Sprint(c.Megabits, "M")
 	FFmpeg(t, "-f", "lavfi", "-i", source, "-preset", c.Preset, "-b:v", rate, "-maxrate", rate, "-bufsize", rate, "-pix_fmt", "yuv420p", second)
 	FFmpeg(t, "-stream_loop", fmt.Sprint(c.Seconds-1), "-i", second, "-f", "lavfi", "-i", fmt.Sprint("sine=d=", c.Seconds), "-c:v", "copy", path)
 	return path

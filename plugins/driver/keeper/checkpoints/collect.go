@@ -88,7 +88,9 @@ func (c *collection) look() (busy string, err error) {
 
 // pause reports the status if it has changed, and waits until the next scan is due.
 func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (released bool, err error) {
-	status.Attempt, status.Step, status.Round = machine.AttemptOf(c.Run), c.Step, c.Round
+	status.Attempt = machine.AttemptOf(c.Run)
+	status.Step = c.Step
+	status.Round = c.Round
 	status.Request = c.request.state
 	if status != c.reported {
 		c.reported = status
@@ -122,7 +124,8 @@ func (c *collection) signal(ctx context.Context) error {
 			dir.DetectBackground(c.Run.GetWorld() == 1)
 		}
 		busy, err := c.look()
-		if err = errors.Join(err, ctx.Err()); err != nil {
+		err = errors.Join(err, ctx.Err())
+		if err != nil {
 			return err
 		}
 		if busy == "" {
@@ -179,7 +182,8 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 		case status.Exited && status.Waiting != "" && !status.Idle:
 			return fmt.Errorf("the program exited before its save was complete: %s", status.Waiting)
 		}
-		if released, err = c.pause(ctx, status); err != nil {
+		released, err = c.pause(ctx, status)
+		if err != nil {
 			return err
 		}
 	}

@@ -99,7 +99,8 @@ func (c *collection) applyRemovals(ctx context.Context) {
 	defer cancel()
 	var removed checkpoint.Removals
 	var err error
-	if c.unlocked(func() { removed, err = loadRemovals(ctx, c.Run.GetBlobUrl(), pointOf(c.Run, c.CommittedStep)) }); err == nil {
+	c.unlocked(func() { removed, err = loadRemovals(ctx, c.Run.GetBlobUrl(), pointOf(c.Run, c.CommittedStep)) })
+	if err == nil {
 		_, err = c.scan(time.Now())
 	}
 	if err != nil {

@@ -75,7 +75,8 @@ func (u *Uploader) OpenDirs(ctx context.Context, task taskdir.Dir, run *linkpb.R
 	if err := c.member.setUpDirs(func() error { return c.open(ctx, from, u.Post) }); err != nil {
 		return nil, err
 	}
-	c.node.Member, c.node.Started = c.member.Member, time.Now()
+	c.node.Member = c.member.Member
+	c.node.Started = time.Now()
 	u.dirs.Store(c)
 	go c.watch(watching)
 	return c, nil
@@ -107,7 +108,8 @@ func (c *Dirs) open(ctx context.Context, from Restored, post func(machine.Event)
 		}
 		// A shared file system may report any owner, and a rank cannot move the node's files into it.
 		dir.Unprivileged = c.member.task.User != nil && c.member.lane.RanksKeepUser() && c.member.Settings.SharedDir == ""
-		dir.Parent, c.node.Dirs = parent, append(c.node.Dirs, dir)
+		c.node.Dirs = append(c.node.Dirs, dir)
+		dir.Parent = parent
 	}
 	return nil
 }
@@ -204,5 +206,6 @@ func (c *Dirs) close() {
 	if err := c.releasePaths(); err != nil {
 		c.log.Warn("failed to release the path of a checkpoint directory", "error", err)
 	}
-	c.node.Dirs, c.lock = nil, nil
+	c.node.Dirs = nil
+	c.lock = nil
 }

@@ -227,7 +227,8 @@ func TestStoreFinal_ReportsWhatItCannotKeep(t *testing.T) {
 
 // Member 1 has succeeded in an attempt that member 0 then failed.
 func TestStoreFinal_UncommittedPartOutlastsLaterAttempts(t *testing.T) {
-	g, ctx := newFinishingGang(t, 2, gang.CheckpointOptions{}), t.Context()
+	g := newFinishingGang(t, 2, gang.CheckpointOptions{})
+	ctx := t.Context()
 	g.run(1, "echo a >saved")
 	g.upload(1)()
 	g.run(1, "echo b >model")

@@ -12,7 +12,8 @@ func (u *Uploader) Pause(flushed <-chan struct{}) {
 	if c == nil {
 		return
 	}
-	began, resumed := time.Now(), make(chan struct{})
+	began := time.Now()
+	resumed := make(chan struct{})
 	u.resumed = resumed
 	go func() {
 		c.mu.Lock()

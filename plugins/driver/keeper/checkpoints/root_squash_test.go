@@ -51,7 +51,8 @@ func check(t *testing.T, err error) {
 
 func sharedUploader(dir string, post func(machine.Event)) *Uploader {
 	settings := taskconfig.DefaultCheckpoint()
-	settings.SharedDir, settings.Settle = dir, 50*time.Millisecond
+	settings.SharedDir = dir
+	settings.Settle = 50 * time.Millisecond
 	return &Uploader{
 		Lane: lane.Config{GPUs: make([]lane.GPU, 1), Checkpoint: settings},
 		Post: post, Log: hclog.NewNullLogger(), Processes: func() []int { return nil },
@@ -77,7 +78,8 @@ func TestRootSquash_WorksInTheUsersOwnDirectory(t *testing.T) {
 	})
 	spawner, err := process.NewSpawner(cgroup.Group{})
 	check(t, err)
-	task, blobs := taskdir.Dir{Path: t.TempDir(), User: testUser}, "file://"+t.TempDir()
+	task := taskdir.Dir{Path: t.TempDir(), User: testUser}
+	blobs := "file://" + t.TempDir()
 	for i, script := range []string{"echo 1 >state", "test -s state && echo 2 >>state"} {
 		run := &linkpb.Run{Gang: "sea-1", Attempt: uint32(i + 1), World: 1, BlobUrl: blobs}
 		if i > 0 {
@@ -123,7 +125,8 @@ func TestRootSquash_FailsOnceInAnotherUsersDirectory(t *testing.T) {
 			if dir == "" {
 				return
 			}
-			task, run := taskdir.Dir{Path: t.TempDir(), User: testUser}, &linkpb.Run{Gang: "sea-1", Attempt: 1, World: 1}
+			task := taskdir.Dir{Path: t.TempDir(), User: testUser}
+			run := &linkpb.Run{Gang: "sea-1", Attempt: 1, World: 1}
 			_, err := sharedUploader(dir, nil).OpenDirs(t.Context(), task, run, Restored{})
 			if !errors.Is(err, machine.ErrInput) { // which is not retried
 				t.Fatalf("got %v", err)

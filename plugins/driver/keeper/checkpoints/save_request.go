@@ -79,7 +79,8 @@ func (q *saveRequest) findWorkers(signal syscall.Signal) ([][]process.Ref, error
 			continue
 		}
 		var err error
-		if found[local], err = find(child.PID, signal); err != nil {
+		found[local], err = find(child.PID, signal)
+		if err != nil {
 			return nil, fmt.Errorf("rank %d: %w", q.rank(local), err)
 		}
 	}
@@ -97,7 +98,8 @@ func (q *saveRequest) prepare() bool {
 			q.state.Unhandled = cmp.Or(q.state.Unhandled, err.Error())
 			continue
 		}
-		q.signal, q.fallback = signal, i > 0
+		q.signal = signal
+		q.fallback = i > 0
 		q.state = machine.Request{HasHandler: q.order.Passive, Signalled: !q.order.Passive}
 		break
 	}
@@ -106,7 +108,8 @@ func (q *saveRequest) prepare() bool {
 
 // send passes each rank's workers to before, and then signals them.
 func (q *saveRequest) send(before func(workers [][]process.Ref)) (err error) {
-	if q.workers, err = q.findWorkers(q.signal); err != nil {
+	q.workers, err = q.findWorkers(q.signal)
+	if err != nil {
 		return nil // a peer's signal has meanwhile made the program save and shut down
 	}
 	before(q.workers)

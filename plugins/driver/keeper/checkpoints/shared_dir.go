@@ -79,19 +79,22 @@ func (m member) createSharedDir(fill func(*os.Root) (savedir.Plan, error)) error
 // lockSharedDir returns the attempt's lock. Member 0, which starts first, waits until no earlier
 // attempt holds one. That covers a keeper that is frozen, and so cannot enforce its lease.
 func (m member) lockSharedDir(ctx context.Context, post func(machine.Event)) (*os.File, error) {
-	dir, run := m.Settings.SharedDir, m.run
+	dir := m.Settings.SharedDir
+	run := m.run
 	shared, err := openSharedDir(dir)
 	if err != nil {
 		return nil, err
 	}
 	defer shared.Close()
-	locks, flags := path.Join(sharedLocks, filepath.Base(run.GetGang())), os.O_RDWR
+	locks := path.Join(sharedLocks, filepath.Base(run.GetGang()))
+	flags := os.O_RDWR
 	if run.GetMember() == 0 {
 		flags |= os.O_CREATE
 		if m.statSharedDir() != nil {
 			err = m.createSharedDir(func(*os.Root) (savedir.Plan, error) { return savedir.Plan{}, nil })
 		}
-		if err = errors.Join(err, shared.MkdirAll(locks, 0o700)); err == nil {
+		err = errors.Join(err, shared.MkdirAll(locks, 0o700))
+		if err == nil {
 			err = awaitEarlierAttempts(ctx, run, post, func() error { return removeEarlierLocks(shared, locks, int(run.GetAttempt())) })
 		}
 		if err != nil {

@@ -177,7 +177,8 @@ type Progress struct{ Moved, Files, Logs int64 }
 
 // Progress also returns the current run, if it has protocol "none".
 func (u *Uploader) Progress() (Progress, *linkpb.Run) {
-	moved, dirs := u.uploads.moved.Load(), u.dirs.Load()
+	moved := u.uploads.moved.Load()
+	dirs := u.dirs.Load()
 	if dirs == nil {
 		return Progress{Moved: moved, Files: LocalBytes(u.Lane.TaskDir)}, nil
 	}
@@ -189,7 +190,8 @@ func (u *Uploader) Progress() (Progress, *linkpb.Run) {
 func LocalBytes(taskDir string) (total int64) {
 	entries := 0
 	_ = filepath.WalkDir(filepath.Join(taskDir, taskdir.Checkpoints), func(_ string, entry fs.DirEntry, err error) error {
-		if entries++; entries > maxMeasuredEntries {
+		entries++
+		if entries > maxMeasuredEntries {
 			return fs.SkipAll
 		}
 		if err != nil || !entry.Type().IsRegular() {

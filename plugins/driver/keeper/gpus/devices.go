@@ -92,7 +92,8 @@ func (h Hook) devices(c lane.Config, more []string) ([]cgroup.Device, error) {
 	}
 	minors := make([]int, len(c.GPUs))
 	for i, g := range c.GPUs {
-		if minors[i], err = gpus.Minor(g.UUID); err != nil {
+		minors[i], err = gpus.Minor(g.UUID)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -53,7 +53,8 @@ func TestWhatTheRanksOfALaneMayOpen(t *testing.T) {
 		{Major: 195, Minor: 5},
 		{Major: 1, Minor: 5}, {Major: 1, Minor: 7},
 	}
-	if got = got[len(usualDevices):]; !slices.Equal(got, want) {
+	got = got[len(usualDevices):]
+	if !slices.Equal(got, want) {
 		t.Errorf("beside the usual\ngot  %v\nwant %v", got, want)
 	}
 }

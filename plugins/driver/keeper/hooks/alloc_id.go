@@ -16,14 +16,17 @@ type AllocID struct{ launch.LaneOnly }
 
 func (AllocID) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneDraft) error {
 	if a.Again {
-		id, env := uuid.NewString(), make(map[string]string)
+		id := uuid.NewString()
+		env := make(map[string]string)
 		maps.Copy(env, d.Lane.Env)
-		env["NOMAD_ALLOC_ID"], env["NOMAD_SHORT_ALLOC_ID"] = id, id[:8]
+		env["NOMAD_ALLOC_ID"] = id
+		env["NOMAD_SHORT_ALLOC_ID"] = id[:8]
 		for _, name := range []string{"NOMAD_JOB_ID", "NOMAD_JOB_NAME", "NOMAD_ALLOC_NAME"} {
 			env[name] = strings.Replace(env[name], d.Lane.JobID, d.Lane.JobID+"-"+id[:8], 1)
 		}
 		env["NOMAD_JOB_PARENT_ID"] += "-" + id[:8]
-		d.Lane.Env, d.Program.Env = env, env
+		d.Lane.Env = env
+		d.Program.Env = env
 	}
 	return nil
 }

@@ -24,7 +24,8 @@ func (Directories) PrepareLane(_ context.Context, _ machine.Prepare, d *launch.L
 }
 
 func (h Directories) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
-	output, saves := taskdir.RunOutput(d.Run), taskdir.RunCheckpoints(d.Run)
+	output := taskdir.RunOutput(d.Run)
+	saves := taskdir.RunCheckpoints(d.Run)
 	d.OnCleanup(func() { d.Task.Remove(d.Log, output, saves) })
 	if d.Lane.Resident() {
 		return d.Task.MakePrivate(output, saves)

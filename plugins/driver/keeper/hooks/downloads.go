@@ -44,7 +44,8 @@ func (h *Downloads) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 	dl := h.start(ctx, d.Dispatch, d.Task)
 	d.OnCleanup(func() { h.discard(dl, d.Task) })
 	<-dl.done
-	d.Restored, d.Pipeline = dl.restored, dl.pipeline
+	d.Restored = dl.restored
+	d.Pipeline = dl.pipeline
 	return dl.err
 }
 

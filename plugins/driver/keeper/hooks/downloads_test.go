@@ -22,7 +22,8 @@ func resumingLane(t *testing.T, savedRanks int) (testLane, *linkpb.Run) {
 	t.Helper()
 	m := checkpoint.Manifest{Gang: "sea-1", Saved: gang.Saved{Attempt: 1, Step: 7}}
 	run := &linkpb.Run{Gang: "sea-1", Attempt: 2, FirstRank: 2, World: 4, Member: 1}
-	run.BlobUrl, run.Resume = "file://"+t.TempDir(), m.Point().Key()
+	run.BlobUrl = "file://" + t.TempDir()
+	run.Resume = m.Point().Key()
 	store, err := blob.Open(t.Context(), run.BlobUrl)
 	if err != nil {
 		t.Fatal(err)

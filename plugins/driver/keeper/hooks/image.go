@@ -65,7 +65,8 @@ func (h Image) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 	} else if err := cmp.Or(applyImage(config, &d.Program, &d.Overrides), chooseUser(&c, config, d.Overrides.Jobspec, a.For)); err != nil {
 		return fmt.Errorf("%w: %w", machine.ErrInput, err)
 	}
-	d.Image, image.ManyUsers = image, !c.HostUser
+	d.Image = image
+	image.ManyUsers = !c.HostUser
 	image.Runtime, err = container.Open(ctx, h.Spawner, c)
 	return containerError(d, err)
 }
@@ -87,7 +88,8 @@ func readImage(files *cache.Lease, c *container.Config) (config catalog.ImageCon
 	dir := filepath.Join(files.Dir, catalog.TenantImageDir)
 	text, err := os.ReadFile(filepath.Join(dir, catalog.ImageConfigFile))
 	if errors.Is(err, fs.ErrNotExist) { // a template's image, as releases up to 0.3 stored it
-		if c.SIF, err = container.ReadSIF(filepath.Join(files.Dir, catalog.ImageFile)); err == nil {
+		c.SIF, err = container.ReadSIF(filepath.Join(files.Dir, catalog.ImageFile))
+		if err == nil {
 			config.Env = c.SIF.Env
 		}
 		return config, err
@@ -105,7 +107,8 @@ func readImage(files *cache.Lease, c *container.Config) (config catalog.ImageCon
 		}
 		c.Layers = append(c.Layers, layer)
 	}
-	if c.SIF, err = container.ReadSIF(filepath.Join(dir, catalog.ImageFile)); errors.Is(err, fs.ErrNotExist) {
+	c.SIF, err = container.ReadSIF(filepath.Join(dir, catalog.ImageFile))
+	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
 	return config, err
@@ -121,7 +124,9 @@ func chooseUser(c *container.Config, image catalog.ImageConfig, job *gang.Jobspe
 	case run.GetSubordinateIds() <= gang.FirstSubordinateID:
 		return errors.New("an earlier release accepted the gang, and cannot apply the image's user: submit it again")
 	default:
-		c.HostUser, c.User, c.SubordinateIDs = false, cmp.Or(named, image.User), int(run.GetSubordinateIds())
+		c.HostUser = false
+		c.User = cmp.Or(named, image.User)
+		c.SubordinateIDs = int(run.GetSubordinateIds())
 	}
 	return nil
 }
@@ -130,7 +135,8 @@ func chooseUser(c *container.Config, image catalog.ImageConfig, job *gang.Jobspe
 func applyImage(image catalog.ImageConfig, p *launch.Program, o *gang.Overrides) error {
 	command, args := image.Entrypoint, image.Cmd
 	if o.Command != "" {
-		command, args = []string{o.Command}, nil
+		command = []string{o.Command}
+		args = nil
 	}
 	if len(o.Args) > 0 {
 		args = o.Args
@@ -138,7 +144,8 @@ func applyImage(image catalog.ImageConfig, p *launch.Program, o *gang.Overrides)
 	if slices.Equal(command, []string{""}) { // ENTRYPOINT [""] clears that of the base image
 		command = nil
 	}
-	if p.Argv = slices.Concat(command, args); len(p.Argv) == 0 {
+	p.Argv = slices.Concat(command, args)
+	if len(p.Argv) == 0 {
 		return errors.New("command: the image has no ENTRYPOINT or CMD: set command")
 	}
 	p.ContainerDir = cmp.Or(p.ContainerDir, filepath.Join("/", image.WorkDir))

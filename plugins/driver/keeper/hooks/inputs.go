@@ -69,7 +69,8 @@ func (h Inputs) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 
 // fetchFiles downloads the gang's files and project. The user gets their directory only when it is complete.
 func fetchFiles(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft) error {
-	task, o := d.Task, &d.Overrides
+	task := d.Task
+	o := &d.Overrides
 	return task.Fill(taskdir.Files, func(dir *os.Root) error {
 		err := fetchEach(ctx, run, dir, o.Files, func(ctx context.Context, store *blob.Store, name string) error {
 			if err := dir.MkdirAll(path.Dir(name), 0o700); err != nil {
@@ -90,7 +91,8 @@ func fetchFiles(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft) error
 		if err != nil {
 			return err
 		}
-		if d.FilesBaseline, err = dirtar.NewBaseline(dir); err != nil {
+		d.FilesBaseline, err = dirtar.NewBaseline(dir)
+		if err != nil {
 			return fmt.Errorf("list the gang's files: %w", err)
 		}
 		return task.User.Chown(dir, ".")

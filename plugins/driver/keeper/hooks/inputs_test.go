@@ -29,7 +29,8 @@ type testLane struct {
 }
 
 func newTestLane(t *testing.T) testLane {
-	c, log := lane.Config{TaskDir: t.TempDir(), GPUs: make([]lane.GPU, 2)}, hclog.NewNullLogger()
+	c := lane.Config{TaskDir: t.TempDir(), GPUs: make([]lane.GPU, 2)}
+	log := hclog.NewNullLogger()
 	noWait := func(ctx context.Context, _ *linkpb.Run) context.Context { return ctx }
 	l := testLane{downloads: &Downloads{Lane: c, AwaitStore: noWait, Log: log}}
 	if os.Getuid() == 0 {

@@ -122,7 +122,8 @@ func (h *Isolation) becomeTenant(d *launch.LaneDraft, run *linkpb.Run, temp stri
 	if err != nil {
 		return a, fmt.Errorf(`this node cannot isolate tenants: run_as = "tenant" requires a Nomad client that runs as root: %w`, err)
 	}
-	d.Task.User, d.HiddenDirs = a.credential, view.Hide
+	d.Task.User = a.credential
+	d.HiddenDirs = view.Hide
 	return a, d.Lane.AllocDir.Restrict(d.Task.User)
 }
 
@@ -161,7 +162,8 @@ func ownAllocation(d *launch.LaneDraft) process.Isolation {
 // tenantView also hides other models' weights and the host's temporary files.
 func tenantView(d *launch.LaneDraft, a account, temp string) (process.Isolation, error) {
 	view := ownAllocation(d)
-	view.Hide, view.AllowSetuid = append(view.Hide, d.Lane.Node.WeightsDir), d.Lane.Container != nil
+	view.Hide = append(view.Hide, d.Lane.Node.WeightsDir)
+	view.AllowSetuid = d.Lane.Container != nil
 	view.Scratch = scratchDirs
 	for _, dir := range hostTempDirs {
 		view.Replace = append(view.Replace, process.Bind{Source: temp, Target: dir})
@@ -225,7 +227,8 @@ func findAccount(u gang.UnixUser, name, home string) (account, error) {
 	if a.credential.Privileged() {
 		return a, fmt.Errorf("user %s is root or in the root group; change the tenant's user in the agent configuration", u)
 	}
-	uid, gid = a.credential.UID, a.credential.GID
+	uid = a.credential.UID
+	gid = a.credential.GID
 	known, err := user.LookupId(strconv.Itoa(uid))
 	switch {
 	case errors.As(err, new(user.UnknownUserIdError)):

@@ -28,7 +28,8 @@ func (JobspecFiles) PrepareRun(_ context.Context, d *launch.RunDraft) error {
 	values := d.Environ(0)
 	for _, file := range j.Files {
 		var err error
-		if file.Data, err = taskconfig.ExpandRunVariables(file.Data, values); err == nil {
+		file.Data, err = taskconfig.ExpandRunVariables(file.Data, values)
+		if err == nil {
 			err = writeJobspecFile(&d.LaneDraft, file, true)
 		}
 		if err != nil {

@@ -22,12 +22,14 @@ func (h *MasterPort) PrepareRun(ctx context.Context, d *launch.RunDraft) (err er
 		return fmt.Errorf("%w: the template now has private_network = true, which allows only one member", machine.ErrInput)
 	}
 	if d.Run.GetMember() > 0 {
-		d.MasterAddress, d.MasterPort = d.Run.GetMasterAddress(), d.Run.GetMasterPort()
+		d.MasterAddress = d.Run.GetMasterAddress()
+		d.MasterPort = d.Run.GetMasterPort()
 		return nil
 	}
 	// The previous port is the last choice, because the ranks of an earlier attempt may still dial it.
 	previous := h.held
-	if h.held, err = d.Lane.Node.Ports.Reserve(ctx); previous != nil {
+	h.held, err = d.Lane.Node.Ports.Reserve(ctx)
+	if previous != nil {
 		previous.Close()
 		if err != nil {
 			h.held, err = d.Lane.Node.Ports.Reserve(ctx)
@@ -36,6 +38,7 @@ func (h *MasterPort) PrepareRun(ctx context.Context, d *launch.RunDraft) (err er
 	if err != nil {
 		return fmt.Errorf("reserve MASTER_PORT: %w", err)
 	}
-	d.MasterAddress, d.MasterPort = d.Lane.Node.AdvertiseAddress, uint32(h.held.Port)
+	d.MasterAddress = d.Lane.Node.AdvertiseAddress
+	d.MasterPort = uint32(h.held.Port)
 	return nil
 }

@@ -12,7 +12,9 @@ import (
 func TestReserveMasterPort_LanesShareTheRange(t *testing.T) {
 	d := new(launch.RunDraft)
 	d.Lane = lane.Config{Node: lane.Node{Ports: portrange.Range{First: 64130, Last: 64132}}}
-	a, b, c := new(MasterPort), new(MasterPort), new(MasterPort)
+	a := new(MasterPort)
+	b := new(MasterPort)
+	c := new(MasterPort)
 	reserve := func(h *MasterPort) uint32 {
 		t.Helper()
 		if err := h.PrepareRun(t.Context(), d); err != nil {

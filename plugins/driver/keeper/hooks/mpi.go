@@ -83,11 +83,13 @@ func (h MPI) PrepareRun(ctx context.Context, d *launch.RunDraft) (err error) {
 func hostsOf(run *linkpb.Run, ranks int, distinct bool) (hosts []string) {
 	taken := make(map[string]bool)
 	for rank := 0; rank < len(run.GetPeers()); rank += ranks {
-		host, member := run.GetPeers()[rank], len(hosts)
+		host := run.GetPeers()[rank]
+		member := len(hosts)
 		if taken[host] && distinct {
 			host = netip.AddrFrom4([4]byte{127, 1, byte(member >> 8), byte(member)}).String()
 		}
-		hosts, taken[host] = append(hosts, host), true
+		hosts = append(hosts, host)
+		taken[host] = true
 	}
 	return hosts
 }
@@ -150,7 +152,8 @@ func (h MPI) hostMembers(ctx context.Context, d *launch.RunDraft, hosts []string
 		return err
 	}
 	context.AfterFunc(ctx, func() { socket.Close() }) // also if the rank fails to start
-	d.RshTicket, d.Serve = hub.Ticket(), func() { hub.Serve(ctx, socket, h.Shell(d.Run)) }
+	d.RshTicket = hub.Ticket()
+	d.Serve = func() { hub.Serve(ctx, socket, h.Shell(d.Run)) }
 	return nil
 }
 

@@ -63,7 +63,8 @@ func TestNUMA_AdaptersInAContainer(t *testing.T) {
 
 			var err error
 			config := container.Config{Layers: []string{s.image.Root}, Dir: t.TempDir(), SubordinateIDs: gang.FirstSubordinateID, Log: s.Log}
-			if s.Image.Runtime, err = container.Open(t.Context(), nil, config); err != nil {
+			s.Image.Runtime, err = container.Open(t.Context(), nil, config)
+			if err != nil {
 				t.Fatal(err)
 			}
 			defer s.Image.Close()

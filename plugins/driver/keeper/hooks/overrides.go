@@ -48,7 +48,8 @@ func (h Overrides) PrepareLane(ctx context.Context, a machine.Prepare, d *launch
 	if err := createJobspecFiles(d, o.Jobspec); err != nil {
 		return err
 	}
-	if d.Program, err = overrideProgram(d.Lane, o); err != nil {
+	d.Program, err = overrideProgram(d.Lane, o)
+	if err != nil {
 		return launch.BadProgram(d.Lane.TaskDir, fmt.Errorf("command: %w", err), machine.ErrNotStarted)
 	}
 	return nil
@@ -77,10 +78,14 @@ func checkOverrides(d *launch.LaneDraft, run *linkpb.Run) (*gang.Overrides, erro
 // overrideProgram applies a gang's overrides to the template's program.
 func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err error) {
 	p = launch.TemplateProgram(c)
-	launcher, command, args := p.Argv[:c.LauncherLen], p.Argv[c.LauncherLen], p.Argv[c.LauncherLen+1:]
-	ownArgs, files := o.Command != "" || o.Args != nil, filepath.Join(c.TaskDir, taskdir.Files)
+	launcher := p.Argv[:c.LauncherLen]
+	command := p.Argv[c.LauncherLen]
+	args := p.Argv[c.LauncherLen+1:]
+	ownArgs := o.Command != "" || o.Args != nil
+	files := filepath.Join(c.TaskDir, taskdir.Files)
 	if ownArgs {
-		command, args = cmp.Or(o.Command, command), o.Args
+		command = cmp.Or(o.Command, command)
+		args = o.Args
 	}
 	p.Env = map[string]string{envFilesDir: files}
 	maps.Copy(p.Env, c.Env)
@@ -89,11 +94,13 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 	}
 	dir := workDir(c, o)
 	if c.Wrapped() {
-		if p.ContainerDir = dir; dir != "" && c.Container == nil {
+		p.ContainerDir = dir
+		if dir != "" && c.Container == nil {
 			return p, errors.New("work_dir and project cannot be used with a template that has a launcher")
 		}
 		// A launcher may be a sandbox, so the gang controls neither its environment nor its directory.
-		p.Argv, p.InnerEnv = slices.Concat(launcher, []string{command}, args), o.Environ()
+		p.Argv = slices.Concat(launcher, []string{command}, args)
+		p.InnerEnv = o.Environ()
 		return p, nil
 	}
 	maps.Copy(p.Env, o.Env)

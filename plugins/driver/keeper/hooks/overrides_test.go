@@ -17,8 +17,10 @@ import (
 func TestOverrideProgram(t *testing.T) {
 	env := map[string]string{"A": "gang"}
 	direct := lane.Config{Command: "/run", Args: []string{"x"}, Env: map[string]string{"A": "template"}, TaskDir: "/task"}
-	launched, project := direct, make([]gang.Artifact, 1)
-	launched.Args, launched.LauncherLen = []string{"image", "python", "x"}, 2
+	launched := direct
+	project := make([]gang.Artifact, 1)
+	launched.Args = []string{"image", "python", "x"}
+	launched.LauncherLen = 2
 	for name, c := range map[string]struct {
 		cfg          lane.Config
 		overrides    gang.Overrides
@@ -42,7 +44,8 @@ func TestOverrideProgram(t *testing.T) {
 
 func TestKeeperRejectsForbiddenOverrides(t *testing.T) {
 	run := &linkpb.Run{Tenant: "a", Overrides: gang.Encode(gang.Overrides{Args: []string{}})}
-	open, user := &gang.OverridePolicy{Allow: []string{gang.OverrideArgs}}, &process.Credential{UID: 1, GID: 1}
+	open := &gang.OverridePolicy{Allow: []string{gang.OverrideArgs}}
+	user := &process.Credential{UID: 1, GID: 1}
 	for name, d := range map[string]*launch.LaneDraft{
 		"root":             {Lane: lane.Config{Overrides: open}, Task: taskdir.Dir{User: &process.Credential{GID: 1}}},
 		"root group":       {Lane: lane.Config{Overrides: open}, Task: taskdir.Dir{User: &process.Credential{UID: 1, GID: 1, Groups: []int{0}}}},

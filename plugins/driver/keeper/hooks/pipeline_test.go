@@ -33,14 +33,16 @@ func dependantRun(t *testing.T) (*linkpb.Run, string) {
 		}
 		return &a
 	}
-	file, directory := gang.Record{Artifact: put([]byte("video"), ".mp4")}, gang.Record{ID: "a"}
+	file := gang.Record{Artifact: put([]byte("video"), ".mp4")}
+	directory := gang.Record{ID: "a"}
 	var last *gang.Artifact
 	for member, content := range []string{"first", "second"} {
 		var packed bytes.Buffer
 		w := tar.NewWriter(&packed)
 		err := errors.Join(w.AddFS(fstest.MapFS{"sub/shard": {Data: []byte(content)}}), w.Close())
 		last = put(packed.Bytes(), ".tar")
-		if directory.AddOutput(gang.Output{Member: member, SHA256: last.SHA256, Bytes: last.Bytes}); err != nil {
+		directory.AddOutput(gang.Output{Member: member, SHA256: last.SHA256, Bytes: last.Bytes})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

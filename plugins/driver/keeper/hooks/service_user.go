@@ -36,7 +36,8 @@ func (h *Isolation) prepareServiceUser(d *launch.LaneDraft) (account, error) {
 	if program, err := filepath.EvalSymlinks(d.Lane.Command); err == nil {
 		view.Keep = append(view.Keep, installation(program)) // such as the base of a virtual environment
 	}
-	if view.Replace, err = a.accountFiles(d.Lane.AllocDir); err != nil {
+	view.Replace, err = a.accountFiles(d.Lane.AllocDir)
+	if err != nil {
 		return a, err
 	}
 	// The program is the operator's own, so it may run without the view, as it does with a fixed user.

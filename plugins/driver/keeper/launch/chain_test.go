@@ -100,7 +100,8 @@ func TestChain_CleanupDoesNotWaitForAHook(t *testing.T) {
 		}))
 		go chain.PrepareLane(t.Context(), machine.Prepare{})
 		synctest.Wait()
-		if chain.CleanUpLane(); !cleaned {
+		chain.CleanUpLane()
+		if !cleaned {
 			t.Error("the blocked hook was not cleaned up")
 		}
 	})

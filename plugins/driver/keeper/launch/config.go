@@ -63,7 +63,8 @@ func (d *RunDraft) rankEnv(local int) map[string]string {
 
 // Order returns the message that gives the run to a resident rank.
 func (c *Config) Order(local int) runner.Order {
-	d, run := &c.d, c.d.Run
+	d := &c.d
+	run := c.d.Run
 	inputs := make(map[string]string)
 	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(run.GetInputs())), maps.Keys(d.Pipeline.Inputs)) {
 		inputs[name] = filepath.Join(d.Task.Path, taskdir.RunInputs(run), name)
@@ -194,16 +195,19 @@ func (d *RunDraft) passLauncher(c process.Command, env []string, local int) (pro
 // expandCommand replaces the run variables in a command's arguments and environment.
 func expandCommand(c process.Command) (process.Command, error) {
 	values := envMap(c.Env)
-	texts, size := slices.Concat(c.Argv, c.Env), 0
+	texts := slices.Concat(c.Argv, c.Env)
+	size := 0
 	for i, text := range texts {
 		if i >= len(c.Argv) && strings.HasPrefix(text, "GANGD_PARAM") {
 			continue // params are data
 		}
 		var err error
-		if texts[i], err = taskconfig.ExpandRunVariables(text, values); err != nil {
+		texts[i], err = taskconfig.ExpandRunVariables(text, values)
+		if err != nil {
 			return c, fmt.Errorf("%w: %w", machine.ErrInput, err)
 		}
-		if size += len(texts[i]); size > maxCommandBytes {
+		size += len(texts[i])
+		if size > maxCommandBytes {
 			return c, fmt.Errorf("%w: the arguments and environment exceed %d bytes", machine.ErrInput, maxCommandBytes)
 		}
 	}

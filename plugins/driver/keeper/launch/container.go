@@ -35,7 +35,9 @@ func (d *RunDraft) CreateContainers(ctx context.Context) error {
 			return err
 		}
 		spec := d.containerSpec(more)
-		spec.Dir, spec.Program, spec.SearchPath = command.Dir, command.Argv[0], envMap(command.Env)["PATH"]
+		spec.Dir = command.Dir
+		spec.Program = command.Argv[0]
+		spec.SearchPath = envMap(command.Env)["PATH"]
 		created, err := d.Image.Create(ctx, spec)
 		if err != nil {
 			return err
@@ -60,7 +62,8 @@ func (d *RunDraft) containerSpec(env map[string]string) (s container.Spec) {
 		saves = filepath.Dir(dir)
 	}
 	task := []string{d.Task.Path, d.Lane.AllocDir.Shared()}
-	s.Hide, s.Keep = d.HiddenDirs, append(d.sharedPaths(task...), saves, d.ModelDir, d.ParkingDir, d.VersionsDir)
+	s.Hide = d.HiddenDirs
+	s.Keep = append(d.sharedPaths(task...), saves, d.ModelDir, d.ParkingDir, d.VersionsDir)
 	for _, dir := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(task, s.Keep, []string{string(d.LaneDir)})))) {
 		if dir != "" {
 			s.Binds = append(s.Binds, container.Bind{Source: dir, Target: dir, ReadOnly: dir == d.ModelDir || dir == d.VersionsDir})

@@ -98,7 +98,8 @@ func TemplateProgram(c lane.Config) Program {
 
 // LookupEnv returns the value that the gang, or else the template, gives a variable.
 func (p Program) LookupEnv(name string) (value string, set bool) {
-	if value, set = envMap(p.InnerEnv)[name]; !set {
+	value, set = envMap(p.InnerEnv)[name]
+	if !set {
 		value, set = p.Env[name]
 	}
 	return value, set
@@ -108,8 +109,11 @@ func (p Program) LookupEnv(name string) (value string, set bool) {
 func (c *Config) draft(scope *cleanups) LaneDraft {
 	d := c.d.LaneDraft
 	d.cleanups = scope
-	d.Program.Argv, d.Program.InnerEnv = slices.Clone(d.Program.Argv), slices.Clone(d.Program.InnerEnv)
-	d.Program.Env, d.ModelEnv = maps.Clone(d.Program.Env), maps.Clone(d.ModelEnv)
-	d.IsolationEnv, d.Localities = maps.Clone(d.IsolationEnv), maps.Clone(d.Localities)
+	d.Program.Argv = slices.Clone(d.Program.Argv)
+	d.Program.InnerEnv = slices.Clone(d.Program.InnerEnv)
+	d.Program.Env = maps.Clone(d.Program.Env)
+	d.ModelEnv = maps.Clone(d.ModelEnv)
+	d.IsolationEnv = maps.Clone(d.IsolationEnv)
+	d.Localities = maps.Clone(d.Localities)
 	return d
 }

@@ -51,7 +51,9 @@ func (d *RunDraft) env(local int, more map[string]string) map[string]string {
 func (d *RunDraft) fixedEnv() map[string]string {
 	env := d.DeviceEnv()
 	if d.Lane.PrivateNetwork {
-		env["GANGD_PRIVATE_NETWORK"], env["GLOO_SOCKET_IFNAME"], env["NCCL_SOCKET_IFNAME"] = "1", "lo", "lo"
+		env["GANGD_PRIVATE_NETWORK"] = "1"
+		env["GLOO_SOCKET_IFNAME"] = "lo"
+		env["NCCL_SOCKET_IFNAME"] = "lo"
 	}
 	return env
 }
@@ -114,10 +116,15 @@ func (d *RunDraft) rendezvousEnv(run *linkpb.Run, local int, masterAddress strin
 // addPipelineEnv sets the variables of an array element or a dependant.
 func (d *RunDraft) addPipelineEnv(env map[string]string) {
 	if d.Lane.Resident() { // a warm runner would keep the previous gang's values
-		env["GANGD_ARRAY_ID"], env["GANGD_ARRAY_INDEX"], env["GANGD_ARRAY_SIZE"], env["GANGD_INPUT_DIR"] = "", "", "", ""
+		env["GANGD_ARRAY_ID"] = ""
+		env["GANGD_ARRAY_INDEX"] = ""
+		env["GANGD_ARRAY_SIZE"] = ""
+		env["GANGD_INPUT_DIR"] = ""
 	}
 	if a := d.Pipeline.Array; a != nil {
-		env["GANGD_ARRAY_ID"], env["GANGD_ARRAY_INDEX"], env["GANGD_ARRAY_SIZE"] = string(a.ID), strconv.Itoa(a.Index), strconv.Itoa(a.Size)
+		env["GANGD_ARRAY_ID"] = string(a.ID)
+		env["GANGD_ARRAY_INDEX"] = strconv.Itoa(a.Index)
+		env["GANGD_ARRAY_SIZE"] = strconv.Itoa(a.Size)
 	}
 	if len(d.Pipeline.Inputs) > 0 {
 		env["GANGD_INPUT_DIR"] = d.Task.Join(taskdir.RunInputs(d.Run))
@@ -146,7 +153,8 @@ func (d *RunDraft) addProgramEnv(env map[string]string) {
 
 // addJobspecEnv adds the variables that Nomad would give the job's own task to those of a run.
 func (d *RunDraft) addJobspecEnv(env map[string]string) {
-	j, run := d.Overrides.Jobspec, d.Run
+	j := d.Overrides.Jobspec
+	run := d.Run
 	if j == nil {
 		return
 	}
@@ -154,7 +162,9 @@ func (d *RunDraft) addJobspecEnv(env map[string]string) {
 	for name, port := range d.env(0, env) {
 		if label, isPort := strings.CutPrefix(name, "GANGD_PORT_"); isPort {
 			for _, prefix := range []string{"NOMAD_", "NOMAD_HOST_", "NOMAD_ALLOC_"} {
-				env[prefix+"PORT_"+label], env[prefix+"IP_"+label], env[prefix+"ADDR_"+label] = port, address, net.JoinHostPort(address, port)
+				env[prefix+"PORT_"+label] = port
+				env[prefix+"IP_"+label] = address
+				env[prefix+"ADDR_"+label] = net.JoinHostPort(address, port)
 			}
 		}
 	}

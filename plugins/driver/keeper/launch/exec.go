@@ -34,7 +34,8 @@ func (c *Config) Exec() (Exec, error) {
 		return nil, err
 	}
 	prefix := d.command(0, d.runEnv(0))
-	prefix.Argv, prefix.Binding = slices.Clone(prefix.Argv[:d.Lane.LauncherLen]), d.Localities[0].Binding
+	prefix.Argv = slices.Clone(prefix.Argv[:d.Lane.LauncherLen])
+	prefix.Binding = d.Localities[0].Binding
 	if d.Image == nil {
 		// The shell searches PATH with the lane's user and mounts, and hides the arguments from a launcher.
 		prefix.Argv = append(prefix.Argv, "/bin/sh", "-c", `exec "$@"`, "gangd")
@@ -46,7 +47,8 @@ func (c *Config) Exec() (Exec, error) {
 	}
 	return func(argv []string, term string) process.Command {
 		c := prefix
-		if c.Argv = slices.Concat(c.Argv, argv); term != "" {
+		c.Argv = slices.Concat(c.Argv, argv)
+		if term != "" {
 			c.Env = envList(envMap(slices.Concat(c.Env, []string{"TERM=" + term})))
 		}
 		return d.inContainer(c, 0)

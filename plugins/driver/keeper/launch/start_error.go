@@ -31,7 +31,8 @@ func BadProgram(taskDir string, err error, kinds ...error) error {
 // StartError wraps machine.ErrNotStarted, and also machine.ErrInput if the gang chose the program, directory or mount at fault.
 func (c *Config) StartError(local int, err error) error {
 	unusable := errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.ENOEXEC)
-	d, p := &c.d, c.d.Program
+	d := &c.d
+	p := c.d.Program
 	switch ownDir := p.Dir != d.Lane.TaskDir && p.Dir != d.Task.Join(taskdir.Files); {
 	case errors.Is(err, process.ErrTree):
 	case ownDir && (unusable || errors.Is(err, syscall.ENOTDIR)):

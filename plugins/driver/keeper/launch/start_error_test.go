@@ -14,7 +14,9 @@ func TestStartError_BlamesWhoChoseTheProgram(t *testing.T) {
 		"/bin/runner":                   "start rank 0: its program is not running: stat /bin/runner: file does not exist",
 	} {
 		var c Config
-		c.d.Lane.TaskDir, c.d.Lane.Command, c.d.Program = "/task", "/bin/runner", Program{Dir: "/task", Argv: []string{program}}
+		c.d.Lane.TaskDir = "/task"
+		c.d.Lane.Command = "/bin/runner"
+		c.d.Program = Program{Dir: "/task", Argv: []string{program}}
 		err := c.StartError(0, &os.PathError{Op: "stat", Path: program, Err: os.ErrNotExist})
 		if err.Error() != want || !errors.Is(err, machine.ErrNotStarted) || errors.Is(err, machine.ErrInput) == (program == "/bin/runner") {
 			t.Errorf("got %#v, want %s", err, want)

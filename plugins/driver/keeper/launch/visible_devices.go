@@ -62,7 +62,8 @@ func selectsLaneGPUs(launcher []string) bool {
 // CUDA_VISIBLE_DEVICES as integers, but a wrong integer names another lane's GPU, so an unknown
 // view gets UUIDs. A lane's GPUs are in NVML's order, which is that of their PCI addresses.
 func (d *LaneDraft) DeviceEnv() map[string]string {
-	c, view := d.Lane, rankView(d.Lane, d.Program, d.CgroupView)
+	c := d.Lane
+	view := rankView(d.Lane, d.Program, d.CgroupView)
 	uuids := strings.Join(c.UUIDs(), ",")
 	env := map[string]string{envCUDADevices: uuids, envNVIDIADevices: uuids}
 	if view == ViewUnknown || c.VisibleDevices == taskconfig.DevicesUUID {
@@ -70,10 +71,12 @@ func (d *LaneDraft) DeviceEnv() map[string]string {
 	}
 	numbers := make([]string, len(c.GPUs))
 	for i, g := range c.GPUs {
-		if numbers[i] = strconv.Itoa(i); view == ViewNode {
+		numbers[i] = strconv.Itoa(i)
+		if view == ViewNode {
 			numbers[i] = strconv.Itoa(g.Index)
 		}
 	}
-	env[envCUDADevices], env[envCUDAOrder] = strings.Join(numbers, ","), "PCI_BUS_ID"
+	env[envCUDADevices] = strings.Join(numbers, ",")
+	env[envCUDAOrder] = "PCI_BUS_ID"
 	return env
 }

@@ -61,7 +61,8 @@ func TestRankView_EngineWithinArguments(t *testing.T) {
 		if got := rankView(template, TemplateProgram(template), ViewNode); got != c.want {
 			t.Errorf("%q: got %v, want %v", c.argv, got, c.want)
 		}
-		template.Command, template.Args = "python", nil
+		template.Command = "python"
+		template.Args = nil
 		if got := rankView(template, Program{Argv: c.argv}, ViewNode); got != c.want {
 			t.Errorf("%q as the gang's command: got %v, want %v", c.argv, got, c.want)
 		}

@@ -17,8 +17,11 @@ var (
 
 // underWay returns a machine whose run began at t0, with a lost_after of two minutes.
 func underWay(t *testing.T, writesVolume bool, maxRun time.Duration) *Machine {
-	m, run := newTestMachine(""), runOf("sea-1", 1)
-	m.status.writesVolume, run.LostAfterMillis, run.MaxRunMillis = writesVolume, 120_000, uint64(maxRun.Milliseconds())
+	m := newTestMachine("")
+	run := runOf("sea-1", 1)
+	m.status.writesVolume = writesVolume
+	run.LostAfterMillis = 120_000
+	run.MaxRunMillis = uint64(maxRun.Milliseconds())
 	play(t, m, []Event{admit, Prepared{}, readyA, readyB, orderOf(5, run), onAll})
 	return m
 }
@@ -90,10 +93,12 @@ func TestMachine_KeepsAResultForTheLeader(t *testing.T) {
 	if !slices.ContainsFunc(m.Replay(), func(r *linkpb.KeeperReport) bool { return r.GetStoreWait().GetResult() }) {
 		t.Errorf("the replay does not say that the ranks have finished: %v", m.Replay())
 	}
-	if play(t, m, []Event{durable, Gone{}}); !m.HoldsResult() {
+	play(t, m, []Event{durable, Gone{}})
+	if !m.HoldsResult() {
 		t.Error("the keeper would exit with an unreported result")
 	}
-	if play(t, m, []Event{Stopped{ByNomad: true}}); m.HoldsResult() {
+	play(t, m, []Event{Stopped{ByNomad: true}})
+	if m.HoldsResult() {
 		t.Error("the keeper would outlive its task")
 	}
 }

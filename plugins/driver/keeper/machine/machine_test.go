@@ -167,7 +167,8 @@ func play(t *testing.T, m *Machine, events []Event) string {
 	var all []string
 	for _, e := range events {
 		if wait, ok := e.(time.Duration); ok {
-			now, e = now.Add(wait), Tick{}
+			now = now.Add(wait)
+			e = Tick{}
 		}
 		for _, a := range m.Apply(now, e) {
 			if word := describe(a); word != "" {
@@ -291,7 +292,8 @@ func TestARankThatNeverStops(t *testing.T) {
 			if m.closer.ending != nil {
 				t.Fatalf("it ends too soon: %s", m.closer.ending.reason)
 			}
-			if m.Apply(t0, c.more(c.most)); m.closer.ending == nil || m.closer.ending.outcome != linkpb.Outcome_OUTCOME_RANK_LOST {
+			m.Apply(t0, c.more(c.most))
+			if m.closer.ending == nil || m.closer.ending.outcome != linkpb.Outcome_OUTCOME_RANK_LOST {
 				t.Errorf("it goes on: %+v", m.closer.ending)
 			}
 		})
@@ -362,7 +364,8 @@ func TestWhatIsToldAgainAfterAReconnect(t *testing.T) {
 // Member 0 writes the manifest, so it need not tell the leader its shards.
 func TestMemberZeroKnowsItsShards(t *testing.T) {
 	order := runOf("sea-1", 1)
-	order.Member, order.FirstRank = 0, 0
+	order.Member = 0
+	order.FirstRank = 0
 	manifest := gang.Encode(checkpoint.Manifest{Gang: "sea-1", Saved: gang.Saved{Attempt: 1, Step: 7}})
 	commit := func(step uint32) Event {
 		return orderOf(5, &linkpb.Commit{Gang: "sea-1", Attempt: 1, Step: step, Manifest: manifest, AddOwn: true})

@@ -76,7 +76,8 @@ func TestOwnExit_PostponesNoStopWithoutBound(t *testing.T) {
 }
 
 func TestOwnExit_AWorkerThatWaitsForMemberZeroIsStopped(t *testing.T) {
-	m, run := newTestMachine(taskconfig.ProtocolNone), runOf("sea-1", 1)
+	m := newTestMachine(taskconfig.ProtocolNone)
+	run := runOf("sea-1", 1)
 	run.RshTicket = []byte("ticket")
 	play(t, m, []Event{admit, Prepared{}, orderOf(5, run), onAll, exitsA})
 	if got := play(t, m, []Event{Stopping{Cause: yield, Exited: []int{0, 1}}, exitsB}); got != "sweep" {

@@ -80,7 +80,8 @@ func TestParking_Invariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := newParkingLane(t)
 		c := &parkingChecker{parkingLane: l, charged: map[int]int64{}}
-		l.observe, l.noBackground = c.check, rapid.IntRange(0, 9).Draw(t, "no background") == 9
+		l.observe = c.check
+		l.noBackground = rapid.IntRange(0, 9).Draw(t, "no background") == 9
 		l.fileBytes["d"] = rapid.Int64Range(0, 2*testBudget).Draw(t, "file size")
 		l.start("a")
 		finish := func(uint64) {}

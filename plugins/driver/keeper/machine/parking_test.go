@@ -53,7 +53,8 @@ func (l *parkingLane) runFor(model string) *linkpb.Run {
 	l.gangs++
 	run := runOf(fmt.Sprintf("g%d", l.gangs), 1)
 	name, digest, pinned := strings.Cut(model, "#")
-	if run.Model, run.ParkBytes = name, testBudget; pinned {
+	run.Model, run.ParkBytes = name, testBudget
+	if pinned {
 		run.Pins = []*linkpb.Pin{{Kind: string(gang.PinModel), Digest: digest}}
 	}
 	return run
@@ -70,7 +71,8 @@ func (l *parkingLane) start(model string) {
 }
 
 func (l *parkingLane) orderSwitch(model string, ranking ...string) *linkpb.Run {
-	o, run := orderOf(5, nil), l.runFor(model)
+	o := orderOf(5, nil)
+	run := l.runFor(model)
 	o.Order.Order = &linkpb.KeeperOrder_Switch{Switch: &linkpb.Switch{Run: run, Ranking: ranking}}
 	l.apply(o)
 	return run
@@ -84,7 +86,8 @@ func (l *parkingLane) switchTo(models ...string) {
 }
 
 func (l *parkingLane) preload(model string, evict ...string) {
-	o, run := orderOf(5, nil), l.runFor(model)
+	o := orderOf(5, nil)
+	run := l.runFor(model)
 	o.Order.Order = &linkpb.KeeperOrder_Preload{Preload: &linkpb.Preload{Model: run.Model, Pins: run.Pins, Evict: evict}}
 	l.apply(o)
 }
@@ -206,7 +209,8 @@ func (l *parkingLane) obey(order runner.Message) runner.Message {
 	case runner.Wake:
 		model := l.loads[o.ID].Model
 		l.say("wake:%s", model.Name)
-		if l.onGPUs = 0; l.wakeFailures[model.Name] > 0 {
+		l.onGPUs = 0
+		if l.wakeFailures[model.Name] > 0 {
 			l.wakeFailures[model.Name]--
 			return runner.ModelError{ID: o.ID, Class: runner.ClassWake}
 		}
@@ -264,7 +268,8 @@ func switchTo(models ...string) func(*parkingLane) {
 }
 
 func TestSwitch_MakesRoom(t *testing.T) {
-	b, bc := []string{"b"}, []string{"b", "c"}
+	b := []string{"b"}
+	bc := []string{"b", "c"}
 	runParkingCases(t, map[string]parkingCase{
 		"load":   {nil, switchTo("b"), "load:b/70 wake:b Loaded:b", "b=30 a=30 slots=2"},
 		"wake":   {b, switchTo("a"), "wake:a Woken:a", "a=30 b=30 slots=2"},
@@ -282,7 +287,11 @@ func TestSwitch_MakesRoom(t *testing.T) {
 		"exceeds the budget": {b, switchTo("huge"),
 			"load:huge/40 evict:huge evict:a evict:b load:huge/0 wake:huge Loaded:huge", "huge=0 slots=0 no_preload"},
 		"is never parked": {[]string{"huge"}, switchTo("b"), "load:b/100 evict:huge wake:b Loaded:b", "b=30 slots=2"},
-		"ends up over the budget": {b, func(l *parkingLane) { l.understates, l.sizes["c"] = true, 60; l.switchTo("c") },
+		"ends up over the budget": {b, func(l *parkingLane) {
+			l.understates = true
+			l.sizes["c"] = 60
+			l.switchTo("c")
+		},
 			"load:c/40 evict:a wake:c Loaded:c", "c=60 b=30 slots=1"},
 		"another version of a name": {[]string{"b#1"}, switchTo("b#2"), "load:b/40 wake:b evict:b Loaded:b", "b=30 a=30 slots=2"},
 	})
@@ -292,7 +301,8 @@ func TestSwitch_EvictsTheActiveModelByValue(t *testing.T) {
 	bc := []string{"b", "c"}
 	to := func(model string, wakeFailures int) func(*parkingLane) {
 		return func(l *parkingLane) {
-			l.fileBytes[model], l.wakeFailures["b"] = 30, wakeFailures
+			l.fileBytes[model] = 30
+			l.wakeFailures["b"] = wakeFailures
 			l.orderSwitch(model, "b", "a", "c")
 		}
 	}
@@ -376,7 +386,8 @@ func TestPreload_Cases(t *testing.T) {
 }
 
 func TestParking_ProtectsTheLane(t *testing.T) {
-	b, discarded := []string{"b"}, fmt.Errorf("%w: damaged", ErrPinUnusable)
+	b := []string{"b"}
+	discarded := fmt.Errorf("%w: damaged", ErrPinUnusable)
 	runParkingCases(t, map[string]parkingCase{
 		"a parked copy is damaged":   {b, func(l *parkingLane) { l.apply(ModelDiscarded{1, discarded}) }, "evict:a", "b=30 slots=2"},
 		"the active copy is damaged": {b, func(l *parkingLane) { l.apply(ModelDiscarded{2, discarded}) }, "Error/" + nodeErrorClass(discarded) + " end", ""},
@@ -405,7 +416,8 @@ func TestParking_ProtectsTheLane(t *testing.T) {
 }
 
 func TestParking_Startup(t *testing.T) {
-	parks, declines := runner.Hello{Parking: true}, runner.Hello{}
+	parks := runner.Hello{Parking: true}
+	declines := runner.Hello{}
 	for name, c := range map[string]struct {
 		model  string
 		events []Event

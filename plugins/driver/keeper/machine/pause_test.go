@@ -16,7 +16,8 @@ var (
 
 func TestMachine_PausedWriter(t *testing.T) {
 	const paused, expired = "Pause Paused", " end/0s Ended/LEASE_EXPIRED/true Closed/nomad=false/failed=false finish/1"
-	exclusive, shared := LockHeld{t0.Add(2 * time.Minute), "/nfs/a", true}, LockHeld{t0.Add(2 * time.Minute), "/nfs/b", false}
+	exclusive := LockHeld{t0.Add(2 * time.Minute), "/nfs/a", true}
+	shared := LockHeld{t0.Add(2 * time.Minute), "/nfs/b", false}
 	for name, c := range map[string]struct {
 		events []Event
 		want   string
@@ -47,20 +48,25 @@ func TestMachine_ReplaysAPauseUntilItEnds(t *testing.T) {
 	replayed := func() bool {
 		return slices.ContainsFunc(m.Replay(), func(r *linkpb.KeeperReport) bool { return r.GetPaused() != nil })
 	}
-	if play(t, m, []Event{admit, 2 * time.Minute}); !replayed() {
+	play(t, m, []Event{admit, 2 * time.Minute})
+	if !replayed() {
 		t.Error("a new leader would not resume it")
 	}
-	if play(t, m, []Event{resumeIt}); replayed() {
+	play(t, m, []Event{resumeIt})
+	if replayed() {
 		t.Error("a new leader would deduct the pause again")
 	}
-	if play(t, m, []Event{2 * time.Minute, PauseFailed{errors.New("no")}, Gone{}}); !replayed() {
+	play(t, m, []Event{2 * time.Minute, PauseFailed{errors.New("no")}, Gone{}})
+	if !replayed() {
 		t.Error("a new leader would count the last pause as run time")
 	}
 }
 
 func TestMachine_AGangsOwnBindsMakeItAWriter(t *testing.T) {
-	m, run := newTestMachine(""), runOf("sea-1", 1)
-	run.WritesVolume, run.Submission = true, "key"
+	m := newTestMachine("")
+	run := runOf("sea-1", 1)
+	run.WritesVolume = true
+	run.Submission = "key"
 	play(t, m, []Event{admit, Prepared{}, readyA, readyB, orderOf(5, run), onAll})
 	if got, hello := play(t, m, []Event{15 * time.Second}), m.Hello(); got != "Pause Paused" || !hello.WritesVolume || hello.Submission != "key" {
 		t.Errorf("got %q, and the hello %v", got, hello)

@@ -17,7 +17,9 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 	order := func(step uint32, hold, collect bool) Event {
 		return orderOf(5, &linkpb.Save{Gang: "sea-1", Attempt: 1, AtStep: step, Hold: hold, Barrier: true, Collect: collect})
 	}
-	periodic, stop, collect := order(1, false, false), order(1, true, false), order(1, false, true)
+	periodic := order(1, false, false)
+	stop := order(1, true, false)
+	collect := order(1, false, true)
 	once := []Event{periodic, collect, saved(0, 1), saved(1, 1)}
 	twice := slices.Concat(once, []Event{order(2, false, false), order(2, false, true), saved(0, 2), saved(1, 2)})
 	exits := func(code int) []Event {

@@ -32,7 +32,8 @@ func TestMachine_UnusablePinClosesTheLane(t *testing.T) {
 }
 
 func TestOverridesNeedALaneOfTheirOwn(t *testing.T) {
-	custom, plain := &linkpb.Run{Gang: "a", Overrides: []byte("{}")}, &linkpb.Run{Gang: "b"}
+	custom := &linkpb.Run{Gang: "a", Overrides: []byte("{}")}
+	plain := &linkpb.Run{Gang: "b"}
 	for _, c := range []struct {
 		openedFor, run *linkpb.Run
 		fit            bool

@@ -12,7 +12,8 @@ import (
 func TestMachine_EndWithMemberZero(t *testing.T) {
 	const succeeded, failed = "store Result Ended/SUCCEEDED/true", "Error/exit end/0s"
 	complete := orderOf(5, &linkpb.RunRef{Gang: "sea-1", Attempt: 1})
-	fails, killed := Exited{Of: sea1, Exit: process.Exit{Code: 1}}, Exited{Of: sea1, Local: 1, Exit: killed9}
+	fails := Exited{Of: sea1, Exit: process.Exit{Code: 1}}
+	killed := Exited{Of: sea1, Local: 1, Exit: killed9}
 	for name, c := range map[string]struct {
 		member uint32
 		events []Event
@@ -29,8 +30,11 @@ func TestMachine_EndWithMemberZero(t *testing.T) {
 		"it saves nothing once failed": {1, []Event{fails, saveAt(1, false)}, ""},
 		"a stale order":                {1, []Event{orderOf(5, &linkpb.RunRef{Gang: "sea-1", Attempt: 2})}, ""},
 	} {
-		m, run := newTestMachine(taskconfig.ProtocolNone), runOf("sea-1", 1)
-		run.Member, run.FirstRank, run.MemberZeroWaitMillis = c.member, 2*c.member, 30_000
+		m := newTestMachine(taskconfig.ProtocolNone)
+		run := runOf("sea-1", 1)
+		run.Member = c.member
+		run.FirstRank = 2 * c.member
+		run.MemberZeroWaitMillis = 30_000
 		play(t, m, []Event{admit, Prepared{}, orderOf(5, run), onAll})
 		if got := play(t, m, c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)

@@ -69,8 +69,11 @@ func rankIn(a Action) string {
 func TestAnOrderThatIsNoWorldOfProcesses(t *testing.T) {
 	for name, spoil := range map[string]func(*linkpb.Run){
 		"begins within a member": func(r *linkpb.Run) { r.FirstRank = 2 },
-		"ends within a member":   func(r *linkpb.Run) { r.World, r.Peers = 10, append(slices.Clone(r.Peers), "c", "c") },
-		"one host a member":      func(r *linkpb.Run) { r.Peers = []string{"a", "b"} },
+		"ends within a member": func(r *linkpb.Run) {
+			r.World = 10
+			r.Peers = append(slices.Clone(r.Peers), "c", "c")
+		},
+		"one host a member": func(r *linkpb.Run) { r.Peers = []string{"a", "b"} },
 	} {
 		r := memberOf(1)
 		spoil(r)
@@ -104,7 +107,8 @@ func memberOf(member uint32) *linkpb.Run {
 	r := &linkpb.Run{Gang: "sea-1", Attempt: 1, Tenant: "acme", Tier: "production", Member: member, FirstRank: 4 * member, World: 8,
 		Peers: []string{"a", "a", "a", "a", "b", "b", "b", "b"}}
 	if member > 0 {
-		r.MasterAddress, r.MasterPort = "a", 29500
+		r.MasterAddress = "a"
+		r.MasterPort = 29500
 	}
 	return r
 }

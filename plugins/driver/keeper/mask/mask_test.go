@@ -74,7 +74,8 @@ func TestStream_WithholdsOnlyWhatMayBeASecret(t *testing.T) {
 func TestStream_MasksTheRestOfASecretAfterAFlush(t *testing.T) {
 	stream := New("hf_token").NewStream()
 	got := stream.Flush(stream.Append(nil, []byte("hf_")))
-	if got = stream.Append(got, []byte("token!")); string(got) != "hf_***!" {
+	got = stream.Append(got, []byte("token!"))
+	if string(got) != "hf_***!" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -65,7 +65,8 @@ func (p *Parking) PrepareLane(_ context.Context, a machine.Prepare, d *launch.La
 			// The reserve comes out of the runner's part of the limit, so that the whole budget stays usable.
 			p.memory.reserveBytes = max((p.Lane.MemoryBytes-budget)/8, minMemoryReserve)
 			p.dir.Store(dir)
-			d.ParkingDir, d.VersionsDir = dir.path, dir.versions
+			d.ParkingDir = dir.path
+			d.VersionsDir = dir.versions
 		}
 	}
 	d.ModelEnv = p.Env()
@@ -88,11 +89,14 @@ func (p *Parking) Env() map[string]string {
 		model = *current
 	}
 	if lease := p.Pins.leases.snapshot()[gang.PinModel]; lease != nil {
-		model.Dir, model.Version = lease.Dir, lease.Digest
+		model.Dir = lease.Dir
+		model.Version = lease.Digest
 	}
 	env := map[string]string{runner.EnvModel: model.Name, runner.EnvModelDir: model.Dir, runner.EnvModelVersion: model.Version}
 	if dir := p.dir.Load(); dir != nil {
-		env[runner.EnvParking], env[envParkingDir], env[envVersionsDir] = "1", dir.path, dir.versions
+		env[runner.EnvParking] = "1"
+		env[envParkingDir] = dir.path
+		env[envVersionsDir] = dir.versions
 	}
 	maps.DeleteFunc(env, func(_, value string) bool { return value == "" })
 	return env
@@ -128,7 +132,8 @@ func (p *Parking) Perform(ctx context.Context, a machine.Action, user *process.C
 }
 
 func (p *Parking) openModel(a machine.OpenModel, user *process.Credential) machine.ModelOpened {
-	e, dir := machine.ModelOpened{ID: a.ID}, p.dir.Load()
+	e := machine.ModelOpened{ID: a.ID}
+	dir := p.dir.Load()
 	if dir == nil {
 		e.Err = fmt.Errorf("%w: hello has parking, but %s is not set", runner.ErrProtocol, runner.EnvParking)
 		return e
@@ -136,7 +141,8 @@ func (p *Parking) openModel(a machine.OpenModel, user *process.Credential) machi
 	var lease *cache.Lease
 	if a.Version != "" {
 		var err error
-		if lease, err = cache.Acquire(p.Lane.Node.WeightsDir, a.Version); err != nil {
+		lease, err = cache.Acquire(p.Lane.Node.WeightsDir, a.Version)
+		if err != nil {
 			e.Err = unusablePin(gang.PinModel, a.Version, err)
 			return e
 		}

@@ -34,7 +34,8 @@ func (p *Parking) makeParkingDir(laneDir lane.Dir, budgetBytes int64) (*parkingD
 	var err error
 	if p.Lane.SeesMounts() || p.Lane.RunAsTenant {
 		d.path = laneDir.ParkingMount()
-		if err = os.Mkdir(d.path, 0o711); err == nil {
+		err = os.Mkdir(d.path, 0o711)
+		if err == nil {
 			d.tmpfs, err = p.Spawner.MountTmpfs(d.path, budgetBytes+tmpfsSlack)
 		}
 	}
@@ -44,7 +45,8 @@ func (p *Parking) makeParkingDir(laneDir lane.Dir, budgetBytes int64) (*parkingD
 	case p.Lane.RunAsTenant: // its ranks do not see the host's /dev/shm
 		return nil, err
 	default:
-		if d.path, err = laneDir.MakeSharedMemory(); err != nil {
+		d.path, err = laneDir.MakeSharedMemory()
+		if err != nil {
 			return nil, err
 		}
 		d.own = d.path

@@ -44,7 +44,8 @@ func (p *Pins) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 	if len(a.For.GetPins()) > 0 && !a.Again {
 		go p.watch(ctx)
 	}
-	d.ModelDir, d.ImageFiles = p.dir(gang.PinModel), p.leases.snapshot()[gang.PinImage]
+	d.ModelDir = p.dir(gang.PinModel)
+	d.ImageFiles = p.leases.snapshot()[gang.PinImage]
 	return nil
 }
 

@@ -95,7 +95,8 @@ func WriteNew(dir *os.Root, name, content string, mode fs.FileMode, owner *proce
 	if err != nil {
 		return err
 	}
-	if _, err = f.WriteString(content); err == nil && owner != nil {
+	_, err = f.WriteString(content)
+	if err == nil && owner != nil {
 		err = f.Chown(owner.UID, owner.GID)
 	}
 	return errors.Join(err, f.Chmod(mode), f.Close())
@@ -142,7 +143,8 @@ func OpenChild(parent *os.Root, name string) (*os.Root, error) {
 func OpenFile(root *os.Root, at, path string) (name string, f *os.File, err error) {
 	name = path
 	if filepath.IsAbs(path) {
-		if name, err = filepath.Rel(at, path); err != nil {
+		name, err = filepath.Rel(at, path)
+		if err != nil {
 			return "", nil, err
 		}
 	}
