@@ -7,31 +7,28 @@ import (
 	"time"
 )
 
-// Account is what Consul keeps of a tenant under ledger/<tenant>: what its
-// attempts that have ended used. What those use that hold GPUs is known from
-// their lanes.
+// Account is a tenant's fair-share ledger, stored in Consul under ledger/<tenant>. It covers only attempts that have
+// ended. The usage of running attempts is computed from their lanes.
 type Account struct {
 	Version int    `json:"v"`
 	Tenant  string `json:"tenant"`
-	// Past is the decayed use of the lanes that were charged, in GPUs, as of At:
-	// each GPU that was held from a to b counts 2^(-(At-b)/h) - 2^(-(At-a)/h) for
-	// the half-life h, so that who holds r GPUs for long approaches r.
+	// Past is the charged usage in GPUs, decayed up to At. With the half-life h, a GPU that was held from a to b
+	// counts 2^(-(At-b)/h) - 2^(-(At-a)/h). So Past approaches r for a tenant that holds r GPUs for a long time.
 	Past float64 `json:"past_gpus"`
 	// At is in Unix milliseconds.
 	At int64 `json:"at"`
-	// GPUMillis is all that was charged, without decay.
+	// GPUMillis is the total charged GPU time, without decay.
 	GPUMillis int64 `json:"gpu_ms"`
 }
 
-// Charge adds the use of GPUs that were held from one time to another, which is
-// now.
+// Charge adds the usage of GPUs that were held between from and to. The caller passes the current time as to.
 func (a *Account) Charge(gpus int, from, to time.Time, halfLife time.Duration) {
 	a.Past = a.PastAt(to, halfLife) + Decayed(gpus, from, to, halfLife)
 	a.At = max(a.At, Millis(to))
 	a.GPUMillis += int64(gpus) * max(0, to.Sub(from).Milliseconds())
 }
 
-// PastAt is the decayed use as of a later time.
+// PastAt returns Past, decayed up to now.
 func (a *Account) PastAt(now time.Time, halfLife time.Duration) float64 {
 	if halfLife <= 0 {
 		return 0
@@ -39,8 +36,7 @@ func (a *Account) PastAt(now time.Time, halfLife time.Duration) float64 {
 	return a.Past * math.Exp2(-max(0, now.Sub(time.UnixMilli(a.At)).Seconds())/halfLife.Seconds())
 }
 
-// Decayed is what GPUs count at a time that have been held since another, in
-// GPUs.
+// Decayed returns the decayed usage, in GPUs, of gpus that have been held between since and now.
 func Decayed(gpus int, since, now time.Time, halfLife time.Duration) float64 {
 	if halfLife <= 0 {
 		return 0
@@ -48,7 +44,7 @@ func Decayed(gpus int, since, now time.Time, halfLife time.Duration) float64 {
 	return float64(gpus) * -math.Expm1(-math.Ln2*max(0, now.Sub(since).Seconds())/halfLife.Seconds())
 }
 
-// AccountKey is where a tenant's account lies.
+// AccountKey returns the Consul key of a tenant's account.
 func AccountKey(tenant string) string { return "ledger/" + tenant }
 
 // DecodeAccount reads a tenant's account.
@@ -57,7 +53,7 @@ func DecodeAccount(key string, value []byte) (*Account, error) {
 	return a, decode(key, value, a)
 }
 
-func (a *Account) damage(key string) error {
+func (a *Account) checkIntegrity(key string) error {
 	switch {
 	case AccountKey(a.Tenant) != key:
 		return fmt.Errorf("record belongs to tenant %q", a.Tenant)

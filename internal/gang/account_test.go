@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Use that is charged in parts, early or late, comes to the same as the whole.
-func TestUseDecays(t *testing.T) {
+// Charging usage in several parts, in any order, gives the same result as charging it at once.
+func TestAccount_UsageDecays(t *testing.T) {
 	const half = time.Hour
 	start := time.UnixMilli(1_800_000_000_000)
 	at := func(minutes int) time.Time { return start.Add(time.Duration(minutes) * time.Minute) }
@@ -36,7 +36,7 @@ func TestUseDecays(t *testing.T) {
 	}
 }
 
-func TestDamagedAccounts(t *testing.T) {
+func TestDecodeAccount_RefusesCorruptRecords(t *testing.T) {
 	for _, text := range []string{
 		`{"v":1,"tenant":"other","past_gpus":1,"at":1,"gpu_ms":1}`, `{"v":1,"tenant":"a","past_gpus":-1}`, `{"v":1,"tenant":"a","gpu_ms":-1}`, `{"v":2,"tenant":"a"}`, `[]`,
 	} {

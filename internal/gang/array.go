@@ -84,7 +84,7 @@ func digits(match string) int {
 	return n
 }
 
-// Indexes returns those of a valid array, or nil.
+// Indexes returns the indexes of the gang's array, or nil if it has no valid array.
 func (s *Spec) Indexes() []int {
 	indexes, _, _ := ParseArray(s.Array)
 	return indexes
@@ -102,15 +102,15 @@ func CountGangs(specs []Spec) int {
 	return n
 }
 
-func (s *Spec) validateArray(f *faults) {
+func (s *Spec) validateArray(f *fieldErrors) {
 	if s.Array == "" {
 		return
 	}
 	indexes, _, err := ParseArray(s.Array)
 	if err != nil {
-		f.bad("array", "%v", err)
-	} else if room := MaxNameLen - 1 - len(strconv.Itoa(slices.Max(indexes))); len(s.Name) > room {
-		f.bad("name", "must have at most %d characters, to leave room for the array index", room)
+		f.invalid("array", "%v", err)
+	} else if maxLen := MaxNameLen - 1 - len(strconv.Itoa(slices.Max(indexes))); len(s.Name) > maxLen {
+		f.invalid("name", "must have at most %d characters, to leave room for the array index", maxLen)
 	}
 }
 

@@ -5,29 +5,25 @@ import (
 	"time"
 )
 
-// What a record keeps of attempts that have ended. A record that keeps as much
-// as it may is still far from MaxBatchBytes.
+// Limits on the attempt history in a record. They keep the largest record well below MaxBatchBytes.
 const (
-	// MaxAttempts bounds the attempts: of too many the oldest is forgotten.
+	// MaxAttempts limits Record.Attempts. The oldest attempt is dropped first.
 	MaxAttempts = 8
-	// MaxAttemptMembers bounds the members of each.
+	// MaxAttemptMembers limits Attempt.Members.
 	MaxAttemptMembers = 16
 )
 
-// Attempt is what is kept of one attempt that has ended: enough to find the logs
-// of its members, for as long as Nomad keeps them. Times are in Unix
-// milliseconds.
+// Attempt is the stored summary of an attempt that has ended: its outcome, and the allocations in which its members
+// ran. Times are in Unix milliseconds.
 type Attempt struct {
-	// N is its number.
+	// N is the attempt's number, from 1.
 	N       int   `json:"n"`
 	Decided int64 `json:"decided"`
-	// Started is 0 where not all its members were told to run.
+	// Started is when all members had been ordered to run, or 0 if that never happened.
 	Started int64 `json:"started,omitempty"`
-	// Ended is when its end was ordered; its processes may have lived a moment
-	// longer.
+	// Ended is when the attempt was ordered to stop. Its processes may have exited a little later.
 	Ended int64 `json:"ended"`
-	// Why says in a sentence what ended it; it is empty where all members were
-	// done.
+	// Why is the reason for which the attempt ended. It is empty if all members succeeded.
 	Why string `json:"why,omitempty"`
 	// Failure is the kind of failure that ended it, and Party what that is attributed to.
 	Failure string `json:"failure,omitempty"`
@@ -36,26 +32,23 @@ type Attempt struct {
 	ExitCode int `json:"exit_code,omitempty"`
 	// Noticed is set if a spot notice explains the failure.
 	Noticed bool `json:"noticed,omitempty"`
-	// WrongFrom is the first step whose results were wrong; 0 where none are known to
-	// be.
+	// WrongFrom is the first step that computed wrong results, or 0 if no step is known to have.
 	WrongFrom int `json:"wrong_from,omitempty"`
-	// Cause is a word for why gangd itself ended it: preempted, moved, resized, drained, spot
-	// or slow; For names the gang that it made room for.
+	// Cause is set if gangd itself stopped the attempt: preempted, moved, resized, drained, spot or slow. For is the
+	// gang that preempted it.
 	Cause string `json:"cause,omitempty"`
 	For   ID     `json:"for,omitempty"`
-	// Mode says how it was stopped for that: graceful, with all that it had done
-	// saved first, or hard.
+	// Mode says how gangd stopped the attempt: "graceful" if it saved its work first, and otherwise "hard".
 	Mode string `json:"mode,omitempty"`
-	// SavedStep is the step that the next attempt goes on from; 0 for none.
+	// SavedStep is the step from which the next attempt resumes, or 0 if it starts over.
 	SavedStep int `json:"saved_step,omitempty"`
-	// SavedOf is how many steps there are; 0 where the program tells none, and
-	// SavedStep then counts how often it saved.
+	// SavedOf is the total number of steps. It is 0 if the program reports none, and SavedStep then counts its saves.
 	SavedOf int `json:"saved_of,omitempty"`
-	// LostGPUMillis is the GPU time of which nothing was kept: from the decision, or
-	// from the last step that was saved, to the end.
+	// LostGPUMillis is the GPU time whose work was lost. It runs from the last saved step, or else from the
+	// placement, to the end of the attempt.
 	LostGPUMillis int64 `json:"lost_gpu_ms,omitempty"`
-	// Members are its members, up to MaxAttemptMembers: the one that its end came
-	// from first, then the others in rank order.
+	// Members has up to MaxAttemptMembers members. The member that ended the attempt comes first, and the others
+	// follow in rank order.
 	Members []AttemptMember `json:"members,omitempty"`
 	// OmittedMembers counts the members beyond MaxAttemptMembers.
 	OmittedMembers int `json:"omitted_members,omitempty"`
@@ -64,27 +57,25 @@ type Attempt struct {
 // AttemptMember is where one member of an attempt ran.
 type AttemptMember struct {
 	Member int `json:"member"`
-	// Node is Nomad's node ID, and NodeName its name then: nodes come and go.
+	// Node is Nomad's node ID. NodeName is stored too, because the node may later leave the cluster.
 	Node     string `json:"node"`
 	NodeName string `json:"node_name,omitempty"`
-	// Allocation is empty where Nomad had made none.
+	// Allocation is empty if Nomad had not created one yet.
 	Allocation string `json:"allocation,omitempty"`
 }
 
-// Keep notes an attempt that has ended, in place of what was noted of it before.
-// The slice is made anew: who was given a copy of the record may still read the
-// old one.
+// AddAttempt records an attempt that has ended, and replaces any earlier entry with the same number. It allocates a
+// new slice, because copies of the record share the old one.
 func (r *Record) Keep(a Attempt) {
 	a.OmittedMembers += max(0, len(a.Members)-MaxAttemptMembers)
 	a.Members = a.Members[:min(len(a.Members), MaxAttemptMembers)]
 	kept := slices.DeleteFunc(slices.Clone(r.Attempts), func(b Attempt) bool { return b.N == a.N })
 	kept = append(kept, a)
-	forgotten := max(0, len(kept)-MaxAttempts)
-	r.Attempts = kept[forgotten:]
+	dropped := max(0, len(kept)-MaxAttempts)
+	r.Attempts = kept[dropped:]
 }
 
-// EndedAttempt returns what is kept of the present attempt, once it has ended; nil
-// before.
+// EndedAttempt returns the summary of the current attempt, or nil if that attempt has not ended.
 func (r *Record) EndedAttempt() *Attempt {
 	if last := len(r.Attempts) - 1; last >= 0 && r.Attempts[last].N == r.Attempt {
 		return &r.Attempts[last]
@@ -92,7 +83,7 @@ func (r *Record) EndedAttempt() *Attempt {
 	return nil
 }
 
-// Allocation returns that of a member; empty where none is kept.
+// Allocation returns the ID of a member's allocation, or "" if the summary does not have it.
 func (a *Attempt) Allocation(member int) string {
 	if a == nil {
 		return ""
@@ -105,7 +96,7 @@ func (a *Attempt) Allocation(member int) string {
 	return ""
 }
 
-// Lost is the longest run time that a preemption has destroyed since the attempt of the newest checkpoint.
+// Lost returns the longest run time that one preemption has discarded, among the attempts after that of the newest checkpoint.
 func (r *Record) Lost() (longest time.Duration) {
 	for _, a := range r.Attempts {
 		if a.displaced() && !r.savedSince(a) {

@@ -18,9 +18,8 @@ func attempt(n, members int) Attempt {
 	return a
 }
 
-// However often a gang is restarted, and however wide it is, its record fits a
-// transaction with room to spare.
-func TestWhatIsKeptOfAttemptsIsBounded(t *testing.T) {
+// A record stays well within the size of a transaction, however often the gang restarts and however many members it has.
+func TestAddAttempt_BoundsTheRecordSize(t *testing.T) {
 	const budget = 24 << 10
 	for _, members := range []int{128, MaxGPUs} {
 		r := queued()
@@ -51,7 +50,7 @@ func TestWhatIsKeptOfAttemptsIsBounded(t *testing.T) {
 	}
 }
 
-func TestAnAttemptIsKeptOnce(t *testing.T) {
+func TestAddAttempt_ReplacesTheSameAttempt(t *testing.T) {
 	r := Record{Attempt: 2}
 	r.Keep(attempt(1, 1))
 	if r.EndedAttempt() != nil || r.EndedAttempt().Allocation(0) != "" {

@@ -9,17 +9,17 @@ import (
 const (
 	// AvoidFor is how long after its last failure on a node a gang prefers other nodes.
 	AvoidFor = 30 * time.Minute
-	// After repeated failures on one node, a gang waits for another. The time doubles with
-	// each failure, from refuseFirst up to refuseLimit.
-	refuseFirst = 2 * time.Minute
-	refuseLimit = 16 * time.Minute
+	// After repeated failures on one node, a gang refuses that node and waits for another. The refusal lasts for
+	// firstRefusal, and doubles with each failure up to maxRefusal.
+	firstRefusal = 2 * time.Minute
+	maxRefusal   = 16 * time.Minute
 )
 
-// Suspicion is what a failure says about a node.
+// Suspicion is how strongly a failure implicates a node.
 type Suspicion int
 
 const (
-	// Involved means that the node took part, or that its own state will show any lasting fault.
+	// Involved means that the node only took part, or that its own health checks will reveal a lasting fault.
 	Involved Suspicion = iota
 	// Blamed means that the gang's member on that node failed.
 	Blamed
@@ -32,14 +32,14 @@ const (
 // Avoidance is a gang's recent history on one of the nodes in Record.Avoid.
 type Avoidance struct {
 	Node string `json:"node"`
-	// Failures counts all failed attempts there, and Blames those of a Blamed or Unfit node.
+	// Failures counts all failed attempts on the node. Blames counts the ones with a Suspicion other than Involved.
 	Failures int `json:"failures,omitempty"`
 	Blames   int `json:"blames,omitempty"`
 	// Last is the time of the latest failure, in Unix milliseconds.
 	Last int64 `json:"last_ms"`
 	// Refused means that the gang waits for another node, if there is any that could run it.
 	Refused bool `json:"refused,omitempty"`
-	// Unfit means that it may also preempt for one, because it does not fit here.
+	// Unfit means that the gang cannot start on this node, so it may preempt others to get another node.
 	Unfit bool `json:"unfit,omitempty"`
 }
 
@@ -58,7 +58,7 @@ func (r *Record) FailedOn(node string, s Suspicion, now time.Time) {
 	r.setAvoidances(all[max(0, len(all)-MaxAvoided):])
 }
 
-// Exonerate removes the nodes that were added to Avoid without FailedOn.
+// DropProvisionalAvoidance removes the nodes that were added to Avoid without a call of FailedOn.
 func (r *Record) Exonerate() { r.setAvoidances(r.Avoidance) }
 
 // ExpireAvoidance reports whether any entry expired, and whether a refusal ended.
@@ -66,7 +66,7 @@ func (r *Record) ExpireAvoidance(now time.Time) (changed, relaxed bool) {
 	var kept []Avoidance
 	for _, a := range r.avoidances() {
 		age := now.Sub(time.UnixMilli(a.Last)).Abs() // the clock may have been set back
-		if a.Refused && age >= min(refuseFirst<<min(max(a.Blames-2, 0), 8), refuseLimit) {
+		if a.Refused && age >= min(firstRefusal<<min(max(a.Blames-2, 0), 8), maxRefusal) {
 			a.Refused = false
 			relaxed = true
 		}
@@ -109,8 +109,8 @@ func (r *Record) avoidances() []Avoidance {
 	return all
 }
 
-// avoidanceOf dates a node without an entry to the last attempt. A node gets its entry when the
-// gang is requeued, which a failover can precede.
+// avoidanceOf returns the entry of a node in Avoid. The entry is added only when the gang is requeued, so a failover
+// can come first. A missing entry is dated to the end of the last attempt.
 func (r *Record) avoidanceOf(node string) Avoidance {
 	if i := slices.IndexFunc(r.Avoidance, func(a Avoidance) bool { return a.Node == node }); i >= 0 {
 		return r.Avoidance[i]

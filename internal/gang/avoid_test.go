@@ -50,8 +50,8 @@ func TestExpireAvoidance_RefusalThenPreference(t *testing.T) {
 		changed, relaxed bool
 		want             string
 	}{
-		{refuseFirst, false, false, "[n] [n]"},
-		{2 * refuseFirst, true, true, "[] [n]"},
+		{firstRefusal, false, false, "[n] [n]"},
+		{2 * firstRefusal, true, true, "[] [n]"},
 		{AvoidFor, true, false, "[] []"},
 	} {
 		changed, relaxed := r.ExpireAvoidance(now.Add(step.after))

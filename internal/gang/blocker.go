@@ -10,7 +10,7 @@ type Blocker struct {
 	ForMillis int64 `json:"for_ms,omitempty"`
 	// EndsInMillis is the time until the gang is expected to end.
 	EndsInMillis int64 `json:"ends_in_ms,omitempty"`
-	// Guessed is set if only its age says when it will end.
+	// Guessed is set if the expected end is based only on how long the gang has run.
 	Guessed bool `json:"-"`
 }
 
@@ -26,7 +26,7 @@ const (
 	ProtectedStartup      Protection = "startup"         // it started recently (the tier's protected setting)
 	ProtectedNoCheckpoint Protection = "no_checkpoint"   // it has saved no checkpoint, so fair share leaves it alone
 	ProtectedMinRun       Protection = "min_run"         // it is within its minimum run
-	ProtectedFairShare    Protection = "fair_share"      // its owner would have less than the pending gang's
-	ProtectedNoTurn       Protection = "no_turn"         // the same, and the pending gang would not give a turn back
+	ProtectedFairShare    Protection = "fair_share"      // after the preemption, its owner would have a smaller share than the pending gang's owner
+	ProtectedNoTurn       Protection = "no_turn"         // as for fair_share, and the two cannot take turns, because the pending gang would not yield later
 	ProtectedSameTenant   Protection = "same_tenant"     // it has the pending gang's tenant and tier
 )

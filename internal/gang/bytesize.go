@@ -23,7 +23,7 @@ func ParseMiB(text string) (mib float64, ok bool) {
 	return n * byteSizeUnits[m[2]] / (1 << 20), err == nil
 }
 
-// FormatBytes writes a size for people, such as "1.5 GiB".
+// FormatBytes returns a human-readable size, such as "1.5 GiB".
 func FormatBytes(n int64) string {
 	switch {
 	case n < 1<<10:

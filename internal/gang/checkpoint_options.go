@@ -57,7 +57,7 @@ type CheckpointOptions struct {
 // MarkerRule describes a valid marker.
 const MarkerRule = "must be a relative file name such as done or step-*/done-{rank}, with no other placeholder and without the suffix .tmp, .partial, .lock or .log"
 
-// ParseMarker checks MarkerRule.
+// ParseMarker returns the marker unchanged, or an error if it violates MarkerRule.
 func ParseMarker(marker string) (string, error) {
 	const maxBytes = 255
 	_, err := path.Match(marker, "")

@@ -15,7 +15,7 @@ import (
 // Limits of a gang's constraints, which the leader evaluates for every node.
 const (
 	maxConstraints     = 16
-	maxConstraintBytes = 4 << 10 // of all together
+	maxConstraintBytes = 4 << 10 // total for all constraints
 )
 
 // Constraint restricts a gang's nodes, like a constraint block of a Nomad job.
@@ -33,7 +33,7 @@ func (o *Overrides) Placement() *Overrides {
 	return &Overrides{Constraints: o.Constraints, Volumes: o.Volumes}
 }
 
-// Requirements are what the gang needs of a node beyond its template's, in a canonical order.
+// Requirements returns the gang's own constraints and volumes, in a canonical order. They apply in addition to the template's.
 func (o *Overrides) Requirements() (r feasibility.Requirements) {
 	if o == nil {
 		return r
@@ -63,19 +63,19 @@ func (o *Overrides) RequirementsKey() string {
 	return hex.EncodeToString(sum[:16])
 }
 
-func (o *Overrides) validateConstraints(f *faults) {
+func (o *Overrides) validateConstraints(f *fieldErrors) {
 	var text strings.Builder
 	for _, c := range o.Constraints {
 		text.WriteString(c.Attribute + c.Operator + c.Value)
 	}
 	switch {
 	case len(o.Constraints) > maxConstraints || text.Len() > maxConstraintBytes:
-		f.bad(OverrideConstraints, "a gang can have %d constraints, of %d bytes in total", maxConstraints, maxConstraintBytes)
+		f.invalid(OverrideConstraints, "a gang can have %d constraints, of %d bytes in total", maxConstraints, maxConstraintBytes)
 	case strings.ContainsFunc(text.String(), func(r rune) bool { return !unicode.IsPrint(r) }):
-		f.bad(OverrideConstraints, "must contain only printable characters")
+		f.invalid(OverrideConstraints, "must contain only printable characters")
 	default:
 		if err := feasibility.Validate(o.Requirements().Constraints); err != nil {
-			f.bad(OverrideConstraints, "%v", err)
+			f.invalid(OverrideConstraints, "%v", err)
 		}
 	}
 }

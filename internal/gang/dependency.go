@@ -24,7 +24,7 @@ type Dependency struct {
 	AnyOutcome bool `json:"any_outcome,omitempty"`
 	// Input names the input that receives its output; empty for none.
 	Input string `json:"input,omitempty"`
-	// Thumbnail selects that instead of the output.
+	// Thumbnail makes the input receive the gang's thumbnail instead of its output.
 	Thumbnail bool `json:"thumbnail,omitempty"`
 }
 
@@ -54,7 +54,8 @@ func (d Dependency) Resolve(target ID, own int) ID {
 	return target
 }
 
-// selected returns the indexes that the subscript stands for, given the dependant's own.
+// selected returns the array indexes that the subscript selects, or nil without a subscript. own has the indexes of
+// the dependent gang, which [i] stands for.
 func (d Dependency) selected(own []int) []int {
 	if d.sameIndex() {
 		return own
@@ -84,19 +85,19 @@ func (s *Spec) TakesOutputs() bool {
 	return slices.ContainsFunc(s.After, func(d Dependency) bool { return d.Input != "" })
 }
 
-func (s *Spec) validateDependencies(f *faults) {
+func (s *Spec) validateDependencies(f *fieldErrors) {
 	if len(s.After) > MaxDependencies {
-		f.bad(s.After[MaxDependencies].Attribute(), "%d dependencies exceed the limit of %d; an array counts as one", len(s.After), MaxDependencies)
+		f.invalid(s.After[MaxDependencies].Attribute(), "%d dependencies exceed the limit of %d; an array counts as one", len(s.After), MaxDependencies)
 		return
 	}
 	for _, d := range s.After {
 		switch {
 		case !referenceRule.MatchString(d.Gang):
-			f.bad(d.Attribute(), `%q must be the name or ID of a gang or array, such as "draft", "draft[3]" or "draft[i]"`, d.Gang)
+			f.invalid(d.Attribute(), `%q must be the name or ID of a gang or array, such as "draft", "draft[3]" or "draft[i]"`, d.Gang)
 		case d.sameIndex() && s.Array == "":
-			f.bad(d.Attribute(), "%q can only be used in an array", d.Gang)
+			f.invalid(d.Attribute(), "%q can only be used in an array", d.Gang)
 		case d.Input != "" && !inputRule.MatchString(d.Input):
-			f.bad(d.Attribute(), "%q is not a valid name: use up to 63 of a-z, 0-9 and '_'", d.Input)
+			f.invalid(d.Attribute(), "%q is not a valid name: use up to 63 of a-z, 0-9 and '_'", d.Input)
 		}
 	}
 }

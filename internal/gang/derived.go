@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Derived is what acceptance adds to a request. No attribute sets it.
+// Derived holds the values that gangd adds to a specification when it accepts the gang. No attribute sets them.
 type Derived struct {
 	// Submitter names the token that submitted the gang. It is empty without authentication.
 	Submitter string `json:"submitter,omitempty"`
@@ -46,5 +46,5 @@ func (s Spec) Request() Spec {
 	return s
 }
 
-// ExpectedRun is the estimate, or else max_run. It is 0 if the gang has neither.
+// ExpectedRun returns the estimate, or else max_run. It returns 0 if the gang has neither.
 func (s *Spec) ExpectedRun() time.Duration { return cmp.Or(s.Estimate, s.MaxRun) }

@@ -1,6 +1,6 @@
 package gang
 
-// Ending is what webhooks announce of a gang, or of an array whose elements have all ended.
+// Ending describes a gang that has ended, or an array whose elements have all ended. Webhook events are built from it.
 type Ending struct {
 	// ID and Name are the array's, for an array.
 	ID           ID
@@ -9,7 +9,7 @@ type Ending struct {
 	// Why is empty after a success. For an array, it is about the first element that has the array's state.
 	Why    string
 	Labels map[string]string
-	// ExitCode is that of the last attempt of a gang that has failed, or 0.
+	// ExitCode is the exit code of a failed gang's last attempt, or 0.
 	ExitCode int
 	// Accepted and Ended are in Unix milliseconds.
 	Accepted, Ended int64

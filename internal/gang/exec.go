@@ -12,14 +12,14 @@ type ExecLane struct {
 	Video  bool
 	// SingleUse means that the lane closes or is reset after this gang.
 	SingleUse bool
-	// Policy is that of the template version that the lane was opened from.
+	// Policy is the override policy of the template version that the lane was opened from.
 	Policy *OverridePolicy
 	// Privileged means that the ranks' user is root or in the root group, which only the node knows.
 	Privileged bool
 }
 
-// Check returns an error that says what to change. A further process is arbitrary code, so it
-// needs all that the override "command" needs.
+// Check returns nil if the tenant may start a process, and otherwise an error that says what to change. Such a
+// process is arbitrary code, so the rules of the override "command" apply.
 func (l ExecLane) Check() error {
 	var reason string
 	switch {

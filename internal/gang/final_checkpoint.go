@@ -19,15 +19,15 @@ type FinalCheckpoint struct {
 	Shared bool `json:"shared,omitempty"`
 }
 
-// Saved describes it like any other checkpoint, for a download or for a gang that resumes from it.
+// Saved converts the final checkpoint to an ordinary one, for a download or for a gang that resumes from it.
 func (f *FinalCheckpoint) Saved() Saved {
 	return Saved{Attempt: f.Attempt, Step: 1, At: f.At, GPUs: f.GPUs, Final: true}
 }
 
 var finalContentRule = regexp.MustCompile(`^(files/[0-9]+|[0-9]+-999999999)/[0-9a-f]{64}\.state$`)
 
-// IsFinalContentOf reports whether it is where the gang's final checkpoint can have the content of a file.
+// IsFinalContentOf reports whether the artifact's key is one at which the gang's final checkpoint can store a file's content.
 func (a *Artifact) IsFinalContentOf(id ID) bool {
-	name, of := strings.CutPrefix(a.Key, "checkpoints/"+string(id)+"/")
-	return of && finalContentRule.MatchString(name)
+	name, found := strings.CutPrefix(a.Key, "checkpoints/"+string(id)+"/")
+	return found && finalContentRule.MatchString(name)
 }

@@ -8,16 +8,16 @@ import (
 	"strings"
 )
 
-// family is a product line: the words that make a name of NVML's one of it,
-// what it is called here, and the sizes of memory in which it is sold, in GB.
+// family is a GPU product line. words identify it in NVML's product name, model is gangd's name for it, and sizesGB
+// are the memory sizes in which it is sold.
 type family struct {
 	words   string
 	model   string
 	sizesGB []uint64
 }
 
-// families knows the sizes because a driver's number leaves out what the board
-// keeps for itself, and so does not round to the size on the box.
+// families lists the advertised memory sizes, because rounding cannot recover them: the driver's figure excludes the
+// memory that the board reserves.
 var families = []family{
 	{"GB300", "GB300", []uint64{288}},
 	{"GB200", "GB200", []uint64{186}},
@@ -49,10 +49,9 @@ var families = []family{
 	{"T4", "T4", []uint64{16}},
 }
 
-// GPUModel makes the name by which gangs ask for a product, "H100-80GB", from
-// NVML's name and the memory. Memory kinds are left out, and so are form
-// factors, which the leader adds (GPUVariant). A product that is not in the
-// table keeps the words of its name.
+// GPUModel returns the model name by which gangs request a GPU, such as "H100-80GB", given NVML's product name and
+// memory size. It omits the memory type and the form factor, which the leader adds with GPUVariant. An unknown
+// product keeps the words of its name.
 func GPUModel(name string, memoryMiB uint64) string {
 	words := splitName(name)
 	for _, f := range families {
@@ -75,8 +74,8 @@ func GPUModel(name string, memoryMiB uint64) string {
 
 var memoryInName = regexp.MustCompile(`(?i)\b(\d{1,3})GB\b`)
 
-// GPUModelOfProduct returns the request for a product name alone, such as "NVIDIA H100 80GB HBM3" or
-// "Tesla T4". It has no size unless the name has one, and is "" for a mere brand.
+// GPUModelOfProduct converts a product name, such as "NVIDIA H100 80GB HBM3" or "Tesla T4", to the value of a gang's
+// gpu attribute. The result has a memory size only if the name does. It is "" if the name is only a brand.
 func GPUModelOfProduct(name string) string {
 	variant := GPUVariant(name)
 	if slices.ContainsFunc(splitName(name), func(word string) bool { return strings.HasPrefix(word, "SXM") || word == "HBM3" }) {
@@ -98,7 +97,7 @@ func splitName(name string) []string {
 	})
 }
 
-// contains tells whether words holds the sought words, one after another.
+// contains reports whether sought is a contiguous part of words.
 func contains(words, sought []string) bool {
 	for i := 0; i+len(sought) <= len(words); i++ {
 		if strings.Join(words[i:i+len(sought)], " ") == strings.Join(sought, " ") {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// ElementState is an element of an array that is listed as one row.
+// ElementState is one element of an array that a list shows as a single row.
 type ElementState struct {
 	Seq   uint64
 	State State
@@ -31,7 +31,7 @@ func (r *Record) Name() string {
 	return r.ID.Name()
 }
 
-// TakesFinished reports whether a finished gang can match.
+// MatchesFinished reports whether a finished gang can match the selection.
 func (s *Selection) TakesFinished() bool {
 	return s.Code == "" && (len(s.States) == 0 || slices.ContainsFunc(s.States, State.Terminal))
 }
@@ -47,7 +47,7 @@ func (o ListOrder) FinishedSeq(c *Cursor) uint64 {
 // Key returns the sort key of a row.
 func (o ListOrder) Key(g *Status) Cursor { return o.Cursor(&g.Record, g.Position) }
 
-// End returns the cursor that continues a list behind a row, and behind all its Elements.
+// End returns the cursor at which a list continues after a row and all of the row's Elements.
 func (o ListOrder) End(g *Status) Cursor {
 	end := o.Key(g)
 	if end.Position == 0 {

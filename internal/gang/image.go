@@ -140,19 +140,19 @@ func (s *Spec) Runtime() (r ImageRuntime) {
 // IsReservedEnv reports whether a variable comes from gangd or Nomad, and never from an image, a node or a secret.
 func IsReservedEnv(name string) bool { return reservedEnv.MatchString(name) }
 
-func (o *Overrides) validateImage(f *faults) {
+func (o *Overrides) validateImage(f *fieldErrors) {
 	// The value is not quoted, because a URL may contain a password.
 	if _, ok := ParseImage(o.Image); !ok && o.Image != "" {
-		f.bad(OverrideImage, `must be a reference such as "python:3.13" or "registry.example/team/app@sha256:DIGEST", of at most %d bytes, with a lowercase repository and no scheme or credentials`, maxImageNameBytes)
+		f.invalid(OverrideImage, `must be a reference such as "python:3.13" or "registry.example/team/app@sha256:DIGEST", of at most %d bytes, with a lowercase repository and no scheme or credentials`, maxImageNameBytes)
 	}
 	switch a := o.ImageAuth; {
 	case a == nil:
 	case o.Image == "":
-		f.bad(FieldImageAuth, "requires image")
+		f.invalid(FieldImageAuth, "requires image")
 	case a.Username == "" || a.Password == "" || len(a.Username)+len(a.Password) > maxPasswordBytes:
-		f.bad(FieldImageAuth, "needs a username and a password, of at most %d bytes together", maxPasswordBytes)
+		f.invalid(FieldImageAuth, "needs a username and a password, of at most %d bytes together", maxPasswordBytes)
 	}
 	if len(o.WorkDir) > maxWorkDirBytes || strings.ContainsRune(o.WorkDir, 0) {
-		f.bad(FieldWorkDir, "must be a path of at most %d bytes", maxWorkDirBytes)
+		f.invalid(FieldWorkDir, "must be a path of at most %d bytes", maxWorkDirBytes)
 	}
 }

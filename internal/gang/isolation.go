@@ -10,7 +10,8 @@ const (
 	EngineErrorAttribute = "driver.gang.container_engine_error"
 )
 
-// Node attributes that replace the last two if the driver has allow_weak_isolation. They say what tenants can do there.
+// Node attributes that replace RunAsErrorAttribute and EngineErrorAttribute if the driver has allow_weak_isolation.
+// They describe what a tenant's code could do on the node.
 const (
 	RunAsRiskAttribute  = "driver.gang.run_as_risk"
 	EngineRiskAttribute = "driver.gang.container_engine_risk"

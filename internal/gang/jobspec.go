@@ -29,10 +29,10 @@ var KillSignals = []string{"SIGABRT", "SIGALRM", "SIGHUP", "SIGINT", "SIGKILL", 
 type Jobspec struct {
 	// Env holds the job's names and meta, as Nomad's variables.
 	Env map[string]string `json:"env,omitempty"`
-	// OmitWorkerEnv removes the variables of a torchrun worker from a process with several GPUs. A job that a
-	// release before 0.5 translated lacks it, and so resumes as it began.
+	// OmitWorkerEnv removes the variables of a torchrun worker from a process with several GPUs. It is false in jobs
+	// that a release before 0.5 translated, so those resume with the environment that they started with.
 	OmitWorkerEnv bool `json:"omit_worker_env,omitempty"`
-	// KeepEnv names exceptions to that.
+	// KeepEnv names the variables that OmitWorkerEnv does not remove.
 	KeepEnv []string `json:"keep_env,omitempty"`
 	// ShareNodes lets members share nodes if there are too few.
 	ShareNodes bool `json:"share_nodes,omitempty"`
@@ -42,7 +42,7 @@ type Jobspec struct {
 	Files []JobspecFile `json:"files,omitempty"`
 	// Binds mount paths in the container, with the rights of the lane's user. A relative source is in the task directory.
 	Binds []Volume `json:"binds,omitempty"`
-	// User is the task's. It must be the tenant's user, or else a user of the gang's own image.
+	// User is the task's user. It must be the tenant's user, or else a user of the gang's own image.
 	User UnixUser `json:"user,omitempty"`
 	// Interpolated means that ${NAME} in args and env is literal text, and that they and the files may refer
 	// to the node's environment.
@@ -112,48 +112,48 @@ func InTaskDirectory(name string) bool {
 	return len(name) <= maxPathBytes && filePath.MatchString(name) && path.Clean(name) == name && !slices.Contains(strings.Split(name, "/"), "..")
 }
 
-func (j *Jobspec) validate(f *faults, volumes []Volume) {
+func (j *Jobspec) validate(f *fieldErrors, volumes []Volume) {
 	if j == nil {
 		return
 	}
 	if j.KillSignal != "" && !slices.Contains(KillSignals, j.KillSignal) {
-		f.bad(FieldJobspec, "kill_signal must be one of %s", strings.Join(KillSignals, ", "))
+		f.invalid(FieldJobspec, "kill_signal must be one of %s", strings.Join(KillSignals, ", "))
 	}
 	if j.User != "" && !j.User.validInImage() {
-		f.bad("user", "%.80q must be NAME, UID, NAME:GROUP or UID:GID", j.User)
+		f.invalid("user", "%.80q must be NAME, UID, NAME:GROUP or UID:GID", j.User)
 	}
 	var variables []string
 	for _, name := range slices.Sorted(maps.Keys(j.Env)) {
 		variables = append(variables, name+"="+j.Env[name])
 		if !jobspecVariable.MatchString(name) {
-			f.bad(FieldJobspec, "%.80q is not one of the variables with a job's names and meta", name)
+			f.invalid(FieldJobspec, "%.80q is not one of the variables with a job's names and meta", name)
 		}
 	}
-	f.processStrings(FieldJobspec, variables)
-	f.processStrings(FieldJobspec, j.KeepEnv)
+	f.checkProcessStrings(FieldJobspec, variables)
+	f.checkProcessStrings(FieldJobspec, j.KeepEnv)
 	if len(j.Files) > maxJobspecEntries || len(j.Binds) > maxJobspecEntries {
-		f.bad(FieldJobspec, "a task can have at most %d templates and %[1]d mounts", maxJobspecEntries)
+		f.invalid(FieldJobspec, "a task can have at most %d templates and %[1]d mounts", maxJobspecEntries)
 		return
 	}
 	size := 0
 	for _, file := range j.Files {
 		size += len(file.Data)
 		if !InTaskDirectory(file.Destination) || file.Destination == "." || file.Mode > 0o777 {
-			f.bad(FieldJobspec, "%.300q must be a file in the task directory, such as local/run.sh, with ordinary permissions", file.Destination)
+			f.invalid(FieldJobspec, "%.300q must be a file in the task directory, such as local/run.sh, with ordinary permissions", file.Destination)
 		}
 	}
 	if size > MaxJobspecBytes {
-		f.bad(FieldJobspec, "%d bytes of templates exceed the limit of %d; upload large files with the meta key gangd_files", size, MaxJobspecBytes)
+		f.invalid(FieldJobspec, "%d bytes of templates exceed the limit of %d; upload large files with the meta key gangd_files", size, MaxJobspecBytes)
 	}
 	for _, bind := range j.Binds {
 		inside, absolute := strings.CutPrefix(path.Clean(bind.Destination), "/")
 		switch {
 		case absolute && reservedForBinds.MatchString(inside):
-			f.bad(FieldJobspec, "cannot mount at %.300q, which is reserved for the image, the kernel or gangd; choose another destination", bind.Destination)
+			f.invalid(FieldJobspec, "cannot mount at %.300q, which is reserved for the image, the kernel or gangd; choose another destination", bind.Destination)
 		case !InTaskDirectory(strings.TrimPrefix(bind.Source, "/")) || !absolute || !InTaskDirectory(inside):
-			f.bad(FieldJobspec, "cannot mount %.300q at %.300q: the source must be absolute or in the task directory, and the destination absolute", bind.Source, bind.Destination)
+			f.invalid(FieldJobspec, "cannot mount %.300q at %.300q: the source must be absolute or in the task directory, and the destination absolute", bind.Source, bind.Destination)
 		case slices.ContainsFunc(volumes, func(v Volume) bool { return path.Join("/", v.Destination) == "/"+inside }):
-			f.bad(FieldJobspec, "two mounts have the destination %q; remove one", "/"+inside)
+			f.invalid(FieldJobspec, "two mounts have the destination %q; remove one", "/"+inside)
 		}
 		volumes = append(volumes, bind)
 	}

@@ -17,19 +17,19 @@ const (
 
 // CheckLabels returns a FieldError for each invalid label, joined.
 func CheckLabels(labels map[string]string) error {
-	var f faults
+	var f fieldErrors
 	if len(labels) > MaxLabels {
-		f.bad("labels", "%d labels exceed the limit of %d", len(labels), MaxLabels)
+		f.invalid("labels", "%d labels exceed the limit of %d", len(labels), MaxLabels)
 		return errors.Join(f...)
 	}
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		switch value := labels[key]; {
 		case !IsLabel(key):
-			f.bad("labels", "%.80q is not a valid key: use up to %d letters, digits, '.', '_', '-' and '/'", key, MaxLabelLen)
+			f.invalid("labels", "%.80q is not a valid key: use up to %d letters, digits, '.', '_', '-' and '/'", key, MaxLabelLen)
 		case len(value) > MaxLabelValueBytes:
-			f.bad("labels", "the value of %s has %d bytes; the limit is %d", key, len(value), MaxLabelValueBytes)
+			f.invalid("labels", "the value of %s has %d bytes; the limit is %d", key, len(value), MaxLabelValueBytes)
 		case !utf8.ValidString(value) || strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }):
-			f.bad("labels", "the value of %s must be printable text on one line", key)
+			f.invalid("labels", "the value of %s must be printable text on one line", key)
 		}
 	}
 	return errors.Join(f...)

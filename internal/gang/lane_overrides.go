@@ -25,7 +25,7 @@ var OverrideNames = []string{
 // minMemberMiB is the least memory that Nomad accepts for a task.
 const minMemberMiB = 10
 
-// Need returns a member's resources: the template's, as far as the gang does not replace them.
+// Need returns a member's resources: the gang's overrides where they are set, and otherwise the template's.
 func (o *Overrides) Need(template Need) Need {
 	if o == nil {
 		return template
@@ -49,21 +49,21 @@ func (o *Overrides) ScaleNeed(template, perGPU Need, gpus int) Need {
 	return template
 }
 
-func (o *Overrides) validateLane(f *faults) {
+func (o *Overrides) validateLane(f *fieldErrors) {
 	switch r := o.Resources; {
 	case r.CPUMHz < 0 || r.Cores < 0:
-		f.bad(OverrideCPU, "must not be negative")
+		f.invalid(OverrideCPU, "must not be negative")
 	case r.CPUMHz > 0 && r.Cores > 0:
-		f.bad("cores", "cannot be combined with cpu: remove one of them")
+		f.invalid("cores", "cannot be combined with cpu: remove one of them")
 	}
 	if mib := o.Resources.MemoryMiB; mib != 0 && mib < minMemberMiB {
-		f.bad(OverrideMemory, "must be at least %dMiB", minMemberMiB)
+		f.invalid(OverrideMemory, "must be at least %dMiB", minMemberMiB)
 	}
 	if least := max(minMemberMiB, o.Resources.MemoryMiB); o.MemoryMaxMiB != 0 && o.MemoryMaxMiB < least {
-		f.bad("memory_max", "must be at least %dMiB, because it includes memory", least)
+		f.invalid("memory_max", "must be at least %dMiB, because it includes memory", least)
 	}
 	if !slices.Contains([]string{"", "gpu", "node"}, o.Processes) {
-		f.bad(OverrideProcesses, `must be "gpu" or "node"`)
+		f.invalid(OverrideProcesses, `must be "gpu" or "node"`)
 	}
 	o.validateConstraints(f)
 	o.validateVolumes(f)

@@ -8,14 +8,15 @@ import (
 // laneKeySeparator cannot occur in the name of a model, template or tenant.
 const laneKeySeparator = "|"
 
-// sizeSeparator cannot either. With load_together, it puts the gang's GPUs after the template, as in "sglang*16".
+// sizeSeparator cannot occur in those names either. With load_together, it joins the template and the gang's GPU
+// count, as in "sglang*16".
 const sizeSeparator = "*"
 
 // LoadedTogether describes a lane whose runner holds a part of a model that spans all members of a gang.
 type LoadedTogether struct {
 	// First is the lane of member 0. It is the same for all of these lanes.
 	First LaneID `json:"first"`
-	// Member and Members place the lane in each gang that it serves.
+	// Member is the lane's member index in each gang that it serves, and Members is the size of those gangs.
 	Member  int `json:"member"`
 	Members int `json:"members"`
 }
@@ -69,7 +70,7 @@ func laneKey(model, template, tenant string, reuse Reuse, profile Profile) strin
 	return model + laneKeySeparator + template
 }
 
-// KeepsWeights is false for the key of lanes with a Profile, in which nothing stays loaded.
+// KeepsWeights reports whether lanes with this key keep their model loaded between gangs. Lanes with a Profile do not.
 func KeepsWeights(key string) bool { return strings.Count(key, laneKeySeparator) < 3 }
 
 // ModelOfLaneKey returns the model that the lanes of a key have loaded.

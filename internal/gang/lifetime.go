@@ -57,9 +57,9 @@ func (s *Spec) UploadKeys() (keys []string) {
 	return slices.Compact(keys)
 }
 
-// References is what the gangs in Consul need from the blob store.
+// References lists what the gangs in Consul still need in the blob store, so that garbage collection keeps it.
 type References struct {
-	// Gangs holds all of them, and Started those that have started and not ended.
+	// Gangs has every gang in Consul. Started has the ones that have started and not ended.
 	Gangs, Started map[ID]bool
 	// Uploads holds the keys of their projects and files.
 	Uploads map[string]bool
@@ -67,7 +67,7 @@ type References struct {
 
 // EndedGangs lists the ended gangs that are still in Consul.
 type EndedGangs struct {
-	// At has the end of each, in Unix milliseconds.
+	// At has the end time of each gang, in Unix milliseconds.
 	At map[ID]int64
 	// ClockWrong means that the leader's clock disagrees with the nodes', so that nothing may expire.
 	ClockWrong bool

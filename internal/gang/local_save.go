@@ -8,24 +8,25 @@ const maxLocalSaves = 3
 // LocalSave is the last save of an attempt, while it is whole on the nodes' disks but not yet in the blob store.
 type LocalSave struct {
 	Saved
-	// Nodes are the IDs of those that upload it, by member.
+	// Nodes are the IDs of the nodes that upload the save, by member.
 	Nodes []string `json:"nodes"`
 	// MustUpload is true if the gang is leaving those nodes, or has failed to restore it from their disks.
 	MustUpload bool `json:"must_upload,omitempty"`
 }
 
-// Is reports whether it is the save that becomes the checkpoint s.
+// Is reports whether l becomes the checkpoint s once it is uploaded.
 func (l LocalSave) Is(s Saved) bool { return l.same(s) }
 
-// SaveLocally notes a local save, from which the gang now resumes. Like Save, it makes a new slice.
+// AddLocalSave records a local save, from which the gang now resumes. It allocates a new slice, because copies of the
+// record share the old one.
 func (r *Record) SaveLocally(s LocalSave) {
 	r.Local = append([]LocalSave{s}, r.Local...)
 	if len(r.Local) > maxLocalSaves {
-		r.Local = slices.Delete(r.Local, 1, 2) // the oldest is furthest in its upload
+		r.Local = slices.Delete(r.Local, 1, 2) // keep the oldest, whose upload is furthest along
 	}
 }
 
-// ForgetLocal forgets the local saves that match.
+// DropLocalSaves removes the local saves that match.
 func (r *Record) ForgetLocal(match func(LocalSave) bool) {
 	r.Local = slices.DeleteFunc(slices.Clone(r.Local), match)
 	if len(r.Local) == 0 {

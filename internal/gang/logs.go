@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Kind is the source of a line.
+// LogKind is the source of a log line.
 type LogKind string
 
 const (
@@ -44,7 +44,7 @@ type LogQuery struct {
 	Attempt int
 	// Rank is nil for all ranks.
 	Rank *int
-	// Cursor is that of the previous page, or empty.
+	// Cursor is the previous page's Cursor, or empty.
 	Cursor string
 	// Tail, if set, starts at the attempt's last *Tail lines. It has no effect with a Cursor.
 	Tail *int
@@ -54,14 +54,16 @@ type LogQuery struct {
 type LogPage struct {
 	Attempt int
 	Lines   []LogLine
-	// Unfinished is the current text of lines that follow Lines. Each holds until its rank has another line of its kind.
+	// Unfinished has the current text of lines that have no newline yet, and that follow Lines. Each is valid until
+	// its rank writes another line of the same kind.
 	Unfinished []LogLine
 	Cursor     string
 	// More means that the next page should be requested at once.
 	More bool
 	// Complete means that no line will ever follow.
 	Complete bool
-	// LinesMissing means that Lines has a LogDropped notice, other than for a failed node whose work another attempt repeats.
+	// LinesMissing means that Lines has a LogDropped notice. A notice about a failed node does not count if another
+	// attempt repeats the work.
 	LinesMissing bool
 }
 

@@ -5,15 +5,15 @@ import "time"
 // UnlimitedWait is the value of a tier's lost_writer_wait for no limit. It is the longest duration that a recording can hold.
 const UnlimitedWait = 100 * 365 * 24 * time.Hour
 
-// LostWriter is a lane that was given up while its node may still have had writes for a file server in its page cache.
-// It holds the restart of its own gang, and only in a tier that sets lost_writer_wait.
+// LostWriter is a lane that was declared lost while its node may still have had unflushed writes to a file server. It
+// delays the restart of its own gang, and only in a tier that sets lost_writer_wait.
 type LostWriter struct {
 	Lane     LaneID `json:"lane"`
 	Node     string `json:"node,omitempty"`
 	NodeName string `json:"node_name"`
 	// UUIDs identify the host if its node ID changes. There are up to two, in case one GPU is replaced.
 	UUIDs []string `json:"uuids"`
-	// Since is when the lane was given up, in Unix milliseconds. It is 0 in the records of release 0.4.
+	// Since is when the lane was declared lost, in Unix milliseconds. It is 0 in the records of release 0.4.
 	Since int64 `json:"since,omitempty"`
 }
 

@@ -5,13 +5,13 @@ import "slices"
 // MaxNamedNodes limits Spec.Nodes.
 const MaxNamedNodes = 256
 
-func (s *Spec) validateNodes(f *faults) {
+func (s *Spec) validateNodes(f *fieldErrors) {
 	switch distinct := slices.Compact(slices.Sorted(slices.Values(s.Nodes))); {
 	case len(s.Nodes) > MaxNamedNodes:
-		f.bad("nodes", "%d names exceed the limit of %d", len(s.Nodes), MaxNamedNodes)
+		f.invalid("nodes", "%d names exceed the limit of %d", len(s.Nodes), MaxNamedNodes)
 	case len(distinct) < len(s.Nodes):
-		f.bad("nodes", "must not name a node twice")
+		f.invalid("nodes", "must not name a node twice")
 	case slices.Contains(s.Nodes, ""):
-		f.bad("nodes", "must not contain an empty name")
+		f.invalid("nodes", "must not contain an empty name")
 	}
 }

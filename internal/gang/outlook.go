@@ -5,15 +5,13 @@ import (
 	"slices"
 )
 
-// ErrNotWaiting is wrapped where what is asked for can be had of gangs that wait
-// alone.
+// ErrNotWaiting is wrapped if an operation that needs a pending gang is applied to another gang.
 var ErrNotWaiting = errors.New("gang is not pending")
 
-// Outlook is a gang with what is to be expected of it.
+// Explanation is a gang's status with its forecast, as shown by `gangd explain`.
 type Outlook struct {
 	Status
-	// Waiting counts the gangs that wait, and Ahead are the first of those that
-	// are before this one in the order, at most MaxAhead.
+	// Waiting is the number of pending gangs. Ahead has the first MaxAhead of the gangs that precede this one in the queue.
 	Waiting int     `json:"waiting,omitempty"`
 	Ahead   []Ahead `json:"ahead,omitempty"`
 	// Starts is the expected start of a queued gang, and Ends the expected end of a queued or
@@ -27,7 +25,7 @@ type Outlook struct {
 	ModelLocation *ModelLocation `json:"model_location,omitempty"`
 }
 
-// MaxAhead bounds the gangs that an outlook names.
+// MaxAhead limits Explanation.Ahead.
 const MaxAhead = 5
 
 // Ahead is a gang that is before another.

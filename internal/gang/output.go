@@ -38,24 +38,25 @@ func OutputOf(member int, a Artifact) Output {
 }
 
 // Artifact returns the object that holds the output.
-func (o Output) Artifact(of ID) *Artifact {
+func (o Output) Artifact(found ID) *Artifact {
 	extension := ".tar"
 	if o.Pieces {
 		extension = PiecesExtension
 	}
-	return &Artifact{Key: ResultPrefix(of) + o.SHA256 + extension, SHA256: o.SHA256, Bytes: o.Bytes, ContentType: DirectoryType}
+	return &Artifact{Key: ResultPrefix(found) + o.SHA256 + extension, SHA256: o.SHA256, Bytes: o.Bytes, ContentType: DirectoryType}
 }
 
 // Part returns the output as a part of an OutputListing.
-func (o Output) Part(of ID) OutputPart {
-	return OutputPart{Member: o.Member, Key: o.Artifact(of).Key, SHA256: o.SHA256, Bytes: o.Bytes}
+func (o Output) Part(found ID) OutputPart {
+	return OutputPart{Member: o.Member, Key: o.Artifact(found).Key, SHA256: o.SHA256, Bytes: o.Bytes}
 }
 
 // SucceededIn reports whether the gang has succeeded with an attempt.
 func (r *Record) SucceededIn(attempt int) bool { return r.State == Succeeded && r.Attempt == attempt }
 
-// InOutput reports whether the files of an attempt are part of the gang's output. An attempt that
-// computed wrong results is not, and neither is an earlier one of a runner, which names its results.
+// InOutput reports whether the files of an attempt are part of the gang's output. The current attempt's always are.
+// An earlier attempt's are not if it computed wrong results, or if the gang has succeeded without MoreOutput, as a
+// runner does, which names its own results.
 func (r *Record) InOutput(attempt int) bool {
 	wrong := func(a Attempt) bool { return a.N == attempt && a.WrongFrom > 0 }
 	if attempt == r.Attempt {
@@ -64,9 +65,8 @@ func (r *Record) InOutput(attempt int) bool {
 	return (r.State != Succeeded || r.MoreOutput) && !slices.ContainsFunc(r.Attempts, wrong)
 }
 
-// AddOutput records a member's output directory. That of the lowest member is also
-// the gang's artifact. Copies of the record keep their old slice.
-// It reports whether that has displaced the highest member, because of MaxOutputs.
+// AddOutput records a member's output directory. The lowest member's is also the gang's artifact. It reports whether
+// the highest member was dropped to stay within MaxOutputs. Copies of the record keep their old slice.
 func (r *Record) AddOutput(o Output) (displaced bool) {
 	i, known := slices.BinarySearchFunc(r.Outputs, o, func(a, b Output) int { return cmp.Compare(a.Member, b.Member) })
 	if known {
@@ -104,5 +104,5 @@ func limitWarning(warning *string, count *int) {
 	}
 }
 
-// UnsavedHint tells the owner of a gang without a checkpoint where its program's last save may be.
+// UnsavedHint is shown for a gang without a checkpoint. It says where the program's last save may be.
 const UnsavedHint = "a save that was not known to be whole is in its partial output"

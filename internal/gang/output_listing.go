@@ -4,9 +4,9 @@ import "fmt"
 
 // OutputListing is the stored files of one attempt of a gang, or of several.
 type OutputListing struct {
-	// Attempt is the newest in the listing, or 0 if that is empty.
+	// Attempt is the newest attempt in the listing, or 0 if the listing is empty.
 	Attempt int
-	// Attempts are all that have files, listed or not, the newest first.
+	// Attempts lists every attempt that has files, newest first, even those outside this listing.
 	Attempts []int
 	// Parts are merged in their order.
 	Parts    []OutputPart
@@ -29,8 +29,8 @@ type OutputPart struct {
 	Executable bool   `json:"executable,omitempty"`
 	// Checkpoint is true if it comes from a checkpoint directory.
 	Checkpoint bool `json:"checkpoint,omitempty"`
-	// Folder is where it is unpacked, if not at the top. Suffix is appended to a name under which an
-	// earlier part has other content. Neither is stored.
+	// Folder is the subdirectory into which the part is unpacked, if any. Suffix is appended to a file's name if an
+	// earlier part has a different file of that name. Neither is stored.
 	Folder string `json:"folder,omitempty"`
 	Suffix string `json:"suffix,omitempty"`
 }

@@ -49,7 +49,7 @@ type Overrides struct {
 
 	// Image is an OCI reference. Command then replaces its ENTRYPOINT, and Args its CMD.
 	Image string `json:"image,omitempty"`
-	// ImageAuth serves only the submission, and is never stored.
+	// ImageAuth is used only during the submission, and is never stored.
 	ImageAuth *RegistryAuth `json:"-"`
 
 	// Resources replace the template's for each member, where they are not 0.
@@ -133,14 +133,14 @@ func (o *Overrides) Validate() error {
 	if o == nil {
 		return nil
 	}
-	var f faults
+	var f fieldErrors
 	// A launcher would take such a command for an option or an assignment.
 	if strings.HasPrefix(o.Command, "-") || strings.ContainsAny(o.Command, "=$\x00") || len(o.Command) > maxPathBytes {
-		f.bad(OverrideCommand, "must be a program name or path of at most %d bytes, without '=', '$' or a leading '-'; arguments go in args", maxPathBytes)
+		f.invalid(OverrideCommand, "must be a program name or path of at most %d bytes, without '=', '$' or a leading '-'; arguments go in args", maxPathBytes)
 	}
-	f.processStrings(OverrideArgs, o.Args)
-	f.processStrings(OverrideEnv, o.Environ())
-	f.variableNames(OverrideEnv, slices.DeleteFunc(slices.Sorted(maps.Keys(o.Env)), IsTorchrunVariable))
+	f.checkProcessStrings(OverrideArgs, o.Args)
+	f.checkProcessStrings(OverrideEnv, o.Environ())
+	f.checkVariableNames(OverrideEnv, slices.DeleteFunc(slices.Sorted(maps.Keys(o.Env)), IsTorchrunVariable))
 	o.validateSecrets(&f)
 	o.validateFiles(&f)
 	o.validateImage(&f)
@@ -149,12 +149,12 @@ func (o *Overrides) Validate() error {
 	return errors.Join(f...)
 }
 
-func (f *faults) processStrings(field string, values []string) {
+func (f *fieldErrors) checkProcessStrings(field string, values []string) {
 	switch all := strings.Join(values, " "); {
 	case len(all) > MaxOverrideBytes:
-		f.bad(field, "%d bytes exceed the limit of %d; put large input in files", len(all), MaxOverrideBytes)
+		f.invalid(field, "%d bytes exceed the limit of %d; put large input in files", len(all), MaxOverrideBytes)
 	case strings.ContainsRune(all, 0):
-		f.bad(field, "must not contain NUL bytes")
+		f.invalid(field, "must not contain NUL bytes")
 	}
 }
 
@@ -174,10 +174,10 @@ func (o *Overrides) Environ() []string {
 	return list
 }
 
-func (f *faults) variableNames(field string, names []string) {
+func (f *fieldErrors) checkVariableNames(field string, names []string) {
 	for _, name := range names {
 		if !envName.MatchString(name) {
-			f.bad(field, "%q is not a valid variable name", name)
+			f.invalid(field, "%q is not a valid variable name", name)
 			return
 		}
 		if reservedEnv.MatchString(name) {
@@ -187,23 +187,23 @@ func (f *faults) variableNames(field string, names []string) {
 	}
 }
 
-func (o *Overrides) validateFiles(f *faults) {
+func (o *Overrides) validateFiles(f *fieldErrors) {
 	if len(o.Project) > MaxProjectParts {
-		f.bad(FieldProject, "%d uploads exceed the limit of %d", len(o.Project), MaxProjectParts)
+		f.invalid(FieldProject, "%d uploads exceed the limit of %d", len(o.Project), MaxProjectParts)
 	}
 	if len(o.Files) > MaxFiles {
-		f.bad(OverrideFiles, "%d files exceed the limit of %d; upload a source tree with project", len(o.Files), MaxFiles)
+		f.invalid(OverrideFiles, "%d files exceed the limit of %d; upload a source tree with project", len(o.Files), MaxFiles)
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.Files)) {
 		parts := strings.Split(name, "/")
 		if len(name) > maxPathBytes || !filePath.MatchString(name) || slices.Contains(parts, ".") || slices.Contains(parts, "..") {
-			f.bad(OverrideFiles, `%q must be a relative path without "." or "..", of at most %d letters, digits, spaces and ._+=,@-`, name, maxPathBytes)
+			f.invalid(OverrideFiles, `%q must be a relative path without "." or "..", of at most %d letters, digits, spaces and ._+=,@-`, name, maxPathBytes)
 			continue
 		}
 		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 			if _, isFile := o.Files[dir]; isFile {
-				f.bad(OverrideFiles, "%q is both a file and a directory", dir)
+				f.invalid(OverrideFiles, "%q is both a file and a directory", dir)
 			}
 		}
 	}

@@ -35,8 +35,8 @@ func (p *Parking) UsedBytes() int64 {
 	return used
 }
 
-// FamilyOfLaneKey is equal for the lane keys between which a lane can switch: those of one template
-// and, with reuse = "tenant", of one tenant.
+// FamilyOfLaneKey returns the same value for all lane keys between which a lane can switch. Such keys have the same
+// template and, with reuse = "tenant", the same tenant.
 func FamilyOfLaneKey(key string) string {
 	model, rest, hasTemplate := strings.Cut(key, laneKeySeparator)
 	if !hasTemplate {

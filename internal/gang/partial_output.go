@@ -12,10 +12,10 @@ import (
 // partRule matches the objects in which releases 0.4 and 0.5 stored partial output.
 var partRule = regexp.MustCompile(`^parts/[0-9]+/[0-9]+/[0-9a-f]{64}$`)
 
-// IsPartOf reports whether it is such an object of the gang.
+// IsPartOf reports whether the artifact is a piece of the gang's partial output, as releases 0.4 and 0.5 stored it.
 func (a *Artifact) IsPartOf(id ID) bool {
-	name, of := strings.CutPrefix(a.Key, ResultPrefix(id))
-	return of && partRule.MatchString(name)
+	name, found := strings.CutPrefix(a.Key, ResultPrefix(id))
+	return found && partRule.MatchString(name)
 }
 
 // PartialMember is what the leader knows of a member's output in an attempt that did not succeed.

@@ -17,7 +17,7 @@ func (p Pipeline) Find(name string) int {
 // Check validates the references between specifications that are valid on their own. It
 // returns the position of the first one at fault, and an error that wraps a FieldError.
 func (p Pipeline) Check() (int, error) {
-	var f faults
+	var f fieldErrors
 	total := 0
 	acyclic := make(map[int]bool)
 	for i := range p {
@@ -40,7 +40,7 @@ func (p Pipeline) Check() (int, error) {
 	return 0, nil
 }
 
-func (p Pipeline) checkReference(f *faults, from *Spec, d Dependency) {
+func (p Pipeline) checkReference(f *fieldErrors, from *Spec, d Dependency) {
 	name := d.Target()
 	switch at := p.Find(name); {
 	case at < 0:
@@ -50,9 +50,9 @@ func (p Pipeline) checkReference(f *faults, from *Spec, d Dependency) {
 	case p[at+1:].Find(name) >= 0:
 		f.refuse(d.Attribute(), "several gangs of this file are named %q", name)
 	default:
-		there := p[at].Indexes()
+		indexes := p[at].Indexes()
 		for _, index := range d.selected(from.Indexes()) {
-			if _, found := slices.BinarySearch(there, index); !found {
+			if _, found := slices.BinarySearch(indexes, index); !found {
 				f.refuse(d.Attribute(), "%q has no array element %d", name, index)
 				return
 			}
@@ -61,7 +61,7 @@ func (p Pipeline) checkReference(f *faults, from *Spec, d Dependency) {
 }
 
 // findCycle extends path depth first. It returns the gang that closes a cycle, or -1.
-func (p Pipeline) findCycle(f *faults, path []int, acyclic map[int]bool) int {
+func (p Pipeline) findCycle(f *fieldErrors, path []int, acyclic map[int]bool) int {
 	last := path[len(path)-1]
 	for _, d := range p[last].After {
 		next := p.Find(d.Target())

@@ -11,25 +11,26 @@ import (
 // Gangs and lanes with a profile are stored with ReuseNever, which is the stored format since release 0.4.
 type Profile string
 
-// Profile is empty if the lane must close with its gang: an idle one would keep others from its ports and
-// exclusive volumes, and a port that was just used may refuse the next bind.
+// Profile returns the digest of the overrides. It returns "" if the lane must close with its gang because it has
+// ports or exclusive volumes. An idle lane would block those for other gangs, and a port that was just used may
+// refuse the next bind.
 func (o *Overrides) Profile() Profile {
 	if o == nil || len(o.Ports) > 0 || o.HasExclusiveVolume() {
 		return ""
 	}
-	lasting := Overrides{Image: o.Image, Resources: o.Resources, MemoryMaxMiB: o.MemoryMaxMiB, Processes: o.Processes}
+	persistent := Overrides{Image: o.Image, Resources: o.Resources, MemoryMaxMiB: o.MemoryMaxMiB, Processes: o.Processes}
 	for _, v := range o.Volumes {
 		v.Destination = ""
-		lasting.Volumes = append(lasting.Volumes, v)
+		persistent.Volumes = append(persistent.Volumes, v)
 	}
 	if o.Jobspec != nil {
-		lasting.Jobspec = &Jobspec{KillTimeoutMillis: o.Jobspec.KillTimeoutMillis}
+		persistent.Jobspec = &Jobspec{KillTimeoutMillis: o.Jobspec.KillTimeoutMillis}
 	}
-	sum := sha256.Sum256(Encode([]any{lasting, len(o.SharedPaths()) > 0})) // a lane that has written to shared storage keeps its lease
+	sum := sha256.Sum256(Encode([]any{persistent, len(o.SharedPaths()) > 0})) // a lane that has written to shared storage keeps its lease
 	return Profile(hex.EncodeToString(sum[:12]))
 }
 
-// scope returns the meaning of a stored Reuse.
+// scope returns the effective Reuse of a gang or lane, given the stored value.
 func (p Profile) scope(stored Reuse) Reuse {
 	if p != "" {
 		return ReuseTenant
@@ -37,8 +38,8 @@ func (p Profile) scope(stored Reuse) Reuse {
 	return stored
 }
 
-// ReuseScope says whose gangs may have the gang's lanes next.
+// ReuseScope returns which gangs may reuse this gang's lanes.
 func (s *Spec) ReuseScope() Reuse { return s.Profile.scope(s.Reuse) }
 
-// ReuseScope says whose gangs may have the lane next.
+// ReuseScope returns which gangs may reuse the lane.
 func (l *Lane) ReuseScope() Reuse { return l.Profile.scope(l.Reuse) }

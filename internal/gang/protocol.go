@@ -8,7 +8,7 @@ const (
 	// DeliveryProtocol is the first version whose keepers leave a program's files to their node, and
 	// whose leaders wait for that upload. Earlier keepers cannot read such files as inputs.
 	DeliveryProtocol = 6
-	// MinLinkProtocol is that of MinNodeRelease. A driver or keeper below it finishes its gangs, and gets no new ones.
+	// MinLinkProtocol is the protocol of MinNodeRelease. A driver or keeper below it finishes its gangs, and gets no new ones.
 	MinLinkProtocol = 5
 	// MinNodeRelease is the previous release.
 	MinNodeRelease = "0.5"

@@ -11,16 +11,16 @@ type Quarantine struct {
 	UUID    string `json:"uuid"`
 	// Since is in Unix milliseconds.
 	Since int64 `json:"since_ms"`
-	// Why is a sentence; Gang and Attempt are what ran there then.
+	// Why is the human-readable reason. Gang and Attempt were running on the GPU when the quarantine started.
 	Why     string `json:"why"`
 	Gang    ID     `json:"gang,omitempty"`
 	Attempt int    `json:"attempt,omitempty"`
-	// Lane is the one whose processes are still there, where that is why: it ends by
-	// itself when they are gone.
+	// Lane is set if the cause is that this lane's processes are still on the GPU. The quarantine ends when they are gone.
 	Lane LaneID `json:"lane,omitempty"`
 	// Manual is set if an operator started it. No health check ends it then.
 	Manual bool `json:"manual,omitempty"`
-	// Until is when it expires, in Unix milliseconds. Only a quarantine for wrong results has it, and Tenant, that of Gang.
+	// Until is when the quarantine expires, in Unix milliseconds, and Tenant is the tenant of Gang. Only a quarantine
+	// for wrong results has them.
 	Until  int64  `json:"until_ms,omitempty"`
 	Tenant string `json:"tenant,omitempty"`
 	// ConfirmedBy is empty while one tenant's results are the only evidence.
@@ -42,30 +42,30 @@ func (q Quarantine) Inferred() bool { return q.Until != 0 }
 // Unconfirmed reports whether one tenant's results are its only evidence.
 func (q Quarantine) Unconfirmed() bool { return q.Inferred() && q.ConfirmedBy == "" }
 
-// QuarantineStatus is one as an operator sees it.
+// QuarantineStatus is a quarantine with the location of its GPU.
 type QuarantineStatus struct {
 	Quarantine
-	// Node and Index are where the GPU is; Node is empty where no node has it.
+	// Node and Index locate the GPU. Node is empty if no node has it.
 	Node   string `json:"node,omitempty"`
 	Index  int    `json:"index"`
 	NodeID string `json:"-"`
 }
 
-// QuarantineKey is where that of a GPU lies.
+// QuarantineKey returns the Consul key of a GPU's quarantine.
 func QuarantineKey(uuid string) string { return "quarantine/" + uuid }
 
-// DecodeQuarantine reads one.
+// DecodeQuarantine reads a quarantine's record.
 func DecodeQuarantine(key string, value []byte) (*Quarantine, error) {
 	q := new(Quarantine)
 	return q, decode(key, value, q)
 }
 
-func (q *Quarantine) damage(key string) error {
+func (q *Quarantine) checkIntegrity(key string) error {
 	if QuarantineKey(q.UUID) != key {
 		return fmt.Errorf("record belongs to GPU %q", q.UUID)
 	}
 	return nil
 }
 
-// ErrNoQuarantine is wrapped where a GPU that was asked for is in none.
+// ErrNoQuarantine is wrapped if the requested GPU is not quarantined.
 var ErrNoQuarantine = errors.New("GPU is not quarantined")

@@ -16,7 +16,7 @@ var quoteStarts = []*regexp.Regexp{
 	regexp.MustCompile(`(checkpoint at step \d+ .*?): `),  // the errors of restores and saves name files
 	regexp.MustCompile(`(failed to save step \d+): `),
 	regexp.MustCompile(`(could not store its result): `),
-	regexp.MustCompile(`(member \d+ on \S+): `), // so do those of downloads
+	regexp.MustCompile(`(member \d+ on \S+): `), // the errors of downloads name files too
 }
 
 const (
@@ -36,8 +36,8 @@ func ElisionMark(reason string) string {
 	return "..."
 }
 
-// WithoutQuotes returns a reason for readers who may not read logs. It removes the program's lines and the
-// messages of its errors: of "rank 0: exited with code 1 (its last line: KeyError)", the parenthesis.
+// WithoutQuotes returns a reason for readers who may not read logs. It removes the program's output and the messages
+// of its errors. For example, "rank 0: exited with code 1 (its last line: KeyError)" loses the part in parentheses.
 func WithoutQuotes(reason string) string { return string(beforeQuotes([]byte(reason))) }
 
 // JSONWithoutQuotes applies WithoutQuotes to every string in a JSON document that does not escape "…".

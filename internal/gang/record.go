@@ -12,37 +12,36 @@ import (
 	"time"
 )
 
-// SchemaVersion is written into every record; a record of a later one is
-// refused, so that an old gangd does not misread what a newer one wrote.
+// SchemaVersion is written into every record. A record with a higher version is refused, so that an old gangd does
+// not misread what a newer one wrote.
 const SchemaVersion = 1
 
 // maxGangVersion is the highest version of a gang's record that can be read. Releases 0.2 to 0.5
 // gave some gangs version 2 or 3, in the same format, so a change of that format needs version 4.
 const maxGangVersion = 3
 
-// LinkService is the name under which agents register in Consul's catalog where nodes reach them.
+// LinkService is the name of the Consul service through which nodes find the agents.
 const LinkService = "gangd-link"
 
-// ErrLaterSchema is wrapped where a record is of a later schema than this gangd
-// knows. It is whole, and a later gangd needs it.
+// ErrNewerSchema is wrapped if a record has a higher schema version than this gangd supports. Such a record is not
+// corrupt, and must be kept.
 var ErrLaterSchema = errors.New("written by a newer gangd: upgrade this agent")
 
-// ID names a gang: its user's name for it, a dash, and eight characters that no other
-// gang has, e.g. "sea-k3v9qd2m".
+// ID identifies a gang. It is the gang's name, a dash, and a unique suffix of eight characters, such as "sea-k3v9qd2m".
 type ID string
 
-// LaneID names a lane. It follows from the gang, attempt and member for which
-// the lane was opened, so that opening it twice opens one.
+// LaneID identifies a lane. It is derived from the gang, attempt and member for which the lane was opened, so opening
+// a lane is idempotent.
 type LaneID string
 
-// Fence is a leader's term: the cluster's epoch, and Consul's ModifyIndex of
-// the write that took the lock. Every write and order carries it.
+// Fence identifies a leader's term. It is the cluster's epoch, and Consul's ModifyIndex of the write that acquired
+// the lock. Every write and order carries it, so that those of a deposed leader can be rejected.
 type Fence struct {
 	Epoch uint64 `json:"epoch"`
 	Index uint64 `json:"index"`
 }
 
-// Before reports whether f is of an earlier term than g.
+// Before reports whether f is an earlier term than g.
 func (f Fence) Before(g Fence) bool {
 	return f.Epoch < g.Epoch || f.Epoch == g.Epoch && f.Index < g.Index
 }
@@ -78,28 +77,26 @@ type Artifact struct {
 	ContentType string `json:"type,omitempty"`
 }
 
-// ArtifactPrefix is where the results of all gangs lie, and ResultPrefix where those of one
-// do, and nobody else's.
+// ArtifactPrefix is the blob store prefix of the results of all gangs.
 const ArtifactPrefix = "artifacts/"
 
+// ResultPrefix returns the blob store prefix of one gang's results.
 func ResultPrefix(id ID) string { return ArtifactPrefix + string(id) + "/" }
 
 var contentRule = regexp.MustCompile(`^([0-9a-f]{64})(\.[a-z0-9]{1,10})?$`)
 
-// IsResultOf reports whether it lies among the results of a gang, under the name that its
-// content gives it.
+// IsResultOf reports whether the artifact is stored under the gang's ResultPrefix, and is named after its SHA-256.
 func (a *Artifact) IsResultOf(id ID) bool {
-	name, of := strings.CutPrefix(a.Key, ResultPrefix(id))
+	name, found := strings.CutPrefix(a.Key, ResultPrefix(id))
 	m := contentRule.FindStringSubmatch(name)
-	return of && m != nil && m[1] == a.SHA256
+	return found && m != nil && m[1] == a.SHA256
 }
 
-// Times are the moments of the present attempt, in Unix milliseconds; 0 where
-// it has not come that far. They are what `gangd status ID` shows as the parts
-// of a start.
+// Times holds the timestamps of the current attempt, in Unix milliseconds. A phase that the attempt has not reached
+// is 0. `gangd status ID` shows them as the phases of the start.
 type Times struct {
-	// Queued is when the gang was queued again, or will have rested after a
-	// failure; 0 in a first attempt that has waited since it was accepted.
+	// Queued is when the gang was requeued, or when its backoff after a failure ends. It is 0 in a first attempt that
+	// has waited since the gang was accepted.
 	Queued     int64 `json:"queued,omitempty"`
 	Decided    int64 `json:"decided,omitempty"`
 	Dispatched int64 `json:"dispatched,omitempty"`
@@ -107,7 +104,7 @@ type Times struct {
 	Admitted   int64 `json:"admitted,omitempty"`
 	Ready      int64 `json:"ready,omitempty"`
 	Started    int64 `json:"started,omitempty"`
-	// Stepped is when a rank told of its first step.
+	// Stepped is when a rank reported its first step.
 	Stepped int64 `json:"stepped,omitempty"`
 	Ended   int64 `json:"ended,omitempty"`
 	// Resumed is when the attempt's last pause ended, and PausedMillis the duration of all its pauses.
@@ -115,20 +112,20 @@ type Times struct {
 	PausedMillis int64 `json:"paused_ms,omitempty"`
 }
 
-// Record is what Consul keeps of a gang under gangs/<id>.
+// Record is the mutable state of a gang, stored in Consul under gangs/<id>. The specification is stored separately.
+// Copies of a record share its slices, so methods replace a slice instead of changing it.
 type Record struct {
 	Version int   `json:"v"`
 	ID      ID    `json:"id"`
 	State   State `json:"state"`
-	// Seq orders gangs by acceptance and is unique; a gang that is queued again
-	// keeps its own.
+	// Seq orders gangs by acceptance, and is unique. It does not change when the gang is requeued.
 	Seq uint64 `json:"seq"`
-	// Order is its place among the gangs of its tenant and tier where its user
-	// moved it; 0 where that is Seq.
+	// Order replaces Seq as the gang's place among the gangs of its tenant and tier, if a user has reordered it.
+	// Otherwise it is 0.
 	Order uint64 `json:"order,omitempty"`
-	// Held: its user does not want it to start.
+	// Held is set while a user or an operator keeps the gang from starting.
 	Held bool `json:"held,omitempty"`
-	// LostWriters hold its restart.
+	// LostWriters are lost lanes that delay the gang's restart.
 	LostWriters []LostWriter `json:"unfenced,omitempty"`
 	// OperatorHold is set with Held if only an operator may release the gang.
 	OperatorHold bool   `json:"operator_hold,omitempty"`
@@ -139,20 +136,19 @@ type Record struct {
 	PerNode      int    `json:"per_node"`
 	// Accepted is in Unix milliseconds.
 	Accepted int64 `json:"accepted"`
-	// Attempt counts from 1 once the gang was placed; 0 before.
+	// Attempt is the number of the current attempt. It is 0 until the gang is first placed.
 	Attempt int `json:"attempt,omitempty"`
-	// Fence is the term that decided the present attempt.
+	// Fence is the leader's term that placed the current attempt.
 	Fence   Fence     `json:"fence,omitzero"`
 	Members Placement `json:"members,omitempty"`
 	// Avoid names nodes on which a recent attempt failed. Avoidance has the details.
 	Avoid     []string    `json:"avoid,omitempty"`
 	Avoidance []Avoidance `json:"avoidance,omitempty"`
-	// RestUntil is when a gang that is queued is tried again, in milliseconds of
-	// Unix time; 0 where it does not rest.
+	// BackoffUntil is when a queued gang may be scheduled again, in Unix milliseconds. It is 0 without a backoff.
 	RestUntil int64 `json:"rest_until_ms,omitempty"`
 	// Failures counts the consecutive failures without progress, against the specification's InfraRetries.
 	Failures int `json:"failures,omitempty"`
-	// FailedAtStep is the step of the newest checkpoint at the last of them.
+	// FailedAtStep is the step of the checkpoint that was newest at the latest failure.
 	FailedAtStep int `json:"failed_at_step,omitempty"`
 	// RunMillis is the run time of all ended attempts.
 	RunMillis int64 `json:"run_ms,omitempty"`
@@ -160,17 +156,16 @@ type Record struct {
 	GPUMillis int64 `json:"gpu_ms,omitempty"`
 	// Utilization is the part of that time that has samples.
 	Utilization Utilization `json:"utilization,omitzero"`
-	// Rigid: its runner cannot go on at another size than that at which it saved.
+	// FixedSize is set if the runner can resume only at the size at which it saved.
 	Rigid bool `json:"rigid,omitempty"`
-	// Owed: the present attempt started under a min_share or within a guarantee.
+	// Guaranteed is set if the current attempt started under a tier's min_share or within a guarantee.
 	Owed bool `json:"owed,omitempty"`
-	// Why says in a sentence what led to the present state, where that is not
-	// the ordinary way. What ended an attempt stays until the gang ends.
+	// Why is the human-readable cause of the current state. It is empty in an undisturbed run. The reason for which
+	// an attempt ended stays until the gang ends.
 	Why   string `json:"why,omitempty"`
 	Times Times  `json:"times,omitzero"`
-	// Saved are the checkpoints that were committed, the newest first. They change
-	// as the gang runs, and are written with what else changes: when it stops, at
-	// the latest.
+	// Saved are the committed checkpoints, newest first. A new checkpoint causes no write of its own: it is written
+	// with the record's next change, at the latest when the attempt stops.
 	Saved []Saved `json:"saved,omitempty"`
 	// Local are the saves that nodes have yet to upload, the newest first. All are newer than Saved.
 	Local []LocalSave `json:"local,omitempty"`
@@ -183,9 +178,10 @@ type Record struct {
 	UploadSeconds int   `json:"upload_s,omitempty"`
 	// Rejected are intact checkpoints that an attempt refused. They stay in the blob store.
 	Rejected []Rejection `json:"rejected,omitempty"`
-	// Unlisted is an attempt that may have committed checkpoints which Saved lacks, or 0.
+	// Unlisted is an attempt that may have committed checkpoints which Saved lacks, or 0. The leader finds them by
+	// listing the blob store.
 	Unlisted int `json:"unlisted,omitempty"`
-	// Saves: something of its checkpoints, other than Final, may lie in the blob store.
+	// HasCheckpointData is set if the blob store may hold checkpoint data of the gang, other than Final.
 	Saves bool `json:"saves,omitempty"`
 	// RetainedUntil is when the checkpoints of an ended gang expire, in Unix milliseconds, or 0 if they are
 	// kept as long as the gang.
@@ -199,12 +195,12 @@ type Record struct {
 	CheckpointWarning string `json:"checkpoint_warning,omitempty"`
 	// PreemptionWarning reports the first preemption that destroyed much work, with the remedies. It never changes.
 	PreemptionWarning string `json:"preemption_warning,omitempty"`
-	// RootVersion is set if only templates without a user, which run no tenant's code, can have written its checkpoints.
-	// It is the version of its template of which that is known.
+	// RootVersion is nonzero if the gang's checkpoints can have been written only by templates without a user, which
+	// run no tenant's code. It is the version of the gang's template for which this has been verified.
 	RootVersion uint64 `json:"root_version,omitempty"`
 	// FatalSignals has bit N set if the checkpoint signal N has killed a rank. It is not sent again.
 	FatalSignals uint64 `json:"fatal_signals,omitempty"`
-	// Attempts are the last ones that have ended, the latest last.
+	// Attempts are the most recent attempts that have ended, oldest first.
 	Attempts []Attempt `json:"attempts,omitempty"`
 	// Artifact and Thumbnail are the result, once it is durable.
 	Artifact  *Artifact `json:"artifact,omitempty"`
@@ -213,11 +209,12 @@ type Record struct {
 	Outputs []Output `json:"outputs,omitempty"`
 	// MoreOutput is set if the output also has the files of earlier attempts or further members, which only the blob store lists.
 	MoreOutput bool `json:"more_output,omitempty"`
-	// Exited are the members of the attempt whose ordinary program has succeeded. Uploading are those
-	// of them whose nodes upload files. Both are cleared when the attempt's outcome is final.
+	// Exited lists the members of the attempt whose program has succeeded, with protocol "none". Uploading lists the
+	// exited members whose nodes are uploading files. Both are cleared when the attempt's outcome is final.
 	Exited    []int `json:"exited,omitempty"`
 	Uploading []int `json:"uploading,omitempty"`
-	// SeenRunning is a recent time at which a gang that can be paused was not, in Unix milliseconds.
+	// SeenRunning is a recent time at which the gang was running and not paused, in Unix milliseconds. It is set only
+	// for a gang that can be paused.
 	SeenRunning int64 `json:"seen_running,omitempty"`
 	// OutputWarning says why the output may be incomplete or wrong, whichever member wrote it.
 	OutputWarning string `json:"output_warning,omitempty"`
@@ -235,7 +232,7 @@ type Record struct {
 	PendingStop PendingStop `json:"pending_stop,omitzero"`
 	// StopError says why the latest such request got no last save. The next attempt clears it.
 	StopError string `json:"stop_error,omitempty"`
-	// Target is where a gang in Stopping goes once its processes are gone.
+	// Target is the terminal state that follows Stopping, once the gang's processes are gone.
 	Target State `json:"target,omitempty"`
 	// Unannounced is set with the terminal state if the tenant subscribes to endings, and cleared once the webhook
 	// events are durable. In an array, only the element that ends last has it.
@@ -244,8 +241,8 @@ type Record struct {
 	Redacted bool `json:"redacted,omitempty"`
 }
 
-// Size is the number of GPUs that it has, and of one that is not placed the number that it asks for: an
-// elastic gang may run at another.
+// Size returns the number of GPUs that the gang holds or, if it is not placed, that it requests. The two can differ
+// for an elastic gang.
 func (r *Record) Size() int {
 	if len(r.Members) > 0 {
 		return r.Members.GPUs()
@@ -253,36 +250,34 @@ func (r *Record) Size() int {
 	return r.GPUs
 }
 
-// Lane is what Consul keeps of a lane under lanes/<node>/<id>.
+// Lane is the state of a lane, stored in Consul under lanes/<node>/<id>.
 type Lane struct {
 	Version int       `json:"v"`
 	ID      LaneID    `json:"id"`
 	State   LaneState `json:"state"`
 	Node    string    `json:"node"`
-	// NodeName is what Nomad called the node when the lane was opened: by it a new leader
-	// knows whose the lane is before Nomad answers.
+	// NodeName is the node's name when the lane was opened. It lets a new leader identify the lane's node before
+	// Nomad responds.
 	NodeName string `json:"node_name,omitempty"`
-	// GPUs are indexes on the node, in rank order; UUIDs are theirs, in the
-	// same order.
+	// GPUs are indexes on the node, in rank order. UUIDs identify the same GPUs, in the same order.
 	GPUs     []int    `json:"gpus"`
 	UUIDs    []string `json:"uuids"`
 	Template string   `json:"tmpl"`
-	// RunAs, Profile and Need are those of the gang that it was opened for. Releases before 0.4 stored no Need.
+	// RunAs, Profile and Need come from the gang that the lane was opened for. Releases before 0.4 stored no Need.
 	RunAs   UnixUser `json:"run_as,omitempty"`
 	Profile Profile  `json:"profile,omitempty"`
 	Need    Need     `json:"need,omitzero"`
 	// TemplateVersion is Nomad's JobModifyIndex of the template that the lane
 	// was opened from.
 	TemplateVersion uint64 `json:"tmpl_version,omitempty"`
-	// Gang and Attempt are what the lane runs, or was opened for; empty where it is
-	// idle, and no gang has it.
+	// Gang and Attempt are what the lane runs, or was opened for. They are empty while it is idle and unassigned.
 	Gang    ID    `json:"gang,omitempty"`
 	Attempt int   `json:"attempt,omitempty"`
 	Member  int   `json:"member"`
 	Fence   Fence `json:"fence,omitzero"`
-	// Job is the ID of the pinned parent in Nomad.
+	// Job is the ID of the lane's parameterized job in Nomad, which is pinned to its node.
 	Job string `json:"job"`
-	// Allocation is the one that was admitted; empty before.
+	// Allocation is the ID of the admitted allocation. It is empty until one is admitted.
 	Allocation string `json:"alloc,omitempty"`
 	// Admitted is true once its keeper has connected. It is false in a record that replaces a damaged one.
 	Admitted bool `json:"autonomous,omitempty"`
@@ -294,8 +289,8 @@ type Lane struct {
 	DelaysDrain bool `json:"delays_drain,omitempty"`
 	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.
 	LostAfterMillis int64 `json:"lost_after_ms,omitempty"`
-	// Tenant pays for its GPUs since Held, in Unix milliseconds, until they are
-	// free; Charged says that this was done.
+	// Tenant is charged for the lane's GPUs from Held, in Unix milliseconds, until they are free. Charged is set once
+	// that usage is in the ledger.
 	Tenant  string `json:"tenant,omitempty"`
 	Held    int64  `json:"held,omitempty"`
 	Charged bool   `json:"charged,omitempty"`
@@ -312,25 +307,24 @@ type Lane struct {
 	// Switched is true once it has been ordered to switch models. From then on, Model and Pins are
 	// what it was last ordered to activate, and only its keeper knows whether that has happened.
 	Switched bool `json:"switched,omitempty"`
-	// Model is what its runner has loaded, and Reuse who may have the lane next, as
-	// its last gang wanted both.
+	// Model is the model that its runner has loaded, and Reuse says which gangs may reuse it. Both come from its last gang.
 	Model string `json:"model,omitempty"`
 	Reuse Reuse  `json:"reuse,omitempty"`
 	Why   string `json:"why,omitempty"`
 }
 
-// NewID makes a gang's ID from its name and five bytes, as Unique gives them.
+// NewID returns a gang's ID, given its name and the result of Unique.
 func NewID(name string, unique [5]byte) ID { return ID(name + "-" + encodeID(unique[:])) }
 
-// SeqStep is the least distance between the Seqs of two gangs, which are in microseconds.
+// SeqStep is the minimum distance between the Seqs of two submitted gangs. A Seq is a time in microseconds.
 const SeqStep = 1 << 10
 
-// Unique makes five bytes of a gang's Seq that no other gang gets within 35 years. They must
-// not be drawn by lot: of a hundred million gangs in the archive, which is three months at
-// 50,000 an hour, one has the 40 bits of every ten thousandth new one, and the new one would be
-// given its result.
+// Unique maps a gang's Seq to five bytes that no other gang gets within 35 years.
+//
+// Random bytes would collide. After three months at 50,000 gangs an hour, the archive has a hundred million gangs.
+// One new gang in ten thousand would then repeat the 40 bits of an archived gang, and be given its result.
 func Unique(seq uint64) (out [5]byte) {
-	// An odd factor maps the numbers below 2^40 onto themselves, and parts neighbours.
+	// Multiplying by an odd factor permutes the numbers below 2^40, and spreads consecutive ones apart.
 	const scatter = 0x9e3779b97f4a7c15
 	var all [8]byte
 	binary.BigEndian.PutUint64(all[:], seq/SeqStep*scatter)
@@ -338,7 +332,7 @@ func Unique(seq uint64) (out [5]byte) {
 	return out
 }
 
-// ParseID takes what NewID makes of a valid name, and refuses all else.
+// ParseID returns an error unless text is an ID that NewID can return for a valid name.
 func ParseID(text string) (ID, error) {
 	dash := len(text) - UniqueLen - 1
 	if dash < 1 || text[dash] != '-' || !validName(text[:dash]) || !uniqueRule.MatchString(text[dash+1:]) {
@@ -347,7 +341,7 @@ func ParseID(text string) (ID, error) {
 	return ID(text), nil
 }
 
-// UniqueLen is how many characters end an ID that no other gang has.
+// UniqueLen is the length of an ID's unique suffix.
 const UniqueLen = 8
 
 var uniqueRule = regexp.MustCompile(`^[0-9a-v]*$`)
@@ -356,24 +350,23 @@ func encodeID(b []byte) string {
 	return strings.ToLower(base32.HexEncoding.WithPadding(base32.NoPadding).EncodeToString(b))
 }
 
-// Millis is t in Unix milliseconds, as records keep it.
+// Millis returns t in Unix milliseconds, the unit of times in records.
 func Millis(t time.Time) int64 { return t.UnixMilli() }
 
-// RecordKey, SpecKey and LaneKey are the keys below gangd's prefix in Consul.
+// RecordKey returns the Consul key of a gang's record. Like all keys here, it is relative to gangd's prefix.
 func RecordKey(id ID) string { return "gangs/" + string(id) }
 
-// EpochKey is where the cluster's epoch lies, a number: whoever writes it ends the
-// present term, and the next one is of the new epoch.
+// EpochKey is the Consul key of the cluster's epoch, which is a number. Writing it ends the current leader's term,
+// and the next term has the new epoch.
 const EpochKey = "epoch"
 
-// SpecKey is where a gang's specification lies.
+// SpecKey returns the Consul key of a gang's specification.
 func SpecKey(id ID) string { return "specs/" + string(id) }
 
-// LaneKey is where a lane's record lies.
+// LaneKey returns the Consul key of a lane's record.
 func LaneKey(node string, id LaneID) string { return "lanes/" + node + "/" + string(id) }
 
-// DecodeRecord reads a gang's record. Its error, as that of the other two, wraps
-// ErrLaterSchema where that is the reason; else the record is damaged.
+// DecodeRecord reads a gang's record, and upgrades it if an earlier release wrote it. It fails as Decode does.
 func DecodeRecord(key string, value []byte) (*Record, error) {
 	r := new(Record)
 	err := decode(key, value, r)
@@ -395,15 +388,16 @@ func DecodeSpec(key string, value []byte) (*Spec, error) {
 	return s, decode(key, value, s)
 }
 
-func decode(key string, value []byte, into interface{ damage(key string) error }) error {
-	return Decode(key, value, into, into.damage)
+func decode(key string, value []byte, into interface{ checkIntegrity(key string) error }) error {
+	return Decode(key, value, into, into.checkIntegrity)
 }
 
-// Decode reads a record, of this package or another: damage finds what would mislead
-// those who take it for whole. The version is read first, as a later schema may have
-// other types; the error wraps ErrLaterSchema then.
-func Decode(key string, value []byte, into any, damage func(key string) error) error {
-	if !bytes.HasPrefix(value, ofThisSchema) {
+// Decode reads a stored record of any package. validate checks the decoded value for corruption.
+//
+// The schema version is read first, because a newer schema may have other field types. For a newer version, the error
+// wraps ErrNewerSchema. Any other error means that the record is corrupt.
+func Decode(key string, value []byte, into any, validate func(key string) error) error {
+	if !bytes.HasPrefix(value, currentSchemaPrefix) {
 		if err := checkVersion(key, value); err != nil {
 			return err
 		}
@@ -411,15 +405,15 @@ func Decode(key string, value []byte, into any, damage func(key string) error) e
 	if err := json.Unmarshal(value, into); err != nil {
 		return fmt.Errorf("read record %s: %w", key, err)
 	}
-	if err := damage(key); err != nil {
+	if err := validate(key); err != nil {
 		return fmt.Errorf("read record %s: %w", key, err)
 	}
 	return nil
 }
 
-// ofThisSchema begins all that Encode makes of records. A take-over reads many, and need not
-// read each of them twice.
-var ofThisSchema = fmt.Appendf(nil, `{"v":%d,`, SchemaVersion)
+// currentSchemaPrefix starts every record that this release encodes. Testing for it saves parsing each record twice,
+// which matters during a failover.
+var currentSchemaPrefix = fmt.Appendf(nil, `{"v":%d,`, SchemaVersion)
 
 func checkVersion(key string, value []byte) error {
 	var head struct {
@@ -441,9 +435,8 @@ func checkVersion(key string, value []byte) error {
 	return nil
 }
 
-// damage finds what would mislead those who take a record for whole: that it
-// lies under another's key, or lacks what no record lacks.
-func (r *Record) damage(key string) error {
+// checkIntegrity returns an error if the record is stored under another gang's key, or has values that no valid record has.
+func (r *Record) checkIntegrity(key string) error {
 	switch {
 	case RecordKey(r.ID) != key:
 		return fmt.Errorf("record belongs to gang %q", r.ID)
@@ -463,14 +456,14 @@ func (r *Record) damage(key string) error {
 		return fmt.Errorf("gang is %s but has no members", r.State)
 	}
 	for i, m := range r.Members {
-		if err := indexes(m.GPUs); err != nil {
+		if err := checkGPUIndexes(m.GPUs); err != nil {
 			return fmt.Errorf("member %d: %w", i, err)
 		}
 	}
 	return nil
 }
 
-func (l *Lane) damage(key string) error {
+func (l *Lane) checkIntegrity(key string) error {
 	switch {
 	case LaneKey(l.Node, l.ID) != key:
 		return fmt.Errorf("record belongs to lane %q on node %q", l.ID, l.Node)
@@ -479,10 +472,10 @@ func (l *Lane) damage(key string) error {
 	case l.Member < 0 || l.Member >= MaxGPUs:
 		return fmt.Errorf("invalid member index %d", l.Member)
 	}
-	return indexes(l.GPUs)
+	return checkGPUIndexes(l.GPUs)
 }
 
-func (s *Spec) damage(string) error {
+func (s *Spec) checkIntegrity(string) error {
 	if s.GPUs < 1 || s.GPUs > MaxGPUs || s.Template == "" {
 		return fmt.Errorf("invalid lane: %d GPUs, template %q", s.GPUs, s.Template)
 	}
@@ -492,7 +485,7 @@ func (s *Spec) damage(string) error {
 // maxGPUIndex is what cluster.Mask can hold.
 const maxGPUIndex = 63
 
-func indexes(gpus []int) error {
+func checkGPUIndexes(gpus []int) error {
 	if len(gpus) == 0 {
 		return errors.New("no GPUs listed")
 	}
@@ -504,8 +497,8 @@ func indexes(gpus []int) error {
 	return nil
 }
 
-// Encode writes a record as it lies in Consul. Records hold nothing that
-// cannot be encoded.
+// Encode returns a record as it is stored in Consul. It panics if the value cannot be encoded as JSON, which is true
+// of no record.
 func Encode(record any) []byte {
 	b, err := json.Marshal(record)
 	if err != nil {
@@ -520,27 +513,25 @@ type Change struct {
 	Key string
 	// Value is nil to delete the key.
 	Value []byte
-	// Create refuses the write where the key exists.
+	// Create makes the write fail if the key exists.
 	Create bool
 }
 
-// Batch is a set of changes that become durable together or not at all: at
-// most MaxBatch of them.
+// Batch is a set of up to MaxBatch changes that are written atomically.
 type Batch []Change
 
-// MaxBatchBytes bounds the values of a batch: Consul takes about 512 KiB in a
-// transaction, in which they travel as base64.
+// MaxBatchBytes limits the total size of a batch's values. Consul accepts about 512 KiB in a transaction, and the
+// values are sent as base64.
 const MaxBatchBytes = 200 << 10
 
-// MaxBatch bounds a batch. Consul takes 128 operations in a transaction, some
-// of which check the leader's term.
+// MaxBatch limits the changes in a batch. Consul accepts 128 operations in a transaction, and some are needed to
+// check the leader's term.
 const MaxBatch = 100
 
 // LanePrefix begins the ID of every job that gangd registers in Nomad.
 const LanePrefix = "gangd."
 
-// LaneJobID is the ID of a lane's pinned parent in Nomad: it names template,
-// node and lane.
+// LaneJobID returns the ID of a lane's parameterized job in Nomad. It names the template, the node and the lane.
 func LaneJobID(template, node string, lane LaneID) string {
 	return LanePrefix + template + "." + node[:min(8, len(node))] + "." + string(lane)
 }

@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// queued is a record as it lies in Consul for most of its life, with long but
-// ordinary names.
+// queued returns the record of a queued gang, with long but realistic names.
 func queued() Record {
 	return Record{
 		Version: SchemaVersion, ID: NewID("product-launch-teaser", [5]byte{1, 2, 3, 4, 5}), State: Queued,
@@ -26,8 +25,7 @@ func TestQueuedRecordIsSmall(t *testing.T) {
 	}
 }
 
-// A placed gang of 8-GPU members costs about 64 bytes a member beside the IDs
-// of its node and lane.
+// Each 8-GPU member adds about 64 bytes to a record, in addition to the IDs of its node and lane.
 func TestPlacedRecordGrowsByTheMember(t *testing.T) {
 	const budget, nodeID, laneID = 64, 36, 19
 	r := queued()
@@ -52,7 +50,7 @@ func TestPlacedRecordGrowsByTheMember(t *testing.T) {
 	}
 }
 
-func TestRecordsAreReadAsTheyWereWritten(t *testing.T) {
+func TestRecords_RoundTrip(t *testing.T) {
 	full := queued()
 	full.State = Stopping
 	full.Attempt = 3
@@ -99,8 +97,8 @@ func TestUnreadableRecordsAreRefused(t *testing.T) {
 	for kind, read := range readers {
 		for _, c := range []struct{ name, value, words string }{
 			{"of a later schema", `{"v":99,"id":"a-1"}`, "schema version 99"},
-			// A later schema may have other types: the version must be told, not
-			// the first field that does not fit.
+			// A newer schema may have other field types. The error must name the version, not the first field that
+			// fails to decode.
 			{"of a later schema with other types", `{"v":99,"id":{"name":"a"}}`, "schema version 99"},
 			{"without a version", `{"id":"a-1"}`, "schema version 0"},
 			{"that is cut off", `{"v":1,"id":"a-`, "unexpected end"},
@@ -117,8 +115,8 @@ func TestUnreadableRecordsAreRefused(t *testing.T) {
 	}
 }
 
-// What can be read may mislead all the same.
-func TestDamagedRecordsAreRefused(t *testing.T) {
+// A record can be valid JSON and still be corrupt.
+func TestDecode_RefusesCorruptRecords(t *testing.T) {
 	for _, c := range []struct{ key, value, words string }{
 		{"gangs/a-1", `{"v":1,"id":"b-1","state":"queued","gpus":8}`, `"b-1"`},
 		{"gangs/a-1", `{"v":1,"id":"a-1","state":"asleep","gpus":8}`, `"asleep"`},
@@ -151,8 +149,7 @@ func TestDamagedRecordsAreRefused(t *testing.T) {
 	}
 }
 
-// Two attempts have no lane in common, also where Consul has forgotten the first, and the
-// next one has its number.
+// Two attempts never share a lane ID, even if Consul has lost the first and the second repeats its number.
 func TestLaneIDsDiffer(t *testing.T) {
 	seen := make(map[LaneID]string)
 	for _, id := range []ID{"a-1", "a-11", "b-1"} {
@@ -189,8 +186,8 @@ func TestParseID(t *testing.T) {
 	}
 }
 
-// Of IDs that are drawn by lot some would come again, among as many gangs as an archive has.
-func TestNoTwoGangsHaveOneID(t *testing.T) {
+// Random IDs would collide among as many gangs as an archive holds.
+func TestUnique_HasNoCollisions(t *testing.T) {
 	const day, began = 24 * 3600 * 1_000_000, 1_796_085_397_479_608
 	seen := make(map[[5]byte]uint64)
 	take := func(seq uint64) {
@@ -201,7 +198,7 @@ func TestNoTwoGangsHaveOneID(t *testing.T) {
 		seen[id] = seq
 	}
 	for n := range uint64(1000) {
-		take(began + n*SeqStep)             // as fast as may be
+		take(began + n*SeqStep)             // at the highest possible rate
 		take(began + day + n*1_000_000)     // one a second
 		take(began + 30*365*day + n*70_000) // 30 years later, 14 a second
 	}
@@ -223,8 +220,7 @@ func TestNewID(t *testing.T) {
 	if lowest != "a-00000000" || highest != "a-vvvvvvvv" {
 		t.Errorf("the IDs reach from %s to %s", lowest, highest)
 	}
-	// An ID is a path element in Consul, a part of a Nomad job's name and of a
-	// file's: it has a name's characters only.
+	// An ID is part of a Consul key, a Nomad job's name and a file name, so it may have only the characters of a gang name.
 	for _, id := range []ID{lowest, highest} {
 		if !nameRule.MatchString(string(id)) {
 			t.Errorf("%s has other characters than a name", id)
@@ -250,7 +246,7 @@ func TestPlacementCountsGPUs(t *testing.T) {
 	}
 }
 
-func TestLaneJobNamesWhatAnOperatorLooksFor(t *testing.T) {
+func TestLaneJobID_NamesTemplateNodeAndLane(t *testing.T) {
 	for _, c := range []struct{ node, want string }{
 		{"4d1c0de5-aaaa-bbbb-cccc-0123456789ab", "gangd.ddim.4d1c0de5.hbtun0nags7bfj7d"},
 		{"n-1", "gangd.ddim.n-1.hbtun0nags7bfj7d"},

@@ -14,9 +14,9 @@ type Rejection struct {
 	Node string `json:"node"`
 }
 
-// Reject notes that a checkpoint was refused on a node, and reports whether that confirms an earlier
-// rejection. The same node can confirm only if the gang had no other. The gang then stops resuming
-// from the checkpoint.
+// Reject records that a checkpoint was refused on a node, and reports whether that confirms an earlier rejection. A
+// second refusal on the same node confirms it only if the gang had no other node. After a confirmation, the gang no
+// longer resumes from the checkpoint.
 func (r *Record) Reject(s Saved, node string, noOtherNode bool) (confirmed bool) {
 	i := slices.IndexFunc(r.Rejected, func(o Rejection) bool { return o.same(s) })
 	if i < 0 {
@@ -31,7 +31,7 @@ func (r *Record) Reject(s Saved, node string, noOtherNode bool) (confirmed bool)
 	return confirmed
 }
 
-func (r *Record) forgetRejection(s Saved) {
+func (r *Record) dropRejection(s Saved) {
 	r.Rejected = slices.DeleteFunc(slices.Clone(r.Rejected), func(o Rejection) bool { return o.same(s) })
 }
 
@@ -44,9 +44,9 @@ func (r *Record) Kept() []Saved {
 	return kept
 }
 
-// ReinstateRejected offers resume_from the rejected checkpoint of an ended gang that holds the most
-// work, if the gang has not caught up with it. The newest checkpoint remains as the fallback. It
-// does nothing until the gang has ended and all its checkpoints are known.
+// ReinstateRejected makes a rejected checkpoint of an ended gang available to resume_from again. It takes the one
+// with the most work, if that is more than the newest checkpoint has, and keeps the newest as the fallback. It does
+// nothing until the gang has ended and all its checkpoints are known.
 func (r *Record) ReinstateRejected() {
 	if !r.State.Terminal() || r.Unlisted != 0 || len(r.Local) > 0 {
 		return

@@ -6,28 +6,28 @@ import (
 )
 
 const (
-	// The pause doubles from pauseFirst to pauseMost, from the second failure on.
-	pauseFirst = 5 * time.Second
-	pauseMost  = 5 * time.Minute
-	// MaxAvoided bounds the nodes that a gang remembers as unfit.
+	// From the second failure on, the backoff doubles from firstBackoff up to maxBackoff.
+	firstBackoff = 5 * time.Second
+	maxBackoff   = 5 * time.Minute
+	// MaxAvoided limits Record.Avoid.
 	MaxAvoided = 16
 )
 
-// Pause is the time that a gang rests after its nth failure: none after the
-// first, then 5 s, 10 s, 20 s .. up to 5 minutes.
+// Backoff returns how long a gang waits after the given number of consecutive failures. It is 0 after the first, and
+// then 5 s, 10 s, 20 s and so on, up to 5 minutes.
 func Pause(failures int) time.Duration {
 	if failures < 2 {
 		return 0
 	}
-	d := pauseFirst
-	for i := 2; i < failures && d < pauseMost; i++ {
+	d := firstBackoff
+	for i := 2; i < failures && d < maxBackoff; i++ {
 		d *= 2
 	}
-	return min(d, pauseMost)
+	return min(d, maxBackoff)
 }
 
-// AddAvoided notes a node on which a gang failed; of too many the oldest is
-// forgotten. The list that it is given stays as it is.
+// AddAvoided returns avoid with a node on which the gang has failed. Beyond MaxAvoided, it drops the oldest node. It
+// does not modify avoid.
 func AddAvoided(avoid []string, node string) []string {
 	if slices.Contains(avoid, node) {
 		return avoid

@@ -8,10 +8,10 @@ const (
 	MaxSaveInterval = time.Hour
 )
 
-// runPerSave is the inverse of the share of its time that a program spends on those requests, which is 2%.
+// runPerSave is the ratio of run time to save time, so that a program spends 2% of its time on periodic saves.
 const runPerSave = 50
 
-// SaveInterval returns the default time between two requests to a program that takes so long to write a save.
+// SaveInterval returns the default time between two periodic save requests, given the duration of one save.
 func SaveInterval(save time.Duration) time.Duration {
 	return min(max(runPerSave*save, MinSaveInterval), MaxSaveInterval)
 }

@@ -5,22 +5,20 @@ import (
 	"slices"
 )
 
-// MaxSaved is how many checkpoints of a gang are kept: the newest, and the one
-// before it, which counts where that cannot be read.
+// MaxSaved is how many checkpoints of a gang are kept: the newest, and the previous one in case the newest is unreadable.
 const MaxSaved = 2
 
 // Saved is a gang checkpoint that was committed to the blob store.
 type Saved struct {
-	// Attempt and Step name it: Step steps of Steps were complete.
+	// Attempt and Step identify the checkpoint. Step is the number of completed steps, out of Steps.
 	Attempt int `json:"n"`
 	Step    int `json:"step"`
 	Steps   int `json:"steps"`
-	// RunMillis is the run time that need not be done again, at the preferred size
-	// and at speed 1.
+	// RunMillis is the work that the checkpoint holds, as run time at the preferred size and at speed 1.
 	RunMillis int64 `json:"run_ms"`
 	// At is when the step was complete, in Unix milliseconds.
 	At int64 `json:"at"`
-	// GPUs is how many ran the gang then; 0 where that was not noted.
+	// GPUs is the gang's size when it saved, or 0 if that was not recorded.
 	GPUs int `json:"gpus,omitempty"`
 	// Unrequested means that the program saved it on its own schedule.
 	Unrequested bool `json:"unrequested,omitempty"`
@@ -41,7 +39,7 @@ const (
 	Declared Evidence = "declared"
 	// Inferred means that gangd concluded it from the program's writes.
 	Inferred Evidence = "inferred"
-	// Assumed means that only a quiet period ended the save. A rank that never writes cannot be told from a slow one.
+	// Assumed means that only a quiet period ended the save. A rank that never writes is indistinguishable from a slow one.
 	Assumed Evidence = "assumed"
 )
 
@@ -82,9 +80,8 @@ func (r *Record) Inherit(source *Record) {
 	r.Saves = true
 }
 
-// Save notes a checkpoint that was committed, unless what it is of is known to be
-// wrong. The slice is made anew: who was given a copy of the record may still read the
-// old one.
+// AddCheckpoint records a committed checkpoint. It ignores one that is not the newest, or whose step is known to have
+// wrong results. It allocates a new slice, because copies of the record share the old one.
 func (r *Record) Save(s Saved) {
 	if slices.ContainsFunc(r.Attempts, func(a Attempt) bool { return a.N == s.Attempt && a.WrongFrom > 0 && s.Step >= a.WrongFrom }) {
 		return
@@ -92,26 +89,26 @@ func (r *Record) Save(s Saved) {
 	if slices.ContainsFunc(r.Saved, func(o Saved) bool { return !o.before(s) }) {
 		return
 	}
-	if len(r.Saved) > 0 { // an attempt has accepted it after all
-		r.forgetRejection(r.Saved[0])
+	if len(r.Saved) > 0 { // an attempt has resumed from the previous checkpoint, so any rejection of that one was wrong
+		r.dropRejection(r.Saved[0])
 	}
 	r.ForgetLocal(func(l LocalSave) bool { return !s.before(l.Saved) })
 	r.Saved = append([]Saved{s}, r.Saved[:min(len(r.Saved), MaxSaved-1)]...)
 }
 
-// Unsave forgets a checkpoint, which the next commit then deletes.
+// DropCheckpoint removes a checkpoint from the record. The next commit then deletes its data.
 func (r *Record) Unsave(attempt, step int) {
 	s := Saved{Attempt: attempt, Step: step}
 	r.Saved = slices.DeleteFunc(slices.Clone(r.Saved), s.same)
-	r.forgetRejection(s)
+	r.dropRejection(s)
 }
 
-// UnsaveFrom forgets the checkpoints of an attempt of a step and all later ones.
+// DropCheckpointsFrom removes an attempt's checkpoints of the given step and all later steps.
 func (r *Record) UnsaveFrom(attempt, step int) {
 	r.Saved = slices.DeleteFunc(slices.Clone(r.Saved), func(s Saved) bool { return s.Attempt == attempt && s.Step >= step })
 }
 
-// Newest is the checkpoint or local save that the gang goes on from; nil where it begins anew.
+// Newest returns the checkpoint or local save from which the gang resumes, or nil if it starts over.
 func (r *Record) Newest() *Saved {
 	if len(r.Local) > 0 {
 		return &r.Local[0].Saved
@@ -122,7 +119,7 @@ func (r *Record) Newest() *Saved {
 	return &r.Saved[0]
 }
 
-// NewestBefore is the checkpoint that an attempt began with; nil for none.
+// NewestBefore returns the checkpoint from which an attempt resumed, or nil if it started from the beginning.
 func (r *Record) NewestBefore(attempt int) *Saved {
 	for i := range r.Local {
 		if r.Local[i].Attempt < attempt {
@@ -137,8 +134,7 @@ func (r *Record) NewestBefore(attempt int) *Saved {
 	return nil
 }
 
-// before: a later attempt goes on from what the one before it had, whatever its
-// step.
+// before reports whether s is older than o. A later attempt's checkpoint is newer even if its step is lower.
 func (s Saved) before(o Saved) bool {
 	return s.Attempt < o.Attempt || s.Attempt == o.Attempt && s.Step < o.Step
 }

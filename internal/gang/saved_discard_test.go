@@ -2,7 +2,7 @@ package gang
 
 import "testing"
 
-func TestRecord_UnsaveFromKeepsTheEarlierCheckpointUnlessReplaced(t *testing.T) {
+func TestDropCheckpointsFrom_KeepsTheEarlierCheckpointUnlessReplaced(t *testing.T) {
 	for saves := range MaxSaved + 2 {
 		var r Record
 		r.Save(Saved{Attempt: 1, Step: 10})

@@ -6,21 +6,21 @@ import (
 	"encoding/hex"
 )
 
-// SealKey is the secret with which leaders seal their terms. It lies in Consul, where no
-// node reads it, and is in each snapshot of it.
+// SealKey is the secret with which leaders sign their fences. It is stored in Consul, where no node can read it, and
+// so is part of every Consul snapshot.
 type SealKey string
 
-// SealKeyName is where the SealKey lies, below gangd's prefix.
+// SealKeyName is the Consul key of the SealKey.
 const SealKeyName = "seal"
 
-// Sealed is a fence with the proof that a leader had it: whoever shows it was told of that
-// term by gangd. The zero value proves nothing.
+// Sealed is a fence with its HMAC. A node that presents a valid one must have received that fence from a leader. The
+// zero value is not valid.
 type Sealed struct {
 	Fence
 	Seal string
 }
 
-// Seal proves a term. Without a key there is no proof.
+// Seal signs a fence. With an empty key, the result has no signature.
 func (k SealKey) Seal(f Fence) Sealed {
 	if k == "" {
 		return Sealed{Fence: f}
@@ -30,7 +30,7 @@ func (k SealKey) Seal(f Fence) Sealed {
 	return Sealed{f, hex.EncodeToString(sum.Sum(nil))}
 }
 
-// Proves reports whether a seal was made with this key, for its term.
+// Verify reports whether s has a valid signature for its fence.
 func (k SealKey) Proves(s Sealed) bool {
 	return s.Seal != "" && hmac.Equal([]byte(k.Seal(s.Fence).Seal), []byte(s.Seal))
 }

@@ -2,7 +2,7 @@ package gang
 
 import "testing"
 
-func TestSealsProveTheirTermAlone(t *testing.T) {
+func TestSeal_IsValidOnlyForItsFence(t *testing.T) {
 	const key = SealKey("secret")
 	made := key.Seal(Fence{1, 23})
 	for name, c := range map[string]struct {

@@ -55,18 +55,18 @@ func (o *Overrides) ForKeeper() *Overrides {
 	return &out
 }
 
-func (o *Overrides) validateSecrets(f *faults) {
+func (o *Overrides) validateSecrets(f *fieldErrors) {
 	if len(o.SecretEnv) == 0 {
 		return
 	}
 	names := o.SecretEnv.Names()
 	for _, name := range names {
 		if _, plain := o.Env[name]; plain {
-			f.bad(FieldSecretEnv, "%s is also in env", name)
+			f.invalid(FieldSecretEnv, "%s is also in env", name)
 		} else if o.SecretEnv[name] == "" {
-			f.bad(FieldSecretEnv, "%s has no value", name)
+			f.invalid(FieldSecretEnv, "%s has no value", name)
 		}
 	}
-	f.variableNames(FieldSecretEnv, names)
-	f.processStrings(FieldSecretEnv, o.ForKeeper().Environ()) // one limit covers both
+	f.checkVariableNames(FieldSecretEnv, names)
+	f.checkProcessStrings(FieldSecretEnv, o.ForKeeper().Environ()) // one limit covers both
 }

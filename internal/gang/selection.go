@@ -36,7 +36,7 @@ type Selection struct {
 	GroupArrays bool
 }
 
-// Takes applies the filters that a record can answer: all but Model, Submitter, User, Owner, Labels and Code.
+// Matches applies the filters that need only the record: all but Model, Submitter, User, Owner, Labels and Code.
 func (s *Selection) Takes(r *Record) bool {
 	matches := func(want, have string) bool { return want == "" || want == have }
 	return (len(s.States) == 0 || slices.Contains(s.States, r.State)) &&
@@ -46,7 +46,7 @@ func (s *Selection) Takes(r *Record) bool {
 		r.Accepted >= s.Since && (s.Until == 0 || r.Accepted < s.Until)
 }
 
-// TakesSpec applies the filters on the specification.
+// MatchesSpec applies the filters that need the specification.
 func (s *Selection) TakesSpec(spec *Spec) bool {
 	for key, want := range s.Labels {
 		if have, set := spec.Labels[key]; !set || have != want {

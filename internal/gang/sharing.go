@@ -57,12 +57,12 @@ func (s *Spec) sharingConflict() string {
 	return ""
 }
 
-func (s *Spec) validateSharing(f *faults) {
+func (s *Spec) validateSharing(f *fieldErrors) {
 	switch {
 	case s.MembersPerNode <= 1:
 	case s.GPUsPerNode == 0:
-		f.bad(FieldMembersPerNode, "requires gpus_per_node, the number of GPUs of each member")
+		f.invalid(FieldMembersPerNode, "requires gpus_per_node, the number of GPUs of each member")
 	case s.sharingConflict() != "":
-		f.bad(FieldMembersPerNode, "cannot be combined with %s: remove one of them", s.sharingConflict())
+		f.invalid(FieldMembersPerNode, "cannot be combined with %s: remove one of them", s.sharingConflict())
 	}
 }

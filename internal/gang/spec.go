@@ -10,15 +10,14 @@ import (
 	"time"
 )
 
-// Limits of a specification. They keep a record, a placement search and a
-// dispatch bounded.
+// Limits of a specification. They bound the size of a record, and the cost of a placement search and a dispatch.
 const (
 	MaxGPUs       = 1024
 	MaxNameLen    = 40
 	MaxLabelLen   = 63 // of a template, tenant, tier or model
 	MaxParamsSize = 64 << 10
-	// MaxDuration bounds what is said of a run time: what it takes to load or to
-	// save, slow GPUs, and estimates that are outgrown, come on top of it.
+	// MaxDuration limits every duration in a specification. It leaves room below the overflow of time.Duration for
+	// what the scheduler adds: load and save times, slow GPUs and exceeded estimates.
 	MaxDuration = 10 * 365 * 24 * time.Hour
 	MaxRetries  = 100
 	MaxSizes    = 64 // of an elastic gang
@@ -27,7 +26,7 @@ const (
 	MaxInputBytes = 64 << 20
 )
 
-// Reuse says which gangs may follow in a lane that ran one of this template.
+// Reuse says which gangs may reuse a gang's lanes after it.
 type Reuse string
 
 const (
@@ -43,20 +42,18 @@ const (
 	RequireNone = "none"
 )
 
-// Topology is what a gang asks of the places of its members.
+// Topology constrains the placement of a gang's members in the network.
 type Topology struct {
-	// Require names the level within one domain of which all members must
-	// lie, or is RequireNone. Empty selects the cluster's default.
+	// Require names a topology level, and all members must be in one domain of it. RequireNone lifts the constraint,
+	// and empty selects the cluster's default.
 	Require string `json:"require,omitempty"`
-	// Prefer names the narrowest level worth trying for; empty means the
-	// narrowest there is.
+	// Prefer names the level at which the search for a placement begins. Empty selects the narrowest level.
 	Prefer string `json:"prefer,omitempty"`
-	// Segment is a number of nodes: the ranks of each run of so many members lie
-	// in one domain of the narrowest level. 0 asks for none.
+	// Segment keeps each group of this many consecutive members in one domain of the narrowest level. 0 disables that.
 	Segment int `json:"segment,omitempty"`
 }
 
-// Size is one that an elastic gang can run at.
+// Size is a GPU count at which an elastic gang can run, with its run time at that count.
 type Size struct {
 	GPUs int           `json:"gpus"`
 	Run  time.Duration `json:"run_ns"`
@@ -64,9 +61,9 @@ type Size struct {
 
 // Checkpoint says how a gang saves its state.
 type Checkpoint struct {
-	// Every is the run time after which it saves by itself; 0 means never.
+	// Every is the run time between periodic checkpoints, or 0 if the gang does not set it.
 	Every time.Duration `json:"every_ns,omitempty"`
-	// Cost is the time to save on demand, Restore that to start from it.
+	// Cost is the expected time to save on request, and Restore the expected time to resume from a checkpoint.
 	Cost    time.Duration `json:"cost_ns,omitempty"`
 	Restore time.Duration `json:"restore_ns,omitempty"`
 	// StallTimeout ends a save or restore that makes no progress; 0 selects the default.
@@ -78,21 +75,20 @@ type Checkpoint struct {
 	CheckpointOptions
 }
 
-// Need is what a member takes of its node beside GPUs; 0 is nothing. Who asks for
-// whole Cores has them alone, and takes as much of the CPU as the node's cores
-// have.
+// Need is the CPU and memory that a member requires. A zero field requires nothing. Cores are reserved exclusively,
+// and use as many MHz as that many of the node's cores have.
 type Need struct {
 	CPUMHz    int `json:"cpu_mhz,omitempty"`
 	Cores     int `json:"cores,omitempty"`
 	MemoryMiB int `json:"memory_mib,omitempty"`
 }
 
-// Plus is what two needs are together.
+// Plus returns the sum of two needs.
 func (n Need) Plus(o Need) Need {
 	return Need{CPUMHz: n.CPUMHz + o.CPUMHz, Cores: n.Cores + o.Cores, MemoryMiB: n.MemoryMiB + o.MemoryMiB}
 }
 
-// Less is what is left of a sum of needs without one of them.
+// Minus returns the difference of two needs.
 func (n Need) Less(o Need) Need {
 	return Need{CPUMHz: n.CPUMHz - o.CPUMHz, Cores: n.Cores - o.Cores, MemoryMiB: n.MemoryMiB - o.MemoryMiB}
 }
@@ -100,7 +96,7 @@ func (n Need) Less(o Need) Need {
 // Spec is what a user requests and, in Derived, what acceptance adds. Once it is accepted, changes are
 // made to a copy. Do not reorder its fields: stored idempotency digests depend on their order.
 type Spec struct {
-	// Version is the schema's, filled in when the gang is accepted.
+	// Version is the schema version. It is set when the gang is accepted.
 	Version  int    `json:"v,omitempty"`
 	Name     string `json:"name"`
 	Template string `json:"template"`
@@ -108,24 +104,22 @@ type Spec struct {
 	Tier     string `json:"tier"`
 	// Labels are the user's own metadata, for filtering. They do not affect scheduling.
 	Labels map[string]string `json:"labels,omitempty"`
-	// GPUs in all, and of each member; GPUs is a multiple of GPUsPerNode. A
-	// GPUsPerNode of 0 asks for the largest divisor that fits the largest node.
+	// GPUs is the total number of GPUs, and GPUsPerNode the number of each member. GPUs is a multiple of GPUsPerNode.
+	// A GPUsPerNode of 0 selects the largest divisor of GPUs that fits the largest node.
 	GPUs        int `json:"gpus"`
 	GPUsPerNode int `json:"gpus_per_node,omitempty"`
 	// MembersPerNode is how many members share a node; 0 means 1.
 	MembersPerNode int `json:"members_per_node,omitempty"`
 	// EndWithMemberZero makes the success of member 0 that of the gang, and stops the other members.
 	EndWithMemberZero bool `json:"end_with_member_0,omitempty"`
-	// GPU is the model that is required, e.g. "H100-80GB"; empty for any one
-	// model.
+	// GPU is the required GPU model, such as "H100-80GB". If it is empty, the gang takes any model, but never a mixture.
 	GPU          string        `json:"gpu,omitempty"`
 	GPUMemoryMiB int           `json:"gpu_memory_mib,omitempty"`
 	Topology     Topology      `json:"topology,omitzero"`
 	Estimate     time.Duration `json:"estimate_ns,omitempty"`
 	// Nodes are the names of the only nodes that it may run on. Only operators set them.
 	Nodes []string `json:"nodes,omitempty"`
-	// MaxRun ends a gang as failed when its run time over all attempts reaches
-	// it; 0 means no such end.
+	// MaxRun fails the gang when its run time over all attempts reaches this limit. 0 means no limit.
 	MaxRun time.Duration `json:"max_run_ns,omitempty"`
 	// LostAfter overrides the tier's lost_after unless it is 0.
 	LostAfter time.Duration `json:"lost_after_ns,omitempty"`
@@ -136,8 +130,8 @@ type Spec struct {
 	Derived
 	// InfraRetries bounds the consecutive restarts without progress.
 	InfraRetries int `json:"infra_retries"`
-	// Elastic lists the sizes at which it can run, ascending, GPUs among them;
-	// empty where that is the only one.
+	// Elastic lists the sizes at which the gang can run, in ascending order, and includes GPUs. It is empty for a
+	// gang of fixed size.
 	Elastic []Size `json:"elastic,omitempty"`
 	// Model names what its runner loads.
 	Model string `json:"model,omitempty"`
@@ -147,11 +141,11 @@ type Spec struct {
 	Warmup bool `json:"warmup,omitempty"`
 	// Checks are the UUIDs of the GPUs that a required check runs on. Only gangd submits those.
 	Checks []string `json:"checks,omitempty"`
-	// Pinned gangs are never stopped for another.
+	// Pinned gangs are never preempted. It is the attribute preemptible = false.
 	Pinned bool            `json:"pinned,omitempty"`
 	Reuse  Reuse           `json:"reuse,omitempty"`
 	Params json.RawMessage `json:"params,omitempty"`
-	// Inputs are objects of the blob store that its runner finds as files, by their names.
+	// Inputs are objects in the blob store, by name, that the runner receives as files.
 	Inputs map[string]Artifact `json:"inputs,omitempty"`
 	// Array is in the syntax of ParseArray; empty for a single gang.
 	Array string `json:"array,omitempty"`
@@ -159,8 +153,8 @@ type Spec struct {
 	After []Dependency `json:"after,omitempty"`
 	// Overrides is nil for a gang that runs its template unchanged.
 	Overrides *Overrides `json:"overrides,omitempty"`
-	// Video is the one that the gang makes, where gangd itself asked for it: the gang's ID
-	// follows from it, and its result is the video's to show.
+	// Video is the ID of the video that the gang generates, if the video service submitted it. The gang's ID is
+	// derived from it, and its result is available only through the video.
 	Video string `json:"video,omitempty"`
 	// DeadlineMillis is when its video expires, in Unix milliseconds, or 0.
 	DeadlineMillis int64 `json:"deadline_ms,omitempty"`
@@ -168,23 +162,24 @@ type Spec struct {
 	NoProgramRetry bool `json:"no_program_retry,omitempty"`
 }
 
-// GangOfVideo is the ID of the gang that makes a video: asked for again, it is the same.
+// GangOfVideo returns the ID of the gang that generates Video. It is deterministic, so a repeated submission creates
+// no second gang.
 func (s *Spec) GangOfVideo() ID {
 	return ID(s.Name + "-" + s.Video[max(0, len(s.Video)-UniqueLen):])
 }
 
-// WithoutParams is the specification without what is for its runner alone: users'
-// prompts are nobody else's business.
+// WithoutParams returns the specification without the fields that may hold private data, such as prompts. It returns
+// s itself if there are none.
 func (s *Spec) WithoutParams() *Spec {
 	if s == nil || s.Params == nil && s.Inputs == nil && s.Overrides == nil && s.Submission == nil {
 		return s
 	}
-	lean := *s
-	lean.Params = nil
-	lean.Inputs = nil
-	lean.Overrides = nil
-	lean.Submission = nil
-	return &lean
+	stripped := *s
+	stripped.Params = nil
+	stripped.Inputs = nil
+	stripped.Overrides = nil
+	stripped.Submission = nil
+	return &stripped
 }
 
 // Members returns the number of members.
@@ -199,12 +194,12 @@ var nameRule = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
 
 func validName(name string) bool { return len(name) <= MaxNameLen && nameRule.MatchString(name) }
 
-// labelRule does not count characters: that would take a kilobyte for each, at the start of every command and keeper.
+// labelRule has no length limit, because a compiled counted repetition takes a kilobyte per character, at the start
+// of every command and keeper. IsLabel checks the length.
 var labelRule = regexp.MustCompile(`^[A-Za-z0-9._/-]+$`)
 
-// PerNode is the number of GPUs of each member where the largest node has so
-// many: what is asked for, or else the largest divisor of GPUs that fits.
-// It is 0 where there is no node.
+// PerNode returns the number of GPUs of each member, given the GPU count of the largest node. That is GPUsPerNode if
+// it is set, and otherwise the largest divisor of GPUs that fits. It is 0 if there is no node.
 func (s *Spec) PerNode(largest int) int {
 	if s.GPUsPerNode > 0 {
 		return s.GPUsPerNode
@@ -217,8 +212,7 @@ func (s *Spec) PerNode(largest int) int {
 	return 0
 }
 
-// SpeedAt is the run time at the preferred size that is done in one second of
-// run at another; 1 for a gang of one size.
+// SpeedAt returns the gang's speed at a size, relative to its preferred size. It is 1 for a gang that is not elastic.
 func (s *Spec) SpeedAt(gpus int) float64 {
 	var preferred, at time.Duration
 	for _, size := range s.Elastic {
@@ -235,47 +229,46 @@ func (s *Spec) SpeedAt(gpus int) float64 {
 	return float64(preferred) / float64(at)
 }
 
-// faults collects what is wrong with a specification.
-type faults []error
+// fieldErrors collects the validation errors of a specification.
+type fieldErrors []error
 
-func (f *faults) bad(field, format string, args ...any) {
+func (f *fieldErrors) invalid(field, format string, args ...any) {
 	*f = append(*f, &FieldError{Field: field, Problem: fmt.Sprintf(format, args...)})
 }
 
-func (f *faults) refuse(field, format string, args ...any) {
+func (f *fieldErrors) refuse(field, format string, args ...any) {
 	*f = append(*f, &FieldError{Field: field, Problem: fmt.Sprintf(format, args...), Refusal: true})
 }
 
-// Validate checks all that can be checked without a cluster and returns every
-// fault that it finds, joined.
+// Validate checks everything that can be checked without a cluster. It returns all errors, joined.
 func (s *Spec) Validate() error {
-	var f faults
+	var f fieldErrors
 	if !validName(s.Name) {
-		f.bad("name", "%q is not a valid name: use up to %d of a-z, 0-9 and '-', with no leading or trailing '-'", s.Name, MaxNameLen)
+		f.invalid("name", "%q is not a valid name: use up to %d of a-z, 0-9 and '-', with no leading or trailing '-'", s.Name, MaxNameLen)
 	}
 	if s.Template == "" {
-		f.bad("template", "is required: set it to the parameterized Nomad job that runs each member")
+		f.invalid("template", "is required: set it to the parameterized Nomad job that runs each member")
 	}
-	f.label("template", s.Template)
+	f.checkLabel("template", s.Template)
 	switch {
 	case s.GPUs < 1:
-		f.bad("gpus", "%d is not between 1 and %d", s.GPUs, MaxGPUs)
+		f.invalid("gpus", "%d is not between 1 and %d", s.GPUs, MaxGPUs)
 	case s.GPUs > MaxGPUs:
 		f.refuse("gpus", "%d is not between 1 and %d", s.GPUs, MaxGPUs)
 	}
 	if s.InfraRetries < 0 || s.InfraRetries > MaxRetries {
-		f.bad("infra_retries", "%d is not between 0 and %d", s.InfraRetries, MaxRetries)
+		f.invalid("infra_retries", "%d is not between 0 and %d", s.InfraRetries, MaxRetries)
 	}
-	s.demand(&f)
+	s.validateDemand(&f)
 	switch s.Reuse {
 	case "", ReuseAny, ReuseTenant, ReuseNever:
 	default:
-		f.bad("reuse", "%q must be one of \"any\", \"tenant\", \"never\"", s.Reuse)
+		f.invalid("reuse", "%q must be one of \"any\", \"tenant\", \"never\"", s.Reuse)
 	}
 	if len(s.Params) > MaxParamsSize {
-		f.bad("params", "%d bytes of JSON exceed the limit of %d: put large input in the blob store", len(s.Params), MaxParamsSize)
+		f.invalid("params", "%d bytes of JSON exceed the limit of %d: put large input in the blob store", len(s.Params), MaxParamsSize)
 	} else if len(s.Params) > 0 && !isObject(s.Params) {
-		f.bad("params", "must be a JSON object")
+		f.invalid("params", "must be a JSON object")
 	}
 	s.validateArray(&f)
 	s.validateNodes(&f)
@@ -289,11 +282,11 @@ func (s *Spec) Validate() error {
 
 var (
 	inputRule = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
-	// inputKeyRule is that of an object which is named after its content.
+	// inputKeyRule matches the key of an object that is named after its SHA-256.
 	inputKeyRule = regexp.MustCompile(`^([A-Za-z0-9_-]+/)+([0-9a-f]{64})(\.[a-z0-9]{1,10})?$`)
 )
 
-// CheckInputs finds what a runner cannot be given as files. Its error is a FieldError.
+// CheckInputs returns a FieldError for the first input that cannot be passed to a runner as a file.
 func CheckInputs(inputs map[string]Artifact) error {
 	bad := func(format string, args ...any) error {
 		return &FieldError{Field: "inputs", Problem: fmt.Sprintf(format, args...)}
@@ -316,28 +309,28 @@ func CheckInputs(inputs map[string]Artifact) error {
 	return nil
 }
 
-// ValidateDemand checks what the gang asks of a cluster alone: a scenario has
-// gangs without templates, by other names, and of any number of GPUs.
+// ValidateDemand checks only the gang's scheduling requirements. It is for the simulator's scenarios, whose gangs
+// need no template, and can have any name and any number of GPUs.
 func (s *Spec) ValidateDemand() error {
-	var f faults
+	var f fieldErrors
 	if s.GPUs < 1 {
-		f.bad("gpus", "%d is less than 1", s.GPUs)
+		f.invalid("gpus", "%d is less than 1", s.GPUs)
 	}
 	if s.InfraRetries < 0 {
-		f.bad("infra_retries", "%d is negative", s.InfraRetries)
+		f.invalid("infra_retries", "%d is negative", s.InfraRetries)
 	}
-	s.demand(&f)
+	s.validateDemand(&f)
 	return errors.Join(f...)
 }
 
-func (s *Spec) demand(f *faults) {
-	f.label("tenant", s.Tenant)
-	f.label("tier", s.Tier)
-	f.label("model", ModelName(s.Model))
+func (s *Spec) validateDemand(f *fieldErrors) {
+	f.checkLabel("tenant", s.Tenant)
+	f.checkLabel("tier", s.Tier)
+	f.checkLabel("model", ModelName(s.Model))
 	if s.GPUsPerNode > 0 && s.Topology.Segment > 0 && s.divides(s.GPUs) && s.Members()%s.Topology.Segment != 0 {
 		f.refuse("segment", "%d nodes do not divide the %d members", s.Topology.Segment, s.Members())
 	}
-	s.numbers(f)
+	s.validateNumbers(f)
 	for _, d := range s.durations() {
 		if d.value > MaxDuration {
 			f.refuse(d.field, "%s exceeds %d days", d.value, MaxDuration/(24*time.Hour))
@@ -350,47 +343,46 @@ func (s *Spec) demand(f *faults) {
 	}
 }
 
-// Sound checks a specification that is read back from a record. It was valid when
-// it was written, by rules that may have changed since, so that only what would
-// break the code that computes with it is a fault: numbers and sizes.
+// ValidateStored checks a specification that was read from storage. It was valid when it was written, but the rules
+// may have changed since. So this checks only the numbers and sizes that would break computations.
 func (s *Spec) Sound() error {
-	var f faults
+	var f fieldErrors
 	if s.GPUs < 1 {
-		f.bad("gpus", "%d is less than 1", s.GPUs)
+		f.invalid("gpus", "%d is less than 1", s.GPUs)
 	}
-	s.numbers(&f)
+	s.validateNumbers(&f)
 	return errors.Join(f...)
 }
 
-func (s *Spec) numbers(f *faults) {
-	s.shape(f)
+func (s *Spec) validateNumbers(f *fieldErrors) {
+	s.validateShape(f)
 	s.validateSharing(f)
 	for _, number := range []struct {
 		field string
 		value int
 	}{{"gpu_memory", s.GPUMemoryMiB}, {"segment", s.Topology.Segment}, {"cpu", s.MemberNeed.CPUMHz}, {"cores", s.MemberNeed.Cores}, {"memory", s.MemberNeed.MemoryMiB}} {
 		if number.value < 0 {
-			f.bad(number.field, "is negative")
+			f.invalid(number.field, "is negative")
 		}
 	}
 	for _, d := range s.durations() {
 		if d.value < 0 {
-			f.bad(d.field, "%s is negative", d.value)
+			f.invalid(d.field, "%s is negative", d.value)
 		}
 	}
 }
 
-// shape checks how the GPUs divide into members, at every size.
-func (s *Spec) shape(f *faults) {
+// validateShape checks that the GPUs divide into members, at every size.
+func (s *Spec) validateShape(f *fieldErrors) {
 	switch {
 	case s.GPUsPerNode < 0:
-		f.bad("gpus_per_node", "%d is negative", s.GPUsPerNode)
+		f.invalid("gpus_per_node", "%d is negative", s.GPUsPerNode)
 		return
 	case !s.divides(s.GPUs):
 		f.refuse("gpus", "%d is not a multiple of gpus_per_node = %d", s.GPUs, s.GPUsPerNode)
 	}
 	if len(s.Elastic) > MaxSizes {
-		f.bad("elastic", "has %d sizes; the limit is %d", len(s.Elastic), MaxSizes)
+		f.invalid("elastic", "has %d sizes; the limit is %d", len(s.Elastic), MaxSizes)
 		return
 	}
 	preferred := len(s.Elastic) == 0
@@ -398,15 +390,15 @@ func (s *Spec) shape(f *faults) {
 		preferred = preferred || size.GPUs == s.GPUs
 		switch {
 		case size.GPUs < 1 || i > 0 && size.GPUs <= s.Elastic[i-1].GPUs:
-			f.bad("elastic", "sizes must be positive and in ascending order")
+			f.invalid("elastic", "sizes must be positive and in ascending order")
 		case size.Run <= 0:
-			f.bad("elastic", "the run time on %d GPUs is %s, but must be more than 0s", size.GPUs, size.Run)
+			f.invalid("elastic", "the run time on %d GPUs is %s, but must be more than 0s", size.GPUs, size.Run)
 		case size.GPUs > s.GPUsPerNode && !s.divides(size.GPUs):
 			f.refuse("elastic", "%d is not a multiple of gpus_per_node = %d", size.GPUs, s.GPUsPerNode)
 		}
 	}
 	if !preferred {
-		f.bad("elastic", "must include the preferred size, gpus = %d", s.GPUs)
+		f.invalid("elastic", "must include the preferred size, gpus = %d", s.GPUs)
 	}
 }
 
@@ -425,9 +417,9 @@ func (s *Spec) durations() []namedDuration {
 	return all
 }
 
-func (f *faults) label(field, value string) {
+func (f *fieldErrors) checkLabel(field, value string) {
 	if value != "" && !IsLabel(value) {
-		f.bad(field, "%q is not a valid name: use up to %d letters, digits, '.', '_', '-' and '/'", value, MaxLabelLen)
+		f.invalid(field, "%q is not a valid name: use up to %d letters, digits, '.', '_', '-' and '/'", value, MaxLabelLen)
 	}
 }
 
@@ -440,10 +432,10 @@ func isObject(raw json.RawMessage) bool {
 	return json.Unmarshal(raw, &o) == nil && o != nil
 }
 
-// FieldError is a fault in one field of a specification.
+// FieldError is a validation error in one field of a specification.
 type FieldError struct {
 	Field, Problem string
-	// Refusal: it is written as it should be, and asks for what cannot be.
+	// Refusal is set if the value is well-formed, but can never be satisfied.
 	Refusal bool
 }
 

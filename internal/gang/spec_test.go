@@ -16,9 +16,8 @@ func TestValidate(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(*Spec)
-		// faults are the fields that are complained of, with a part of the
-		// words.
-		faults map[string]string
+		// errors maps each invalid field to a part of its error message.
+		errors map[string]string
 	}{
 		{"a plain gang", func(*Spec) {}, nil},
 		{"gpus_per_node is left to the cluster", func(s *Spec) {
@@ -43,7 +42,7 @@ func TestValidate(t *testing.T) {
 		}, nil},
 		{"the widest gang", func(s *Spec) { s.GPUs = MaxGPUs }, nil},
 		{"the longest name", func(s *Spec) { s.Name = strings.Repeat("a", MaxNameLen) }, nil},
-		{"a picture", func(s *Spec) { s.Inputs = pictures("image") }, nil},
+		{"a picture", func(s *Spec) { s.Inputs = imageInputs("image") }, nil},
 		{"the largest params", func(s *Spec) { s.Params = object(MaxParamsSize) }, nil},
 
 		{"no name", func(s *Spec) { s.Name = "" }, map[string]string{"name": `""`}},
@@ -73,9 +72,9 @@ func TestValidate(t *testing.T) {
 		{"params that are null", func(s *Spec) { s.Params = json.RawMessage(`null`) }, map[string]string{"params": "JSON object"}},
 		{"params that are broken", func(s *Spec) { s.Params = json.RawMessage(`{"a":`) }, map[string]string{"params": "JSON object"}},
 		{"params too large", func(s *Spec) { s.Params = object(MaxParamsSize + 1) }, map[string]string{"params": "65537 bytes"}},
-		{"too many inputs", func(s *Spec) { s.Inputs = pictures("a", "b", "c", "d", "e", "f", "g", "h", "i") }, map[string]string{"inputs": "limit of 8"}},
-		{"an input whose name is a path", func(s *Spec) { s.Inputs = pictures("../image") }, map[string]string{"inputs": `"../image"`}},
-		{"an input without a name", func(s *Spec) { s.Inputs = pictures("") }, map[string]string{"inputs": `""`}},
+		{"too many inputs", func(s *Spec) { s.Inputs = imageInputs("a", "b", "c", "d", "e", "f", "g", "h", "i") }, map[string]string{"inputs": "limit of 8"}},
+		{"an input whose name is a path", func(s *Spec) { s.Inputs = imageInputs("../image") }, map[string]string{"inputs": `"../image"`}},
+		{"an input without a name", func(s *Spec) { s.Inputs = imageInputs("") }, map[string]string{"inputs": `""`}},
 		{"an input that is a record", func(s *Spec) { s.Inputs = map[string]Artifact{"image": {Key: "gangs/sea-1.json", SHA256: sum}} },
 			map[string]string{"inputs": `image: "gangs/sea-1.json"`}},
 		{"an input that leads elsewhere", func(s *Spec) { s.Inputs = map[string]Artifact{"image": {Key: "../" + sum, SHA256: sum}} },
@@ -106,9 +105,9 @@ func TestValidate(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := validSpec()
 			c.change(&s)
-			got := faultsOf(t, s.Validate())
-			for field, words := range c.faults {
-				if problem, told := got[field]; !told || !strings.Contains(problem, words) {
+			got := errorsByField(t, s.Validate())
+			for field, words := range c.errors {
+				if problem, reported := got[field]; !reported || !strings.Contains(problem, words) {
 					t.Errorf("%s: %q, want a fault with %q", field, problem, words)
 				}
 				delete(got, field)
@@ -122,8 +121,8 @@ func TestValidate(t *testing.T) {
 
 var sum = strings.Repeat("ab", 32)
 
-// pictures are inputs of these names.
-func pictures(names ...string) map[string]Artifact {
+// imageInputs returns valid inputs with these names.
+func imageInputs(names ...string) map[string]Artifact {
 	all := make(map[string]Artifact)
 	for _, name := range names {
 		all[name] = Artifact{Key: "inputs/video_k3v9/" + sum, SHA256: sum, Bytes: 7}
@@ -131,8 +130,8 @@ func pictures(names ...string) map[string]Artifact {
 	return all
 }
 
-// faultsOf takes a joined error apart.
-func faultsOf(t *testing.T, err error) map[string]string {
+// errorsByField splits a joined error into the message of each field.
+func errorsByField(t *testing.T, err error) map[string]string {
 	t.Helper()
 	out := make(map[string]string)
 	if err == nil {
@@ -152,7 +151,7 @@ func faultsOf(t *testing.T, err error) map[string]string {
 	return out
 }
 
-// object makes a JSON object of so many bytes.
+// object returns a JSON object of the given size.
 func object(bytes int) json.RawMessage {
 	const frame = `{"a":""}`
 	return json.RawMessage(`{"a":"` + strings.Repeat("x", bytes-len(frame)) + `"}`)
@@ -178,7 +177,7 @@ func TestMembersOfTheDefaultSize(t *testing.T) {
 	}
 }
 
-func TestSpeedOfASize(t *testing.T) {
+func TestSpeedAt(t *testing.T) {
 	s := Spec{GPUs: 16, Elastic: []Size{{8, 100 * time.Second}, {16, 60 * time.Second}}}
 	for gpus, want := range map[int]float64{8: 0.6, 16: 1, 4: 1} {
 		if got := s.SpeedAt(gpus); got != want {
@@ -187,8 +186,8 @@ func TestSpeedOfASize(t *testing.T) {
 	}
 }
 
-// A scenario's gangs have names of their own, no template, and no limits.
-func TestDemandsOfAScenario(t *testing.T) {
+// A scenario's gangs need no template, and the limits on names and sizes do not apply.
+func TestValidateDemand(t *testing.T) {
 	s := Spec{Name: "A", Tenant: "t", Tier: "t", GPUs: 4 * MaxGPUs, GPUsPerNode: 8, InfraRetries: 2 * MaxRetries}
 	if err := s.ValidateDemand(); err != nil {
 		t.Error(err)
@@ -196,7 +195,7 @@ func TestDemandsOfAScenario(t *testing.T) {
 	s.GPUs = 0
 	s.InfraRetries = -1
 	s.Topology.Segment = -1
-	got := faultsOf(t, s.ValidateDemand())
+	got := errorsByField(t, s.ValidateDemand())
 	for _, field := range []string{"gpus", "infra_retries", "segment"} {
 		if got[field] == "" {
 			t.Errorf("no fault in %s: %v", field, got)

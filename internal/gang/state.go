@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// State is where a gang stands in its life.
+// State is a gang's lifecycle state.
 type State string
 
 // These comments are the descriptions in docs/reference/states.md.
@@ -37,7 +37,7 @@ const (
 	Cancelled State = "cancelled"
 )
 
-// LaneState is where a lane stands in its life.
+// LaneState is a lane's lifecycle state.
 type LaneState string
 
 // These comments are the descriptions in docs/reference/states.md.
@@ -60,8 +60,7 @@ const (
 // ErrIllegalTransition is wrapped by every error of Next.
 var ErrIllegalTransition = errors.New("illegal transition")
 
-// transitions is the only place where the life of a gang is laid down. The
-// chart in docs/reference/states.md is made from it.
+// transitions defines the lifecycle of a gang. The chart in docs/reference/states.md is generated from it.
 var transitions = Table[State]{
 	{Queued, []State{Reserved, Launching, Stopping, Failed, Cancelled}},
 	{Reserved, []State{Queued, Launching, Stopping, Failed, Cancelled}},
@@ -91,11 +90,11 @@ type Row[S ~string] struct {
 	To   []S
 }
 
-// Table is a complete set of rows in the order of a life.
+// Table is a state machine. It has a row for every state, and the first row is the initial state.
 type Table[S ~string] []Row[S]
 
-// Next returns to if it may follow from, else an error that wraps
-// ErrIllegalTransition and names both.
+// Next returns to if that state may follow from. Otherwise it returns an error that wraps ErrIllegalTransition and
+// names both states.
 func (t Table[S]) Next(from, to S) (S, error) {
 	for _, row := range t {
 		if row.From == from {
@@ -112,16 +111,16 @@ func (t Table[S]) has(state S) bool {
 	return slices.ContainsFunc(t, func(row Row[S]) bool { return row.From == state })
 }
 
-// Transitions returns the table of a gang's life, for charts and tests.
+// Transitions returns the state machine of a gang, for charts and tests.
 func Transitions() Table[State] { return transitions }
 
-// LaneTransitions returns the table of a lane's life, for charts and tests.
+// LaneTransitions returns the state machine of a lane, for charts and tests.
 func LaneTransitions() Table[LaneState] { return laneTransitions }
 
-// Next returns to if a gang may go there from s.
+// Next returns to if a gang may change from s to that state, and otherwise an error.
 func (s State) Next(to State) (State, error) { return transitions.Next(s, to) }
 
-// Terminal reports whether nothing can follow.
+// Terminal reports whether the state is final.
 func (s State) Terminal() bool { return s == Succeeded || s == Failed || s == Cancelled }
 
 // Placed reports whether a gang in this state has an attempt. All but a finishing one hold GPUs.
@@ -133,5 +132,5 @@ func (s State) Placed() bool {
 	return false
 }
 
-// Next returns to if a lane may go there from s.
+// Next returns to if a lane may change from s to that state, and otherwise an error.
 func (s LaneState) Next(to LaneState) (LaneState, error) { return laneTransitions.Next(s, to) }

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-func TestGangLife(t *testing.T) {
-	checkLife(t, Transitions(), map[State]string{
+func TestGangTransitions(t *testing.T) {
+	checkTransitions(t, Transitions(), map[State]string{
 		Queued:     "reserved launching stopping failed cancelled",
 		Reserved:   "queued launching stopping failed cancelled",
 		Launching:  "running preempting recovering stopping",
@@ -23,8 +23,8 @@ func TestGangLife(t *testing.T) {
 	})
 }
 
-func TestLaneLife(t *testing.T) {
-	checkLife(t, LaneTransitions(), map[LaneState]string{
+func TestLaneTransitions(t *testing.T) {
+	checkTransitions(t, LaneTransitions(), map[LaneState]string{
 		LaneOpening: "idle closing lost closed",
 		LaneIdle:    "busy closing lost closed",
 		LaneBusy:    "idle closing lost closed",
@@ -34,8 +34,8 @@ func TestLaneLife(t *testing.T) {
 	})
 }
 
-// checkLife holds every pair of states against what is legal.
-func checkLife[S ~string](t *testing.T, table Table[S], legal map[S]string) {
+// checkTransitions compares every pair of states with the expected legal transitions.
+func checkTransitions[S ~string](t *testing.T, table Table[S], legal map[S]string) {
 	t.Helper()
 	if len(table) != len(legal) {
 		t.Errorf("the table has %d states, want %d", len(table), len(legal))
@@ -81,7 +81,7 @@ func TestEveryGangCanEnd(t *testing.T) {
 				continue
 			}
 			if row.From == Stopping && end == Succeeded {
-				continue // it was told to end for good
+				continue // a stopping gang can only be cancelled or fail
 			}
 			t.Errorf("%s never comes to %s", row.From, end)
 		}
@@ -93,8 +93,8 @@ func TestEveryGangCanEnd(t *testing.T) {
 	}
 }
 
-// A gang can be told to end for good at any time, in one step.
-func TestStoppingIsEnteredFromEveryLivingState(t *testing.T) {
+// A gang can be stopped permanently at any time, with one transition.
+func TestStoppingIsReachableFromEveryActiveState(t *testing.T) {
 	for _, row := range Transitions() {
 		_, err := row.From.Next(Stopping)
 		if want := !row.From.Terminal() && row.From != Stopping; (err == nil) != want {
@@ -103,13 +103,13 @@ func TestStoppingIsEnteredFromEveryLivingState(t *testing.T) {
 	}
 }
 
-func TestWhoHoldsGPUs(t *testing.T) {
+func TestState_Placed(t *testing.T) {
 	for _, s := range []State{Queued, Reserved, Succeeded, Failed, Cancelled} {
 		if s.Placed() {
 			t.Errorf("a gang that is %s holds GPUs", s)
 		}
 	}
-	// All ways from what is placed to what is not end in a queue or for good.
+	// A gang that leaves the placed states is queued or has ended.
 	for _, row := range Transitions() {
 		for _, to := range row.To {
 			if row.From.Placed() && !to.Placed() && to != Queued && !to.Terminal() {

@@ -58,18 +58,19 @@ type MemberStatus struct {
 	Telemetry *Telemetry `json:"telemetry,omitempty"`
 }
 
-// Status is a gang as its user sees it.
+// Status is a gang's record and specification, with what only the leader knows, such as its progress and why it
+// waits. The API serves a filtered view of it. The archive stores the last Status of each gang as JSON.
 type Status struct {
 	Record
 	Spec *Spec `json:"spec,omitempty"`
-	// Code and Reason say why it waits; empty unless it does.
+	// Code and Reason say why the gang waits. They are empty if it does not.
 	Code   Code   `json:"code,omitempty"`
 	Reason string `json:"reason,omitempty"`
 	// Wait is the structured form of Code and Reason. Set all three with SetWait.
 	Wait *WaitReason `json:"wait,omitempty"`
 	// AwaitsUpload is true while a node reports that it is uploading files of the gang. It is never stored.
 	AwaitsUpload bool `json:"-"`
-	// Position is its place in the queue, from 1; 0 when it does not wait.
+	// Position is the gang's place in the queue, from 1, or 0 if it is not pending.
 	Position int            `json:"position,omitempty"`
 	Progress *Progress      `json:"progress,omitempty"`
 	Lanes    []MemberStatus `json:"lanes,omitempty"`
@@ -78,7 +79,7 @@ type Status struct {
 	Telemetry   *Telemetry `json:"telemetry,omitempty"`
 	IdleMillis  int64      `json:"idle_ms,omitempty"`
 	IdleWarning string     `json:"idle_warning,omitempty"`
-	// Dependencies follow Spec.After while the gang is blocked.
+	// Dependencies has an entry for each of Spec.After while the gang is blocked.
 	Dependencies []DependencyStatus `json:"dependencies,omitempty"`
 	// AvoidNames are the names of the nodes of Avoid, in the same order.
 	AvoidNames []string `json:"avoid_names,omitempty"`
@@ -95,39 +96,34 @@ func (s *Status) SetWait(r *WaitReason) {
 	s.Reason = r.String()
 }
 
-// ErrNotFound is wrapped where no gang has the ID that was asked for.
+// ErrNotFound is wrapped if no gang has the requested ID.
 var ErrNotFound = errors.New("no such gang")
 
-// ErrNotLeading is wrapped where this agent cannot answer because another one
-// leads, or none does.
+// ErrNotLeading is wrapped if this agent cannot serve a request because it is not the leader.
 var ErrNotLeading = errors.New("this agent is not the leader")
 
-// ErrOutcomeUnknown is wrapped where a request was under way when this agent
-// stopped leading: it may have been done, so that to repeat it is not safe.
+// ErrOutcomeUnknown is wrapped if this agent lost the leadership during a request. The request may have taken effect,
+// so it is not safe to repeat.
 var ErrOutcomeUnknown = errors.New("the request may have taken effect; check before retrying")
 
-// ErrOverloaded is wrapped where a limit is reached, of what waits or of what
-// is kept: the caller asks for more than can be taken now.
+// ErrOverloaded is wrapped if a request would exceed a limit on queued work or stored objects.
 var ErrOverloaded = errors.New("overloaded, retry later")
 
-// ErrNotNow is wrapped where a request was not looked at, for a reason that
-// passes: the caller should try again in a moment.
+// ErrNotNow is wrapped if a temporary condition kept a request from being processed. The caller should retry shortly.
 var ErrNotNow = errors.New("temporarily unavailable")
 
 // ErrStoreUnavailable is wrapped if the blob store is known to be unresponsive or down.
 var ErrStoreUnavailable = errors.New("the blob store is unavailable")
 
-// RefusedError is the answer to a request that was understood and is not
-// granted.
+// RefusedError rejects a request that is well-formed, but cannot be satisfied.
 type RefusedError struct {
 	// Code is set if the scheduler refused the gang.
 	Code RefusalCode
-	// Gang is the name of the one of a submission that is at fault, and Field the
-	// attribute of it; they are empty where it is no one's.
+	// Gang is the name of the rejected gang in a submission, and Field its rejected attribute. Each is empty if the
+	// error is not specific to one.
 	Gang, Field string
 	Reason      string
-	// Shown is the whole as people read it, where that is more than the reason
-	// with the names before it: with its place in the file.
+	// Formatted, if set, replaces the whole message. It adds the position in the gang file.
 	Shown string
 }
 
@@ -145,15 +141,15 @@ func (e *RefusedError) Error() string {
 	return text
 }
 
-// Refuse makes a RefusedError.
+// Refuse returns a RefusedError.
 func Refuse(format string, args ...any) error { return RefuseField("", format, args...) }
 
-// RefuseField makes a RefusedError for what an attribute asks for.
+// RefuseField returns a RefusedError for one attribute.
 func RefuseField(field, format string, args ...any) error {
 	return &RefusedError{Field: field, Reason: fmt.Sprintf(format, args...)}
 }
 
-// NameRefused says of which gang an error is the refusal, if it is one.
+// NameRefused adds a gang's name to a RefusedError. It returns other errors unchanged.
 func NameRefused(name string, err error) error {
 	var refused *RefusedError
 	if !errors.As(err, &refused) {
@@ -164,5 +160,5 @@ func NameRefused(name string, err error) error {
 	return &named
 }
 
-// ErrTerminal is wrapped where a gang has ended, and can no longer be changed.
+// ErrTerminal is wrapped if a gang has ended, and can no longer be changed.
 var ErrTerminal = errors.New("gang has finished")

@@ -31,7 +31,7 @@ type StopOptions struct {
 type PendingStop struct {
 	Action StopAction `json:"action"`
 	Force  bool       `json:"force,omitempty"`
-	// Only a checkpoint from Since on is a last save. Both times are in Unix milliseconds.
+	// A checkpoint counts as the last save only if it is no older than Since. Since and Deadline are in Unix milliseconds.
 	Since    int64 `json:"since_ms"`
 	Deadline int64 `json:"deadline_ms"`
 }

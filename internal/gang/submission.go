@@ -12,7 +12,7 @@ type Submission struct {
 	Key string `json:"key"`
 	// Digest is a hash of all gangs of the request.
 	Digest string `json:"digest"`
-	// Nonce tells the original request from its retries.
+	// Nonce distinguishes the original request from its retries.
 	Nonce string `json:"nonce"`
 }
 

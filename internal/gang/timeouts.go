@@ -48,7 +48,7 @@ func (s *Spec) StallTimeout() time.Duration {
 	return cmp.Or(s.Checkpoint.StallTimeout, DefaultStallTimeout)
 }
 
-// defaultMemberZeroWait covers a head that shuts down its workers before it exits.
+// defaultMemberZeroWait is long enough for a head process that shuts down its workers before it exits.
 const defaultMemberZeroWait = 30 * time.Second
 
 // MemberZeroWait is how long member 0 has to succeed after another member has failed. It is 0 unless the gang ends with member 0.

@@ -15,7 +15,7 @@ type Update struct {
 	MaxRun, Estimate *time.Duration
 }
 
-// Apply returns a changed copy of a specification. A default max_run stays behind with its tier.
+// Apply returns a changed copy of a specification. If the tier changes, the old tier's default max_run is removed.
 func (u Update) Apply(s Spec) Spec {
 	if s.DefaultMaxRun && (u.MaxRun != nil || u.Tier != "" && u.Tier != s.Tier) {
 		s.MaxRun = 0

@@ -10,8 +10,8 @@ import (
 
 const (
 	maxVolumes = 16
-	// volumesDir is where a lane has the gang's volumes. The driver mounts them as root, and
-	// creates the mount points on the host, so the tenant has no say in these paths.
+	// volumesDir is where a lane has the gang's volumes. The driver mounts them as root, and creates the mount points
+	// on the host, so the tenant must not control these paths.
 	volumesDir = "/run/gangd-volumes/"
 	// writableSuffix marks an entry of allow_volumes that gangs may write to.
 	writableSuffix = ":rw"
@@ -64,9 +64,9 @@ func IsVolumeGrant(text string) bool {
 	return isVolumeName(strings.TrimSuffix(text, writableSuffix))
 }
 
-func (o *Overrides) validateVolumes(f *faults) {
+func (o *Overrides) validateVolumes(f *fieldErrors) {
 	if len(o.Volumes) > maxVolumes {
-		f.bad(OverrideVolumes, "%d volumes exceed the limit of %d", len(o.Volumes), maxVolumes)
+		f.invalid(OverrideVolumes, "%d volumes exceed the limit of %d", len(o.Volumes), maxVolumes)
 		return
 	}
 	used := make(map[string]bool)
@@ -76,22 +76,22 @@ func (o *Overrides) validateVolumes(f *faults) {
 		escapes := strings.HasPrefix(clean, "../") && !strings.HasPrefix(clean, "../alloc/")
 		switch access, attachment := o.VolumeModes(v.Source); {
 		case !isVolumeName(v.Source):
-			f.bad(OverrideVolumes, "source %q must be the name of a Nomad host volume, not a path", v.Source)
+			f.invalid(OverrideVolumes, "source %q must be the name of a Nomad host volume, not a path", v.Source)
 		case v.AccessMode != access || v.AttachmentMode != attachment:
-			f.bad(OverrideVolumes, "all mounts of %s must have the same access_mode and attachment_mode", v.Source)
+			f.invalid(OverrideVolumes, "all mounts of %s must have the same access_mode and attachment_mode", v.Source)
 		case access != "" && !slices.Contains(accessModes, access):
-			f.bad(OverrideVolumes, "access_mode %.80q must be one of %q", access, accessModes)
+			f.invalid(OverrideVolumes, "access_mode %.80q must be one of %q", access, accessModes)
 		case attachment != "" && !slices.Contains(attachmentModes, attachment):
-			f.bad(OverrideVolumes, "attachment_mode %.80q must be one of %q", attachment, attachmentModes)
+			f.invalid(OverrideVolumes, "attachment_mode %.80q must be one of %q", attachment, attachmentModes)
 		case access == AccessReader && !v.ReadOnly:
-			f.bad(OverrideVolumes, "access_mode %q requires read_only = true", access)
+			f.invalid(OverrideVolumes, "access_mode %q requires read_only = true", access)
 		case !v.hasDestination():
 		case escapes || len(v.Destination) > maxPathBytes || !filePath.MatchString(destination[1:]):
-			f.bad(OverrideVolumes, "destination %q must be a path below / or the task directory, of at most %d letters, digits, spaces and ._+=,@-", v.Destination, maxPathBytes)
+			f.invalid(OverrideVolumes, "destination %q must be a path below / or the task directory, of at most %d letters, digits, spaces and ._+=,@-", v.Destination, maxPathBytes)
 		case kernelDirs.MatchString(destination):
-			f.bad(OverrideVolumes, "destination %q is reserved for the kernel and gangd; choose another", v.Destination)
+			f.invalid(OverrideVolumes, "destination %q is reserved for the kernel and gangd; choose another", v.Destination)
 		case used[destination]:
-			f.bad(OverrideVolumes, "two volumes have the destination %q", destination)
+			f.invalid(OverrideVolumes, "two volumes have the destination %q", destination)
 		}
 		used[destination] = true
 	}

@@ -6,16 +6,15 @@ import (
 	"time"
 )
 
-// Window is what Consul keeps of a maintenance window under maintenance/<name>:
-// a time in which nodes are out of use, known ahead.
+// Window is a planned period in which nodes take no gangs, stored in Consul under maintenance/<name>.
 type Window struct {
 	Version int    `json:"v,omitempty"`
 	Name    string `json:"name"`
 	// From and Until are in Unix milliseconds.
 	From  int64 `json:"from_ms"`
 	Until int64 `json:"until_ms"`
-	// Nodes are of it, by their IDs in Nomad, or all of a Domain at a Level, those
-	// that come later too; where neither is given, the whole cluster.
+	// Nodes lists the affected nodes by their Nomad IDs. Alternatively, Level and Domain select a topology domain,
+	// including nodes that join it later. If neither is set, the window covers the whole cluster.
 	Nodes  []string `json:"nodes,omitempty"`
 	Level  string   `json:"level,omitempty"`
 	Domain string   `json:"domain,omitempty"`
@@ -24,17 +23,17 @@ type Window struct {
 	Names []string `json:"names,omitempty"`
 }
 
-// WindowStatus is a window as an operator sees it.
+// WindowStatus is a window with the current names of its nodes.
 type WindowStatus struct {
 	Window
-	// NodeNames are those of Nodes.
+	// NodeNames are the names of Nodes.
 	NodeNames []string `json:"node_names,omitempty"`
 }
 
-// MaxWindowNodes bounds the nodes that a window names: more of them are a domain.
+// MaxWindowNodes limits Window.Nodes. A larger window must name a domain.
 const MaxWindowNodes = 1000
 
-// Validate returns a *RefusedError where the window makes no sense.
+// Validate returns a *RefusedError if the window is invalid.
 func (w *Window) Validate() error {
 	switch {
 	case !validName(w.Name):
@@ -55,7 +54,7 @@ func (w *Window) Validate() error {
 
 func windowTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05 UTC") }
 
-// WindowKey is where a window lies.
+// WindowKey returns the Consul key of a window.
 func WindowKey(name string) string { return "maintenance/" + name }
 
 // DecodeWindow reads a window.
@@ -64,12 +63,12 @@ func DecodeWindow(key string, value []byte) (*Window, error) {
 	return w, decode(key, value, w)
 }
 
-func (w *Window) damage(key string) error {
+func (w *Window) checkIntegrity(key string) error {
 	if WindowKey(w.Name) != key {
 		return fmt.Errorf("record belongs to window %q", w.Name)
 	}
 	return w.Validate()
 }
 
-// ErrNoWindow is wrapped where there is no window of the name that was asked for.
+// ErrNoWindow is wrapped if no window has the requested name.
 var ErrNoWindow = errors.New("no such maintenance window")

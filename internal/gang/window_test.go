@@ -14,7 +14,7 @@ func TestWindows(t *testing.T) {
 	if _, err := DecodeWindow("maintenance/day", Encode(&whole)); err == nil {
 		t.Error("a window of another name is taken")
 	}
-	for what, spoil := range map[string]func(*Window){
+	for what, invalidate := range map[string]func(*Window){
 		"a name":         func(w *Window) { w.Name = "Night!" },
 		"its beginning":  func(w *Window) { w.From = 0 },
 		"its end":        func(w *Window) { w.Until = w.From },
@@ -27,7 +27,7 @@ func TestWindows(t *testing.T) {
 		},
 	} {
 		w := whole
-		spoil(&w)
+		invalidate(&w)
 		refused := new(RefusedError)
 		if err := w.Validate(); !errors.As(err, &refused) {
 			t.Errorf("%s: %v", what, err)

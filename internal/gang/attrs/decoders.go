@@ -22,12 +22,12 @@ var (
 	arrayRange  = decode.Expect(decode.NonEmpty, `must be a range of indexes in quotes, such as "0-99", or "0-99%10" to run 10 at a time`)
 	hangTimeout = boundedDuration(time.Second, gang.MaxDuration)
 	negated     = decode.Then(decode.Bool, func(b bool) (bool, error) { return !b, nil })
-	// memberMemory never gives 0, which would mean that the attribute is not set.
+	// memberMemory never returns 0, which would mean that the attribute is not set.
 	memberMemory = decode.Then(decode.MiB(MaxMemberMiB), func(mib int) (int, error) { return max(mib, 1), nil })
 	gpuCount     = regexp.MustCompile(`^[1-9][0-9]{0,6}$`)
 )
 
-// arguments never gives nil, which would keep the template's arguments.
+// arguments never returns nil, which would keep the template's arguments.
 func arguments(v any) ([]string, error) {
 	args, err := decode.Expect(decode.List(decode.Scalar, ""), `must be a list of strings, such as ["train.py", "--epochs", "3"]`)(v)
 	return append([]string{}, args...), err

@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// Pauses within a save for which numbers give no evidence, in settle times.
+// The quiet periods that end a save when the write counts cannot show that it is complete. They are multiples of the
+// settle time.
 const (
-	// ShortPause applies to the answer to a stop signal, and to new files that join a complete save.
+	// ShortPause applies to a save in response to a stop signal, and to new files that join a complete save.
 	ShortPause = 4
 	// LongPause applies otherwise. Unless the stop is Urgent, it grows up to longestPause for a program that rarely saves.
 	LongPause    = 10
@@ -16,7 +17,7 @@ const (
 	stalledPause = 120
 )
 
-// intervalShare is the fraction of the time between saves within which writes are of one save.
+// intervalShare defines which writes belong to one save: those within 1/intervalShare of the time between saves.
 const intervalShare = 8
 
 // Occasion says why a checkpoint is taken.
@@ -35,7 +36,8 @@ const (
 type Verdict struct {
 	// Incomplete says why the directories do not hold a whole save. No amount of time changes that.
 	Incomplete string
-	// Quiet is how long no file must have changed on any member, because of Doubt.
+	// Quiet is how long no file must have changed on any member before the save counts as whole. Doubt says why that
+	// wait is needed.
 	Quiet time.Duration
 	Doubt string
 	// Due is how long after the latest write a missing file is still expected, or 0.
@@ -51,8 +53,8 @@ type doubt struct {
 	pause int64
 }
 
-// evidence is the combined reports of a gang. Each time is the latest of any member, except that
-// Ended is the earliest. Finished is true only if all members have finished, and one has answered.
+// evidence combines the reports of all members. Each time is the latest of any member, except that Ended is the
+// earliest. Finished is true only if all members have finished, and one has written since the signal.
 type evidence struct {
 	Report
 	// settle is in milliseconds.
@@ -114,12 +116,13 @@ func combine(reports []Report) evidence {
 	return e
 }
 
-// pause is the longest pause to expect in a save that comes after the given interval. least is in settle times.
+// pause returns the longest pause to expect within a save, given the interval since the previous save. least is the
+// minimum, as a multiple of the settle time.
 func (e *evidence) pause(interval, least int64) int64 {
 	return min(max(interval/intervalShare, least*e.settle), longestPause*e.settle)
 }
 
-// limit shortens a pause for which a preemptor would wait.
+// limit shortens a pause if a preempting gang is waiting for it to end.
 func (e *evidence) limit(pause int64) int64 {
 	switch {
 	case e.occasion != Urgent:

@@ -33,20 +33,20 @@ func (e *evidence) missingMarker() string {
 	return ""
 }
 
-// lack is a file of earlier saves that the newest save does not have.
-type lack struct {
+// missingFile is a file of earlier saves that the newest save does not have.
+type missingFile struct {
 	why  string
 	file *Series
 	// disputed is true if ranks disagree about the save. Otherwise the program may have left the file out.
 	disputed bool
-	// due is when the file would be written if the save went like the one before, or 0.
+	// due is when the file would be written if this save had the timing of the previous one, or 0.
 	due int64
 }
 
-// missingFiles examines the files that the newest save lacks. torn names one that the checkpoint
-// needs. Otherwise, omitted says when the program can be assumed to have left them all out.
+// missingFiles examines the files that the newest save lacks. If the checkpoint needs one of them, torn names it.
+// Otherwise, omitted says how long to wait before assuming that the program has left them all out.
 func (e *evidence) missingFiles() (omitted doubt, torn string) {
-	for _, l := range e.lacks() {
+	for _, l := range e.findMissing() {
 		pause, mayOmit := e.omissionPause(l)
 		if !mayOmit {
 			return doubt{}, l.why
@@ -60,7 +60,7 @@ func (e *evidence) missingFiles() (omitted doubt, torn string) {
 }
 
 // omissionPause returns the quiet period after which a file counts as left out, if it ever does.
-func (e *evidence) omissionPause(l lack) (pause int64, mayOmit bool) {
+func (e *evidence) omissionPause(l missingFile) (pause int64, mayOmit bool) {
 	usual := e.limit(LongPause * e.settle)
 	switch {
 	case l.disputed:
@@ -75,22 +75,22 @@ func (e *evidence) omissionPause(l lack) (pause int64, mayOmit bool) {
 	return stalledPause * e.settle, true
 }
 
-// lacks compares every series with its own previous save, and with the other series.
-func (e *evidence) lacks() []lack {
-	var all []lack
+// findMissing compares every series with its own previous save, and with the other series.
+func (e *evidence) findMissing() []missingFile {
+	var all []missingFile
 	for i := range e.Series {
 		a := &e.Series[i]
 		if a.Lacks != "" && !e.overtaken(a, 0) {
 			// Files that differ only in a number may be those of different workers.
-			all = append(all, lack{why: fmt.Sprintf("rank %d: %s", a.Rank, a.Lacks), file: a, disputed: a.Role != Deleted})
+			all = append(all, missingFile{why: fmt.Sprintf("rank %d: %s", a.Rank, a.Lacks), file: a, disputed: a.Role != Deleted})
 		}
 		switch {
 		case a.Role == Marker && strings.Contains(e.Marker, EachRank):
 			if why := e.unequalMarker(a); why != "" {
-				all = append(all, lack{why: why, file: a, disputed: true})
+				all = append(all, missingFile{why: why, file: a, disputed: true})
 			}
 		case a.Role != Deleted && len(a.Writes) >= 2:
-			all = append(all, e.lacksBeside(a)...)
+			all = append(all, e.missingAfter(a)...)
 		}
 		if len(all) > 0 && all[len(all)-1].disputed {
 			break // it decides the verdict
@@ -99,15 +99,16 @@ func (e *evidence) lacks() []lack {
 	return all
 }
 
-// lacksBeside returns the files that have yet to follow the latest write of a, up to the first that is disputed.
-func (e *evidence) lacksBeside(a *Series) []lack {
-	var all []lack
+// missingAfter returns the files that should follow the latest write of a, and have not yet. It stops at the first
+// disputed one.
+func (e *evidence) missingAfter(a *Series) []missingFile {
+	var all []missingFile
 	for i := range e.Series {
 		b := &e.Series[i]
 		if b == a || b.Role == Folder || !e.behind(b, a) || e.overtaken(a, distance(a.back(1), b.back(0))) {
 			continue
 		}
-		l := lack{
+		l := missingFile{
 			why:      unequal(a, b),
 			file:     b,
 			disputed: b.Role == Marker || areShards(a, b) || !e.tookPart(b.member, a),
@@ -134,7 +135,7 @@ func (e *evidence) tookPart(member int, a *Series) bool {
 // isReplaced reports whether the rank of a missing file has written one with a new name in the newest save instead.
 // That is likely if the missing name was used only once. Otherwise it counts only for a gang that is stopping, and
 // only if the new file came no earlier than the other was due.
-func (e *evidence) isReplaced(l lack) bool {
+func (e *evidence) isReplaced(l missingFile) bool {
 	regular, _ := e.regular()
 	return regular != nil && slices.ContainsFunc(e.Series, func(s Series) bool {
 		isNewest := e.together(regular, &s) || s.back(0).Begin >= regular.back(0).Begin
@@ -147,7 +148,7 @@ func (e *evidence) isReplaced(l lack) bool {
 
 // lastDue returns how long after the latest write a missing file is still expected, in milliseconds, or 0.
 func (e *evidence) lastDue() (due int64) {
-	for _, l := range e.lacks() {
+	for _, l := range e.findMissing() {
 		if l.due > e.Changed {
 			due = max(due, l.due-e.Changed+dueMargin*e.settle)
 		}
@@ -162,7 +163,7 @@ func unequal(a, b *Series) string {
 	return fmt.Sprintf("%s of rank %d is from save %d, but %s of rank %d is from save %d", a.Name, a.Rank, a.Number, b.Name, b.Rank, b.Number)
 }
 
-// unequalMarker names a marker that is of another save than a, if every rank writes one.
+// unequalMarker names a marker that belongs to a different save than a. It applies only if every rank writes a marker.
 func (e *evidence) unequalMarker(a *Series) string {
 	for _, b := range e.Series {
 		switch {
@@ -176,8 +177,8 @@ func (e *evidence) unequalMarker(a *Series) string {
 	return ""
 }
 
-// overtaken reports whether the program has since made another save without a, so that what
-// usually follows a within the given pause will not come.
+// overtaken reports whether the program has since made another save without a. The files that usually follow a within
+// the given pause are then no longer expected.
 func (e *evidence) overtaken(a *Series, pause int64) bool {
 	after := a.back(0).End + e.pause(a.interval(e.Started), LongPause) + 2*pause
 	return a.Role != Marker && slices.ContainsFunc(e.Series, func(c Series) bool {

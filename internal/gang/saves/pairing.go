@@ -8,10 +8,10 @@ import (
 	"unicode"
 )
 
-// Two series are paired by their numbers as long as every save has written both. A save that skips
-// one leaves the numbers unequal for good, so from then on they are paired by time.
+// Two series are paired by their write counts as long as every save has written both. Once a save skips one of them,
+// the counts stay unequal, so from then on they are paired by time.
 
-// behind reports whether b has yet to follow the latest write of a, which has at least two.
+// behind reports whether b is still expected to follow the latest write of a. a must have at least two writes.
 func (e *evidence) behind(b, a *Series) bool {
 	shards := areShards(a, b)
 	switch {
@@ -27,9 +27,9 @@ func (e *evidence) behind(b, a *Series) bool {
 	if !pairOf(a, b, 1, 0).nearest() {
 		return false
 	}
-	// b went with the previous write of a. That is a habit if it also went with the one before.
-	habitual := len(a.Writes) > 2 && len(b.Writes) > 1 && pairOf(a, b, 1, 1).nearest()
-	return habitual || successiveFolders(a, b)
+	// b was saved with the previous write of a. It is expected again if it was also saved with the write before that.
+	usual := len(a.Writes) > 2 && len(b.Writes) > 1 && pairOf(a, b, 1, 1).nearest()
+	return usual || successiveFolders(a, b)
 }
 
 // areShards reports whether two series are different ranks' parts of one file. That excludes a file that
@@ -45,8 +45,8 @@ func successiveFolders(a, b *Series) bool {
 	return first != second && slices.Equal(strings.FieldsFunc(first, unicode.IsDigit), strings.FieldsFunc(second, unicode.IsDigit))
 }
 
-// precedes reports whether a long pause or the first signal separates two writes, as it does a
-// program's set-up from its first save.
+// precedes reports whether a long pause or the first signal separates two writes. That is how a program's set-up
+// differs from its first save.
 func (e *evidence) precedes(first, second Write) bool {
 	return first.End < second.Begin && (distance(first, second) >= LongPause*e.settle || second.Asked && !first.Asked)
 }
@@ -56,8 +56,8 @@ func (e *evidence) together(a, b *Series) bool {
 	return distance(a.back(0), b.back(0)) <= max(e.settle, a.interval(e.Started)/intervalShare)
 }
 
-// inStep reports whether a is so many writes ahead of b, and writes of equal number were of one save.
-// The order of writes varies between nodes, so it also consults the files beside b.
+// inStep reports whether a has exactly ahead more writes than b, and writes with the same number belonged to one
+// save. The order of writes varies between nodes, so it also consults the other files of b's member.
 func (e *evidence) inStep(a, b *Series, ahead int) bool {
 	if a.Number != b.Number+ahead || e.skipped(a, b, ahead) {
 		return false
@@ -97,7 +97,8 @@ func (e *evidence) skipped(a, b *Series, ahead int) bool {
 		return true
 	}
 
-	// Each of the latest writes goes with the other's next. A single one may be two saves in a row, unless its pause is unusual.
+	// Each of the latest writes is closest to the next write of the other series. If that happened only once, it may
+	// be two saves in a row, unless the pause is unusually long.
 	usual := 2*first.pause + e.settle
 	if pairs+ahead == 2 {
 		usual = LongPause * e.settle
@@ -107,12 +108,13 @@ func (e *evidence) skipped(a, b *Series, ahead int) bool {
 	return followedAtOnce && (latest.pause == 0 || latest.pause > usual || shifted > 1)
 }
 
-// reordered reports whether two series in step have just changed places, so that one may have begun the next save.
+// reordered reports whether two series with equal counts have just been written in a different order than before. One
+// of them may then have begun the next save.
 func reordered(a, b *Series) bool { return pairOf(a, b, 0, 0).aFirst != pairOf(a, b, 0, 1).aFirst }
 
 // pair describes two writes that are supposed to be of one save.
 type pair struct {
-	// pause is the time between them, and gap that until either series was written again.
+	// pause is the time between the two writes, and gap the time until either series was written again.
 	pause, gap int64
 	aFirst     bool
 	// lapped is true if one was written again before the other began.

@@ -34,11 +34,11 @@ type Report struct {
 	// Signalled is when the program was asked for this save, and Ended when a rank exited after that.
 	Signalled int64 `json:"signalled,omitempty"`
 	Ended     int64 `json:"ended,omitempty"`
-	// Answered is true if it has written since the signal.
+	// Answered is true if the program has written since the signal.
 	Answered bool `json:"answered,omitempty"`
-	// Declined is true if it was signalled, but no answer is expected any more.
+	// Declined is true if the program was signalled, but is no longer expected to save in response.
 	Declined bool `json:"declined,omitempty"`
-	// Finished is true if all ranks have exited as a handler does after its save.
+	// Finished is true if all ranks have exited in the way that a signal handler does after saving.
 	Finished bool `json:"finished,omitempty"`
 }
 
@@ -50,7 +50,7 @@ type Series struct {
 	Name string `json:"name"`
 	// Kinds are hashes of the names without their numbers. The shards of different ranks have one in common.
 	Kinds []uint32 `json:"kinds,omitempty"`
-	// Number counts the saves that have written it, and Writes has the latest of them, oldest first.
+	// Number counts the saves that have written the series. Writes has the most recent ones, oldest first.
 	Number int     `json:"number"`
 	Writes []Write `json:"writes"`
 	Role   Role    `json:"role,omitempty"`
@@ -59,13 +59,13 @@ type Series struct {
 	NewStep bool   `json:"new_step,omitempty"`
 	// Lacks says what the latest write lacks compared with the one before.
 	Lacks string `json:"lacks,omitempty"`
-	// Resized is true if it has more files than the one before.
+	// Resized is true if the latest write has more files than the previous one.
 	Resized bool `json:"resized,omitempty"`
-	// Stalled is true if it had an unusually long pause, which may have been between two saves.
+	// Stalled is true if the latest write had an unusually long pause, which may have been between two saves.
 	Stalled bool `json:"stalled,omitempty"`
 	// Passed is true if the next save has gone past the point at which this file was written, so that it has not merely paused before it.
 	Passed bool `json:"passed,omitempty"`
-	// Constant is true if it left the content unchanged.
+	// Constant is true if the latest write left the content unchanged.
 	Constant bool `json:"constant,omitempty"`
 	// Lived is the period from the writing of the content to its deletion, for the role Deleted.
 	Lived Write `json:"lived,omitzero"`
@@ -109,7 +109,7 @@ func Decode(text string) *Report {
 	return &r
 }
 
-// back returns the write that is so many before the latest.
+// back returns the write that is n writes before the latest.
 func (s *Series) back(n int) Write { return s.Writes[len(s.Writes)-1-n] }
 
 // previous returns the last write that ended before the latest began.
@@ -122,7 +122,7 @@ func (s *Series) previous() (Write, bool) {
 	return Write{}, false
 }
 
-// interval is how long the program ran between that write and the latest, or 0. The attempt began at started.
+// interval returns how long the program ran between the previous write and the latest, or 0. The attempt began at started.
 func (s *Series) interval(started int64) int64 {
 	w, repeated := s.previous()
 	latest := s.back(0).Begin

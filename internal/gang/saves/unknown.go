@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// unknownFiles says why the save may have files that the numbers do not predict, and how long to wait for them.
+// unknownFiles says why the save may have files that earlier saves do not predict, and how long to wait for them.
 func (e *evidence) unknownFiles() doubt {
 	regular, since := e.regular()
 	declared := e.Marker != "" && (!e.Unmarked || regular != nil)
@@ -18,7 +18,8 @@ func (e *evidence) unknownFiles() doubt {
 	}
 	d := e.irregularity(regular, gap)
 
-	// The wait must end before the program's next own save. Two saves after a signal may be one in progress and the answer.
+	// The wait must end before the program's next unrequested save. Two saves after a signal do not prove that it
+	// makes those: they may be a save that was in progress, and the response to the signal.
 	savesOnItsOwn := e.Signalled == 0 || len(regular.Writes) > 2 && regular.back(2).End > e.Signalled
 	if savesOnItsOwn {
 		d.pause = min(d.pause, gap*2/3)
@@ -68,22 +69,22 @@ func (e *evidence) isSetUp(s *Series) bool {
 	if !e.Answered || s.back(0).Asked {
 		return false
 	}
-	unasked := func(w Write) bool { return !w.Asked }
+	unrequested := func(w Write) bool { return !w.Asked }
 	return !slices.ContainsFunc(e.Series, func(c Series) bool {
-		return c.Rank == s.Rank && c.Number > s.Number && slices.ContainsFunc(c.Writes, unasked)
+		return c.Rank == s.Rank && c.Number > s.Number && slices.ContainsFunc(c.Writes, unrequested)
 	})
 }
 
 // apart reports whether the latest writes may be of different saves. A signal can start a save right after another.
 func (e *evidence) apart(a, b *Series) bool {
-	if a.Number == b.Number && e.answers(a) && e.answers(b) {
+	if a.Number == b.Number && e.respondsToSignal(a) && e.respondsToSignal(b) {
 		return false
 	}
 	return !e.together(a, b) || e.Signalled != 0 && distance(a.back(0), b.back(0)) > e.settle
 }
 
-// answers reports whether s was saved before the signal, and exactly once after it.
-func (e *evidence) answers(s *Series) bool {
+// respondsToSignal reports whether s was saved before the signal, and exactly once after it.
+func (e *evidence) respondsToSignal(s *Series) bool {
 	return len(s.Writes) >= 2 && s.back(1).End <= e.Signalled && e.Signalled <= s.back(0).Begin
 }
 
