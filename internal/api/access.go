@@ -17,25 +17,24 @@ import (
 	"github.com/gangd/gangd/internal/auth/audit"
 )
 
-// Gate knows who has which token. The errors of Enter wrap auth.ErrMissing,
-// auth.ErrUnknown or auth.ErrUnmapped, or say that it cannot tell now.
+// Gate authenticates tokens. An error of Enter wraps auth.ErrMissing, auth.ErrUnknown or auth.ErrUnmapped, or else
+// means that the token cannot be checked at the moment.
 type Gate interface {
 	Enter(ctx context.Context, secret string) (auth.Token, error)
-	// Stay returns a context that ends once the token no longer stands.
-	Stay(ctx context.Context, token auth.Token) (staying context.Context, leave func())
+	// Stay returns a context that is cancelled when the token expires or is revoked. The caller must call release.
+	Stay(ctx context.Context, token auth.Token) (valid context.Context, release func())
 }
 
-// Auditor notes who did what.
+// Auditor writes the audit log.
 type Auditor interface{ Write(audit.Entry) }
 
-// guarded lets in who may use a route, and has it noted who changed something, or was
-// refused.
-func (s *Server) guarded(rt rest.Route, next http.HandlerFunc) http.HandlerFunc {
+// withAccessControl admits only the callers that may use a route. It audits changes and refused requests.
+func (s *Server) withAccessControl(rt rest.Route, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		v := &rest.Visit{Scope: rt.Access.Scope(), BaseURL: baseURL(r), AllowedOrigin: s.fromAllowedOrigin(r, rt)}
 		r = r.WithContext(rest.WithVisit(r.Context(), v))
-		defer func() { s.audited(w, r, v) }()
-		if err := s.enter(r, rt.Access, v); err != nil {
+		defer func() { s.writeAudit(w, r, v) }()
+		if err := s.authorize(r, rt.Access, v); err != nil {
 			s.fail(w, r, err)
 			return
 		}
@@ -52,7 +51,7 @@ func (s *Server) guarded(rt rest.Route, next http.HandlerFunc) http.HandlerFunc 
 	}
 }
 
-func (s *Server) enter(r *http.Request, to rest.Access, v *rest.Visit) (err error) {
+func (s *Server) authorize(r *http.Request, to rest.Access, v *rest.Visit) (err error) {
 	local, isLocal := r.Context().Value(localCallerKey{}).(auth.Token)
 	switch {
 	case isLocal:
@@ -61,7 +60,7 @@ func (s *Server) enter(r *http.Request, to rest.Access, v *rest.Visit) (err erro
 		if to == rest.Anybody {
 			return nil
 		}
-		return fromElsewhere(r, v.AllowedOrigin)
+		return checkOrigin(r, v.AllowedOrigin)
 	case to == rest.Anybody:
 		return nil
 	case to == rest.Linked && videoapi.IsLink(r):
@@ -87,17 +86,17 @@ func (s *Server) enter(r *http.Request, to rest.Access, v *rest.Visit) (err erro
 	return nil
 }
 
-// sameSite knows requests that a browser sends for a page of another origin.
+// sameSite detects requests that a browser sends on behalf of a page of another origin.
 var sameSite = http.NewCrossOriginProtection()
 
-// fromElsewhere refuses what changes something and comes from a page of another site: without tokens all
-// that a browser can reach would be open to each page that it shows. Another agent has seen to that already.
-func fromElsewhere(r *http.Request, allowedOrigin bool) error {
+// checkOrigin refuses a request that changes state and comes from a page of another site. Without authentication, any
+// page that a browser shows could otherwise use the API. A forwarded request was already checked by the first agent.
+func checkOrigin(r *http.Request, allowedOrigin bool) error {
 	if host := domainOf(r); host != "" {
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden,
 			Message: fmt.Sprintf("host %s is not allowed while authentication is disabled (DNS rebinding protection): use an IP address or localhost, or enable authentication", host)}
 	}
-	if allowedOrigin || r.Header.Get(forwardedHeader) != "" { // no page can send it without being asked first
+	if allowedOrigin || r.Header.Get(forwardedHeader) != "" { // a page cannot set that header without a CORS preflight
 		return nil
 	}
 	if err := sameSite.Check(r); err != nil {
@@ -106,9 +105,9 @@ func fromElsewhere(r *http.Request, allowedOrigin bool) error {
 	return nil
 }
 
-// domainOf is the domain by which a request came to loopback; it is empty where it came by an address, or a name
-// that only this machine knows. Whoever owns a domain can have it lead to loopback once a browser has opened
-// their page, which is of the same site then.
+// domainOf returns the DNS name by which a request reached a loopback address. It returns "" for an IP address or a
+// local name. Such a name suggests DNS rebinding: an attacker points a domain at loopback after a browser has loaded
+// their page, which then counts as the same site.
 func domainOf(r *http.Request) string {
 	to, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	if to == nil || !to.IP.IsLoopback() {
@@ -125,7 +124,7 @@ func domainOf(r *http.Request) string {
 	return host
 }
 
-// bearer is the secret in a request's header, and nowhere else: addresses end up in logs.
+// bearer returns the token in a request's headers. A token in the URL is not accepted, because URLs end up in logs.
 func bearer(r *http.Request) string {
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if strings.EqualFold(scheme, "Bearer") {
@@ -138,7 +137,7 @@ func bearer(r *http.Request) string {
 	return secret
 }
 
-func (s *Server) audited(w http.ResponseWriter, r *http.Request, v *rest.Visit) {
+func (s *Server) writeAudit(w http.ResponseWriter, r *http.Request, v *rest.Visit) {
 	status := 0
 	if out, is := w.(*response); is {
 		status = out.status
@@ -155,7 +154,7 @@ func (s *Server) audited(w http.ResponseWriter, r *http.Request, v *rest.Visit) 
 	})
 }
 
-// deniedProblem is the answer to who is not let in; nil for other errors.
+// deniedProblem returns the response to an authentication error, or nil for other errors.
 func deniedProblem(err error) *rest.Problem {
 	if errors.Is(err, auth.ErrUnmapped) {
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Message: err.Error()}

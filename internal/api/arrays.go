@@ -38,7 +38,7 @@ func (s *Server) arrayRoutes() []rest.Route {
 	}
 }
 
-// elements returns those of the array that the path names, as the caller may see them.
+// elements returns the elements of the array in the request's path, filtered for the caller.
 func (s *Server) elements(r *http.Request) ([]gang.Status, error) {
 	id, err := gangID(r)
 	if err != nil {

@@ -28,7 +28,7 @@ func (a *acmeArrays) ChangeArray(_ context.Context, _ gang.ID, action gang.Array
 func TestArrayRoutesAreScopedToTheTenant(t *testing.T) {
 	const id = "draft-00000000"
 	arrays := new(acmeArrays)
-	a := newGuardedWith(t, Options{Arrays: arrays})
+	a := newSecuredAgentWith(t, Options{Arrays: arrays})
 	for _, call := range []func(*client.Client, context.Context, string) (client.Array, error){
 		(*client.Client).Array, (*client.Client).HoldArray, (*client.Client).ReleaseArray, (*client.Client).CancelArray,
 	} {
@@ -46,7 +46,7 @@ func TestArrayRoutesAreScopedToTheTenant(t *testing.T) {
 }
 
 func TestAVideoCannotBeAnInput(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	request := client.GangRequest{Name: "copy", Template: "ddim", GPUs: 1, Inputs: map[string]string{"x": "video-3o0im9bc6v1k2f8q0a-5r7t4s9e"}}
 	if _, err := a.client(t, a.acme).Submit(t.Context(), request); client.ErrorCode(err) != client.CodeRefused {
 		t.Errorf("got %v", err)

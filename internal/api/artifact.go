@@ -19,21 +19,21 @@ func (s *Server) artifact(w http.ResponseWriter, r *http.Request) error {
 	if r.URL.Query().Has("member") {
 		return s.memberOutput(w, r)
 	}
-	return s.object(w, r, "artifact", func(g gang.Status) *gang.Artifact { return g.Artifact })
+	return s.sendArtifact(w, r, "artifact", func(g gang.Status) *gang.Artifact { return g.Artifact })
 }
 
 func (s *Server) thumbnail(w http.ResponseWriter, r *http.Request) error {
-	return s.object(w, r, "thumbnail", func(g gang.Status) *gang.Artifact { return g.Thumbnail })
+	return s.sendArtifact(w, r, "thumbnail", func(g gang.Status) *gang.Artifact { return g.Thumbnail })
 }
 
-// object sends what a gang's record names.
-func (s *Server) object(w http.ResponseWriter, r *http.Request, what string, of func(gang.Status) *gang.Artifact) error {
+// sendArtifact sends the artifact that of selects from the gang's status. what names it in errors.
+func (s *Server) sendArtifact(w http.ResponseWriter, r *http.Request, what string, of func(gang.Status) *gang.Artifact) error {
 	g, err := s.gang(r)
 	if err != nil {
 		return err
 	}
-	if v, makes := video.OfGang(g.ID); makes { // also where its specification is lost
-		// Nobody has looked at it yet, or it was found to be what nobody is to see.
+	if v, isVideo := video.OfGang(g.ID); isVideo { // the ID shows this even if the specification is lost
+		// Moderation has not checked it yet, or has rejected it.
 		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoArtifact, Param: "id",
 			Message: fmt.Sprintf("%s belongs to a video: download it from /v1/videos/%s/content", g.ID, v)}
 	}

@@ -13,8 +13,8 @@ import (
 
 const (
 	maxBulkCancels = 8
-	// cancelsAtOnce lets the cancellations of one request share Consul transactions.
-	cancelsAtOnce = 16
+	// parallelCancels lets the cancellations of one request share Consul transactions.
+	parallelCancels = 16
 )
 
 func (s *Server) cancelMany(w http.ResponseWriter, r *http.Request) error {
@@ -28,7 +28,7 @@ func (s *Server) cancelMany(w http.ResponseWriter, r *http.Request) error {
 	results := make([]client.CancelResult, len(body.IDs))
 	queue := s.queue(r)
 	group, ctx := errgroup.WithContext(r.Context())
-	group.SetLimit(cancelsAtOnce)
+	group.SetLimit(parallelCancels)
 	for i, id := range body.IDs {
 		group.Go(func() (err error) {
 			results[i], err = cancelOne(ctx, queue, id)

@@ -11,8 +11,8 @@ import (
 )
 
 func TestBulkCancelStaysWithinTheTenant(t *testing.T) {
-	a := newGuarded(t)
-	status, body := a.call(t, a.acme, "POST", "/v1/gangs/cancel", fmt.Sprintf(`{"ids": [%q, %q, %q]}`, ours, theirs, fresh))
+	a := newSecuredAgent(t)
+	status, body := a.call(t, a.acme, "POST", "/v1/gangs/cancel", fmt.Sprintf(`{"ids": [%q, %q, %q]}`, ours, theirs, missing))
 	if status != 200 || strings.Count(body, `"code":"not_found","error":"no such gang"`) != 2 {
 		t.Errorf("%d %s", status, body)
 	}
@@ -22,7 +22,7 @@ func TestBulkCancelStaysWithinTheTenant(t *testing.T) {
 }
 
 func TestBulkCancelValidatesEveryIDFirst(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	for _, ids := range [][]gang.ID{{}, {ours, "ours"}, slices.Repeat([]gang.ID{ours}, client.MaxCancelIDs+1)} {
 		if status, body := a.call(t, a.acme, "POST", "/v1/gangs/cancel", fmt.Sprintf(`{"ids": %s}`, gang.Encode(ids))); status != 400 || cancelOrdered(a.gangs[0]) {
 			t.Errorf("%d IDs: %d %s", len(ids), status, body)

@@ -20,7 +20,7 @@ func TestCheckpointRoutes_AccessControl(t *testing.T) {
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
 	must(err)
 	defer store.Close()
-	a := newGuardedWith(t, Options{Checkpoints: checkpoint.Reader{Store: store}})
+	a := newSecuredAgentWith(t, Options{Checkpoints: checkpoint.Reader{Store: store}})
 	a.gangs = nil
 	save := func(id gang.ID, tenant, name string) (key string) {
 		m := checkpoint.Manifest{Gang: id, Saved: gang.Saved{Attempt: 1, Step: 1}}

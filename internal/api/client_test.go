@@ -10,7 +10,7 @@ import (
 
 // The CLI's golden tests cover the other client methods against this server.
 
-func (a *guardedAgent) client(t *testing.T, token string) *client.Client {
+func (a *securedAgent) client(t *testing.T, token string) *client.Client {
 	t.Helper()
 	c, err := client.New(client.Config{Address: a.url, Token: token})
 	if err != nil {
@@ -20,7 +20,7 @@ func (a *guardedAgent) client(t *testing.T, token string) *client.Client {
 }
 
 func TestClientSubmitsAndLists(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	c := a.client(t, a.acme)
 	ctx := t.Context()
 	if ready, err := c.Ready(ctx); err != nil || !ready.Leading {
@@ -45,7 +45,7 @@ func TestClientSubmitsAndLists(t *testing.T) {
 }
 
 func TestClientManagesWebhooks(t *testing.T) {
-	a := newGuardedWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
+	a := newSecuredAgentWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
 	c := a.client(t, a.acme)
 	ctx := t.Context()
 	created, err := c.CreateWebhook(ctx, client.WebhookRequest{URL: "https://acme.example/hook"})

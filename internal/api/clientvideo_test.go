@@ -14,12 +14,12 @@ import (
 )
 
 func TestClientManagesVideos(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	c := s.client(t, s.acme)
 	ctx := t.Context()
 	req := client.VideoRequest{Prompt: "a cat", Seconds: 8, InputReference: client.NewImageReference([]byte(pixel))}
 	v, err := c.CreateVideo(ctx, req, "order")
-	if err != nil || v.Seconds != "8" || v.Status.Terminal() || string(s.videos.asked.Image) != pixel {
+	if err != nil || v.Seconds != "8" || v.Status.Terminal() || string(s.videos.lastRequest.Image) != pixel {
 		t.Fatalf("CreateVideo: %+v, %v", v, err)
 	}
 	if again, err := c.CreateVideo(ctx, req, "order"); err != nil || again.ID != v.ID {
@@ -47,13 +47,13 @@ func TestClientManagesVideos(t *testing.T) {
 }
 
 func TestClientWatchesAndDownloadsAVideo(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	c := s.client(t, s.acme)
 	ctx := t.Context()
 	var stages []client.VideoStage
 	v, err := c.WatchVideo(ctx, string(s.mine), func(v client.Video) {
 		stages = append(stages, v.Stage)
-		s.becomes(t, s.mine, video.Succeeded, func(v *video.View) {
+		s.setState(t, s.mine, video.Succeeded, func(v *video.View) {
 			v.Files.Video.SHA256 = fmt.Sprintf("%x", sha256.Sum256([]byte("a movie")))
 		})
 	})
@@ -73,7 +73,7 @@ func TestClientWatchesAndDownloadsAVideo(t *testing.T) {
 }
 
 func TestClientReadsModelsAndUsage(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	c := s.client(t, s.acme)
 	ctx := t.Context()
 	if list, err := c.Models(ctx); err != nil || len(list.Data) != 1 {

@@ -17,7 +17,7 @@ func limitConcurrency(limit int, serve rest.Handler) rest.Handler {
 	}
 }
 
-// requestSlots is that limit, for a handler that needs it for only a part of its work.
+// requestSlots is the limit of limitConcurrency, for a handler that needs it for only a part of its work.
 type requestSlots struct {
 	limit     int
 	all, each *connlimit.Tally

@@ -29,8 +29,8 @@ func TestRouter_RefusesMalformedQuery(t *testing.T) {
 			continue
 		}
 		for _, query := range []string{"?label=share=50%", "?tenant=a;tier=b"} {
-			if answer, text := call(t, rt.Method, urlOf(rt.Path)+query, "", ""); answer.StatusCode != http.StatusBadRequest || !strings.Contains(text, "query string") {
-				t.Errorf("%s%s: %s %s", rt.ID, query, answer.Status, text)
+			if response, text := call(t, rt.Method, urlOf(rt.Path)+query, "", ""); response.StatusCode != http.StatusBadRequest || !strings.Contains(text, "query string") {
+				t.Errorf("%s%s: %s %s", rt.ID, query, response.Status, text)
 			}
 		}
 	}
@@ -39,8 +39,8 @@ func TestRouter_RefusesMalformedQuery(t *testing.T) {
 func TestRouter_UncommonMethodsGet405(t *testing.T) {
 	_, urlOf := serveAllRoutes(t)
 	for _, method := range []string{"TRACE", "QUERY"} {
-		if answer, _ := call(t, method, urlOf("/v1/shares"), "", ""); answer.StatusCode != http.StatusMethodNotAllowed {
-			t.Errorf("%s: %s", method, answer.Status)
+		if response, _ := call(t, method, urlOf("/v1/shares"), "", ""); response.StatusCode != http.StatusMethodNotAllowed {
+			t.Errorf("%s: %s", method, response.Status)
 		}
 	}
 }
@@ -49,8 +49,8 @@ func TestJSONBody_IsOneValue(t *testing.T) {
 	_, urlOf := serveAllRoutes(t)
 	for path, body := range map[string]string{"/v1/gangs/cancel": `{"ids": ["sea-k3v9qd2m"]}`, "/v1/videos": `{"prompt": "a boat"}`} {
 		for _, extra := range []string{"\n" + body, `, "seconds": 8}`, "}"} {
-			if answer, text := call(t, "POST", urlOf(path), "application/json", body+extra); answer.StatusCode != http.StatusBadRequest {
-				t.Errorf("%s: %s %s", body+extra, answer.Status, text)
+			if response, text := call(t, "POST", urlOf(path), "application/json", body+extra); response.StatusCode != http.StatusBadRequest {
+				t.Errorf("%s: %s %s", body+extra, response.Status, text)
 			}
 		}
 	}
@@ -83,8 +83,8 @@ func TestDocument_ForbidsWhatHandlersRefuse(t *testing.T) {
 				t.Fatal(err)
 			}
 			err := doc.Paths.Value(path).Post.RequestBody.Value.Content["application/json"].Schema.Value.VisitJSON(value)
-			if answer, _ := call(t, "POST", urlOf(path), "application/json", body); answer.StatusCode != http.StatusBadRequest || err == nil {
-				t.Errorf("%s: the handler answers %s, and the document says %v", body, answer.Status, err)
+			if response, _ := call(t, "POST", urlOf(path), "application/json", body); response.StatusCode != http.StatusBadRequest || err == nil {
+				t.Errorf("%s: the handler answers %s, and the document says %v", body, response.Status, err)
 			}
 		}
 	}

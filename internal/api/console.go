@@ -41,7 +41,7 @@ type ConsoleGangs struct {
 	Total    int           `json:"total"`
 }
 
-// ConsoleGang is a row of that table.
+// ConsoleGang is a row of the console's gang table.
 type ConsoleGang struct {
 	ID       string `json:"id"`
 	State    string `json:"state"`
@@ -74,8 +74,8 @@ func (s *Server) consoleRoutes() []rest.Route {
 			if err != nil {
 				return err
 			}
-			if who := rest.VisitOf(r).Who; who.Role == auth.Tenant {
-				return serve(w, r, snapshot, who.Tenant)
+			if caller := rest.VisitOf(r).Who; caller.Role == auth.Tenant {
+				return serve(w, r, snapshot, caller.Tenant)
 			}
 			return serve(w, r, snapshot, "")
 		}
@@ -142,7 +142,7 @@ func consoleMap(w http.ResponseWriter, r *http.Request, snapshot *console.Snapsh
 	h.Set("Vary", "Accept-Encoding")
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(len(body)))
-	_, _ = w.Write(body) // the viewer may have left
+	_, _ = w.Write(body) // the client may have disconnected
 	return nil
 }
 

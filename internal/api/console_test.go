@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func (s *scheduler) Overview(context.Context) (out gang.Overview, err error) {
+func (s *fakeScheduler) Overview(context.Context) (out gang.Overview, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, g := range s.gangs {
@@ -17,17 +17,17 @@ func (s *scheduler) Overview(context.Context) (out gang.Overview, err error) {
 	return out, s.fail
 }
 
-func (s *scheduler) Conditions(context.Context) ([]gang.Condition, error) {
+func (s *fakeScheduler) Conditions(context.Context) ([]gang.Condition, error) {
 	return []gang.Condition{{Where: "gangd", Problem: "gang " + string(theirs) + " cannot start"}}, s.fail
 }
 
-func (s *scheduler) StartQuarantine(_ context.Context, uuid, why string) error {
-	s.ill = append(s.ill, gang.QuarantineStatus{Quarantine: gang.Quarantine{UUID: uuid, Why: why, Manual: true}})
+func (s *fakeScheduler) StartQuarantine(_ context.Context, uuid, why string) error {
+	s.quarantined = append(s.quarantined, gang.QuarantineStatus{Quarantine: gang.Quarantine{UUID: uuid, Why: why, Manual: true}})
 	return s.fail
 }
 
 func TestConsoleIdentity_DescribesTheCallerWithoutItsSecret(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	for secret, want := range map[string]string{a.acme: `"tenant":"acme"`, a.other: `"tenant":"other"`, a.operator: `"role":"operator"`} {
 		if status, body := a.call(t, secret, "GET", "/v1/console/identity", ""); status != 200 || !strings.Contains(body, want) || strings.Contains(body, secret) {
 			t.Errorf("%d %s, want %s", status, body, want)
@@ -36,8 +36,8 @@ func TestConsoleIdentity_DescribesTheCallerWithoutItsSecret(t *testing.T) {
 }
 
 func TestConsoleShowsATenantOnlyItsOwnWork(t *testing.T) {
-	a := newGuarded(t)
-	a.ill = []gang.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1", Gang: theirs}}}
+	a := newSecuredAgent(t)
+	a.quarantined = []gang.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1", Gang: theirs}}}
 	for path, want := range map[string]string{
 		"summary": `"pending":1,`, "gangs": string(ours), "gangs?tenant=other": `"total":0`, "gangs?search=theirs": `"total":0`,
 	} {
@@ -52,7 +52,7 @@ func TestConsoleShowsATenantOnlyItsOwnWork(t *testing.T) {
 }
 
 func TestConsoleStatusCodes(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	for path, want := range map[string]int{"map": 200, "gangs?page=9": 200, "gangs?page=0": 400, "gangs?phase=soon": 400, "nodes/none": 404} {
 		if status, body := a.call(t, a.operator, "GET", "/v1/console/"+path, ""); status != want {
 			t.Errorf("%s: got %d, want %d: %s", path, status, want, body)
@@ -61,7 +61,7 @@ func TestConsoleStatusCodes(t *testing.T) {
 }
 
 func TestOperatorQuarantinesAGPU(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	if status, body := a.call(t, a.operator, "PUT", "/v1/quarantine/GPU-1", `{"why": "fan noise"}`); status != 200 || !strings.Contains(body, `"why":"fan noise"`) {
 		t.Errorf("%d %s", status, body)
 	}

@@ -24,7 +24,7 @@ const (
 func serveVideos(t *testing.T, service *videos, gate Gate, leader string) string {
 	t.Helper()
 	server, err := New(Options{
-		Scheduler: &scheduler{follow: leader != "", leader: leader}, Videos: service, Webhooks: service, Gate: gate,
+		Scheduler: &fakeScheduler{follow: leader != "", leader: leader}, Videos: service, Webhooks: service, Gate: gate,
 		Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(),
 	})
 	if err != nil {
@@ -43,7 +43,7 @@ func preflight(t *testing.T, origin, method, url string) *http.Response {
 }
 
 func TestCORS_CoversOnlyVideoRoutes(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	if got := preflight(t, appOrigin, "POST", s.url+"/v1/videos"); got.StatusCode != 405 || got.Header.Get(allowOrigin) != "" {
 		t.Errorf("by default: %s %v", got.Status, got.Header)
 	}
@@ -66,9 +66,9 @@ func TestCORS_CoversOnlyVideoRoutes(t *testing.T) {
 }
 
 func TestCORS_EveryResponseHasTheHeadersOnce(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	s.configure(video.Serving{Origins: []string{appOrigin}})
-	s.becomes(t, s.mine, video.Succeeded, nil)
+	s.setState(t, s.mine, video.Succeeded, nil)
 	for agent, url := range map[string]string{"leader": s.url, "follower": serveVideos(t, s.videos, s.gate, s.url)} {
 		for _, c := range []struct {
 			method, path, body, token string

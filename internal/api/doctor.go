@@ -12,10 +12,10 @@ import (
 // the connections that scheduling needs.
 const maxDoctors = 4
 
-// Doctor looks for what is wrong, and with fix mends what can be mended without harm.
+// Doctor diagnoses the cluster. With fix, it also makes the repairs that are safe.
 type Doctor func(ctx context.Context, fix bool) (doctor.Report, error)
 
-func (s *Server) examine(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) diagnose(w http.ResponseWriter, r *http.Request) error {
 	report, err := s.doctor(r.Context(), r.Method == http.MethodPost)
 	if err != nil {
 		return err
@@ -24,8 +24,8 @@ func (s *Server) examine(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// anywhere serves on the leader, and where none is known, here.
-func (s *Server) anywhere(rt rest.Route) http.HandlerFunc {
+// serveLeaderIfKnown serves a route on the leader, or on this agent if no leader is known.
+func (s *Server) serveLeaderIfKnown(rt rest.Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()

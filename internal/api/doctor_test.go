@@ -12,7 +12,7 @@ import (
 func TestDoctor_ConcurrencyLimit(t *testing.T) {
 	var url string
 	var started, refused atomic.Int32
-	url = serve(t, &scheduler{}, nil, func(s *Server) {
+	url = serve(t, &fakeScheduler{}, nil, func(s *Server) {
 		// Each run starts the next, so that all overlap.
 		s.doctor = func(context.Context, bool) (doctor.Report, error) {
 			if n := started.Add(1); n < 20 {

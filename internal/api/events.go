@@ -11,9 +11,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// events streams one gang until it has ended. A stream that ends without done
-// is to be opened again; as every stream starts with the present status,
-// nothing that matters is missed, and IDs go on from Last-Event-ID.
+// events streams a gang's status until the gang has ended. A client must reconnect if the stream ends without a done
+// event. It misses nothing, because every stream starts with the current status. Event IDs continue from
+// Last-Event-ID.
 func (s *Server) events(w http.ResponseWriter, r *http.Request) error {
 	id, err := gangID(r)
 	if err != nil {
@@ -30,7 +30,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) error {
 
 	out := gangEvents{EventWriter: rest.NewEventWriter(w, r.Header.Get("Last-Event-ID"))}
 	if err := out.Open(); err != nil {
-		return nil // the client has left
+		return nil // the client has disconnected
 	}
 	ping := time.NewTicker(s.eventStreams.Ping)
 	defer ping.Stop()
@@ -58,7 +58,7 @@ type gangEvents struct {
 	last *gang.Status
 }
 
-// status sends progress alone where nothing else has changed.
+// status sends a status event, or a smaller progress event if nothing else has changed.
 func (e *gangEvents) status(g gang.Status) error {
 	kind := client.EventStatus
 	data := any(GangView(g))

@@ -87,7 +87,7 @@ func (s *Server) serveSession(w http.ResponseWriter, r *http.Request, kind sessi
 	defer conn.CloseNow()
 	entry.Event = audit.ExecStarted
 	entry.Attempt = g.Attempt
-	s.audited(w, r, rest.VisitOf(r))
+	s.writeAudit(w, r, rest.VisitOf(r))
 	last := execRelay{conn, session, limiter, execStallTimeout}.run(ctx, cancel, s.eventStreams.Closing, req.ExecRequest)
 	rest.VisitOf(r).Exec = &audit.Exec{Event: audit.ExecEnded, Gang: entry.Gang, Attempt: g.Attempt, Member: req.Member, Port: req.port, ExitCode: last.ExitCode, Error: last.Error}
 	return nil

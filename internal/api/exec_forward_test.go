@@ -10,7 +10,7 @@ import (
 )
 
 func TestForward_Refusals(t *testing.T) {
-	url := serve(t, &scheduler{gangs: []gang.Status{seaIn(gang.Queued)}}, nil).URL + "/v1/gangs/" + string(sea) + "/forward?"
+	url := serve(t, &fakeScheduler{gangs: []gang.Status{seaIn(gang.Queued)}}, nil).URL + "/v1/gangs/" + string(sea) + "/forward?"
 	upgrade := []string{"Upgrade", "websocket"}
 	for _, c := range []struct {
 		query   string
@@ -24,26 +24,26 @@ func TestForward_Refusals(t *testing.T) {
 		{"port=71542", upgrade, http.StatusBadRequest},
 		{"port=6006&command=id", upgrade, http.StatusBadRequest},
 	} {
-		if answer, body := call(t, "GET", url+c.query, "", "", c.headers...); answer.StatusCode != c.status {
-			t.Errorf("%q with %q: got %d, want %d: %s", c.query, c.headers, answer.StatusCode, c.status, body)
+		if response, body := call(t, "GET", url+c.query, "", "", c.headers...); response.StatusCode != c.status {
+			t.Errorf("%q with %q: got %d, want %d: %s", c.query, c.headers, response.StatusCode, c.status, body)
 		}
 	}
 }
 
-func TestForward_LeavesRoomForExec(t *testing.T) {
-	a := newGuardedWith(t, Options{Execs: echoLane{}})
+func TestForward_DoesNotUseExecSlots(t *testing.T) {
+	a := newSecuredAgentWith(t, Options{Execs: echoLane{}})
 	a.gangs[0].State = gang.Running
 	a.gangs[0].Lanes = []gang.MemberStatus{{LaneState: gang.LaneBusy}}
 	open := func(route string) (status int) {
 		options := &websocket.DialOptions{HTTPHeader: http.Header{"Authorization": {"Bearer " + a.acme}}}
-		conn, answer, err := websocket.Dial(t.Context(), a.url+"/v1/gangs/"+string(ours)+route, options)
-		if answer == nil {
+		conn, response, err := websocket.Dial(t.Context(), a.url+"/v1/gangs/"+string(ours)+route, options)
+		if response == nil {
 			t.Fatal(err)
 		}
 		if err == nil {
 			t.Cleanup(func() { conn.CloseNow() })
 		}
-		return answer.StatusCode
+		return response.StatusCode
 	}
 	for range maxExecsPerLane {
 		if status := open("/forward?port=6006"); status != http.StatusSwitchingProtocols {

@@ -35,7 +35,7 @@ type execRelay struct {
 
 // run starts the command, and returns the session's last message. ctx is that of the session.
 func (e execRelay) run(ctx context.Context, abort context.CancelCauseFunc, closing <-chan struct{}, req client.ExecRequest) client.ExecOutput {
-	// The end of a context that is in use closes the WebSocket, so this one ends after the session's.
+	// Cancelling a context that a WebSocket call uses closes the socket, so this context outlives the session's.
 	socket, closeSocket := context.WithCancel(context.WithoutCancel(ctx))
 	defer closeSocket()
 	go func() {
@@ -77,7 +77,8 @@ func (e execRelay) input(ctx, socket context.Context) error {
 	}
 }
 
-// output also forwards heartbeats, which fail once a client has left whose input is blocked.
+// output copies the lane's messages to the client. That includes heartbeats, whose failure reveals a client that
+// disconnected while its input was blocked.
 func (e execRelay) output(ctx, socket context.Context) (client.ExecOutput, error) {
 	for {
 		out, err := e.session.Recv()

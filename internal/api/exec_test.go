@@ -18,7 +18,7 @@ import (
 )
 
 func TestExec_Refusals(t *testing.T) {
-	url := serve(t, &scheduler{gangs: []gang.Status{seaIn(gang.Queued)}}, nil).URL + "/v1/gangs/" + string(sea) + "/exec?"
+	url := serve(t, &fakeScheduler{gangs: []gang.Status{seaIn(gang.Queued)}}, nil).URL + "/v1/gangs/" + string(sea) + "/exec?"
 	upgrade := []string{"Upgrade", "websocket"}
 	for _, c := range []struct {
 		query   string
@@ -34,8 +34,8 @@ func TestExec_Refusals(t *testing.T) {
 		{"command=id&member=-1", upgrade, http.StatusBadRequest},
 		{"command=id&user=root", upgrade, http.StatusBadRequest},
 	} {
-		if answer, body := call(t, "GET", url+c.query, "", "", c.headers...); answer.StatusCode != c.status {
-			t.Errorf("%q with %q: got %d, want %d: %s", c.query, c.headers, answer.StatusCode, c.status, body)
+		if response, body := call(t, "GET", url+c.query, "", "", c.headers...); response.StatusCode != c.status {
+			t.Errorf("%q with %q: got %d, want %d: %s", c.query, c.headers, response.StatusCode, c.status, body)
 		}
 	}
 }
@@ -67,10 +67,10 @@ func (l echoLane) Recv() (client.ExecOutput, error) {
 }
 
 func TestExec_ThroughFollowerUntilRevoked(t *testing.T) {
-	leader := newGuardedWith(t, Options{Execs: echoLane{}})
+	leader := newSecuredAgentWith(t, Options{Execs: echoLane{}})
 	leader.gangs[0].State = gang.Running
 	leader.gangs[0].Lanes = []gang.MemberStatus{{LaneState: gang.LaneBusy}}
-	follower := serve(t, &scheduler{follow: true, leader: leader.url}, nil)
+	follower := serve(t, &fakeScheduler{follow: true, leader: leader.url}, nil)
 	c, err := client.New(client.Config{Address: follower.URL, Token: leader.acme})
 	if err != nil {
 		t.Fatal(err)

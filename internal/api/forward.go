@@ -20,9 +20,8 @@ import (
 	"github.com/gangd/gangd/internal/timeline"
 )
 
-// forwardedHeader marks a request that came through another agent. It is not
-// forwarded again: two agents that each take the other for the leader would
-// send it round in circles.
+// forwardedHeader marks a request that another agent has forwarded. It is not forwarded again, or it would loop
+// between two agents that each believe the other to be the leader.
 const forwardedHeader = "X-Gangd-Forwarded"
 
 // dialTimeout bounds how long a connection to the leader may take.
@@ -31,7 +30,7 @@ const dialTimeout = 2 * time.Second
 // leaderKey holds the leader's URL in the context of a request to forward.
 type leaderKey struct{}
 
-// onLeader serves here if this agent leads, else at the leader.
+// onLeader serves a request locally if this agent is the leader, and otherwise forwards it.
 func (s *Server) onLeader(w http.ResponseWriter, r *http.Request, serve rest.Handler) {
 	address, self := s.scheduler.Leader()
 	if self {
@@ -79,7 +78,7 @@ func baseURL(r *http.Request) string {
 	return "http://" + r.Host
 }
 
-// dialTLS connects to the leader, with the certificates that there are now.
+// dialTLS connects to the leader with the current certificates, which may have been reloaded.
 func (s *Server) dialTLS(ctx context.Context, network, address string) (net.Conn, error) {
 	name, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -92,8 +91,8 @@ func (s *Server) dialTLS(ctx context.Context, network, address string) (net.Conn
 	return (&tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout}, Config: cfg}).DialContext(ctx, network, address)
 }
 
-// newProxy forwards with all that the request came with, the token too: the leader
-// decides anew who may do what.
+// newProxy returns the reverse proxy to the leader. It forwards the caller's token, because the leader does its own
+// access control.
 func (s *Server) newProxy() http.Handler {
 	return &httputil.ReverseProxy{
 		Rewrite: func(p *httputil.ProxyRequest) {
@@ -110,10 +109,10 @@ func (s *Server) newProxy() http.Handler {
 			IdleConnTimeout:       idleTimeout,
 			DisableCompression:    true,
 		},
-		FlushInterval: -1, // events are to arrive when they happen
+		FlushInterval: -1, // deliver events without delay
 		ErrorLog:      s.log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 		ModifyResponse: func(r *http.Response) error {
-			r.Header.Del(requestIDHeader) // it is set on the way in
+			r.Header.Del(requestIDHeader) // this agent has already set these headers
 			r.Header.Del("X-Content-Type-Options")
 			if r.Header.Get(timeline.Header) != "" {
 				phases := timeline.From(r.Request.Context())
@@ -126,8 +125,8 @@ func (s *Server) newProxy() http.Handler {
 	}
 }
 
-// forwardProblem tells a leader that was not reached, where a retry is safe,
-// from one that did not answer.
+// forwardProblem returns the response for a failed forward. A retry is safe if the leader was never reached, but not
+// if it failed to respond.
 func forwardProblem(r *http.Request, err error) error {
 	if p := problemOf(err); p.Code != client.CodeInternal || errors.Is(err, context.Canceled) {
 		return err

@@ -17,14 +17,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Whatever is asked, gangd answers, and says what is wrong with it; and a tenant hears nothing
-// of others, and changes nothing of theirs.
+// gangd responds to every request, and explains each error. A tenant learns nothing about other tenants, and changes
+// nothing of theirs.
 func FuzzRequests(f *testing.F) {
-	a := newStudio(f)
+	a := newVideoAgent(f)
 	a.server.doctor = func(context.Context, bool) (doctor.Report, error) { return doctor.Report{}, nil }
 	close(a.server.eventStreams.Closing) // streams end
 	gangs := slices.Clone(a.gangs)
-	films := slices.Clone(a.all)
+	videoAgent := slices.Clone(a.all)
 	for _, rt := range a.server.table {
 		id := string(ours)
 		if strings.HasPrefix(rt.Path, "/v1/videos") {
@@ -45,17 +45,17 @@ func FuzzRequests(f *testing.F) {
 	f.Fuzz(func(t *testing.T, operator bool, text []byte) {
 		r, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(text)))
 		if err != nil {
-			return // net/http answers
+			return // net/http rejects such a request itself
 		}
 		watch := make(chan gang.Status)
 		close(watch)
-		a.scheduler.gangs = slices.Clone(gangs)
+		a.fakeScheduler.gangs = slices.Clone(gangs)
 		a.watch = watch
 		a.moved = nil
 		a.windows = nil
-		a.made = nil
-		a.notes.all = nil
-		a.all = slices.Clone(films)
+		a.tokens = nil
+		a.auditLog.all = nil
+		a.all = slices.Clone(videoAgent)
 		a.endpoints = nil
 		a.deliveries = nil
 		r.Header.Set("Authorization", "Bearer "+a.acme)
@@ -69,15 +69,15 @@ func FuzzRequests(f *testing.F) {
 			t.Errorf("answered with %d: %s", w.Code, body)
 		}
 		if w.Code >= http.StatusBadRequest && w.Header().Get("Content-Type") == "application/json" {
-			var said client.ErrorBody
-			if err := json.Unmarshal([]byte(body), &said); err != nil || said.Error.Message == "" || said.Error.Code == "" {
+			var output client.ErrorBody
+			if err := json.Unmarshal([]byte(body), &output); err != nil || output.Error.Message == "" || output.Error.Code == "" {
 				t.Errorf("%d does not say what is wrong: %q", w.Code, body)
 			}
 		}
 		if operator {
 			return
 		}
-		for _, g := range a.scheduler.gangs {
+		for _, g := range a.fakeScheduler.gangs {
 			if g.ID == theirs && (g.State != gang.Queued || g.Held) {
 				t.Errorf("another tenant's gang is changed: %+v", g)
 			}
@@ -85,8 +85,8 @@ func FuzzRequests(f *testing.F) {
 		if v, err := a.Video(t.Context(), a.others); err != nil || v.Target != "" || strings.Contains(body, string(a.others)) && !bytes.Contains(text, []byte(a.others)) {
 			t.Errorf("another tenant's video: %+v, %v; the answer is %s", v, err, body)
 		}
-		if strings.Contains(body, string(theirs)) && !bytes.Contains(text, []byte("theirs")) || len(a.made)+len(a.windows) > 0 {
-			t.Errorf("a tenant was answered with %s; there are %d new tokens and %d windows", body, len(a.made), len(a.windows))
+		if strings.Contains(body, string(theirs)) && !bytes.Contains(text, []byte("theirs")) || len(a.tokens)+len(a.windows) > 0 {
+			t.Errorf("a tenant was answered with %s; there are %d new tokens and %d windows", body, len(a.tokens), len(a.windows))
 		}
 	})
 }

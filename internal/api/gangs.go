@@ -18,16 +18,15 @@ import (
 	"github.com/gangd/gangd/internal/timeline"
 )
 
-// DefaultListLimit is how many gangs a list holds where ?limit= says nothing;
-// MaxListLimit is the most that it may say: so many the leader's loop, which
-// makes the list, can spare the time for.
+// DefaultListLimit is the page size of a list without ?limit=. MaxListLimit is the largest page size. It is limited
+// because the leader's loop builds the list.
 const (
 	DefaultListLimit = 1000
 	MaxListLimit     = 10_000
 )
 
-// parsedWithin is how long a body waits for its turn to be parsed.
-const parsedWithin = 2 * time.Second
+// parseWaitTimeout is how long a request waits for a slot in which to parse its body.
+const parseWaitTimeout = 2 * time.Second
 
 func gangID(r *http.Request) (gang.ID, error) {
 	id, err := gang.ParseID(r.PathValue("id"))
@@ -46,9 +45,9 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	return s.submitSpecs(w, r, specs)
 }
 
-// submitSpecs submits gangs for the caller. They may use its uploads, and those of further owners.
+// submitSpecs submits gangs for the caller. The gangs may use the caller's uploads, and those of owners.
 func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gang.Spec, owners ...string) error {
-	if err := own(specs, rest.VisitOf(r).Who, rest.OwnerOf(r)); err != nil {
+	if err := setOwner(specs, rest.VisitOf(r).Who, rest.OwnerOf(r)); err != nil {
 		return err
 	}
 	if err := bindKey(r, specs); err != nil {
@@ -103,13 +102,13 @@ func (s *Server) readGangs(r *http.Request) ([]gang.Spec, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read request body: %w", asBadRequest(err))
 	}
-	late := time.NewTimer(parsedWithin)
+	late := time.NewTimer(parseWaitTimeout)
 	defer late.Stop()
 	select {
 	case s.parsing <- struct{}{}:
 		defer func() { <-s.parsing }()
 	case <-late.C:
-		return nil, fmt.Errorf("submission was not processed within %s: %w", parsedWithin, gang.ErrOverloaded)
+		return nil, fmt.Errorf("submission was not processed within %s: %w", parseWaitTimeout, gang.ErrOverloaded)
 	case <-r.Context().Done():
 		return nil, r.Context().Err()
 	}
@@ -125,7 +124,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// gang returns the one that the path names.
+// gang returns the gang in the request's path.
 func (s *Server) gang(r *http.Request) (gang.Status, error) {
 	id, err := gangID(r)
 	if err != nil {
@@ -134,8 +133,7 @@ func (s *Server) gang(r *http.Request) (gang.Status, error) {
 	return s.queue(r).Gang(r.Context(), id)
 }
 
-// cancel answers 202 when the order is given now, 200 when it was given
-// before, and 409 when the gang has ended otherwise.
+// cancel responds with 202 to a new cancellation, with 200 to a repeated one, and with 409 if the gang has succeeded or failed.
 func (s *Server) cancel(w http.ResponseWriter, r *http.Request) error {
 	g, err := s.gang(r)
 	if err != nil {
@@ -196,8 +194,8 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) error {
 	return nil
 }
 
-// asBadRequest makes a fault of the sender out of a body that ends early, and
-// leaves what has an answer of its own.
+// asBadRequest turns an error from reading a body, such as a truncation, into a 400. Errors that have a more specific
+// response are returned unchanged.
 func asBadRequest(err error) error {
 	if p := problemOf(err); p.Code != client.CodeInternal || errors.Is(err, context.Canceled) {
 		return err

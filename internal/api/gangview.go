@@ -258,7 +258,7 @@ func progressView(p gang.Progress) client.Progress {
 	return client.Progress{Stage: p.Stage, Step: p.Step, Steps: p.Steps, StepMillis: p.StepMillis}
 }
 
-// ExplanationView converts a gang's outlook to its API type. It does not redact.
+// ExplanationView converts a gang's explanation to its API type. It does not redact.
 func ExplanationView(o gang.Outlook) client.Explanation {
 	return client.Explanation{
 		Gang: GangView(o.Status), Waiting: o.Waiting, Ahead: viewAll(o.Ahead, aheadView),

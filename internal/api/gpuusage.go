@@ -99,8 +99,8 @@ func usageQuery(r *http.Request, allowed string) (gang.UsageQuery, error) {
 		return q, rest.Invalid("model", "usage is not recorded by version: use the model's name")
 	}
 	err := cmp.Or(onlyParameters(values, allowed), readDates(values, &q), readGrouping(values, &q))
-	if who := rest.VisitOf(r).Who; who.Role == auth.Tenant {
-		err = cmp.Or(confineUsage(&q, who.Tenant), err)
+	if caller := rest.VisitOf(r).Who; caller.Role == auth.Tenant {
+		err = cmp.Or(confineUsage(&q, caller.Tenant), err)
 	}
 	return q, err
 }

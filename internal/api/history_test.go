@@ -24,7 +24,7 @@ func (a archivedGangs) List(_ context.Context, want gang.Selection, _ *gang.Curs
 func (archivedGangs) Replay(context.Context, []gang.Spec) ([]gang.Status, error) { return nil, nil }
 
 func TestList_ATenantSeesOnlyItsOwnArchivedGangs(t *testing.T) {
-	a := newGuardedWith(t, Options{History: archivedGangs{
+	a := newSecuredAgentWith(t, Options{History: archivedGangs{
 		{Record: gang.Record{ID: "mine-00000001", Tenant: "acme", State: gang.Failed}},
 		{Record: gang.Record{ID: "private-00000002", Tenant: "other", State: gang.Succeeded}},
 	}})
@@ -40,10 +40,10 @@ func TestList_ATenantSeesOnlyItsOwnArchivedGangs(t *testing.T) {
 }
 
 func TestList_RejectsInvalidHistoryParameters(t *testing.T) {
-	url := serve(t, new(scheduler), nil).URL
+	url := serve(t, new(fakeScheduler), nil).URL
 	for _, query := range []string{"label=run", "label=a%20b=1", "label=a=1&label=a=2", "group=tenants", "archived=no"} {
 		name, _, _ := strings.Cut(query, "=")
-		if answer, body := call(t, "GET", url+"/v1/gangs?"+query, "", ""); answer.StatusCode != http.StatusBadRequest || !strings.Contains(body, `"param":"`+name) {
+		if response, body := call(t, "GET", url+"/v1/gangs?"+query, "", ""); response.StatusCode != http.StatusBadRequest || !strings.Contains(body, `"param":"`+name) {
 			t.Errorf("%s: %s", query, body)
 		}
 	}

@@ -24,7 +24,7 @@ func (importing) Imports() []catalog.Import {
 }
 
 func TestImports_VisibleToOwnerAndOperators(t *testing.T) {
-	a := newGuardedWith(t, Options{Models: importing{}})
+	a := newSecuredAgentWith(t, Options{Models: importing{}})
 	const list, one, progress = "/v1/registry/models", "/v1/registry/models/tenant-image:acme:app", `"bytes":1,"total_bytes":2`
 	viewer := a.viewer()
 	for i, c := range []struct {

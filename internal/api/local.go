@@ -14,23 +14,23 @@ import (
 // localCallerKey holds the identity of a request from within this process.
 type localCallerKey struct{}
 
-// LocalClient returns a client whose requests are served in this process on behalf of who, with the
-// same access control, policy, limits and audit as any other. They are neither retried nor forwarded.
-// If key is set, it is the idempotency key of the client's submissions.
-func (s *Server) LocalClient(who auth.Token, key string) *client.Client {
-	c, _ := client.New(client.Config{HTTPClient: &http.Client{Transport: localTransport{s, who, key}}, RetryTimeout: -1}) // the default address is valid
+// LocalClient returns a client whose requests are served in this process on behalf of caller, with the same access
+// control, policy, limits and audit as any other. They are neither retried nor forwarded. If key is set, it is the
+// idempotency key of the client's submissions.
+func (s *Server) LocalClient(caller auth.Token, key string) *client.Client {
+	c, _ := client.New(client.Config{HTTPClient: &http.Client{Transport: localTransport{s, caller, key}}, RetryTimeout: -1}) // the default address is valid
 	return c
 }
 
 type localTransport struct {
 	server *Server
-	who    auth.Token
+	caller auth.Token
 	key    string
 }
 
 // RoundTrip implements http.RoundTripper. It buffers the response, and so cannot serve streams.
 func (t localTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	r = r.Clone(context.WithValue(r.Context(), localCallerKey{}, t.who))
+	r = r.Clone(context.WithValue(r.Context(), localCallerKey{}, t.caller))
 	r.Body = cmp.Or[io.ReadCloser](r.Body, http.NoBody)
 	r.RemoteAddr = "local"
 	r.Header.Set(forwardedHeader, "local")

@@ -27,7 +27,7 @@ type Logs interface {
 	FirstFailure(ctx context.Context, g *gang.Record, attempt int) (*gang.RankFailure, error)
 }
 
-// LiveLogs reaches the members of running gangs, which upload their output seldom unless it is read.
+// LiveLogs reaches the members of running gangs, which upload their logs infrequently unless someone reads them.
 type LiveLogs interface {
 	// Follow keeps the members' stored logs current for a few seconds. It waits briefly until they are.
 	Follow(ctx context.Context, members []gang.MemberStatus)

@@ -25,7 +25,7 @@ func tempStores(t testing.TB) (Logs, Uploads) {
 }
 
 func TestLogRoutes(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	c := a.client(t, a.acme)
 	ctx := t.Context()
 	if _, err := c.Failure(ctx, string(ours), 0); client.ErrorCode(err) != client.CodeNoFailure {
@@ -76,7 +76,7 @@ func (f *followedMembers) Follow(_ context.Context, members []gang.MemberStatus)
 }
 
 func TestReadingALogFollowsItsMembers(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	a.gangs[0].State = gang.Running
 	a.gangs[0].Attempt = 2
 	a.gangs[0].Lanes = []gang.MemberStatus{{Member: 0, GPUs: []int{0, 1, 2, 3}}, {Member: 1, GPUs: []int{0, 1, 2, 3}}}
@@ -91,7 +91,7 @@ func TestReadingALogFollowsItsMembers(t *testing.T) {
 }
 
 func TestUploadsBelongToTheirTenant(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	acme := a.client(t, a.acme)
 	ctx := t.Context()
 	file, err := acme.Upload(ctx, make([]byte, 2<<20))
@@ -121,12 +121,12 @@ func TestUploadsBelongToTheirTenant(t *testing.T) {
 }
 
 func TestOversizedUploadOfUnknownLength(t *testing.T) {
-	a := newGuarded(t)
-	answer := httptest.NewRecorder()
+	a := newSecuredAgent(t)
+	response := httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(t.Context(), "POST", uploadsPath, io.MultiReader(strings.NewReader(strings.Repeat("x", gang.MaxFileBytes+1))))
 	r.Header.Set("Authorization", "Bearer "+a.acme)
-	a.server.Handler().ServeHTTP(answer, r)
-	if answer.Code != http.StatusRequestEntityTooLarge {
-		t.Errorf("got %d %s", answer.Code, answer.Body)
+	a.server.Handler().ServeHTTP(response, r)
+	if response.Code != http.StatusRequestEntityTooLarge {
+		t.Errorf("got %d %s", response.Code, response.Body)
 	}
 }

@@ -32,7 +32,7 @@ func (s *Server) planWindow(w http.ResponseWriter, r *http.Request) error {
 	return s.windows(w, r)
 }
 
-func (s *Server) callWindowOff(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) cancelWindow(w http.ResponseWriter, r *http.Request) error {
 	if err := s.scheduler.CallWindowOff(r.Context(), r.PathValue("name")); err != nil {
 		return err
 	}

@@ -25,8 +25,9 @@ const requestIDHeader = "X-Request-Id"
 
 var requestIDRule = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
 
-// outermost gives each request its ID, its limits and its line in the log.
-func (s *Server) outermost(next http.Handler) http.Handler {
+// withRequestContext is the outermost middleware. It gives each request an ID and its limits, recovers from panics,
+// and logs the request.
+func (s *Server) withRequestContext(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		start := time.Now()
 		id := r.Header.Get(requestIDHeader)
@@ -38,14 +39,14 @@ func (s *Server) outermost(next http.Handler) http.Handler {
 		out.Header().Set(requestIDHeader, id)
 		out.Header().Set("X-Content-Type-Options", "nosniff")
 
-		// Not every transport has deadlines; that of writing is left over from
-		// the last request on the connection.
+		// Errors are ignored, because not every transport supports deadlines. The write deadline must be reset,
+		// because the connection's previous request has set it.
 		_ = out.controller.SetReadDeadline(start.Add(s.bodyTimeout))
 		_ = out.controller.SetWriteDeadline(start.Add(requestTimeout + writeTimeout))
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody(r))
 		defer func() {
-			if broken := recover(); broken != nil {
-				s.recovered(out, r, broken)
+			if panicValue := recover(); panicValue != nil {
+				s.handlePanic(out, r, panicValue)
 			}
 			s.log.Debug("request", "id", id, "method", r.Method, "path", auth.Hide(r.URL.Path), "status", out.status,
 				"bytes", out.written, "took", time.Since(start), "remote", r.RemoteAddr)
@@ -54,7 +55,7 @@ func (s *Server) outermost(next http.Handler) http.Handler {
 	})
 }
 
-// maxBody is larger where an image may come with the request.
+// maxBody returns the size limit of a request's body. It is larger for requests that may include an image.
 func maxBody(r *http.Request) int64 {
 	if strings.HasPrefix(r.URL.Path, "/v1/videos") {
 		return videoapi.MaxBodyBytes
@@ -68,14 +69,13 @@ func maxBody(r *http.Request) int64 {
 	return config.MaxFileBytes
 }
 
-// recovered answers for a handler that panicked, and keeps the process alive
-// for everyone else. http.ErrAbortHandler is the proxy's way to cut a response
-// off, and stays so.
-func (s *Server) recovered(out *response, r *http.Request, broken any) {
-	if broken == http.ErrAbortHandler {
-		panic(broken)
+// handlePanic sends an error response for a handler that has panicked. It passes on http.ErrAbortHandler, with which
+// the proxy aborts a response.
+func (s *Server) handlePanic(out *response, r *http.Request, panicValue any) {
+	if panicValue == http.ErrAbortHandler {
+		panic(panicValue)
 	}
-	s.log.Error("panic while handling request", "method", r.Method, "path", auth.Hide(r.URL.Path), "panic", broken, "stack", string(debug.Stack()))
+	s.log.Error("panic while handling request", "method", r.Method, "path", auth.Hide(r.URL.Path), "panic", panicValue, "stack", string(debug.Stack()))
 	if out.status == 0 {
 		writeProblem(out, internalProblem())
 		return
@@ -89,7 +89,7 @@ func newRequestID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// response notes what is sent, and gives each write its own deadline.
+// response records the status and size of a response, and gives each write its own deadline.
 type response struct {
 	http.ResponseWriter
 	controller *http.ResponseController
@@ -144,8 +144,8 @@ func newMetrics(registry prometheus.Registerer) (*metrics, error) {
 	return m, nil
 }
 
-// measured counts by route, not by path: a path has too many values.
-func (s *Server) measured(rt rest.Route, next http.HandlerFunc) http.Handler {
+// withMetrics counts and times requests. It labels them by route, because paths have too many values.
+func (s *Server) withMetrics(rt rest.Route, next http.HandlerFunc) http.Handler {
 	method := cmp.Or(rt.Method, "other")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		start := time.Now()

@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// parameters are by the names that operations give them.
+// parameters describes the query and header parameters, by the names that Route.Params uses.
 var parameters = map[string]object{
 	"after":           query("after", "Pagination cursor: the last ID of the previous page", object{"type": "string"}),
 	"limit":           query("limit", "Page size", object{"type": "integer", "minimum": 1, "maximum": videoapi.MaxPage, "default": videoapi.DefaultPage}),
@@ -83,7 +83,8 @@ func header(name, description string, schema object) object {
 	return object{"name": name, "in": "header", "description": description, "schema": schema}
 }
 
-// headers are those of answers: all, those that tell of a video, those that accept one, and errors.
+// headers describes the response headers. The constants below list them for all responses, for video responses, for a
+// new video, and for errors.
 var headers = map[string]object{
 	"X-Request-Id":                   {"description": "Identifies the request in the agent's logs", "schema": object{"type": "string"}},
 	"Openai-Poll-After-Ms":           {"description": "Suggested polling interval in milliseconds", "schema": object{"type": "integer"}},
@@ -97,14 +98,14 @@ var headers = map[string]object{
 }
 
 const (
-	everyHeader  = "X-Request-Id"
-	videoHeaders = " Openai-Poll-After-Ms"
-	newHeaders   = " Location Idempotent-Replayed X-Ratelimit-Limit-Requests X-Ratelimit-Remaining-Requests X-Ratelimit-Reset-Requests"
-	errorHeaders = " Retry-After X-Should-Retry"
+	everyHeader     = "X-Request-Id"
+	videoHeaders    = " Openai-Poll-After-Ms"
+	newVideoHeaders = " Location Idempotent-Replayed X-Ratelimit-Limit-Requests X-Ratelimit-Remaining-Requests X-Ratelimit-Reset-Requests"
+	errorHeaders    = " Retry-After X-Should-Retry"
 )
 
-// failures say what the statuses of errors mean. 5XX stands for all of them.
-var failures = map[string]string{
+// errorDescriptions explains the HTTP statuses of errors. 5XX stands for all server errors.
+var errorDescriptions = map[string]string{
 	"400": "The request is malformed or has an invalid value; see error.param",
 	"401": "The token is missing or invalid",
 	"403": "Permission denied, or the signed URL has expired",
@@ -117,7 +118,7 @@ var failures = map[string]string{
 	"5XX": "Server error. After 502 or 504 the request may have taken effect: check before retrying, or retry a submission with the same Idempotency-Key",
 }
 
-// object is one of JSON.
+// object is a JSON object.
 type object = map[string]any
 
 func reference(kind, name string) object {
@@ -148,7 +149,7 @@ func document(routes []rest.Route) ([]byte, error) {
 		paths[rt.Path][strings.ToLower(rt.Method)] = describeRoute(rt, types)
 	}
 	failed := make(object)
-	for status, text := range failures {
+	for status, text := range errorDescriptions {
 		_, with := references("headers", everyHeader+errorHeaders)
 		failed[status] = object{"description": text, "headers": with, "content": types.json(client.ErrorBody{})}
 	}
@@ -174,7 +175,7 @@ func document(routes []rest.Route) ([]byte, error) {
 		},
 		"paths": paths,
 		"components": object{
-			"schemas": types.made, "parameters": parameters, "headers": headers, "responses": failed,
+			"schemas": types.components, "parameters": parameters, "headers": headers, "responses": failed,
 			"securitySchemes": object{
 				"bearer": object{"type": "http", "scheme": "bearer", "description": "A token created by an operator. Not required if authentication is disabled"},
 				"link":   object{"type": "apiKey", "in": "query", "name": "signature", "description": "A signed URL from a video's links"},
@@ -185,7 +186,7 @@ func document(routes []rest.Route) ([]byte, error) {
 
 var inPath = regexp.MustCompile(`\{(\w+)\}`)
 
-// describeRoute makes the document's part of one route.
+// describeRoute returns the OpenAPI operation of a route.
 func describeRoute(rt rest.Route, types *schemas) object {
 	with, _ := references("parameters", rt.Params)
 	for _, m := range inPath.FindAllStringSubmatch(rt.Path, -1) {
@@ -225,7 +226,7 @@ func describeRoute(rt rest.Route, types *schemas) object {
 	if rt.Request != nil {
 		optional := rt.ID == "rerunGang" || rt.ID == "createUpload"
 		out["requestBody"] = object{"required": !optional, "content": types.content(rt.Request)}
-		if body := types.made[schemaName(reflect.TypeOf(rt.Request))]; body != nil { // it need not repeat the path
+		if body := types.components[schemaName(reflect.TypeOf(rt.Request))]; body != nil { // a field that is also in the path is optional
 			body.Required = slices.DeleteFunc(body.Required, func(name string) bool { return strings.Contains(rt.Path, "{"+name+"}") })
 		}
 	}
@@ -238,7 +239,7 @@ func describeResponse(rt rest.Route, status int, body any, types *schemas) objec
 		names += videoHeaders
 	}
 	if strings.Contains(rt.Params, "Idempotency-Key") {
-		names += newHeaders
+		names += newVideoHeaders
 	}
 	_, with := references("headers", names)
 	out := object{"description": http.StatusText(status), "headers": with}
@@ -248,7 +249,7 @@ func describeResponse(rt rest.Route, status int, body any, types *schemas) objec
 	return out
 }
 
-// tagOf is the chapter that a route belongs to.
+// tagOf returns the OpenAPI tag under which a route is listed.
 func tagOf(rt rest.Route) string {
 	switch part := strings.Split(rt.Path, "/"); {
 	case strings.HasPrefix(rt.Path, registryPath):
@@ -275,7 +276,7 @@ func (s *Server) describe(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// Enumerations of strings that the document lists, by their types.
+// enumerations lists the values of string types, for the OpenAPI document.
 var enumerations = map[reflect.Type][]any{
 	reflect.TypeFor[client.State]():       statesOf(gang.Transitions()),
 	reflect.TypeFor[client.Role]():        {auth.Operator, auth.Viewer, auth.Tenant, auth.Node},

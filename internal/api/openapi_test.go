@@ -18,11 +18,11 @@ import (
 )
 
 func serverWithAllRoutes() (*Server, error) {
-	return New(Options{Arrays: new(acmeArrays), Scheduler: &scheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Videos: newVideos(), Webhooks: newVideos(), Models: struct{ ModelRegistry }{}, Page: http.NotFoundHandler()})
+	return New(Options{Arrays: new(acmeArrays), Scheduler: &fakeScheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Videos: newVideos(), Webhooks: newVideos(), Models: struct{ ModelRegistry }{}, Page: http.NotFoundHandler()})
 }
 
-// served is the document of a server that has all routes, as clients read it.
-var served = sync.OnceValues(func() (*openapi3.T, error) {
+// servedDocument is the OpenAPI document of a server with all routes, as clients parse it.
+var servedDocument = sync.OnceValues(func() (*openapi3.T, error) {
 	s, err := serverWithAllRoutes()
 	if err != nil {
 		return nil, err
@@ -37,22 +37,22 @@ var served = sync.OnceValues(func() (*openapi3.T, error) {
 		return nil, err
 	}
 	for _, schema := range doc.Components.Schemas {
-		schema.Value.AdditionalProperties.Has = new(bool) // later versions may add fields; this one has no others
+		schema.Value.AdditionalProperties.Has = new(bool) // later releases may add fields, but this one must have no others
 	}
 	return doc, nil
 })
 
 func TestTheDocumentIsOpenAPI(t *testing.T) {
-	url := serve(t, &scheduler{}, nil).URL
-	answer, text := call(t, "GET", url+"/openapi.json", "", "")
+	url := serve(t, &fakeScheduler{}, nil).URL
+	response, text := call(t, "GET", url+"/openapi.json", "", "")
 	doc, err := openapi3.NewLoader().LoadFromData([]byte(text))
-	if err != nil || answer.StatusCode != http.StatusOK {
-		t.Fatal(answer.Status, err)
+	if err != nil || response.StatusCode != http.StatusOK {
+		t.Fatal(response.Status, err)
 	}
 	if err := doc.Validate(t.Context()); err != nil || doc.Paths.Value("/v1/videos") != nil {
 		t.Errorf("without videos: %v", err)
 	}
-	doc, err = served()
+	doc, err = servedDocument()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,13 +61,13 @@ func TestTheDocumentIsOpenAPI(t *testing.T) {
 	}
 }
 
-func TestARouteWithoutALineIsRefused(t *testing.T) {
+func TestDocument_RefusesARouteWithoutADescription(t *testing.T) {
 	if _, err := document([]rest.Route{{Method: "GET", Path: "/v1/dreams", Serve: noSuchPath, Access: rest.Tenants}}); err == nil || !strings.Contains(err.Error(), "GET /v1/dreams") {
 		t.Error(err)
 	}
 }
 
-// operationOf is what the document says of a request; nil where there is no such route.
+// operationOf returns the document's operation for a request, or nil if there is no such route.
 func operationOf(doc *openapi3.T, r *http.Request) (path string, o *openapi3.Operation) {
 	mux := http.NewServeMux()
 	for path, item := range doc.Paths.Map() {
@@ -83,15 +83,15 @@ func operationOf(doc *openapi3.T, r *http.Request) (path string, o *openapi3.Ope
 	return path, doc.Paths.Value(path).GetOperation(method)
 }
 
-// holdAgainstDocument finds what an answer has that the document does not say, and what the document
-// forbids of a request that was taken.
-func holdAgainstDocument(t *testing.T, answer *http.Response, sent string, body []byte) {
+// checkAgainstDocument validates a response against the OpenAPI document. If the request succeeded, it validates the
+// request too.
+func checkAgainstDocument(t *testing.T, response *http.Response, sent string, body []byte) {
 	t.Helper()
-	doc, err := served()
+	doc, err := servedDocument()
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := answer.Request.Clone(t.Context())
+	r := response.Request.Clone(t.Context())
 	path, o := operationOf(doc, r)
 	if o == nil {
 		return
@@ -105,12 +105,12 @@ func holdAgainstDocument(t *testing.T, answer *http.Response, sent string, body 
 			in.PathParams[m[1]] = strings.Split(r.URL.EscapedPath(), "/")[i]
 		}
 	}
-	out := &openapi3filter.ResponseValidationInput{RequestValidationInput: in, Status: answer.StatusCode, Header: answer.Header, Options: in.Options}
+	out := &openapi3filter.ResponseValidationInput{RequestValidationInput: in, Status: response.StatusCode, Header: response.Header, Options: in.Options}
 	out.SetBodyBytes(body)
 	if err := openapi3filter.ValidateResponse(t.Context(), out); err != nil {
 		t.Errorf("%s %s was answered with what the document does not say: %v", r.Method, r.URL.Path, err)
 	}
-	if answer.StatusCode >= http.StatusMultipleChoices || sent != "" && r.Header.Get("Content-Type") != "application/json" {
+	if response.StatusCode >= http.StatusMultipleChoices || sent != "" && r.Header.Get("Content-Type") != "application/json" {
 		return
 	}
 	r.Body = io.NopCloser(strings.NewReader(sent))
@@ -119,10 +119,10 @@ func holdAgainstDocument(t *testing.T, answer *http.Response, sent string, body 
 	}
 }
 
-// holdEventAgainstDocument does so for the data of an event.
-func holdEventAgainstDocument(t *testing.T, schema, data string) {
+// checkEventAgainstDocument validates an event's data against a schema of the OpenAPI document.
+func checkEventAgainstDocument(t *testing.T, schema, data string) {
 	t.Helper()
-	doc, err := served()
+	doc, err := servedDocument()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ func (scopeReports) Usage(_ context.Context, q gang.UsageQuery) (gang.UsageRepor
 }
 
 func TestUsage_TenantTokenSeesOnlyOrganizationTotals(t *testing.T) {
-	a := newGuardedWith(t, Options{Reports: scopeReports{}})
+	a := newSecuredAgentWith(t, Options{Reports: scopeReports{}})
 	const own, totals = `"tenant=acme of="`, `"tenant= of=acme"`
 	for query, want := range map[string]string{
 		"by=organization":             totals,
@@ -39,11 +39,11 @@ func TestUsage_TenantTokenSeesOnlyOrganizationTotals(t *testing.T) {
 }
 
 func TestTrace_FiltersByOrganization(t *testing.T) {
-	a := newGuardedWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{}})
+	a := newSecuredAgentWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{}})
 	if _, body := a.call(t, a.acme, "GET", "/v1/usage/trace?organization=o", ""); !strings.Contains(body, "acme") || strings.Contains(body, "other") {
 		t.Errorf("a tenant gets %s", body)
 	}
-	a = newGuardedWith(t, Options{Reports: scopeReports{}, Archive: fakeReports{}})
+	a = newSecuredAgentWith(t, Options{Reports: scopeReports{}, Archive: fakeReports{}})
 	if _, body := a.call(t, a.operator, "GET", "/v1/usage/trace?organization=empty", ""); body != "" {
 		t.Errorf("an organization without tenants has %s", body)
 	}

@@ -17,9 +17,9 @@ import (
 
 // Outputs finds the files that gangs wrote.
 type Outputs interface {
-	// List takes 0 for the gang's whole output.
+	// List returns the files of one attempt, or the gang's whole output if attempt is 0.
 	List(ctx context.Context, g *gang.Record, attempt int) (gang.OutputListing, error)
-	// ListPartial omits an attempt that succeeded, and takes 0 for the newest other one that has files.
+	// ListPartial returns the files of an attempt that did not succeed. For 0, it takes the newest such attempt that has files.
 	ListPartial(ctx context.Context, g *gang.Record, attempt int) (gang.OutputListing, error)
 }
 
@@ -71,7 +71,7 @@ func (s *Server) listOutput(list outputLister) func(http.ResponseWriter, *http.R
 func (s *Server) outputPart(w http.ResponseWriter, r *http.Request) error {
 	a := &gang.Artifact{Key: r.URL.Query().Get("key"), ContentType: "application/octet-stream"}
 	a.SHA256, _, _ = strings.Cut(path.Base(a.Key), ".")
-	return s.object(w, r, "output with this key", func(g gang.Status) *gang.Artifact {
+	return s.sendArtifact(w, r, "output with this key", func(g gang.Status) *gang.Artifact {
 		if !a.IsResultOf(g.ID) && !a.IsPartOf(g.ID) && !a.IsFinalContentOf(g.ID) {
 			return nil
 		}
@@ -85,7 +85,7 @@ func (s *Server) memberOutput(w http.ResponseWriter, r *http.Request) error {
 	if err != nil || member < 0 {
 		return &rest.Problem{Status: http.StatusBadRequest, Code: client.CodeInvalidParameter, Param: "member", Message: "member must be a non-negative integer"}
 	}
-	return s.object(w, r, fmt.Sprintf("output of member %d", member), func(g gang.Status) *gang.Artifact {
+	return s.sendArtifact(w, r, fmt.Sprintf("output of member %d", member), func(g gang.Status) *gang.Artifact {
 		for _, o := range g.Outputs {
 			if o.Member == member {
 				return o.Artifact(g.ID)

@@ -11,11 +11,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// specKeeper is a scheduler that keeps the specifications of submitted gangs, and filters by them.
-type specKeeper struct{ *scheduler }
+// specStore is a scheduler that keeps the specifications of submitted gangs, and filters by them.
+type specStore struct{ *fakeScheduler }
 
-func (s specKeeper) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
-	accepted, err := s.scheduler.Submit(ctx, specs)
+func (s specStore) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+	accepted, err := s.fakeScheduler.Submit(ctx, specs)
 	for i := range accepted {
 		accepted[i].Spec = &specs[i]
 	}
@@ -23,7 +23,7 @@ func (s specKeeper) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Statu
 	return accepted, err
 }
 
-func (s specKeeper) Gangs(_ context.Context, want gang.Selection) ([]gang.Status, int, error) {
+func (s specStore) Gangs(_ context.Context, want gang.Selection) ([]gang.Status, int, error) {
 	var found []gang.Status
 	for _, g := range s.gangs {
 		if g.Spec != nil && want.Takes(&g.Record) && want.TakesSpec(g.Spec) {
@@ -33,12 +33,12 @@ func (s specKeeper) Gangs(_ context.Context, want gang.Selection) ([]gang.Status
 	return found, len(found), nil
 }
 
-func newSpecKeeper(t *testing.T) *guardedAgent {
-	return newGuarded(t, func(s *Server) { s.scheduler = specKeeper{s.scheduler.(*scheduler)} })
+func newSpecStore(t *testing.T) *securedAgent {
+	return newSecuredAgent(t, func(s *Server) { s.scheduler = specStore{s.scheduler.(*fakeScheduler)} })
 }
 
 // gangsAs sends a request in a user's name, and returns the gangs of the response.
-func (a *guardedAgent) gangsAs(t *testing.T, secret, user, method, path, body string) []client.Gang {
+func (a *securedAgent) gangsAs(t *testing.T, secret, user, method, path, body string) []client.Gang {
 	t.Helper()
 	status, text := a.call(t, secret, method, path, body, client.UserHeader, user)
 	var list client.Gangs
@@ -49,7 +49,7 @@ func (a *guardedAgent) gangsAs(t *testing.T, secret, user, method, path, body st
 }
 
 func TestSubmit_RecordsACleanUser(t *testing.T) {
-	a := newSpecKeeper(t)
+	a := newSpecStore(t)
 	for sent, want := range map[string]string{
 		"first@laptop":            "first@laptop",
 		"":                        "",
@@ -65,7 +65,7 @@ func TestSubmit_RecordsACleanUser(t *testing.T) {
 }
 
 func TestLocalClient_RecordsNoUser(t *testing.T) {
-	local := newSpecKeeper(t).server.LocalClient(auth.Token{ID: "nomad-job:gangs", Role: auth.Tenant, Tenant: "acme"}, "")
+	local := newSpecStore(t).server.LocalClient(auth.Token{ID: "nomad-job:gangs", Role: auth.Tenant, Tenant: "acme"}, "")
 	accepted, err := local.Submit(t.Context(), client.GangRequest{Name: "job", Template: "ddim", GPUs: 1})
 	if err != nil || accepted.Gangs[0].User != "" || accepted.Gangs[0].Submitter != "nomad-job:gangs" {
 		t.Errorf("got %+v, %v", accepted, err)
@@ -73,7 +73,7 @@ func TestLocalClient_RecordsNoUser(t *testing.T) {
 }
 
 func TestList_ByOwner(t *testing.T) {
-	a := newSpecKeeper(t)
+	a := newSpecStore(t)
 	submit := func(secret, user string) string {
 		return a.gangsAs(t, secret, user, "POST", "/v1/gangs", seaJSON)[0].ID
 	}

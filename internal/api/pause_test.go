@@ -9,14 +9,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func (s *scheduler) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, _ gang.Actor) (gang.Status, error) {
+func (s *fakeScheduler) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, _ gang.Actor) (gang.Status, error) {
 	g, err := s.Gang(ctx, id)
 	g.PendingStop = gang.PendingStop{Action: o.Action, Force: o.Force, Deadline: o.Timeout.Milliseconds()}
 	return g, err
 }
 
 func TestSaveAndStop_Options(t *testing.T) {
-	a := newGuardedWith(t, Options{})
+	a := newSecuredAgentWith(t, Options{})
 	for _, c := range []struct {
 		route, body string
 		status      int

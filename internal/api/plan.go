@@ -17,21 +17,21 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	who := rest.VisitOf(r).Who
-	if err := own(specs, who, rest.OwnerOf(r)); err != nil {
+	caller := rest.VisitOf(r).Who
+	if err := setOwner(specs, caller, rest.OwnerOf(r)); err != nil {
 		return err
 	}
 	plan, err := s.reports.Plan(r.Context(), specs)
 	if err != nil {
 		return err
 	}
-	rest.WriteJSON(w, http.StatusOK, planView(plan, who))
+	rest.WriteJSON(w, http.StatusOK, planView(plan, caller))
 	return nil
 }
 
-func planView(p gang.Plan, who auth.Token) client.Plan {
+func planView(p gang.Plan, caller auth.Token) client.Plan {
 	victimView := func(v gang.Victim) client.Victim {
-		if who.Role == auth.Tenant && v.Tenant != who.Tenant {
+		if caller.Role == auth.Tenant && v.Tenant != caller.Tenant {
 			v.ID = ""
 			v.Tenant = ""
 		}

@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// retryAfter is in seconds. For a known outage of the blob store it exceeds
-// client.DefaultRetryTimeout, so that commands report the outage at once.
+// retryAfter returns the value of Retry-After, in seconds. For a known outage of the blob store it exceeds
+// client.DefaultRetryTimeout, so that commands report the outage immediately.
 func retryAfter(err error) int {
 	if errors.Is(err, gang.ErrStoreUnavailable) {
 		return 30
@@ -30,7 +30,7 @@ func internalProblem() *rest.Problem {
 	return &rest.Problem{Status: http.StatusInternalServerError, Code: client.CodeInternal, Message: "internal server error; see the agent's log"}
 }
 
-// problemOf decides the answer to an error.
+// problemOf returns the HTTP response for an error.
 func problemOf(err error) *rest.Problem {
 	var (
 		known      *rest.Problem
@@ -90,10 +90,10 @@ func problemOf(err error) *rest.Problem {
 	return p
 }
 
-// fail answers with an error, and logs what is the server's fault.
+// fail sends an error response, and logs the cause of a server error.
 func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if errors.Is(err, context.Canceled) && r.Context().Err() != nil {
-		return // the client has left
+		return // the client has disconnected
 	}
 	p := videoapi.ForCaller(r, problemOf(err))
 	s.refusals.Note(r, p)

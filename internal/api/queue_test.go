@@ -8,12 +8,12 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestWishesOfGangsThatWait(t *testing.T) {
-	s := &scheduler{gangs: []gang.Status{
+func TestHoldReleaseAndReorder(t *testing.T) {
+	s := &fakeScheduler{gangs: []gang.Status{
 		{Record: gang.Record{Version: 1, ID: "sea-00000000", State: gang.Queued}},
 		{Record: gang.Record{Version: 1, ID: "lake-00000000", State: gang.Running}},
 	}}
-	s.ill = []gang.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1"}}}
+	s.quarantined = []gang.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1"}}}
 	url := serve(t, s, nil).URL
 	for _, c := range []struct {
 		method, path, body string
@@ -49,13 +49,13 @@ func TestWishesOfGangsThatWait(t *testing.T) {
 		{"DELETE", "/v1/quarantine/GPU-1", "", 200, ""},
 		{"DELETE", "/v1/quarantine/GPU-1", "", 404, client.CodeNotFound},
 	} {
-		answer, body := call(t, c.method, url+c.path, "application/json", c.body)
+		response, body := call(t, c.method, url+c.path, "application/json", c.body)
 		code := ""
-		if answer.StatusCode >= 400 {
+		if response.StatusCode >= 400 {
 			code = detail(t, body).Code
 		}
-		if answer.StatusCode != c.status || code != c.code {
-			t.Errorf("%s %s %s: %d %s, want %d %s", c.method, c.path, c.body, answer.StatusCode, body, c.status, c.code)
+		if response.StatusCode != c.status || code != c.code {
+			t.Errorf("%s %s %s: %d %s, want %d %s", c.method, c.path, c.body, response.StatusCode, body, c.status, c.code)
 		}
 	}
 	if want := []string{"sea-00000000 hill-00000000 false", "sea-00000000  true", "sea-00000000  false"}; !slices.Equal(s.moved, want) {

@@ -11,11 +11,11 @@ import (
 )
 
 func TestTenantsSeeNoOtherTenantsGangs(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	stored := &a.gangs[0]
-	stored.SetWait(&gang.WaitReason{Code: gang.CodeVictims, BlockedBy: theirs, Victims: []gang.ID{theirs, ours, fresh},
+	stored.SetWait(&gang.WaitReason{Code: gang.CodeVictims, BlockedBy: theirs, Victims: []gang.ID{theirs, ours, missing},
 		Blocker: gang.Blocker{ID: theirs, Protection: gang.ProtectedMinRun, ForMillis: 3_600_000}})
-	stored.Attempts = []gang.Attempt{{N: 1, For: fresh}, {N: 2, For: theirs}, {N: 3, For: ours}}
+	stored.Attempts = []gang.Attempt{{N: 1, For: missing}, {N: 2, For: theirs}, {N: 3, For: ours}}
 	original := gang.Encode(stored)
 	last := *stored
 	check := func(route string, g client.Gang, err error) {
@@ -24,7 +24,7 @@ func TestTenantsSeeNoOtherTenantsGangs(t *testing.T) {
 			t.Fatalf("%s: %v", route, err)
 		}
 		body := string(gang.Encode(g))
-		if strings.Contains(body, string(theirs)) || strings.Contains(body, string(fresh)) {
+		if strings.Contains(body, string(theirs)) || strings.Contains(body, string(missing)) {
 			t.Errorf("%s reveals another tenant's gang: %s", route, body)
 		}
 		if g.Code != client.WaitVictims || !slices.Equal(g.Wait.Victims, []string{string(ours)}) || g.Attempts[2].For != string(ours) {

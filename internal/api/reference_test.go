@@ -53,7 +53,7 @@ func TestReference_IsCurrent(t *testing.T) {
 	}
 	intro, topics, _ := strings.Cut(overview, "\n## ")
 	p.printf("\n## %s\n## Objects\n\nThese are the schemas of `/openapi.json`. In a request, a field that is marked as required must be set.\n", topics)
-	for _, name := range slices.Sorted(maps.Keys(p.types.made)) {
+	for _, name := range slices.Sorted(maps.Keys(p.types.components)) {
 		p.object(name)
 	}
 	var contents []string
@@ -180,7 +180,7 @@ func (p *referencePage) object(name string) {
 		p.printf("In the Go client, this is `%s`.\n\n", goName)
 	}
 	p.printf("| Field | Type | Description |\n| --- | --- | --- |\n")
-	schema := p.types.made[name]
+	schema := p.types.components[name]
 	for _, field := range schema.PropertyOrder {
 		property := schema.Properties[field]
 		text := property.Description

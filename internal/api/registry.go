@@ -160,8 +160,8 @@ func (a registryAPI) imports(r *http.Request) (visible []client.ImageImport) {
 }
 
 // hiddenFrom reports whether m is a tenant's image, and the caller neither that tenant nor an operator.
-func hiddenFrom(who auth.Token, m catalog.Model) bool {
-	return m.Owner() != "" && (who.Role == auth.Viewer || who.Role == auth.Tenant && who.Tenant != m.Owner())
+func hiddenFrom(caller auth.Token, m catalog.Model) bool {
+	return m.Owner() != "" && (caller.Role == auth.Viewer || caller.Role == auth.Tenant && caller.Tenant != m.Owner())
 }
 
 func (a registryAPI) status(w http.ResponseWriter, r *http.Request) error {

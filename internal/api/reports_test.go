@@ -37,7 +37,7 @@ func (f fakeReports) Scan(ctx context.Context, _ func(time.Time) bool, visit fun
 }
 
 func TestReportsHideOtherTenants(t *testing.T) {
-	a := newGuardedWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{}})
+	a := newSecuredAgentWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{}})
 	for _, r := range [][3]string{{"GET", "/v1/usage/gpu"}, {"GET", "/v1/usage/trace"}, {"POST", "/v1/gangs/plan", seaJSON}} {
 		if _, body := a.call(t, a.acme, r[0], r[1], r[2]); strings.Count(body, "acme") != 1 || strings.Contains(body, "other") || strings.Contains(body, "theirs") {
 			t.Errorf("a tenant gets %s", body)
@@ -52,7 +52,7 @@ func TestReportsHideOtherTenants(t *testing.T) {
 }
 
 func TestIncompleteTraceIsAnError(t *testing.T) {
-	a := newGuardedWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{errors.New("unavailable")}})
+	a := newSecuredAgentWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{errors.New("unavailable")}})
 	c, err := client.New(client.Config{Address: a.url, Token: a.operator})
 	if err != nil {
 		t.Fatal(err)

@@ -25,7 +25,7 @@ func (s *Server) rerun(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	spec, err := repeated(g, body)
+	spec, err := rerunSpec(g, body)
 	if err != nil {
 		return err
 	}
@@ -33,8 +33,8 @@ func (s *Server) rerun(w http.ResponseWriter, r *http.Request) error {
 	return s.submitSpecs(w, r, []gang.Spec{spec}, g.Tenant)
 }
 
-// repeated returns the specification that runs a finished gang again, with the same model version.
-func repeated(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
+// rerunSpec returns the specification that runs a finished gang again, with the same model version.
+func rerunSpec(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
 	switch {
 	case !g.State.Terminal():
 		return gang.Spec{}, &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotCompleted, Param: "id",

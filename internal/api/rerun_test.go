@@ -21,14 +21,14 @@ func TestRerun_OmitsWhatAcceptanceAdded(t *testing.T) {
 	if err := json.Unmarshal([]byte(stored), &g.Spec); err != nil {
 		t.Fatal(err)
 	}
-	spec, err := repeated(g, client.RerunRequest{})
+	spec, err := rerunSpec(g, client.RerunRequest{})
 	if got := gang.Canonical([]gang.Spec{spec}); err != nil || string(got) != want {
 		t.Errorf("got %s, %v", got, err)
 	}
 }
 
 func TestRerun_UsesTheOriginalsProjectAfterItsUploadHasExpired(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	part, err := a.server.uploads.Put(t.Context(), time.Now().AddDate(0, 0, -30), "acme", strings.NewReader("code"))
 	if err != nil {
 		t.Fatal(err)

@@ -17,14 +17,14 @@ import (
 // router serves the route table, and answers 404 or 405 to everything else.
 func (s *Server) router() http.Handler {
 	mux := http.NewServeMux()
-	modes := map[rest.Mode]func(rest.Route) http.HandlerFunc{rest.Quick: s.quick, rest.Stream: s.stream, rest.Local: s.own, rest.LeaderIfKnown: s.anywhere}
+	modes := map[rest.Mode]func(rest.Route) http.HandlerFunc{rest.Quick: s.serveQuick, rest.Stream: s.serveStream, rest.Local: s.serveLocal, rest.LeaderIfKnown: s.serveLeaderIfKnown}
 	crossOrigin := map[string]bool{} // by path, to cover OPTIONS
 	handle := func(pattern string, rt rest.Route) {
-		serve := s.guarded(rt, modes[rt.Mode](rt))
+		serve := s.withAccessControl(rt, modes[rt.Mode](rt))
 		if crossOrigin[rt.Path] {
 			serve = s.withCORS(serve)
 		}
-		mux.Handle(pattern, s.measured(rt, serve))
+		mux.Handle(pattern, s.withMetrics(rt, serve))
 	}
 	public := func(pattern, method, path string, serve rest.Handler) {
 		handle(pattern, rest.Route{Method: method, Path: path, Serve: serve, Access: rest.Anybody, Mode: rest.Local})
@@ -36,7 +36,7 @@ func (s *Server) router() http.Handler {
 		allowed[rt.Path] = append(allowed[rt.Path], rt.Method)
 	}
 	for path, methods := range allowed {
-		for _, method := range othersThan(methods) {
+		for _, method := range unsupportedMethods(methods) {
 			public(method+" "+path, method, path, methodNotAllowed(methods))
 		}
 	}
@@ -47,17 +47,17 @@ func (s *Server) router() http.Handler {
 	return mux
 }
 
-// othersThan are the methods that a path does not have. They are named one by one, since a pattern
-// without a method would contradict one with a method and a wildcard. So would HEAD, which GET
-// stands for.
-func othersThan(methods []string) []string {
+// unsupportedMethods returns the methods that a path does not have. Each is registered separately, because a ServeMux
+// pattern without a method conflicts with one that has a method and a wildcard. HEAD is omitted, because GET covers
+// it.
+func unsupportedMethods(methods []string) []string {
 	return slices.DeleteFunc([]string{"GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE", "QUERY"}, func(m string) bool {
 		return slices.Contains(methods, m)
 	})
 }
 
-// own serves what each agent answers for itself.
-func (s *Server) own(rt rest.Route) http.HandlerFunc {
+// serveLocal serves a route on the agent that receives the request.
+func (s *Server) serveLocal(rt rest.Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if err := rt.Serve(w, r); err != nil {
 			s.fail(w, r, err)
@@ -65,13 +65,12 @@ func (s *Server) own(rt rest.Route) http.HandlerFunc {
 	}
 }
 
-// stream serves what may last, on the leader, for as long as the token stands that it
-// came with.
-func (s *Server) stream(rt rest.Route) http.HandlerFunc {
+// serveStream serves a long-lived route on the leader, for as long as the caller's token is valid.
+func (s *Server) serveStream(rt rest.Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if who := rest.VisitOf(r).Who; s.gate != nil {
+		if caller := rest.VisitOf(r).Who; s.gate != nil {
 			open := s.streams
-			by := "token " + who.ID
+			by := "token " + caller.ID
 			if videoapi.IsLink(r) {
 				open = s.linked
 				by = "signed URLs of " + r.PathValue("id")
@@ -81,30 +80,29 @@ func (s *Server) stream(rt rest.Route) http.HandlerFunc {
 				return
 			}
 			defer open.Give(by)
-			if who.ID != "" {
-				ctx, leave := s.gate.Stay(r.Context(), who)
-				defer leave()
+			if caller.ID != "" {
+				ctx, release := s.gate.Stay(r.Context(), caller)
+				defer release()
 				r = r.WithContext(ctx)
 			}
 		}
-		// There is no body to wait for, and a deadline that passes would end
-		// the stream.
+		// The request has no body, and an expired read deadline would end the stream.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 		s.onLeader(w, r, rt.Serve)
 	}
 }
 
-// quick serves what has to be done soon, on the leader.
-func (s *Server) quick(rt rest.Route) http.HandlerFunc {
+// serveQuick serves a route on the leader, with a timeout.
+func (s *Server) serveQuick(rt rest.Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s.refusals.ResetRetry(r)
-		if who := rest.VisitOf(r).Who; who.Role != auth.Operator {
-			if err := s.roomForTenant(who); err != nil {
+		if caller := rest.VisitOf(r).Who; caller.Role != auth.Operator {
+			if err := s.admitTenantRequest(caller); err != nil {
 				s.fail(w, r, err)
 				return
 			}
-			defer s.askedBy.Give(who.ID)
-			defer s.asked.Give("")
+			defer s.inFlightByToken.Give(caller.ID)
+			defer s.inFlight.Give("")
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
@@ -112,14 +110,14 @@ func (s *Server) quick(rt rest.Route) http.HandlerFunc {
 	}
 }
 
-// roomForTenant bounds the requests that wait for the leader, so that others find room beside one
-// tenant, and an operator beside all of them.
-func (s *Server) roomForTenant(who auth.Token) error {
-	if !s.askedBy.Take(who.ID) {
-		return fmt.Errorf("concurrent request limit reached for token %s: %w", who.ID, gang.ErrOverloaded)
+// admitTenantRequest limits the tenants' requests that wait for the leader. One tenant cannot crowd out the others,
+// and all tenants together cannot crowd out an operator.
+func (s *Server) admitTenantRequest(caller auth.Token) error {
+	if !s.inFlightByToken.Take(caller.ID) {
+		return fmt.Errorf("concurrent request limit reached for token %s: %w", caller.ID, gang.ErrOverloaded)
 	}
-	if !s.asked.Take("") {
-		s.askedBy.Give(who.ID)
+	if !s.inFlight.Take("") {
+		s.inFlightByToken.Give(caller.ID)
 		return fmt.Errorf("concurrent request limit reached across all tenants: %w", gang.ErrOverloaded)
 	}
 	return nil

@@ -83,7 +83,7 @@ func (s *Server) gangRoutes() []rest.Route {
 
 // clusterRoutes returns the routes that inspect and administer the cluster.
 func (s *Server) clusterRoutes() []rest.Route {
-	examine := limitConcurrency(maxDoctors, s.examine)
+	examine := limitConcurrency(maxDoctors, s.diagnose)
 	return []rest.Route{
 		{Method: "GET", Path: "/v1/cluster", Serve: s.cluster, Access: rest.Viewers, ID: "getCluster",
 			Summary:   "List nodes and their GPUs",
@@ -100,7 +100,7 @@ func (s *Server) clusterRoutes() []rest.Route {
 		{Method: "PUT", Path: "/v1/maintenance/{name}", Serve: s.planWindow, Access: rest.Operators, ID: "planWindow",
 			Summary: "Create or replace a maintenance window",
 			Request: client.Window{}, Responses: rest.Responses{200: client.Maintenance{}}, Errors: []int{400, 422}},
-		{Method: "DELETE", Path: "/v1/maintenance/{name}", Serve: s.callWindowOff, Access: rest.Operators, ID: "callWindowOff",
+		{Method: "DELETE", Path: "/v1/maintenance/{name}", Serve: s.cancelWindow, Access: rest.Operators, ID: "callWindowOff",
 			Summary:   "Delete a maintenance window",
 			Responses: rest.Responses{200: client.Maintenance{}}, Errors: []int{404}},
 		{Method: "GET", Path: "/v1/quarantine", Serve: s.quarantines, Access: rest.Viewers, ID: "listQuarantine",
@@ -115,7 +115,7 @@ func (s *Server) clusterRoutes() []rest.Route {
 		{Method: "GET", Path: "/v1/tokens", Serve: s.tokens, Access: rest.Operators, ID: "listTokens",
 			Summary:   "List tokens",
 			Responses: rest.Responses{200: client.Tokens{}}},
-		{Method: "POST", Path: "/v1/tokens", Serve: s.makeToken, Access: rest.Operators, ID: "createToken",
+		{Method: "POST", Path: "/v1/tokens", Serve: s.createToken, Access: rest.Operators, ID: "createToken",
 			Summary: "Create a token; its secret is returned only once",
 			Request: client.TokenRequest{}, Responses: rest.Responses{201: client.CreatedToken{}}, Errors: []int{400, 422}},
 		{Method: "DELETE", Path: "/v1/tokens/{id}", Serve: s.revokeToken, Access: rest.Operators, ID: "revokeToken",

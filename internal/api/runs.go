@@ -16,8 +16,8 @@ import (
 
 const (
 	maxDeletions = 8
-	// deletionsAtOnce lets the deletions of one request share Consul transactions.
-	deletionsAtOnce = 20
+	// parallelDeletions lets the deletions of one request share Consul transactions.
+	parallelDeletions = 20
 )
 
 // Runs manages the stored data of ended gangs.
@@ -40,7 +40,7 @@ func (s *Server) deleteGangs(w http.ResponseWriter, r *http.Request) error {
 	visit := rest.VisitOf(r)
 	results := make([]client.DeleteResult, len(body.IDs))
 	var group errgroup.Group
-	group.SetLimit(deletionsAtOnce)
+	group.SetLimit(parallelDeletions)
 	for i, id := range body.IDs {
 		group.Go(func() (err error) {
 			results[i], err = s.deleteGang(r.Context(), id, s.confinedTenant(r))

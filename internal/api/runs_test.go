@@ -25,8 +25,8 @@ func (runs) StoredBytes(context.Context) (map[string]int64, error) {
 }
 
 func TestDelete_IsConfinedToTheTenant(t *testing.T) {
-	a := newGuarded(t)
-	request := fmt.Sprintf(`{"ids": [%q, %q, %q]}`, ours, theirs, fresh)
+	a := newSecuredAgent(t)
+	request := fmt.Sprintf(`{"ids": [%q, %q, %q]}`, ours, theirs, missing)
 	for token, deleted := range map[string]int{a.acme: 1, a.operator: 2} {
 		status, body := a.call(t, token, "POST", "/v1/gangs/delete", request)
 		if status != 200 || strings.Count(body, `"deleted":true`) != deleted || strings.Count(body, `"error":"no such gang"`) != 3-deleted {
@@ -36,7 +36,7 @@ func TestDelete_IsConfinedToTheTenant(t *testing.T) {
 }
 
 func TestStorageUsage_IsConfinedToTheTenant(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	for _, c := range []struct {
 		token, query string
 		status       int

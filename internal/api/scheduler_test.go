@@ -22,26 +22,24 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// scheduler is one in memory: a list of gangs, and an error for each call
-// that is to fail.
-type scheduler struct {
-	mu      sync.Mutex
-	gangs   []gang.Status
-	nodes   []cluster.NodeStatus
-	moved   []string // what was asked to be reordered
-	watch   chan gang.Status
-	windows []gang.WindowStatus
-	ill     []gang.QuarantineStatus
-	made    []auth.Token
-	fail    error
-	leader  string
-	follow  bool
-	// Submit sends on arrived and waits until hold is closed, where they are
-	// set.
+// fakeScheduler is an in-memory Scheduler. Its calls return fail if that is set.
+type fakeScheduler struct {
+	mu          sync.Mutex
+	gangs       []gang.Status
+	nodes       []cluster.NodeStatus
+	moved       []string // the reorder requests
+	watch       chan gang.Status
+	windows     []gang.WindowStatus
+	quarantined []gang.QuarantineStatus
+	tokens      []auth.Token
+	fail        error
+	leader      string
+	follow      bool
+	// If arrived and hold are set, Submit sends on arrived, and then waits until hold is closed.
 	arrived, hold chan struct{}
 }
 
-func (s *scheduler) Submit(_ context.Context, specs []gang.Spec) ([]gang.Status, error) {
+func (s *fakeScheduler) Submit(_ context.Context, specs []gang.Spec) ([]gang.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.hold != nil {
@@ -61,7 +59,7 @@ func (s *scheduler) Submit(_ context.Context, specs []gang.Spec) ([]gang.Status,
 	return accepted, nil
 }
 
-func (s *scheduler) Gang(_ context.Context, id gang.ID) (gang.Status, error) {
+func (s *fakeScheduler) Gang(_ context.Context, id gang.ID) (gang.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, g := range s.gangs {
@@ -72,7 +70,7 @@ func (s *scheduler) Gang(_ context.Context, id gang.ID) (gang.Status, error) {
 	return gang.Status{}, fmt.Errorf("%w: %s", gang.ErrNotFound, id)
 }
 
-func (s *scheduler) Cancel(_ context.Context, id gang.ID) (gang.Status, error) {
+func (s *fakeScheduler) Cancel(_ context.Context, id gang.ID) (gang.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.gangs {
@@ -85,9 +83,9 @@ func (s *scheduler) Cancel(_ context.Context, id gang.ID) (gang.Status, error) {
 	return gang.Status{}, gang.ErrNotFound
 }
 
-func (s *scheduler) Update(context.Context, gang.ID, gang.Update) error { return nil }
+func (s *fakeScheduler) Update(context.Context, gang.ID, gang.Update) error { return nil }
 
-func (s *scheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Actor) (gang.Status, error) {
+func (s *fakeScheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Actor) (gang.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.gangs {
@@ -102,27 +100,27 @@ func (s *scheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Actor)
 	return gang.Status{}, gang.ErrNotFound
 }
 
-func (s *scheduler) Reorder(_ context.Context, id, before gang.ID, last bool) (gang.Status, error) {
+func (s *fakeScheduler) Reorder(_ context.Context, id, before gang.ID, last bool) (gang.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.moved = append(s.moved, fmt.Sprint(id, " ", before, " ", last))
 	return gang.Status{Record: gang.Record{ID: id, State: gang.Queued}}, s.fail
 }
 
-func (s *scheduler) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
+func (s *fakeScheduler) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
 	g, err := s.Gang(ctx, id)
 	return gang.Outlook{Status: g, Waiting: 7}, err
 }
 
-func (s *scheduler) Shares(context.Context) (gang.Shares, error) {
+func (s *fakeScheduler) Shares(context.Context) (gang.Shares, error) {
 	return gang.Shares{Capacity: 16, Tenants: []gang.TenantShare{{Name: "a"}}, Tiers: []gang.TierShare{}}, s.fail
 }
 
-func (s *scheduler) Windows(context.Context) ([]gang.WindowStatus, error) {
+func (s *fakeScheduler) Windows(context.Context) ([]gang.WindowStatus, error) {
 	return append([]gang.WindowStatus{}, s.windows...), s.fail
 }
 
-func (s *scheduler) PlanWindow(_ context.Context, w gang.Window) error {
+func (s *fakeScheduler) PlanWindow(_ context.Context, w gang.Window) error {
 	if err := w.Validate(); err != nil {
 		return err
 	}
@@ -130,7 +128,7 @@ func (s *scheduler) PlanWindow(_ context.Context, w gang.Window) error {
 	return s.fail
 }
 
-func (s *scheduler) CallWindowOff(_ context.Context, name string) error {
+func (s *fakeScheduler) CallWindowOff(_ context.Context, name string) error {
 	kept := slices.DeleteFunc(slices.Clone(s.windows), func(w gang.WindowStatus) bool { return w.Name == name })
 	if len(kept) == len(s.windows) {
 		return fmt.Errorf("call %s off: %w", name, gang.ErrNoWindow)
@@ -139,23 +137,23 @@ func (s *scheduler) CallWindowOff(_ context.Context, name string) error {
 	return s.fail
 }
 
-func (s *scheduler) Pools(context.Context) (gang.Pools, error) {
+func (s *fakeScheduler) Pools(context.Context) (gang.Pools, error) {
 	return gang.Pools{Pools: []gang.PoolStatus{{Name: "spot", Wanted: 2}}}, s.fail
 }
 
-func (s *scheduler) Quarantines(context.Context) ([]gang.QuarantineStatus, error) {
-	return append([]gang.QuarantineStatus{}, s.ill...), s.fail
+func (s *fakeScheduler) Quarantines(context.Context) ([]gang.QuarantineStatus, error) {
+	return append([]gang.QuarantineStatus{}, s.quarantined...), s.fail
 }
 
-func (s *scheduler) EndQuarantine(_ context.Context, gpu string) error {
-	if len(s.ill) == 0 || s.ill[0].UUID != gpu {
+func (s *fakeScheduler) EndQuarantine(_ context.Context, gpu string) error {
+	if len(s.quarantined) == 0 || s.quarantined[0].UUID != gpu {
 		return fmt.Errorf("end that of %s: %w", gpu, gang.ErrNoQuarantine)
 	}
-	s.ill = nil
+	s.quarantined = nil
 	return s.fail
 }
 
-func (s *scheduler) Gangs(_ context.Context, want gang.Selection) (list []gang.Status, total int, err error) {
+func (s *fakeScheduler) Gangs(_ context.Context, want gang.Selection) (list []gang.Status, total int, err error) {
 	list = []gang.Status{}
 	for _, g := range s.gangs {
 		if !want.Takes(&g.Record) {
@@ -169,26 +167,26 @@ func (s *scheduler) Gangs(_ context.Context, want gang.Selection) (list []gang.S
 	return list, total, s.fail
 }
 
-func (s *scheduler) Nodes(_ context.Context, only ...string) ([]cluster.NodeStatus, error) {
+func (s *fakeScheduler) Nodes(_ context.Context, only ...string) ([]cluster.NodeStatus, error) {
 	return slices.DeleteFunc(slices.Clone(s.nodes), func(n cluster.NodeStatus) bool {
 		return len(only) > 0 && !slices.Contains(only, n.ID) && !slices.Contains(only, n.Name)
 	}), s.fail
 }
 
-func (s *scheduler) Watch(_ context.Context, id gang.ID) (<-chan gang.Status, error) {
+func (s *fakeScheduler) Watch(_ context.Context, id gang.ID) (<-chan gang.Status, error) {
 	if s.watch == nil {
 		return nil, fmt.Errorf("%w: %s", gang.ErrNotFound, id)
 	}
 	return s.watch, nil
 }
 
-func (s *scheduler) Ready() error { return s.fail }
+func (s *fakeScheduler) Ready() error { return s.fail }
 
-func (s *scheduler) Waiting() error { return nil }
+func (s *fakeScheduler) Waiting() error { return nil }
 
-func (s *scheduler) Leader() (string, bool) { return s.leader, !s.follow }
+func (s *fakeScheduler) Leader() (string, bool) { return s.leader, !s.follow }
 
-// blobs is a store in memory.
+// blobs is an in-memory blob store.
 type blobs map[string]string
 
 func (b blobs) Open(_ context.Context, key string) (io.ReadSeekCloser, error) {
@@ -200,7 +198,7 @@ func (b blobs) Open(_ context.Context, key string) (io.ReadSeekCloser, error) {
 }
 
 // serve starts a server on loopback over s.
-func serve(t *testing.T, s *scheduler, b Blobs, adjust ...func(*Server)) *httptest.Server {
+func serve(t *testing.T, s *fakeScheduler, b Blobs, adjust ...func(*Server)) *httptest.Server {
 	t.Helper()
 	server, err := New(Options{Scheduler: s, Blobs: b, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Levels: []string{"spine", "leaf"}})
 	if err != nil {
@@ -214,7 +212,7 @@ func serve(t *testing.T, s *scheduler, b Blobs, adjust ...func(*Server)) *httpte
 	return ts
 }
 
-// call sends one request and returns the answer with its body.
+// call sends one request, and returns the response and its body.
 func call(t *testing.T, method, url, contentType, body string, headers ...string) (*http.Response, string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -229,19 +227,19 @@ func call(t *testing.T, method, url, contentType, body string, headers ...string
 	for i := 0; i+1 < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
-	answer, err := http.DefaultClient.Do(r)
+	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(answer.Body)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	holdAgainstDocument(t, answer, body, text)
-	return answer, string(text)
+	checkAgainstDocument(t, response, body, text)
+	return response, string(text)
 }
 
-func (s *scheduler) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error) {
+func (s *fakeScheduler) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error) {
 	return s.Hold(ctx, id, false, by)
 }

@@ -16,18 +16,17 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// schemas are the JSON schemas of Go types. Those of structs are made under the type's name, and
-// others refer to them.
+// schemas builds the JSON schemas of Go types. A struct's schema is a named component, which other schemas refer to.
 type schemas struct {
-	made  map[string]*jsonschema.Schema
-	types map[string]reflect.Type
-	// written are of types that are not in JSON what they are in Go.
-	written map[reflect.Type]*jsonschema.Schema
-	err     error
+	components map[string]*jsonschema.Schema
+	types      map[string]reflect.Type
+	// custom has the schemas of types whose JSON form differs from their Go type.
+	custom map[reflect.Type]*jsonschema.Schema
+	err    error
 }
 
 func newSchemas() *schemas {
-	s := &schemas{made: make(map[string]*jsonschema.Schema), types: make(map[string]reflect.Type), written: map[reflect.Type]*jsonschema.Schema{
+	s := &schemas{components: make(map[string]*jsonschema.Schema), types: make(map[string]reflect.Type), custom: map[reflect.Type]*jsonschema.Schema{
 		reflect.TypeFor[int64]():           {Type: "integer", Format: "int64"},
 		reflect.TypeFor[time.Duration]():   {Type: "integer", Format: "int64"},
 		reflect.TypeFor[client.Duration](): {Type: "string", Pattern: durationPattern, Examples: []any{"90s", "1h30m", "7d"}},
@@ -35,9 +34,9 @@ func newSchemas() *schemas {
 		reflect.TypeFor[json.RawMessage](): {Description: "Arbitrary JSON"},
 	}}
 	for t, values := range enumerations {
-		s.written[t] = &jsonschema.Schema{Type: "string", Enum: values}
+		s.custom[t] = &jsonschema.Schema{Type: "string", Enum: values}
 	}
-	s.written[reflect.TypeFor[client.VideoStage]()] = &jsonschema.Schema{Type: "string", Enum: statesOf(video.Transitions())}
+	s.custom[reflect.TypeFor[client.VideoStage]()] = &jsonschema.Schema{Type: "string", Enum: statesOf(video.Transitions())}
 	return s
 }
 
@@ -58,7 +57,7 @@ var publishedNames = map[reflect.Type]string{
 
 func schemaName(t reflect.Type) string { return cmp.Or(publishedNames[t], t.Name()) }
 
-// of refers to the schema of a struct type, and makes it the first time.
+// of returns a reference to the schema of a struct type. It builds that schema on first use.
 func (s *schemas) of(t reflect.Type) *jsonschema.Schema {
 	name := schemaName(t)
 	ref := &jsonschema.Schema{Ref: "#/components/schemas/" + name}
@@ -69,7 +68,7 @@ func (s *schemas) of(t reflect.Type) *jsonschema.Schema {
 		return ref
 	}
 	s.types[name] = t
-	known := maps.Clone(s.written)
+	known := maps.Clone(s.custom)
 	embedded := []reflect.Type{}
 	for _, field := range reflect.VisibleFields(t) {
 		inner := field.Type
@@ -78,7 +77,7 @@ func (s *schemas) of(t reflect.Type) *jsonschema.Schema {
 		}
 		switch {
 		case field.Anonymous:
-			embedded = append(embedded, inner) // its fields are t's own
+			embedded = append(embedded, inner) // its fields are promoted to t
 		case inner.Kind() == reflect.Struct:
 			known[inner] = s.of(inner)
 		}
@@ -86,22 +85,21 @@ func (s *schemas) of(t reflect.Type) *jsonschema.Schema {
 	for _, inner := range embedded {
 		delete(known, inner)
 	}
-	made, err := jsonschema.ForType(t, &jsonschema.ForOptions{TypeSchemas: known})
+	schema, err := jsonschema.ForType(t, &jsonschema.ForOptions{TypeSchemas: known})
 	if err != nil {
 		s.err = err
 		return ref
 	}
-	made.AdditionalProperties = nil // later versions may have more
-	for name, property := range made.Properties {
-		made.Properties[name] = withNull(property, slices.Contains(made.Required, name))
+	schema.AdditionalProperties = nil // later releases may add fields
+	for name, property := range schema.Properties {
+		schema.Properties[name] = withNull(property, slices.Contains(schema.Required, name))
 	}
-	addRules(t, made)
-	s.made[name] = made
+	addRules(t, schema)
+	s.components[name] = schema
 	return ref
 }
 
-// withNull says where null may be: in the place of what a pointer points to, if it is not left out
-// then. Lists are never null.
+// withNull allows null only for a required pointer field. An optional field is omitted instead, and a list is never null.
 func withNull(p *jsonschema.Schema, required bool) *jsonschema.Schema {
 	if !slices.Contains(p.Types, "null") {
 		return p
@@ -119,7 +117,7 @@ func withNull(p *jsonschema.Schema, required bool) *jsonschema.Schema {
 	return &jsonschema.Schema{AnyOf: []*jsonschema.Schema{p, {Type: "null"}}, Description: description}
 }
 
-// content is a body by its media types.
+// content returns the OpenAPI content of a body, by media type.
 func (s *schemas) content(body any) object {
 	switch body := body.(type) {
 	case rest.Form:
@@ -155,15 +153,15 @@ func (s *schemas) json(body any) object {
 	return object{"application/json": media}
 }
 
-// ofForm is the schema of a form with a type's fields. An image is a file there.
+// ofForm returns the schema of a multipart form with a type's fields. In a form, the image is a file.
 func (s *schemas) ofForm(t reflect.Type) *jsonschema.Schema {
 	s.of(t)
-	made := s.made[schemaName(t)]
-	if made == nil || made.Properties["input_reference"] == nil {
+	schema := s.components[schemaName(t)]
+	if schema == nil || schema.Properties["input_reference"] == nil {
 		return s.of(t)
 	}
-	out := *made
-	out.Properties = maps.Clone(made.Properties)
+	out := *schema
+	out.Properties = maps.Clone(schema.Properties)
 	out.Properties["input_reference"] = &jsonschema.Schema{Type: "string", Format: "binary", Description: "First frame: a JPEG, PNG, WebP, AVIF or HEIC image of up to 10 MiB"}
 	return &out
 }

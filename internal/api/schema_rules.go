@@ -90,13 +90,13 @@ func (s *schemas) closeRequests(routes []rest.Route) {
 			s.content(form)
 		}
 	}
-	open := maps.Clone(s.made)
+	open := maps.Clone(s.components)
 	for _, rt := range routes {
 		if rt.Request != nil {
 			s.content(rt.Request)
 		}
 	}
-	for name, schema := range s.made {
+	for name, schema := range s.components {
 		if open[name] == nil {
 			schema.AdditionalProperties = &jsonschema.Schema{Not: &jsonschema.Schema{}} // encoded as false
 		}

@@ -13,7 +13,7 @@ import (
 
 func TestRoutes_ScopedTokensReachOnlyTheirAPI(t *testing.T) {
 	videoAPI := regexp.MustCompile(`^/v1/((videos|models)(/.*)?|usage|webhooks/secret)$`)
-	a := newGuardedWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
+	a := newSecuredAgentWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
 	for i, scope := range []auth.Scope{auth.ScopeVideos, auth.ScopeGangs} {
 		record, secret := auth.New(auth.Token{Role: auth.Tenant, Tenant: "acme", Scope: scope}, [auth.RandomBytes]byte{byte(100 + i)})
 		a.gate.Set(append(a.records, record))
@@ -30,7 +30,7 @@ func TestRoutes_ScopedTokensReachOnlyTheirAPI(t *testing.T) {
 			}
 			r := httptest.NewRequest(rt.Method, rt.Path, nil)
 			r.Header.Set("Authorization", "Bearer "+secret)
-			err := a.server.enter(r, rt.Access, new(rest.Visit))
+			err := a.server.authorize(r, rt.Access, new(rest.Visit))
 			if allowed != (err == nil) || err != nil && problemOf(err).Status != http.StatusForbidden {
 				t.Errorf("%s %s with scope %s: %v", rt.Method, rt.Path, scope, err)
 			}

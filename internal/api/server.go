@@ -29,12 +29,12 @@ import (
 
 // Limits of the server.
 const (
-	// MaxConnections are served at once; others wait in the kernel's queue.
-	// Each client that follows a gang holds one.
+	// MaxConnections limits the connections that are served concurrently. Others wait in the kernel's queue. Each
+	// client that follows a gang holds one.
 	MaxConnections = 4096
-	// maxPerAddress is how many of them one address may have: another agent, or a proxy,
-	// stands for many clients. maxStreams is how many gangs may be followed with one token, and
-	// maxLinked how many may download a video at one time who have a link to it.
+	// maxPerAddress limits the connections from one address. It is high, because another agent or a proxy represents
+	// many clients. maxStreams limits the streams of one token, and maxLinked the concurrent downloads of one video
+	// through signed links.
 	maxPerAddress = MaxConnections / 2
 	maxStreams    = 1024
 	maxLinked     = 128
@@ -43,68 +43,61 @@ const (
 	headerTimeout  = 10 * time.Second
 	bodyTimeout    = 30 * time.Second
 	requestTimeout = 30 * time.Second
-	// writeTimeout bounds each single write, so that a stream may last and a
-	// client that reads nothing may not.
+	// writeTimeout limits each write separately. A stream can then last indefinitely, but a client that stops reading
+	// is disconnected.
 	writeTimeout  = 30 * time.Second
 	idleTimeout   = 2 * time.Minute
 	shutdownGrace = 5 * time.Second
 	pingInterval  = 15 * time.Second
 )
 
-// Queue is what users do with gangs.
+// Queue is the set of operations on gangs. Server.queue wraps it to restrict what a caller can see and change.
 type Queue interface {
 	// Submit accepts all gangs or none, and returns once that is durable.
 	Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error)
 	Cancel(ctx context.Context, id gang.ID) (gang.Status, error)
 	// SaveAndStop returns once the request is durable, which may be long before the gang stops.
 	SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (gang.Status, error)
-	// Hold keeps a gang that waits from starting, or no longer does; it may be
-	// repeated. Reorder moves one before another of its tenant and tier; where
-	// before is empty, before or behind all of them. Errors of both wrap
-	// gang.ErrNotWaiting where the gang does not wait.
+	// Hold holds or releases a pending gang, and is idempotent. Reorder moves a gang before another of its tenant and
+	// tier. If before is empty, it moves the gang to the front, or with last to the back. The errors of both wrap
+	// gang.ErrNotWaiting if the gang is not pending.
 	Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error)
 	ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error)
 	Reorder(ctx context.Context, id, before gang.ID, last bool) (gang.Status, error)
 	Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error)
 	Shares(ctx context.Context) (gang.Shares, error)
 	Gang(ctx context.Context, id gang.ID) (gang.Status, error)
-	// Gangs lists those that are wanted in queue order, live ones first, without
-	// specifications, up to the limit. Total counts all that match.
+	// Gangs returns a page of the matching gangs, without their specifications. total counts all matches.
 	Gangs(ctx context.Context, want gang.Selection) (gangs []gang.Status, total int, err error)
-	// Watch sends the present status, then the latest one after each change,
-	// and closes the channel after a terminal one, when ctx ends, or when this
-	// agent can no longer tell.
+	// Watch sends the current status, and then the latest status after each change. It closes the channel after a
+	// terminal status, when ctx ends, or when this agent loses the leadership.
 	Watch(ctx context.Context, id gang.ID) (<-chan gang.Status, error)
 }
 
-// Scheduler is what the API needs of the agent. Its errors decide the answer:
-// gang.ErrNotFound, gang.ErrNoWindow, gang.ErrNoQuarantine, auth.ErrNoToken, gang.ErrNotLeading, gang.ErrOutcomeUnknown,
-// gang.ErrOverloaded, gang.ErrNotNow and *gang.RefusedError are told apart, all others are the server's fault.
+// Scheduler is what the API needs from the agent. problemOf maps its errors to responses, and treats an unknown error
+// as an internal one.
 type Scheduler interface {
 	Queue
 	console.Source
-	// Update changes a gang, or the unfinished elements of an array. The caller checks whose they are.
+	// Update changes a gang, or the unfinished elements of an array. The caller must check the tenant.
 	Update(ctx context.Context, id gang.ID, update gang.Update) error
-	// Owners are the tenants of those of the gangs that are known.
+	// Owners returns the tenant of each gang. It omits unknown gangs.
 	Owners(ctx context.Context, of map[gang.ID]bool) (map[gang.ID]string, error)
-	// Tokens lists those that stand. MakeToken makes one, durably, and returns its
-	// secret, which is kept nowhere. The error of RevokeToken wraps auth.ErrNoToken where
-	// there is none of that ID.
+	// Tokens lists the valid tokens. CreateToken durably creates a token, and returns its secret, which is not
+	// stored. The error of RevokeToken wraps auth.ErrNoToken if no token has the ID.
 	Tokens(ctx context.Context) ([]auth.Token, error)
 	MakeToken(ctx context.Context, token auth.Token) (made auth.Token, secret string, err error)
 	RevokeToken(ctx context.Context, id string) error
 	Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus, error)
 	// Pools returns the capacity plan once it is durable.
 	Pools(ctx context.Context) (gang.Pools, error)
-	// Windows lists maintenance windows by their beginning. PlanWindow plans one, or
-	// another than before under its name. The error of CallWindowOff wraps
-	// gang.ErrNoWindow where there is none of that name.
+	// Windows lists the maintenance windows by start time. PlanWindow creates or replaces the window of a name. The
+	// error of CancelWindow wraps gang.ErrNoWindow if no window has the name.
 	Windows(ctx context.Context) ([]gang.WindowStatus, error)
 	PlanWindow(ctx context.Context, w gang.Window) error
 	CallWindowOff(ctx context.Context, name string) error
-	// Quarantines lists the GPUs that nobody is to have. EndQuarantine ends that for one,
-	// which is named by its UUID or the beginning of that; its error wraps
-	// gang.ErrNoQuarantine where there is none.
+	// Quarantines lists the quarantined GPUs. EndQuarantine releases a GPU, given its UUID or a prefix of that. Its
+	// error wraps gang.ErrNoQuarantine if no such GPU is quarantined.
 	Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error)
 	EndQuarantine(ctx context.Context, gpu string) error
 	// StartQuarantine excludes a GPU from scheduling. It may be repeated.
@@ -113,24 +106,22 @@ type Scheduler interface {
 	Ready() error
 	// Waiting returns why this agent declines to lead, or nil.
 	Waiting() error
-	// Leader returns where the leader is reached, which may be this agent itself; an
-	// empty address when unknown.
+	// Leader returns the leader's HTTP address, or "" if that is unknown. self reports whether this agent is the leader.
 	Leader() (httpAddr string, self bool)
 }
 
-// Blobs opens objects of the blob store. An error that wraps fs.ErrNotExist
-// says that there is none with that key.
+// Blobs opens objects in the blob store. The error wraps fs.ErrNotExist if there is no object with the key.
 type Blobs interface {
 	Open(ctx context.Context, key string) (io.ReadSeekCloser, error)
 }
 
-// Registry takes the server's own metrics and shows everyone's.
+// Registry receives the server's own metrics, and gathers all the agent's metrics.
 type Registry interface {
 	prometheus.Registerer
 	prometheus.Gatherer
 }
 
-// Server is the HTTP side of an agent.
+// Server serves an agent's HTTP API.
 type Server struct {
 	scheduler    Scheduler
 	blobs        Blobs
@@ -152,18 +143,18 @@ type Server struct {
 	table        []rest.Route
 	document     func() ([]byte, error) // describes the table; built on first use
 	eventStreams *rest.Streams
-	// headerTimeout and bodyTimeout are the package's, but in tests.
+	// headerTimeout and bodyTimeout default to the constants of the same names. Tests shorten them.
 	headerTimeout, bodyTimeout time.Duration
-	// gate is nil where everybody may do everything, audit where nobody notes it.
+	// gate is nil if authentication is disabled, and audit is nil without an audit log.
 	gate    Gate
 	audit   Auditor
 	tls     TLS
-	streams *connlimit.Tally // by the token
-	linked  *connlimit.Tally // streams of those who have a link instead, by the video
-	// asked are the requests of tenants that are under way, askedBy those of each token.
-	asked, askedBy *connlimit.Tally
-	// parsing bounds how many bodies are parsed at once: a parser needs a
-	// hundred times the size of what it reads.
+	streams *connlimit.Tally // open streams, by token
+	linked  *connlimit.Tally // downloads through signed links, by video
+	// inFlight counts the tenants' requests in progress, and inFlightByToken counts them for each token.
+	inFlight, inFlightByToken *connlimit.Tally
+	// parsing limits how many bodies are parsed concurrently, because the parser needs a hundred times the size of
+	// its input in memory.
 	parsing chan struct{}
 
 	modelRegistry registryAPI
@@ -180,15 +171,14 @@ type Server struct {
 	execLimits, forwardLimits *execLimits
 }
 
-// TLS is how an agent serves HTTP, and how it reaches another one; both are nil where
-// that is plain.
+// TLS configures the agent's HTTPS server, and its connections to other agents. Both fields are nil for plain HTTP.
 type TLS struct {
 	Server *tls.Config
-	// Client is called for each connection, with the other's host.
+	// Client is called for each connection, with the other agent's host name.
 	Client func(host string) (*tls.Config, error)
 }
 
-// Options are what a server is made of; all are needed but those of which it is said, and the last three.
+// Options configures a Server. A field is required unless its comment says otherwise. Gate, Audit and TLS are optional too.
 type Options struct {
 	Scheduler Scheduler
 	Blobs     Blobs
@@ -201,7 +191,7 @@ type Options struct {
 	Archive   Archive
 	History   History
 	Execs     Execs
-	// LiveLogs is nil to read only what the store has already.
+	// LiveLogs may be nil. Logs are then only as current as the blob store.
 	LiveLogs LiveLogs
 	// Checkpoints serves downloads of checkpoints.
 	Checkpoints Checkpoints
@@ -212,22 +202,22 @@ type Options struct {
 	Doctor   Doctor
 	// Failing, if set, returns the failing background tasks for /readyz.
 	Failing func() client.FailingTasks
-	// Videos is nil where there is no video service, and Page nil without its page.
+	// Videos is nil without the video service, and Page is nil without its web page.
 	Videos videoapi.Service
 	// Webhooks is nil to omit their routes.
 	Webhooks videoapi.Webhooks
 	Page     http.Handler
-	// Levels are the names of a node's domains, widest first.
+	// Levels are the names of the topology levels, widest first.
 	Levels []string
-	// InFlight is how many requests the scheduler has wait for an answer at one time; 0 means 1024.
-	// Tenants may have three quarters of that, and one of them a quarter.
+	// InFlight is the scheduler's limit on concurrent requests, and defaults to 1024. All tenants together may use
+	// three quarters of it, and each token a quarter.
 	InFlight int
 	Gate     Gate
 	Audit    Auditor
 	TLS      TLS
 }
 
-// New makes a server.
+// New returns a server.
 func New(o Options) (*Server, error) {
 	o.InFlight = cmp.Or(o.InFlight, 1024)
 	m, err := newMetrics(o.Registry)
@@ -262,14 +252,14 @@ func New(o Options) (*Server, error) {
 		execLimits:    newExecLimits("exec"),
 		forwardLimits: newExecLimits("forward"),
 
-		gate:    o.Gate,
-		audit:   o.Audit,
-		tls:     o.TLS,
-		streams: connlimit.New(maxStreams),
-		linked:  connlimit.New(maxLinked),
-		asked:   connlimit.New(max(1, o.InFlight*3/4)),
-		askedBy: connlimit.New(max(1, o.InFlight/4)),
-		parsing: make(chan struct{}, runtime.GOMAXPROCS(0)),
+		gate:            o.Gate,
+		audit:           o.Audit,
+		tls:             o.TLS,
+		streams:         connlimit.New(maxStreams),
+		linked:          connlimit.New(maxLinked),
+		inFlight:        connlimit.New(max(1, o.InFlight*3/4)),
+		inFlightByToken: connlimit.New(max(1, o.InFlight/4)),
+		parsing:         make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 	if o.Videos != nil {
 		s.videos = videoapi.New(o.Videos, s.eventStreams, o.Log)
@@ -280,7 +270,7 @@ func New(o Options) (*Server, error) {
 	s.proxy = s.newProxy()
 	exposition := promhttp.HandlerFor(o.Registry, promhttp.HandlerOpts{ErrorLog: o.Log.StandardLogger(nil), Timeout: requestTimeout})
 	s.table = s.routes(exposition, o.Page)
-	s.handler = s.outermost(s.router())
+	s.handler = s.withRequestContext(s.router())
 	s.document = sync.OnceValues(func() ([]byte, error) { return document(s.table) })
 	return s, nil
 }
@@ -288,8 +278,8 @@ func New(o Options) (*Server, error) {
 // Handler serves all routes.
 func (s *Server) Handler() http.Handler { return s.handler }
 
-// Serve answers on l until ctx ends, then lets requests in progress finish
-// for a few seconds, and ends streams at once. A server serves once.
+// Serve accepts connections on l until ctx ends. It then closes all streams, and gives other requests a few seconds
+// to finish. It may be called only once.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	server := &http.Server{
 		Handler:           s.handler,

@@ -53,10 +53,10 @@ func TestSubmit(t *testing.T) {
 		{"too large", "application/json", `{"name": "` + strings.Repeat("x", config.MaxFileBytes) + `"}`, 413, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := &scheduler{}
-			answer, body := call(t, "POST", serve(t, s, nil).URL+"/v1/gangs", c.contentType, c.body)
-			if answer.StatusCode != c.status || len(s.gangs) != c.gangs {
-				t.Fatalf("got %d and %d gangs, want %d and %d: %s", answer.StatusCode, len(s.gangs), c.status, c.gangs, body)
+			s := &fakeScheduler{}
+			response, body := call(t, "POST", serve(t, s, nil).URL+"/v1/gangs", c.contentType, c.body)
+			if response.StatusCode != c.status || len(s.gangs) != c.gangs {
+				t.Fatalf("got %d and %d gangs, want %d and %d: %s", response.StatusCode, len(s.gangs), c.status, c.gangs, body)
 			}
 			if c.status == 201 {
 				var got client.Gangs
@@ -68,29 +68,29 @@ func TestSubmit(t *testing.T) {
 	}
 }
 
-// While others are parsed nobody waits for long: who is told to come again has cost nothing.
-func TestABodyThatWaitsForItsTurn(t *testing.T) {
+// A request does not wait long for a parser slot. It is told to retry, which costs the server nothing.
+func TestSubmit_TimesOutWaitingForTheParser(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := New(Options{Scheduler: &scheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
+		s, err := New(Options{Scheduler: &fakeScheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
 		if err != nil {
 			t.Fatal(err)
 		}
 		submit := func() (*httptest.ResponseRecorder, time.Duration) {
 			began := time.Now()
-			answer := httptest.NewRecorder()
+			response := httptest.NewRecorder()
 			r := httptest.NewRequestWithContext(t.Context(), "POST", "/v1/gangs", strings.NewReader(seaJSON))
 			r.Header.Set("Content-Type", "application/json")
-			s.Handler().ServeHTTP(answer, r)
-			return answer, time.Since(began)
+			s.Handler().ServeHTTP(response, r)
+			return response, time.Since(began)
 		}
 		s.parsing = make(chan struct{}, 1)
 		s.parsing <- struct{}{}
-		if answer, after := submit(); answer.Code != 429 || answer.Header().Get("Retry-After") == "" || after != parsedWithin {
-			t.Errorf("after %s it is told %d", after, answer.Code)
+		if response, after := submit(); response.Code != 429 || response.Header().Get("Retry-After") == "" || after != parseWaitTimeout {
+			t.Errorf("after %s it is told %d", after, response.Code)
 		}
-		time.AfterFunc(parsedWithin/2, func() { <-s.parsing })
-		if answer, after := submit(); answer.Code != 201 || after != parsedWithin/2 {
-			t.Errorf("after %s it is told %d", after, answer.Code)
+		time.AfterFunc(parseWaitTimeout/2, func() { <-s.parsing })
+		if response, after := submit(); response.Code != 201 || after != parseWaitTimeout/2 {
+			t.Errorf("after %s it is told %d", after, response.Code)
 		}
 	})
 }
@@ -115,14 +115,14 @@ func TestErrors(t *testing.T) {
 		{"any other", errors.New("a secret of the house"), 500, client.CodeInternal, "", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := &scheduler{fail: c.fail}
-			answer, body := call(t, "POST", serve(t, s, nil).URL+"/v1/gangs/"+string(sea)+"/reorder", "application/json", `{"to": "first"}`)
+			s := &fakeScheduler{fail: c.fail}
+			response, body := call(t, "POST", serve(t, s, nil).URL+"/v1/gangs/"+string(sea)+"/reorder", "application/json", `{"to": "first"}`)
 			got := detail(t, body)
-			if answer.StatusCode != c.status || got.Code != c.code || !strings.Contains(got.Message, c.text) {
-				t.Errorf("got %d %s", answer.StatusCode, body)
+			if response.StatusCode != c.status || got.Code != c.code || !strings.Contains(got.Message, c.text) {
+				t.Errorf("got %d %s", response.StatusCode, body)
 			}
-			if retry := answer.Header.Get("Retry-After") != ""; retry != c.retry || retry == (answer.Header.Get("X-Should-Retry") == "false") {
-				t.Errorf("headers %v", answer.Header)
+			if retry := response.Header.Get("Retry-After") != ""; retry != c.retry || retry == (response.Header.Get("X-Should-Retry") == "false") {
+				t.Errorf("headers %v", response.Header)
 			}
 			if strings.Contains(body, "secret") {
 				t.Error("an internal error is told to the client")
@@ -131,18 +131,18 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-// The words of a fault are those that the CLI prints for the same file.
-func TestUnreadableInTheWordsOfTheReader(t *testing.T) {
+// The error message is the same that the CLI prints for the file.
+func TestSubmit_ReturnsTheParsersMessage(t *testing.T) {
 	src := strings.Replace(seaHCL, "16", "-1", 1)
 	_, want := config.ParseGangs("request", []byte(src))
-	answer, body := call(t, "POST", serve(t, &scheduler{}, nil).URL+"/v1/gangs", "application/hcl", src)
+	response, body := call(t, "POST", serve(t, &fakeScheduler{}, nil).URL+"/v1/gangs", "application/hcl", src)
 	got := detail(t, body)
-	if answer.StatusCode != 400 || got.Message != want.Error() || got.Param == nil || *got.Param != "gpus" || got.Type != "invalid_request_error" {
-		t.Errorf("got %d %s\nwant %v", answer.StatusCode, body, want)
+	if response.StatusCode != 400 || got.Message != want.Error() || got.Param == nil || *got.Param != "gpus" || got.Type != "invalid_request_error" {
+		t.Errorf("got %d %s\nwant %v", response.StatusCode, body, want)
 	}
 }
 
-// A program finds what to mend without reading the message.
+// A program can find the invalid gang and attribute without parsing the message.
 func TestARefusalNamesGangAndAttribute(t *testing.T) {
 	unplaced := strings.Replace(seaHCL, "16", "5000", 1)
 	for _, c := range []struct {
@@ -154,22 +154,22 @@ func TestARefusalNamesGangAndAttribute(t *testing.T) {
 		{unplaced, nil, "", "gpus", "gpus: 5000 is not between"},
 		{seaHCL, gang.Refuse("too many gangs"), "", "", "too many gangs"},
 	} {
-		answer, body := call(t, "POST", serve(t, &scheduler{fail: c.fail}, nil).URL+"/v1/gangs", "application/hcl", c.src)
+		response, body := call(t, "POST", serve(t, &fakeScheduler{fail: c.fail}, nil).URL+"/v1/gangs", "application/hcl", c.src)
 		got := detail(t, body)
 		param := ""
 		if got.Param != nil {
 			param = *got.Param
 		}
-		if answer.StatusCode != 422 || got.Gang != c.gang || param != c.param || !strings.Contains(got.Message, c.text) {
-			t.Errorf("got %d %s", answer.StatusCode, body)
+		if response.StatusCode != 422 || got.Gang != c.gang || param != c.param || !strings.Contains(got.Message, c.text) {
+			t.Errorf("got %d %s", response.StatusCode, body)
 		}
 	}
 }
 
-func TestAnUnknownStateIsAnsweredWithThoseThereAre(t *testing.T) {
-	answer, body := call(t, "GET", serve(t, &scheduler{}, nil).URL+"/v1/gangs?state=foo", "", "")
-	if got := detail(t, body); answer.StatusCode != 400 || got.Code != client.CodeInvalidParameter || !strings.Contains(got.Message, "queued, reserved, launching") {
-		t.Errorf("got %d %s", answer.StatusCode, body)
+func TestList_UnknownStateListsTheValidOnes(t *testing.T) {
+	response, body := call(t, "GET", serve(t, &fakeScheduler{}, nil).URL+"/v1/gangs?state=foo", "", "")
+	if got := detail(t, body); response.StatusCode != 400 || got.Code != client.CodeInvalidParameter || !strings.Contains(got.Message, "queued, reserved, launching") {
+		t.Errorf("got %d %s", response.StatusCode, body)
 	}
 }
 
@@ -183,7 +183,7 @@ func detail(t *testing.T, body string) client.ErrorDetail {
 }
 
 func TestPathsAndMethods(t *testing.T) {
-	url := serve(t, &scheduler{gangs: []gang.Status{seaIn(gang.Running)}}, nil).URL
+	url := serve(t, &fakeScheduler{gangs: []gang.Status{seaIn(gang.Running)}}, nil).URL
 	for _, c := range []struct {
 		method, path string
 		status       int
@@ -208,9 +208,9 @@ func TestPathsAndMethods(t *testing.T) {
 		{"GET", "/v1/gangs?limit=10001", 400, ""},
 		{"GET", "/v1/gangs?order=asc", 400, ""},
 	} {
-		answer, body := call(t, c.method, url+c.path, "", "")
-		if answer.StatusCode != c.status || answer.Header.Get("Allow") != c.allow {
-			t.Errorf("%s %s: got %d, Allow %q, want %d, %q: %s", c.method, c.path, answer.StatusCode, answer.Header.Get("Allow"), c.status, c.allow, body)
+		response, body := call(t, c.method, url+c.path, "", "")
+		if response.StatusCode != c.status || response.Header.Get("Allow") != c.allow {
+			t.Errorf("%s %s: got %d, Allow %q, want %d, %q: %s", c.method, c.path, response.StatusCode, response.Header.Get("Allow"), c.status, c.allow, body)
 		}
 		if c.status >= 400 {
 			detail(t, body)
@@ -219,7 +219,7 @@ func TestPathsAndMethods(t *testing.T) {
 }
 
 func TestListFilters(t *testing.T) {
-	s := &scheduler{}
+	s := &fakeScheduler{}
 	for i := range 6 {
 		g := gang.Status{Record: gang.Record{ID: gang.ID(fmt.Sprintf("g%d-00000000", i)), Tenant: "acme", State: gang.Queued}}
 		if i%2 == 1 {
@@ -268,30 +268,30 @@ func TestCancel(t *testing.T) {
 		{"succeeded", seaIn(gang.Succeeded), 409, 409},
 		{"failed", seaIn(gang.Failed), 409, 409},
 	} {
-		url := serve(t, &scheduler{gangs: []gang.Status{c.g}}, nil).URL + "/v1/gangs/" + string(sea) + "/cancel"
+		url := serve(t, &fakeScheduler{gangs: []gang.Status{c.g}}, nil).URL + "/v1/gangs/" + string(sea) + "/cancel"
 		for i, want := range []int{c.first, c.second} {
-			answer, body := call(t, "POST", url, "", "")
-			if answer.StatusCode != want {
-				t.Errorf("%s, call %d: got %d, want %d: %s", c.name, i+1, answer.StatusCode, want, body)
+			response, body := call(t, "POST", url, "", "")
+			if response.StatusCode != want {
+				t.Errorf("%s, call %d: got %d, want %d: %s", c.name, i+1, response.StatusCode, want, body)
 			}
-			if want == 409 && answer.Header.Get("X-Should-Retry") != "false" {
+			if want == 409 && response.Header.Get("X-Should-Retry") != "false" {
 				t.Errorf("%s: the client is not told to leave it", c.name)
 			}
 		}
 	}
 }
 
-func TestOfSeveralWrongFiltersTheSameIsNamed(t *testing.T) {
-	url := serve(t, &scheduler{}, nil).URL + "/v1/gangs?zone=a&owner=b&limit=1&age=c&kind=d"
+func TestList_ReportsInvalidFiltersDeterministically(t *testing.T) {
+	url := serve(t, &fakeScheduler{}, nil).URL + "/v1/gangs?zone=a&owner=b&limit=1&age=c&kind=d"
 	for range 20 {
-		if answer, body := call(t, "GET", url, "", ""); answer.StatusCode != 400 || *detail(t, body).Param != "age" {
-			t.Fatalf("got %d %s", answer.StatusCode, body)
+		if response, body := call(t, "GET", url, "", ""); response.StatusCode != 400 || *detail(t, body).Param != "age" {
+			t.Fatalf("got %d %s", response.StatusCode, body)
 		}
 	}
 }
 
 func TestClusterByNode(t *testing.T) {
-	s := &scheduler{nodes: []cluster.NodeStatus{{ID: "1", Name: "n-1", Domains: []string{}, GPUs: []cluster.GPUStatus{}}, {ID: "2", Name: "n-2", Domains: []string{}, GPUs: []cluster.GPUStatus{}}, {ID: "3", Name: "n-3", Domains: []string{}, GPUs: []cluster.GPUStatus{}}}}
+	s := &fakeScheduler{nodes: []cluster.NodeStatus{{ID: "1", Name: "n-1", Domains: []string{}, GPUs: []cluster.GPUStatus{}}, {ID: "2", Name: "n-2", Domains: []string{}, GPUs: []cluster.GPUStatus{}}, {ID: "3", Name: "n-3", Domains: []string{}, GPUs: []cluster.GPUStatus{}}}}
 	url := serve(t, s, nil).URL
 	for query, want := range map[string]int{"": 3, "?node=1&node=n-3": 2, "?node=x": 0} {
 		_, body := call(t, "GET", url+"/v1/cluster"+query, "", "")
@@ -304,22 +304,22 @@ func TestClusterByNode(t *testing.T) {
 
 func TestEvents(t *testing.T) {
 	changes := make(chan gang.Status)
-	s := &scheduler{watch: changes}
+	s := &fakeScheduler{watch: changes}
 	url := serve(t, s, nil, func(s *Server) { s.eventStreams.Ping = time.Millisecond }).URL
 	r, err := http.NewRequestWithContext(t.Context(), "GET", url+"/v1/gangs/"+string(sea)+"/events", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.Header.Set("Last-Event-ID", "41")
-	answer, err := http.DefaultClient.Do(r)
+	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	if answer.Header.Get("Content-Type") != "text/event-stream" {
-		t.Fatalf("Content-Type %q", answer.Header.Get("Content-Type"))
+	defer response.Body.Close()
+	if response.Header.Get("Content-Type") != "text/event-stream" {
+		t.Fatalf("Content-Type %q", response.Header.Get("Content-Type"))
 	}
-	lines := bufio.NewScanner(answer.Body)
+	lines := bufio.NewScanner(response.Body)
 	for lines.Scan() && lines.Text() != ": ping" { // it pings while nothing happens
 	}
 
@@ -356,54 +356,54 @@ func TestArtifact(t *testing.T) {
 	g.Thumbnail = &gang.Artifact{Key: "a/gone.png", SHA256: "def"}
 	none := seaIn(gang.Running)
 	none.ID = "lake-00000000"
-	url := serve(t, &scheduler{gangs: []gang.Status{g, none}}, blobs{"a/video.mp4": "moov!"}).URL + "/v1/gangs/"
+	url := serve(t, &fakeScheduler{gangs: []gang.Status{g, none}}, blobs{"a/video.mp4": "moov!"}).URL + "/v1/gangs/"
 
-	answer, body := call(t, "GET", url+"sea-00000000/artifact", "", "")
-	h := answer.Header
-	if answer.StatusCode != 200 || body != "moov!" || h.Get("Content-Type") != "video/mp4" || h.Get("ETag") != `"abc"` ||
+	response, body := call(t, "GET", url+"sea-00000000/artifact", "", "")
+	h := response.Header
+	if response.StatusCode != 200 || body != "moov!" || h.Get("Content-Type") != "video/mp4" || h.Get("ETag") != `"abc"` ||
 		h.Get("Content-Length") != "5" || h.Get("Content-Disposition") != `inline; filename=sea-00000000.mp4` {
-		t.Errorf("got %d %q, %v", answer.StatusCode, body, h)
+		t.Errorf("got %d %q, %v", response.StatusCode, body, h)
 	}
-	answer, body = call(t, "HEAD", url+"sea-00000000/artifact", "", "")
-	if answer.ContentLength != 5 || body != "" {
-		t.Errorf("HEAD: got %d bytes announced, %q", answer.ContentLength, body)
+	response, body = call(t, "HEAD", url+"sea-00000000/artifact", "", "")
+	if response.ContentLength != 5 || body != "" {
+		t.Errorf("HEAD: got %d bytes announced, %q", response.ContentLength, body)
 	}
-	answer, _ = call(t, "GET", url+"sea-00000000/artifact", "", "", "If-None-Match", `"x", "abc"`)
-	if answer.StatusCode != 304 {
-		t.Errorf("If-None-Match: got %d", answer.StatusCode)
+	response, _ = call(t, "GET", url+"sea-00000000/artifact", "", "", "If-None-Match", `"x", "abc"`)
+	if response.StatusCode != 304 {
+		t.Errorf("If-None-Match: got %d", response.StatusCode)
 	}
-	answer, body = call(t, "GET", url+"sea-00000000/artifact", "", "", "Range", "bytes=2-")
-	if answer.StatusCode != 206 || body != "ov!" {
-		t.Errorf("Range: got %d %q", answer.StatusCode, body)
+	response, body = call(t, "GET", url+"sea-00000000/artifact", "", "", "Range", "bytes=2-")
+	if response.StatusCode != 206 || body != "ov!" {
+		t.Errorf("Range: got %d %q", response.StatusCode, body)
 	}
 	for _, path := range []string{"sea-00000000/thumbnail", "lake-00000000/artifact"} {
-		answer, body := call(t, "GET", url+path, "", "")
-		if answer.StatusCode != 404 || detail(t, body).Code != client.CodeNoArtifact || answer.Header.Get("ETag") != "" {
-			t.Errorf("%s: got %d %s", path, answer.StatusCode, body)
+		response, body := call(t, "GET", url+path, "", "")
+		if response.StatusCode != 404 || detail(t, body).Code != client.CodeNoArtifact || response.Header.Get("ETag") != "" {
+			t.Errorf("%s: got %d %s", path, response.StatusCode, body)
 		}
 	}
 }
 
 func TestRequestID(t *testing.T) {
-	url := serve(t, &scheduler{}, nil).URL + "/healthz"
-	if answer, _ := call(t, "GET", url, "", "", "X-Request-Id", "req_7"); answer.Header.Get("X-Request-Id") != "req_7" {
-		t.Errorf("the caller's ID became %q", answer.Header.Get("X-Request-Id"))
+	url := serve(t, &fakeScheduler{}, nil).URL + "/healthz"
+	if response, _ := call(t, "GET", url, "", "", "X-Request-Id", "req_7"); response.Header.Get("X-Request-Id") != "req_7" {
+		t.Errorf("the caller's ID became %q", response.Header.Get("X-Request-Id"))
 	}
-	if answer, _ := call(t, "GET", url, "", "", "X-Request-Id", `a"b`); len(answer.Header.Get("X-Request-Id")) != 24 {
-		t.Errorf("an unfit ID became %q", answer.Header.Get("X-Request-Id"))
+	if response, _ := call(t, "GET", url, "", "", "X-Request-Id", `a"b`); len(response.Header.Get("X-Request-Id")) != 24 {
+		t.Errorf("an unfit ID became %q", response.Header.Get("X-Request-Id"))
 	}
 }
 
 func TestForwarding(t *testing.T) {
-	leading := &scheduler{watch: make(chan gang.Status, 1)}
+	leading := &fakeScheduler{watch: make(chan gang.Status, 1)}
 	leader := serve(t, leading, nil)
-	follower := serve(t, &scheduler{follow: true, leader: leader.URL}, nil)
+	follower := serve(t, &fakeScheduler{follow: true, leader: leader.URL}, nil)
 
-	answer, body := call(t, "POST", follower.URL+"/v1/gangs", "application/hcl", seaHCL, "X-Request-Id", "r1")
-	if answer.StatusCode != 201 || len(leading.gangs) != 1 || len(answer.Header.Values("X-Request-Id")) != 1 {
-		t.Errorf("got %d %s, %v", answer.StatusCode, body, answer.Header)
+	response, body := call(t, "POST", follower.URL+"/v1/gangs", "application/hcl", seaHCL, "X-Request-Id", "r1")
+	if response.StatusCode != 201 || len(leading.gangs) != 1 || len(response.Header.Values("X-Request-Id")) != 1 {
+		t.Errorf("got %d %s, %v", response.StatusCode, body, response.Header)
 	}
-	if phases := strings.Join(answer.Header.Values("Server-Timing"), ", "); !strings.HasPrefix(phases, "parse;dur=") || !strings.Contains(phases, ", forward;dur=") {
+	if phases := strings.Join(response.Header.Values("Server-Timing"), ", "); !strings.HasPrefix(phases, "parse;dur=") || !strings.Contains(phases, ", forward;dur=") {
 		t.Errorf("Server-Timing is %q, want the leader's phases and then the follower's", phases)
 	}
 	leading.watch <- seaIn(gang.Succeeded)
@@ -411,9 +411,9 @@ func TestForwarding(t *testing.T) {
 	if !strings.Contains(body, "event: done") {
 		t.Errorf("events through a follower: %q", body)
 	}
-	answer, _ = call(t, "POST", follower.URL+"/v1/gangs", "application/json", strings.Repeat(" ", config.MaxFileBytes+1))
-	if answer.StatusCode != 413 {
-		t.Errorf("a large body through a follower: got %d", answer.StatusCode)
+	response, _ = call(t, "POST", follower.URL+"/v1/gangs", "application/json", strings.Repeat(" ", config.MaxFileBytes+1))
+	if response.StatusCode != 413 {
+		t.Errorf("a large body through a follower: got %d", response.StatusCode)
 	}
 	_, body = call(t, "GET", follower.URL+"/readyz", "", "")
 	if !strings.Contains(body, `"leading":false`) {
@@ -421,27 +421,27 @@ func TestForwarding(t *testing.T) {
 	}
 }
 
-func TestForwardingThatCannotBe(t *testing.T) {
+func TestForwarding_WithoutAReachableLeader(t *testing.T) {
 	gone, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	gone.Close()
-	a := &scheduler{follow: true}
+	a := &fakeScheduler{follow: true}
 	first := serve(t, a, nil)
-	second := serve(t, &scheduler{follow: true, leader: first.URL}, nil)
+	second := serve(t, &fakeScheduler{follow: true, leader: first.URL}, nil)
 	for name, leader := range map[string]string{"unknown": "", "in a circle": second.URL, "itself": first.URL, "gone": gone.Addr().String()} {
 		a.leader = leader
-		answer, body := call(t, "GET", first.URL+"/v1/gangs", "", "")
-		if answer.StatusCode != 503 || answer.Header.Get("Retry-After") == "" || detail(t, body).Code != client.CodeNotLeading {
-			t.Errorf("%s: got %d %s", name, answer.StatusCode, body)
+		response, body := call(t, "GET", first.URL+"/v1/gangs", "", "")
+		if response.StatusCode != 503 || response.Header.Get("Retry-After") == "" || detail(t, body).Code != client.CodeNotLeading {
+			t.Errorf("%s: got %d %s", name, response.StatusCode, body)
 		}
 	}
 }
 
-// A leader that is cut off after it took a submission may have done it, so the
-// answer must not be one after which a retry is safe.
-func TestForwardingThatBreaksOff(t *testing.T) {
+// A leader that is cut off after receiving a submission may have accepted it. The response must not suggest that a
+// retry is safe.
+func TestForwarding_BrokenConnectionIsNotSafeToRetry(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -457,23 +457,23 @@ func TestForwardingThatBreaksOff(t *testing.T) {
 			conn.Close()
 		}
 	}()
-	follower := serve(t, &scheduler{follow: true, leader: l.Addr().String()}, nil)
-	answer, body := call(t, "POST", follower.URL+"/v1/gangs", "application/hcl", seaHCL)
-	if answer.StatusCode != 502 || detail(t, body).Code != client.CodeNotLeading {
-		t.Errorf("got %d %s", answer.StatusCode, body)
+	follower := serve(t, &fakeScheduler{follow: true, leader: l.Addr().String()}, nil)
+	response, body := call(t, "POST", follower.URL+"/v1/gangs", "application/hcl", seaHCL)
+	if response.StatusCode != 502 || detail(t, body).Code != client.CodeNotLeading {
+		t.Errorf("got %d %s", response.StatusCode, body)
 	}
 }
 
-func TestPanicIsAnAnswer(t *testing.T) {
-	url := serve(t, &scheduler{gangs: []gang.Status{{Record: gang.Record{ID: sea, Artifact: &gang.Artifact{Key: "k"}}}}}, nil).URL
-	answer, body := call(t, "GET", url+"/v1/gangs/"+string(sea)+"/artifact", "", "") // no blob store: nil
-	if answer.StatusCode != 500 || detail(t, body).Code != client.CodeInternal {
-		t.Errorf("got %d %s", answer.StatusCode, body)
+func TestPanicReturns500(t *testing.T) {
+	url := serve(t, &fakeScheduler{gangs: []gang.Status{{Record: gang.Record{ID: sea, Artifact: &gang.Artifact{Key: "k"}}}}}, nil).URL
+	response, body := call(t, "GET", url+"/v1/gangs/"+string(sea)+"/artifact", "", "") // no blob store: nil
+	if response.StatusCode != 500 || detail(t, body).Code != client.CodeInternal {
+		t.Errorf("got %d %s", response.StatusCode, body)
 	}
 }
 
 func TestMetrics(t *testing.T) {
-	url := serve(t, &scheduler{}, nil).URL
+	url := serve(t, &fakeScheduler{}, nil).URL
 	call(t, "GET", url+"/v1/gangs/sea-00000000", "", "")
 	_, body := call(t, "GET", url+"/metrics", "", "")
 	if want := `gangd_http_requests_total{method="GET",route="/v1/gangs/{id}",status="404"} 1`; !strings.Contains(body, want) {
@@ -481,27 +481,25 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// The doctor looks at what may not answer at all. It has a limit at the leader, and also
-// where nobody leads.
-func TestADoctorsVisitIsBounded(t *testing.T) {
+// The doctor calls services that may never respond. It has a timeout on the leader, and also without a leader.
+func TestDoctor_HasATimeout(t *testing.T) {
 	for _, leader := range []string{"127.0.0.1:4750", ""} {
 		bounded := false
-		url := serve(t, &scheduler{leader: leader}, nil, func(s *Server) {
+		url := serve(t, &fakeScheduler{leader: leader}, nil, func(s *Server) {
 			s.doctor = func(ctx context.Context, _ bool) (doctor.Report, error) {
 				_, bounded = ctx.Deadline()
 				return doctor.Report{Findings: []doctor.Finding{}}, nil
 			}
 		}).URL
-		if answer, body := call(t, "GET", url+"/v1/doctor", "", ""); answer.StatusCode != http.StatusOK || !bounded {
-			t.Errorf("with the leader %q: %d %s, bounded: %v", leader, answer.StatusCode, body, bounded)
+		if response, body := call(t, "GET", url+"/v1/doctor", "", ""); response.StatusCode != http.StatusOK || !bounded {
+			t.Errorf("with the leader %q: %d %s, bounded: %v", leader, response.StatusCode, body, bounded)
 		}
 	}
 }
 
-// At shutdown streams end at once, requests in progress finish, and new ones
-// are not taken.
-func TestServeEnds(t *testing.T) {
-	s := &scheduler{watch: make(chan gang.Status), arrived: make(chan struct{}), hold: make(chan struct{})}
+// At shutdown, streams end immediately, requests in progress finish, and new requests are refused.
+func TestServe_ShutsDownGracefully(t *testing.T) {
+	s := &fakeScheduler{watch: make(chan gang.Status), arrived: make(chan struct{}), hold: make(chan struct{})}
 	server, err := New(Options{Scheduler: s, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
 	if err != nil {
 		t.Fatal(err)
@@ -522,13 +520,13 @@ func TestServeEnds(t *testing.T) {
 	defer stream.Body.Close()
 	submitted := make(chan int, 1)
 	go func() {
-		answer, err := http.Post(url, "application/hcl", strings.NewReader(seaHCL))
+		response, err := http.Post(url, "application/hcl", strings.NewReader(seaHCL))
 		if err != nil {
 			submitted <- 0
 			return
 		}
-		answer.Body.Close()
-		submitted <- answer.StatusCode
+		response.Body.Close()
+		submitted <- response.StatusCode
 	}()
 	<-s.arrived
 	stop()
@@ -547,20 +545,20 @@ func TestServeEnds(t *testing.T) {
 	}
 }
 
-// greedy is a store whose objects must not be read on once they are whole: the client has all
-// then, and may be gone.
-type greedy struct{ t *testing.T }
+// strictBlobs is a store that fails the test if an object is read past its end. By then the client has all of it, and
+// may have disconnected.
+type strictBlobs struct{ t *testing.T }
 
-func (g greedy) Open(context.Context, string) (io.ReadSeekCloser, error) {
-	return &movie{closable{bytes.NewReader([]byte("movie"))}, g.t}, nil
+func (g strictBlobs) Open(context.Context, string) (io.ReadSeekCloser, error) {
+	return &strictObject{closable{bytes.NewReader([]byte("movie"))}, g.t}, nil
 }
 
-type movie struct {
+type strictObject struct {
 	closable
 	t *testing.T
 }
 
-func (m *movie) Read(p []byte) (int, error) {
+func (m *strictObject) Read(p []byte) (int, error) {
 	if m.Len() == 0 {
 		m.t.Error("it is read beyond its end")
 	}
@@ -570,23 +568,23 @@ func (m *movie) Read(p []byte) (int, error) {
 func TestAnObjectIsReadToItsEndAndNoFurther(t *testing.T) {
 	g := seaIn(gang.Succeeded)
 	g.Artifact = &gang.Artifact{Key: "a/video.mp4", SHA256: "abc", Bytes: 5, ContentType: "video/mp4"}
-	url := serve(t, &scheduler{gangs: []gang.Status{g}}, greedy{t}).URL
+	url := serve(t, &fakeScheduler{gangs: []gang.Status{g}}, strictBlobs{t}).URL
 	if _, body := call(t, "GET", url+"/v1/gangs/sea-00000000/artifact", "", ""); body != "movie" {
 		t.Errorf("it sends %q", body)
 	}
 }
 
-// Who opens an agent's address in a browser comes to the page, where there is one.
-func TestTheAddressAloneLeadsToThePage(t *testing.T) {
+// An agent's bare address redirects a browser to the web page, if there is one.
+func TestRootRedirectsToThePage(t *testing.T) {
 	for want, page := range map[int]http.Handler{http.StatusFound: http.NotFoundHandler(), http.StatusNotFound: nil} {
-		s, err := New(Options{Scheduler: &scheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Page: page})
+		s, err := New(Options{Scheduler: &fakeScheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Page: page})
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer := httptest.NewRecorder()
-		s.handler.ServeHTTP(answer, httptest.NewRequest("GET", "/", nil))
-		if answer.Code != want || answer.Code == http.StatusFound && answer.Header().Get("Location") != "/ui/" {
-			t.Errorf("with a page %t: %d to %q", page != nil, answer.Code, answer.Header().Get("Location"))
+		response := httptest.NewRecorder()
+		s.handler.ServeHTTP(response, httptest.NewRequest("GET", "/", nil))
+		if response.Code != want || response.Code == http.StatusFound && response.Header().Get("Location") != "/ui/" {
+			t.Errorf("with a page %t: %d to %q", page != nil, response.Code, response.Header().Get("Location"))
 		}
 	}
 }

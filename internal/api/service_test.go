@@ -14,21 +14,21 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// videos is a service in memory, with a real catalog. Nothing becomes of its videos but what a test does.
+// videos is an in-memory video service with a real catalog. Its videos change only when a test changes them.
 type videos struct {
-	mu         sync.Mutex
-	all        []video.View   // the oldest first
-	fail       error          // of the next request for a video
-	asked      video.Ask      // the last one
-	catalog    *video.Catalog // replaces the default
-	files      map[string]string
-	changed    chan struct{}
-	endpoints  []video.Endpoint
-	deliveries []video.Delivery
-	serving    video.Serving
-	presign    func(context.Context, gang.Artifact, string, time.Time) (string, time.Time, error)
-	wait       video.Wait // of every awaited video, and of previews
-	surveys    int        // calls of Waits
+	mu          sync.Mutex
+	all         []video.View   // the oldest first
+	fail        error          // returned by the next Create
+	lastRequest video.Ask      // the last request
+	catalog     *video.Catalog // replaces the default
+	files       map[string]string
+	changed     chan struct{}
+	endpoints   []video.Endpoint
+	deliveries  []video.Delivery
+	serving     video.Serving
+	presign     func(context.Context, gang.Artifact, string, time.Time) (string, time.Time, error)
+	wait        video.Wait // of every awaited video, and of previews
+	waitCalls   int        // calls of Waits
 }
 
 const seal = gang.SealKey("0123456789abcdef")
@@ -37,7 +37,7 @@ func newVideos() *videos {
 	return &videos{files: map[string]string{"v": "a movie", "t": "a picture", "i": pixel}, changed: make(chan struct{}, 1)}
 }
 
-// pixel is what a client takes for a PNG.
+// pixel has the signature of a PNG file.
 const pixel = "\x89PNG\r\n\x1a\n and so on"
 
 // ImageSize reads a size that follows the pixel, as in pixel + "720x1280".
@@ -68,7 +68,7 @@ func (s *videos) Currency() string { return "USD" }
 func (s *videos) Create(_ context.Context, ask video.Ask) (video.View, video.Receipt, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked = ask
+	s.lastRequest = ask
 	if len(ask.Image) > 0 {
 		ask.Request.Image = &gang.Artifact{Key: "i", ContentType: ask.ImageType}
 	}
@@ -104,7 +104,7 @@ func (s *videos) Create(_ context.Context, ask video.Ask) (video.View, video.Rec
 	return v, video.Receipt{Allowance: video.Allowance{Limit: 60, Left: 59, Reset: time.Second}}, nil
 }
 
-// find calls do with a video.
+// find calls do with the video of an ID.
 func (s *videos) find(id video.ID, do func(i int, v *video.View)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,7 +155,7 @@ func (s *videos) Validation() video.ValidationStatus { return video.ValidationSt
 func (s *videos) Waits(_ context.Context, all []video.View) []video.Wait {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.surveys++
+	s.waitCalls++
 	out := make([]video.Wait, len(all))
 	for i := range all {
 		if all[i].Awaited() {

@@ -14,36 +14,36 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// queue is what the one who asks may see and touch of the gangs. Handlers of routes
-// for tenants use no other way to them.
+// queue returns the gangs that the caller may see and change. The handlers of routes that tenants can call must reach
+// gangs only through it.
 func (s *Server) queue(r *http.Request) Queue {
-	switch who := rest.VisitOf(r).Who; who.Role {
+	switch caller := rest.VisitOf(r).Who; caller.Role {
 	case auth.Tenant:
-		return tenantQueue{s.scheduler, who.Tenant}
+		return tenantQueue{s.scheduler, caller.Tenant}
 	case auth.Viewer:
 		return viewerQueue{s.scheduler}
 	}
 	return s.scheduler
 }
 
-// tenantQueue is the queue as a tenant sees it: the gangs of others are not there.
+// tenantQueue is the queue as one tenant sees it. Other tenants' gangs appear not to exist.
 type tenantQueue struct {
 	all    Scheduler
 	tenant string
 }
 
-// own sets each gang's owner and default tenant. It refuses another tenant's name, and what is
-// reserved for the video service.
-func own(specs []gang.Spec, who auth.Token, owner gang.Owner) error {
+// setOwner sets each gang's owner and default tenant. It refuses another tenant's name, and what is reserved for the
+// video service.
+func setOwner(specs []gang.Spec, caller auth.Token, owner gang.Owner) error {
 	for i := range specs {
 		spec := &specs[i]
-		spec.Tenant = cmp.Or(spec.Tenant, who.Tenant, config.DefaultTenant)
+		spec.Tenant = cmp.Or(spec.Tenant, caller.Tenant, config.DefaultTenant)
 		spec.Submitter = owner.Token
 		spec.User = owner.User
-		if who.Role == auth.Tenant && spec.Tenant != who.Tenant {
-			return gang.NameRefused(spec.Name, gang.RefuseField("tenant", "cannot be %q because token %s belongs to tenant %q; omit the field", spec.Tenant, who.ID, who.Tenant))
+		if caller.Role == auth.Tenant && spec.Tenant != caller.Tenant {
+			return gang.NameRefused(spec.Name, gang.RefuseField("tenant", "cannot be %q because token %s belongs to tenant %q; omit the field", spec.Tenant, caller.ID, caller.Tenant))
 		}
-		if who.Role == auth.Tenant && len(spec.Nodes) > 0 {
+		if caller.Role == auth.Tenant && len(spec.Nodes) > 0 {
 			return gang.NameRefused(spec.Name, policy.NotAllowed.Refuse("nodes", "only an operator can restrict a gang to named nodes; omit the field"))
 		}
 		if err := refuseVideoDependencies(spec); err != nil {
@@ -77,8 +77,8 @@ func (q tenantQueue) Gang(ctx context.Context, id gang.ID) (gang.Status, error) 
 	return q.redact(ctx, g)
 }
 
-// touch does something to a gang, if it is the tenant's.
-func (q tenantQueue) touch(ctx context.Context, id gang.ID, do func() (gang.Status, error)) (gang.Status, error) {
+// change calls do if the gang belongs to the tenant, and redacts the result.
+func (q tenantQueue) change(ctx context.Context, id gang.ID, do func() (gang.Status, error)) (gang.Status, error) {
 	if _, err := q.Gang(ctx, id); err != nil {
 		return gang.Status{}, err
 	}
@@ -91,27 +91,27 @@ func (q tenantQueue) touch(ctx context.Context, id gang.ID, do func() (gang.Stat
 
 // Cancel implements Queue.
 func (q tenantQueue) Cancel(ctx context.Context, id gang.ID) (gang.Status, error) {
-	return q.touch(ctx, id, func() (gang.Status, error) { return q.all.Cancel(ctx, id) })
+	return q.change(ctx, id, func() (gang.Status, error) { return q.all.Cancel(ctx, id) })
 }
 
 // SaveAndStop implements Queue.
 func (q tenantQueue) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (gang.Status, error) {
-	return q.touch(ctx, id, func() (gang.Status, error) { return q.all.SaveAndStop(ctx, id, o, by) })
+	return q.change(ctx, id, func() (gang.Status, error) { return q.all.SaveAndStop(ctx, id, o, by) })
 }
 
 // Hold implements Queue.
 func (q tenantQueue) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error) {
-	return q.touch(ctx, id, func() (gang.Status, error) { return q.all.Hold(ctx, id, held, by) })
+	return q.change(ctx, id, func() (gang.Status, error) { return q.all.Hold(ctx, id, held, by) })
 }
 
 // ForceRelease implements Queue.
 func (q tenantQueue) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error) {
-	return q.touch(ctx, id, func() (gang.Status, error) { return q.all.ForceRelease(ctx, id, by) })
+	return q.change(ctx, id, func() (gang.Status, error) { return q.all.ForceRelease(ctx, id, by) })
 }
 
 // Reorder implements Queue.
 func (q tenantQueue) Reorder(ctx context.Context, id, before gang.ID, last bool) (gang.Status, error) {
-	return q.touch(ctx, id, func() (gang.Status, error) {
+	return q.change(ctx, id, func() (gang.Status, error) {
 		if before != "" {
 			if _, err := q.Gang(ctx, before); err != nil {
 				return gang.Status{}, err
@@ -135,7 +135,7 @@ func (q tenantQueue) Gangs(ctx context.Context, want gang.Selection) ([]gang.Sta
 	return found, total, err
 }
 
-// Outlook implements Queue. Of others that are ahead it says how large they are.
+// Explain implements Queue. It shows only the size and tier of other tenants' gangs that are ahead.
 func (q tenantQueue) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
 	out, err := q.all.Outlook(ctx, id)
 	if err != nil {
@@ -181,7 +181,7 @@ func redactStream(ctx context.Context, changes <-chan gang.Status, redact func(c
 		for g := range changes {
 			g, err := redact(ctx, g)
 			if err != nil {
-				return // as where this agent can no longer tell
+				return // the client reconnects, as after a failover
 			}
 			select {
 			case out <- g:

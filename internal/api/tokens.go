@@ -22,7 +22,7 @@ func (s *Server) tokens(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (s *Server) makeToken(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) createToken(w http.ResponseWriter, r *http.Request) error {
 	var body client.TokenRequest
 	if err := rest.ReadJSON(r, &body, `{"role": "operator", "viewer", "tenant" or "node"} with optional "tenant", "scope", "node", "name" and "ttl_ms"`); err != nil {
 		return err

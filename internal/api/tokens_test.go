@@ -10,7 +10,7 @@ import (
 )
 
 // Owners implements Scheduler.
-func (s *scheduler) Owners(_ context.Context, of map[gang.ID]bool) (map[gang.ID]string, error) {
+func (s *fakeScheduler) Owners(_ context.Context, of map[gang.ID]bool) (map[gang.ID]string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := make(map[gang.ID]string)
@@ -23,23 +23,23 @@ func (s *scheduler) Owners(_ context.Context, of map[gang.ID]bool) (map[gang.ID]
 }
 
 // Tokens implements Scheduler.
-func (s *scheduler) Tokens(context.Context) ([]auth.Token, error) {
-	return append([]auth.Token{}, s.made...), s.fail
+func (s *fakeScheduler) Tokens(context.Context) ([]auth.Token, error) {
+	return append([]auth.Token{}, s.tokens...), s.fail
 }
 
 // MakeToken implements Scheduler.
-func (s *scheduler) MakeToken(_ context.Context, t auth.Token) (auth.Token, string, error) {
-	record, secret := auth.New(t, [auth.RandomBytes]byte{byte(len(s.made))})
-	s.made = append(s.made, record.Token)
+func (s *fakeScheduler) MakeToken(_ context.Context, t auth.Token) (auth.Token, string, error) {
+	record, secret := auth.New(t, [auth.RandomBytes]byte{byte(len(s.tokens))})
+	s.tokens = append(s.tokens, record.Token)
 	return record.Token, secret, s.fail
 }
 
 // RevokeToken implements Scheduler.
-func (s *scheduler) RevokeToken(_ context.Context, id string) error {
-	left := slices.DeleteFunc(slices.Clone(s.made), func(t auth.Token) bool { return t.ID == id })
-	if len(left) == len(s.made) {
+func (s *fakeScheduler) RevokeToken(_ context.Context, id string) error {
+	left := slices.DeleteFunc(slices.Clone(s.tokens), func(t auth.Token) bool { return t.ID == id })
+	if len(left) == len(s.tokens) {
 		return fmt.Errorf("revoke %s: %w", id, auth.ErrNoToken)
 	}
-	s.made = left
+	s.tokens = left
 	return s.fail
 }

@@ -53,7 +53,7 @@ func (s *Server) trace(w http.ResponseWriter, r *http.Request) error {
 	}
 	for _, g := range recent {
 		if send(g) != nil {
-			return nil // the client has left
+			return nil // the client has disconnected
 		}
 		sent[g.ID] = true
 	}

@@ -59,19 +59,19 @@ func (s *Server) upload(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *Server) listUploads(w http.ResponseWriter, r *http.Request) error {
-	lasting, err := s.uploads.Available(r.Context(), time.Now().Add(24*time.Hour), rest.VisitOf(r).Who.Tenant)
+	unexpired, err := s.uploads.Available(r.Context(), time.Now().Add(24*time.Hour), rest.VisitOf(r).Who.Tenant)
 	if err != nil {
 		return storeProblem("list uploads", err)
 	}
 	out := client.Uploads{Uploads: []client.Upload{}}
-	for _, sum := range slices.Sorted(maps.Keys(lasting)) {
-		out.Uploads = append(out.Uploads, client.Upload{ID: "sha256:" + sum, Bytes: lasting[sum].Bytes})
+	for _, sum := range slices.Sorted(maps.Keys(unexpired)) {
+		out.Uploads = append(out.Uploads, client.Upload{ID: "sha256:" + sum, Bytes: unexpired[sum].Bytes})
 	}
 	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }
 
-// uploadBody tells the sender's errors from the store's.
+// uploadBody records errors from reading the request, to distinguish them from the blob store's.
 type uploadBody struct {
 	io.Reader
 	err error
@@ -86,8 +86,8 @@ func (b *uploadBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// bindUploads replaces the digests in the gangs' files and projects with the uploads of some owners.
-// A rerun keeps the files of its original, which alone can have keys here.
+// bindUploads resolves the digests in the gangs' files and projects to the uploads of owners. A file that already has
+// a key is kept. Only a rerun can have those, from its original.
 func (s *Server) bindUploads(r *http.Request, specs []gang.Spec, owners []string) (err error) {
 	available := sync.OnceValues(func() (map[string]gang.Artifact, error) {
 		all := make(map[string]gang.Artifact)

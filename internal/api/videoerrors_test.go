@@ -15,8 +15,8 @@ import (
 const internalCause = "rank 0 on dgx-07 cannot open /var/lib/gangd/lanes/3"
 
 func TestVideoError_CauseIsOnlyForOperators(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.mine, video.Failed, func(v *video.View) { v.Failure = &video.Failure{Code: video.CodeGeneration, Message: internalCause} })
+	s := newVideoAgent(t)
+	s.setState(t, s.mine, video.Failed, func(v *video.View) { v.Failure = &video.Failure{Code: video.CodeGeneration, Message: internalCause} })
 	const public = `"error":{"code":"generation_failed","message":"the model failed to generate the video"`
 	const withCause = public + `,"cause":"` + internalCause + `"}`
 	open := serveVideos(t, s.videos, nil, "")
@@ -34,8 +34,8 @@ func TestVideoError_CauseIsOnlyForOperators(t *testing.T) {
 }
 
 func TestVideoError_CauseDoesNotRepeatTheMessage(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.mine, video.Cancelled, func(v *video.View) {
+	s := newVideoAgent(t)
+	s.setState(t, s.mine, video.Cancelled, func(v *video.View) {
 		v.Failure = &video.Failure{Code: video.CodeCancelled, Message: "the video was cancelled"}
 	})
 	if _, body := s.call(t, s.operator, "GET", "/v1/videos/"+string(s.mine), ""); !strings.Contains(body, `"message":"the video was cancelled"}`) {
@@ -44,7 +44,7 @@ func TestVideoError_CauseDoesNotRepeatTheMessage(t *testing.T) {
 }
 
 func TestServerError_DetailIsOnlyForOperators(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	for _, kind := range []error{gang.ErrNotNow, gang.ErrNotLeading, gang.ErrOutcomeUnknown, gang.ErrOverloaded} {
 		s.videos.fail = fmt.Errorf("%s: %w", internalCause, kind)
 		create := func(token string) (int, client.ErrorDetail) {
@@ -58,14 +58,14 @@ func TestServerError_DetailIsOnlyForOperators(t *testing.T) {
 		}
 	}
 	s.videos.fail = errors.New(internalCause)
-	if body, _ := ask[client.ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "a boat"}`); body.Error.Message != "internal server error" {
+	if body, _ := send[client.ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "a boat"}`); body.Error.Message != "internal server error" {
 		t.Errorf("%+v", body)
 	}
 }
 
 func TestServerError_HidesTheLeadersAddress(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.mine, video.Succeeded, nil)
+	s := newVideoAgent(t)
+	s.setState(t, s.mine, video.Succeeded, nil)
 	link := s.retrieve(t).Links["video"]
 	leader := httptest.NewServer(nil)
 	leader.Close()
@@ -81,9 +81,9 @@ func TestServerError_HidesTheLeadersAddress(t *testing.T) {
 }
 
 func TestDeliveries_ShowTheirURL(t *testing.T) {
-	s := newStudio(t)
-	ask[client.Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`"}`)
-	if list, _ := ask[client.DeliveryList](t, s, "GET", "/v1/webhooks/deliveries", ""); len(list.Data) != 1 || list.Data[0].URL != hook {
+	s := newVideoAgent(t)
+	send[client.Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`"}`)
+	if list, _ := send[client.DeliveryList](t, s, "GET", "/v1/webhooks/deliveries", ""); len(list.Data) != 1 || list.Data[0].URL != hook {
 		t.Errorf("%+v", list)
 	}
 }

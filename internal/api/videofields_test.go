@@ -20,8 +20,8 @@ const (
 	byteOrderMark = "\ufeff"
 )
 
-// postLenient is ask without the check against the OpenAPI document, which has only canonical spellings.
-func postLenient[T any](t *testing.T, s *studio, path, body string) (out T, answer *http.Response) {
+// postLenient is send without the check against the OpenAPI document, which has only canonical spellings.
+func postLenient[T any](t *testing.T, s *videoAgent, path, body string) (out T, response *http.Response) {
 	t.Helper()
 	r := httptest.NewRequest("POST", path, strings.NewReader(body))
 	w := httptest.NewRecorder()
@@ -55,24 +55,24 @@ var equivalentRequests = []string{
 }
 
 func TestSpellingsOfOneVideoRequest(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	want := video.Request{Prompt: "café", Size: "832x480", Seconds: 8}
 	for _, body := range equivalentRequests {
-		v, answer := postLenient[client.Video](t, s, "/v1/videos", body)
-		if answer.StatusCode != http.StatusOK || !reflect.DeepEqual(s.asked.Request, want) || v.IgnoredFields != nil || v.Seed != 7 {
-			t.Errorf("%s: %s, read as %+v; response %+v", body, answer.Status, s.asked.Request, v)
+		v, response := postLenient[client.Video](t, s, "/v1/videos", body)
+		if response.StatusCode != http.StatusOK || !reflect.DeepEqual(s.lastRequest.Request, want) || v.IgnoredFields != nil || v.Seed != 7 {
+			t.Errorf("%s: %s, read as %+v; response %+v", body, response.Status, s.lastRequest.Request, v)
 		}
 	}
 	for text, want := range map[string]int64{"0": 0, "-2": -2, `"42"`: 42, "9223372036854775807.0": 1<<63 - 1} {
 		postLenient[any](t, s, "/v1/videos", `{"prompt": "x", "seed": `+text+`}`)
-		if got := s.asked.Request.Seed; got == nil || *got != want {
+		if got := s.lastRequest.Request.Seed; got == nil || *got != want {
 			t.Errorf("seed %s is misread", text)
 		}
 	}
 }
 
 func TestWaysToSendAnImage(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	largest := pixel + strings.Repeat("\xff", maxImageBytes-len(pixel))
 	for _, c := range []struct{ body, want string }{
 		{fileForm("image"), pixel},
@@ -83,14 +83,14 @@ func TestWaysToSendAnImage(t *testing.T) {
 		{`{"prompt": "x", "input_reference": {"image_url": "` + dataURL(largest) + `"}}`, largest},
 		{formOf(map[string]string{"prompt": "x", "input_reference[image_url]": dataURL(largest)}), largest},
 	} {
-		if said, answer := postLenient[any](t, s, "/v1/videos", c.body); answer.StatusCode != http.StatusOK || string(s.asked.Image) != c.want {
-			t.Errorf("%.120q: %d bytes; %v", c.body, len(s.asked.Image), said)
+		if output, response := postLenient[any](t, s, "/v1/videos", c.body); response.StatusCode != http.StatusOK || string(s.lastRequest.Image) != c.want {
+			t.Errorf("%.120q: %d bytes; %v", c.body, len(s.lastRequest.Image), output)
 		}
 	}
 }
 
 func TestAmbiguousVideoRequestsNameTheCause(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	with := func(fields string) string { return `{"prompt": "x", ` + fields + `}` }
 	for _, c := range []struct{ body, want string }{
 		{with(`"size": "1280x720", "width": 832, "height": 480`), "size (1280x720) conflicts with width"},
@@ -112,39 +112,39 @@ func TestAmbiguousVideoRequestsNameTheCause(t *testing.T) {
 		{formOf(map[string]string{"prompt": "caf\xe9"}), "not UTF-8"},
 		{"\xff\xfe{\x00}\x00", "not UTF-8"},
 	} {
-		if said, answer := postLenient[client.ErrorBody](t, s, "/v1/videos", c.body); answer.StatusCode != http.StatusBadRequest || !strings.Contains(said.Error.Message, c.want) {
-			t.Errorf("%.100q: %s %q, want %q", c.body, answer.Status, said.Error.Message, c.want)
+		if output, response := postLenient[client.ErrorBody](t, s, "/v1/videos", c.body); response.StatusCode != http.StatusBadRequest || !strings.Contains(output.Error.Message, c.want) {
+			t.Errorf("%.100q: %s %q, want %q", c.body, response.Status, output.Error.Message, c.want)
 		}
 	}
 }
 
 func TestUnknownVideoFieldsAreListed(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.mine, video.Succeeded, nil)
+	s := newVideoAgent(t)
+	s.setState(t, s.mine, video.Succeeded, nil)
 	for _, path := range []string{"/v1/videos", "/v1/videos/estimate", "/v1/videos/" + string(s.mine) + "/remix"} {
 		for _, body := range []string{`{"prompt": "x", "style": {"a": 1}}`, fileForm("style")} {
-			if v, answer := postLenient[client.Video](t, s, path, body); !slices.Equal(v.IgnoredFields, []string{"style"}) {
-				t.Errorf("%s: %s, ignored %v", path, answer.Status, v.IgnoredFields)
+			if v, response := postLenient[client.Video](t, s, path, body); !slices.Equal(v.IgnoredFields, []string{"style"}) {
+				t.Errorf("%s: %s, ignored %v", path, response.Status, v.IgnoredFields)
 			}
 		}
 	}
 }
 
 func TestUnimplementedSDKRoutesSaySo(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	for path, method := range map[string]string{"edits": "POST", "extensions": "POST", "characters": "POST", "characters/char_1": "GET"} {
-		if said, answer := ask[client.ErrorBody](t, s, method, "/v1/videos/"+path, ""); said.Error.Code != client.CodeNotImplemented {
-			t.Errorf("%s: %s %+v", path, answer.Status, said)
+		if output, response := send[client.ErrorBody](t, s, method, "/v1/videos/"+path, ""); output.Error.Code != client.CodeNotImplemented {
+			t.Errorf("%s: %s %+v", path, response.Status, output)
 		}
 	}
 }
 
 func TestARetryAfterOverloadOrFailover(t *testing.T) {
 	for cause, wantReplay := range map[error]bool{gang.ErrOverloaded: false, gang.ErrNotLeading: false, gang.ErrOutcomeUnknown: true} {
-		s := newStudio(t)
+		s := newVideoAgent(t)
 		attempt := func(count string, fail error) string {
 			s.fail = fail
-			v, _ := ask[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a boat"}`, "X-Stainless-Retry-Count", count)
+			v, _ := send[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a boat"}`, "X-Stainless-Retry-Count", count)
 			return v.ID
 		}
 		attempt("0", cause)

@@ -16,14 +16,14 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// newInputStudio serves the models of testdata/inputs.hcl, which it loads after the server's start, as a reload does.
-func newInputStudio(t *testing.T) *studio {
+// newInputAgent serves the models of testdata/inputs.hcl, which it loads after the server's start, as a reload does.
+func newInputAgent(t *testing.T) *videoAgent {
 	t.Helper()
 	a, err := config.LoadAgent("testdata/inputs.hcl")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	s.videos.catalog = &a.Videos.Catalog
 	return s
 }
@@ -46,7 +46,7 @@ func encodings(t *testing.T, model, fields string) []string {
 	return []string{object, strings.TrimSuffix(formOf(form), "--\r\n") + strings.TrimPrefix(formOf(map[string]string{"model": model}), "--b")}
 }
 
-func (s *studio) specOf(t *testing.T, id string) gang.Spec {
+func (s *videoAgent) specOf(t *testing.T, id string) gang.Spec {
 	t.Helper()
 	v, err := s.videos.Video(t.Context(), video.ID(id))
 	if err != nil {
@@ -63,7 +63,7 @@ func (s *studio) specOf(t *testing.T, id string) gang.Spec {
 func imageOfSize(field, size string) string { return fmt.Sprintf("%q: %q", field, dataURL(pixel+size)) }
 
 func TestCreateVideo_SelectsSizeAndLength(t *testing.T) {
-	s := newInputStudio(t)
+	s := newInputAgent(t)
 	for _, c := range []struct{ model, fields, want string }{
 		{"ltx", `"seconds": 2`, "832x480 2s 49@24 []"},
 		{"ltx", `"aspect_ratio": "9:16", "num_frames": 81, "fps": 16`, "480x832 5s 81@16 []"},
@@ -81,9 +81,9 @@ func TestCreateVideo_SelectsSizeAndLength(t *testing.T) {
 	} {
 		for _, body := range encodings(t, c.model, c.fields) {
 			for _, path := range []string{"/v1/videos", "/v1/videos/estimate"} {
-				v, answer := postLenient[client.Video](t, s, path, body)
+				v, response := postLenient[client.Video](t, s, path, body)
 				if got := fmt.Sprintf("%s %ss %d@%d %v", v.Size, v.Seconds, v.Frames, v.FPS, v.IgnoredFields); got != c.want {
-					t.Errorf("%s %.200q: %s, %s; want %s", path, body, answer.Status, got, c.want)
+					t.Errorf("%s %.200q: %s, %s; want %s", path, body, response.Status, got, c.want)
 				}
 			}
 		}
@@ -91,7 +91,7 @@ func TestCreateVideo_SelectsSizeAndLength(t *testing.T) {
 }
 
 func TestCreateVideo_RefusesWhatIsNotOffered(t *testing.T) {
-	s := newInputStudio(t)
+	s := newInputAgent(t)
 	first := imageOfSize("image", "1x1")
 	for _, c := range []struct{ model, fields, param, want string }{
 		{"ltx", `"aspect_ratio": "4:3"`, "aspect_ratio", "available: 16:9, 9:16, 1:1"},
@@ -115,9 +115,9 @@ func TestCreateVideo_RefusesWhatIsNotOffered(t *testing.T) {
 	} {
 		for _, body := range encodings(t, c.model, c.fields) {
 			for _, path := range []string{"/v1/videos", "/v1/videos/estimate"} {
-				said, answer := postLenient[client.ErrorBody](t, s, path, body)
-				if e := said.Error; answer.StatusCode != http.StatusBadRequest || e.Param == nil || *e.Param != c.param || !strings.Contains(e.Message, c.want) {
-					t.Errorf("%s %.200q: %s %q, want %q", path, body, answer.Status, e.Message, c.want)
+				output, response := postLenient[client.ErrorBody](t, s, path, body)
+				if e := output.Error; response.StatusCode != http.StatusBadRequest || e.Param == nil || *e.Param != c.param || !strings.Contains(e.Message, c.want) {
+					t.Errorf("%s %.200q: %s %q, want %q", path, body, response.Status, e.Message, c.want)
 				}
 			}
 		}
@@ -129,12 +129,12 @@ func TestCreateVideo_InputsReachTheRunnerAndARemix(t *testing.T) {
 		wantParams = `{"audio":"42","fps":24,"frames":49,"guidance_scale":4,"height":832,"lora":"film","passes":2,"prompt":"x","seed":7,"steps":40,"upscale":false,"width":480}`
 		wantShown  = `{"audio_prompt":"42","guidance_scale":4,"lora":"film","num_inference_steps":40,"passes":2,"upscale":false}`
 	)
-	s := newInputStudio(t)
+	s := newInputAgent(t)
 	fields := `"num_inference_steps": 40.0, "lora": "film", "upscale": false, "audio_prompt": "42", "guidance_scale": "", `
 	for _, body := range encodings(t, "ltx", fields+imageOfSize("last_frame", "1x1")+", "+imageOfSize("image", "9x16")) {
 		first, _ := postLenient[client.Video](t, s, "/v1/videos", body)
-		s.becomes(t, video.ID(first.ID), video.Succeeded, nil)
-		remix, _ := ask[client.Video](t, s, "POST", "/v1/videos/"+first.ID+"/remix", `{"prompt": "x"}`)
+		s.setState(t, video.ID(first.ID), video.Succeeded, nil)
+		remix, _ := send[client.Video](t, s, "POST", "/v1/videos/"+first.ID+"/remix", `{"prompt": "x"}`)
 		for _, v := range []client.Video{first, remix} {
 			spec := s.specOf(t, v.ID)
 			if string(spec.Params) != wantParams || spec.Model != "" || len(spec.Inputs) != 2 || spec.Inputs["last_frame"].Bytes != int64(len(pixel+"1x1")) {
@@ -148,9 +148,9 @@ func TestCreateVideo_InputsReachTheRunnerAndARemix(t *testing.T) {
 }
 
 func TestRemixVideo_KeepsDefaultsAcrossAReload(t *testing.T) {
-	s := newInputStudio(t)
+	s := newInputAgent(t)
 	first, _ := postLenient[client.Video](t, s, "/v1/videos", `{"prompt": "x", "model": "ltx"}`)
-	s.becomes(t, video.ID(first.ID), video.Succeeded, nil)
+	s.setState(t, video.ID(first.ID), video.Succeeded, nil)
 	m, err := s.videos.catalog.Find("ltx")
 	if err != nil {
 		t.Fatal(err)
@@ -158,28 +158,28 @@ func TestRemixVideo_KeepsDefaultsAcrossAReload(t *testing.T) {
 	m.Input("guidance_scale").Default = json.RawMessage("9")
 	m.FramesPerSecond = 16
 	m.FrameRates = []int{16, 24}
-	remix, _ := ask[client.Video](t, s, "POST", "/v1/videos/"+first.ID+"/remix", `{"prompt": "x"}`)
+	remix, _ := send[client.Video](t, s, "POST", "/v1/videos/"+first.ID+"/remix", `{"prompt": "x"}`)
 	if got, want := s.specOf(t, remix.ID).Params, s.specOf(t, first.ID).Params; string(got) != string(want) {
 		t.Errorf("the remix has the params %s, want %s", got, want)
 	}
 }
 
 func TestCreateVideo_ImageInputAsAFormField(t *testing.T) {
-	s := newInputStudio(t)
+	s := newInputAgent(t)
 	s.videos.catalog.Default = "ltx"
 	for _, body := range []string{fileForm("last_frame"), formOf(map[string]string{"prompt": "x", "last_frame[image_url]": dataURL(pixel)})} {
-		if said, _ := postLenient[any](t, s, "/v1/videos", body); string(s.asked.Images["last_frame"].Content) != pixel || s.asked.Image != nil {
-			t.Errorf("%q: %v", body, said)
+		if output, _ := postLenient[any](t, s, "/v1/videos", body); string(s.lastRequest.Images["last_frame"].Content) != pixel || s.lastRequest.Image != nil {
+			t.Errorf("%q: %v", body, output)
 		}
 	}
 	tooLarge := strings.Replace(fileForm("last_frame"), pixel, pixel+strings.Repeat(" ", 10<<20), 1)
-	if said, _ := postLenient[client.ErrorBody](t, s, "/v1/videos", tooLarge); !strings.Contains(said.Error.Message, "exceeds 10 MiB") {
-		t.Errorf("a large file: %+v", said)
+	if output, _ := postLenient[client.ErrorBody](t, s, "/v1/videos", tooLarge); !strings.Contains(output.Error.Message, "exceeds 10 MiB") {
+		t.Errorf("a large file: %+v", output)
 	}
 }
 
 func TestEstimateVideo_WorkChangesTimeGPUsAndPrice(t *testing.T) {
-	c := newInputStudio(t)
+	c := newInputAgent(t)
 	for want, req := range map[string]client.VideoRequest{
 		"1 GPUs, 49 s, 0.49":    {Inputs: map[string]any{"lora": "film", "guidance_scale": 9.5, "upscale": nil}},
 		"1 GPUs, 33 s, 0.33":    {FPS: 16},
@@ -197,11 +197,11 @@ func TestEstimateVideo_WorkChangesTimeGPUsAndPrice(t *testing.T) {
 }
 
 func TestClient_SendsInputs(t *testing.T) {
-	s := newInputStudio(t)
+	s := newInputAgent(t)
 	c := s.client(t, s.acme)
 	req := client.VideoRequest{Prompt: "x", Model: "ltx", Seed: new(int64(1<<63 - 1)), Inputs: map[string]any{"last_frame": client.NewImageReference([]byte(pixel))}}
-	if _, err := c.CreateVideo(t.Context(), req, ""); err != nil || len(s.asked.Images) != 1 || *s.asked.Request.Seed != 1<<63-1 {
-		t.Errorf("sent %+v, %v", s.asked, err)
+	if _, err := c.CreateVideo(t.Context(), req, ""); err != nil || len(s.lastRequest.Images) != 1 || *s.lastRequest.Request.Seed != 1<<63-1 {
+		t.Errorf("sent %+v, %v", s.lastRequest, err)
 	}
 	req.Inputs["prompt"] = "y"
 	if _, err := c.CreateVideo(t.Context(), req, ""); err == nil {
@@ -210,15 +210,15 @@ func TestClient_SendsInputs(t *testing.T) {
 }
 
 func TestCreateVideo_SeedsOf64Bits(t *testing.T) {
-	s := newInputStudio(t)
+	s := newInputAgent(t)
 	for seed, forRunner := range map[string]string{
 		"1234567890123456789": "1234567890123456789", "9223372036854775808": "9223372036854775808",
 		"18446744073709551615": "18446744073709551615", "-9223372036854775808": "9223372036854775808",
 	} {
 		for _, body := range encodings(t, "plain", `"seed": `+seed) {
 			created, _ := postLenient[client.Video](t, s, "/v1/videos", body)
-			s.becomes(t, video.ID(created.ID), video.Queued, func(v *video.View) { v.Seed = *v.Request.Seed }) // the fake always draws 7
-			v, _ := ask[client.Video](t, s, "GET", "/v1/videos/"+created.ID, "")
+			s.setState(t, video.ID(created.ID), video.Queued, func(v *video.View) { v.Seed = *v.Request.Seed }) // the fake always draws 7
+			v, _ := send[client.Video](t, s, "GET", "/v1/videos/"+created.ID, "")
 			if params := string(s.specOf(t, v.ID).Params); v.SeedString != seed || !strings.Contains(params, `"seed":`+forRunner) {
 				t.Errorf("seed %s is shown as %q; params %s", seed, v.SeedString, params)
 			}
@@ -227,8 +227,8 @@ func TestCreateVideo_SeedsOf64Bits(t *testing.T) {
 }
 
 func TestModels_ShowInputs(t *testing.T) {
-	s := newInputStudio(t)
-	list, _ := ask[client.ModelList](t, s, "GET", "/v1/models", "")
+	s := newInputAgent(t)
+	list, _ := send[client.ModelList](t, s, "GET", "/v1/models", "")
 	ltx, i2v := list.Data[1], list.Data[2]
 	if !slices.Equal(ltx.FPS, []int{24, 16}) || ltx.FrameCounts != "8n+1" || len(ltx.AspectRatios) != 3 || !i2v.RequiresImage || !i2v.TakesImage || !i2v.Strict {
 		t.Errorf("got %+v and %+v", ltx, i2v)
@@ -240,10 +240,10 @@ func TestModels_ShowInputs(t *testing.T) {
 }
 
 func TestOpenAPI_DescribesModelsOnlyToTheirReaders(t *testing.T) {
-	s := newInputStudio(t)
+	s := newInputAgent(t)
 	for _, token := range []string{"", "wrong", s.node} {
-		if answer, text := call(t, "GET", s.url+"/openapi.json", "", "", "Authorization", "Bearer "+token); answer.StatusCode != http.StatusOK || strings.Contains(text, "ltx") {
-			t.Errorf("token %q: %s, or the catalog is revealed", token, answer.Status)
+		if response, text := call(t, "GET", s.url+"/openapi.json", "", "", "Authorization", "Bearer "+token); response.StatusCode != http.StatusOK || strings.Contains(text, "ltx") {
+			t.Errorf("token %q: %s, or the catalog is revealed", token, response.Status)
 		}
 	}
 	_, text := call(t, "GET", s.url+"/openapi.json", "", "", "Authorization", "Bearer "+s.acme)

@@ -18,9 +18,9 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func (s *studio) retrieve(t *testing.T) client.Video {
+func (s *videoAgent) retrieve(t *testing.T) client.Video {
 	t.Helper()
-	v, _ := ask[client.Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
+	v, _ := send[client.Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
 	return v
 }
 
@@ -29,8 +29,8 @@ func expiresIn(d time.Duration) func(*video.View) {
 }
 
 func TestURLs_LeadToTheFirstAgent(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.mine, video.Succeeded, nil)
+	s := newVideoAgent(t)
+	s.setState(t, s.mine, video.Succeeded, nil)
 	for _, s.url = range []string{s.url, serveVideos(t, s.videos, s.gate, s.url)} {
 		v := s.retrieve(t)
 		if len(v.URLs) != 2 || v.URLs["thumbnail"] != s.url+v.Links["thumbnail"] || !strings.Contains(v.Links["video"], fmt.Sprint("expires=", v.URLsExpireAt)) {
@@ -67,10 +67,10 @@ func TestURLs_PresignedLeadToS3(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	s.presign = store.Presign
 	s.configure(video.Serving{PresignFor: 10 * time.Minute})
-	s.becomes(t, s.mine, video.Succeeded, func(v *video.View) { v.Files.Video = file })
+	s.setState(t, s.mine, video.Succeeded, func(v *video.View) { v.Files.Video = file })
 
 	before := time.Now().Unix()
 	v := s.retrieve(t)
@@ -80,7 +80,7 @@ func TestURLs_PresignedLeadToS3(t *testing.T) {
 	if got, body := call(t, "GET", v.URLs["video"], "", "", "Range", "bytes=5-"); body != "S3" || got.Header.Get("Content-Type") != "video/mp4" {
 		t.Errorf("downloaded %q, %v", body, got.Header)
 	}
-	s.becomes(t, s.mine, video.Succeeded, expiresIn(5*time.Minute))
+	s.setState(t, s.mine, video.Succeeded, expiresIn(5*time.Minute))
 	v = s.retrieve(t)
 	if v.URLsExpireAt > *v.ExpiresAt || !strings.Contains(v.URLs["video"], "X-Amz-Expires=2") {
 		t.Errorf("%s outlives the files", v.URLs["video"])
@@ -88,16 +88,16 @@ func TestURLs_PresignedLeadToS3(t *testing.T) {
 }
 
 func TestURLs_FallBackWhenPresigningFails(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	var attempts atomic.Int32
 	s.presign = func(context.Context, gang.Artifact, string, time.Time) (string, time.Time, error) {
 		attempts.Add(1)
 		return "", time.Time{}, errors.New("no credentials")
 	}
 	s.configure(video.Serving{PresignFor: time.Hour})
-	s.becomes(t, s.mine, video.Succeeded, nil)
-	s.becomes(t, s.others, video.Succeeded, func(v *video.View) { v.Tenant = "acme" })
-	list, _ := ask[client.VideoList](t, s, "GET", "/v1/videos", "")
+	s.setState(t, s.mine, video.Succeeded, nil)
+	s.setState(t, s.others, video.Succeeded, func(v *video.View) { v.Tenant = "acme" })
+	list, _ := send[client.VideoList](t, s, "GET", "/v1/videos", "")
 	if len(list.Data) != 2 || attempts.Load() != 1 {
 		t.Fatalf("%d attempts for %d videos", attempts.Load(), len(list.Data))
 	}
@@ -109,8 +109,8 @@ func TestURLs_FallBackWhenPresigningFails(t *testing.T) {
 }
 
 func TestContent_NothingOutlivesTheFiles(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.mine, video.Succeeded, expiresIn(10*time.Minute))
+	s := newVideoAgent(t)
+	s.setState(t, s.mine, video.Succeeded, expiresIn(10*time.Minute))
 	v := s.retrieve(t)
 	if v.URLsExpireAt != *v.ExpiresAt || !strings.Contains(v.Links["video"], fmt.Sprint("expires=", *v.ExpiresAt)) {
 		t.Errorf("the files expire at %d: %v", *v.ExpiresAt, v.Links)
@@ -122,13 +122,13 @@ func TestContent_NothingOutlivesTheFiles(t *testing.T) {
 }
 
 func TestContent_ExpiredFilesAreNotServed(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.mine, video.Succeeded, nil)
+	s := newVideoAgent(t)
+	s.setState(t, s.mine, video.Succeeded, nil)
 	content := "/v1/videos/" + string(s.mine) + "/content"
 	valid := s.retrieve(t).Links["video"]
 	lapsed := content + "?expires=1&signature=" + video.SignLink(seal, s.mine, "video", 1)
 	for name, files := range map[string]*video.Files{"stored": {Video: gang.Artifact{Key: "v"}}, "removed": nil} {
-		s.becomes(t, s.mine, video.Succeeded, func(v *video.View) {
+		s.setState(t, s.mine, video.Succeeded, func(v *video.View) {
 			v.Expires = time.Now().UnixMilli()
 			v.Files = files
 		})
@@ -147,14 +147,14 @@ func TestContent_ExpiredFilesAreNotServed(t *testing.T) {
 }
 
 func TestContent_LostFileIsReportedAsMissing(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.mine, video.Succeeded, func(v *video.View) {
+	s := newVideoAgent(t)
+	s.setState(t, s.mine, video.Succeeded, func(v *video.View) {
 		v.Expires = time.Now().Add(time.Hour).UnixMilli()
 		v.Request.Image = &gang.Artifact{Key: "lost"}
 		v.Files.Video.Key = "lost"
 	})
 	for _, r := range [][3]string{{"GET", "/content", ""}, {"POST", "/remix", `{"prompt": "a ship"}`}} {
-		body, got := ask[client.ErrorBody](t, s, r[0], "/v1/videos/"+string(s.mine)+r[1], r[2])
+		body, got := send[client.ErrorBody](t, s, r[0], "/v1/videos/"+string(s.mine)+r[1], r[2])
 		if got.StatusCode != 404 || body.Error.Code != client.CodeExpired || !strings.Contains(body.Error.Message, "missing from the blob store") {
 			t.Errorf("%s: %s %+v", r[1], got.Status, body)
 		}
@@ -162,14 +162,14 @@ func TestContent_LostFileIsReportedAsMissing(t *testing.T) {
 }
 
 func TestRemix_AfterTheFilesExpired(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	remix := "/v1/videos/" + string(s.mine) + "/remix"
-	s.becomes(t, s.mine, video.Succeeded, expiresIn(0))
-	if v, got := ask[client.Video](t, s, "POST", remix, `{"prompt": "a ship"}`); got.StatusCode != 200 || v.Prompt != "a ship" {
+	s.setState(t, s.mine, video.Succeeded, expiresIn(0))
+	if v, got := send[client.Video](t, s, "POST", remix, `{"prompt": "a ship"}`); got.StatusCode != 200 || v.Prompt != "a ship" {
 		t.Errorf("from text: %s", got.Status)
 	}
-	s.becomes(t, s.mine, video.Succeeded, func(v *video.View) { v.Request.Image = &gang.Artifact{Key: "i", ContentType: "image/png"} })
-	if body, got := ask[client.ErrorBody](t, s, "POST", remix, `{"prompt": "a ship"}`); got.StatusCode != 404 || body.Error.Code != client.CodeExpired {
+	s.setState(t, s.mine, video.Succeeded, func(v *video.View) { v.Request.Image = &gang.Artifact{Key: "i", ContentType: "image/png"} })
+	if body, got := send[client.ErrorBody](t, s, "POST", remix, `{"prompt": "a ship"}`); got.StatusCode != 404 || body.Error.Code != client.CodeExpired {
 		t.Errorf("from an image that is still stored: %s %+v", got.Status, body)
 	}
 }

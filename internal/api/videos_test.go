@@ -22,17 +22,17 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// studio is a guarded agent with a video service, and a video of acme's and one of the other tenant's.
-type studio struct {
-	*guardedAgent
+// videoAgent is a securedAgent with a video service. acme and the other tenant have one video each.
+type videoAgent struct {
+	*securedAgent
 	*videos
 	mine, others video.ID
 }
 
-func newStudio(t testing.TB, adjust ...func(*Server)) *studio {
+func newVideoAgent(t testing.TB, adjust ...func(*Server)) *videoAgent {
 	t.Helper()
-	s := &studio{videos: newVideos()}
-	s.guardedAgent = newGuardedWith(t, Options{Videos: s.videos, Webhooks: s.videos}, adjust...)
+	s := &videoAgent{videos: newVideos()}
+	s.securedAgent = newSecuredAgentWith(t, Options{Videos: s.videos, Webhooks: s.videos}, adjust...)
 	for tenant, id := range map[string]*video.ID{"acme": &s.mine, "other": &s.others} {
 		v, _, err := s.Create(t.Context(), video.Ask{Tenant: tenant, Key: "k", Request: video.Request{Prompt: "a boat"}})
 		if err != nil {
@@ -43,8 +43,8 @@ func newStudio(t testing.TB, adjust ...func(*Server)) *studio {
 	return s
 }
 
-// becomes changes a video.
-func (s *studio) becomes(t *testing.T, id video.ID, state video.State, change func(*video.View)) {
+// setState changes a video's state, and applies change to it.
+func (s *videoAgent) setState(t *testing.T, id video.ID, state video.State, change func(*video.View)) {
 	t.Helper()
 	if err := s.find(id, func(_ int, v *video.View) {
 		v.State = state
@@ -69,21 +69,21 @@ func (s *studio) becomes(t *testing.T, id video.ID, state video.State, change fu
 	}
 }
 
-// ask sends a request of acme's, and reads the answer.
-func ask[T any](t *testing.T, s *studio, method, path, body string, headers ...string) (out T, answer *http.Response) {
+// send makes a request as acme, and decodes the response.
+func send[T any](t *testing.T, s *videoAgent, method, path, body string, headers ...string) (out T, response *http.Response) {
 	t.Helper()
 	kind := "application/json"
 	if strings.HasPrefix(body, "--") {
 		kind = "multipart/form-data; boundary=b"
 	}
-	answer, text := call(t, method, s.url+path, kind, body, append(headers, "Authorization", "Bearer "+s.acme)...)
+	response, text := call(t, method, s.url+path, kind, body, append(headers, "Authorization", "Bearer "+s.acme)...)
 	if err := json.Unmarshal([]byte(text), &out); err != nil {
-		t.Fatalf("%s %s: %s %q: %v", method, path, answer.Status, text, err)
+		t.Fatalf("%s %s: %s %q: %v", method, path, response.Status, text, err)
 	}
-	return out, answer
+	return out, response
 }
 
-// formOf has fields in the order of names; input_reference is a file if its value is no JSON.
+// formOf encodes a multipart form, with the fields sorted by name. input_reference is a file unless its value is JSON.
 func formOf(fields map[string]string) string {
 	var b strings.Builder
 	w := multipart.NewWriter(&b)
@@ -101,7 +101,7 @@ func formOf(fields map[string]string) string {
 	return b.String()
 }
 
-func TestAVideoIsAskedForAsOpenAIsClientsDo(t *testing.T) {
+func TestCreateVideo_AcceptsTheRequestsOfOpenAIsClients(t *testing.T) {
 	address := "data:image/png;base64," + base64.StdEncoding.EncodeToString([]byte(pixel))
 	for name, body := range map[string]string{
 		"JSON":                        `{"prompt": "a boat", "model": "wan", "seconds": "8", "size": "832x480", "seed": 5, "metadata": {"order": "47"}, "input_reference": {"image_url": "` + address + `"}}`,
@@ -111,15 +111,15 @@ func TestAVideoIsAskedForAsOpenAIsClientsDo(t *testing.T) {
 		"a form with JSON in it":      formOf(map[string]string{"prompt": "a boat", "model": "wan", "seconds": "8", "size": "832x480", "seed": "5", "metadata": `{"order": "47"}`, "input_reference": `{"image_url": "` + address + `"}`}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newStudio(t)
-			v, answer := ask[client.Video](t, s, "POST", "/v1/videos", body)
-			if answer.StatusCode != http.StatusOK || v.Status != client.VideoQueued || v.Seconds != "8" || v.Size != "832x480" || v.Model != "wan" || v.Tenant != "acme" || v.Metadata["order"] != "47" {
-				t.Errorf("%s: %+v", answer.Status, v)
+			s := newVideoAgent(t)
+			v, response := send[client.Video](t, s, "POST", "/v1/videos", body)
+			if response.StatusCode != http.StatusOK || v.Status != client.VideoQueued || v.Seconds != "8" || v.Size != "832x480" || v.Model != "wan" || v.Tenant != "acme" || v.Metadata["order"] != "47" {
+				t.Errorf("%s: %+v", response.Status, v)
 			}
-			if a := s.asked; string(a.Image) != pixel || a.ImageType != "image/png" || *a.Request.Seed != 5 {
+			if a := s.lastRequest; string(a.Image) != pixel || a.ImageType != "image/png" || *a.Request.Seed != 5 {
 				t.Errorf("asked for %+v", a)
 			}
-			h := answer.Header
+			h := response.Header
 			if h.Get("Location") != "/v1/videos/"+v.ID || h.Get("Openai-Poll-After-Ms") != "2000" || h.Get("X-Ratelimit-Remaining-Requests") != "59" || h.Get("X-Ratelimit-Reset-Requests") != "1s" {
 				t.Errorf("headers %v", h)
 			}
@@ -127,9 +127,9 @@ func TestAVideoIsAskedForAsOpenAIsClientsDo(t *testing.T) {
 	}
 }
 
-// What is wrong with a request is said with the field at fault, and never tried again by itself.
-func TestRequestsThatAreRefused(t *testing.T) {
-	s := newStudio(t)
+// An invalid request gets an error that names the field, and that SDKs do not retry.
+func TestCreateVideo_RefusesInvalidRequests(t *testing.T) {
+	s := newVideoAgent(t)
 	whole := formOf(map[string]string{"prompt": "a boat"})
 	for name, c := range map[string]struct {
 		body   string
@@ -157,26 +157,26 @@ func TestRequestsThatAreRefused(t *testing.T) {
 		"a body of 17 MiB":       {`{"prompt": "` + strings.Repeat("x", 17<<20) + `"}`, 413, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			said, answer := ask[client.ErrorBody](t, s, "POST", "/v1/videos", c.body)
-			if said.Error.Param == nil {
-				said.Error.Param = new(string)
+			output, response := send[client.ErrorBody](t, s, "POST", "/v1/videos", c.body)
+			if output.Error.Param == nil {
+				output.Error.Param = new(string)
 			}
-			if answer.StatusCode != c.status || *said.Error.Param != c.param || said.Error.Message == "" || answer.Header.Get("X-Should-Retry") != "false" {
-				t.Errorf("%s: %+v", answer.Status, said)
+			if response.StatusCode != c.status || *output.Error.Param != c.param || output.Error.Message == "" || response.Header.Get("X-Should-Retry") != "false" {
+				t.Errorf("%s: %+v", response.Status, output)
 			}
 		})
 	}
-	if answer, _ := call(t, "POST", s.url+"/v1/videos", "text/plain", "a boat", "Authorization", "Bearer "+s.acme); answer.StatusCode != 415 {
-		t.Errorf("plain text: %s", answer.Status)
+	if response, _ := call(t, "POST", s.url+"/v1/videos", "text/plain", "a boat", "Authorization", "Bearer "+s.acme); response.StatusCode != 415 {
+		t.Errorf("plain text: %s", response.Status)
 	}
 	if len(s.all) != 2 {
 		t.Errorf("%d videos were accepted", len(s.all)-2)
 	}
 }
 
-// OpenAI's clients repeat what has failed unless they are told not to.
-func TestLimitsSayWhenToComeAgain(t *testing.T) {
-	s := newStudio(t)
+// OpenAI's clients retry failed requests unless the response tells them not to.
+func TestVideoLimits_SetRetryHeaders(t *testing.T) {
+	s := newVideoAgent(t)
 	for _, c := range []struct {
 		fail        error
 		status      int
@@ -189,43 +189,43 @@ func TestLimitsSayWhenToComeAgain(t *testing.T) {
 		{errors.New("a secret of the house"), 500, client.CodeInternal, ""},
 	} {
 		s.fail = c.fail
-		said, answer := ask[client.ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "x"}`)
-		if answer.StatusCode != c.status || said.Error.Code != c.code || answer.Header.Get("Retry-After") != c.retry || (answer.Header.Get("X-Should-Retry") == "false") != (c.retry == "") {
-			t.Errorf("%v: %s %+v %v", c.fail, answer.Status, said, answer.Header)
+		output, response := send[client.ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "x"}`)
+		if response.StatusCode != c.status || output.Error.Code != c.code || response.Header.Get("Retry-After") != c.retry || (response.Header.Get("X-Should-Retry") == "false") != (c.retry == "") {
+			t.Errorf("%v: %s %+v %v", c.fail, response.Status, output, response.Header)
 		}
 	}
 }
 
 func TestTheSameRequestMakesOneVideo(t *testing.T) {
-	s := newStudio(t)
-	first, _ := ask[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a cat"}`, "Idempotency-Key", "1")
+	s := newVideoAgent(t)
+	first, _ := send[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a cat"}`, "Idempotency-Key", "1")
 	for name, headers := range map[string][]string{"by its key": {"Idempotency-Key", "1"}, "by its content, of a client that tries again": {"X-Stainless-Retry-Count", "1"}} {
-		if again, answer := ask[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a cat"}`, headers...); again.ID != first.ID || answer.Header.Get("Idempotent-Replayed") != "true" {
-			t.Errorf("%s: %+v %v", name, again, answer.Header)
+		if again, response := send[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a cat"}`, headers...); again.ID != first.ID || response.Header.Get("Idempotent-Replayed") != "true" {
+			t.Errorf("%s: %+v %v", name, again, response.Header)
 		}
 	}
-	if said, answer := ask[client.ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "a dog"}`, "Idempotency-Key", "1"); answer.StatusCode != 422 || said.Error.Code != "idempotency_key_reused" {
-		t.Errorf("another request under the key: %s %+v", answer.Status, said)
+	if output, response := send[client.ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "a dog"}`, "Idempotency-Key", "1"); response.StatusCode != 422 || output.Error.Code != "idempotency_key_reused" {
+		t.Errorf("another request under the key: %s %+v", response.Status, output)
 	}
 	for name, headers := range map[string][]string{"": nil, ", by another key that a client tries again": {"Idempotency-Key", "2", "X-Stainless-Retry-Count", "1"}} {
-		if other, _ := ask[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a cat"}`, headers...); other.ID == first.ID {
+		if other, _ := send[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a cat"}`, headers...); other.ID == first.ID {
 			t.Errorf("a second video cannot be asked for%s", name)
 		}
 	}
-	if said, answer := ask[client.ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "x"}`, "Idempotency-Key", strings.Repeat("k", 300)); answer.StatusCode != 400 {
-		t.Errorf("a key without end: %s %+v", answer.Status, said)
+	if output, response := send[client.ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "x"}`, "Idempotency-Key", strings.Repeat("k", 300)); response.StatusCode != 400 {
+		t.Errorf("a key without end: %s %+v", response.Status, output)
 	}
 }
 
-// Clients know four statuses, whatever the stage.
+// Every stage maps to one of the four statuses that OpenAI's clients know.
 func TestStagesAndStatuses(t *testing.T) {
 	for state, want := range map[video.State]client.VideoStatus{
 		video.Queued: client.VideoQueued, video.Moderating: client.VideoQueued, video.Scheduled: client.VideoQueued, video.Running: client.VideoInProgress, video.Validating: client.VideoInProgress,
 		video.Publishing: client.VideoInProgress, video.Succeeded: client.VideoCompleted, video.Failed: client.VideoFailed, video.Cancelled: client.VideoFailed, video.Rejected: client.VideoFailed, video.Expired: client.VideoFailed,
 	} {
-		s := newStudio(t)
+		s := newVideoAgent(t)
 		s.setWait(video.Wait{Cause: video.CauseGPUs, Position: 4})
-		s.becomes(t, s.mine, state, func(v *video.View) {
+		s.setState(t, s.mine, state, func(v *video.View) {
 			if want == client.VideoInProgress {
 				v.Started = 1
 			}
@@ -233,11 +233,11 @@ func TestStagesAndStatuses(t *testing.T) {
 				v.Failure = &video.Failure{Code: string(state), Message: "it is so"}
 			}
 		})
-		v, answer := ask[client.Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
+		v, response := send[client.Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
 		if v.Status != want || string(v.Stage) != string(state) || (v.Outcome != nil) != state.Terminal() || (v.Error != nil) != (want == client.VideoFailed) {
 			t.Errorf("%s: %+v", state, v)
 		}
-		if polls := answer.Header.Get("Openai-Poll-After-Ms") != ""; polls == state.Terminal() {
+		if polls := response.Header.Get("Openai-Poll-After-Ms") != ""; polls == state.Terminal() {
 			t.Errorf("%s: is to be asked for again: %v", state, polls)
 		}
 		if waits := want == client.VideoQueued; waits != (v.QueuePosition == 4 && v.Reason == "waiting for GPUs") && state != video.Running && state != video.Validating {
@@ -250,10 +250,10 @@ func TestStagesAndStatuses(t *testing.T) {
 }
 
 func TestPagesOfVideos(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	all := []video.ID{s.mine}
 	for i := range 4 {
-		v, _ := ask[client.Video](t, s, "POST", "/v1/videos", fmt.Sprintf(`{"prompt": "cat %d"}`, i))
+		v, _ := send[client.Video](t, s, "POST", "/v1/videos", fmt.Sprintf(`{"prompt": "cat %d"}`, i))
 		all = append(all, video.ID(v.ID))
 	}
 	for _, order := range []string{"asc", "desc"} {
@@ -261,7 +261,7 @@ func TestPagesOfVideos(t *testing.T) {
 		after := ""
 		pages := 0
 		for more := true; more; pages++ {
-			page, _ := ask[client.VideoList](t, s, "GET", "/v1/videos?limit=2&order="+order+after, "")
+			page, _ := send[client.VideoList](t, s, "GET", "/v1/videos?limit=2&order="+order+after, "")
 			for _, v := range page.Data {
 				got = append(got, video.ID(v.ID))
 			}
@@ -276,101 +276,101 @@ func TestPagesOfVideos(t *testing.T) {
 		}
 	}
 	for _, query := range []string{"limit=0", "limit=101", "limit=x", "order=up", "after=x", "after=" + string(s.others)} {
-		if said, answer := ask[client.ErrorBody](t, s, "GET", "/v1/videos?"+query, ""); answer.StatusCode != 400 || !strings.HasPrefix(query, *said.Error.Param) {
-			t.Errorf("%s: %s %+v", query, answer.Status, said)
+		if output, response := send[client.ErrorBody](t, s, "GET", "/v1/videos?"+query, ""); response.StatusCode != 400 || !strings.HasPrefix(query, *output.Error.Param) {
+			t.Errorf("%s: %s %+v", query, response.Status, output)
 		}
 	}
 }
 
 func TestCancellingAVideo(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	path := "/v1/videos/" + string(s.mine) + "/cancel"
 	for _, want := range []int{202, 200} {
-		if v, answer := ask[client.Video](t, s, "POST", path, ""); answer.StatusCode != want || !strings.Contains(v.Reason, "cancelled") {
-			t.Errorf("%s %+v, want %d", answer.Status, v, want)
+		if v, response := send[client.Video](t, s, "POST", path, ""); response.StatusCode != want || !strings.Contains(v.Reason, "cancelled") {
+			t.Errorf("%s %+v, want %d", response.Status, v, want)
 		}
 	}
 	for state, want := range map[video.State]int{video.Cancelled: 200, video.Succeeded: 409, video.Failed: 409} {
-		s.becomes(t, s.mine, state, nil)
-		if _, answer := ask[any](t, s, "POST", path, ""); answer.StatusCode != want || (answer.Header.Get("X-Should-Retry") == "false") != (want == 409) {
-			t.Errorf("one that is %s: %s", state, answer.Status)
+		s.setState(t, s.mine, state, nil)
+		if _, response := send[any](t, s, "POST", path, ""); response.StatusCode != want || (response.Header.Get("X-Should-Retry") == "false") != (want == 409) {
+			t.Errorf("one that is %s: %s", state, response.Status)
 		}
 	}
 }
 
 func TestDeletingAVideo(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	path := "/v1/videos/" + string(s.mine)
-	if said, answer := ask[videoapi.Deleted](t, s, "DELETE", path, ""); answer.StatusCode != 200 || said != (videoapi.Deleted{ID: string(s.mine), Object: "video.deleted", Deleted: true}) {
-		t.Errorf("%s %+v", answer.Status, said)
+	if output, response := send[videoapi.Deleted](t, s, "DELETE", path, ""); response.StatusCode != 200 || output != (videoapi.Deleted{ID: string(s.mine), Object: "video.deleted", Deleted: true}) {
+		t.Errorf("%s %+v", response.Status, output)
 	}
 	for _, method := range []string{"GET", "DELETE"} {
-		if _, answer := ask[client.ErrorBody](t, s, method, path, ""); answer.StatusCode != 404 {
-			t.Errorf("%s after it: %s", method, answer.Status)
+		if _, response := send[client.ErrorBody](t, s, method, path, ""); response.StatusCode != 404 {
+			t.Errorf("%s after it: %s", method, response.Status)
 		}
 	}
 }
 
-// A remix is the same video but for its prompt: with its noise, size, model and first image.
+// A remix changes only the prompt. It keeps the seed, size, model and first image.
 func TestRemixes(t *testing.T) {
-	s := newStudio(t)
-	old, _ := ask[client.Video](t, s, "POST", "/v1/videos", formOf(map[string]string{"prompt": "a boat", "size": "832x480", "input_reference": pixel}))
+	s := newVideoAgent(t)
+	old, _ := send[client.Video](t, s, "POST", "/v1/videos", formOf(map[string]string{"prompt": "a boat", "size": "832x480", "input_reference": pixel}))
 	path := "/v1/videos/" + old.ID + "/remix"
-	if said, answer := ask[client.ErrorBody](t, s, "POST", path, `{"prompt": "a red boat"}`); answer.StatusCode != 409 || said.Error.Code != "not_completed" {
-		t.Errorf("before it is there: %s %+v", answer.Status, said)
+	if output, response := send[client.ErrorBody](t, s, "POST", path, `{"prompt": "a red boat"}`); response.StatusCode != 409 || output.Error.Code != "not_completed" {
+		t.Errorf("before it is there: %s %+v", response.Status, output)
 	}
-	s.becomes(t, video.ID(old.ID), video.Succeeded, nil)
+	s.setState(t, video.ID(old.ID), video.Succeeded, nil)
 	for _, body := range []string{`{"prompt": "a red boat"}`, formOf(map[string]string{"prompt": "a blue boat"})} {
-		v, answer := ask[client.Video](t, s, "POST", path, body)
-		if answer.StatusCode != 200 || *v.RemixedFrom != old.ID || v.Size != old.Size || !strings.Contains(body, v.Prompt) {
-			t.Errorf("%s %+v", answer.Status, v)
+		v, response := send[client.Video](t, s, "POST", path, body)
+		if response.StatusCode != 200 || *v.RemixedFrom != old.ID || v.Size != old.Size || !strings.Contains(body, v.Prompt) {
+			t.Errorf("%s %+v", response.Status, v)
 		}
-		if a := s.asked; string(a.Image) != pixel || *a.Request.Seed != 7 || a.Request.Model != "wan-2.2" {
+		if a := s.lastRequest; string(a.Image) != pixel || *a.Request.Seed != 7 || a.Request.Model != "wan-2.2" {
 			t.Errorf("asked for %+v", a)
 		}
 	}
-	v, _ := ask[client.Video](t, s, "POST", path, `{"prompt": "a red boat"}`, "X-Stainless-Retry-Count", "1")
+	v, _ := send[client.Video](t, s, "POST", path, `{"prompt": "a red boat"}`, "X-Stainless-Retry-Count", "1")
 	if n := len(s.all); n != 5 || v.ID != string(s.all[3].ID) {
 		t.Errorf("tried again it makes another one: there are %d", n)
 	}
 	delete(s.files, "i")
-	if said, answer := ask[client.ErrorBody](t, s, "POST", path, `{"prompt": "x"}`); answer.StatusCode != 404 || said.Error.Code != "expired" {
-		t.Errorf("without its image: %s %+v", answer.Status, said)
+	if output, response := send[client.ErrorBody](t, s, "POST", path, `{"prompt": "x"}`); response.StatusCode != 404 || output.Error.Code != "expired" {
+		t.Errorf("without its image: %s %+v", response.Status, output)
 	}
 }
 
-func TestWhatAVideoWouldTake(t *testing.T) {
-	s := newStudio(t)
-	e, _ := ask[client.Estimate](t, s, "POST", "/v1/videos/estimate", `{"prompt": "a boat"}`)
+func TestEstimateVideo(t *testing.T) {
+	s := newVideoAgent(t)
+	e, _ := send[client.Estimate](t, s, "POST", "/v1/videos/estimate", `{"prompt": "a boat"}`)
 	if e.GPUs != 8 || e.RunSeconds != 50 || e.GPUSeconds != 400 || e.Cost != (client.Amount{Amount: "0.12", Currency: "USD"}) || e.ModelVersion != "wan-2.2" || len(s.all) != 2 {
 		t.Errorf("%+v, and there are %d videos", e, len(s.all))
 	}
-	models, _ := ask[client.ModelList](t, s, "GET", "/v1/models", "")
+	models, _ := send[client.ModelList](t, s, "GET", "/v1/models", "")
 	if m := models.Data[0]; len(models.Data) != 1 || m.ID != "wan-2.2" || !m.Default || !slices.Equal(m.Aliases, []string{"wan"}) || !slices.Equal(m.Seconds, []string{"4", "8"}) || !m.TakesImage {
 		t.Errorf("%+v", models)
 	}
 	for path, want := range map[string]int{"wan-2.2": 200, "wan": 200, "sora": 404} {
-		m, answer := ask[client.Model](t, s, "GET", "/v1/models/"+path, "")
-		if answer.StatusCode != want || want == 200 && m.ID != "wan-2.2" {
-			t.Errorf("%s: %s %+v", path, answer.Status, m)
+		m, response := send[client.Model](t, s, "GET", "/v1/models/"+path, "")
+		if response.StatusCode != want || want == 200 && m.ID != "wan-2.2" {
+			t.Errorf("%s: %s %+v", path, response.Status, m)
 		}
 	}
-	u, _ := ask[client.Usage](t, s, "GET", "/v1/usage", "")
+	u, _ := send[client.Usage](t, s, "GET", "/v1/usage", "")
 	if u.Tenant != "acme" || u.Videos != 3 || u.GPUSeconds != 1.5 || u.Cost.Amount != "0.12" || u.Budget.Cost.Amount != "5.00" || len(u.Days) != 1 {
 		t.Errorf("%+v", u)
 	}
 }
 
 func TestFilesOfAVideo(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	path := "/v1/videos/" + string(s.mine) + "/content"
 	get := func(query string, headers ...string) (*http.Response, string) {
 		return call(t, "GET", s.url+path+query, "", "", append(headers, "Authorization", "Bearer "+s.acme)...)
 	}
-	if answer, body := get(""); answer.StatusCode != 404 || answer.Header.Get("Retry-After") != "2" || detail(t, body).Code != client.CodeNoArtifact {
-		t.Errorf("before it is there: %s %s", answer.Status, body)
+	if response, body := get(""); response.StatusCode != 404 || response.Header.Get("Retry-After") != "2" || detail(t, body).Code != client.CodeNoArtifact {
+		t.Errorf("before it is there: %s %s", response.Status, body)
 	}
-	s.becomes(t, s.mine, video.Succeeded, nil)
+	s.setState(t, s.mine, video.Succeeded, nil)
 	for _, c := range []struct {
 		query   string
 		headers []string
@@ -386,20 +386,20 @@ func TestFilesOfAVideo(t *testing.T) {
 		{"?variant=spritesheet", nil, 404, ""},
 		{"?variant=../record", nil, 404, ""},
 	} {
-		if answer, body := get(c.query, c.headers...); answer.StatusCode != c.status || c.status < 300 && body != c.body {
-			t.Errorf("%s %v: %s %q", c.query, c.headers, answer.Status, body)
+		if response, body := get(c.query, c.headers...); response.StatusCode != c.status || c.status < 300 && body != c.body {
+			t.Errorf("%s %v: %s %q", c.query, c.headers, response.Status, body)
 		}
 	}
 	delete(s.files, "v")
-	if answer, body := get(""); answer.StatusCode != 404 || detail(t, body).Code != "expired" {
-		t.Errorf("after it went: %s %s", answer.Status, body)
+	if response, body := get(""); response.StatusCode != 404 || detail(t, body).Code != "expired" {
+		t.Errorf("after it went: %s %s", response.Status, body)
 	}
 }
 
-// event is one of a stream.
+// event is a server-sent event.
 type event struct{ id, kind, data string }
 
-func (s *studio) follow(t *testing.T, id video.ID, last string) (status int, next func() event) {
+func (s *videoAgent) follow(t *testing.T, id video.ID, last string) (status int, next func() event) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
@@ -409,13 +409,13 @@ func (s *studio) follow(t *testing.T, id video.ID, last string) (status int, nex
 	}
 	r.Header.Set("Authorization", "Bearer "+s.acme)
 	r.Header.Set("Last-Event-ID", last)
-	answer, err := http.DefaultClient.Do(r)
+	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { answer.Body.Close() })
-	lines := bufio.NewScanner(answer.Body)
-	return answer.StatusCode, func() (e event) {
+	t.Cleanup(func() { response.Body.Close() })
+	lines := bufio.NewScanner(response.Body)
+	return response.StatusCode, func() (e event) {
 		for lines.Scan() {
 			name, value, _ := strings.Cut(lines.Text(), ": ")
 			switch name {
@@ -424,7 +424,7 @@ func (s *studio) follow(t *testing.T, id video.ID, last string) (status int, nex
 			case "event":
 				e.kind = value
 			case "data":
-				holdEventAgainstDocument(t, "Video", value)
+				checkEventAgainstDocument(t, "Video", value)
 				e.data = value
 				return e
 			}
@@ -434,22 +434,22 @@ func (s *studio) follow(t *testing.T, id video.ID, last string) (status int, nex
 }
 
 func TestFollowingAVideo(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	_, next := s.follow(t, s.mine, "")
 	if e := next(); e.kind != client.EventStatus || e.id != "1" || !strings.Contains(e.data, `"stage":"queued"`) {
 		t.Errorf("first came %+v", e)
 	}
-	s.becomes(t, s.mine, video.Running, nil)
+	s.setState(t, s.mine, video.Running, nil)
 	if e := next(); e.kind != client.EventStatus || e.id != "2" {
 		t.Errorf("then came %+v", e)
 	}
-	s.becomes(t, s.mine, video.Running, func(v *video.View) { v.Step = 3 })
+	s.setState(t, s.mine, video.Running, func(v *video.View) { v.Step = 3 })
 	if e := next(); e.kind != client.EventProgress || e.id != "3" || !strings.Contains(e.data, `"step":3`) {
 		t.Errorf("with a step came %+v", e)
 	}
-	// Who comes back with the last one hears what is new.
+	// A client that reconnects with the last event's ID receives only newer events.
 	_, resumed := s.follow(t, s.mine, "3")
-	s.becomes(t, s.mine, video.Succeeded, nil)
+	s.setState(t, s.mine, video.Succeeded, nil)
 	s.changed <- struct{}{} // for the second client
 	for name, next := range map[string]func() event{"who stayed": next, "who came back": resumed} {
 		e := next()
@@ -460,8 +460,8 @@ func TestFollowingAVideo(t *testing.T) {
 			t.Errorf("%s, and comes again after the end, gets %d", name, status)
 		}
 	}
-	// In the archive nothing is kept of when it changed.
-	s.becomes(t, s.mine, video.Succeeded, func(v *video.View) { v.Updated = 0 })
+	// An archived video has no time of its last change.
+	s.setState(t, s.mine, video.Succeeded, func(v *video.View) { v.Updated = 0 })
 	_, next = s.follow(t, s.mine, "3")
 	if e := next(); e.kind != client.EventDone || e.id != "1796085460000" {
 		t.Errorf("from the archive comes %+v", e)
@@ -469,33 +469,33 @@ func TestFollowingAVideo(t *testing.T) {
 }
 
 func TestWebhooks(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	for body, param := range map[string]string{`{"url": "http://127.0.0.1/"}`: "url", `{"url": "` + hook + `", "events": ["video.born"]}`: "events", `{"url": "` + hook + `", "tenant": "other"}`: "tenant"} {
-		if said, answer := ask[client.ErrorBody](t, s, "POST", "/v1/webhooks", body); answer.StatusCode != 400 || *said.Error.Param != param {
-			t.Errorf("%s: %s %+v", body, answer.Status, said)
+		if output, response := send[client.ErrorBody](t, s, "POST", "/v1/webhooks", body); response.StatusCode != 400 || *output.Error.Param != param {
+			t.Errorf("%s: %s %+v", body, response.Status, output)
 		}
 	}
-	made, _ := ask[client.Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`"}`)
+	made, _ := send[client.Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`"}`)
 	if made.Tenant != "acme" || made.Secret == "" || !slices.Equal(made.Events, []string{video.EventCompleted, video.EventFailed}) {
 		t.Errorf("%+v", made)
 	}
-	rotated, _ := ask[client.Webhook](t, s, "POST", "/v1/webhooks/"+made.ID+"/rotate", "")
+	rotated, _ := send[client.Webhook](t, s, "POST", "/v1/webhooks/"+made.ID+"/rotate", "")
 	if e := s.endpoints[0]; rotated.Secret == made.Secret || !slices.Equal(e.Secrets, []string{rotated.Secret, made.Secret}) {
 		t.Errorf("rotated to %+v, which signs with %v", rotated, e.Secrets)
 	}
-	sent, _ := ask[client.DeliveryList](t, s, "GET", "/v1/webhooks/deliveries", "")
+	sent, _ := send[client.DeliveryList](t, s, "GET", "/v1/webhooks/deliveries", "")
 	if d := sent.Data[0]; d.State != "waiting" || d.Status != 500 || d.Webhook != made.ID {
 		t.Errorf("%+v", sent)
 	}
 	path := "/v1/webhooks/deliveries/" + sent.Data[0].ID + "/resend"
-	if _, answer := ask[videoapi.Resent](t, s, "POST", path, ""); answer.StatusCode != 202 {
-		t.Errorf("sent again: %s", answer.Status)
+	if _, response := send[videoapi.Resent](t, s, "POST", path, ""); response.StatusCode != 202 {
+		t.Errorf("sent again: %s", response.Status)
 	}
 	s.endpoints[0].Disabled = "it answered that it is gone (410)"
-	if said, answer := ask[client.ErrorBody](t, s, "POST", path, ""); answer.StatusCode != 409 || !strings.Contains(said.Error.Message, "410") {
-		t.Errorf("sent to one that is disabled: %s %+v", answer.Status, said)
+	if output, response := send[client.ErrorBody](t, s, "POST", path, ""); response.StatusCode != 409 || !strings.Contains(output.Error.Message, "410") {
+		t.Errorf("sent to one that is disabled: %s %+v", response.Status, output)
 	}
-	if _, answer := ask[videoapi.Deleted](t, s, "DELETE", "/v1/webhooks/"+made.ID, ""); answer.StatusCode != 200 || len(s.endpoints) > 0 {
-		t.Errorf("removed: %s, left is %v", answer.Status, s.endpoints)
+	if _, response := send[videoapi.Deleted](t, s, "DELETE", "/v1/webhooks/"+made.ID, ""); response.StatusCode != 200 || len(s.endpoints) > 0 {
+		t.Errorf("removed: %s, left is %v", response.Status, s.endpoints)
 	}
 }

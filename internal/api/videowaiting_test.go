@@ -21,18 +21,18 @@ func (s *videos) setWait(w video.Wait) {
 }
 
 func TestVideoWait_InEveryResponse(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.mine, video.Succeeded, nil)
+	s := newVideoAgent(t)
+	s.setState(t, s.mine, video.Succeeded, nil)
 	s.setWait(video.Wait{Cause: video.CauseGPUs, Position: 3, Start: 1_796_086_000_000, End: 1_796_086_050_000, AtRisk: true})
 	const body = `{"prompt": "a boat", "deadline_seconds": 60}`
-	created, _ := ask[client.Video](t, s, "POST", "/v1/videos", body)
-	remixed, _ := ask[client.Video](t, s, "POST", "/v1/videos/"+string(s.mine)+"/remix", `{"prompt": "a ship"}`)
-	got, _ := ask[client.Video](t, s, "GET", "/v1/videos/"+created.ID, "")
-	estimate, _ := ask[client.Video](t, s, "POST", "/v1/videos/estimate", `{"prompt": "a boat", "deadline_seconds": 60}`)
-	before := s.surveys
-	list, _ := ask[client.VideoList](t, s, "GET", "/v1/videos", "")
-	if len(list.Data) != 3 || s.surveys != before+1 || list.Data[2].QueuePosition != 0 {
-		t.Fatalf("%d queries for %+v", s.surveys-before, list)
+	created, _ := send[client.Video](t, s, "POST", "/v1/videos", body)
+	remixed, _ := send[client.Video](t, s, "POST", "/v1/videos/"+string(s.mine)+"/remix", `{"prompt": "a ship"}`)
+	got, _ := send[client.Video](t, s, "GET", "/v1/videos/"+created.ID, "")
+	estimate, _ := send[client.Video](t, s, "POST", "/v1/videos/estimate", `{"prompt": "a boat", "deadline_seconds": 60}`)
+	before := s.waitCalls
+	list, _ := send[client.VideoList](t, s, "GET", "/v1/videos", "")
+	if len(list.Data) != 3 || s.waitCalls != before+1 || list.Data[2].QueuePosition != 0 {
+		t.Fatalf("%d queries for %+v", s.waitCalls-before, list)
 	}
 	for name, v := range map[string]client.Video{"create": created, "remix": remixed, "get": got, "estimate": estimate, "list": list.Data[1]} {
 		if v.QueuePosition != 3 || v.ExpectedStart != 1_796_086_000 || v.ExpectedEnd != 1_796_086_050 || !v.DeadlineAtRisk ||
@@ -46,7 +46,7 @@ func TestVideoWait_InEveryResponse(t *testing.T) {
 }
 
 func TestVideoEvents_FollowTheWait(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	wait := video.Wait{Cause: video.CauseActiveLimit, Position: 6, Start: time.Now().Add(time.Hour).UnixMilli()}
 	s.setWait(wait)
 	_, next := s.follow(t, s.mine, "")

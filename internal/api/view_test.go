@@ -211,7 +211,7 @@ func TestGangRequestCoversTheSpecification(t *testing.T) {
 	if !reflect.ValueOf(specs[0].Derived).IsZero() {
 		t.Errorf("a request set derived fields: %+v", specs[0].Derived)
 	}
-	holdEventAgainstDocument(t, "GangFile", string(body))
+	checkEventAgainstDocument(t, "GangFile", string(body))
 }
 
 func checkAllSet(t *testing.T, v reflect.Value) {

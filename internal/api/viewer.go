@@ -69,7 +69,7 @@ func withoutContent(g gang.Status) gang.Status {
 	return g
 }
 
-// hide shows only whether there is a message.
+// hide replaces a message with a placeholder that shows only that there is one.
 func hide(message string) string {
 	if message == "" {
 		return ""

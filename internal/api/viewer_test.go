@@ -11,14 +11,14 @@ import (
 )
 
 // viewer creates a viewer token and returns its secret.
-func (a *guardedAgent) viewer() string {
+func (a *securedAgent) viewer() string {
 	record, secret := auth.New(auth.Token{Role: auth.Viewer}, [auth.RandomBytes]byte{99})
 	a.gate.Set(append(a.records, record))
 	return secret
 }
 
 func TestViewerCannotWriteOrReadContent(t *testing.T) {
-	a := newGuardedWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
+	a := newSecuredAgentWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
 	secret := a.viewer()
 	private := regexp.MustCompile(`^/v1/(videos|webhooks|tokens|doctor)|/(logs|failure|artifact|thumbnail|exec|forward|output|partial-output|content)$`)
 	for _, rt := range a.server.table {
@@ -32,7 +32,7 @@ func TestViewerCannotWriteOrReadContent(t *testing.T) {
 }
 
 func TestViewerReadsTheWholeCluster(t *testing.T) {
-	a := newGuardedWith(t, Options{Levels: []string{"leaf"}})
+	a := newSecuredAgentWith(t, Options{Levels: []string{"leaf"}})
 	secret := a.viewer()
 	for _, path := range []string{"/metrics", "/v1/cluster", "/v1/shares", "/v1/maintenance", "/v1/quarantine"} {
 		if status, body := a.call(t, secret, "GET", path, ""); status != http.StatusOK {
@@ -45,7 +45,7 @@ func TestViewerReadsTheWholeCluster(t *testing.T) {
 }
 
 func TestViewerSeesNoSecretsInSpecifications(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	a.gangs[0].State = gang.Succeeded
 	a.gangs[0].Spec = &gang.Spec{
 		Template: "finetune", Params: []byte(`{"prompt":"private"}`),
@@ -69,7 +69,7 @@ func TestViewerSeesNoSecretsInSpecifications(t *testing.T) {
 
 func TestViewerSeesNoQuotedOutput(t *testing.T) {
 	const why = "rank 0: exited with code 1 (its last line: KeyError: \"private\")"
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	g := &a.gangs[0]
 	g.State = gang.Failed
 	g.Why = why

@@ -15,7 +15,7 @@ import (
 // scopedCaller sends requests with a token of acme's, and decodes the response into out.
 type scopedCaller func(method, path, body string, out any) (status int)
 
-func (a *guardedAgent) withScope(scope auth.Scope) scopedCaller {
+func (a *securedAgent) withScope(scope auth.Scope) scopedCaller {
 	record, secret := auth.New(auth.Token{Role: auth.Tenant, Tenant: "acme", Scope: scope}, [auth.RandomBytes]byte{byte(100 + len(a.records))})
 	a.records = append(a.records, record)
 	a.gate.Set(a.records)
@@ -53,7 +53,7 @@ func TestWebhooks_EventsDependOnScopeAndCluster(t *testing.T) {
 		if test.hasVideos {
 			options.Videos = newVideos()
 		}
-		call := newGuardedWith(t, options).withScope(test.scope)
+		call := newSecuredAgentWith(t, options).withScope(test.scope)
 		var made client.Webhook
 		status := call("POST", "/v1/webhooks", `{"url": "`+hook+`", "events": [`+test.requested+`]}`, &made)
 		if got := strings.Join(made.Events, " "); status != test.status || got != test.want {
@@ -63,7 +63,7 @@ func TestWebhooks_EventsDependOnScopeAndCluster(t *testing.T) {
 }
 
 func TestWebhooks_ScopeCoversAllEvents(t *testing.T) {
-	a := newGuardedWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
+	a := newSecuredAgentWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
 	unscoped := a.withScope("")
 	for events, owner := range map[string]auth.Scope{`"gang.ended"`: auth.ScopeGangs, ``: auth.ScopeVideos, `"gang.ended", "video.failed"`: ""} {
 		for _, scope := range []auth.Scope{auth.ScopeGangs, auth.ScopeVideos, ""} {

@@ -41,7 +41,7 @@ func (c *Cache) Get(ctx context.Context) (*Snapshot, error) {
 	}
 }
 
-// load has its own context, so that a viewer who leaves does not fail the others.
+// load takes a snapshot with its own context, so that a viewer who disconnects does not fail the others.
 func (c *Cache) load() (*Snapshot, error) {
 	if s := c.current.Load(); s != nil {
 		return s, nil

@@ -41,7 +41,8 @@ type Snapshot struct {
 	fullMap    func() (Document, error)
 }
 
-// take reads each part in its own turn of the leader's loop, so that submissions pass in between.
+// take builds a snapshot. It reads each part with a separate request to the leader's loop, so that submissions can be
+// handled in between.
 func take(ctx context.Context, source Source) (*Snapshot, error) {
 	s := &Snapshot{}
 	var err error

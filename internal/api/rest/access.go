@@ -10,14 +10,12 @@ type Access int
 // The access levels.
 const (
 	_ Access = iota
-	// Anybody needs no token: what load balancers ask, and what says that there is
-	// nothing.
+	// Public routes need no token. They are for load balancers' health checks, and for responses such as 404.
 	Anybody
-	// Tenants may use it for their own gangs, and operators for all.
+	// Tenants routes are open to tenants for their own gangs, and to operators for all.
 	Tenants
 	Operators
-	// Linked is for tenants, and for whoever has a link that one of them gave away: the handler
-	// checks its signature.
+	// Linked routes are open to tenants, and to any holder of a signed link. The handler checks the signature.
 	Linked
 	// Viewers is for viewers and operators. Readers adds tenants, for their own gangs. Both
 	// are for GET routes that return no tenant content, such as logs, results or prompts.
@@ -43,7 +41,7 @@ func (a Access) Scope() auth.Scope {
 	return auth.ScopeGangs
 }
 
-// May reports whether a role is enough.
+// Allows reports whether a role may use the route.
 func (a Access) May(role auth.Role) bool {
 	switch role {
 	case auth.Operator:
@@ -56,7 +54,7 @@ func (a Access) May(role auth.Role) bool {
 	return a == Anybody
 }
 
-// Whose tells those who were refused whose token they need.
+// RequiredToken describes the token that the route needs, for error messages.
 func (a Access) Whose() string {
 	switch a {
 	case Tenants, VideoTenants, TenantsOfAnyScope, Linked:

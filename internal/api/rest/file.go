@@ -14,35 +14,34 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// SendFile sends a file, or the part of it that is asked for. Its checksum never changes, and so it
-// serves as the entity tag.
+// SendFile sends a file, or the requested range of it. The file's SHA-256 is its ETag.
 func SendFile(w http.ResponseWriter, r *http.Request, log hclog.Logger, name string, a *gang.Artifact, body io.ReadSeeker) {
 	h := w.Header()
 	h.Set("ETag", `"`+a.SHA256+`"`)
-	if a.ContentType != "" { // else it is told from the content
+	if a.ContentType != "" { // otherwise net/http detects it from the content
 		h.Set("Content-Type", a.ContentType)
 	}
 	h.Set("Content-Disposition", mime.FormatMediaType("inline", map[string]string{"filename": name + path.Ext(a.Key)}))
 	if strings.Contains(r.Header.Get("Range"), ",") {
-		r.Header.Del("Range") // each part would be a request to the blob store; players ask for one
+		r.Header.Del("Range") // each range would be a request to the blob store, and players request only one
 	}
-	content := whileAllowed{ReadSeeker: body, ctx: r.Context()}
+	content := contextReader{ReadSeeker: body, ctx: r.Context()}
 	http.ServeContent(w, r, "", time.Time{}, &content)
 	if content.err != nil {
 		log.Warn("download interrupted", "id", name, "key", a.Key, "error", content.err)
-		panic(http.ErrAbortHandler) // the only way to tell a client that has its header
+		panic(http.ErrAbortHandler) // the only way to signal an error after the header was sent
 	}
 }
 
-// whileAllowed is read until the request's context ends, and so the token that it came with.
-type whileAllowed struct {
+// contextReader fails once the request's context ends, as it does when the caller's token is revoked.
+type contextReader struct {
 	io.ReadSeeker
 	ctx context.Context
-	err error // why it was not read on
+	err error // why reading stopped
 }
 
 // Read implements io.Reader.
-func (w *whileAllowed) Read(p []byte) (n int, err error) {
+func (w *contextReader) Read(p []byte) (n int, err error) {
 	err = context.Cause(w.ctx)
 	if err == nil {
 		n, err = w.ReadSeeker.Read(p)

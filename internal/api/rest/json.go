@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// WriteJSON sends a value. That the client has left by then is nobody's fault.
+// WriteJSON sends a value as JSON. It ignores write errors, which mean that the client has disconnected.
 func WriteJSON(w http.ResponseWriter, status int, value any) {
 	body, err := Encode(value)
 	if err != nil {
@@ -26,7 +26,7 @@ func WriteJSON(w http.ResponseWriter, status int, value any) {
 	_, _ = w.Write(body)
 }
 
-// ReadJSON decodes a small body; shape tells who sent another one what it is to be.
+// ReadJSON decodes a small JSON body. shape is an example of a valid body, for the error message.
 func ReadJSON(r *http.Request, into any, shape string) error {
 	in := json.NewDecoder(r.Body)
 	in.DisallowUnknownFields()

@@ -4,7 +4,7 @@ import (
 	"net/http"
 )
 
-// Handler answers a request, or returns the error to answer with.
+// Handler writes the response to a request, or returns an error for the server to send.
 type Handler func(w http.ResponseWriter, r *http.Request) error
 
 // Mode says which agent serves a route, and for how long.

@@ -8,10 +8,10 @@ import (
 	"github.com/gangd/gangd/internal/auth/audit"
 )
 
-// Visit is what the server knows about a request, for handlers and the audit log.
+// RequestInfo is what the server knows about a request, for handlers and the audit log.
 type Visit struct {
 	Who auth.Token
-	// ByLink is set if a signed link admitted the request. Who then has the operator's role, for that file only.
+	// ByLink is set if a signed link admitted the request. Caller then has the operator's role, for that file only.
 	ByLink bool
 	// Scope is the API that the route belongs to.
 	Scope auth.Scope
@@ -30,12 +30,12 @@ type Visit struct {
 // IsOperator reports whether the caller may see the causes of failures.
 func (v *Visit) IsOperator() bool { return v.Who.Role == auth.Operator && !v.ByLink }
 
-type visitKey struct{}
+type infoKey struct{}
 
-// WithVisit attaches v to a request's context.
+// WithInfo attaches v to a request's context.
 func WithVisit(ctx context.Context, v *Visit) context.Context {
-	return context.WithValue(ctx, visitKey{}, v)
+	return context.WithValue(ctx, infoKey{}, v)
 }
 
-// VisitOf returns the Visit of a request that has passed access control.
-func VisitOf(r *http.Request) *Visit { return r.Context().Value(visitKey{}).(*Visit) }
+// InfoOf returns the RequestInfo of a request that has passed access control.
+func VisitOf(r *http.Request) *Visit { return r.Context().Value(infoKey{}).(*Visit) }

@@ -29,27 +29,27 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// What people try who have no right to it. SECURITY.md has the threat model.
+// These tests make unauthorized and hostile requests. SECURITY.md has the threat model.
 
 const (
-	ours   = gang.ID("ours-00000000")
-	theirs = gang.ID("theirs-00000000")
-	fresh  = gang.ID("fresh-00000000") // there is none
+	ours    = gang.ID("ours-00000000")
+	theirs  = gang.ID("theirs-00000000")
+	missing = gang.ID("fresh-00000000") // does not exist
 )
 
-// notes keeps what is audited.
-type notes struct {
+// auditLog records the audit entries.
+type auditLog struct {
 	mu  sync.Mutex
 	all []audit.Entry
 }
 
-func (n *notes) Write(e audit.Entry) {
+func (n *auditLog) Write(e audit.Entry) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.all = append(n.all, e)
 }
 
-func (n *notes) last(t *testing.T) audit.Entry {
+func (n *auditLog) last(t *testing.T) audit.Entry {
 	t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -59,28 +59,28 @@ func (n *notes) last(t *testing.T) audit.Entry {
 	return n.all[len(n.all)-1]
 }
 
-// guardedAgent is one that asks for tokens, with two tenants that have a gang each.
-type guardedAgent struct {
-	*scheduler
-	url     string
-	server  *Server
-	gate    *tokens.Gate
-	records []auth.Record
-	notes   *notes
-	// Secrets of tokens: of the operator, of acme, whose gang is ours, of the other
-	// tenant, and of a node.
+// securedAgent is an agent with authentication, and with two tenants that have one gang each.
+type securedAgent struct {
+	*fakeScheduler
+	url      string
+	server   *Server
+	gate     *tokens.Gate
+	records  []auth.Record
+	auditLog *auditLog
+	// The secrets of the tokens of an operator, of the tenant acme, which owns the gang ours, of the other tenant,
+	// and of a node.
 	operator, acme, other, node string
 }
 
-func newGuarded(t testing.TB, adjust ...func(*Server)) *guardedAgent {
+func newSecuredAgent(t testing.TB, adjust ...func(*Server)) *securedAgent {
 	t.Helper()
-	return newGuardedWith(t, Options{}, adjust...)
+	return newSecuredAgentWith(t, Options{}, adjust...)
 }
 
-// newGuardedWith adds all that is not about tokens and gangs.
-func newGuardedWith(t testing.TB, o Options, adjust ...func(*Server)) *guardedAgent {
+// newSecuredAgentWith takes the options other than those for tokens and gangs.
+func newSecuredAgentWith(t testing.TB, o Options, adjust ...func(*Server)) *securedAgent {
 	t.Helper()
-	a := &guardedAgent{notes: new(notes), operator: strings.Repeat("op", 20)}
+	a := &securedAgent{auditLog: new(auditLog), operator: strings.Repeat("op", 20)}
 	file := filepath.Join(t.TempDir(), "operator.token")
 	if err := os.WriteFile(file, []byte(a.operator), 0o600); err != nil {
 		t.Fatal(err)
@@ -104,16 +104,16 @@ func newGuardedWith(t testing.TB, o Options, adjust ...func(*Server)) *guardedAg
 	}
 	a.gate.Set(a.records)
 	artifact := &gang.Artifact{Key: "k", SHA256: "s"}
-	a.scheduler = &scheduler{gangs: []gang.Status{
+	a.fakeScheduler = &fakeScheduler{gangs: []gang.Status{
 		{Record: gang.Record{ID: ours, Tenant: "acme", State: gang.Queued, GPUs: 8, Artifact: artifact, Thumbnail: artifact}},
 		{Record: gang.Record{ID: theirs, Tenant: "other", State: gang.Queued, GPUs: 8, Artifact: artifact, Thumbnail: artifact}},
 	}, watch: make(chan gang.Status)}
-	o.Scheduler = a.scheduler
+	o.Scheduler = a.fakeScheduler
 	o.Blobs = blobs{"k": "moov"}
 	o.Registry = prometheus.NewRegistry()
 	o.Log = hclog.NewNullLogger()
 	o.Gate = a.gate
-	o.Audit = a.notes
+	o.Audit = a.auditLog
 	o.Logs, o.Uploads = tempStores(t)
 	o.Runs = runs{}
 	a.server, err = New(o)
@@ -129,16 +129,16 @@ func newGuardedWith(t testing.TB, o Options, adjust ...func(*Server)) *guardedAg
 	return a
 }
 
-func (a *guardedAgent) call(t *testing.T, secret, method, path, body string, headers ...string) (int, string) {
+func (a *securedAgent) call(t *testing.T, secret, method, path, body string, headers ...string) (int, string) {
 	t.Helper()
 	if secret != "" {
 		headers = append(headers, "Authorization", "Bearer "+secret)
 	}
-	answer, text := call(t, method, a.url+path, "application/json", body, headers...)
-	return answer.StatusCode, text
+	response, text := call(t, method, a.url+path, "application/json", body, headers...)
+	return response.StatusCode, text
 }
 
-// bodyOf is one that a route can read.
+// bodyOf returns a valid request body for a route.
 func bodyOf(rt rest.Route) string {
 	switch rt.Path {
 	case "/v1/gangs":
@@ -155,55 +155,55 @@ func bodyOf(rt rest.Route) string {
 	return ""
 }
 
-// Each route says who may use it; whoever else comes is sent away, and changes nothing.
-func TestEveryRouteLetsInWhoMayUseIt(t *testing.T) {
+// Each route declares its access level. Any other caller is refused, and changes nothing.
+func TestRoutes_EnforceTheirAccessLevel(t *testing.T) {
 	service := newVideos()
-	a := newGuardedWith(t, Options{Videos: service, Webhooks: service, Page: http.NotFoundHandler()})
-	var routes sync.WaitGroup // at the same time: with each wrong token the gate waits for news of it
+	a := newSecuredAgentWith(t, Options{Videos: service, Webhooks: service, Page: http.NotFoundHandler()})
+	var routes sync.WaitGroup // concurrently, because the gate waits briefly for each unknown token to be replicated
 	for _, rt := range a.server.table {
-		routes.Go(func() { a.sendsAway(t, rt) })
+		routes.Go(func() { a.checkRefusals(t, rt) })
 	}
 	routes.Wait()
-	if len(a.gangs) != 2 || len(a.made) > 0 || len(a.windows) > 0 || len(service.all) > 0 || len(service.endpoints) > 0 {
-		t.Errorf("something was changed: %+v, %+v", a.scheduler, service)
+	if len(a.gangs) != 2 || len(a.tokens) > 0 || len(a.windows) > 0 || len(service.all) > 0 || len(service.endpoints) > 0 {
+		t.Errorf("something was changed: %+v, %+v", a.fakeScheduler, service)
 	}
 }
 
-func (a *guardedAgent) sendsAway(t *testing.T, rt rest.Route) {
-	path := strings.NewReplacer("{id}", string(fresh), "{name}", "n", "{gpu}", "g").Replace(rt.Path)
-	for who, secret := range map[string]string{"nobody": "", "a wrong token": a.acme[:len(a.acme)-1] + "v", "a node": a.node, "a tenant": a.acme} {
+func (a *securedAgent) checkRefusals(t *testing.T, rt rest.Route) {
+	path := strings.NewReplacer("{id}", string(missing), "{name}", "n", "{gpu}", "g").Replace(rt.Path)
+	for caller, secret := range map[string]string{"nobody": "", "a wrong token": a.acme[:len(a.acme)-1] + "v", "a node": a.node, "a tenant": a.acme} {
 		want := http.StatusUnauthorized
 		switch {
-		case rt.Access == rest.Anybody, rt.Access != rest.Operators && rt.Access != rest.Viewers && who == "a tenant":
+		case rt.Access == rest.Anybody, rt.Access != rest.Operators && rt.Access != rest.Viewers && caller == "a tenant":
 			continue
-		case who == "a node", who == "a tenant":
+		case caller == "a node", caller == "a tenant":
 			want = http.StatusForbidden
 		}
 		status, body := a.call(t, secret, rt.Method, path, bodyOf(rt))
 		if status != want || detail(t, body).Message == "" {
-			t.Errorf("%s %s by %s: %d, want %d: %s", rt.Method, rt.Path, who, status, want, body)
+			t.Errorf("%s %s by %s: %d, want %d: %s", rt.Method, rt.Path, caller, status, want, body)
 		}
 		if code := detail(t, body).Code; want == http.StatusForbidden && code != client.CodeForbidden {
-			t.Errorf("%s %s by %s: code %s", rt.Method, rt.Path, who, code)
+			t.Errorf("%s %s by %s: code %s", rt.Method, rt.Path, caller, code)
 		}
 	}
 }
 
-// A gang of another tenant is on no route anything else than one that does not exist.
-func TestAnotherTenantsGangIsNotThere(t *testing.T) {
-	a := newGuarded(t)
+// On every route, another tenant's gang gets the same response as a gang that does not exist.
+func TestAnotherTenantsGangIsNotFound(t *testing.T) {
+	a := newSecuredAgent(t)
 	for _, rt := range a.server.table {
 		if !strings.Contains(rt.Path, "/gangs/{id}") {
 			continue
 		}
 		t.Run(rt.Method+" "+rt.Path, func(t *testing.T) {
-			a.watch = nil // else the test's scheduler watches whatever it is asked for
+			a.watch = nil // otherwise the fake scheduler watches any ID
 			ask := func(id gang.ID) (int, string) {
 				status, body := a.call(t, a.acme, rt.Method, strings.Replace(rt.Path, "{id}", string(id), 1), bodyOf(rt))
 				return status, strings.ReplaceAll(body, string(id), "ID")
 			}
 			status, body := ask(theirs)
-			if none, noBody := ask(fresh); status != http.StatusNotFound || none != status || noBody != body {
+			if none, noBody := ask(missing); status != http.StatusNotFound || none != status || noBody != body {
 				t.Errorf("theirs: %d %s\nnone: %d %s", status, body, none, noBody)
 			}
 		})
@@ -213,8 +213,8 @@ func TestAnotherTenantsGangIsNotThere(t *testing.T) {
 	}
 }
 
-func TestATenantListsItsOwnAlone(t *testing.T) {
-	a := newGuarded(t)
+func TestList_ShowsATenantOnlyItsOwnGangs(t *testing.T) {
+	a := newSecuredAgent(t)
 	for _, query := range []string{"", "?tenant=other", "?prefix=theirs", "?tenant=acme"} {
 		_, body := a.call(t, a.acme, "GET", "/v1/gangs"+query, "")
 		if strings.Contains(body, string(theirs)) || strings.Contains(body, string(ours)) != (query == "" || query == "?tenant=acme") {
@@ -230,7 +230,7 @@ func TestATenantListsItsOwnAlone(t *testing.T) {
 }
 
 func TestATenantSubmitsForItself(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	submitted := func(secret, tenant string) (int, string) {
 		body := strings.Replace(seaJSON, "}", tenant+"}", 1)
 		status, text := a.call(t, secret, "POST", "/v1/gangs", body)
@@ -248,11 +248,11 @@ func TestATenantSubmitsForItself(t *testing.T) {
 	}
 }
 
-// A gang is not moved before another's, which would tell that there is one.
+// Reordering before another tenant's gang must not reveal that the gang exists.
 func TestReorderingBeforeAnotherTenantsGang(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	path := "/v1/gangs/" + string(ours) + "/reorder"
-	for _, before := range []gang.ID{theirs, fresh} {
+	for _, before := range []gang.ID{theirs, missing} {
 		if status, body := a.call(t, a.acme, "POST", path, fmt.Sprintf(`{"before": %q}`, before)); status != 404 || len(a.moved) > 0 {
 			t.Errorf("before %s: %d %s", before, status, body)
 		}
@@ -262,8 +262,8 @@ func TestReorderingBeforeAnotherTenantsGang(t *testing.T) {
 	}
 }
 
-// open follows a gang.
-func (a *guardedAgent) open(t *testing.T, secret string, id gang.ID) (*http.Response, context.CancelFunc) {
+// open starts a gang's event stream.
+func (a *securedAgent) open(t *testing.T, secret string, id gang.ID) (*http.Response, context.CancelFunc) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
@@ -272,16 +272,16 @@ func (a *guardedAgent) open(t *testing.T, secret string, id gang.ID) (*http.Resp
 		t.Fatal(err)
 	}
 	r.Header.Set("Authorization", "Bearer "+secret)
-	answer, err := http.DefaultClient.Do(r)
+	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { answer.Body.Close() })
-	return answer, cancel
+	t.Cleanup(func() { response.Body.Close() })
+	return response, cancel
 }
 
 func TestAStreamEndsWithItsToken(t *testing.T) {
-	a := newGuarded(t)
+	a := newSecuredAgent(t)
 	stream, _ := a.open(t, a.acme, ours)
 	if stream.StatusCode != 200 {
 		t.Fatalf("HTTP %d", stream.StatusCode)
@@ -296,31 +296,31 @@ func TestAStreamEndsWithItsToken(t *testing.T) {
 }
 
 func TestMoreStreamsThanOneTokenMayOpen(t *testing.T) {
-	a := newGuarded(t, func(s *Server) { s.streams = connlimit.New(2) })
+	a := newSecuredAgent(t, func(s *Server) { s.streams = connlimit.New(2) })
 	a.open(t, a.acme, ours)
-	_, leave := a.open(t, a.acme, ours)
-	if answer, _ := a.open(t, a.acme, ours); answer.StatusCode != 429 || answer.Header.Get("Retry-After") == "" {
-		t.Errorf("the third one got %d", answer.StatusCode)
+	_, release := a.open(t, a.acme, ours)
+	if response, _ := a.open(t, a.acme, ours); response.StatusCode != 429 || response.Header.Get("Retry-After") == "" {
+		t.Errorf("the third one got %d", response.StatusCode)
 	}
-	if answer, _ := a.open(t, a.other, theirs); answer.StatusCode != 200 {
-		t.Errorf("another tenant got %d", answer.StatusCode)
+	if response, _ := a.open(t, a.other, theirs); response.StatusCode != 200 {
+		t.Errorf("another tenant got %d", response.StatusCode)
 	}
-	leave()
-	for answer, _ := a.open(t, a.acme, ours); answer.StatusCode != 200; answer, _ = a.open(t, a.acme, ours) {
-		if answer.StatusCode != 429 {
-			t.Fatalf("after one has ended: %d", answer.StatusCode)
+	release()
+	for response, _ := a.open(t, a.acme, ours); response.StatusCode != 200; response, _ = a.open(t, a.acme, ours) {
+		if response.StatusCode != 429 {
+			t.Fatalf("after one has ended: %d", response.StatusCode)
 		}
 	}
 }
 
-// One tenant that asks without end leaves room for others, and all of them for an operator, who may
-// want to cancel what they do.
-func TestRequestsWithoutNumber(t *testing.T) {
-	a := newGuarded(t, func(s *Server) {
-		s.asked = connlimit.New(3)
-		s.askedBy = connlimit.New(2)
+// A tenant that floods the API leaves capacity for other tenants. All tenants together leave capacity for an
+// operator, who may need to cancel their gangs.
+func TestConcurrentRequestsAreLimitedPerTenant(t *testing.T) {
+	a := newSecuredAgent(t, func(s *Server) {
+		s.inFlight = connlimit.New(3)
+		s.inFlightByToken = connlimit.New(2)
 	})
-	underWay := func(tenant int) { a.server.asked.Take(""); a.server.askedBy.Take(a.records[tenant].ID) }
+	inProgress := func(tenant int) { a.server.inFlight.Take(""); a.server.inFlightByToken.Take(a.records[tenant].ID) }
 	expect := func(when string, statuses map[string]int) {
 		for secret, want := range statuses {
 			if status, body := a.call(t, secret, "GET", "/v1/gangs", ""); status != want {
@@ -328,16 +328,16 @@ func TestRequestsWithoutNumber(t *testing.T) {
 			}
 		}
 	}
-	underWay(0)
-	underWay(0)
+	inProgress(0)
+	inProgress(0)
 	expect("one tenant has asked for much", map[string]int{a.acme: 429, a.other: 200, a.operator: 200})
-	underWay(1)
+	inProgress(1)
 	expect("another one too", map[string]int{a.acme: 429, a.other: 429, a.operator: 200})
 }
 
-// Only the one header counts, and it counts whole.
-func TestTokensInOtherPlaces(t *testing.T) {
-	a := newGuarded(t)
+// A token is accepted only in its header, and only in full.
+func TestTokenIsAcceptedOnlyInItsHeader(t *testing.T) {
+	a := newSecuredAgent(t)
 	for name, c := range map[string]struct {
 		path    string
 		headers []string
@@ -357,9 +357,9 @@ func TestTokensInOtherPlaces(t *testing.T) {
 	}
 }
 
-// What an agent adds when it forwards gives nobody a right who sends it himself.
-func TestHeadersOfForwarding(t *testing.T) {
-	a := newGuarded(t)
+// A client gains no rights by sending the headers that a forwarding agent adds.
+func TestForwardingHeadersGrantNoRights(t *testing.T) {
+	a := newSecuredAgent(t)
 	smuggled := []string{"X-Gangd-Forwarded", "1", "X-Forwarded-For", "127.0.0.1", "X-Forwarded-Host", "gangd", "X-Real-Ip", "127.0.0.1"}
 	if status, _ := a.call(t, "", "GET", "/v1/gangs", "", smuggled...); status != 401 {
 		t.Errorf("without a token: %d", status)
@@ -370,17 +370,16 @@ func TestHeadersOfForwarding(t *testing.T) {
 	if status, _ := a.call(t, a.acme, "GET", "/v1/cluster", "", smuggled...); status != 403 {
 		t.Errorf("an operator's route: %d", status)
 	}
-	if e := a.notes.last(t); strings.HasPrefix(e.Address, "127.0.0.1:") == false || e.For != "127.0.0.1" || e.Token != a.records[0].ID {
+	if e := a.auditLog.last(t); strings.HasPrefix(e.Address, "127.0.0.1:") == false || e.For != "127.0.0.1" || e.Token != a.records[0].ID {
 		t.Errorf("audited as %+v", e)
 	}
 }
 
-// A request that another agent forwards has the rights of its token at the leader, and no
-// others, whatever it says of the connection.
-func TestForwardedRequestsAreAskedForTheirToken(t *testing.T) {
-	leader, follower := newGuarded(t), newGuarded(t)
-	follower.scheduler.follow = true
-	follower.scheduler.leader = leader.url
+// At the leader, a forwarded request has only the rights of its token, whatever its headers claim about the connection.
+func TestForwardedRequestsNeedAValidToken(t *testing.T) {
+	leader, follower := newSecuredAgent(t), newSecuredAgent(t)
+	follower.fakeScheduler.follow = true
+	follower.fakeScheduler.leader = leader.url
 	for _, c := range []struct {
 		secret, path string
 		status       int
@@ -397,41 +396,41 @@ func TestForwardedRequestsAreAskedForTheirToken(t *testing.T) {
 			t.Errorf("%s %v: %d, want %d: %s", c.path, c.headers, status, c.status, body)
 		}
 	}
-	// A token that is revoked is refused by the leader, though the follower has not heard of it.
+	// The leader refuses a revoked token, even if the follower has not learned of the revocation.
 	leader.gate.Set(nil)
 	if status, _ := follower.call(t, leader.acme, "GET", "/v1/gangs", ""); status != 401 {
 		t.Errorf("after it was revoked at the leader: %d", status)
 	}
 }
 
-func TestSecretsAreToldOnce(t *testing.T) {
-	a := newGuarded(t)
+func TestTokenSecretsAreShownOnlyOnce(t *testing.T) {
+	a := newSecuredAgent(t)
 	status, body := a.call(t, a.operator, "POST", "/v1/tokens", `{"role": "tenant", "tenant": "acme", "name": "ci", "ttl_ms": 60000}`)
 	var made client.CreatedToken
 	if err := json.Unmarshal([]byte(body), &made); err != nil || status != 201 || !auth.IsSecret(made.Secret) || made.Expires != made.Created+60_000 {
 		t.Fatalf("%d %s: %v", status, body, err)
 	}
-	if e := a.notes.last(t); e.Status != 201 || !slices.Equal(e.Touched, []string{made.ID}) || e.Role != "operator" {
+	if e := a.auditLog.last(t); e.Status != 201 || !slices.Equal(e.Touched, []string{made.ID}) || e.Role != "operator" {
 		t.Errorf("audited as %+v", e)
 	}
 	_, list := a.call(t, a.operator, "GET", "/v1/tokens", "")
-	// Somebody puts it where a log would have it.
+	// A client puts the secret in places that are logged.
 	a.call(t, "", "POST", "/v1/gangs/"+made.Secret+"/cancel", "", "X-Forwarded-For", made.Secret)
-	text := list + string(gang.Encode(a.notes.all))
+	text := list + string(gang.Encode(a.auditLog.all))
 	words := made.Secret[strings.LastIndex(made.Secret, "_")+1:]
 	if !strings.Contains(list, made.ID) || strings.Contains(text, words) || strings.Contains(text, "hash") {
 		t.Errorf("the secret's words are in %s", text)
 	}
-	if status, _ := a.call(t, a.operator, "DELETE", "/v1/tokens/"+made.ID, ""); status != 200 || len(a.made) > 0 {
-		t.Errorf("revoked: %d, left are %v", status, a.made)
+	if status, _ := a.call(t, a.operator, "DELETE", "/v1/tokens/"+made.ID, ""); status != 200 || len(a.tokens) > 0 {
+		t.Errorf("revoked: %d, left are %v", status, a.tokens)
 	}
 	if status, _ := a.call(t, a.operator, "DELETE", "/v1/tokens/"+made.ID, ""); status != 404 {
 		t.Errorf("revoked again: %d", status)
 	}
 }
 
-func TestBodiesThatAreMadeToHurt(t *testing.T) {
-	a := newGuarded(t)
+func TestHostileBodiesAreRefused(t *testing.T) {
+	a := newSecuredAgent(t)
 	deep := func(open, inner, end string, n int) string {
 		return strings.Repeat(open, n) + inner + strings.Repeat(end, n)
 	}
@@ -457,9 +456,9 @@ func TestBodiesThatAreMadeToHurt(t *testing.T) {
 		"another type":            {"multipart/form-data; boundary=x", "--x--", 415},
 	} {
 		t.Run(name, func(t *testing.T) {
-			answer, body := call(t, "POST", a.url+"/v1/gangs", c.kind, c.body, "Authorization", "Bearer "+a.acme)
-			if answer.StatusCode != c.status || detail(t, body).Message == "" || len(body) > 64<<10 {
-				t.Errorf("%d, want %d: %.300s (%d bytes)", answer.StatusCode, c.status, body, len(body))
+			response, body := call(t, "POST", a.url+"/v1/gangs", c.kind, c.body, "Authorization", "Bearer "+a.acme)
+			if response.StatusCode != c.status || detail(t, body).Message == "" || len(body) > 64<<10 {
+				t.Errorf("%d, want %d: %.300s (%d bytes)", response.StatusCode, c.status, body, len(body))
 			}
 		})
 	}
@@ -468,8 +467,8 @@ func TestBodiesThatAreMadeToHurt(t *testing.T) {
 	}
 }
 
-func TestPathsThatLeadElsewhere(t *testing.T) {
-	a := newGuarded(t)
+func TestPathTraversalIsRefused(t *testing.T) {
+	a := newSecuredAgent(t)
 	for _, path := range []string{
 		"/v1/gangs/..%2f..%2ftokens%2fabc", "/v1/gangs/%2e%2e%2f%2e%2e%2fetc%2fpasswd/artifact", "/v1/gangs/theirs-00000000%00/artifact",
 		"/v1/gangs/ours-00000000%2f..%2ftheirs-00000000", "/v1/gangs/OURS-00000000", "/v1/gangs/ours-00000000%0d%0aX: y/events",
@@ -485,8 +484,8 @@ func TestPathsThatLeadElsewhere(t *testing.T) {
 	}
 }
 
-// served answers on a listener as an agent does.
-func (a *guardedAgent) served(t *testing.T) string {
+// listen serves on a real listener, as an agent does, and returns its address.
+func (a *securedAgent) listen(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -504,14 +503,13 @@ func (a *guardedAgent) served(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// A client that sends its header, or its body, one letter at a time is cut off, and so is
-// one whose header has no end.
-func TestClientsThatAreSlowOrEndless(t *testing.T) {
-	a := newGuarded(t, func(s *Server) {
+// A client is disconnected if it sends its header or body very slowly, or if its header never ends.
+func TestSlowClientsAreDisconnected(t *testing.T) {
+	a := newSecuredAgent(t, func(s *Server) {
 		s.headerTimeout = 50 * time.Millisecond
 		s.bodyTimeout = 50 * time.Millisecond
 	})
-	address := a.served(t)
+	address := a.listen(t)
 	for name, text := range map[string]string{
 		"in its header":   "GET /healthz HTTP/1.1\r\nHost: x\r\n",
 		"in its body":     "POST /v1/gangs HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nAuthorization: Bearer " + a.acme + "\r\nContent-Length: 100\r\n\r\n{",
@@ -523,17 +521,18 @@ func TestClientsThatAreSlowOrEndless(t *testing.T) {
 		}
 		defer conn.Close()
 		_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
-		_, _ = io.WriteString(conn, text) // it may be cut off before it has said all
-		answer, err := io.ReadAll(conn)
-		if errors.Is(err, os.ErrDeadlineExceeded) || strings.Contains(string(answer), "200 OK") || strings.Contains(string(answer), "201 Created") {
-			t.Errorf("%s: %v, %s", name, err, answer)
+		_, _ = io.WriteString(conn, text) // the server may disconnect before the write is complete
+		response, err := io.ReadAll(conn)
+		if errors.Is(err, os.ErrDeadlineExceeded) || strings.Contains(string(response), "200 OK") || strings.Contains(string(response), "201 Created") {
+			t.Errorf("%s: %v, %s", name, err, response)
 		}
 	}
 }
 
-// Who owns a domain can have it lead to loopback, once a browser shows their page: to the browser both are one site.
-func TestADomainThatLeadsToLoopback(t *testing.T) {
-	url := serve(t, &scheduler{}, nil).URL
+// In DNS rebinding, an attacker points a domain at loopback after a browser has loaded their page. The browser then
+// treats both as one site.
+func TestDNSRebindingIsRefused(t *testing.T) {
+	url := serve(t, &fakeScheduler{}, nil).URL
 	port := url[strings.LastIndex(url, ":"):]
 	get := func(host, path string) int {
 		r, err := http.NewRequest("GET", url+path, nil)
@@ -541,13 +540,13 @@ func TestADomainThatLeadsToLoopback(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.Host = host
-		r.Header.Set(forwardedHeader, "gangd-1") // a page can say so of its own site
-		answer, err := http.DefaultClient.Do(r)
+		r.Header.Set(forwardedHeader, "gangd-1") // a page can set this header on requests to its own site
+		response, err := http.DefaultClient.Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer.Body.Close()
-		return answer.StatusCode
+		response.Body.Close()
+		return response.StatusCode
 	}
 	for host, want := range map[string]int{
 		"evil.example" + port: 403, "evil.example.": 403, "127.0.0.1.evil.example" + port: 403,
@@ -557,19 +556,19 @@ func TestADomainThatLeadsToLoopback(t *testing.T) {
 			t.Errorf("%s: %d, want %d", host, got, want)
 		}
 	}
-	if got := get("gpu-head.example", "/healthz"); got != 200 { // by a proxy that passes the name on
+	if got := get("gpu-head.example", "/healthz"); got != 200 { // as from a proxy that preserves the host name
 		t.Errorf("whether the agent lives is answered %d", got)
 	}
 }
 
-// Without tokens gangd listens on loopback, where a browser reaches it for each page that it shows. A form
-// needs nobody's leave.
-func TestAPageOfAnotherSiteSubmitsNothing(t *testing.T) {
-	s := &scheduler{}
+// Without authentication gangd listens on loopback, which any page in a browser can reach. A form submission needs no
+// CORS preflight.
+func TestCrossSiteSubmissionIsRefused(t *testing.T) {
+	s := &fakeScheduler{}
 	url := serve(t, s, nil).URL
 	post := func(headers ...string) int {
-		answer, _ := call(t, "POST", url+"/v1/gangs", "text/plain", "gang \"sea\" {\n  template = \"ddim\"\n  gpus = 1\n}\n", headers...)
-		return answer.StatusCode
+		response, _ := call(t, "POST", url+"/v1/gangs", "text/plain", "gang \"sea\" {\n  template = \"ddim\"\n  gpus = 1\n}\n", headers...)
+		return response.StatusCode
 	}
 	for name, c := range map[string]struct {
 		headers []string

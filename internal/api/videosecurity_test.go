@@ -18,12 +18,12 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// What people try on videos and webhooks who have no right to it, as in attempts_test.go.
+// These tests make unauthorized and hostile requests for videos and webhooks, as security_test.go does for gangs.
 
-// What another tenant has is answered on each route in the words that there are for what never was.
-func TestAnotherTenantsVideosAndWebhooksAreNotThere(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.others, video.Succeeded, nil)
+// On every route, another tenant's object gets the same response as one that does not exist.
+func TestAnotherTenantsVideosAndWebhooksAreNotFound(t *testing.T) {
+	s := newVideoAgent(t)
+	s.setState(t, s.others, video.Succeeded, nil)
 	for tenant, id := range map[string]string{"other": "wh_theirs", "acme": "wh_ours"} {
 		if err := s.Register(t.Context(), video.Endpoint{ID: id, Tenant: tenant, URL: hook, Secrets: []string{"whsec_" + tenant}}); err != nil {
 			t.Fatal(err)
@@ -41,13 +41,13 @@ func TestAnotherTenantsVideosAndWebhooksAreNotThere(t *testing.T) {
 				continue
 			}
 			tried++
-			said := [2]string{}
+			output := [2]string{}
 			for i, id := range ids {
 				status, body := s.call(t, s.acme, rt.Method, strings.Replace(rt.Path, "{id}", id, 1), `{"prompt": "x"}`)
-				said[i] = fmt.Sprint(status, strings.ReplaceAll(body, id, "ID"))
+				output[i] = fmt.Sprint(status, strings.ReplaceAll(body, id, "ID"))
 			}
-			if said[0] != said[1] || !strings.HasPrefix(said[0], "404") {
-				t.Errorf("%s %s:\ntheirs   %s\nnobody's %s", rt.Method, rt.Path, said[0], said[1])
+			if output[0] != output[1] || !strings.HasPrefix(output[0], "404") {
+				t.Errorf("%s %s:\ntheirs   %s\nnobody's %s", rt.Method, rt.Path, output[0], output[1])
 			}
 		}
 	}
@@ -66,12 +66,12 @@ func TestAnotherTenantsVideosAndWebhooksAreNotThere(t *testing.T) {
 	}
 }
 
-// A link opens the one file that it was made for, for its time, and nothing else.
-func TestLinksThatWereChanged(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.mine, video.Succeeded, nil)
-	s.becomes(t, s.others, video.Succeeded, nil)
-	v, _ := ask[client.Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
+// A signed link opens only the file that it was signed for, and only until it expires.
+func TestTamperedLinksAreRefused(t *testing.T) {
+	s := newVideoAgent(t)
+	s.setState(t, s.mine, video.Succeeded, nil)
+	s.setState(t, s.others, video.Succeeded, nil)
+	v, _ := send[client.Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
 	link := v.Links["thumbnail"]
 	if status, body := s.call(t, "", "GET", link, ""); status != 200 || body != "a picture" {
 		t.Fatalf("%s: %d %s", link, status, body)
@@ -97,11 +97,11 @@ func TestLinksThatWereChanged(t *testing.T) {
 	}
 }
 
-func TestSecretsOfWebhooksAreToldOnce(t *testing.T) {
-	s := newStudio(t)
-	made, answer := ask[client.Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`"}`)
-	if !strings.HasPrefix(made.Secret, "whsec_") || answer.Header.Get("Cache-Control") != "no-store" {
-		t.Fatalf("%+v, %v", made, answer.Header)
+func TestWebhookSecretsAreShownOnlyOnce(t *testing.T) {
+	s := newVideoAgent(t)
+	made, response := send[client.Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`"}`)
+	if !strings.HasPrefix(made.Secret, "whsec_") || response.Header.Get("Cache-Control") != "no-store" {
+		t.Fatalf("%+v, %v", made, response.Header)
 	}
 	for _, secret := range []string{s.acme, s.operator} {
 		for _, path := range []string{"/v1/webhooks", "/v1/webhooks/deliveries"} {
@@ -110,19 +110,19 @@ func TestSecretsOfWebhooksAreToldOnce(t *testing.T) {
 			}
 		}
 	}
-	if text := string(gang.Encode(s.notes.all)); !strings.Contains(text, made.ID) || strings.Contains(text, made.Secret) {
+	if text := string(gang.Encode(s.auditLog.all)); !strings.Contains(text, made.ID) || strings.Contains(text, made.Secret) {
 		t.Errorf("audited is %s", text)
 	}
 }
 
-// Until moderation has seen it, nobody has a video: not through its gang either.
-func TestAVideoThatNobodyHasLookedAt(t *testing.T) {
-	s := newStudio(t)
-	s.scheduler.gangs = append(s.scheduler.gangs, gang.Status{ // its specification is lost
+// A video cannot be downloaded before moderation, not even through its gang.
+func TestUnmoderatedVideoCannotBeDownloaded(t *testing.T) {
+	s := newVideoAgent(t)
+	s.fakeScheduler.gangs = append(s.fakeScheduler.gangs, gang.Status{ // its specification is lost
 		Record: gang.Record{ID: s.mine.GangID(), Tenant: "acme", State: gang.Succeeded, Artifact: &gang.Artifact{Key: "k"}, Thumbnail: &gang.Artifact{Key: "k"}},
 	})
 	for _, state := range []video.State{video.Validating, video.Publishing, video.Rejected, video.Cancelled, video.Failed} {
-		s.becomes(t, s.mine, state, func(v *video.View) { v.Files = &video.Files{Video: gang.Artifact{Key: "v"}} })
+		s.setState(t, s.mine, state, func(v *video.View) { v.Files = &video.Files{Video: gang.Artifact{Key: "v"}} })
 		for _, path := range []string{"/v1/videos/" + string(s.mine) + "/content", "/v1/gangs/" + string(s.mine.GangID()) + "/artifact", "/v1/gangs/" + string(s.mine.GangID()) + "/thumbnail"} {
 			if status, body := s.call(t, s.acme, "GET", path, ""); status != 404 || detail(t, body).Code != client.CodeNoArtifact {
 				t.Errorf("%s, at %s: %d %s", state, path, status, body)
@@ -132,8 +132,8 @@ func TestAVideoThatNobodyHasLookedAt(t *testing.T) {
 }
 
 func TestVideoContent_UnpublishedIsForOperators(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.mine, video.Failed, func(v *video.View) { v.Files = &video.Files{Video: gang.Artifact{Key: "v"}} })
+	s := newVideoAgent(t)
+	s.setState(t, s.mine, video.Failed, func(v *video.View) { v.Files = &video.Files{Video: gang.Artifact{Key: "v"}} })
 	for i, c := range []struct {
 		token, variant string
 		want           int
@@ -145,7 +145,7 @@ func TestVideoContent_UnpublishedIsForOperators(t *testing.T) {
 }
 
 func TestVideoContent_FailedVideoWithoutItsOutput(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	for i, c := range []struct {
 		token, variant string
 		expires        int64
@@ -156,7 +156,7 @@ func TestVideoContent_FailedVideoWithoutItsOutput(t *testing.T) {
 		{s.operator, "unpublished", 1, client.CodeExpired},
 		{s.operator, "unpublished", 0, client.CodeExpired},
 	} {
-		s.becomes(t, s.mine, video.Failed, func(v *video.View) {
+		s.setState(t, s.mine, video.Failed, func(v *video.View) {
 			v.Files = &video.Files{Video: gang.Artifact{Key: "lost"}}
 			v.Expires = c.expires
 		})
@@ -167,23 +167,23 @@ func TestVideoContent_FailedVideoWithoutItsOutput(t *testing.T) {
 	}
 }
 
-// What is made for a video goes with it, and not with its gang: another gang would leave it for good.
-func TestAGangThatIsTakenForAVideos(t *testing.T) {
-	s := newStudio(t)
+// A video's gang has its files deleted with the video. So no ordinary gang may pass for one, or its files would never
+// be deleted.
+func TestSubmit_RefusesTheNameOfAVideoGang(t *testing.T) {
+	s := newVideoAgent(t)
 	status, body := s.call(t, s.acme, "POST", "/v1/gangs", `{"name": "`+s.mine.GangName()+`", "template": "ddim", "gpus": 1}`)
 	if status != 422 || *detail(t, body).Param != "name" {
 		t.Errorf("%d %s", status, body)
 	}
 }
 
-// Large images are taken from few at one time, so that nobody fills the memory by sending all of them but
-// for the last byte.
-func TestLargeImagesWithoutNumber(t *testing.T) {
-	s := newStudio(t)
+// Few large images are accepted concurrently. Otherwise clients could fill the memory by withholding the last byte of each.
+func TestConcurrentLargeImagesAreLimited(t *testing.T) {
+	s := newVideoAgent(t)
 	s.server.bodyTimeout = time.Hour
 	large := `{"prompt": "a boat", "input_reference": {"image_url": "data:image/png;base64,` + base64.StdEncoding.EncodeToString([]byte(pixel+strings.Repeat("a", 2*config.MaxFileBytes)))
 	const maxBulkyOf = 8
-	answers := make(chan string, maxBulkyOf+1)
+	responses := make(chan string, maxBulkyOf+1)
 	for range maxBulkyOf + 1 {
 		conn, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
 		if err != nil {
@@ -193,10 +193,10 @@ func TestLargeImagesWithoutNumber(t *testing.T) {
 		go func() {
 			fmt.Fprintf(conn, "POST /v1/videos HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nAuthorization: Bearer %s\r\nContent-Length: %d\r\n\r\n%s", s.acme, videoapi.MaxBodyBytes, large)
 			line, _ := bufio.NewReader(conn).ReadString('\n')
-			answers <- line
+			responses <- line
 		}()
 	}
-	if first := <-answers; !strings.Contains(first, "429") { // the others wait for the rest
+	if first := <-responses; !strings.Contains(first, "429") { // the others wait for the rest
 		t.Errorf("one more is answered %q", first)
 	}
 	// A remix is a small request, but holds the first video's image in memory.
@@ -205,7 +205,7 @@ func TestLargeImagesWithoutNumber(t *testing.T) {
 		id   video.ID
 		want int
 	}{s.acme: {s.mine, 429}, s.other: {s.others, 200}} {
-		s.becomes(t, c.id, video.Succeeded, func(v *video.View) {
+		s.setState(t, c.id, video.Succeeded, func(v *video.View) {
 			v.Request.Image = &gang.Artifact{Key: "i", Bytes: 2 * config.MaxFileBytes, ContentType: "image/png"}
 		})
 		if status, body := s.call(t, token, "POST", "/v1/videos/"+string(c.id)+"/remix", `{"prompt": "a red boat"}`); status != c.want {
@@ -220,13 +220,13 @@ func TestLargeImagesWithoutNumber(t *testing.T) {
 	}
 }
 
-// Who has a link needs no token, and may not take all connections with it.
+// A signed link needs no token, so its downloads must not be able to take all connections.
 func TestMoreDownloadsThanOneLinkAllows(t *testing.T) {
-	s := newStudio(t)
+	s := newVideoAgent(t)
 	s.server.linked = connlimit.New(1)
-	s.files["v"] = strings.Repeat("a", 64<<20) // more than the kernel takes for a reader that waits
-	s.becomes(t, s.mine, video.Succeeded, nil)
-	shown, _ := ask[client.Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
+	s.files["v"] = strings.Repeat("a", 64<<20) // more than the kernel buffers for a stalled reader
+	s.setState(t, s.mine, video.Succeeded, nil)
+	shown, _ := send[client.Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
 	link := s.url + shown.Links["video"]
 	first, err := http.Get(link)
 	if err != nil {
@@ -238,18 +238,18 @@ func TestMoreDownloadsThanOneLinkAllows(t *testing.T) {
 	first.Body.Close()
 }
 
-// What no transaction has room for would end the desk, each time that somebody asks for it.
-func TestRecordsWithoutEnd(t *testing.T) {
-	s := newStudio(t)
+// A record that fits no Consul transaction would stop the video service whenever it is requested.
+func TestOversizedRecordsAreRefused(t *testing.T) {
+	s := newVideoAgent(t)
 	many := strings.Repeat(`"video.completed", "video.failed", `, 20_000)
-	made, answer := ask[client.Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`", "events": [`+many+`"video.completed"]}`)
-	if events := s.endpoints[0].Events; answer.StatusCode != 200 || len(made.Events) != 2 || len(events) != 2 {
-		t.Errorf("%s: an endpoint with %d events", answer.Status, len(events))
+	made, response := send[client.Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`", "events": [`+many+`"video.completed"]}`)
+	if events := s.endpoints[0].Events; response.StatusCode != 200 || len(made.Events) != 2 || len(events) != 2 {
+		t.Errorf("%s: an endpoint with %d events", response.Status, len(events))
 	}
 	for path, body := range map[string]string{"/v1/videos": `{"prompt": "a boat", "tenant": "%s"}`, "/v1/webhooks": `{"url": "` + hook + `", "tenant": "%s"}`} {
 		for _, tenant := range []string{strings.Repeat("a", 600_000), "two words"} {
-			if status, said := s.call(t, s.operator, "POST", path, fmt.Sprintf(body, tenant)); status != 400 || *detail(t, said).Param != "tenant" {
-				t.Errorf("%s for the tenant %.20q: %d %.200s", path, tenant, status, said)
+			if status, output := s.call(t, s.operator, "POST", path, fmt.Sprintf(body, tenant)); status != 400 || *detail(t, output).Param != "tenant" {
+				t.Errorf("%s for the tenant %.20q: %d %.200s", path, tenant, status, output)
 			}
 		}
 	}
