@@ -20,17 +20,6 @@ type ArchivePage struct {
 	Indexing bool
 }
 
-// Name returns an ID without its unique suffix.
-func (id ID) Name() string { return string(id[:max(0, len(id)-UniqueLen-1)]) }
-
-// Name returns the name in the gang's specification.
-func (r *Record) Name() string {
-	if r.Array != nil {
-		return r.Array.ID.Name()
-	}
-	return r.ID.Name()
-}
-
 // MatchesFinished reports whether a finished gang can match the selection.
 func (s *Selection) TakesFinished() bool {
 	return s.Code == "" && (len(s.States) == 0 || slices.ContainsFunc(s.States, State.Terminal))

@@ -76,14 +76,3 @@ type RankFailure struct {
 	// Traceback is the rank's crash report, or else the end of its stderr.
 	Traceback []string
 }
-
-// ClassExit is the error class of a program without the runner protocol that exits with a nonzero code.
-const ClassExit = "exit"
-
-// RankErrorText joins the class and message of a rank's error, unless the message already says both.
-func RankErrorText(class, message string) string {
-	if class == ClassExit {
-		return message
-	}
-	return class + ": " + message
-}

@@ -1,12 +1,6 @@
 package gang
 
-import (
-	"errors"
-	"slices"
-)
-
-// ErrNotWaiting is wrapped if an operation that needs a pending gang is applied to another gang.
-var ErrNotWaiting = errors.New("gang is not pending")
+import "slices"
 
 // Explanation is a gang's status with its forecast, as shown by `gangd explain`.
 type Outlook struct {

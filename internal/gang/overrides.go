@@ -250,9 +250,6 @@ func (p *OverridePolicy) Admit(s *Spec, resettable bool) error {
 	return nil
 }
 
-// RefusalForbiddenOverride means that the template does not allow one of the gang's overrides.
-const RefusalForbiddenOverride RefusalCode = "forbidden_override"
-
 func forbiddenOverride(field, reason string) error {
 	return &RefusedError{Code: RefusalForbiddenOverride, Field: field, Reason: "forbidden override: " + reason}
 }

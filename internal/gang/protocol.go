@@ -13,3 +13,6 @@ const (
 	// MinNodeRelease is the previous release.
 	MinNodeRelease = "0.5"
 )
+
+// LinkService is the name of the Consul service through which nodes find the agents.
+const LinkService = "gangd-link"

@@ -103,22 +103,3 @@ func (r WaitReason) Redacted(hidden func(ID) bool) WaitReason {
 	r.Victims = slices.DeleteFunc(slices.Clone(r.Victims), hidden)
 	return r
 }
-
-// RefusalCode classifies the scheduler's refusal of a gang.
-type RefusalCode string
-
-// The refusal codes.
-const (
-	UnknownTier  RefusalCode = "unknown_tier"
-	UnknownLevel RefusalCode = "unknown_level"
-	// Unschedulable gangs would not fit even a healthy, idle cluster.
-	Unschedulable RefusalCode = "unschedulable"
-	// OverQuota gangs exceed their tenant's max_gpus at every size.
-	OverQuota      RefusalCode = "over_quota"
-	TooManyTenants RefusalCode = "too_many_tenants"
-)
-
-// Refuse returns a *RefusedError with this code for an attribute of a gang.
-func (c RefusalCode) Refuse(field, format string, args ...any) error {
-	return &RefusedError{Code: c, Field: field, Reason: fmt.Sprintf(format, args...)}
-}

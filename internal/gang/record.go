@@ -1,52 +1,13 @@
 package gang
 
 import (
-	"bytes"
-	"encoding/base32"
-	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
-	"strings"
-	"time"
 )
-
-// SchemaVersion is written into every record. A record with a higher version is refused, so that an old gangd does
-// not misread what a newer one wrote.
-const SchemaVersion = 1
-
-// maxGangVersion is the highest version of a gang's record that can be read. Releases 0.2 to 0.5
-// gave some gangs version 2 or 3, in the same format, so a change of that format needs version 4.
-const maxGangVersion = 3
-
-// LinkService is the name of the Consul service through which nodes find the agents.
-const LinkService = "gangd-link"
 
 // ErrNewerSchema is wrapped if a record has a higher schema version than this gangd supports. Such a record is not
 // corrupt, and must be kept.
 var ErrLaterSchema = errors.New("written by a newer gangd: upgrade this agent")
-
-// ID identifies a gang. It is the gang's name, a dash, and a unique suffix of eight characters, such as "sea-k3v9qd2m".
-type ID string
-
-// LaneID identifies a lane. It is derived from the gang, attempt and member for which the lane was opened, so opening
-// a lane is idempotent.
-type LaneID string
-
-// Fence identifies a leader's term. It is the cluster's epoch, and Consul's ModifyIndex of the write that acquired
-// the lock. Every write and order carries it, so that those of a deposed leader can be rejected.
-type Fence struct {
-	Epoch uint64 `json:"epoch"`
-	Index uint64 `json:"index"`
-}
-
-// Before reports whether f is an earlier term than g.
-func (f Fence) Before(g Fence) bool {
-	return f.Epoch < g.Epoch || f.Epoch == g.Epoch && f.Index < g.Index
-}
-
-func (f Fence) String() string { return fmt.Sprintf("%d.%d", f.Epoch, f.Index) }
 
 // Member is the part of a gang on one node.
 type Member struct {
@@ -67,29 +28,6 @@ func (p Placement) GPUs() int {
 		n += len(m.GPUs)
 	}
 	return n
-}
-
-// Artifact is a durable object in the blob store.
-type Artifact struct {
-	Key         string `json:"key"`
-	SHA256      string `json:"sha256"`
-	Bytes       int64  `json:"bytes"`
-	ContentType string `json:"type,omitempty"`
-}
-
-// ArtifactPrefix is the blob store prefix of the results of all gangs.
-const ArtifactPrefix = "artifacts/"
-
-// ResultPrefix returns the blob store prefix of one gang's results.
-func ResultPrefix(id ID) string { return ArtifactPrefix + string(id) + "/" }
-
-var contentRule = regexp.MustCompile(`^([0-9a-f]{64})(\.[a-z0-9]{1,10})?$`)
-
-// IsResultOf reports whether the artifact is stored under the gang's ResultPrefix, and is named after its SHA-256.
-func (a *Artifact) IsResultOf(id ID) bool {
-	name, found := strings.CutPrefix(a.Key, ResultPrefix(id))
-	m := contentRule.FindStringSubmatch(name)
-	return found && m != nil && m[1] == a.SHA256
 }
 
 // Times holds the timestamps of the current attempt, in Unix milliseconds. A phase that the attempt has not reached
@@ -250,121 +188,8 @@ func (r *Record) Size() int {
 	return r.GPUs
 }
 
-// Lane is the state of a lane, stored in Consul under lanes/<node>/<id>.
-type Lane struct {
-	Version int       `json:"v"`
-	ID      LaneID    `json:"id"`
-	State   LaneState `json:"state"`
-	Node    string    `json:"node"`
-	// NodeName is the node's name when the lane was opened. It lets a new leader identify the lane's node before
-	// Nomad responds.
-	NodeName string `json:"node_name,omitempty"`
-	// GPUs are indexes on the node, in rank order. UUIDs identify the same GPUs, in the same order.
-	GPUs     []int    `json:"gpus"`
-	UUIDs    []string `json:"uuids"`
-	Template string   `json:"tmpl"`
-	// RunAs, Profile and Need come from the gang that the lane was opened for. Releases before 0.4 stored no Need.
-	RunAs   UnixUser `json:"run_as,omitempty"`
-	Profile Profile  `json:"profile,omitempty"`
-	Need    Need     `json:"need,omitzero"`
-	// TemplateVersion is Nomad's JobModifyIndex of the template that the lane
-	// was opened from.
-	TemplateVersion uint64 `json:"tmpl_version,omitempty"`
-	// Gang and Attempt are what the lane runs, or was opened for. They are empty while it is idle and unassigned.
-	Gang    ID    `json:"gang,omitempty"`
-	Attempt int   `json:"attempt,omitempty"`
-	Member  int   `json:"member"`
-	Fence   Fence `json:"fence,omitzero"`
-	// Job is the ID of the lane's parameterized job in Nomad, which is pinned to its node.
-	Job string `json:"job"`
-	// Allocation is the ID of the admitted allocation. It is empty until one is admitted.
-	Allocation string `json:"alloc,omitempty"`
-	// Admitted is true once its keeper has connected. It is false in a record that replaces a damaged one.
-	Admitted bool `json:"autonomous,omitempty"`
-	// WritesVolume is true if its keeper pauses or kills its ranks after LostAfterMillis without the leader.
-	WritesVolume bool `json:"writes_volume,omitempty"`
-	// LocalHost is true if the keeper found no writable network file system on its host.
-	LocalHost bool `json:"local_host,omitempty"`
-	// DelaysDrain is true if it has closed, and its allocation keeps a drain waiting for the node's uploads.
-	DelaysDrain bool `json:"delays_drain,omitempty"`
-	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.
-	LostAfterMillis int64 `json:"lost_after_ms,omitempty"`
-	// Tenant is charged for the lane's GPUs from Held, in Unix milliseconds, until they are free. Charged is set once
-	// that usage is in the ledger.
-	Tenant  string `json:"tenant,omitempty"`
-	Held    int64  `json:"held,omitempty"`
-	Charged bool   `json:"charged,omitempty"`
-	// Utilization is what was measured since Held. It is charged with the time.
-	Utilization Utilization `json:"utilization,omitzero"`
-	// GPUHourPrice is the price of one of its GPUs as of Held.
-	GPUHourPrice float64 `json:"gpu_hour_price,omitempty"`
-	// Pins is the Pins.Key of the versions that it holds.
-	Pins string `json:"pins,omitempty"`
-	// Together is set if its template has load_together.
-	Together LoadedTogether `json:"together,omitzero"`
-	// ParkBytes is the host RAM in which it may keep models.
-	ParkBytes int64 `json:"park_bytes,omitempty"`
-	// Switched is true once it has been ordered to switch models. From then on, Model and Pins are
-	// what it was last ordered to activate, and only its keeper knows whether that has happened.
-	Switched bool `json:"switched,omitempty"`
-	// Model is the model that its runner has loaded, and Reuse says which gangs may reuse it. Both come from its last gang.
-	Model string `json:"model,omitempty"`
-	Reuse Reuse  `json:"reuse,omitempty"`
-	Why   string `json:"why,omitempty"`
-}
-
-// NewID returns a gang's ID, given its name and the result of Unique.
-func NewID(name string, unique [5]byte) ID { return ID(name + "-" + encodeID(unique[:])) }
-
-// SeqStep is the minimum distance between the Seqs of two submitted gangs. A Seq is a time in microseconds.
-const SeqStep = 1 << 10
-
-// Unique maps a gang's Seq to five bytes that no other gang gets within 35 years.
-//
-// Random bytes would collide. After three months at 50,000 gangs an hour, the archive has a hundred million gangs.
-// One new gang in ten thousand would then repeat the 40 bits of an archived gang, and be given its result.
-func Unique(seq uint64) (out [5]byte) {
-	// Multiplying by an odd factor permutes the numbers below 2^40, and spreads consecutive ones apart.
-	const scatter = 0x9e3779b97f4a7c15
-	var all [8]byte
-	binary.BigEndian.PutUint64(all[:], seq/SeqStep*scatter)
-	copy(out[:], all[3:])
-	return out
-}
-
-// ParseID returns an error unless text is an ID that NewID can return for a valid name.
-func ParseID(text string) (ID, error) {
-	dash := len(text) - UniqueLen - 1
-	if dash < 1 || text[dash] != '-' || !validName(text[:dash]) || !uniqueRule.MatchString(text[dash+1:]) {
-		return "", fmt.Errorf("invalid gang ID %q: expected a form like sea-k3v9qd2m", text)
-	}
-	return ID(text), nil
-}
-
-// UniqueLen is the length of an ID's unique suffix.
-const UniqueLen = 8
-
-var uniqueRule = regexp.MustCompile(`^[0-9a-v]*$`)
-
-func encodeID(b []byte) string {
-	return strings.ToLower(base32.HexEncoding.WithPadding(base32.NoPadding).EncodeToString(b))
-}
-
-// Millis returns t in Unix milliseconds, the unit of times in records.
-func Millis(t time.Time) int64 { return t.UnixMilli() }
-
 // RecordKey returns the Consul key of a gang's record. Like all keys here, it is relative to gangd's prefix.
 func RecordKey(id ID) string { return "gangs/" + string(id) }
-
-// EpochKey is the Consul key of the cluster's epoch, which is a number. Writing it ends the current leader's term,
-// and the next term has the new epoch.
-const EpochKey = "epoch"
-
-// SpecKey returns the Consul key of a gang's specification.
-func SpecKey(id ID) string { return "specs/" + string(id) }
-
-// LaneKey returns the Consul key of a lane's record.
-func LaneKey(node string, id LaneID) string { return "lanes/" + node + "/" + string(id) }
 
 // DecodeRecord reads a gang's record, and upgrades it if an earlier release wrote it. It fails as Decode does.
 func DecodeRecord(key string, value []byte) (*Record, error) {
@@ -372,67 +197,6 @@ func DecodeRecord(key string, value []byte) (*Record, error) {
 	err := decode(key, value, r)
 	r.Upgrade()
 	return r, err
-}
-
-// DecodeLane reads a lane's record.
-func DecodeLane(key string, value []byte) (*Lane, error) {
-	l := new(Lane)
-	err := decode(key, value, l)
-	l.upgrade()
-	return l, err
-}
-
-// DecodeSpec reads a gang's specification.
-func DecodeSpec(key string, value []byte) (*Spec, error) {
-	s := new(Spec)
-	return s, decode(key, value, s)
-}
-
-func decode(key string, value []byte, into interface{ checkIntegrity(key string) error }) error {
-	return Decode(key, value, into, into.checkIntegrity)
-}
-
-// Decode reads a stored record of any package. validate checks the decoded value for corruption.
-//
-// The schema version is read first, because a newer schema may have other field types. For a newer version, the error
-// wraps ErrNewerSchema. Any other error means that the record is corrupt.
-func Decode(key string, value []byte, into any, validate func(key string) error) error {
-	if !bytes.HasPrefix(value, currentSchemaPrefix) {
-		if err := checkVersion(key, value); err != nil {
-			return err
-		}
-	}
-	if err := json.Unmarshal(value, into); err != nil {
-		return fmt.Errorf("read record %s: %w", key, err)
-	}
-	if err := validate(key); err != nil {
-		return fmt.Errorf("read record %s: %w", key, err)
-	}
-	return nil
-}
-
-// currentSchemaPrefix starts every record that this release encodes. Testing for it saves parsing each record twice,
-// which matters during a failover.
-var currentSchemaPrefix = fmt.Appendf(nil, `{"v":%d,`, SchemaVersion)
-
-func checkVersion(key string, value []byte) error {
-	var head struct {
-		Version int `json:"v"`
-	}
-	if err := json.Unmarshal(value, &head); err != nil {
-		return fmt.Errorf("read record %s: %w", key, err)
-	}
-	supported := SchemaVersion
-	if strings.HasPrefix(key, RecordKey("")) {
-		supported = maxGangVersion
-	}
-	if head.Version > supported {
-		return fmt.Errorf("read record %s: schema version %d is newer than the supported version %d: %w", key, head.Version, supported, ErrLaterSchema)
-	}
-	if head.Version < SchemaVersion {
-		return fmt.Errorf("read record %s: invalid schema version %d", key, head.Version)
-	}
-	return nil
 }
 
 // checkIntegrity returns an error if the record is stored under another gang's key, or has values that no valid record has.
@@ -463,25 +227,6 @@ func (r *Record) checkIntegrity(key string) error {
 	return nil
 }
 
-func (l *Lane) checkIntegrity(key string) error {
-	switch {
-	case LaneKey(l.Node, l.ID) != key:
-		return fmt.Errorf("record belongs to lane %q on node %q", l.ID, l.Node)
-	case !laneTransitions.has(l.State):
-		return fmt.Errorf("invalid lane state %q", l.State)
-	case l.Member < 0 || l.Member >= MaxGPUs:
-		return fmt.Errorf("invalid member index %d", l.Member)
-	}
-	return checkGPUIndexes(l.GPUs)
-}
-
-func (s *Spec) checkIntegrity(string) error {
-	if s.GPUs < 1 || s.GPUs > MaxGPUs || s.Template == "" {
-		return fmt.Errorf("invalid lane: %d GPUs, template %q", s.GPUs, s.Template)
-	}
-	return s.Sound()
-}
-
 // maxGPUIndex is what cluster.Mask can hold.
 const maxGPUIndex = 63
 
@@ -497,41 +242,10 @@ func checkGPUIndexes(gpus []int) error {
 	return nil
 }
 
-// Encode returns a record as it is stored in Consul. It panics if the value cannot be encoded as JSON, which is true
-// of no record.
-func Encode(record any) []byte {
-	b, err := json.Marshal(record)
-	if err != nil {
-		panic(fmt.Sprintf("encode %T: %v", record, err))
+// Name returns the name in the gang's specification.
+func (r *Record) Name() string {
+	if r.Array != nil {
+		return r.Array.ID.Name()
 	}
-	return b
-}
-
-// Change is one write to the durable state.
-type Change struct {
-	// Key is below gangd's prefix.
-	Key string
-	// Value is nil to delete the key.
-	Value []byte
-	// Create makes the write fail if the key exists.
-	Create bool
-}
-
-// Batch is a set of up to MaxBatch changes that are written atomically.
-type Batch []Change
-
-// MaxBatchBytes limits the total size of a batch's values. Consul accepts about 512 KiB in a transaction, and the
-// values are sent as base64.
-const MaxBatchBytes = 200 << 10
-
-// MaxBatch limits the changes in a batch. Consul accepts 128 operations in a transaction, and some are needed to
-// check the leader's term.
-const MaxBatch = 100
-
-// LanePrefix begins the ID of every job that gangd registers in Nomad.
-const LanePrefix = "gangd."
-
-// LaneJobID returns the ID of a lane's parameterized job in Nomad. It names the template, the node and the lane.
-func LaneJobID(template, node string, lane LaneID) string {
-	return LanePrefix + template + "." + node[:min(8, len(node))] + "." + string(lane)
+	return r.ID.Name()
 }

@@ -3,10 +3,6 @@ package gang
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
-	"maps"
-	"regexp"
-	"slices"
 	"time"
 )
 
@@ -190,14 +186,6 @@ func (s *Spec) Members() int {
 	return s.GPUs / s.GPUsPerNode
 }
 
-var nameRule = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
-
-func validName(name string) bool { return len(name) <= MaxNameLen && nameRule.MatchString(name) }
-
-// labelRule has no length limit, because a compiled counted repetition takes a kilobyte per character, at the start
-// of every command and keeper. IsLabel checks the length.
-var labelRule = regexp.MustCompile(`^[A-Za-z0-9._/-]+$`)
-
 // PerNode returns the number of GPUs of each member, given the GPU count of the largest node. That is GPUsPerNode if
 // it is set, and otherwise the largest divisor of GPUs that fits. It is 0 if there is no node.
 func (s *Spec) PerNode(largest int) int {
@@ -229,120 +217,6 @@ func (s *Spec) SpeedAt(gpus int) float64 {
 	return float64(preferred) / float64(at)
 }
 
-// fieldErrors collects the validation errors of a specification.
-type fieldErrors []error
-
-func (f *fieldErrors) invalid(field, format string, args ...any) {
-	*f = append(*f, &FieldError{Field: field, Problem: fmt.Sprintf(format, args...)})
-}
-
-func (f *fieldErrors) refuse(field, format string, args ...any) {
-	*f = append(*f, &FieldError{Field: field, Problem: fmt.Sprintf(format, args...), Refusal: true})
-}
-
-// Validate checks everything that can be checked without a cluster. It returns all errors, joined.
-func (s *Spec) Validate() error {
-	var f fieldErrors
-	if !validName(s.Name) {
-		f.invalid("name", "%q is not a valid name: use up to %d of a-z, 0-9 and '-', with no leading or trailing '-'", s.Name, MaxNameLen)
-	}
-	if s.Template == "" {
-		f.invalid("template", "is required: set it to the parameterized Nomad job that runs each member")
-	}
-	f.checkLabel("template", s.Template)
-	switch {
-	case s.GPUs < 1:
-		f.invalid("gpus", "%d is not between 1 and %d", s.GPUs, MaxGPUs)
-	case s.GPUs > MaxGPUs:
-		f.refuse("gpus", "%d is not between 1 and %d", s.GPUs, MaxGPUs)
-	}
-	if s.InfraRetries < 0 || s.InfraRetries > MaxRetries {
-		f.invalid("infra_retries", "%d is not between 0 and %d", s.InfraRetries, MaxRetries)
-	}
-	s.validateDemand(&f)
-	switch s.Reuse {
-	case "", ReuseAny, ReuseTenant, ReuseNever:
-	default:
-		f.invalid("reuse", "%q must be one of \"any\", \"tenant\", \"never\"", s.Reuse)
-	}
-	if len(s.Params) > MaxParamsSize {
-		f.invalid("params", "%d bytes of JSON exceed the limit of %d: put large input in the blob store", len(s.Params), MaxParamsSize)
-	} else if len(s.Params) > 0 && !isObject(s.Params) {
-		f.invalid("params", "must be a JSON object")
-	}
-	s.validateArray(&f)
-	s.validateNodes(&f)
-	s.validateDependencies(&f)
-	f = append(f, s.Overrides.Validate(), CheckLabels(s.Labels))
-	if err := CheckInputs(s.Inputs); err != nil {
-		f = append(f, err)
-	}
-	return errors.Join(f...)
-}
-
-var (
-	inputRule = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
-	// inputKeyRule matches the key of an object that is named after its SHA-256.
-	inputKeyRule = regexp.MustCompile(`^([A-Za-z0-9_-]+/)+([0-9a-f]{64})(\.[a-z0-9]{1,10})?$`)
-)
-
-// CheckInputs returns a FieldError for the first input that cannot be passed to a runner as a file.
-func CheckInputs(inputs map[string]Artifact) error {
-	bad := func(format string, args ...any) error {
-		return &FieldError{Field: "inputs", Problem: fmt.Sprintf(format, args...)}
-	}
-	if len(inputs) > MaxInputs {
-		return bad("%d entries exceed the limit of %d", len(inputs), MaxInputs)
-	}
-	for _, name := range slices.Sorted(maps.Keys(inputs)) {
-		a := inputs[name]
-		key := inputKeyRule.FindStringSubmatch(a.Key)
-		switch {
-		case !inputRule.MatchString(name):
-			return bad("%q is not a valid name: use up to 63 of a-z, 0-9 and '_'", name)
-		case key == nil || key[2] != a.SHA256:
-			return bad("%s: %q is not a valid key for an object with SHA-256 %q", name, a.Key, a.SHA256)
-		case a.Bytes < 0 || a.Bytes > MaxInputBytes:
-			return bad("%s: has %d bytes; the limit is %d", name, a.Bytes, MaxInputBytes)
-		}
-	}
-	return nil
-}
-
-// ValidateDemand checks only the gang's scheduling requirements. It is for the simulator's scenarios, whose gangs
-// need no template, and can have any name and any number of GPUs.
-func (s *Spec) ValidateDemand() error {
-	var f fieldErrors
-	if s.GPUs < 1 {
-		f.invalid("gpus", "%d is less than 1", s.GPUs)
-	}
-	if s.InfraRetries < 0 {
-		f.invalid("infra_retries", "%d is negative", s.InfraRetries)
-	}
-	s.validateDemand(&f)
-	return errors.Join(f...)
-}
-
-func (s *Spec) validateDemand(f *fieldErrors) {
-	f.checkLabel("tenant", s.Tenant)
-	f.checkLabel("tier", s.Tier)
-	f.checkLabel("model", ModelName(s.Model))
-	if s.GPUsPerNode > 0 && s.Topology.Segment > 0 && s.divides(s.GPUs) && s.Members()%s.Topology.Segment != 0 {
-		f.refuse("segment", "%d nodes do not divide the %d members", s.Topology.Segment, s.Members())
-	}
-	s.validateNumbers(f)
-	for _, d := range s.durations() {
-		if d.value > MaxDuration {
-			f.refuse(d.field, "%s exceeds %d days", d.value, MaxDuration/(24*time.Hour))
-		}
-	}
-	for _, size := range s.Elastic {
-		if size.Run > MaxDuration {
-			f.refuse("elastic", "the run time on %d GPUs is %s, which exceeds %d days", size.GPUs, size.Run, MaxDuration/(24*time.Hour))
-		}
-	}
-}
-
 // ValidateStored checks a specification that was read from storage. It was valid when it was written, but the rules
 // may have changed since. So this checks only the numbers and sizes that would break computations.
 func (s *Spec) Sound() error {
@@ -354,89 +228,11 @@ func (s *Spec) Sound() error {
 	return errors.Join(f...)
 }
 
-func (s *Spec) validateNumbers(f *fieldErrors) {
-	s.validateShape(f)
-	s.validateSharing(f)
-	for _, number := range []struct {
-		field string
-		value int
-	}{{"gpu_memory", s.GPUMemoryMiB}, {"segment", s.Topology.Segment}, {"cpu", s.MemberNeed.CPUMHz}, {"cores", s.MemberNeed.Cores}, {"memory", s.MemberNeed.MemoryMiB}} {
-		if number.value < 0 {
-			f.invalid(number.field, "is negative")
-		}
-	}
-	for _, d := range s.durations() {
-		if d.value < 0 {
-			f.invalid(d.field, "%s is negative", d.value)
-		}
-	}
+// SpecKey returns the Consul key of a gang's specification.
+func SpecKey(id ID) string { return "specs/" + string(id) }
+
+// DecodeSpec reads a gang's specification.
+func DecodeSpec(key string, value []byte) (*Spec, error) {
+	s := new(Spec)
+	return s, decode(key, value, s)
 }
-
-// validateShape checks that the GPUs divide into members, at every size.
-func (s *Spec) validateShape(f *fieldErrors) {
-	switch {
-	case s.GPUsPerNode < 0:
-		f.invalid("gpus_per_node", "%d is negative", s.GPUsPerNode)
-		return
-	case !s.divides(s.GPUs):
-		f.refuse("gpus", "%d is not a multiple of gpus_per_node = %d", s.GPUs, s.GPUsPerNode)
-	}
-	if len(s.Elastic) > MaxSizes {
-		f.invalid("elastic", "has %d sizes; the limit is %d", len(s.Elastic), MaxSizes)
-		return
-	}
-	preferred := len(s.Elastic) == 0
-	for i, size := range s.Elastic {
-		preferred = preferred || size.GPUs == s.GPUs
-		switch {
-		case size.GPUs < 1 || i > 0 && size.GPUs <= s.Elastic[i-1].GPUs:
-			f.invalid("elastic", "sizes must be positive and in ascending order")
-		case size.Run <= 0:
-			f.invalid("elastic", "the run time on %d GPUs is %s, but must be more than 0s", size.GPUs, size.Run)
-		case size.GPUs > s.GPUsPerNode && !s.divides(size.GPUs):
-			f.refuse("elastic", "%d is not a multiple of gpus_per_node = %d", size.GPUs, s.GPUsPerNode)
-		}
-	}
-	if !preferred {
-		f.invalid("elastic", "must include the preferred size, gpus = %d", s.GPUs)
-	}
-}
-
-func (s *Spec) divides(gpus int) bool { return s.GPUsPerNode == 0 || gpus%s.GPUsPerNode == 0 }
-
-type namedDuration struct {
-	field string
-	value time.Duration
-}
-
-func (s *Spec) durations() []namedDuration {
-	all := []namedDuration{{"estimate", s.Estimate}, {"max_run", s.MaxRun}, {"lost_after", s.LostAfter}, {"idle_timeout", s.IdleTimeout}}
-	if c := s.Checkpoint; c != nil {
-		all = append(all, namedDuration{"every", c.Every}, namedDuration{"cost", c.Cost}, namedDuration{"restore", c.Restore})
-	}
-	return all
-}
-
-func (f *fieldErrors) checkLabel(field, value string) {
-	if value != "" && !IsLabel(value) {
-		f.invalid(field, "%q is not a valid name: use up to %d letters, digits, '.', '_', '-' and '/'", value, MaxLabelLen)
-	}
-}
-
-// IsLabel reports whether the text can name a tenant, a tier, a model, a
-// template, or a gang or node of a scenario.
-func IsLabel(text string) bool { return len(text) <= MaxLabelLen && labelRule.MatchString(text) }
-
-func isObject(raw json.RawMessage) bool {
-	var o map[string]json.RawMessage
-	return json.Unmarshal(raw, &o) == nil && o != nil
-}
-
-// FieldError is a validation error in one field of a specification.
-type FieldError struct {
-	Field, Problem string
-	// Refusal is set if the value is well-formed, but can never be satisfied.
-	Refusal bool
-}
-
-func (e *FieldError) Error() string { return e.Field + ": " + e.Problem }

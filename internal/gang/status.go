@@ -1,10 +1,5 @@
 package gang
 
-import (
-	"errors"
-	"fmt"
-)
-
 // Code says in one word why a gang waits.
 type Code string
 
@@ -95,70 +90,3 @@ func (s *Status) SetWait(r *WaitReason) {
 	s.Code = r.Code
 	s.Reason = r.String()
 }
-
-// ErrNotFound is wrapped if no gang has the requested ID.
-var ErrNotFound = errors.New("no such gang")
-
-// ErrNotLeading is wrapped if this agent cannot serve a request because it is not the leader.
-var ErrNotLeading = errors.New("this agent is not the leader")
-
-// ErrOutcomeUnknown is wrapped if this agent lost the leadership during a request. The request may have taken effect,
-// so it is not safe to repeat.
-var ErrOutcomeUnknown = errors.New("the request may have taken effect; check before retrying")
-
-// ErrOverloaded is wrapped if a request would exceed a limit on queued work or stored objects.
-var ErrOverloaded = errors.New("overloaded, retry later")
-
-// ErrNotNow is wrapped if a temporary condition kept a request from being processed. The caller should retry shortly.
-var ErrNotNow = errors.New("temporarily unavailable")
-
-// ErrStoreUnavailable is wrapped if the blob store is known to be unresponsive or down.
-var ErrStoreUnavailable = errors.New("the blob store is unavailable")
-
-// RefusedError rejects a request that is well-formed, but cannot be satisfied.
-type RefusedError struct {
-	// Code is set if the scheduler refused the gang.
-	Code RefusalCode
-	// Gang is the name of the rejected gang in a submission, and Field its rejected attribute. Each is empty if the
-	// error is not specific to one.
-	Gang, Field string
-	Reason      string
-	// Formatted, if set, replaces the whole message. It adds the position in the gang file.
-	Shown string
-}
-
-func (e *RefusedError) Error() string {
-	if e.Shown != "" {
-		return e.Shown
-	}
-	text := e.Reason
-	if e.Field != "" {
-		text = e.Field + ": " + text
-	}
-	if e.Gang != "" {
-		text = fmt.Sprintf("gang %q: %s", e.Gang, text)
-	}
-	return text
-}
-
-// Refuse returns a RefusedError.
-func Refuse(format string, args ...any) error { return RefuseField("", format, args...) }
-
-// RefuseField returns a RefusedError for one attribute.
-func RefuseField(field, format string, args ...any) error {
-	return &RefusedError{Field: field, Reason: fmt.Sprintf(format, args...)}
-}
-
-// NameRefused adds a gang's name to a RefusedError. It returns other errors unchanged.
-func NameRefused(name string, err error) error {
-	var refused *RefusedError
-	if !errors.As(err, &refused) {
-		return err
-	}
-	named := *refused
-	named.Gang = name
-	return &named
-}
-
-// ErrTerminal is wrapped if a gang has ended, and can no longer be changed.
-var ErrTerminal = errors.New("gang has finished")
