@@ -9,8 +9,6 @@ func elementView(e gang.ArrayElement) client.ArrayElement {
 	return client.ArrayElement{ID: string(e.ID), Index: e.Index, Size: e.Size, MaxParallel: e.MaxParallel}
 }
 
-func dependencyView(d gang.Dependency) client.Dependency { return client.Dependency(d) }
-
 func dependencyStatusView(d gang.DependencyStatus) client.DependencyStatus {
 	return client.DependencyStatus{Gang: string(d.Gang), Met: d.Met, Size: d.Size}
 }

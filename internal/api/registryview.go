@@ -4,7 +4,6 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
-	"github.com/gangd/gangd/internal/gang"
 )
 
 func registryModelView(m catalog.Model) client.RegistryModel {
@@ -34,8 +33,4 @@ func modelVersionView(v catalog.Version) client.ModelVersion {
 
 func versionCopyView(n weights.NodeStatus) client.VersionCopy {
 	return client.VersionCopy{Node: n.Node, Name: n.Name, State: string(n.State), Bytes: n.Bytes, Source: n.Source, Reason: n.Reason}
-}
-
-func pinView(p gang.Pin) client.Pin {
-	return client.Pin{Kind: string(p.Kind), Name: p.Name, Digest: p.Digest, Bytes: p.Bytes}
 }

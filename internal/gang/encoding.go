@@ -3,6 +3,7 @@ package gang
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -75,3 +76,7 @@ func checkVersion(key string, value []byte) error {
 	}
 	return nil
 }
+
+// ErrNewerSchema is wrapped if a record has a higher schema version than this gangd supports. Such a record is not
+// corrupt, and must be kept.
+var ErrLaterSchema = errors.New("written by a newer gangd: upgrade this agent")

@@ -5,10 +5,6 @@ import (
 	"fmt"
 )
 
-// ErrNewerSchema is wrapped if a record has a higher schema version than this gangd supports. Such a record is not
-// corrupt, and must be kept.
-var ErrLaterSchema = errors.New("written by a newer gangd: upgrade this agent")
-
 // Member is the part of a gang on one node.
 type Member struct {
 	// Node is Nomad's node ID.

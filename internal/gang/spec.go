@@ -2,7 +2,6 @@ package gang
 
 import (
 	"encoding/json"
-	"errors"
 	"time"
 )
 
@@ -215,17 +214,6 @@ func (s *Spec) SpeedAt(gpus int) float64 {
 		return 1
 	}
 	return float64(preferred) / float64(at)
-}
-
-// ValidateStored checks a specification that was read from storage. It was valid when it was written, but the rules
-// may have changed since. So this checks only the numbers and sizes that would break computations.
-func (s *Spec) Sound() error {
-	var f fieldErrors
-	if s.GPUs < 1 {
-		f.invalid("gpus", "%d is less than 1", s.GPUs)
-	}
-	s.validateNumbers(&f)
-	return errors.Join(f...)
 }
 
 // SpecKey returns the Consul key of a gang's specification.

@@ -225,3 +225,14 @@ func isObject(raw json.RawMessage) bool {
 	var o map[string]json.RawMessage
 	return json.Unmarshal(raw, &o) == nil && o != nil
 }
+
+// ValidateStored checks a specification that was read from storage. It was valid when it was written, but the rules
+// may have changed since. So this checks only the numbers and sizes that would break computations.
+func (s *Spec) Sound() error {
+	var f fieldErrors
+	if s.GPUs < 1 {
+		f.invalid("gpus", "%d is less than 1", s.GPUs)
+	}
+	s.validateNumbers(&f)
+	return errors.Join(f...)
+}
