@@ -28,36 +28,48 @@ func (p *paths) Set(path string) error {
 	return nil
 }
 
-func agentCommand(t *terminal) *command {
-	flags, files := newFlags("agent"), new(paths)
-	var rec recordFlags
-	rec.declare(flags)
-	flags.Var(files, "config", "Path to an HCL configuration `FILE`, or to a directory of *.hcl files. May be\nrepeated.")
-	dev := flags.Bool("dev-config", false, "Merge the files' videos blocks instead of rejecting duplicates. Used by gangd dev.")
-	return &command{
-		name: "agent", flags: flags,
-		synopsis: "Run an agent",
-		text: "Runs an agent until it receives SIGINT or SIGTERM. One agent is elected leader.\n" +
+// AgentCommand implements "gangd agent".
+type AgentCommand struct {
+	dev       bool
+	files     paths
+	recording recordFlags
+}
+
+// Describe returns the command's name and help text.
+func (*AgentCommand) Describe() Description {
+	return Description{
+		Name:     "agent",
+		Synopsis: "Run an agent",
+		Text: "Runs an agent until it receives SIGINT or SIGTERM. One agent is elected leader.\n" +
 			"Followers forward requests to it, and take over if it fails.\n\n" +
 			"On SIGHUP it reloads tenants, tiers, limits, models, prices, pools and moderation.\n\n" +
 			"Use -record to record the scheduler's events and decisions for gangd sim -replay.",
-		action: func(ctx context.Context, args []string) int {
-			switch {
-			case len(args) > 0:
-				return t.misuse("unexpected argument %q", args[0])
-			case len(*files) == 0:
-				return t.misuse("-config is required")
-			}
-			if err := rec.wrong(); err != nil {
-				return t.misuse("%v", err)
-			}
-			load := config.LoadAgent
-			if *dev {
-				load = config.LoadDevAgent
-			}
-			return t.runAgent(ctx, func() (*config.Agent, error) { return load(*files...) }, rec)
-		},
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *AgentCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	cmd.recording.declare(flags)
+	flags.Var(&cmd.files, "config", "Path to an HCL configuration `FILE`, or to a directory of *.hcl files. May be\nrepeated.")
+	flags.BoolVar(&cmd.dev, "dev-config", false, "Merge the files' videos blocks instead of rejecting duplicates. Used by gangd dev.")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *AgentCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	switch {
+	case len(args) > 0:
+		return t.misuse("unexpected argument %q", args[0])
+	case len(cmd.files) == 0:
+		return t.misuse("-config is required")
+	}
+	if err := cmd.recording.wrong(); err != nil {
+		return t.misuse("%v", err)
+	}
+	load := config.LoadAgent
+	if cmd.dev {
+		load = config.LoadDevAgent
+	}
+	return t.runAgent(ctx, func() (*config.Agent, error) { return load(cmd.files...) }, cmd.recording)
 }
 
 // recordFlags say where an agent records.

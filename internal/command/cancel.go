@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"net/http"
 	"slices"
@@ -13,18 +14,23 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func cancelCommand(t *terminal) *command {
-	flags := newFlags("cancel")
-	filter := t.filterFlags(flags)
-	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	all := flags.Bool("all", false, "Cancel every active gang that the token can see.")
-	dryRun := flags.Bool("dry-run", false, "List the selected gangs, and cancel nothing.")
-	save := flags.Bool("save", false, "Wait for a last save.")
-	stop := newStopFlags(flags)
-	return &command{
-		name: "cancel", arguments: " [ID...]", flags: flags,
-		synopsis: "Cancel gangs",
-		text: "Removes gangs from the queue or stops their processes. Does not ask for confirmation\n" +
+// CancelCommand implements "gangd cancel".
+type CancelCommand struct {
+	filter client.GangFilter
+	asJSON bool
+	all    bool
+	dryRun bool
+	save   bool
+	stop   stopFlags
+}
+
+// Describe returns the command's name and help text.
+func (*CancelCommand) Describe() Description {
+	return Description{
+		Name:      "cancel",
+		Arguments: " [ID...]",
+		Synopsis:  "Cancel gangs",
+		Text: "Removes gangs from the queue or stops their processes. Does not ask for confirmation\n" +
 			"or wait for the processes to exit, and is safe to repeat. See \"gangd help ids\" for the\n" +
 			"forms of ID.\n\n" +
 			"Without IDs, cancels the active gangs that match all filters, pending ones first.\n" +
@@ -32,39 +38,53 @@ func cancelCommand(t *terminal) *command {
 			"exits with 1.\n\n" +
 			"With -save, it stops gangs and waits as \"gangd pause\" does, so that \"gangd rerun\n" +
 			"-resume\" can continue them. -detach, -force and -timeout require -save.",
-		check: func(args []string) error {
-			if !*save && *stop != (stopFlags{}) {
-				return errors.New("-detach, -force and -timeout require -save")
-			}
-			return checkTargets(args, *filter, *all)
-		},
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			if len(args) == 1 && !*dryRun && !*save {
-				if code, handled := t.changeArray(ctx, c, args[0], (*client.Client).CancelArray, "is cancelled", *asJSON); handled {
-					return code
-				}
-			}
-			filter.State = cmp.Or(filter.State, client.AnyActive)
-			selected, err := t.selectTargets(ctx, c, args, *filter, toChange)
-			gangs, videos := selected.Gangs.Gangs, selected.Videos
-			switch {
-			case err != nil:
-				return t.failQuery(ctx, err)
-			case *dryRun && *asJSON:
-				return t.printJSON(selected)
-			case *dryRun, len(gangs)+len(videos) == 0 && !*asJSON:
-				t.printSelection(selected, c.User())
-				return exitOK
-			case *save:
-				return t.saveAndStop(ctx, c, c.SaveAndCancel, selected, *stop, *asJSON)
-			case len(args) == 1 && len(videos) == 1:
-				return t.cancelVideo(ctx, c, videos[0].ID, *asJSON)
-			case len(args) == 1 && len(gangs) == 1:
-				return t.cancelOne(ctx, c, gangs[0].ID, *asJSON)
-			}
-			return t.cancelMany(ctx, c, gangs, videos, *asJSON)
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *CancelCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	t.filterFlags(flags, &cmd.filter)
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+	flags.BoolVar(&cmd.all, "all", false, "Cancel every active gang that the token can see.")
+	flags.BoolVar(&cmd.dryRun, "dry-run", false, "List the selected gangs, and cancel nothing.")
+	flags.BoolVar(&cmd.save, "save", false, "Wait for a last save.")
+	cmd.stop.declare(flags)
+}
+
+// Check validates the options and arguments.
+func (cmd *CancelCommand) Check(args []string) error {
+	if !cmd.save && cmd.stop != (stopFlags{}) {
+		return errors.New("-detach, -force and -timeout require -save")
+	}
+	return checkTargets(args, cmd.filter, cmd.all)
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *CancelCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	if len(args) == 1 && !cmd.dryRun && !cmd.save {
+		if code, handled := t.changeArray(ctx, c, args[0], (*client.Client).CancelArray, "is cancelled", cmd.asJSON); handled {
+			return code
+		}
+	}
+	cmd.filter.State = cmp.Or(cmd.filter.State, client.AnyActive)
+	selected, err := t.selectTargets(ctx, c, args, cmd.filter, toChange)
+	gangs, videos := selected.Gangs.Gangs, selected.Videos
+	switch {
+	case err != nil:
+		return t.failQuery(ctx, err)
+	case cmd.dryRun && cmd.asJSON:
+		return t.printJSON(selected)
+	case cmd.dryRun, len(gangs)+len(videos) == 0 && !cmd.asJSON:
+		t.printSelection(selected, c.User())
+		return exitOK
+	case cmd.save:
+		return t.saveAndStop(ctx, c, c.SaveAndCancel, selected, cmd.stop, cmd.asJSON)
+	case len(args) == 1 && len(videos) == 1:
+		return t.cancelVideo(ctx, c, videos[0].ID, cmd.asJSON)
+	case len(args) == 1 && len(gangs) == 1:
+		return t.cancelOne(ctx, c, gangs[0].ID, cmd.asJSON)
+	}
+	return t.cancelMany(ctx, c, gangs, videos, cmd.asJSON)
 }
 
 func (t *terminal) printSelection(s selection, user string) {

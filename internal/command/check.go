@@ -34,39 +34,51 @@ func (o *checkOptions) declare(flags *flag.FlagSet) {
 	flags.BoolVar(&o.printTemplate, "print-template", false, "Print the template as a Nomad job, and exit.")
 }
 
-func checkCommand(t *terminal) *command {
-	flags, o := newFlags("check"), new(checkOptions)
-	connect := t.addressFlag(flags)
-	o.declare(flags)
-	return &command{
-		name: "check", flags: flags,
-		synopsis: "Test GPUs, the network, checkpoints and the blob store",
-		text: "Runs gangs that verify and time each GPU, measure all-reduce within nodes and between\n" +
+// CheckCommand implements "gangd check".
+type CheckCommand struct {
+	options   checkOptions
+	connector Connector
+}
+
+// Describe returns the command's name and help text.
+func (*CheckCommand) Describe() Description {
+	return Description{
+		Name:     "check",
+		Synopsis: "Test GPUs, the network, checkpoints and the blob store",
+		Text: "Runs gangs that verify and time each GPU, measure all-reduce within nodes and between\n" +
 			"pairs, and save and resume a checkpoint. Checks all ready nodes by default, and waits\n" +
 			"for busy ones. Exits with 1 on a finding. Ctrl-C cancels the gangs.\n\n" +
 			"Needs an operator token, PyTorch on the nodes or in an image, and the template:\n\n" +
 			"  " + check.Register,
-		action: func(ctx context.Context, args []string) int {
-			switch {
-			case len(args) > 0:
-				return t.misuse("check takes no arguments; select nodes with -node")
-			case o.wait <= 0:
-				return t.misuse("-wait must be positive")
-			case o.printTemplate:
-				fmt.Fprint(t.out, jobspecs.CheckTemplate())
-				return exitOK
-			}
-			if _, err := os.Stat(filepath.Dir(o.report)); err != nil {
-				return t.misuse("-report: %v", err)
-			}
-			c, err := connect(ctx)
-			if err != nil {
-				return t.cannotConnect(ctx, err)
-			}
-			report, err := t.check(ctx, c, *o)
-			return t.concludeCheck(ctx, report, err, *o)
-		},
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *CheckCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	cmd.connector.Declare(flags)
+	cmd.options.declare(flags)
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *CheckCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	switch {
+	case len(args) > 0:
+		return t.misuse("check takes no arguments; select nodes with -node")
+	case cmd.options.wait <= 0:
+		return t.misuse("-wait must be positive")
+	case cmd.options.printTemplate:
+		fmt.Fprint(t.out, jobspecs.CheckTemplate())
+		return exitOK
+	}
+	if _, err := os.Stat(filepath.Dir(cmd.options.report)); err != nil {
+		return t.misuse("-report: %v", err)
+	}
+	c, err := cmd.connector.Connect(ctx, t)
+	if err != nil {
+		return t.cannotConnect(ctx, err)
+	}
+	report, err := t.check(ctx, c, cmd.options)
+	return t.concludeCheck(ctx, report, err, cmd.options)
 }
 
 // check returns a report even with an error, because a bug report needs it most then.

@@ -33,28 +33,60 @@ type terminal struct {
 	redraw time.Duration
 }
 
-// command is one subcommand, as hashicorp/cli wants it.
-type command struct {
-	name, arguments string
-	synopsis        string
-	// text is the help below the usage line.
-	text string
-	// flags declares the options of one run, and action carries it out with
-	// the arguments that are left.
-	flags  *flag.FlagSet
-	action func(ctx context.Context, args []string) int
-	// check, if set, validates the options and arguments before action. Its error is a usage error.
-	check func(args []string) error
-	// showsOnly means that the command neither changes nor downloads gangs, so that completion may offer those of others.
-	showsOnly bool
-	// verbatim means that nothing after "--" is an option.
-	verbatim bool
-	// normalize is set if the arguments are another program's command line, whose first word then ends the
-	// options. It maps other spellings of an option to the declared one.
-	normalize func(option string) string
+// Command is one subcommand of gangd. An implementation is a struct whose fields are the command's options.
+// A value is used for a single run.
+type Command interface {
+	// Describe returns the command's name and help text.
+	Describe() Description
+	// Flags declares the command's options, and binds them to its fields.
+	Flags(t *terminal, flags *flag.FlagSet)
+	// Run executes the command with the arguments that remain after the options, and returns the exit code.
+	Run(ctx context.Context, t *terminal, args []string) int
+}
 
+// Checker is implemented by commands that validate their options and arguments before they run or connect.
+type Checker interface {
+	// Check returns a usage error, or nil.
+	Check(args []string) error
+}
+
+// Description holds a command's name and help text, and says how its command line is parsed.
+type Description struct {
+	// Name follows "gangd" on the command line, such as "status" or "model push".
+	Name string
+	// Arguments ends the usage line, such as " ID". Completion is derived from its placeholders.
+	Arguments string
+	// Synopsis is the command's line in the list of commands.
+	Synopsis string
+	// Text is the help below the usage line.
+	Text string
+	// ShowsOnly means that the command neither changes nor downloads gangs, so completion may offer other
+	// users' gangs.
+	ShowsOnly bool
+	// Verbatim means that nothing after "--" is an option.
+	Verbatim bool
+	// Normalize is set if the arguments are another program's command line, whose first word then ends the
+	// options. It maps other spellings of an option to the declared one.
+	Normalize func(option string) string
+}
+
+// Adapter runs a Command under hashicorp/cli. It parses the options, and provides help and completion.
+type Adapter struct {
+	Description Description
+	// Flags holds the command's options.
+	Flags *flag.FlagSet
+
+	command  Command
 	ctx      context.Context
 	terminal *terminal
+}
+
+// NewAdapter declares the options of cmd, and returns an Adapter that runs it with ctx on t.
+func NewAdapter(ctx context.Context, t *terminal, cmd Command) *Adapter {
+	d := cmd.Describe()
+	a := &Adapter{Description: d, Flags: newFlags(d.Name), command: cmd, ctx: ctx, terminal: t}
+	cmd.Flags(t, a.Flags)
+	return a
 }
 
 func newFlags(name string) *flag.FlagSet {
@@ -64,17 +96,17 @@ func newFlags(name string) *flag.FlagSet {
 }
 
 // Synopsis is the line in the list of commands.
-func (c *command) Synopsis() string { return c.synopsis }
+func (a *Adapter) Synopsis() string { return a.Description.Synopsis }
 
 // Help is what -help prints.
-func (c *command) Help() string {
+func (a *Adapter) Help() string {
 	var b strings.Builder
-	b.WriteString(c.usageLine() + "\n\n")
-	for _, line := range strings.Split(c.text, "\n") {
+	b.WriteString(a.usageLine() + "\n\n")
+	for _, line := range strings.Split(a.Description.Text, "\n") {
 		b.WriteString(strings.TrimRight("  "+line, " ") + "\n")
 	}
 	heading := "\nOptions:\n"
-	c.flags.VisitAll(func(f *flag.Flag) {
+	a.Flags.VisitAll(func(f *flag.Flag) {
 		b.WriteString(heading)
 		heading = ""
 		value, usage := flag.UnquoteUsage(f)
@@ -95,42 +127,42 @@ func defaultText(f *flag.Flag) string {
 }
 
 // Run reads the options and carries the command out.
-func (c *command) Run(args []string) int {
-	rest, err := c.parse(args)
-	if err == nil && c.check != nil {
-		err = c.check(rest)
+func (a *Adapter) Run(args []string) int {
+	rest, err := a.parse(args)
+	if checker, ok := a.command.(Checker); ok && err == nil {
+		err = checker.Check(rest)
 	}
 	if err != nil {
-		c.terminal.misuse("%s", err.Error())
-		return c.usage()
+		a.terminal.misuse("%s", err.Error())
+		return a.usage()
 	}
-	code := c.action(c.ctx, rest)
+	code := a.command.Run(a.ctx, a.terminal, rest)
 	if code == exitUsageShown {
-		return c.usage()
+		return a.usage()
 	}
 	return code
 }
 
 // parse sets the options, and returns the arguments.
-func (c *command) parse(args []string) ([]string, error) {
-	if c.normalize != nil {
-		err := c.flags.Parse(c.normalizeOptions(args))
-		return c.flags.Args(), err
+func (a *Adapter) parse(args []string) ([]string, error) {
+	if a.Description.Normalize != nil {
+		err := a.Flags.Parse(a.normalizeOptions(args))
+		return a.Flags.Args(), err
 	}
 	var tail []string
-	if i := slices.Index(args, "--"); c.verbatim && i >= 0 {
+	if i := slices.Index(args, "--"); a.Description.Verbatim && i >= 0 {
 		args, tail = args[:i], args[i+1:]
 	}
-	rest, err := parseFlags(c.flags, args)
+	rest, err := parseFlags(a.Flags, args)
 	return append(rest, tail...), err
 }
 
 // normalizeOptions applies normalize to the leading options, but not to their values.
-func (c *command) normalizeOptions(args []string) []string {
+func (a *Adapter) normalizeOptions(args []string) []string {
 	args = slices.Clone(args)
 	for i := 0; i < len(args) && strings.HasPrefix(args[i], "-") && strings.Trim(args[i], "-") != ""; i++ {
-		args[i] = c.normalize(args[i])
-		if f := c.flags.Lookup(strings.TrimPrefix(args[i], "-")); f != nil && !isSwitch(f) {
+		args[i] = a.Description.Normalize(args[i])
+		if f := a.Flags.Lookup(strings.TrimPrefix(args[i], "-")); f != nil && !isSwitch(f) {
 			i++
 		}
 	}
@@ -143,27 +175,25 @@ func isSwitch(f *flag.Flag) bool {
 	return ok && value.IsBoolFlag()
 }
 
-// exactArgs returns a check that fails with message unless there are n arguments.
-func exactArgs(n int, message string) func([]string) error {
-	return func(args []string) error {
-		if len(args) != n {
-			return errors.New(message)
-		}
-		return nil
+// exactArgs returns an error with the message unless there are n arguments.
+func exactArgs(args []string, n int, message string) error {
+	if len(args) != n {
+		return errors.New(message)
 	}
+	return nil
 }
 
 // exitUsageShown asks Run to print the usage line.
 const exitUsageShown = -1
 
 // usage follows an error, which a whole help would push off the screen.
-func (c *command) usage() int {
-	fmt.Fprintf(c.terminal.err, "\n%s\nRun \"gangd %s -h\" for help.\n", c.usageLine(), c.name)
+func (a *Adapter) usage() int {
+	fmt.Fprintf(a.terminal.err, "\n%s\nRun \"gangd %s -h\" for help.\n", a.usageLine(), a.Description.Name)
 	return exitUsage
 }
 
-func (c *command) usageLine() string {
-	return fmt.Sprintf("Usage: gangd %s [options]%s", c.name, c.arguments)
+func (a *Adapter) usageLine() string {
+	return fmt.Sprintf("Usage: gangd %s [options]%s", a.Description.Name, a.Description.Arguments)
 }
 
 // parseFlags takes options also after arguments.

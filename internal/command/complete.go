@@ -27,25 +27,25 @@ var (
 )
 
 // AutocompleteFlags implements cli.CommandAutocomplete.
-func (c *command) AutocompleteFlags() complete.Flags {
+func (a *Adapter) AutocompleteFlags() complete.Flags {
 	flags := make(complete.Flags)
-	c.flags.VisitAll(func(f *flag.Flag) {
+	a.Flags.VisitAll(func(f *flag.Flag) {
 		placeholder, _ := flag.UnquoteUsage(f)
-		flags["-"+f.Name] = c.predictValue(placeholder)
+		flags["-"+f.Name] = a.predictValue(placeholder)
 	})
 	return flags
 }
 
-func (c *command) predictValue(placeholder string) complete.Predictor {
+func (a *Adapter) predictValue(placeholder string) complete.Predictor {
 	switch placeholder {
 	case "": // a boolean flag
 		return complete.PredictNothing
 	case "ID":
-		return c.predictRemote(c.completeGangs)
+		return a.predictRemote(a.completeGangs)
 	case "TENANT":
-		return c.predictRemote(completeTenants)
+		return a.predictRemote(completeTenants)
 	case "TIER":
-		return c.predictRemote(completeTiers)
+		return a.predictRemote(completeTiers)
 	case "ORDER":
 		return complete.PredictSet(client.SortQueue, client.SortActive, client.SortNewest, client.SortOldest)
 	case "STATES":
@@ -65,34 +65,32 @@ func (c *command) predictValue(placeholder string) complete.Predictor {
 }
 
 // AutocompleteArgs implements cli.CommandAutocomplete.
-func (c *command) AutocompleteArgs() complete.Predictor {
+func (a *Adapter) AutocompleteArgs() complete.Predictor {
 	var predictors []complete.Predictor
-	for _, word := range literalArgument.FindAllStringSubmatch(c.arguments, -1) {
+	for _, word := range literalArgument.FindAllStringSubmatch(a.Description.Arguments, -1) {
 		predictors = append(predictors, complete.PredictSet(word[1]))
 	}
-	if pathPlaceholder.MatchString(c.arguments) {
+	if pathPlaceholder.MatchString(a.Description.Arguments) {
 		predictors = append(predictors, complete.PredictFiles("*"))
 	}
-	if strings.HasPrefix(strings.TrimLeft(c.arguments, " ["), "ID") {
-		predictors = append(predictors, c.predictRemote(c.completeGangs))
+	if strings.HasPrefix(strings.TrimLeft(a.Description.Arguments, " ["), "ID") {
+		predictors = append(predictors, a.predictRemote(a.completeGangs))
 	}
 	return complete.PredictOr(predictors...)
 }
 
 // predictRemote asks the agent that the command line names. It is silent on errors.
-func (c *command) predictRemote(list func(ctx context.Context, c *client.Client, prefix string) []string) complete.Predictor {
+func (a *Adapter) predictRemote(list func(ctx context.Context, c *client.Client, prefix string) []string) complete.Predictor {
 	return complete.PredictFunc(func(args complete.Args) []string {
-		address := c.flags.Lookup("address")
+		address := a.Flags.Lookup("address")
 		if address == nil || strings.HasPrefix(args.Last, "-") {
 			return nil
 		}
-		_, _ = parseFlags(c.flags, args.Completed) // the line is incomplete
-		flags := newFlags(c.name)
-		connect := c.terminal.addressFlag(flags)
-		_ = flags.Set("address", address.Value.String())
-		ctx, cancel := context.WithTimeout(c.ctx, completionTimeout)
+		_, _ = parseFlags(a.Flags, args.Completed) // the line is incomplete
+		connector := Connector{Address: address.Value.String()}
+		ctx, cancel := context.WithTimeout(a.ctx, completionTimeout)
 		defer cancel()
-		agent, err := connect(ctx)
+		agent, err := connector.Connect(ctx, a.terminal)
 		if err != nil {
 			return nil
 		}
@@ -101,10 +99,10 @@ func (c *command) predictRemote(list func(ctx context.Context, c *client.Client,
 }
 
 // completeGangs follows the rule for prefixes, because a completed ID selects anyone's gang.
-func (c *command) completeGangs(ctx context.Context, agent *client.Client, prefix string) (ids []string) {
+func (a *Adapter) completeGangs(ctx context.Context, agent *client.Client, prefix string) (ids []string) {
 	filter := client.GangFilter{Prefix: prefix, Owner: client.OwnerMe, Limit: maxCompletions, SkipArchive: true}
 	list, _ := agent.Gangs(ctx, filter)
-	if len(list.Gangs) == 0 && c.showsOnly {
+	if len(list.Gangs) == 0 && a.Description.ShowsOnly {
 		filter.Owner = ""
 		list, _ = agent.Gangs(ctx, filter)
 	}

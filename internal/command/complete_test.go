@@ -43,7 +43,7 @@ func TestCompletion(t *testing.T) {
 	for name, factory := range commands(t.Context(), &terminal{now: time.Now, getenv: addressOnly(address)}) {
 		c, _ := factory()
 		offered := completions(t, address, name+" -")
-		c.(*command).flags.VisitAll(func(f *flag.Flag) {
+		c.(*Adapter).Flags.VisitAll(func(f *flag.Flag) {
 			if !slices.Contains(offered, "-"+f.Name) {
 				t.Errorf("%s -%s is not completed", name, f.Name)
 			}

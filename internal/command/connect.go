@@ -15,37 +15,45 @@ import (
 	"github.com/gangd/gangd/internal/auth/tlsconfig"
 )
 
-// addressFlag declares -address. Call the result after the flags are parsed.
-func (t *terminal) addressFlag(f *flag.FlagSet) func(context.Context) (*client.Client, error) {
-	address := f.String("address", "", "The `URL` of a gangd agent. Default: GANGD_ADDR, or "+client.DefaultAddress+".")
-	return func(ctx context.Context) (*client.Client, error) {
-		token, err := t.ownToken()
-		if token == "" && err == nil {
-			token, err = t.nomadToken(*address)
-		}
-		if err != nil {
+// Connector creates a client for the agent that -address or the environment names.
+type Connector struct {
+	// Address is the value of -address. If it is empty, GANGD_ADDR or the default address is used.
+	Address string
+}
+
+// Declare declares -address.
+func (o *Connector) Declare(flags *flag.FlagSet) {
+	flags.StringVar(&o.Address, "address", "", "The `URL` of a gangd agent. Default: GANGD_ADDR, or "+client.DefaultAddress+".")
+}
+
+// Connect returns a client with the token and TLS settings of the environment. Call it after the flags are parsed.
+func (o *Connector) Connect(ctx context.Context, t *terminal) (*client.Client, error) {
+	token, err := t.ownToken()
+	if token == "" && err == nil {
+		token, err = t.nomadToken(o.Address)
+	}
+	if err != nil {
+		return nil, err
+	}
+	// Without a server name, net/http verifies the host of the address.
+	secure, err := tlsconfig.Files{CA: t.getenv("GANGD_CACERT")}.Client(t.getenv("GANGD_TLS_SERVER_NAME"))
+	if err != nil {
+		return nil, fmt.Errorf("GANGD_CACERT: %w", err)
+	}
+	config := client.Config{
+		Address: cmp.Or(o.Address, t.getenv("GANGD_ADDR"), client.DefaultAddress), Token: token, TLS: secure,
+		RetryTimeout: cmp.Or(t.patience, -1), UserAgent: "gangd/" + version,
+	}
+	if token == "" {
+		if err := t.useDevCluster(ctx, &config); err != nil {
 			return nil, err
 		}
-		// Without a server name, net/http verifies the host of the address.
-		secure, err := tlsconfig.Files{CA: t.getenv("GANGD_CACERT")}.Client(t.getenv("GANGD_TLS_SERVER_NAME"))
-		if err != nil {
-			return nil, fmt.Errorf("GANGD_CACERT: %w", err)
-		}
-		config := client.Config{
-			Address: cmp.Or(*address, t.getenv("GANGD_ADDR"), client.DefaultAddress), Token: token, TLS: secure,
-			RetryTimeout: cmp.Or(t.patience, -1), UserAgent: "gangd/" + version,
-		}
-		if token == "" {
-			if err := t.useDevCluster(ctx, &config); err != nil {
-				return nil, err
-			}
-		}
-		c, err := client.New(config)
-		if err != nil {
-			return nil, fmt.Errorf("%w; check -address and GANGD_ADDR", err)
-		}
-		return c, nil
 	}
+	c, err := client.New(config)
+	if err != nil {
+		return nil, fmt.Errorf("%w; check -address and GANGD_ADDR", err)
+	}
+	return c, nil
 }
 
 // cannotConnect reports an error of addressFlag's function, and returns the exit code.
@@ -56,16 +64,40 @@ func (t *terminal) cannotConnect(ctx context.Context, err error) int {
 	return t.misuse("%v", err)
 }
 
-// withClient declares -address, and returns an action that passes act a client for it.
-func (t *terminal) withClient(flags *flag.FlagSet, act func(context.Context, *client.Client, []string) int) func(context.Context, []string) int {
-	connect := t.addressFlag(flags)
-	return func(ctx context.Context, args []string) int {
-		c, err := connect(ctx)
-		if err != nil {
-			return t.cannotConnect(ctx, err)
-		}
-		return act(ctx, c, args)
+// APICommand is like Command, for a command that always needs an agent. Register it with WithClient.
+type APICommand interface {
+	Describe() Description
+	Flags(t *terminal, flags *flag.FlagSet)
+	Run(ctx context.Context, t *terminal, c *client.Client, args []string) int
+}
+
+// WithClient returns a Command that adds the option -address to cmd, and passes it a client for that agent.
+func WithClient(cmd APICommand) Command { return &clientCommand{APICommand: cmd} }
+
+// clientCommand implements Command and Checker for an APICommand.
+type clientCommand struct {
+	APICommand
+	connector Connector
+}
+
+func (cmd *clientCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	cmd.APICommand.Flags(t, flags)
+	cmd.connector.Declare(flags)
+}
+
+func (cmd *clientCommand) Check(args []string) error {
+	if checker, ok := cmd.APICommand.(Checker); ok {
+		return checker.Check(args)
 	}
+	return nil
+}
+
+func (cmd *clientCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	c, err := cmd.connector.Connect(ctx, t)
+	if err != nil {
+		return t.cannotConnect(ctx, err)
+	}
+	return cmd.APICommand.Run(ctx, t, c, args)
 }
 
 // connectionHint suggests a fix for a connection error. It is empty for other errors.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"slices"
 
@@ -12,38 +13,57 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func deleteCommand(t *terminal) *command {
-	flags := newFlags("delete")
-	filter := t.filterFlags(flags)
-	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	all := flags.Bool("all", false, "Delete every finished gang that the token can see.")
-	dryRun := flags.Bool("dry-run", false, "Print the IDs of the selected gangs, and delete nothing.")
-	return &command{
-		name: "delete", arguments: " [ID...]", flags: flags,
-		synopsis: "Delete finished gangs with all their data",
-		text: "Deletes the record, logs, output, checkpoints and project of finished gangs and arrays.\n" +
+// DeleteCommand implements "gangd delete".
+type DeleteCommand struct {
+	filter client.GangFilter
+	asJSON bool
+	all    bool
+	dryRun bool
+}
+
+// Describe returns the command's name and help text.
+func (*DeleteCommand) Describe() Description {
+	return Description{
+		Name:      "delete",
+		Arguments: " [ID...]",
+		Synopsis:  "Delete finished gangs with all their data",
+		Text: "Deletes the record, logs, output, checkpoints and project of finished gangs and arrays.\n" +
 			"What another gang uses stays for as long as that gang. Does not ask for confirmation,\n" +
 			"cannot be undone, and is safe to repeat. Each argument is a full ID, or the exact name of\n" +
 			"only one of your own gangs or arrays.\n\n" +
 			"Without IDs, deletes the finished gangs that match all filters, except those of videos.\n" +
 			"Exits with 1 if a gang stays, because it, its array or a gang that depends on it is active.",
-		check: func(args []string) error { return checkTargets(args, *filter, *all) },
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			ids, err := t.selectForDeletion(ctx, c, args, *filter)
-			switch {
-			case err != nil:
-				return t.failQuery(ctx, err)
-			case *dryRun && *asJSON:
-				return t.printJSON(client.DeleteRequest{IDs: ids})
-			case *dryRun:
-				for _, id := range ids {
-					fmt.Fprintln(t.out, id)
-				}
-				return exitOK
-			}
-			return t.deleteGangs(ctx, c, ids, *asJSON)
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *DeleteCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	t.filterFlags(flags, &cmd.filter)
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+	flags.BoolVar(&cmd.all, "all", false, "Delete every finished gang that the token can see.")
+	flags.BoolVar(&cmd.dryRun, "dry-run", false, "Print the IDs of the selected gangs, and delete nothing.")
+}
+
+// Check validates the options and arguments.
+func (cmd *DeleteCommand) Check(args []string) error {
+	return checkTargets(args, cmd.filter, cmd.all)
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *DeleteCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	ids, err := t.selectForDeletion(ctx, c, args, cmd.filter)
+	switch {
+	case err != nil:
+		return t.failQuery(ctx, err)
+	case cmd.dryRun && cmd.asJSON:
+		return t.printJSON(client.DeleteRequest{IDs: ids})
+	case cmd.dryRun:
+		for _, id := range ids {
+			fmt.Fprintln(t.out, id)
+		}
+		return exitOK
+	}
+	return t.deleteGangs(ctx, c, ids, cmd.asJSON)
 }
 
 // selectForDeletion returns the gangs that the arguments name or, without any, that match the filter.

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,22 +12,19 @@ import (
 	"github.com/gangd/gangd/internal/node/gpulist"
 )
 
-func devCommand(t *terminal) *command {
-	flags := newFlags("dev")
-	o := devcluster.Options{WeakIsolation: true} // so that gangd run works on any kernel
-	flags.IntVar(&o.Nodes, "nodes", devcluster.DefaultNodes, "Simulate `N` nodes with 8 GPUs each.")
-	flags.BoolVar(&o.RealGPUs, "real-gpus", false, "Start one node with this machine's NVIDIA GPUs, instead of simulated nodes. Each\nGPU comes with an equal part of 75% of the machine's CPU and memory.")
-	flags.IntVar(&o.Ports.Base, "base-port", devcluster.DefaultBasePort, "The first `PORT` of the cluster's range of 200. gangd listens on PORT+150.")
-	flags.StringVar(&o.DataDir, "data-dir", "", "Keep gangs, results and templates in `DIR` across restarts. With -real-gpus,\nthe default is ~/.local/state/gangd/dev, or /var/lib/gangd-dev/UID under sudo, and\n-data-dir= keeps nothing.")
-	printEnv := flags.Bool("env", false, "Start nothing, but print the running cluster's addresses and tokens for nomad,\nconsul and curl: eval \"$(gangd dev -env)\"")
-	flags.IntVar(&o.ParkMiB, "park-mib", 0, "Let each lane of the template \"ddim\" park models in `N` MiB of host RAM.")
-	flags.Var((*paths)(&o.Configs), "config", "An additional agent configuration `FILE`, with tenants or a videos block for example.\nMay be repeated.")
-	flags.BoolVar(&o.Classifier, "classifier", false, "Moderate prompts and frames with the shipped classifier. Installs its packages\nwith pip, unless GANGD_CLASSIFIER_PYTHON names an interpreter that has them.")
-	flags.StringVar(&o.ClassifierModels, "classifier-models", "", "Like -classifier, with the models that this TOML `FILE` lists.")
-	return &command{
-		name: "dev", flags: flags,
-		synopsis: "Run a local cluster with simulated or real GPUs",
-		text: "Runs Consul, Nomad, simulated GPU nodes and a gangd agent on loopback, with the\n" +
+// DevCommand implements "gangd dev".
+type DevCommand struct {
+	printEnv bool
+	options  devcluster.Options
+	flags    *flag.FlagSet
+}
+
+// Describe returns the command's name and help text.
+func (*DevCommand) Describe() Description {
+	return Description{
+		Name:     "dev",
+		Synopsis: "Run a local cluster with simulated or real GPUs",
+		Text: "Runs Consul, Nomad, simulated GPU nodes and a gangd agent on loopback, with the\n" +
 			"template and video model \"ddim\". Ctrl-C stops the cluster, and deletes its data\n" +
 			"unless it has a -data-dir. With one, running gangs save, and resume at the next start.\n\n" +
 			"Needs Linux, and nomad and consul on PATH, but neither root nor a GPU.\n" +
@@ -37,42 +35,59 @@ func devCommand(t *terminal) *command {
 			"Without root, lanes have no resource limits, and there is no run_as, other user or\n" +
 			"image. A -config file cannot redefine the generated blocks, but its videos block is\n" +
 			"merged, and its first model becomes the default. The cluster has no host volumes.",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) > 0 {
-				return t.misuse("unexpected argument %q", args[0])
-			}
-			if *printEnv {
-				return t.printDevEnvironment(ctx, o.Ports)
-			}
-			if o.RealGPUs && !isSet(flags, "data-dir") {
-				dir, err := devcluster.DefaultDataDir()
-				if err != nil {
-					return t.misuse("%v", err)
-				}
-				o.DataDir = dir
-			}
-			o.Classifier = o.Classifier || o.ClassifierModels != ""
-			if o.RealGPUs && !isSet(flags, "nodes") {
-				o.Nodes = 1
-			}
-			if err := o.Validate(); err != nil {
-				return t.misuse("%v", err)
-			}
-			for _, path := range o.Configs {
-				if _, err := os.Stat(path); err != nil {
-					return t.misuse("invalid -config: %v", err)
-				}
-				if config.DeclaresAuth(path) {
-					return t.misuse("%s has an auth block, but gangd dev configures authentication itself: remove the block", path)
-				}
-			}
-			if err := t.runDev(ctx, o); err != nil {
-				fmt.Fprintf(t.err, "Error: %v\n", err)
-				return exitRefused
-			}
-			return exitOK
-		},
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *DevCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	cmd.flags = flags
+	cmd.options.WeakIsolation = true // so that gangd run works on any kernel
+	flags.IntVar(&cmd.options.Nodes, "nodes", devcluster.DefaultNodes, "Simulate `N` nodes with 8 GPUs each.")
+	flags.BoolVar(&cmd.options.RealGPUs, "real-gpus", false, "Start one node with this machine's NVIDIA GPUs, instead of simulated nodes. Each\nGPU comes with an equal part of 75% of the machine's CPU and memory.")
+	flags.IntVar(&cmd.options.Ports.Base, "base-port", devcluster.DefaultBasePort, "The first `PORT` of the cluster's range of 200. gangd listens on PORT+150.")
+	flags.StringVar(&cmd.options.DataDir, "data-dir", "", "Keep gangs, results and templates in `DIR` across restarts. With -real-gpus,\nthe default is ~/.local/state/gangd/dev, or /var/lib/gangd-dev/UID under sudo, and\n-data-dir= keeps nothing.")
+	flags.BoolVar(&cmd.printEnv, "env", false, "Start nothing, but print the running cluster's addresses and tokens for nomad,\nconsul and curl: eval \"$(gangd dev -env)\"")
+	flags.IntVar(&cmd.options.ParkMiB, "park-mib", 0, "Let each lane of the template \"ddim\" park models in `N` MiB of host RAM.")
+	flags.Var((*paths)(&cmd.options.Configs), "config", "An additional agent configuration `FILE`, with tenants or a videos block for example.\nMay be repeated.")
+	flags.BoolVar(&cmd.options.Classifier, "classifier", false, "Moderate prompts and frames with the shipped classifier. Installs its packages\nwith pip, unless GANGD_CLASSIFIER_PYTHON names an interpreter that has them.")
+	flags.StringVar(&cmd.options.ClassifierModels, "classifier-models", "", "Like -classifier, with the models that this TOML `FILE` lists.")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *DevCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	if len(args) > 0 {
+		return t.misuse("unexpected argument %q", args[0])
+	}
+	if cmd.printEnv {
+		return t.printDevEnvironment(ctx, cmd.options.Ports)
+	}
+	if cmd.options.RealGPUs && !isSet(cmd.flags, "data-dir") {
+		dir, err := devcluster.DefaultDataDir()
+		if err != nil {
+			return t.misuse("%v", err)
+		}
+		cmd.options.DataDir = dir
+	}
+	cmd.options.Classifier = cmd.options.Classifier || cmd.options.ClassifierModels != ""
+	if cmd.options.RealGPUs && !isSet(cmd.flags, "nodes") {
+		cmd.options.Nodes = 1
+	}
+	if err := cmd.options.Validate(); err != nil {
+		return t.misuse("%v", err)
+	}
+	for _, path := range cmd.options.Configs {
+		if _, err := os.Stat(path); err != nil {
+			return t.misuse("invalid -config: %v", err)
+		}
+		if config.DeclaresAuth(path) {
+			return t.misuse("%s has an auth block, but gangd dev configures authentication itself: remove the block", path)
+		}
+	}
+	if err := t.runDev(ctx, cmd.options); err != nil {
+		fmt.Fprintf(t.err, "Error: %v\n", err)
+		return exitRefused
+	}
+	return exitOK
 }
 
 func (t *terminal) runDev(ctx context.Context, o devcluster.Options) error {

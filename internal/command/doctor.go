@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"strings"
 
@@ -11,40 +12,57 @@ import (
 	"github.com/gangd/gangd/internal/config"
 )
 
-func doctorCommand(t *terminal) *command {
-	flags, files := newFlags("doctor"), new(paths)
-	fix := flags.Bool("fix", false, "Apply safe repairs and report them.")
-	asJSON := flags.Bool("json", false, "Print the findings as JSON.")
-	flags.Var(files, "config", "Run the checks locally, using an agent's configuration `FILE` or directory. Use this\nwhen no agent is reachable.")
-	return &command{
-		name: "doctor", flags: flags,
-		synopsis: "Diagnose configuration and consistency problems",
-		text: "Checks Consul, Nomad, the nodes and the blob store, and prints each problem with a\n" +
+// DoctorCommand implements "gangd doctor".
+type DoctorCommand struct {
+	fix    bool
+	asJSON bool
+	files  paths
+}
+
+// Describe returns the command's name and help text.
+func (*DoctorCommand) Describe() Description {
+	return Description{
+		Name:     "doctor",
+		Synopsis: "Diagnose configuration and consistency problems",
+		Text: "Checks Consul, Nomad, the nodes and the blob store, and prints each problem with a\n" +
 			"recommended action. gangd reconciles most inconsistencies automatically within\n" +
 			"seconds. Exits with 0 if no problems remain. Warnings name the ways in which a tenant\n" +
 			"could still harm others or publish unchecked videos, stopped jobs that are yet to be\n" +
 			"purged, and checks that were skipped. They do not affect the exit code.",
-		check: exactArgs(0, "doctor takes no arguments"),
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, _ []string) int {
-			var err error
-			var report client.Report
-			if len(*files) > 0 {
-				report, err = t.lookFromHere(ctx, *files, *fix)
-			} else {
-				report, err = diagnose(ctx, c, *fix)
-			}
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			if *asJSON {
-				t.printJSON(report)
-			} else {
-				t.showFindings(report.Findings)
-				t.showWarnings(report.Warnings)
-			}
-			return findingsCode(report.Findings)
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *DoctorCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.BoolVar(&cmd.fix, "fix", false, "Apply safe repairs and report them.")
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the findings as JSON.")
+	flags.Var(&cmd.files, "config", "Run the checks locally, using an agent's configuration `FILE` or directory. Use this\nwhen no agent is reachable.")
+}
+
+// Check validates the options and arguments.
+func (cmd *DoctorCommand) Check(args []string) error {
+	return exactArgs(args, 0, "doctor takes no arguments")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *DoctorCommand) Run(ctx context.Context, t *terminal, c *client.Client, _ []string) int {
+	var err error
+	var report client.Report
+	if len(cmd.files) > 0 {
+		report, err = t.lookFromHere(ctx, cmd.files, cmd.fix)
+	} else {
+		report, err = diagnose(ctx, c, cmd.fix)
+	}
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	if cmd.asJSON {
+		t.printJSON(report)
+	} else {
+		t.showFindings(report.Findings)
+		t.showWarnings(report.Warnings)
+	}
+	return findingsCode(report.Findings)
 }
 
 func diagnose(ctx context.Context, c *client.Client, fix bool) (client.Report, error) {

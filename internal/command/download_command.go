@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,16 +14,20 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-func downloadCommand(t *terminal) *command {
-	flags := newFlags("download")
-	checkpoint := flags.Bool("checkpoint", false, "Download the newest checkpoint instead of the output.")
-	d := &downloader{t: t}
-	flags.BoolVar(&d.acceptPartial, "partial", false, "Exit with 0 also if the output is partial.")
-	flags.IntVar(&d.attempt, "attempt", 0, "Download only what attempt `N` wrote, also of a gang that is still active.")
-	return &command{
-		name: "download", arguments: " ID PATH", flags: flags,
-		synopsis: "Download the output or checkpoint of a gang",
-		text: "Writes the output of a gang that has ended to PATH. If the output is a directory,\n" +
+// DownloadCommand implements "gangd download".
+type DownloadCommand struct {
+	checkpoint    bool
+	acceptPartial bool
+	attempt       int
+}
+
+// Describe returns the command's name and help text.
+func (*DownloadCommand) Describe() Description {
+	return Description{
+		Name:      "download",
+		Arguments: " ID PATH",
+		Synopsis:  "Download the output or checkpoint of a gang",
+		Text: "Writes the output of a gang that has ended to PATH. If the output is a directory,\n" +
 			"PATH must be new or empty, and receives the files of all members and attempts. Where\n" +
 			"these differ under one name, later members get the suffix .member-N, and earlier\n" +
 			"attempts .attempt-N. If a file could not be stored, the command exits with 1.\n" +
@@ -35,21 +40,35 @@ func downloadCommand(t *terminal) *command {
 			"gang. After a success, that is the directory's final state.\n" +
 			"PATH is written only when the checkpoint is complete and verified. Until then the\n" +
 			"data is in PATH.gangd-partial or PATH/.gangd-partial, and repeating the command continues.",
-		check: exactArgs(2, "download takes an ID and a path"),
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			if *checkpoint && (d.acceptPartial || d.attempt != 0) {
-				return t.fail(ctx, errors.New("-checkpoint cannot be combined with -partial or -attempt"))
-			}
-			fetch := d.byID
-			if *checkpoint {
-				fetch = d.checkpointByID
-			}
-			if err := fetch(ctx, c, args[0], args[1]); err != nil {
-				return t.fail(ctx, err)
-			}
-			return exitOK
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *DownloadCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.BoolVar(&cmd.checkpoint, "checkpoint", false, "Download the newest checkpoint instead of the output.")
+	flags.BoolVar(&cmd.acceptPartial, "partial", false, "Exit with 0 also if the output is partial.")
+	flags.IntVar(&cmd.attempt, "attempt", 0, "Download only what attempt `N` wrote, also of a gang that is still active.")
+}
+
+// Check validates the options and arguments.
+func (cmd *DownloadCommand) Check(args []string) error {
+	return exactArgs(args, 2, "download takes an ID and a path")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *DownloadCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	if cmd.checkpoint && (cmd.acceptPartial || cmd.attempt != 0) {
+		return t.fail(ctx, errors.New("-checkpoint cannot be combined with -partial or -attempt"))
+	}
+	d := &downloader{t: t, acceptPartial: cmd.acceptPartial, attempt: cmd.attempt}
+	fetch := d.byID
+	if cmd.checkpoint {
+		fetch = d.checkpointByID
+	}
+	if err := fetch(ctx, c, args[0], args[1]); err != nil {
+		return t.fail(ctx, err)
+	}
+	return exitOK
 }
 
 // downloader writes the output of gangs, arrays and videos.

@@ -128,11 +128,11 @@ var fetchers = map[string]func(*savingGang, *terminal, *client.Client) (int, str
 		return exitCodeOf(g, t, err), filepath.Join(g.target, "3")
 	},
 	"run -o": func(g *savingGang, t *terminal, c *client.Client) (int, string) {
-		r := runner{status: t, output: g.target}
+		r := RunCommand{status: t, output: g.target}
 		return r.conclude(g.t.Context(), c, []client.Gang{api.GangView(*g.Status)}), g.target
 	},
 	"run -o of an array": func(g *savingGang, t *terminal, c *client.Client) (int, string) {
-		r := runner{status: t, output: g.target}
+		r := RunCommand{status: t, output: g.target}
 		return r.conclude(g.t.Context(), c, []client.Gang{g.asElement()}), filepath.Join(g.target, "3")
 	},
 	"submit -o": func(g *savingGang, t *terminal, c *client.Client) (int, string) {

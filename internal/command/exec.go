@@ -22,17 +22,22 @@ type execOptions struct {
 	escape     string
 }
 
-func execCommand(t *terminal) *command {
-	flags := newFlags("exec")
-	var o execOptions
-	flags.IntVar(&o.member, "member", 0, "Run in the lane of member `N`, counting from 0.")
-	flags.BoolVar(&o.stdin, "i", true, "Pass stdin to the command. Disable it with -i=false.")
-	flags.BoolVar(&o.tty, "t", false, "Allocate a terminal. This is the default if stdin and stdout are terminals;\ndisable it with -t=false. Without one, control characters are escaped when they are\nwritten to a terminal.")
-	flags.StringVar(&o.escape, "e", "~", "The escape `CHARACTER` of a terminal, or \"none\". Typed at the start of a line and\nfollowed by a dot, it disconnects.")
-	return &command{
-		name: "exec", arguments: " ID -- COMMAND [ARG...]", flags: flags, verbatim: true,
-		synopsis: "Run a command beside a running gang's ranks",
-		text: "Runs a command in a member's lane, with the user, cgroup, GPUs, environment, directory\n" +
+// ExecCommand implements "gangd exec".
+type ExecCommand struct {
+	options execOptions
+	flags   *flag.FlagSet
+	// interactive is set if stdin and stdout are both terminals.
+	interactive bool
+}
+
+// Describe returns the command's name and help text.
+func (*ExecCommand) Describe() Description {
+	return Description{
+		Name:      "exec",
+		Arguments: " ID -- COMMAND [ARG...]",
+		Verbatim:  true,
+		Synopsis:  "Run a command beside a running gang's ranks",
+		Text: "Runs a command in a member's lane, with the user, cgroup, GPUs, environment, directory\n" +
 			"and image of its first rank. Exits with the command's exit code, or with 1 if the\n" +
 			"session is refused or broken. See \"gangd help ids\" for the forms of ID.\n\n" +
 			"After a disconnect, the command gets SIGHUP, and SIGKILL 2 s later. The session also\n" +
@@ -42,34 +47,48 @@ func execCommand(t *terminal) *command {
 			"are not.\n\n" +
 			"Operators can also use \"nomad alloc exec -i=false -t=false\", which runs for at most\n" +
 			"10 minutes, and then prints up to 1 MiB.",
-		check: func(args []string) error {
-			if !isSet(flags, "t") {
-				o.tty = o.stdin && terminalFile(t.in) != nil && t.live
-			}
-			switch {
-			case len(args) < 2:
-				return errors.New("exec takes an ID and a command")
-			case o.member < 0:
-				return errors.New("-member counts from 0")
-			case o.tty && !o.stdin:
-				return errors.New("-t cannot be combined with -i=false")
-			case len(o.escape) != 1 && o.escape != "none":
-				return errors.New(`-e takes one ASCII character, or "none"`)
-			}
-			return nil
-		},
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			id, err := resolve(ctx, c, args[0])
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			code, err := t.exec(ctx, c, id, args[1:], o)
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			return code
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *ExecCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	cmd.flags = flags
+	cmd.interactive = terminalFile(t.in) != nil && t.live
+	flags.IntVar(&cmd.options.member, "member", 0, "Run in the lane of member `N`, counting from 0.")
+	flags.BoolVar(&cmd.options.stdin, "i", true, "Pass stdin to the command. Disable it with -i=false.")
+	flags.BoolVar(&cmd.options.tty, "t", false, "Allocate a terminal. This is the default if stdin and stdout are terminals;\ndisable it with -t=false. Without one, control characters are escaped when they are\nwritten to a terminal.")
+	flags.StringVar(&cmd.options.escape, "e", "~", "The escape `CHARACTER` of a terminal, or \"none\". Typed at the start of a line and\nfollowed by a dot, it disconnects.")
+}
+
+// Check validates the options and arguments.
+func (cmd *ExecCommand) Check(args []string) error {
+	if !isSet(cmd.flags, "t") {
+		cmd.options.tty = cmd.options.stdin && cmd.interactive
+	}
+	switch {
+	case len(args) < 2:
+		return errors.New("exec takes an ID and a command")
+	case cmd.options.member < 0:
+		return errors.New("-member counts from 0")
+	case cmd.options.tty && !cmd.options.stdin:
+		return errors.New("-t cannot be combined with -i=false")
+	case len(cmd.options.escape) != 1 && cmd.options.escape != "none":
+		return errors.New(`-e takes one ASCII character, or "none"`)
+	}
+	return nil
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *ExecCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	id, err := resolve(ctx, c, args[0])
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	code, err := t.exec(ctx, c, id, args[1:], cmd.options)
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	return code
 }
 
 func isSet(flags *flag.FlagSet, name string) (set bool) {

@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"context"
+	"flag"
 	"fmt"
 	"strings"
 	"time"
@@ -10,13 +11,19 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-func explainCommand(t *terminal) *command {
-	flags := newFlags("explain")
-	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	return &command{
-		name: "explain", arguments: " ID", flags: flags, showsOnly: true,
-		synopsis: "Explain why a gang is pending or was stopped",
-		text: "For a pending gang, shows the reason, the gangs ahead of it and its expected start. It\n" +
+// ExplainCommand implements "gangd explain".
+type ExplainCommand struct {
+	asJSON bool
+}
+
+// Describe returns the command's name and help text.
+func (*ExplainCommand) Describe() Description {
+	return Description{
+		Name:      "explain",
+		Arguments: " ID",
+		ShowsOnly: true,
+		Synopsis:  "Explain why a gang is pending or was stopped",
+		Text: "For a pending gang, shows the reason, the gangs ahead of it and its expected start. It\n" +
 			"also shows where the gang's model is: on the GPUs of lanes that the gang could use,\n" +
 			"parked in their host RAM, or on the disks of nodes. If a running gang blocks it, shows\n" +
 			"what protects that gang from preemption, and until when.\n\n" +
@@ -26,26 +33,37 @@ func explainCommand(t *terminal) *command {
 			"Expected times are based on each gang's estimate, which defaults to the run time\n" +
 			"learned from similar gangs, else its own max_run, else 10 minutes.\n\n" +
 			"See \"gangd help ids\" for the forms of ID.",
-		check: exactArgs(1, "explain takes one ID"),
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			found, err := t.lookup(ctx, c, args[0], toShow)
-			if err != nil {
-				return t.fail(ctx, err)
-			} else if found.array != nil {
-				t.showArray(found.array, *asJSON)
-				return exitOK
-			}
-			if found.video != nil && !*asJSON {
-				err = t.showVideo(found, false, func() error { return t.explainGang(ctx, c, found, false) })
-			} else {
-				err = t.explainGang(ctx, c, found, *asJSON)
-			}
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			return exitOK
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *ExplainCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+}
+
+// Check validates the options and arguments.
+func (cmd *ExplainCommand) Check(args []string) error {
+	return exactArgs(args, 1, "explain takes one ID")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *ExplainCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	found, err := t.lookup(ctx, c, args[0], toShow)
+	if err != nil {
+		return t.fail(ctx, err)
+	} else if found.array != nil {
+		t.showArray(found.array, cmd.asJSON)
+		return exitOK
+	}
+	if found.video != nil && !cmd.asJSON {
+		err = t.showVideo(found, false, func() error { return t.explainGang(ctx, c, found, false) })
+	} else {
+		err = t.explainGang(ctx, c, found, cmd.asJSON)
+	}
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	return exitOK
 }
 
 func (t *terminal) explainGang(ctx context.Context, c *client.Client, found target, asJSON bool) error {

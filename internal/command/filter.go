@@ -29,8 +29,7 @@ func filterFlag[S ~string](flags *flag.FlagSet, into *S, name, usage string) {
 }
 
 // filterFlags declares the filters of status, cancel, delete and wait.
-func (t *terminal) filterFlags(flags *flag.FlagSet) *client.GangFilter {
-	f := new(client.GangFilter)
+func (t *terminal) filterFlags(flags *flag.FlagSet, f *client.GangFilter) {
 	filterFlag(flags, &f.State, "state", "Select gangs in these comma-separated `STATES`, or pending, active or finished ones.")
 	filterFlag(flags, &f.Tenant, "tenant", "Select the gangs of `TENANT`.")
 	filterFlag(flags, &f.Tier, "tier", "Select the gangs of `TIER`.")
@@ -57,7 +56,6 @@ func (t *terminal) filterFlags(flags *flag.FlagSet) *client.GangFilter {
 	})
 	flags.Func("since", "Select gangs accepted since `TIME`: an age such as 2h or 7d, a UTC date, or an RFC 3339 time.", t.pastTime(&f.Since))
 	flags.Func("until", "Select gangs accepted before `TIME`.", t.pastTime(&f.Until))
-	return f
 }
 
 func (t *terminal) pastTime(into *time.Time) func(string) error {

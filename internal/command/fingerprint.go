@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,30 +10,40 @@ import (
 	"github.com/gangd/gangd/internal/video/moderation"
 )
 
-func fingerprintCommand(t *terminal) *command {
-	return &command{
-		name: "fingerprint", arguments: " CATEGORY IMAGE...", flags: newFlags("fingerprint"),
-		synopsis: "Compute image fingerprints for a moderation blocklist",
-		text: "Prints a perceptual hash and a rejection category for each JPEG, PNG, WebP or GIF\n" +
+// FingerprintCommand implements "gangd fingerprint".
+type FingerprintCommand struct{}
+
+// Describe returns the command's name and help text.
+func (*FingerprintCommand) Describe() Description {
+	return Description{
+		Name:      "fingerprint",
+		Arguments: " CATEGORY IMAGE...",
+		Synopsis:  "Compute image fingerprints for a moderation blocklist",
+		Text: "Prints a perceptual hash and a rejection category for each JPEG, PNG, WebP or GIF\n" +
 			"image. Append the output to the file named by `images` in the moderation policy.\n" +
 			"Does not require an agent.\n\n" +
 			"  gangd fingerprint violence reported/*.jpg >>images.txt",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) < 2 {
-				return t.misuse("fingerprint takes a category and at least one image")
-			}
-			code := exitOK
-			for _, path := range args[1:] {
-				known, err := fingerprint(ctx, args[0], path)
-				if err != nil {
-					code = t.fail(ctx, err)
-					continue
-				}
-				fmt.Fprintf(t.out, "%s # %q\n", known, filepath.Base(path))
-			}
-			return code
-		},
 	}
+}
+
+// Flags declares the command's options.
+func (*FingerprintCommand) Flags(*terminal, *flag.FlagSet) {}
+
+// Run executes the command, and returns its exit code.
+func (cmd *FingerprintCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	if len(args) < 2 {
+		return t.misuse("fingerprint takes a category and at least one image")
+	}
+	code := exitOK
+	for _, path := range args[1:] {
+		known, err := fingerprint(ctx, args[0], path)
+		if err != nil {
+			code = t.fail(ctx, err)
+			continue
+		}
+		fmt.Fprintf(t.out, "%s # %q\n", known, filepath.Base(path))
+	}
+	return code
 }
 
 func fingerprint(ctx context.Context, category, path string) (moderation.Known, error) {

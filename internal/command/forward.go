@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"net"
 	"net/url"
@@ -19,14 +20,20 @@ type portPair struct {
 	chosen bool
 }
 
-func forwardCommand(t *terminal) *command {
-	flags := newFlags("forward")
-	member := flags.Int("member", 0, "Connect to member `N`, counting from 0.")
-	var ports portPair
-	return &command{
-		name: "forward", arguments: " ID [LOCAL:]PORT", flags: flags,
-		synopsis: "Forward a local port to a gang, for TensorBoard or Jupyter",
-		text: "Listens on 127.0.0.1, prints the URL, and forwards connections to a TCP port that the\n" +
+// ForwardCommand implements "gangd forward".
+type ForwardCommand struct {
+	member int
+	// ports is parsed from the arguments by Check.
+	ports portPair
+}
+
+// Describe returns the command's name and help text.
+func (*ForwardCommand) Describe() Description {
+	return Description{
+		Name:      "forward",
+		Arguments: " ID [LOCAL:]PORT",
+		Synopsis:  "Forward a local port to a gang, for TensorBoard or Jupyter",
+		Text: "Listens on 127.0.0.1, prints the URL, and forwards connections to a TCP port that the\n" +
 			"gang's own processes listen on, including those started with \"gangd exec\". The local\n" +
 			"port is LOCAL, where 0 means any free port. By default it is PORT, unless that is in\n" +
 			"use or the agent is on this machine. See \"gangd help ids\" for the forms of ID.\n\n" +
@@ -34,28 +41,37 @@ func forwardCommand(t *terminal) *command {
 			"exits with 0 when the gang ends. Ctrl-C stops forwarding, and leaves the gang running.\n\n" +
 			"It needs the same permission as \"gangd exec\", and is recorded in the audit log. On\n" +
 			"Linux, the local port accepts only your own programs and root's.",
-		check: func(args []string) (err error) {
-			switch {
-			case len(args) != 2:
-				return errors.New("forward takes an ID and a port")
-			case *member < 0:
-				return errors.New("-member counts from 0")
-			}
-			ports, err = parsePortPair(args[1])
-			return err
-		},
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			id, err := resolve(ctx, c, args[0])
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			f := &portForwarder{terminal: t, client: c, id: id, member: *member, ports: ports}
-			if err := f.run(ctx); err != nil {
-				return t.fail(ctx, err)
-			}
-			return exitOK
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *ForwardCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.IntVar(&cmd.member, "member", 0, "Connect to member `N`, counting from 0.")
+}
+
+// Check validates the options and arguments.
+func (cmd *ForwardCommand) Check(args []string) (err error) {
+	switch {
+	case len(args) != 2:
+		return errors.New("forward takes an ID and a port")
+	case cmd.member < 0:
+		return errors.New("-member counts from 0")
+	}
+	cmd.ports, err = parsePortPair(args[1])
+	return err
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *ForwardCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	id, err := resolve(ctx, c, args[0])
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	f := &portForwarder{terminal: t, client: c, id: id, member: cmd.member, ports: cmd.ports}
+	if err := f.run(ctx); err != nil {
+		return t.fail(ctx, err)
+	}
+	return exitOK
 }
 
 func parsePortPair(arg string) (portPair, error) {

@@ -17,13 +17,13 @@ type fileInputs struct {
 	job jobspec.Options
 }
 
-// variableFlags declares -var, -var-file and -meta.
-func (t *terminal) variableFlags(flags *flag.FlagSet) *fileInputs {
-	in := &fileInputs{config.VariableInputs{Getenv: t.getenv}, jobspec.Options{Meta: metaFlag{}}}
+// declare declares -var, -var-file and -meta.
+func (in *fileInputs) declare(t *terminal, flags *flag.FlagSet) {
+	in.Getenv = t.getenv
+	in.job.Meta = make(map[string]string)
 	flags.Var(metaFlag(in.job.Meta), "meta", "Set a meta key of a Nomad job, as `KEY=VALUE`. May be repeated.")
 	flags.Var((*paths)(&in.Assignments), "var", "Set a variable, as `NAME=VALUE`. May be repeated.")
 	flags.Var((*paths)(&in.Files), "var-file", "Read variables from an HCL or JSON `FILE`. May be repeated.")
-	return in
 }
 
 // gangFile is a valid gang file.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"strconv"
 	"strings"
@@ -14,25 +15,38 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-type logOptions struct {
+// LogsCommand implements "gangd logs".
+type LogsCommand struct {
 	query                               client.LogQuery
 	follow, failure, timestamps, asJSON bool
 }
 
-func logsCommand(t *terminal) *command {
-	flags := newFlags("logs")
-	var o logOptions
-	flags.BoolVar(&o.follow, "f", false, "Keep printing new lines until the gang, or the selected attempt, ends.")
-	flags.BoolVar(&o.failure, "failure", false, "Print only the traceback of the rank that failed first.")
-	flags.BoolVar(&o.timestamps, "t", false, "Print the time of each line.")
-	flags.BoolVar(&o.asJSON, "json", false, "Print one JSON object per line.")
-	flags.IntVar(&o.query.Attempt, "attempt", 0, "Show attempt `N`, counting from 1, instead of the latest.")
+// Describe returns the command's name and help text.
+func (*LogsCommand) Describe() Description {
+	return Description{
+		Name:      "logs",
+		Arguments: " ID",
+		ShowsOnly: true,
+		Synopsis:  "Show the output of a gang's ranks",
+		Text: "Prints the stdout and stderr of all ranks in time order, during the run and after it.\n" +
+			"An array selects all of its elements, and each line then starts with its element's ID.\n" +
+			"Exits with 1 if lines are missing. See \"gangd help ids\" for the forms of ID.",
+	}
+}
+
+// Flags declares the command's options.
+func (cmd *LogsCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.BoolVar(&cmd.follow, "f", false, "Keep printing new lines until the gang, or the selected attempt, ends.")
+	flags.BoolVar(&cmd.failure, "failure", false, "Print only the traceback of the rank that failed first.")
+	flags.BoolVar(&cmd.timestamps, "t", false, "Print the time of each line.")
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print one JSON object per line.")
+	flags.IntVar(&cmd.query.Attempt, "attempt", 0, "Show attempt `N`, counting from 1, instead of the latest.")
 	flags.Func("rank", "Show only rank `N`. With processes = \"node\", a rank is a node's launcher with all of\nits workers.", func(value string) error {
 		rank, err := strconv.Atoi(value)
 		if err != nil || rank < 0 {
 			return errors.New("must be a non-negative integer")
 		}
-		o.query.Rank = &rank
+		cmd.query.Rank = &rank
 		return nil
 	})
 	flags.Func("tail", "Start at the last `N` finished lines of the gang, or of each element of an array.", func(value string) error {
@@ -40,68 +54,65 @@ func logsCommand(t *terminal) *command {
 		if err != nil || lines < 0 || lines > gang.MaxLogTail {
 			return fmt.Errorf("must be an integer from 0 to %d", gang.MaxLogTail)
 		}
-		o.query.Tail = &lines
+		cmd.query.Tail = &lines
 		return nil
 	})
-	return &command{
-		name: "logs", arguments: " ID", flags: flags, showsOnly: true,
-		synopsis: "Show the output of a gang's ranks",
-		text: "Prints the stdout and stderr of all ranks in time order, during the run and after it.\n" +
-			"An array selects all of its elements, and each line then starts with its element's ID.\n" +
-			"Exits with 1 if lines are missing. See \"gangd help ids\" for the forms of ID.",
-		check: func(args []string) error {
-			switch {
-			case len(args) != 1:
-				return errors.New("logs takes one ID")
-			case o.query.Attempt < 0:
-				return errors.New("-attempt counts from 1")
-			case o.failure && (o.follow || o.query.Rank != nil || o.query.Tail != nil):
-				return errors.New("-failure cannot be combined with -f, -rank or -tail")
-			}
-			return nil
-		},
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			err := t.logs(ctx, c, args[0], o)
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			return exitOK
-		}),
-	}
 }
 
-func (t *terminal) logs(ctx context.Context, c *client.Client, arg string, o logOptions) error {
+// Check validates the options and arguments.
+func (cmd *LogsCommand) Check(args []string) error {
+	switch {
+	case len(args) != 1:
+		return errors.New("logs takes one ID")
+	case cmd.query.Attempt < 0:
+		return errors.New("-attempt counts from 1")
+	case cmd.failure && (cmd.follow || cmd.query.Rank != nil || cmd.query.Tail != nil):
+		return errors.New("-failure cannot be combined with -f, -rank or -tail")
+	}
+	return nil
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *LogsCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	err := t.logs(ctx, c, args[0], cmd)
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	return exitOK
+}
+
+func (t *terminal) logs(ctx context.Context, c *client.Client, arg string, cmd *LogsCommand) error {
 	found, err := t.lookup(ctx, c, arg, toShow)
 	switch {
 	case err != nil:
 		return err
 	case found.array == nil && found.unclear != nil:
 		return found.unclear
-	case !o.failure:
-		return t.printLogs(ctx, c, found, o)
+	case !cmd.failure:
+		return t.printLogs(ctx, c, found, cmd)
 	case found.array != nil:
-		return t.printArrayFailures(ctx, c, *found.array, o)
+		return t.printArrayFailures(ctx, c, *found.array, cmd)
 	}
-	return t.printFailure(ctx, c, found.id, o)
+	return t.printFailure(ctx, c, found.id, cmd)
 }
 
 // printLogs prints the logs of a gang, or of the elements of an array.
-func (t *terminal) printLogs(ctx context.Context, c *client.Client, of target, o logOptions) error {
-	style := logStyle{gangs: of.array != nil, timestamps: o.timestamps, asJSON: o.asJSON, attempts: o.query.Attempt == 0 && !o.asJSON}
+func (t *terminal) printLogs(ctx context.Context, c *client.Client, of target, cmd *LogsCommand) error {
+	style := logStyle{gangs: of.array != nil, timestamps: cmd.timestamps, asJSON: cmd.asJSON, attempts: cmd.query.Attempt == 0 && !cmd.asJSON}
 	printer := newLogPrinter(t, t.out, t.out, t.err, style)
 	var err error
-	if o.follow {
-		err = t.followLogs(ctx, c, of, o.query, &printer)
+	if cmd.follow {
+		err = t.followLogs(ctx, c, of, cmd.query, &printer)
 	} else {
-		err = readLogs(ctx, c, of, o.query, &printer)
+		err = readLogs(ctx, c, of, cmd.query, &printer)
 	}
 	if err := cmp.Or(err, printer.finish(), printer.missingLines()); err != nil {
 		return err
 	}
-	wantsNone := o.query.Tail != nil && *o.query.Tail == 0
-	if !printer.printed && !o.asJSON && !wantsNone {
+	wantsNone := cmd.query.Tail != nil && *cmd.query.Tail == 0
+	if !printer.printed && !cmd.asJSON && !wantsNone {
 		fmt.Fprintln(t.err, "No log lines: nothing was printed, or the logs have expired or were deleted.")
-		if o.query.Attempt == 0 {
+		if cmd.query.Attempt == 0 {
 			fmt.Fprintln(t.err, "If the gang has restarted, use -attempt for an earlier attempt.")
 		}
 	}
@@ -182,13 +193,13 @@ func (t *terminal) followLogs(ctx context.Context, c *client.Client, of target, 
 }
 
 // printArrayFailures prints the failure of each element that has had one.
-func (t *terminal) printArrayFailures(ctx context.Context, c *client.Client, a client.Array, o logOptions) error {
+func (t *terminal) printArrayFailures(ctx context.Context, c *client.Client, a client.Array, cmd *LogsCommand) error {
 	found := false
 	for _, g := range a.Gangs {
-		if !hasAttempt(g, o.query.Attempt) || g.State != client.Failed && g.Failures == 0 {
+		if !hasAttempt(g, cmd.query.Attempt) || g.State != client.Failed && g.Failures == 0 {
 			continue
 		}
-		err := t.printFailure(ctx, c, g.ID, o)
+		err := t.printFailure(ctx, c, g.ID, cmd)
 		if client.ErrorCode(err) == client.CodeNoFailure {
 			continue
 		}
@@ -203,12 +214,12 @@ func (t *terminal) printArrayFailures(ctx context.Context, c *client.Client, a c
 	return nil
 }
 
-func (t *terminal) printFailure(ctx context.Context, c *client.Client, id string, o logOptions) error {
-	f, err := c.Failure(ctx, id, o.query.Attempt)
+func (t *terminal) printFailure(ctx context.Context, c *client.Client, id string, cmd *LogsCommand) error {
+	f, err := c.Failure(ctx, id, cmd.query.Attempt)
 	if err != nil {
 		return err
 	}
-	if o.asJSON {
+	if cmd.asJSON {
 		return json.NewEncoder(t.out).Encode(struct {
 			Gang string `json:"gang"`
 			client.RankFailure

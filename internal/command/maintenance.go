@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"strings"
 	"time"
@@ -10,80 +11,86 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// windowFlags are what a maintenance window is made of.
-type windowFlags struct {
+// MaintenanceCommand implements "gangd maintenance".
+type MaintenanceCommand struct {
 	from, until, domain string
 	nodes               paths
 	all, remove, asJSON bool
 }
 
-func maintenanceCommand(t *terminal) *command {
-	flags := newFlags("maintenance")
-	var o windowFlags
-	flags.StringVar(&o.from, "from", "now", "Start `TIME`: now, a delay such as 90m, or a timestamp such as 2026-12-24T22:00:00Z.")
-	flags.StringVar(&o.until, "until", "", "End `TIME`: a timestamp, or a duration from the start such as 4h.")
-	flags.Var(&o.nodes, "node", "Apply the window to the node with this `NAME` or ID. May be repeated.")
-	flags.StringVar(&o.domain, "domain", "", "Apply the window to the topology domain `LEVEL=NAME`, including nodes that join it\nlater.")
-	flags.BoolVar(&o.all, "all", false, "Apply the window to the whole cluster.")
-	flags.BoolVar(&o.remove, "delete", false, "Delete the window, even if it is active.")
-	flags.BoolVar(&o.asJSON, "json", false, "Print the API response as JSON.")
-	return &command{
-		name: "maintenance", arguments: " [NAME]", flags: flags,
-		synopsis: "Manage maintenance windows",
-		text: "Lists maintenance windows, or creates or replaces the window NAME.\n\n" +
+// Describe returns the command's name and help text.
+func (*MaintenanceCommand) Describe() Description {
+	return Description{
+		Name:      "maintenance",
+		Arguments: " [NAME]",
+		Synopsis:  "Manage maintenance windows",
+		Text: "Lists maintenance windows, or creates or replaces the window NAME.\n\n" +
 			"A gang does not start on a node if its estimated run would overlap a window there.\n" +
 			"During the window, the nodes accept no new gangs. Running gangs that can checkpoint\n" +
 			"are moved; the others keep running, so drain the nodes in Nomad before work begins.",
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			var err error
-			var m client.Maintenance
-			switch {
-			case len(args) > 1:
-				return t.misuse("maintenance takes one NAME")
-			case len(args) == 0 && (o.until != "" || o.remove || o.all || o.domain != "" || len(o.nodes) > 0):
-				return t.misuse("a window NAME is required")
-			case len(args) == 0:
-				m, err = c.Maintenance(ctx)
-			case o.remove:
-				m, err = c.DeleteWindow(ctx, args[0])
-			default:
-				var w client.Window
-				if w, err = o.window(t.now()); err != nil {
-					return t.misuse("%v", err)
-				}
-				w.Name = args[0]
-				m, err = c.PutWindow(ctx, w)
-			}
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			return t.showWindows(m, o.asJSON)
-		}),
 	}
 }
 
+// Flags declares the command's options.
+func (cmd *MaintenanceCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.StringVar(&cmd.from, "from", "now", "Start `TIME`: now, a delay such as 90m, or a timestamp such as 2026-12-24T22:00:00Z.")
+	flags.StringVar(&cmd.until, "until", "", "End `TIME`: a timestamp, or a duration from the start such as 4h.")
+	flags.Var(&cmd.nodes, "node", "Apply the window to the node with this `NAME` or ID. May be repeated.")
+	flags.StringVar(&cmd.domain, "domain", "", "Apply the window to the topology domain `LEVEL=NAME`, including nodes that join it\nlater.")
+	flags.BoolVar(&cmd.all, "all", false, "Apply the window to the whole cluster.")
+	flags.BoolVar(&cmd.remove, "delete", false, "Delete the window, even if it is active.")
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *MaintenanceCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	var err error
+	var m client.Maintenance
+	switch {
+	case len(args) > 1:
+		return t.misuse("maintenance takes one NAME")
+	case len(args) == 0 && (cmd.until != "" || cmd.remove || cmd.all || cmd.domain != "" || len(cmd.nodes) > 0):
+		return t.misuse("a window NAME is required")
+	case len(args) == 0:
+		m, err = c.Maintenance(ctx)
+	case cmd.remove:
+		m, err = c.DeleteWindow(ctx, args[0])
+	default:
+		var w client.Window
+		if w, err = cmd.window(t.now()); err != nil {
+			return t.misuse("%v", err)
+		}
+		w.Name = args[0]
+		m, err = c.PutWindow(ctx, w)
+	}
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	return t.showWindows(m, cmd.asJSON)
+}
+
 // window reads the options.
-func (o *windowFlags) window(now time.Time) (client.Window, error) {
+func (cmd *MaintenanceCommand) window(now time.Time) (client.Window, error) {
 	var w client.Window
-	if given := btoi(len(o.nodes) > 0) + btoi(o.domain != "") + btoi(o.all); given != 1 {
+	if given := btoi(len(cmd.nodes) > 0) + btoi(cmd.domain != "") + btoi(cmd.all); given != 1 {
 		return w, fmt.Errorf("specify exactly one of -node, -domain and -all")
 	}
-	if o.until == "" {
+	if cmd.until == "" {
 		return w, fmt.Errorf("-until is required")
 	}
-	from, err := timeOrDelay(o.from, now)
+	from, err := timeOrDelay(cmd.from, now)
 	if err != nil {
 		return w, fmt.Errorf("-from: %w", err)
 	}
-	until, err := timeOrDelay(o.until, from)
+	until, err := timeOrDelay(cmd.until, from)
 	if err != nil {
 		return w, fmt.Errorf("-until: %w", err)
 	}
-	w.From, w.Until, w.Nodes = from.UnixMilli(), until.UnixMilli(), o.nodes
-	if o.domain != "" {
+	w.From, w.Until, w.Nodes = from.UnixMilli(), until.UnixMilli(), cmd.nodes
+	if cmd.domain != "" {
 		var found bool
-		if w.Level, w.Domain, found = strings.Cut(o.domain, "="); !found || w.Level == "" || w.Domain == "" {
-			return w, fmt.Errorf("invalid -domain %q: expected LEVEL=NAME, such as leaf=l3", o.domain)
+		if w.Level, w.Domain, found = strings.Cut(cmd.domain, "="); !found || w.Level == "" || w.Domain == "" {
+			return w, fmt.Errorf("invalid -domain %q: expected LEVEL=NAME, such as leaf=l3", cmd.domain)
 		}
 	}
 	return w, nil

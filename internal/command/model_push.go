@@ -15,46 +15,70 @@ import (
 	"github.com/gangd/gangd/internal/fleet/catalog"
 )
 
-func modelPush(flags *flag.FlagSet) modelAction {
-	var opts client.PushOptions
-	flags.StringVar(&opts.Revision, "revision", "", "The branch, tag or commit `NAME` in a Hugging Face cache. Default: main.")
-	flags.BoolVar(&opts.Repair, "repair", false, "Upload everything, replacing data that is corrupt in the blob store.")
-	var include paths
-	flags.Var(&include, "include", "Upload this `FILE` of DIR even if it is a credential. May be repeated.")
-	return func(ctx context.Context, c *modelCall) (any, error) {
-		if err := catalog.CheckName(c.args[0]); err != nil {
-			return nil, usageError(err.Error())
-		}
-		if _, err := os.Stat(c.args[1]); err != nil {
-			return nil, usageError(err.Error())
-		}
-		interval := 10 * time.Second
-		if c.live {
-			interval = 100 * time.Millisecond
-		}
-		var last client.PushProgress
-		started := c.now()
-		drawn := started
-		opts.Progress = func(p client.PushProgress) {
-			if last = p; c.now().Sub(drawn) >= interval {
-				drawn = c.now()
-				c.report(pushBar(p, drawn.Sub(started)))
-			}
-		}
-		opts.Check = func(dir string, names []string) error {
-			return refuseModelCredentials(c.credentialFinder(ctx), dir, names, include)
-		}
-		v, err := c.client.PushModel(ctx, c.name, c.args[1], opts)
-		if err != nil || c.asJSON {
-			return v, err
-		}
-		c.report("")
-		fmt.Fprintf(c.err, "Uploaded %s of %s\n", bytesText(last.Uploaded), bytesText(last.Total))
-		if m, err := c.client.RegistryModel(ctx, c.name); err == nil && m.Current != v.Digest {
-			fmt.Fprintln(c.err, `This is not the current version: deploy it with "gangd model rollout" or "gangd model promote".`)
-		}
-		return v, nil
+// ModelPushCommand implements "gangd model push".
+type ModelPushCommand struct {
+	subcommand
+	opts    client.PushOptions
+	include paths
+}
+
+// Describe returns the command's name and help text.
+func (*ModelPushCommand) Describe() Description {
+	return Description{
+		Name:      "model push",
+		Arguments: " NAME DIR",
+		Synopsis:  "Upload a version of a model",
+		Text: "DIR is a plain directory, or a repository or snapshot in a Hugging Face cache. Only\n" +
+			"missing data is sent, so repeat the command to resume. The first version becomes\ncurrent; later ones wait for a rollout or promotion.",
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *ModelPushCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	cmd.subcommand.Flags(t, flags)
+	flags.StringVar(&cmd.opts.Revision, "revision", "", "The branch, tag or commit `NAME` in a Hugging Face cache. Default: main.")
+	flags.BoolVar(&cmd.opts.Repair, "repair", false, "Upload everything, replacing data that is corrupt in the blob store.")
+	flags.Var(&cmd.include, "include", "Upload this `FILE` of DIR even if it is a credential. May be repeated.")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *ModelPushCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	return cmd.run(ctx, t, cmd.Describe(), args, cmd.push)
+}
+
+func (cmd *ModelPushCommand) push(ctx context.Context, c *modelCall) (any, error) {
+	if err := catalog.CheckName(c.args[0]); err != nil {
+		return nil, usageError(err.Error())
+	}
+	if _, err := os.Stat(c.args[1]); err != nil {
+		return nil, usageError(err.Error())
+	}
+	interval := 10 * time.Second
+	if c.t.live {
+		interval = 100 * time.Millisecond
+	}
+	var last client.PushProgress
+	started := c.t.now()
+	drawn := started
+	cmd.opts.Progress = func(p client.PushProgress) {
+		if last = p; c.t.now().Sub(drawn) >= interval {
+			drawn = c.t.now()
+			c.report(pushBar(p, drawn.Sub(started)))
+		}
+	}
+	cmd.opts.Check = func(dir string, names []string) error {
+		return refuseModelCredentials(c.t.credentialFinder(ctx), dir, names, cmd.include)
+	}
+	v, err := c.client.PushModel(ctx, c.name, c.args[1], cmd.opts)
+	if err != nil || c.asJSON {
+		return v, err
+	}
+	c.report("")
+	fmt.Fprintf(c.t.err, "Uploaded %s of %s\n", bytesText(last.Uploaded), bytesText(last.Total))
+	if m, err := c.client.RegistryModel(ctx, c.name); err == nil && m.Current != v.Digest {
+		fmt.Fprintln(c.t.err, `This is not the current version: deploy it with "gangd model rollout" or "gangd model promote".`)
+	}
+	return v, nil
 }
 
 func refuseModelCredentials(finder *credential.Finder, dir string, names, include []string) error {

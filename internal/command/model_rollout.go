@@ -13,30 +13,55 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-func modelPrefetch(flags *flag.FlagSet) modelAction {
-	var nodes paths
-	flags.Var(&nodes, "node", "Download to the node with this `NAME` or ID. May be repeated.")
-	count := flags.Int("nodes", 0, "Download to `N` nodes. Default: all.")
-	detach := flags.Bool("detach", false, "Do not wait for the downloads.")
-	return func(ctx context.Context, c *modelCall) (any, error) {
-		if len(nodes) > 0 && *count != 0 {
-			return nil, usageError("specify only one of -node and -nodes")
-		}
-		m, err := c.client.PrefetchModel(ctx, c.name, client.PrefetchRequest{Version: c.version, Nodes: nodes, Count: *count})
-		if err != nil || *detach {
-			return m, err
-		}
-		version := cmp.Or(c.version, m.Current)
-		return c.await(ctx, m, func(m client.RegistryModel) (string, error) {
-			v, err := findVersion(m, version)
-			if err != nil {
-				return "", err
-			}
-			return prefetchProgress(slices.DeleteFunc(slices.Clone(v.Usage.Nodes), func(n client.VersionCopy) bool {
-				return len(nodes) > 0 && !slices.Contains(nodes, n.Name) && !slices.Contains(nodes, n.Node)
-			}))
-		})
+// ModelPrefetchCommand implements "gangd model prefetch".
+type ModelPrefetchCommand struct {
+	subcommand
+	nodes  paths
+	count  int
+	detach bool
+}
+
+// Describe returns the command's name and help text.
+func (*ModelPrefetchCommand) Describe() Description {
+	return Description{
+		Name:      "model prefetch",
+		Arguments: " NAME[@VERSION]",
+		Synopsis:  "Download a version to nodes",
+		Text:      "Downloads a version, by default the current one, before any gang needs it.",
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *ModelPrefetchCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	cmd.subcommand.Flags(t, flags)
+	flags.Var(&cmd.nodes, "node", "Download to the node with this `NAME` or ID. May be repeated.")
+	flags.IntVar(&cmd.count, "nodes", 0, "Download to `N` nodes. Default: all.")
+	flags.BoolVar(&cmd.detach, "detach", false, "Do not wait for the downloads.")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *ModelPrefetchCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	return cmd.run(ctx, t, cmd.Describe(), args, cmd.prefetch)
+}
+
+func (cmd *ModelPrefetchCommand) prefetch(ctx context.Context, c *modelCall) (any, error) {
+	if len(cmd.nodes) > 0 && cmd.count != 0 {
+		return nil, usageError("specify only one of -node and -nodes")
+	}
+	m, err := c.client.PrefetchModel(ctx, c.name, client.PrefetchRequest{Version: c.version, Nodes: cmd.nodes, Count: cmd.count})
+	if err != nil || cmd.detach {
+		return m, err
+	}
+	version := cmp.Or(c.version, m.Current)
+	return c.await(ctx, m, func(m client.RegistryModel) (string, error) {
+		v, err := findVersion(m, version)
+		if err != nil {
+			return "", err
+		}
+		return prefetchProgress(slices.DeleteFunc(slices.Clone(v.Usage.Nodes), func(n client.VersionCopy) bool {
+			return len(cmd.nodes) > 0 && !slices.Contains(cmd.nodes, n.Name) && !slices.Contains(cmd.nodes, n.Node)
+		}))
+	})
 }
 
 func prefetchProgress(all []client.VersionCopy) (string, error) {
@@ -52,48 +77,109 @@ func prefetchProgress(all []client.VersionCopy) (string, error) {
 	return "", nil
 }
 
-func modelRollout(flags *flag.FlagSet) modelAction {
-	var req client.RolloutRequest
-	flags.IntVar(&req.Percent, "percent", 10, "Send `N` percent of new requests to the version.")
-	flags.IntVar(&req.Nodes, "nodes", 0, "Prefetch to `N` nodes. Default: all.")
-	flags.IntVar(&req.WarmLanes, "warm", 0, "Load the version in `N` lanes before it receives requests.")
-	flags.StringVar(&req.Template, "template", "", "The template `NAME` of those lanes. Default: that of the video model.")
-	flags.IntVar(&req.LaneGPUs, "lane-gpus", 0, "Give each of those lanes `N` GPUs. Default: as for the video model.")
-	detach := flags.Bool("detach", false, "Do not wait until the version receives requests.")
-	return func(ctx context.Context, c *modelCall) (any, error) {
-		if req.Version = c.version; c.version == "" {
-			return nil, usageError(`expected NAME@VERSION; "gangd model list" shows the versions`)
-		}
-		m, err := c.client.RollOutModel(ctx, c.name, req)
-		if err != nil || *detach {
-			return m, err
-		}
-		return c.await(ctx, m, func(m client.RegistryModel) (string, error) {
-			switch r := m.Rollout; {
-			case strings.HasPrefix(m.Current, c.version):
-			case r == nil || !strings.HasPrefix(r.Version, c.version):
-				return "", errors.New("the rollout was rolled back")
-			case r.Phase != client.RolloutServing:
-				return rolloutText(r), nil
-			}
-			return "", nil
-		})
+// ModelRolloutCommand implements "gangd model rollout".
+type ModelRolloutCommand struct {
+	subcommand
+	req    client.RolloutRequest
+	detach bool
+}
+
+// Describe returns the command's name and help text.
+func (*ModelRolloutCommand) Describe() Description {
+	return Description{
+		Name:      "model rollout",
+		Arguments: " NAME@VERSION",
+		Synopsis:  "Send a share of requests to a new version",
+		Text: "Prefetches the version, warms lanes, and then sends it a percentage of the new gangs\n" +
+			"and videos of NAME. Repeat the command to change the percentage. The rollout\ncontinues if the command is interrupted.",
 	}
 }
 
-func modelPromote(*flag.FlagSet) modelAction {
-	return func(ctx context.Context, c *modelCall) (any, error) {
-		return c.client.PromoteModel(ctx, c.name, c.version)
+// Flags declares the command's options.
+func (cmd *ModelRolloutCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	cmd.subcommand.Flags(t, flags)
+	flags.IntVar(&cmd.req.Percent, "percent", 10, "Send `N` percent of new requests to the version.")
+	flags.IntVar(&cmd.req.Nodes, "nodes", 0, "Prefetch to `N` nodes. Default: all.")
+	flags.IntVar(&cmd.req.WarmLanes, "warm", 0, "Load the version in `N` lanes before it receives requests.")
+	flags.StringVar(&cmd.req.Template, "template", "", "The template `NAME` of those lanes. Default: that of the video model.")
+	flags.IntVar(&cmd.req.LaneGPUs, "lane-gpus", 0, "Give each of those lanes `N` GPUs. Default: as for the video model.")
+	flags.BoolVar(&cmd.detach, "detach", false, "Do not wait until the version receives requests.")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *ModelRolloutCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	return cmd.run(ctx, t, cmd.Describe(), args, cmd.rollout)
+}
+
+func (cmd *ModelRolloutCommand) rollout(ctx context.Context, c *modelCall) (any, error) {
+	if cmd.req.Version = c.version; c.version == "" {
+		return nil, usageError(`expected NAME@VERSION; "gangd model list" shows the versions`)
+	}
+	m, err := c.client.RollOutModel(ctx, c.name, cmd.req)
+	if err != nil || cmd.detach {
+		return m, err
+	}
+	return c.await(ctx, m, func(m client.RegistryModel) (string, error) {
+		switch r := m.Rollout; {
+		case strings.HasPrefix(m.Current, c.version):
+		case r == nil || !strings.HasPrefix(r.Version, c.version):
+			return "", errors.New("the rollout was rolled back")
+		case r.Phase != client.RolloutServing:
+			return rolloutText(r), nil
+		}
+		return "", nil
+	})
+}
+
+// ModelPromoteCommand implements "gangd model promote".
+type ModelPromoteCommand struct {
+	subcommand
+}
+
+// Describe returns the command's name and help text.
+func (*ModelPromoteCommand) Describe() Description {
+	return Description{
+		Name:      "model promote",
+		Arguments: " NAME[@VERSION]",
+		Synopsis:  "Make a version current",
+		Text:      "Sends all new requests to VERSION, by default the one that is being rolled out.",
 	}
 }
 
-func modelRollback(*flag.FlagSet) modelAction {
-	return func(ctx context.Context, c *modelCall) (any, error) {
-		if c.version != "" {
-			return nil, usageError(`rollback takes no version; use "gangd model promote" to select one`)
-		}
-		return c.client.RollBackModel(ctx, c.name)
+// Run executes the command, and returns its exit code.
+func (cmd *ModelPromoteCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	return cmd.run(ctx, t, cmd.Describe(), args, cmd.promote)
+}
+
+func (cmd *ModelPromoteCommand) promote(ctx context.Context, c *modelCall) (any, error) {
+	return c.client.PromoteModel(ctx, c.name, c.version)
+}
+
+// ModelRollbackCommand implements "gangd model rollback".
+type ModelRollbackCommand struct {
+	subcommand
+}
+
+// Describe returns the command's name and help text.
+func (*ModelRollbackCommand) Describe() Description {
+	return Description{
+		Name:      "model rollback",
+		Arguments: " NAME",
+		Synopsis:  "End a rollout, or undo the last promotion",
+		Text:      "Accepted gangs and videos keep their version.",
 	}
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *ModelRollbackCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	return cmd.run(ctx, t, cmd.Describe(), args, cmd.rollback)
+}
+
+func (cmd *ModelRollbackCommand) rollback(ctx context.Context, c *modelCall) (any, error) {
+	if c.version != "" {
+		return nil, usageError(`rollback takes no version; use "gangd model promote" to select one`)
+	}
+	return c.client.RollBackModel(ctx, c.name)
 }
 
 // await polls a model and reports what pending returns, until that is empty.

@@ -16,25 +16,25 @@ const maxDownloadsShown = 20
 func (c *modelCall) report(text string) {
 	switch {
 	case text == c.lastReport || c.asJSON:
-	case c.live:
-		c.eraseLine()
-		fmt.Fprint(c.out, c.fit(clean(text)))
+	case c.t.live:
+		c.t.eraseLine()
+		fmt.Fprint(c.t.out, c.t.fit(clean(text)))
 	case text != "":
-		fmt.Fprintln(c.err, clean(text))
+		fmt.Fprintln(c.t.err, clean(text))
 	}
 	c.lastReport = text
 }
 
 func (c *modelCall) show(response any) int {
 	if c.asJSON {
-		return c.printJSON(response)
+		return c.t.printJSON(response)
 	}
 	switch r := response.(type) {
 	case client.ModelVersion:
-		fmt.Fprintf(c.out, "%s@%s\n", c.name, shortDigest(r.Digest))
+		fmt.Fprintf(c.t.out, "%s@%s\n", c.name, shortDigest(r.Digest))
 	case client.Registry:
 		c.showRegistry(r)
-		c.showImports(r.Imports)
+		c.t.showImports(r.Imports)
 	case client.RegistryModel:
 		c.showModel(r)
 	}
@@ -43,21 +43,21 @@ func (c *modelCall) show(response any) int {
 
 func (c *modelCall) showRegistry(r client.Registry) {
 	if len(r.Models) == 0 {
-		fmt.Fprintln(c.out, "No models")
+		fmt.Fprintln(c.t.out, "No models")
 		return
 	}
 	rows := [][]string{{"Name", "Version", "Role", "Size", "Files", "Pushed", "Source"}}
 	for _, m := range r.Models {
 		for _, v := range slices.Backward(m.Versions) {
 			rows = append(rows, []string{m.Name, shortDigest(v.Digest), versionRole(m, v), bytesText(v.Bytes), strconv.Itoa(v.Files),
-				duration(c.now().Sub(millis(v.Pushed))) + " ago", v.Source})
+				duration(c.t.now().Sub(millis(v.Pushed))) + " ago", v.Source})
 		}
 	}
-	fmt.Fprintln(c.out, c.fit(table(rows)))
+	fmt.Fprintln(c.t.out, c.t.fit(table(rows)))
 }
 
 func (c *modelCall) showModel(m client.RegistryModel) {
-	fmt.Fprintln(c.out, keyValues([][2]string{{"Name", m.Name}, {"Current", shortDigest(m.Current)}, {"Rollout", rolloutText(m.Rollout)}}))
+	fmt.Fprintln(c.t.out, keyValues([][2]string{{"Name", m.Name}, {"Current", shortDigest(m.Current)}, {"Rollout", rolloutText(m.Rollout)}}))
 	versions := [][]string{{"Version", "Role", "Size", "Nodes", "Downloading", "Failed", "Lanes", "Gangs", "Videos", "Parked"}}
 	downloads := [][]string{{"Node", "Version", "State", "Done", "Source", "Reason"}}
 	for _, v := range slices.Backward(m.Versions) {
@@ -76,11 +76,11 @@ func (c *modelCall) showModel(m client.RegistryModel) {
 			downloads = append(downloads, []string{n.Name, shortDigest(v.Digest), n.State, bytesText(n.Bytes), n.Source, n.Reason})
 		}
 	}
-	c.section("Versions", table(versions))
+	c.t.section("Versions", table(versions))
 	if total := len(downloads) - 1; total > maxDownloadsShown {
-		c.section(fmt.Sprintf("Downloads (%d of %d; -json lists all)", maxDownloadsShown, total), table(downloads[:1+maxDownloadsShown]))
+		c.t.section(fmt.Sprintf("Downloads (%d of %d; -json lists all)", maxDownloadsShown, total), table(downloads[:1+maxDownloadsShown]))
 	} else if total > 0 {
-		c.section("Downloads", table(downloads))
+		c.t.section("Downloads", table(downloads))
 	}
 }
 

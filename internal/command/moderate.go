@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"iter"
 	"strings"
@@ -12,11 +13,6 @@ import (
 	"github.com/gangd/gangd/internal/textfile"
 	"github.com/gangd/gangd/internal/video/moderation"
 )
-
-type moderateFlags struct {
-	tenant, negative string
-	asJSON           bool
-}
 
 // moderatedPrompt is the result for one prompt.
 type moderatedPrompt struct {
@@ -31,31 +27,43 @@ type promptMatch struct {
 	Text     string `json:"text"`
 }
 
-func moderateCommand(t *terminal) *command {
-	var o moderateFlags
-	flags := newFlags("moderate")
-	flags.StringVar(&o.tenant, "tenant", "", "Also apply the rules of the tenant `NAME`.")
-	flags.StringVar(&o.negative, "negative-prompt", "", "Send `TEXT` as the negative prompt of each prompt.")
-	flags.BoolVar(&o.asJSON, "json", false, "Print one JSON object per prompt.")
-	return &command{
-		name: "moderate", arguments: " POLICY [PROMPT...]", flags: flags,
-		synopsis: "Test prompts against a moderation policy",
-		text: "Shows which terms and patterns of a policy file match each prompt. Without a PROMPT,\n" +
+// ModerateCommand implements "gangd moderate".
+type ModerateCommand struct {
+	tenant, negative string
+	asJSON           bool
+}
+
+// Describe returns the command's name and help text.
+func (*ModerateCommand) Describe() Description {
+	return Description{
+		Name:      "moderate",
+		Arguments: " POLICY [PROMPT...]",
+		Synopsis:  "Test prompts against a moderation policy",
+		Text: "Shows which terms and patterns of a policy file match each prompt. Without a PROMPT,\n" +
 			"reads one per line from standard input. Does not require an agent, and does not call\n" +
 			"the classifier.\n\n" +
 			"Exits with 0 if all prompts are accepted, 1 if any is rejected, and 2 if an input is\n" +
 			"invalid or the policy has no rules.",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) == 0 {
-				return t.misuse("moderate takes a policy file, and optionally prompts")
-			}
-			reviewer, err := t.loadReviewer(args[0], o.tenant)
-			if err != nil {
-				return t.unreadable(err)
-			}
-			return t.moderate(ctx, reviewer, args[1:], &o)
-		},
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *ModerateCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.StringVar(&cmd.tenant, "tenant", "", "Also apply the rules of the tenant `NAME`.")
+	flags.StringVar(&cmd.negative, "negative-prompt", "", "Send `TEXT` as the negative prompt of each prompt.")
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print one JSON object per prompt.")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *ModerateCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	if len(args) == 0 {
+		return t.misuse("moderate takes a policy file, and optionally prompts")
+	}
+	reviewer, err := t.loadReviewer(args[0], cmd.tenant)
+	if err != nil {
+		return t.unreadable(err)
+	}
+	return t.moderate(ctx, reviewer, args[1:], cmd)
 }
 
 func (t *terminal) loadReviewer(path, tenant string) (*moderation.Reviewer, error) {
@@ -72,13 +80,13 @@ func (t *terminal) loadReviewer(path, tenant string) (*moderation.Reviewer, erro
 	return moderation.NewReviewer(policy)
 }
 
-func (t *terminal) moderate(ctx context.Context, reviewer *moderation.Reviewer, args []string, o *moderateFlags) int {
+func (t *terminal) moderate(ctx context.Context, reviewer *moderation.Reviewer, args []string, cmd *ModerateCommand) int {
 	code, total, rejected := exitOK, 0, 0
 	for prompt, err := range t.promptsFrom(args) {
 		total++
 		var result moderatedPrompt
 		if err == nil {
-			result, err = o.review(ctx, reviewer, prompt)
+			result, err = cmd.review(ctx, reviewer, prompt)
 		}
 		if err != nil {
 			return t.unreadable(fmt.Errorf("prompt %d: %w", total, err))
@@ -86,7 +94,7 @@ func (t *terminal) moderate(ctx context.Context, reviewer *moderation.Reviewer, 
 		if result.Rejected {
 			code, rejected = exitRefused, rejected+1
 		}
-		if o.asJSON {
+		if cmd.asJSON {
 			err = json.NewEncoder(t.out).Encode(result)
 		} else {
 			_, err = fmt.Fprintln(t.out, result)
@@ -122,12 +130,12 @@ func (t *terminal) promptsFrom(args []string) iter.Seq2[string, error] {
 	}
 }
 
-func (o *moderateFlags) review(ctx context.Context, reviewer *moderation.Reviewer, prompt string) (moderatedPrompt, error) {
-	text := reviewer.PromptText(o.tenant, prompt, o.negative)
+func (cmd *ModerateCommand) review(ctx context.Context, reviewer *moderation.Reviewer, prompt string) (moderatedPrompt, error) {
+	text := reviewer.PromptText(cmd.tenant, prompt, cmd.negative)
 	if textfile.IndexInvalid([]byte(text)) >= 0 {
 		return moderatedPrompt{}, errors.New("the text is not UTF-8")
 	}
-	verdict, err := reviewer.ReviewPrompt(ctx, o.tenant, text, nil)
+	verdict, err := reviewer.ReviewPrompt(ctx, cmd.tenant, text, nil)
 	result := moderatedPrompt{Prompt: prompt, Rejected: verdict.Flagged, Matches: []promptMatch{}}
 	for _, f := range verdict.Findings {
 		result.Matches = append(result.Matches, promptMatch{f.Category, f.Term, text[f.Start:f.End]})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,32 +13,46 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-func nodesCommand(t *terminal) *command {
-	flags := newFlags("nodes")
-	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	return &command{
-		name: "nodes", arguments: " [NAME|ID]", flags: flags,
-		synopsis: "Show nodes and their GPUs",
-		text: "Lists the nodes with their state and GPU load. Given a node name, ID or ID prefix,\n" +
+// NodesCommand implements "gangd nodes".
+type NodesCommand struct {
+	asJSON bool
+}
+
+// Describe returns the command's name and help text.
+func (*NodesCommand) Describe() Description {
+	return Description{
+		Name:      "nodes",
+		Arguments: " [NAME|ID]",
+		Synopsis:  "Show nodes and their GPUs",
+		Text: "Lists the nodes with their state and GPU load. Given a node name, ID or ID prefix,\n" +
 			"shows that node's GPUs, the gangs that use them, and the models that its lanes have\n" +
 			"parked in host RAM.",
-		check: func(args []string) error {
-			if len(args) > 1 {
-				return errors.New("nodes takes one name or ID")
-			}
-			return nil
-		},
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			answer, err := c.Cluster(ctx)
-			if err == nil {
-				err = t.showNodes(answer, args, *asJSON)
-			}
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			return exitOK
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *NodesCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+}
+
+// Check validates the options and arguments.
+func (cmd *NodesCommand) Check(args []string) error {
+	if len(args) > 1 {
+		return errors.New("nodes takes one name or ID")
+	}
+	return nil
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *NodesCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	answer, err := c.Cluster(ctx)
+	if err == nil {
+		err = t.showNodes(answer, args, cmd.asJSON)
+	}
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	return exitOK
 }
 
 func (t *terminal) showNodes(c client.Cluster, args []string, asJSON bool) error {

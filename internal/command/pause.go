@@ -13,16 +13,21 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-func pauseCommand(t *terminal) *command {
-	flags := newFlags("pause")
-	filter := t.filterFlags(flags)
-	asJSON := flags.Bool("json", false, "Print the status of the gangs as JSON.")
-	all := flags.Bool("all", false, "Pause every active gang that the token can see.")
-	stop := newStopFlags(flags)
-	return &command{
-		name: "pause", arguments: " [ID...]", flags: flags,
-		synopsis: "Save and stop gangs until they are released",
-		text: "Asks running gangs to save, stops them once they have, and holds them until \"gangd\n" +
+// PauseCommand implements "gangd pause".
+type PauseCommand struct {
+	filter client.GangFilter
+	asJSON bool
+	all    bool
+	stop   stopFlags
+}
+
+// Describe returns the command's name and help text.
+func (*PauseCommand) Describe() Description {
+	return Description{
+		Name:      "pause",
+		Arguments: " [ID...]",
+		Synopsis:  "Save and stop gangs until they are released",
+		Text: "Asks running gangs to save, stops them once they have, and holds them until \"gangd\n" +
 			"release\". Other gangs are held at once. Without IDs, pauses the active gangs that\n" +
 			"match all filters.\n\n" +
 			"Waits for the gangs to stop; interrupting it does not withdraw the request. Exits with\n" +
@@ -30,19 +35,33 @@ func pauseCommand(t *terminal) *command {
 			"A gang without a checkpoint block needs -force, and later starts over. A program that\n" +
 			"handles no signal runs until its next own save. A pause survives a failover, spends no\n" +
 			"retry and keeps the queue position. Only an operator can release an operator's pause.",
-		check: func(args []string) error { return checkTargets(args, *filter, *all) },
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			filter.State = cmp.Or(filter.State, client.AnyActive)
-			selected, err := t.selectTargets(ctx, c, args, *filter, toChange)
-			if err != nil {
-				return t.failQuery(ctx, err)
-			}
-			if selected.Total+len(selected.Videos) == 0 && !*asJSON {
-				t.printSelection(selected, c.User())
-			}
-			return t.saveAndStop(ctx, c, c.Pause, selected, *stop, *asJSON)
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *PauseCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	t.filterFlags(flags, &cmd.filter)
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the status of the gangs as JSON.")
+	flags.BoolVar(&cmd.all, "all", false, "Pause every active gang that the token can see.")
+	cmd.stop.declare(flags)
+}
+
+// Check validates the options and arguments.
+func (cmd *PauseCommand) Check(args []string) error {
+	return checkTargets(args, cmd.filter, cmd.all)
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *PauseCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	cmd.filter.State = cmp.Or(cmd.filter.State, client.AnyActive)
+	selected, err := t.selectTargets(ctx, c, args, cmd.filter, toChange)
+	if err != nil {
+		return t.failQuery(ctx, err)
+	}
+	if selected.Total+len(selected.Videos) == 0 && !cmd.asJSON {
+		t.printSelection(selected, c.User())
+	}
+	return t.saveAndStop(ctx, c, c.Pause, selected, cmd.stop, cmd.asJSON)
 }
 
 // stopFlags are shared by pause and cancel -save.
@@ -51,12 +70,10 @@ type stopFlags struct {
 	timeout       time.Duration
 }
 
-func newStopFlags(flags *flag.FlagSet) *stopFlags {
-	f := new(stopFlags)
+func (f *stopFlags) declare(flags *flag.FlagSet) {
 	flags.BoolVar(&f.detach, "detach", false, "Return once the request is accepted.")
 	flags.BoolVar(&f.force, "force", false, "Request a save as a preemption does, and stop the gang even if it does not save.")
 	timespan.Var(flags, &f.timeout, "timeout", 0, "Allow this `DURATION` for the save instead of one hour. After it, the gang keeps running unless -force is set.")
-	return f
 }
 
 type stopMethod func(ctx context.Context, id string, r client.StopRequest) (client.Gang, error)

@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"context"
+	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,14 +14,19 @@ import (
 // shownElements is how many elements are shown at each end of a long array.
 const shownElements = 4
 
-func planCommand(t *terminal) *command {
-	flags := newFlags("plan")
-	vars := t.variableFlags(flags)
-	asJSON := flags.Bool("json", false, "Print the API response as JSON, with every node and array element.")
-	return &command{
-		name: "plan", arguments: " FILE", flags: flags,
-		synopsis: "Predict where and when gangs would start",
-		text: "Runs the scheduler on a copy of the cluster, and shows each gang's start, placement\n" +
+// PlanCommand implements "gangd plan".
+type PlanCommand struct {
+	asJSON bool
+	inputs fileInputs
+}
+
+// Describe returns the command's name and help text.
+func (*PlanCommand) Describe() Description {
+	return Description{
+		Name:      "plan",
+		Arguments: " FILE",
+		Synopsis:  "Predict where and when gangs would start",
+		Text: "Runs the scheduler on a copy of the cluster, and shows each gang's start, placement\n" +
 			"and the gangs that it would preempt. Refuses what submit would refuse, but submits,\n" +
 			"uploads and reserves nothing.\n\n" +
 			"Assumes that every gang succeeds after its estimate. Leaves out later submissions,\n" +
@@ -29,23 +35,35 @@ func planCommand(t *terminal) *command {
 			"the start \"unknown\". The simulation stops after 3 s, and gangs that have not started\n" +
 			"by then show their reservation or a lower bound.\n\n" +
 			"Exits with 0 if the file would be accepted, 1 if not, and 2 if it cannot be read.",
-		check: exactArgs(1, "plan takes one FILE, or - for standard input"),
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			f, code := t.loadGangFile(ctx, args[0], vars, uploadsNothing)
-			if code != exitOK {
-				return code
-			}
-			plan, err := c.PlanFile(ctx, f.request)
-			switch {
-			case err != nil:
-				return t.refuse(ctx, err, args[0], f)
-			case *asJSON:
-				return t.printJSON(plan)
-			}
-			t.showPlan(plan)
-			return exitOK
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *PlanCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	cmd.inputs.declare(t, flags)
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON, with every node and array element.")
+}
+
+// Check validates the options and arguments.
+func (cmd *PlanCommand) Check(args []string) error {
+	return exactArgs(args, 1, "plan takes one FILE, or - for standard input")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *PlanCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	f, code := t.loadGangFile(ctx, args[0], &cmd.inputs, uploadsNothing)
+	if code != exitOK {
+		return code
+	}
+	plan, err := c.PlanFile(ctx, f.request)
+	switch {
+	case err != nil:
+		return t.refuse(ctx, err, args[0], f)
+	case cmd.asJSON:
+		return t.printJSON(plan)
+	}
+	t.showPlan(plan)
+	return exitOK
 }
 
 func (t *terminal) showPlan(p client.Plan) {

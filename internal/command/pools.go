@@ -2,33 +2,49 @@ package command
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 )
 
-func poolsCommand(t *terminal) *command {
-	flags := newFlags("pools")
-	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	return &command{
-		name: "pools", flags: flags,
-		synopsis: "Show capacity pools and their wanted sizes",
-		text: "Shows the nodes of each capacity pool, the count that the Nomad Autoscaler should set,\n" +
+// PoolsCommand implements "gangd pools".
+type PoolsCommand struct {
+	asJSON bool
+}
+
+// Describe returns the command's name and help text.
+func (*PoolsCommand) Describe() Description {
+	return Description{
+		Name:     "pools",
+		Synopsis: "Show capacity pools and their wanted sizes",
+		Text: "Shows the nodes of each capacity pool, the count that the Nomad Autoscaler should set,\n" +
 			"and the reason for it. Pending nodes are ordered or booting, and are included in the cost.",
-		check: exactArgs(0, "pools takes no arguments"),
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, _ []string) int {
-			pools, err := c.Pools(ctx)
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			if *asJSON {
-				return t.printJSON(pools)
-			}
-			t.showPools(pools)
-			return exitOK
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *PoolsCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+}
+
+// Check validates the options and arguments.
+func (cmd *PoolsCommand) Check(args []string) error {
+	return exactArgs(args, 0, "pools takes no arguments")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *PoolsCommand) Run(ctx context.Context, t *terminal, c *client.Client, _ []string) int {
+	pools, err := c.Pools(ctx)
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	if cmd.asJSON {
+		return t.printJSON(pools)
+	}
+	t.showPools(pools)
+	return exitOK
 }
 
 func (t *terminal) showPools(all client.Pools) {

@@ -3,54 +3,71 @@ package command
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 
 	"github.com/gangd/gangd/gangd/client"
 )
 
-func quarantineCommand(t *terminal) *command {
-	flags := newFlags("quarantine")
-	start := flags.String("start", "", "Quarantine the GPU with this `UUID`. A gang that is using it continues.")
-	reason := flags.String("reason", "", "Record this `TEXT` with -start.")
-	end := flags.String("end", "", "Release the `GPU` with this UUID or UUID prefix.")
-	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	return &command{
-		name: "quarantine", flags: flags,
-		synopsis: "List, quarantine or release GPUs",
-		text: "Lists the GPUs that are excluded from scheduling. A GPU that produced incorrect\n" +
+// QuarantineCommand implements "gangd quarantine".
+type QuarantineCommand struct {
+	start  string
+	reason string
+	end    string
+	asJSON bool
+}
+
+// Describe returns the command's name and help text.
+func (*QuarantineCommand) Describe() Description {
+	return Description{
+		Name:     "quarantine",
+		Synopsis: "List, quarantine or release GPUs",
+		Text: "Lists the GPUs that are excluded from scheduling. A GPU that produced incorrect\n" +
 			"results returns after an hour, unless a health check or another tenant's gang\n" +
 			"confirms the fault. A GPU with unkillable processes is released when they exit.\n" +
 			"A quarantine from -start lasts until -end.",
-		check: func(args []string) error {
-			if len(args) > 0 {
-				return errors.New("quarantine takes no arguments; use -end to release a GPU")
-			}
-			if *start != "" && *end != "" || *start == "" && *reason != "" {
-				return errors.New("use either -start, with an optional -reason, or -end")
-			}
-			return nil
-		},
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, _ []string) int {
-			var err error
-			var q client.Quarantine
-			switch {
-			case *start != "":
-				q, err = c.QuarantineGPU(ctx, *start, *reason)
-			case *end != "":
-				q, err = c.ReleaseGPU(ctx, *end)
-			default:
-				q, err = c.Quarantine(ctx)
-			}
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			if *asJSON {
-				return t.printJSON(q)
-			}
-			t.showQuarantine(q)
-			return exitOK
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *QuarantineCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.StringVar(&cmd.start, "start", "", "Quarantine the GPU with this `UUID`. A gang that is using it continues.")
+	flags.StringVar(&cmd.reason, "reason", "", "Record this `TEXT` with -start.")
+	flags.StringVar(&cmd.end, "end", "", "Release the `GPU` with this UUID or UUID prefix.")
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+}
+
+// Check validates the options and arguments.
+func (cmd *QuarantineCommand) Check(args []string) error {
+	if len(args) > 0 {
+		return errors.New("quarantine takes no arguments; use -end to release a GPU")
+	}
+	if cmd.start != "" && cmd.end != "" || cmd.start == "" && cmd.reason != "" {
+		return errors.New("use either -start, with an optional -reason, or -end")
+	}
+	return nil
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *QuarantineCommand) Run(ctx context.Context, t *terminal, c *client.Client, _ []string) int {
+	var err error
+	var q client.Quarantine
+	switch {
+	case cmd.start != "":
+		q, err = c.QuarantineGPU(ctx, cmd.start, cmd.reason)
+	case cmd.end != "":
+		q, err = c.ReleaseGPU(ctx, cmd.end)
+	default:
+		q, err = c.Quarantine(ctx)
+	}
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	if cmd.asJSON {
+		return t.printJSON(q)
+	}
+	t.showQuarantine(q)
+	return exitOK
 }
 
 func (t *terminal) quarantineExpiry(q client.QuarantineStatus) string {

@@ -3,44 +3,94 @@ package command
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 
 	"github.com/gangd/gangd/gangd/client"
 )
 
-func holdCommand(t *terminal) *command {
-	return t.wish("hold", "Hold a pending gang",
-		"Prevents a pending gang from starting until \"gangd release\". The gang keeps its\n"+
-			"queue position. ID may be a prefix. For a running gang, use \"gangd pause\".", "is held", (*client.Client).Hold, (*client.Client).HoldArray)
+// HoldCommand implements "gangd hold".
+type HoldCommand struct {
+	asJSON bool
+}
+
+// Describe returns the command's name and help text.
+func (*HoldCommand) Describe() Description {
+	return Description{
+		Name:      "hold",
+		Arguments: " ID",
+		Synopsis:  "Hold a pending gang",
+		Text: "Prevents a pending gang from starting until \"gangd release\". The gang keeps its\n" +
+			"queue position. ID may be a prefix. For a running gang, use \"gangd pause\".",
+	}
+}
+
+// Flags declares the command's options.
+func (cmd *HoldCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+}
+
+// Check validates the options and arguments.
+func (cmd *HoldCommand) Check(args []string) error {
+	return exactArgs(args, 1, "hold takes one ID")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *HoldCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	if code, handled := t.changeArray(ctx, c, args[0], (*client.Client).HoldArray, "is held", cmd.asJSON); handled {
+		return code
+	}
+	return t.ask(ctx, c, args[0], (*client.Client).Hold, "is held", cmd.asJSON)
 }
 
 const released = "is released"
 
 func isHeld(g client.Gang) bool { return g.Wait != nil && g.Wait.Code == client.WaitHeld }
 
-func releaseCommand(t *terminal) *command {
-	var force bool
-	release := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
-		if force {
-			return c.ForceRelease(ctx, id)
-		}
-		return c.Release(ctx, id)
+// ReleaseCommand implements "gangd release".
+type ReleaseCommand struct {
+	asJSON bool
+	force  bool
+}
+
+// Describe returns the command's name and help text.
+func (*ReleaseCommand) Describe() Description {
+	return Description{
+		Name:      "release",
+		Arguments: " ID",
+		Synopsis:  "Release a held gang",
+		Text: "Allows a held or paused gang to start, or withdraws a pause that is waiting for its\n" +
+			"save. ID may be a prefix.",
 	}
-	releaseArray := func(c *client.Client, ctx context.Context, id string) (client.Array, error) {
-		if force {
-			return forceReleaseArray(ctx, c, id)
-		}
-		return c.ReleaseArray(ctx, id)
+}
+
+// Flags declares the command's options.
+func (cmd *ReleaseCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+	flags.BoolVar(&cmd.force, "force", false, "Also stop waiting for a lost node, in a tier with lost_writer_wait. Power that node off first, or it can overwrite newer files.")
+}
+
+// Check validates the options and arguments.
+func (cmd *ReleaseCommand) Check(args []string) error {
+	return exactArgs(args, 1, "release takes one ID")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *ReleaseCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	release := (*client.Client).Release
+	releaseArray := (*client.Client).ReleaseArray
+	if cmd.force {
+		release = (*client.Client).ForceRelease
+		releaseArray = forceReleaseArray
 	}
-	cmd := t.wish("release", "Release a held gang",
-		"Allows a held or paused gang to start, or withdraws a pause that is waiting for its\n"+
-			"save. ID may be a prefix.", released, release, releaseArray)
-	cmd.flags.BoolVar(&force, "force", false, "Also stop waiting for a lost node, in a tier with lost_writer_wait. Power that node off first, or it can overwrite newer files.")
-	return cmd
+	if code, handled := t.changeArray(ctx, c, args[0], releaseArray, released, cmd.asJSON); handled {
+		return code
+	}
+	return t.ask(ctx, c, args[0], release, released, cmd.asJSON)
 }
 
 // forceReleaseArray releases an array, and then forces the release of each element that waits to restart.
-func forceReleaseArray(ctx context.Context, c *client.Client, id string) (client.Array, error) {
+func forceReleaseArray(c *client.Client, ctx context.Context, id string) (client.Array, error) {
 	array, err := c.ReleaseArray(ctx, id)
 	if err != nil {
 		return client.Array{}, err
@@ -58,22 +108,6 @@ func forceReleaseArray(ctx context.Context, c *client.Client, id string) (client
 
 // queueChange is a client method that changes a pending gang.
 type queueChange func(c *client.Client, ctx context.Context, id string) (client.Gang, error)
-
-// wish makes a command that asks for one thing of a gang that waits.
-func (t *terminal) wish(name, synopsis, text, done string, change queueChange, changeAll arrayChange) *command {
-	flags := newFlags(name)
-	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	return &command{
-		name: name, arguments: " ID", flags: flags, synopsis: synopsis, text: text,
-		check: exactArgs(1, name+" takes one ID"),
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			if code, handled := t.changeArray(ctx, c, args[0], changeAll, done, *asJSON); handled {
-				return code
-			}
-			return t.ask(ctx, c, args[0], change, done, *asJSON)
-		}),
-	}
-}
 
 // ask asks for something of a gang, and tells that it is done.
 func (t *terminal) ask(ctx context.Context, c *client.Client, prefix string, change queueChange, done string, asJSON bool) int {
@@ -100,45 +134,62 @@ func (t *terminal) ask(ctx context.Context, c *client.Client, prefix string, cha
 	return exitOK
 }
 
-func reorderCommand(t *terminal) *command {
-	flags := newFlags("reorder")
-	before := flags.String("before", "", "Move the gang ahead of the gang with this `ID`.")
-	first := flags.Bool("first", false, "Move the gang to the front of its tenant and tier.")
-	last := flags.Bool("last", false, "Move the gang to the back of its tenant and tier.")
-	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	return &command{
-		name: "reorder", arguments: " ID", flags: flags,
-		synopsis: "Move a pending gang within its tenant and tier",
-		text: "Changes the order of the pending gangs of one tenant and tier. The queue positions\n" +
+// ReorderCommand implements "gangd reorder".
+type ReorderCommand struct {
+	before string
+	first  bool
+	last   bool
+	asJSON bool
+}
+
+// Describe returns the command's name and help text.
+func (*ReorderCommand) Describe() Description {
+	return Description{
+		Name:      "reorder",
+		Arguments: " ID",
+		Synopsis:  "Move a pending gang within its tenant and tier",
+		Text: "Changes the order of the pending gangs of one tenant and tier. The queue positions\n" +
 			"of other tenants do not change. IDs may be prefixes.",
-		check: func(args []string) error {
-			if chosen := btoi(*before != "") + btoi(*first) + btoi(*last); len(args) != 1 || chosen != 1 {
-				return errors.New("reorder takes one ID and exactly one of -before, -first and -last")
-			}
-			return nil
-		},
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			want := client.Reorder{To: client.ToFirst}
-			if *last {
-				want.To = client.ToLast
-			}
-			if *before != "" {
-				found, err := t.lookup(ctx, c, *before, toShow) // that gang is not changed
-				if err != nil {
-					return t.fail(ctx, err)
-				}
-				other, err := found.gang()
-				if err != nil {
-					return t.fail(ctx, err)
-				}
-				want = client.Reorder{Before: other}
-			}
-			move := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
-				return c.Reorder(ctx, id, want)
-			}
-			return t.ask(ctx, c, args[0], move, "was moved", *asJSON)
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *ReorderCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.StringVar(&cmd.before, "before", "", "Move the gang ahead of the gang with this `ID`.")
+	flags.BoolVar(&cmd.first, "first", false, "Move the gang to the front of its tenant and tier.")
+	flags.BoolVar(&cmd.last, "last", false, "Move the gang to the back of its tenant and tier.")
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+}
+
+// Check validates the options and arguments.
+func (cmd *ReorderCommand) Check(args []string) error {
+	if chosen := btoi(cmd.before != "") + btoi(cmd.first) + btoi(cmd.last); len(args) != 1 || chosen != 1 {
+		return errors.New("reorder takes one ID and exactly one of -before, -first and -last")
+	}
+	return nil
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *ReorderCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	want := client.Reorder{To: client.ToFirst}
+	if cmd.last {
+		want.To = client.ToLast
+	}
+	if cmd.before != "" {
+		found, err := t.lookup(ctx, c, cmd.before, toShow) // that gang is not changed
+		if err != nil {
+			return t.fail(ctx, err)
+		}
+		other, err := found.gang()
+		if err != nil {
+			return t.fail(ctx, err)
+		}
+		want = client.Reorder{Before: other}
+	}
+	move := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
+		return c.Reorder(ctx, id, want)
+	}
+	return t.ask(ctx, c, args[0], move, "was moved", cmd.asJSON)
 }
 
 func btoi(b bool) int {

@@ -3,6 +3,7 @@ package command
 import (
 	"flag"
 	"fmt"
+	"github.com/gangd/gangd/gangd/client"
 	"maps"
 	"os"
 	"regexp"
@@ -30,8 +31,8 @@ type optionGroup struct {
 
 func optionGroups() []optionGroup {
 	connection, filter, simulation := newFlags(""), newFlags(""), newFlags("")
-	new(terminal).addressFlag(connection)
-	new(terminal).filterFlags(filter)
+	new(Connector).Declare(connection)
+	new(terminal).filterFlags(filter, new(client.GangFilter))
 	new(playFlags).declare(simulation)
 	return []optionGroup{{"Connection options", connection}, {"Filter options", filter}, {"Simulation options", simulation}}
 }
@@ -47,12 +48,12 @@ func TestReference_IsCurrent(t *testing.T) {
 	body.WriteString("\n## Commands\n")
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		made, _ := all[name]()
-		c := made.(*command)
-		if c.synopsis == "" || c.text == "" {
+		c := made.(*Adapter)
+		if c.Description.Synopsis == "" || c.Description.Text == "" {
 			t.Errorf("gangd %s needs a synopsis and a text", name)
 		}
-		fmt.Fprintf(&index, "| %s | %s |\n", pageLink("gangd "+name), c.synopsis)
-		fmt.Fprintf(&body, "\n### gangd %s\n\n```text\n%s\n```\n\n%s%s", name, c.usageLine(), markdown(c.text), commandOptions(t, c))
+		fmt.Fprintf(&index, "| %s | %s |\n", pageLink("gangd "+name), c.Description.Synopsis)
+		fmt.Fprintf(&body, "\n### gangd %s\n\n```text\n%s\n```\n\n%s%s", name, c.usageLine(), markdown(c.Description.Text), commandOptions(t, c))
 	}
 	for _, g := range optionGroups() {
 		section(g.title, optionList(t, g.flags, nil))
@@ -78,13 +79,13 @@ func pageLink(title string) string {
 	return fmt.Sprintf("[%s](#%s)", title, strings.NewReplacer(" ", "-", ",", "").Replace(strings.ToLower(title)))
 }
 
-func commandOptions(t *testing.T, c *command) (text string) {
+func commandOptions(t *testing.T, c *Adapter) (text string) {
 	shared := make(map[string]bool)
 	var links []string
 	for _, g := range optionGroups() {
 		names, all := make(map[string]bool), true
 		g.flags.VisitAll(func(f *flag.Flag) {
-			own := c.flags.Lookup(f.Name)
+			own := c.Flags.Lookup(f.Name)
 			names[f.Name], all = true, all && own != nil && own.Usage == f.Usage
 		})
 		if all {
@@ -95,7 +96,7 @@ func commandOptions(t *testing.T, c *command) (text string) {
 	if len(links) > 0 {
 		text = "\nAccepts the " + strings.Join(links, " and the ") + ".\n"
 	}
-	if list := optionList(t, c.flags, shared); list != "" {
+	if list := optionList(t, c.Flags, shared); list != "" {
 		text += "\n" + list
 	}
 	return text

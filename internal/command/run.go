@@ -83,15 +83,71 @@ func run(ctx context.Context, t *terminal, args []string) int {
 	return code
 }
 
+// allCommands returns a new value of every command. A top-level command must also be listed in commandGroups.
+func allCommands() []Command {
+	return []Command{
+		new(RunCommand),
+		WithClient(new(SubmitCommand)),
+		WithClient(new(RerunCommand)),
+		WithClient(new(PlanCommand)),
+		new(ValidateCommand),
+
+		WithClient(new(StatusCommand)),
+		WithClient(new(ExplainCommand)),
+		WithClient(new(WaitCommand)),
+		WithClient(new(LogsCommand)),
+		WithClient(new(DownloadCommand)),
+		WithClient(new(ExecCommand)),
+		WithClient(new(ForwardCommand)),
+
+		WithClient(new(CancelCommand)),
+		WithClient(new(PauseCommand)),
+		WithClient(new(DeleteCommand)),
+		WithClient(new(HoldCommand)),
+		WithClient(new(ReleaseCommand)),
+		WithClient(new(ReorderCommand)),
+		WithClient(new(UpdateCommand)),
+
+		WithClient(new(NodesCommand)),
+		WithClient(new(PoolsCommand)),
+		WithClient(new(MaintenanceCommand)),
+		WithClient(new(QuarantineCommand)),
+		new(CheckCommand),
+
+		WithClient(new(SharesCommand)),
+		WithClient(new(UsageCommand)),
+		WithClient(new(TokenCommand)),
+		WithClient(new(WebhooksCommand)),
+
+		new(ModelCommand),
+		new(ModelPushCommand),
+		new(ModelListCommand),
+		new(ModelStatusCommand),
+		new(ModelPrefetchCommand),
+		new(ModelRolloutCommand),
+		new(ModelPromoteCommand),
+		new(ModelRollbackCommand),
+		new(ModelRemoveCommand),
+		new(ModelPullCommand),
+
+		new(AgentCommand),
+		new(DevCommand),
+		WithClient(new(DoctorCommand)),
+
+		new(SimCommand),
+		new(TraceCommand),
+		new(ModerateCommand),
+		new(FingerprintCommand),
+		new(VersionCommand),
+	}
+}
+
+// commands returns the factories that hashicorp/cli needs, by command name.
 func commands(ctx context.Context, t *terminal) map[string]cli.CommandFactory {
 	factories := map[string]cli.CommandFactory{}
-	for _, c := range append(modelCommands(t),
-		agentCommand(t), cancelCommand(t), checkCommand(t), deleteCommand(t), devCommand(t), doctorCommand(t), downloadCommand(t), execCommand(t), explainCommand(t), fingerprintCommand(t), forwardCommand(t), holdCommand(t), logsCommand(t), maintenanceCommand(t), moderateCommand(t), nodesCommand(t), poolsCommand(t), quarantineCommand(t), releaseCommand(t), reorderCommand(t), rerunCommand(t), updateCommand(t),
-		sharesCommand(t), simCommand(t), statusCommand(t), submitCommand(t), tokenCommand(t), traceCommand(t), versionCommand(t), waitCommand(t), webhooksCommand(t),
-		pauseCommand(t), planCommand(t), usageCommand(t), validateCommand(t), runCommand(t),
-	) {
-		c.ctx, c.terminal = ctx, t
-		factories[c.name] = func() (cli.Command, error) { return c, nil }
+	for _, cmd := range allCommands() {
+		adapter := NewAdapter(ctx, t, cmd)
+		factories[adapter.Description.Name] = func() (cli.Command, error) { return adapter, nil }
 	}
 	return factories
 }

@@ -45,7 +45,7 @@ func outlastInterrupt(ctx context.Context) (context.Context, context.CancelFunc)
 
 // cancelOnInterrupt returns the exit code of work. If ctx ends first, it cancels the gang, or its whole array,
 // whatever work is doing. Nothing is printed before the request is under way, because that could block too.
-func (r *runner) cancelOnInterrupt(ctx context.Context, c *client.Client, g client.Gang, work func() int) int {
+func (cmd *RunCommand) cancelOnInterrupt(ctx context.Context, c *client.Client, g client.Gang, work func() int) int {
 	worked := make(chan struct{})
 	var code int
 	go func() {
@@ -63,7 +63,7 @@ func (r *runner) cancelOnInterrupt(ctx context.Context, c *client.Client, g clie
 	lasting, release := outlastInterrupt(ctx)
 	defer release()
 	outcome := make(chan error, 1)
-	go func() { outcome <- r.cancel(lasting, c, g) }()
+	go func() { outcome <- cmd.cancel(lasting, c, g) }()
 	select {
 	case <-worked:
 	case <-time.After(unwindTimeout):
@@ -72,15 +72,15 @@ func (r *runner) cancelOnInterrupt(ctx context.Context, c *client.Client, g clie
 	select {
 	case err = <-outcome:
 	case <-time.After(repeatedSignalWindow):
-		fmt.Fprintf(r.status.err, "\n==> waiting for the agent to cancel %s. To give up, press Ctrl-C\n", groupID(g))
+		fmt.Fprintf(cmd.status.err, "\n==> waiting for the agent to cancel %s. To give up, press Ctrl-C\n", groupID(g))
 		err = <-outcome
 	}
-	r.reportCancel(lasting, c, g, err)
+	cmd.reportCancel(lasting, c, g, err)
 	return exitInterrupted
 }
 
 // cancel repeats its request until the agent has answered it, or ctx ends.
-func (r *runner) cancel(ctx context.Context, c *client.Client, g client.Gang) error {
+func (cmd *RunCommand) cancel(ctx context.Context, c *client.Client, g client.Gang) error {
 	for {
 		err := requestCancel(ctx, c, g)
 		if err == nil || !isOutage(err) || retry.Sleep(ctx, cancelRetryInterval) != nil {
@@ -89,42 +89,42 @@ func (r *runner) cancel(ctx context.Context, c *client.Client, g client.Gang) er
 	}
 }
 
-func (r *runner) reportCancel(ctx context.Context, c *client.Client, g client.Gang, err error) {
+func (cmd *RunCommand) reportCancel(ctx context.Context, c *client.Client, g client.Gang, err error) {
 	id := groupID(g)
 	if errors.Is(err, context.Canceled) {
 		err = errors.New("the agent has not answered")
 	}
 	switch {
 	case client.ErrorCode(err) == client.CodeEnded:
-		r.reportEnded(ctx, c, g)
+		cmd.reportEnded(ctx, c, g)
 	case err != nil:
-		fmt.Fprintf(r.status.err, "\nError: %s may still be running: %s\nTo cancel it: gangd cancel %[1]s\n", id, clean(err.Error()))
+		fmt.Fprintf(cmd.status.err, "\nError: %s may still be running: %s\nTo cancel it: gangd cancel %[1]s\n", id, clean(err.Error()))
 	default:
-		fmt.Fprintf(r.status.err, "\n==> %s cancelled\n", id)
-		r.suggestAfterCancel(ctx, c, g)
+		fmt.Fprintf(cmd.status.err, "\n==> %s cancelled\n", id)
+		cmd.suggestAfterCancel(ctx, c, g)
 	}
 }
 
 // reportEnded follows a cancel that came too late.
-func (r *runner) reportEnded(ctx context.Context, c *client.Client, g client.Gang) {
+func (cmd *RunCommand) reportEnded(ctx context.Context, c *client.Client, g client.Gang) {
 	now, err := c.Gang(ctx, g.ID)
 	if err != nil || g.Array != nil || now.State != client.Finishing {
-		fmt.Fprintf(r.status.err, "\n==> %s had already ended. To check it: gangd status %[1]s\n", groupID(g))
+		fmt.Fprintf(cmd.status.err, "\n==> %s had already ended. To check it: gangd status %[1]s\n", groupID(g))
 		return
 	}
-	fmt.Fprintf(r.status.err, "\n==> %s has done its work, and holds no GPUs. The upload of its files continues\n", g.ID)
-	fmt.Fprintf(r.status.err, "    download  gangd download %s PATH\n", g.ID)
+	fmt.Fprintf(cmd.status.err, "\n==> %s has done its work, and holds no GPUs. The upload of its files continues\n", g.ID)
+	fmt.Fprintf(cmd.status.err, "    download  gangd download %s PATH\n", g.ID)
 }
 
 // suggestAfterCancel prints the commands for what a cancelled gang has left, if it ever started.
-func (r *runner) suggestAfterCancel(ctx context.Context, c *client.Client, g client.Gang) {
+func (cmd *RunCommand) suggestAfterCancel(ctx context.Context, c *client.Client, g client.Gang) {
 	now, err := c.Gang(ctx, g.ID)
 	if err != nil || now.Attempt == 0 {
 		return
 	}
-	fmt.Fprintf(r.status.err, "    download  gangd download -partial %s PATH\n", groupID(g))
+	fmt.Fprintf(cmd.status.err, "    download  gangd download -partial %s PATH\n", groupID(g))
 	if g.Array == nil && now.LatestCheckpoint() != nil {
-		fmt.Fprintf(r.status.err, "    resume    gangd rerun -resume %s\n", g.ID)
+		fmt.Fprintf(cmd.status.err, "    resume    gangd rerun -resume %s\n", g.ID)
 	}
 }
 

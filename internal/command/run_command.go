@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os/signal"
 	"strings"
@@ -18,28 +19,27 @@ import (
 // runFileName stands for the generated gang file, and makes its project relative to the working directory.
 const runFileName = "-"
 
-// runner is one `gangd run`.
-type runner struct {
-	// program gets the program's output. status gets gangd's own lines, all on standard error.
-	program, status *terminal
-
+// RunCommand implements "gangd run".
+type RunCommand struct {
 	options   *runfile.Options
+	connector Connector
 	detach    bool
 	printFile bool
 	output    string
+
+	// program receives the program's output, and status receives gangd's own lines, all on standard error.
+	// Run sets both.
+	program, status *terminal
 }
 
-func runCommand(t *terminal) *command {
-	flags := newFlags("run")
-	r := &runner{program: t, options: runfile.NewOptions(flags, func(name string) string { return t.getenv(name) })}
-	flags.BoolVar(&r.detach, "detach", false, "Print the gang's ID and exit as soon as it is accepted.")
-	flags.BoolVar(&r.printFile, "print", false, "Print the equivalent gang file instead of running it.")
-	flags.StringVar(&r.output, "o", "", "After a success, download the output to `DIRECTORY`, which must be new or empty. The\nfinal checkpoint goes to DIRECTORY/"+gang.CheckpointFolder+".")
-	connect := t.addressFlag(flags)
-	return &command{
-		name: "run", arguments: " -- COMMAND [ARG...]", flags: flags, normalize: runfile.Normalize,
-		synopsis: "Run a command on GPUs, and stream its output",
-		text: "Uploads the current directory without the files that git ignores, and runs COMMAND in a\n" +
+// Describe returns the command's name and help text.
+func (*RunCommand) Describe() Description {
+	return Description{
+		Name:      "run",
+		Arguments: " -- COMMAND [ARG...]",
+		Normalize: runfile.Normalize,
+		Synopsis:  "Run a command on GPUs, and stream its output",
+		Text: "Uploads the current directory without the files that git ignores, and runs COMMAND in a\n" +
 			"copy of it, once on each node. No shell interprets the arguments. The files that it\n" +
 			"writes there are its output. An untracked credential, such as .env or a private key, must\n" +
 			"be ignored, or named with -include.\n\n" +
@@ -49,19 +49,30 @@ func runCommand(t *terminal) *command {
 			"Exits with the program's exit code, or 128 plus the number of the signal that killed it.\n" +
 			"Exits with 1 if the gang is refused or ends for another reason, or if lines of its output\n" +
 			"are missing, and with 130 after Ctrl-C or SIGTERM.",
-		check: r.check,
-		action: func(ctx context.Context, argv []string) int {
-			r.status = t.onStderr()
-			if r.printFile {
-				return r.print(argv)
-			}
-			c, err := connect(ctx)
-			if err != nil {
-				return t.cannotConnect(ctx, err)
-			}
-			return r.run(ctx, c, argv)
-		},
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *RunCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	cmd.options = runfile.NewOptions(flags, t.getenv)
+	flags.BoolVar(&cmd.detach, "detach", false, "Print the gang's ID and exit as soon as it is accepted.")
+	flags.BoolVar(&cmd.printFile, "print", false, "Print the equivalent gang file instead of running it.")
+	flags.StringVar(&cmd.output, "o", "", "After a success, download the output to `DIRECTORY`, which must be new or empty. The\nfinal checkpoint goes to DIRECTORY/"+gang.CheckpointFolder+".")
+	cmd.connector.Declare(flags)
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *RunCommand) Run(ctx context.Context, t *terminal, argv []string) int {
+	cmd.program = t
+	cmd.status = t.onStderr()
+	if cmd.printFile {
+		return cmd.print(argv)
+	}
+	c, err := cmd.connector.Connect(ctx, t)
+	if err != nil {
+		return t.cannotConnect(ctx, err)
+	}
+	return cmd.run(ctx, c, argv)
 }
 
 // onStderr returns a terminal that leaves standard output to a program.
@@ -72,54 +83,55 @@ func (t *terminal) onStderr() *terminal {
 	return &other
 }
 
-func (r *runner) check(argv []string) error {
+// Check validates the options and arguments.
+func (cmd *RunCommand) Check(argv []string) error {
 	switch {
-	case r.detach && r.output != "":
+	case cmd.detach && cmd.output != "":
 		return errors.New("-o cannot be used with -detach; use gangd download afterwards")
-	case r.detach && r.options.Terminal:
+	case cmd.detach && cmd.options.Terminal:
 		return errors.New("-t cannot be used with -detach")
 	}
-	return r.options.Check(argv)
+	return cmd.options.Check(argv)
 }
 
 // print writes the gang file, if it is valid.
-func (r *runner) print(argv []string) int {
-	if !r.hasProject() {
-		r.options.Project = ""
+func (cmd *RunCommand) print(argv []string) int {
+	if !cmd.hasProject() {
+		cmd.options.Project = ""
 	}
-	file := r.options.File(argv)
+	file := cmd.options.File(argv)
 	if _, err := readRunFile(file, placeholderProject); err != nil {
-		return r.refuse(err)
+		return cmd.refuse(err)
 	}
-	_, _ = safetext.Unwrap(r.program.out).Write(file.Source) // HCL escapes control characters
+	_, _ = safetext.Unwrap(cmd.program.out).Write(file.Source) // HCL escapes control characters
 	return exitOK
 }
 
-func (r *runner) run(ctx context.Context, c *client.Client, argv []string) int {
-	if r.output != "" {
-		if err := checkDestination(r.output, true); err != nil {
-			fmt.Fprintf(r.status.err, "Error: cannot write to %s: %v\n", r.output, err)
+func (cmd *RunCommand) run(ctx context.Context, c *client.Client, argv []string) int {
+	if cmd.output != "" {
+		if err := checkDestination(cmd.output, true); err != nil {
+			fmt.Fprintf(cmd.status.err, "Error: cannot write to %s: %v\n", cmd.output, err)
 			return exitUsage
 		}
 	}
 	// A mistyped option should not wait for the project to be packed.
-	if _, err := readRunFile(r.options.File(argv), placeholderProject); err != nil {
-		return r.refuse(err)
+	if _, err := readRunFile(cmd.options.File(argv), placeholderProject); err != nil {
+		return cmd.refuse(err)
 	}
 	uploads := newUploader(ctx, c)
-	archive, err := r.packProject(ctx, uploads)
+	archive, err := cmd.packProject(ctx, uploads)
 	if err != nil {
-		return r.status.fail(ctx, err)
+		return cmd.status.fail(ctx, err)
 	}
 	if len(archive.Parts) == 0 {
-		r.options.Project = ""
+		cmd.options.Project = ""
 	}
-	request, err := readRunFile(r.options.File(argv), archive.IDs())
+	request, err := readRunFile(cmd.options.File(argv), archive.IDs())
 	if err != nil {
-		return r.refuse(err)
+		return cmd.refuse(err)
 	}
-	if err := uploads.sendProjects(ctx, r.status.err, archive); err != nil {
-		return r.status.fail(ctx, err)
+	if err := uploads.sendProjects(ctx, cmd.status.err, archive); err != nil {
+		return cmd.status.fail(ctx, err)
 	}
 
 	if ctx.Err() != nil {
@@ -127,23 +139,23 @@ func (r *runner) run(ctx context.Context, c *client.Client, argv []string) int {
 	}
 	// A closed pipe, as after "| head", must not kill the command before it has cancelled its gang, or said that it continues.
 	signal.Ignore(syscall.SIGPIPE)
-	accepted, err := r.submit(ctx, c, request)
+	accepted, err := cmd.submit(ctx, c, request)
 	if refusal := asRefusal(err); errors.As(refusal, new(*gang.RefusedError)) {
-		return r.refuse(refusal)
+		return cmd.refuse(refusal)
 	}
 	if err != nil {
-		return r.status.fail(ctx, err)
+		return cmd.status.fail(ctx, err)
 	}
-	return r.cancelOnInterrupt(ctx, c, accepted.Gangs[0], func() int {
+	return cmd.cancelOnInterrupt(ctx, c, accepted.Gangs[0], func() int {
 		switch {
 		case ctx.Err() != nil:
 			return exitInterrupted
-		case r.detach:
-			return r.program.printIDs(accepted, false)
-		case r.options.Terminal:
-			return r.attach(ctx, c, accepted.Gangs[0], argv)
+		case cmd.detach:
+			return cmd.program.printIDs(accepted, false)
+		case cmd.options.Terminal:
+			return cmd.attach(ctx, c, accepted.Gangs[0], argv)
 		}
-		return r.follow(ctx, c, accepted.Gangs)
+		return cmd.follow(ctx, c, accepted.Gangs)
 	})
 }
 
@@ -166,7 +178,7 @@ func readRunFile(file runfile.File, project []string) ([]byte, error) {
 }
 
 // submit continues after an interrupt until it knows whether there is a gang to cancel.
-func (r *runner) submit(ctx context.Context, c *client.Client, request []byte) (client.Gangs, error) {
+func (cmd *RunCommand) submit(ctx context.Context, c *client.Client, request []byte) (client.Gangs, error) {
 	submitting, abort := outlastInterrupt(ctx)
 	defer abort()
 	var withdrawn bool
@@ -176,10 +188,10 @@ func (r *runner) submit(ctx context.Context, c *client.Client, request []byte) (
 			abort()
 		}
 	}
-	accepted, err := awaitImports(r.status, c, importing, func(c *client.Client) (client.Gangs, error) { return c.SubmitFile(submitting, request) })
+	accepted, err := awaitImports(cmd.status, c, importing, func(c *client.Client) (client.Gangs, error) { return c.SubmitFile(submitting, request) })
 	if err != nil && ctx.Err() != nil && !withdrawn && isOutage(err) {
-		r.warn("the agent has not answered, and may have accepted the gang. To check: gangd status")
+		cmd.warn("the agent has not answered, and may have accepted the gang. To check: gangd status")
 	}
-	r.status.warnOfImages(accepted)
+	cmd.status.warnOfImages(accepted)
 	return accepted, err
 }

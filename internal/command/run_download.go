@@ -15,11 +15,11 @@ import (
 //
 // A failure leaves the directory alone, so that the same command can run again. The exit code of a
 // shell is only that of its last command, so what was written in a terminal is downloaded regardless.
-func (r *runner) download(ctx context.Context, c *client.Client, ended []client.Gang) error {
+func (cmd *RunCommand) download(ctx context.Context, c *client.Client, ended []client.Gang) error {
 	var saved, succeeded bool
 	var incomplete error
 	for _, g := range ended {
-		dir := r.output
+		dir := cmd.output
 		if g.Array != nil {
 			dir = filepath.Join(dir, strconv.Itoa(g.Array.Index))
 		}
@@ -27,9 +27,9 @@ func (r *runner) download(ctx context.Context, c *client.Client, ended []client.
 		var err error
 		if g.State == client.Succeeded {
 			succeeded = true
-			wrote, err = r.downloadResults(ctx, c, g, dir)
-		} else if r.options.Terminal {
-			err = r.status.downloadOutput(ctx, c, g, 0, dir)
+			wrote, err = cmd.downloadResults(ctx, c, g, dir)
+		} else if cmd.options.Terminal {
+			err = cmd.status.downloadOutput(ctx, c, g, 0, dir)
 			wrote = err == nil
 		}
 		if errors.Is(err, errIncomplete) {
@@ -40,20 +40,20 @@ func (r *runner) download(ctx context.Context, c *client.Client, ended []client.
 		saved = saved || wrote
 	}
 	if saved {
-		fmt.Fprintf(r.status.err, "    saved     %s\n", r.output)
+		fmt.Fprintf(cmd.status.err, "    saved     %s\n", cmd.output)
 	} else if succeeded {
-		r.warn("%s was not created, because the program left no files in its working, home, output or checkpoint directory", r.output)
+		cmd.warn("%s was not created, because the program left no files in its working, home, output or checkpoint directory", cmd.output)
 	}
 	return incomplete
 }
 
 // downloadResults writes the output and the final checkpoint of a gang that has succeeded, and reports whether it has either.
-func (r *runner) downloadResults(ctx context.Context, c *client.Client, g client.Gang, dir string) (bool, error) {
-	outputErr := r.status.downloadOutput(ctx, c, g, 0, dir)
+func (cmd *RunCommand) downloadResults(ctx context.Context, c *client.Client, g client.Gang, dir string) (bool, error) {
+	outputErr := cmd.status.downloadOutput(ctx, c, g, 0, dir)
 	noOutput := errors.Is(outputErr, errNoOutput)
 	failed := outputErr != nil && !noOutput && !errors.Is(outputErr, errIncomplete)
-	if failed || !g.HasFinalCheckpoint(r.status.now()) {
+	if failed || !g.HasFinalCheckpoint(cmd.status.now()) {
 		return !noOutput, outputErr
 	}
-	return true, cmp.Or(r.status.addFinalCheckpoint(ctx, c, g, dir), outputErr)
+	return true, cmp.Or(cmd.status.addFinalCheckpoint(ctx, c, g, dir), outputErr)
 }

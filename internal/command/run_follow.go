@@ -15,10 +15,10 @@ import (
 const signalDelay = 250 * time.Millisecond
 
 // follow streams the output of a gang or an array, and returns the command's exit code.
-func (r *runner) follow(ctx context.Context, c *client.Client, gangs []client.Gang) int {
-	f := newFollower(r.status, c, gangs, false)
-	f.program = r.program
-	f.downloads = r.output != ""
+func (cmd *RunCommand) follow(ctx context.Context, c *client.Client, gangs []client.Gang) int {
+	f := newFollower(cmd.status, c, gangs, false)
+	f.program = cmd.program
+	f.downloads = cmd.output != ""
 	f.selectLogs(gangs)
 	ended, err := f.follow(ctx)
 	if errors.Is(err, syscall.EPIPE) { // a signal to the whole pipeline may have reached the reader first
@@ -29,9 +29,9 @@ func (r *runner) follow(ctx context.Context, c *client.Client, gangs []client.Ga
 	}
 	if err != nil {
 		f.goesOn()
-		return r.status.fail(ctx, err)
+		return cmd.status.fail(ctx, err)
 	}
-	return f.checkLogs(ctx, r.conclude(ctx, c, ended))
+	return f.checkLogs(ctx, cmd.conclude(ctx, c, ended))
 }
 
 // isRoutine reports whether a gang's state goes without saying beside its program's output, or will be said at its end.
@@ -52,7 +52,7 @@ func repeatsOutcome(line client.LogLine) bool {
 }
 
 // conclude downloads the results of gangs that have ended, and returns the exit code of the first that did not succeed.
-func (r *runner) conclude(ctx context.Context, c *client.Client, ended []client.Gang) int {
+func (cmd *RunCommand) conclude(ctx context.Context, c *client.Client, ended []client.Gang) int {
 	code := exitOK
 	for _, g := range ended {
 		if g.State != client.Succeeded {
@@ -60,11 +60,11 @@ func (r *runner) conclude(ctx context.Context, c *client.Client, ended []client.
 			break
 		}
 	}
-	if r.output == "" {
+	if cmd.output == "" {
 		return code
 	}
-	if err := r.download(ctx, c, ended); err != nil {
-		return max(code, r.status.fail(ctx, err))
+	if err := cmd.download(ctx, c, ended); err != nil {
+		return max(code, cmd.status.fail(ctx, err))
 	}
 	return code
 }

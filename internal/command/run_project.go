@@ -19,20 +19,20 @@ var errHomeProject = errors.New("the current directory is a home directory, or c
 	"Change to the project's directory, pass -project= to upload nothing, or pass -project . to upload it anyway")
 
 // packProject returns the project's archive, which has no parts if there is nothing to upload.
-func (r *runner) packProject(ctx context.Context, uploads *uploader) (project.Archive, error) {
-	dir := r.options.Project
-	if !r.hasProject() {
+func (cmd *RunCommand) packProject(ctx context.Context, uploads *uploader) (project.Archive, error) {
+	dir := cmd.options.Project
+	if !cmd.hasProject() {
 		return project.Archive{}, nil
 	}
-	if !r.options.HasExplicitProject() && containsHome(dir, r.status.getenv) {
+	if !cmd.options.HasExplicitProject() && containsHome(dir, cmd.status.getenv) {
 		return project.Archive{}, errHomeProject
 	}
 	archive, err := project.Pack(ctx, dir, project.Options{
-		Include:  r.options.Include,
-		Finder:   r.status.credentialFinder(ctx),
-		Warn:     r.warn,
+		Include:  cmd.options.Include,
+		Finder:   cmd.status.credentialFinder(ctx),
+		Warn:     cmd.warn,
 		Stored:   uploads.has,
-		CacheDir: r.status.projectCacheDir(),
+		CacheDir: cmd.status.projectCacheDir(),
 	})
 	if err != nil {
 		return project.Archive{}, fmt.Errorf("cannot upload the project: %w", err)
@@ -48,17 +48,17 @@ func (r *runner) packProject(ctx context.Context, uploads *uploader) (project.Ar
 	return archive, nil
 }
 
-func (r *runner) warn(format string, args ...any) {
-	fmt.Fprintln(r.status.err, "Warning:", clean(fmt.Sprintf(format, args...)))
+func (cmd *RunCommand) warn(format string, args ...any) {
+	fmt.Fprintln(cmd.status.err, "Warning:", clean(fmt.Sprintf(format, args...)))
 }
 
 // hasProject is false for no directory, and for an empty one from which nothing is included. It leaves errors to package project.
-func (r *runner) hasProject() bool {
-	if r.options.Project == "" {
+func (cmd *RunCommand) hasProject() bool {
+	if cmd.options.Project == "" {
 		return false
 	}
-	entries, err := os.ReadDir(r.options.Project)
-	return err != nil || len(entries) > 0 || len(r.options.Include) > 0
+	entries, err := os.ReadDir(cmd.options.Project)
+	return err != nil || len(entries) > 0 || len(cmd.options.Include) > 0
 }
 
 // containsHome reports whether dir is a home directory, or one of its parents. sudo changes HOME,

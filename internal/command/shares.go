@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,13 +11,17 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-func sharesCommand(t *terminal) *command {
-	flags := newFlags("shares")
-	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	return &command{
-		name: "shares", flags: flags,
-		synopsis: "Show GPU usage and fair share by tenant and tier",
-		text: "For each tenant, shows GPUs in use (Running), pending gangs and the GPUs they request,\n" +
+// SharesCommand implements "gangd shares".
+type SharesCommand struct {
+	asJSON bool
+}
+
+// Describe returns the command's name and help text.
+func (*SharesCommand) Describe() Description {
+	return Description{
+		Name:     "shares",
+		Synopsis: "Show GPU usage and fair share by tenant and tier",
+		Text: "For each tenant, shows GPUs in use (Running), pending gangs and the GPUs they request,\n" +
 			"its weighted max-min fair share of the healthy GPUs, its decayed past usage in GPUs,\n" +
 			"and the total GPU time charged. The totals of an organization precede its tenants. A\n" +
 			"tenant token sees its own tenant and its organization's total.\n\n" +
@@ -26,19 +31,30 @@ func sharesCommand(t *terminal) *command {
 			"included, came within the tier's target_wait.\n\n" +
 			"Goodput is the GPU time that gangs spend running, less work that must be repeated, as\n" +
 			"a share of all healthy GPU time. Utilization is how busy the allocated GPUs are now.",
-		check: exactArgs(0, "shares takes no arguments"),
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, _ []string) int {
-			s, err := c.Shares(ctx)
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			if *asJSON {
-				return t.printJSON(s)
-			}
-			t.showShares(s)
-			return exitOK
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *SharesCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+}
+
+// Check validates the options and arguments.
+func (cmd *SharesCommand) Check(args []string) error {
+	return exactArgs(args, 0, "shares takes no arguments")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *SharesCommand) Run(ctx context.Context, t *terminal, c *client.Client, _ []string) int {
+	s, err := c.Shares(ctx)
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	if cmd.asJSON {
+		return t.printJSON(s)
+	}
+	t.showShares(s)
+	return exitOK
 }
 
 func shareRow(organization, tenant string, r client.TenantShare) []string {

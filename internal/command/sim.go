@@ -3,6 +3,7 @@ package command
 import (
 	"bufio"
 	"context"
+	"flag"
 	"fmt"
 	"path/filepath"
 
@@ -10,39 +11,50 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-func simCommand(t *terminal) *command {
-	var o playFlags
-	var replay replayFlags
-	flags := newFlags("sim")
-	o.declare(flags)
-	replay.declare(flags)
-	flags.BoolVar(&o.asJSON, "json", false, "Print JSON Lines, ending with the summary. With -compare, print a JSON array with\none report per policy. See \"gangd help reports\".")
-	return &command{
-		name: "sim", arguments: " FILE", flags: flags,
-		synopsis: "Simulate a scenario or replay a recording",
-		text: "Runs a scenario through the agent's scheduler in simulated time, and prints\n" +
+// SimCommand implements "gangd sim".
+type SimCommand struct {
+	options playFlags
+	replay  replayFlags
+}
+
+// Describe returns the command's name and help text.
+func (*SimCommand) Describe() Description {
+	return Description{
+		Name:      "sim",
+		Arguments: " FILE",
+		Synopsis:  "Simulate a scenario or replay a recording",
+		Text: "Runs a scenario through the agent's scheduler in simulated time, and prints\n" +
 			"placements, wait reasons and preemptions. Use - to read from standard input. Does\n" +
 			"not require an agent.\n\n" +
 			"With -replay, replays an agent's recording and prints its events and decisions. Use\n" +
 			"-at and -explain to inspect a point in time.\n\n" +
 			"Exits with 0 if the simulation completed, even if gangs failed; 1 if a replay\n" +
 			"differs from the recording; and 2 if the file cannot be read.",
-		action: func(ctx context.Context, args []string) int {
-			if err := replay.wrong(&o, len(args)); err != nil {
-				return t.misuse("%v", err)
-			}
-			if replay.replay != "" {
-				return t.replay(ctx, &replay, o.asJSON)
-			}
-			if len(args) != 1 {
-				return t.misuse("sim takes one FILE, or - for standard input")
-			}
-			if err := o.wrong(); err != nil {
-				return t.misuse("%v", err)
-			}
-			return t.simulate(ctx, args[0], &o, replay.record)
-		},
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *SimCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	cmd.options.declare(flags)
+	cmd.replay.declare(flags)
+	flags.BoolVar(&cmd.options.asJSON, "json", false, "Print JSON Lines, ending with the summary. With -compare, print a JSON array with\none report per policy. See \"gangd help reports\".")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *SimCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	if err := cmd.replay.wrong(&cmd.options, len(args)); err != nil {
+		return t.misuse("%v", err)
+	}
+	if cmd.replay.replay != "" {
+		return t.replay(ctx, &cmd.replay, cmd.options.asJSON)
+	}
+	if len(args) != 1 {
+		return t.misuse("sim takes one FILE, or - for standard input")
+	}
+	if err := cmd.options.wrong(); err != nil {
+		return t.misuse("%v", err)
+	}
+	return t.simulate(ctx, args[0], &cmd.options, cmd.replay.record)
 }
 
 func (t *terminal) simulate(ctx context.Context, path string, o *playFlags, record string) int {

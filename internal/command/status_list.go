@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"slices"
 
@@ -12,20 +13,20 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func statusCommand(t *terminal) *command {
-	flags := newFlags("status")
-	filter := t.filterFlags(flags)
-	var o listOptions
-	flags.BoolVar(&o.asJSON, "json", false, "Print the API response as JSON.")
-	flags.BoolVar(&o.quiet, "quiet", false, "List only IDs.")
-	flags.BoolVar(&o.all, "all", false, "List every page.")
-	flags.IntVar(&filter.Limit, "limit", 0, "List `N` gangs per page, up to 10000. Default: 1000.")
-	flags.StringVar(&filter.Cursor, "cursor", "", "Continue at the `CURSOR` that the previous page printed.")
-	flags.StringVar(&filter.Sort, "sort", "", "List in this `ORDER`: queue, active, newest or oldest.")
-	return &command{
-		name: "status", arguments: " [ID]", flags: flags, showsOnly: true,
-		synopsis: "List gangs or show the status of one",
-		text: "Lists placed gangs, then pending gangs in queue order, then finished gangs until\n" +
+// StatusCommand implements "gangd status".
+type StatusCommand struct {
+	filter             client.GangFilter
+	asJSON, quiet, all bool
+}
+
+// Describe returns the command's name and help text.
+func (*StatusCommand) Describe() Description {
+	return Description{
+		Name:      "status",
+		Arguments: " [ID]",
+		ShowsOnly: true,
+		Synopsis:  "List gangs or show the status of one",
+		Text: "Lists placed gangs, then pending gangs in queue order, then finished gangs until\n" +
 			"they are deleted or expire. An array takes one line, except with -array, -quiet or\n" +
 			"-json. A gang that changes state or position can move between pages, except with -sort\n" +
 			"newest or -sort oldest.\n\n" +
@@ -33,30 +34,45 @@ func statusCommand(t *terminal) *command {
 			"last 8 attempts. See \"gangd help ids\" for the forms of ID.\n\n" +
 			"Without filters, also lists the image imports that submissions are waiting for.\n" +
 			"Operators and viewers also see the models that lanes have parked in host RAM.",
-		check: func(args []string) error {
-			switch {
-			case len(args) > 1:
-				return errors.New("status takes one ID")
-			case len(args) == 1 && (*filter != client.GangFilter{} || o.all || o.quiet):
-				return errors.New("an ID cannot be combined with list options")
-			case o.quiet && o.asJSON:
-				return errors.New("-quiet cannot be combined with -json")
-			}
-			return nil
-		},
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			var err error
-			if len(args) == 0 {
-				err = t.listGangs(ctx, c, *filter, o)
-			} else if err = t.showGang(ctx, c, args[0], o.asJSON); (errors.Is(err, errNoMatch) || isNotFound(err)) && !o.asJSON {
-				t.listImports(ctx, c)
-			}
-			if err != nil {
-				return t.failQuery(ctx, err)
-			}
-			return exitOK
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *StatusCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	t.filterFlags(flags, &cmd.filter)
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+	flags.BoolVar(&cmd.quiet, "quiet", false, "List only IDs.")
+	flags.BoolVar(&cmd.all, "all", false, "List every page.")
+	flags.IntVar(&cmd.filter.Limit, "limit", 0, "List `N` gangs per page, up to 10000. Default: 1000.")
+	flags.StringVar(&cmd.filter.Cursor, "cursor", "", "Continue at the `CURSOR` that the previous page printed.")
+	flags.StringVar(&cmd.filter.Sort, "sort", "", "List in this `ORDER`: queue, active, newest or oldest.")
+}
+
+// Check validates the options and arguments.
+func (cmd *StatusCommand) Check(args []string) error {
+	switch {
+	case len(args) > 1:
+		return errors.New("status takes one ID")
+	case len(args) == 1 && (cmd.filter != client.GangFilter{} || cmd.all || cmd.quiet):
+		return errors.New("an ID cannot be combined with list options")
+	case cmd.quiet && cmd.asJSON:
+		return errors.New("-quiet cannot be combined with -json")
+	}
+	return nil
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *StatusCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	var err error
+	if len(args) == 0 {
+		err = t.listGangs(ctx, c, cmd.filter, cmd)
+	} else if err = t.showGang(ctx, c, args[0], cmd.asJSON); (errors.Is(err, errNoMatch) || isNotFound(err)) && !cmd.asJSON {
+		t.listImports(ctx, c)
+	}
+	if err != nil {
+		return t.failQuery(ctx, err)
+	}
+	return exitOK
 }
 
 // failQuery is fail for commands whose flags the agent validates.
@@ -66,8 +82,6 @@ func (t *terminal) failQuery(ctx context.Context, err error) int {
 	}
 	return t.fail(ctx, err)
 }
-
-type listOptions struct{ asJSON, quiet, all bool }
 
 // maxListPages bounds how far status searches the archive to fill one page.
 const maxListPages = 50
@@ -86,13 +100,13 @@ func listPages(ctx context.Context, c *client.Client, filter client.GangFilter, 
 	return list, err
 }
 
-func (t *terminal) fetchGangs(ctx context.Context, c *client.Client, filter client.GangFilter, o listOptions) (list client.Gangs, err error) {
-	queueOrder := filter.Sort == "" && filter.Cursor == "" && !o.asJSON
-	if queueOrder && !o.all { // in queue order, gangs would move between the pages of -all
+func (t *terminal) fetchGangs(ctx context.Context, c *client.Client, filter client.GangFilter, cmd *StatusCommand) (list client.Gangs, err error) {
+	queueOrder := filter.Sort == "" && filter.Cursor == "" && !cmd.asJSON
+	if queueOrder && !cmd.all { // in queue order, gangs would move between the pages of -all
 		filter.Sort = client.SortQueue
 	}
-	filter.GroupArrays = !o.asJSON && !o.quiet && filter.Array == ""
-	if o.all {
+	filter.GroupArrays = !cmd.asJSON && !cmd.quiet && filter.Array == ""
+	if cmd.all {
 		list.Gangs, err = t.collectGangs(ctx, c, filter)
 		list.Total = len(list.Gangs)
 	} else {
@@ -111,15 +125,15 @@ func (t *terminal) warnIncomplete(why client.Incomplete) {
 	fmt.Fprintf(t.err, "Warning: older finished gangs may be missing, because %v\n", why)
 }
 
-func (t *terminal) listGangs(ctx context.Context, c *client.Client, filter client.GangFilter, o listOptions) error {
-	list, err := t.fetchGangs(ctx, c, filter, o)
+func (t *terminal) listGangs(ctx context.Context, c *client.Client, filter client.GangFilter, cmd *StatusCommand) error {
+	list, err := t.fetchGangs(ctx, c, filter, cmd)
 	switch {
 	case err != nil:
 		return err
-	case o.asJSON:
+	case cmd.asJSON:
 		t.printJSON(list)
 		return nil
-	case o.quiet:
+	case cmd.quiet:
 		for _, g := range list.Gangs {
 			fmt.Fprintln(t.out, g.ID)
 		}

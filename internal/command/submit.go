@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"mime"
@@ -22,8 +23,6 @@ type submission struct {
 	logs           bool
 	output         string
 	final          int // position of the gang whose artifact is downloaded
-	vars           *fileInputs
-	labels         labelFlag
 }
 
 const logsUsage = "Stream the ranks' output to standard error."
@@ -38,43 +37,61 @@ func (s *submission) check() error {
 	return nil
 }
 
-func submitCommand(t *terminal) *command {
-	flags := newFlags("submit")
-	s := submission{vars: t.variableFlags(flags), labels: labelFlag{}}
-	flags.Var(s.labels, "label", "Add a label to every gang, as `KEY=VALUE`. May be repeated.")
-	flags.BoolVar(&s.detach, "detach", false, "Print the gang IDs and exit as soon as the gangs are accepted.")
-	flags.BoolVar(&s.logs, "logs", false, logsUsage)
-	flags.BoolVar(&s.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
-	flags.StringVar(&s.output, "o", "", "Download the output to `PATH` when the gang succeeds. A directory must be new or empty.")
-	return &command{
-		name: "submit", arguments: " FILE", flags: flags,
-		synopsis: "Submit gangs and follow their progress",
-		text: "Atomically submits all gangs in an HCL or JSON file, and follows them until they\n" +
+// SubmitCommand implements "gangd submit".
+type SubmitCommand struct {
+	submission
+	inputs fileInputs
+	labels labelFlag
+}
+
+// Describe returns the command's name and help text.
+func (*SubmitCommand) Describe() Description {
+	return Description{
+		Name:      "submit",
+		Arguments: " FILE",
+		Synopsis:  "Submit gangs and follow their progress",
+		Text: "Atomically submits all gangs in an HCL or JSON file, and follows them until they\n" +
 			"finish. Use - to read from standard input. Interrupting the command does not cancel\n" +
 			"the gangs.\n\n" +
 			"FILE may also be a Nomad batch job, which runs as one gang. That requires the nomad\n" +
 			"command on PATH. To see all that differs from Nomad, use gangd validate.\n\n" +
 			"Exits with 0 if all gangs succeed; 1 if any is rejected, fails or is cancelled; and\n" +
 			"2 if the file cannot be read.",
-		check: func(args []string) error {
-			if len(args) != 1 {
-				return errors.New("submit takes one FILE, or - for standard input")
-			}
-			return s.check()
-		},
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			return t.submit(ctx, c, args[0], s)
-		}),
 	}
 }
 
-func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s submission) int {
+// Flags declares the command's options.
+func (cmd *SubmitCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	cmd.inputs.declare(t, flags)
+	cmd.labels = labelFlag{}
+	flags.Var(cmd.labels, "label", "Add a label to every gang, as `KEY=VALUE`. May be repeated.")
+	flags.BoolVar(&cmd.detach, "detach", false, "Print the gang IDs and exit as soon as the gangs are accepted.")
+	flags.BoolVar(&cmd.logs, "logs", false, logsUsage)
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
+	flags.StringVar(&cmd.output, "o", "", "Download the output to `PATH` when the gang succeeds. A directory must be new or empty.")
+}
+
+// Check validates the options and arguments.
+func (cmd *SubmitCommand) Check(args []string) error {
+	if len(args) != 1 {
+		return errors.New("submit takes one FILE, or - for standard input")
+	}
+	return cmd.check()
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *SubmitCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	return t.submit(ctx, c, args[0], cmd)
+}
+
+func (t *terminal) submit(ctx context.Context, c *client.Client, path string, cmd *SubmitCommand) int {
+	s := cmd.submission
 	uploads := newUploader(ctx, c)
-	f, code := t.loadGangFile(ctx, path, s.vars, uploads.has)
+	f, code := t.loadGangFile(ctx, path, &cmd.inputs, uploads.has)
 	if code != exitOK {
 		return code
 	}
-	if err := f.addLabels(path, s.labels); err != nil {
+	if err := f.addLabels(path, cmd.labels); err != nil {
 		fmt.Fprintln(t.err, err)
 		return exitUsage
 	}

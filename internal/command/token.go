@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -29,96 +30,102 @@ func (t *terminal) ownToken() (string, error) {
 	return secret, nil
 }
 
-// tokenFlags say what a token is to be.
-type tokenFlags struct {
+// TokenCommand implements "gangd token".
+type TokenCommand struct {
 	name, role, tenant, scope, node, out string
 	ttl                                  time.Duration
 	asJSON                               bool
 }
 
-func tokenCommand(t *terminal) *command {
-	flags := newFlags("token")
-	var o tokenFlags
-	flags.StringVar(&o.role, "role", "", "For create: the token's `ROLE`. An operator has full access, a tenant can access\n"+
-		"only its own gangs, and a node can only report its GPUs and lanes. A viewer has\n"+
-		"read-only access to metrics and cluster state.")
-	flags.StringVar(&o.tenant, "tenant", "", "For create: the tenant's `NAME`. Implies -role=tenant.")
-	flags.StringVar(&o.scope, "scope", "", "For create: restrict a tenant token to one `API`, videos or gangs.")
-	flags.StringVar(&o.node, "node", "", "For create: restrict the token to the Nomad node with this `NAME` or ID. Implies\n-role=node.")
-	flags.StringVar(&o.name, "name", "", "For create: a descriptive `NAME`.")
-	timespan.Var(flags, &o.ttl, "ttl", 0, "For create: expire the token after this `TIME`, such as 30d.")
-	flags.StringVar(&o.out, "out", "", "For create: write the secret to a new `FILE` with mode 0600 instead of printing it.")
-	flags.BoolVar(&o.asJSON, "json", false, "Print the API response as JSON, without the secret.")
-	return &command{
-		name: "token", arguments: " create | list | revoke ID", flags: flags,
-		synopsis: "Manage access tokens",
-		text: "Tokens are required if the agent configuration has an auth block. A token's secret\n" +
+// Describe returns the command's name and help text.
+func (*TokenCommand) Describe() Description {
+	return Description{
+		Name:      "token",
+		Arguments: " create | list | revoke ID",
+		Synopsis:  "Manage access tokens",
+		Text: "Tokens are required if the agent configuration has an auth block. A token's secret\n" +
 			"is shown only once, on creation. Commands authenticate with the secret in\n" +
 			"GANGD_TOKEN, or in the file named by GANGD_TOKEN_FILE. If neither is set and\n" +
 			"GANGD_NOMAD_LOGIN=1, they use the Nomad ACL token in NOMAD_TOKEN.",
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			var err error
-			var all client.Tokens
-			switch {
-			case len(args) == 1 && args[0] == "create":
-				return t.createToken(ctx, c, o)
-			case len(args) == 1 && args[0] == "list":
-				all, err = c.Tokens(ctx)
-			case len(args) == 2 && args[0] == "revoke":
-				all, err = c.RevokeToken(ctx, args[1])
-			default:
-				return t.misuse("expected create, list or revoke ID")
-			}
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			return t.showTokens(all, o.asJSON)
-		}),
 	}
 }
 
-func (o *tokenFlags) body() (client.TokenRequest, error) {
-	role := client.Role(o.role)
+// Flags declares the command's options.
+func (cmd *TokenCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.StringVar(&cmd.role, "role", "", "For create: the token's `ROLE`. An operator has full access, a tenant can access\n"+
+		"only its own gangs, and a node can only report its GPUs and lanes. A viewer has\n"+
+		"read-only access to metrics and cluster state.")
+	flags.StringVar(&cmd.tenant, "tenant", "", "For create: the tenant's `NAME`. Implies -role=tenant.")
+	flags.StringVar(&cmd.scope, "scope", "", "For create: restrict a tenant token to one `API`, videos or gangs.")
+	flags.StringVar(&cmd.node, "node", "", "For create: restrict the token to the Nomad node with this `NAME` or ID. Implies\n-role=node.")
+	flags.StringVar(&cmd.name, "name", "", "For create: a descriptive `NAME`.")
+	timespan.Var(flags, &cmd.ttl, "ttl", 0, "For create: expire the token after this `TIME`, such as 30d.")
+	flags.StringVar(&cmd.out, "out", "", "For create: write the secret to a new `FILE` with mode 0600 instead of printing it.")
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON, without the secret.")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *TokenCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	var err error
+	var all client.Tokens
 	switch {
-	case o.tenant != "" && role == "":
+	case len(args) == 1 && args[0] == "create":
+		return t.createToken(ctx, c, cmd)
+	case len(args) == 1 && args[0] == "list":
+		all, err = c.Tokens(ctx)
+	case len(args) == 2 && args[0] == "revoke":
+		all, err = c.RevokeToken(ctx, args[1])
+	default:
+		return t.misuse("expected create, list or revoke ID")
+	}
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	return t.showTokens(all, cmd.asJSON)
+}
+
+func (cmd *TokenCommand) body() (client.TokenRequest, error) {
+	role := client.Role(cmd.role)
+	switch {
+	case cmd.tenant != "" && role == "":
 		role = client.RoleTenant
-	case o.node != "" && role == "":
+	case cmd.node != "" && role == "":
 		role = client.RoleNode
-	case o.scope != "" && role == "":
+	case cmd.scope != "" && role == "":
 		return client.TokenRequest{}, errors.New("-scope requires -tenant")
 	case role == "":
 		return client.TokenRequest{}, errors.New("-role is required: operator, viewer, tenant or node")
 	}
-	if o.asJSON && o.out == "" {
+	if cmd.asJSON && cmd.out == "" {
 		return client.TokenRequest{}, errors.New("-json requires -out, because the JSON output omits the secret")
 	}
-	return client.TokenRequest{Name: o.name, Role: role, Tenant: o.tenant, Scope: client.Scope(o.scope), Node: o.node, TTLMillis: o.ttl.Milliseconds()}, nil
+	return client.TokenRequest{Name: cmd.name, Role: role, Tenant: cmd.tenant, Scope: client.Scope(cmd.scope), Node: cmd.node, TTLMillis: cmd.ttl.Milliseconds()}, nil
 }
 
-func (t *terminal) createToken(ctx context.Context, c *client.Client, o tokenFlags) int {
-	wanted, err := o.body()
+func (t *terminal) createToken(ctx context.Context, c *client.Client, cmd *TokenCommand) int {
+	wanted, err := cmd.body()
 	if err != nil {
 		return t.misuse("%v", err)
 	}
 	var file io.WriteCloser
-	if o.out != "" { // before there is a secret that nobody could keep
-		if file, err = os.OpenFile(o.out, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
+	if cmd.out != "" { // before there is a secret that nobody could keep
+		if file, err = os.OpenFile(cmd.out, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
 			return t.fail(ctx, fmt.Errorf("create token file: %w", err))
 		}
 	}
 	made, err := makeToken(ctx, c, wanted, file)
 	if err != nil {
 		if file != nil {
-			os.Remove(o.out)
+			os.Remove(cmd.out)
 		}
 		return t.fail(ctx, err)
 	}
-	if o.asJSON {
+	if cmd.asJSON {
 		return t.printJSON(made.Token)
 	}
 	secret := [2]string{"Secret", made.Secret}
 	if file != nil {
-		secret = [2]string{"Secret file", o.out}
+		secret = [2]string{"Secret file", cmd.out}
 	}
 	fmt.Fprintln(t.out, keyValues([][2]string{
 		{"ID", made.ID}, {"Name", made.Name}, {"Role", string(made.Role)}, {"Tenant", made.Tenant}, {"Scope", string(made.Scope)}, {"Node", made.Node},

@@ -20,8 +20,8 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// traceFlags are what gangd trace has beside playFlags.
-type traceFlags struct {
+// TraceCommand implements "gangd trace".
+type TraceCommand struct {
 	playFlags
 	cluster, estimates string
 	input              trace.Options
@@ -31,83 +31,13 @@ type traceFlags struct {
 	fleets             fleetFlags
 }
 
-func (o *traceFlags) declare(f *flag.FlagSet) {
-	o.playFlags.declare(f)
-	f.BoolVar(&o.asJSON, "json", false, "Print a JSON array with one report per policy. See \"gangd help reports\".")
-	f.BoolVar(&o.check, "check", false, "Check the scheduler's invariants after every event. Slows the simulation.")
-	f.StringVar(&o.cluster, "cluster", "", "Scenario `FILE` that defines the cluster and, optionally, tiers, tenants, models and\n"+
-		"node events. Its gangs are ignored. Required.")
-	f.StringVar(&o.estimates, "estimates", "given", "The `SOURCE` of the run time estimates that the scheduler sees:\n"+
-		"  given         the estimate column, or the true run time if it is missing\n"+
-		"  none          no estimate, as for a job that is submitted without one\n"+
-		"  exact         the true run time\n"+
-		"  factor:N      the true run time multiplied by N\n"+
-		"  class-median  the median of the last 101 finished gangs with the same tenant,\n"+
-		"                tier, model and GPU count. With fewer than 5 samples, falls back\n"+
-		"                to all tenants, then the tier, then all gangs, then 10m.")
-	o.declareInput(f)
-	o.fleets.declare(f)
-	f.Func("tier", "A `RULE` that assigns a tier to jobs without one: TIER or TIER:CONDITION,...\n"+
-		"Conditions are min-gpus=N, max-gpus=N, max-estimate=DURATION and tenant=NAME.\n"+
-		"May be repeated; the first match wins. The default tier is "+config.DefaultTier+".\n"+
-		"max-estimate uses the trace's estimate, regardless of -estimates.", func(text string) error {
-		r, err := trace.ParseTierRule(text)
-		o.tiers = append(o.tiers, r)
-		return err
-	})
-	timespan.Var(f, &o.saves.Every, "checkpoint-every", 0, "Checkpoint each gang after every `DURATION` of run time. By default, gangs do not\n"+
-		"checkpoint and lose all progress when stopped.")
-	timespan.Var(f, &o.saves.Cost, "checkpoint-cost", 5*time.Second, "The `DURATION` of an on-demand checkpoint.")
-	timespan.Var(f, &o.saves.Restore, "checkpoint-restore", 15*time.Second, "The `DURATION` of restoring a checkpoint.")
-	f.StringVar(&o.export, "export", "", "Export the input for the simulator `NAME` instead of simulating. Only armada is\n"+
-		"supported; it writes cluster.yaml, workload.yaml and config.yaml.")
-	f.StringVar(&o.exportDir, "export-dir", ".", "Output `DIR` for -export.")
-}
-
-// declareInput declares the flags that control how the file is read.
-func (o *traceFlags) declareInput(f *flag.FlagSet) {
-	o.input.Titles = make(map[string]string)
-	f.Func("column", "Map a column to a different CSV header, as `COLUMN=TITLE`. May be repeated.", func(text string) error {
-		column, title, _ := strings.Cut(text, "=")
-		if title == "" {
-			return errors.New("expected COLUMN=TITLE, such as gpus=num_gpu")
-		}
-		o.input.Titles[column] = title
-		return nil
-	})
-	f.StringVar(&o.input.Locale.Decimal, "decimal", "", "The decimal `MARK`, point or comma. Needed only if the numbers are ambiguous.")
-	f.StringVar(&o.input.Locale.DateOrder, "date-order", "", "The `ORDER` of day and month, dmy or mdy. Needed only if the dates are ambiguous.")
-	f.IntVar(&o.input.Head, "head", 0, "Read only the first `N` jobs in the file.")
-	f.IntVar(&o.input.MaxJobs, "max-jobs", trace.MaxJobs, "Refuse a trace with more than `N` jobs. The file size limit grows with it.")
-}
-
-func (o *traceFlags) wrong() error {
-	if err := o.playFlags.wrong(); err != nil {
-		return err
-	}
-	if err := negative([]durationFlag{
-		{"checkpoint-every", o.saves.Every}, {"checkpoint-cost", o.saves.Cost}, {"checkpoint-restore", o.saves.Restore},
-	}); err != nil {
-		return err
-	}
-	if o.cluster == "" {
-		return errors.New("-cluster is required: specify a scenario file that defines the cluster")
-	}
-	if o.export != "" && o.export != "armada" {
-		return fmt.Errorf("invalid -export %s: only armada is supported", o.export)
-	}
-	_, err := trace.NewEstimator(o.estimates)
-	return err
-}
-
-func traceCommand(t *terminal) *command {
-	var o traceFlags
-	flags := newFlags("trace")
-	o.declare(flags)
-	return &command{
-		name: "trace", arguments: " FILE.csv", flags: flags,
-		synopsis: "Simulate a workload trace",
-		text: "Runs the jobs in a trace through the agent's scheduler in simulated time, and prints\n" +
+// Describe returns the command's name and help text.
+func (*TraceCommand) Describe() Description {
+	return Description{
+		Name:      "trace",
+		Arguments: " FILE.csv",
+		Synopsis:  "Simulate a workload trace",
+		Text: "Runs the jobs in a trace through the agent's scheduler in simulated time, and prints\n" +
 			"the results by tier and size. Time starts at the first job. Does not require an agent.\n\n" +
 			"Reads CSV, the output of sacct -P, and Standard Workload Format. CSV needs the columns\n" +
 			"submit_s, gpus, and duration_s or start and end. See \"gangd help trace-formats\" for the\n" +
@@ -121,39 +51,111 @@ func traceCommand(t *terminal) *command {
 			fmt.Sprintf("The default limits are %d jobs, %d MiB per file and %d KiB per line.\n\n", trace.MaxJobs, trace.MaxBytes>>20, trace.MaxLineBytes>>10) +
 			"Exits with 0 if the simulation completed, even if jobs failed, and 2 if an input\n" +
 			"cannot be read.",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) != 1 {
-				return t.misuse("trace takes one FILE.csv, or - for standard input")
-			}
-			if err := o.wrong(); err != nil {
-				return t.misuse("%v", err)
-			}
-			return t.trace(ctx, args[0], &o)
-		},
 	}
 }
 
-func (t *terminal) trace(ctx context.Context, path string, o *traceFlags) int {
-	scenario, err := t.traced(path, o)
+// Flags declares the command's options.
+func (cmd *TraceCommand) Flags(_ *terminal, f *flag.FlagSet) {
+	cmd.playFlags.declare(f)
+	f.BoolVar(&cmd.asJSON, "json", false, "Print a JSON array with one report per policy. See \"gangd help reports\".")
+	f.BoolVar(&cmd.check, "check", false, "Check the scheduler's invariants after every event. Slows the simulation.")
+	f.StringVar(&cmd.cluster, "cluster", "", "Scenario `FILE` that defines the cluster and, optionally, tiers, tenants, models and\n"+
+		"node events. Its gangs are ignored. Required.")
+	f.StringVar(&cmd.estimates, "estimates", "given", "The `SOURCE` of the run time estimates that the scheduler sees:\n"+
+		"  given         the estimate column, or the true run time if it is missing\n"+
+		"  none          no estimate, as for a job that is submitted without one\n"+
+		"  exact         the true run time\n"+
+		"  factor:N      the true run time multiplied by N\n"+
+		"  class-median  the median of the last 101 finished gangs with the same tenant,\n"+
+		"                tier, model and GPU count. With fewer than 5 samples, falls back\n"+
+		"                to all tenants, then the tier, then all gangs, then 10m.")
+	cmd.declareInput(f)
+	cmd.fleets.declare(f)
+	f.Func("tier", "A `RULE` that assigns a tier to jobs without one: TIER or TIER:CONDITION,...\n"+
+		"Conditions are min-gpus=N, max-gpus=N, max-estimate=DURATION and tenant=NAME.\n"+
+		"May be repeated; the first match wins. The default tier is "+config.DefaultTier+".\n"+
+		"max-estimate uses the trace's estimate, regardless of -estimates.", func(text string) error {
+		r, err := trace.ParseTierRule(text)
+		cmd.tiers = append(cmd.tiers, r)
+		return err
+	})
+	timespan.Var(f, &cmd.saves.Every, "checkpoint-every", 0, "Checkpoint each gang after every `DURATION` of run time. By default, gangs do not\n"+
+		"checkpoint and lose all progress when stopped.")
+	timespan.Var(f, &cmd.saves.Cost, "checkpoint-cost", 5*time.Second, "The `DURATION` of an on-demand checkpoint.")
+	timespan.Var(f, &cmd.saves.Restore, "checkpoint-restore", 15*time.Second, "The `DURATION` of restoring a checkpoint.")
+	f.StringVar(&cmd.export, "export", "", "Export the input for the simulator `NAME` instead of simulating. Only armada is\n"+
+		"supported; it writes cluster.yaml, workload.yaml and config.yaml.")
+	f.StringVar(&cmd.exportDir, "export-dir", ".", "Output `DIR` for -export.")
+}
+
+// declareInput declares the flags that control how the file is read.
+func (cmd *TraceCommand) declareInput(f *flag.FlagSet) {
+	cmd.input.Titles = make(map[string]string)
+	f.Func("column", "Map a column to a different CSV header, as `COLUMN=TITLE`. May be repeated.", func(text string) error {
+		column, title, _ := strings.Cut(text, "=")
+		if title == "" {
+			return errors.New("expected COLUMN=TITLE, such as gpus=num_gpu")
+		}
+		cmd.input.Titles[column] = title
+		return nil
+	})
+	f.StringVar(&cmd.input.Locale.Decimal, "decimal", "", "The decimal `MARK`, point or comma. Needed only if the numbers are ambiguous.")
+	f.StringVar(&cmd.input.Locale.DateOrder, "date-order", "", "The `ORDER` of day and month, dmy or mdy. Needed only if the dates are ambiguous.")
+	f.IntVar(&cmd.input.Head, "head", 0, "Read only the first `N` jobs in the file.")
+	f.IntVar(&cmd.input.MaxJobs, "max-jobs", trace.MaxJobs, "Refuse a trace with more than `N` jobs. The file size limit grows with it.")
+}
+
+func (cmd *TraceCommand) wrong() error {
+	if err := cmd.playFlags.wrong(); err != nil {
+		return err
+	}
+	if err := negative([]durationFlag{
+		{"checkpoint-every", cmd.saves.Every}, {"checkpoint-cost", cmd.saves.Cost}, {"checkpoint-restore", cmd.saves.Restore},
+	}); err != nil {
+		return err
+	}
+	if cmd.cluster == "" {
+		return errors.New("-cluster is required: specify a scenario file that defines the cluster")
+	}
+	if cmd.export != "" && cmd.export != "armada" {
+		return fmt.Errorf("invalid -export %s: only armada is supported", cmd.export)
+	}
+	_, err := trace.NewEstimator(cmd.estimates)
+	return err
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *TraceCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	if len(args) != 1 {
+		return t.misuse("trace takes one FILE.csv, or - for standard input")
+	}
+	if err := cmd.wrong(); err != nil {
+		return t.misuse("%v", err)
+	}
+	return t.trace(ctx, args[0], cmd)
+}
+
+func (t *terminal) trace(ctx context.Context, path string, cmd *TraceCommand) int {
+	scenario, err := t.traced(path, cmd)
 	if err != nil {
 		return t.unreadable(err)
 	}
 	hasPools := len(scenario.Capacity.Pools) > 0
-	if err := o.checkPools(hasPools); err != nil {
+	if err := cmd.checkPools(hasPools); err != nil {
 		return t.misuse("%v", err)
 	}
-	if o.export != "" {
-		return t.export(ctx, scenario, o)
+	if cmd.export != "" {
+		return t.export(ctx, scenario, cmd)
 	}
 	p := &plays{
-		playFlags: &o.playFlags, scenario: scenario, now: t.now, progress: t.err, title: filepath.Base(fileName(path)),
+		playFlags: &cmd.playFlags, scenario: scenario, now: t.now, progress: t.err, title: filepath.Base(fileName(path)),
 		estimator: func() sim.Estimator {
-			e, _ := trace.NewEstimator(o.estimates) // which was tried
+			e, _ := trace.NewEstimator(cmd.estimates) // which was tried
 			return e
 		},
 	}
 	if hasPools {
-		return t.compareFleets(ctx, p, &o.fleets)
+		return t.compareFleets(ctx, p, &cmd.fleets)
 	}
 	return t.report(ctx, p)
 }
@@ -174,29 +176,29 @@ func (t *terminal) unreadable(err error) int {
 }
 
 // traced makes a scenario of a trace and a cluster.
-func (t *terminal) traced(path string, o *traceFlags) (*config.Scenario, error) {
-	src, err := t.read(o.cluster)
+func (t *terminal) traced(path string, cmd *TraceCommand) (*config.Scenario, error) {
+	src, err := t.read(cmd.cluster)
 	if err != nil {
 		return nil, err
 	}
-	on, err := config.ParseScenario(o.cluster, src)
+	on, err := config.ParseScenario(cmd.cluster, src)
 	if err != nil {
 		return nil, err
 	}
-	read, err := t.readTrace(path, o.input)
+	read, err := t.readTrace(path, cmd.input)
 	if err != nil {
 		return nil, err
 	}
-	w := trace.Workload{File: fileName(path), Jobs: read.Jobs, Tiers: o.tiers}
-	if o.saves.Every > 0 {
-		w.Checkpoint = &o.saves
+	w := trace.Workload{File: fileName(path), Jobs: read.Jobs, Tiers: cmd.tiers}
+	if cmd.saves.Every > 0 {
+		w.Checkpoint = &cmd.saves
 	}
 	s, widened, err := w.Scenario(on)
 	if err != nil {
 		return nil, err
 	}
 	notes := append(read.Notes, read.Warnings(&on.Rules)...)
-	if o.estimates == "given" {
+	if cmd.estimates == "given" {
 		notes = append(notes, read.EstimateWarning()...)
 	}
 	for _, note := range notes {
@@ -207,7 +209,7 @@ func (t *terminal) traced(path string, o *traceFlags) (*config.Scenario, error) 
 	} else if len(notes) > 0 {
 		fmt.Fprintf(t.err, "Read %s.\n", counted(len(read.Jobs), "job"))
 	}
-	o.failures.Befall(s)
+	cmd.failures.Befall(s)
 	return s, nil
 }
 
@@ -225,16 +227,16 @@ func (t *terminal) readTrace(path string, o trace.Options) (trace.Trace, error) 
 }
 
 // export writes what the other simulator reads.
-func (t *terminal) export(ctx context.Context, s *config.Scenario, o *traceFlags) int {
+func (t *terminal) export(ctx context.Context, s *config.Scenario, cmd *TraceCommand) int {
 	for _, file := range []struct {
 		name  string
 		write func(io.Writer) error
 	}{
 		{"cluster.yaml", func(w io.Writer) error { return armada.WriteCluster(w, s) }},
-		{"workload.yaml", func(w io.Writer) error { return armada.WriteWorkload(w, s, o.failures.Seed) }},
+		{"workload.yaml", func(w io.Writer) error { return armada.WriteWorkload(w, s, cmd.failures.Seed) }},
 		{"config.yaml", func(w io.Writer) error { return armada.WriteConfig(w, s) }},
 	} {
-		path := filepath.Join(o.exportDir, file.name)
+		path := filepath.Join(cmd.exportDir, file.name)
 		var text bytes.Buffer
 		if err := errors.Join(file.write(&text), os.WriteFile(path, text.Bytes(), 0o644)); err != nil {
 			return t.fail(ctx, fmt.Errorf("export %s: %w", path, err))

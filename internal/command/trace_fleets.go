@@ -36,13 +36,13 @@ func (o *fleetFlags) declare(f *flag.FlagSet) {
 }
 
 // checkPools refuses the flags that do not suit the cluster file.
-func (o *traceFlags) checkPools(hasPools bool) error {
+func (cmd *TraceCommand) checkPools(hasPools bool) error {
 	switch {
-	case !hasPools && (o.fleets.plannedOnly || len(o.fleets.exclude) > 0):
+	case !hasPools && (cmd.fleets.plannedOnly || len(cmd.fleets.exclude) > 0):
 		return errors.New("-planned-only and -exclude require pool blocks in the cluster file")
-	case hasPools && (o.compare || o.check || o.export != ""):
+	case hasPools && (cmd.compare || cmd.check || cmd.export != ""):
 		return errors.New("-compare, -check and -export require a cluster file without pool blocks")
-	case hasPools && o.failures.GPUMean+o.failures.NodeMean+o.failures.SlowMean+o.failures.SpotMean > 0:
+	case hasPools && cmd.failures.GPUMean+cmd.failures.NodeMean+cmd.failures.SlowMean+cmd.failures.SpotMean > 0:
 		return errors.New("the -*-mtbf flags do not apply to pools: set reclaim_mtbf or stockout_mtbf in a pool block")
 	}
 	return nil

@@ -23,71 +23,100 @@ func updateFlags(flags *flag.FlagSet, into *client.UpdateRequest) {
 	flags.Func("estimate", "Set the expected run time to `DURATION`.", duration(&into.Estimate))
 }
 
-func updateCommand(t *terminal) *command {
-	flags := newFlags("update")
-	var update client.UpdateRequest
-	updateFlags(flags, &update)
-	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	return &command{
-		name: "update", arguments: " ID", flags: flags,
-		synopsis: "Change a gang's tier, max_run or estimate",
-		text: "Changes an unfinished gang or array, within its tenant's policy. A running gang is\n" +
+// UpdateCommand implements "gangd update".
+type UpdateCommand struct {
+	asJSON bool
+	update client.UpdateRequest
+}
+
+// Describe returns the command's name and help text.
+func (*UpdateCommand) Describe() Description {
+	return Description{
+		Name:      "update",
+		Arguments: " ID",
+		Synopsis:  "Change a gang's tier, max_run or estimate",
+		Text: "Changes an unfinished gang or array, within its tenant's policy. A running gang is\n" +
 			"not restarted, and keeps its tier. ID may be a name or a prefix.",
-		check: func(args []string) error {
-			if len(args) != 1 || update == (client.UpdateRequest{}) {
-				return errors.New("update takes one ID and at least one of -tier, -max-run and -estimate")
-			}
-			return nil
-		},
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			array := func(c *client.Client, ctx context.Context, id string) (client.Array, error) {
-				return c.UpdateArray(ctx, id, update)
-			}
-			if code, handled := t.changeArray(ctx, c, args[0], array, "is updated", *asJSON); handled {
-				return code
-			}
-			one := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
-				return c.Update(ctx, id, update)
-			}
-			return t.ask(ctx, c, args[0], one, "is updated", *asJSON)
-		}),
 	}
 }
 
-func rerunCommand(t *terminal) *command {
-	flags := newFlags("rerun")
-	var rerun client.RerunRequest
-	var s submission
-	updateFlags(flags, &rerun.UpdateRequest)
-	flags.BoolVar(&rerun.Resume, "resume", false, "Start from the finished gang's newest checkpoint.")
-	rerun.SecretEnv = make(map[string]string)
+// Flags declares the command's options.
+func (cmd *UpdateCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	updateFlags(flags, &cmd.update)
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+}
+
+// Check validates the options and arguments.
+func (cmd *UpdateCommand) Check(args []string) error {
+	if len(args) != 1 || cmd.update == (client.UpdateRequest{}) {
+		return errors.New("update takes one ID and at least one of -tier, -max-run and -estimate")
+	}
+	return nil
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *UpdateCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	array := func(c *client.Client, ctx context.Context, id string) (client.Array, error) {
+		return c.UpdateArray(ctx, id, cmd.update)
+	}
+	if code, handled := t.changeArray(ctx, c, args[0], array, "is updated", cmd.asJSON); handled {
+		return code
+	}
+	one := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
+		return c.Update(ctx, id, cmd.update)
+	}
+	return t.ask(ctx, c, args[0], one, "is updated", cmd.asJSON)
+}
+
+// RerunCommand implements "gangd rerun".
+type RerunCommand struct {
+	submission
+	rerun client.RerunRequest
+}
+
+// Describe returns the command's name and help text.
+func (*RerunCommand) Describe() Description {
+	return Description{
+		Name:      "rerun",
+		Arguments: " ID",
+		Synopsis:  "Submit a finished gang again",
+		Text: "Submits a new gang with the specification and model version of a finished one, and\n" +
+			"follows it. Current policy applies. ID may be a name, a prefix or an array element.\n" +
+			"Exit codes are those of submit.",
+	}
+}
+
+// Flags declares the command's options.
+func (cmd *RerunCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	updateFlags(flags, &cmd.rerun.UpdateRequest)
+	flags.BoolVar(&cmd.rerun.Resume, "resume", false, "Start from the finished gang's newest checkpoint.")
+	cmd.rerun.SecretEnv = make(map[string]string)
 	flags.Func("secret", "Take the value of the secret_env variable `NAME` from the environment. Repeatable.", func(name string) error {
-		if rerun.SecretEnv[name] = t.getenv(name); rerun.SecretEnv[name] == "" {
+		if cmd.rerun.SecretEnv[name] = t.getenv(name); cmd.rerun.SecretEnv[name] == "" {
 			return errors.New("no such environment variable is set")
 		}
 		return nil
 	})
-	flags.BoolVar(&s.detach, "detach", false, "Print the new gang's ID and exit as soon as it is accepted.")
-	flags.BoolVar(&s.logs, "logs", false, logsUsage)
-	flags.BoolVar(&s.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
-	return &command{
-		name: "rerun", arguments: " ID", flags: flags,
-		synopsis: "Submit a finished gang again",
-		text: "Submits a new gang with the specification and model version of a finished one, and\n" +
-			"follows it. Current policy applies. ID may be a name, a prefix or an array element.\n" +
-			"Exit codes are those of submit.",
-		check: func(args []string) error { return cmp.Or(exactArgs(1, "rerun takes one ID")(args), s.check()) },
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			accepted, err := t.awaitImages(c, func(c *client.Client) (client.Gangs, error) { return t.rerunNamed(ctx, c, args[0], rerun) })
-			switch {
-			case err != nil:
-				return t.fail(ctx, err)
-			case s.detach:
-				return t.printIDs(accepted, s.asJSON)
-			}
-			return t.await(ctx, c, accepted, s)
-		}),
+	flags.BoolVar(&cmd.detach, "detach", false, "Print the new gang's ID and exit as soon as it is accepted.")
+	flags.BoolVar(&cmd.logs, "logs", false, logsUsage)
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
+}
+
+// Check validates the options and arguments.
+func (cmd *RerunCommand) Check(args []string) error {
+	return cmp.Or(exactArgs(args, 1, "rerun takes one ID"), cmd.check())
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *RerunCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	accepted, err := t.awaitImages(c, func(c *client.Client) (client.Gangs, error) { return t.rerunNamed(ctx, c, args[0], cmd.rerun) })
+	switch {
+	case err != nil:
+		return t.fail(ctx, err)
+	case cmd.detach:
+		return t.printIDs(accepted, cmd.asJSON)
 	}
+	return t.await(ctx, c, accepted, cmd.submission)
 }
 
 func (t *terminal) rerunNamed(ctx context.Context, c *client.Client, name string, rerun client.RerunRequest) (client.Gangs, error) {

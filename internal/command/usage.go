@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"slices"
 	"strconv"
@@ -16,62 +17,78 @@ import (
 // storageTimeout keeps an outage of the blob store from delaying the report for long.
 const storageTimeout = 15 * time.Second
 
-func usageCommand(t *terminal) *command {
-	flags := newFlags("usage")
-	var q client.GPUUsageQuery
-	filterFlag(flags, &q.From, "from", "Start with this UTC `DATE` or month, such as 2026-03-14 or 2026-03.")
-	filterFlag(flags, &q.To, "to", "End with this `DATE` or month, inclusive.")
-	filterFlag(flags, &q.Organization, "organization", "Report only the tenants of `ORGANIZATION`.")
-	filterFlag(flags, &q.Tenant, "tenant", "Report only `TENANT`.")
-	filterFlag(flags, &q.Tier, "tier", "Report only `TIER`.")
-	filterFlag(flags, &q.Model, "model", "Report only `MODEL`, without a version.")
-	filterFlag(flags, &q.Period, "period", "Sum by `day|week|month|all`. Weeks are ISO weeks. Default: month.")
-	filterFlag(flags, &q.By, "by", "Group by a comma-separated list of `organization|tenant|tier|model|none`. Default: tenant,tier,model.")
-	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	asCSV := flags.Bool("csv", false, "Print CSV, without a total row. An apostrophe precedes a name that a spreadsheet\nwould take for a formula, number or date.")
-	withUtilization := flags.Bool("utilization", false, "With -csv, add the columns utilization_percent and measured_gpu_ms.")
-	asTrace := flags.Bool("trace", false, "Print the gangs that finished on these days, as CSV for gangd trace. It has no\ndependencies, topology or elastic sizes. The export fails after an hour.")
-	return &command{
-		name: "usage", flags: flags,
-		synopsis: "Report GPU-hours, cost and stored data",
-		text: "Reports the GPU time charged to tenants. Each member is charged when it releases its\n" +
+// UsageCommand implements "gangd usage".
+type UsageCommand struct {
+	asJSON          bool
+	asCSV           bool
+	withUtilization bool
+	asTrace         bool
+	query           client.GPUUsageQuery
+}
+
+// Describe returns the command's name and help text.
+func (*UsageCommand) Describe() Description {
+	return Description{
+		Name:     "usage",
+		Synopsis: "Report GPU-hours, cost and stored data",
+		Text: "Reports the GPU time charged to tenants. Each member is charged when it releases its\n" +
 			"GPUs, to the days on which it held them. Cost uses the hourly_price of capacity pools.\n" +
 			"Utilization is the mean over the share of that time that was measured.\n\n" +
 			"It also shows what each tenant's finished gangs keep in the blob store now, except\n" +
 			"with -csv, -trace, -organization, -tier or -model.\n\n" +
 			"A tenant token sees its own usage. With -by organization it sees its organization's\n" +
 			"totals, but not by tier or model.",
-		check: func(args []string) error {
-			switch {
-			case len(args) > 0:
-				return fmt.Errorf("unexpected argument %q", args[0])
-			case *asJSON && (*asCSV || *asTrace), *asCSV && *asTrace:
-				return errors.New("use only one of -json, -csv and -trace")
-			case *asTrace && q.Period+q.By != "":
-				return errors.New("-trace cannot be combined with -period or -by")
-			}
-			return nil
-		},
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, _ []string) int {
-			if *asTrace {
-				return t.exportTrace(ctx, c, q)
-			}
-			report, err := c.GPUUsage(ctx, q)
-			switch {
-			case err != nil:
-				return t.failQuery(ctx, err)
-			case *asJSON:
-				return t.printJSON(usageReport{report, t.storedBytes(ctx, c, q)})
-			}
-			defer t.noteExcluded(report)
-			if *asCSV {
-				return t.printUsageCSV(ctx, report, q.Organization != "" || strings.Contains(q.By, "organization"), *withUtilization)
-			}
-			fmt.Fprintln(t.out, usageTable(report))
-			t.section("Stored data", storageTable(t.storedBytes(ctx, c, q)))
-			return exitOK
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *UsageCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	filterFlag(flags, &cmd.query.From, "from", "Start with this UTC `DATE` or month, such as 2026-03-14 or 2026-03.")
+	filterFlag(flags, &cmd.query.To, "to", "End with this `DATE` or month, inclusive.")
+	filterFlag(flags, &cmd.query.Organization, "organization", "Report only the tenants of `ORGANIZATION`.")
+	filterFlag(flags, &cmd.query.Tenant, "tenant", "Report only `TENANT`.")
+	filterFlag(flags, &cmd.query.Tier, "tier", "Report only `TIER`.")
+	filterFlag(flags, &cmd.query.Model, "model", "Report only `MODEL`, without a version.")
+	filterFlag(flags, &cmd.query.Period, "period", "Sum by `day|week|month|all`. Weeks are ISO weeks. Default: month.")
+	filterFlag(flags, &cmd.query.By, "by", "Group by a comma-separated list of `organization|tenant|tier|model|none`. Default: tenant,tier,model.")
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+	flags.BoolVar(&cmd.asCSV, "csv", false, "Print CSV, without a total row. An apostrophe precedes a name that a spreadsheet\nwould take for a formula, number or date.")
+	flags.BoolVar(&cmd.withUtilization, "utilization", false, "With -csv, add the columns utilization_percent and measured_gpu_ms.")
+	flags.BoolVar(&cmd.asTrace, "trace", false, "Print the gangs that finished on these days, as CSV for gangd trace. It has no\ndependencies, topology or elastic sizes. The export fails after an hour.")
+}
+
+// Check validates the options and arguments.
+func (cmd *UsageCommand) Check(args []string) error {
+	switch {
+	case len(args) > 0:
+		return fmt.Errorf("unexpected argument %q", args[0])
+	case cmd.asJSON && (cmd.asCSV || cmd.asTrace), cmd.asCSV && cmd.asTrace:
+		return errors.New("use only one of -json, -csv and -trace")
+	case cmd.asTrace && cmd.query.Period+cmd.query.By != "":
+		return errors.New("-trace cannot be combined with -period or -by")
+	}
+	return nil
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *UsageCommand) Run(ctx context.Context, t *terminal, c *client.Client, _ []string) int {
+	if cmd.asTrace {
+		return t.exportTrace(ctx, c, cmd.query)
+	}
+	report, err := c.GPUUsage(ctx, cmd.query)
+	switch {
+	case err != nil:
+		return t.failQuery(ctx, err)
+	case cmd.asJSON:
+		return t.printJSON(usageReport{report, t.storedBytes(ctx, c, cmd.query)})
+	}
+	defer t.noteExcluded(report)
+	if cmd.asCSV {
+		return t.printUsageCSV(ctx, report, cmd.query.Organization != "" || strings.Contains(cmd.query.By, "organization"), cmd.withUtilization)
+	}
+	fmt.Fprintln(t.out, usageTable(report))
+	t.section("Stored data", storageTable(t.storedBytes(ctx, c, cmd.query)))
+	return exitOK
 }
 
 // usageReport is the JSON output of the command.

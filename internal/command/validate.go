@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,43 +14,55 @@ import (
 	"github.com/gangd/gangd/internal/jobspec"
 )
 
-func validateCommand(t *terminal) *command {
-	flags := newFlags("validate")
-	vars := t.variableFlags(flags)
-	vars.job.Incomplete = true
-	return &command{
-		name: "validate", arguments: " FILE...", flags: flags,
-		synopsis: "Check gang files, Nomad jobs or agent configuration offline",
-		text: "Checks each gang file or Nomad job on its own; - is standard input. A directory with\n" +
+// ValidateCommand implements "gangd validate".
+type ValidateCommand struct {
+	inputs fileInputs
+}
+
+// Describe returns the command's name and help text.
+func (*ValidateCommand) Describe() Description {
+	return Description{
+		Name:      "validate",
+		Arguments: " FILE...",
+		Synopsis:  "Check gang files, Nomad jobs or agent configuration offline",
+		Text: "Checks each gang file or Nomad job on its own; - is standard input. A directory with\n" +
 			"*.gang.hcl files stands for those files. All other files and directories are checked\n" +
 			"together as one agent's configuration.\n\n" +
 			"For a Nomad job, it lists every difference from Nomad, whereas submit mentions only\n" +
 			"those in features that the job uses.\n\n" +
 			"To also check a gang's template, tier and size against the cluster, use gangd plan.\n\n" +
 			"Exits with 0 if all are valid, and otherwise with 1 or 2, as submit does.",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) == 0 {
-				return t.misuse("validate takes at least one FILE")
-			}
-			args = expandGangDirectories(args)
-			code := exitOK
-			var agentFiles []string
-			for _, path := range args {
-				if t.isAgentConfig(path) {
-					agentFiles = append(agentFiles, path)
-				} else {
-					code = max(code, t.validateGangs(ctx, path, vars))
-				}
-			}
-			if len(agentFiles) == len(args) && len(vars.Files)+len(vars.Assignments) > 0 {
-				return t.misuse("-var and -var-file apply only to gang files")
-			}
-			if len(agentFiles) > 0 {
-				code = max(code, t.validateAgent(agentFiles))
-			}
-			return code
-		},
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *ValidateCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	cmd.inputs.declare(t, flags)
+	cmd.inputs.job.Incomplete = true
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *ValidateCommand) Run(ctx context.Context, t *terminal, args []string) int {
+	if len(args) == 0 {
+		return t.misuse("validate takes at least one FILE")
+	}
+	args = expandGangDirectories(args)
+	code := exitOK
+	var agentFiles []string
+	for _, path := range args {
+		if t.isAgentConfig(path) {
+			agentFiles = append(agentFiles, path)
+		} else {
+			code = max(code, t.validateGangs(ctx, path, &cmd.inputs))
+		}
+	}
+	if len(agentFiles) == len(args) && len(cmd.inputs.Files)+len(cmd.inputs.Assignments) > 0 {
+		return t.misuse("-var and -var-file apply only to gang files")
+	}
+	if len(agentFiles) > 0 {
+		code = max(code, t.validateAgent(agentFiles))
+	}
+	return code
 }
 
 // expandGangDirectories replaces each directory that has gang files with those files.

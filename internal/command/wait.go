@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"time"
 
@@ -14,40 +15,59 @@ import (
 // exitTimeout is the code that timeout(1) uses.
 const exitTimeout = 124
 
-func waitCommand(t *terminal) *command {
-	flags := newFlags("wait")
-	filter := t.filterFlags(flags)
-	asJSON := flags.Bool("json", false, "Print the final status of the gangs as JSON.")
-	all := flags.Bool("all", false, "Wait for every active gang that the token can see.")
-	timeout := new(time.Duration)
-	timespan.Var(flags, timeout, "timeout", 0, "Give up after this `DURATION`. The gangs keep running.")
-	return &command{
-		name: "wait", arguments: " [ID...]", flags: flags, showsOnly: true,
-		synopsis: "Wait for gangs to finish",
-		text: "Waits for the given gangs, or for those that match all filters when it starts.\n" +
+// WaitCommand implements "gangd wait".
+type WaitCommand struct {
+	filter  client.GangFilter
+	asJSON  bool
+	all     bool
+	timeout time.Duration
+}
+
+// Describe returns the command's name and help text.
+func (*WaitCommand) Describe() Description {
+	return Description{
+		Name:      "wait",
+		Arguments: " [ID...]",
+		ShowsOnly: true,
+		Synopsis:  "Wait for gangs to finish",
+		Text: "Waits for the given gangs, or for those that match all filters when it starts.\n" +
 			"Filters also match finished gangs, unless you add -state active or -since.\n\n" +
 			"Exits with 0 if all succeed; 1 if any fails or is cancelled, or if filters without\n" +
 			"-state match nothing; and 124 after -timeout.",
-		check: func(args []string) error { return checkTargets(args, *filter, *all) },
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			if *timeout < 0 {
-				return t.misuse("-timeout must not be negative")
-			} else if *timeout > 0 {
-				var cancel context.CancelFunc
-				ctx, cancel = context.WithTimeout(ctx, *timeout)
-				defer cancel()
-			}
-			if *all {
-				filter.State = cmp.Or(filter.State, client.AnyActive)
-			}
-			code := t.waitFor(ctx, c, args, *filter, *asJSON)
-			if code == exitInterrupted && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				fmt.Fprintf(t.err, "Error: timed out after %s; nothing was cancelled\n", *timeout)
-				return exitTimeout
-			}
-			return code
-		}),
 	}
+}
+
+// Flags declares the command's options.
+func (cmd *WaitCommand) Flags(t *terminal, flags *flag.FlagSet) {
+	t.filterFlags(flags, &cmd.filter)
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the final status of the gangs as JSON.")
+	flags.BoolVar(&cmd.all, "all", false, "Wait for every active gang that the token can see.")
+	timespan.Var(flags, &cmd.timeout, "timeout", 0, "Give up after this `DURATION`. The gangs keep running.")
+}
+
+// Check validates the options and arguments.
+func (cmd *WaitCommand) Check(args []string) error {
+	return checkTargets(args, cmd.filter, cmd.all)
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *WaitCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	if cmd.timeout < 0 {
+		return t.misuse("-timeout must not be negative")
+	} else if cmd.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, cmd.timeout)
+		defer cancel()
+	}
+	if cmd.all {
+		cmd.filter.State = cmp.Or(cmd.filter.State, client.AnyActive)
+	}
+	code := t.waitFor(ctx, c, args, cmd.filter, cmd.asJSON)
+	if code == exitInterrupted && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		fmt.Fprintf(t.err, "Error: timed out after %s; nothing was cancelled\n", cmd.timeout)
+		return exitTimeout
+	}
+	return code
 }
 
 // waitFor follows one gang at a time, so that any number of them needs one connection.

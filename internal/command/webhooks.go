@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"strconv"
 	"strings"
@@ -9,57 +10,63 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// webhookFlags say what an endpoint is to be.
-type webhookFlags struct {
+// WebhooksCommand implements "gangd webhooks".
+type WebhooksCommand struct {
 	events, tenant string
 	asJSON         bool
 }
 
-func webhooksCommand(t *terminal) *command {
-	flags := newFlags("webhooks")
-	var o webhookFlags
-	flags.StringVar(&o.events, "events", "", "For add: comma-separated `EVENTS` to send: gang.ended, array.ended,\nvideo.in_progress, video.completed, video.failed. Default: the last two,\n"+
-		"or the first two if the cluster or the token has no video API.")
-	flags.StringVar(&o.tenant, "tenant", "", "For add: the `NAME` of the tenant whose events are sent. Default: the token's tenant.")
-	flags.BoolVar(&o.asJSON, "json", false, "Print the API response as JSON.")
-	return &command{
-		name: "webhooks", arguments: " [list | add URL | remove ID | rotate ID | sent | resend ID]", flags: flags,
-		synopsis: "Manage webhooks",
-		text: "Webhooks announce the end of a tenant's gangs, arrays or videos. For example:\n\n" +
+// Describe returns the command's name and help text.
+func (*WebhooksCommand) Describe() Description {
+	return Description{
+		Name:      "webhooks",
+		Arguments: " [list | add URL | remove ID | rotate ID | sent | resend ID]",
+		Synopsis:  "Manage webhooks",
+		Text: "Webhooks announce the end of a tenant's gangs, arrays or videos. For example:\n\n" +
 			"  gangd webhooks -events gang.ended,array.ended add https://example.com/gangd\n\n" +
 			"Use list to show webhooks, sent to show deliveries, and resend to repeat one.\n" +
 			"Events are signed according to the Standard Webhooks specification. The secret\n" +
 			"is shown only by add and rotate. After a rotation, the previous secret stays\n" +
 			"valid until the next one.",
-		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			verb := strings.Join(args[:min(1, len(args))], "")
-			switch {
-			case len(args) == 0 || len(args) == 1 && verb == "list":
-				return t.listWebhooks(ctx, c, o.asJSON)
-			case len(args) == 1 && verb == "sent":
-				return t.listSent(ctx, c, o.asJSON)
-			case len(args) == 2 && verb == "add":
-				made, err := c.CreateWebhook(ctx, o.body(args[1]))
-				return t.showWebhook(ctx, made, err, o.asJSON)
-			case len(args) == 2 && verb == "rotate":
-				made, err := c.RotateWebhook(ctx, args[1])
-				return t.showWebhook(ctx, made, err, o.asJSON)
-			case len(args) == 2 && verb == "remove":
-				return t.confirm(ctx, c.DeleteWebhook(ctx, args[1]), args[1]+" was removed")
-			case len(args) == 2 && verb == "resend":
-				return t.confirm(ctx, c.ResendDelivery(ctx, args[1]), args[1]+" is queued for redelivery")
-			}
-			return t.misuse("expected list, add URL, remove ID, rotate ID, sent or resend ID")
-		}),
 	}
 }
 
-func (o *webhookFlags) body(endpoint string) client.WebhookRequest {
-	var events []string
-	if o.events != "" {
-		events = strings.Split(o.events, ",")
+// Flags declares the command's options.
+func (cmd *WebhooksCommand) Flags(_ *terminal, flags *flag.FlagSet) {
+	flags.StringVar(&cmd.events, "events", "", "For add: comma-separated `EVENTS` to send: gang.ended, array.ended,\nvideo.in_progress, video.completed, video.failed. Default: the last two,\n"+
+		"or the first two if the cluster or the token has no video API.")
+	flags.StringVar(&cmd.tenant, "tenant", "", "For add: the `NAME` of the tenant whose events are sent. Default: the token's tenant.")
+	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *WebhooksCommand) Run(ctx context.Context, t *terminal, c *client.Client, args []string) int {
+	verb := strings.Join(args[:min(1, len(args))], "")
+	switch {
+	case len(args) == 0 || len(args) == 1 && verb == "list":
+		return t.listWebhooks(ctx, c, cmd.asJSON)
+	case len(args) == 1 && verb == "sent":
+		return t.listSent(ctx, c, cmd.asJSON)
+	case len(args) == 2 && verb == "add":
+		made, err := c.CreateWebhook(ctx, cmd.body(args[1]))
+		return t.showWebhook(ctx, made, err, cmd.asJSON)
+	case len(args) == 2 && verb == "rotate":
+		made, err := c.RotateWebhook(ctx, args[1])
+		return t.showWebhook(ctx, made, err, cmd.asJSON)
+	case len(args) == 2 && verb == "remove":
+		return t.confirm(ctx, c.DeleteWebhook(ctx, args[1]), args[1]+" was removed")
+	case len(args) == 2 && verb == "resend":
+		return t.confirm(ctx, c.ResendDelivery(ctx, args[1]), args[1]+" is queued for redelivery")
 	}
-	return client.WebhookRequest{URL: endpoint, Events: events, Tenant: o.tenant}
+	return t.misuse("expected list, add URL, remove ID, rotate ID, sent or resend ID")
+}
+
+func (cmd *WebhooksCommand) body(endpoint string) client.WebhookRequest {
+	var events []string
+	if cmd.events != "" {
+		events = strings.Split(cmd.events, ",")
+	}
+	return client.WebhookRequest{URL: endpoint, Events: events, Tenant: cmd.tenant}
 }
 
 func (t *terminal) showWebhook(ctx context.Context, made client.Webhook, err error, asJSON bool) int {
