@@ -97,7 +97,7 @@ func (l *layer) allows(imported string) (rule, bool) {
 	}
 	if dir, ours := strings.CutPrefix(imported, module); ours {
 		other := layerOf(dir)
-		return ruleLayer, other == l || other != nil && slices.Contains(l.uses, other.name)
+		return ruleLayer, other == l && !l.isolated || other != nil && slices.Contains(l.uses, other.name)
 	}
 	if host, _, _ := strings.Cut(imported, "/"); strings.Contains(host, ".") {
 		return ruleLibrary, slices.Contains(l.libraries, imported) || !l.pure && len(l.libraries) == 0

@@ -63,6 +63,7 @@ func TestViolationsAreDetected(t *testing.T) {
 		{"internal/coordinator/leader/x.go", ours("store/consul"), ruleLayer},
 		{"internal/nomad/x.go", ours("store/consul"), ruleLayer},
 		{"internal/agent/x.go", ours("store/blob/blobtest"), ruleLayer},
+		{"internal/command/cluster/x.go", ours("command/models"), ruleLayer},
 		{"gangd/client/x.go", ours("gang"), ruleLayer},
 		{"gangd/client/x.go", `import "github.com/hashicorp/consul/api"`, ruleLibrary},
 	} {

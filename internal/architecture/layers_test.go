@@ -7,6 +7,8 @@ type layer struct {
 	packages []string
 	// uses lists the layers that it may import, besides itself.
 	uses []string
+	// isolated forbids its packages to import each other.
+	isolated bool
 	// pure forbids clocks, I/O, randomness, logging and concurrency.
 	pure bool
 	// values lists the types, constants and pure functions that a pure layer may use from other
@@ -88,9 +90,35 @@ var layers = []layer{
 		"model", "scheduler", "coordinator", "video", "client", "base", "config", "doctor", "replay",
 		"consul", "nomad", "link", "blob", "api", "leader", "registry", "handle service", "validation", "video service",
 	}},
-	{name: "command", packages: []string{"command", "command/checkpointdir", "command/credential", "command/destination", "command/project", "command/runfile"}, uses: []string{
-		"durations", "sockets", "tunnel", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "validation", "video service", "simulator", "agent", "dev cluster",
+
+	// The command line. Package command has a map.
+	{name: "CLI basics", isolated: true, packages: []string{
+		"command/internal/buildinfo", "command/internal/credential", "command/internal/destination", "command/internal/display", "command/internal/exit",
+	}, uses: []string{"text", "model"}},
+	{name: "CLI terminal", isolated: true, packages: []string{
+		"command/internal/checkpointdir", "command/internal/project", "command/internal/runfile", "command/internal/terminal",
+	}, uses: []string{"text", "model", "client", "base", "config", "CLI basics"}},
+	{name: "CLI views", isolated: true, packages: []string{
+		"command/internal/connect", "command/internal/execsession", "command/internal/imageimport", "command/internal/view",
+	}, uses: []string{"text", "model", "scheduler", "client", "base", "dev cluster", "CLI basics", "CLI terminal"}},
+	{name: "CLI framework", isolated: true, packages: []string{
+		"command/internal/cmdline", "command/internal/logstream", "command/internal/lookup",
+	}, uses: []string{"text", "model", "video", "client", "base", "config", "replay", "api", "simulator", "CLI basics", "CLI terminal", "CLI views"}},
+	{name: "CLI operations", isolated: true, packages: []string{
+		"command/internal/fetch", "command/internal/follow", "command/internal/gangflags", "command/internal/upload",
+	}, uses: []string{"durations", "model", "client", "base", "config", "CLI basics", "CLI terminal", "CLI views", "CLI framework"}},
+	{name: "CLI gang files", isolated: true, packages: []string{
+		"command/internal/gangfile",
+	}, uses: []string{"model", "client", "config", "jobspec", "CLI basics", "CLI terminal", "CLI views", "CLI framework", "CLI operations"}},
+	{name: "commands", isolated: true, packages: []string{
+		"command/gangs/control", "command/gangs/download", "command/gangs/inspect", "command/gangs/logs", "command/gangs/remote", "command/gangs/run", "command/gangs/submit",
+		"command/cluster", "command/clustercheck", "command/models", "command/moderate", "command/server", "command/simulation", "command/tenants", "command/version",
+	}, uses: []string{
+		"durations", "sockets", "tunnel", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "video service", "simulator", "agent", "dev cluster",
+		"CLI basics", "CLI terminal", "CLI views", "CLI framework", "CLI operations", "CLI gang files",
 	}},
+	{name: "command", packages: []string{"command"}, uses: []string{"text", "client", "CLI basics", "CLI terminal", "CLI framework", "commands"}},
+	{name: "CLI test fixtures", packages: []string{"command/internal/commandtest"}, uses: []string{"text", "model", "client", "CLI terminal"}},
 	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},
 	{name: "plugin protocol", uses: []string{"base"}, packages: []string{
 		"nomad/plugin", "nomad/plugin/schema", "nomad/plugin/proto/basepb", "nomad/plugin/proto/devicepb",

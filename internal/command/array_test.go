@@ -11,23 +11,24 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// arrayWorld has an active array, an older one of the same name, and a dependant.
-type arrayWorld struct {
-	*world
+// arrayScheduler has an active array, an older one of the same name, and a dependant.
+type arrayScheduler struct {
+	*fakeScheduler
 	changes []string
 }
 
 const activeArray, endedArray gang.ID = "draft-k3v9qd2m", "draft-00000000"
 
-func newArrayWorld() *arrayWorld {
-	w := &arrayWorld{world: new(world)}
+func newArrayScheduler() *arrayScheduler {
+	w := &arrayScheduler{fakeScheduler: new(fakeScheduler)}
 	add := func(array gang.ID, states ...gang.State) {
 		for i, state := range states {
 			g := gang.Status{Record: gang.Record{
-				ID: array.Element(i), State: state, Tenant: "default", Tier: "production", Template: "ddim", GPUs: 8, Accepted: after(0),
+				ID: array.Element(i), State: state, Tenant: "default", Tier: "production", Template: "ddim", GPUs: 8, Accepted: commandtest.MillisAfter(0),
 				Array: &gang.ArrayElement{ID: array, Index: i, Size: len(states), MaxParallel: 1},
 			}}
 			if state == gang.Failed {
@@ -48,11 +49,11 @@ func newArrayWorld() *arrayWorld {
 	return w
 }
 
-func (w *arrayWorld) Submit(ctx context.Context, _ []gang.Spec) ([]gang.Status, error) {
+func (w *arrayScheduler) Submit(ctx context.Context, _ []gang.Spec) ([]gang.Status, error) {
 	return w.Array(ctx, endedArray, "")
 }
 
-func (w *arrayWorld) Array(_ context.Context, id gang.ID, _ string) ([]gang.Status, error) {
+func (w *arrayScheduler) Array(_ context.Context, id gang.ID, _ string) ([]gang.Status, error) {
 	found := slices.DeleteFunc(slices.Clone(w.gangs), func(g gang.Status) bool { return g.Array == nil || g.Array.ID != id })
 	if len(found) == 0 {
 		return nil, gang.ErrNotFound
@@ -60,13 +61,13 @@ func (w *arrayWorld) Array(_ context.Context, id gang.ID, _ string) ([]gang.Stat
 	return found, nil
 }
 
-func (w *arrayWorld) ChangeArray(_ context.Context, id gang.ID, action gang.ArrayAction, _ gang.Actor) error {
+func (w *arrayScheduler) ChangeArray(_ context.Context, id gang.ID, action gang.ArrayAction, _ gang.Actor) error {
 	w.changes = append(w.changes, string(action)+" "+string(id))
 	return nil
 }
 
 func TestArrayCommands(t *testing.T) {
-	w := newArrayWorld()
+	w := newArrayScheduler()
 	agent, err := api.New(api.Options{Scheduler: w, Arrays: w, Logs: failedLogs{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
 	if err != nil {
 		t.Fatal(err)
@@ -79,20 +80,11 @@ func TestArrayCommands(t *testing.T) {
 		"cancel -dry-run draft", "cancel draft-0", "hold draft", "release draft", "cancel draft",
 	} {
 		s := session{args: strings.Fields(line), address: server.URL, stdin: `{"name": "draft", "template": "ddim", "gpus": 8, "array": "0-2%1"}`}
-		code, out, errOut := play(t.Context(), s)
+		code, out, errOut := runCLI(t.Context(), s)
 		all.WriteString(transcript(s, code, out, errOut))
 	}
-	compare(t, "arrays", all.String())
+	commandtest.CompareGolden(t, "arrays", all.String())
 	if want := []string{"hold draft-k3v9qd2m", "release draft-k3v9qd2m", "cancel draft-k3v9qd2m"}; !slices.Equal(w.changes, want) {
 		t.Errorf("changes: %v", w.changes)
-	}
-}
-
-func TestFinalGang(t *testing.T) {
-	draft, upscale := gang.Spec{Name: "draft", Array: "1-3"}, gang.Spec{Name: "upscale", After: []gang.Dependency{{Gang: "draft"}}}
-	for want, specs := range map[int][]gang.Spec{3: {draft, upscale}, 0: {upscale, draft}, -1: {draft}} {
-		if got := finalGang(specs); got != want {
-			t.Errorf("got %d, want %d", got, want)
-		}
 	}
 }

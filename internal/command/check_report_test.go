@@ -12,24 +12,25 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/check"
+	"github.com/gangd/gangd/internal/command/internal/exit"
 )
 
 // failedCheckReport runs a check that must fail, and returns its report.
 func failedCheckReport(t *testing.T, agent *checkAgent, args ...string) (report check.Report, text string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "report.json")
-	code, _, errOut := play(t.Context(), session{args: append([]string{"check", "-report", path}, args...), address: agent.start(t)})
+	code, _, errOut := runCLI(t.Context(), session{args: append([]string{"check", "-report", path}, args...), address: agent.start(t)})
 	data, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(data, &report)
 	}
-	if err != nil || code != exitRefused || report.Passed {
+	if err != nil || code != exit.Refused || report.Passed {
 		t.Fatalf("exit %d, %v:\n%s%s", code, err, errOut, data)
 	}
 	return report, string(data)
 }
 
-func TestCheckReport_DescribesNodesOnWhichNothingRan(t *testing.T) {
+func TestCheckReport_ListsUntestedNodes(t *testing.T) {
 	noTemplate := &client.ErrorDetail{Code: client.CodeRefused, Param: new("template"), Message: `Nomad has no job "gangd-check"`}
 	for name, c := range map[string]struct {
 		agent      *checkAgent

@@ -13,10 +13,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/check"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
 )
 
 // checkAgent is an agent whose gangs end at once. GPU 1 of gpu-2 is wrong, and gpu-4 is cut off.
@@ -76,11 +77,11 @@ func (a *checkAgent) accept(req client.GangRequest) client.Gang {
 func (a *checkAgent) start(t *testing.T) string {
 	a.gangs, a.results = make(map[string]*client.Gang), make(map[string]string)
 	mux := http.NewServeMux()
-	handle := func(pattern string, answer func(http.ResponseWriter, *http.Request) any) {
+	handle := func(pattern string, respond func(http.ResponseWriter, *http.Request) any) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			body, _ := json.Marshal(answer(w, r))
+			body, _ := json.Marshal(respond(w, r))
 			_, _ = w.Write(body)
 		})
 	}
@@ -120,18 +121,18 @@ func TestCheck_Output(t *testing.T) {
 		{"-node gpu-1", &client.ErrorDetail{Code: client.CodeRefused, Refusal: "not_allowed", Message: "the tenant may not use this template"}},
 	} {
 		s := session{args: strings.Fields("check -report= " + c.args), address: (&checkAgent{refusal: c.refusal}).start(t)}
-		code, out, errOut := play(t.Context(), s)
+		code, out, errOut := runCLI(t.Context(), s)
 		all.WriteString(transcript(s, code, out, errOut) + "\n")
 	}
-	compare(t, "check", all.String())
+	commandtest.CompareGolden(t, "check", all.String())
 }
 
 func TestCheck_ReportEqualsJSONOutput(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "report.json")
-	code, out, _ := play(t.Context(), session{args: []string{"check", "-json", "-report", path}, address: new(checkAgent).start(t)})
+	code, out, _ := runCLI(t.Context(), session{args: []string{"check", "-json", "-report", path}, address: new(checkAgent).start(t)})
 	written, _ := os.ReadFile(path)
 	var report check.Report
-	if err := json.Unmarshal(written, &report); err != nil || code != exitRefused || out != string(written) || len(report.Findings) != 3 {
+	if err := json.Unmarshal(written, &report); err != nil || code != exit.Refused || out != string(written) || len(report.Findings) != 3 {
 		t.Errorf("exit %d, %v:\n%s\n%s", code, err, out, written)
 	}
 }
@@ -139,7 +140,7 @@ func TestCheck_ReportEqualsJSONOutput(t *testing.T) {
 func TestCheck_InterruptCancelsGangs(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	agent := &checkAgent{queued: interrupt}
-	if code, _, errOut := play(ctx, session{args: []string{"check", "-report="}, address: agent.start(t)}); code != exitInterrupted {
+	if code, _, errOut := runCLI(ctx, session{args: []string{"check", "-report="}, address: agent.start(t)}); code != exit.Interrupted {
 		t.Errorf("exit %d: %s", code, errOut)
 	}
 	agent.mu.Lock()
@@ -151,43 +152,9 @@ func TestCheck_InterruptCancelsGangs(t *testing.T) {
 	}
 }
 
-func TestCheckWaits_EveryWaitEnds(t *testing.T) {
-	for want, g := range map[string]client.Gang{
-		check.TestNotRun:     {State: client.Queued, Code: client.WaitCapacity},
-		check.TestBlobStore:  {State: client.Running, Code: client.WaitBlobStore},
-		check.TestCheckpoint: {State: client.Running, CheckpointError: "checkpoint save failed"},
-		"gang":               {State: client.Launching},
-	} {
-		var w checkWaits
-		w.add(g, time.Second)
-		_, early := w.verdict(check.Test{Kind: check.SaveTest}, g, time.Minute)
-		w.add(g, time.Hour)
-		if failure, done := w.verdict(check.Test{Kind: check.SaveTest}, g, time.Minute); early || !done || failure.Test != want {
-			t.Errorf("%s: got %+v, early %t", want, failure, early)
-		}
-	}
-}
-
 func TestCheck_RefusesAMissingReportDirectoryFirst(t *testing.T) {
 	args := []string{"check", "-report", filepath.Join(t.TempDir(), "missing/report.json")}
-	if code, out, errOut := play(t.Context(), session{args: args, address: new(checkAgent).start(t)}); code != exitUsage || out != "" || !strings.Contains(errOut, "-report") {
+	if code, out, errOut := runCLI(t.Context(), session{args: args, address: new(checkAgent).start(t)}); code != exit.Usage || out != "" || !strings.Contains(errOut, "-report") {
 		t.Errorf("exit %d\n%s%s", code, out, errOut)
-	}
-}
-
-func TestCheckNode_LeavesOutTheDisplayGPU(t *testing.T) {
-	node, unusable := checkNode(client.NodeStatus{GPUs: []client.GPUStatus{
-		{Index: 0, Model: "T400-4GB", MemoryMiB: 4096, Healthy: true},
-		{Index: 1, Model: "A100-40GB", MemoryMiB: 40960, Healthy: true},
-		{Index: 2, Model: "A100-40GB", MemoryMiB: 40960, Healthy: true},
-	}})
-	if node.Model != "A100-40GB" || len(node.GPUs) != 2 || len(unusable) != 1 {
-		t.Errorf("got %+v, without %q", node, unusable)
-	}
-}
-
-func TestCheck_TestsGPUsInANewLane(t *testing.T) {
-	if req := new(checkRun).request(check.Test{Kind: check.NodeTest}, ""); req.Reuse != "never" {
-		t.Errorf("with reuse %q, a second check would not see a newly installed PyTorch", req.Reuse)
 	}
 }

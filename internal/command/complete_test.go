@@ -8,6 +8,10 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gangd/gangd/internal/command/internal/cmdline"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
 // completions asks as a shell does. The library uses the process's environment and stdout.
@@ -20,7 +24,7 @@ func completions(t *testing.T, address, line string) []string {
 	defer file.Close()
 	stdout := os.Stdout
 	os.Stdout = file
-	play(t.Context(), session{address: address})
+	runCLI(t.Context(), session{address: address})
 	os.Stdout = stdout
 	out, err := os.ReadFile(file.Name())
 	if err != nil {
@@ -30,7 +34,7 @@ func completions(t *testing.T, address, line string) []string {
 }
 
 func TestCompletion(t *testing.T) {
-	address, empty := start(t, &world{gangs: testGangs(), shares: testShares()}), start(t, &world{})
+	address, empty := startAgent(t, &fakeScheduler{gangs: testGangs(), shares: testShares()}), startAgent(t, &fakeScheduler{})
 	for line, want := range map[string]string{
 		"wai": "wait", "model roll": "rollback rollout", "token ": "create list revoke", "submit complete_": "complete_test.go",
 		"cancel -json la": "lake-0a1b2c3d lake-0a1bvvvv", "logs -address " + empty + " la": "",
@@ -40,10 +44,10 @@ func TestCompletion(t *testing.T) {
 			t.Errorf("%q: got %q, want %q", line, got, want)
 		}
 	}
-	for name, factory := range commands(t.Context(), &terminal{now: time.Now, getenv: addressOnly(address)}) {
+	for name, factory := range commands(t.Context(), &terminal.Terminal{Now: time.Now, Getenv: commandtest.AddressOnly(address)}) {
 		c, _ := factory()
 		offered := completions(t, address, name+" -")
-		c.(*Adapter).Flags.VisitAll(func(f *flag.Flag) {
+		c.(*cmdline.Adapter).Flags.VisitAll(func(f *flag.Flag) {
 			if !slices.Contains(offered, "-"+f.Name) {
 				t.Errorf("%s -%s is not completed", name, f.Name)
 			}

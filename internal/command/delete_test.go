@@ -9,7 +9,7 @@ import (
 )
 
 // Delete changes nothing, so that each command of a session sees all gangs.
-func (w *archivedWorld) Delete(ctx context.Context, id gang.ID, _ string) error {
+func (w *archiveScheduler) Delete(ctx context.Context, id gang.ID, _ string) error {
 	if slices.ContainsFunc(w.gangs, func(g gang.Status) bool { return g.ID == id }) {
 		return gang.ErrInUse
 	}
@@ -17,10 +17,10 @@ func (w *archivedWorld) Delete(ctx context.Context, id gang.ID, _ string) error 
 	return err
 }
 
-func (*archivedWorld) StoredBytes(context.Context) (map[string]int64, error) { return nil, nil }
+func (*archiveScheduler) StoredBytes(context.Context) (map[string]int64, error) { return nil, nil }
 
 func TestDelete(t *testing.T) {
-	_, s := startArchivedWorld(t)
+	_, s := startAgentWithArchive(t)
 	compareSession(t, "delete", s,
 		"delete train-00000001", "delete sweep", "delete sweep-00000003 -dry-run", "delete sweep-1", "delete train", "delete eval",
 		"delete gone-00000009 train-00000002 -json", "delete gone-00000009", "delete nothing", "delete train-big", "delete train-b",

@@ -18,6 +18,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
@@ -37,7 +39,7 @@ type savingGang struct {
 }
 
 func newSavingGang(t *testing.T) *savingGang {
-	w := &world{gangs: []gang.Status{seaRunning()}}
+	w := &fakeScheduler{gangs: []gang.Status{runningGang()}}
 	g := &savingGang{Status: &w.gangs[0], t: t, storeDir: t.TempDir(), target: filepath.Join(t.TempDir(), "out")}
 	var err error
 	g.store, err = blob.Open(t.Context(), "file://"+g.storeDir)
@@ -77,7 +79,7 @@ func (g *savingGang) file(name, text string, seen int64) checkpoint.File {
 }
 
 func (g *savingGang) next() checkpoint.Manifest {
-	m := checkpoint.Manifest{Gang: g.ID, Saved: gang.Saved{Attempt: 1, Step: 1, At: after(0)}}
+	m := checkpoint.Manifest{Gang: g.ID, Saved: gang.Saved{Attempt: 1, Step: 1, At: commandtest.MillisAfter(0)}}
 	if s := g.Newest(); s != nil {
 		m.Step += s.Step
 	}
@@ -121,7 +123,7 @@ func (g *savingGang) saveStep() {
 func treeOf(files ...checkpoint.File) checkpoint.Tree { return checkpoint.Tree{Files: files} }
 
 func (g *savingGang) download() (code int, errOut string) {
-	code, _, errOut = play(g.t.Context(), session{address: g.address, args: []string{"download", "-checkpoint", string(g.ID), g.target}})
+	code, _, errOut = runCLI(g.t.Context(), session{address: g.address, args: []string{"download", "-checkpoint", string(g.ID), g.target}})
 	return code, errOut
 }
 
@@ -129,7 +131,7 @@ func (g *savingGang) download() (code int, errOut string) {
 func (g *savingGang) wantFiles(want map[string]string) (errOut string) {
 	g.t.Helper()
 	code, errOut := g.download()
-	if code != exitOK {
+	if code != exit.OK {
 		g.t.Fatalf("exit code %d: %s", code, errOut)
 	}
 	got, dir := make(map[string]string), os.DirFS(g.target)
@@ -150,7 +152,7 @@ func (g *savingGang) wantFiles(want map[string]string) (errOut string) {
 func (g *savingGang) wantError(text string) {
 	g.t.Helper()
 	code, errOut := g.download()
-	if _, err := os.Lstat(g.target); code != exitRefused || !strings.Contains(errOut, text) || err == nil {
+	if _, err := os.Lstat(g.target); code != exit.Refused || !strings.Contains(errOut, text) || err == nil {
 		g.t.Errorf("exit code %d, target: %v; want an error with %q, got: %s", code, err, text, errOut)
 	}
 }
@@ -270,17 +272,17 @@ func TestDownloadCheckpoint_SucceedsOnceTheGangStopsSaving(t *testing.T) {
 	g.wantFiles(map[string]string{"model": fmt.Sprint("model ", step), "optimizer": fmt.Sprint("optimizer ", step)})
 }
 
-func TestDownloadCheckpoint_DoesNotWarnOfAnAssumedSave(t *testing.T) {
+func TestDownloadCheckpoint_DoesNotWarnAboutAnAssumedSave(t *testing.T) {
 	g := newSavingGang(t)
 	g.saveStep()
 	g.Newest().Evidence = gang.Assumed
-	if code, errOut := g.download(); code != exitOK || strings.Contains(errOut, "Warning") {
+	if code, errOut := g.download(); code != exit.OK || strings.Contains(errOut, "Warning") {
 		t.Errorf("exit code %d: %s", code, errOut)
 	}
 }
 
 func TestDownload_NamesTheFinalCheckpointOfAGangWithoutOutput(t *testing.T) {
-	for says, final := range map[string]*gang.FinalCheckpoint{
+	for wantText, final := range map[string]*gang.FinalCheckpoint{
 		"succeeded without output":                  nil,
 		"gangd download -checkpoint sea-k3v9qd2m /": {Attempt: 1},
 		"final checkpoint expired":                  {Attempt: 1, Until: 1},
@@ -289,9 +291,9 @@ func TestDownload_NamesTheFinalCheckpointOfAGangWithoutOutput(t *testing.T) {
 		g := newSavingGang(t)
 		g.State = gang.Succeeded
 		g.Final = final
-		code, _, errOut := play(t.Context(), session{address: g.address, args: []string{"download", string(g.ID), g.target}})
-		if code != exitRefused || !strings.Contains(errOut, says) {
-			t.Errorf("exit code %d; want an error with %q, got: %s", code, says, errOut)
+		code, _, errOut := runCLI(t.Context(), session{address: g.address, args: []string{"download", string(g.ID), g.target}})
+		if code != exit.Refused || !strings.Contains(errOut, wantText) {
+			t.Errorf("exit code %d; want an error with %q, got: %s", code, wantText, errOut)
 		}
 	}
 }

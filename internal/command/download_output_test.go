@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"io/fs"
 	"maps"
@@ -14,6 +13,11 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/command/internal/cmdline"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/fetch"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/delivery"
@@ -34,8 +38,8 @@ type sizes = map[string]int64
 // unreadable names a file that leave cannot store.
 const unreadable = "unreadable"
 
-// leave uploads what a member wrote in an attempt.
-func (g *savingGang) leave(attempt, member int, written sizes) {
+// uploadOutput uploads what a member wrote in an attempt.
+func (g *savingGang) uploadOutput(attempt, member int, written sizes) {
 	dir, err := os.OpenRoot(g.t.TempDir())
 	g.must(err)
 	for name, size := range written {
@@ -71,72 +75,72 @@ func downloaded(t *testing.T, dir string) sizes {
 
 func TestDownload_PartialOutput(t *testing.T) {
 	retried := func(g *savingGang) {
-		g.leave(1, 0, sizes{"model": 7, "log": 3})
-		g.leave(2, 0, sizes{"log": 1})
-		g.leave(2, 1, sizes{"log": 2})
-		g.leave(3, 0, nil)
+		g.uploadOutput(1, 0, sizes{"model": 7, "log": 3})
+		g.uploadOutput(2, 0, sizes{"log": 1})
+		g.uploadOutput(2, 1, sizes{"log": 2})
+		g.uploadOutput(3, 0, nil)
 	}
 	merged := sizes{"log": 1, "log.member-1": 2, "log.attempt-1": 3, "model": 7}
 	for name, c := range map[string]struct {
-		prepare    func(*savingGang)
-		flag, says string
-		code       int
-		want       sizes
+		prepare        func(*savingGang)
+		flag, wantText string
+		code           int
+		want           sizes
 	}{
-		"is no success":           {retried, "-partial=false", "output is partial", exitRefused, merged},
-		"all attempts":            {retried, "-partial", "attempts 1-2 of 4", exitOK, merged},
-		"one attempt":             {retried, "-attempt=1", "attempt 1 of 4", exitOK, sizes{"model": 7, "log": 3}},
-		"attempt without files":   {retried, "-attempt=4", "no output", exitRefused, nil},
-		"older driver":            {func(g *savingGang) { g.OutputWarning = "older driver" }, "-partial", "older driver", exitRefused, nil},
-		"no checkpoint":           {func(g *savingGang) { g.Saved = nil }, "-partial", "no output\n", exitRefused, nil},
-		"member lost unannounced": {retried, "-attempt=1", "member 1 wrote no files, or lost them", exitOK, sizes{"model": 7, "log": 3}},
+		"is no success":           {retried, "-partial=false", "output is partial", exit.Refused, merged},
+		"all attempts":            {retried, "-partial", "attempts 1-2 of 4", exit.OK, merged},
+		"one attempt":             {retried, "-attempt=1", "attempt 1 of 4", exit.OK, sizes{"model": 7, "log": 3}},
+		"attempt without files":   {retried, "-attempt=4", "no output", exit.Refused, nil},
+		"older driver":            {func(g *savingGang) { g.OutputWarning = "older driver" }, "-partial", "older driver", exit.Refused, nil},
+		"no checkpoint":           {func(g *savingGang) { g.Saved = nil }, "-partial", "no output\n", exit.Refused, nil},
+		"member lost unannounced": {retried, "-attempt=1", "member 1 wrote no files, or lost them", exit.OK, sizes{"model": 7, "log": 3}},
 		"links of both members": {func(g *savingGang) {
-			g.leave(1, 0, sizes{"model": 7, "best": -1})
-			g.leave(1, 1, sizes{"model": 9, "best": -1})
-		}, "-partial", "members 0-1", exitOK, sizes{"model": 7, "best": 7, "model.member-1": 9, "best.member-1": 9}},
+			g.uploadOutput(1, 0, sizes{"model": 7, "best": -1})
+			g.uploadOutput(1, 1, sizes{"model": 9, "best": -1})
+		}, "-partial", "members 0-1", exit.OK, sizes{"model": 7, "best": 7, "model.member-1": 9, "best.member-1": 9}},
 		"node down": {func(g *savingGang) {
-			g.leave(1, 1, sizes{"model": 7})
+			g.uploadOutput(1, 1, sizes{"model": 7})
 			g.AddPartial(gang.PartialMember{OutputPart: gang.OutputPart{Attempt: 1}, Ended: 1})
-		}, "-partial", "member 0: files are missing", exitOK, sizes{"model": 7}},
+		}, "-partial", "member 0: files are missing", exit.OK, sizes{"model": 7}},
 		"another gang's object": {func(g *savingGang) {
 			a, err := g.store.PutContent(g.t.Context(), gang.ResultPrefix("other-00000000"), strings.NewReader("x"), "", "")
 			g.must(err)
 			g.AddPartial(gang.PartialMember{OutputPart: gang.OutputPart{Attempt: 1, Key: a.Key, SHA256: a.SHA256, Bytes: 1, File: "x"}})
-		}, "-partial", "no output with this key", exitRefused, nil},
+		}, "-partial", "no output with this key", exit.Refused, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newSavingGang(t)
 			g.State, g.Attempt, g.GPUs, g.PerNode = gang.Failed, 4, 16, 8
 			c.prepare(g)
-			code, _, said := play(t.Context(), session{address: g.address, args: []string{"download", c.flag, string(g.ID), g.target}})
+			code, _, errOut := runCLI(t.Context(), session{address: g.address, args: []string{"download", c.flag, string(g.ID), g.target}})
 			got := downloaded(t, g.target)
-			if code != c.code || !strings.Contains(said, c.says) || !maps.Equal(got, c.want) {
-				t.Errorf("exit code %d, files %v:\n%s", code, got, said)
+			if code != c.code || !strings.Contains(errOut, c.wantText) || !maps.Equal(got, c.want) {
+				t.Errorf("exit code %d, files %v:\n%s", code, got, errOut)
 			}
 		})
 	}
 }
 
 // fetchers are the ways to get the output of a success. Each returns its exit code, and the directory with the files.
-var fetchers = map[string]func(*savingGang, *terminal, *client.Client) (int, string){
-	"download": func(g *savingGang, t *terminal, _ *client.Client) (int, string) {
-		return run(g.t.Context(), t, []string{"download", string(g.ID), g.target}), g.target
+var fetchers = map[string]func(*savingGang, *terminal.Terminal, *client.Client) (int, string){
+	"download": func(g *savingGang, t *terminal.Terminal, _ *client.Client) (int, string) {
+		return execute(g.t.Context(), t, []string{"download", string(g.ID), g.target}), g.target
 	},
-	"download of an array": func(g *savingGang, t *terminal, c *client.Client) (int, string) {
-		d := downloader{t: t}
-		err := d.array(g.t.Context(), c, client.Array{State: client.Succeeded, Gangs: []client.Gang{g.asElement()}}, g.target)
+	"download of an array": func(g *savingGang, t *terminal.Terminal, c *client.Client) (int, string) {
+		d := fetch.Downloader{Terminal: t}
+		err := d.Array(g.t.Context(), c, client.Array{State: client.Succeeded, Gangs: []client.Gang{g.asElement()}}, g.target)
 		return exitCodeOf(g, t, err), filepath.Join(g.target, "3")
 	},
-	"run -o": func(g *savingGang, t *terminal, c *client.Client) (int, string) {
-		r := RunCommand{status: t, output: g.target}
-		return r.conclude(g.t.Context(), c, []client.Gang{api.GangView(*g.Status)}), g.target
+	"run -o": func(g *savingGang, t *terminal.Terminal, c *client.Client) (int, string) {
+		err := fetch.RunResults(g.t.Context(), t, c, []client.Gang{api.GangView(*g.Status)}, g.target, false)
+		return exitCodeOf(g, t, err), g.target
 	},
-	"run -o of an array": func(g *savingGang, t *terminal, c *client.Client) (int, string) {
-		r := RunCommand{status: t, output: g.target}
-		return r.conclude(g.t.Context(), c, []client.Gang{g.asElement()}), filepath.Join(g.target, "3")
+	"run -o of an array": func(g *savingGang, t *terminal.Terminal, c *client.Client) (int, string) {
+		err := fetch.RunResults(g.t.Context(), t, c, []client.Gang{g.asElement()}, g.target, false)
+		return exitCodeOf(g, t, err), filepath.Join(g.target, "3")
 	},
-	"submit -o": func(g *savingGang, t *terminal, c *client.Client) (int, string) {
-		_, err := t.downloadResult(g.t.Context(), c, api.GangView(*g.Status), g.target)
+	"submit -o": func(g *savingGang, t *terminal.Terminal, c *client.Client) (int, string) {
+		_, err := fetch.SubmitResult(g.t.Context(), t, c, api.GangView(*g.Status), g.target)
 		return exitCodeOf(g, t, err), g.target
 	},
 }
@@ -147,11 +151,11 @@ func (g *savingGang) asElement() client.Gang {
 	return element
 }
 
-func exitCodeOf(g *savingGang, t *terminal, err error) int {
+func exitCodeOf(g *savingGang, t *terminal.Terminal, err error) int {
 	if err != nil {
-		return t.fail(g.t.Context(), err)
+		return cmdline.Fail(g.t.Context(), t, err)
 	}
-	return exitOK
+	return exit.OK
 }
 
 func TestFetch_MergesTheAttemptsOfASuccess(t *testing.T) {
@@ -159,9 +163,9 @@ func TestFetch_MergesTheAttemptsOfASuccess(t *testing.T) {
 		first, second, want sizes
 		code                int
 	}{
-		"both attempts":        {sizes{"best": 7, "log": 1, "same": 4}, sizes{"log": 2, "same": 4}, sizes{"best": 7, "log": 2, "log.attempt-1": 1, "same": 4}, exitOK},
-		"only the earlier one": {sizes{"best": 7}, nil, sizes{"best": 7}, exitOK},
-		"a file is missing":    {sizes{"best": 7}, sizes{"log": 2, unreadable: 1}, sizes{"best": 7, "log": 2}, exitRefused},
+		"both attempts":        {sizes{"best": 7, "log": 1, "same": 4}, sizes{"log": 2, "same": 4}, sizes{"best": 7, "log": 2, "log.attempt-1": 1, "same": 4}, exit.OK},
+		"only the earlier one": {sizes{"best": 7}, nil, sizes{"best": 7}, exit.OK},
+		"a file is missing":    {sizes{"best": 7}, sizes{"log": 2, unreadable: 1}, sizes{"best": 7, "log": 2}, exit.Refused},
 	} {
 		for command, fetch := range fetchers {
 			t.Run(name+"/"+command, func(t *testing.T) {
@@ -169,8 +173,8 @@ func TestFetch_MergesTheAttemptsOfASuccess(t *testing.T) {
 				g.State = gang.Succeeded
 				g.Attempt = 2
 				g.MoreOutput = true
-				g.leave(1, 0, c.first)
-				g.leave(2, 0, c.second)
+				g.uploadOutput(1, 0, c.first)
+				g.uploadOutput(2, 0, c.second)
 				ref := delivery.Ref{Gang: g.ID, Attempt: 2}
 				manifest, err := delivery.Read(t.Context(), g.store, ref)
 				g.must(err)
@@ -178,26 +182,16 @@ func TestFetch_MergesTheAttemptsOfASuccess(t *testing.T) {
 					g.AddOutput(*o)
 				}
 
-				var said strings.Builder
-				term := &terminal{out: &said, err: &said, now: time.Now, getenv: addressOnly(g.address)}
+				var output strings.Builder
+				term := &terminal.Terminal{Out: &output, Err: &output, Now: time.Now, Getenv: commandtest.AddressOnly(g.address)}
 				agent, err := client.New(client.Config{Address: g.address})
 				g.must(err)
 				code, dir := fetch(g, term, agent)
 				got := downloaded(t, dir)
-				if code != c.code || !maps.Equal(got, c.want) || strings.Contains(said.String(), "is incomplete") != (code != exitOK) {
-					t.Errorf("exit code %d, files %v:\n%s", code, got, &said)
+				if code != c.code || !maps.Equal(got, c.want) || strings.Contains(output.String(), "is incomplete") != (code != exit.OK) {
+					t.Errorf("exit code %d, files %v:\n%s", code, got, &output)
 				}
 			})
 		}
-	}
-}
-
-func TestArrayOutputNote(t *testing.T) {
-	var a client.Array
-	for i, warning := range []string{"", "skipped a", "skipped b", "skipped c"} {
-		a.Gangs = append(a.Gangs, client.Gang{ID: fmt.Sprint("sweep-", i), Array: &client.ArrayElement{Index: i}, Outputs: []client.Output{{Warning: warning}}})
-	}
-	if got, want := arrayOutputNote(a), "sweep-1: member 0: skipped a; see also the status of index 2-3"; got != want {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }

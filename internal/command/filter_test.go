@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -16,14 +18,14 @@ func compareSession(t *testing.T, name string, s session, lines ...string) {
 	var all []string
 	for _, line := range lines {
 		s.args = strings.Fields(line)
-		code, out, errOut := play(t.Context(), s)
+		code, out, errOut := runCLI(t.Context(), s)
 		all = append(all, transcript(s, code, out, errOut))
 	}
-	compare(t, name, strings.Join(all, "\n"))
+	commandtest.CompareGolden(t, name, strings.Join(all, "\n"))
 }
 
 func TestFilters(t *testing.T) {
-	compareSession(t, "filters", session{address: start(t, &world{gangs: testGangs()})},
+	compareSession(t, "filters", session{address: startAgent(t, &fakeScheduler{gangs: testGangs()})},
 		"status -state running,finished -since 10m -quiet", "status -tenant acme -limit 1", "status -state done",
 		"status -sort oldest -cursor queue.0.0.1", "status -cursor 7", "status -since yesterday", "status -state pending",
 		"cancel -tenant acme -dry-run", "cancel -all", "cancel -name moon", "cancel sea dune sea -json", "cancel sea moon",
@@ -32,12 +34,12 @@ func TestFilters(t *testing.T) {
 }
 
 func TestWaitSurvivesAFailover(t *testing.T) {
-	w := &world{life: map[string][]gang.Status{"sea": life("sea", gang.Failed)}}
-	w.gangs = w.life["sea"][:1]
+	w := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Failed)}}
+	w.gangs = w.lifecycles["sea"][:1]
 	w.broken.Store(1)
 	w.leaderless.Store(1)
-	code, out, errOut := play(t.Context(), session{args: []string{"wait", "-all"}, address: start(t, w)})
-	if code != exitRefused || out != "sea-00000000 failed: rank 3 said: out of memory\n" {
+	code, out, errOut := runCLI(t.Context(), session{args: []string{"wait", "-all"}, address: startAgent(t, w)})
+	if code != exit.Refused || out != "sea-00000000 failed: rank 3 said: out of memory\n" {
 		t.Errorf("%d: %s%s", code, out, errOut)
 	}
 }
@@ -53,8 +55,8 @@ func TestForbiddenCancelSuggestsNoRetry(t *testing.T) {
 		io.WriteString(w, `{"error": {"code": "forbidden", "message": "permission denied"}}`)
 	}))
 	defer server.Close()
-	code, _, errOut := play(t.Context(), session{args: []string{"cancel", "-all"}, address: server.URL})
-	if code != exitRefused || errOut != "Error: permission denied\n" {
+	code, _, errOut := runCLI(t.Context(), session{args: []string{"cancel", "-all"}, address: server.URL})
+	if code != exit.Refused || errOut != "Error: permission denied\n" {
 		t.Errorf("%d: %s", code, errOut)
 	}
 }

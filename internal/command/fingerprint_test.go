@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/video/moderation"
 )
 
@@ -27,8 +28,8 @@ func TestFingerprint(t *testing.T) {
 	for _, name := range []string{"a\nb.png", "dark.png", "notes.txt", "gone.png"} {
 		args = append(args, filepath.Join(dir, name))
 	}
-	code, out, errOut := play(t.Context(), session{args: args})
-	if known, err := moderation.ParseImages("list", []byte(out)); err != nil || len(known) != 1 || known[0].Category != "violence" || code != exitRefused {
+	code, out, errOut := runCLI(t.Context(), session{args: args})
+	if known, err := moderation.ParseImages("list", []byte(out)); err != nil || len(known) != 1 || known[0].Category != "violence" || code != exit.Refused {
 		t.Errorf("exit %d, %v, %v:\n%s", code, known, err, out)
 	}
 	for _, want := range []string{"dark.png: ", "notes.txt: invalid image", "gone.png: no such file"} {

@@ -3,21 +3,21 @@ package command
 import (
 	"bytes"
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/gang"
 )
-
-var rewrite = flag.Bool("update", false, "rewrite the expected output")
 
 // session is one command line on a terminal of a test.
 type session struct {
@@ -27,26 +27,16 @@ type session struct {
 	address string
 }
 
-// play runs a command line and returns all that a user would see.
-func play(ctx context.Context, s session) (code int, out, errOut string) {
+// runCLI runs a command line and returns all that a user would see.
+func runCLI(ctx context.Context, s session) (code int, out, errOut string) {
 	var o, e bytes.Buffer
-	t := &terminal{
-		in: strings.NewReader(s.stdin), out: &o, err: &e, live: s.live, bold: s.live,
-		width: func() int { return 100 }, now: func() time.Time { return clock },
-		getenv: addressOnly(s.address),
+	t := &terminal.Terminal{
+		In: strings.NewReader(s.stdin), Out: &o, Err: &e, Live: s.live, Bold: s.live,
+		Width: func() int { return 100 }, Now: func() time.Time { return commandtest.Now },
+		Getenv: commandtest.AddressOnly(s.address),
 	}
-	code = run(ctx, t, s.args)
+	code = execute(ctx, t, s.args)
 	return code, o.String(), e.String()
-}
-
-// addressOnly is an environment that names an agent, and nothing else.
-func addressOnly(address string) func(string) string {
-	return func(name string) string {
-		if name == "GANGD_ADDR" {
-			return address
-		}
-		return ""
-	}
 }
 
 // transcript is what a golden file holds.
@@ -60,26 +50,8 @@ func transcript(s session, code int, out, errOut string) string {
 	return strings.NewReplacer(s.address, "http://agent", "\x1b", "<ESC>", "\r", "<CR>").Replace(b.String())
 }
 
-func compare(t *testing.T, name, got string) {
-	t.Helper()
-	golden := filepath.Join("testdata", name+".txt")
-	if *rewrite {
-		if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		return
-	}
-	want, err := os.ReadFile(golden)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got != string(want) {
-		t.Errorf("got:\n%s\nwant (%s):\n%s", got, golden, want)
-	}
-}
-
-func TestQuestions(t *testing.T) {
-	address := start(t, &world{gangs: testGangs(), nodes: testCluster(), shares: testShares(), windows: testWindows(), tokens: testTokens()})
+func TestCommands_MatchGoldenOutput(t *testing.T) {
+	address := startAgent(t, &fakeScheduler{gangs: testGangs(), nodes: testCluster(), shares: testShares(), windows: testWindows(), tokens: testTokens()})
 	for name, args := range map[string]string{
 		"status":               "status",
 		"status-running":       "status sea",
@@ -146,14 +118,14 @@ func TestQuestions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := session{args: strings.Fields(args), address: address}
-			code, out, errOut := play(t.Context(), s)
-			compare(t, name, transcript(s, code, out, errOut))
+			code, out, errOut := runCLI(t.Context(), s)
+			commandtest.CompareGolden(t, name, transcript(s, code, out, errOut))
 		})
 	}
 }
 
 func testTokens() []auth.Token {
-	at := func(d time.Duration) int64 { return gang.Millis(clock.Add(d)) }
+	at := func(d time.Duration) int64 { return gang.Millis(commandtest.Now.Add(d)) }
 	return []auth.Token{
 		{ID: "k3v9qd2m", Name: "dgx-07", Role: auth.Node, Node: "dgx-07", Made: at(-time.Hour)},
 		{ID: "7ks2mfq0", Name: "ci", Role: auth.Tenant, Tenant: "acme", Made: at(-48 * time.Hour), Expires: at(72 * time.Hour)},
@@ -161,7 +133,7 @@ func testTokens() []auth.Token {
 }
 
 func testWindows() []gang.WindowStatus {
-	at := func(d time.Duration) int64 { return gang.Millis(clock.Add(d)) }
+	at := func(d time.Duration) int64 { return gang.Millis(commandtest.Now.Add(d)) }
 	return []gang.WindowStatus{
 		{Window: gang.Window{Version: 1, Name: "now", From: at(-time.Hour), Until: at(time.Hour), Nodes: []string{"7f0a"}}, NodeNames: []string{"dgx-07"}},
 		{Window: gang.Window{Version: 1, Name: "rack-3", From: at(5 * time.Hour), Until: at(9 * time.Hour), Level: "leaf", Domain: "l3"}},
@@ -171,8 +143,8 @@ func testWindows() []gang.WindowStatus {
 
 // A window is planned, and called off.
 func TestMaintenance(t *testing.T) {
-	w := &world{}
-	address := start(t, w)
+	w := &fakeScheduler{}
+	address := startAgent(t, w)
 	for _, c := range []struct {
 		golden string
 		args   []string
@@ -182,8 +154,8 @@ func TestMaintenance(t *testing.T) {
 		{"maintenance-none", []string{"maintenance", "rack", "-delete"}},
 	} {
 		s := session{args: c.args, address: address}
-		code, out, errOut := play(t.Context(), s)
-		compare(t, c.golden, transcript(s, code, out, errOut))
+		code, out, errOut := runCLI(t.Context(), s)
+		commandtest.CompareGolden(t, c.golden, transcript(s, code, out, errOut))
 	}
 }
 
@@ -194,7 +166,7 @@ func TestDoctor(t *testing.T) {
 	faulty := doctor.Finding{Where: "dgx-03", Problem: "GPU 3 is out of order: reboot the node.", Do: "see `gangd nodes dgx-03`"}
 	for _, c := range []struct {
 		golden, args string
-		wrong        []doctor.Finding
+		findings     []doctor.Finding
 	}{
 		{"doctor-well", "doctor", nil},
 		{"doctor", "doctor", []doctor.Finding{stray, clock, faulty}},
@@ -202,16 +174,16 @@ func TestDoctor(t *testing.T) {
 		{"doctor-fix", "doctor -fix", []doctor.Finding{stray}},
 		{"doctor-fix-some", "doctor -fix", []doctor.Finding{stray, clock}},
 	} {
-		s := session{args: strings.Fields(c.args), address: start(t, &world{wrong: c.wrong})}
-		code, out, errOut := play(t.Context(), s)
-		compare(t, c.golden, transcript(s, code, out, errOut))
+		s := session{args: strings.Fields(c.args), address: startAgent(t, &fakeScheduler{findings: c.findings})}
+		code, out, errOut := runCLI(t.Context(), s)
+		commandtest.CompareGolden(t, c.golden, transcript(s, code, out, errOut))
 	}
 }
 
 // GPUs are shown that nobody is to have, and are given free one by one.
 func TestQuarantine(t *testing.T) {
-	at := func(ago time.Duration) int64 { return gang.Millis(clock.Add(-ago)) }
-	address := start(t, &world{ill: []gang.QuarantineStatus{
+	at := func(ago time.Duration) int64 { return gang.Millis(commandtest.Now.Add(-ago)) }
+	address := startAgent(t, &fakeScheduler{quarantined: []gang.QuarantineStatus{
 		{Node: "dgx-02", Index: 6, Quarantine: gang.Quarantine{UUID: "GPU-ea0c5e34-b985-5df8-b246-5efa5c144a57", Since: at(90 * time.Second), Gang: "sea-0a1b2c3d", Attempt: 1,
 			Until: at(90*time.Second - time.Hour), Why: "rank 6 had another result of step 12 than the other 7 ranks"}},
 		{Quarantine: gang.Quarantine{UUID: "GPU-1b2c5e34-b985-5df8-b246-5efa5c144a57", Since: at(50 * time.Hour), Lane: "91ra6e5rbshb0p5r", Why: "its processes did not end"}},
@@ -228,8 +200,8 @@ func TestQuarantine(t *testing.T) {
 		{"quarantine-arguments", []string{"quarantine", "GPU-1b"}},
 	} {
 		s := session{args: c.args, address: address}
-		code, out, errOut := play(t.Context(), s)
-		compare(t, c.golden, transcript(s, code, out, errOut))
+		code, out, errOut := runCLI(t.Context(), s)
+		commandtest.CompareGolden(t, c.golden, transcript(s, code, out, errOut))
 	}
 }
 
@@ -249,65 +221,38 @@ func testShares() gang.Shares {
 }
 
 // What is wider than a terminal is cut there, and only there.
-func TestAListFitsTheTerminal(t *testing.T) {
-	s := session{args: []string{"status"}, live: true, address: start(t, &world{gangs: testGangs()})}
-	code, out, errOut := play(t.Context(), s)
-	compare(t, "status-live", transcript(s, code, out, errOut))
+func TestStatus_TruncatesToTheTerminalWidth(t *testing.T) {
+	s := session{args: []string{"status"}, live: true, address: startAgent(t, &fakeScheduler{gangs: testGangs()})}
+	code, out, errOut := runCLI(t.Context(), s)
+	commandtest.CompareGolden(t, "status-live", transcript(s, code, out, errOut))
 }
 
 // A name that was used before still leads to the gang that lives.
-func TestOfSeveralTheOneThatLives(t *testing.T) {
-	ended, lives := testGangs()[3], seaRunning()
+func TestLookup_PrefersTheActiveGang(t *testing.T) {
+	ended, active := testGangs()[3], runningGang()
 	ended.ID = "sea-00000000"
-	address := start(t, &world{gangs: []gang.Status{lives, ended}})
-	code, out, errOut := play(t.Context(), session{args: []string{"cancel", "sea"}, address: address})
-	if code != exitOK || !strings.HasPrefix(out, string(lives.ID)+" is stopping") {
+	address := startAgent(t, &fakeScheduler{gangs: []gang.Status{active, ended}})
+	code, out, errOut := runCLI(t.Context(), session{args: []string{"cancel", "sea"}, address: address})
+	if code != exit.OK || !strings.HasPrefix(out, string(active.ID)+" is stopping") {
 		t.Errorf("%d, %s%s", code, out, errOut)
 	}
 }
 
-// Who waits is listed by place, also where another has been moved ahead.
-func TestAListIsInQueueOrder(t *testing.T) {
-	var all []client.Gang
-	for id, place := range map[string]int{"b": 3, "c": 1, "a": 2} {
-		all = append(all, client.Gang{ID: id, State: client.Queued, Position: place})
-	}
-	all = append(all, client.Gang{ID: "runs", State: client.Running}, client.Gang{ID: "over", State: client.Failed})
-	sortQueue(all)
-	var order []string
-	for _, g := range all {
-		order = append(order, g.ID)
-	}
-	if got := strings.Join(order, " "); got != "runs c a b over" {
-		t.Errorf("listed are %s", got)
-	}
-}
-
-// What was cancelled says so in one word, or why it had not begun.
-func TestVerdictOnWhatWasCancelled(t *testing.T) {
-	for why, want := range map[string]string{"": "sea was cancelled", "cancelled": "sea was cancelled", "cancelled while it waited": "sea was cancelled while it waited"} {
-		o := client.Explanation{Gang: client.Gang{ID: "sea", State: client.Cancelled, Why: why}}
-		if got := new(terminal).verdict(o); got != want {
-			t.Errorf("%q: %s", why, got)
-		}
-	}
-}
-
 func TestEmptyCluster(t *testing.T) {
-	address := start(t, &world{})
+	address := startAgent(t, &fakeScheduler{})
 	for args, want := range map[string]string{"status": "No gangs\n", "nodes": "No nodes\n"} {
-		if code, out, _ := play(t.Context(), session{args: []string{args}, address: address}); code != exitOK || out != want {
+		if code, out, _ := runCLI(t.Context(), session{args: []string{args}, address: address}); code != exit.OK || out != want {
 			t.Errorf("%s: %d, %q", args, code, out)
 		}
 	}
 }
 
-const seaHCL = "gang \"sea\" {\n  template = \"ddim\"\n  gpus = 16\n  gpus_per_node = 8\n}\n"
+const testGangHCL = "gang \"sea\" {\n  template = \"ddim\"\n  gpus = 16\n  gpus_per_node = 8\n}\n"
 
-// life is a gang's way from acceptance to its end, with each kind of change.
-func life(name string, end gang.State) []gang.Status {
+// lifecycle is a gang's way from acceptance to its end, with each kind of change.
+func lifecycle(name string, end gang.State) []gang.Status {
 	g := gang.Status{Record: gang.Record{Version: 1, ID: gang.NewID(name, [5]byte{}), State: gang.Queued, Template: "ddim", Tier: "production",
-		Tenant: "default", GPUs: 16, PerNode: 8, Accepted: after(0)}}
+		Tenant: "default", GPUs: 16, PerNode: 8, Accepted: commandtest.MillisAfter(0)}}
 	var all []gang.Status
 	add := func(change func()) {
 		change()
@@ -317,9 +262,9 @@ func life(name string, end gang.State) []gang.Status {
 	add(func() { g.Position = 1 })
 	add(func() {
 		g.State, g.Position, g.Code, g.Reason, g.Attempt = gang.Launching, 0, "", "", 1
-		g.Lanes, g.Times.Decided = lanes(gang.LaneOpening), after(1200*time.Millisecond)
+		g.Lanes, g.Times.Decided = testLanes(gang.LaneOpening), commandtest.MillisAfter(1200*time.Millisecond)
 	})
-	add(func() { g.State, g.Times.Started = gang.Running, after(2500*time.Millisecond) })
+	add(func() { g.State, g.Times.Started = gang.Running, commandtest.MillisAfter(2500*time.Millisecond) })
 	for _, step := range []int{1, 2, 5, 8, 20} {
 		add(func() {
 			g.Progress = &gang.Progress{Stage: "denoise", Step: step, Steps: 20, StepMillis: 410}
@@ -329,56 +274,58 @@ func life(name string, end gang.State) []gang.Status {
 	if end == gang.Succeeded {
 		add(func() {
 			g.State = gang.Finishing
-			g.Attempts = []gang.Attempt{ended(1, 1200*time.Millisecond, 8*time.Second, "", 0, 1)}
+			g.Attempts = []gang.Attempt{endedAttempt(1, 1200*time.Millisecond, 8*time.Second, "", 0, 1)}
 		})
 		g.Artifact = &gang.Artifact{Key: "sea/video.mp4", Bytes: 5, ContentType: "video/mp4",
 			SHA256: "9088f7c5e9abe464d3476f785ffe6e7e16236f4c43fc06d365e29843b27019eb"}
 	} else {
 		add(func() {
 			g.State, g.Target, g.Why = gang.Stopping, end, "rank 3 said: out of memory"
-			g.Attempts = []gang.Attempt{ended(1, 1200*time.Millisecond, 8*time.Second, g.Why, 0, 1)}
+			g.Attempts = []gang.Attempt{endedAttempt(1, 1200*time.Millisecond, 8*time.Second, g.Why, 0, 1)}
 		})
 	}
-	add(func() { g.State, g.Target, g.Progress, g.Times.Ended = end, "", nil, after(9*time.Second) })
+	add(func() {
+		g.State, g.Target, g.Progress, g.Times.Ended = end, "", nil, commandtest.MillisAfter(9*time.Second)
+	})
 	return all
 }
 
 func TestSubmit(t *testing.T) {
-	good := &world{life: map[string][]gang.Status{"sea": life("sea", gang.Succeeded)}}
-	corrupted := &world{life: map[string][]gang.Status{"sea": life("sea", gang.Succeeded)}}
-	corrupted.life["sea"][len(corrupted.life["sea"])-1].Artifact.SHA256 = strings.Repeat("0", 64)
-	nothing := &world{life: map[string][]gang.Status{"sea": life("sea", gang.Succeeded)}}
-	nothing.life["sea"][len(nothing.life["sea"])-1].Artifact = nil
-	still := &world{life: map[string][]gang.Status{"sea": life("sea", gang.Succeeded)}}
-	a := still.life["sea"][len(still.life["sea"])-1].Artifact
+	good := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	corrupted := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	corrupted.lifecycles["sea"][len(corrupted.lifecycles["sea"])-1].Artifact.SHA256 = strings.Repeat("0", 64)
+	nothing := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	nothing.lifecycles["sea"][len(nothing.lifecycles["sea"])-1].Artifact = nil
+	still := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	a := still.lifecycles["sea"][len(still.lifecycles["sea"])-1].Artifact
 	a.Key, a.ContentType = "sea/video.gif", "image/gif"
 	dir := t.TempDir()
 	for name, c := range map[string]struct {
-		world *world
+		world *fakeScheduler
 		s     session
 	}{
-		"submit":         {good, session{args: []string{"submit", "-"}, stdin: seaHCL}},
-		"submit-live":    {good, session{args: []string{"submit", "-"}, stdin: seaHCL, live: true}},
-		"submit-json":    {good, session{args: []string{"submit", "-json", "-"}, stdin: seaHCL}},
-		"submit-detach":  {good, session{args: []string{"submit", "-detach", "-"}, stdin: seaHCL + strings.Replace(seaHCL, "sea", "lake", 1)}},
-		"submit-failed":  {&world{life: map[string][]gang.Status{"sea": life("sea", gang.Failed)}}, session{args: []string{"submit", "-"}, stdin: seaHCL}},
-		"submit-refused": {&world{refuse: gang.Refuse("a submission has 1 to 50 gangs, this one has 51")}, session{args: []string{"submit", "-"}, stdin: seaHCL}},
-		"submit-located": {&world{refuse: gang.NameRefused("lake", gang.RefuseField("template", "Nomad has no job %q", "ddim"))},
-			session{args: []string{"submit", "-"}, stdin: seaHCL + strings.Replace(seaHCL, "sea", "lake", 1)}},
+		"submit":         {good, session{args: []string{"submit", "-"}, stdin: testGangHCL}},
+		"submit-live":    {good, session{args: []string{"submit", "-"}, stdin: testGangHCL, live: true}},
+		"submit-json":    {good, session{args: []string{"submit", "-json", "-"}, stdin: testGangHCL}},
+		"submit-detach":  {good, session{args: []string{"submit", "-detach", "-"}, stdin: testGangHCL + strings.Replace(testGangHCL, "sea", "lake", 1)}},
+		"submit-failed":  {&fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Failed)}}, session{args: []string{"submit", "-"}, stdin: testGangHCL}},
+		"submit-refused": {&fakeScheduler{submitErr: gang.Refuse("a submission has 1 to 50 gangs, this one has 51")}, session{args: []string{"submit", "-"}, stdin: testGangHCL}},
+		"submit-located": {&fakeScheduler{submitErr: gang.NameRefused("lake", gang.RefuseField("template", "Nomad has no job %q", "ddim"))},
+			session{args: []string{"submit", "-"}, stdin: testGangHCL + strings.Replace(testGangHCL, "sea", "lake", 1)}},
 		"submit-unreadable": {good, session{args: []string{"submit", "testdata/wrong.hcl"}}},
 		"submit-no-file":    {good, session{args: []string{"submit", "testdata/none.hcl"}}},
-		"submit-corrupted":  {corrupted, session{args: []string{"submit", "-o", filepath.Join(dir, "corrupted.mp4"), "-"}, stdin: seaHCL}},
-		"submit-o":          {good, session{args: []string{"submit", "-", "-o", filepath.Join(dir, "sea.mp4")}, stdin: seaHCL}},
-		"submit-gif-o":      {still, session{args: []string{"submit", "-o", filepath.Join(dir, "gif.mp4"), "-"}, stdin: seaHCL}},
-		"submit-nothing-o":  {nothing, session{args: []string{"submit", "-o", filepath.Join(dir, "nothing.mp4"), "-"}, stdin: seaHCL}},
-		"submit-no-dir":     {good, session{args: []string{"submit", "-o", "/dev/null/sea.mp4", "-"}, stdin: seaHCL}},
-		"submit-two-o":      {good, session{args: []string{"submit", "-o", "v.mp4", "-"}, stdin: seaHCL + seaHCL}},
+		"submit-corrupted":  {corrupted, session{args: []string{"submit", "-o", filepath.Join(dir, "corrupted.mp4"), "-"}, stdin: testGangHCL}},
+		"submit-o":          {good, session{args: []string{"submit", "-", "-o", filepath.Join(dir, "sea.mp4")}, stdin: testGangHCL}},
+		"submit-gif-o":      {still, session{args: []string{"submit", "-o", filepath.Join(dir, "gif.mp4"), "-"}, stdin: testGangHCL}},
+		"submit-nothing-o":  {nothing, session{args: []string{"submit", "-o", filepath.Join(dir, "nothing.mp4"), "-"}, stdin: testGangHCL}},
+		"submit-no-dir":     {good, session{args: []string{"submit", "-o", "/dev/null/sea.mp4", "-"}, stdin: testGangHCL}},
+		"submit-two-o":      {good, session{args: []string{"submit", "-o", "v.mp4", "-"}, stdin: testGangHCL + testGangHCL}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c.s.address = start(t, c.world)
-			code, out, errOut := play(t.Context(), c.s)
+			c.s.address = startAgent(t, c.world)
+			code, out, errOut := runCLI(t.Context(), c.s)
 			text := transcript(c.s, code, out, errOut)
-			compare(t, name, strings.ReplaceAll(text, dir, "DIR"))
+			commandtest.CompareGolden(t, name, strings.ReplaceAll(text, dir, "DIR"))
 		})
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "*"))
@@ -387,5 +334,15 @@ func TestSubmit(t *testing.T) {
 	}
 	if saved, err := os.ReadFile(filepath.Join(dir, "sea.mp4")); err != nil || string(saved) != "moov!" {
 		t.Errorf("saved %q, %v", saved, err)
+	}
+}
+
+func TestStatus_OrdinaryProgramHasNoProgressBar(t *testing.T) {
+	gangs := testGangs()
+	running := &gangs[slices.IndexFunc(gangs, func(g gang.Status) bool { return g.State == gang.Running })]
+	running.Progress = new(gang.Progress)
+	code, out, _ := runCLI(t.Context(), session{args: []string{"status", string(running.ID)}, address: startAgent(t, &fakeScheduler{gangs: gangs})})
+	if code != exit.OK || strings.Contains(out, "Progress") {
+		t.Errorf("exit code %d:\n%s", code, out)
 	}
 }

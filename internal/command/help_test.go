@@ -3,12 +3,14 @@ package command
 import (
 	"strings"
 	"testing"
+
+	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
 func TestHelp_ListsEveryCommandOnce(t *testing.T) {
-	_, out, _ := play(t.Context(), session{args: []string{"-h"}})
+	_, out, _ := runCLI(t.Context(), session{args: []string{"-h"}})
 	lists, _, _ := strings.Cut(out, "\nTopics")
-	for name := range commands(t.Context(), new(terminal)) {
+	for name := range commands(t.Context(), new(terminal.Terminal)) {
 		if isSubcommand := strings.Contains(name, " "); isSubcommand {
 			continue
 		}

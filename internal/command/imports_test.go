@@ -7,9 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
-	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/exit"
 )
 
 func TestImports_ShowProgressAndWarning(t *testing.T) {
@@ -32,26 +31,12 @@ func TestImports_ShowProgressAndWarning(t *testing.T) {
 				}))
 				defer agent.Close()
 				s := session{address: agent.URL, live: live, args: strings.Fields(line), stdin: `{"name": "a", "template": "t", "gpus": 1}`}
-				code, out, errOut := play(t.Context(), s)
-				if code != exitOK || !strings.Contains(out+errOut, "1.0 GiB of 3.0 GiB") ||
+				code, out, errOut := runCLI(t.Context(), s)
+				if code != exit.OK || !strings.Contains(out+errOut, "1.0 GiB of 3.0 GiB") ||
 					s.args[0] == "submit" && (strings.Count(errOut, "Warning: stale") != 1 || !live && out != "a\nb\n") {
 					t.Error(transcript(s, code, out, errOut))
 				}
 			})
 		}
-	}
-}
-
-func TestFollower_LogsDownloadsWithoutATerminal(t *testing.T) {
-	var out strings.Builder
-	now := time.UnixMilli(0)
-	f := follower{t: &terminal{out: &out, now: func() time.Time { return now }}}
-	g := &followed{Gang: client.Gang{State: client.Queued, Code: "weights", Reason: "downloading"}, lastLine: now}
-	for range 25 {
-		now = now.Add(time.Second)
-		f.plainDownload(g)
-	}
-	if strings.Count(out.String(), "downloading") != 2 {
-		t.Errorf("want a line every 10 s, got:\n%s", &out)
 	}
 }

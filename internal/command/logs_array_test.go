@@ -14,6 +14,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/logstream"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/ranklog"
@@ -21,11 +24,11 @@ import (
 
 const sweepSize = 40
 
-// sweepWorld is an array that is queued when it is submitted, and has ended when it is next seen. Element 1 has failed
+// sweepScheduler is an array that is queued when it is submitted, and has ended when it is next seen. Element 1 has failed
 // twice, and the last was cancelled before it started.
-type sweepWorld struct{ *arrayWorld }
+type sweepScheduler struct{ *arrayScheduler }
 
-func (w sweepWorld) Submit(context.Context, []gang.Spec) ([]gang.Status, error) {
+func (w sweepScheduler) Submit(context.Context, []gang.Spec) ([]gang.Status, error) {
 	queued := slices.Clone(w.gangs)
 	for i := range queued {
 		queued[i].State, queued[i].Attempt = gang.Queued, 0
@@ -38,10 +41,10 @@ func startSweep(t *testing.T) (address string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := sweepWorld{&arrayWorld{world: new(world)}}
+	w := sweepScheduler{&arrayScheduler{fakeScheduler: new(fakeScheduler)}}
 	for i := range sweepSize + 1 {
 		g := gang.Record{
-			ID: endedArray.Element(i), State: gang.Succeeded, Attempt: 1, GPUs: 1, Accepted: after(0),
+			ID: endedArray.Element(i), State: gang.Succeeded, Attempt: 1, GPUs: 1, Accepted: commandtest.MillisAfter(0),
 			Array: &gang.ArrayElement{ID: endedArray, Index: i, Size: sweepSize + 1},
 		}
 		switch i {
@@ -83,13 +86,13 @@ type limitedLogs struct {
 
 func (l *limitedLogs) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang.LogPage, error) {
 	defer l.reading.Add(-1)
-	if n := l.reading.Add(1); n > maxLogReads {
+	if n := l.reading.Add(1); n > logstream.MaxReads {
 		l.t.Errorf("%d reads are in progress", n)
 	}
 	return l.Logs.Read(ctx, g, q)
 }
 
-func TestLogs_OfAnArray(t *testing.T) {
+func TestLogs_Array(t *testing.T) {
 	address := startSweep(t)
 	last, failed := string(endedArray.Element(sweepSize-1)), string(endedArray.Element(1))
 	for command, c := range map[string]struct {
@@ -105,8 +108,8 @@ func TestLogs_OfAnArray(t *testing.T) {
 		"logs -failure draft":           {2, "Attempt 2 of " + failed + " failed"},
 		"logs -tail 1 " + last:          {1, "rank 0 | ended 39\n"},
 	} {
-		code, out, errOut := play(t.Context(), session{args: strings.Fields(command), address: address})
-		if code != exitOK || strings.Count(out, "\n") != c.lines || !strings.Contains(out, c.has) {
+		code, out, errOut := runCLI(t.Context(), session{args: strings.Fields(command), address: address})
+		if code != exit.OK || strings.Count(out, "\n") != c.lines || !strings.Contains(out, c.has) {
 			t.Errorf("%s: exit %d, want %d lines with %q:\n%s%s", command, code, c.lines, c.has, out, errOut)
 		}
 	}
@@ -114,7 +117,7 @@ func TestLogs_OfAnArray(t *testing.T) {
 
 func TestSubmit_StreamsEveryAttemptOfEveryElement(t *testing.T) {
 	const request = `{"name": "draft", "template": "ddim", "gpus": 1, "array": "0-40"}`
-	_, out, errOut := play(t.Context(), session{args: []string{"submit", "-logs", "-json", "-"}, stdin: request, address: startSweep(t)})
+	_, out, errOut := runCLI(t.Context(), session{args: []string{"submit", "-logs", "-json", "-"}, stdin: request, address: startSweep(t)})
 	if !json.Valid([]byte(out)) || strings.Count(errOut, "| began 1\n") != sweepSize || strings.Count(errOut, "| began 2\n") != 1 {
 		t.Errorf("stdout:\n%s\nstderr:\n%s", out, errOut)
 	}

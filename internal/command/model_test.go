@@ -7,17 +7,17 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/registry"
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -29,9 +29,12 @@ import (
 type modelCluster struct{ registry.Cluster }
 
 func (modelCluster) Commit(_ context.Context, b []gang.Batch) (int, error) { return len(b), nil }
-func (modelCluster) Prefetch(context.Context, weights.Prefetch) error      { return nil }
-func (modelCluster) Declare(context.Context, catalog.Declaration) error    { return nil }
-func (modelCluster) TypicalGang(string) gang.Spec                          { return gang.Spec{} }
+
+func (modelCluster) Prefetch(context.Context, weights.Prefetch) error { return nil }
+
+func (modelCluster) Declare(context.Context, catalog.Declaration) error { return nil }
+
+func (modelCluster) TypicalGang(string) gang.Spec { return gang.Spec{} }
 
 func (modelCluster) Usage(context.Context, string) (u catalog.Usage, _ error) {
 	u.Nodes = []weights.NodeStatus{{Name: "gpu-0", State: weights.Ready}, {Name: "gpu-1", State: weights.Failed, Reason: "the disk is full"}}
@@ -56,7 +59,7 @@ func startRegistry(t *testing.T, dir string) (address string) {
 	var leading sync.WaitGroup
 	leading.Go(func() { models.Lead(t.Context(), modelCluster{}) })
 	t.Cleanup(leading.Wait)
-	server, err := api.New(api.Options{Scheduler: &world{}, Models: models, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
+	server, err := api.New(api.Options{Scheduler: &fakeScheduler{}, Models: models, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
 	noError(t, err)
 	listener := httptest.NewServer(server.Handler())
 	t.Cleanup(listener.Close)
@@ -100,18 +103,18 @@ func TestModelCommands(t *testing.T) {
 		"remove org/wan", "remove PUSHED", "remove -all org/wan",
 	} {
 		s := session{address: address, args: strings.Fields("model " + strings.NewReplacer("DIR", dir, "PUSHED", pushed).Replace(line))}
-		code, out, errOut := play(t.Context(), s)
+		code, out, errOut := runCLI(t.Context(), s)
 		switch {
-		case code == exitOK && s.args[1] == "push":
+		case code == exit.OK && s.args[1] == "push":
 			pushed = strings.TrimSpace(out)
-		case code == exitOK && s.args[1] == "rollout":
+		case code == exit.OK && s.args[1] == "rollout":
 			errOut = "" // the phases that it saw depend on timing
 		case strings.Contains(out, "Pushed"): // so does the width of this column
 			out = regexp.MustCompile(`(Pushed|\S+ ago) *`).ReplaceAllString(out, "WHEN  ")
 		}
 		all.WriteString(transcript(s, code, out, errOut))
 	}
-	compare(t, "model", strings.ReplaceAll(all.String(), dir, "DIR"))
+	commandtest.CompareGolden(t, "model", strings.ReplaceAll(all.String(), dir, "DIR"))
 }
 
 func TestPushResumesWithinAFileAndRepairs(t *testing.T) {
@@ -139,18 +142,5 @@ func TestPushResumesWithinAFileAndRepairs(t *testing.T) {
 	noError(t, err)
 	if got, _ := os.ReadFile(piece); string(got) != string(last) {
 		t.Errorf("the repaired piece is %x, want %x", got, last)
-	}
-}
-
-func TestPushBar(t *testing.T) {
-	got := pushBar(client.PushProgress{Total: 4 << 30, Done: 1 << 30}, 8*time.Second)
-	compare(t, "model-push-bar", got+"\n")
-}
-
-func TestStatusShowsPinnedVersions(t *testing.T) {
-	var g client.Gang
-	g.Spec = &client.Spec{Pins: []client.Pin{{Name: "wan", Digest: "0123456789abcdef"}}}
-	if facts := (&terminal{now: time.Now}).facts(g); !slices.Contains(facts, [2]string{"Versions", "wan@0123456789ab"}) {
-		t.Errorf("no version in %q", facts)
 	}
 }

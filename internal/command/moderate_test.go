@@ -3,6 +3,8 @@ package command
 import (
 	"os"
 	"testing"
+
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
 )
 
 func TestModerate(t *testing.T) {
@@ -15,8 +17,8 @@ func TestModerate(t *testing.T) {
 		"moderate-encoding": {args: []string{"moderate", policy}, stdin: "caf\xe9"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			code, out, errOut := play(t.Context(), s)
-			compare(t, name, transcript(session{args: s.args, address: "no agent"}, code, out, errOut))
+			code, out, errOut := runCLI(t.Context(), s)
+			commandtest.CompareGolden(t, name, transcript(session{args: s.args, address: "no agent"}, code, out, errOut))
 		})
 	}
 }

@@ -6,22 +6,25 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/lookup"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 var (
-	theCaller  = gang.Owner{User: testUser}
-	aColleague = gang.Owner{User: "second@laptop"}
+	callerOwner = gang.Owner{User: testUser}
+	otherOwner  = gang.Owner{User: "second@laptop"}
 )
 
 // add submits a gang after all others, and archives it if it has finished. An ID such as grid-0-00000001 is an array's element.
-func (w *archivedWorld) add(t *testing.T, id gang.ID, state gang.State, tenant string, owner gang.Owner) {
+func (w *archiveScheduler) add(t *testing.T, id gang.ID, state gang.State, tenant string, owner gang.Owner) {
 	t.Helper()
 	g := gang.Status{
-		Record: gang.Record{ID: id, State: state, Accepted: after(0), Tenant: tenant, Tier: "production", GPUs: 1},
+		Record: gang.Record{ID: id, State: state, Accepted: commandtest.MillisAfter(0), Tenant: tenant, Tier: "production", GPUs: 1},
 		Spec:   &gang.Spec{Derived: gang.Derived{Submitter: owner.Token, User: owner.User}},
 	}
-	g.Seq = uint64(epoch.UnixMicro()) + uint64(len(w.gangs)+len(w.archived.gangs))
+	g.Seq = uint64(commandtest.Epoch.UnixMicro()) + uint64(len(w.gangs)+len(w.archived.gangs))
 	if strings.Contains(string(id), "-0-") {
 		g.Array = &gang.ArrayElement{ID: gang.ID(strings.Replace(string(id), "-0-", "-", 1)), Size: 1}
 	}
@@ -35,23 +38,23 @@ func (w *archivedWorld) add(t *testing.T, id gang.ID, state gang.State, tenant s
 	}
 }
 
-func (s session) try(t *testing.T, line string) (code int, out, errOut string) {
+func (s session) runLine(t *testing.T, line string) (code int, out, errOut string) {
 	s.args = strings.Fields(line)
-	return play(t.Context(), s)
+	return runCLI(t.Context(), s)
 }
 
 func TestLookup_RefusesTheGangsOfOthers(t *testing.T) {
-	w, s := startArchivedWorld(t)
-	w.add(t, "colleague-00000011", gang.Queued, "default", aColleague)
-	w.add(t, "archived-00000012", gang.Succeeded, "default", aColleague)
-	w.add(t, "grid-0-00000013", gang.Failed, "default", aColleague)
+	w, s := startAgentWithArchive(t)
+	w.add(t, "colleague-00000011", gang.Queued, "default", otherOwner)
+	w.add(t, "archived-00000012", gang.Succeeded, "default", otherOwner)
+	w.add(t, "grid-0-00000013", gang.Failed, "default", otherOwner)
 	w.add(t, "host-00000014", gang.Running, "default", gang.Owner{User: "first@login"})
 	w.add(t, "token-00000015", gang.Running, "default", gang.Owner{Token: "ci", User: testUser})
 	w.add(t, "nomad-00000016", gang.Running, "default", gang.Owner{Token: "nomad-job:gangs"})
 	w.add(t, "curl-00000017", gang.Running, "other", gang.Owner{})
 	w.add(t, "legacy-00000018", gang.Succeeded, "default", gang.Owner{})
 	w.add(t, "legacy-00000019", gang.Running, "default", gang.Owner{})
-	w.add(t, "colleague-too-00000020", gang.Queued, "default", theCaller)
+	w.add(t, "colleague-too-00000020", gang.Queued, "default", callerOwner)
 	path := filepath.Join(t.TempDir(), "out")
 	for _, command := range []string{
 		"cancel %s", "cancel -save %s", "cancel train-big %s", "pause %s", "hold %s", "release %s", "update -tier background %s",
@@ -67,8 +70,8 @@ func TestLookup_RefusesTheGangsOfOthers(t *testing.T) {
 				continue // it takes no prefix at all
 			}
 			line := fmt.Sprintf(command, arg)
-			code, out, errOut := s.try(t, line)
-			if code == exitOK || out != "" || !strings.Contains(errOut, "give its full ID, such as "+id) {
+			code, out, errOut := s.runLine(t, line)
+			if code == exit.OK || out != "" || !strings.Contains(errOut, "give its full ID, such as "+id) {
 				t.Errorf("%s: exit %d\n%s%s", line, code, out, errOut)
 			}
 		}
@@ -76,33 +79,33 @@ func TestLookup_RefusesTheGangsOfOthers(t *testing.T) {
 }
 
 func TestLookup_FindsOwnGangBehindManyOfOthers(t *testing.T) {
-	w, s := startArchivedWorld(t)
-	w.add(t, "busy-00000011", gang.Failed, "other", theCaller)
-	for i := range 10 * maxCandidates {
+	w, s := startAgentWithArchive(t)
+	w.add(t, "busy-00000011", gang.Failed, "other", callerOwner)
+	for i := range 10 * lookup.MaxCandidates {
 		state := []gang.State{gang.Succeeded, gang.Queued}[i%2]
-		w.add(t, gang.ID(fmt.Sprintf("busy-1%07d", i)), state, "other", aColleague)
+		w.add(t, gang.ID(fmt.Sprintf("busy-1%07d", i)), state, "other", otherOwner)
 	}
 	for _, line := range []string{
 		"status busy", "status bus", "wait busy", "cancel -dry-run busy", "cancel -dry-run bus", "delete -dry-run busy",
 		"delete -dry-run -mine -name busy", "download busy " + filepath.Join(t.TempDir(), "out"),
 	} {
-		_, out, errOut := s.try(t, line)
-		if said := out + errOut; !strings.Contains(said, "busy-00000011") || strings.Contains(said, "busy-1") {
-			t.Errorf("%s:\n%s", line, said)
+		_, out, errOut := s.runLine(t, line)
+		if output := out + errOut; !strings.Contains(output, "busy-00000011") || strings.Contains(output, "busy-1") {
+			t.Errorf("%s:\n%s", line, output)
 		}
 	}
 }
 
 func TestLookup_Owners(t *testing.T) {
-	w, s := startArchivedWorld(t)
+	w, s := startAgentWithArchive(t)
 	w.add(t, "train-00000011", gang.Running, "other", gang.Owner{Token: "team", User: "second@login"})
-	w.add(t, "tune-00000012", gang.Succeeded, "default", aColleague)
+	w.add(t, "tune-00000012", gang.Succeeded, "default", otherOwner)
 	w.add(t, "tune-00000013", gang.Queued, "default", gang.Owner{})
 	w.add(t, "solo-00000014", gang.Queued, "default", gang.Owner{})
-	w.add(t, "grid-0-00000015", gang.Failed, "default", aColleague)
-	w.add(t, "moved-00000016", gang.Succeeded, "default", theCaller)
+	w.add(t, "grid-0-00000015", gang.Failed, "default", otherOwner)
+	w.add(t, "moved-00000016", gang.Succeeded, "default", callerOwner)
 	w.add(t, "moved-00000017", gang.Succeeded, "default", gang.Owner{User: "first@login"})
-	w.add(t, "moved-00000018", gang.Succeeded, "default", aColleague)
+	w.add(t, "moved-00000018", gang.Succeeded, "default", otherOwner)
 	compareSession(t, "owners", s, "wait moved", "status -submitter team",
 		"cancel train", "cancel train-00000011", "cancel tune", "cancel solo", "cancel sol", "delete solo", "wait grid", "wait gri",
 		"status train-00000011", "status -state active", "status -mine -state active", "cancel -dry-run -user second@login")
@@ -111,10 +114,10 @@ func TestLookup_Owners(t *testing.T) {
 	compareSession(t, "owners-outage", s, "cancel train", "cancel solo", "delete train")
 }
 
-func TestCompletion_OffersOthersGangsOnlyToShow(t *testing.T) {
-	w, s := startArchivedWorld(t)
-	w.add(t, "eval-00000011", gang.Running, "default", aColleague)
-	w.add(t, "tune-00000012", gang.Running, "default", aColleague)
+func TestCompletion_OffersOtherUsersGangsOnlyToReadOnlyCommands(t *testing.T) {
+	w, s := startAgentWithArchive(t)
+	w.add(t, "eval-00000011", gang.Running, "default", otherOwner)
+	w.add(t, "tune-00000012", gang.Running, "default", otherOwner)
 	for line, want := range map[string]string{
 		"cancel ev": "eval-00000001", "logs ev": "eval-00000001", "cancel tu": "", "download tu": "", "logs tu": "tune-00000012",
 	} {

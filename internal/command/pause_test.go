@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func (w *world) SaveAndStop(_ context.Context, id gang.ID, _ gang.StopOptions, _ gang.Actor) (gang.Status, error) {
-	return w.life[id.Name()][0], nil
+func (w *fakeScheduler) SaveAndStop(_ context.Context, id gang.ID, _ gang.StopOptions, _ gang.Actor) (gang.Status, error) {
+	return w.lifecycles[id.Name()][0], nil
 }
 
 func TestPause_ReportsTheOutcome(t *testing.T) {
@@ -35,8 +35,8 @@ func TestPause_ReportsTheOutcome(t *testing.T) {
 		{"status", unsaved, 0, "no save"},
 	} {
 		c.outcome.ID = id
-		address := start(t, &world{gangs: []gang.Status{saving}, life: map[string][]gang.Status{"sea": {saving, {Record: c.outcome}}}})
-		code, out, errOut := play(t.Context(), session{args: append(strings.Fields(c.line), string(id)), address: address})
+		address := startAgent(t, &fakeScheduler{gangs: []gang.Status{saving}, lifecycles: map[string][]gang.Status{"sea": {saving, {Record: c.outcome}}}})
+		code, out, errOut := runCLI(t.Context(), session{args: append(strings.Fields(c.line), string(id)), address: address})
 		if code != c.code || !strings.Contains(out+errOut, c.want) {
 			t.Errorf("%s: want %d and %q, got %d: %s%s", c.line, c.code, c.want, code, out, errOut)
 		}

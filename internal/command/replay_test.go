@@ -8,9 +8,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/scheduler/replay"
 )
 
@@ -66,27 +66,27 @@ func TestReplay_EarlierRules(t *testing.T) {
 		"replay-windows":       {"-replay", windows},
 	} {
 		t.Run(name, func(t *testing.T) {
-			code, out, errOut := play(t.Context(), session{args: append([]string{"sim"}, args...)})
+			code, out, errOut := runCLI(t.Context(), session{args: append([]string{"sim"}, args...)})
 			if _, usage, cut := strings.Cut(errOut, "\n\nUsage"); cut && usage != "" {
 				errOut, _, _ = strings.Cut(errOut, "\n\nUsage")
 				errOut += "\n"
 			}
 			out = comparison.ReplaceAllString(out, "The current rules ...\n")
 			got := transcript(session{args: append([]string{"sim"}, args...), address: "no agent"}, code, out, errOut)
-			compare(t, name, strings.ReplaceAll(got, dir+"/", ""))
+			commandtest.CompareGolden(t, name, strings.ReplaceAll(got, dir+"/", ""))
 		})
 	}
-	if code, out, _ := play(t.Context(), session{args: []string{"sim", "-json", "-replay", file}}); code != exitOK || !bytes.HasSuffix(text, []byte(out)) || out == "" {
+	if code, out, _ := runCLI(t.Context(), session{args: []string{"sim", "-json", "-replay", file}}); code != exit.OK || !bytes.HasSuffix(text, []byte(out)) || out == "" {
 		t.Errorf("exit %d; in JSON it is\n%s", code, out)
 	}
-	if code, out, _ := play(t.Context(), session{args: []string{"sim", "-json", "-replay", "-", "-at", "2"}, stdin: string(text)}); code != exitOK || strings.Count(out, "\n") != 2 {
+	if code, out, _ := runCLI(t.Context(), session{args: []string{"sim", "-json", "-replay", "-", "-at", "2"}, stdin: string(text)}); code != exit.OK || strings.Count(out, "\n") != 2 {
 		t.Errorf("exit %d; in JSON, up to event 2 of standard input, it is\n%s", code, out)
 	}
 }
 
 func TestReplay_Comparison(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "play.jsonl")
-	if code, _, errOut := play(t.Context(), session{args: []string{"sim", "-record", file, "testdata/scenario.hcl"}}); code != exitOK {
+	if code, _, errOut := runCLI(t.Context(), session{args: []string{"sim", "-record", file, "testdata/scenario.hcl"}}); code != exit.OK {
 		t.Fatal(errOut)
 	}
 	text, err := os.ReadFile(file)
@@ -104,29 +104,16 @@ func TestReplay_Comparison(t *testing.T) {
 		code int
 		want string
 	}{
-		"current rules match":  {current, exitOK, `All \d+ decisions match the recording from gangd dev\.\n$`},
+		"current rules match":  {current, exit.OK, `All \d+ decisions match the recording from gangd dev\.\n$`},
 		"current rules differ": {withoutDecisions(current), 1, `has different decisions on replay\n +recorded:\n +nothing\n +replayed:\n +{"start"`},
-		"earlier rules agree":  {earlier, exitOK, `under earlier scheduling rules \(revision 1, now \d+\)\.\nThe current rules agree with every start and stop in these events\.\n$`},
-		"earlier rules differ": {withoutDecisions(earlier), exitOK, `first decide differently at event \d+, at 1970-.* UTC:\n  recorded: no such decision\n  current:  start film: attempt 1 on `},
+		"earlier rules agree":  {earlier, exit.OK, `under earlier scheduling rules \(revision 1, now \d+\)\.\nThe current rules agree with every start and stop in these events\.\n$`},
+		"earlier rules differ": {withoutDecisions(earlier), exit.OK, `first decide differently at event \d+, at 1970-.* UTC:\n  recorded: no such decision\n  current:  start film: attempt 1 on `},
 	} {
 		t.Run(name, func(t *testing.T) {
-			code, out, errOut := play(t.Context(), session{args: []string{"sim", "-replay", "-"}, stdin: c.text})
+			code, out, errOut := runCLI(t.Context(), session{args: []string{"sim", "-replay", "-"}, stdin: c.text})
 			if code != c.code || !regexp.MustCompile(c.want).MatchString(out+errOut) {
 				t.Errorf("exit %d with\n%s%s\nwant exit %d with %s", code, out, errOut, c.code, c.want)
 			}
 		})
-	}
-}
-
-func TestReplayLog_LongGangs(t *testing.T) {
-	log := &replayLog{last: replay.Step{At: time.Unix(0, 0)}}
-	for want, d := range map[string]scheduler.Decision{
-		"moved, graceful, for wide":       scheduler.Stop{Cause: scheduler.Moved, Mode: scheduler.Graceful, To: 1, For: "wide"},
-		"moved, graceful, to faster GPUs": scheduler.Stop{Cause: scheduler.Moved, Mode: scheduler.Graceful, To: 1},
-		"to start at 01-08 00:00:00.000":  scheduler.Reserve{Start: log.last.At.Add(168 * time.Hour)},
-	} {
-		if _, got := log.decisionText(d); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
@@ -26,9 +28,9 @@ func (testReports) StoredBytes(context.Context) (map[string]int64, error) {
 func (testReports) Usage(_ context.Context, q gang.UsageQuery) (gang.UsageReport, error) {
 	l := ledger.New(new(writeset.Set), time.Hour)
 	l.Restore([]*gang.Account{{Tenant: "acme", GPUMillis: 90_000_000}}, nil)
-	use := ledger.Use{UsageKey: gang.UsageKey{Tenant: "acme", Tier: "production", Model: "wan"}, GPUs: 8, From: epoch.AddDate(0, 0, -14), Until: epoch, GPUHourPrice: 2.5}
+	use := ledger.Use{UsageKey: gang.UsageKey{Tenant: "acme", Tier: "production", Model: "wan"}, GPUs: 8, From: commandtest.Epoch.AddDate(0, 0, -14), Until: commandtest.Epoch, GPUHourPrice: 2.5}
 	l.Charge(use)
-	use.Tenant, use.Model, use.From, use.GPUHourPrice = formulaTenant, "1e5", epoch.Add(-time.Minute), 0
+	use.Tenant, use.Model, use.From, use.GPUHourPrice = formulaTenant, "1e5", commandtest.Epoch.Add(-time.Minute), 0
 	l.Charge(use)
 	return l.Snapshot([]ledger.Use{use}).Report(q)
 }
@@ -36,7 +38,7 @@ func (testReports) Usage(_ context.Context, q gang.UsageQuery) (gang.UsageReport
 func (testReports) Finished(context.Context) ([]gang.Status, error) { return testGangs()[3:], nil }
 
 func (testReports) Scan(_ context.Context, _ func(time.Time) bool, visit func(gang.Status) error) error {
-	g := seaRunning()
+	g := runningGang()
 	g.Tenant, g.RunMillis = formulaTenant, 1234
 	return visit(g)
 }
@@ -45,10 +47,10 @@ func (testReports) Plan(_ context.Context, specs []gang.Spec) (gang.Plan, error)
 	if specs[0].GPUs > 16 {
 		return gang.Plan{}, gang.NameRefused(specs[0].Name, gang.RefuseField("gpus", "the cluster has 16"))
 	}
-	p := gang.Plan{At: after(0), CutOff: after(time.Hour)}
+	p := gang.Plan{At: commandtest.MillisAfter(0), CutOff: commandtest.MillisAfter(time.Hour)}
 	for i := range specs[0].Count() {
 		starts := time.Duration(i) * time.Minute
-		p.Gangs = append(p.Gangs, gang.PlannedGang{Name: fmt.Sprintf("sea[%d]", i), GPUs: specs[0].GPUs, Starts: after(starts), Ends: after(starts + time.Minute), Members: lanes("")})
+		p.Gangs = append(p.Gangs, gang.PlannedGang{Name: fmt.Sprintf("sea[%d]", i), GPUs: specs[0].GPUs, Starts: commandtest.MillisAfter(starts), Ends: commandtest.MillisAfter(starts + time.Minute), Members: testLanes("")})
 	}
 	p.Gangs[0].Victims = []gang.Victim{{ID: "dune-5m5m5m5m", Tenant: "acme", Tier: "background", GPUs: 16, ShrinksTo: 8, Mode: "graceful", At: p.At}}
 	p.Gangs = append(p.Gangs, gang.PlannedGang{Name: "cut", GPUs: 1, Code: gang.CodeDependency, Reason: "waiting for its dependencies", Downloads: true})
@@ -56,15 +58,15 @@ func (testReports) Plan(_ context.Context, specs []gang.Spec) (gang.Plan, error)
 }
 
 func TestUsage(t *testing.T) {
-	compareSession(t, "usage", session{address: start(t, &world{})},
+	compareSession(t, "usage", session{address: startAgent(t, &fakeScheduler{})},
 		"usage", "usage -csv", "usage -json -by none -period all -tier production", "usage -from 2026-03-13 -to 2026-03-13 -period day -by tenant",
 		"usage -to 2026-01", "usage -from 03/04/2026", "usage -from 2026-04 -to 2026-03", "usage -by node", "usage -trace")
 }
 
 func TestTraceReadsTheExport(t *testing.T) {
-	_, exported, _ := play(t.Context(), session{args: []string{"usage", "-trace"}, address: start(t, &world{})})
-	code, _, notes := play(t.Context(), session{args: strings.Fields("trace -cluster testdata/trace-cluster.hcl -"), stdin: exported})
-	if code != exitOK || !strings.Contains(notes, "Read 2 jobs.") || !strings.Contains(notes, "to "+formulaTenant+".") {
+	_, exported, _ := runCLI(t.Context(), session{args: []string{"usage", "-trace"}, address: startAgent(t, &fakeScheduler{})})
+	code, _, notes := runCLI(t.Context(), session{args: strings.Fields("trace -cluster testdata/trace-cluster.hcl -"), stdin: exported})
+	if code != exit.OK || !strings.Contains(notes, "Read 2 jobs.") || !strings.Contains(notes, "to "+formulaTenant+".") {
 		t.Errorf("%d: %s", code, notes)
 	}
 }
@@ -80,7 +82,7 @@ gang "sea" {
 `
 
 func TestPlan(t *testing.T) {
-	compareSession(t, "plan", session{address: start(t, &world{}), stdin: variableHCL}, "plan -var gpus=16 -", "plan -var gpus=32 -")
+	compareSession(t, "plan", session{address: startAgent(t, &fakeScheduler{}), stdin: variableHCL}, "plan -var gpus=16 -", "plan -var gpus=32 -")
 }
 
 func TestValidate(t *testing.T) {
@@ -88,6 +90,6 @@ func TestValidate(t *testing.T) {
 	compareSession(t, "validate", s,
 		"validate -var gpus=8 - testdata/valid-agent.hcl", "validate -", "validate -var gpus=0 -", "validate -var gpus=many -",
 		"validate -var-file none.hcl -", "validate testdata/agent.hcl", "validate none.hcl", "validate ../../jobspecs/pipeline")
-	s.stdin = strings.Repeat(seaHCL, 51)
+	s.stdin = strings.Repeat(testGangHCL, 51)
 	compareSession(t, "validate-too-many", s, "validate -")
 }

@@ -12,27 +12,28 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// archivedWorld is a world with a real archive.
-type archivedWorld struct {
-	*world
+// archiveScheduler is a world with a real archive.
+type archiveScheduler struct {
+	*fakeScheduler
 	archive  *archive.Archive
-	archived world
+	archived fakeScheduler
 	down     bool
 }
 
-func (w *archivedWorld) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
+func (w *archiveScheduler) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
 	if g, err := w.archived.Gang(ctx, id); err == nil {
 		return g, nil
 	}
-	return w.world.Gang(ctx, id)
+	return w.fakeScheduler.Gang(ctx, id)
 }
 
-func (w *archivedWorld) Gangs(_ context.Context, want gang.Selection) ([]gang.Status, int, error) {
+func (w *archiveScheduler) Gangs(_ context.Context, want gang.Selection) ([]gang.Status, int, error) {
 	all := slices.DeleteFunc(slices.Clone(w.gangs), func(g gang.Status) bool {
 		return !want.Takes(&g.Record) || !want.TakesSpec(g.Spec) || want.After != nil && want.Order.Key(&g).Compare(*want.After) <= 0
 	})
@@ -40,7 +41,7 @@ func (w *archivedWorld) Gangs(_ context.Context, want gang.Selection) ([]gang.St
 	return all[:min(len(all), want.Limit)], len(all), nil
 }
 
-func (w *archivedWorld) List(ctx context.Context, want gang.Selection, until *gang.Cursor) (gang.ArchivePage, error) {
+func (w *archiveScheduler) List(ctx context.Context, want gang.Selection, until *gang.Cursor) (gang.ArchivePage, error) {
 	if w.down {
 		return gang.ArchivePage{}, errors.New("connection refused")
 	}
@@ -48,9 +49,9 @@ func (w *archivedWorld) List(ctx context.Context, want gang.Selection, until *ga
 	return w.archive.List(ctx, want, until)
 }
 
-func (*archivedWorld) Replay(context.Context, []gang.Spec) ([]gang.Status, error) { return nil, nil }
+func (*archiveScheduler) Replay(context.Context, []gang.Spec) ([]gang.Status, error) { return nil, nil }
 
-func (w *archivedWorld) Array(_ context.Context, id gang.ID, _ string) ([]gang.Status, error) {
+func (w *archiveScheduler) Array(_ context.Context, id gang.ID, _ string) ([]gang.Status, error) {
 	elements := slices.DeleteFunc(slices.Clone(w.archived.gangs), func(g gang.Status) bool { return g.Array == nil || g.Array.ID != id })
 	if len(elements) == 0 {
 		return nil, gang.ErrNotFound
@@ -58,17 +59,17 @@ func (w *archivedWorld) Array(_ context.Context, id gang.ID, _ string) ([]gang.S
 	return elements, nil
 }
 
-func (*archivedWorld) ChangeArray(context.Context, gang.ID, gang.ArrayAction, gang.Actor) error {
+func (*archiveScheduler) ChangeArray(context.Context, gang.ID, gang.ArrayAction, gang.Actor) error {
 	return nil
 }
 
-func startArchivedWorld(t *testing.T) (*archivedWorld, session) {
+func startAgentWithArchive(t *testing.T) (*archiveScheduler, session) {
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { store.Close() })
-	w := &archivedWorld{world: new(world), archive: &archive.Archive{Store: store}}
+	w := &archiveScheduler{fakeScheduler: new(fakeScheduler), archive: &archive.Archive{Store: store}}
 	err = w.archive.Indexer().Step(t.Context())
 	for i, line := range []string{
 		"eval-00000001 running", "train-00000001 failed", "train-00000002 succeeded", "eval-00000002 succeeded", "sweep-0-00000003 failed",
@@ -77,7 +78,7 @@ func startArchivedWorld(t *testing.T) (*archivedWorld, session) {
 	} {
 		id, state, _ := strings.Cut(line, " ")
 		g := gang.Status{Spec: &gang.Spec{Derived: gang.Derived{User: testUser}}, Record: gang.Record{
-			ID: gang.ID(id), State: gang.State(state), Seq: uint64(epoch.UnixMicro()) + uint64(i), Accepted: after(0), Tenant: "acme", Tier: "production", GPUs: 1,
+			ID: gang.ID(id), State: gang.State(state), Seq: uint64(commandtest.Epoch.UnixMicro()) + uint64(i), Accepted: commandtest.MillisAfter(0), Tenant: "acme", Tier: "production", GPUs: 1,
 		}}
 		if strings.HasPrefix(id, "sweep") {
 			g.Array = &gang.ArrayElement{ID: "sweep-00000003", Index: i - 4, Size: 3}
@@ -100,21 +101,21 @@ func startArchivedWorld(t *testing.T) (*archivedWorld, session) {
 }
 
 func TestLookup_Names(t *testing.T) {
-	_, s := startArchivedWorld(t)
+	_, s := startAgentWithArchive(t)
 	compareSession(t, "names", s,
 		"cancel train", "cancel train -dry-run", "wait train", "cancel eval", "wait eval", "cancel twin", "hold twin",
 		"cancel train-b", "wait ev -timeout 10ms", "wait swe", "status sweep", "cancel train-00000001", "cancel nothing")
 }
 
 func TestStatus_ListsTheArchive(t *testing.T) {
-	_, s := startArchivedWorld(t)
+	_, s := startAgentWithArchive(t)
 	compareSession(t, "history", s,
 		"status", "status -state finished -limit 2", "status -array sweep-00000003", "status -name sweep -quiet",
 		"status -user first@laptop -label run=a,b", "status -label run=a,b -label state=succeeded -all", "status -label run")
 }
 
 func TestLookup_WithoutTheArchive(t *testing.T) {
-	w, s := startArchivedWorld(t)
+	w, s := startAgentWithArchive(t)
 	w.down = true
 	compareSession(t, "history-outage", s, "status", "status -all -quiet", "cancel train-b", "cancel train-big", "wait sweep", "cancel -all -dry-run")
 }

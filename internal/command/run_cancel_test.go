@@ -17,6 +17,9 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
 // runAgent serves one gang to `gangd run`. Its hook sees each request first, and may answer it.
@@ -85,8 +88,8 @@ func TestRun_CancelsAfterAnInterruptDuringTheSubmission(t *testing.T) {
 			}
 			return false
 		}
-		code, _, errOut := play(ctx, session{args: runArgs(flags...), address: agent.start(t)})
-		if code != exitInterrupted || !agent.cancelled.Load() {
+		code, _, errOut := runCLI(ctx, session{args: runArgs(flags...), address: agent.start(t)})
+		if code != exit.Interrupted || !agent.cancelled.Load() {
 			t.Errorf("%v: exit %d, cancelled %t: %s", flags, code, agent.cancelled.Load(), errOut)
 		}
 	}
@@ -105,8 +108,8 @@ func TestRun_RepeatedSignalsDoNotAbandonTheCancel(t *testing.T) {
 		}
 		return false
 	}
-	code, _, errOut := play(ctx, session{args: runArgs(), address: agent.start(t)})
-	if code != exitInterrupted || !agent.cancelled.Load() {
+	code, _, errOut := runCLI(ctx, session{args: runArgs(), address: agent.start(t)})
+	if code != exit.Interrupted || !agent.cancelled.Load() {
 		t.Errorf("exit %d, cancelled %t: %s", code, agent.cancelled.Load(), errOut)
 	}
 }
@@ -127,13 +130,13 @@ func TestRun_CancelsWhileItsReaderIsStuck(t *testing.T) {
 	t.Parallel()
 	ctx, interrupt := context.WithCancel(t.Context())
 	agent := newRunAgent(client.Running)
-	term := &terminal{in: strings.NewReader(""), out: &stuckPipe{t, interrupt}, err: io.Discard, now: time.Now, getenv: addressOnly(agent.start(t))}
-	if code := run(ctx, term, runArgs()); code != exitInterrupted || !agent.cancelled.Load() {
+	term := &terminal.Terminal{In: strings.NewReader(""), Out: &stuckPipe{t, interrupt}, Err: io.Discard, Now: time.Now, Getenv: commandtest.AddressOnly(agent.start(t))}
+	if code := execute(ctx, term, runArgs()); code != exit.Interrupted || !agent.cancelled.Load() {
 		t.Errorf("exit %d, cancelled %t", code, agent.cancelled.Load())
 	}
 }
 
-func TestRun_InterruptDuringTheUploadSaysHowToDownload(t *testing.T) {
+func TestRun_InterruptDuringTheUploadPrintsTheDownloadCommand(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	agent := newRunAgent(client.Finishing)
 	agent.hook = func(route string, w http.ResponseWriter) bool {
@@ -143,8 +146,8 @@ func TestRun_InterruptDuringTheUploadSaysHowToDownload(t *testing.T) {
 		}
 		return route == "cancel"
 	}
-	code, _, errOut := play(ctx, session{args: runArgs(), address: agent.start(t)})
-	if code != exitInterrupted || !strings.Contains(errOut, "upload of its files continues") || !strings.Contains(errOut, "gangd download sea-00000000 PATH") {
+	code, _, errOut := runCLI(ctx, session{args: runArgs(), address: agent.start(t)})
+	if code != exit.Interrupted || !strings.Contains(errOut, "upload of its files continues") || !strings.Contains(errOut, "gangd download sea-00000000 PATH") {
 		t.Errorf("exit %d: %s", code, errOut)
 	}
 }

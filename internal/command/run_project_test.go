@@ -5,19 +5,21 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
 // tryUpload runs a command line in dir, against an agent that refuses every request.
 // It returns standard error, and whether the command got as far as the agent.
-func tryUpload(t *testing.T, dir string, env map[string]string, line string) (said string, reached bool) {
+func tryUpload(t *testing.T, dir string, env map[string]string, line string) (output string, reached bool) {
 	t.Helper()
-	const answer = "the agent was reached"
+	const refusal = "the agent was reached"
 	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		http.Error(w, `{"error": {"code": "forbidden", "message": "`+answer+`"}}`, http.StatusForbidden)
+		http.Error(w, `{"error": {"code": "forbidden", "message": "`+refusal+`"}}`, http.StatusForbidden)
 	}))
 	defer agent.Close()
 	t.Chdir(dir)
@@ -29,10 +31,10 @@ func tryUpload(t *testing.T, dir string, env map[string]string, line string) (sa
 		return env[name]
 	}
 	var out strings.Builder
-	if code := run(t.Context(), &terminal{out: &out, err: &out, now: time.Now, getenv: getenv}, strings.Fields(line)); code == exitOK {
+	if code := execute(t.Context(), &terminal.Terminal{Out: &out, Err: &out, Now: time.Now, Getenv: getenv}, strings.Fields(line)); code == exit.OK {
 		t.Fatalf("%s succeeded: %s", line, &out)
 	}
-	return out.String(), strings.Contains(out.String(), answer)
+	return out.String(), strings.Contains(out.String(), refusal)
 }
 
 func gangWithAttributes(attributes string) string {
@@ -63,14 +65,14 @@ func TestUploads_RefuseCredentialsUnlessIncluded(t *testing.T) {
 		{"submit job.json", ".gitignore gangd_secret_env gangd_include", "submit job-include.json"},
 		{"model push m p", "move -secret-env -include", "model push -include ca.key -include sub/team.token m p"},
 	} {
-		said, reached := tryUpload(t, dir, nil, c.refused)
+		output, reached := tryUpload(t, dir, nil, c.refused)
 		for _, want := range strings.Fields("ca.key sub/team.token " + c.remedies) {
-			if reached || !strings.Contains(said, want) {
-				t.Errorf("%s: want a refusal with %q, got: %s", c.refused, want, said)
+			if reached || !strings.Contains(output, want) {
+				t.Errorf("%s: want a refusal with %q, got: %s", c.refused, want, output)
 			}
 		}
-		if said, reached := tryUpload(t, dir, nil, c.accepted); !reached || strings.Contains(said, "arning") {
-			t.Errorf("%s: %s", c.accepted, said)
+		if output, reached := tryUpload(t, dir, nil, c.accepted); !reached || strings.Contains(output, "arning") {
+			t.Errorf("%s: %s", c.accepted, output)
 		}
 	}
 }
@@ -81,8 +83,8 @@ func TestUploads_IncludeNeedsAProject(t *testing.T) {
 		"submit a.hcl":                         "requires a project",
 		"run -project= -include a.hcl -- true": "-include cannot be used",
 	} {
-		if said, reached := tryUpload(t, dir, nil, line); reached || !strings.Contains(said, want) {
-			t.Errorf("%s: %s", line, said)
+		if output, reached := tryUpload(t, dir, nil, line); reached || !strings.Contains(output, want) {
+			t.Errorf("%s: %s", line, output)
 		}
 	}
 }
@@ -92,8 +94,8 @@ func TestRun_RefusesTheCallersTokenUnderAnyName(t *testing.T) {
 	dir := modelTree(t, map[string]string{"mine": secret + "\n"})
 	noError(t, os.Chmod(filepath.Join(dir, "mine"), 0o600))
 	for _, env := range []map[string]string{{"GANGD_TOKEN": secret}, {"GANGD_TOKEN_FILE": "mine"}, {"GANGD_TOKEN": "other", "GANGD_TOKEN_FILE": "mine"}} {
-		if said, _ := tryUpload(t, dir, env, "run -- true"); !strings.Contains(said, "mine (your gangd token)") || strings.Contains(said, secret) {
-			t.Errorf("%v: %s", env, said)
+		if output, _ := tryUpload(t, dir, env, "run -- true"); !strings.Contains(output, "mine (your gangd token)") || strings.Contains(output, secret) {
+			t.Errorf("%v: %s", env, output)
 		}
 	}
 }
@@ -102,18 +104,13 @@ func TestRun_AHomeDirectoryNeedsAnExplicitProject(t *testing.T) {
 	root := modelTree(t, map[string]string{"disk/first/code/train.py": "", "home/first": "->../disk/first"})
 	env := map[string]string{"HOME": filepath.Join(root, "home/first")}
 	for _, dir := range []string{"home/first", "home", "disk", "."} {
-		if said, reached := tryUpload(t, filepath.Join(root, dir), env, "run -- true"); reached || !strings.Contains(said, "home directory") {
-			t.Errorf("in %s: %s", dir, said)
+		if output, reached := tryUpload(t, filepath.Join(root, dir), env, "run -- true"); reached || !strings.Contains(output, "home directory") {
+			t.Errorf("in %s: %s", dir, output)
 		}
 	}
 	for dir, line := range map[string]string{"home/first/code": "run -- true", "home/first": "run -project . -- true", "home": "run -project= -- true"} {
-		if said, reached := tryUpload(t, filepath.Join(root, dir), env, line); !reached || strings.Contains(said, "home directory") {
-			t.Errorf("%s in %s: %s", line, dir, said)
+		if output, reached := tryUpload(t, filepath.Join(root, dir), env, line); !reached || strings.Contains(output, "home directory") {
+			t.Errorf("%s in %s: %s", line, dir, output)
 		}
-	}
-	// sudo has replaced HOME, but the password database still knows it.
-	underSudo := map[string]string{"SUDO_UID": strconv.Itoa(os.Getuid())}
-	if !containsHome("/", func(name string) string { return underSudo[name] }) {
-		t.Error("the home of sudo's caller is not below /")
 	}
 }

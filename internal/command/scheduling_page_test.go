@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/gangd/gangd/internal/command/internal/exit"
 )
 
 const (
@@ -25,8 +27,8 @@ func readText(t *testing.T, path string) string {
 // simulated returns the output of gangd sim, without the lines' indentation.
 func simulated(t *testing.T, scenario string) (lines []string) {
 	t.Helper()
-	code, out, errOut := play(t.Context(), session{args: []string{"sim", "-"}, stdin: scenario})
-	if code != exitOK {
+	code, out, errOut := runCLI(t.Context(), session{args: []string{"sim", "-"}, stdin: scenario})
+	if code != exit.OK {
 		t.Fatalf("gangd sim exited with %d: %s", code, errOut)
 	}
 	for line := range strings.Lines(out) {

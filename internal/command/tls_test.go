@@ -20,13 +20,15 @@ import (
 	"github.com/gangd/gangd/internal/auth/tlsconfig"
 	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
 	"github.com/gangd/gangd/internal/auth/tokens"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
 // A command reaches an agent over TLS, with its token in a file; the agent forwards to the
 // leader over TLS, with that token.
-func TestACommandOverTLS(t *testing.T) {
-	house := tlstest.New(t)
-	cert, key := house.Issue("gangd")
+func TestConnect_OverTLSThroughAFollower(t *testing.T) {
+	ca := tlstest.New(t)
+	cert, key := ca.Issue("gangd")
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -44,7 +46,7 @@ func TestACommandOverTLS(t *testing.T) {
 		}
 		gate.Set([]auth.Record{})
 		opts := api.Options{Scheduler: w, Registry: prometheus.NewRegistry(), Log: log, Gate: gate, Audit: audit.ToLog(log)}
-		files := tlsconfig.Files{Cert: cert, Key: key, CA: house.File, ServerName: "gangd"}
+		files := tlsconfig.Files{Cert: cert, Key: key, CA: ca.File, ServerName: "gangd"}
 		opts.TLS.Client = files.Client
 		if opts.TLS.Server, err = files.Server("http/1.1", "", log); err != nil {
 			t.Fatal(err)
@@ -68,29 +70,29 @@ func TestACommandOverTLS(t *testing.T) {
 		})
 		return l.Addr().String()
 	}
-	leader := serveOver(&world{gangs: testGangs()})
-	follower := "https://" + serveOver(followerOf{&world{}, leader})
+	leader := serveOver(&fakeScheduler{gangs: testGangs()})
+	follower := "https://" + serveOver(followerOf{&fakeScheduler{}, leader})
 	for name, c := range map[string]struct {
 		env  map[string]string
 		want string
 	}{
-		"all right":      {map[string]string{"GANGD_TOKEN_FILE": write("own", operator), "GANGD_CACERT": house.File}, "sea-k3v9qd2m"},
+		"all right":      {map[string]string{"GANGD_TOKEN_FILE": write("own", operator), "GANGD_CACERT": ca.File}, "sea-k3v9qd2m"},
 		"without a CA":   {map[string]string{"GANGD_TOKEN": operator}, "GANGD_CACERT"},
 		"without TLS":    {map[string]string{"GANGD_ADDR": strings.Replace(follower, "https", "http", 1)}, "https://"},
-		"another name":   {map[string]string{"GANGD_TOKEN": operator, "GANGD_CACERT": house.File, "GANGD_TLS_SERVER_NAME": "consul"}, "certificate"},
-		"without token":  {map[string]string{"GANGD_CACERT": house.File}, "GANGD_TOKEN"},
-		"another token":  {map[string]string{"GANGD_TOKEN": other, "GANGD_CACERT": house.File}, "not valid"},
+		"another name":   {map[string]string{"GANGD_TOKEN": operator, "GANGD_CACERT": ca.File, "GANGD_TLS_SERVER_NAME": "consul"}, "certificate"},
+		"without token":  {map[string]string{"GANGD_CACERT": ca.File}, "GANGD_TOKEN"},
+		"another token":  {map[string]string{"GANGD_TOKEN": other, "GANGD_CACERT": ca.File}, "not valid"},
 		"a shared token": {map[string]string{"GANGD_TOKEN_FILE": "testdata/agent.hcl"}, "chmod 600"},
 	} {
 		var out bytes.Buffer
-		term := &terminal{out: &out, err: &out, width: func() int { return 0 }, now: func() time.Time { return clock },
-			getenv: func(name string) string {
+		term := &terminal.Terminal{Out: &out, Err: &out, Width: func() int { return 0 }, Now: func() time.Time { return commandtest.Now },
+			Getenv: func(name string) string {
 				if name == "GANGD_ADDR" {
 					return cmp.Or(c.env[name], follower)
 				}
 				return c.env[name]
 			}}
-		run(t.Context(), term, []string{"status"})
+		execute(t.Context(), term, []string{"status"})
 		if text := out.String(); !strings.Contains(text, c.want) || strings.Contains(text, operator) || strings.Contains(text, other) {
 			t.Errorf("%s: it prints %q, want %q", name, text, c.want)
 		}

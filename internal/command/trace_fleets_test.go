@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
 )
 
 func tracePools(flags ...string) session {
@@ -14,15 +17,15 @@ func tracePools(flags ...string) session {
 
 func TestTraceComparesFleets(t *testing.T) {
 	for name, s := range map[string]session{"trace-pools": tracePools(), "trace-pools-json": tracePools("-json", "-planned-only", "-exclude", "0s-1s")} {
-		code, out, errOut := play(t.Context(), s)
-		compare(t, name, transcript(s, code, out, errOut))
+		code, out, errOut := runCLI(t.Context(), s)
+		commandtest.CompareGolden(t, name, transcript(s, code, out, errOut))
 	}
 }
 
 func TestTracePlotsFleets(t *testing.T) {
 	for _, until := range []string{"0s", "1m", "24h"} {
 		path := filepath.Join(t.TempDir(), "fleets.html")
-		if code, _, errOut := play(t.Context(), tracePools("-html", path, "-until", until)); code != exitOK {
+		if code, _, errOut := runCLI(t.Context(), tracePools("-html", path, "-until", until)); code != exit.OK {
 			t.Fatalf("until %s: exit %d: %s", until, code, errOut)
 		}
 		page, err := os.ReadFile(path)
@@ -34,7 +37,7 @@ func TestTracePlotsFleets(t *testing.T) {
 
 func TestTraceRefusesFlagsThatDoNotSuitPools(t *testing.T) {
 	for _, flags := range []string{"-compare", "-check", "-export armada", "-spot-mtbf 1h", "-exclude 2h-1h", "-planned-only -cluster testdata/trace-cluster.hcl"} {
-		if code, out, errOut := play(t.Context(), tracePools(strings.Fields(flags)...)); code != exitUsage || out != "" {
+		if code, out, errOut := runCLI(t.Context(), tracePools(strings.Fields(flags)...)); code != exit.Usage || out != "" {
 			t.Errorf("%s: exit %d: %s%s", flags, code, out, errOut)
 		}
 	}

@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
 )
 
 func TestTrace(t *testing.T) {
@@ -29,22 +32,22 @@ func TestTrace(t *testing.T) {
 		"sim-compare":      {args: []string{"sim", "-compare", "testdata/scenario.hcl"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			code, out, errOut := play(t.Context(), s)
-			compare(t, name, transcript(session{args: s.args, address: "no agent"}, code, out, errOut))
+			code, out, errOut := runCLI(t.Context(), s)
+			commandtest.CompareGolden(t, name, transcript(session{args: s.args, address: "no agent"}, code, out, errOut))
 		})
 	}
 }
 
-func TestTraceOptionsThatAreWrong(t *testing.T) {
+func TestTrace_RejectsInvalidOptions(t *testing.T) {
 	for option, value := range map[string]string{
 		"-estimates": "true", "-policy": "best", "-until": "-1s", "-gpu-mtbf": "-1h", "-repair": "-1h", "-slow-factor": "0", "-tier": "a:b", "-column": "gpus",
 		"-decimal": "dot", "-date-order": "ymd", "-head": "-1", "-max-jobs": "-1",
 		"-export": "slurm", "-cluster": "", "-checkpoint-every": "-5m", "-checkpoint-cost": "-1s", "-checkpoint-restore": "-1s",
 	} {
 		args := []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "-column", "gpus=num_gpu", option, value, "testdata/trace.csv"}
-		code, out, errOut := play(t.Context(), session{args: args})
+		code, out, errOut := runCLI(t.Context(), session{args: args})
 		problem, _, _ := strings.Cut(errOut, "\n") // the help below it names all options
-		if code != exitUsage || out != "" || !strings.Contains(problem, strings.TrimPrefix(option, "-")) {
+		if code != exit.Usage || out != "" || !strings.Contains(problem, strings.TrimPrefix(option, "-")) {
 			t.Errorf("%s %s: exit %d, %s%s", option, value, code, out, errOut)
 		}
 	}
@@ -53,18 +56,18 @@ func TestTraceOptionsThatAreWrong(t *testing.T) {
 func TestTraceExport(t *testing.T) {
 	dir := t.TempDir()
 	args := []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "-column", "gpus=num_gpu", "-export", "armada", "-export-dir", dir, "testdata/trace.csv"}
-	code, out, errOut := play(t.Context(), session{args: args})
+	code, out, errOut := runCLI(t.Context(), session{args: args})
 	files, err := filepath.Glob(filepath.Join(dir, "*.yaml"))
-	if code != exitOK || err != nil || len(files) != 3 || strings.Count(out, dir) != 3 {
+	if code != exit.OK || err != nil || len(files) != 3 || strings.Count(out, dir) != 3 {
 		t.Errorf("exit %d, %v: %s%s", code, files, out, errOut)
 	}
 	args[8] = filepath.Join(dir, "none")
-	if code, _, errOut := play(t.Context(), session{args: args}); code != exitRefused || !strings.Contains(errOut, args[8]) {
+	if code, _, errOut := runCLI(t.Context(), session{args: args}); code != exit.Refused || !strings.Contains(errOut, args[8]) {
 		t.Errorf("into a folder that is none: exit %d, %s", code, errOut)
 	}
 }
 
-func TestPictures(t *testing.T) {
+func TestSimulation_WritesHTMLCharts(t *testing.T) {
 	dir := t.TempDir()
 	for name, args := range map[string][]string{
 		"sim":     {"sim", "testdata/scenario.hcl"},
@@ -72,25 +75,25 @@ func TestPictures(t *testing.T) {
 		"compare": {"sim", "-compare", "-policy", "easy", "testdata/scenario.hcl"},
 	} {
 		file := filepath.Join(dir, name+".html")
-		code, _, errOut := play(t.Context(), session{args: append(args, "-html", file)})
+		code, _, errOut := runCLI(t.Context(), session{args: append(args, "-html", file)})
 		page, err := os.ReadFile(file)
-		if code != exitOK || err != nil || !strings.Contains(string(page), "<svg") || strings.Contains(string(page), "side by side") != (name == "compare") {
+		if code != exit.OK || err != nil || !strings.Contains(string(page), "<svg") || strings.Contains(string(page), "side by side") != (name == "compare") {
 			t.Errorf("%s: exit %d, %s, %v, %d bytes", name, code, errOut, err, len(page))
 		}
-		if code, _, errOut := play(t.Context(), session{args: append(args, "-html", filepath.Join(dir, "none", "x"))}); code != exitRefused || !strings.Contains(errOut, "none") {
+		if code, _, errOut := runCLI(t.Context(), session{args: append(args, "-html", filepath.Join(dir, "none", "x"))}); code != exit.Refused || !strings.Contains(errOut, "none") {
 			t.Errorf("%s into a folder that is none: exit %d, %s", name, code, errOut)
 		}
 	}
 }
 
 // A trace without jobs, or with none that can run, is one too.
-func TestTraceOfNothing(t *testing.T) {
+func TestTrace_AcceptsNoRunnableJobs(t *testing.T) {
 	for _, jobs := range []string{"", "0,64,10,lab\n"} {
 		file := filepath.Join(t.TempDir(), "page.html")
-		code, out, errOut := play(t.Context(), session{
+		code, out, errOut := runCLI(t.Context(), session{
 			args: []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "-compare", "-estimates", "exact", "-html", file, "-"}, stdin: "submit_s,gpus,duration_s,tenant\n" + jobs,
 		})
-		if code != exitOK || errOut != "" {
+		if code != exit.OK || errOut != "" {
 			t.Errorf("%q: exit %d, %s%s", jobs, code, out, errOut)
 		}
 	}

@@ -8,14 +8,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestUntrustedTextStaysText(t *testing.T) {
+func TestOutput_EscapesUntrustedText(t *testing.T) {
 	const text = "\x1b]52;c;eA==\a\u009b2J\u202e\u2066\u2028\r\x1f\nFORGED"
-	w := &world{
+	w := &fakeScheduler{
 		gangs: testGangs(), nodes: testCluster(), tokens: testTokens(), windows: testWindows(), shares: testShares(),
-		wrong: []doctor.Finding{{Where: text, Problem: text, Do: "x" + text}}, ill: []gang.QuarantineStatus{{Node: text}},
-		life: map[string][]gang.Status{"sea": life("sea", gang.Failed)},
+		findings: []doctor.Finding{{Where: text, Problem: text, Do: "x" + text}}, quarantined: []gang.QuarantineStatus{{Node: text}},
+		lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Failed)},
 	}
-	for _, gangs := range [][]gang.Status{w.gangs, w.life["sea"]} {
+	for _, gangs := range [][]gang.Status{w.gangs, w.lifecycles["sea"]} {
 		for i := range gangs {
 			g := &gangs[i]
 			g.Why, g.Reason, g.CheckpointError, g.Progress = text, text, text, &gang.Progress{Stage: text, Step: 1, Steps: 2}
@@ -24,22 +24,22 @@ func TestUntrustedTextStaysText(t *testing.T) {
 	}
 	w.nodes[1].Why, w.nodes[1].GPUs[6].Reason, w.tokens[0].Name, w.windows[0].Name, w.shares.Tenants[0].Name = text, text, text, text, text
 	check := func(s session) {
-		_, out, errOut := play(t.Context(), s)
+		_, out, errOut := runCLI(t.Context(), s)
 		shown := strings.NewReplacer("\r\x1b[K", "", "\x1b[1m", "", "\x1b[0m", "").Replace(out + errOut)
 		if strings.ContainsAny(shown, "\x1b\a\u009b\u202e\u2066\u2028\r\x1f") || strings.Contains(shown, "\nFORGED") || !s.live && !strings.Contains(shown, "FORGED") {
 			t.Errorf("%q printed %q", s.args, shown)
 		}
 	}
-	address := start(t, w)
+	address := startAgent(t, w)
 	for _, line := range []string{
 		"status", "status -json", "status sea", "status dune", "explain dune", "wait dune", "cancel -all -dry-run", "submit -",
 		"nodes", "nodes n-1", "doctor", "token list", "maintenance", "quarantine", "shares",
 	} {
 		for _, live := range []bool{false, true} {
-			check(session{args: strings.Fields(line), address: address, live: live, stdin: seaHCL})
+			check(session{args: strings.Fields(line), address: address, live: live, stdin: testGangHCL})
 		}
 	}
-	check(session{args: []string{"submit", "-"}, stdin: seaHCL, address: start(t, &world{refuse: gang.Refuse("%s", text)})})
+	check(session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, &fakeScheduler{submitErr: gang.Refuse("%s", text)})})
 	check(session{args: []string{"status", "-" + strings.ReplaceAll(text, "=", "")}, address: address})
 	check(session{args: []string{"submit", text}, address: address})
 }

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -27,7 +29,7 @@ func testVideos() (map[string]client.Video, []gang.Status) {
 	videos := make(map[string]client.Video)
 	for name, v := range map[string]client.Video{
 		"queued": {Status: client.VideoQueued, Stage: client.StageQueued, Reason: "the tenant has 4 active videos", QueuePosition: 7,
-			ExpectedStart: clock.Unix() + 840, DeadlineAt: clock.Unix() + 600, DeadlineAtRisk: true},
+			ExpectedStart: commandtest.Now.Unix() + 840, DeadlineAt: commandtest.Now.Unix() + 600, DeadlineAtRisk: true},
 		"running": {Status: client.VideoInProgress, Stage: client.StageRunning},
 		"done":    {Status: client.VideoCompleted, Stage: client.StageSucceeded},
 		"failed":  {Status: client.VideoFailed, Stage: client.StageFailed, Error: &client.VideoError{Code: "generation_failed", Message: "the model failed"}},
@@ -36,13 +38,13 @@ func testVideos() (map[string]client.Video, []gang.Status) {
 		"rejected": {Status: client.VideoFailed, Stage: client.StageRejected, Error: &client.VideoError{Code: "moderation.input.text", Message: "the prompt was rejected by moderation"},
 			Moderation: []client.Verdict{{Stage: "input", Flagged: true, Categories: []string{"violence"}, Scores: map[string]float64{"violence": 0.93}, Policy: "7c1d"}}},
 	} {
-		v.ID, v.Tenant, v.Tier, v.ModelVersion, v.Size, v.Seconds, v.CreatedAt = videoID(name), "acme", "production", "wan-2.2", "1280x720", "4", epoch.Unix()
+		v.ID, v.Tenant, v.Tier, v.ModelVersion, v.Size, v.Seconds, v.CreatedAt = videoID(name), "acme", "production", "wan-2.2", "1280x720", "4", commandtest.Epoch.Unix()
 		videos[v.ID] = v
 	}
 	var gangs []gang.Status
 	for name, state := range map[string]gang.State{"running": gang.Running, "done": gang.Succeeded, "failed": gang.Failed, "deleted": gang.Succeeded} {
 		g := gang.Status{Spec: &gang.Spec{Video: videoID(name)}, Record: gang.Record{
-			ID: video.ID(videoID(name)).GangID(), State: state, Tenant: "acme", Tier: "production", GPUs: 8, Accepted: after(0),
+			ID: video.ID(videoID(name)).GangID(), State: state, Tenant: "acme", Tier: "production", GPUs: 8, Accepted: commandtest.MillisAfter(0),
 		}}
 		if state == gang.Failed {
 			g.Why = "rank 3 said: CUDA out of memory"
@@ -55,7 +57,7 @@ func testVideos() (map[string]client.Video, []gang.Status) {
 // startWithVideos puts video routes in front of a world. Paths below forbidden get 403.
 func startWithVideos(t *testing.T, forbidden string) session {
 	videos, gangs := testVideos()
-	agent, err := url.Parse(start(t, &world{gangs: gangs}))
+	agent, err := url.Parse(startAgent(t, &fakeScheduler{gangs: gangs}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,8 +129,8 @@ func TestLookupVideo_TokenCannotReadGangs(t *testing.T) {
 func TestDownload_Video(t *testing.T) {
 	s, path := startWithVideos(t, ""), filepath.Join(t.TempDir(), "out.mp4")
 	s.args = []string{"download", videoID("done"), path}
-	code, _, errOut := play(t.Context(), s)
-	if got, err := os.ReadFile(path); code != exitOK || string(got) != videoFile {
+	code, _, errOut := runCLI(t.Context(), s)
+	if got, err := os.ReadFile(path); code != exit.OK || string(got) != videoFile {
 		t.Errorf("exit %d (%s); the file has %q (%v), want %q", code, errOut, got, err, videoFile)
 	}
 }

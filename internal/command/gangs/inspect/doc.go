@@ -1,0 +1,2 @@
+// Package inspect implements the commands that report the state of gangs: status, explain and wait.
+package inspect

@@ -1,0 +1,2 @@
+// Package remote implements the commands that connect to a running gang: exec and forward.
+package remote

@@ -1,0 +1,55 @@
+package run
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/gangd/gangd/internal/command/internal/display"
+	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/runfile"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// refuse prints the faults of the gang file under the names of the options that caused them.
+func (cmd *Command) refuse(err error) int {
+	refusal, refused := errors.AsType[*gang.RefusedError](err)
+	for _, fieldErr := range config.FieldErrors(err) {
+		origin := cmd.options.Origin(fieldErr.Field)
+		hint := cmd.hint(fieldErr.Field)
+		if refused && refusal.Code == gang.Unschedulable && fieldErr.Field == "template" {
+			origin = "-memory or -cpu" // which replace the template's resources
+			hint = "To see what the nodes have: gangd nodes NAME"
+		}
+		text := fieldErr.Problem
+		if rest, repeatsField := strings.CutPrefix(text, fieldErr.Field+" "); repeatsField {
+			text = origin + " " + rest
+		} else if origin != "" {
+			text = origin + ": " + text
+		}
+		fmt.Fprintln(cmd.status.Err, "Error:", display.HangingIndent(display.CleanLines(text)))
+		if hint != "" {
+			fmt.Fprintln(cmd.status.Err, hint)
+		}
+	}
+	if refused {
+		return exit.Refused
+	}
+	return exit.Usage
+}
+
+// hint says what to do about a refused attribute, where its gang file's advice does not apply.
+func (cmd *Command) hint(attribute string) string {
+	switch {
+	case attribute == "gpu":
+		return "-gpu names a model. For the number of GPUs, use -gpus."
+	case attribute == gang.OverrideProcesses && !cmd.options.HasDefaultTemplate():
+		return "To use the template's own setting, pass -processes= without a value."
+	case attribute == "template" && cmd.options.HasDefaultTemplate():
+		return "An operator must register the template " + strconv.Quote(runfile.DefaultTemplate) +
+			", and allow it for your tenant. See docs/operate/install.md#register-the-templates"
+	}
+	return ""
+}

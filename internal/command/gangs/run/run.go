@@ -1,0 +1,198 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/cmdline"
+	"github.com/gangd/gangd/internal/command/internal/connect"
+	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/fetch"
+	"github.com/gangd/gangd/internal/command/internal/gangfile"
+	"github.com/gangd/gangd/internal/command/internal/imageimport"
+	"github.com/gangd/gangd/internal/command/internal/runfile"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
+	"github.com/gangd/gangd/internal/command/internal/upload"
+	"github.com/gangd/gangd/internal/command/internal/view"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/safetext"
+)
+
+// runFileName stands for the generated gang file, and makes its project relative to the working directory.
+const runFileName = "-"
+
+// Command implements "gangd run".
+type Command struct {
+	options   *runfile.Options
+	connector connect.Connector
+	detach    bool
+	printFile bool
+	output    string
+
+	// program receives the program's output, and status receives gangd's own lines, all on standard error.
+	// Run sets both.
+	program, status *terminal.Terminal
+}
+
+// Describe returns the command's name and help text.
+func (*Command) Describe() cmdline.Description {
+	return cmdline.Description{
+		Name:      "run",
+		Arguments: " -- COMMAND [ARG...]",
+		Normalize: runfile.Normalize,
+		Synopsis:  "Run a command on GPUs, and stream its output",
+		Text: "Uploads the current directory without the files that git ignores, and runs COMMAND in a\n" +
+			"copy of it, once on each node. No shell interprets the arguments. The files that it\n" +
+			"writes there are its output. An untracked credential, such as .env or a private key, must\n" +
+			"be ignored, or named with -include.\n\n" +
+			"    gangd run -gpus 8 -checkpoint -o results -- python train.py --lr 3e-4\n\n" +
+			"A program that fails is not retried. One that is preempted or loses a node starts again.\n" +
+			"Ctrl-C or SIGTERM cancels the gang, but a closed terminal or a lost connection does not.\n\n" +
+			"Exits with the program's exit code, or 128 plus the number of the signal that killed it.\n" +
+			"Exits with 1 if the gang is refused or ends for another reason, or if lines of its output\n" +
+			"are missing, and with 130 after Ctrl-C or SIGTERM.",
+	}
+}
+
+// Flags declares the command's options.
+func (cmd *Command) Flags(t *terminal.Terminal, flags *flag.FlagSet) {
+	cmd.options = runfile.NewOptions(flags, t.Getenv)
+	flags.BoolVar(&cmd.detach, "detach", false, "Print the gang's ID and exit as soon as it is accepted.")
+	flags.BoolVar(&cmd.printFile, "print", false, "Print the equivalent gang file instead of running it.")
+	flags.StringVar(&cmd.output, "o", "", "After a success, download the output to `DIRECTORY`, which must be new or empty. The\nfinal checkpoint goes to DIRECTORY/"+gang.CheckpointFolder+".")
+	cmd.connector.Declare(flags)
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *Command) Run(ctx context.Context, t *terminal.Terminal, argv []string) int {
+	cmd.program = t
+	cmd.status = t.OnStderr()
+	if cmd.printFile {
+		return cmd.print(argv)
+	}
+	c, err := cmd.connector.Connect(ctx, t)
+	if err != nil {
+		return cmdline.FailConnect(ctx, t, err)
+	}
+	return cmd.submitAndFollow(ctx, c, argv)
+}
+
+// Check validates the options and arguments.
+func (cmd *Command) Check(argv []string) error {
+	switch {
+	case cmd.detach && cmd.output != "":
+		return errors.New("-o cannot be used with -detach; use gangd download afterwards")
+	case cmd.detach && cmd.options.Terminal:
+		return errors.New("-t cannot be used with -detach")
+	}
+	return cmd.options.Check(argv)
+}
+
+// print writes the gang file, if it is valid.
+func (cmd *Command) print(argv []string) int {
+	if !cmd.hasProject() {
+		cmd.options.Project = ""
+	}
+	file := cmd.options.File(argv)
+	if _, err := readRunFile(file, placeholderProject); err != nil {
+		return cmd.refuse(err)
+	}
+	_, _ = safetext.Unwrap(cmd.program.Out).Write(file.Source) // HCL escapes control characters
+	return exit.OK
+}
+
+func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv []string) int {
+	if cmd.output != "" {
+		if err := fetch.CheckDestination(cmd.output, true); err != nil {
+			fmt.Fprintf(cmd.status.Err, "Error: cannot write to %s: %v\n", cmd.output, err)
+			return exit.Usage
+		}
+	}
+	// A mistyped option should not wait for the project to be packed.
+	if _, err := readRunFile(cmd.options.File(argv), placeholderProject); err != nil {
+		return cmd.refuse(err)
+	}
+	uploads := upload.NewUploader(ctx, c)
+	archive, err := cmd.packProject(ctx, uploads)
+	if err != nil {
+		return cmdline.Fail(ctx, cmd.status, err)
+	}
+	if len(archive.Parts) == 0 {
+		cmd.options.Project = ""
+	}
+	request, err := readRunFile(cmd.options.File(argv), archive.IDs())
+	if err != nil {
+		return cmd.refuse(err)
+	}
+	if err := uploads.SendProjects(ctx, cmd.status.Err, archive); err != nil {
+		return cmdline.Fail(ctx, cmd.status, err)
+	}
+
+	if ctx.Err() != nil {
+		return exit.Interrupted
+	}
+	// A closed pipe, as after "| head", must not kill the command before it has cancelled its gang, or said that it continues.
+	signal.Ignore(syscall.SIGPIPE)
+	accepted, err := cmd.submit(ctx, c, request)
+	if refusal := gangfile.AsRefusal(err); errors.As(refusal, new(*gang.RefusedError)) {
+		return cmd.refuse(refusal)
+	}
+	if err != nil {
+		return cmdline.Fail(ctx, cmd.status, err)
+	}
+	return cmd.cancelOnInterrupt(ctx, c, accepted.Gangs[0], func() int {
+		switch {
+		case ctx.Err() != nil:
+			return exit.Interrupted
+		case cmd.detach:
+			return view.PrintIDs(cmd.program, accepted, false)
+		case cmd.options.Terminal:
+			return cmd.attach(ctx, c, accepted.Gangs[0], argv)
+		}
+		return cmd.follow(ctx, c, accepted.Gangs)
+	})
+}
+
+// placeholderProject lets a gang file be validated without reading its project.
+var placeholderProject = []string{"sha256:" + strings.Repeat("0", 64)}
+
+// readRunFile returns the request for a generated gang file, whose project has these upload IDs.
+func readRunFile(file runfile.File, project []string) ([]byte, error) {
+	name := cmdline.FileName(runFileName)
+	request, err := config.ExpandVariables(name, file.Source, config.VariableInputs{Assignments: file.Assignments})
+	if err != nil {
+		return nil, err
+	}
+	request, err = config.ResolveProjects(name, request, func(string, []string) ([]string, error) { return project, nil })
+	if err != nil {
+		return nil, err
+	}
+	_, err = gangfile.Parse(runFileName, request)
+	return request, err
+}
+
+// submit continues after an interrupt until it knows whether there is a gang to cancel.
+func (cmd *Command) submit(ctx context.Context, c *client.Client, request []byte) (client.Gangs, error) {
+	submitting, abort := withInterruptGrace(ctx)
+	defer abort()
+	var withdrawn bool
+	importing := func() { // the agent has just answered that no gang exists yet
+		if ctx.Err() != nil {
+			withdrawn = true
+			abort()
+		}
+	}
+	accepted, err := imageimport.Await(cmd.status, c, importing, func(c *client.Client) (client.Gangs, error) { return c.SubmitFile(submitting, request) })
+	if err != nil && ctx.Err() != nil && !withdrawn && connect.IsOutage(err) {
+		cmd.status.Warn("the agent has not answered, and may have accepted the gang. To check: gangd status")
+	}
+	imageimport.PrintWarnings(cmd.status, accepted)
+	return accepted, err
+}

@@ -1,0 +1,168 @@
+// Package checkpointdir writes a downloaded checkpoint to a local directory, whole or not at all.
+//
+// Contents are staged beside that directory under their digests, so that a later download, of the
+// same checkpoint or a newer one, fetches only what is missing:
+//
+//	PATH.gangd-partial/SHA256.part  the beginning of a file
+//	PATH.gangd-partial/SHA256       a verified file
+//	PATH.gangd-partial/tree/        the directory, until it is moved to PATH
+//
+// If PATH exists, they are in PATH/.gangd-partial instead.
+package checkpointdir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/destination"
+)
+
+const (
+	stagingSuffix = destination.StagingPrefix + "partial"
+	partSuffix    = ".part"
+	treeName      = "tree"
+	// transfers is how many files are fetched at once.
+	transfers = 8
+)
+
+// Staging is a download in progress.
+type Staging struct {
+	target      string
+	path        string
+	root        *os.Root
+	lock        *os.File
+	done, total atomic.Int64
+}
+
+// Source completes and verifies the local copy of a file, like Client.DownloadCheckpointFile.
+type Source func(ctx context.Context, f client.CheckpointFile, local io.ReadWriter) error
+
+// Open starts or continues a download to target, which must be new or empty.
+func Open(target string) (_ *Staging, err error) {
+	s := &Staging{target: filepath.Clean(target)}
+	dir, err := destination.StagingDir(s.target)
+	if err != nil {
+		return nil, fmt.Errorf("cannot write to %s: %w", target, err)
+	}
+	s.path = s.target + stagingSuffix
+	if dir == s.target && !isOwnDirectory(s.path) { // an earlier download may have begun before it existed
+		s.path = filepath.Join(dir, stagingSuffix)
+	}
+	if err := os.Mkdir(s.Path(), 0o700); err != nil && !isOwnDirectory(s.Path()) {
+		return nil, err
+	}
+	if s.root, err = os.OpenRoot(s.Path()); err != nil {
+		return nil, err
+	}
+	s.lock, err = s.root.Open(".")
+	if err == nil && errors.Is(syscall.Flock(int(s.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
+		err = fmt.Errorf("another download to %s is in progress", target)
+	}
+	if err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+func isOwnDirectory(path string) bool {
+	info, err := os.Lstat(path)
+	return err == nil && info.IsDir() && int(info.Sys().(*syscall.Stat_t).Uid) == os.Geteuid()
+}
+
+// Path returns the staging directory.
+func (s *Staging) Path() string { return s.path }
+
+// Progress returns the bytes that the current Fetch has, and those that it needs in all.
+func (s *Staging) Progress() (done, total int64) { return s.done.Load(), s.total.Load() }
+
+// Close leaves an unpublished download for the next Open.
+func (s *Staging) Close() {
+	s.lock.Close()
+	s.root.Close()
+}
+
+// Fetch stages the contents of files, and deletes all others.
+func (s *Staging) Fetch(ctx context.Context, files []client.CheckpointFile, from Source) error {
+	s.done.Store(0)
+	s.total.Store(0)
+	contents := make(map[string]client.CheckpointFile)
+	for _, f := range files {
+		if _, known := contents[f.SHA256]; !known && f.Type == client.FileRegular {
+			contents[f.SHA256] = f
+			s.total.Add(f.Bytes)
+		}
+	}
+	staged, err := fs.ReadDir(s.root.FS(), ".")
+	for _, entry := range staged {
+		if _, needed := contents[strings.TrimSuffix(entry.Name(), partSuffix)]; !needed && err == nil {
+			err = s.root.RemoveAll(entry.Name())
+		}
+	}
+	if err != nil {
+		return err
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(transfers)
+	for _, f := range contents {
+		group.Go(func() error { return s.fetchFile(ctx, f, from) })
+	}
+	return group.Wait()
+}
+
+func (s *Staging) fetchFile(ctx context.Context, f client.CheckpointFile, from Source) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if info, err := s.root.Lstat(f.SHA256); err == nil && info.Size() == f.Bytes {
+		s.done.Add(f.Bytes)
+		return nil
+	}
+	name := f.SHA256 + partSuffix
+	part, err := s.root.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return err
+	}
+	if err = from(ctx, f, meteredFile{ctx, part, &s.done}); err == nil {
+		err = part.Sync() // the next download trusts the final name, also after a crash
+	}
+	switch err = errors.Join(err, part.Close()); {
+	case errors.Is(err, client.ErrChecksum):
+		return errors.Join(err, s.root.Remove(name))
+	case err != nil:
+		return err
+	}
+	return s.root.Rename(name, f.SHA256)
+}
+
+// meteredFile counts the bytes that are read and written. Reads fail once ctx has ended.
+type meteredFile struct {
+	ctx   context.Context
+	file  *os.File
+	bytes *atomic.Int64
+}
+
+func (m meteredFile) Read(p []byte) (int, error) {
+	if err := m.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return m.count(m.file.Read(p))
+}
+
+func (m meteredFile) Write(p []byte) (int, error) { return m.count(m.file.Write(p)) }
+
+func (m meteredFile) count(n int, err error) (int, error) {
+	m.bytes.Add(int64(n))
+	return n, err
+}

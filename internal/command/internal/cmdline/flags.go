@@ -1,0 +1,57 @@
+package cmdline
+
+import (
+	"errors"
+	"flag"
+	"strings"
+)
+
+// StringList is an option that may be given several times.
+type StringList []string
+
+func (p *StringList) String() string { return strings.Join(*p, ", ") }
+
+// Set adds one.
+func (p *StringList) Set(path string) error {
+	*p = append(*p, path)
+	return nil
+}
+
+// ExactArgs returns an error with the message unless there are n arguments.
+func ExactArgs(args []string, n int, message string) error {
+	if len(args) != n {
+		return errors.New(message)
+	}
+	return nil
+}
+
+// CountTrue returns how many of the conditions hold. It serves to check options that exclude each other.
+func CountTrue(conditions ...bool) int {
+	n := 0
+	for _, holds := range conditions {
+		if holds {
+			n++
+		}
+	}
+	return n
+}
+
+func IsSet(flags *flag.FlagSet, name string) (set bool) {
+	flags.Visit(func(f *flag.Flag) { set = set || f.Name == name })
+	return set
+}
+
+// SingleValueVar rejects an empty or repeated value. Otherwise an unset shell variable would
+// select every gang.
+func SingleValueVar[S ~string](flags *flag.FlagSet, into *S, name, usage string) {
+	flags.Func(name, usage, func(value string) error {
+		switch {
+		case strings.Trim(value, ", ") == "":
+			return errors.New("must not be empty")
+		case *into != "":
+			return errors.New("may be given only once")
+		}
+		*into = S(value)
+		return nil
+	})
+}

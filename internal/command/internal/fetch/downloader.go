@@ -1,0 +1,165 @@
+package fetch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/display"
+	"github.com/gangd/gangd/internal/command/internal/lookup"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
+	"github.com/gangd/gangd/internal/command/internal/view"
+)
+
+// Downloader writes the output of gangs, arrays and videos.
+type Downloader struct {
+	Terminal      *terminal.Terminal
+	AcceptPartial bool
+	Attempt       int
+}
+
+func (d *Downloader) ByID(ctx context.Context, c *client.Client, prefix, path string) error {
+	found, err := lookup.Find(ctx, d.Terminal, c, prefix, lookup.ToDownload)
+	if err != nil {
+		return err
+	} else if d.Attempt != 0 && (found.Array != nil || found.Video != nil) {
+		return errors.New("-attempt needs the ID of a single gang")
+	} else if found.Array != nil {
+		return d.Array(ctx, c, *found.Array, path)
+	} else if found.Video != nil {
+		return d.report(found.Video.ID, path, downloadVideo(ctx, c, *found.Video, path))
+	}
+	id, err := found.GangID()
+	if err != nil {
+		return err
+	}
+	g, err := c.Gang(ctx, id)
+	if err == nil {
+		g, err = d.awaitEnd(ctx, c, g)
+	}
+	switch {
+	case err != nil:
+		return err
+	case g.State == client.Succeeded && (d.Attempt == 0 || d.Attempt == g.Attempt):
+		return d.report(id, path, d.result(ctx, c, g, path))
+	case !g.State.Terminal() && d.Attempt == 0:
+		hint := checkpointHint(g)
+		if len(g.PartialAttempts) > 0 {
+			hint += "; for the partial output of " + view.AttemptList(g.PartialAttempts) + ", use -attempt N"
+		}
+		return fmt.Errorf("%s is %s and has no output yet%s", id, g.State, hint)
+	}
+	if err := d.report(id, path, d.partial(ctx, c, g, path)); err != nil || d.AcceptPartial || d.Attempt != 0 {
+		return err
+	}
+	return fmt.Errorf("the output is partial, so the exit code is 1. The files are in %s, and need no second download; -partial changes only the exit code", path)
+}
+
+// report says whose output path holds, unless err means that nothing was written. It returns err.
+func (d *Downloader) report(id, path string, err error) error {
+	if err == nil || errors.Is(err, errIncomplete) {
+		fmt.Fprintf(d.Terminal.Out, "Wrote the output of %s to %s\n", id, path)
+	}
+	return err
+}
+
+// checkpointHint ends an error about missing output, if the gang has a checkpoint to download.
+func checkpointHint(g client.Gang) string {
+	if !view.HasCheckpoint(g, time.Now()) {
+		return ""
+	}
+	return "; for its checkpoint, use -checkpoint"
+}
+
+// awaitEnd waits for a gang that is stopping, as it is right after a cancel, or whose files are being uploaded.
+func (d *Downloader) awaitEnd(ctx context.Context, c *client.Client, g client.Gang) (client.Gang, error) {
+	if g.State == client.Finishing && (d.Attempt == 0 || d.Attempt == g.Attempt) {
+		fmt.Fprintf(d.Terminal.Err, "Waiting for %s, which is %s\n", g.ID, display.Clean(view.ChangeText(g)))
+		return c.Wait(ctx, g.ID)
+	}
+	if g.State != client.Stopping {
+		return g, nil
+	}
+	if view.IsHeld(g) {
+		return g, fmt.Errorf("gang %s is %s", g.ID, g.Reason)
+	}
+	return c.Wait(ctx, g.ID)
+}
+
+// result writes the output of a gang that has succeeded.
+func (d *Downloader) result(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+	view.WarnAboutOutput(d.Terminal, g, view.OutputNotes(g))
+	err := downloadOutput(ctx, d.Terminal, c, g, d.Attempt, path)
+	if errors.Is(err, errNoOutput) {
+		return noOutputError(d.Terminal, g, path)
+	}
+	return err
+}
+
+// partial writes the output of attempts that did not succeed.
+func (d *Downloader) partial(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+	if g.OutputWarning != "" {
+		view.WarnAboutOutput(d.Terminal, g, []string{g.OutputWarning})
+	}
+	return downloadOutput(ctx, d.Terminal, c, g, d.Attempt, path)
+}
+
+// Array writes the output of each element that has ended to dir/INDEX or dir/INDEX.partial.
+func (d *Downloader) Array(ctx context.Context, c *client.Client, a client.Array, dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	ended := true
+	var withoutOutput []client.Gang
+	var incomplete error
+	for _, g := range a.Gangs {
+		path := filepath.Join(dir, strconv.Itoa(g.Array.Index))
+		g, err := d.awaitEnd(ctx, c, g)
+		switch {
+		case err != nil:
+		case g.State == client.Succeeded:
+			if hasSingleFile(g) {
+				path += filepath.Ext(g.Artifact.Key)
+			}
+			view.WarnAboutOutput(d.Terminal, g, view.OutputNotes(g))
+			err = downloadOutput(ctx, d.Terminal, c, g, 0, path)
+		case g.State.Terminal() && g.Attempt > 0:
+			err = d.partial(ctx, c, g, path+".partial")
+		}
+		switch {
+		case errors.Is(err, errIncomplete):
+			incomplete = err
+		case errors.Is(err, errNoOutput) && g.State == client.Succeeded:
+			withoutOutput = append(withoutOutput, g)
+		case err != nil && !errors.Is(err, errNoOutput):
+			return err
+		}
+		ended = ended && g.State.Terminal()
+	}
+	if a.State != client.Succeeded && !(d.AcceptPartial && ended) {
+		return fmt.Errorf("%s is incomplete: %s has %s", dir, a.ID, view.CountsText(a))
+	}
+	return d.report(a.ID, dir, cmp.Or(incomplete, d.elementsWithoutOutput(a, withoutOutput, dir)))
+}
+
+// elementsWithoutOutput returns an error if any elements of an array have succeeded without output.
+func (d *Downloader) elementsWithoutOutput(a client.Array, elements []client.Gang, dir string) error {
+	if len(elements) == 0 {
+		return nil
+	}
+	var indexes []int
+	hint := ""
+	for _, g := range elements {
+		indexes = append(indexes, g.Array.Index)
+		if g.HasFinalCheckpoint(d.Terminal.Now()) {
+			hint = fmt.Sprintf(". For the final checkpoints: gangd download -checkpoint %s PATH", a.ID)
+		}
+	}
+	return fmt.Errorf("%s is incomplete: index %s of %s succeeded without output%s", dir, display.Ranges(indexes), a.ID, hint)
+}

@@ -1,0 +1,113 @@
+package fetch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/display"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
+	"github.com/gangd/gangd/internal/command/internal/view"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/dirtar"
+)
+
+var (
+	errNoOutput = errors.New("no output")
+	// errIncomplete follows a download that has written all that there is.
+	errIncomplete = errors.New("the program wrote files that could not be stored")
+)
+
+// downloadOutput writes to path what a gang wrote in one attempt or, for 0, in all.
+// The error wraps errNoOutput if there is nothing, and errIncomplete if a success lacks a regular file.
+func downloadOutput(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, attempt int, path string) error {
+	succeeded := g.State == client.Succeeded && (attempt == 0 || attempt == g.Attempt)
+	if succeeded && hasSingleFile(g) {
+		return writeAtomically(path, func(w io.Writer) error { return c.DownloadArtifact(ctx, g, w) })
+	}
+	listing, err := awaitUploads(ctx, t, c, g.ID, attempt)
+	if err != nil {
+		return err
+	}
+	known := view.OutputNotes(g)
+	view.WarnAboutOutput(t, g, slices.DeleteFunc(listing.Warnings, func(w string) bool { return slices.Contains(known, display.Clean(w)) }))
+
+	// What an earlier attempt left in its checkpoint directory is not a result by itself.
+	isResult := func(p client.OutputPart) bool { return !succeeded || !p.Checkpoint || p.Attempt == g.Attempt }
+	if slices.ContainsFunc(listing.Parts, isResult) {
+		err = writeDirectory(path, func(dir *os.Root) error { return mergeParts(ctx, c, g.ID, listing.Parts, dir) })
+	} else if !succeeded || !listing.Incomplete {
+		return fmt.Errorf("%s (%s): %w%s", g.ID, g.State, errNoOutput, checkpointHint(g))
+	}
+	switch {
+	case err != nil:
+		return err
+	case !succeeded:
+		describePartial(t, g, listing, path)
+	case listing.Incomplete:
+		return fmt.Errorf("%s is incomplete: %w", path, errIncomplete)
+	}
+	return nil
+}
+
+// hasSingleFile reports whether a runner has named one file as the gang's result.
+func hasSingleFile(g client.Gang) bool { return g.Artifact != nil && len(g.Outputs) == 0 }
+
+// awaitUploads lists a gang's files once its nodes have uploaded them.
+func awaitUploads(ctx context.Context, t *terminal.Terminal, c *client.Client, id string, attempt int) (client.OutputListing, error) {
+	listing, err := c.Output(ctx, id, attempt)
+	if listing.UploadingUntil != 0 {
+		fmt.Fprintf(t.Err, "Waiting for the nodes to upload the output of %s\n", id)
+	}
+	delays := retry.Exponential(100*time.Millisecond, 5*time.Second)
+	for err == nil && listing.UploadingUntil != 0 {
+		if err := retry.Sleep(ctx, delays.NextBackOff()); err != nil {
+			return listing, err
+		}
+		listing, err = c.Output(ctx, id, attempt)
+	}
+	return listing, err
+}
+
+func mergeParts(ctx context.Context, c *client.Client, id string, listed []client.OutputPart, dir *os.Root) error {
+	parts := make([]gang.OutputPart, len(listed))
+	for i, p := range listed {
+		parts[i] = gang.OutputPart(p)
+	}
+	return dirtar.Merge(dir, parts, func(p gang.OutputPart, w io.Writer) error {
+		return c.DownloadOutputPart(ctx, id, client.OutputPart(p), w)
+	})
+}
+
+// describePartial says whose files a download has. A node that was lost cannot report whether it had any.
+func describePartial(t *terminal.Terminal, g client.Gang, listing client.OutputListing, path string) {
+	var attempts, members, absent []int
+	for _, p := range listing.Parts {
+		attempts = append(attempts, p.Attempt)
+		members = append(members, p.Member)
+	}
+	slices.Sort(members)
+	for member := range g.Size() / max(1, g.PerNode) {
+		if !slices.Contains(members, member) {
+			absent = append(absent, member)
+		}
+	}
+	if absent != nil {
+		view.WarnAboutOutput(t, g, []string{memberList(absent) + " wrote no files, or lost them, for example with a node"})
+	}
+	fmt.Fprintf(t.Err, "Wrote partial output of %s (%s) to %s: %s of %d, %s%s\n",
+		g.ID, g.State, path, view.AttemptList(slices.Compact(attempts)), g.Attempt, memberList(slices.Compact(members)), checkpointHint(g))
+}
+
+func memberList(members []int) string {
+	if len(members) == 1 {
+		return "member " + display.Ranges(members)
+	}
+	return "members " + display.Ranges(members)
+}

@@ -1,0 +1,71 @@
+package fetch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"mime"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
+	"github.com/gangd/gangd/internal/command/internal/view"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// SubmitResult implements the option -o for a gang that has succeeded. It writes the gang's output to path, with
+// its final checkpoint in a folder or, without output, in its place. It returns what it wrote, for a message: the path with any remark.
+func SubmitResult(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, path string) (written string, err error) {
+	err = downloadOutput(ctx, t, c, g, 0, path)
+	switch {
+	case (err == nil || errors.Is(err, errIncomplete)) && g.HasFinalCheckpoint(t.Now()):
+		return path + " (a directory, with the final checkpoint)", cmp.Or(addFinalCheckpoint(ctx, t, c, g, path), err)
+	case !errors.Is(err, errNoOutput):
+		return path + typeMismatchNote(path, g.Artifact), err
+	case g.FinalCheckpoint == nil:
+		return "", noOutputError(t, g, path)
+	}
+	_, err = downloadCheckpoint(ctx, t, c, g, path)
+	return path + " (the final checkpoint)", err
+}
+
+// addFinalCheckpoint writes a gang's final checkpoint beside its output in dir.
+func addFinalCheckpoint(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	path := filepath.Join(dir, gang.CheckpointFolder)
+	if _, err := os.Lstat(path); err == nil { // the output has that name too
+		path += ".final"
+	}
+	_, err := downloadCheckpoint(ctx, t, c, g, path)
+	return err
+}
+
+// noOutputError says that a gang has succeeded without output, and where its final checkpoint is.
+func noOutputError(t *terminal.Terminal, g client.Gang, path string) error {
+	problem := fmt.Sprintf("%s succeeded without output, so %s was not written", g.ID, path)
+	if g.HasFinalCheckpoint(t.Now()) {
+		return fmt.Errorf("%s. It has a final checkpoint: gangd download -checkpoint %s %s", problem, g.ID, path)
+	}
+	if text := view.FinalCheckpointText(t, g); text != "" {
+		return fmt.Errorf("%s. Its final checkpoint %s", problem, text)
+	}
+	return errors.New(problem)
+}
+
+// typeMismatchNote says what an artifact is that was saved under a name for another kind
+// of file; it is empty where the name fits, or tells nothing.
+func typeMismatchNote(path string, a *client.Artifact) string {
+	if a == nil || a.ContentType == gang.DirectoryType { // without one, all files are of earlier attempts
+		return " (a directory)"
+	}
+	named, actual := filepath.Ext(path), filepath.Ext(a.Key)
+	if named == "" || actual == "" || strings.EqualFold(named, actual) || mime.TypeByExtension(named) == mime.TypeByExtension(actual) && mime.TypeByExtension(actual) != "" {
+		return ""
+	}
+	return fmt.Sprintf(" (warning: the content is %s, which does not match the extension)", cmp.Or(a.ContentType, "a "+actual+" file"))
+}

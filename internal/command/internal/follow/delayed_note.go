@@ -1,0 +1,26 @@
+package follow
+
+import "time"
+
+// noteDelay keeps submit quiet about members that only take a little longer to finish.
+const noteDelay = time.Minute
+
+// delayedNote shows a text once it has applied for noteDelay.
+type delayedNote struct {
+	show  func(string)
+	text  string
+	timer *time.Timer
+}
+
+// set replaces the text. An empty one is not shown.
+func (n *delayedNote) set(text string) {
+	if text == n.text {
+		return
+	}
+	if n.timer != nil {
+		n.timer.Stop()
+	}
+	if n.text = text; text != "" {
+		n.timer = time.AfterFunc(noteDelay, func() { n.show(text) })
+	}
+}

@@ -1,0 +1,87 @@
+package lookup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
+)
+
+// AllGangs returns the gangs of all pages. It warns if the archive was not fully listed.
+func AllGangs(ctx context.Context, t *terminal.Terminal, c *client.Client, filter client.GangFilter) ([]client.Gang, error) {
+	gangs := []client.Gang{}
+	for g, err := range c.AllGangs(ctx, filter) {
+		if why, ok := errors.AsType[client.Incomplete](err); ok {
+			WarnIncomplete(t, why)
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		gangs = append(gangs, g)
+	}
+	return gangs, nil
+}
+
+// Selection is what a command's arguments or filters select. Videos are selected only by ID.
+type Selection struct {
+	client.Gangs
+	Videos []client.Video `json:"videos,omitempty"`
+}
+
+// Select returns what the arguments name or, without any, the gangs that match the filter.
+func Select(ctx context.Context, t *terminal.Terminal, c *client.Client, args []string, filter client.GangFilter, purpose Intent) (Selection, error) {
+	if len(args) == 0 {
+		filter.Sort = client.SortNewest // later submissions cannot extend the list
+		gangs, err := AllGangs(ctx, t, c, filter)
+		slices.Reverse(gangs)
+		return Selection{Gangs: client.Gangs{Gangs: gangs, Total: len(gangs)}}, err
+	}
+	gangs := []client.Gang{}
+	var videos []client.Video
+	seen := make(map[string]bool)
+	for _, arg := range args {
+		found, err := Find(ctx, t, c, arg, purpose)
+		if err != nil {
+			return Selection{}, err
+		}
+		if v := found.Video; v != nil {
+			if !seen[v.ID] {
+				videos, seen[v.ID] = append(videos, *v), true
+			}
+			continue
+		}
+		named, err := GangsOf(ctx, c, found)
+		if err != nil {
+			return Selection{}, err
+		}
+		for _, g := range named {
+			if !seen[g.ID] {
+				gangs, seen[g.ID] = append(gangs, g), true
+			}
+		}
+	}
+	return Selection{client.Gangs{Gangs: gangs, Total: len(gangs)}, videos}, nil
+}
+
+// ListPages follows short pages, up to a number of requests, until it has filter.Limit gangs.
+func ListPages(ctx context.Context, c *client.Client, filter client.GangFilter, requests int) (client.Gangs, error) {
+	limit, whole := cmp.Or(filter.Limit, api.DefaultListLimit), filter.Cursor == ""
+	list, err := c.Gangs(ctx, filter)
+	for ; err == nil && list.Next != "" && len(list.Gangs) < limit && requests > 1; requests-- {
+		var page client.Gangs
+		filter.Cursor, filter.Limit = list.Next, limit-len(list.Gangs)
+		page, err = c.Gangs(ctx, filter)
+		list.Gangs, list.Next, list.Incomplete = append(list.Gangs, page.Gangs...), page.Next, cmp.Or(list.Incomplete, page.Incomplete)
+		list.Total, list.TotalIsMinimum = max(list.Total, len(list.Gangs)), !whole || list.Next != "" || list.Incomplete != ""
+	}
+	return list, err
+}
+
+func WarnIncomplete(t *terminal.Terminal, why client.Incomplete) {
+	fmt.Fprintf(t.Err, "Warning: older finished gangs may be missing, because %v\n", why)
+}

@@ -1,0 +1,52 @@
+package lookup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/view"
+	"github.com/gangd/gangd/internal/video"
+)
+
+var ErrNoGang = errors.New("has no gang")
+
+// IsVideoArgument cannot be true for a gang, whose name has no underscore.
+func IsVideoArgument(arg string) bool { return strings.HasPrefix(arg, "video_") }
+
+// isHidden reports whether an object is missing, or the token may not read it.
+func isHidden(err error) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && (e.StatusCode == http.StatusNotFound || e.StatusCode == http.StatusForbidden)
+}
+
+// lookupVideo finds a video and its gang. Either can be absent: a viewer may read only the gang,
+// a token with the scope "videos" only the video, and a deleted video leaves its gang behind.
+func lookupVideo(ctx context.Context, c *client.Client, arg string) (Target, error) {
+	id, err := video.ParseID(arg)
+	if err != nil {
+		return Target{}, err
+	}
+	v, videoErr := c.Video(ctx, arg)
+	if videoErr != nil && !isHidden(videoErr) {
+		return Target{}, videoErr
+	}
+	found := Target{ID: string(id.GangID())}
+	_, err = c.Gang(ctx, found.ID)
+	switch {
+	case videoErr == nil && IsNotFound(err):
+		found.Video, found.NoSingleGang = &v, fmt.Errorf("%s %w; its stage is %s", arg, ErrNoGang, view.VideoOutcome(v))
+	case videoErr == nil:
+		found.Video, found.NoSingleGang = &v, err
+	case IsNotFound(videoErr) && isHidden(err):
+		return Target{}, fmt.Errorf("video %s not found", arg)
+	case IsNotFound(err):
+		return Target{}, fmt.Errorf("%s has no gang, and the video cannot be read: %w", arg, videoErr)
+	default:
+		found.NoSingleGang = err
+	}
+	return found, nil
+}

@@ -1,0 +1,137 @@
+package project
+
+import (
+	"archive/tar"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/gangd/gangd/internal/command/internal/credential"
+)
+
+// findings is what the user must know about some entries.
+type findings struct {
+	warnings    []string
+	crlf        []string // scripts with Windows line endings
+	credentials []credential.Finding
+}
+
+// entryWriter writes a segment's entries in tar format, and examines them.
+type entryWriter struct {
+	findings
+	tree    *tree
+	archive *tar.Writer
+	buffer  []byte
+	// beforeFile is called with the start of each regular file, before its header is written.
+	beforeFile func(head []byte) error
+}
+
+// writeEntries writes the part of the tar archive that belongs to a segment.
+func (t *tree) writeEntries(ctx context.Context, s segment, to io.Writer, beforeFile func(head []byte) error) (findings, error) {
+	w := entryWriter{tree: t, archive: tar.NewWriter(to), buffer: make([]byte, credential.HeadBytes), beforeFile: beforeFile}
+	for _, f := range s.files {
+		if err := w.write(ctx, f); err != nil {
+			return findings{}, fmt.Errorf("pack %q: %w", f.name, err)
+		}
+	}
+	if !s.last {
+		return w.findings, nil
+	}
+	for _, dir := range t.dirs {
+		if err := w.archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: dir + "/", Mode: 0o755}); err != nil {
+			return findings{}, fmt.Errorf("pack %q: %w", dir, err)
+		}
+	}
+	return w.findings, w.archive.Close()
+}
+
+func (w *entryWriter) write(ctx context.Context, f file) error {
+	if !f.Mode().IsRegular() {
+		return w.writeLink(f.name)
+	}
+	content, err := os.OpenFile(filepath.Join(w.tree.root, f.name), os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	info, err := content.Stat() // it may have been saved again since it was listed
+	if err != nil {
+		return err
+	}
+	chunk, err := w.read(ctx, content, info.Size())
+	if err != nil {
+		return err
+	}
+	w.examine(f, chunk)
+	if err := w.beforeFile(chunk); err != nil {
+		return err
+	}
+	if err := w.archive.WriteHeader(&tar.Header{Name: f.name, Size: info.Size(), Mode: 0o644 | int64(info.Mode()&0o111)}); err != nil {
+		return err
+	}
+	for left := info.Size(); left > 0; {
+		if _, err := w.archive.Write(chunk); err != nil {
+			return err
+		}
+		left -= int64(len(chunk))
+		if chunk, err = w.read(ctx, content, left); err != nil {
+			return err
+		}
+	}
+	return w.archive.Flush()
+}
+
+// read returns the next chunk of a file that has so many bytes left. It is valid until the next call.
+func (w *entryWriter) read(ctx context.Context, content io.Reader, left int64) ([]byte, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	chunk := w.buffer[:min(left, int64(len(w.buffer)))]
+	_, err := io.ReadFull(content, chunk)
+	return chunk, err
+}
+
+// examine looks at the bytes that are packed, so a file cannot change in between.
+func (w *entryWriter) examine(f file, head []byte) {
+	if isCRLFScript(head, f) {
+		w.crlf = append(w.crlf, f.name)
+	}
+	if f.explicit {
+		return
+	}
+	if found, ok := w.tree.Finder.Examine(w.tree.root, f.name, head); ok {
+		w.credentials = append(w.credentials, found)
+	}
+}
+
+// isCRLFScript goes by the first line. A node cannot explain such a script's failure once env or a shell has started.
+func isCRLFScript(head []byte, info os.FileInfo) bool {
+	line, _, _ := strings.Cut(string(head[:min(len(head), 256)]), "\n")
+	return strings.HasSuffix(line, "\r") && (filepath.Ext(info.Name()) == ".sh" || info.Mode()&0o111 != 0 && strings.HasPrefix(line, "#!"))
+}
+
+// writeLink keeps a link's target, except that an absolute path into the project becomes relative.
+func (w *entryWriter) writeLink(name string) error {
+	t := w.tree
+	local := filepath.Join(t.root, name)
+	target, err := os.Readlink(local)
+	if err != nil {
+		return err
+	}
+	resolved, _ := filepath.EvalSymlinks(local) // empty if the link dangles
+	within, inside := strings.CutPrefix(resolved+"/", t.root+"/")
+	if inside && (filepath.IsAbs(target) || !filepath.IsLocal(filepath.Join(filepath.Dir(name), target))) {
+		target, _ = filepath.Rel(filepath.Dir(local), resolved) // both are absolute
+	}
+	exact := strings.TrimSuffix(within, "/")
+	hasFile := slices.ContainsFunc(t.files, func(f file) bool { return f.name == exact || strings.HasPrefix(f.name, within) })
+	if !inside || !hasFile && !slices.Contains(t.dirs, exact) {
+		w.warnings = append(w.warnings, fmt.Sprintf("%q links to %q, which is not uploaded", name, target))
+	}
+	return w.archive.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target})
+}

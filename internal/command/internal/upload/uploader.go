@@ -1,0 +1,156 @@
+package upload
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/display"
+	"github.com/gangd/gangd/internal/command/internal/project"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const parallelUploads = 4
+
+// Uploader sends the files and parts of projects that the cluster does not have yet.
+type Uploader struct {
+	client *client.Client
+	// stored asks the cluster once for the IDs of the caller's uploads.
+	stored func() (map[string]bool, error)
+}
+
+// pendingUpload is content that a submission names.
+type pendingUpload struct {
+	id    string
+	bytes int64
+	send  func(context.Context) error
+}
+
+func NewUploader(ctx context.Context, c *client.Client) *Uploader {
+	return &Uploader{client: c, stored: sync.OnceValues(func() (map[string]bool, error) {
+		list, err := c.Uploads(ctx)
+		ids := make(map[string]bool)
+		for _, upload := range list.Uploads {
+			ids[upload.ID] = true
+		}
+		return ids, err
+	})}
+}
+
+// Has is false if the cluster cannot be asked. Sending then reports why.
+func (u *Uploader) Has(id string) bool {
+	stored, _ := u.stored()
+	return stored[id]
+}
+
+// AssumeStored stands for uploader.has in a command that only checks a gang file.
+func AssumeStored(string) bool { return true }
+
+// sendMissing returns how many bytes it has sent. At most one full-size file's bytes are in flight,
+// so that sharing a slow link makes no request exceed the agent's timeout.
+func (u *Uploader) sendMissing(ctx context.Context, uploads []pendingUpload) (sent int64, _ error) {
+	if len(uploads) == 0 {
+		return 0, nil
+	}
+	stored, err := u.stored()
+	if err != nil {
+		return 0, fmt.Errorf("list the uploads: %w", err)
+	}
+	skip := maps.Clone(stored)
+	inFlight := semaphore.NewWeighted(gang.MaxFileBytes)
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelUploads)
+	for _, upload := range uploads {
+		if skip[upload.id] {
+			continue
+		}
+		skip[upload.id] = true
+		sent += upload.bytes
+		group.Go(func() error {
+			if err := inFlight.Acquire(ctx, upload.bytes); err != nil {
+				return err
+			}
+			defer inFlight.Release(upload.bytes)
+			return upload.send(ctx)
+		})
+	}
+	return sent, group.Wait()
+}
+
+// SendFiles uploads local files, by upload ID.
+func (u *Uploader) SendFiles(ctx context.Context, files map[string]localFile) error {
+	var uploads []pendingUpload
+	for _, id := range slices.Sorted(maps.Keys(files)) {
+		send := func(ctx context.Context) error { return u.sendFile(ctx, id, files[id]) }
+		uploads = append(uploads, pendingUpload{id: id, bytes: files[id].bytes, send: send})
+	}
+	_, err := u.sendMissing(ctx, uploads)
+	return err
+}
+
+func (u *Uploader) sendFile(ctx context.Context, id string, file localFile) error {
+	content, err := os.Open(file.path)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	info, err := content.Stat()
+	if err != nil {
+		return err
+	}
+	stored, err := u.client.UploadFrom(ctx, content, min(info.Size(), file.bytes))
+	if err != nil {
+		return fmt.Errorf("upload %s: %w", file.path, err)
+	}
+	if stored.ID != id {
+		return fmt.Errorf("%s changed during the submission", file.path)
+	}
+	return nil
+}
+
+// SendProjects uploads and closes archives, and reports their size.
+func (u *Uploader) SendProjects(ctx context.Context, report io.Writer, archives ...project.Archive) error {
+	var uploads []pendingUpload
+	var total int64
+	for _, archive := range archives {
+		defer archive.Close()
+		for _, part := range archive.Parts {
+			send := func(ctx context.Context) error {
+				_, err := u.client.UploadFrom(ctx, part.Content, part.Bytes)
+				return err
+			}
+			uploads = append(uploads, pendingUpload{id: part.ID, bytes: part.Bytes, send: send})
+			total += part.Bytes
+		}
+	}
+	if len(uploads) == 0 {
+		return nil
+	}
+	sent, err := u.sendMissing(ctx, uploads)
+	if err != nil {
+		return fmt.Errorf("upload the project: %w", err)
+	}
+	fmt.Fprintf(report, "==> project uploaded (%s, %s new)\n", display.Bytes(total), display.Bytes(sent))
+	return nil
+}
+
+// ProjectCacheDir is empty if the user has no home directory.
+func ProjectCacheDir(t *terminal.Terminal) string {
+	if cache := t.Getenv("XDG_CACHE_HOME"); filepath.IsAbs(cache) {
+		return filepath.Join(cache, "gangd", "projects")
+	}
+	if home := t.Getenv("HOME"); filepath.IsAbs(home) {
+		return filepath.Join(home, ".cache", "gangd", "projects")
+	}
+	return ""
+}

@@ -1,0 +1,74 @@
+package view
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/display"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// GroupID names a gang's array or, without one, the gang.
+func GroupID(g client.Gang) string {
+	if g.Array != nil {
+		return g.Array.ID
+	}
+	return g.ID
+}
+
+// FirstOfGroups keeps one gang of each array of a submission.
+func FirstOfGroups(gangs []client.Gang) []client.Gang {
+	return slices.CompactFunc(slices.Clone(gangs), func(a, b client.Gang) bool { return GroupID(a) == GroupID(b) })
+}
+
+func CountsText(a client.Array) string {
+	var parts []string
+	for _, row := range gang.Transitions() {
+		if n := a.Counts[string(row.From)]; n > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", n, row.From))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+func ArraySizeText(size, maxParallel int) string {
+	if maxParallel == 0 {
+		return strconv.Itoa(size)
+	}
+	return fmt.Sprintf("%d, at most %d at a time", size, maxParallel)
+}
+
+func ShowArray(t *terminal.Terminal, a *client.Array, asJSON bool) {
+	if asJSON {
+		t.PrintJSON(a)
+		return
+	}
+	first := a.Gangs[0]
+	fmt.Fprintln(t.Out, display.KeyValues([][2]string{
+		{"Array", a.ID}, {"State", fmt.Sprintf("%s (%s)", a.State, CountsText(*a))}, {"Size", ArraySizeText(a.Size, a.MaxParallel)},
+		{"Tier", first.Tier}, {"Tenant", first.Tenant}, {"Submitter", SubmitterText(first)},
+		{"Template", first.Template}, {"GPUs each", strconv.Itoa(first.GPUs)},
+		{"Accepted", t.PastTime(first.Accepted)}, {"Not succeeded", UnsuccessfulIndexes(*a)},
+	}))
+	rows := [][]string{{"Index", "ID", "State", "Step", "Run time", "Reason"}}
+	for _, g := range a.Gangs {
+		rows = append(rows, []string{strconv.Itoa(g.Array.Index), g.ID, StateText(g), StepText(g.Progress), RunText(t, g), whyText(g)})
+	}
+	t.Section("Elements", t.Fit(display.Table(rows)))
+	t.Section("Output", ArrayOutputNote(*a))
+}
+
+// UnsuccessfulIndexes lists the failed and cancelled elements in the syntax of the array attribute.
+func UnsuccessfulIndexes(a client.Array) string {
+	var indexes []int
+	for _, g := range a.Gangs {
+		if g.State == client.Failed || g.State == client.Cancelled {
+			indexes = append(indexes, g.Array.Index)
+		}
+	}
+	return display.Ranges(indexes)
+}

@@ -1,0 +1,81 @@
+package view
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/display"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
+)
+
+// checkpointDetails shows why a checkpoint failed, where it came from and how long it is retained.
+func checkpointDetails(t *terminal.Terminal, g client.Gang) string {
+	rows := [][2]string{{"Error", g.CheckpointError}, {"Warning", g.CheckpointWarning}}
+	if latest := g.LatestCheckpoint(); latest != nil {
+		if g.UploadingCheckpoint != nil {
+			rows = append(rows, [2]string{"Last save", "on its nodes' disks, and still being uploaded"})
+		}
+		rows = append(rows, [2]string{"Inherited from", latest.FromGang})
+		if block := ResumeBlock(t, g); block != "" {
+			if g.RetainedUntil != 0 {
+				rows = append(rows, [2]string{"Retained until", display.UnixMilli(g.RetainedUntil).UTC().Format("2006-01-02 15:04:05 UTC")})
+			}
+			rows = append(rows, [2]string{"Resume with", block})
+		}
+	}
+	return display.KeyValues(rows)
+}
+
+// CheckpointWarning says why a gang that has not ended may lose work, or returns "".
+func CheckpointWarning(g client.Gang) string {
+	switch {
+	case g.State.Terminal():
+		return ""
+	case g.CheckpointError != "" && g.CheckpointWarning != "":
+		return g.CheckpointError + "; " + g.CheckpointWarning
+	}
+	return g.CheckpointError + g.CheckpointWarning
+}
+
+// PreemptionWarning says how to protect a gang that has lost much work and has not ended, or returns "".
+func PreemptionWarning(g client.Gang) string {
+	if g.State.Terminal() {
+		return ""
+	}
+	return g.PreemptionWarning
+}
+
+// ResumeBlock returns the HCL that continues the unfinished work of an ended gang, or "" if it has no checkpoint.
+func ResumeBlock(t *terminal.Terminal, g client.Gang) string {
+	if !g.State.Terminal() || g.State == client.Succeeded || !HasCheckpoint(g, t.Now()) {
+		return ""
+	}
+	return fmt.Sprintf("checkpoint { resume_from = %q }", g.ID)
+}
+
+// HasCheckpoint reports whether a gang has a checkpoint, other than a final one, whose retain has not passed.
+func HasCheckpoint(g client.Gang, now time.Time) bool {
+	return g.LatestCheckpoint() != nil && (g.RetainedUntil == 0 || display.UnixMilli(g.RetainedUntil).After(now))
+}
+
+// FinalCheckpointText says how to get a gang's final checkpoint, or why that is impossible. It is empty if there never was one.
+func FinalCheckpointText(t *terminal.Terminal, g client.Gang) string {
+	const layout = "2006-01-02 15:04 UTC"
+	f := g.FinalCheckpoint
+	if f == nil {
+		return ""
+	}
+	if f.Shared {
+		return fmt.Sprintf("is in %s/checkpoint, below the template's checkpoint_dir", g.ID)
+	}
+	until := time.UnixMilli(f.RetainedUntil).UTC().Format(layout)
+	if !g.HasFinalCheckpoint(t.Now()) {
+		return "expired at " + until
+	}
+	size := display.Bytes(f.Bytes)
+	if f.RetainedUntil != 0 {
+		size += ", until " + until
+	}
+	return fmt.Sprintf("is kept (%s): gangd download -checkpoint %s PATH", size, g.ID)
+}

@@ -1,0 +1,2 @@
+// Package view renders gangs, arrays and other API objects as the text that several commands print.
+package view

@@ -1,0 +1,72 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/display"
+	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// PrintGangs prints a table. It names the submitters, unless user has submitted all gangs with one token.
+func PrintGangs(t *terminal.Terminal, gangs []client.Gang, user string) {
+	if len(gangs) == 0 {
+		fmt.Fprintln(t.Out, "No gangs")
+		return
+	}
+	shared := slices.ContainsFunc(gangs, func(g client.Gang) bool { return g.User != user || g.Submitter != gangs[0].Submitter })
+	rows := [][]string{{"ID", "Tier", "Tenant", "GPUs", "State", "Step", "Util", "Age", "Submitter", "Reason"}}
+	for _, g := range gangs {
+		submitter := ""
+		if shared {
+			submitter = SubmitterText(g)
+		}
+		id, state, step, used, why := g.ID, StateText(g), StepText(g.Progress), utilizationCell(g), cmp.Or(g.IdleWarning, whyText(g))
+		if g.Array != nil && len(g.ArrayCounts) > 0 {
+			id, step, used = g.Array.ID, "", ""
+			state, why = arrayLine(g)
+		}
+		rows = append(rows, []string{id, g.Tier, g.Tenant, fmt.Sprint(g.Size()), state, step, used, display.Duration(t.Now().Sub(display.UnixMilli(g.Accepted))), submitter, why})
+	}
+	fmt.Fprintln(t.Out, t.Fit(display.Table(rows)))
+}
+
+// arrayLine describes an array that is listed as its first element.
+func arrayLine(g client.Gang) (state, why string) {
+	var elements []gang.Status
+	for state := range g.ArrayCounts {
+		elements = append(elements, gang.Status{Record: gang.Record{State: gang.State(state)}})
+	}
+	state = string(gang.ArrayState(elements))
+	why = fmt.Sprintf("array of %d: %s", g.Array.Size, CountsText(client.Array{Counts: g.ArrayCounts}))
+	if state == string(client.Queued) && !g.State.Terminal() {
+		if state = StateText(g); g.Reason != "" {
+			why += "; " + g.Reason
+		}
+	}
+	return state, why
+}
+
+func PrintIDs(t *terminal.Terminal, accepted client.Gangs, asJSON bool) int {
+	if asJSON {
+		return t.PrintJSON(accepted)
+	}
+	for _, g := range FirstOfGroups(accepted.Gangs) {
+		if g.Code == client.WaitConstraint { // waiting is unlikely to help
+			fmt.Fprintf(t.Err, "Warning: %s cannot start yet: %s\n", GroupID(g), display.Clean(g.Reason))
+		}
+		fmt.Fprintln(t.Out, GroupID(g))
+	}
+	return exit.OK
+}
+
+func OutcomeLine(g client.Gang) string {
+	if g.State == client.Succeeded || g.Why == "" || g.Why == string(g.State) {
+		return fmt.Sprintf("%s %s", g.ID, g.State)
+	}
+	return fmt.Sprintf("%s %s: %s", g.ID, g.State, display.Clean(g.Why))
+}

@@ -1,0 +1,43 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+// CompareNodes orders nodes by their domains and then by name, numbers in names by
+// their value: n-9 comes before n-10.
+func CompareNodes(a, b client.NodeStatus) int {
+	return cmp.Or(compareNatural(a.Datacenter, b.Datacenter), slices.CompareFunc(a.Domains, b.Domains, compareNatural), compareNatural(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
+}
+
+func compareNatural(a, b string) int {
+	for a != "" && b != "" {
+		x, y := leadingRun(a), leadingRun(b)
+		if startsWithDigit(x) && startsWithDigit(y) {
+			m, n := strings.TrimLeft(x, "0"), strings.TrimLeft(y, "0")
+			if c := cmp.Or(cmp.Compare(len(m), len(n)), cmp.Compare(m, n)); c != 0 {
+				return c
+			}
+		} else if c := cmp.Compare(x, y); c != 0 {
+			return c
+		}
+		a, b = a[len(x):], b[len(y):]
+	}
+	return cmp.Compare(len(a), len(b))
+}
+
+// leadingRun is the run of digits, or of anything else, that a text begins with.
+func leadingRun(s string) string {
+	for i := range s {
+		if startsWithDigit(s[i:i+1]) != startsWithDigit(s[:1]) {
+			return s[:i]
+		}
+	}
+	return s
+}
+
+func startsWithDigit(s string) bool { return s[0] >= '0' && s[0] <= '9' }

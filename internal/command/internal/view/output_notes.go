@@ -1,0 +1,66 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/display"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
+)
+
+// OutputNotes says what a gang's output lacks, and where partial output is.
+func OutputNotes(g client.Gang) (notes []string) {
+	if g.OutputWarning != "" {
+		notes = append(notes, display.Clean(g.OutputWarning))
+	}
+	for _, notice := range g.Notices {
+		notes = append(notes, display.Clean(notice.Message))
+	}
+	for _, o := range g.Outputs {
+		if o.Warning != "" {
+			notes = append(notes, fmt.Sprintf("member %d: %s", o.Member, display.Clean(o.Warning)))
+		}
+	}
+	if len(g.PartialAttempts) > 0 && !g.MoreOutput { // otherwise the output includes it
+		option := fmt.Sprint("-attempt ", g.PartialAttempts[0])
+		if g.State.Terminal() && g.State != client.Succeeded {
+			option = "-partial"
+		}
+		notes = append(notes, fmt.Sprintf("%s left partial output: gangd download %s %s PATH", AttemptList(g.PartialAttempts), option, g.ID))
+	}
+	return notes
+}
+
+func AttemptList(attempts []int) string {
+	if len(attempts) == 1 {
+		return fmt.Sprint("attempt ", attempts[0])
+	}
+	return "attempts " + display.Ranges(slices.Sorted(slices.Values(attempts)))
+}
+
+func WarnAboutOutput(t *terminal.Terminal, g client.Gang, warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintf(t.Err, "Warning: output of %s: %s\n", g.ID, display.Clean(warning))
+	}
+}
+
+// ArrayOutputNote names the elements that have output notes, and shows the first.
+func ArrayOutputNote(a client.Array) (note string) {
+	var indexes []int
+	for _, g := range a.Gangs {
+		if notes := OutputNotes(g); notes != nil {
+			indexes, note = append(indexes, g.Array.Index), cmp.Or(note, g.ID+": "+notes[0])
+		}
+	}
+	if len(indexes) > 1 {
+		note += "; see also the status of index " + display.Ranges(indexes[1:])
+	}
+	return note
+}
+
+// HasOutput reports whether a gang that has succeeded left output, as opposed to only a final checkpoint or nothing.
+func HasOutput(g client.Gang) bool {
+	return g.Artifact != nil || len(g.Outputs) > 0 || g.MoreOutput && len(g.PartialAttempts) > 0
+}

@@ -1,0 +1,50 @@
+package view
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/display"
+)
+
+// HasSteps is false for an ordinary program, which cannot report progress, and for a runner before its first report.
+func HasSteps(p *client.Progress) bool { return p != nil && p.Steps > 0 }
+
+// ProgressText draws a bar with what is known of the steps. Since is the time
+// since the last step was heard of; it lets the estimate run down between
+// two steps. Without steps, there is no bar, and at most a stage.
+func ProgressText(p client.Progress, since time.Duration, width int) string {
+	if !HasSteps(&p) {
+		return display.Clean(p.Stage)
+	}
+	share := min(max(float64(p.Step)/float64(p.Steps), 0), 1)
+	full := int(share * float64(width))
+	text := fmt.Sprintf("[%s%s] %3.0f%%", strings.Repeat("#", full), strings.Repeat(".", width-full), share*100)
+	for _, part := range []string{StepText(&p), p.Stage, speedText(p), etaText(p, since)} {
+		if part != "" {
+			text += "  " + part
+		}
+	}
+	return display.Clean(text)
+}
+
+func speedText(p client.Progress) string {
+	switch {
+	case p.StepMillis <= 0:
+		return ""
+	case p.StepMillis < 1000:
+		return fmt.Sprintf("%.0f ms/step", p.StepMillis)
+	}
+	return fmt.Sprintf("%.1f s/step", p.StepMillis/1000)
+}
+
+func etaText(p client.Progress, since time.Duration) string {
+	left := p.Steps - p.Step
+	if left <= 0 || p.StepMillis <= 0 {
+		return ""
+	}
+	eta := time.Duration(float64(left)*p.StepMillis*float64(time.Millisecond)) - since
+	return "ETA " + display.Duration(eta)
+}

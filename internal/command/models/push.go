@@ -1,0 +1,113 @@
+package models
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/cmdline"
+	"github.com/gangd/gangd/internal/command/internal/credential"
+	"github.com/gangd/gangd/internal/command/internal/display"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
+	"github.com/gangd/gangd/internal/command/internal/upload"
+	"github.com/gangd/gangd/internal/fleet/catalog"
+)
+
+// PushCommand implements "gangd model push".
+type PushCommand struct {
+	subcommand
+	opts    client.PushOptions
+	include cmdline.StringList
+}
+
+// Describe returns the command's name and help text.
+func (*PushCommand) Describe() cmdline.Description {
+	return cmdline.Description{
+		Name:      "model push",
+		Arguments: " NAME DIR",
+		Synopsis:  "Upload a version of a model",
+		Text: "DIR is a plain directory, or a repository or snapshot in a Hugging Face cache. Only\n" +
+			"missing data is sent, so repeat the command to resume. The first version becomes\ncurrent; later ones wait for a rollout or promotion.",
+	}
+}
+
+// Flags declares the command's options.
+func (cmd *PushCommand) Flags(t *terminal.Terminal, flags *flag.FlagSet) {
+	cmd.subcommand.Flags(t, flags)
+	flags.StringVar(&cmd.opts.Revision, "revision", "", "The branch, tag or commit `NAME` in a Hugging Face cache. Default: main.")
+	flags.BoolVar(&cmd.opts.Repair, "repair", false, "Upload everything, replacing data that is corrupt in the blob store.")
+	flags.Var(&cmd.include, "include", "Upload this `FILE` of DIR even if it is a credential. May be repeated.")
+}
+
+// Run executes the command, and returns its exit code.
+func (cmd *PushCommand) Run(ctx context.Context, t *terminal.Terminal, args []string) int {
+	return cmd.run(ctx, t, cmd.Describe(), args, cmd.push)
+}
+
+func (cmd *PushCommand) push(ctx context.Context, c *modelCall) (any, error) {
+	if err := catalog.CheckName(c.args[0]); err != nil {
+		return nil, usageError(err.Error())
+	}
+	if _, err := os.Stat(c.args[1]); err != nil {
+		return nil, usageError(err.Error())
+	}
+	interval := 10 * time.Second
+	if c.t.Live {
+		interval = 100 * time.Millisecond
+	}
+	var last client.PushProgress
+	started := c.t.Now()
+	drawn := started
+	cmd.opts.Progress = func(p client.PushProgress) {
+		if last = p; c.t.Now().Sub(drawn) >= interval {
+			drawn = c.t.Now()
+			c.report(pushBar(p, drawn.Sub(started)))
+		}
+	}
+	cmd.opts.Check = func(dir string, names []string) error {
+		return refuseModelCredentials(upload.CredentialFinder(ctx, c.t), dir, names, cmd.include)
+	}
+	v, err := c.client.PushModel(ctx, c.name, c.args[1], cmd.opts)
+	if err != nil || c.asJSON {
+		return v, err
+	}
+	c.report("")
+	fmt.Fprintf(c.t.Err, "Uploaded %s of %s\n", display.Bytes(last.Uploaded), display.Bytes(last.Total))
+	if m, err := c.client.RegistryModel(ctx, c.name); err == nil && m.Current != v.Digest {
+		fmt.Fprintln(c.t.Err, `This is not the current version: deploy it with "gangd model rollout" or "gangd model promote".`)
+	}
+	return v, nil
+}
+
+func refuseModelCredentials(finder *credential.Finder, dir string, names, include []string) error {
+	for _, included := range include {
+		if !slices.Contains(names, filepath.Clean(included)) {
+			return fmt.Errorf("cannot include %q: the model has no such file; give its path relative to %s", included, dir)
+		}
+	}
+	findings, err := finder.Search(dir, names)
+	if err != nil {
+		return err
+	}
+	findings = slices.DeleteFunc(findings, func(found credential.Finding) bool {
+		return slices.ContainsFunc(include, func(included string) bool { return filepath.Clean(included) == found.Name })
+	})
+	return credential.Refusal("the model", findings,
+		"To leave it out, move it out of the directory.",
+		"To give a gang a secret, move the file, and pass the value with -secret-env or secret_env.",
+		"To upload it anyway, pass -include FILE. Every gang that uses the model can then read it.")
+}
+
+func pushBar(p client.PushProgress, elapsed time.Duration) string {
+	const width = 24
+	full, rate := int(width*p.Done/p.Total), float64(p.Done)/elapsed.Seconds()
+	return fmt.Sprintf("[%s%s] %3d%%  %s of %s  %s/s  ETA %s", strings.Repeat("#", full), strings.Repeat(".", width-full),
+		100*p.Done/p.Total, display.Bytes(p.Done), display.Bytes(p.Total), display.Bytes(int64(rate)),
+		display.Duration(time.Duration(float64(p.Total-p.Done)/rate)*time.Second))
+}

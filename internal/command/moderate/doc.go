@@ -1,0 +1,2 @@
+// Package moderate implements the offline tools for writing a moderation policy: moderate and fingerprint.
+package moderate

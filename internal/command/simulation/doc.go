@@ -1,0 +1,2 @@
+// Package simulation implements the commands that run the scheduler without a cluster: sim and trace.
+package simulation

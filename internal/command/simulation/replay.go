@@ -1,0 +1,308 @@
+package simulation
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/command/internal/buildinfo"
+	"github.com/gangd/gangd/internal/command/internal/cmdline"
+	"github.com/gangd/gangd/internal/command/internal/display"
+	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/terminal"
+	"github.com/gangd/gangd/internal/command/internal/view"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/replay"
+	"github.com/gangd/gangd/internal/timespan"
+)
+
+// replayFlags are those of gangd sim that concern recordings.
+type replayFlags struct {
+	record, replay, at, explain string
+	all                         *flag.FlagSet
+}
+
+func (r *replayFlags) declare(f *flag.FlagSet) {
+	r.all = f
+	f.StringVar(&r.record, "record", "", "Record scheduler events and decisions to `FILE`.")
+	f.StringVar(&r.replay, "replay", "", "Replay the recording in `FILE`, written by gangd agent -record, and compare each\n"+
+		"decision with the recorded one. A recording made under earlier scheduling rules is\n"+
+		"shown as recorded, with the first difference. Use - for standard input.")
+	f.StringVar(&r.at, "at", "", "With -replay, stop at `MOMENT` and list the running and pending gangs. Accepts an\n"+
+		"event number from the replay log, a timestamp such as 2026-12-01T14:20:27Z, or an\n"+
+		"offset from the start such as 95s.")
+	f.StringVar(&r.explain, "explain", "", "With -replay, show the status and history of the gang with this `ID` or ID prefix,\nas of -at or the end of the recording.")
+}
+
+// validate says what is wrong with the options; nil for nothing.
+func (r *replayFlags) validate(p *Options, files int) error {
+	switch {
+	case r.replay == "" && (r.at != "" || r.explain != ""):
+		return fmt.Errorf("-at and -explain require -replay")
+	case r.replay != "" && files > 0:
+		return fmt.Errorf("-replay cannot be used with a scenario file")
+	case r.replay != "" && r.simulationFlag() != "":
+		return fmt.Errorf("-replay cannot be used with -%s", r.simulationFlag())
+	case r.explain != "" && p.asJSON:
+		return fmt.Errorf("-explain cannot be used with -json")
+	case r.record != "" && p.compare:
+		return fmt.Errorf("-record cannot be used with -compare")
+	}
+	_, err := r.stopPoint()
+	return err
+}
+
+// simulationFlag is an option that was given, and is of plays; empty for none.
+func (r *replayFlags) simulationFlag() (name string) {
+	r.all.Visit(func(f *flag.Flag) {
+		switch f.Name {
+		case "replay", "at", "explain", "json":
+		default:
+			name = f.Name
+		}
+	})
+	return name
+}
+
+// stopPoint is the one of -at: a number of an event, or a time; neither where all is
+// to be replayed. A time that is given as so long after the beginning is found with
+// that.
+type stopPoint struct {
+	n     uint64
+	at    time.Time
+	after *time.Duration
+}
+
+// resolveOffset notes when the recording begins: of a play, and of what an agent recorded
+// from its start, the first event tells.
+func (m *stopPoint) resolveOffset(at time.Time) {
+	if m.after != nil && !at.IsZero() {
+		m.at, m.after = at.Add(*m.after), nil
+	}
+}
+
+func (r *replayFlags) stopPoint() (stopPoint, error) {
+	if r.at == "" {
+		return stopPoint{}, nil
+	}
+	if n, err := strconv.ParseUint(r.at, 10, 64); err == nil && n > 0 {
+		return stopPoint{n: n}, nil
+	}
+	if after, err := timespan.Parse(r.at); err == nil && after >= 0 {
+		return stopPoint{after: &after}, nil
+	}
+	at, err := time.Parse(time.RFC3339Nano, r.at)
+	if err != nil {
+		return stopPoint{}, fmt.Errorf("invalid -at %q: expected an event number, a timestamp such as 2026-12-01T14:20:27Z, or an offset such as 95s", r.at)
+	}
+	return stopPoint{at: at}, nil
+}
+
+// isPassed reports whether a step comes after the moment.
+func (m stopPoint) isPassed(s replay.Step) bool {
+	return m.n > 0 && s.N > m.n || !m.at.IsZero() && s.At.After(m.at)
+}
+
+// runReplay decides again what is recorded.
+func runReplay(ctx context.Context, t *terminal.Terminal, o *replayFlags, asJSON bool) int {
+	until, err := o.stopPoint()
+	if err != nil {
+		return cmdline.UsageError(t, "%v", err)
+	}
+	in := t.In
+	if o.replay != "-" {
+		f, err := os.Open(o.replay)
+		if err != nil {
+			return cmdline.Fail(ctx, t, fmt.Errorf("%w: %w", replay.ErrUnreadable, err))
+		}
+		defer f.Close()
+		in = f
+	}
+	name := cmdline.FileName(o.replay)
+	r, err := replay.NewReader(in)
+	if err == nil && !until.at.IsZero() && until.at.Before(r.Head.Snapshot.Now) {
+		err = fmt.Errorf("-at is before the start of the recording (%s); earlier events may be in %s.1", r.Head.Snapshot.Now.UTC().Format(time.RFC3339Nano), name)
+	}
+	if err != nil {
+		return cmdline.Fail(ctx, t, fmt.Errorf("%s: %w", name, err))
+	}
+	r.Last = until.n
+	until.resolveOffset(r.Head.Snapshot.Now)
+	out := bufio.NewWriter(t.Out)
+	log := &replayLog{out: out, only: o.explain, histories: make(map[gang.ID][][]string), quiet: !asJSON && (o.at != "" || o.explain != ""), asJSON: asJSON, names: make(map[string]string)}
+	for _, n := range r.Head.Snapshot.Cluster.Nodes {
+		log.recordName(n.Spec)
+	}
+	engine, err := r.Replay(func(s replay.Step) (bool, error) {
+		if until.resolveOffset(s.At); until.isPassed(s) {
+			log.until = until.at
+			return false, nil
+		}
+		return true, cmp.Or(log.addStep(s, r.Text()), ctx.Err())
+	})
+	if flushed := out.Flush(); err == nil {
+		err = flushed
+	}
+	if err == nil && log.last.N < until.n {
+		err = fmt.Errorf("-at is after the last event of the recording (%d)", log.last.N)
+	}
+	if err != nil {
+		return cmdline.Fail(ctx, t, fmt.Errorf("%s: %w", name, withHint(err, r, log)))
+	}
+	if asJSON {
+		return exit.OK
+	}
+	return printReplayResult(t, engine, r, log)
+}
+
+// withHint is an error of a replay with what to do.
+func withHint(err error, r *replay.Reader, log *replayLog) error {
+	var other *replay.DifferenceError
+	var contradiction *replay.ContradictionError
+	intact := log.last.N
+	if errors.As(err, &contradiction) {
+		intact = contradiction.N - 1
+	}
+	switch {
+	case errors.Is(err, replay.ErrUnreadable) && intact > 0:
+		return fmt.Errorf("%w; use -at %d to replay the intact part", err, intact)
+	case errors.As(err, &other) && r.Head.Version != buildinfo.Version:
+		return fmt.Errorf("%w\nThe recording is from gangd %s and this is gangd %s; replay it with the version that recorded it", err, r.Head.Version, buildinfo.Version)
+	}
+	return err
+}
+
+// printReplayResult prints what a replay came to.
+func printReplayResult(t *terminal.Terminal, e *scheduler.Engine, r *replay.Reader, log *replayLog) int {
+	then := *t
+	then.Now = func() time.Time { return log.currentTime(r.Head.Snapshot.Now) }
+	switch {
+	case log.only != "":
+		id, err := log.resolve(e.Snapshot())
+		if err != nil {
+			fmt.Fprintf(t.Err, "Error: %v\n", err)
+			return exit.Refused
+		}
+		explainReplayed(&then, e, id, log.histories[id])
+	case log.quiet:
+		showReplayedQueue(&then, e)
+	}
+	switch {
+	case log.last.N == 0:
+		fmt.Fprintf(t.Out, "\nThis is the initial snapshot recorded by gangd %s; no events were replayed.\n", r.Head.Version)
+	case r.Head.Earlier():
+		fmt.Fprintf(t.Out, "\nReplayed %d events up to %s, following the %d decisions that gangd %s recorded under earlier scheduling rules (revision %d, now %d).\n",
+			log.last.N, log.last.At.UTC().Format(replayTime), log.decisions, r.Head.Version, r.Head.Revision, replay.Revision)
+		showDivergence(t, r.Divergence, log)
+	default:
+		fmt.Fprintf(t.Out, "\nReplayed %d events up to %s. All %d decisions match the recording from gangd %s.\n",
+			log.last.N, log.last.At.UTC().Format(replayTime), log.decisions, r.Head.Version)
+	}
+	if r.CutOff {
+		fmt.Fprintln(t.Out, "The last line of the recording is truncated and was ignored.")
+	}
+	return exit.OK
+}
+
+const replayTime = "2006-01-02 15:04:05.000 UTC"
+
+// showDivergence prints where the current rules first differ from those of a recording.
+func showDivergence(t *terminal.Terminal, d *replay.Divergence, log *replayLog) {
+	if d == nil {
+		fmt.Fprintln(t.Out, "The current rules agree with every start and stop in these events.")
+		return
+	}
+	fmt.Fprintf(t.Out, "The current rules first decide differently at event %d, at %s:\n", d.N, d.At.UTC().Format(replayTime))
+	show := func(side string, decisions []scheduler.Decision) {
+		if len(decisions) == 0 {
+			fmt.Fprintf(t.Out, "  %-9s no such decision\n", side)
+		}
+		for _, one := range decisions[:min(len(decisions), maxGangsShown)] {
+			id, text := log.decisionText(one)
+			fmt.Fprintf(t.Out, "  %-9s %s\n", side, display.Clean(fmt.Sprintf("%s %s: %s", replay.Kind(one), id, text)))
+		}
+		if more := len(decisions) - maxGangsShown; more > 0 {
+			fmt.Fprintf(t.Out, "  %-9s %d more\n", side, more)
+		}
+	}
+	show("recorded:", d.Recorded)
+	show("current:", d.Current)
+}
+
+// maxShown bounds the rows of who runs and who waits.
+const maxShown = 100
+
+// showReplayedQueue prints who runs and who waits.
+func showReplayedQueue(t *terminal.Terminal, e *scheduler.Engine) {
+	s, reasons := e.Snapshot(), e.Explainer(t.Now())
+	runs := [][]string{{"Running", "Tier", "Tenant", "GPUs", "Attempt", "Started", "Expected end"}}
+	for _, r := range s.Runs[:min(len(s.Runs), maxShown)] {
+		_, ends, _ := e.Expect(r.ID, t.Now())
+		stops := t.FutureTime(atMillis(ends))
+		if r.Stop != nil && r.Stop.Cause != "" {
+			stops = string(r.Stop.Cause)
+		} else if r.Stop != nil {
+			stops = "ending"
+		}
+		runs = append(runs, []string{string(r.ID), r.Spec.Tier, r.Spec.Tenant, fmt.Sprint(r.Place.GPUs()), fmt.Sprint(r.Attempt), t.PastTime(atMillis(r.Began)), stops})
+	}
+	waits := [][]string{{"Pending", "Tier", "Tenant", "GPUs", "Position", "Code", "Expected start", "Reason"}}
+	for _, w := range s.Waiting[:min(len(s.Waiting), maxShown)] {
+		code, reason, place, _ := reasons.Explain(w.Gang.ID)
+		starts, _, _ := e.Expect(w.Gang.ID, t.Now())
+		waits = append(waits, []string{
+			string(w.Gang.ID), w.Gang.Spec.Tier, w.Gang.Spec.Tenant, fmt.Sprint(w.Gang.Spec.GPUs), fmt.Sprint(place), string(code), t.FutureTime(atMillis(starts)), reason,
+		})
+	}
+	for _, rows := range [][][]string{runs, waits} {
+		if len(rows) > 1 {
+			fmt.Fprintf(t.Out, "\n%s\n", t.Fit(display.Table(rows)))
+		}
+	}
+	fmt.Fprintf(t.Out, "\n%d running, %d pending", len(s.Runs), len(s.Waiting))
+	if len(s.Runs) > maxShown || len(s.Waiting) > maxShown {
+		fmt.Fprintf(t.Out, "; showing at most %d of each", maxShown)
+	}
+	fmt.Fprintln(t.Out, ".")
+}
+
+func atMillis(at time.Time) int64 {
+	if at.IsZero() {
+		return 0
+	}
+	return gang.Millis(at)
+}
+
+// explainReplayed prints what gangd explain would have printed, and what happened
+// to the gang.
+func explainReplayed(t *terminal.Terminal, e *scheduler.Engine, id gang.ID, history [][]string) {
+	x := e.Explainer(t.Now())
+	o := gang.Outlook{Status: gang.Status{Record: gang.Record{ID: id, State: gang.Running}}}
+	reason, place, waits := x.Reason(id)
+	starts, ends, protected := e.Expect(id, t.Now())
+	switch {
+	case waits:
+		o.State, o.Position = gang.Queued, place
+		o.SetWait(&reason)
+		o.Ahead, o.Waiting = x.Ahead(id, gang.MaxAhead)
+		o.Starts = atMillis(starts)
+	case !ends.IsZero():
+		o.Ends, o.Protected = atMillis(ends), atMillis(protected)
+	default:
+		fmt.Fprintf(t.Out, "%s is not pending or running\n", id)
+		t.Section("History", display.Table(history))
+		return
+	}
+	view.ShowExplanation(t, api.ExplanationView(o))
+	if len(history) > 1 {
+		t.Section("History", display.Table(history))
+	}
+}
