@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// arrayScheduler has an active array, an older one of the same name, and a dependant.
+// arrayScheduler has an active array, an older one of the same name, and a gang that depends on the active one.
 type arrayScheduler struct {
 	*fakeScheduler
 	changes []string

@@ -20,7 +20,8 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/exit"
 )
 
-// checkAgent is an agent whose gangs end at once. GPU 1 of gpu-2 is wrong, and gpu-4 is cut off.
+// checkAgent is an agent whose gangs end immediately. GPU 1 of gpu-2 computes wrong results, and gpu-4 is unreachable
+// from other nodes.
 type checkAgent struct {
 	refusal *client.ErrorDetail
 	// queued is called when a gang is polled. If it is set, no gang starts.

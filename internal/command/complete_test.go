@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// completions asks as a shell does. The library uses the process's environment and stdout.
+// completions requests completions as a shell does. The library uses the process's environment and stdout.
 func completions(t *testing.T, address, line string) []string {
 	t.Setenv("COMP_LINE", "gangd "+line)
 	file, err := os.Create(filepath.Join(t.TempDir(), "out"))

@@ -32,13 +32,13 @@ func (j joinedPieces) Open(ctx context.Context, key string) (io.ReadSeekCloser, 
 	return pieces.Open(ctx, j.store, key)
 }
 
-// sizes are those of files, by name. A negative size stands for a link to "model".
+// sizes maps file names to sizes. A negative size stands for a link to "model".
 type sizes = map[string]int64
 
-// unreadable names a file that leave cannot store.
+// unreadable is the name of a file that uploadOutput cannot store.
 const unreadable = "unreadable"
 
-// uploadOutput uploads what a member wrote in an attempt.
+// uploadOutput uploads the files that a member wrote in an attempt.
 func (g *savingGang) uploadOutput(attempt, member int, written sizes) {
 	dir, err := os.OpenRoot(g.t.TempDir())
 	g.must(err)

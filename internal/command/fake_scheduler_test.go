@@ -23,7 +23,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// fakeScheduler is a scheduler whose gangs go through what a test lays down.
+// fakeScheduler implements api.Scheduler with the gangs and state changes that a test defines.
 type fakeScheduler struct {
 	gangs       []gang.Status
 	nodes       []cluster.NodeStatus
@@ -33,12 +33,11 @@ type fakeScheduler struct {
 	quarantined []gang.QuarantineStatus
 	pools       gang.Pools
 	tokens      []auth.Token
-	// lifecycles is what happens to a gang that is submitted, by its name.
+	// lifecycles holds the states that a submitted gang goes through, by its name.
 	lifecycles map[string][]gang.Status
 	submitErr  error
-	// busy is how many submissions are told to come again, and busyWith what they
-	// are told; broken is how many streams end before their gang does, and leaderless how many are refused for
-	// want of a leader after that.
+	// busy is how many submissions fail with the retryable error busyErr. broken is how many streams end before their
+	// gang does, and leaderless is how many are refused afterwards because there is no leader.
 	busy, broken, leaderless atomic.Int32
 	busyErr                  error
 }
@@ -268,7 +267,7 @@ func (o fakeBlobs) Open(_ context.Context, key string) (io.ReadSeekCloser, error
 	}{strings.NewReader(text), io.NopCloser(nil)}, nil
 }
 
-// startAgent serves a world on loopback and returns its address.
+// startAgent serves the API for a fakeScheduler on loopback, and returns its address.
 func startAgent(t *testing.T, w *fakeScheduler) string {
 	t.Helper()
 	s, err := api.New(api.Options{
@@ -284,7 +283,7 @@ func startAgent(t *testing.T, w *fakeScheduler) string {
 	return server.URL
 }
 
-// diagnose finds what is wrong, and mends what has a job.
+// diagnose returns the findings. With fix, it repairs those that concern a job.
 func (w *fakeScheduler) diagnose(_ context.Context, fix bool) (doctor.Report, error) {
 	out := doctor.Report{By: "gangd-0", Findings: slices.Clone(w.findings)}
 	for i := range out.Findings {
@@ -353,8 +352,8 @@ func runningGang() gang.Status {
 	return g
 }
 
-// endedAttempt is an attempt whose members ran on n-2, n-3, ..; the first is the one to
-// blame.
+// endedAttempt returns an attempt whose members ran on n-2, n-3 and so on. The first member in the list caused the
+// failure.
 func endedAttempt(n int, decided, end time.Duration, why string, members ...int) gang.Attempt {
 	a := gang.Attempt{N: n, Decided: commandtest.MillisAfter(decided), Started: commandtest.MillisAfter(decided + time.Second), Ended: commandtest.MillisAfter(end), Why: why}
 	for _, m := range members {

@@ -34,6 +34,7 @@ func TestFilters(t *testing.T) {
 }
 
 func TestWaitSurvivesAFailover(t *testing.T) {
+	t.Parallel()
 	w := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Failed)}}
 	w.gangs = w.lifecycles["sea"][:1]
 	w.broken.Store(1)

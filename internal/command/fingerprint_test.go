@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/video/moderation"
 )
 
-// What is printed can be appended to a list as it is, also where some files are no images.
+// The output can be appended to a blocklist unchanged, even if some files are not images.
 func TestFingerprint(t *testing.T) {
 	dir := t.TempDir()
 	img := image.NewGray(image.Rect(0, 0, 64, 48))

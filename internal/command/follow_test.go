@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Leaving is not cancelling, and says so.
+// An interrupt does not cancel the gang, and the output says so.
 func TestSubmit_InterruptDoesNotCancel(t *testing.T) {
 	w := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)[:5]}}
 	ctx, interrupt := context.WithCancel(t.Context())
@@ -30,7 +30,7 @@ func TestSubmit_InterruptDoesNotCancel(t *testing.T) {
 	commandtest.CompareGolden(t, "submit-interrupted", transcript(s, code, out.String(), errOut.String()))
 }
 
-// triggerWriter pulls once it has been written a word.
+// triggerWriter calls fire once its output contains word.
 type triggerWriter struct {
 	bytes.Buffer
 	word string
@@ -70,7 +70,7 @@ func TestSubmit_NamesThePlacementOnceEvenIfItMissesTheLaunch(t *testing.T) {
 	}
 }
 
-// A stream that breaks off is opened again, until the gang has ended.
+// A broken stream is reopened until the gang has ended.
 func TestSubmit_ReopensABrokenStream(t *testing.T) {
 	w := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
 	w.broken.Store(1)
@@ -80,8 +80,9 @@ func TestSubmit_ReopensABrokenStream(t *testing.T) {
 	}
 }
 
-// A leader that is deposed ends its streams, and for a moment none leads.
+// A leader that loses its lock closes its streams, and for a moment there is no leader.
 func TestSubmit_FollowsAcrossAFailover(t *testing.T) {
+	t.Parallel()
 	w := &fakeScheduler{lifecycles: map[string][]gang.Status{"sea": lifecycle("sea", gang.Succeeded)}}
 	w.broken.Store(1)
 	w.leaderless.Store(2)
@@ -92,6 +93,7 @@ func TestSubmit_FollowsAcrossAFailover(t *testing.T) {
 }
 
 func TestSubmit_RetriesABusyAgent(t *testing.T) {
+	t.Parallel()
 	for _, with := range []error{gang.ErrOverloaded, gang.ErrNotNow} {
 		w := &fakeScheduler{busyErr: with}
 		w.busy.Store(2)

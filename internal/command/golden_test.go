@@ -19,7 +19,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// session is one command line on a terminal of a test.
+// session is one command line, with the terminal and agent that it runs against.
 type session struct {
 	args    []string
 	stdin   string
@@ -27,7 +27,7 @@ type session struct {
 	address string
 }
 
-// runCLI runs a command line and returns all that a user would see.
+// runCLI runs a command line, and returns its exit code and output.
 func runCLI(ctx context.Context, s session) (code int, out, errOut string) {
 	var o, e bytes.Buffer
 	t := &terminal.Terminal{
@@ -39,7 +39,7 @@ func runCLI(ctx context.Context, s session) (code int, out, errOut string) {
 	return code, o.String(), e.String()
 }
 
-// transcript is what a golden file holds.
+// transcript formats a command line and its result, as in a golden file.
 func transcript(s session, code int, out, errOut string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "$ gangd %s\n%s", strings.Join(s.args, " "), out)
@@ -141,7 +141,7 @@ func testWindows() []gang.WindowStatus {
 	}
 }
 
-// A window is planned, and called off.
+// A window is created, and then deleted.
 func TestMaintenance(t *testing.T) {
 	w := &fakeScheduler{}
 	address := startAgent(t, w)
@@ -159,7 +159,7 @@ func TestMaintenance(t *testing.T) {
 	}
 }
 
-// What is wrong is one line each, with what to do, and shows in the exit code.
+// Each finding is one line with its remedy, and affects the exit code.
 func TestDoctor(t *testing.T) {
 	stray := doctor.Finding{Where: "nomad", Problem: "job gangd.ddim.n.x is of a lane that does not exist", Do: "`gangd doctor -fix` purges it", Job: "gangd.ddim.n.x"}
 	clock := doctor.Finding{Where: "dgx-02", Problem: "its clock is 1m0s behind gangd's", Do: "have both hosts set their clocks by NTP"}
@@ -180,7 +180,7 @@ func TestDoctor(t *testing.T) {
 	}
 }
 
-// GPUs are shown that nobody is to have, and are given free one by one.
+// Quarantined GPUs are listed, and then released one at a time.
 func TestQuarantine(t *testing.T) {
 	at := func(ago time.Duration) int64 { return gang.Millis(commandtest.Now.Add(-ago)) }
 	address := startAgent(t, &fakeScheduler{quarantined: []gang.QuarantineStatus{
@@ -220,14 +220,14 @@ func testShares() gang.Shares {
 	}
 }
 
-// What is wider than a terminal is cut there, and only there.
+// Lines are truncated to the width of a terminal, but not in a file or pipe.
 func TestStatus_TruncatesToTheTerminalWidth(t *testing.T) {
 	s := session{args: []string{"status"}, live: true, address: startAgent(t, &fakeScheduler{gangs: testGangs()})}
 	code, out, errOut := runCLI(t.Context(), s)
 	commandtest.CompareGolden(t, "status-live", transcript(s, code, out, errOut))
 }
 
-// A name that was used before still leads to the gang that lives.
+// A name that was used before selects the active gang.
 func TestLookup_PrefersTheActiveGang(t *testing.T) {
 	ended, active := testGangs()[3], runningGang()
 	ended.ID = "sea-00000000"
@@ -249,7 +249,7 @@ func TestEmptyCluster(t *testing.T) {
 
 const testGangHCL = "gang \"sea\" {\n  template = \"ddim\"\n  gpus = 16\n  gpus_per_node = 8\n}\n"
 
-// lifecycle is a gang's way from acceptance to its end, with each kind of change.
+// lifecycle returns a gang's states from acceptance to its end, with each kind of change.
 func lifecycle(name string, end gang.State) []gang.Status {
 	g := gang.Status{Record: gang.Record{Version: 1, ID: gang.NewID(name, [5]byte{}), State: gang.Queued, Template: "ddim", Tier: "production",
 		Tenant: "default", GPUs: 16, PerNode: 8, Accepted: commandtest.MillisAfter(0)}}

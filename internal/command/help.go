@@ -25,7 +25,7 @@ var commandGroups = []commandGroup{
 	{"Other commands", []string{"sim", "trace", "moderate", "fingerprint", "version"}},
 }
 
-// help lists the commands by group, and says where to read on.
+// help returns the text of "gangd -h": the commands by group, and the help topics.
 func help(commands map[string]cli.CommandFactory) string {
 	var b strings.Builder
 	b.WriteString("Usage: gangd [--version] [--help] <command> [<args>]\n")

@@ -31,6 +31,7 @@ func TestLogs_ExitWithZeroOnlyIfNoLineIsMissing(t *testing.T) {
 }
 
 func TestRun_WaitsForLogsDuringAnOutageAfterTheGangsEnd(t *testing.T) {
+	t.Parallel()
 	agent := newRunAgent(client.Succeeded)
 	var requests atomic.Int32
 	agent.hook = func(route string, _ http.ResponseWriter) bool {

@@ -41,7 +41,7 @@ func Main(buildVersion, buildCommit string, args []string) int {
 	return execute(ctx, terminal.Standard(), args)
 }
 
-// execute executes one command line.
+// execute runs one command line, and returns the exit code.
 func execute(ctx context.Context, t *terminal.Terminal, args []string) int {
 	t.Out, t.Err = safetext.NewWriter(t.Out), safetext.NewWriter(t.Err)
 	if len(args) == 2 && args[0] == "help" && topic(args[1]) != "" {

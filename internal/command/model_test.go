@@ -83,6 +83,7 @@ func modelTree(t *testing.T, files map[string]string) string {
 }
 
 func TestModelCommands(t *testing.T) {
+	t.Parallel()
 	const hub = "models--org--wan/"
 	address, dir := startRegistry(t, t.TempDir()), modelTree(t, map[string]string{
 		"plain/config.json": "{}", "plain/vae/weights": "first", "plain/.git/HEAD": "skipped", "plain/.cache/huggingface/lock": "skipped",
@@ -118,6 +119,7 @@ func TestModelCommands(t *testing.T) {
 }
 
 func TestPushResumesWithinAFileAndRepairs(t *testing.T) {
+	t.Parallel()
 	data := make([]byte, 10*weights.PieceBytes+1)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
 	store, dir := t.TempDir(), modelTree(t, map[string]string{"weights": string(data)})

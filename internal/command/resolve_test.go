@@ -18,7 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// archiveScheduler is a world with a real archive.
+// archiveScheduler is a fakeScheduler with a real archive.
 type archiveScheduler struct {
 	*fakeScheduler
 	archive  *archive.Archive

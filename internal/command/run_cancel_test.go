@@ -22,7 +22,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// runAgent serves one gang to `gangd run`. Its hook sees each request first, and may answer it.
+// runAgent serves one gang to `gangd run`. Its hook sees each request first, and may respond to it.
 type runAgent struct {
 	gang      client.Gang
 	page      client.LogPage
@@ -74,6 +74,7 @@ func runArgs(flags ...string) []string {
 }
 
 func TestRun_CancelsAfterAnInterruptDuringTheSubmission(t *testing.T) {
+	t.Parallel()
 	for _, flags := range [][]string{nil, {"-detach"}, {"-checkpoint"}, {"-array", "0-1"}} {
 		ctx, interrupt := context.WithCancel(t.Context())
 		agent := newRunAgent(client.Queued)

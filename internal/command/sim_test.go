@@ -36,7 +36,7 @@ func TestSim(t *testing.T) {
 	}
 }
 
-// Each scenario comes out again as it was recorded.
+// The replay of each scenario matches its recording.
 func TestReplay_MatchesEveryRecordedScenario(t *testing.T) {
 	files, err := filepath.Glob("../sim/testdata/*.hcl")
 	if err != nil || len(files) == 0 {
@@ -52,7 +52,7 @@ func TestReplay_MatchesEveryRecordedScenario(t *testing.T) {
 	}
 }
 
-// fullDisk takes nothing.
+// fullDisk fails every write.
 type fullDisk struct{}
 
 func (fullDisk) Write([]byte) (int, error) { return 0, errors.New("the disk is full") }

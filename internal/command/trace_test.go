@@ -86,7 +86,7 @@ func TestSimulation_WritesHTMLCharts(t *testing.T) {
 	}
 }
 
-// A trace without jobs, or with none that can run, is one too.
+// A trace is valid even if it has no jobs, or none that can run.
 func TestTrace_AcceptsNoRunnableJobs(t *testing.T) {
 	for _, jobs := range []string{"", "0,64,10,lab\n"} {
 		file := filepath.Join(t.TempDir(), "page.html")

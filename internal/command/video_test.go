@@ -54,7 +54,7 @@ func testVideos() (map[string]client.Video, []gang.Status) {
 	return videos, gangs
 }
 
-// startWithVideos puts video routes in front of a world. Paths below forbidden get 403.
+// startWithVideos serves video routes in front of a fakeScheduler. Paths below forbidden get 403.
 func startWithVideos(t *testing.T, forbidden string) session {
 	videos, gangs := testVideos()
 	agent, err := url.Parse(startAgent(t, &fakeScheduler{gangs: gangs}))

@@ -12,7 +12,7 @@ import (
 
 // Finding concerns one block or attribute of a job.
 type Finding struct {
-	// Path is such as `group "train" > task "main" > artifact`.
+	// Path locates the block or attribute, such as `group "train" > task "main" > artifact`.
 	Path    string
 	Message string
 }
@@ -47,14 +47,14 @@ func (b block) refuse(field, format string, args ...any) {
 	b.refusals = append(b.refusals, Finding{b.at(field), fmt.Sprintf(format, args...)})
 }
 
-// note names a difference from Nomad in something that the job uses.
+// note records a difference from Nomad in something that the job uses.
 func (b block) note(field, format string, args ...any) {
 	if f := (Finding{b.at(field), fmt.Sprintf(format, args...)}); !slices.Contains(b.notes, f) {
 		b.notes = append(b.notes, f)
 	}
 }
 
-// caveat names a difference from Nomad that matters only if the program relies on it, which the job does not show.
+// caveat records a difference from Nomad that matters only if the program relies on it, which the job does not show.
 func (b block) caveat(field, format string, args ...any) {
 	b.caveats = append(b.caveats, Finding{b.at(field), fmt.Sprintf(format, args...)})
 }

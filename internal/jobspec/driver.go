@@ -91,7 +91,7 @@ func (t *translation) containerCommand(config block) {
 	if entrypoint := config.texts("entrypoint"); len(entrypoint) > 0 {
 		config.fields["entrypoint"] = entrypoint[1:]
 		args = t.arguments(config, "entrypoint")
-		if entrypoint[0] == "" { // this clears the image's
+		if entrypoint[0] == "" { // this clears the image's entrypoint
 			config.refuse("entrypoint", "must not be empty: name the program in it")
 		}
 		t.set(gang.OverrideCommand, t.path(entrypoint[0], config, "entrypoint"), config.at("entrypoint"))

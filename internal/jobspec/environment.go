@@ -17,9 +17,9 @@ type environment struct {
 	rendered map[string]string
 	// secret names the variables that go into secret_env.
 	secret []string
-	// inSecrets are the variables that those refer to.
+	// inSecrets are the variables that the secret ones refer to.
 	inSecrets map[string]bool
-	// inherits is true where the node's environment applies, which is neither in meta nor in a container.
+	// inherits is set while the node's environment applies. It does not apply in meta or in a container.
 	inherits bool
 }
 

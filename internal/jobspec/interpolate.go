@@ -51,7 +51,8 @@ func (t *translation) interpolate(text string, b block, field string) string {
 	return result
 }
 
-// checkExpression tells HCL expressions from the syntax of other programs, such as ${NAME:-default} or ${PIPESTATUS[0]}.
+// checkExpression distinguishes HCL expressions from the syntax of other programs, such as ${NAME:-default} or
+// ${PIPESTATUS[0]}.
 func (t *translation) checkExpression(text string, b block, field string) {
 	undefined := func(v hcl.Traversal) bool {
 		_, known := t.lookup(v.RootName())
@@ -85,7 +86,7 @@ func (t *translation) interpolateEnv(text string, b block, field string) string 
 	return result
 }
 
-// variable is lookup, and refuses the names that a gang cannot use.
+// variable is like lookup, but refuses the names that a gang cannot use.
 func (t *translation) variable(name string, b block, field string) (value string, handled bool) {
 	value, known := t.lookup(name)
 	switch {

@@ -44,7 +44,8 @@ func (t *translation) retries(job, group, task block) {
 	t.noteRestarts(group, origin != "")
 }
 
-// noteRestarts says how a restart differs. hasPolicy is true if the job has a restart or reschedule block.
+// noteRestarts records how a gang's restart differs from Nomad's. hasPolicy is true if the job has a restart or
+// reschedule block.
 func (t *translation) noteRestarts(group block, hasPolicy bool) {
 	if t.members > 1 {
 		group.caveat("Count", "if one allocation fails, all are stopped")
@@ -80,7 +81,7 @@ func (t *translation) stopping(task block) {
 	t.context.KillTimeoutMillis = uint32(min(timeout, taskconfig.MaxGrace).Milliseconds())
 }
 
-// noteRuntime names the differences that depend on what the program does, and so concern every job.
+// noteRuntime records the differences that depend on what the program does, and so concern every job.
 func (t *translation) noteRuntime(task block, driver string) {
 	start := "task directory"
 	if t.attributes[gang.FieldProject] != nil {

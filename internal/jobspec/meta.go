@@ -64,7 +64,7 @@ func mergeMeta(job, group, task block, o Options) map[string]metaValue {
 	add(group, take[map[string]string](group, "Meta"))
 	add(task, take[map[string]string](task, "Meta"))
 	for key, text := range o.Meta {
-		if strings.HasPrefix(key, metaPrefix) { // the command line has the last word on these
+		if strings.HasPrefix(key, metaPrefix) { // the command line overrides these
 			add(job, map[string]string{key: text})
 		}
 	}
@@ -108,7 +108,8 @@ func dispatchMeta(job block, o Options) map[string]string {
 	return values
 }
 
-// suggestMeta names the key, of the job's or gangd's, that differs only by the prefix or two edits. It returns "" if there is none.
+// suggestMeta suggests the job's or gangd's key that differs from key only by the prefix or two edits. It returns "" if
+// there is none.
 func suggestMeta(key string, allowed []string) string {
 	key, keys := strings.ToLower(key), slices.Clone(allowed)
 	for _, name := range MetaKeys() {
@@ -156,6 +157,8 @@ func (t *translation) metaAttribute(attribute string, v metaValue) {
 		t.env.secret, t.origins[attribute] = value.([]string), v.in.at(key)
 	case attribute == gang.OverrideFiles:
 		t.set(attribute, uploadNames(value.([]string)), v.in.at(key))
+	case attribute == gang.FieldProject && attrs.UploadID.MatchString(v.text):
+		t.set(attribute, []string{v.text}, v.in.at(key)) // a request always has a list of IDs
 	case a.Block != nil && value == true:
 		t.set(attribute, map[string]any{}, v.in.at(key))
 	case a.parent != "":

@@ -94,7 +94,7 @@ func Parse(ctx context.Context, s Source) ([]byte, error) {
 // errorPosition matches the line number in an HCL diagnostic, as in "job.hcl:14,3-9: ".
 var errorPosition = regexp.MustCompile(`:(\d+),[\d,-]+: `)
 
-// escapeHint says how to pass ${...} to a shell, if Nomad's error concerns an interpolation or a line that has one.
+// escapeHint explains how to pass ${...} to a shell, if Nomad's error concerns an interpolation or a line that has one.
 func escapeHint(diagnostics, src []byte) string {
 	n, lines := 0, strings.Split("\n"+string(src), "\n") // they count from 1
 	if at := errorPosition.FindSubmatch(diagnostics); at != nil {
@@ -106,7 +106,8 @@ func escapeHint(diagnostics, src []byte) string {
 	return ""
 }
 
-// argument names the file if Nomad can read it again, so that its errors and file() refer to the right place.
+// argument returns the file argument for the nomad command. It is the path if Nomad can read the file again, so that
+// its errors and file() refer to the right place.
 func (s Source) argument(content []byte) string {
 	info, err := os.Stat(s.Path)
 	if s.Path == "-" || err != nil || !info.Mode().IsRegular() || !bytes.Equal(content, s.Content) {

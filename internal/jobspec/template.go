@@ -41,7 +41,7 @@ func (t *translation) templates(task block) {
 			t.context.Files = append(t.context.Files, file)
 		}
 		t.origins[gang.FieldJobspec] = task.at("Templates")
-		b.drop("ChangeMode", "ChangeScript", "ChangeSignal", "Splay", "Wait", "Once", "VaultGrace", "ErrMissingKey") // it never changes
+		b.drop("ChangeMode", "ChangeScript", "ChangeSignal", "Splay", "Wait", "Once", "VaultGrace", "ErrMissingKey") // the rendered file never changes
 		b.finish()
 	}
 }

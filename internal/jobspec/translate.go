@@ -14,7 +14,7 @@ import (
 // DefaultTemplate is the template that runs a job unless its meta names another.
 const DefaultTemplate = "jobspec"
 
-// Options complete a job.
+// Options holds the values that the command line adds to a job.
 type Options struct {
 	// Meta holds the values for a parameterized job, as `nomad job dispatch -meta` does.
 	Meta map[string]string
@@ -37,7 +37,7 @@ type Gang struct {
 // Origin returns the path in the job from which an attribute of the gang came.
 func (g Gang) Origin(attribute string) string { return cmp.Or(g.origins[attribute], "job") }
 
-// RefusedError lists everything in a job that a gang cannot honour.
+// RefusedError lists everything in a job that a gang does not support.
 type RefusedError struct{ Findings []Finding }
 
 func (e *RefusedError) Error() string {
@@ -113,7 +113,7 @@ func (t *translation) job(job block, o Options) {
 	t.retries(job, group, task)
 	t.task(group, task)
 
-	job.drop("AllAtOnce") // a gang always is
+	job.drop("AllAtOnce") // a gang always starts all at once
 	if job.fields["Priority"] == json.Number("50") {
 		job.drop("Priority")
 	}

@@ -9,7 +9,7 @@ const (
 	useHostNetwork = "remove it; a gang uses the node's network"
 )
 
-// Alternatives say what to write instead of a block or attribute that a gang cannot have.
+// Alternatives maps each block or attribute that a gang cannot have to what to write instead.
 var Alternatives = map[string]string{
 	"action":                       "remove it, and use `gangd exec`",
 	"artifact":                     "list local files in the meta key gangd_files, or download in the command",
@@ -42,7 +42,7 @@ var Alternatives = map[string]string{
 	"vault":                        "a gang has no Vault identity; " + useSecretEnv,
 }
 
-// Substitutes say how gangd serves the purpose of a setting without it.
+// Substitutes maps each setting that a gang ignores to how gangd serves its purpose.
 var Substitutes = map[string]string{
 	"affinity":           "gangd chooses nodes by topology; a constraint is binding",
 	"auth_soft_fail":     "only the tenant's image_credentials use the agent's credentials, and other images without an auth block are pulled anonymously",

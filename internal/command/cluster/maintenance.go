@@ -73,7 +73,7 @@ func (cmd *MaintenanceCommand) Run(ctx context.Context, t *terminal.Terminal, c 
 	return showWindows(t, m, cmd.asJSON)
 }
 
-// window reads the options.
+// window returns the window that the options describe, without its name.
 func (cmd *MaintenanceCommand) window(now time.Time) (client.Window, error) {
 	var w client.Window
 	if cmdline.CountTrue(len(cmd.nodes) > 0, cmd.domain != "", cmd.all) != 1 {
@@ -100,7 +100,7 @@ func (cmd *MaintenanceCommand) window(now time.Time) (client.Window, error) {
 	return w, nil
 }
 
-// timeOrDelay reads a time, or so long after another.
+// timeOrDelay parses "now", a timestamp, or a duration that is added to after.
 func timeOrDelay(text string, after time.Time) (time.Time, error) {
 	if text == "now" {
 		return after, nil

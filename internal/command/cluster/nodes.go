@@ -131,7 +131,7 @@ func unhealthyGPUs(n client.NodeStatus) int {
 	return count
 }
 
-// gpuModels lists the models of a node's GPUs, which are mostly one.
+// gpuModels lists the distinct models of a node's GPUs. There is usually only one.
 func gpuModels(n client.NodeStatus) string {
 	var names []string
 	for _, g := range n.GPUs {
@@ -189,8 +189,8 @@ func showNode(t *terminal.Terminal, n client.NodeStatus, levels []string) {
 	t.Section("Unhealthy GPUs", strings.Join(reasons, "\n"))
 }
 
-// commonGPUText names the model and the memory of GPUs that all have the same: the table then
-// need not repeat them.
+// commonGPUText returns the model and memory size that all GPUs share, so that their table need not repeat them. It
+// returns "" if they differ.
 func commonGPUText(gpus []client.GPUStatus) string {
 	if len(gpus) == 0 || slices.ContainsFunc(gpus, func(g client.GPUStatus) bool {
 		return g.Model != gpus[0].Model || g.MemoryMiB != gpus[0].MemoryMiB
@@ -200,8 +200,8 @@ func commonGPUText(gpus []client.GPUStatus) string {
 	return fmt.Sprintf(" x %s, %s", gpus[0].Model, display.Memory(gpus[0].MemoryMiB))
 }
 
-// gangCell is whose a GPU is. The lane of an idle one has its weights loaded, and waits
-// for the next gang.
+// gangCell returns the gang that uses a GPU, or "(warm)" if the GPU is in an idle lane that still has its weights
+// loaded.
 func gangCell(g client.GPUStatus) string {
 	if inIdleLane(g) {
 		return "(warm)"
@@ -209,10 +209,11 @@ func gangCell(g client.GPUStatus) string {
 	return g.Gang
 }
 
-// inIdleLane excludes the GPUs of a lost lane, which are reported as unhealthy.
+// inIdleLane reports whether a GPU is in a lane without a gang. It excludes the GPUs of a lost lane, which are reported
+// as unhealthy.
 func inIdleLane(g client.GPUStatus) bool { return g.Gang == "" && g.Lane != "" && g.Healthy }
 
-// warmGPUs counts the free GPUs of lanes that are idle.
+// warmGPUs counts a node's free GPUs that are in idle lanes.
 func warmGPUs(n client.NodeStatus) int {
 	count := 0
 	for _, g := range n.GPUs {
@@ -223,7 +224,7 @@ func warmGPUs(n client.NodeStatus) int {
 	return min(count, n.Free) // a node that takes no work has no free GPUs
 }
 
-// warmSuffix says how many of the free GPUs are warm.
+// warmSuffix returns the note on how many of the free GPUs are warm.
 func warmSuffix(n client.NodeStatus) string {
 	if warmGPUs(n) == 0 {
 		return ""
@@ -231,7 +232,7 @@ func warmSuffix(n client.NodeStatus) string {
 	return fmt.Sprintf(", %d of them warm", warmGPUs(n))
 }
 
-// otherJobsSuffix says how many GPUs other jobs hold, as the end of a list.
+// otherJobsSuffix returns the note on how many GPUs other Nomad jobs use.
 func otherJobsSuffix(n client.NodeStatus) string {
 	held := 0
 	for _, g := range n.GPUs {
@@ -245,8 +246,8 @@ func otherJobsSuffix(n client.NodeStatus) string {
 	return fmt.Sprintf(", %d used by other jobs", held)
 }
 
-// freeCapacityText says what is left of something that a node has; it is empty where Nomad
-// does not tell.
+// freeCapacityText describes a node's free CPU or memory, whichever text formats. It returns "" if the node's resources
+// are unknown.
 func freeCapacityText(n client.NodeStatus, text func(client.Resources) string) string {
 	if n.Resources == nil {
 		return ""
@@ -260,7 +261,7 @@ func freeCapacityText(n client.NodeStatus, text func(client.Resources) string) s
 
 func cpuText(r client.Resources) string { return fmt.Sprintf("%d MHz", r.CPUMHz) }
 
-// nodeMemoryText tells what a node has left to a tenth of a GiB: nobody counts in less.
+// nodeMemoryText formats memory to a tenth of a GiB, which is precise enough for a node.
 func nodeMemoryText(r client.Resources) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", float64(r.MemoryMiB)/(1<<10)), ".0") + " GiB"
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// What all GPUs of a node have in common is told once, above their table.
+// The model and memory that all GPUs of a node share are printed once, above their table.
 func TestCommonGPUText_RequiresTheSameModelAndMemory(t *testing.T) {
 	h100, a100 := client.GPUStatus{Model: "H100-80GB", MemoryMiB: 81920}, client.GPUStatus{Model: "A100-80GB", MemoryMiB: 81920}
 	half := h100

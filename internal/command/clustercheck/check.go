@@ -86,7 +86,7 @@ func (cmd *Command) Run(ctx context.Context, t *terminal.Terminal, args []string
 	return reportOutcome(ctx, t, report, err, cmd.options)
 }
 
-// runCheck returns a report even with an error, because a bug report needs it most then.
+// runCheck runs all tests. It returns a report even with an error, because a bug report needs it most then.
 func runCheck(ctx context.Context, t *terminal.Terminal, c *client.Client, o checkOptions) (check.Report, error) {
 	run := &checkRun{checkOptions: o, terminal: t, client: c, plan: check.NewPlan(nil, nil)}
 	err := run.prepare(ctx)

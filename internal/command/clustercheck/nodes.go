@@ -14,7 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// nodesToCheck returns the selected nodes that can run gangs, in topology order, and what it leaves out.
+// nodesToCheck returns the selected nodes that can run gangs, in topology order, and the nodes and GPUs that are
+// skipped.
 func nodesToCheck(selected []client.NodeStatus, named map[string]bool) (nodes []*check.Node, skipped []check.Skipped) {
 	seen := make(map[string]bool)
 	for _, n := range selected {
@@ -43,7 +44,7 @@ func nodesToCheck(selected []client.NodeStatus, named map[string]bool) (nodes []
 	return nodes, skipped
 }
 
-// selectNodes returns the union of -node and -domain, and the IDs of the former.
+// selectNodes returns the nodes that -node or -domain selects, and the set of IDs that -node names.
 func selectNodes(cluster client.Cluster, o checkOptions) (selected []client.NodeStatus, named map[string]bool, err error) {
 	named = make(map[string]bool)
 	for _, name := range o.nodes {
@@ -77,7 +78,7 @@ func domainOf(n client.NodeStatus, levels []string, level string) string {
 	return ""
 }
 
-// checkNode returns a node with the GPUs that one gang can have, and why it cannot have the others.
+// checkNode returns a node with the GPUs that one gang can use, and the reasons why its other GPUs are unusable.
 func checkNode(n client.NodeStatus) (node *check.Node, unusable []string) {
 	node = &check.Node{Name: n.Name, Fabric: n.Fabric, Domains: n.Domains, Plugin: n.Plugin, Model: mainModel(n.GPUs)}
 	for _, g := range n.GPUs {

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// redact prepares another program's message for the report.
+// redact removes secrets from another program's message, so that it can go into the report.
 func redact(message string) string { return check.Redact(message, os.Environ()) }
 
 // checkInventory describes the nodes whether or not the check can run on them.
@@ -35,7 +35,7 @@ func checkInventory(nodes []client.NodeStatus) []check.Host {
 	return hosts
 }
 
-// writeCheckReport does nothing if the path is empty.
+// writeCheckReport writes the report as JSON, unless path is empty.
 func writeCheckReport(t *terminal.Terminal, path string, report check.Report) error {
 	if path == "" {
 		return nil

@@ -23,11 +23,12 @@ const (
 	maxConcurrentGangs = 128
 	// checkStoreWait is how long a gang may wait for the blob store, or fail to save, before that is a finding.
 	checkStoreWait = 30 * time.Second
-	// checkPlacedLimit bounds what max_run does not: starting, which may download an image, and stopping.
+	// checkPlacedLimit limits the time that a gang stays placed. Unlike max_run, it includes starting, which may
+	// download an image, and stopping.
 	checkPlacedLimit = 3 * check.MaxRun
 	// checkRetain keeps a checkpoint until the gang that resumes from it is submitted.
 	checkRetain = 5 * time.Minute
-	// checkQuietWait is how long a gang is queued before the user is told why.
+	// checkQuietWait is how long a gang is queued before its wait reason is printed.
 	checkQuietWait     = 3 * time.Second
 	checkCancelTimeout = 15 * time.Second
 	maxCheckResult     = 1 << 20
@@ -52,7 +53,7 @@ func (r *checkRun) logf(format string, args ...any) {
 	fmt.Fprintln(r.terminal.Err, display.Clean(fmt.Sprintf(format, args...)))
 }
 
-// prepare selects the nodes, and makes the plan.
+// prepare selects the nodes, and creates the plan.
 func (r *checkRun) prepare(ctx context.Context) error {
 	cluster, err := r.client.Cluster(ctx)
 	if err != nil {
@@ -167,7 +168,8 @@ func (r *checkRun) runGang(ctx context.Context, test check.Test, resumeFrom stri
 	return outcome, cmp.Or(err, ctx.Err())
 }
 
-// classifyRefusal tells a refusal of these nodes from one that every gang of the check would get.
+// classifyRefusal turns a refusal that concerns only this test's nodes into a finding. It returns an error for a
+// refusal that every gang of the check would get.
 func (r *checkRun) classifyRefusal(err error) (check.Outcome, error) {
 	refusal, ok := errors.AsType[*client.Error](err)
 	if !ok || refusal.Code != client.CodeRefused {
@@ -213,7 +215,7 @@ func (r *checkRun) await(ctx context.Context, test check.Test, g client.Gang) (c
 	}
 }
 
-// checkWaits is where a gang has spent its time.
+// checkWaits adds up the time that a gang was queued, was placed, and waited for the blob store.
 type checkWaits struct{ queued, placed, store time.Duration }
 
 func (w *checkWaits) add(g client.Gang, d time.Duration) {
@@ -251,7 +253,8 @@ func (w *checkWaits) verdict(test check.Test, g client.Gang, wait time.Duration)
 	return nil, false
 }
 
-// cancel also works after Ctrl-C. A checkpoint can be resumed from only once its gang has ended.
+// cancel cancels a gang, even after Ctrl-C. With awaitEnd it waits for the gang to end, because only then can another
+// gang resume from its checkpoint.
 func (r *checkRun) cancel(ctx context.Context, id string, awaitEnd bool) {
 	cancelling, stop := context.WithTimeout(context.WithoutCancel(ctx), checkCancelTimeout)
 	defer stop()
@@ -267,7 +270,7 @@ func (r *checkRun) cancel(ctx context.Context, id string, awaitEnd bool) {
 	}
 }
 
-// result downloads a gang's artifact, which tests the way from the node through the blob store to the agent.
+// result downloads a gang's artifact, which tests the path from the node through the blob store to the agent.
 func (r *checkRun) result(ctx context.Context, g client.Gang) ([]byte, *check.Failure) {
 	if g.Artifact == nil || g.Artifact.Bytes > maxCheckResult {
 		return nil, nil // not the check's program, which the plan reports

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// maxNames is how many nodes a line names. The report has all.
+// maxNames is the most nodes that a line lists. The report has all of them.
 const maxNames = 8
 
 func abbreviateNames(names []string) string {

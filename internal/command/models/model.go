@@ -19,7 +19,7 @@ import (
 
 const modelPollInterval = 500 * time.Millisecond
 
-// modelCall is one run of a "gangd model" subcommand. Name and version come from its first argument.
+// modelCall holds the state of one run of a subcommand. name and version are parsed from its first argument.
 type modelCall struct {
 	t             *terminal.Terminal
 	client        *client.Client
@@ -29,10 +29,10 @@ type modelCall struct {
 	lastReport    string
 }
 
-// modelAction returns the response to print, or nil.
+// modelAction performs a subcommand, and returns the response to print.
 type modelAction func(ctx context.Context, c *modelCall) (any, error)
 
-// usageError is a mistake in a subcommand's arguments.
+// usageError is an error in a subcommand's arguments.
 type usageError string
 
 func (e usageError) Error() string { return string(e) }

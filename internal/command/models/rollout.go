@@ -184,7 +184,7 @@ func (cmd *RollbackCommand) rollback(ctx context.Context, c *modelCall) (any, er
 	return c.client.RollBackModel(ctx, c.name)
 }
 
-// await polls a model and reports what pending returns, until that is empty.
+// await polls a model, and shows the text that pending returns, until that text is empty.
 func (c *modelCall) await(ctx context.Context, m client.RegistryModel, pending func(client.RegistryModel) (string, error)) (client.RegistryModel, error) {
 	for {
 		text, err := pending(m)

@@ -64,7 +64,7 @@ func (cmd *AgentCommand) Run(ctx context.Context, t *terminal.Terminal, args []s
 	return runAgent(ctx, t, func() (*config.Agent, error) { return load(cmd.files...) }, cmd.recording)
 }
 
-// recordFlags say where an agent records.
+// recordFlags holds the options that configure the scheduler's recording.
 type recordFlags struct {
 	path      string
 	mib, keep int
@@ -88,7 +88,7 @@ func (r *recordFlags) validate() error {
 	return nil
 }
 
-// recorder is nil where nothing is to be recorded.
+// recorder returns the writer of the recording, or nil if recording is disabled.
 func (r *recordFlags) recorder(log hclog.Logger) *replay.Writer {
 	if r.path == "" {
 		return nil
@@ -96,8 +96,7 @@ func (r *recordFlags) recorder(log hclog.Logger) *replay.Writer {
 	return replay.NewWriter(replay.Options{Path: r.path, MaxBytes: int64(r.mib) << 20, Keep: r.keep, Version: buildinfo.Version, Log: log.Named("record")})
 }
 
-// runAgent reads the configuration and serves until ctx ends, which is no
-// failure.
+// runAgent loads the configuration, and serves until ctx ends. The end of ctx is not an error.
 func runAgent(ctx context.Context, t *terminal.Terminal, load agent.ConfigLoader, rec recordFlags) int {
 	reload := make(chan os.Signal, 1)
 	signal.Notify(reload, syscall.SIGHUP)

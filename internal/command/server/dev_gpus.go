@@ -30,7 +30,7 @@ func describeRealGPUs(list gpulist.List) string {
 	return fmt.Sprintf("%s (driver %s)", strings.Join(parts, " and "), list.DriverVersion)
 }
 
-// warnAboutRealGPUs names what would keep the next commands from working as the user expects.
+// warnAboutRealGPUs warns about host conditions that would keep the suggested commands from working as expected.
 func warnAboutRealGPUs(t *terminal.Terminal, list gpulist.List) {
 	for _, sentence := range devcluster.Unavailable(list) {
 		fmt.Fprintln(t.Err, "Warning:", display.Clean(sentence))

@@ -82,6 +82,7 @@ func diagnose(ctx context.Context, c *client.Client, fix bool) (client.Report, e
 	return report, err
 }
 
+// diagnoseLocally runs the checks in this process, with an agent's configuration.
 func diagnoseLocally(ctx context.Context, t *terminal.Terminal, files []string, fix bool) (client.Report, error) {
 	cfg, err := config.LoadAgent(files...)
 	if err != nil {
@@ -112,7 +113,7 @@ func showWarnings(t *terminal.Terminal, warnings []client.Finding) {
 	}
 }
 
-// capitalize begins with a capital, but where it begins with a command.
+// capitalize converts a leading lowercase letter to uppercase. A command in backticks is left unchanged.
 func capitalize(text string) string {
 	if text == "" || text[0] < 'a' || text[0] > 'z' {
 		return text

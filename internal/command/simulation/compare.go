@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/sim/report"
 )
 
-// showReports tables how gangs fared under each policy.
+// showReports prints tables of the results under each policy.
 func showReports(t *terminal.Terminal, reports []report.Report) {
 	rows := [][]string{{"Policy", "Utilization", "Goodput", "Work/GPU-h", "Preempted", "Delay mean", "p50", "p99", "Slowdown", "Wait mean", "p99",
 		"Deadlines missed", "Unfinished", "Failed", "Rejected", "Lost", "Loading", "Max wait (largest)", "Elapsed"}}
@@ -34,7 +34,7 @@ func showReports(t *terminal.Terminal, reports []report.Report) {
 	fmt.Fprintln(t.Out, "\n"+strings.TrimSpace(legend(reports)))
 }
 
-// legend says what the numbers are, and what the policies.
+// legend explains the columns of the tables, and the policies.
 func legend(reports []report.Report) string {
 	var b strings.Builder
 	b.WriteString("Utilization: share of healthy GPU time allocated to gangs.\n" +
@@ -68,7 +68,7 @@ func legend(reports []report.Report) string {
 	return b.String()
 }
 
-// classRows put the policies below each other, class by class.
+// classRows returns a row for each class and policy, grouped by class.
 func classRows(reports []report.Report, of func(report.Report) []report.Row) [][]string {
 	rows := [][]string{{"Class", "Gangs", "Policy", "Delay mean", "p50", "p99", "Slowdown", "Wait mean", "p50", "p99",
 		"Deadlines missed", "Unfinished", "Failed", "Rejected", "Lost", "Loading"}}
@@ -85,7 +85,7 @@ func classRows(reports []report.Report, of func(report.Report) []report.Row) [][
 				deadlinesMissed(c), display.NonZero(c.Unfinished), display.NonZero(c.Failed), display.NonZero(c.Rejected), gpuSeconds(c.Lost), gpuSeconds(c.Loading),
 			}
 			if c.Gangs == 0 {
-				clear(row[3:10]) // of nobody
+				clear(row[3:10]) // statistics are meaningless without gangs
 			}
 			rows = append(rows, row)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// Options are what gangd sim and gangd trace have in common.
+// Options holds the options that "gangd sim" and "gangd trace" share.
 type Options struct {
 	compare, check, asJSON bool
 	policy, html           string
@@ -20,6 +20,7 @@ type Options struct {
 	failures               trace.Failures
 }
 
+// Declare declares the shared options.
 func (p *Options) Declare(f *flag.FlagSet) {
 	f.BoolVar(&p.compare, "compare", false, "Simulate every policy and compare the results.")
 	policies := report.PolicyNames()
@@ -37,7 +38,7 @@ func (p *Options) Declare(f *flag.FlagSet) {
 	timespan.Var(f, &p.failures.Notice, "spot-notice", 2*time.Minute, "The `TIME` from a spot interruption notice to termination.")
 }
 
-// validate says what is wrong with the options; nil for nothing.
+// validate returns an error for the first invalid option.
 func (p *Options) validate() error {
 	if err := checkNotNegative([]durationFlag{
 		{"gpu-mtbf", p.failures.GPUMean}, {"node-mtbf", p.failures.NodeMean}, {"repair", p.failures.Repair},
@@ -61,7 +62,7 @@ type durationFlag struct {
 	value time.Duration
 }
 
-// checkNotNegative names the first option that is less than no time; nil for none.
+// checkNotNegative returns an error for the first option with a negative duration.
 func checkNotNegative(flags []durationFlag) error {
 	for _, f := range flags {
 		if f.value < 0 {

@@ -24,7 +24,7 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// replayFlags are those of gangd sim that concern recordings.
+// replayFlags holds the options of "gangd sim" that concern recordings.
 type replayFlags struct {
 	record, replay, at, explain string
 	all                         *flag.FlagSet
@@ -42,7 +42,7 @@ func (r *replayFlags) declare(f *flag.FlagSet) {
 	f.StringVar(&r.explain, "explain", "", "With -replay, show the status and history of the gang with this `ID` or ID prefix,\nas of -at or the end of the recording.")
 }
 
-// validate says what is wrong with the options; nil for nothing.
+// validate returns an error if the options are invalid or conflict with each other.
 func (r *replayFlags) validate(p *Options, files int) error {
 	switch {
 	case r.replay == "" && (r.at != "" || r.explain != ""):
@@ -60,7 +60,7 @@ func (r *replayFlags) validate(p *Options, files int) error {
 	return err
 }
 
-// simulationFlag is an option that was given, and is of plays; empty for none.
+// simulationFlag returns the name of a given option that applies only to simulations, or "".
 func (r *replayFlags) simulationFlag() (name string) {
 	r.all.Visit(func(f *flag.Flag) {
 		switch f.Name {
@@ -72,17 +72,16 @@ func (r *replayFlags) simulationFlag() (name string) {
 	return name
 }
 
-// stopPoint is the one of -at: a number of an event, or a time; neither where all is
-// to be replayed. A time that is given as so long after the beginning is found with
-// that.
+// stopPoint is the value of -at: an event number, a time, or an offset from the start of the recording. The zero value
+// replays everything.
 type stopPoint struct {
 	n     uint64
 	at    time.Time
 	after *time.Duration
 }
 
-// resolveOffset notes when the recording begins: of a play, and of what an agent recorded
-// from its start, the first event tells.
+// resolveOffset converts an offset to a time, once the start of the recording is known. The snapshot of a simulation or
+// of a newly started agent has no time, so the first event supplies it.
 func (m *stopPoint) resolveOffset(at time.Time) {
 	if m.after != nil && !at.IsZero() {
 		m.at, m.after = at.Add(*m.after), nil
@@ -106,12 +105,12 @@ func (r *replayFlags) stopPoint() (stopPoint, error) {
 	return stopPoint{at: at}, nil
 }
 
-// isPassed reports whether a step comes after the moment.
+// isPassed reports whether a step comes after the stop point.
 func (m stopPoint) isPassed(s replay.Step) bool {
 	return m.n > 0 && s.N > m.n || !m.at.IsZero() && s.At.After(m.at)
 }
 
-// runReplay decides again what is recorded.
+// runReplay replays a recording through the scheduler, and returns the exit code.
 func runReplay(ctx context.Context, t *terminal.Terminal, o *replayFlags, asJSON bool) int {
 	until, err := o.stopPoint()
 	if err != nil {
@@ -163,7 +162,7 @@ func runReplay(ctx context.Context, t *terminal.Terminal, o *replayFlags, asJSON
 	return printReplayResult(t, engine, r, log)
 }
 
-// withHint is an error of a replay with what to do.
+// withHint adds advice to an error from a replay.
 func withHint(err error, r *replay.Reader, log *replayLog) error {
 	var other *replay.DifferenceError
 	var contradiction *replay.ContradictionError
@@ -180,7 +179,7 @@ func withHint(err error, r *replay.Reader, log *replayLog) error {
 	return err
 }
 
-// printReplayResult prints what a replay came to.
+// printReplayResult prints the state at the end of a replay, and whether the decisions matched.
 func printReplayResult(t *terminal.Terminal, e *scheduler.Engine, r *replay.Reader, log *replayLog) int {
 	then := *t
 	then.Now = func() time.Time { return log.currentTime(r.Head.Snapshot.Now) }
@@ -214,7 +213,7 @@ func printReplayResult(t *terminal.Terminal, e *scheduler.Engine, r *replay.Read
 
 const replayTime = "2006-01-02 15:04:05.000 UTC"
 
-// showDivergence prints where the current rules first differ from those of a recording.
+// showDivergence prints the first decision in which the current rules differ from the recording's rules.
 func showDivergence(t *terminal.Terminal, d *replay.Divergence, log *replayLog) {
 	if d == nil {
 		fmt.Fprintln(t.Out, "The current rules agree with every start and stop in these events.")
@@ -237,10 +236,10 @@ func showDivergence(t *terminal.Terminal, d *replay.Divergence, log *replayLog) 
 	show("current:", d.Current)
 }
 
-// maxShown bounds the rows of who runs and who waits.
+// maxShown is the most running gangs, and the most pending gangs, that are listed.
 const maxShown = 100
 
-// showReplayedQueue prints who runs and who waits.
+// showReplayedQueue prints the running and pending gangs.
 func showReplayedQueue(t *terminal.Terminal, e *scheduler.Engine) {
 	s, reasons := e.Snapshot(), e.Explainer(t.Now())
 	runs := [][]string{{"Running", "Tier", "Tenant", "GPUs", "Attempt", "Started", "Expected end"}}
@@ -281,8 +280,7 @@ func atMillis(at time.Time) int64 {
 	return gang.Millis(at)
 }
 
-// explainReplayed prints what gangd explain would have printed, and what happened
-// to the gang.
+// explainReplayed prints what "gangd explain" would have printed, and the gang's history.
 func explainReplayed(t *terminal.Terminal, e *scheduler.Engine, id gang.ID, history [][]string) {
 	x := e.Explainer(t.Now())
 	o := gang.Outlook{Status: gang.Status{Record: gang.Record{ID: id, State: gang.Running}}}

@@ -18,28 +18,25 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-// replayLog prints a recording as a log that a person can read: what the engine
-// was told, and, indented, what it decided.
+// replayLog prints a recording as a readable log: each event and, indented below it, the scheduler's decisions.
 type replayLog struct {
 	out           io.Writer
 	asJSON        bool // prints the recording's own lines instead
 	quiet         bool // prints nothing
 	printedHeader bool
-	// only is the ID of the gang that is explained, or its beginning: of those that
-	// it may mean the histories are kept.
+	// only is the ID or ID prefix from -explain. histories holds the log rows of each gang that matches it.
 	only      string
 	histories map[gang.ID][][]string
 
-	// names are those of nodes, by ID.
+	// names maps node IDs to names.
 	names     map[string]string
 	last      replay.Step
 	decisions int
-	// until is the time at which the replay was ended, between two events.
+	// until is the time at which -at stopped the replay, if that was between two events.
 	until time.Time
 }
 
-// currentTime is the time that is looked at: of a recording without events, its
-// beginning.
+// currentTime returns the time that the replay has reached. Without events, that is the start of the recording.
 func (l *replayLog) currentTime(start time.Time) time.Time {
 	switch {
 	case !l.until.IsZero():
@@ -50,7 +47,7 @@ func (l *replayLog) currentTime(start time.Time) time.Time {
 	return start
 }
 
-// addStep prints a step, whose recorded line is text.
+// addStep prints a step. text is its line in the recording.
 func (l *replayLog) addStep(s replay.Step, text []byte) error {
 	l.last = s
 	l.decisions += len(s.Decisions)
@@ -96,13 +93,13 @@ func (l *replayLog) line(at time.Time, id gang.ID, event, text string) error {
 	return l.print(number, when, string(id), event, text)
 }
 
-// matches reports whether the ID that was given is that of a gang, or its beginning.
+// matches reports whether a gang matches the ID or ID prefix from -explain.
 func (l *replayLog) matches(id gang.ID) bool {
 	return l.only != "" && id != "" && strings.HasPrefix(string(id), l.only)
 }
 
-// resolve finds the gang that is meant as the agent does: of several that one which
-// waits or runs in the end.
+// resolve returns the gang that -explain selects. As in an agent, a prefix with several matches selects the only
+// pending or running one.
 func (l *replayLog) resolve(s scheduler.Snapshot) (gang.ID, error) {
 	found := make(map[gang.ID]string)
 	for id := range l.histories {
@@ -150,7 +147,7 @@ func (l *replayLog) printEvent(s replay.Step, ev scheduler.Event) error {
 		return l.printEvents(s, ev)
 	case scheduler.Tick:
 		if len(s.Decisions) == 0 {
-			return nil // most are no news
+			return nil // omit the many ticks that change nothing
 		}
 	case scheduler.Reorder:
 		line := slices.SortedFunc(slices.Values(ev), func(a, b scheduler.Place) int { return cmp.Compare(a.Seq, b.Seq) })
@@ -165,7 +162,7 @@ func (l *replayLog) printEvent(s replay.Step, ev scheduler.Event) error {
 	return l.line(s.At, id, replay.Kind(ev), text)
 }
 
-// printEvents prints events that came together, the releases of one attempt as one.
+// printEvents prints a batch of events. It combines consecutive releases of one attempt into a single line.
 func (l *replayLog) printEvents(s replay.Step, all []scheduler.Event) error {
 	for i := 0; i < len(all); i++ {
 		first, is := all[i].(scheduler.Release)
@@ -198,7 +195,7 @@ func releaseText(attempt int, members []int) string {
 	return fmt.Sprintf("attempt %d, %s %s", attempt, word, display.Ranges(members))
 }
 
-// eventText says whom an event is about, and what it says.
+// eventText returns the gang that an event concerns, if any, and a description of the event.
 func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 	attempt := func(n int) string { return fmt.Sprintf("attempt %d", n) }
 	switch ev := ev.(type) {
@@ -262,7 +259,7 @@ func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 	return "", ""
 }
 
-// windowText says when a window is, and where.
+// windowText describes the scope and time of a maintenance window.
 func (l *replayLog) windowText(w scheduler.Window) string {
 	where := "all nodes"
 	switch {
@@ -308,14 +305,14 @@ func (l *replayLog) placedText(attempt int, p gang.Placement) string {
 	return startedText(sim.Started{Attempt: attempt, GPUs: p.GPUs(), Members: l.members(p)})
 }
 
-// recordName notes the name of a node.
+// recordName remembers the name of a node.
 func (l *replayLog) recordName(n cluster.Spec) {
 	if n.Name != "" {
 		l.names[n.ID] = n.Name
 	}
 }
 
-// nameOf is the name of a node, or the beginning of its ID where none is known.
+// nameOf returns the name of a node, or its short ID if the name is unknown.
 func (l *replayLog) nameOf(id string) string {
 	if name := l.names[id]; name != "" {
 		return name
@@ -323,7 +320,7 @@ func (l *replayLog) nameOf(id string) string {
 	return display.ShortID(id)
 }
 
-// members are a placement with the names of its nodes.
+// members returns a placement with node names in place of node IDs.
 func (l *replayLog) members(p gang.Placement) sim.Members {
 	out := make(sim.Members, len(p))
 	for i, m := range p {
@@ -332,7 +329,7 @@ func (l *replayLog) members(p gang.Placement) sim.Members {
 	return out
 }
 
-// maxGangsShown bounds the gangs of one line.
+// maxGangsShown is the most gangs that are listed for one wait decision, and the most decisions for one divergence.
 const maxGangsShown = 4
 
 // printDecision prints a decision.

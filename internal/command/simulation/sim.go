@@ -96,7 +96,7 @@ func simulate(ctx context.Context, t *terminal.Terminal, path string, o *Options
 	return exit.OK
 }
 
-// printReports plays, and prints how gangs fared.
+// printReports runs the simulations, prints their reports, and returns the exit code.
 func printReports(ctx context.Context, t *terminal.Terminal, p *simulator) int {
 	reports, err := p.run(ctx)
 	if err != nil {

@@ -16,15 +16,14 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-// simLog prints a simulation as a log that a person can read, and its summary
-// as tables.
+// simLog prints a simulation as a readable log, and its summary as tables.
 type simLog struct {
 	out io.Writer
-	// width is that of the longest gang's name.
+	// width is the length of the longest gang name.
 	width         int
 	tiers         []string
 	printedHeader bool
-	// nodeEvents is what happens to nodes and is not told yet, in the order of time.
+	// nodeEvents holds the node and GPU events that have not been printed yet, in time order.
 	nodeEvents []config.ScenarioEvent
 }
 
@@ -72,10 +71,10 @@ func (l *simLog) line(at, id, event, text string) error {
 	return err
 }
 
-// clockText is a moment of virtual time, to the millisecond.
+// clockText formats a simulated time, to the millisecond.
 func clockText(d time.Duration) string { return d.Round(time.Millisecond).String() }
 
-// nodeEventText says to what an event happens, which its kind names.
+// nodeEventText describes the node or GPU that an event affects.
 func nodeEventText(e config.ScenarioEvent) string {
 	switch e.Kind {
 	case config.GPUBad, config.GPUOK:
@@ -131,7 +130,7 @@ func factText(f sim.Fact) string {
 	return ""
 }
 
-// maxMembersShown bounds the places that a line of the log names.
+// maxMembersShown is the most members whose placement a log line lists.
 const maxMembersShown = 4
 
 func startedText(f sim.Started) string {
@@ -191,7 +190,7 @@ func (l *simLog) summary(s *sim.Summary) error {
 	return err
 }
 
-// tenantRows lists each organization's totals and then its tenants, and last the tenants without one.
+// tenantRows lists each organization's totals followed by its tenants, and then the tenants without an organization.
 func tenantRows(s *sim.Summary) [][]string {
 	rows := [][]string{{"Organization", "Tenant", "GPU-seconds", "Mean first wait", "p99"}}
 	add := func(organization, tenant string, t sim.TenantSummary) {

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-// What the log says of each fact; the summary is shown in testdata/sim.txt.
+// This covers the line for each kind of fact. TestSim in package command covers the summary.
 func TestSimLog(t *testing.T) {
 	s := &config.Scenario{Gangs: []config.ScenarioGang{{ID: "a-long-name"}}}
 	many := make(sim.Members, 6)

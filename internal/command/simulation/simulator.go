@@ -19,27 +19,26 @@ import (
 	"github.com/gangd/gangd/internal/sim/report"
 )
 
-// simulator is a scenario that is played once or with each policy.
+// simulator runs a scenario under one policy, or under each policy.
 type simulator struct {
 	*Options
 	scenario *config.Scenario
-	// estimator makes the estimator of a play.
+	// estimator returns a new estimator for each simulation.
 	estimator func() sim.Estimator
-	// observer is told of the records of the one policy, or of ours where all are
-	// compared; nil where nobody wants to know. Reasons says that it wants to hear
-	// why gangs wait.
+	// observer receives the records of the selected policy, unless it is nil. If reasons is set, they include the
+	// reasons why gangs wait.
 	observer func(sim.Record) error
 	reasons  bool
 	now      func() time.Time
-	// title is what the pictures are of.
+	// title is the title of the HTML report.
 	title string
-	// record is the file into which the play of the one policy is recorded.
+	// record is the file to which the scheduler's events and decisions are recorded, or "".
 	record string
 	// progress, if not nil, receives progress lines during long simulations.
 	progress io.Writer
 }
 
-// run plays, and reports on each policy.
+// run runs the simulations, and returns a report for each policy.
 func (p *simulator) run(ctx context.Context) ([]report.Report, error) {
 	var out []report.Report
 	var charts *chart.Recorder
@@ -66,7 +65,7 @@ func (p *simulator) run(ctx context.Context) ([]report.Report, error) {
 	return out, p.writeCharts(charts, out)
 }
 
-// writeCharts writes the page.
+// writeCharts writes the HTML report.
 func (p *simulator) writeCharts(charts *chart.Recorder, reports []report.Report) error {
 	at := slices.IndexFunc(reports, func(r report.Report) bool { return r.Policy == p.policy })
 	var page bytes.Buffer
@@ -77,7 +76,7 @@ func (p *simulator) writeCharts(charts *chart.Recorder, reports []report.Report)
 	return err
 }
 
-// runPolicy plays with one policy, and has it drawn if that is asked for.
+// runPolicy simulates one policy. Unless charts is nil, it collects the data for the HTML report.
 func (p *simulator) runPolicy(ctx context.Context, policy report.Policy, charts *chart.Recorder) (report.Report, error) {
 	rules := p.scenario.EngineRulesUnder(policy.Rules)
 	var observers []func(sim.Record) error
@@ -121,7 +120,7 @@ func (p *simulator) runPolicy(ctx context.Context, policy report.Policy, charts 
 	return report.New(policy.Name, p.scenario, histories, last, p.now().Sub(start)), nil
 }
 
-// newEngine makes a policy's engine record, where that is asked for.
+// newEngine returns a scheduler, which records if -record is set, and a function that finishes the recording.
 func (p *simulator) newEngine(rules scheduler.Config) (sim.Engine, func() error, error) {
 	e := scheduler.New(rules)
 	if p.record == "" {
@@ -150,14 +149,14 @@ func (p *simulator) newEngine(rules scheduler.Config) (sim.Engine, func() error,
 	}, nil
 }
 
-// recordingEngine records what it is told and decides.
+// recordingEngine is a scheduler that records its events and decisions.
 type recordingEngine struct {
 	*scheduler.Engine
 	tape *replay.Tape
-	err  error // of the tape, the first
+	err  error // the first error from tape
 }
 
-// Apply is the engine's.
+// Apply applies an event to the scheduler, and records it with the decisions.
 func (e *recordingEngine) Apply(ev scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	decisions, refused := e.Engine.Apply(ev, now)
 	if err := e.tape.Take(ev, now, decisions, refused); e.err == nil {

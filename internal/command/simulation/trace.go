@@ -154,7 +154,7 @@ func (cmd *TraceCommand) trace(ctx context.Context, t *terminal.Terminal, path s
 	p := &simulator{
 		Options: &cmd.Options, scenario: scenario, now: t.Now, progress: t.Err, title: filepath.Base(cmdline.FileName(path)),
 		estimator: func() sim.Estimator {
-			e, _ := trace.NewEstimator(cmd.estimates) // which was tried
+			e, _ := trace.NewEstimator(cmd.estimates) // validate has accepted the value
 			return e
 		},
 	}
@@ -164,7 +164,7 @@ func (cmd *TraceCommand) trace(ctx context.Context, t *terminal.Terminal, path s
 	return printReports(ctx, t, p)
 }
 
-// loadScenario makes a scenario of a trace and a cluster.
+// loadScenario builds a scenario from a trace and a cluster file.
 func (cmd *TraceCommand) loadScenario(t *terminal.Terminal, path string) (*config.Scenario, error) {
 	src, err := cmdline.ReadFile(t, cmd.cluster)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// fleetFlags apply to a cluster file with pools.
+// fleetFlags holds the options that apply to a cluster file with pools.
 type fleetFlags struct {
 	plannedOnly bool
 	exclude     []fleets.Period

@@ -69,7 +69,7 @@ func shareRow(organization, tenant string, r client.TenantShare) []string {
 	}
 }
 
-// showShares lists each organization's totals and then its tenants, and last the tenants without one.
+// showShares lists each organization's totals followed by its tenants, and then the tenants without an organization.
 func showShares(t *terminal.Terminal, s client.Shares) {
 	rows := [][]string{{"Organization", "Tenant", "Weight", "Guaranteed", "Quota", "Running", "Pending", "Requested", "Fair share", "Past usage", "Charged", "Util"}}
 	addTenants := func(organization string) {
@@ -138,7 +138,7 @@ func tierRows(s client.Shares) [][]string {
 	return rows
 }
 
-// shortDuration is a short time in milliseconds, or a long one.
+// shortDuration formats a duration, and uses milliseconds below one second.
 func shortDuration(ms int64) string {
 	if ms < 1000 {
 		return fmt.Sprintf("%d ms", ms)

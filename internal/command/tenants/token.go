@@ -95,7 +95,7 @@ func (cmd *TokenCommand) createToken(ctx context.Context, t *terminal.Terminal, 
 		return cmdline.UsageError(t, "%v", err)
 	}
 	var file io.WriteCloser
-	if cmd.out != "" { // before there is a secret that nobody could keep
+	if cmd.out != "" { // create the file first, so that a failure cannot lose the secret
 		if file, err = os.OpenFile(cmd.out, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
 			return cmdline.Fail(ctx, t, fmt.Errorf("create token file: %w", err))
 		}
@@ -121,7 +121,7 @@ func (cmd *TokenCommand) createToken(ctx context.Context, t *terminal.Terminal, 
 	return exit.OK
 }
 
-// createAndSave asks for a token, and writes its secret into file, if there is one.
+// createAndSave creates a token. Unless file is nil, it writes the secret to it, and closes it.
 func createAndSave(ctx context.Context, c *client.Client, req client.TokenRequest, file io.WriteCloser) (created client.CreatedToken, err error) {
 	if file != nil {
 		defer func() { err = errors.Join(err, file.Close()) }()

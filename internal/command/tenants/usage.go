@@ -102,7 +102,8 @@ type usageReport struct {
 	Stored []client.StoredBytes `json:"stored,omitempty"`
 }
 
-// storedBytes only warns of a failure, because GPU usage does not depend on the blob store.
+// storedBytes returns each tenant's stored data. A failure is only a warning, because GPU usage does not depend on the
+// blob store.
 func storedBytes(ctx context.Context, t *terminal.Terminal, c *client.Client, q client.GPUUsageQuery) []client.StoredBytes {
 	if q.Organization != "" || q.Tier != "" || q.Model != "" {
 		return nil
@@ -146,7 +147,7 @@ func usageTable(report client.GPUUsage) string {
 	return display.Table(rows)
 }
 
-// measuredText is the share of a row's GPU time that its utilization is based on.
+// measuredText returns the share of a row's GPU time that its utilization is based on.
 func measuredText(r client.GPUUsageRow) string {
 	if r.Utilization == nil {
 		return ""
@@ -167,7 +168,8 @@ func fixedPoint(x float64, decimals int) safetext.Value {
 	return safetext.Value(strconv.FormatFloat(x, 'f', decimals, 64))
 }
 
-// printUsageCSV adds the columns for the organization and utilization only on request, because programs read the others.
+// printUsageCSV prints the report as CSV. It adds the organization and utilization columns only on request, because
+// programs rely on the other columns.
 func printUsageCSV(ctx context.Context, t *terminal.Terminal, report client.GPUUsage, organizations, utilization bool) int {
 	header := []string{"period", "tenant", "tier", "model", "gpu_hours", "cost", "gpu_ms"}
 	if organizations {

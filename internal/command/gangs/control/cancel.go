@@ -121,8 +121,8 @@ func cancelOne(ctx context.Context, t *terminal.Terminal, c *client.Client, id s
 	return exit.OK
 }
 
-// cancelMany takes pending gangs first, so that they do not start on the GPUs of the others.
-// A gang that has already finished is not an error.
+// cancelMany cancels pending gangs first, so that they do not start on the GPUs of the others. A gang that has already
+// finished is not an error.
 func cancelMany(ctx context.Context, t *terminal.Terminal, c *client.Client, gangs []client.Gang, videos []client.Video, asJSON bool) int {
 	var pending, placed []string
 	for _, g := range slices.Backward(gangs) {
@@ -169,8 +169,8 @@ func printCancelled(t *terminal.Terminal, r client.CancelResult) {
 	}
 }
 
-// cancelVideos reports a video that has already finished in its result, as CancelMany does for gangs.
-// Queued videos go first, so that they do not start on the GPUs of the others.
+// cancelVideos cancels videos, the queued ones first so that they do not start on the GPUs of the others. Like
+// CancelMany for gangs, it reports a video that has already finished in its result.
 func cancelVideos(ctx context.Context, c *client.Client, videos []client.Video) (client.CancelResults, error) {
 	var done client.CancelResults
 	for _, queued := range []bool{true, false} {

@@ -100,8 +100,8 @@ func selectForDeletion(ctx context.Context, t *terminal.Terminal, c *client.Clie
 	return ids, err
 }
 
-// resolveForDeletion neither accepts a prefix nor chooses among several matches, as other commands do.
-// Repeating the command would then delete another gang.
+// resolveForDeletion returns the gangs that an argument names. Unlike in other commands, it accepts no prefix, and does
+// not choose among several matches, because repeating the command would then delete another gang.
 func resolveForDeletion(ctx context.Context, c *client.Client, arg string) ([]string, error) {
 	if lookup.IsVideoArgument(arg) {
 		return nil, fmt.Errorf("%s is a video; delete it with DELETE /v1/videos/ID", arg)
@@ -117,7 +117,7 @@ func resolveForDeletion(ctx context.Context, c *client.Client, arg string) ([]st
 		}
 		found, isID, err = lookup.ByID(ctx, c, id, nil)
 		if err != nil || !isID {
-			return []string{id}, err // files may have outlasted its record
+			return []string{id}, err // its files may remain after its record is gone
 		}
 	}
 	if found.Array == nil {

@@ -71,7 +71,7 @@ func (cmd *PauseCommand) Run(ctx context.Context, t *terminal.Terminal, c *clien
 	return saveAndStop(ctx, t, c, c.Pause, selected, cmd.stop, cmd.asJSON)
 }
 
-// stopFlags are shared by pause and cancel -save.
+// stopFlags holds the options that pause and cancel -save share.
 type stopFlags struct {
 	detach, force bool
 	timeout       time.Duration

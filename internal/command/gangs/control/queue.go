@@ -113,7 +113,7 @@ func forceReleaseArray(c *client.Client, ctx context.Context, id string) (client
 // queueChange is a client method that changes a pending gang.
 type queueChange func(c *client.Client, ctx context.Context, id string) (client.Gang, error)
 
-// changeGang asks for something of a gang, and tells that it is done.
+// changeGang applies change to the gang that prefix selects, and prints the result with the text done.
 func changeGang(ctx context.Context, t *terminal.Terminal, c *client.Client, prefix string, change queueChange, done string, asJSON bool) int {
 	var g client.Gang
 	id, err := lookup.GangID(ctx, c, prefix)
@@ -199,7 +199,8 @@ func (cmd *ReorderCommand) Run(ctx context.Context, t *terminal.Terminal, c *cli
 // arrayChange is a client method that changes a whole array.
 type arrayChange func(c *client.Client, ctx context.Context, id string) (client.Array, error)
 
-// changeArray handles the command unless prefix names something other than an array.
+// changeArray applies change if prefix selects an array, and prints the result with the text done. Otherwise it returns
+// handled = false.
 func changeArray(ctx context.Context, t *terminal.Terminal, c *client.Client, prefix string, change arrayChange, done string, asJSON bool) (code int, handled bool) {
 	a, err := lookup.Array(ctx, c, prefix)
 	if a != nil {

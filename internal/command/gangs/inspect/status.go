@@ -80,7 +80,7 @@ func (cmd *StatusCommand) Run(ctx context.Context, t *terminal.Terminal, c *clie
 	return exit.OK
 }
 
-// maxListPages bounds how far status searches the archive to fill one page.
+// maxListPages is the most requests that status makes to fill one page from the archive.
 const maxListPages = 50
 
 func (cmd *StatusCommand) fetchGangs(ctx context.Context, t *terminal.Terminal, c *client.Client, filter client.GangFilter) (list client.Gangs, err error) {

@@ -16,9 +16,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// attemptTable shows the attempts that have ended, where there is more to say
-// of them than that the only one went well: of each the member whose log is to
-// be read first.
+// attemptTable lists the attempts that have ended, each with the member whose log should be read first. It returns ""
+// if the only attempt succeeded.
 func attemptTable(t *terminal.Terminal, g client.Gang) string {
 	if len(g.Attempts) == 0 || len(g.Attempts) == 1 && g.Attempts[0].Why == "" {
 		return ""
@@ -101,7 +100,7 @@ func showGangByID(ctx context.Context, t *terminal.Terminal, c *client.Client, i
 	return nil
 }
 
-// summaryFields are the lines at the top.
+// summaryFields returns the key-value rows at the top of a gang's status.
 func summaryFields(t *terminal.Terminal, g client.Gang) [][2]string {
 	why := "Reason"
 	if view.IsRetrying(g) {
@@ -166,7 +165,7 @@ func attemptText(g client.Gang) string {
 	return text
 }
 
-// endOf is the end of a gang, not of an attempt after which it goes on.
+// endOf returns when a gang ended, or 0 if it has not. g.Times.Ended is also set between attempts.
 func endOf(g client.Gang) int64 {
 	if !g.State.Terminal() {
 		return 0
@@ -181,7 +180,7 @@ func pausedText(g client.Gang) string {
 	return display.Duration(time.Duration(g.Times.PausedMillis)*time.Millisecond) + " of this attempt, while it had no leader"
 }
 
-// savedText is the checkpoint that the next attempt would go on from.
+// savedText describes the checkpoint from which the next attempt would resume.
 func savedText(t *terminal.Terminal, g client.Gang) string {
 	s := g.LatestCheckpoint()
 	if s == nil {
@@ -197,7 +196,7 @@ func savedText(t *terminal.Terminal, g client.Gang) string {
 	if g.UploadingCheckpoint != nil {
 		ago += ", still being uploaded"
 	}
-	if s.Steps == 0 { // a program that saves on a signal tells no steps
+	if s.Steps == 0 { // a program that saves on a signal reports no steps
 		return ago
 	}
 	return fmt.Sprintf("step %d of %d, %s", s.Step, s.Steps, ago)
@@ -259,8 +258,8 @@ func placementRows(g client.Gang, domains map[string]string) [][]string {
 
 func startTitle(g client.Gang) string { return fmt.Sprintf("Startup of attempt %d", g.Attempt) }
 
-// startTable shows the parts of a start: when each was reached after the gang
-// was accepted, or queued again, and how long it took.
+// startTable shows the phases of an attempt's startup: how long each took, and the time since the gang was accepted or
+// requeued.
 func startTable(g client.Gang) string {
 	parts := []struct {
 		name string

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// laneFields shows the overrides that shape a gang's lanes.
+// laneFields returns the key-value rows for the overrides that affect a gang's lanes.
 func laneFields(o *client.Overrides) [][2]string {
 	if o == nil {
 		return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// Who waits is listed by place, also where another has been moved ahead.
+// Pending gangs are listed by queue position, even if one has been moved ahead.
 func TestSortQueue_OrdersPendingGangsByPosition(t *testing.T) {
 	var all []client.Gang
 	for id, place := range map[string]int{"b": 3, "c": 1, "a": 2} {

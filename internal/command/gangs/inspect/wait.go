@@ -73,7 +73,7 @@ func (cmd *WaitCommand) Run(ctx context.Context, t *terminal.Terminal, c *client
 	return code
 }
 
-// waitFor follows one gang at a time, so that any number of them needs one connection.
+// waitFor waits for the gangs one at a time, so that any number of them needs only one connection.
 func waitFor(ctx context.Context, t *terminal.Terminal, c *client.Client, prefixes []string, filter client.GangFilter, asJSON bool) int {
 	selected, err := lookup.Select(ctx, t, c, prefixes, filter, lookup.ToShow)
 	if err != nil {

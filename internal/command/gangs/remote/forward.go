@@ -20,7 +20,7 @@ import (
 // portPair is the argument [LOCAL:]PORT.
 type portPair struct {
 	local, remote int
-	// chosen means that the user gave the local port, so no other will do.
+	// chosen is set if the user gave the local port, so no other port may be used.
 	chosen bool
 }
 

@@ -25,7 +25,7 @@ const (
 	reopenTunnelLimit = 15 * time.Second
 )
 
-// portForwarder keeps a local port connected to a gang's port for as long as the gang lives.
+// portForwarder keeps a local port connected to a gang's port until the gang ends.
 type portForwarder struct {
 	terminal *terminal.Terminal
 	client   *client.Client
@@ -40,7 +40,7 @@ type portForwarder struct {
 	lastNotice string
 }
 
-// run returns nil when the gang has ended.
+// run forwards connections until the gang ends, and then returns nil.
 func (f *portForwarder) run(ctx context.Context) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -108,7 +108,7 @@ func (f *portForwarder) awaitRunning(ctx context.Context) (client.Gang, error) {
 	return ended, err
 }
 
-// serve forwards connections through a tunnel until that ends, and returns why it did.
+// serve forwards connections through a tunnel until the tunnel closes, and returns the reason.
 func (f *portForwarder) serve(ctx context.Context, fail context.CancelCauseFunc, t *client.Tunnel) error {
 	defer t.Close()
 	f.current.Store(t)

@@ -17,14 +17,15 @@ import (
 )
 
 const (
-	// cancelTimeout bounds how long an interrupted command waits for the agent. It outlasts a restart or a failover.
+	// cancelTimeout limits how long an interrupted command waits for the agent. It is longer than a restart or a
+	// failover.
 	cancelTimeout = time.Minute
 	// cancelRetryInterval is the pause after a request that the agent could not serve.
 	cancelRetryInterval = 500 * time.Millisecond
-	// repeatedSignalWindow is the time in which further signals are copies of the first.
-	// timeout(1), for example, signals its child and then its process group.
+	// repeatedSignalWindow is the time in which further signals count as duplicates of the first. timeout(1), for
+	// example, signals its child and then its process group.
 	repeatedSignalWindow = time.Second
-	// unwindTimeout bounds the wait for interrupted work, which may be blocked on a pipe that is not being read.
+	// unwindTimeout limits the wait for interrupted work, which may be blocked on a pipe that is not being read.
 	unwindTimeout = 3 * time.Second
 )
 
@@ -83,7 +84,7 @@ func (cmd *Command) cancelOnInterrupt(ctx context.Context, c *client.Client, g c
 	return exit.Interrupted
 }
 
-// cancel repeats its request until the agent has answered it, or ctx ends.
+// cancel repeats the cancel request until the agent responds, or ctx ends.
 func (cmd *Command) cancel(ctx context.Context, c *client.Client, g client.Gang) error {
 	for {
 		err := requestCancel(ctx, c, g)
@@ -109,7 +110,7 @@ func (cmd *Command) reportCancel(ctx context.Context, c *client.Client, g client
 	}
 }
 
-// reportEnded follows a cancel that came too late.
+// reportEnded reports that the gang had finished its work before the cancel request arrived.
 func (cmd *Command) reportEnded(ctx context.Context, c *client.Client, g client.Gang) {
 	now, err := c.Gang(ctx, g.ID)
 	if err != nil || g.Array != nil || now.State != client.Finishing {
@@ -120,7 +121,7 @@ func (cmd *Command) reportEnded(ctx context.Context, c *client.Client, g client.
 	fmt.Fprintf(cmd.status.Err, "    download  gangd download %s PATH\n", g.ID)
 }
 
-// suggestAfterCancel prints the commands for what a cancelled gang has left, if it ever started.
+// suggestAfterCancel prints the commands that download or resume a cancelled gang's work, if the gang ever started.
 func (cmd *Command) suggestAfterCancel(ctx context.Context, c *client.Client, g client.Gang) {
 	now, err := c.Gang(ctx, g.ID)
 	if err != nil || now.Attempt == 0 {

@@ -55,7 +55,7 @@ func (cmd *Command) finish(ctx context.Context, c *client.Client, ended []client
 	return code
 }
 
-// programExitCode is that of the program if its exit failed the gang.
+// programExitCode returns the program's exit code if its exit failed the gang, and otherwise exit.Refused.
 func programExitCode(ctx context.Context, c *client.Client, g client.Gang) int {
 	if g.Array != nil { // an array lists its elements without their attempts
 		if element, err := c.Gang(ctx, g.ID); err == nil {

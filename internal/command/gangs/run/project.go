@@ -49,7 +49,8 @@ func (cmd *Command) packProject(ctx context.Context, uploads *upload.Uploader) (
 	return archive, nil
 }
 
-// hasProject is false for no directory, and for an empty one from which nothing is included. It leaves errors to package project.
+// hasProject reports whether there is anything to upload. It is false without a directory, and for an empty directory
+// without -include. Package project reports any error.
 func (cmd *Command) hasProject() bool {
 	if cmd.options.Project == "" {
 		return false
@@ -75,7 +76,8 @@ func containsHome(dir string, getenv func(string) string) bool {
 	return slices.ContainsFunc(homes, func(home string) bool { return isAtOrBelow(home, info) })
 }
 
-// isAtOrBelow follows the links in path, so that /home/first is below /data if it links to /data/first.
+// isAtOrBelow reports whether path is dir or is inside it. It follows links, so /home/first is below /data if it links
+// to /data/first.
 func isAtOrBelow(path string, dir os.FileInfo) bool {
 	if !filepath.IsAbs(path) {
 		return false

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// refuse prints the faults of the gang file under the names of the options that caused them.
+// refuse prints validation errors under the names of the options that caused them, and returns the exit code.
 func (cmd *Command) refuse(err error) int {
 	refusal, refused := errors.AsType[*gang.RefusedError](err)
 	for _, fieldErr := range config.FieldErrors(err) {
@@ -40,7 +40,7 @@ func (cmd *Command) refuse(err error) int {
 	return exit.Usage
 }
 
-// hint says what to do about a refused attribute, where its gang file's advice does not apply.
+// hint returns advice about a refused attribute, for cases in which the error's own advice applies only to gang files.
 func (cmd *Command) hint(attribute string) string {
 	switch {
 	case attribute == "gpu":

@@ -25,9 +25,6 @@ import (
 	"github.com/gangd/gangd/internal/safetext"
 )
 
-// runFileName stands for the generated gang file, and makes its project relative to the working directory.
-const runFileName = "-"
-
 // Command implements "gangd run".
 type Command struct {
 	options   *runfile.Options
@@ -100,8 +97,13 @@ func (cmd *Command) print(argv []string) int {
 	if !cmd.hasProject() {
 		cmd.options.Project = ""
 	}
-	file := cmd.options.File(argv)
-	if _, err := readRunFile(file, placeholderProject); err != nil {
+	draft := cmd.options.Draft(argv)
+	file := draft.File()
+	// A valid request does not guarantee a usable file: the name of a secret may be invalid for a variable.
+	if _, err := config.ExpandVariables("<stdin>", file.Source, config.VariableInputs{Assignments: file.Assignments}); err != nil {
+		return cmd.refuse(err)
+	}
+	if _, err := draft.Request(placeholderProject); err != nil {
 		return cmd.refuse(err)
 	}
 	_, _ = safetext.Unwrap(cmd.program.Out).Write(file.Source) // HCL escapes control characters
@@ -116,7 +118,7 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 		}
 	}
 	// A mistyped option should not wait for the project to be packed.
-	if _, err := readRunFile(cmd.options.File(argv), placeholderProject); err != nil {
+	if _, err := cmd.options.Draft(argv).Request(placeholderProject); err != nil {
 		return cmd.refuse(err)
 	}
 	uploads := upload.NewUploader(ctx, c)
@@ -127,7 +129,7 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 	if len(archive.Parts) == 0 {
 		cmd.options.Project = ""
 	}
-	request, err := readRunFile(cmd.options.File(argv), archive.IDs())
+	request, err := cmd.options.Draft(argv).Request(archive.IDs())
 	if err != nil {
 		return cmd.refuse(err)
 	}
@@ -138,7 +140,8 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 	if ctx.Err() != nil {
 		return exit.Interrupted
 	}
-	// A closed pipe, as after "| head", must not kill the command before it has cancelled its gang, or said that it continues.
+	// A closed pipe, as after "| head", must not kill the command before it has cancelled its gang, or reported that
+	// the gang continues.
 	signal.Ignore(syscall.SIGPIPE)
 	accepted, err := cmd.submit(ctx, c, request)
 	if refusal := gangfile.AsRefusal(err); errors.As(refusal, new(*gang.RefusedError)) {
@@ -160,36 +163,21 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 	})
 }
 
-// placeholderProject lets a gang file be validated without reading its project.
+// placeholderProject lets a request be validated before its project is packed.
 var placeholderProject = []string{"sha256:" + strings.Repeat("0", 64)}
 
-// readRunFile returns the request for a generated gang file, whose project has these upload IDs.
-func readRunFile(file runfile.File, project []string) ([]byte, error) {
-	name := cmdline.FileName(runFileName)
-	request, err := config.ExpandVariables(name, file.Source, config.VariableInputs{Assignments: file.Assignments})
-	if err != nil {
-		return nil, err
-	}
-	request, err = config.ResolveProjects(name, request, func(string, []string) ([]string, error) { return project, nil })
-	if err != nil {
-		return nil, err
-	}
-	_, err = gangfile.Parse(runFileName, request)
-	return request, err
-}
-
-// submit continues after an interrupt until it knows whether there is a gang to cancel.
-func (cmd *Command) submit(ctx context.Context, c *client.Client, request []byte) (client.Gangs, error) {
+// submit sends the request. After an interrupt, it continues until it knows whether there is a gang to cancel.
+func (cmd *Command) submit(ctx context.Context, c *client.Client, request client.GangRequest) (client.Gangs, error) {
 	submitting, abort := withInterruptGrace(ctx)
 	defer abort()
 	var withdrawn bool
-	importing := func() { // the agent has just answered that no gang exists yet
+	importing := func() { // the agent has just responded that no gang exists yet
 		if ctx.Err() != nil {
 			withdrawn = true
 			abort()
 		}
 	}
-	accepted, err := imageimport.Await(cmd.status, c, importing, func(c *client.Client) (client.Gangs, error) { return c.SubmitFile(submitting, request) })
+	accepted, err := imageimport.Await(cmd.status, c, importing, func(c *client.Client) (client.Gangs, error) { return c.Submit(submitting, request) })
 	if err != nil && ctx.Err() != nil && !withdrawn && connect.IsOutage(err) {
 		cmd.status.Warn("the agent has not answered, and may have accepted the gang. To check: gangd status")
 	}

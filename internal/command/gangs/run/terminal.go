@@ -51,12 +51,12 @@ func (cmd *Command) attach(ctx context.Context, c *client.Client, g client.Gang,
 		return max(code, cmdline.Fail(ctx, cmd.status, err))
 	}
 	if code != exit.OK {
-		final.Why = fmt.Sprintf("%s exited with code %d", argv[0], code) // not the holder's exit
+		final.Why = fmt.Sprintf("%s exited with code %d", argv[0], code) // instead of the exit of the script that held the GPUs
 	}
 	f := follow.New(cmd.status, c, nil, false)
 	f.Program = cmd.program
 	f.Downloads = cmd.output != ""
-	f.SelectLogs([]client.Gang{final}) // the terminal has shown all there is
+	f.SelectLogs([]client.Gang{final}) // the terminal has already shown all output
 	f.PrintOutcome(final)
 	if outcome := cmd.finish(ctx, c, []client.Gang{final}); code == exit.OK {
 		return outcome
@@ -64,7 +64,7 @@ func (cmd *Command) attach(ctx context.Context, c *client.Client, g client.Gang,
 	return code
 }
 
-// awaitStart shows why the gang waits, and returns when it runs. If it ends first, it is returned.
+// awaitStart shows why the gang waits, and returns nil once it runs. If the gang ends first, it returns the gang.
 func (cmd *Command) awaitStart(ctx context.Context, c *client.Client, g client.Gang) (ended []client.Gang, err error) {
 	waiting, started := context.WithCancel(ctx)
 	defer started()

@@ -62,7 +62,7 @@ func (cmd *PlanCommand) Run(ctx context.Context, t *terminal.Terminal, c *client
 	if code != exit.OK {
 		return code
 	}
-	plan, err := c.PlanFile(ctx, f.Request)
+	plan, err := f.Plan(ctx, c)
 	switch {
 	case err != nil:
 		return gangfile.Fail(ctx, t, err, args[0], f)
@@ -123,7 +123,7 @@ func plannedRow(p client.Plan, g client.PlannedGang) []string {
 	return []string{g.Name, fmt.Sprint(g.GPUs), start, plannedTime(p, g.Ends), warm, placement}
 }
 
-// plannedTime is relative to the plan, because the local clock may differ from the leader's.
+// plannedTime formats a time relative to that of the plan, because the local clock may differ from the leader's.
 func plannedTime(p client.Plan, at int64) string {
 	switch {
 	case at == 0:

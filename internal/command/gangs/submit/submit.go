@@ -22,7 +22,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// followOptions is the command line of one submit.
+// followOptions holds the options of submit and rerun that say what to do once the gangs are accepted.
 type followOptions struct {
 	detach, asJSON bool
 	logs           bool
@@ -104,7 +104,7 @@ func (cmd *Command) submit(ctx context.Context, t *terminal.Terminal, c *client.
 		fmt.Fprintf(t.Err, "Error: -o requires a single gang, or a pipeline that ends in one, but %s defines %d\n", path, gang.CountGangs(f.Specs))
 		return exit.Usage
 	}
-	if s.output != "" { // found out now, and not once the gang has run
+	if s.output != "" { // check now, instead of after the gang has run
 		if err := fetch.CheckDestination(s.output, f.Job != nil); err != nil {
 			fmt.Fprintf(t.Err, "Error: cannot write to %s: %v\n", s.output, err)
 			return exit.Usage
@@ -116,7 +116,7 @@ func (cmd *Command) submit(ctx context.Context, t *terminal.Terminal, c *client.
 	if err := uploads.SendProjects(ctx, t.Err, f.Uploads.Projects...); err != nil {
 		return cmdline.Fail(ctx, t, err)
 	}
-	accepted, err := imageimport.Submit(t, c, func(c *client.Client) (client.Gangs, error) { return c.SubmitFile(ctx, f.Request) })
+	accepted, err := imageimport.Submit(t, c, func(c *client.Client) (client.Gangs, error) { return f.Submit(ctx, c) })
 	if err != nil {
 		return gangfile.Fail(ctx, t, err, path, f)
 	}
@@ -126,7 +126,7 @@ func (cmd *Command) submit(ctx context.Context, t *terminal.Terminal, c *client.
 	return followGangs(ctx, t, c, accepted, s)
 }
 
-// followGangs follows the gangs to their end.
+// followGangs follows the gangs until they end, and returns the exit code.
 func followGangs(ctx context.Context, t *terminal.Terminal, c *client.Client, accepted client.Gangs, s followOptions) int {
 	f := follow.New(t, c, accepted.Gangs, s.asJSON)
 	f.Downloads = s.output != ""
@@ -141,7 +141,7 @@ func followGangs(ctx context.Context, t *terminal.Terminal, c *client.Client, ac
 	return f.ExitCode(ctx, reportOutcome(ctx, t, f, ended, s))
 }
 
-// reportOutcome reports the gangs that have ended, and downloads the result.
+// reportOutcome reports the gangs that have ended, downloads the result, and returns the exit code.
 func reportOutcome(ctx context.Context, t *terminal.Terminal, f *follow.Follower, ended []client.Gang, s followOptions) int {
 	if s.asJSON {
 		t.PrintJSON(client.Gangs{Gangs: ended, Total: len(ended)})

@@ -89,7 +89,7 @@ func expandGangDirectories(paths []string) []string {
 	return expanded
 }
 
-// isAgentConfig does not look into a pipe, which can be read only once.
+// isAgentConfig reports whether path is an agent's configuration. It does not read a pipe, which can be read only once.
 func isAgentConfig(t *terminal.Terminal, path string) bool {
 	info, err := os.Stat(path)
 	if err != nil || path == "-" || strings.HasSuffix(path, ".gang.hcl") {

@@ -3,12 +3,13 @@ package buildinfo
 
 import "fmt"
 
-// Set by Main.
+// Version and Commit identify the build. command.Main sets them.
 var (
 	Version = "dev"
 	Commit  = ""
 )
 
+// String returns the text that "gangd version" prints.
 func String() string {
 	if Commit == "" {
 		return "gangd " + Version

@@ -89,7 +89,7 @@ func (b builder) create(name string, f client.CheckpointFile) error {
 	return b.link(f.SHA256, name)
 }
 
-// link copies on a file system without hard links.
+// link creates a hard link, or a copy on a file system without hard links.
 func (b builder) link(source, name string) error {
 	if b.root.Link(source, name) == nil {
 		return nil
@@ -119,7 +119,7 @@ func (b builder) setAttributes(name string, f client.CheckpointFile) error {
 	}
 	mode := fs.FileMode(f.Mode) & b.allowed
 	if f.Type == client.FileDirectory {
-		mode |= 0o700 // or an interrupted tree could not be deleted
+		mode |= 0o700 // otherwise an interrupted tree could not be deleted
 	}
 	return b.root.Chmod(name, mode)
 }

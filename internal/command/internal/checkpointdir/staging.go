@@ -32,7 +32,7 @@ const (
 	stagingSuffix = destination.StagingPrefix + "partial"
 	partSuffix    = ".part"
 	treeName      = "tree"
-	// transfers is how many files are fetched at once.
+	// transfers is how many files are fetched concurrently.
 	transfers = 8
 )
 
@@ -56,7 +56,7 @@ func Open(target string) (_ *Staging, err error) {
 		return nil, fmt.Errorf("cannot write to %s: %w", target, err)
 	}
 	s.path = s.target + stagingSuffix
-	if dir == s.target && !isOwnDirectory(s.path) { // an earlier download may have begun before it existed
+	if dir == s.target && !isOwnDirectory(s.path) { // an earlier download may have started before the target existed
 		s.path = filepath.Join(dir, stagingSuffix)
 	}
 	if err := os.Mkdir(s.Path(), 0o700); err != nil && !isOwnDirectory(s.Path()) {
@@ -84,10 +84,10 @@ func isOwnDirectory(path string) bool {
 // Path returns the staging directory.
 func (s *Staging) Path() string { return s.path }
 
-// Progress returns the bytes that the current Fetch has, and those that it needs in all.
+// Progress returns the bytes that the current Fetch has so far, and their total.
 func (s *Staging) Progress() (done, total int64) { return s.done.Load(), s.total.Load() }
 
-// Close leaves an unpublished download for the next Open.
+// Close keeps an unpublished download, so that the next Open can continue it.
 func (s *Staging) Close() {
 	s.lock.Close()
 	s.root.Close()

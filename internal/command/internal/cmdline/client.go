@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// FailConnect reports an error of addressFlag's function, and returns the exit code.
+// FailConnect prints an error from Connector.Connect, and returns the exit code.
 func FailConnect(ctx context.Context, t *terminal.Terminal, err error) int {
 	if errors.Is(err, connect.ErrDevCluster) {
 		return Fail(ctx, t, err)

@@ -69,16 +69,17 @@ func NewAdapter(ctx context.Context, t *terminal.Terminal, cmd Command) *Adapter
 	return a
 }
 
+// NewFlagSet returns a flag set that returns its errors, and prints nothing.
 func NewFlagSet(name string) *flag.FlagSet {
 	f := flag.NewFlagSet(name, flag.ContinueOnError)
 	f.SetOutput(io.Discard)
 	return f
 }
 
-// Synopsis is the line in the list of commands.
+// Synopsis implements cli.Command.
 func (a *Adapter) Synopsis() string { return a.Description.Synopsis }
 
-// Help is what -help prints.
+// Help implements cli.Command. It returns the text that -help prints.
 func (a *Adapter) Help() string {
 	var b strings.Builder
 	b.WriteString(a.UsageLine() + "\n\n")
@@ -96,8 +97,7 @@ func (a *Adapter) Help() string {
 	return strings.TrimRight(b.String(), "\n")
 }
 
-// DefaultText says what an option is where it is not given, unless that is
-// nothing.
+// DefaultText returns the note about an option's default value, or "" if the default is zero or unlimited.
 func DefaultText(f *flag.Flag) string {
 	switch f.DefValue {
 	case "", "0", "0s", "false", sim.Forever.String():
@@ -106,7 +106,7 @@ func DefaultText(f *flag.Flag) string {
 	return " (default " + strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(f.DefValue) + ")"
 }
 
-// Run reads the options and carries the command out.
+// Run implements cli.Command. It parses and checks the command line, and runs the command.
 func (a *Adapter) Run(args []string) int {
 	rest, err := a.parse(args)
 	if checker, ok := a.command.(Checker); ok && err == nil {
@@ -155,17 +155,18 @@ func isSwitch(f *flag.Flag) bool {
 	return ok && value.IsBoolFlag()
 }
 
-// usage follows an error, which a whole help would push off the screen.
+// usage prints the usage line after an error. The whole help would push the error off the screen.
 func (a *Adapter) usage() int {
 	fmt.Fprintf(a.terminal.Err, "\n%s\nRun \"gangd %s -h\" for help.\n", a.UsageLine(), a.Description.Name)
 	return exit.Usage
 }
 
+// UsageLine returns the first line of the help.
 func (a *Adapter) UsageLine() string {
 	return fmt.Sprintf("Usage: gangd %s [options]%s", a.Description.Name, a.Description.Arguments)
 }
 
-// parseFlags takes options also after arguments.
+// parseFlags parses options before, between and after the arguments, and returns the arguments.
 func parseFlags(f *flag.FlagSet, args []string) ([]string, error) {
 	var rest []string
 	for {

@@ -80,7 +80,7 @@ func (a *Adapter) AutocompleteArgs() complete.Predictor {
 	return complete.PredictOr(predictors...)
 }
 
-// predictRemote asks the agent that the command line names. It is silent on errors.
+// predictRemote completes a value by querying the agent that the command line names. It ignores errors.
 func (a *Adapter) predictRemote(list func(ctx context.Context, c *client.Client, prefix string) []string) complete.Predictor {
 	return complete.PredictFunc(func(args complete.Args) []string {
 		address := a.Flags.Lookup("address")
@@ -99,7 +99,8 @@ func (a *Adapter) predictRemote(list func(ctx context.Context, c *client.Client,
 	})
 }
 
-// completeGangs follows the rule for prefixes, because a completed ID selects anyone's gang.
+// completeGangs offers other users' gangs only to read-only commands. This is the rule for prefixes, and it matters
+// because the completed ID would select any user's gang.
 func (a *Adapter) completeGangs(ctx context.Context, agent *client.Client, prefix string) (ids []string) {
 	filter := client.GangFilter{Prefix: prefix, Owner: client.OwnerMe, Limit: maxCompletions, SkipArchive: true}
 	list, _ := agent.Gangs(ctx, filter)

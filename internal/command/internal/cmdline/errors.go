@@ -15,16 +15,18 @@ import (
 	"github.com/gangd/gangd/internal/sim/trace"
 )
 
-// showUsage asks Run to print the usage line.
+// showUsage is returned by a command in place of an exit code. Adapter.Run then prints the usage line, and exits with
+// exit.Usage.
 const showUsage = -1
 
-// UsageError says what is wrong with the arguments, before the usage line.
+// UsageError prints an error about the command line. The command must return the result from Run, so that the usage
+// line follows.
 func UsageError(t *terminal.Terminal, format string, args ...any) int {
 	fmt.Fprintln(t.Err, "Error:", display.Clean(fmt.Sprintf(format, args...)))
 	return showUsage
 }
 
-// Fail prints an error and chooses the exit code for it.
+// Fail prints an error with any hint for it, and returns the exit code. After an interrupt, it prints nothing.
 func Fail(ctx context.Context, t *terminal.Terminal, err error) int {
 	if ctx.Err() != nil {
 		return exit.Interrupted
@@ -43,7 +45,7 @@ func Fail(ctx context.Context, t *terminal.Terminal, err error) int {
 	return exit.Refused
 }
 
-// FailQuery is fail for commands whose flags the agent validates.
+// FailQuery is like Fail, for commands whose options the agent validates. An invalid parameter is a usage error.
 func FailQuery(ctx context.Context, t *terminal.Terminal, err error) int {
 	if client.ErrorCode(err) == client.CodeInvalidParameter {
 		return UsageError(t, "%v", err)
@@ -51,12 +53,12 @@ func FailQuery(ctx context.Context, t *terminal.Terminal, err error) int {
 	return Fail(ctx, t, err)
 }
 
-// FailInput prints what is wrong with the input.
+// FailInput prints an error in an input file, and returns exit.Usage.
 func FailInput(t *terminal.Terminal, err error) int {
 	var traceErr *trace.Error
 	var configErr *config.UnreadableError
 	switch {
-	case errors.As(err, &traceErr): // which begins with its place, as all of these do
+	case errors.As(err, &traceErr): // both types of error start with their position in the file
 		fmt.Fprintln(t.Err, traceErr)
 	case errors.As(err, &configErr):
 		fmt.Fprintln(t.Err, configErr)

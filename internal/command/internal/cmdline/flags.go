@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// StringList is an option that may be given several times.
+// StringList is a flag.Value for an option that may be repeated.
 type StringList []string
 
 func (p *StringList) String() string { return strings.Join(*p, ", ") }
 
-// Set adds one.
+// Set appends a value.
 func (p *StringList) Set(path string) error {
 	*p = append(*p, path)
 	return nil
@@ -36,13 +36,14 @@ func CountTrue(conditions ...bool) int {
 	return n
 }
 
+// IsSet reports whether an option was given on the command line.
 func IsSet(flags *flag.FlagSet, name string) (set bool) {
 	flags.Visit(func(f *flag.Flag) { set = set || f.Name == name })
 	return set
 }
 
-// SingleValueVar rejects an empty or repeated value. Otherwise an unset shell variable would
-// select every gang.
+// SingleValueVar declares a filter option that rejects an empty or repeated value. Otherwise an unset shell variable
+// would select everything.
 func SingleValueVar[S ~string](flags *flag.FlagSet, into *S, name, usage string) {
 	flags.Func(name, usage, func(value string) error {
 		switch {

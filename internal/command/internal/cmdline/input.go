@@ -13,8 +13,8 @@ import (
 // errUnreadable marks input that cannot be read, which is a usage error.
 var errUnreadable = errors.New("cannot read input")
 
-// ReadFile takes one byte more than may be, so that the parser sees the limit
-// broken.
+// ReadFile reads a file, or standard input for "-". It reads at most one byte more than config.MaxFileBytes, so that
+// the parser can report that the file is too large.
 func ReadFile(t *terminal.Terminal, path string) ([]byte, error) {
 	in := t.In
 	if path != "-" {
@@ -32,6 +32,7 @@ func ReadFile(t *terminal.Terminal, path string) ([]byte, error) {
 	return src, nil
 }
 
+// FileName returns the name of an input file for use in messages.
 func FileName(path string) string {
 	if path == "-" {
 		return "<stdin>"

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/safetext"
 )
 
-// BufferedTerminal has a clock that advances by a second whenever it is read.
+// BufferedTerminal returns a terminal that writes to buffers. Its clock advances by a second whenever it is read.
 func BufferedTerminal(out, errOut *bytes.Buffer, live bool) *terminal.Terminal {
 	now := Now
 	return &terminal.Terminal{
@@ -42,12 +42,15 @@ func Screen(output string) string {
 	return strings.Join(rows, "\n")
 }
 
+// StdoutLine returns a line of a rank's stdout in the first attempt.
 func StdoutLine(rank int, text string) client.LogLine {
 	return client.LogLine{Attempt: 1, Rank: rank, Kind: client.LogStdout, Text: text}
 }
 
+// FinishedPage returns a page of complete lines.
 func FinishedPage(lines ...client.LogLine) client.LogPage { return client.LogPage{Lines: lines} }
 
+// UnfinishedPage returns a page of lines that have no newline yet.
 func UnfinishedPage(lines ...client.LogLine) client.LogPage {
 	for i := range lines {
 		lines[i].Partial = true

@@ -89,7 +89,8 @@ func IsOutage(err error) bool {
 	return !isResponse || refusal.RetryAfter > 0 || refusal.StatusCode >= http.StatusInternalServerError
 }
 
-// Token is the secret that the environment gives, or names the file of.
+// Token returns the secret in GANGD_TOKEN, or else in the file that GANGD_TOKEN_FILE names. It returns "" if neither is
+// set.
 func Token(t *terminal.Terminal) (string, error) {
 	if secret := t.Getenv("GANGD_TOKEN"); secret != "" {
 		return secret, nil

@@ -13,8 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// nomadToken returns NOMAD_TOKEN if GANGD_NOMAD_LOGIN asks for it. The token also grants access to
-// Nomad, so it goes only to the agent that the environment names, and never in plain text over a network.
+// nomadToken returns NOMAD_TOKEN if GANGD_NOMAD_LOGIN enables it. The token also grants access to Nomad, so it is sent
+// only to the agent that the environment names, and never in plain text over a network.
 func nomadToken(t *terminal.Terminal, addressFlag string) (string, error) {
 	enabled, err := strconv.ParseBool(cmp.Or(t.Getenv("GANGD_NOMAD_LOGIN"), "0"))
 	if err != nil {

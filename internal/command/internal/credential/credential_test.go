@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 )
 
-// samples are made up when the test runs, so that the repository holds no key.
+// samples are generated when the test runs, so that the repository holds no key.
 type samples struct{ der, pem, public, token string }
 
 func newSamples(t *testing.T) samples {

@@ -14,7 +14,7 @@ import (
 // installedPackage matches the paths of Python and Node.js packages, whose test keys are public.
 var installedPackage = regexp.MustCompile(`(^|/)(site-packages|dist-packages|node_modules|lib/python3[.0-9]*)/`)
 
-// toolLogins are the ends of paths whose last element alone says nothing.
+// toolLogins are path suffixes of credential files whose base name alone is not distinctive.
 var toolLogins = []string{
 	".kube/config", ".docker/config.json", "/gh/hosts.yml", "huggingface/stored_tokens",
 	"gcloud/credentials.db", "gcloud/access_tokens.db", ".azure/msal_token_cache.json", ".azure/accessTokens.json",
@@ -52,7 +52,7 @@ const (
 	maxDERBytes = 16 << 10
 )
 
-// kindOf describes the credential that a file is, or returns "". text is head, decoded.
+// kindOf returns the kind of credential that a file holds, or "". text is the decoded form of head.
 func kindOf(name string, head, text []byte) string {
 	var kind string
 	text = bytes.TrimSpace(text)

@@ -15,7 +15,7 @@ import (
 	"syscall"
 )
 
-// StagingPrefix begins the names that a download may use in its StagingDir. They do not count as content.
+// StagingPrefix is the prefix of the names that a download may use in its StagingDir. They do not count as content.
 const StagingPrefix = ".gangd-"
 
 // ErrOccupied means that a destination is neither new nor empty.

@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/safetext"
 )
 
-// HangingIndent keeps the later lines of a message from passing for messages of their own.
+// HangingIndent indents all but the first line of a message, so that they cannot be mistaken for separate messages.
 func HangingIndent(message string) string {
 	if strings.Count(message, "\n") == strings.Count(message, "\n ") {
 		return message
@@ -15,18 +15,18 @@ func HangingIndent(message string) string {
 	return strings.ReplaceAll(message, "\n", "\n  ")
 }
 
-// colorSequences is what runners' messages carry when they expect a terminal.
+// colorSequences matches the escape sequences, such as colors, that runners print when they expect a terminal.
 var colorSequences = regexp.MustCompile(`\x1b\[[0-9;]*[A-Za-z]`)
 
-// Clean makes one line of untrusted text, so that it cannot pass for a row or a message.
+// Clean turns untrusted text into a single line, so that it cannot be mistaken for another row or message.
 func Clean(s string) string { return safetext.Line(CleanLines(s)) }
 
-// CleanLines drops colours and carriage returns, and escapes other controls except newlines.
+// CleanLines removes colors and carriage returns, and escapes other control characters except newlines.
 func CleanLines(s string) string {
 	return safetext.Escape(strings.ReplaceAll(colorSequences.ReplaceAllString(s, ""), "\r", ""))
 }
 
-// Ellipsis cuts a text that is longer than width; a width of 0 has no end.
+// Ellipsis truncates s to width runes, and marks the cut with "...". A width of 0 means no limit.
 func Ellipsis(s string, width int) string {
 	r := []rune(s)
 	if width <= 0 || len(r) <= width {

@@ -7,12 +7,10 @@ import (
 	"github.com/ryanuber/columnize"
 )
 
-// delimiter separates cells on their way into columnize; clean keeps it out of
-// the cells themselves.
+// delimiter separates the cells in the input of columnize. Clean removes it from the cells themselves.
 const delimiter = "\x1f"
 
-// Table aligns rows, the first of which has the titles. Columns in which no
-// row has anything are left out.
+// Table aligns rows in columns. The first row holds the titles. Columns that are empty in all other rows are omitted.
 func Table(rows [][]string) string {
 	kept := make([][]string, len(rows))
 	for column := range rows[0] {
@@ -26,7 +24,7 @@ func Table(rows [][]string) string {
 	return columns(kept, "  ")
 }
 
-// KeyValues aligns pairs as "Key = value"; pairs without a value are left out.
+// KeyValues aligns pairs as "Key = value". Pairs with an empty value are omitted.
 func KeyValues(pairs [][2]string) string {
 	var rows [][]string
 	for _, p := range pairs {

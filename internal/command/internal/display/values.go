@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
+// Count returns a number and its noun, such as "1 node" or "2 nodes".
 func Count(n int, noun string) string {
 	if n != 1 {
 		noun += "s"
@@ -18,9 +19,10 @@ func Count(n int, noun string) string {
 	return fmt.Sprintf("%d %s", n, noun)
 }
 
+// Percent formats a fraction as a percentage.
 func Percent(share float64) string { return fmt.Sprintf("%.1f %%", 100*share) }
 
-// GPUTime shows GPU time: seconds, or hours where it is long.
+// GPUTime formats GPU-milliseconds as GPU-seconds, or as GPU-hours from one hour on. It returns "" for 0.
 func GPUTime(ms int64) string {
 	switch {
 	case ms == 0:
@@ -34,6 +36,7 @@ func GPUTime(ms int64) string {
 	}
 }
 
+// Labels formats labels as KEY=VALUE pairs, sorted by key.
 func Labels(labels map[string]string) string {
 	var pairs []string
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
@@ -42,6 +45,7 @@ func Labels(labels map[string]string) string {
 	return strings.Join(pairs, ", ")
 }
 
+// NonZero formats n, or returns "" for 0, so that Table can omit a column of zeros.
 func NonZero(n int) string {
 	if n == 0 {
 		return ""
@@ -49,7 +53,7 @@ func NonZero(n int) string {
 	return fmt.Sprint(n)
 }
 
-// Duration prints what a person wants to know of a length of time.
+// Duration formats d with at most two units, such as "1.2s" or "3h04m". A negative duration is shown as zero.
 func Duration(d time.Duration) string {
 	d = max(d, 0)
 	switch {
@@ -65,7 +69,7 @@ func Duration(d time.Duration) string {
 	return fmt.Sprintf("%dd%02dh", int(d.Hours())/24, int(d.Hours())%24)
 }
 
-// UnixMilli is the time of a record; zero where it has none.
+// UnixMilli converts an API timestamp to UTC. It returns the zero time for 0, which means that the timestamp is unset.
 func UnixMilli(unixMilli int64) time.Time {
 	if unixMilli == 0 {
 		return time.Time{}
@@ -73,7 +77,7 @@ func UnixMilli(unixMilli int64) time.Time {
 	return time.UnixMilli(unixMilli).UTC()
 }
 
-// Ranges prints GPU indexes in the order given, runs joined: 0-3,6.
+// Ranges formats indexes in the given order, and joins consecutive ones, as in "0-3,6".
 func Ranges(indexes []int) string {
 	var parts []string
 	for i := 0; i < len(indexes); {
@@ -91,11 +95,13 @@ func Ranges(indexes []int) string {
 	return strings.Join(parts, ",")
 }
 
-// ShortID is the beginning of an ID, as long as Nomad shows of its own.
+// ShortID returns the first 8 characters of an ID, as Nomad shows it.
 func ShortID(id string) string { return id[:min(8, len(id))] }
 
+// Bytes formats a size, such as "1.5 GiB".
 func Bytes(n int64) string { return gang.FormatBytes(n) }
 
+// Memory formats a size in GiB if it is a whole number of them, and otherwise in MiB.
 func Memory(mib int) string {
 	if mib%(1<<10) == 0 {
 		return fmt.Sprintf("%d GiB", mib>>10)

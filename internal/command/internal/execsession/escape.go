@@ -26,7 +26,7 @@ func (r *escapeReader) Read(p []byte) (n int, _ error) {
 		}
 		b := next[0]
 		if b == r.escape && !r.midLine {
-			if n > 0 { // the next key may take long
+			if n > 0 { // return the bytes so far, because the next read may block
 				break
 			}
 			switch pair, _ := r.in.Peek(2); string(pair[1:]) {

@@ -16,14 +16,15 @@ import (
 	"github.com/gangd/gangd/internal/safetext"
 )
 
+// Options configure a session. They are the options of "gangd exec".
 type Options struct {
 	Member     int
 	Stdin, TTY bool
 	Escape     string
 }
 
-// execOutput keeps escaping what a terminal would interpret, unless the user asked for a terminal.
-// Files and pipes get the exact bytes.
+// execOutput returns the writer for a command's output. Control characters are still escaped on a terminal, unless the
+// user requested a TTY. Files and pipes get the exact bytes.
 func execOutput(w io.Writer, tty bool) io.Writer {
 	if raw := safetext.Unwrap(w); tty || terminal.File(raw) == nil {
 		return raw
@@ -33,6 +34,7 @@ func execOutput(w io.Writer, tty bool) io.Writer {
 
 var errEscaped = errors.New("disconnected by the escape sequence")
 
+// Run runs argv in the gang with the given ID, and returns its exit code.
 func Run(ctx context.Context, t *terminal.Terminal, c *client.Client, id string, argv []string, o Options) (int, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -66,7 +68,7 @@ func Run(ctx context.Context, t *terminal.Terminal, c *client.Client, id string,
 	return code, err
 }
 
-// terminalSize is zero if it is unknown.
+// terminalSize returns the size of a terminal, or zero if it is unknown.
 func terminalSize(fd int) client.TerminalSize {
 	columns, rows, err := term.GetSize(fd)
 	if err != nil {

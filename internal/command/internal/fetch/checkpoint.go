@@ -21,7 +21,7 @@ import (
 // maxCheckpointTries is how many checkpoints of a running gang one download tries.
 const maxCheckpointTries = 3
 
-// CheckpointByID implements download -checkpoint.
+// CheckpointByID writes the checkpoint of the gang or array that prefix selects to path.
 func (d *Downloader) CheckpointByID(ctx context.Context, c *client.Client, prefix, path string) error {
 	found, err := lookup.Find(ctx, d.Terminal, c, prefix, lookup.ToDownload)
 	if err != nil {
@@ -37,7 +37,7 @@ func (d *Downloader) CheckpointByID(ctx context.Context, c *client.Client, prefi
 	return d.checkpoint(ctx, c, client.Gang{ID: id}, path)
 }
 
-// checkpoint downloads a gang's checkpoint, and says which one that was.
+// checkpoint downloads a gang's checkpoint, and prints which one it was.
 func (d *Downloader) checkpoint(ctx context.Context, c *client.Client, g client.Gang, path string) error {
 	saved, err := downloadCheckpoint(ctx, d.Terminal, c, g, path)
 	if err != nil {
@@ -107,7 +107,8 @@ func downloadCheckpoint(ctx context.Context, t *terminal.Terminal, c *client.Cli
 	return list.Checkpoint, nil
 }
 
-// fetchNewest fetches the listed checkpoint or, if the gang deletes that, a newer one. It returns the one that is complete.
+// fetchNewest fetches the listed checkpoint, or a newer one if the gang deletes it meanwhile. It returns the list that
+// it fetched completely.
 func fetchNewest(ctx context.Context, t *terminal.Terminal, c *client.Client, id string, list client.CheckpointFiles, staging *checkpointdir.Staging) (client.CheckpointFiles, error) {
 	for try := 1; ; try++ {
 		fetched := make(chan error)
@@ -153,8 +154,8 @@ func showProgress(t *terminal.Terminal, staging *checkpointdir.Staging, result <
 // lastSavePoll is how often a command checks whether a gang's last save has been uploaded.
 const lastSavePoll = 500 * time.Millisecond
 
-// AwaitLastSave returns once the blob store has the save with which a gang has stopped. If the gang runs
-// again, any stored checkpoint will do.
+// AwaitLastSave waits until the blob store has the save that a gang made when it stopped. If the gang is running again,
+// any stored checkpoint is enough.
 func AwaitLastSave(ctx context.Context, t *terminal.Terminal, c *client.Client, id string) error {
 	for announced := false; ; announced = true {
 		g, err := c.Gang(ctx, id)

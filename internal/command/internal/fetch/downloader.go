@@ -19,11 +19,14 @@ import (
 
 // Downloader writes the output of gangs, arrays and videos.
 type Downloader struct {
-	Terminal      *terminal.Terminal
+	Terminal *terminal.Terminal
+	// AcceptPartial makes partial output a success instead of an error.
 	AcceptPartial bool
-	Attempt       int
+	// Attempt selects the output of a single attempt. 0 selects all.
+	Attempt int
 }
 
+// ByID writes the output of the gang, array or video that prefix selects to path.
 func (d *Downloader) ByID(ctx context.Context, c *client.Client, prefix, path string) error {
 	found, err := lookup.Find(ctx, d.Terminal, c, prefix, lookup.ToDownload)
 	if err != nil {
@@ -61,7 +64,7 @@ func (d *Downloader) ByID(ctx context.Context, c *client.Client, prefix, path st
 	return fmt.Errorf("the output is partial, so the exit code is 1. The files are in %s, and need no second download; -partial changes only the exit code", path)
 }
 
-// report says whose output path holds, unless err means that nothing was written. It returns err.
+// report prints which gang's output is in path, unless err means that nothing was written. It returns err.
 func (d *Downloader) report(id, path string, err error) error {
 	if err == nil || errors.Is(err, errIncomplete) {
 		fmt.Fprintf(d.Terminal.Out, "Wrote the output of %s to %s\n", id, path)
@@ -69,7 +72,7 @@ func (d *Downloader) report(id, path string, err error) error {
 	return err
 }
 
-// checkpointHint ends an error about missing output, if the gang has a checkpoint to download.
+// checkpointHint returns a suffix for an error about missing output, if the gang has a checkpoint to download.
 func checkpointHint(g client.Gang) string {
 	if !view.HasCheckpoint(g, time.Now()) {
 		return ""

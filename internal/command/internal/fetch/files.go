@@ -43,7 +43,7 @@ func writeAtomically(path string, fetch func(io.Writer) error) error {
 	return nil
 }
 
-// writeDirectory gives path what fill writes, if that succeeds.
+// writeDirectory calls fill on a staging directory, and moves the result to path if fill succeeds.
 func writeDirectory(path string, fill func(*os.Root) error) error {
 	staging, err := makeStaging(path)
 	if err != nil {

@@ -20,7 +20,8 @@ import (
 
 var (
 	errNoOutput = errors.New("no output")
-	// errIncomplete follows a download that has written all that there is.
+	// errIncomplete is returned after a download has written all stored files, if the gang wrote others that were not
+	// stored.
 	errIncomplete = errors.New("the program wrote files that could not be stored")
 )
 
@@ -38,7 +39,7 @@ func downloadOutput(ctx context.Context, t *terminal.Terminal, c *client.Client,
 	known := view.OutputNotes(g)
 	view.WarnAboutOutput(t, g, slices.DeleteFunc(listing.Warnings, func(w string) bool { return slices.Contains(known, display.Clean(w)) }))
 
-	// What an earlier attempt left in its checkpoint directory is not a result by itself.
+	// The checkpoint directory of an earlier attempt does not count as a result on its own.
 	isResult := func(p client.OutputPart) bool { return !succeeded || !p.Checkpoint || p.Attempt == g.Attempt }
 	if slices.ContainsFunc(listing.Parts, isResult) {
 		err = writeDirectory(path, func(dir *os.Root) error { return mergeParts(ctx, c, g.ID, listing.Parts, dir) })
@@ -85,7 +86,8 @@ func mergeParts(ctx context.Context, c *client.Client, id string, listed []clien
 	})
 }
 
-// describePartial says whose files a download has. A node that was lost cannot report whether it had any.
+// describePartial prints which attempts and members a partial download covers. A lost node cannot report whether it had
+// any files.
 func describePartial(t *terminal.Terminal, g client.Gang, listing client.OutputListing, path string) {
 	var attempts, members, absent []int
 	for _, p := range listing.Parts {

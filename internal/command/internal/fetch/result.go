@@ -16,8 +16,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// SubmitResult implements the option -o for a gang that has succeeded. It writes the gang's output to path, with
-// its final checkpoint in a folder or, without output, in its place. It returns what it wrote, for a message: the path with any remark.
+// SubmitResult implements "gangd submit -o" for a gang that has succeeded. It writes the gang's output to path, and the
+// final checkpoint to a subdirectory. Without output, it writes the checkpoint to path itself. It returns the path and
+// a remark, for use in a message.
 func SubmitResult(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, path string) (written string, err error) {
 	err = downloadOutput(ctx, t, c, g, 0, path)
 	switch {
@@ -45,7 +46,8 @@ func addFinalCheckpoint(ctx context.Context, t *terminal.Terminal, c *client.Cli
 	return err
 }
 
-// noOutputError says that a gang has succeeded without output, and where its final checkpoint is.
+// noOutputError returns the error for a gang that has succeeded without output. The error says where the final
+// checkpoint is.
 func noOutputError(t *terminal.Terminal, g client.Gang, path string) error {
 	problem := fmt.Sprintf("%s succeeded without output, so %s was not written", g.ID, path)
 	if g.HasFinalCheckpoint(t.Now()) {
@@ -57,10 +59,10 @@ func noOutputError(t *terminal.Terminal, g client.Gang, path string) error {
 	return errors.New(problem)
 }
 
-// typeMismatchNote says what an artifact is that was saved under a name for another kind
-// of file; it is empty where the name fits, or tells nothing.
+// typeMismatchNote returns a remark if an artifact is a directory, or if its type does not match the extension of path.
+// Otherwise it returns "".
 func typeMismatchNote(path string, a *client.Artifact) string {
-	if a == nil || a.ContentType == gang.DirectoryType { // without one, all files are of earlier attempts
+	if a == nil || a.ContentType == gang.DirectoryType { // without an artifact, all files are from earlier attempts
 		return " (a directory)"
 	}
 	named, actual := filepath.Ext(path), filepath.Ext(a.Key)

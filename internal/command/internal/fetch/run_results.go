@@ -12,10 +12,10 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// download implements -o. Each element of an array gets a directory that is named after its index.
+// RunResults implements "gangd run -o". Each element of an array gets a directory that is named after its index.
 //
-// A failure leaves the directory alone, so that the same command can run again. The exit code of a
-// shell is only that of its last command, so what was written in a terminal is downloaded regardless.
+// A failed gang writes nothing to the directory, so that the same command can run again. The exception is an
+// interactive gang, because the exit code of a shell is only that of its last command.
 func RunResults(ctx context.Context, t *terminal.Terminal, c *client.Client, ended []client.Gang, output string, interactive bool) error {
 	var saved, succeeded bool
 	var incomplete error

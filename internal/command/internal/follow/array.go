@@ -14,11 +14,13 @@ import (
 
 const (
 	arrayPollInterval = time.Second
-	// arrayRetryFactor times a request's retry timeout is the minute for which a single gang's watch reconnects.
+	// arrayRetryFactor times the retry timeout of a request is how long polling may fail. By default that is a minute,
+	// as for the watch of a single gang.
 	arrayRetryFactor = 4
 )
 
-// PollArray follows a whole array, because a stream for each element would exhaust the token's limit.
+// PollArray passes an array to send every second until it ends, or passes the error that stopped the polling. It polls
+// because a stream for each element would exhaust the token's limit.
 func PollArray(ctx context.Context, t *terminal.Terminal, c *client.Client, id string, send func(*client.Array, error)) {
 	for reached := time.Now(); ; {
 		a, err := c.Array(ctx, id)
@@ -36,7 +38,7 @@ func PollArray(ctx context.Context, t *terminal.Terminal, c *client.Client, id s
 	}
 }
 
-// arrayWaitReason says why no element of an array is placed, or returns "".
+// arrayWaitReason returns the reason why no element of an array is placed, or "".
 func arrayWaitReason(a client.Array) (reason string) {
 	for _, element := range a.Gangs {
 		if element.State.Placed() {

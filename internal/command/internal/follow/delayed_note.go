@@ -2,7 +2,7 @@ package follow
 
 import "time"
 
-// noteDelay keeps submit quiet about members that only take a little longer to finish.
+// noteDelay avoids a note about members that only take slightly longer than member 0 to finish.
 const noteDelay = time.Minute
 
 // delayedNote shows a text once it has applied for noteDelay.

@@ -18,8 +18,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Follower prints what happens to gangs: a line for each change and, on a
-// terminal, a last line that is drawn again and again.
+// Follower prints the progress of gangs: a line for each change and, on a terminal, a live line at the bottom that is
+// redrawn in place.
 type Follower struct {
 	t      *terminal.Terminal
 	Client *client.Client
@@ -27,7 +27,8 @@ type Follower struct {
 	gangs  []*followedGang
 	// streamed are the gangs whose logs are shown.
 	streamed []client.Gang
-	// program, if set, gets the ranks' stdout and stderr as its own. Otherwise both go to t.err.
+	// Program is set by "gangd run", and receives the ranks' stdout and stderr on its own two streams. If it is nil,
+	// both go to t.Err.
 	Program *terminal.Terminal
 	// logs prints the logs of the streamed gangs.
 	logs logstream.Printer
@@ -35,22 +36,22 @@ type Follower struct {
 	logsErr error
 	// logLimits is shared by the streams of all gangs.
 	logLimits *logstream.Limits
-	// tracebacks is the set of those shown, without their runDetails.
+	// tracebacks is the set of tracebacks that have been shown, without their runDetails.
 	tracebacks sync.Map
-	// Downloads is set if the command fetches the output itself, so that the user need not be told how.
+	// Downloads is set if the command downloads the output itself, so the download command is not suggested.
 	Downloads bool
-	// drawn says that the cursor is on a live line.
+	// drawn is set while the cursor is on the live line.
 	drawn bool
 }
 
-// followedGang is one gang, as it was last heard of and shown.
+// followedGang holds the last known state of a gang or array, and what has been printed about it.
 type followedGang struct {
 	client.Gang
-	lastLine time.Time // when say was last called
-	// updatedAt is when the progress came.
+	lastLine time.Time // when printStatus was last called
+	// updatedAt is when the last update arrived.
 	updatedAt time.Time
-	// printedPhase is what the last line was about, tenths the progress last printed
-	// where no line can be drawn again, and stage that of what follows the last step.
+	// printedPhase is the phase of the last status line. Without a live line, tenths is the progress that was last
+	// printed, and stage is the last printed stage after the final step.
 	printedPhase phase
 	tenths       int
 	stage        string
@@ -63,23 +64,23 @@ type followedGang struct {
 	idleWarning string
 	// warnedAboutPreemption is set once a preemption warning was printed.
 	warnedAboutPreemption bool
-	// elements is set if it stands for a whole array.
+	// elements is set if this entry represents a whole array.
 	elements []client.Gang
 }
 
-// phase is what a change of is worth a line. A place in the queue, and the
-// numbers in a reason, change too often for that.
+// phase is the part of a gang's status whose change is printed as a line. It omits the queue position and the numbers
+// in the reason, which change too often.
 type phase struct {
 	state  client.State
 	code   client.WaitCode
 	why    string
-	reason string // its gist
+	reason string // from stableReason
 }
 
 // varyingDetails matches a gang's ID, or a number with its unit and the word whose form depends on it.
 var varyingDetails = regexp.MustCompile(`\S+-[a-z0-9]{8}\b|\S*\d\S*( \pL+)?`)
 
-// stableReason is what remains of a wait reason without the details that change while its cause does not.
+// stableReason returns a wait reason without the details that change while its cause stays the same.
 func stableReason(reason string) string {
 	cause, _, _ := strings.Cut(reason, "; expected to start in ")
 	return varyingDetails.ReplaceAllString(cause, "#")
@@ -89,6 +90,7 @@ func phaseOf(g client.Gang) phase {
 	return phase{state: g.State, code: g.Code, why: g.Why, reason: stableReason(g.Reason)}
 }
 
+// New returns a Follower for accepted gangs and arrays. If quiet is set, it prints no status lines.
 func New(t *terminal.Terminal, c *client.Client, gangs []client.Gang, quiet bool) *Follower {
 	f := &Follower{t: t, Client: c, quiet: quiet, logLimits: logstream.NewLimits()}
 	for _, g := range view.FirstOfGroups(gangs) {
@@ -100,8 +102,7 @@ func New(t *terminal.Terminal, c *client.Client, gangs []client.Gang, quiet bool
 	return f
 }
 
-// Run returns the gangs once all have ended. An error says that they could
-// not be followed so long; they go on.
+// Run follows the gangs, and returns them once all have ended. If it returns an error, the gangs are not cancelled.
 func (f *Follower) Run(ctx context.Context) ([]client.Gang, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -159,11 +160,11 @@ type update struct {
 	err   error
 	// notice is text for standard error.
 	notice string
-	// note is a line about the gang that is no change of its state.
+	// note is a status line that does not report a change of state.
 	note string
 	// page is the next part of the log of the gang or array element id.
 	page *client.LogPage
-	// logsErr says why the logs end early.
+	// logsErr is the reason why the logs ended early.
 	logsErr error
 }
 
@@ -214,7 +215,7 @@ func requestText(g client.Gang) string {
 	return text
 }
 
-// apply takes in an update, and reports whether the gang has ended by it.
+// apply records and prints an update, and reports whether it ended the gang or array.
 func (f *Follower) apply(u update) bool {
 	var g *followedGang
 	for _, each := range f.gangs {
@@ -266,7 +267,8 @@ func (f *Follower) apply(u update) bool {
 	return false
 }
 
-// explainStop prints why an attempt has ended, if the state that says so was missed because events are coalesced.
+// explainStop prints why an attempt ended. Events are coalesced, so the state that has this reason may have been
+// skipped.
 func (f *Follower) explainStop(g *followedGang, next client.Gang) {
 	if endedAttempts(next) <= g.stops {
 		return
@@ -293,7 +295,7 @@ func (g *followedGang) missedLaunch(next client.Gang) bool {
 	return waited && started && g.printedPhase.state != client.Launching
 }
 
-// warnAboutCheckpoint prints each new checkpoint warning, and its end.
+// warnAboutCheckpoint prints each new checkpoint warning, and a line when it no longer applies.
 func (f *Follower) warnAboutCheckpoint(g *followedGang) {
 	warning := view.CheckpointWarning(g.Gang)
 	switch {
@@ -308,7 +310,7 @@ func (f *Follower) warnAboutCheckpoint(g *followedGang) {
 	g.warning = warning
 }
 
-// warnAboutIdleGPUs prints the warning of an idle timeout, and its end.
+// warnAboutIdleGPUs prints the warning that precedes an idle timeout, and a line when it no longer applies.
 func (f *Follower) warnAboutIdleGPUs(g *followedGang) {
 	switch {
 	case g.IdleWarning == g.idleWarning:
@@ -320,7 +322,7 @@ func (f *Follower) warnAboutIdleGPUs(g *followedGang) {
 	g.idleWarning = g.IdleWarning
 }
 
-// warnAboutPreemption prints a gang's preemption warning once. For an array, it prints only that of one element.
+// warnAboutPreemption prints a gang's preemption warning once. For an array, it prints the warning of only one element.
 func (f *Follower) warnAboutPreemption(g *followedGang) {
 	if g.warnedAboutPreemption {
 		return
@@ -338,8 +340,8 @@ func (f *Follower) warnAboutPreemption(g *followedGang) {
 	}
 }
 
-// plainProgress prints every tenth of the steps where there is no live line, and each
-// stage after the last of them: to decode a video may take as long as to make it.
+// plainProgress prints progress if there is no live line: at every tenth of the steps, and at each stage after the last
+// step. Decoding a video can take as long as generating it.
 func (f *Follower) plainProgress(g *followedGang) {
 	if f.t.Live || g.State != client.Running || !view.HasSteps(g.Progress) {
 		return
@@ -356,8 +358,7 @@ func (f *Follower) plainProgress(g *followedGang) {
 	f.printStatus(g, view.ProgressText(*g.Progress, 0, 20))
 }
 
-// printStatus prints a line about a gang, with its age; its ID is of use only where
-// there are several.
+// printStatus prints a line about a gang, with the gang's age. It includes the ID only if several gangs are followed.
 func (f *Follower) printStatus(g *followedGang, line string) {
 	g.lastLine = f.t.Now()
 	id := ""
@@ -394,11 +395,11 @@ func (f *Follower) PrintOutcome(g client.Gang) {
 	}
 }
 
-// suggestResult prints the commands that fetch what a successful gang has made.
+// suggestResult prints the commands that download a successful gang's results.
 func (f *Follower) suggestResult(g client.Gang) {
 	switch {
 	case f.Downloads && !view.HasOutput(g):
-		return // the download is of the final checkpoint, or says why there is none
+		return // the command downloads the final checkpoint, or reports why there is none
 	case f.Downloads && f.Program != nil && g.HasFinalCheckpoint(f.t.Now()):
 		return // gangd run downloads both
 	case f.Downloads:
@@ -414,7 +415,7 @@ func (f *Follower) suggestResult(g client.Gang) {
 	}
 }
 
-// timeBreakdown says where the time went.
+// timeBreakdown returns how long a gang took in total, and how long it waited, started and ran.
 func timeBreakdown(g client.Gang) string {
 	at := g.Times
 	if at.Ended == 0 {
@@ -427,7 +428,7 @@ func timeBreakdown(g client.Gang) string {
 	if at.Decided == 0 || at.Started == 0 {
 		return text
 	}
-	// Before a later attempt was decided, the gang did more than wait.
+	// For a later attempt, the time before its placement includes earlier attempts, so it is not shown as waiting.
 	before := fmt.Sprintf("waited %s, started", display.Duration(display.UnixMilli(at.Decided).Sub(display.UnixMilli(g.Accepted))))
 	if g.Attempt > 1 {
 		before = fmt.Sprintf("attempt %d started", g.Attempt)
@@ -436,7 +437,7 @@ func timeBreakdown(g client.Gang) string {
 		display.Duration(display.UnixMilli(at.Started).Sub(display.UnixMilli(at.Decided))), display.Duration(display.UnixMilli(at.Ended).Sub(display.UnixMilli(at.Started))))
 }
 
-// PrintStillRunning says that leaving does not end the gangs.
+// PrintStillRunning prints, for each unfinished gang, that it was not cancelled, and how to check or cancel it.
 func (f *Follower) PrintStillRunning() {
 	for _, g := range f.gangs {
 		if !g.ended {
@@ -453,7 +454,7 @@ func (f *Follower) print(format string, args ...any) {
 	fmt.Fprintln(f.t.Out, display.CleanLines(fmt.Sprintf(format, args...)))
 }
 
-// draw puts the live line on a terminal.
+// draw redraws the live line on a terminal.
 func (f *Follower) draw() {
 	f.eraseStatus()
 	if f.logs.Draw() || !f.t.Live || f.quiet {
@@ -465,13 +466,13 @@ func (f *Follower) draw() {
 	}
 }
 
-// erase makes way for a line of the follower's own.
+// erase clears the live line and any unfinished log lines, so that the follower can print a line.
 func (f *Follower) erase() {
 	f.eraseStatus()
 	f.logs.Interrupt()
 }
 
-// eraseStatus takes the live line away.
+// eraseStatus erases the live line.
 func (f *Follower) eraseStatus() {
 	if f.drawn {
 		f.t.EraseLine()
@@ -479,7 +480,7 @@ func (f *Follower) eraseStatus() {
 	}
 }
 
-// stateSince is when the present state of a gang began, as its record tells.
+// stateSince returns when a gang entered its current state, as an API timestamp.
 func stateSince(g client.Gang) int64 {
 	switch g.State {
 	case client.Queued, client.Reserved:
@@ -515,14 +516,15 @@ func (f *Follower) liveText() string {
 	return strings.Join(parts, " | ")
 }
 
-// plainDownload repeats the reason of a gang whose nodes are fetching its files, where there is no live line.
+// plainDownload repeats the wait reason of a gang whose nodes are downloading its files, if there is no live line.
 func (f *Follower) plainDownload(g *followedGang) {
 	if !f.t.Live && g.State == client.Queued && string(g.Code) == string(gang.CodeWeights) && g.Reason != "" && f.t.Now().Sub(g.lastLine) >= imageimport.LogInterval {
 		f.printStatus(g, g.Reason)
 	}
 }
 
-// isRoutine reports whether a gang's state goes without saying beside its program's output, or will be said at its end.
+// isRoutine reports whether "gangd run" omits a state's line, because the program's output implies it or the outcome
+// will report it.
 func isRoutine(g client.Gang) bool {
 	switch g.State {
 	case client.Running, client.Finishing, client.Stopping:

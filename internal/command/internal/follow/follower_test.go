@@ -107,7 +107,7 @@ func TestFollower_OrdinaryProgramHasNoProgressBar(t *testing.T) {
 	}
 }
 
-// Of a later attempt, what came before it was not all waiting.
+// For a later attempt, the time before its placement is not all waiting.
 func TestTimeBreakdown_OmitsTheWaitAfterARestart(t *testing.T) {
 	end := client.Gang{State: client.Succeeded, Attempt: 1, Accepted: commandtest.MillisAfter(0)}
 	end.Times.Decided = commandtest.MillisAfter(1200 * time.Millisecond)

@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// tracebackTimeout bounds how long the request for a traceback delays a gang's updates.
+// tracebackTimeout limits how long the request for a traceback delays a gang's updates.
 const tracebackTimeout = 10 * time.Second
 
 // SelectLogs makes the follower stream the logs of gangs, which may be array elements.
@@ -32,7 +32,8 @@ func (f *Follower) newLogPrinter() logstream.Printer {
 	return logstream.NewPrinter(f.Program, f.Program.Out, f.Program.Err, f.Program.Err, style)
 }
 
-// hasSeveralRanks assumes one rank per GPU unless the gang sets processes, because the template is not known.
+// hasSeveralRanks reports whether a gang may have more than one rank. The template is unknown here, so it assumes one
+// rank per GPU unless the gang sets processes.
 func hasSeveralRanks(g client.Gang) bool {
 	if g.Spec == nil {
 		return g.GPUs > 1
@@ -75,7 +76,7 @@ func (f *Follower) streamLogs(ctx context.Context, id string, send func(update))
 	return streams
 }
 
-// printPage returns an error only if the program's output cannot be written.
+// printPage prints a page of a gang's log. It returns an error only if the program's output cannot be written.
 func (f *Follower) printPage(id string, page client.LogPage) error {
 	f.eraseStatus()
 	if f.Program != nil && len(f.streamed) == 1 {
@@ -89,7 +90,7 @@ func (f *Follower) printPage(id string, page client.LogPage) error {
 	return nil
 }
 
-// ExitCode returns the command's exit code, which is not 0 if lines were not printed.
+// ExitCode returns code, unless that is 0 and log lines were lost. It reports any such loss as an error.
 func (f *Follower) ExitCode(ctx context.Context, code int) int {
 	if f.logsErr == nil {
 		return code
@@ -107,7 +108,8 @@ func (f *Follower) finishLogs() {
 // runDetails matches what differs between two runs of one crash: allocation IDs, addresses, times and process IDs.
 var runDetails = regexp.MustCompile(`[0-9a-f-]{36}|0x[0-9a-f]+|\d+`)
 
-// FormatFailure leaves out a traceback that the command has shown before, or streams with the log.
+// FormatFailure formats a rank's failure. It omits a traceback that was already shown, or that is part of the streamed
+// log.
 func (f *Follower) FormatFailure(id string, failure client.RankFailure) string {
 	command := fmt.Sprintf("gangd logs -failure -attempt %d %s", failure.Attempt, id)
 	if slices.ContainsFunc(f.streamed, func(g client.Gang) bool { return g.ID == id }) {

@@ -6,8 +6,10 @@ import (
 	"flag"
 	"fmt"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/command/internal/cmdline"
 	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/gangrequest"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/command/internal/upload"
 	"github.com/gangd/gangd/internal/config"
@@ -15,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/jobspec"
 )
 
-// Inputs complete a gang file or a Nomad job.
+// Inputs holds the variables and meta values that the command line gives to a gang file or a Nomad job.
 type Inputs struct {
 	config.VariableInputs
 	Job jobspec.Options
@@ -30,17 +32,20 @@ func (in *Inputs) Declare(t *terminal.Terminal, flags *flag.FlagSet) {
 	flags.Var((*cmdline.StringList)(&in.Files), "var-file", "Read variables from an HCL or JSON `FILE`. May be repeated.")
 }
 
-// File is a valid gang file.
+// File is a valid gang file, or a translated Nomad job.
 type File struct {
-	// source has its variables expanded. In request, upload IDs also replace local paths.
-	source, Request []byte
-	Specs           []gang.Spec
-	Uploads         *upload.LocalFiles
+	// source is the file with its variables expanded.
+	source []byte
+	// resolved is source with upload IDs in place of local paths.
+	resolved []byte
+	Specs    []gang.Spec
+	Uploads  *upload.LocalFiles
 	// Job is set if the file is a Nomad job. source is then its translation.
 	Job *jobspec.Gang
 }
 
-// Load prints any error, and then returns an exit code other than exitOK.
+// Load reads and validates a gang file or a Nomad job, and prepares its uploads. stored reports whether the cluster has
+// an upload. On failure, Load prints the error, and returns an exit code other than exit.OK.
 func Load(ctx context.Context, t *terminal.Terminal, path string, vars *Inputs, stored func(id string) bool) (File, int) {
 	src, err := cmdline.ReadFile(t, path)
 	if err != nil {
@@ -54,10 +59,10 @@ func Load(ctx context.Context, t *terminal.Terminal, path string, vars *Inputs, 
 	f := File{Uploads: upload.NewLocalFiles(path, upload.CredentialFinder(ctx, t))}
 	f.source, err = config.ExpandVariables(cmdline.FileName(path), src, vars.VariableInputs)
 	if err == nil {
-		f.Request, err = f.Uploads.ResolveAll(ctx, t, path, f.source, false, stored)
+		f.resolved, err = f.Uploads.ResolveAll(ctx, t, path, f.source, false, stored)
 	}
 	if err == nil {
-		f.Specs, err = Parse(path, f.Request)
+		f.Specs, err = parse(path, f.resolved)
 	}
 	if err == nil {
 		return f, exit.OK
@@ -74,17 +79,40 @@ func (f *File) AddLabels(path string, labels map[string]string) (err error) {
 	if len(labels) == 0 {
 		return nil
 	}
-	if f.Request, err = config.AddLabels(cmdline.FileName(path), f.Request, labels); err == nil {
-		f.Specs, err = Parse(path, f.Request)
+	if f.resolved, err = config.AddLabels(cmdline.FileName(path), f.resolved, labels); err == nil {
+		f.Specs, err = parse(path, f.resolved)
 	}
 	return err
 }
 
-// Parse reads the file here too, so that its faults are told with its
-// name, and without an agent.
-func Parse(path string, src []byte) ([]gang.Spec, error) {
+// parse validates the file locally, so that errors have the file's name, and need no agent.
+func parse(path string, src []byte) ([]gang.Spec, error) {
 	if config.IsJSON(src) {
 		return config.ParseGangsJSON(cmdline.FileName(path), src)
 	}
 	return config.ParseGangs(cmdline.FileName(path), src)
+}
+
+// Submit submits the gangs. A gang file is sent as written, and a Nomad job as a client.GangRequest.
+func (f *File) Submit(ctx context.Context, c *client.Client) (client.Gangs, error) {
+	if f.Job == nil {
+		return c.SubmitFile(ctx, f.resolved)
+	}
+	request, err := gangrequest.New(f.resolved)
+	if err != nil {
+		return client.Gangs{}, err
+	}
+	return c.Submit(ctx, request)
+}
+
+// Plan is like Submit, but only asks the agent to predict the outcome.
+func (f *File) Plan(ctx context.Context, c *client.Client) (client.Plan, error) {
+	if f.Job == nil {
+		return c.PlanFile(ctx, f.resolved)
+	}
+	request, err := gangrequest.New(f.resolved)
+	if err != nil {
+		return client.Plan{}, err
+	}
+	return c.Plan(ctx, request)
 }

@@ -30,7 +30,7 @@ func (m metaFlag) Set(text string) error {
 	return nil
 }
 
-// loadJobspec translates a Nomad job. Like loadGangFile, it prints any error.
+// loadJobspec translates a Nomad job. Like Load, it prints any error.
 func loadJobspec(ctx context.Context, t *terminal.Terminal, path string, src []byte, in *Inputs, stored func(id string) bool) (File, int) {
 	if len(src) > config.MaxFileBytes {
 		fmt.Fprintf(t.Err, "%s: exceeds the limit of %d bytes\n", display.Clean(cmdline.FileName(path)), config.MaxFileBytes)
@@ -49,9 +49,9 @@ func loadJobspec(ctx context.Context, t *terminal.Terminal, path string, src []b
 		return File{}, exit.Usage
 	}
 	f := File{source: translated.File, Uploads: upload.NewLocalFiles(path, upload.CredentialFinder(ctx, t)), Job: &translated}
-	f.Request, err = f.Uploads.ResolveAll(ctx, t, path, f.source, true, stored)
+	f.resolved, err = f.Uploads.ResolveAll(ctx, t, path, f.source, true, stored)
 	if err == nil {
-		f.Specs, err = Parse(path, f.Request)
+		f.Specs, err = parse(path, f.resolved)
 	}
 	if err != nil {
 		printJobspecErrors(t, path, translated, err)
@@ -61,7 +61,7 @@ func loadJobspec(ctx context.Context, t *terminal.Terminal, path string, src []b
 	return f, exit.OK
 }
 
-// printJobspecErrors shows the faults of a translated gang where they are in the job.
+// printJobspecErrors prints the errors in a translated gang at their origin in the job.
 func printJobspecErrors(t *terminal.Terminal, path string, job jobspec.Gang, err error) {
 	var findings []jobspec.Finding
 	for _, fieldErr := range config.FieldErrors(err) {
@@ -86,6 +86,7 @@ func refuseJobspec(t *terminal.Terminal, path string, job jobspec.Gang, err erro
 	return true
 }
 
+// PrintFindings prints findings about a Nomad job to standard error, each with the prefix kind.
 func PrintFindings(t *terminal.Terminal, path, kind string, findings []jobspec.Finding) {
 	for _, f := range findings {
 		fmt.Fprintf(t.Err, "%s: %s%s\n", display.Clean(cmdline.FileName(path)), kind, display.CleanLines(f.String()))

@@ -15,8 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Fail prints why an agent did not take a file: what it refuses one of the
-// gangs for is shown where that stands in the file.
+// Fail prints why an agent rejected a file, and returns the exit code. The refusal of a gang is shown at its position
+// in the file.
 func Fail(ctx context.Context, t *terminal.Terminal, err error, path string, f File) int {
 	err = AsRefusal(err)
 	if f.Job != nil && refuseJobspec(t, path, *f.Job, err) {

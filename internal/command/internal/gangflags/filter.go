@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// Filter declares the filters of status, cancel, delete and wait.
+// Filter declares the filter options of status, cancel, pause, delete and wait, and binds them to f.
 func Filter(t *terminal.Terminal, flags *flag.FlagSet, f *client.GangFilter) {
 	cmdline.SingleValueVar(flags, &f.State, "state", "Select gangs in these comma-separated `STATES`, or pending, active or finished ones.")
 	cmdline.SingleValueVar(flags, &f.Tenant, "tenant", "Select the gangs of `TENANT`.")
@@ -60,7 +60,7 @@ func pastTimeFlag(t *terminal.Terminal, into *time.Time) func(string) error {
 	}
 }
 
-// CheckTargets requires either IDs, or filters or -all.
+// CheckTargets returns a usage error unless the command line has either IDs, or filters or -all.
 func CheckTargets(ids []string, filter client.GangFilter, all bool) error {
 	switch filtered := all || filter != (client.GangFilter{}); {
 	case len(ids) == 0 && !filtered:

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Labels collects repeated KEY=VALUE flags.
+// Labels is a flag.Value that collects and validates repeated KEY=VALUE options.
 type Labels map[string]string
 
 func (l Labels) String() string { return display.Labels(l) }

@@ -6,7 +6,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// Update defines the flags that update and rerun share.
+// Update declares the options that update and rerun share.
 func Update(flags *flag.FlagSet, into *client.UpdateRequest) {
 	duration := func(field **client.Duration) func(string) error {
 		return func(text string) error {

@@ -11,11 +11,11 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// LogInterval spaces the lines of progress that do not go to a terminal.
+// LogInterval is the time between two progress lines in a file or pipe.
 const LogInterval = 10 * time.Second
 
-// Await runs a request with a client that waits for images, and shows their progress.
-// It calls importing, unless that is nil, after each response that an image is not ready.
+// Await runs a request with a client that waits for image imports, and shows their progress. Unless importing is nil,
+// it is called after each response that says that an image is not ready.
 func Await[T any](t *terminal.Terminal, c *client.Client, importing func(), request func(*client.Client) (T, error)) (T, error) {
 	var shown time.Time
 	response, err := request(c.AwaitingImports(func(p client.ImageImport) {
@@ -43,14 +43,14 @@ func Await[T any](t *terminal.Terminal, c *client.Client, importing func(), requ
 	return response, err
 }
 
-// Submit is awaitImports for a submission.
+// Submit is Await for a submission. It also prints the warnings about the gangs' images.
 func Submit(t *terminal.Terminal, c *client.Client, submit func(*client.Client) (client.Gangs, error)) (client.Gangs, error) {
 	accepted, err := Await(t, c, nil, submit)
 	PrintWarnings(t, accepted)
 	return accepted, err
 }
 
-// PrintWarnings prints each warning about an image once.
+// PrintWarnings prints each distinct warning about the gangs' images.
 func PrintWarnings(t *terminal.Terminal, accepted client.Gangs) {
 	printed := map[string]bool{"": true}
 	for _, g := range accepted.Gangs {
@@ -69,13 +69,15 @@ func importText(p client.ImageImport) string {
 	return text
 }
 
-// List shows the imports that submissions wait for. Their gangs do not exist yet.
+// List fetches and prints the imports that submissions are waiting for. Their gangs do not exist yet. It ignores
+// errors.
 func List(ctx context.Context, t *terminal.Terminal, c *client.Client) {
 	if r, err := c.Registry(ctx); err == nil {
 		Show(t, r.Imports)
 	}
 }
 
+// Show prints a table of imports, if there are any.
 func Show(t *terminal.Terminal, imports []client.ImageImport) {
 	rows := [][]string{{"Progress", "Image", "Name"}}
 	for _, p := range imports {

@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
+// FormatFailure formats a rank's failure with its traceback.
 func FormatFailure(id string, f client.RankFailure) string {
 	heading := strings.TrimSpace(fmt.Sprintf("Attempt %d of %s failed, starting with rank %d: %s", f.Attempt, id, f.Rank, f.Message))
 	return strings.ReplaceAll(display.CleanLines(strings.Join(append([]string{heading}, f.Traceback...), "\n")), "\n", "\n  ")
@@ -18,7 +19,7 @@ func FormatFailure(id string, f client.RankFailure) string {
 // FailureFormat renders the failure of a gang's attempt.
 type FailureFormat func(id string, f client.RankFailure) string
 
-// ShowTraceback adds the last failure to the report of a gang that has had one.
+// ShowTraceback prints a section with a gang's last failure, if it has one.
 func ShowTraceback(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, format FailureFormat) {
 	if text := Traceback(ctx, c, g, format); text != "" {
 		t.Section("Last failure", text)
@@ -30,7 +31,8 @@ func HasFailed(g client.Gang) bool {
 	return g.State == client.Failed || g.Failures > 0 && !g.State.Terminal()
 }
 
-// Traceback describes the first failure of a gang's last finished attempt. A report stands without it, so errors give "".
+// Traceback returns the first failure of a gang's last finished attempt. It returns "" on an error, because the
+// traceback is optional.
 func Traceback(ctx context.Context, c *client.Client, g client.Gang, format FailureFormat) string {
 	if !HasFailed(g) {
 		return ""

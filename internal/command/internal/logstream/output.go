@@ -16,14 +16,14 @@ import (
 	"github.com/gangd/gangd/internal/safetext"
 )
 
-// output is a terminal, file or pipe that gets log lines. It escapes them itself.
+// output is a terminal, file or pipe that receives log lines. It does its own escaping.
 type output struct {
 	to io.Writer
-	// live is set for a terminal, and colors if it may show them.
+	// live is set for a terminal. colors is set if that terminal may show colors.
 	live, colors bool
 	pipe         bool
 	width        func() int
-	// err is the first error of a write.
+	// err is the first write error.
 	err error
 
 	// open is the source of the last line, if that has no newline yet. pending is the part of its text
@@ -70,7 +70,8 @@ func (o *output) continues(source logSource, text string) bool {
 	return o.isOpen(source) && strings.HasPrefix(text, o.pending)
 }
 
-// extend writes what text adds to the open line, or else begins a new line. Only text without a label is written unescaped.
+// extend writes the part of text that the open line lacks, or else starts a new line. Text is escaped unless it has no
+// label.
 func (o *output) extend(source logSource, label, text string) {
 	added, start := text, label
 	if o.continues(source, text) {

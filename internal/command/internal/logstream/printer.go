@@ -17,15 +17,15 @@ import (
 	"github.com/gangd/gangd/internal/safetext"
 )
 
-// unfinishedInterval is how often a file or pipe gets the state of a progress bar.
+// unfinishedInterval is how often the state of a progress bar is written to a file or pipe.
 const unfinishedInterval = 30 * time.Second
 
-// Style says how a logPrinter labels lines.
+// Style configures how a Printer labels lines.
 type Style struct {
-	// Gangs adds the gang's ID, and bare omits the rank. With bare alone, files and pipes get the program's exact text.
+	// Gangs adds the gang's ID, and Bare omits the rank. With only Bare, files and pipes get the program's exact text.
 	Gangs, Bare bool
 	Timestamps  bool
-	// Attempts announces each restart.
+	// Attempts prints a heading at each restart.
 	Attempts bool
 	JSON     bool
 }
@@ -37,20 +37,20 @@ type Style struct {
 type Printer struct {
 	style Style
 	now   func() time.Time
-	// stdout gets the ranks' stdout, stderr their stderr and gangd's notices about them, and headings the restarts.
-	// Those that lead to the same file are the same value.
+	// stdout receives the ranks' stdout, stderr their stderr and gangd's notices about them, and headings the restarts.
+	// Fields that write to the same file hold the same pointer.
 	stdout, stderr, headings *output
 	area                     liveArea
 
 	attempts   map[string]int
 	unfinished map[logSource]*unfinishedLine
-	// Printed is set once there has been a line.
+	// Printed is set once a line has been printed.
 	Printed bool
 	// incomplete is the first gang whose log lacked lines.
 	incomplete string
 }
 
-// logSource is one output of one rank.
+// logSource identifies one output stream of one rank.
 type logSource struct {
 	gang string
 	rank int
@@ -59,11 +59,13 @@ type logSource struct {
 
 type unfinishedLine struct {
 	client.LogLine
-	// written is the text that a file or pipe last got, and writtenAt when that line was begun.
+	// written is the text that was last written to a file or pipe, and writtenAt is when that line was started.
 	written   string
 	writtenAt time.Time
 }
 
+// NewPrinter returns a Printer that writes the ranks' stdout, their stderr, and the headings for restarts to the given
+// writers.
 func NewPrinter(t *terminal.Terminal, stdout, stderr, headings io.Writer, style Style) Printer {
 	var outputs []*output
 	outputFor := func(w io.Writer) *output {
@@ -146,7 +148,7 @@ func (p *Printer) enterAttempt(gang string, attempt int) {
 	}
 }
 
-// flushUnfinished prints a gang's unfinished lines as they stand, because nothing will finish them.
+// flushUnfinished prints a gang's unfinished lines as they are, because they will never be finished.
 func (p *Printer) flushUnfinished(gang string) {
 	for _, source := range p.unfinishedSources() {
 		if source.gang != gang {
@@ -169,7 +171,7 @@ func (p *Printer) unfinishedSources() []logSource {
 
 func isBlank(text string) bool { return strings.TrimSpace(display.Clean(text)) == "" }
 
-// printLine prints a line for good, in place of its source's unfinished line.
+// printLine prints a line permanently, in place of its source's unfinished line.
 func (p *Printer) printLine(source logSource, line client.LogLine, unfinished bool) {
 	delete(p.unfinished, source)
 	p.Printed = true
@@ -189,7 +191,7 @@ func (p *Printer) printLine(source logSource, line client.LogLine, unfinished bo
 	}
 }
 
-// update takes in the current text of an unfinished line.
+// update records the current text of an unfinished line, and writes it to a file or pipe if that is due.
 func (p *Printer) update(source logSource, line client.LogLine) {
 	u := p.unfinished[source]
 	if u == nil {
@@ -272,7 +274,7 @@ func (p *Printer) Draw() bool {
 	return len(lines) > 0 || piped
 }
 
-// Interrupt makes way for a line on standard error that is not part of the logs.
+// Interrupt erases or ends the unfinished lines, so that the caller can print its own line to standard error.
 func (p *Printer) Interrupt() {
 	p.area.erase()
 	if p.stderr != nil {

@@ -14,20 +14,21 @@ import (
 )
 
 const (
-	// MaxReads is half of the log reads that an agent serves at once for one tenant.
+	// MaxReads is half of the log reads that an agent serves concurrently for one tenant.
 	MaxReads = 4
-	// maxPolls is how many requests a second may ask for new lines. Beyond 100 running gangs, each is polled less often.
+	// maxPolls is the most requests for new lines per second. With over 100 running gangs, each is polled less often.
 	maxPolls = 200
 	// finalLogsTimeout is how long an outage may delay the rest of the log of a gang that has ended.
 	finalLogsTimeout = time.Minute
 )
 
-// Limits bounds the load that one command puts on the agent, however many gangs it follows.
+// Limits caps the load that one command puts on the agent, however many gangs it follows.
 type Limits struct {
 	reads *semaphore.Weighted
 	polls *rate.Limiter
 }
 
+// NewLimits returns the limits for all streams of one command.
 func NewLimits() *Limits {
 	return &Limits{reads: semaphore.NewWeighted(MaxReads), polls: rate.NewLimiter(maxPolls, maxPolls)}
 }
@@ -41,29 +42,30 @@ type Delivery struct {
 	Retrying bool
 }
 
-// Streams follows the logs of gangs. Start all streams first, and then pass each change of their gangs to observe.
+// Streams follows the logs of gangs. Start all streams first, and then pass each change of their gangs to Observe.
 type Streams struct {
 	c       *client.Client
 	limits  *Limits
 	query   client.LogQuery
 	gangs   map[string]*logStream
 	running sync.WaitGroup
-	// RetryOutages makes a stream outlast outages while its gang runs, and for finalLogsTimeout afterwards.
-	// The caller must notice an agent that stays away.
+	// RetryOutages makes a stream retry during an outage for as long as its gang runs, and for finalLogsTimeout
+	// afterwards. The caller must detect an agent that stays unavailable.
 	RetryOutages bool
 }
 
-// logStream tells the reader of one gang's log what has become of the gang.
+// logStream notifies the goroutine that reads a gang's log of changes in the gang's state.
 type logStream struct {
 	// started is closed once the gang has had the selected attempt, and ended once it has ended.
 	started, ended chan struct{}
 }
 
+// NewStreams returns Streams that read the lines that query selects.
 func NewStreams(c *client.Client, limits *Limits, query client.LogQuery) *Streams {
 	return &Streams{c: c, limits: limits, query: query, gangs: make(map[string]*logStream)}
 }
 
-// HasAttempt reports whether an attempt of a gang has begun. Attempt 0 means any.
+// HasAttempt reports whether an attempt of a gang has started. Attempt 0 means any.
 func HasAttempt(g client.Gang, attempt int) bool { return g.Attempt >= max(attempt, 1) }
 
 // Start follows a gang's log, and makes no request while the gang waits for its first attempt. It calls deliver from another goroutine.
@@ -76,7 +78,8 @@ func (s *Streams) Start(ctx context.Context, g client.Gang, deliver func(Deliver
 	s.Observe(g)
 }
 
-// StartAtFirstAttempt is like start for a gang whose lines are all new. It may have restarted before the first request.
+// StartAtFirstAttempt is like Start, but reads from the first attempt of a new gang, which may have restarted before
+// the first request.
 func (s *Streams) StartAtFirstAttempt(ctx context.Context, g client.Gang, deliver func(Delivery)) {
 	first := s.query
 	first.Attempt = max(first.Attempt, 1)
@@ -85,7 +88,7 @@ func (s *Streams) StartAtFirstAttempt(ctx context.Context, g client.Gang, delive
 	s.Observe(g)
 }
 
-// StartNow is like start for a gang whose state is unknown.
+// StartNow is like Start, for a gang whose state is unknown.
 func (s *Streams) StartNow(ctx context.Context, id string, deliver func(Delivery)) {
 	close(s.add(ctx, id, s.query, deliver).started)
 }
@@ -129,7 +132,7 @@ func (s *Streams) Observe(gangs ...client.Gang) {
 func (s *Streams) Wait() { s.running.Wait() }
 
 func (s *Streams) read(ctx context.Context, id string, q client.LogQuery, gangEnded <-chan struct{}, deliver func(Delivery)) error {
-	ended := gangEnded // nil once it has cut a wait short
+	ended := gangEnded // set to nil after it has ended one wait early
 	interrupted := false
 	var giveUpAt time.Time // it applies once the gang has ended
 	for {

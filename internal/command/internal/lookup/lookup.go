@@ -16,30 +16,32 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
+// ErrNoMatch is wrapped by the error for an argument that matches no gang.
 var ErrNoMatch = errors.New("no gang matches the ID prefix")
 
 const (
-	// MaxCandidates bounds the gangs that an ambiguous argument's error lists.
+	// MaxCandidates is the most gangs or nodes that an error about an ambiguous argument lists.
 	MaxCandidates = 20
-	// maxLookupPages bounds the search of the archive for one argument.
+	// maxLookupPages is the most pages of the archive that are searched for one argument.
 	maxLookupPages = 5
-	// maxPrefixMatches is enough to tell one array from several gangs.
+	// maxPrefixMatches is enough to distinguish one array from several gangs.
 	maxPrefixMatches = gang.MaxArraySize + 1
 )
 
-// Intent decides which gang a name or prefix means. Only toShow can select someone else's.
+// Intent is what a command does with a gang. It decides which gang a name or prefix selects. Only ToShow can select
+// another user's gang.
 type Intent int
 
 const (
 	// ToChange selects the caller's only active gang with the name or, if all have finished, the newest.
 	ToChange Intent = iota
-	// ToDownload selects the caller's newest.
+	// ToDownload selects the caller's newest gang.
 	ToDownload
-	// ToShow selects the caller's newest or, if the caller has none, anyone's.
+	// ToShow selects the caller's newest gang or, if the caller has none, any user's.
 	ToShow
 )
 
-// AmbiguousError is an argument that fits several gangs or nodes.
+// AmbiguousError reports an argument that matches several gangs or nodes.
 type AmbiguousError struct {
 	Noun, Prefix string
 	isName       bool
@@ -58,20 +60,23 @@ func (e *AmbiguousError) Error() string {
 	return fmt.Sprintf("%s %q matches %d %s:\n  %s%s", kind, e.Prefix, e.Total, e.Noun, strings.Join(e.Candidates, "\n  "), more)
 }
 
-// Target is what an argument means: a gang, an array, an array whose only active element is the gang, or a video and its gang.
+// Target is what an argument selects: a gang, an array, an array together with its only active element, or a video
+// together with its gang.
 type Target struct {
 	ID    string
 	Array *client.Array
 	Video *client.Video
-	// NoSingleGang is set if the argument selects no single gang.
+	// NoSingleGang is set if the argument does not select exactly one gang, and explains why.
 	NoSingleGang error
-	// note is set if a name or prefix has selected someone else's gang, or has passed over one that may be the caller's.
+	// note is set if a name or prefix has selected another user's gang, or has skipped a newer gang that may be the
+	// caller's.
 	note string
 }
 
+// GangID returns the ID of the selected gang, or an error if there is not exactly one.
 func (t Target) GangID() (string, error) { return t.ID, t.NoSingleGang }
 
-// GangID returns the gang that an argument means to a command that changes it.
+// GangID returns the ID of the gang that an argument selects, for a command that changes it.
 func GangID(ctx context.Context, c *client.Client, arg string) (string, error) {
 	found, err := findTarget(ctx, c, arg, ToChange)
 	if err != nil {
@@ -80,13 +85,14 @@ func GangID(ctx context.Context, c *client.Client, arg string) (string, error) {
 	return found.GangID()
 }
 
-// Array returns the array that an argument means to a command that changes it, or nil.
+// Array returns the array that an argument selects, for a command that changes it. It returns nil if the argument
+// selects something else.
 func Array(ctx context.Context, c *client.Client, arg string) (*client.Array, error) {
 	found, err := findTarget(ctx, c, arg, ToChange)
 	return found.Array, err
 }
 
-// Find finds what an argument means, and prints its note.
+// Find returns what an argument selects, and prints any note about that choice to standard error.
 func Find(ctx context.Context, t *terminal.Terminal, c *client.Client, arg string, purpose Intent) (Target, error) {
 	found, err := findTarget(ctx, c, arg, purpose)
 	if found.note != "" {
@@ -95,7 +101,8 @@ func Find(ctx context.Context, t *terminal.Terminal, c *client.Client, arg strin
 	return found, err
 }
 
-// findTarget reads an argument as the full ID of a video, gang or array, else as a name, else as the prefix of an ID.
+// findTarget tries an argument as the full ID of a video, gang or array, then as a name, and then as the prefix of an
+// ID.
 func findTarget(ctx context.Context, c *client.Client, arg string, purpose Intent) (Target, error) {
 	if IsVideoArgument(arg) {
 		return lookupVideo(ctx, c, arg)
@@ -113,12 +120,14 @@ func findTarget(ctx context.Context, c *client.Client, arg string, purpose Inten
 	return lookupPrefix(ctx, c, arg, purpose, recent)
 }
 
+// IsNotFound reports whether the agent responded with 404.
 func IsNotFound(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && e.StatusCode == http.StatusNotFound
 }
 
-// ByID comes first, so that a gang which is named like another's ID cannot take its place.
+// ByID looks up a full ID, and reports whether the argument is one. IDs take precedence over names, so that a gang
+// cannot impersonate another by using its ID as a name. recent holds gangs that are already known.
 func ByID(ctx context.Context, c *client.Client, arg string, recent []client.Gang) (_ Target, is bool, _ error) {
 	if slices.ContainsFunc(recent, func(g client.Gang) bool { return g.ID == arg }) {
 		return Target{ID: arg}, true, nil
@@ -152,7 +161,7 @@ func ListNamed(ctx context.Context, c *client.Client, name string, filter client
 	return list, err
 }
 
-// SearchError says why a list may lack matches. It is nil if the list has all of them.
+// SearchError returns the reason why a list may lack some matches, or nil if it is complete.
 func SearchError(list client.Gangs) error {
 	switch {
 	case list.Incomplete != "":
@@ -163,7 +172,7 @@ func SearchError(list client.Gangs) error {
 	return nil
 }
 
-// listOwnNamed lists the caller's gangs that a name can mean. There are several only if they are active.
+// listOwnNamed lists the caller's gangs that a name can select. It returns several only if they are all active.
 func listOwnNamed(ctx context.Context, c *client.Client, name string, purpose Intent) (client.Gangs, error) {
 	if purpose == ToChange {
 		active, err := ListNamed(ctx, c, name, client.GangFilter{Owner: client.OwnerMe, State: client.AnyActive, Limit: MaxCandidates})
@@ -174,7 +183,8 @@ func listOwnNamed(ctx context.Context, c *client.Client, name string, purpose In
 	return ListNamed(ctx, c, name, client.GangFilter{Owner: client.OwnerMe, Limit: 1})
 }
 
-// lookupName also claims a name that only others use, so that it is not read as a prefix of the caller's gangs.
+// lookupName looks up a gang name, and reports whether the argument is one. That includes a name that only other users
+// have, so that it is not treated as a prefix of the caller's gangs.
 func lookupName(ctx context.Context, c *client.Client, name string, purpose Intent, recent []client.Gang) (_ Target, is bool, _ error) {
 	own, err := listOwnNamed(ctx, c, name, purpose)
 	switch {
@@ -241,7 +251,8 @@ func groupTarget(ctx context.Context, c *client.Client, g client.Gang, arg strin
 	return Target{ID: g.ID}, nil
 }
 
-// lookupPrefix prefers the caller's gangs. Recent has everyone's matches in Consul.
+// lookupPrefix looks up an ID prefix, and prefers the caller's gangs. recent holds all users' matches that are not
+// archived.
 func lookupPrefix(ctx context.Context, c *client.Client, prefix string, purpose Intent, recent client.Gangs) (Target, error) {
 	filter := client.GangFilter{Prefix: prefix, Owner: client.OwnerMe, Limit: maxPrefixMatches, SkipArchive: len(recent.Gangs) > 0}
 	own, err := ListPages(ctx, c, filter, maxLookupPages)
@@ -315,6 +326,8 @@ func onlyGang(arg string, list client.Gangs) Target {
 	return Target{NoSingleGang: NewAmbiguousError("gangs", arg, false, list, func(g client.Gang) string { return g.ID })}
 }
 
+// NewAmbiguousError returns the error for an argument that matches all gangs in list. id returns the ID to show for
+// each.
 func NewAmbiguousError(what, arg string, isName bool, list client.Gangs, id func(client.Gang) string) error {
 	e := &AmbiguousError{Noun: what, Prefix: arg, isName: isName, Total: max(list.Total, len(list.Gangs))}
 	for _, g := range list.Gangs[:min(len(list.Gangs), MaxCandidates)] {

@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/display"
 )
 
+// Node returns the node with a name, an ID or a unique ID prefix.
 func Node(nodes []client.NodeStatus, name string) (client.NodeStatus, error) {
 	ambiguous := &AmbiguousError{Noun: "nodes", Prefix: name}
 	var found client.NodeStatus

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/view"
 )
 
-// originText says who submitted a gang, and to which tenant.
+// originText describes who submitted a gang, and to which tenant.
 func originText(g client.Gang) string {
 	who := view.SubmitterText(g)
 	if who == "" {
@@ -21,7 +21,7 @@ func originText(g client.Gang) string {
 	return fmt.Sprintf("submitted by %s to tenant %s", who, g.Tenant)
 }
 
-// foreignNote tells the caller of a command that only shows gangs whose gang it shows.
+// foreignNote returns the note that a read-only command prints when it has selected another user's gang.
 func foreignNote(id string, g client.Gang) string {
 	return display.Clean(fmt.Sprintf("%s was %s", id, originText(g)))
 }
@@ -48,7 +48,7 @@ func loginOf(user string) string {
 	return login
 }
 
-// ForeignError refuses a name or prefix that matches only the gangs of others, which are in list.
+// ForeignError returns the error for a name or prefix that matches only other users' gangs, which are in list.
 func ForeignError(c *client.Client, arg string, list client.Gangs) error {
 	gangs := view.FirstOfGroups(list.Gangs)
 	shown := gangs[:min(len(gangs), MaxCandidates)]

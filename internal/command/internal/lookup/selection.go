@@ -27,13 +27,13 @@ func AllGangs(ctx context.Context, t *terminal.Terminal, c *client.Client, filte
 	return gangs, nil
 }
 
-// Selection is what a command's arguments or filters select. Videos are selected only by ID.
+// Selection holds the gangs and videos that a command's arguments or filters select. Videos are selected only by ID.
 type Selection struct {
 	client.Gangs
 	Videos []client.Video `json:"videos,omitempty"`
 }
 
-// Select returns what the arguments name or, without any, the gangs that match the filter.
+// Select returns the gangs and videos that the arguments name or, without arguments, the gangs that match the filter.
 func Select(ctx context.Context, t *terminal.Terminal, c *client.Client, args []string, filter client.GangFilter, purpose Intent) (Selection, error) {
 	if len(args) == 0 {
 		filter.Sort = client.SortNewest // later submissions cannot extend the list
@@ -68,7 +68,8 @@ func Select(ctx context.Context, t *terminal.Terminal, c *client.Client, args []
 	return Selection{client.Gangs{Gangs: gangs, Total: len(gangs)}, videos}, nil
 }
 
-// ListPages follows short pages, up to a number of requests, until it has filter.Limit gangs.
+// ListPages fetches pages until it has filter.Limit gangs, or has made the given number of requests. A page of the
+// archive can be short.
 func ListPages(ctx context.Context, c *client.Client, filter client.GangFilter, requests int) (client.Gangs, error) {
 	limit, whole := cmp.Or(filter.Limit, api.DefaultListLimit), filter.Cursor == ""
 	list, err := c.Gangs(ctx, filter)
@@ -82,6 +83,7 @@ func ListPages(ctx context.Context, c *client.Client, filter client.GangFilter, 
 	return list, err
 }
 
+// WarnIncomplete warns that a list lacks archived gangs.
 func WarnIncomplete(t *terminal.Terminal, why client.Incomplete) {
 	fmt.Fprintf(t.Err, "Warning: older finished gangs may be missing, because %v\n", why)
 }

@@ -12,9 +12,11 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
+// ErrNoGang is wrapped by Target.NoSingleGang for a video that has no gang.
 var ErrNoGang = errors.New("has no gang")
 
-// IsVideoArgument cannot be true for a gang, whose name has no underscore.
+// IsVideoArgument reports whether an argument refers to a video. No gang can match, because gang names have no
+// underscore.
 func IsVideoArgument(arg string) bool { return strings.HasPrefix(arg, "video_") }
 
 // isHidden reports whether an object is missing, or the token may not read it.

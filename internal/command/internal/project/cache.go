@@ -61,7 +61,7 @@ func saveCache(dir, root string, packed []packedSegment) error {
 	return os.Rename(file.Name(), cacheFile(dir, root))
 }
 
-// pruneCache leaves what it cannot remove to the next command.
+// pruneCache deletes expired entries. It ignores errors, because the next command tries again.
 func pruneCache(dir string) {
 	entries, _ := os.ReadDir(dir)
 	for _, entry := range entries {

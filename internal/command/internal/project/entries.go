@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/credential"
 )
 
-// findings is what the user must know about some entries.
+// findings holds the problems in some entries that must be reported to the user.
 type findings struct {
 	warnings    []string
 	crlf        []string // scripts with Windows line endings
@@ -86,7 +86,7 @@ func (w *entryWriter) write(ctx context.Context, f file) error {
 	return w.archive.Flush()
 }
 
-// read returns the next chunk of a file that has so many bytes left. It is valid until the next call.
+// read returns the next chunk of a file, given how many bytes remain. The chunk is valid until the next call.
 func (w *entryWriter) read(ctx context.Context, content io.Reader, left int64) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -96,7 +96,7 @@ func (w *entryWriter) read(ctx context.Context, content io.Reader, left int64) (
 	return chunk, err
 }
 
-// examine looks at the bytes that are packed, so a file cannot change in between.
+// examine checks the same bytes that are packed, so a file cannot change between the check and the upload.
 func (w *entryWriter) examine(f file, head []byte) {
 	if isCRLFScript(head, f) {
 		w.crlf = append(w.crlf, f.name)
@@ -109,7 +109,8 @@ func (w *entryWriter) examine(f file, head []byte) {
 	}
 }
 
-// isCRLFScript goes by the first line. A node cannot explain such a script's failure once env or a shell has started.
+// isCRLFScript reports whether a script's first line has a Windows line ending. A node cannot explain such a script's
+// failure once env or a shell has started.
 func isCRLFScript(head []byte, info os.FileInfo) bool {
 	line, _, _ := strings.Cut(string(head[:min(len(head), 256)]), "\n")
 	return strings.HasSuffix(line, "\r") && (filepath.Ext(info.Name()) == ".sh" || info.Mode()&0o111 != 0 && strings.HasPrefix(line, "#!"))

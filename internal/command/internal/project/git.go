@@ -56,7 +56,7 @@ func (r repository) unignored(ctx context.Context) ([]string, error) {
 	return slices.Compact(names), err // a file with a merge conflict is listed for each stage
 }
 
-// ignored returns those of the names that an ignore rule excludes.
+// ignored returns the names that an ignore rule excludes.
 func (r repository) ignored(ctx context.Context, names []string) (map[string]bool, error) {
 	var input strings.Builder
 	for _, name := range names {
@@ -82,7 +82,8 @@ func inRepository(dir string) bool {
 	return isRepository(dir) || dir != filepath.Dir(dir) && inRepository(filepath.Dir(dir))
 }
 
-// git also fails on a warning, which is all that git gives for an unreadable directory or ignore file.
+// git runs a git command. It also fails on a warning, because git only warns about an unreadable directory or ignore
+// file.
 func git(ctx context.Context, dir, input string, args ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "git", args...)

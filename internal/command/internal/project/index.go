@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// Index knows which files git tracks, in any repository. It runs git once for each directory that it is asked about.
+// Index reports which files git tracks, in any repository. It runs git once for each directory that is queried.
 type Index struct {
 	ctx   context.Context
 	mu    sync.Mutex
@@ -19,7 +19,7 @@ func NewIndex(ctx context.Context) *Index {
 	return &Index{ctx: ctx, names: make(map[string][]string)}
 }
 
-// Tracks is false if git cannot tell, as outside a repository.
+// Tracks reports whether git tracks a file. It returns false if git fails, as it does outside a repository.
 func (i *Index) Tracks(path string) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()

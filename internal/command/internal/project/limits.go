@@ -38,7 +38,7 @@ func countText(files int64) string {
 	return fmt.Sprintf("%d files", files)
 }
 
-// heaviest returns a line for each of the top-level entries whose files weigh the most.
+// heaviest returns a line for each of the top-level entries whose files have the largest total weight.
 func (t *tree) heaviest(weight func(file) int64, format func(int64) string) string {
 	sums := make(map[string]int64)
 	for _, f := range t.files {

@@ -21,7 +21,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/credential"
 )
 
-// Options complete a project's directory.
+// Options configure how a project is packed.
 type Options struct {
 	// Include adds files and directories, even if git ignores them. Relative paths start in the project.
 	Include []string
@@ -38,7 +38,7 @@ type tree struct {
 	Options
 	root  string // absolute, and without links
 	files []file
-	dirs  []string // those without any of the files
+	dirs  []string // directories that contain none of the files
 	bytes int64
 	// checked holds the directories that are known not to be links.
 	checked map[string]bool

@@ -18,14 +18,14 @@ import (
 const (
 	// maxSegments leaves enough parts for the largest project, if each segment ends with a short one.
 	maxSegments = gang.MaxProjectParts * 3 / 8
-	// maxPackers bounds the memory on a machine with many cores.
+	// maxPackers limits the memory used on a machine with many cores.
 	maxPackers = 8
 )
 
 // Archive is a packed project. The caller closes it.
 type Archive struct {
 	Parts []Part
-	// Credentials are the untracked ones in Parts that were not included explicitly.
+	// Credentials lists the untracked credentials in Parts that were not included explicitly.
 	Credentials []credential.Finding
 
 	spools []*spool
@@ -102,7 +102,7 @@ func Pack(ctx context.Context, dir string, o Options) (Archive, error) {
 // segments divides the files. A file's own name and size decide whether a segment starts with it,
 // so most segments stay the same after an edit.
 func (t *tree) segments() []segment {
-	mean := max(int64(1)<<bits.Len64(uint64(t.bytes/16)), 1<<20) // of a segment; a power of two rarely changes
+	mean := max(int64(1)<<bits.Len64(uint64(t.bytes/16)), 1<<20) // the mean size of a segment; a power of two rarely changes
 	var segments []segment
 	start := 0
 	for i := 1; i < len(t.files) && len(segments) < maxSegments-1; i++ {

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// partBytes is small enough that several parts can be uploaded at once.
+// partBytes is small enough that several parts can be uploaded concurrently.
 const partBytes = gang.MaxFileBytes / 4
 
 // spool keeps a compressed segment in a temporary file, and cuts it into parts.
@@ -67,7 +67,7 @@ func (s *spool) cut() {
 	s.hash.Reset()
 }
 
-// finish returns the parts of all that was written.
+// finish returns the parts of everything that was written.
 func (s *spool) finish() []Part {
 	s.cut()
 	return s.parts

@@ -1,6 +1,7 @@
-// Package runfile turns the options of `gangd run` into a gang file.
+// Package runfile turns the options of "gangd run" into an API request, or into the equivalent gang file for -print.
 //
-// The command submits that file like any other, so `gangd run -print` shows exactly what runs.
+// Both come from one Draft, so the file shows exactly what runs. To add an option that only copies a string to an
+// attribute, add a row to textOptions.
 package runfile
 
 import (

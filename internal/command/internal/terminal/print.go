@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/safetext"
 )
 
-// FutureTime is a moment to come, as a duration from now.
+// FutureTime formats an API timestamp with the time that remains until then. It returns "" for 0.
 func (t *Terminal) FutureTime(at int64) string {
 	if at == 0 {
 		return ""
@@ -27,6 +27,7 @@ func (t *Terminal) FutureTime(at int64) string {
 	return fmt.Sprintf("in %s, at %s UTC", display.Duration(left), display.UnixMilli(at).UTC().Format(layout))
 }
 
+// Warn prints a warning of one line to standard error.
 func (t *Terminal) Warn(format string, args ...any) {
 	fmt.Fprintln(t.Err, "Warning:", display.Clean(fmt.Sprintf(format, args...)))
 }
@@ -34,7 +35,7 @@ func (t *Terminal) Warn(format string, args ...any) {
 // EraseLine returns the cursor to the start of an empty line.
 func (t *Terminal) EraseLine() { safetext.Control(t.Out, "\r\x1b[K") }
 
-// Fit cuts lines to the width of a terminal; what goes elsewhere stays whole.
+// Fit truncates each line to the terminal's width. Text for a file or pipe is not truncated.
 func (t *Terminal) Fit(text string) string {
 	if !t.Live {
 		return text
@@ -46,7 +47,7 @@ func (t *Terminal) Fit(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// Section prints a title and what belongs to it, after an empty line.
+// Section prints an empty line, a title and text. It prints nothing if text is empty.
 func (t *Terminal) Section(title, text string) {
 	if text == "" {
 		return
@@ -63,7 +64,7 @@ func (t *Terminal) Section(title, text string) {
 	fmt.Fprintf(t.Out, "\n%s\n", text)
 }
 
-// PrintJSON prints a value as the API gives it, indented.
+// PrintJSON prints a value as indented JSON, and returns the exit code.
 func (t *Terminal) PrintJSON(value any) int {
 	e := json.NewEncoder(t.Out)
 	e.SetEscapeHTML(false)
@@ -75,7 +76,7 @@ func (t *Terminal) PrintJSON(value any) int {
 	return exit.OK
 }
 
-// PastTime prints a time of a record, with how long ago it was.
+// PastTime formats an API timestamp with its age. It returns "" for 0.
 func (t *Terminal) PastTime(unixMilli int64) string {
 	if unixMilli == 0 {
 		return ""

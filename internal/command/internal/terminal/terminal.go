@@ -11,24 +11,23 @@ import (
 	"github.com/gangd/gangd/internal/safetext"
 )
 
-// Terminal is what a command has around it.
+// Terminal holds a command's standard streams, clock and environment.
 type Terminal struct {
 	In       io.Reader
 	Out, Err io.Writer
-	// Live says that lines may be drawn again, bold that titles may stand out.
+	// Live is set if Out is a terminal, whose lines can be redrawn. Bold is set if titles may be bold.
 	Live, Bold bool
-	// Width is in columns; 0 where there is no end.
+	// Width returns the terminal's width in columns, or 0 if there is no limit.
 	Width  func() int
 	Now    func() time.Time
 	Getenv func(string) string
-	// RetryTimeout bounds how long an agent that asks to be asked again is.
+	// RetryTimeout limits how long a request is retried while the agent is busy or has no leader. 0 disables retries.
 	RetryTimeout time.Duration
-	// RedrawInterval is how often a live line is drawn while nothing happens; 0 for
-	// never.
+	// RedrawInterval is how often a live line is redrawn between updates. 0 disables that.
 	RedrawInterval time.Duration
 }
 
-// File returns nil unless the stream is a terminal.
+// File returns the stream as a file if it is a terminal, and otherwise nil.
 func File(stream any) *os.File {
 	if f, is := stream.(*os.File); is && term.IsTerminal(int(f.Fd())) {
 		return f
@@ -36,9 +35,10 @@ func File(stream any) *os.File {
 	return nil
 }
 
-// redrawInterval is how often the live line counts down between two steps.
+// redrawInterval is how often the live line updates its countdown between two steps.
 const redrawInterval = 250 * time.Millisecond
 
+// Standard returns the Terminal of the process.
 func Standard() *Terminal {
 	live := term.IsTerminal(int(os.Stdout.Fd()))
 	return &Terminal{
@@ -59,7 +59,7 @@ func Standard() *Terminal {
 	}
 }
 
-// OnStderr returns a terminal that leaves standard output to a program.
+// OnStderr returns a copy of t that prints everything to standard error, so that a program can have standard output.
 func (t *Terminal) OnStderr() *Terminal {
 	other := *t
 	other.Out = t.Err

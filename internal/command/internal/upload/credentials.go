@@ -13,10 +13,10 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// CredentialFinder also finds the caller's own token, under any name.
+// CredentialFinder returns a Finder that also recognizes the caller's own token, in a file of any name.
 func CredentialFinder(ctx context.Context, t *terminal.Terminal) *credential.Finder {
 	inUse, _ := connect.Token(t)                           // connecting reports an unusable token
-	inFile, _ := os.ReadFile(t.Getenv("GANGD_TOKEN_FILE")) // which GANGD_TOKEN may override
+	inFile, _ := os.ReadFile(t.Getenv("GANGD_TOKEN_FILE")) // it differs from inUse if GANGD_TOKEN is set
 	tokens := []string{inUse, strings.TrimSpace(string(inFile))}
 	if dev, err := connect.DefaultDevCredentials(ctx, t); err == nil {
 		tokens = append(tokens, dev.GangdToken)
@@ -43,7 +43,8 @@ func (l *LocalFiles) refuseCredentials(isNomadJob bool) error {
 	)
 }
 
-// withoutNamed drops duplicates, and the files that a files attribute names one by one.
+// withoutNamed returns the findings without duplicates, and without the files that a files attribute lists
+// individually.
 func (l *LocalFiles) withoutNamed(findings []credential.Finding) []credential.Finding {
 	var kept []credential.Finding
 	for _, found := range findings {

@@ -29,7 +29,7 @@ type LocalFiles struct {
 	Projects []project.Archive
 
 	finder *credential.Finder
-	// named holds the files that are listed one by one, and are therefore uploaded on purpose.
+	// named holds the files that are listed individually, and are therefore uploaded on purpose.
 	named                              []os.FileInfo
 	dirCredentials, projectCredentials []credential.Finding
 }
@@ -39,6 +39,7 @@ type localFile struct {
 	bytes int64
 }
 
+// NewLocalFiles returns an empty collection for the gang file at the given path.
 func NewLocalFiles(gangFile string, finder *credential.Finder) *LocalFiles {
 	return &LocalFiles{dir: filepath.Dir(gangFile), finder: finder, Files: make(map[string]localFile)}
 }
@@ -50,7 +51,8 @@ func (l *LocalFiles) locate(local string) string {
 	return filepath.Join(l.dir, local)
 }
 
-// ResolveAll returns the source of f with upload IDs in place of local paths. stored is that of project.Options.
+// ResolveAll returns the gang file src with upload IDs in place of its local files and projects, and records them for
+// upload. stored is passed to project.Options.
 func (l *LocalFiles) ResolveAll(ctx context.Context, t *terminal.Terminal, path string, src []byte, isNomadJob bool, stored func(id string) bool) ([]byte, error) {
 	src, err := config.ResolveFiles(cmdline.FileName(path), src, l.resolve)
 	if err != nil {
@@ -101,7 +103,7 @@ func (l *LocalFiles) resolve(name, local string) (map[string]string, error) {
 	return ids, nil
 }
 
-// examine records a file as named, or the credentials among a directory's entries.
+// examine records that a file is listed individually or, for a directory, records the credentials among its entries.
 func (l *LocalFiles) examine(name, local string, entries []string) error {
 	info, err := os.Stat(local)
 	if err != nil {

@@ -25,17 +25,18 @@ const parallelUploads = 4
 // Uploader sends the files and parts of projects that the cluster does not have yet.
 type Uploader struct {
 	client *client.Client
-	// stored asks the cluster once for the IDs of the caller's uploads.
+	// stored returns the IDs of the caller's uploads. It requests them only once.
 	stored func() (map[string]bool, error)
 }
 
-// pendingUpload is content that a submission names.
+// pendingUpload is a file or project part that a submission refers to.
 type pendingUpload struct {
 	id    string
 	bytes int64
 	send  func(context.Context) error
 }
 
+// NewUploader returns an Uploader for one submission.
 func NewUploader(ctx context.Context, c *client.Client) *Uploader {
 	return &Uploader{client: c, stored: sync.OnceValues(func() (map[string]bool, error) {
 		list, err := c.Uploads(ctx)
@@ -47,17 +48,18 @@ func NewUploader(ctx context.Context, c *client.Client) *Uploader {
 	})}
 }
 
-// Has is false if the cluster cannot be asked. Sending then reports why.
+// Has reports whether the cluster has an upload. It returns false if the request fails, and sending then reports the
+// error.
 func (u *Uploader) Has(id string) bool {
 	stored, _ := u.stored()
 	return stored[id]
 }
 
-// AssumeStored stands for uploader.has in a command that only checks a gang file.
+// AssumeStored replaces Uploader.Has in a command that only checks a gang file.
 func AssumeStored(string) bool { return true }
 
-// sendMissing returns how many bytes it has sent. At most one full-size file's bytes are in flight,
-// so that sharing a slow link makes no request exceed the agent's timeout.
+// sendMissing sends the uploads that the cluster lacks, and returns their size in bytes. At most gang.MaxFileBytes are
+// in flight, so that no request exceeds the agent's timeout because it shares a slow link.
 func (u *Uploader) sendMissing(ctx context.Context, uploads []pendingUpload) (sent int64, _ error) {
 	if len(uploads) == 0 {
 		return 0, nil
@@ -144,7 +146,7 @@ func (u *Uploader) SendProjects(ctx context.Context, report io.Writer, archives 
 	return nil
 }
 
-// ProjectCacheDir is empty if the user has no home directory.
+// ProjectCacheDir returns the directory for project.Options.CacheDir, or "" if the user has no home directory.
 func ProjectCacheDir(t *terminal.Terminal) string {
 	if cache := t.Getenv("XDG_CACHE_HOME"); filepath.IsAbs(cache) {
 		return filepath.Join(cache, "gangd", "projects")

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// GroupID names a gang's array or, without one, the gang.
+// GroupID returns the ID of a gang's array, or the gang's own ID if it is not in one.
 func GroupID(g client.Gang) string {
 	if g.Array != nil {
 		return g.Array.ID
@@ -20,11 +20,12 @@ func GroupID(g client.Gang) string {
 	return g.ID
 }
 
-// FirstOfGroups keeps one gang of each array of a submission.
+// FirstOfGroups returns the gangs with each array reduced to its first element. An array's elements must be adjacent.
 func FirstOfGroups(gangs []client.Gang) []client.Gang {
 	return slices.CompactFunc(slices.Clone(gangs), func(a, b client.Gang) bool { return GroupID(a) == GroupID(b) })
 }
 
+// CountsText lists how many elements of an array are in each state.
 func CountsText(a client.Array) string {
 	var parts []string
 	for _, row := range gang.Transitions() {
@@ -35,6 +36,7 @@ func CountsText(a client.Array) string {
 	return strings.Join(parts, ", ")
 }
 
+// ArraySizeText formats an array's size, with its limit on parallel elements.
 func ArraySizeText(size, maxParallel int) string {
 	if maxParallel == 0 {
 		return strconv.Itoa(size)
@@ -42,6 +44,7 @@ func ArraySizeText(size, maxParallel int) string {
 	return fmt.Sprintf("%d, at most %d at a time", size, maxParallel)
 }
 
+// ShowArray prints an array and its elements.
 func ShowArray(t *terminal.Terminal, a *client.Array, asJSON bool) {
 	if asJSON {
 		t.PrintJSON(a)

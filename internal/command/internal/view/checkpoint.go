@@ -27,7 +27,7 @@ func checkpointDetails(t *terminal.Terminal, g client.Gang) string {
 	return display.KeyValues(rows)
 }
 
-// CheckpointWarning says why a gang that has not ended may lose work, or returns "".
+// CheckpointWarning returns the reason why an unfinished gang may lose work, or "".
 func CheckpointWarning(g client.Gang) string {
 	switch {
 	case g.State.Terminal():
@@ -38,7 +38,7 @@ func CheckpointWarning(g client.Gang) string {
 	return g.CheckpointError + g.CheckpointWarning
 }
 
-// PreemptionWarning says how to protect a gang that has lost much work and has not ended, or returns "".
+// PreemptionWarning returns advice on protecting an unfinished gang that has lost much work to preemption, or "".
 func PreemptionWarning(g client.Gang) string {
 	if g.State.Terminal() {
 		return ""
@@ -54,12 +54,13 @@ func ResumeBlock(t *terminal.Terminal, g client.Gang) string {
 	return fmt.Sprintf("checkpoint { resume_from = %q }", g.ID)
 }
 
-// HasCheckpoint reports whether a gang has a checkpoint, other than a final one, whose retain has not passed.
+// HasCheckpoint reports whether a gang has a checkpoint, other than a final one, that has not expired.
 func HasCheckpoint(g client.Gang, now time.Time) bool {
 	return g.LatestCheckpoint() != nil && (g.RetainedUntil == 0 || display.UnixMilli(g.RetainedUntil).After(now))
 }
 
-// FinalCheckpointText says how to get a gang's final checkpoint, or why that is impossible. It is empty if there never was one.
+// FinalCheckpointText explains how to get a gang's final checkpoint, or why that is impossible. It returns "" if there
+// never was one.
 func FinalCheckpointText(t *terminal.Terminal, g client.Gang) string {
 	const layout = "2006-01-02 15:04 UTC"
 	f := g.FinalCheckpoint

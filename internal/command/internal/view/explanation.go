@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
+// ShowExplanation prints the output of "gangd explain".
 func ShowExplanation(t *terminal.Terminal, o client.Explanation) {
 	fmt.Fprintln(t.Out, display.Clean(summary(t, o)))
 	wait := cmp.Or(o.Wait, new(client.WaitReason))
@@ -56,7 +57,7 @@ func blockerDetails(t *terminal.Terminal, b client.Blocker) string {
 	})
 }
 
-// summary is the one sentence that says most.
+// summary returns the first line of an explanation: the gang's state and the main reason for it.
 func summary(t *terminal.Terminal, o client.Explanation) string {
 	switch {
 	case o.Code == client.WaitBlobStore || o.Code == client.WaitNodeSuspect || o.Code == client.WaitLastSave:
@@ -91,7 +92,7 @@ func startedText(t *terminal.Terminal, o client.Explanation) string {
 	return t.PastTime(o.Times.Started)
 }
 
-// actualGPUsText says at which size a gang runs, where it could have had others.
+// actualGPUsText returns the size at which a gang runs, with its preferred size if that differs.
 func actualGPUsText(o client.Explanation) string {
 	switch gpus := o.Size(); {
 	case len(o.Members) == 0 || !o.State.Placed():
@@ -103,7 +104,7 @@ func actualGPUsText(o client.Explanation) string {
 	}
 }
 
-// attemptCostTable shows how attempts ended, for whom, and what that cost.
+// attemptCostTable shows why each attempt ended, which gang preempted it, and the GPU time that was lost.
 func attemptCostTable(t *terminal.Terminal, g client.Gang) string {
 	if len(g.Attempts) == 0 {
 		return ""
@@ -116,7 +117,7 @@ func attemptCostTable(t *terminal.Terminal, g client.Gang) string {
 		}
 		why := a.Why
 		if a.For != "" {
-			why = "" // it says the same in more words
+			why = "" // it would only repeat the For column
 		}
 		ended := display.Duration(t.Now().Sub(display.UnixMilli(a.Ended))) + " ago"
 		rows = append(rows, []string{fmt.Sprint(a.N), ended, ran, causeText(a), a.For, savedStep(a), display.GPUTime(a.LostGPUMillis), why})
@@ -124,7 +125,7 @@ func attemptCostTable(t *terminal.Terminal, g client.Gang) string {
 	return t.Fit(display.Table(rows))
 }
 
-// causeText says why gangd ended an attempt, and whether it saved its state first.
+// causeText returns why gangd ended an attempt, and whether the attempt could save first.
 func causeText(a client.Attempt) string {
 	if a.Mode == "" {
 		return a.Cause
@@ -132,12 +133,12 @@ func causeText(a client.Attempt) string {
 	return a.Cause + ", " + a.Mode
 }
 
-// savedStep is the step that the next attempt went on from.
+// savedStep returns the step from which the next attempt resumed.
 func savedStep(a client.Attempt) string {
 	switch {
-	case a.SavedStep == 0 || a.Why == "": // nothing followed the one that went well
+	case a.SavedStep == 0 || a.Why == "": // no attempt follows a successful one
 		return ""
-	case a.SavedOf == 0: // a program that saves on a signal tells no steps
+	case a.SavedOf == 0: // a program that saves on a signal reports no steps
 		return "yes"
 	}
 	return fmt.Sprintf("step %d", a.SavedStep)

@@ -26,7 +26,7 @@ func TestSummary_SuspectGangIsNotPending(t *testing.T) {
 	}
 }
 
-// What was cancelled says so in one word, or why it had not begun.
+// The summary says "cancelled" once, and includes the reason if there is one.
 func TestSummary_CancelledGang(t *testing.T) {
 	for why, want := range map[string]string{"": "sea was cancelled", "cancelled": "sea was cancelled", "cancelled while it waited": "sea was cancelled while it waited"} {
 		o := client.Explanation{Gang: client.Gang{ID: "sea", State: client.Cancelled, Why: why}}

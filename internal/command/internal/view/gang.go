@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// LogsCommand is the line to type for the log of the member that made a gang fail, or for
-// Nomad's own words where its task never started; empty where there is neither.
+// LogsCommand returns the command that shows why a gang failed: "gangd logs", or "nomad alloc status" if its task never
+// started. It returns "" if neither applies.
 func LogsCommand(g client.Gang) string {
 	a := g.EndedAttempt()
 	if g.State != client.Failed || a == nil || a.Why == "" || len(a.Members) == 0 || a.Members[0].Allocation == "" {
@@ -24,8 +24,7 @@ func LogsCommand(g client.Gang) string {
 	return "gangd logs " + g.ID
 }
 
-// ChangeText says in a line where a gang stands, without what changes at
-// every step.
+// ChangeText describes a gang's state in one line, without the progress that changes at every step.
 func ChangeText(g client.Gang) string {
 	switch g.State {
 	case client.Queued, client.Reserved:
@@ -43,11 +42,12 @@ func ChangeText(g client.Gang) string {
 	case client.Launching:
 		return WithReason("launching on "+PlacementText(g), g.Reason)
 	case client.Running, client.Finishing:
-		return WithReason(string(g.State), g.Reason) // what ended an earlier attempt was told then
+		return WithReason(string(g.State), g.Reason) // the end of an earlier attempt was already printed
 	}
 	return WithReason(WithReason(string(g.State), g.Why), g.Reason)
 }
 
+// WithReason appends a reason to text, unless the reason is empty.
 func WithReason(text, reason string) string {
 	if reason == "" {
 		return text
@@ -55,9 +55,10 @@ func WithReason(text, reason string) string {
 	return text + ": " + reason
 }
 
-// maxPlacementShown bounds the nodes that a line names.
+// maxPlacementShown is the most members that PlacementText lists.
 const maxPlacementShown = 8
 
+// PlacementText lists a gang's nodes and GPU indexes, or its size if it has no lanes.
 func PlacementText(g client.Gang) string {
 	var parts []string
 	for i, m := range g.Lanes {
@@ -83,9 +84,10 @@ func MemberZeroNote(g client.Gang) string {
 		"submit with end_with_member_0 (gangd_end_with_member_0 in a Nomad job)"
 }
 
+// ShortDigest returns the first 12 digits of a model version's digest.
 func ShortDigest(digest string) string { return fmt.Sprintf("%.12s", digest) }
 
-// SubmitterText names a gang's user and token, such as "first@laptop (ci)". It is empty if that is unknown.
+// SubmitterText returns a gang's user and token name, such as "first@laptop (ci)", or "" if both are unknown.
 func SubmitterText(g client.Gang) string {
 	switch {
 	case g.User == "":
@@ -96,6 +98,7 @@ func SubmitterText(g client.Gang) string {
 	return fmt.Sprintf("%s (%s)", g.User, g.Submitter)
 }
 
+// DependencyTable lists the gangs and arrays that a gang depends on, or returns "".
 func DependencyTable(g client.Gang) string {
 	if g.Spec == nil || len(g.Spec.After) == 0 {
 		return ""
@@ -119,8 +122,10 @@ func DependencyTable(g client.Gang) string {
 	return display.Table(rows)
 }
 
+// IsHeld reports whether a gang is waiting because it is held.
 func IsHeld(g client.Gang) bool { return g.Wait != nil && g.Wait.Code == client.WaitHeld }
 
+// StateText returns a gang's state, with its queue position if it has one.
 func StateText(g client.Gang) string {
 	if g.Position > 0 {
 		return fmt.Sprintf("%s #%d", g.State, g.Position)
@@ -128,6 +133,7 @@ func StateText(g client.Gang) string {
 	return string(g.State)
 }
 
+// StepText returns the progress as "STEP/STEPS", or "" if it is unknown.
 func StepText(p *client.Progress) string {
 	if p == nil || p.Steps == 0 {
 		return ""
@@ -135,7 +141,7 @@ func StepText(p *client.Progress) string {
 	return fmt.Sprintf("%d/%d", p.Step, p.Steps)
 }
 
-// WaitHeading titles the section with a gang's wait reason.
+// WaitHeading returns the title of the section that shows a gang's wait reason.
 func WaitHeading(code client.WaitCode) string {
 	switch code {
 	case client.WaitBlobStore, client.WaitLastSave:
@@ -146,7 +152,7 @@ func WaitHeading(code client.WaitCode) string {
 	return "Queue"
 }
 
-// whyText is the sentence that says most: why it waits, else what led here.
+// whyText returns a gang's wait reason, or else how long it has been idle, or else why it or its last attempt ended.
 func whyText(g client.Gang) string {
 	switch {
 	case g.Reason != "":
@@ -159,8 +165,8 @@ func whyText(g client.Gang) string {
 	return g.Why
 }
 
-// IsRetrying tells that what a gang says of itself ended its last attempt, and it
-// goes on.
+// IsRetrying reports whether g.Why, if set, describes an earlier attempt that the gang has moved past, and not its
+// current state.
 func IsRetrying(g client.Gang) bool {
 	switch g.State {
 	case client.Queued, client.Reserved, client.Launching, client.Running, client.Finishing, client.Succeeded:
@@ -169,6 +175,7 @@ func IsRetrying(g client.Gang) bool {
 	return false
 }
 
+// PositionText returns a gang's queue position, or "" if it has none.
 func PositionText(g client.Gang) string {
 	if g.Position == 0 {
 		return ""
@@ -176,6 +183,7 @@ func PositionText(g client.Gang) string {
 	return fmt.Sprint(g.Position)
 }
 
+// TargetText returns a gang's state, with the state that will follow if it is stopping.
 func TargetText(g client.Gang) string {
 	if g.Target != "" {
 		return fmt.Sprintf("%s (then %s)", g.State, g.Target)
@@ -183,7 +191,7 @@ func TargetText(g client.Gang) string {
 	return string(g.State)
 }
 
-// ShapeText says how the GPUs of a gang lie, where it takes several nodes.
+// ShapeText describes how a gang's GPUs are divided among members and nodes. It returns "" for a single member.
 func ShapeText(g client.Gang) string {
 	if g.PerNode <= 0 || g.PerNode >= g.Size() {
 		return ""
@@ -194,7 +202,7 @@ func ShapeText(g client.Gang) string {
 	return fmt.Sprintf(" (%d nodes x %d)", g.Size()/g.PerNode, g.PerNode)
 }
 
-// RunText is the run time of all attempts, with what the present one has run.
+// RunText returns the total run time of all attempts, including the current one.
 func RunText(t *terminal.Terminal, g client.Gang) string {
 	run := time.Duration(g.RunMillis) * time.Millisecond
 	if g.Times.Started != 0 && g.Times.Ended == 0 {
@@ -206,5 +214,5 @@ func RunText(t *terminal.Terminal, g client.Gang) string {
 	return display.Duration(run)
 }
 
-// ShortLane omits the installation's stamp, with which all lane IDs begin.
+// ShortLane abbreviates a lane ID. It omits the installation's stamp, which is the prefix of all lane IDs.
 func ShortLane(id string) string { return display.ShortID(id[strings.IndexByte(id, '-')+1:]) }

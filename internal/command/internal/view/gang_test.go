@@ -27,7 +27,7 @@ func TestPrintIDs_WarnsOnlyIfNoNodeMatches(t *testing.T) {
 	}
 }
 
-// A task that never started has no log: Nomad says why.
+// A task that never started has no log, so only Nomad has the reason.
 func TestLogsCommand_PointsToNomadIfTheTaskNeverStarted(t *testing.T) {
 	g := client.Gang{State: client.Failed, Attempt: 1, Attempts: []client.Attempt{{N: 1, Why: "it did not start", Members: []client.AttemptMember{{Allocation: "4b0d571c-1"}}}}}
 	if got, want := LogsCommand(g), "nomad alloc status 4b0d571c"; got != want {

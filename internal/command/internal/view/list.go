@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// PrintGangs prints a table. It names the submitters, unless user has submitted all gangs with one token.
+// PrintGangs prints a table of gangs. It includes the submitters, unless user has submitted all gangs with one token.
 func PrintGangs(t *terminal.Terminal, gangs []client.Gang, user string) {
 	if len(gangs) == 0 {
 		fmt.Fprintln(t.Out, "No gangs")
@@ -51,6 +51,7 @@ func arrayLine(g client.Gang) (state, why string) {
 	return state, why
 }
 
+// PrintIDs prints the IDs of accepted gangs and arrays, and returns the exit code.
 func PrintIDs(t *terminal.Terminal, accepted client.Gangs, asJSON bool) int {
 	if asJSON {
 		return t.PrintJSON(accepted)
@@ -64,6 +65,7 @@ func PrintIDs(t *terminal.Terminal, accepted client.Gangs, asJSON bool) int {
 	return exit.OK
 }
 
+// OutcomeLine returns the ID and state of a finished gang, with the reason if it did not succeed.
 func OutcomeLine(g client.Gang) string {
 	if g.State == client.Succeeded || g.Why == "" || g.Why == string(g.State) {
 		return fmt.Sprintf("%s %s", g.ID, g.State)

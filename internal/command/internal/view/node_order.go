@@ -8,12 +8,13 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// CompareNodes orders nodes by their domains and then by name, numbers in names by
-// their value: n-9 comes before n-10.
+// CompareNodes orders nodes by datacenter, topology domains and name. Numbers are compared by value, so n-9 precedes
+// n-10.
 func CompareNodes(a, b client.NodeStatus) int {
 	return cmp.Or(compareNatural(a.Datacenter, b.Datacenter), slices.CompareFunc(a.Domains, b.Domains, compareNatural), compareNatural(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 }
 
+// compareNatural compares two strings, treating each run of digits as a number.
 func compareNatural(a, b string) int {
 	for a != "" && b != "" {
 		x, y := leadingRun(a), leadingRun(b)
@@ -30,7 +31,7 @@ func compareNatural(a, b string) int {
 	return cmp.Compare(len(a), len(b))
 }
 
-// leadingRun is the run of digits, or of anything else, that a text begins with.
+// leadingRun returns the longest prefix of s that has only digits, or no digits.
 func leadingRun(s string) string {
 	for i := range s {
 		if startsWithDigit(s[i:i+1]) != startsWithDigit(s[:1]) {

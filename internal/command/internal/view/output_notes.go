@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// OutputNotes says what a gang's output lacks, and where partial output is.
+// OutputNotes returns notes on the files that are missing from a gang's output, and on how to get its partial output.
 func OutputNotes(g client.Gang) (notes []string) {
 	if g.OutputWarning != "" {
 		notes = append(notes, display.Clean(g.OutputWarning))
@@ -33,6 +33,7 @@ func OutputNotes(g client.Gang) (notes []string) {
 	return notes
 }
 
+// AttemptList formats attempt numbers, such as "attempts 1-3".
 func AttemptList(attempts []int) string {
 	if len(attempts) == 1 {
 		return fmt.Sprint("attempt ", attempts[0])
@@ -40,13 +41,14 @@ func AttemptList(attempts []int) string {
 	return "attempts " + display.Ranges(slices.Sorted(slices.Values(attempts)))
 }
 
+// WarnAboutOutput prints warnings about a gang's output.
 func WarnAboutOutput(t *terminal.Terminal, g client.Gang, warnings []string) {
 	for _, warning := range warnings {
 		fmt.Fprintf(t.Err, "Warning: output of %s: %s\n", g.ID, display.Clean(warning))
 	}
 }
 
-// ArrayOutputNote names the elements that have output notes, and shows the first.
+// ArrayOutputNote returns the first output note of an array's elements, and lists the other elements that have one.
 func ArrayOutputNote(a client.Array) (note string) {
 	var indexes []int
 	for _, g := range a.Gangs {

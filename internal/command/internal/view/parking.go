@@ -12,10 +12,11 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// maxParkedNames bounds the models that the cluster's summary names.
+// maxParkedNames is the most models that the parking summary lists.
 const maxParkedNames = 8
 
-// ShowParkingSummary prints nothing if no lane can switch models, or if the token may not see them.
+// ShowParkingSummary prints the cluster's parked models. It prints nothing if no lane can switch models, or if the
+// token may not see them.
 func ShowParkingSummary(ctx context.Context, t *terminal.Terminal, c *client.Client) {
 	if shares, err := c.Shares(ctx); err == nil && shares.Parking != nil {
 		t.Section("Parking", parkingSummaryText(*shares.Parking))
@@ -42,7 +43,7 @@ func budgetText(used, budget int64) string {
 	return display.Bytes(used) + " of " + display.Bytes(budget)
 }
 
-// ParkingTable is empty without lanes.
+// ParkingTable shows the active and parked models of lanes. It returns "" if there are no lanes.
 func ParkingTable(lanes []client.LaneParking) string {
 	if len(lanes) == 0 {
 		return ""
@@ -91,7 +92,7 @@ func ParkingOfGang(g client.Gang, nodes []client.NodeStatus) (lanes []client.Lan
 	return lanes
 }
 
-// modelLocationText lists the places of a model from the nearest to the farthest.
+// modelLocationText lists where a model is available, starting with the fastest to use.
 func modelLocationText(l *client.ModelLocation) string {
 	if l == nil {
 		return ""

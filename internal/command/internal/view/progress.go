@@ -9,12 +9,12 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/display"
 )
 
-// HasSteps is false for an ordinary program, which cannot report progress, and for a runner before its first report.
+// HasSteps reports whether progress is known. It is not for an ordinary program, or for a runner before its first
+// report.
 func HasSteps(p *client.Progress) bool { return p != nil && p.Steps > 0 }
 
-// ProgressText draws a bar with what is known of the steps. Since is the time
-// since the last step was heard of; it lets the estimate run down between
-// two steps. Without steps, there is no bar, and at most a stage.
+// ProgressText returns a progress bar with the step, stage, speed and ETA. since is the time since the last step was
+// reported, and lets the ETA count down between steps. Without steps, it returns only the stage.
 func ProgressText(p client.Progress, since time.Duration, width int) string {
 	if !HasSteps(&p) {
 		return display.Clean(p.Stage)

@@ -10,10 +10,10 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/display"
 )
 
-// TelemetryTitles are the titles of telemetryCells.
+// TelemetryTitles are the column titles for TelemetryCells.
 var TelemetryTitles = []string{"Util", "Mem used", "Temp", "Power"}
 
-// TelemetryCells leaves unknown values empty.
+// TelemetryCells returns the table cells for GPU telemetry. Unknown values are empty.
 func TelemetryCells(t *client.Telemetry) []string {
 	if t == nil {
 		return make([]string, len(TelemetryTitles))
@@ -31,7 +31,8 @@ func TelemetryCells(t *client.Telemetry) []string {
 	return []string{cell(t.Percent, "%"), memory, cell(t.Celsius, " C"), cell(t.Watts, " W")}
 }
 
-// TelemetryText summarizes the telemetry of that many GPUs in a line.
+// TelemetryText summarizes telemetry in one line. gpus is the total number of GPUs, of which only some may have
+// reported.
 func TelemetryText(t *client.Telemetry, gpus int) string {
 	cells := TelemetryCells(t)
 	for i, label := range []string{" utilization", " of memory", " at most", ""} {
@@ -46,6 +47,7 @@ func TelemetryText(t *client.Telemetry, gpus int) string {
 	return text
 }
 
+// MeanText formats a mean utilization, or returns "" if it is unknown.
 func MeanText(u *client.Utilization) string {
 	if u == nil {
 		return ""
@@ -53,7 +55,7 @@ func MeanText(u *client.Utilization) string {
 	return fmt.Sprintf("%.0f%%", u.Percent)
 }
 
-// utilizationCell is the current utilization of a gang that has not ended, and else its mean.
+// utilizationCell returns the current utilization of an unfinished gang, and the mean of a finished one.
 func utilizationCell(g client.Gang) string {
 	if g.State.Terminal() {
 		return MeanText(g.Utilization)
@@ -68,6 +70,7 @@ func idleText(g client.Gang) string {
 	return display.Duration((time.Duration(g.IdleMillis) * time.Millisecond).Round(time.Second))
 }
 
+// UtilizationFields returns the key-value rows about a gang's GPU use.
 func UtilizationFields(g client.Gang) [][2]string {
 	return [][2]string{
 		{"GPU use", TelemetryText(g.Telemetry, g.Size())}, {"Mean utilization", MeanText(g.Utilization)},
@@ -75,6 +78,7 @@ func UtilizationFields(g client.Gang) [][2]string {
 	}
 }
 
+// ActivityCell returns the mean utilization of the measured GPUs, or "" if there are none.
 func ActivityCell(a client.GPUActivity) string {
 	if a.Measured == 0 {
 		return ""

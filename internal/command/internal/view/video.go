@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// VideoOutcome is a video's stage, with the reason for it.
+// VideoOutcome returns a video's stage, with the reason for it.
 func VideoOutcome(v client.Video) string {
 	why := v.Reason
 	if v.Error != nil && v.Stage != client.StageCancelled {
@@ -21,6 +21,7 @@ func VideoOutcome(v client.Video) string {
 	return fmt.Sprintf("%s: %s", v.Stage, display.Clean(why))
 }
 
+// PrintVideoLine prints a video's ID and outcome.
 func PrintVideoLine(t *terminal.Terminal, v client.Video) {
 	fmt.Fprintln(t.Out, v.ID, VideoOutcome(v))
 }

@@ -28,7 +28,7 @@ func generate(args ...string) (File, error) {
 	if err := o.Check(flags.Args()); err != nil {
 		return File{}, err
 	}
-	return o.File(flags.Args()), nil
+	return o.Draft(flags.Args()).File(), nil
 }
 
 func read(t rapid.TB, f File) gang.Spec {
