@@ -1,0 +1,80 @@
+package runfile
+
+import (
+	"fmt"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"github.com/hashicorp/hcl/v2/hclwrite"
+	ctyjson "github.com/zclconf/go-cty/cty/json"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/attrs"
+)
+
+// File is a gang file in HCL.
+type File struct {
+	// Source holds no secrets. It declares a variable for each.
+	Source []byte
+	// Assignments give those variables their values, as NAME=VALUE.
+	Assignments []string
+}
+
+// File renders the gang as a gang file. Submitting that file is equivalent to submitting Request.
+func (d Draft) File() File {
+	w := fileWriter{file: hclwrite.NewEmptyFile(), table: attrs.ByName()}
+	block := hclwrite.NewBlock("gang", []string{d.name})
+	for i, section := range d.sections {
+		if i > 0 {
+			block.Body().AppendNewline()
+		}
+		w.writeAttributes(block.Body(), section)
+	}
+	w.file.Body().AppendBlock(block) // after the variables that it uses
+	return File{Source: hclwrite.Format(w.file.Bytes()), Assignments: w.assignments}
+}
+
+// fileWriter renders attributes, and declares a variable in file for each secret among them.
+type fileWriter struct {
+	file        *hclwrite.File
+	table       map[string]attrs.Attribute
+	assignments []string
+}
+
+func (w *fileWriter) writeAttributes(body *hclwrite.Body, attributes object) {
+	for _, a := range attributes {
+		if w.table[a.name].Block != nil {
+			w.writeAttributes(body.AppendNewBlock(a.name, nil).Body(), a.value.(object))
+		} else {
+			body.SetAttributeRaw(a.name, w.expression(a.value))
+		}
+	}
+}
+
+// expression returns the HCL for an attribute's value.
+func (w *fileWriter) expression(value any) hclwrite.Tokens {
+	switch value := value.(type) {
+	case secret:
+		return w.declare(value)
+	case object:
+		var members []hclwrite.ObjectAttrTokens
+		for _, a := range value {
+			members = append(members, hclwrite.ObjectAttrTokens{Name: hclwrite.TokensForIdentifier(a.name), Value: w.expression(a.value)})
+		}
+		return hclwrite.TokensForObject(members)
+	}
+	var literal ctyjson.SimpleJSONValue
+	_ = literal.UnmarshalJSON(gang.Encode(value)) // the JSON is valid
+	return hclwrite.TokensForValue(literal.Value)
+}
+
+// declare adds a variable for a secret to the file, and returns a reference to it.
+func (w *fileWriter) declare(s secret) hclwrite.Tokens {
+	body := w.file.Body()
+	comment := fmt.Sprintf("# Export its value as GANGD_VAR_%s.\n", s.variable)
+	body.AppendUnstructuredTokens(hclwrite.Tokens{{Type: hclsyntax.TokenComment, Bytes: []byte(comment)}})
+	body.AppendNewBlock("variable", []string{s.variable})
+	body.AppendNewline()
+	w.assignments = append(w.assignments, s.variable+"="+s.value)
+	return hclwrite.TokensForTraversal(hcl.Traversal{hcl.TraverseRoot{Name: "var"}, hcl.TraverseAttr{Name: s.variable}})
+}
