@@ -14,11 +14,12 @@ const fileBufferBytes = 256 << 10
 // body is an open range of an object.
 type body interface {
 	io.ReadCloser
-	// Size is that of the whole object.
+	// Size returns the size of the whole object, not of the range.
 	Size() int64
 }
 
-// openBody must be called within a request. ctx bounds the reads. A length of -1 reads to the end.
+// openBody opens a range of an object. It must be called within a request (see attempt). Canceling ctx interrupts the
+// reads. A length of -1 reads to the end.
 func (s *Store) openBody(ctx context.Context, key string, offset, length int64) (body, error) {
 	r, err := s.bucket.NewRangeReader(ctx, key, offset, length, nil)
 	if err != nil {
@@ -30,7 +31,8 @@ func (s *Store) openBody(ctx context.Context, key string, offset, length int64) 
 	return r, nil
 }
 
-// fileBody reads into a buffer of its own, because an abandoned read may fill it at any later time.
+// fileBody is the body of an object in a directory. It reads into a private buffer rather than the caller's, because
+// an abandoned read may fill the buffer at any later time.
 type fileBody struct {
 	ctx   context.Context
 	root  string
@@ -40,7 +42,7 @@ type fileBody struct {
 	file *gocloud.Reader
 
 	buffer, unread []byte
-	err            error // final, so the buffer is not used again
+	err            error // sticky, so the buffer is never reused after an error
 }
 
 func (b *fileBody) Size() int64 { return b.file.Size() }
@@ -62,13 +64,13 @@ func (b *fileBody) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Close does not wait, because closing a file also needs an NFS server.
+// Close closes the file in the background, because closing also blocks while an NFS server is down.
 func (b *fileBody) Close() error {
 	go func() {
 		slots := mountOf(b.root).slots
 		_ = slots.Acquire(context.Background(), 1) // cannot fail
 		defer slots.Release(1)
-		b.mu.Lock() // after the slot, as in Read
+		b.mu.Lock() // lock after acquiring the slot, in the same order as Read
 		defer b.mu.Unlock()
 		b.file.Close()
 	}()

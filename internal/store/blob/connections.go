@@ -10,12 +10,12 @@ import (
 	gocloud "gocloud.dev/blob"
 )
 
-// trackConnections returns a function that closes a new bucket's connections to S3. Neither s3blob nor
-// the AWS SDK has one, so they would stay open for 90 s after each use of a store.
+// trackConnections returns a function that closes a new bucket's connections to S3. Neither s3blob nor the AWS SDK
+// offers such a function, so the connections would stay open for 90 s after each use of a store.
 func trackConnections(bucket *gocloud.Bucket) (disconnect func()) {
 	open, disconnect := context.WithCancel(context.Background())
 	track := func(t *http.Transport) {
-		t.MaxIdleConnsPerHost = uploadRequests // or most parts would need a new connection
+		t.MaxIdleConnsPerHost = uploadRequests // otherwise most parts would need a new connection
 		dial := t.DialContext
 		t.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := dial(ctx, network, address)

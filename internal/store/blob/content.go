@@ -16,28 +16,26 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// slowestBytesPerSecond is the rate below which the transfer of an artifact is
-// given up.
+// slowestBytesPerSecond is the rate below which the transfer of an artifact times out.
 const slowestBytesPerSecond = 1 << 20
 
 var extRule = regexp.MustCompile(`^(\.[a-z0-9]{1,10})?$`)
 
-// PutContent stores content, which is read repeatedly from its start, under a prefix
-// that ends with a '/', and its SHA-256. ext is empty or like ".mp4". It returns
-// once the object is durable; an object of this content that is there already is
-// success. Transient errors are retried. Content that changes while it is read
-// is refused with an error that wraps ErrDamaged.
+// PutContent stores content under the key prefix + SHA-256 + ext, and returns once the object is durable. prefix must
+// end with a '/', and ext is empty or like ".mp4". It succeeds if the object already exists, and retries transient
+// errors. The content is read several times from its start. If it changes meanwhile, the error wraps ErrDamaged.
 //
-// Whoever else stores that content below the prefix has the same object, and cannot tell
-// when it is removed. So each prefix has one owner, a gang, and what is below it goes when
-// the gang does: no two gangs share an object, though they may have made the same.
+// All writers of the same content under a prefix share one object, and there is no reference counting. Each prefix
+// therefore belongs to one gang, and its objects are deleted with that gang. Two gangs never share an object, even if
+// they produce the same content.
 func (s *Store) PutContent(ctx context.Context, prefix string, content io.ReadSeeker, ext, contentType string) (gang.Artifact, error) {
 	return s.PutContentUnless(ctx, nil, prefix, content, ext, contentType)
 }
 
-// PutContentUnless is like PutContent, but stores nothing if the caller has that SHA-256 elsewhere.
-// Unless elsewhere is nil, the content is therefore hashed before its transfer begins.
-func (s *Store) PutContentUnless(ctx context.Context, elsewhere func(sha256 string) bool, prefix string, content io.ReadSeeker, ext, contentType string) (gang.Artifact, error) {
+// PutContentUnless is like PutContent, but stores nothing if skip returns true for the content's SHA-256, for example
+// because the caller has stored it elsewhere. If skip is not nil, the content is therefore hashed before its transfer
+// starts.
+func (s *Store) PutContentUnless(ctx context.Context, skip func(sha256 string) bool, prefix string, content io.ReadSeeker, ext, contentType string) (gang.Artifact, error) {
 	if !extRule.MatchString(ext) {
 		return gang.Artifact{}, fmt.Errorf("store under %s: invalid extension %q: use a '.' and up to 10 of a-z and 0-9", prefix, ext)
 	}
@@ -51,42 +49,42 @@ func (s *Store) PutContentUnless(ctx context.Context, elsewhere func(sha256 stri
 	if err != nil {
 		return gang.Artifact{}, fmt.Errorf("store under %s: read the content: %w", prefix, err)
 	}
-	if elsewhere == nil {
+	if skip == nil {
 		stored, err := s.putIfNew(ctx, from, prefix, ext)
 		if err != nil {
-			return gang.Artifact{}, s.failed("write", prefix, err)
+			return gang.Artifact{}, s.wrapError("write", prefix, err)
 		}
 		if stored != nil {
 			a := describe(stored)
-			_, err = s.holds(ctx, a) // a truncated object may have had the name
+			_, err = s.hasArtifact(ctx, a) // the key may already have held a truncated object
 			return a, err
 		}
 	}
 
-	if err := s.hashInTurn(ctx, &from); err != nil {
+	if err := s.hashLimited(ctx, &from); err != nil {
 		return gang.Artifact{}, fmt.Errorf("store under %s: read the content: %w", prefix, err)
 	}
 	a := describe(&from)
-	if elsewhere != nil && elsewhere(a.SHA256) {
+	if skip != nil && skip(a.SHA256) {
 		return a, nil
 	}
-	if there, err := s.holds(ctx, a); there || err != nil {
+	if exists, err := s.hasArtifact(ctx, a); exists || err != nil {
 		return a, err
 	}
 	err = s.upload(ctx, a.Key, &from, contentType)
 	if errors.Is(err, errExists) {
-		_, err = s.holds(ctx, a)
+		_, err = s.hasArtifact(ctx, a)
 		return a, err
 	}
 	if err != nil {
-		return gang.Artifact{}, s.failed("write", a.Key, err)
+		return gang.Artifact{}, s.wrapError("write", a.Key, err)
 	}
 	return a, nil
 }
 
-// hashInTurn hashes no more large files at once than there are cores. The first ones are then sent
-// while the others are hashed, instead of all being ready at the same time.
-func (s *Store) hashInTurn(ctx context.Context, content *source) error {
+// hashLimited hashes content, with at most one large file per core at a time. The first files can then be sent while
+// the others are hashed, instead of all becoming ready together.
+func (s *Store) hashLimited(ctx context.Context, content *source) error {
 	if content.size > minOverlapBytes {
 		if err := s.hashSlots.Acquire(ctx, 1); err != nil {
 			return err
@@ -96,9 +94,9 @@ func (s *Store) hashInTurn(ctx context.Context, content *source) error {
 	return content.hash(ctx, io.Discard)
 }
 
-// holds reports whether the artifact is in the store. One of another length
-// under its name is an error that wraps ErrDamaged.
-func (s *Store) holds(ctx context.Context, a gang.Artifact) (bool, error) {
+// hasArtifact reports whether the artifact is in the store. If the object at its key has a different length, the
+// error wraps ErrDamaged.
+func (s *Store) hasArtifact(ctx context.Context, a gang.Artifact) (bool, error) {
 	o, err := s.Stat(ctx, a.Key)
 	switch {
 	case errors.Is(err, ErrNotFound):
@@ -111,9 +109,9 @@ func (s *Store) holds(ctx context.Context, a gang.Artifact) (bool, error) {
 	return true, nil
 }
 
-// Fetch copies an artifact to a writer and checks that its length and SHA-256
-// are what a says; the error wraps ErrDamaged if they are not, ErrNotFound if
-// the object is gone. What was written before an error is to be discarded.
+// Fetch copies an artifact to a writer, and verifies its length and SHA-256. The error wraps ErrDamaged on a
+// mismatch, and ErrNotFound if the object does not exist. After an error, the caller must discard anything that was
+// written.
 func (s *Store) Fetch(ctx context.Context, a gang.Artifact, to io.Writer) error {
 	sum, err := hex.DecodeString(a.SHA256)
 	if err != nil || len(sum) != sha256.Size {
@@ -125,38 +123,38 @@ func (s *Store) Fetch(ctx context.Context, a gang.Artifact, to io.Writer) error 
 	}
 	defer r.Close()
 	if _, err := copyBuffered(to, verify(Metered(ctx, r), sum, a.Bytes)); err != nil {
-		return s.failed("fetch", a.Key, err)
+		return s.wrapError("fetch", a.Key, err)
 	}
 	return nil
 }
 
-// transfer is how long one attempt may take that carries so many bytes.
-func (b backoff) transfer(size int64) time.Duration {
-	return b.patience + time.Duration(size/slowestBytesPerSecond)*time.Second
+// transferTimeout returns the timeout for one attempt of a request that carries size bytes.
+func (b backoff) transferTimeout(size int64) time.Duration {
+	return b.timeout + time.Duration(size/slowestBytesPerSecond)*time.Second
 }
 
-// verifier reads on from r, and ends with an error that wraps ErrDamaged
-// instead of io.EOF where it was not the content that it should be.
+// verifier passes through the data of r. If the length or SHA-256 is wrong, it returns an error that wraps ErrDamaged
+// instead of io.EOF.
 type verifier struct {
-	r    io.Reader
-	hash hash.Hash
-	sum  []byte
-	left int64
+	r         io.Reader
+	hash      hash.Hash
+	sum       []byte
+	remaining int64
 }
 
 func verify(r io.Reader, sum []byte, size int64) *verifier {
-	return &verifier{r: r, hash: sha256.New(), sum: sum, left: size}
+	return &verifier{r: r, hash: sha256.New(), sum: sum, remaining: size}
 }
 
 func (v *verifier) Read(p []byte) (int, error) {
 	n, err := v.r.Read(p)
 	v.hash.Write(p[:n])
-	v.left -= int64(n)
+	v.remaining -= int64(n)
 	switch {
-	case v.left < 0:
+	case v.remaining < 0:
 		return 0, fmt.Errorf("%w: longer than expected", ErrDamaged)
-	case err == io.EOF && v.left > 0:
-		return 0, fmt.Errorf("%w: %d bytes shorter than expected", ErrDamaged, v.left)
+	case err == io.EOF && v.remaining > 0:
+		return 0, fmt.Errorf("%w: %d bytes shorter than expected", ErrDamaged, v.remaining)
 	case err == io.EOF && !bytes.Equal(v.hash.Sum(nil), v.sum):
 		return 0, fmt.Errorf("%w: SHA-256 is %x, expected %x", ErrDamaged, v.hash.Sum(nil), v.sum)
 	}

@@ -8,7 +8,7 @@ import (
 const (
 	// copyBytes makes the cost of each system call negligible, and fits a core's cache.
 	copyBytes = 256 << 10
-	// copyDepth is how many buffers the first writer of copyTwice may be ahead.
+	// copyDepth is how many buffers the first writer of copyTwice may be ahead of the second.
 	copyDepth = 8
 )
 
@@ -21,7 +21,7 @@ func copyBuffered(to io.Writer, from io.Reader) (int64, error) {
 	return io.CopyBuffer(struct{ io.Writer }{to}, from, buffer[:]) // a file's ReadFrom would ignore the buffer
 }
 
-// copyTwice copies to two writers at the same time. The second must not fail, like a hash.
+// copyTwice copies to two writers concurrently. The second must be a writer that cannot fail, such as a hash.
 func copyTwice(first, second io.Writer, from io.Reader) (copied int64, err error) {
 	filled := make(chan []byte, copyDepth)
 	var background sync.WaitGroup

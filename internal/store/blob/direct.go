@@ -17,12 +17,12 @@ func (s *Store) OpenOnce(ctx context.Context, key string) (io.ReadCloser, error)
 		return nil, err
 	}
 	r, err := attempt(ctx, s, 0, func(context.Context) (body, error) { return s.openBody(ctx, key, 0, -1) })
-	var answer smithy.APIError
-	if errors.As(err, &answer) { // without the SDK's request details, which would bury the cause
-		return nil, fmt.Errorf("open %s: %w", key, answer)
+	var apiErr smithy.APIError
+	if errors.As(err, &apiErr) { // without the SDK's request details, which would bury the cause
+		return nil, fmt.Errorf("open %s: %w", key, apiErr)
 	}
 	if err != nil {
-		return nil, s.failed("open", key, err)
+		return nil, s.wrapError("open", key, err)
 	}
 	return r, nil
 }
@@ -34,7 +34,7 @@ func (s *Store) SignedURL(ctx context.Context, key string, lifetime time.Duratio
 	}
 	signed, err := s.bucket.SignedURL(ctx, key, &gocloud.SignedURLOptions{Expiry: lifetime})
 	if err != nil {
-		return "", s.failed("sign a URL for", key, err)
+		return "", s.wrapError("sign a URL for", key, err)
 	}
 	return signed, nil
 }

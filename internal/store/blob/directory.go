@@ -15,24 +15,24 @@ import (
 )
 
 const (
-	// partialDir holds what is being written, on the same filesystem as its
-	// destination. No key begins with a dot.
+	// partialDir holds files that are still being written, on the same file system as their destination. It cannot
+	// clash with a key, because no key begins with a dot.
 	partialDir = ".partial"
-	// partialAge is after how long a partial file is one whose writer died.
+	// partialAge is the age at which the writer of a partial file is presumed dead.
 	partialAge = 24 * time.Hour
-	// sweepWait is how long opening a store waits for the removal of such files.
+	// sweepWait is how long Open waits for the removal of stale partial files.
 	sweepWait = time.Second
 )
 
-// directory creates objects as files. gocloud's own conditional write of a
-// file holds only within one process and is not synced; a hard link to a
-// synced file is refused by the kernel where the name exists, whoever asks.
+// directory is the backend of a file:// store, and creates objects as files. gocloud's conditional file write is
+// atomic only within one process, and is not synced. So directory writes and syncs a temporary file, and then
+// hard-links it to its key: the kernel refuses the link if the name exists, whichever process created it.
 type directory struct {
 	root       string
 	expectedID func() string // nil accepts any directory
 }
 
-// prepare creates a store that is not bound to an ID, and removes what dead writers left.
+// prepare creates the store's directory, unless the store is bound to an ID, and removes stale partial files.
 func (d directory) prepare(context.Context) error {
 	if d.expectedID == nil {
 		if err := cmp.Or(createRoot(d.root), d.mkdirAll(filepath.Join(d.root, partialDir))); err != nil {
@@ -43,7 +43,7 @@ func (d directory) prepare(context.Context) error {
 	return nil
 }
 
-// sweep leaves what it cannot remove to the next one.
+// sweep removes stale partial files. It ignores errors, because the next sweep tries again.
 func (d directory) sweep(now time.Time) {
 	entries, _ := os.ReadDir(filepath.Join(d.root, partialDir))
 	for _, e := range entries {
@@ -68,7 +68,7 @@ func (d directory) create(ctx context.Context, key string, content io.Reader, _ 
 	return d.publish(ctx, partial, name)
 }
 
-// publish gives a synced file a durable name. It returns errExists if that is taken.
+// publish durably links a synced partial file to name. It returns errExists if name is taken.
 func (d directory) publish(ctx context.Context, partial, name string) error {
 	if err := d.link(ctx, partial, name); errors.Is(err, fs.ErrExist) {
 		return errExists
@@ -78,8 +78,8 @@ func (d directory) publish(ctx context.Context, partial, name string) error {
 	return d.syncUp(filepath.Dir(name))
 }
 
-// readSmall reads a manifest with a third of the work of fileblob, which matters to lists. It
-// returns nil after any failure, which is left for fileblob to report.
+// readSmall reads a manifest with a third of the work of fileblob, which speeds up lists. It returns nil on any
+// failure, and the caller then falls back to fileblob, which reports the error.
 func (d directory) readSmall(key string) []byte {
 	f, err := os.Open(d.path(key))
 	if err != nil {
@@ -98,8 +98,8 @@ func (d directory) readSmall(key string) []byte {
 	return content
 }
 
-// link gives a file its name. The folder may be taken for one that was left, and
-// removed, before it holds anything.
+// link hard-links a partial file to name. It retries if the new folder disappears, because a concurrent cleanup may
+// remove the folder while it is still empty.
 func (d directory) link(ctx context.Context, partial, name string) (err error) {
 	for range 3 {
 		err = d.mkdirAll(filepath.Dir(name))
@@ -122,7 +122,7 @@ func (d directory) writePartial(ctx context.Context, content io.Reader) (string,
 	})
 }
 
-// fillPartial returns the path of a new synced file with what fill writes. No file remains if it fails.
+// fillPartial creates a partial file, calls fill to write it, syncs it and returns its path. On failure it removes the file.
 func (d directory) fillPartial(ctx context.Context, fill func(io.Writer) error) (name string, err error) {
 	dir := filepath.Join(d.root, partialDir)
 	awaitServer(d.root)
@@ -142,23 +142,23 @@ func (d directory) fillPartial(ctx context.Context, fill func(io.Writer) error) 
 			os.Remove(f.Name())
 		}
 	}()
-	// The process of a cancelled request may exit before a slow sync returns.
+	// Remove the file as soon as the request is canceled, because the process may exit before a slow sync returns.
 	defer context.AfterFunc(ctx, func() {
 		awaitServer(d.root)
 		os.Remove(f.Name())
 	})()
-	// Keepers and agents are different users. The root directory keeps all others out.
+	// Keepers and agents run as different users. The permissions of the root directory keep all other users out.
 	if err := f.Chmod(0o644); err != nil {
 		return "", err
 	}
-	w := &syncingWriter{file: f, synced: mountOf(d.root).noteAnswer}
+	w := &syncingWriter{file: f, synced: mountOf(d.root).recordResponse}
 	if err := fill(w); err != nil {
 		return "", err
 	}
-	return f.Name(), cmp.Or(w.finish(), d.checkID()) // the mount may have gone during a long write
+	return f.Name(), cmp.Or(w.finish(), d.checkID()) // the store may have been unmounted during a long write
 }
 
-// syncUp makes the names from dir up to the root durable.
+// syncUp syncs dir and each of its parents up to the root, so that their entries are durable.
 func (d directory) syncUp(dir string) error {
 	for {
 		if err := syncDir(dir); err != nil {
@@ -171,21 +171,20 @@ func (d directory) syncUp(dir string) error {
 	}
 }
 
-// tidy removes the folders that the removal of an object left empty, but for the
-// first: an object store has no folders.
-func (d directory) tidy(key string) {
+// removeEmptyParents removes the folders that became empty when key was deleted, except for the top-level one. This
+// matches an object store, which has no empty folders.
+func (d directory) removeEmptyParents(key string) {
 	for folder := path.Dir(key); strings.Contains(folder, "/"); folder = path.Dir(folder) {
 		if os.Remove(d.path(folder)) != nil {
-			return // it holds more, or is gone
+			return // the folder is not empty, or no longer exists
 		}
 	}
 }
 
-// tidyBelow removes the folders below a prefix, and that of the prefix, in which
-// nothing lies: who was to write there died.
-func (d directory) tidyBelow(prefix string) {
+// removeEmptyDirs removes the empty folders at and below a prefix. A writer that crashes can leave them behind.
+func (d directory) removeEmptyDirs(prefix string) {
 	var folders []string
-	// What cannot be read, or is gone meanwhile, is left alone.
+	// Skip entries that are unreadable or have disappeared.
 	_ = filepath.WalkDir(d.path(prefix), func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() {
 			folders = append(folders, path)
@@ -193,7 +192,7 @@ func (d directory) tidyBelow(prefix string) {
 		return nil
 	})
 	for _, folder := range slices.Backward(folders) {
-		_ = os.Remove(folder) // refused where something lies in it
+		_ = os.Remove(folder) // fails if the folder is not empty
 	}
 }
 
@@ -205,7 +204,7 @@ func syncDir(dir string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// contextReader ends a copy when its context does.
+// contextReader fails once its context is done, which interrupts a copy.
 type contextReader struct {
 	ctx context.Context
 	r   io.Reader

@@ -1,8 +1,6 @@
-// Package blob is the blob store, on S3 or a file system: content-addressed artifacts and
-// write-once manifests.
+// Package blob stores content-addressed artifacts and write-once manifests on S3 or a file system.
 //
-// It stands on gocloud.dev/blob. Objects never change and are never written
-// twice: a second writer of the same content succeeds without effect, one of
-// other content is refused and is told what is there. That holds between
-// processes, for a directory as for an object store.
+// It is built on gocloud.dev/blob. Artifacts and manifests are immutable. A second write of the same content succeeds
+// without effect, and a write of different content fails with an error that includes the existing content. This holds
+// across processes, both in a directory and in an object store.
 package blob

@@ -19,34 +19,34 @@ import (
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
-// faults are those that pass.
+// faults are the transient faults that a store must recover from.
 var faults = map[string]blobtest.Fault{
 	"another write is under way": blobtest.Refuse(http.StatusConflict, "ConditionalRequestConflict"),
 	"an internal error":          blobtest.Refuse(http.StatusInternalServerError, "InternalError"),
 	"too many requests":          blobtest.Refuse(http.StatusServiceUnavailable, "SlowDown"),
 	"half a request":             blobtest.CutRequest,
 	"half an answer":             blobtest.CutAnswer,
-	silence:                      blobtest.Silence,
+	noResponse:                   blobtest.Silence,
 }
 
-const silence = "no answer"
+const noResponse = "no answer"
 
 func withFaults(t *testing.T, test func(t *testing.T, server *blobtest.S3, s *Store, fault blobtest.Fault)) {
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			server := blobtest.NewS3(t)
-			s := openBrisk(t, server)
-			if name == silence {
+			s := openWithoutSDKRetries(t, server)
+			if name == noResponse {
 				s.retry.attempts = 10
-				s.retry.patience = 500 * time.Millisecond
+				s.retry.timeout = 500 * time.Millisecond
 			}
 			test(t, server, s, fault)
 		})
 	}
 }
 
-// openBrisk opens a store whose client tries nothing again by itself: that would take seconds.
-func openBrisk(t *testing.T, server *blobtest.S3) *Store {
+// openWithoutSDKRetries opens a store whose S3 client does not retry, because its retries would take seconds.
+func openWithoutSDKRetries(t *testing.T, server *blobtest.S3) *Store {
 	s := openStore(t, server.URL)
 	var client *s3.Client
 	if !s.bucket.As(&client) {
@@ -63,11 +63,11 @@ func openBrisk(t *testing.T, server *blobtest.S3) *Store {
 	return s
 }
 
-// Each call meets a fault in its first request of one method.
-func TestCallsGetOverFaults(t *testing.T) {
+// For each call, a fault is injected into the first request with a given HTTP method.
+func TestStore_RecoversFromTransientFaults(t *testing.T) {
 	const prefix, manifest = "artifacts/sea-1/", "videos/v1"
 	content := strings.Repeat("frame ", 1<<15)
-	var stored gang.Artifact // there is this, and 1 is published
+	var stored gang.Artifact // this artifact exists, and manifest 1 is published
 	calls := []struct {
 		name, method string
 		call         func(t *testing.T, s *Store) (any, error)
@@ -138,9 +138,9 @@ func TestCallsGetOverFaults(t *testing.T) {
 	})
 }
 
-// A publisher that gives up does not know whether it has published. Whoever comes then, one
-// manifest stands, and all are told the same.
-func TestAPublisherThatNeverHeard(t *testing.T) {
+// A publisher that gives up does not know whether it has published. Whichever publisher comes next, exactly one
+// manifest wins, and all publishers see the same one.
+func TestPublish_HasOneWinnerAfterALostResponse(t *testing.T) {
 	withFaults(t, func(t *testing.T, server *blobtest.S3, s *Store, fault blobtest.Fault) {
 		patient := s.retry
 		s.retry.attempts = 1
@@ -151,20 +151,20 @@ func TestAPublisherThatNeverHeard(t *testing.T) {
 		s.retry = patient
 		two := s.Publish(t.Context(), "videos/v1", "two")
 		one := s.Publish(t.Context(), "videos/v1", "one")
-		var stands string
-		if err := s.ReadManifest(t.Context(), "videos/v1", &stands); err != nil {
+		var winner string
+		if err := s.ReadManifest(t.Context(), "videos/v1", &winner); err != nil {
 			t.Fatal(err)
 		}
 		for name, err := range map[string]error{"one": one, "two": two} {
-			if (err == nil) != (name == stands) || err != nil && !errors.Is(err, ErrAlreadyPublished) {
-				t.Errorf("%q stands, and %s was told %v", stands, name, err)
+			if (err == nil) != (name == winner) || err != nil && !errors.Is(err, ErrAlreadyPublished) {
+				t.Errorf("%q stands, and %s was told %v", winner, name, err)
 			}
 		}
 	})
 }
 
-// What is stored in parts is there as a whole or not at all, and the condition holds for it too.
-func TestLargeContentAndFaults(t *testing.T) {
+// A multipart upload is atomic, and is also conditional on the key being free.
+func TestMultipartUpload_IsAtomicUnderFaults(t *testing.T) {
 	content := bytes.Repeat([]byte("0123456789abcdef"), 16<<16) // two parts
 	for name, c := range map[string]struct {
 		method string
@@ -177,7 +177,7 @@ func TestLargeContentAndFaults(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := blobtest.NewS3(t)
-			s := openBrisk(t, server)
+			s := openWithoutSDKRetries(t, server)
 			server.Plan(c.method, c.plan...)
 			attempts := s.retry.attempts
 			s.retry.attempts = 1
@@ -215,8 +215,8 @@ func readFrom(t *testing.T, s *Store, key string, offset int64) (string, error) 
 	return string(got), err
 }
 
-// Who takes a bucket that is not there for an empty one would forget what is kept in it.
-func TestABucketThatIsNotThere(t *testing.T) {
+// A caller that mistook a missing bucket for an empty one would drop its records of the stored objects.
+func TestStore_MissingBucketIsNotAMissingObject(t *testing.T) {
 	s := openStore(t, strings.Replace(blobtest.NewS3(t).URL, blobtest.Bucket, "other", 1))
 	_, opened := s.Open(t.Context(), "videos/v1")
 	for call, err := range map[string]error{

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestWriteGate_HoldsBackEveryChange(t *testing.T) {
+func TestWriteGate_BlocksEveryChange(t *testing.T) {
 	s, err := Open(t.Context(), "file://"+t.TempDir())
 	if err == nil {
 		err = s.Publish(t.Context(), "a/old", "content")
@@ -17,12 +17,12 @@ func TestWriteGate_HoldsBackEveryChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	errShut := errors.New("the gate is shut")
-	shutAfter := func(passes int) context.Context {
+	errClosed := errors.New("the gate is shut")
+	closeAfter := func(passes int) context.Context {
 		return WithWriteGate(t.Context(), func(context.Context) error {
 			passes--
 			if passes < 0 {
-				return errShut
+				return errClosed
 			}
 			return nil
 		})
@@ -32,13 +32,13 @@ func TestWriteGate_HoldsBackEveryChange(t *testing.T) {
 		return err
 	}
 	for name, err := range map[string]error{
-		"publish":               s.Publish(shutAfter(0), "a/new", "content"),
-		"replace":               s.Replace(shutAfter(0), "a/log", []byte("content"), ""),
-		"remove":                s.Remove(shutAfter(0), "a/old"),
-		"upload":                put(shutAfter(0)),
-		"an upload in progress": put(shutAfter(1)),
+		"publish":               s.Publish(closeAfter(0), "a/new", "content"),
+		"replace":               s.Replace(closeAfter(0), "a/log", []byte("content"), ""),
+		"remove":                s.Remove(closeAfter(0), "a/old"),
+		"upload":                put(closeAfter(0)),
+		"an upload in progress": put(closeAfter(1)),
 	} {
-		if !errors.Is(err, errShut) {
+		if !errors.Is(err, errClosed) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}

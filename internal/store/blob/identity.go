@@ -20,14 +20,14 @@ import (
 // different directory on each host, and to an empty one where a mount is missing.
 const IDKey = "store-id"
 
-// OpenedMarker is a folder that every release created in any directory that it opened.
+// OpenedMarker is a folder whose presence shows that gangd has used a directory as a store. Every release creates it.
 const OpenedMarker = partialDir
 
 const idFragment = IDKey + "="
 
 var (
-	// ErrWrongStore is wrapped if a directory does not have the expected ID. That is an outage: it
-	// says nothing about any object.
+	// ErrWrongStore is wrapped if a directory does not have the expected ID. It indicates an outage, and does not
+	// mean that an object is missing.
 	ErrWrongStore = errors.New("the blob store is not mounted, or not shared with this host")
 	// ErrNoStore is wrapped if a directory has neither an ID nor the expected content.
 	ErrNoStore = errors.New("the directory lacks the data of the existing gangs")
@@ -39,8 +39,8 @@ func HasID(storeURL string) bool {
 	return err == nil && u.Scheme == fileblob.Scheme
 }
 
-// WithID returns a URL that Open binds to the store with this ID, unless the ID is empty. It is the
-// URL's fragment.
+// WithID adds a store ID to a URL as its fragment, so that Open binds to the store with that ID. An empty ID leaves
+// the URL unchanged.
 func WithID(storeURL, id string) string {
 	if id == "" {
 		return storeURL
@@ -57,9 +57,9 @@ func ParseID(content []byte) (id string, err error) {
 	return id, nil
 }
 
-// Identify returns the ID of a file:// store, and creates the ID or the store if necessary. A new store
-// is closed to other users. Concurrent callers get the same ID. If expected names files or folders, a
-// directory without an ID must have one of them, or the error wraps ErrNoStore.
+// Identify returns the ID of a file:// store, and creates the ID or the store if necessary. A new store is
+// inaccessible to other users. Concurrent callers get the same ID. If expected names files or folders, a directory
+// without an ID must contain one of them, or the error wraps ErrNoStore.
 func Identify(ctx context.Context, storeURL string, expected ...string) (string, error) {
 	s, err := OpenBound(ctx, storeURL, nil)
 	if err != nil {
@@ -81,7 +81,7 @@ func Identify(ctx context.Context, storeURL string, expected ...string) (string,
 		if err := createRoot(d.root); err != nil {
 			return err
 		}
-		_ = closeRoot(d.root) // only its owner can, and not on every file system; doctor reports a store that stays open
+		_ = restrictRoot(d.root) // needs ownership and file system support; doctor reports a store that stays public
 		return nil
 	})
 	if err != nil {
@@ -98,7 +98,7 @@ func (d directory) has(name string) bool {
 	return err == nil
 }
 
-// checkID returns an error that wraps ErrWrongStore unless the store is the one that it is bound to.
+// checkID returns an error that wraps ErrWrongStore unless the directory has the expected ID.
 func (d directory) checkID() error {
 	if d.expectedID == nil {
 		return nil
@@ -108,7 +108,7 @@ func (d directory) checkID() error {
 		err = fmt.Errorf("%s is %q, expected %q", filepath.Join(d.root, IDKey), id, expected)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %v", ErrWrongStore, err) // not wrapped, or it would pass for a missing object
+		return fmt.Errorf("%w: %v", ErrWrongStore, err) // err is not wrapped, or it would look like a missing object
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func newBound(t *testing.T, root string) string {
 	return url
 }
 
-func TestIdentify_TellsDirectoriesApart(t *testing.T) {
+func TestIdentify_DistinguishesDirectories(t *testing.T) {
 	shared := filepath.Join(t.TempDir(), "new")
 	dirs := []string{shared, shared, shared, t.TempDir()}
 	ids := make([]string, len(dirs))

@@ -16,8 +16,8 @@ import (
 
 const bucketPageSize = 1000
 
-// maxReversed is the most keys that are listed in order to reverse them. A larger folder is split
-// into its subfolders, because object stores list only in ascending order. Tests lower it.
+// maxReversed is the maximum number of keys that are listed at once and then reversed, which is necessary because
+// object stores list only in ascending order. A larger folder is split into its subfolders. Tests lower it.
 var maxReversed = 8 * bucketPageSize
 
 // Range selects consecutive keys of a folder and its subfolders.
@@ -31,7 +31,7 @@ type Range struct {
 	Limit   int
 }
 
-// skips reports whether a key, or a whole subfolder, lies before the start.
+// skips reports whether a key, or a whole subfolder, comes before the start of the range.
 func (r Range) skips(key string) bool {
 	switch {
 	case r.From == "":
@@ -54,18 +54,18 @@ func (s *Store) Range(ctx context.Context, r Range) (keys []string, err error) {
 	case local:
 		keys, err = query(ctx, s, 0, func(ctx context.Context) ([]string, error) { return d.keys(ctx, r) })
 	case r.Reverse:
-		keys, err = r.walk(ctx, "", nil, func(sub string) ([]string, error) { return s.reversible(ctx, r.Folder+sub) })
+		keys, err = r.walk(ctx, "", nil, func(sub string) ([]string, error) { return s.listForReverse(ctx, r.Folder+sub) })
 	default:
 		keys, err = s.ascend(ctx, r, "")
 	}
 	if err != nil {
-		return nil, s.failed("list", r.Folder, err)
+		return nil, s.wrapError("list", r.Folder, err)
 	}
 	return keys, nil
 }
 
-// Subfolders is Folders for large trees: it does not look into a directory's subfolders, so it
-// may return empty ones.
+// Subfolders is like Folders, but is cheap for large trees. It does not read a directory's subfolders, so it may
+// return empty ones.
 func (s *Store) Subfolders(ctx context.Context, prefix string) ([]string, error) {
 	d, local := s.creator.(directory)
 	if !local || !isFolder(prefix) || checkKey(strings.TrimSuffix(prefix, "/")) != nil {
@@ -73,7 +73,7 @@ func (s *Store) Subfolders(ctx context.Context, prefix string) ([]string, error)
 	}
 	names, err := query(ctx, s, 0, func(context.Context) ([]string, error) { return d.children(prefix) })
 	if err != nil {
-		return nil, s.failed("list", prefix, err)
+		return nil, s.wrapError("list", prefix, err)
 	}
 	for i := range names {
 		names[i] = prefix + names[i]
@@ -81,7 +81,8 @@ func (s *Store) Subfolders(ctx context.Context, prefix string) ([]string, error)
 	return names, nil
 }
 
-// walk appends the keys of a subfolder. list returns its keys and subfolders, relative to it.
+// walk appends the keys of the subfolder sub that are in the range. The list function returns a folder's keys and
+// subfolders, relative to that folder.
 func (r Range) walk(ctx context.Context, sub string, keys []string, list func(sub string) ([]string, error)) ([]string, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -107,7 +108,7 @@ func (d directory) keys(ctx context.Context, r Range) ([]string, error) {
 	return r.walk(ctx, "", nil, func(sub string) ([]string, error) { return d.children(r.Folder + sub) })
 }
 
-// children reads one directory, whereas fileblob would stat every file below it.
+// children returns the entries of one directory, with a '/' after each subfolder. fileblob would stat every file below it.
 func (d directory) children(folder string) ([]string, error) {
 	entries, err := os.ReadDir(filepath.Join(d.root, filepath.FromSlash(folder)))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -123,8 +124,8 @@ func (d directory) children(folder string) ([]string, error) {
 	return names, err
 }
 
-// reversible returns all keys of a small folder, or the children of a large one.
-func (s *Store) reversible(ctx context.Context, folder string) ([]string, error) {
+// listForReverse returns all keys of a small folder, or only the direct children of a large one.
+func (s *Store) listForReverse(ctx context.Context, folder string) ([]string, error) {
 	keys, err := s.ascend(ctx, Range{Folder: folder, Limit: maxReversed + 1}, "")
 	if err != nil || len(keys) <= maxReversed {
 		return keys, err
@@ -137,7 +138,7 @@ func (s *Store) reversible(ctx context.Context, folder string) ([]string, error)
 	return keys, err
 }
 
-// ascend lists a range of a bucket. Keys end after the delimiter, if there is one.
+// ascend lists a range of a bucket in ascending order. If delimiter is not empty, keys are truncated after it.
 func (s *Store) ascend(ctx context.Context, r Range, delimiter string) (keys []string, _ error) {
 	objects, err := s.ascendObjects(ctx, r, delimiter)
 	for _, o := range objects {
@@ -150,12 +151,12 @@ func (s *Store) ascendObjects(ctx context.Context, r Range, delimiter string) (o
 	options := &gocloud.ListOptions{Prefix: r.Folder, Delimiter: delimiter, BeforeList: func(as func(any) bool) error {
 		var in *s3.ListObjectsV2Input
 		if as(&in) && r.From != "" && in.ContinuationToken == nil {
-			in.StartAfter = new(*in.Prefix + r.From) // in.Prefix includes that of the store's URL
+			in.StartAfter = new(*in.Prefix + r.From) // in.Prefix includes the prefix in the store's URL
 		}
 		return nil
 	}}
 	for from, more := "", true; more && len(objects) < r.Limit; {
-		p, err := query(ctx, s, s.retry.patience, func(ctx context.Context) (page, error) {
+		p, err := query(ctx, s, s.retry.timeout, func(ctx context.Context) (page, error) {
 			return s.listPage(ctx, options, from, min(bucketPageSize, r.Limit))
 		})
 		if err != nil {

@@ -13,8 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Mark creates empty objects, whose keys are their information, and returns once all are
-// durable. It may be repeated.
+// Mark creates empty marker objects, and returns once all are durable. It is idempotent.
 func (s *Store) Mark(ctx context.Context, keys ...string) error {
 	for _, key := range keys {
 		if err := checkKey(key); err != nil {
@@ -24,8 +23,8 @@ func (s *Store) Mark(ctx context.Context, keys ...string) error {
 	var writes errgroup.Group
 	write := func(key string, try func(context.Context) error) {
 		writes.Go(func() error {
-			if err := s.mutate(ctx, s.retry.patience, try); err != nil {
-				return s.failed("write", key, err)
+			if err := s.mutate(ctx, s.retry.timeout, try); err != nil {
+				return s.wrapError("write", key, err)
 			}
 			return nil
 		})

@@ -28,7 +28,7 @@ type Monitor struct {
 	limit time.Duration
 
 	mu sync.Mutex
-	// up ends with the cause of an outage, and is replaced after it.
+	// up is canceled with the cause of an outage when one starts, and is replaced when the outage is over.
 	up   context.Context
 	fail context.CancelCauseFunc
 }
@@ -47,9 +47,9 @@ func (m *Monitor) FailFast(ctx context.Context) context.Context {
 }
 
 // Err returns the cause of the current outage, or nil.
-func (m *Monitor) Err() error { return context.Cause(m.period()) }
+func (m *Monitor) Err() error { return context.Cause(m.upContext()) }
 
-func (m *Monitor) period() context.Context {
+func (m *Monitor) upContext() context.Context {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.up
@@ -78,7 +78,7 @@ func (m *Monitor) Run(ctx context.Context, changed func(error)) {
 				changed(err)
 			}
 		}
-		_ = retry.Sleep(ctx, pause) // the next round notices the end of ctx
+		_ = retry.Sleep(ctx, pause) // the next iteration notices that ctx is done
 	}
 }
 
@@ -97,7 +97,7 @@ func (m *Monitor) set(err error) (changed bool) {
 	return true
 }
 
-// probe returns the same message for as long as the cause is the same.
+// probe checks the store once. Its error message stays the same for as long as the cause does.
 func (m *Monitor) probe(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, pingKey{}, true), timeout)
 	defer cancel()
@@ -113,7 +113,7 @@ func (m *Monitor) probe(ctx context.Context, timeout time.Duration) error {
 	return fmt.Errorf("%w: %s: %v", ErrUnavailable, m.store.url, withoutRequest(err))
 }
 
-// ping asks a bucket for an object that it need not have.
+// ping makes a cheap request to the store. In a bucket it reads an object that need not exist.
 func (s *Store) ping(ctx context.Context) error {
 	if d, local := s.creator.(directory); local {
 		touch(d.root, func() {})

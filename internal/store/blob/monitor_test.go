@@ -41,8 +41,9 @@ func TestMonitor_FailsRequestsDuringAnOutage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			url, end := c.outage(t)
 			s := openStore(t, url)
-			s.retry.patience = time.Hour
-			s.retry.persist = time.Hour // only the monitor can end a request
+			// With these timeouts, only the monitor can end a request.
+			s.retry.timeout = time.Hour
+			s.retry.persist = time.Hour
 			m := NewMonitor(s)
 			m.limit = 200 * time.Millisecond
 			ctx := m.FailFast(t.Context())
@@ -53,7 +54,7 @@ func TestMonitor_FailsRequestsDuringAnOutage(t *testing.T) {
 			}
 			eventually(t, func() bool { err := m.Err(); return err != nil && strings.Contains(err.Error(), c.cause) })
 			for request, do := range everyRequest(ctx) {
-				if err := do(s); !errors.Is(err, ErrUnavailable) && request != "Tidy" { // which does nothing in a bucket
+				if err := do(s); !errors.Is(err, ErrUnavailable) && request != "Tidy" { // Tidy does nothing in a bucket
 					t.Errorf("%s: %v", request, err)
 				}
 			}

@@ -15,48 +15,49 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// maxCalls bounds the threads that one directory can block in a process.
+// maxCalls is the maximum number of a process's threads that can be blocked on one directory.
 const maxCalls = 128
 
-// mounts has a *mount for each root, because a keeper opens its store for every transfer.
+// mounts maps each root directory to its *mount. It is global, because a keeper reopens its store for every transfer.
 var mounts sync.Map
 
-// mount is the only way to a store's directory. On a hard NFS mount, a system call blocks its thread
-// until the server is back, so calls run on other goroutines, which their callers can abandon.
+// mount tracks the health of a store's directory, and all access to the directory goes through it. On a hard NFS
+// mount, a system call blocks its thread until the server is back, so calls run on separate goroutines, which their
+// callers can abandon.
 //
-// A call may take any time while the file system answers a cheap probe, or completes writes.
+// A call has no timeout as long as the file system responds to a cheap probe, or completes writes.
 type mount struct {
 	root  string
 	slots *semaphore.Weighted
-	// probing is the unanswered probe, if there is one.
+	// probing is the probe in progress, or nil.
 	probing atomic.Pointer[probe]
-	// answered is when the server last completed a sync, a change or a step of the probe. Reads and
-	// plain writes prove nothing, because a cache can serve them.
-	answered atomic.Pointer[time.Time]
-	// changes has the context of each change in progress, keyed by a channel that its end closes.
+	// lastResponse is when the server last completed a sync, a change or a step of the probe. Reads and plain writes
+	// prove nothing, because a cache can serve them.
+	lastResponse atomic.Pointer[time.Time]
+	// changes holds the context of each change in progress, keyed by a channel that is closed when the change returns.
 	changes sync.Map
 }
 
 type probe struct {
-	began   time.Time
+	started time.Time
 	mounted string // see mountedAt
 }
 
-// mountOf starts afresh if a silent file system was replaced, because calls may stay blocked forever
-// in one that was unmounted lazily.
+// mountOf returns the mount of a root directory. It creates a new one if an unresponsive file system was replaced,
+// because calls may stay blocked forever in a file system that was unmounted lazily.
 func mountOf(root string) *mount {
 	known, ok := mounts.Load(root)
 	if !ok {
 		known, _ = mounts.LoadOrStore(root, &mount{root: root, slots: semaphore.NewWeighted(maxCalls)})
 	}
-	if p := known.(*mount).probing.Load(); p != nil && time.Since(p.began) > time.Second && p.mounted != mountedAt(root) {
+	if p := known.(*mount).probing.Load(); p != nil && time.Since(p.started) > time.Second && p.mounted != mountedAt(root) {
 		mounts.CompareAndDelete(root, known)
 		return mountOf(root)
 	}
 	return known.(*mount)
 }
 
-// mountedAt identifies the mounts on the way to a path, without accessing them.
+// mountedAt returns the IDs of the mounts along a path, without accessing them.
 func mountedAt(path string) (ids string) {
 	table, _ := os.ReadFile("/proc/self/mountinfo")
 	for line := range strings.Lines(string(table)) {
@@ -73,8 +74,8 @@ func mountedAt(path string) (ids string) {
 // f may outlive the call, and must not write to its caller's memory. An abandoned result is closed.
 func call[T any](ctx context.Context, root string, b backoff, f func(context.Context) (T, error)) (none T, _ error) {
 	m := mountOf(root)
-	outage, patient := ctx.Value(outageKey{}).(*outage)
-	if err := m.silentFor(b.tolerance()); err != nil && !patient {
+	outage, waitOutOutage := ctx.Value(outageKey{}).(*outage)
+	if err := m.silentFor(b.tolerance()); err != nil && !waitOutOutage {
 		return none, err
 	}
 	ctx, abandon := context.WithCancel(ctx)
@@ -82,10 +83,10 @@ func call[T any](ctx context.Context, root string, b backoff, f func(context.Con
 	var value T
 	var err error
 	done := make(chan struct{})
-	left := make(chan struct{})
-	defer close(left)
+	returned := make(chan struct{})
+	defer close(returned)
 	slots := int64(1)
-	if ctx.Value(pingKey{}) != nil { // a long queue is no outage, and few pings start before the probe is overdue
+	if ctx.Value(pingKey{}) != nil { // pings skip the queue: a long queue is not an outage, and few start before the probe is overdue
 		slots = 0
 	}
 	go func() {
@@ -99,14 +100,14 @@ func call[T any](ctx context.Context, root string, b backoff, f func(context.Con
 		}
 		select {
 		case done <- struct{}{}:
-		case <-left:
+		case <-returned:
 			discard(value, err)
 		}
 	}()
 
 	var reported error
-	defer func() { outage.move(reported, nil) }()
-	tick := time.NewTicker(b.patience / 15)
+	defer func() { outage.transition(reported, nil) }()
+	tick := time.NewTicker(b.timeout / 15)
 	defer tick.Stop()
 	var cleanup <-chan time.Time
 	for ended := ctx.Done(); ; {
@@ -117,16 +118,16 @@ func call[T any](ctx context.Context, root string, b backoff, f func(context.Con
 			ended = nil
 			cleanup = time.After(abortTimeout)
 		case <-cleanup:
-			if silent := m.silentFor(b.patience / 3); silent != nil {
+			if silent := m.silentFor(b.timeout / 3); silent != nil {
 				return none, fmt.Errorf("%w: %w", silent, ctx.Err())
 			}
 			return none, ctx.Err()
 		case <-tick.C:
 			m.startProbe()
-			if patient && mountOf(root) != m {
+			if waitOutOutage && mountOf(root) != m {
 				return none, fmt.Errorf("%w: %s was mounted again", ErrUnavailable, root)
-			} else if patient {
-				reported = outage.move(reported, m.silentFor(b.patience/3))
+			} else if waitOutOutage {
+				reported = outage.transition(reported, m.silentFor(b.timeout/3))
 			} else if silent := m.silentFor(b.tolerance()); silent != nil {
 				return none, silent
 			}
@@ -141,26 +142,27 @@ func discard(value any, err error) {
 	}
 }
 
-func (m *mount) noteAnswer() { m.answered.Store(new(time.Now())) }
+func (m *mount) recordResponse() { m.lastResponse.Store(new(time.Now())) }
 
-// silentFor returns an error if the probe has been unanswered for that long, and nothing else was answered.
+// silentFor returns an error if the probe has been pending for at least d, and the server has completed no other
+// request in that time.
 func (m *mount) silentFor(d time.Duration) error {
-	if at := m.answered.Load(); at != nil && time.Since(*at) < d {
+	if at := m.lastResponse.Load(); at != nil && time.Since(*at) < d {
 		return nil
 	}
-	if p := m.probing.Load(); p != nil && time.Since(p.began) >= d {
+	if p := m.probing.Load(); p != nil && time.Since(p.started) >= d {
 		return fmt.Errorf("%w: the file system of %s does not respond", ErrUnavailable, m.root)
 	}
 	return nil
 }
 
-// startProbe needs no slot, and at most one probe runs. Its return is the end of an outage.
+// startProbe starts a probe, unless one is running. A probe needs no slot. An outage is over when the probe returns.
 func (m *mount) startProbe() {
 	if m.probing.Load() == nil && m.probing.CompareAndSwap(nil, &probe{time.Now(), mountedAt(m.root)}) {
 		go func() {
 			defer m.probing.Store(nil)
 			m.awaitAbandoned()
-			touch(m.root, m.noteAnswer)
+			touch(m.root, m.recordResponse)
 		}()
 	}
 }
@@ -174,14 +176,15 @@ func touch(root string, progress func()) {
 	_, _ = os.ReadFile(filepath.Join(root, IDKey))
 }
 
-// awaitServer blocks while an NFS server is away, in a way that lets the process exit. It must precede changes
-// to a directory. Those hold the directory's lock in the kernel, and even SIGKILL cannot end a process that waits for it.
+// awaitServer blocks while an NFS server is unavailable, in a way that lets the process exit. It must precede changes
+// to a directory. A change holds the directory's lock in the kernel, and even SIGKILL cannot end a process that waits
+// for that lock.
 func awaitServer(root string) {
-	_ = syscall.Statfs(root, new(syscall.Statfs_t)) // which takes no lock, and is not cached
+	_ = syscall.Statfs(root, new(syscall.Statfs_t)) // statfs takes no lock, and is not cached
 }
 
-// change runs the system call that makes an object appear or disappear, unless its request was
-// abandoned or the write gate has closed since it began.
+// change runs f, the system call that creates or removes an object. It skips f if the request was abandoned, or if
+// the write gate has closed since the request started.
 func (d directory) change(ctx context.Context, f func() error) error {
 	awaitServer(d.root)
 	if err := awaitGate(ctx); err != nil {
@@ -195,7 +198,7 @@ func (d directory) change(ctx context.Context, f func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	defer m.noteAnswer()
+	defer m.recordResponse()
 	return f()
 }
 

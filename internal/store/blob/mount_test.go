@@ -27,16 +27,16 @@ func TestHungDirectory_FailsEveryRequestAndRecovers(t *testing.T) {
 	root := t.TempDir()
 	ctx := t.Context()
 	s := openStore(t, newBound(t, root))
-	hasty := *s
-	hasty.retry.patience = 30 * time.Millisecond
+	shortTimeouts := *s
+	shortTimeouts.retry.timeout = 30 * time.Millisecond
 	for name, do := range everyRequest(ctx) {
 		resume := blobtest.Hang(t, root)
-		if err := do(&hasty); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), root) {
+		if err := do(&shortTimeouts); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), root) {
 			t.Errorf("%s: %v", name, err)
 		}
 		check(t, s.Close()) // must not wait for the abandoned call
 		resume()
-		eventually(t, func() bool { return do(&hasty) == nil })
+		eventually(t, func() bool { return do(&shortTimeouts) == nil })
 		awaitIdle(t, root)
 	}
 }
@@ -49,7 +49,7 @@ func awaitIdle(t *testing.T, root string) {
 	eventually(t, func() bool { return m.probing.Load() == nil })
 }
 
-func TestHungDirectory_OpensAndHonoursContexts(t *testing.T) {
+func TestHungDirectory_OpensAndHonorsContexts(t *testing.T) {
 	root := t.TempDir()
 	url := newBound(t, root)
 	blobtest.Hang(t, root)
@@ -64,7 +64,7 @@ func TestHungDirectory_OpensAndHonoursContexts(t *testing.T) {
 func TestHungDirectory_OutageWaitReportsAndContinues(t *testing.T) {
 	root := t.TempDir()
 	s := openStore(t, newBound(t, root))
-	s.retry.patience = 30 * time.Millisecond
+	s.retry.timeout = 30 * time.Millisecond
 	resume := blobtest.Hang(t, root)
 	var reports []error
 	ctx := WithOutageWait(t.Context(), func(err error) {
@@ -85,7 +85,7 @@ func TestHungDirectory_ReadOfAnOpenFile(t *testing.T) {
 	r, err := s.OpenOnce(ctx, "a/b")
 	check(t, err)
 	file := r.(*fileBody)
-	file.retry.patience = 30 * time.Millisecond
+	file.retry.timeout = 30 * time.Millisecond
 	resume := blobtest.Hang(t, root)
 	file.mu.Lock() // blocks the read where the kernel would
 	buffer := make([]byte, 4)
@@ -101,10 +101,10 @@ func TestHungDirectory_ReadOfAnOpenFile(t *testing.T) {
 	}
 }
 
-func TestSlowDirectory_IsNoOutage(t *testing.T) {
+func TestSlowDirectory_IsNotAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openStore(t, newBound(t, t.TempDir()))
-		check(t, s.mutate(t.Context(), s.retry.patience, func(ctx context.Context) error {
+		check(t, s.mutate(t.Context(), s.retry.timeout, func(ctx context.Context) error {
 			time.Sleep(5 * time.Minute) // a sync on a busy server
 			return ctx.Err()
 		}))
@@ -186,7 +186,7 @@ func TestRemount_EndsAnOutage(t *testing.T) {
 	s := openStore(t, newBound(t, root))
 	stuck := &probe{time.Now().Add(-time.Hour), mountedAt(root)}
 	mountOf(root).probing.Store(stuck)
-	mountOf(root).answered.Store(nil)
+	mountOf(root).lastResponse.Store(nil)
 	if _, err := s.Stat(t.Context(), "a/b"); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("got %v before the remount", err)
 	}
@@ -205,7 +205,7 @@ func TestRemount_ResumesARequestThatWaits(t *testing.T) {
 		ctx, cancel := context.WithTimeout(WithOutageWait(t.Context(), func(error) {}), time.Hour)
 		defer cancel()
 		var attempts atomic.Int32
-		time.AfterFunc(time.Minute, func() { mountOf(root).probing.Store(&probe{stuck.began, "detached"}) })
+		time.AfterFunc(time.Minute, func() { mountOf(root).probing.Store(&probe{stuck.started, "detached"}) })
 		check(t, s.mutate(ctx, 0, func(context.Context) error {
 			if attempts.Add(1) == 1 {
 				<-hung
@@ -215,14 +215,14 @@ func TestRemount_ResumesARequestThatWaits(t *testing.T) {
 	})
 }
 
-func TestBusyDirectory_IsNoOutageWhileWritesComplete(t *testing.T) {
+func TestBusyDirectory_IsNotAnOutageWhileWritesComplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root := t.TempDir()
 		s := openStore(t, newBound(t, root))
-		mountOf(root).probing.Store(&probe{time.Now(), mountedAt(root)}) // it is queued behind the data
+		mountOf(root).probing.Store(&probe{time.Now(), mountedAt(root)}) // a probe that is queued behind the data
 		check(t, s.mutate(t.Context(), 0, func(ctx context.Context) error {
 			for range 100 {
-				time.Sleep(s.retry.patience / 2)
+				time.Sleep(s.retry.timeout / 2)
 				if err := s.creator.(directory).change(ctx, func() error { return nil }); err != nil {
 					return err
 				}
@@ -232,7 +232,7 @@ func TestBusyDirectory_IsNoOutageWhileWritesComplete(t *testing.T) {
 	})
 }
 
-func TestMonitor_AQueueOfSlowCallsIsNoOutage(t *testing.T) {
+func TestMonitor_AQueueOfSlowCallsIsNotAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openStore(t, newBound(t, t.TempDir()))
 		ctx, cancel := context.WithCancel(t.Context())

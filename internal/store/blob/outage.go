@@ -33,6 +33,7 @@ func WithOutageWait(ctx context.Context, notify func(error)) context.Context {
 	return context.WithValue(ctx, outageKey{}, &outage{notify: notify})
 }
 
+// do calls try until it succeeds, fails for a reason other than an outage, or ctx ends.
 func (o *outage) do(ctx context.Context, firstPause time.Duration, try func() error) error {
 	err := try()
 	if !unavailable(err) || ctx.Err() != nil {
@@ -73,8 +74,9 @@ func withoutRequest(err error) error {
 	return err
 }
 
-// move reports that the cause for which one request waits has changed, and returns the new one. Nil means that it does not wait.
-func (o *outage) move(from, to error) error {
+// transition records that one request's reason for waiting has changed, and returns the new reason. A nil reason
+// means that the request is not waiting.
+func (o *outage) transition(from, to error) error {
 	if from == nil && to != nil {
 		o.update(1, to)
 	} else if from != nil && to == nil {

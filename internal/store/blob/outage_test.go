@@ -15,7 +15,7 @@ import (
 func TestTransfersOutlastAnOutage(t *testing.T) {
 	for code, status := range map[string]int{"SlowDown": http.StatusServiceUnavailable, "AccessDenied": http.StatusForbidden} {
 		server := blobtest.NewS3(t)
-		s := openBrisk(t, server)
+		s := openWithoutSDKRetries(t, server)
 		s.retry.first = time.Microsecond
 		outage := slices.Repeat([]blobtest.Fault{blobtest.Refuse(status, code)}, 2*s.retry.attempts)
 		server.Plan(http.MethodPut, outage...)
@@ -44,7 +44,7 @@ func TestOutageWaitEndsWithItsContext(t *testing.T) {
 	server.Plan(http.MethodHead, blobtest.Refuse(http.StatusServiceUnavailable, "SlowDown"))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	if _, err := openBrisk(t, server).Stat(WithOutageWait(ctx, func(error) { cancel() }), "key"); err == nil || errors.Is(err, ErrNotFound) {
+	if _, err := openWithoutSDKRetries(t, server).Stat(WithOutageWait(ctx, func(error) { cancel() }), "key"); err == nil || errors.Is(err, ErrNotFound) {
 		t.Errorf("error = %v, want the store's", err)
 	}
 }

@@ -14,19 +14,19 @@ import (
 const (
 	// minOverlapBytes is the size above which content may be hashed while it is written to a directory.
 	minOverlapBytes = 16 << 20
-	// bytesPerLook is how much content is hashed in about the time that it takes to look at one object.
-	bytesPerLook = 256 << 10
+	// bytesPerComparison is how much content can be hashed in about the time that it takes to compare it with one object.
+	bytesPerComparison = 256 << 10
 
-	// timeResolution is the coarsest that a local file system has for modification times.
+	// timeResolution is the coarsest resolution of modification times on a local file system.
 	timeResolution = time.Second
 
 	samples     = 8
 	sampleBytes = 512
 )
 
-// putIfNew hashes large content while it writes it to a directory, and names the object afterwards. It
-// returns nil if the store may have the content already, which only the hash can tell. It does the same
-// for S3, which needs an object's name before its first byte.
+// putIfNew hashes large content while writing it to a directory, and names the object afterwards. It does nothing and
+// returns nil if the store may already have the content, which only the hash can confirm. It also returns nil for S3,
+// which needs an object's name before its first byte.
 func (s *Store) putIfNew(ctx context.Context, content source, prefix, ext string) (hashed *source, err error) {
 	d, local := s.creator.(directory)
 	if !local || content.size <= minOverlapBytes {
@@ -37,7 +37,7 @@ func (s *Store) putIfNew(ctx context.Context, content source, prefix, ext string
 			return err
 		}
 		hashed, err = attempt(ctx, s, 0, func(ctx context.Context) (*source, error) {
-			if d.mayHold(prefix, content) {
+			if d.mayContain(prefix, content) {
 				return nil, nil
 			}
 			return d.createHashing(ctx, content, prefix, ext)
@@ -47,7 +47,7 @@ func (s *Store) putIfNew(ctx context.Context, content source, prefix, ext string
 	return hashed, err
 }
 
-// createHashing also succeeds if the name is taken.
+// createHashing writes and hashes content in one pass, and publishes it under its hash. It also succeeds if the key exists.
 func (d directory) createHashing(ctx context.Context, content source, prefix, ext string) (*source, error) {
 	partial, err := d.fillPartial(ctx, func(w io.Writer) error {
 		before := settledTime(content.content)
@@ -55,7 +55,7 @@ func (d directory) createHashing(ctx context.Context, content source, prefix, ex
 			return err
 		}
 		if !before.IsZero() && before.Equal(settledTime(content.content)) {
-			return nil // reading a file again doubles the time if it exceeds the page cache
+			return nil // skip the second read, which doubles the time if the file exceeds the page cache
 		}
 		return content.checkUnchanged(ctx)
 	})
@@ -87,15 +87,15 @@ func settledTime(content io.ReaderAt) time.Time {
 	return info.ModTime()
 }
 
-// mayHold reports whether an object directly below a prefix may have the content. It gives up, and
-// returns true, if looking at all objects would take longer than hashing the content.
-func (d directory) mayHold(prefix string, content source) bool {
+// mayContain reports whether an object directly below a prefix may have the same content. It gives up, and returns
+// true, if comparing all objects would take longer than hashing the content.
+func (d directory) mayContain(prefix string, content source) bool {
 	folder, err := os.Open(d.path(prefix))
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
 	defer folder.Close()
-	limit := int(content.size / bytesPerLook)
+	limit := int(content.size / bytesPerComparison)
 	names, err := folder.Readdirnames(limit)
 	if err != nil || len(names) == limit {
 		return err != io.EOF
@@ -108,7 +108,8 @@ func (d directory) mayHold(prefix string, content source) bool {
 	return false
 }
 
-// resembles compares the size and a few samples. Size alone says little, because every save of a model has the same.
+// resembles reports whether a file matches content in size and in a few samples. Size alone is weak evidence, because
+// all saves of a model have the same size.
 func resembles(name string, content source) bool {
 	info, err := os.Lstat(name)
 	if err != nil || info.Size() != content.size {
@@ -128,7 +129,7 @@ func resembles(name string, content source) bool {
 	return true
 }
 
-// sample is short after an error, which the transfer reports.
+// sample reads sampleBytes at offset. On an error it returns fewer bytes, and the transfer reports the error later.
 func sample(from io.ReaderAt, offset int64) []byte {
 	buffer := make([]byte, sampleBytes)
 	n, _ := from.ReadAt(buffer, offset)

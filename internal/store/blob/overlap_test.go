@@ -13,15 +13,15 @@ import (
 	"time"
 )
 
-// watched records whether the store had received anything when the content's last part was first read, and at any read.
-type watched struct {
+// observedReader records whether the store had received any data when the content's last part was first read, and at any read.
+type observedReader struct {
 	*bytes.Reader
 	root string
 
 	reachedEnd, sentBeforeEnd, sent atomic.Bool
 }
 
-func (w *watched) ReadAt(p []byte, offset int64) (int, error) {
+func (w *observedReader) ReadAt(p []byte, offset int64) (int, error) {
 	partials, _ := os.ReadDir(filepath.Join(w.root, partialDir))
 	for _, partial := range partials {
 		if info, err := partial.Info(); err == nil && info.Size() > 0 {
@@ -37,7 +37,7 @@ func (w *watched) ReadAt(p []byte, offset int64) (int, error) {
 func TestPutContent_SendsOnlyNewContentWhileHashing(t *testing.T) {
 	root := t.TempDir()
 	s := openStore(t, "file://"+root)
-	first := noise(minOverlapBytes + 1)
+	first := randomBytes(minOverlapBytes + 1)
 	next := bytes.Clone(first)
 	clear(next[len(next)/2:])
 	similar := bytes.Clone(first)
@@ -52,7 +52,7 @@ func TestPutContent_SendsOnlyNewContentWhileHashing(t *testing.T) {
 		{"other content of that size", next, true, true},
 		{"a change between the samples", similar, true, false},
 	} {
-		w := &watched{Reader: bytes.NewReader(c.content), root: root}
+		w := &observedReader{Reader: bytes.NewReader(c.content), root: root}
 		a, err := s.PutContent(t.Context(), "a/", w, "", "")
 		if err != nil || a.Key != fmt.Sprintf("a/%x", sha256.Sum256(c.content)) {
 			t.Fatalf("%s: got %+v, %v", c.name, a, err)
@@ -69,10 +69,10 @@ func TestPutContent_SendsOnlyNewContentWhileHashing(t *testing.T) {
 func TestPutContent_RefusesChangesWhileHashingAndSending(t *testing.T) {
 	root := t.TempDir()
 	s := openStore(t, "file://"+root)
-	first := noise(minOverlapBytes + 1)
+	first := randomBytes(minOverlapBytes + 1)
 	flipped := bytes.Clone(first)
 	flipped[0] ^= 1
-	c := &changing{Reader: bytes.NewReader(first), then: flipped}
+	c := &changingReader{Reader: bytes.NewReader(first), then: flipped}
 	c.passes.Store(1)
 	_, err := s.PutContent(t.Context(), "a/", c, "", "")
 	left, _ := filepath.Glob(root + "/*/*")

@@ -33,7 +33,7 @@ func (d directory) mkdirAll(dir string) error {
 	return err
 }
 
-// createRoot makes a missing store private to its creator. An existing directory keeps its permissions.
+// createRoot creates a missing store directory, accessible only to its creator. An existing directory keeps its permissions.
 func createRoot(dir string) error {
 	if err := os.MkdirAll(filepath.Dir(filepath.Clean(dir)), 0o777); err != nil {
 		return err
@@ -41,12 +41,12 @@ func createRoot(dir string) error {
 	return os.MkdirAll(dir, 0o700)
 }
 
-// closeRoot takes a new store's directory away from users who cannot be its writers. Nodes write as root,
+// restrictRoot removes access to a new store's directory from users who cannot be its writers. Nodes write as root,
 // as the owner, or through a group with write permission, so such a group keeps its access.
 //
-// A directory that other users cannot enter is as its operator wants it. One with content may be in use for
-// something else. Neither is changed.
-func closeRoot(dir string) error {
+// Two kinds of directory are left unchanged. If other users already have no access, the operator has chosen the
+// permissions. If the directory has content, it may be in use for something else.
+func restrictRoot(dir string) error {
 	info, err := os.Stat(dir)
 	if err != nil || info.Mode()&0o007 == 0 {
 		return err
@@ -62,7 +62,8 @@ func closeRoot(dir string) error {
 	return os.Chmod(dir, mode)
 }
 
-// isContent is false for what a file system or an opened store puts into an empty directory, such as .snapshot and .partial.
+// isContent reports whether an entry is real content. It returns false for entries that a file system or Open adds to
+// an empty directory, such as .snapshot and .partial.
 func isContent(entry fs.DirEntry) bool {
 	return !strings.HasPrefix(entry.Name(), ".") && entry.Name() != "lost+found"
 }

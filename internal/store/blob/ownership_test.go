@@ -39,7 +39,7 @@ func TestDirectoriesInheritTheOwnerOfTheStore(t *testing.T) {
 	}
 }
 
-func TestIdentify_ClosesANewStore(t *testing.T) {
+func TestIdentify_RestrictsAccessToANewStore(t *testing.T) {
 	for name, c := range map[string]struct {
 		entry         string
 		before, after os.FileMode

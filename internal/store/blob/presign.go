@@ -17,7 +17,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// minLifetime is the least to which expiring credentials may shorten a URL. EC2 offers new ones at least this early.
+// minLifetime is the shortest lifetime to which expiring credentials may cut a URL. EC2 offers new credentials at
+// least this long before the old ones expire.
 const minLifetime = 5 * time.Minute
 
 var errCannotPresign = errors.New("only S3 with credentials supports presigned URLs")
@@ -32,8 +33,8 @@ func CanPresign(storeURL string) bool {
 	return u.Scheme == s3blob.Scheme && !anonymous
 }
 
-// Presign returns a URL from which a browser can download an artifact as filename, and its expiry. That is
-// no later than until, and earlier if the credentials expire first. It sends no request to the store.
+// Presign returns a URL from which a browser can download an artifact as filename, and the URL's expiry time. The URL
+// expires at until, or earlier if the credentials expire first. Presign sends no request to the store.
 func (s *Store) Presign(ctx context.Context, a gang.Artifact, filename string, until time.Time) (string, time.Time, error) {
 	if err := checkKey(a.Key); err != nil {
 		return "", time.Time{}, err
@@ -46,7 +47,7 @@ func (s *Store) Presign(ctx context.Context, a gang.Artifact, filename string, u
 		until, err = limitToCredentials(ctx, signer, until)
 	}
 	if err != nil {
-		return "", time.Time{}, s.failed("presign", a.Key, err)
+		return "", time.Time{}, s.wrapError("presign", a.Key, err)
 	}
 	now := time.Now()
 	lifetime := until.Sub(now).Truncate(time.Second)
@@ -55,12 +56,13 @@ func (s *Store) Presign(ctx context.Context, a gang.Artifact, filename string, u
 	}
 	signed, err := signer.SignedURL(ctx, a.Key, &gocloud.SignedURLOptions{Expiry: lifetime, BeforeSign: responseHeaders(a, filename)})
 	if err != nil {
-		return "", time.Time{}, s.failed("presign", a.Key, err)
+		return "", time.Time{}, s.wrapError("presign", a.Key, err)
 	}
 	return signed, now.Truncate(time.Second).Add(lifetime), nil // S3 counts from the whole second
 }
 
-// limitToCredentials is needed because S3 rejects a URL once the temporary credentials that signed it expire.
+// limitToCredentials returns the earlier of until and the expiry of the signer's credentials. S3 rejects a URL once
+// the temporary credentials that signed it expire.
 func limitToCredentials(ctx context.Context, signer *gocloud.Bucket, until time.Time) (time.Time, error) {
 	var client *s3.Client
 	if !signer.As(&client) || client.Options().Credentials == nil {

@@ -12,14 +12,13 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// maxManifestBytes bounds a manifest: it is read into memory whole.
+// maxManifestBytes limits the size of a manifest, which is read into memory whole.
 const maxManifestBytes = 1 << 20
 
-// ErrAlreadyPublished is wrapped where other content was published at a key.
+// ErrAlreadyPublished is wrapped if different content was already published at a key.
 var ErrAlreadyPublished = errors.New("a different result is already published")
 
-// PublishedError says that a key holds other content than the one to be
-// published. It wraps ErrAlreadyPublished.
+// PublishedError reports that a key already holds different content. It wraps ErrAlreadyPublished.
 type PublishedError struct {
 	Key string
 	// Existing is the JSON that was published first.
@@ -37,10 +36,9 @@ func (e *PublishedError) Error() string {
 
 func (e *PublishedError) Unwrap() error { return ErrAlreadyPublished }
 
-// Publish writes manifest as JSON to key, once. It returns when that is
-// durable; the same content there already is success, so that a caller who
-// never learnt how an earlier call ended calls again. Other content gives a
-// *PublishedError. Transient errors are retried.
+// Publish writes manifest as JSON to key, unless the key exists, and returns once the object is durable. It succeeds
+// if the key already holds the same content, so a caller that does not know the outcome of an earlier call can repeat
+// it. If the key holds different content, it returns a *PublishedError. Transient errors are retried.
 func (s *Store) Publish(ctx context.Context, key string, manifest any) error {
 	if err := checkKey(key); err != nil {
 		return fmt.Errorf("publish: %w", err)
@@ -55,16 +53,16 @@ func (s *Store) Publish(ctx context.Context, key string, manifest any) error {
 	if len(content) > maxManifestBytes {
 		return fmt.Errorf("publish %s: the manifest has %d bytes; the limit is %d: store large data as an artifact", key, len(content), maxManifestBytes)
 	}
-	err = s.mutate(ctx, s.retry.patience, func(ctx context.Context) error {
+	err = s.mutate(ctx, s.retry.timeout, func(ctx context.Context) error {
 		return s.creator.create(ctx, key, bytes.NewReader(content), "application/json")
 	})
 	if !errors.Is(err, errExists) {
 		if err != nil {
-			return s.failed("publish", key, err)
+			return s.wrapError("publish", key, err)
 		}
 		return nil
 	}
-	// A write whose answer was lost finds itself here.
+	// The existing object may be our own, from an attempt whose response was lost.
 	existing, err := s.manifest(ctx, key)
 	if err != nil {
 		return err
@@ -94,12 +92,12 @@ func (s *Store) manifest(ctx context.Context, key string) ([]byte, error) {
 	}
 	if d, local := s.creator.(directory); local {
 		if content, err := bounded(ctx, s, 0, func(context.Context) ([]byte, error) { return d.readSmall(key), nil }); err != nil {
-			return nil, s.failed("read manifest", key, err)
+			return nil, s.wrapError("read manifest", key, err)
 		} else if content != nil {
 			return content, nil
 		}
 	}
-	content, err := query(ctx, s, s.retry.patience, func(ctx context.Context) ([]byte, error) {
+	content, err := query(ctx, s, s.retry.timeout, func(ctx context.Context) ([]byte, error) {
 		r, err := s.bucket.NewReader(ctx, key, nil)
 		if err != nil {
 			return nil, err
@@ -111,7 +109,7 @@ func (s *Store) manifest(ctx context.Context, key string) ([]byte, error) {
 		return io.ReadAll(r)
 	})
 	if err != nil {
-		return nil, s.failed("read manifest", key, err)
+		return nil, s.wrapError("read manifest", key, err)
 	}
 	return content, nil
 }

@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// rangeRequests bounds the range requests of all downloads of a process. Object stores
-	// limit the throughput of each connection.
+	// rangeRequests limits the concurrent range requests of all downloads in a process. Several are needed because
+	// object stores limit the throughput of each connection.
 	rangeRequests = 16
 	minRangeBytes = 4 << 20
 	maxRangeBytes = 64 << 20
-	// rangesAhead bounds the ranges of a file that have been requested but not hashed. They are then
+	// rangesAhead limits how many ranges of a file can be requested but not yet hashed. With this limit they are
 	// hashed from the page cache, and few are left to hash when the last one arrives.
 	rangesAhead = 2 * rangeRequests
-	// rangesPerFile makes those a small part of a file.
+	// rangesPerFile is the target number of ranges, chosen so that rangesAhead ranges are a small part of a file.
 	rangesPerFile = 8 * rangesAhead
 )
 
@@ -36,10 +36,10 @@ func (s *Store) FetchFile(ctx context.Context, a gang.Artifact, to *os.File) err
 		return s.Fetch(ctx, a, to)
 	}
 	// A range beyond the end of a truncated object would look like an outage.
-	if there, err := s.holds(ctx, a); err != nil {
+	if exists, err := s.hasArtifact(ctx, a); err != nil {
 		return err
-	} else if !there {
-		return s.failed("fetch", a.Key, ErrNotFound)
+	} else if !exists {
+		return s.wrapError("fetch", a.Key, ErrNotFound)
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	file := &serialWriter{file: to}
@@ -70,12 +70,12 @@ func (s *Store) FetchFile(ctx context.Context, a gang.Artifact, to *os.File) err
 		return nil
 	})
 	if err := group.Wait(); err != nil {
-		return s.failed("fetch", a.Key, err)
+		return s.wrapError("fetch", a.Key, err)
 	}
 	return nil
 }
 
-// serialWriter makes one write at a time. The kernel does too, but its waiters spin on cores that could be hashing.
+// serialWriter serializes writes to a file. The kernel does so too, but its waiters spin on cores that could be hashing.
 type serialWriter struct {
 	mu   sync.Mutex
 	file *os.File
@@ -93,7 +93,7 @@ type fetchedRange struct {
 	done    chan struct{}
 }
 
-// rangeReader reads ranges in their order, each once it has been downloaded.
+// rangeReader reads ranges in order, waiting for each to be downloaded.
 type rangeReader struct {
 	ctx     context.Context
 	ranges  <-chan fetchedRange
@@ -141,7 +141,7 @@ func (s *Store) fetchRange(ctx context.Context, key string, part fetchedRange, t
 	if err := r.open(); err != nil {
 		return err
 	}
-	// If the object is too short, the verifier says so.
+	// If the object is too short, the verifier reports it.
 	if _, err := copyBuffered(io.NewOffsetWriter(to, offset), io.LimitReader(Metered(ctx, r), length)); err != nil {
 		return err
 	}

@@ -39,7 +39,7 @@ func fetchFile(t *testing.T, s *Store, a gang.Artifact) ([]byte, error) {
 }
 
 func TestFetchFile_Verifies(t *testing.T) {
-	stores(t, func(t *testing.T, s *Store) {
+	forEachStore(t, func(t *testing.T, s *Store) {
 		a, content := putLarge(t, s)
 		if got, err := fetchFile(t, s, a); err != nil || !bytes.Equal(got, content) {
 			t.Errorf("got %d bytes: %v", len(got), err)
@@ -60,7 +60,7 @@ func TestFetchFile_Verifies(t *testing.T) {
 
 func TestFetchFile_RequestsRangesInParallelAndResumesThem(t *testing.T) {
 	server := blobtest.NewS3(t)
-	s := openBrisk(t, server)
+	s := openWithoutSDKRetries(t, server)
 	a, content := putLarge(t, s)
 	var arrived sync.WaitGroup
 	arrived.Add(3)

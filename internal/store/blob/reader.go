@@ -7,25 +7,25 @@ import (
 	"time"
 )
 
-// reader reads an object from any offset, and goes on where a connection broke: objects never
-// change. Stores end connections of their own accord, such as those of who reads slowly.
+// reader reads an object from any offset. If the connection breaks, it resumes where it stopped, which is safe
+// because objects never change. Stores routinely close connections, for example those of slow readers.
 type reader struct {
 	store *Store
 	ctx   context.Context
 	key   string
-	// size is known once the object was opened.
+	// size is set when the object is first opened.
 	size, offset int64
 	// end limits the requested range; 0 is the end of the object.
 	end int64
 
 	body *stoppableBody
-	// at is the offset from which body reads on; -1 where it broke.
-	at int64
-	// barren counts the connections in a row that broke before they brought anything.
-	barren int
+	// bodyOffset is the offset of the next byte in body, or -1 if body has failed.
+	bodyOffset int64
+	// failures counts the consecutive connections that broke before delivering any data.
+	failures int
 }
 
-// stoppableBody has a function that interrupts its reads.
+// stoppableBody is a body with a function that interrupts its reads.
 type stoppableBody struct {
 	body
 	stop context.CancelFunc
@@ -36,7 +36,7 @@ func (b *stoppableBody) Close() error {
 	return b.body.Close()
 }
 
-// open has the body begin at the offset.
+// open replaces body with one that starts at the current offset.
 func (r *reader) open() error {
 	offset := r.offset
 	length := int64(-1)
@@ -44,10 +44,10 @@ func (r *reader) open() error {
 		length = r.end - offset
 	}
 	opened, err := query(r.ctx, r.store, 0, func(attempt context.Context) (*stoppableBody, error) {
-		ctx, stop := context.WithCancel(r.ctx) // the body needs it for as long as it is read
+		ctx, stop := context.WithCancel(r.ctx) // the body uses this context for as long as it is read
 		defer context.AfterFunc(attempt, stop)()
 		var b body
-		err := r.inTime(stop, func() (err error) {
+		err := r.withTimeout(stop, func() (err error) {
 			b, err = r.store.openBody(ctx, r.key, offset, length)
 			return err
 		})
@@ -62,18 +62,18 @@ func (r *reader) open() error {
 		r.Close()
 		r.size = opened.Size()
 		r.body = opened
-		r.at = offset
+		r.bodyOffset = offset
 	}
 	return err
 }
 
-// inTime has something done, and stopped where the store is silent for longer than it may be.
-func (r *reader) inTime(stop func(), do func() error) error {
-	patience := r.store.retry.patience
-	late := time.AfterFunc(patience, stop)
+// withTimeout runs do. If the store does not respond within the request timeout, it calls stop and returns an error.
+func (r *reader) withTimeout(stop func(), do func() error) error {
+	timeout := r.store.retry.timeout
+	timer := time.AfterFunc(timeout, stop)
 	err := do()
-	if !late.Stop() {
-		return fmt.Errorf("no data received for %s: %w", patience, context.DeadlineExceeded)
+	if !timer.Stop() {
+		return fmt.Errorf("no data received for %s: %w", timeout, context.DeadlineExceeded)
 	}
 	return err
 }
@@ -81,27 +81,27 @@ func (r *reader) inTime(stop func(), do func() error) error {
 // Read implements io.Reader.
 func (r *reader) Read(p []byte) (n int, err error) {
 	for r.offset < r.size {
-		if r.at != r.offset {
+		if r.bodyOffset != r.offset {
 			if err := r.open(); err != nil {
-				return 0, r.store.failed("read", r.key, err)
+				return 0, r.store.wrapError("read", r.key, err)
 			}
 		}
-		err := r.inTime(r.body.stop, func() (err error) { n, err = r.body.Read(p); return err })
+		err := r.withTimeout(r.body.stop, func() (err error) { n, err = r.body.Read(p); return err })
 		r.offset += int64(n)
-		r.at = r.offset
+		r.bodyOffset = r.offset
 		if err != nil {
-			r.at = -1
+			r.bodyOffset = -1
 		}
 		if err == nil || n > 0 {
-			r.barren = 0
+			r.failures = 0
 			return n, nil
 		}
 		if err == io.EOF {
 			err = io.ErrUnexpectedEOF
 		}
-		r.barren++
-		if r.barren >= r.store.retry.attempts || !transient(err) {
-			return 0, r.store.failed("read", r.key, err)
+		r.failures++
+		if r.failures >= r.store.retry.attempts || !transient(err) {
+			return 0, r.store.wrapError("read", r.key, err)
 		}
 	}
 	return 0, io.EOF

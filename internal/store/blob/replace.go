@@ -18,14 +18,14 @@ func (s *Store) Replace(ctx context.Context, key string, content []byte, content
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	err := s.mutate(ctx, s.retry.patience, func(ctx context.Context) error {
+	err := s.mutate(ctx, s.retry.timeout, func(ctx context.Context) error {
 		if d, ok := s.creator.(directory); ok {
 			return d.replace(ctx, key, content)
 		}
 		return s.bucket.WriteAll(ctx, key, content, &gocloud.WriterOptions{ContentType: contentType})
 	})
 	if err != nil {
-		return s.failed("write", key, err)
+		return s.wrapError("write", key, err)
 	}
 	return nil
 }
@@ -50,7 +50,7 @@ func (s *Store) ReadRange(ctx context.Context, key string, offset, length int64)
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
-	content, err := query(ctx, s, s.retry.patience, func(ctx context.Context) ([]byte, error) {
+	content, err := query(ctx, s, s.retry.timeout, func(ctx context.Context) ([]byte, error) {
 		r, err := s.bucket.NewRangeReader(ctx, key, offset, length, nil)
 		if err != nil {
 			return nil, err
@@ -59,7 +59,7 @@ func (s *Store) ReadRange(ctx context.Context, key string, offset, length int64)
 		return io.ReadAll(r)
 	})
 	if err != nil {
-		return nil, s.failed("read", key, err)
+		return nil, s.wrapError("read", key, err)
 	}
 	return content, nil
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// query makes a request, with retries. Each attempt on a bucket ends after timeout, unless that is 0.
-// On a directory, try follows the rules of call.
+// query makes a request, with retries. Each attempt on a bucket times out after timeout, unless that is 0. On a
+// directory, try runs through call, and must follow its rules.
 func query[T any](ctx context.Context, s *Store, timeout time.Duration, try func(context.Context) (T, error)) (value T, err error) {
 	err = s.retry.do(ctx, func() (err error) {
 		value, err = attempt(ctx, s, timeout, try)
@@ -16,7 +16,7 @@ func query[T any](ctx context.Context, s *Store, timeout time.Duration, try func
 	return value, err
 }
 
-// mutate is query for a request that changes the store.
+// mutate is like query, for a request that changes the store. Each attempt first waits for the write gate.
 func (s *Store) mutate(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
 	return s.retry.do(ctx, func() error {
 		if err := awaitGate(ctx); err != nil {
@@ -26,14 +26,14 @@ func (s *Store) mutate(ctx context.Context, timeout time.Duration, try func(cont
 	})
 }
 
-// once is attempt for a request without a result.
+// once is like attempt, for a request without a result.
 func (s *Store) once(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
 	_, err := attempt(ctx, s, timeout, func(ctx context.Context) (any, error) { return nil, try(ctx) })
 	return err
 }
 
-// attempt checks a directory's ID before and after a request, because a mount can come or go during
-// it. A request that succeeded may therefore be repeated.
+// attempt makes a request once. It checks a directory's ID before and after, because the store can be mounted or
+// unmounted during the request. A request that succeeded may therefore be repeated.
 func attempt[T any](ctx context.Context, s *Store, timeout time.Duration, try func(context.Context) (T, error)) (T, error) {
 	d, _ := s.creator.(directory)
 	return bounded(ctx, s, timeout, func(ctx context.Context) (none T, _ error) {
@@ -41,9 +41,9 @@ func attempt[T any](ctx context.Context, s *Store, timeout time.Duration, try fu
 			return none, err
 		}
 		value, err := try(ctx)
-		if wrong := d.checkID(); wrong != nil {
+		if idErr := d.checkID(); idErr != nil {
 			discard(value, err)
-			return none, wrong
+			return none, idErr
 		}
 		return value, err
 	})
@@ -52,7 +52,7 @@ func attempt[T any](ctx context.Context, s *Store, timeout time.Duration, try fu
 // bounded runs try so that an unresponsive store cannot block the caller.
 func bounded[T any](ctx context.Context, s *Store, timeout time.Duration, try func(context.Context) (T, error)) (value T, err error) {
 	if m, ok := ctx.Value(monitorKey{}).(*Monitor); ok {
-		up := m.period()
+		up := m.upContext()
 		if up.Err() != nil {
 			return value, context.Cause(up)
 		}

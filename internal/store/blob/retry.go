@@ -13,19 +13,18 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// backoff bounds the retries of one call.
+// backoff holds the retry limits and timeouts of one call.
 type backoff struct {
 	attempts     int
 	first, limit time.Duration
-	// patience bounds one attempt of a request that carries little data.
-	patience time.Duration
-	// persist is how long retries continue after the first failure, even if the attempts are spent.
+	// timeout limits one attempt of a request that carries little data.
+	timeout time.Duration
+	// persist is how long retries continue after the first failure, even if the attempts are used up.
 	persist time.Duration
 }
 
-// defaultBackoff waits 1.4 s in all. An S3 client makes up to three requests of
-// each attempt by itself.
-var defaultBackoff = backoff{attempts: 4, first: 200 * time.Millisecond, limit: 2 * time.Second, patience: 15 * time.Second}
+// defaultBackoff waits 1.4 s in total. The S3 client itself makes up to three requests per attempt.
+var defaultBackoff = backoff{attempts: 4, first: 200 * time.Millisecond, limit: 2 * time.Second, timeout: 15 * time.Second}
 
 // Persistent returns a view of the store that retries each request for at least a minute, for
 // transfers that are expensive to repeat. S3 answers SlowDown while it scales a prefix. Only the
@@ -36,10 +35,10 @@ func (s *Store) Persistent() *Store {
 	return &view
 }
 
-// tolerance is how long a directory may be unresponsive before its requests fail.
-func (b backoff) tolerance() time.Duration { return max(b.patience, b.persist) }
+// tolerance returns how long a directory may be unresponsive before its requests fail.
+func (b backoff) tolerance() time.Duration { return max(b.timeout, b.persist) }
 
-// do calls try until it succeeds, fails for good, or the attempts are spent.
+// do calls try until it succeeds, fails permanently, or runs out of attempts.
 func (b backoff) do(ctx context.Context, try func() error) error {
 	if o, ok := ctx.Value(outageKey{}).(*outage); ok {
 		return o.do(ctx, b.first, try)
@@ -49,26 +48,26 @@ func (b backoff) do(ctx context.Context, try func() error) error {
 	pauses := retry.Exponential(b.first, b.limit)
 	for n := 1; err != nil && transient(err) && (n < b.attempts || time.Since(failed) < b.persist); n++ {
 		if retry.Sleep(ctx, pauses.NextBackOff()) != nil {
-			break // err says more than the context's error
+			break // err is more informative than the context's error
 		}
 		err = try()
 	}
 	return err
 }
 
-// transient reports whether the same call may succeed a little later. Object
-// stores answer so with 5xx, with 409 to conditional writes that meet, and
-// with broken connections, all of which gocloud calls unknown.
+// transient reports whether the same call may succeed a little later. The transient errors of an object store are 5xx
+// responses, 409 for concurrent conditional writes, and broken connections. gocloud classifies all of them as
+// Unknown.
 func transient(err error) bool {
-	var never permanentError
+	var permanentErr permanentError
 	switch {
-	case errors.As(err, &never), errors.Is(err, errExists), errors.Is(err, ErrDamaged), errors.Is(err, ErrWrongStore), errors.Is(err, ErrUnavailable):
+	case errors.As(err, &permanentErr), errors.Is(err, errExists), errors.Is(err, ErrDamaged), errors.Is(err, ErrWrongStore), errors.Is(err, ErrUnavailable):
 		return false
 	}
 	var path *fs.PathError
 	var link *os.LinkError
 	if errors.As(err, &path) || errors.As(err, &link) {
-		return false // of a directory, whose faults last
+		return false // file system errors are not transient
 	}
 	switch errorCode(err) {
 	case gcerrors.Unknown, gcerrors.Internal, gcerrors.ResourceExhausted, gcerrors.DeadlineExceeded:
@@ -92,8 +91,8 @@ func errorCode(err error) gcerrors.ErrorCode {
 
 // s3Code returns the code of an S3 error response, or "".
 func s3Code(err error) string {
-	if answer, ok := errors.AsType[smithy.APIError](err); ok {
-		return answer.ErrorCode()
+	if apiErr, ok := errors.AsType[smithy.APIError](err); ok {
+		return apiErr.ErrorCode()
 	}
 	return ""
 }

@@ -26,9 +26,9 @@ func TestPersistent_RetriesForAMinute(t *testing.T) {
 	for outage, want := range map[time.Duration]error{8 * time.Second: nil, time.Minute: nil, 70 * time.Second: errBroken} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &Store{retry: defaultBackoff}
-			began := time.Now()
+			started := time.Now()
 			err := s.Persistent().mutate(t.Context(), 0, func(context.Context) error {
-				if time.Since(began) < outage {
+				if time.Since(started) < outage {
 					return errBroken
 				}
 				return nil

@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// Revalidate precedes a repeated look for an object that another host writes. An NFS client remembers for up
-// to a minute that a name is missing, unless it opens the parent directory and finds that changed.
+// Revalidate refreshes the NFS client's cache for key. Call it before polling again for an object that another host
+// writes. An NFS client caches a missing name for up to a minute, unless it opens the parent directory and finds that
+// it has changed.
 func (s *Store) Revalidate(ctx context.Context, key string) error {
 	d, isDirectory := s.creator.(directory)
 	if !isDirectory {

@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	// uploadRequests bounds the requests that carry content, for all uploads of a process.
+	// uploadRequests limits the concurrent requests that carry content, across all uploads in a process.
 	uploadRequests = 64
 	// drainBytes is how much of an upload may wait in sockets and proxies after it has been read.
 	drainBytes = 64 << 20
-	// assemblySpeedup is how much faster than the slowest transfer a server must join parts.
+	// assemblySpeedup is how many times faster than slowestBytesPerSecond a server must join the parts of an upload.
 	assemblySpeedup = 16
-	// abortTimeout is short because a cancelled gang waits for it.
+	// abortTimeout is short because a canceled gang waits for it.
 	abortTimeout = 500 * time.Millisecond
 )
 
@@ -46,7 +46,7 @@ type s3Upload struct {
 }
 
 func (u *s3Upload) run(ctx context.Context, contentType string) error {
-	if err := u.describe(ctx, contentType); err != nil {
+	if err := u.captureRequest(ctx, contentType); err != nil {
 		return err
 	}
 	send := u.multipart
@@ -67,8 +67,8 @@ func (u *s3Upload) run(ctx context.Context, contentType string) error {
 	return err
 }
 
-// describe takes the request that s3blob would make, which has the URL's prefix and encryption.
-func (u *s3Upload) describe(ctx context.Context, contentType string) error {
+// captureRequest sets u.object to the request that s3blob would make, which includes the URL's prefix and encryption settings.
+func (u *s3Upload) captureRequest(ctx context.Context, contentType string) error {
 	if contentType == "" {
 		head := make([]byte, 512)
 		n, _ := u.content.part(0).Read(head) // the upload reports errors
@@ -85,8 +85,8 @@ func (u *s3Upload) describe(ctx context.Context, contentType string) error {
 	return nil
 }
 
-// checksum returns the CRC of a part, or nil if the URL disables checksums. Given none, the SDK would compute
-// it, and over HTTPS send the part as one chunk with a trailer. MinIO refuses chunks above 16 MiB.
+// checksum returns the CRC of a part, or nil if the URL disables checksums. Without a precomputed CRC, the SDK would
+// compute one, and over HTTPS send the part as one chunk with a trailer. MinIO refuses chunks above 16 MiB.
 func (u *s3Upload) checksum(index int) *string {
 	if u.client.Options().RequestChecksumCalculation == aws.RequestChecksumCalculationWhenRequired {
 		return nil
@@ -113,7 +113,7 @@ func (u *s3Upload) multipart(ctx context.Context) error {
 		algorithm = types.ChecksumAlgorithmCrc32
 	}
 	var created *s3.CreateMultipartUploadOutput
-	err := s.mutate(ctx, s.retry.patience, func(ctx context.Context) (err error) {
+	err := s.mutate(ctx, s.retry.timeout, func(ctx context.Context) (err error) {
 		created, err = u.client.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
 			Bucket: o.Bucket, Key: o.Key, ContentType: o.ContentType, ChecksumAlgorithm: algorithm,
 			ServerSideEncryption: types.ServerSideEncryption(o.ServerSideEncryption), SSEKMSKeyId: o.SSEKMSKeyID,
@@ -135,7 +135,7 @@ func (u *s3Upload) multipart(ctx context.Context) error {
 		return markLost(err)
 	})
 	if err == nil {
-		err = s.mutate(ctx, s.retry.transfer(u.content.size/assemblySpeedup), func(ctx context.Context) error {
+		err = s.mutate(ctx, s.retry.transferTimeout(u.content.size/assemblySpeedup), func(ctx context.Context) error {
 			_, err := u.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
 				Bucket: o.Bucket, Key: o.Key, UploadId: created.UploadId, IfNoneMatch: o.IfNoneMatch,
 				MultipartUpload: &types.CompletedMultipartUpload{Parts: parts},
@@ -160,7 +160,7 @@ func markLost(err error) error {
 
 // abort deletes the parts. On failure they are left to the bucket's lifecycle rule.
 func (u *s3Upload) abort(ctx context.Context, id *string) {
-	detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), u.store.retry.patience)
+	detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), u.store.retry.timeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(abortTimeout, cancel) })()
 	_, _ = u.client.AbortMultipartUpload(detached, &s3.AbortMultipartUploadInput{Bucket: u.object.Bucket, Key: u.object.Key, UploadId: id})
@@ -168,9 +168,9 @@ func (u *s3Upload) abort(ctx context.Context, id *string) {
 
 type partRequest func(ctx context.Context, index int, body io.Reader) error
 
-// sendParts makes a request for each part, and retries each by itself. An upload waits for one
-// slot at a time, so uploads take turns. A part keeps its slot while it backs off, so a server
-// that answers SlowDown gets fewer requests.
+// sendParts makes a request for each part, and retries each separately. An upload waits for one slot at a time, so
+// uploads take turns. A part keeps its slot while it backs off, so a server that responds with SlowDown gets fewer
+// requests.
 func (u *s3Upload) sendParts(ctx context.Context, request partRequest) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for i := range u.content.sums {
@@ -185,11 +185,11 @@ func (u *s3Upload) sendParts(ctx context.Context, request partRequest) error {
 	return group.Wait()
 }
 
-// sendPart makes one attempt. It may take any time while data flows.
+// sendPart makes one attempt to send a part. It times out only if no data flows.
 func (u *s3Upload) sendPart(ctx context.Context, index int, request partRequest) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timeout := u.store.retry.transfer(min(u.content.size, drainBytes))
+	timeout := u.store.retry.transferTimeout(min(u.content.size, drainBytes))
 	watchdog := time.AfterFunc(timeout, func() {
 		cancel(fmt.Errorf("upload made no progress for %s: %w", timeout, context.DeadlineExceeded))
 	})

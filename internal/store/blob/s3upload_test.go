@@ -48,9 +48,9 @@ func TestS3Upload_LargePartsOverHTTPS(t *testing.T) {
 	t.Setenv("AWS_CA_BUNDLE", bundle)
 	s := openStore(t, "s3://"+blobtest.Bucket+"?region=us-east-1&use_path_style=true&endpoint="+server.URL)
 
-	// One part as a file of 200 GB has them, and a short one.
+	// One part of the size that a 200 GB file uses, followed by a short part.
 	partBytes := partSize(200e9)
-	content := noise(int(partBytes) + 1)
+	content := randomBytes(int(partBytes) + 1)
 	from, err := newSource(bytes.NewReader(content))
 	if err != nil {
 		t.Fatal(err)

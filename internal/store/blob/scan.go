@@ -11,19 +11,20 @@ import (
 	"strings"
 )
 
-// skipPageSize is the size of a bucket's page after a skip, when most of a full page would be skipped too.
+// skipPageSize is the page size for listing a bucket after a skip, when most of a full page would be skipped too.
 const skipPageSize = 100
 
 // Scanner selects the objects that Scan lists. Names are relative to the folder.
 type Scanner interface {
-	// Seek returns name to select it, or a greater string to skip all names below that.
+	// Seek returns name to select it, or a greater string to skip all names that sort before that string.
 	Seek(name string) string
 	// Visit receives each selected object.
 	Visit(name string, o Object)
 }
 
-// Scan lists selected objects of a folder that has no subfolders, in key order. Skipped objects cost
-// no requests. The first call is Seek(""). An object's size is never older than the next object's existence.
+// Scan lists selected objects of a folder that has no subfolders, in key order. Skipped objects cost no requests. The
+// first call to the scanner is Seek(""). If Scan sees an object's successor, the size that it reports for the object
+// was read after the successor was created.
 func (s *Store) Scan(ctx context.Context, folder string, scanner Scanner) error {
 	if !isFolder(folder) || checkKey(strings.TrimSuffix(folder, "/")) != nil {
 		return fmt.Errorf("list %q: the prefix must be a valid key followed by '/'", folder)
@@ -35,13 +36,13 @@ func (s *Store) Scan(ctx context.Context, folder string, scanner Scanner) error 
 		err = s.scanBucket(ctx, folder, scanner)
 	}
 	if err != nil {
-		return s.failed("list", folder, err)
+		return s.wrapError("list", folder, err)
 	}
 	return nil
 }
 
 func (s *Store) scanDirectory(ctx context.Context, d directory, folder string, scanner Scanner) error {
-	names, err := query(ctx, s, s.retry.patience, func(context.Context) ([]string, error) { return d.children(folder) })
+	names, err := query(ctx, s, s.retry.timeout, func(context.Context) ([]string, error) { return d.children(folder) })
 	if err != nil {
 		return err
 	}
@@ -55,7 +56,7 @@ func (s *Store) scanDirectory(ctx context.Context, d directory, folder string, s
 		if next != name {
 			continue
 		}
-		info, err := query(ctx, s, s.retry.patience, func(context.Context) (fs.FileInfo, error) {
+		info, err := query(ctx, s, s.retry.timeout, func(context.Context) (fs.FileInfo, error) {
 			return os.Stat(filepath.Join(d.root, filepath.FromSlash(folder+name)))
 		})
 		if errors.Is(err, fs.ErrNotExist) {

@@ -20,7 +20,7 @@ func (s *listScanner) Seek(name string) string {
 
 func (s *listScanner) Visit(name string, _ Object) { s.got = append(s.got, name) }
 
-func TestScan_VisitsWhatIsSelected(t *testing.T) {
+func TestScan_VisitsSelectedObjects(t *testing.T) {
 	var names []string
 	for i := range 2 * skipPageSize {
 		names = append(names, fmt.Sprintf("%03d", i))

@@ -17,7 +17,7 @@ import (
 const (
 	maxParts     = 10_000 // S3's limit for one multipart upload
 	minPartBytes = 8 << 20
-	// parallelChecks is how many parts are read at once to see whether they have changed.
+	// parallelChecks is how many parts are read concurrently to check whether they have changed.
 	parallelChecks = 4
 )
 
@@ -38,7 +38,7 @@ type source struct {
 	seed      maphash.Seed
 
 	sha256 string
-	// sums has an entry for each part. Empty content has one part.
+	// sums holds the checksums of each part. Empty content has one part.
 	sums []partSums
 }
 
@@ -65,7 +65,7 @@ func newSource(content io.ReadSeeker) (source, error) {
 // key returns the name of the content, once it has been hashed.
 func (s *source) key(prefix, ext string) string { return prefix + s.sha256 + ext }
 
-// hash reads the content once, and copies it to a writer meanwhile.
+// hash reads the content once to compute its checksums, and copies it to a writer in the same pass.
 func (s *source) hash(ctx context.Context, to io.Writer) error {
 	whole := sha256.New()
 	for i := range int((s.size-1)/s.partBytes + 1) {
@@ -84,7 +84,7 @@ func (s *source) hash(ctx context.Context, to io.Writer) error {
 	return nil
 }
 
-// checkUnchanged reads the content again. If that succeeds, what was hashed is one version of it.
+// checkUnchanged reads the content again, and fails if it differs. Success means that the hash is of one consistent version.
 func (s *source) checkUnchanged(ctx context.Context) error {
 	checks, ctx := errgroup.WithContext(ctx)
 	checks.SetLimit(parallelChecks)
@@ -110,13 +110,14 @@ func (s *source) hasGrown() bool {
 	return n > 0
 }
 
-// part withholds its last bytes if it has changed, so that no request that carries it is complete.
+// part reads one part of a source. If the content has changed, it returns an error instead of its last bytes, so a
+// request that carries changed content never completes.
 type part struct {
 	source  *source
 	index   int
 	section *io.SectionReader
 	offset  int64
-	hash    maphash.Hash // of what was read since the last rewind
+	hash    maphash.Hash // hash of the bytes read since the last rewind
 }
 
 func (p *part) Read(b []byte) (int, error) {

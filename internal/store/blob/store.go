@@ -26,25 +26,23 @@ import (
 const validateResponses = "response_checksum_validation"
 
 var (
-	// ErrNotFound is wrapped where nothing lies at a key.
+	// ErrNotFound is wrapped if there is no object at a key.
 	ErrNotFound = errors.New("no such object")
-	// ErrDamaged is wrapped where an object is not what its name or its record
-	// says.
+	// ErrDamaged is wrapped if an object does not match its key or its record.
 	ErrDamaged = errors.New("object is corrupt")
 	// ErrUnavailable is wrapped if the store is known to be unresponsive or down. As with any
 	// timeout, a change that fails with it may still take effect.
 	ErrUnavailable = gang.ErrStoreUnavailable
-	// errExists is what a creator answers where an object lies at the key.
+	// errExists is returned by a creator if the key is taken.
 	errExists = errors.New("object exists")
 )
 
-// creator writes an object to a key at which nothing lies, whole and durable
-// or not at all, and answers with errExists if something does.
+// creator writes a new object atomically and durably. It returns errExists if the key is taken.
 type creator interface {
 	create(ctx context.Context, key string, content io.Reader, contentType string) error
 }
 
-// Store is safe for use by many goroutines.
+// Store is an open blob store, backed by a bucket or a directory. It is safe for concurrent use.
 type Store struct {
 	url     string
 	bucket  *gocloud.Bucket
@@ -84,8 +82,8 @@ func Open(ctx context.Context, storeURL string) (*Store, error) {
 	return s, nil
 }
 
-// OpenBound opens a store without accessing it. Requests to a directory fail with ErrWrongStore
-// while it lacks the ID that id returns, unless id is nil.
+// OpenBound opens a store without accessing it. If id is not nil, requests to a directory fail with ErrWrongStore
+// unless the directory has the ID that id returns.
 func OpenBound(ctx context.Context, storeURL string, id func() string) (*Store, error) {
 	u, err := url.Parse(storeURL)
 	if err != nil {
@@ -121,8 +119,8 @@ func (s *Store) openDir(u *url.URL, id func() string) error {
 
 func (s *Store) openBucket(ctx context.Context, u *url.URL) error {
 	if q := u.Query(); u.Scheme == s3blob.Scheme && !q.Has(validateResponses) {
-		// The client would complain of every object that carries no checksum of
-		// its own; what is fetched is checked against its SHA-256.
+		// By default the client warns about every object that has no S3 checksum. Fetched content is verified against
+		// its SHA-256 anyway.
 		q.Set(validateResponses, "when_required")
 		u.RawQuery = q.Encode()
 	}
@@ -140,13 +138,13 @@ func (s *Store) openBucket(ctx context.Context, u *url.URL) error {
 // Close releases the store's connections, including those of open readers.
 func (s *Store) Close() error {
 	if s.disconnect == nil {
-		return nil // a directory holds nothing, and its bucket would wait for abandoned calls
+		return nil // a directory has no connections, and closing its bucket would wait for abandoned calls
 	}
 	defer s.disconnect()
 	return s.bucket.Close()
 }
 
-// Object describes what lies at a key.
+// Object holds the metadata of a stored object.
 type Object struct {
 	Key      string
 	Bytes    int64
@@ -159,18 +157,17 @@ func (s *Store) Stat(ctx context.Context, key string) (Object, error) {
 	if err := checkKey(key); err != nil {
 		return Object{}, err
 	}
-	attrs, err := query(ctx, s, s.retry.patience, func(ctx context.Context) (*gocloud.Attributes, error) {
+	attrs, err := query(ctx, s, s.retry.timeout, func(ctx context.Context) (*gocloud.Attributes, error) {
 		return s.bucket.Attributes(ctx, key)
 	})
 	if err != nil {
-		return Object{}, s.failed("stat", key, err)
+		return Object{}, s.wrapError("stat", key, err)
 	}
 	return Object{Key: key, Bytes: attrs.Size, Modified: attrs.ModTime}, nil
 }
 
-// Open reads the object at key, from any offset, without checking its
-// content; ctx bounds the reading, which goes on where a connection breaks.
-// The error wraps ErrNotFound if there is no such object.
+// Open returns a seekable reader of the object at key, without verifying its content. The reader resumes after a
+// broken connection, and fails once ctx ends. The error wraps ErrNotFound if there is no such object.
 func (s *Store) Open(ctx context.Context, key string) (io.ReadSeekCloser, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err
@@ -178,14 +175,14 @@ func (s *Store) Open(ctx context.Context, key string) (io.ReadSeekCloser, error)
 	r := &reader{store: s, ctx: ctx, key: key}
 	if err := r.open(); err != nil {
 		r.Close()
-		return nil, s.failed("open", key, err)
+		return nil, s.wrapError("open", key, err)
 	}
 	return r, nil
 }
 
-// failed names the attempt in an error of the store, and wraps ErrNotFound
-// where that is the reason. Where there is no bucket nothing is known of its objects.
-func (s *Store) failed(action, key string, err error) error {
+// wrapError adds the action, key and store URL to an error, and wraps ErrNotFound if the object is missing. A missing
+// bucket is not reported as ErrNotFound, because it does not show that the object was deleted.
+func (s *Store) wrapError(action, key string, err error) error {
 	if errors.Is(err, ErrWrongStore) || errors.Is(err, ErrUnavailable) {
 		return err // the key is irrelevant, and users see a truncated message
 	}
@@ -200,9 +197,8 @@ func (s *Store) failed(action, key string, err error) error {
 
 const maxKeyLen = 512
 
-// keyRule admits keys that every store and every shell leaves as they are. A
-// segment does not begin with a dot, so that none is "..", and a directory has
-// room for files of its own.
+// keyRule matches keys that need no escaping in any store or shell. No segment may begin with a dot, which rules out
+// "..", and reserves such names for a directory's internal files.
 var keyRule = regexp.MustCompile(`^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$`)
 
 func checkKey(key string) error {

@@ -19,8 +19,8 @@ import (
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
-// stores runs a test on each kind of store.
-func stores(t *testing.T, test func(t *testing.T, s *Store)) {
+// forEachStore runs a test on each kind of store.
+func forEachStore(t *testing.T, test func(t *testing.T, s *Store)) {
 	for _, kind := range []string{"file", "mem", "s3"} {
 		t.Run(kind, func(t *testing.T) {
 			url := "mem://"
@@ -41,13 +41,13 @@ func openStore(t *testing.T, url string) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.retry = backoff{attempts: 4, first: time.Millisecond, limit: time.Millisecond, patience: 5 * time.Second}
+	s.retry = backoff{attempts: 4, first: time.Millisecond, limit: time.Millisecond, timeout: 5 * time.Second}
 	t.Cleanup(func() { s.Close() })
 	return s
 }
 
-func TestArtifactIsStoredOnceUnderItsContent(t *testing.T) {
-	stores(t, func(t *testing.T, s *Store) {
+func TestPutContent_StoresOnceUnderTheHash(t *testing.T) {
+	forEachStore(t, func(t *testing.T, s *Store) {
 		content := bytes.Repeat([]byte("frame "), 1<<16)
 		var first gang.Artifact
 		for range 2 {
@@ -80,8 +80,8 @@ func TestArtifactIsStoredOnceUnderItsContent(t *testing.T) {
 	})
 }
 
-func TestFetchTellsDamage(t *testing.T) {
-	stores(t, func(t *testing.T, s *Store) {
+func TestFetch_DetectsCorruption(t *testing.T) {
+	forEachStore(t, func(t *testing.T, s *Store) {
 		a, err := s.PutContent(t.Context(), "artifacts/sea-1/", strings.NewReader("whole"), "", "text/plain")
 		if err != nil {
 			t.Fatal(err)
@@ -115,7 +115,7 @@ func TestFetchTellsDamage(t *testing.T) {
 
 func TestPublishOnce(t *testing.T) {
 	type manifest struct{ Step int }
-	stores(t, func(t *testing.T, s *Store) {
+	forEachStore(t, func(t *testing.T, s *Store) {
 		const key = "gangs/sea-1/checkpoints/8"
 		var got manifest
 		if err := s.ReadManifest(t.Context(), key, &got); !errors.Is(err, ErrNotFound) {
@@ -138,7 +138,7 @@ func TestPublishOnce(t *testing.T) {
 }
 
 func TestOnePublisherWins(t *testing.T) {
-	stores(t, func(t *testing.T, s *Store) {
+	forEachStore(t, func(t *testing.T, s *Store) {
 		const publishers = 8
 		results := make([]error, publishers)
 		var wg sync.WaitGroup
@@ -161,9 +161,9 @@ func TestOnePublisherWins(t *testing.T) {
 	})
 }
 
-// Large content is sent to S3 in parts, and must meet the same condition.
-func TestWhatIsThereStands(t *testing.T) {
-	stores(t, func(t *testing.T, s *Store) {
+// Large content is sent to S3 in parts, and must not overwrite an object either.
+func TestUpload_NeverOverwritesAnObject(t *testing.T) {
+	forEachStore(t, func(t *testing.T, s *Store) {
 		for name, size := range map[string]int{"small": 10, "large": 16 << 20} {
 			first := bytes.Repeat([]byte("1"), size)
 			second := bytes.Repeat([]byte("2"), size)
@@ -180,8 +180,8 @@ func TestWhatIsThereStands(t *testing.T) {
 	})
 }
 
-func TestWhatIsListedAndRemoved(t *testing.T) {
-	stores(t, func(t *testing.T, s *Store) {
+func TestStore_ListsAndRemovesObjects(t *testing.T) {
+	forEachStore(t, func(t *testing.T, s *Store) {
 		for _, key := range []string{"a/2/x", "a/1/y", "a/1/x", "ab/x"} {
 			if err := s.Publish(t.Context(), key, key); err != nil {
 				t.Fatal(err)
@@ -198,7 +198,7 @@ func TestWhatIsListedAndRemoved(t *testing.T) {
 				t.Errorf("%s: %s", c.what, c.got)
 			}
 		}
-		for range 2 { // what is gone is no fault
+		for range 2 { // removing a missing object is not an error
 			if err := s.Remove(t.Context(), "a/1/x", "a/1/y"); err != nil {
 				t.Fatal(err)
 			}
@@ -212,7 +212,7 @@ func TestWhatIsListedAndRemoved(t *testing.T) {
 	})
 }
 
-func TestRefusedInput(t *testing.T) {
+func TestStore_RefusesInvalidInput(t *testing.T) {
 	s := openStore(t, "mem://")
 	for _, key := range []string{"", "/a", "a/", "a//b", "../a", "a/../b", ".partial/x", "a b", "a\nb", strings.Repeat("a", maxKeyLen+1)} {
 		if err := s.Publish(t.Context(), key, 1); err == nil {

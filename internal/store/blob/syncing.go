@@ -3,7 +3,7 @@ package blob
 import "os"
 
 const (
-	// minSyncBytes is how much is written before a sync begins.
+	// minSyncBytes is how much must be written before a sync starts.
 	minSyncBytes = 32 << 20
 	// maxSyncBytes is how much may be written during a sync. A GPU node can cache a whole
 	// checkpoint, and a single sync at the end would show no progress for minutes.
@@ -15,9 +15,9 @@ type syncingWriter struct {
 	file *os.File
 	// synced is called after each sync that succeeds.
 	synced func()
-	// pending counts the bytes that were written since the latest sync began.
+	// pending counts the bytes that were written since the latest sync started.
 	pending int
-	// running receives the result of that sync. It is nil once the result has been taken.
+	// running receives the result of the latest sync. It is nil once the result has been consumed.
 	running chan error
 }
 
@@ -60,7 +60,7 @@ func (w *syncingWriter) wait() error {
 	return err
 }
 
-// finish makes the file durable. Linux reports a failed write to only one sync, so every result counts.
+// finish makes the file durable. Linux reports a failed write to only one sync, so the result of every sync is checked.
 func (w *syncingWriter) finish() error {
 	if err := w.wait(); err != nil {
 		return err

@@ -29,7 +29,7 @@ func TestPartsFitS3Limits(t *testing.T) {
 	}
 }
 
-func noise(size int) []byte {
+func randomBytes(size int) []byte {
 	content := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(content)
 	return content
@@ -56,21 +56,21 @@ func roundTrip(t *testing.T, s *Store, content []byte) {
 }
 
 func TestPutContent_PartBoundaries(t *testing.T) {
-	stores(t, func(t *testing.T, s *Store) {
+	forEachStore(t, func(t *testing.T, s *Store) {
 		for _, size := range []int{0, 1, minPartBytes, minPartBytes + 1, 2 * minPartBytes} {
-			roundTrip(t, s, noise(size))
+			roundTrip(t, s, randomBytes(size))
 		}
 	})
 }
 
-// changing has other content once its first byte has been read a number of times.
-type changing struct {
+// changingReader switches to different content once its first byte has been read a given number of times.
+type changingReader struct {
 	*bytes.Reader
 	then   []byte
 	passes atomic.Int32
 }
 
-func (c *changing) ReadAt(p []byte, offset int64) (int, error) {
+func (c *changingReader) ReadAt(p []byte, offset int64) (int, error) {
 	if offset == 0 {
 		c.passes.Add(-1)
 	}
@@ -81,17 +81,17 @@ func (c *changing) ReadAt(p []byte, offset int64) (int, error) {
 }
 
 func TestPutContent_RefusesChangingContent(t *testing.T) {
-	stores(t, func(t *testing.T, s *Store) {
+	forEachStore(t, func(t *testing.T, s *Store) {
 		passes := []int32{1}
 		if strings.HasPrefix(s.url, "s3:") {
 			passes = []int32{1, 2} // without TLS, the client reads a part to sign it, and again to send it
 		}
 		for _, size := range []int{13, 1 << 20, minPartBytes + 1} {
-			first, flipped := noise(size), noise(size)
+			first, flipped := randomBytes(size), randomBytes(size)
 			flipped[size/2] ^= 1
-			for name, then := range map[string][]byte{"flipped": flipped, "truncated": first[:size/2], "grown": noise(size + 1)} {
+			for name, then := range map[string][]byte{"flipped": flipped, "truncated": first[:size/2], "grown": randomBytes(size + 1)} {
 				for _, n := range passes {
-					c := &changing{Reader: bytes.NewReader(first), then: then}
+					c := &changingReader{Reader: bytes.NewReader(first), then: then}
 					c.passes.Store(n)
 					if _, err := s.PutContent(t.Context(), "a/", c, "", "text/plain"); !errors.Is(err, ErrDamaged) {
 						t.Errorf("%d bytes, %s after %d passes: got %v", size, name, n, err)
@@ -105,7 +105,7 @@ func TestPutContent_RefusesChangingContent(t *testing.T) {
 	})
 }
 
-func TestS3Upload_RepeatsOnlyWhatFailed(t *testing.T) {
+func TestS3Upload_RetriesOnlyFailedRequests(t *testing.T) {
 	type plan = []blobtest.Fault
 	slowDown := slices.Repeat(plan{blobtest.Refuse(http.StatusServiceUnavailable, "SlowDown")}, 10)
 	gone := blobtest.Refuse(http.StatusNotFound, "NoSuchUpload")
@@ -126,7 +126,7 @@ func TestS3Upload_RepeatsOnlyWhatFailed(t *testing.T) {
 			server := blobtest.NewS3(t)
 			server.Plan(http.MethodPut, append(c.puts, make(plan, spare)...)...)
 			server.Plan(http.MethodPost, c.posts...)
-			roundTrip(t, openBrisk(t, server).Persistent(), noise(minPartBytes+1000))
+			roundTrip(t, openWithoutSDKRetries(t, server).Persistent(), randomBytes(minPartBytes+1000))
 			if got := spare - server.Planned(http.MethodPut); got != c.moreParts {
 				t.Errorf("%d more parts were sent, want %d", got, c.moreParts)
 			}
@@ -138,7 +138,7 @@ func TestS3Upload_AbortsWhenDenied(t *testing.T) {
 	server := blobtest.NewS3(t)
 	server.Plan(http.MethodPut, blobtest.Refuse(http.StatusForbidden, "AccessDenied"))
 	server.Plan(http.MethodDelete, nil)
-	_, err := openBrisk(t, server).Persistent().PutContent(t.Context(), "a/", bytes.NewReader(noise(minPartBytes+1)), "", "")
+	_, err := openWithoutSDKRetries(t, server).Persistent().PutContent(t.Context(), "a/", bytes.NewReader(randomBytes(minPartBytes+1)), "", "")
 	if aborted := server.Planned(http.MethodDelete) == 0; s3Code(err) != "AccessDenied" || !aborted {
 		t.Errorf("aborted: %t; error: %v", aborted, err)
 	}
@@ -147,7 +147,7 @@ func TestS3Upload_AbortsWhenDenied(t *testing.T) {
 func TestS3Upload_AwaitsGateBeforeCompleting(t *testing.T) {
 	server := blobtest.NewS3(t)
 	server.Plan(http.MethodPut, nil, nil)
-	s := openBrisk(t, server)
+	s := openWithoutSDKRetries(t, server)
 	errShut := errors.New("the gate is shut")
 	ctx := WithWriteGate(t.Context(), func(context.Context) error {
 		if server.Planned(http.MethodPut) == 0 {
@@ -155,7 +155,7 @@ func TestS3Upload_AwaitsGateBeforeCompleting(t *testing.T) {
 		}
 		return nil
 	})
-	_, err := s.PutContent(ctx, "a/", bytes.NewReader(noise(minPartBytes+1)), "", "")
+	_, err := s.PutContent(ctx, "a/", bytes.NewReader(randomBytes(minPartBytes+1)), "", "")
 	if keys, _ := s.Keys(t.Context(), "a/"); !errors.Is(err, errShut) || len(keys) > 0 {
 		t.Errorf("the store holds %v: %v", keys, err)
 	}
@@ -202,10 +202,10 @@ func TestS3Upload_FilesShareOneLimit(t *testing.T) {
 				})
 			}
 			synctest.Wait()
-			atOnce := started.Load()
+			concurrent := started.Load()
 			close(respond)
-			if err := group.Wait(); err != nil || atOnce != 64 || int(started.Load()) != 100*files {
-				t.Errorf("%d files: %d requests at once, %d in all: %v", files, atOnce, started.Load(), err)
+			if err := group.Wait(); err != nil || concurrent != 64 || int(started.Load()) != 100*files {
+				t.Errorf("%d files: %d requests at once, %d in all: %v", files, concurrent, started.Load(), err)
 			}
 		})
 	}
@@ -214,7 +214,7 @@ func TestS3Upload_FilesShareOneLimit(t *testing.T) {
 func TestUploadDeadlineFollowsProgress(t *testing.T) {
 	for interval, want := range map[time.Duration]error{10 * time.Second: nil, time.Minute: context.DeadlineExceeded} {
 		synctest.Test(t, func(t *testing.T) {
-			u := s3Upload{store: &Store{retry: defaultBackoff}, content: sourceOf(t, noise(360))}
+			u := s3Upload{store: &Store{retry: defaultBackoff}, content: sourceOf(t, randomBytes(360))}
 			var moved atomic.Int64
 			err := u.sendPart(WithProgress(t.Context(), &moved), 0, func(_ context.Context, _ int, body io.Reader) error {
 				_, err := io.ReadAll(readerFunc(func(p []byte) (int, error) {
@@ -232,7 +232,7 @@ func TestUploadDeadlineFollowsProgress(t *testing.T) {
 
 func TestCancelledUploadIsAborted(t *testing.T) {
 	server := blobtest.NewS3(t)
-	s := openBrisk(t, server)
+	s := openWithoutSDKRetries(t, server)
 	server.Plan(http.MethodDelete, nil)
 	// The abort is best effort, and a busy machine may miss its timeout.
 	for range 5 {

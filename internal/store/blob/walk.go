@@ -31,13 +31,13 @@ func (s *Store) Objects(ctx context.Context, prefix string) (objects []Object, e
 	return objects, nil
 }
 
-// page is a part of a listing. next locates the following part, and is empty after the last.
+// page is one page of a listing. next is the token of the following page, and is empty on the last page.
 type page struct {
 	objects []Object
 	next    string
 }
 
-// walk visits at most limit objects. Keys end after the delimiter, if there is one.
+// walk visits at most limit objects. If delimiter is not empty, keys are truncated after it.
 func (s *Store) walk(ctx context.Context, prefix, delimiter string, limit int, visit func(Object) error) error {
 	if folder, ok := strings.CutSuffix(prefix, "/"); !ok || checkKey(folder) != nil {
 		return fmt.Errorf("list %q in %s: the prefix must be a valid key followed by '/'", prefix, s.url)
@@ -46,7 +46,7 @@ func (s *Store) walk(ctx context.Context, prefix, delimiter string, limit int, v
 		from := p.next
 		size := limit
 		var err error
-		p, err = query(ctx, s, s.retry.patience, func(ctx context.Context) (page, error) {
+		p, err = query(ctx, s, s.retry.timeout, func(ctx context.Context) (page, error) {
 			if d, local := s.creator.(directory); local && delimiter == "" {
 				// Each page reads whole directories again, so pages are large.
 				return d.listPage(ctx, Range{Folder: prefix, From: from, Limit: min(size, maxListed)})
@@ -54,7 +54,7 @@ func (s *Store) walk(ctx context.Context, prefix, delimiter string, limit int, v
 			return s.listPage(ctx, &gocloud.ListOptions{Prefix: prefix, Delimiter: delimiter}, from, min(size, bucketPageSize))
 		})
 		if err != nil {
-			return s.failed("list", prefix, err)
+			return s.wrapError("list", prefix, err)
 		}
 		for _, o := range p.objects {
 			if err := visit(o); err != nil {
@@ -78,8 +78,8 @@ func (s *Store) listPage(ctx context.Context, options *gocloud.ListOptions, from
 	return p, err
 }
 
-// listPage fails at an unreadable directory. fileblob would skip it, and garbage collection would
-// then delete what only the skipped manifests refer to.
+// listPage returns one page of a range, and fails if a directory is unreadable. fileblob would skip that directory,
+// and garbage collection would then delete the objects that only the skipped manifests refer to.
 func (d directory) listPage(ctx context.Context, r Range) (p page, _ error) {
 	keys, err := d.keys(ctx, r)
 	if err != nil {

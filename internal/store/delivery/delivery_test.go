@@ -22,27 +22,27 @@ const id = gang.ID("train-00000000")
 
 type files = deliverytest.Files
 
-type lab struct {
+type fixture struct {
 	*testing.T
 	store *blob.Store
 }
 
-func newLab(t *testing.T) lab {
+func newFixture(t *testing.T) fixture {
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
-	l := lab{t, store}
+	l := fixture{t, store}
 	l.must(err)
 	t.Cleanup(func() { store.Close() })
 	return l
 }
 
-func (l lab) must(err error) {
+func (l fixture) must(err error) {
 	l.Helper()
 	if err != nil {
 		l.Fatal(err)
 	}
 }
 
-func (l lab) list(contents files) *dirtar.Listing {
+func (l fixture) list(contents files) *dirtar.Listing {
 	dir := l.TempDir()
 	for name, content := range contents {
 		l.must(os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644))
@@ -55,20 +55,20 @@ func (l lab) list(contents files) *dirtar.Listing {
 	return listing
 }
 
-func (l lab) deliver(attempt, member int, output, checkpoint files) {
+func (l fixture) deliver(attempt, member int, output, checkpoint files) {
 	ref := delivery.Ref{Gang: id, Attempt: attempt, Member: member}
 	l.must(delivery.Upload{Ref: ref, Files: l.list(output), Checkpoint: l.list(checkpoint)}.Put(l.Context(), l.store))
 }
 
 // announce reports once that member 0 is uploading attempt 1. It needs a synctest bubble.
-func (l lab) announce() {
+func (l fixture) announce() {
 	ctx, stop := context.WithTimeout(l.Context(), time.Second)
 	defer stop()
 	delivery.Announce(ctx, l.store, delivery.Ref{Gang: id, Attempt: 1}, 0)
 }
 
 func TestList_MergesAttemptsAndMembers(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	l.deliver(1, 0, files{"best": "1", "log": "1", "config": "same"}, files{"state": "unsaved"})
 	l.deliver(1, 1, files{"log": "1 of member 1", "shard": "same"}, nil)
 	l.deliver(2, 0, files{"log": "1"}, nil)
@@ -103,7 +103,7 @@ func TestList_MergesAttemptsAndMembers(t *testing.T) {
 }
 
 func TestPut_StoresAnUnchangedFileOnce(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	model := strings.Repeat("weights ", 1<<18)
 	l.deliver(1, 0, files{"a": "1", "model": model, "z": "1"}, nil)
 	l.deliver(2, 0, files{"a": strings.Repeat("2", 1000), "b": "new", "model": model}, nil)
@@ -119,7 +119,7 @@ func TestPut_StoresAnUnchangedFileOnce(t *testing.T) {
 }
 
 func TestPut_ReportsAFileThatItCannotRead(t *testing.T) {
-	l := newLab(t)
+	l := newFixture(t)
 	dir := t.TempDir()
 	l.must(errors.Join(os.WriteFile(dir+"/a", []byte("12"), 0o644), os.WriteFile(dir+"/b", []byte("3"), 0o644)))
 	root, err := os.OpenRoot(dir)
@@ -136,7 +136,7 @@ func TestPut_ReportsAFileThatItCannotRead(t *testing.T) {
 
 func TestList_WaitsOnlyForAnUploadThatReportsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newFixture(t)
 		g := &gang.Record{ID: id, Attempt: 1}
 		l.announce()
 		if _, out := deliverytest.Fetch(t, l.store, g); out.UploadingUntil == 0 || out.Incomplete {
@@ -149,10 +149,10 @@ func TestList_WaitsOnlyForAnUploadThatReportsProgress(t *testing.T) {
 	})
 }
 
-// A suspended S3 server carries out its pending requests in any order.
+// A suspended S3 server executes its pending requests in any order.
 func TestList_IgnoresProgressThatArrivesAfterTheManifest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
+		l := newFixture(t)
 		l.deliver(1, 0, files{"model": "1"}, nil)
 		l.announce()
 		if got, out := deliverytest.Fetch(t, l.store, &gang.Record{ID: id, Attempt: 1}); len(got) != 1 || out.UploadingUntil != 0 {

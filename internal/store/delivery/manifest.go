@@ -1,10 +1,11 @@
 // Package delivery stores and finds the files that a gang's members wrote.
 //
-// A delivery is what one member wrote in one attempt, however that ended. The member's node uploads
-// it after the attempt, and writes its manifest last. All objects are below the gang's result prefix:
+// A delivery is the set of files that one member wrote in one attempt, whether or not the attempt succeeded. The
+// member's node uploads it after the attempt, and writes its manifest last. All objects are below the gang's result
+// prefix:
 //
 //	artifacts/GANG/partial/ATTEMPT-MEMBER.json           the manifest
-//	artifacts/GANG/partial/ATTEMPT-MEMBER.json.progress  says that the upload is under way
+//	artifacts/GANG/partial/ATTEMPT-MEMBER.json.progress  marks an upload in progress
 //	artifacts/GANG/SHA256.*                              archives, as package pieces stores them
 //
 // A gang's output is the merge of its deliveries, the newest attempt first.
@@ -21,7 +22,7 @@ import (
 
 const (
 	manifestName = "%d-%d.json" // attempt and member
-	// progressSuffix keeps a late request for an earlier version from overwriting the final manifest.
+	// progressSuffix gives progress reports a separate key, so that a delayed one cannot overwrite the final manifest.
 	progressSuffix   = ".progress"
 	maxManifestBytes = 64 << 20
 )
@@ -41,17 +42,17 @@ func (r Ref) key() string {
 // Manifest describes a delivery.
 type Manifest struct {
 	Parts []gang.OutputPart `json:"parts"`
-	// Warning says what was not stored.
+	// Warning describes any entries that were not stored.
 	Warning string `json:"warning,omitempty"`
-	// Incomplete is true if that includes a regular file.
+	// Incomplete is true if a regular file was not stored.
 	Incomplete bool `json:"incomplete,omitempty"`
-	// Unflushed is true if the node restarted before the files were safely on its disk, so any may be cut short.
+	// Unflushed is true if the node restarted before the files were synced to its disk, so any of them may be truncated.
 	Unflushed bool `json:"unflushed,omitempty"`
-	// Deadline is when an upload that is under way must have reported again, in Unix milliseconds.
+	// Deadline is the time by which an upload in progress must report again, in Unix milliseconds.
 	Deadline int64 `json:"deadline_ms,omitempty"`
 }
 
-// Read returns the manifest of a finished upload. The error wraps blob.ErrNotFound until then.
+// Read returns the manifest of a finished upload. The error wraps blob.ErrNotFound until the upload has finished.
 func Read(ctx context.Context, from *blob.Store, r Ref) (Manifest, error) {
 	if err := from.Revalidate(ctx, r.key()); err != nil {
 		return Manifest{}, err

@@ -25,7 +25,7 @@ const nodeLost = "node_lost"
 // Reader finds the files of gangs.
 type Reader struct{ Store *blob.Store }
 
-// List returns the files of one attempt or, for 0, the gang's whole output.
+// List returns the files of one attempt or, if attempt is 0, the gang's whole output.
 func (r Reader) List(ctx context.Context, g *gang.Record, attempt int) (gang.OutputListing, error) {
 	all, err := r.find(ctx, g)
 	if err != nil {
@@ -35,7 +35,8 @@ func (r Reader) List(ctx context.Context, g *gang.Record, attempt int) (gang.Out
 	return all.listing(g, include), nil
 }
 
-// ListPartial returns the files of an attempt that did not succeed or, for 0, of the newest such attempt that has any.
+// ListPartial returns the files of an attempt that did not succeed. If attempt is 0, it picks the newest such attempt
+// that has files.
 func (r Reader) ListPartial(ctx context.Context, g *gang.Record, attempt int) (gang.OutputListing, error) {
 	all, err := r.find(ctx, g)
 	if err != nil {
@@ -48,11 +49,12 @@ func (r Reader) ListPartial(ctx context.Context, g *gang.Record, attempt int) (g
 	return all.listing(g, func(n int) bool { return n == attempt }), nil
 }
 
-// deliveries are those of one gang.
+// deliveries holds the manifests of one gang.
 type deliveries map[Ref]Manifest
 
-// find lists the store, because the record lacks the deliveries of keepers that were killed or cut off.
-// The record adds the results that keepers have stored themselves, and the uploads that have yet to begin.
+// find returns all deliveries of a gang. It lists the store, because the record lacks the deliveries of keepers that
+// were killed or disconnected. From the record it adds the results that keepers stored directly, and the uploads that
+// have not started yet.
 func (r Reader) find(ctx context.Context, g *gang.Record) (deliveries, error) {
 	all, err := r.readManifests(ctx, g.ID)
 	if err != nil {
@@ -67,7 +69,7 @@ func (r Reader) find(ctx context.Context, g *gang.Record) (deliveries, error) {
 	for _, o := range g.Outputs {
 		addUnlessListed(g.Attempt, o.Member, Manifest{Parts: []gang.OutputPart{o.Part(g.ID)}, Warning: o.Warning, Incomplete: o.Incomplete})
 	}
-	for _, p := range slices.Backward(g.Partial) { // of a member's two entries, the one with a key is the later
+	for _, p := range slices.Backward(g.Partial) { // if a member has two entries, the one with a key comes later
 		m := Manifest{Parts: []gang.OutputPart{p.OutputPart}, Warning: p.Warning}
 		if p.Key == "" {
 			m = Manifest{Deadline: p.Ended + progressTimeout.Milliseconds()}
@@ -130,14 +132,14 @@ func (r Reader) addFinalParts(ctx context.Context, g *gang.Record, all deliverie
 	return err
 }
 
-// sorted returns the newest attempt first, and its members in their order.
+// sorted returns the deliveries with the newest attempt first, and then by member.
 func (all deliveries) sorted() []Ref {
 	return slices.SortedFunc(maps.Keys(all), func(a, b Ref) int {
 		return cmp.Or(cmp.Compare(b.Attempt, a.Attempt), cmp.Compare(a.Member, b.Member))
 	})
 }
 
-// attempts returns those that have files or should have, the newest first.
+// attempts returns the attempts that have files or should have them, newest first.
 func (all deliveries) attempts() []int {
 	var attempts []int
 	for _, ref := range all.sorted() {
@@ -170,7 +172,7 @@ func (all deliveries) listing(g *gang.Record, include func(attempt int) bool) ga
 			out.UploadingUntil = max(out.UploadingUntil, m.Deadline)
 		} else if m.Deadline != 0 {
 			m.Warning = "files are missing, because its node has not finished uploading them; it may be down, busy or cut off from the blob store"
-			m.Incomplete = !redone(g, ref.Attempt)
+			m.Incomplete = !succeededAfterRestart(g, ref.Attempt)
 		}
 		out.Incomplete = out.Incomplete || m.Incomplete
 		if m.Warning != "" {
@@ -180,27 +182,28 @@ func (all deliveries) listing(g *gang.Record, include func(attempt int) bool) ga
 	return out
 }
 
-// redone reports whether a gang has succeeded after starting without a checkpoint, so that its output should need nothing from an earlier attempt.
-func redone(g *gang.Record, attempt int) bool {
+// succeededAfterRestart reports whether a gang succeeded after it restarted without a checkpoint, at some point after
+// the given attempt. Its output should then need nothing from that attempt.
+func succeededAfterRestart(g *gang.Record, attempt int) bool {
 	startedOver := func(a gang.Attempt) bool { return a.N >= attempt && a.N < g.Attempt && a.SavedStep == 0 }
 	return g.State == gang.Succeeded && slices.ContainsFunc(g.Attempts, startedOver)
 }
 
-// place says where a part goes in an output whose newest attempt is given.
-func place(part gang.OutputPart, of Ref, newest int, g *gang.Record) gang.OutputPart {
-	part.Attempt = of.Attempt
-	part.Member = of.Member
-	part.Suffix = gang.MemberSuffix(of.Member)
+// place sets the folder and suffix under which a part appears in the merged output. newest is the output's newest attempt.
+func place(part gang.OutputPart, ref Ref, newest int, g *gang.Record) gang.OutputPart {
+	part.Attempt = ref.Attempt
+	part.Member = ref.Member
+	part.Suffix = gang.MemberSuffix(ref.Member)
 	part.Folder = ""
-	earlier := fmt.Sprintf(".attempt-%d", of.Attempt)
+	earlier := fmt.Sprintf(".attempt-%d", ref.Attempt)
 	switch {
-	case part.Checkpoint && of.Attempt < newest:
+	case part.Checkpoint && ref.Attempt < newest:
 		part.Folder = gang.CheckpointFolder + earlier
-	case part.Checkpoint && g.SucceededIn(of.Attempt):
+	case part.Checkpoint && g.SucceededIn(ref.Attempt):
 		part.Folder = gang.CheckpointFolder
-	case of.Attempt < newest && of.Member == 0:
+	case ref.Attempt < newest && ref.Member == 0:
 		part.Suffix = earlier
-	case of.Attempt < newest:
+	case ref.Attempt < newest:
 		part.Suffix = earlier + part.Suffix
 	}
 	return part

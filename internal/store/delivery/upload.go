@@ -14,22 +14,22 @@ import (
 )
 
 const (
-	// progressTimeout is how long readers wait for an upload after its last sign of life.
+	// progressTimeout is how long readers wait for an upload after its last progress report.
 	progressTimeout  = time.Minute
 	progressInterval = progressTimeout / 3
 )
 
 // PutArchive stores a listing as a tar archive among the results of a gang. Files that cannot be read are skipped.
-func PutArchive(ctx context.Context, to *blob.Store, of gang.ID, files *dirtar.Listing) (gang.Artifact, error) {
+func PutArchive(ctx context.Context, to *blob.Store, id gang.ID, files *dirtar.Listing) (gang.Artifact, error) {
 	for {
-		a, err := pieces.Put(ctx, to, gang.ResultPrefix(of), func(w *pieces.Writer) error { return files.Pack(ctx, w) })
+		a, err := pieces.Put(ctx, to, gang.ResultPrefix(id), func(w *pieces.Writer) error { return files.Pack(ctx, w) })
 		if !errors.Is(err, dirtar.ErrPackAgain) { // each round skips one more file
 			return a, err
 		}
 	}
 }
 
-// Upload is a delivery that is on its node.
+// Upload is a delivery whose files are still on the member's node.
 type Upload struct {
 	Ref
 	// Files is the output. Checkpoint has the files of the checkpoint directories, unless they are stored as a checkpoint.
@@ -62,8 +62,9 @@ func (u Upload) Put(ctx context.Context, to *blob.Store) error {
 	return to.Replace(ctx, u.key(), gang.Encode(m), "application/json")
 }
 
-// Announce tells readers to wait for a delivery, until ctx ends. It begins after a delay, which spares
-// a short upload the request: readers also wait for one that the gang's record expects.
+// Announce periodically writes a progress report, which makes readers wait for the delivery, until ctx ends. The
+// first report is written after delay, so a short upload needs none: readers also wait for any upload that the gang's
+// record expects.
 func Announce(ctx context.Context, to *blob.Store, r Ref, delay time.Duration) {
 	for retry.Sleep(ctx, delay) == nil {
 		m := Manifest{Deadline: gang.Millis(time.Now().Add(progressTimeout))}

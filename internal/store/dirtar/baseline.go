@@ -16,7 +16,7 @@ import (
 // Its keys are those of nameKey and identityKey.
 type Baseline map[string]stamp
 
-// stamp is zero for a directory, whose entries are compared one by one.
+// stamp records the state of one entry. It is zero for a directory, whose entries are compared one by one.
 type stamp struct {
 	Bytes    int64 `json:"b,omitempty"`
 	Modified int64 `json:"m,omitempty"` // Unix nanoseconds
@@ -24,13 +24,13 @@ type stamp struct {
 	// Excluded marks an entry that is never listed, whatever is written to it or below it.
 	Excluded bool `json:"x,omitempty"`
 
-	// The stamp of "." describes the whole directory.
+	// The remaining fields are set only in the stamp of ".", and describe the whole directory.
 
 	// User is the ranks' user ID. Unless that is root, root's entries are omitted.
 	User *int `json:"o,omitempty"`
 	// Home marks a home directory, in which tools keep their settings, credentials and caches under hidden names.
 	Home bool `json:"h,omitempty"`
-	// OnlyNew marks a directory whose earlier files are not the program's, so that changes to them are omitted too.
+	// OnlyNew marks a directory whose existing files do not belong to the program, so changes to them are omitted too.
 	OnlyNew bool `json:"n,omitempty"`
 	// KeepsCaches marks a directory that is only for results, so that nothing in it is omitted as a cache.
 	KeepsCaches bool `json:"k,omitempty"`
@@ -38,7 +38,8 @@ type stamp struct {
 	Overlay bool `json:"l,omitempty"`
 }
 
-// nameKey is a name that survives JSON, which replaces invalid UTF-8. No name begins with a slash.
+// nameKey returns the key for a name. It quotes invalid UTF-8, which JSON would replace. The leading slash prevents a
+// clash, because no name begins with one.
 func nameKey(name string) string {
 	if utf8.ValidString(name) {
 		return name
@@ -46,7 +47,8 @@ func nameKey(name string) string {
 	return fmt.Sprintf("/%q", name)
 }
 
-// identityKey stands for a file under any name. The time tells it from a later file with the same inode.
+// identityKey returns a key that identifies a file regardless of its name. The modification time distinguishes it
+// from a later file that reuses the inode.
 func identityKey(info fs.FileInfo) string {
 	return fmt.Sprintf("/%d-%d", inode(info), info.ModTime().UnixNano())
 }
@@ -58,7 +60,7 @@ func stampOf(info fs.FileInfo) stamp {
 	return stamp{Bytes: info.Size(), Modified: info.ModTime().UnixNano(), Changed: changeTime(info)}
 }
 
-// NewBaseline records a directory that was just filled. It gives each file a past modification time of its own,
+// NewBaseline records a directory that was just filled. It gives each file a distinct modification time in the past,
 // so that neither a write within the clock's resolution nor a rename over another file goes unnoticed.
 func NewBaseline(dir *os.Root) (Baseline, error) {
 	b := Baseline{".": {}}
@@ -85,9 +87,9 @@ func NewBaseline(dir *os.Root) (Baseline, error) {
 	})
 }
 
-// Record adds the entries of dir that the baseline does not omit, and changes nothing in it.
+// Record adds the entries of dir that the baseline does not omit. Unlike NewBaseline, it does not modify dir.
 func (b Baseline) Record(dir *os.Root) error {
-	if !b.Has(".") { // an empty baseline would be stored as none
+	if !b.Has(".") { // an empty baseline would be stored as if there were no baseline
 		b["."] = stamp{}
 	}
 	return Walk(dir, func(name string, _ fs.DirEntry) (bool, error) {
@@ -110,7 +112,8 @@ func (b Baseline) add(dir *os.Root, name string) error {
 	return err
 }
 
-// Exclude omits names, with all that is below them. Their parents count as existing, because mount points are created later.
+// Exclude omits names, and everything below them. Their parents are recorded as existing, because mount points are
+// created later.
 func (b Baseline) Exclude(names ...string) {
 	for _, name := range names {
 		b[nameKey(path.Clean(name))] = stamp{Excluded: true}
@@ -125,8 +128,8 @@ func (b Baseline) ExcludeFile(info fs.FileInfo) {
 	b[identityKey(info)] = stamp{Excluded: true}
 }
 
-// ExcludeRoot omits what belongs to root, unless the ranks run as root. Nomad and the keeper add such
-// files at any time, and a rank may be able to rename one that it cannot read.
+// ExcludeRoot omits entries owned by root, unless the ranks run as root. Nomad and the keeper add such files at any
+// time, and a rank may be able to rename one that it cannot read.
 func (b Baseline) ExcludeRoot(ranksUID int) {
 	top := b["."]
 	top.User = &ranksUID
@@ -150,15 +153,15 @@ func (b Baseline) MarkOverlay() {
 // IsOverlay reports whether MarkOverlay was called.
 func (b Baseline) IsOverlay() bool { return b["."].Overlay }
 
-// MarkOnlyNew is for a directory that serves more than results. It omits changes to the files that Record
-// finds, and does not report the sockets and outward links that a program leaves there.
+// MarkOnlyNew marks a directory that holds more than results. The listing then omits changes to the files that Record
+// finds, and does not warn about sockets or links to the outside that a program leaves there.
 func (b Baseline) MarkOnlyNew() {
 	top := b["."]
 	top.OnlyNew = true
 	b["."] = top
 }
 
-// KeepCaches turns off the rule of isCache.
+// KeepCaches includes caches and environments, which are omitted by default (see isCache).
 func (b Baseline) KeepCaches() {
 	top := b["."]
 	top.KeepsCaches = true

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// stored returns a baseline as the spool reads it.
-func stored(t *testing.T, b Baseline) (read Baseline) {
+// roundTrip encodes and decodes a baseline, as the spool does.
+func roundTrip(t *testing.T, b Baseline) (read Baseline) {
 	must(t, json.Unmarshal(gang.Encode(b), &read))
 	return read
 }
@@ -50,7 +50,7 @@ func TestBaseline_ListsOnlyChanges(t *testing.T) {
 		must(t, program.Run())
 
 		l := new(Listing)
-		l.Add(t.Context(), Source{Root: dir, Paths: []string{dir.Name()}, Baseline: stored(t, baseline)})
+		l.Add(t.Context(), Source{Root: dir, Paths: []string{dir.Name()}, Baseline: roundTrip(t, baseline)})
 		if got := transfer(t, l); !maps.Equal(got, want) || l.Warning() != "" || l.Empty() != (len(want) == 0) {
 			t.Errorf("%s: got %v in %d entries, and warning %q; want %v", script, got, len(l.Entries), l.Warning(), want)
 		}
@@ -76,7 +76,7 @@ func TestBaseline_OmitsExcludedAndHiddenEntriesOfAHome(t *testing.T) {
 	b.MarkHome()
 	dir := tree{"mnt/data/set": "1", ".aws/token": "2", ".netrc": "3", "runs/.best": "4"}.create(t)
 	l := new(Listing)
-	l.Add(t.Context(), Source{Root: dir, Baseline: stored(t, b)})
+	l.Add(t.Context(), Source{Root: dir, Baseline: roundTrip(t, b)})
 	if got, want := transfer(t, l), (tree{"runs/.best": "4"}); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

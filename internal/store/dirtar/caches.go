@@ -9,11 +9,11 @@ import (
 )
 
 var (
-	// cacheNames are directories that tools make for themselves. A clone's .git may also hold credentials.
+	// cacheNames are directories that tools create for their own use. A clone's .git may also hold credentials.
 	cacheNames = []string{".cache", ".git", "__pycache__", "node_modules"}
 	// cacheMarkers are entries by which a directory declares itself a cache or a Conda environment.
 	cacheMarkers = []string{"CACHEDIR.TAG", "conda-meta"}
-	// venvEntries make up a virtual environment of Python. Programs sometimes write their results beside them.
+	// venvEntries make up a Python virtual environment. Programs sometimes write their results beside them.
 	venvEntries = []string{venvMarker, "bin", "etc", "include", "lib", "lib64", "man", "share", ".gitignore", ".lock", "CACHEDIR.TAG"}
 )
 

@@ -49,9 +49,9 @@ func list(t *testing.T, dirs ...*os.Root) *Listing {
 	return l
 }
 
-type uncut struct{ io.Writer }
+type noopCutter struct{ io.Writer }
 
-func (uncut) Cut() {}
+func (noopCutter) Cut() {}
 
 // transfer packs each listing, and returns the result of unpacking all into one directory.
 // The name of an empty directory ends with a slash there.
@@ -63,7 +63,7 @@ func transfer(t *testing.T, listings ...*Listing) tree {
 		err := ErrPackAgain
 		for errors.Is(err, ErrPackAgain) {
 			archive.Reset()
-			err = l.Pack(t.Context(), uncut{&archive})
+			err = l.Pack(t.Context(), noopCutter{&archive})
 		}
 		must(t, errors.Join(err, unpack(&archive, into, ".other")))
 	}
@@ -107,11 +107,11 @@ func TestPack_KeepsAnyNameAndEmptyDirectories(t *testing.T) {
 	}
 }
 
-func TestListing_SkipsWhatCannotBeStored(t *testing.T) {
+func TestListing_SkipsUnstorableEntries(t *testing.T) {
 	fifo := func(name string) error { return errors.Join(os.Remove(name), syscall.Mkfifo(name, 0o600)) }
 	for name, c := range map[string]struct {
 		files         tree
-		before, after func(name string) error // the listing
+		before, after func(name string) error // run before and after the listing
 	}{
 		"relative link":  {files: tree{"bad": "-> ../x"}},
 		"absolute link":  {files: tree{"bad": "-> $DIR/../x"}},
@@ -149,7 +149,7 @@ func TestPack_FailsOnAFullDisk(t *testing.T) {
 	must(t, err)
 	defer full.Close()
 	l := list(t, tree{"model": "weights"}.create(t))
-	if err := l.Pack(t.Context(), uncut{full}); !errors.Is(err, syscall.ENOSPC) || l.Warning() != "" {
+	if err := l.Pack(t.Context(), noopCutter{full}); !errors.Is(err, syscall.ENOSPC) || l.Warning() != "" {
 		t.Errorf("got %v with the warning %q", err, l.Warning())
 	}
 }
@@ -177,7 +177,7 @@ func TestUnpackStaysInside(t *testing.T) {
 	}
 }
 
-func TestUnpack_FollowsNoLink(t *testing.T) {
+func TestUnpack_DoesNotFollowLinks(t *testing.T) {
 	got := transfer(t, list(t, tree{"self": "-> ."}.create(t)), list(t, tree{"self/x": "-> .."}.create(t)))
 	if want := (tree{"self": "-> .", "self.other/x": "-> .."}); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
@@ -205,7 +205,7 @@ func TestMerge_LinksFollowRenamedTargets(t *testing.T) {
 	}
 }
 
-// The right answer is what each link read before the merge.
+// Each link must lead to the same content as before the merge.
 func TestMerge_LinksThroughDirectoryLinks(t *testing.T) {
 	a := tree{"ck/m": "a", "old/n": "a", "last": "-> old"}.create(t)
 	b := tree{"ck/m": "b", "ck/n": "c", "last": "-> ck", "latest": "-> ck", "m": "-> latest/m", "n": "-> last/n", "loop": "-> loop/x"}.create(t)
@@ -229,7 +229,7 @@ func TestPack_KeepsPrivateFilesPrivate(t *testing.T) {
 		must(t, source.WriteFile(mode.String(), nil, mode))
 	}
 	var archive bytes.Buffer
-	must(t, list(t, source).Pack(t.Context(), uncut{&archive}))
+	must(t, list(t, source).Pack(t.Context(), noopCutter{&archive}))
 	into := tree{}.create(t)
 	must(t, unpack(&archive, into, ""))
 	for mode, want := range modes {

@@ -5,15 +5,16 @@ import (
 	"path"
 )
 
-// lastFolder keeps the folder of the latest file open. An os.Root opens every folder on the way to a file,
-// which costs more than reading a small one, and the files of a folder mostly follow each other.
+// lastFolder keeps the folder of the most recent file open. An os.Root opens every folder on the path to a file,
+// which costs more than reading a small file, and consecutive files are usually in the same folder.
 type lastFolder struct {
 	root *os.Root
 	name string
 	open *os.Root // nil at first
 }
 
-// locate returns the folder that has a path below root, and the name within it. The folder is valid until the next call.
+// locate splits name, a path below root, into its open parent folder and its base name. The folder is valid until the
+// next call.
 func (f *lastFolder) locate(root *os.Root, name string) (folder *os.Root, base string, err error) {
 	parent := path.Dir(name)
 	if f.open == nil || f.root != root || f.name != parent {

@@ -10,7 +10,8 @@ import (
 // pendingLinks holds back the symbolic links of one tree that is merged into another. A collision
 // may rename a link's target, and the link would then lead to the other tree's file.
 type pendingLinks struct {
-	// The keys are names before the merge.
+	// targets maps links to their targets, and renamed maps entries to their merged names. Both are keyed by the name
+	// before the merge.
 	targets, renamed map[string]string
 }
 
@@ -18,7 +19,7 @@ func newPendingLinks() pendingLinks {
 	return pendingLinks{targets: make(map[string]string), renamed: make(map[string]string)}
 }
 
-// record notes the name that an entry got.
+// record stores the name that an entry has after the merge.
 func (p pendingLinks) record(name, merged string) {
 	if name != merged {
 		p.renamed[name] = merged
@@ -37,7 +38,7 @@ func (p pendingLinks) mergedName(name string) string {
 // maxHops is Linux's limit on the links in one path.
 const maxHops = 40
 
-// resolveParents returns name without links among its parents.
+// resolveParents returns name with any links among its parent directories resolved.
 func (p pendingLinks) resolveParents(name string) string {
 	for range maxHops {
 		parent := path.Dir(name)
@@ -52,7 +53,7 @@ func (p pendingLinks) resolveParents(name string) string {
 	return name
 }
 
-// flush calls create with each link's corrected target. A link comes after those that it leads through.
+// flush calls create with each link's corrected target. A link is created after the links that its target passes through.
 func (p pendingLinks) flush(create func(name, target string)) {
 	created := make(map[string]bool)
 	var visit func(name string)

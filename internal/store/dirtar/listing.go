@@ -15,10 +15,10 @@ import (
 // maxNamed is how many skipped entries a warning names.
 const maxNamed = 5
 
-// maxPathBytes leaves room below PATH_MAX for the directory into which an archive is unpacked.
+// maxPathBytes is below PATH_MAX, to allow for the path of the directory into which an archive is unpacked.
 const maxPathBytes = 3072
 
-// The reasons for skipping an entry that has no content of its own.
+// The reasons for skipping an entry that has no content, so that no data is lost.
 var (
 	errSpecial     = errors.New("a socket, FIFO or device")
 	errLinkOutside = errors.New("a link to the outside")
@@ -34,7 +34,7 @@ type Source struct {
 	Root *os.Root
 	// Paths are the absolute paths by which its links may refer to it.
 	Paths []string
-	// Suffix is appended to a name under which an earlier source has different content.
+	// Suffix is appended to an entry's name if an earlier source has different content under that name.
 	Suffix string
 	// Baseline, if set, limits the listing to what is new or changed.
 	Baseline Baseline
@@ -44,15 +44,15 @@ type Source struct {
 
 // Entry is a file, link or directory.
 type Entry struct {
-	Name  string // in the archive
+	Name  string // the name in the archive
 	Bytes int64
 	Type  fs.FileMode
 
 	root         *os.Root
 	path, target string
-	// hasOmitted is true for a directory with an entry that is no output.
+	// hasOmitted is true for a directory that contains an omitted entry.
 	hasOmitted bool
-	// failed is true once Pack has skipped it.
+	// failed is true once Pack has skipped the entry.
 	failed bool
 }
 
@@ -66,7 +66,7 @@ func (e *Entry) open(last *lastFolder) (*os.File, error) {
 
 // Listing merges sources into one tree, and records the entries that cannot be stored.
 type Listing struct {
-	// Entries has each directory before its content.
+	// Entries lists each directory before its content.
 	Entries []*Entry
 
 	byName  map[string]*Entry
@@ -77,8 +77,8 @@ type Listing struct {
 	incomplete bool
 }
 
-// Add lists a source, and takes over its root. It works breadth first, so that a deep cache cannot
-// use up MaxEntries before the files at the top.
+// Add lists a source, and takes ownership of its root. It works breadth first, so that a deep cache cannot use up
+// MaxEntries before the files at the top.
 func (l *Listing) Add(ctx context.Context, s Source) {
 	l.roots = append(l.roots, s.Root)
 	if l.byName == nil {
@@ -111,8 +111,11 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 				l.Skip(e.Name, fmt.Errorf("more than %d entries", MaxEntries))
 			} else if e.Type == fs.ModeSymlink {
 				links.targets[e.path] = e.target
-			} else if insert(e); e.Type.IsDir() {
-				queue = append(queue, e)
+			} else {
+				insert(e)
+				if e.Type.IsDir() {
+					queue = append(queue, e)
+				}
 			}
 		}
 	}
@@ -154,7 +157,7 @@ func (e *Entry) inspect(last *lastFolder, paths []string) error {
 	return err
 }
 
-// insert gives e a free name, unless an equal entry is listed. Directories are merged.
+// insert adds e under an unused name, unless an equal entry is already listed. Directories are merged.
 func (l *Listing) insert(ctx context.Context, e *Entry, suffix string) {
 	e.Name = firstName(e.Name, suffix, func(name string) bool {
 		o := l.byName[name]
@@ -170,7 +173,7 @@ func (l *Listing) insert(ctx context.Context, e *Entry, suffix string) {
 // Skip records that an entry is not stored.
 func (l *Listing) Skip(name string, reason error) {
 	if e, ok := reason.(*fs.PathError); ok {
-		reason = e.Err // without the node's path
+		reason = e.Err // drop the path on the node
 	}
 	if !hasNoContent(reason) {
 		l.incomplete = true
@@ -205,14 +208,15 @@ func (l *Listing) Close() {
 	}
 }
 
-// dropUnchanged removes the directories of a source in which nothing is listed, unless the program has left
-// them new and empty. An overlay, for example, copies an image's directory for a cache or a deletion in it.
+// dropUnchanged removes a source's directories that have no listed entries, except those that the program created and
+// left empty. For example, an overlay copies up an image's directory when a cache is created or a file is deleted in
+// it.
 func (l *Listing) dropUnchanged(s Source) {
 	occupied := make(map[string]bool)
 	emptied := make(map[string]bool)
 	for _, e := range slices.Backward(l.Entries) {
-		isNoResult := s.Baseline.Has(e.path) || e.hasOmitted || emptied[e.Name] || s.Omit != nil
-		if isNoResult && e.root == s.Root && e.Type.IsDir() && !occupied[e.Name] {
+		droppable := s.Baseline.Has(e.path) || e.hasOmitted || emptied[e.Name] || s.Omit != nil
+		if droppable && e.root == s.Root && e.Type.IsDir() && !occupied[e.Name] {
 			delete(l.byName, e.Name)
 			emptied[path.Dir(e.Name)] = true
 		} else {
@@ -221,7 +225,8 @@ func (l *Listing) dropUnchanged(s Source) {
 	}
 }
 
-// skipLinksToUnchanged removes the links that would dangle because of the baseline. Each must follow those that it leads through.
+// skipLinksToUnchanged removes the links that would dangle because the baseline omits their targets. In entries, each
+// link must come after the links that its target passes through.
 func (l *Listing) skipLinksToUnchanged(s Source, entries []*Entry, links pendingLinks) {
 	for _, e := range entries {
 		to := links.resolveParents(path.Join(path.Dir(e.path), links.targets[e.path]))

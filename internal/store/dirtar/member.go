@@ -8,21 +8,21 @@ import (
 	"os"
 )
 
-// member merges what one member wrote in one attempt into a directory.
+// member merges the files that one member wrote in one attempt into a directory.
 type member struct {
 	dir    *os.Root
 	suffix string
 	links  pendingLinks
-	// versions has the suffixed names that the member's files have got, by their plain names.
+	// versions maps a file's plain name to the suffixed names under which the member's versions of it were stored.
 	versions map[string][]string
 
-	// folder is the latest folder of the archive that has been created, and merged is the name that it got.
+	// folder is the most recently created folder of the archive, and merged is its name after the merge.
 	folder, merged string
 	last           lastFolder
 }
 
-// unpack merges an archive while fetch streams it. A pipe holds no data, so each end has a
-// buffer that lets it work while the other does.
+// unpack merges an archive while fetch streams it. A pipe is unbuffered, so each end has a buffer, which lets both
+// work concurrently.
 func (m *member) unpack(fetch func(io.Writer) error) error {
 	r, w := io.Pipe()
 	defer r.Close()
@@ -39,7 +39,7 @@ func (m *member) unpack(fetch func(io.Writer) error) error {
 	return err
 }
 
-// unpackFile is unpack for a single file.
+// unpackFile is like unpack, for a single file.
 func (m *member) unpackFile(name string, size int64, executable bool, fetch func(io.Writer) error) error {
 	header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size}
 	if executable {

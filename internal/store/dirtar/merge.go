@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Merge unpacks the parts of a gang's output into dir, in their order. The first version of a file gets
-// the plain name, and each one that differs gets the suffix of its part.
+// Merge unpacks the parts of a gang's output into dir, in order. The first version of a file gets the plain name, and
+// each different version gets the suffix of its part.
 func Merge(dir *os.Root, parts []gang.OutputPart, fetch func(gang.OutputPart, io.Writer) error) error {
 	type place struct {
 		member int
@@ -38,7 +38,8 @@ func Merge(dir *os.Root, parts []gang.OutputPart, fetch func(gang.OutputPart, io
 	return nil
 }
 
-// mergeMember unpacks parts that belong together, because the links in one may lead into another.
+// mergeMember unpacks the parts that share a member, suffix and folder. They are merged together, because links in
+// one part may point into another.
 func mergeMember(dir *os.Root, parts []gang.OutputPart, versions map[string][]string, fetch func(gang.OutputPart, io.Writer) error) error {
 	suffix := cmp.Or(parts[0].Suffix, gang.MemberSuffix(parts[0].Member))
 	folder := firstName(cmp.Or(parts[0].Folder, "."), suffix, func(name string) bool {

@@ -18,14 +18,14 @@ import (
 // MaxEntries limits the files, links and subdirectories of a directory.
 const MaxEntries = 1_000_000
 
-// ErrInvalid is wrapped by errors that the content causes, so a retry cannot help.
+// ErrInvalid is wrapped by errors that are caused by the content, so a retry cannot help.
 var ErrInvalid = errors.New("invalid output")
 
 // ErrPackAgain means that a file failed halfway, so the archive is unusable. The next Pack skips that file.
 var ErrPackAgain = errors.New("a file changed or failed while it was archived")
 
 const (
-	// largeFileBytes is the size from which a file always has pieces of its own.
+	// largeFileBytes is the size from which a file never shares a piece with other files.
 	largeFileBytes = 1 << 20
 	// cutEveryBytes is the mean distance between cuts among smaller files.
 	cutEveryBytes = 4 << 20
@@ -72,14 +72,14 @@ func (l *Listing) Pack(ctx context.Context, to Cutter) error {
 	return archive.Close()
 }
 
-// standsAlone reports whether the archive is cut around an entry. That depends on the entry alone,
-// so a change in one file leaves the pieces of most others as they were.
+// standsAlone reports whether the archive is cut before and after an entry. The result depends only on the entry, so
+// a change to one file leaves the pieces of most other files unchanged.
 func (e *Entry) standsAlone() bool {
-	lot := int64(crc32.ChecksumIEEE([]byte(e.Name)) % cutEveryBytes)
-	return e.Bytes >= largeFileBytes || lot < e.Bytes+headerBytes
+	nameHash := int64(crc32.ChecksumIEEE([]byte(e.Name)) % cutEveryBytes)
+	return e.Bytes >= largeFileBytes || nameHash < e.Bytes+headerBytes
 }
 
-// writer stops when ctx ends. It keeps its error, to tell it from that of a reader.
+// writer fails once ctx ends. It records its error, so that callers can distinguish write errors from read errors.
 type writer struct {
 	ctx     context.Context
 	to      io.Writer

@@ -20,8 +20,8 @@ import (
 // MaxProjectDirs limits the directories of a project.
 const MaxProjectDirs = 10 * gang.MaxProjectFiles
 
-// nodeFaults are the errors of an extraction that another node might not have.
-var nodeFaults = []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EIO, syscall.EROFS, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE}
+// nodeErrors are the extraction errors that are caused by the node rather than by the archive.
+var nodeErrors = []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EIO, syscall.EROFS, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE}
 
 // ErrProject is wrapped if a project's archive is malformed or exceeds a limit.
 var ErrProject = errors.New("invalid project archive")
@@ -38,8 +38,8 @@ type Project struct {
 	files, dirs int
 	bytes       int64
 	last        lastFolder
-	// made is the directory of the latest file, which therefore exists.
-	made string
+	// lastDir is the directory of the most recent file, which is therefore known to exist.
+	lastDir string
 }
 
 // Unpack extracts the archive while fetch streams it. An error of fetch is returned unchanged.
@@ -52,7 +52,7 @@ func (p *Project) Unpack(fetch func(io.Writer) error) error {
 	if _, fetchErr := io.Copy(io.Discard, compressed); fetchErr != nil {
 		return fetchErr
 	}
-	if errno, _ := errors.AsType[syscall.Errno](err); err == nil || slices.Contains(nodeFaults, errno) {
+	if errno, _ := errors.AsType[syscall.Errno](err); err == nil || slices.Contains(nodeErrors, errno) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrProject, err)
@@ -60,7 +60,7 @@ func (p *Project) Unpack(fetch func(io.Writer) error) error {
 
 func decompress(to io.Writer, compressed stage) error {
 	plain, err := gzip.NewReader(compressed.Reader)
-	if errors.Is(err, io.EOF) { // it would pass for an archive without entries
+	if errors.Is(err, io.EOF) { // io.EOF would look like an archive without entries
 		return io.ErrUnexpectedEOF
 	} else if err != nil {
 		return err
@@ -83,7 +83,7 @@ func (p *Project) skips(name string) bool {
 }
 
 func (p *Project) read(plain io.Reader) error {
-	limited := &io.LimitedReader{R: plain, N: 2 * gang.MaxProjectBytes} // also bounds the headers that create nothing
+	limited := &io.LimitedReader{R: plain, N: 2 * gang.MaxProjectBytes} // also limits headers that create no entry
 	for archive := tar.NewReader(limited); ; {
 		header, err := archive.Next()
 		if errors.Is(err, io.EOF) {
@@ -132,11 +132,11 @@ func (p *Project) entry(content io.Reader, header *tar.Header) error {
 }
 
 func (p *Project) create(content io.Reader, header *tar.Header, name string) error {
-	if dir := path.Dir(name); dir != p.made {
+	if dir := path.Dir(name); dir != p.lastDir {
 		if err := p.mkdirAll(dir); err != nil {
 			return err
 		}
-		p.made = dir
+		p.lastDir = dir
 	}
 	parent, base, err := p.last.locate(p.Dir, name)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"io"
 )
 
-// stageBytes is how much one stage of an extraction hands to the next at once.
+// stageBytes is the size of the buffers between the stages of an extraction.
 const stageBytes = 512 << 10
 
 // stage reads what a goroutine produces, so that downloading, decompressing and writing files overlap.
@@ -16,7 +16,7 @@ type stage struct {
 	done chan struct{}
 }
 
-// startStage calls produce, whose error ends the stage's content.
+// startStage runs produce in a goroutine. The stage's reader returns its output, followed by its error.
 func startStage(produce func(io.Writer) error) stage {
 	r, w := io.Pipe()
 	s := stage{Reader: bufio.NewReaderSize(r, stageBytes), pipe: r, done: make(chan struct{})}

@@ -72,7 +72,7 @@ func (m *member) unpackEntry(content io.Reader, header *tar.Header) error {
 	return nil
 }
 
-// makeFolder creates a folder of the archive and its parents, and returns its merged name. That never leads through a link.
+// makeFolder creates a folder of the archive and its parents, and returns its merged name, which never passes through a link.
 func (m *member) makeFolder(name string) (string, error) {
 	if name == m.folder {
 		return m.merged, nil

@@ -24,7 +24,7 @@ import (
 
 const (
 	pieceExtension = ".piece"
-	// maxListBytes holds the pieces of more than 8 TiB.
+	// maxListBytes limits the size of a piece list. It is enough for an archive of more than 8 TiB.
 	maxListBytes = 64 << 20
 )
 
@@ -41,7 +41,7 @@ type list struct {
 
 func isList(key string) bool { return path.Ext(key) == gang.PiecesExtension }
 
-// readList returns the pieces of an archive. They are always in the folder of the list, whatever that says.
+// readList returns the pieces of an archive. Their keys are always in the list's folder, whatever the list contains.
 func readList(ctx context.Context, from *blob.Store, key string) ([]gang.Artifact, error) {
 	content, err := from.ReadRange(ctx, key, 0, maxListBytes)
 	if err != nil {

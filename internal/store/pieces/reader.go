@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// piecesAhead is how many pieces a sequential reader requests early, so that it does not wait for the store's latency at each.
+// piecesAhead is how many pieces a sequential reader prefetches, to hide the store's latency.
 const piecesAhead = 4
 
 // Open is like blob.Store.Open, and also joins the pieces of a list.
@@ -43,7 +43,7 @@ type joined struct {
 	objects []gang.Artifact
 	ends    []int64 // the offset at which each piece ends
 
-	// requests are for consecutive pieces. The first is the current one, which has the index.
+	// requests are the open requests for consecutive pieces. The first is for the current piece, whose number is index.
 	requests []request
 	index    int
 }
@@ -51,7 +51,7 @@ type joined struct {
 // request is a piece that is being opened.
 type request struct {
 	cancel context.CancelFunc
-	// result waits until it is open.
+	// result blocks until the piece is open.
 	result func() (io.ReadSeekCloser, error)
 }
 
@@ -69,7 +69,7 @@ func (r request) close() {
 	}
 }
 
-// open returns the body of a piece, and closes those before it.
+// open returns the body of a piece, and closes the pieces before it.
 func (j *joined) open(index int) (io.ReadSeekCloser, error) {
 	wanted := 1
 	switch {
@@ -101,7 +101,7 @@ func (j *joined) ReadAt(p []byte, offset int64) (int, error) {
 	return done, nil
 }
 
-// readPiece reads up to the end of the piece that has the offset.
+// readPiece reads from offset up to the end of the piece that contains it.
 func (j *joined) readPiece(p []byte, offset int64) (int, error) {
 	index := sort.Search(len(j.ends), func(i int) bool { return j.ends[i] > offset })
 	object := j.objects[index]
@@ -110,11 +110,11 @@ func (j *joined) readPiece(p []byte, offset int64) (int, error) {
 		j.Close() // so that the next read tries again
 		return 0, err
 	}
-	left := j.ends[index] - offset
-	if _, err := body.Seek(object.Bytes-left, io.SeekStart); err != nil {
+	remaining := j.ends[index] - offset
+	if _, err := body.Seek(object.Bytes-remaining, io.SeekStart); err != nil {
 		return 0, err
 	}
-	n, err := io.ReadFull(body, p[:min(int64(len(p)), left)])
+	n, err := io.ReadFull(body, p[:min(int64(len(p)), remaining)])
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = fmt.Errorf("%w: %s is too short", blob.ErrDamaged, object.Key)
 	}

@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	// maxPieceBytes fits one request to S3.
+	// maxPieceBytes is small enough for a piece to be sent to S3 in one request.
 	maxPieceBytes = 8 << 20
-	// parallelPieces are uploaded at once. With the one that is being filled, they bound a Writer's memory.
+	// parallelPieces is how many pieces are uploaded concurrently. A Writer holds at most these and the piece being
+	// filled in memory.
 	parallelPieces = 4
 )
 
@@ -29,11 +30,11 @@ type Writer struct {
 	store   *blob.Store
 	prefix  string
 	uploads *errgroup.Group
-	// uploading ends when an upload has failed.
+	// uploading is canceled when an upload fails.
 	uploading context.Context
 
 	whole hash.Hash
-	// hashed is closed once whole has all pieces that have been flushed. It is nil before the first.
+	// hashed is closed once every flushed piece has been added to whole. It is nil before the first flush.
 	hashed chan struct{}
 
 	bytes  int64
@@ -43,8 +44,8 @@ type Writer struct {
 	cut bool
 }
 
-// Put stores what write produces below a prefix that ends with '/', and returns once that is durable.
-// The artifact has the size and digest of the whole archive.
+// Put stores the output of write below a prefix that ends with '/', and returns once it is durable. The artifact has
+// the size and digest of the whole archive.
 func Put(ctx context.Context, to *blob.Store, prefix string, write func(*Writer) error) (gang.Artifact, error) {
 	w := &Writer{ctx: ctx, store: to, prefix: prefix, whole: sha256.New(), buffer: buffers.Get().(*bytes.Buffer)}
 	w.buffer.Reset()
@@ -100,7 +101,7 @@ func (w *Writer) flush() {
 		if previous != nil {
 			<-previous
 		}
-		w.whole.Write(full.Bytes()) // here, so that the archive is written meanwhile
+		w.whole.Write(full.Bytes()) // hash in this goroutine, so that the caller can keep writing
 		close(hashed)
 		a, err := w.store.PutContent(w.uploading, w.prefix, bytes.NewReader(full.Bytes()), pieceExtension, "application/octet-stream")
 		p.SHA256 = a.SHA256

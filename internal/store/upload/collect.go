@@ -11,11 +11,12 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// Any agent stores uploads, while the leader collects them. Put writes its hold and then looks for the
-// collector's mark, and Collect writes its mark and then looks for holds, so at least one sees the other.
+// collectingSuffix marks a file that is being collected. Any agent can store an upload while the leader collects the
+// same file. Put writes its hold and then checks for this marker, and Collect writes the marker and then checks for
+// holds, so at least one sees the other.
 const collectingSuffix = ".collecting"
 
-// hold writes a hold, and waits for a collection of its file that is in progress.
+// hold writes a hold marker, and then waits for any collection of the same file to finish.
 func (s Store) hold(ctx context.Context, key string) error {
 	if err := s.Blobs.Mark(ctx, key); err != nil {
 		return err
@@ -46,7 +47,8 @@ func (s Store) Collect(ctx context.Context, now time.Time, key string) (deleted 
 	return !held, s.Blobs.Remove(ctx, key+collectingSuffix)
 }
 
-// Spare replaces the repetition of a Collect that may have failed, if a gang uses the file now.
+// CancelCollect removes the marker that a failed Collect may have left. Call it instead of repeating Collect if a
+// gang has since started to use the file.
 func (s Store) Spare(ctx context.Context, key string) error {
 	return s.Blobs.Remove(ctx, key+collectingSuffix)
 }
@@ -67,13 +69,13 @@ func (s Store) held(ctx context.Context, now time.Time, key string) (bool, error
 
 // isOld reports whether the holds in a day's folder have expired.
 func isOld(folder string, now time.Time) bool {
-	began, err := time.Parse(time.DateOnly, path.Base(folder))
-	return err == nil && now.Sub(began) >= holdDays*day
+	start, err := time.Parse(time.DateOnly, path.Base(folder))
+	return err == nil && now.Sub(start) >= holdDays*day
 }
 
-// ExpireHolds removes what is left of old uploads, after it has passed the key of each file to release.
-// The folders of earlier releases stay for as long as a gang uses a file in them, so it skips those
-// in done, and adds the ones that it has finished.
+// ExpireHolds removes the markers of expired uploads, after passing the key of each file to release. Day folders
+// written by earlier releases remain for as long as a gang uses a file in them. To avoid rescanning them, it skips
+// the folders in done, and adds the folders that it finishes.
 func (s Store) ExpireHolds(ctx context.Context, now time.Time, done map[string]bool, release func(key string) error) error {
 	folders, err := s.Blobs.Subfolders(ctx, root)
 	errs := []error{err}

@@ -1,13 +1,13 @@
-// Package upload keeps the files that users upload for their gangs in the blob store.
+// Package upload stores the files that users upload for their gangs in the blob store.
 //
-// An owner's file is stored once, however often it is uploaded. Each upload leaves two empty objects:
+// An owner's file is stored once, however often it is uploaded. Each upload also writes two empty markers:
 //
 //	projects/OWNER/SHA256           the content
 //	uploads/DAY/OWNER/SHA256.hold   written before the content, which it protects for three UTC days
-//	uploads/DAY/OWNER/SHA256.BYTES  written after it; the owner can name the file on that day and the next
+//	uploads/DAY/OWNER/SHA256.BYTES  written after it; the owner can refer to the file on that day and the next
 //
-// A hold outlasts the right to name a file by a day, so Collect cannot race with a submission.
-// Releases up to 0.5 stored the content itself as uploads/DAY/OWNER/SHA256, where it stays.
+// A hold lasts a day longer than the owner can refer to the file, so Collect cannot race with a submission. Releases
+// up to 0.5 stored the content itself as uploads/DAY/OWNER/SHA256, where it stays.
 package upload
 
 import (
@@ -34,14 +34,14 @@ const (
 	holdSuffix  = ".hold"
 	day         = 24 * time.Hour
 	holdDays    = 3
-	// maxDailyFiles bounds the listing that each upload and submission needs.
+	// maxDailyFiles limits an owner's files per day, because each upload and submission lists them.
 	maxDailyFiles    = 10_000
 	spoolBufferBytes = 256 << 10
 )
 
 var errTooLarge = fmt.Errorf("the file exceeds the limit of %d MiB", gang.MaxFileBytes>>20)
 
-// Store keeps uploads by owner, which is a tenant, or empty for operators.
+// Store holds uploaded files by owner. The owner is a tenant's name, or empty for operators.
 type Store struct {
 	Blobs *blob.Store
 	// DailyBytes limits what one owner stores per UTC day. Concurrent uploads can overshoot it.
@@ -53,7 +53,7 @@ func ownerFolder(owner string) string { return fmt.Sprintf("t%x/", owner) }
 
 func dayFolder(at time.Time) string { return root + at.UTC().Format(time.DateOnly) + "/" }
 
-// contentKey returns where the file is stored that a key below a day's folder stands for.
+// contentKey returns the key of the content that a key in a day's folder refers to.
 func contentKey(key string) string {
 	if path.Ext(key) == "" {
 		return key
@@ -75,7 +75,7 @@ func (s Store) uploaded(ctx context.Context, at time.Time, owner string) (map[st
 		if isReceipt {
 			file.Bytes, err = strconv.ParseInt(size, 10, 64)
 			if err != nil {
-				continue // a hold
+				continue // a hold marker
 			}
 		}
 		files[sum] = file
@@ -135,7 +135,7 @@ func (s Store) checkQuota(ctx context.Context, now time.Time, owner, sum string,
 	return nil
 }
 
-// Available returns the files that the owner can name in a submission, by SHA-256.
+// Available returns the files that the owner can refer to in a submission, by SHA-256.
 func (s Store) Available(ctx context.Context, now time.Time, owner string) (map[string]gang.Artifact, error) {
 	files := make(map[string]gang.Artifact)
 	for _, at := range []time.Time{now.Add(-day), now} {

@@ -30,7 +30,7 @@ func put(t *testing.T, s Store, at time.Time, owner, content string) gang.Artifa
 	return a
 }
 
-func TestOnlyTheOwnerCanNameAnUpload(t *testing.T) {
+func TestAvailable_ListsOnlyTheOwnersUploads(t *testing.T) {
 	s := newStore(t)
 	a := put(t, s, noon, "team/a", "")
 	for _, c := range []struct {
@@ -68,7 +68,7 @@ func TestAFileIsStoredOnce(t *testing.T) {
 	}
 }
 
-func TestCollectSparesAFileThatCanStillBeNamed(t *testing.T) {
+func TestCollect_KeepsAFileThatIsStillAvailable(t *testing.T) {
 	s := newStore(t)
 	a := put(t, s, noon, "a", "project")
 	for days, want := range []bool{false, false, false, true} {

@@ -30,8 +30,8 @@ func Hang(t testing.TB, dir string) (resume func()) {
 		if err := os.Rename(saved, id); err != nil {
 			t.Error(err)
 		}
-		// Opening the FIFO wakes its readers, which find no ID, as during a remount. It is repeated
-		// for a reader that had found the FIFO, but was not waiting yet.
+		// Opening the FIFO wakes its readers, which find no ID, as during a remount. Keep opening it, in case a
+		// reader has looked up the FIFO but is not yet blocked on it.
 		go func() {
 			for ended := false; !ended; time.Sleep(10 * time.Millisecond) {
 				ended = t.Context().Err() != nil

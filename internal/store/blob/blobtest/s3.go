@@ -18,17 +18,17 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 )
 
-// Bucket is its name.
+// Bucket is the name of the server's only bucket.
 const Bucket = "videos"
 
-// S3 is a server on loopback with one bucket, and the way to it.
+// S3 is an S3 server on loopback with one bucket, and a queue of faults to inject for each HTTP method.
 type S3 struct {
-	// URL is that of the bucket, for blob.Open.
+	// URL is the bucket's URL, for blob.Open.
 	URL string
 
 	objects *s3mem.Backend
 	server  http.Handler
-	// writing is held by one write at a time, from its condition to its end.
+	// writing serializes writes, so that a conditional write is atomic.
 	writing sync.Mutex
 
 	mu     sync.Mutex
@@ -56,21 +56,21 @@ func StartS3(t testing.TB) *S3 {
 		t.Fatal(err)
 	}
 	s.server = gofakes3.New(s.objects).Server()
-	way := httptest.NewServer(s)
-	t.Cleanup(way.Close)
-	s.URL = "s3://" + Bucket + "?region=us-east-1&use_path_style=true&endpoint=" + way.URL
+	listener := httptest.NewServer(s)
+	t.Cleanup(listener.Close)
+	s.URL = "s3://" + Bucket + "?region=us-east-1&use_path_style=true&endpoint=" + listener.URL
 	return s
 }
 
-// Plan says what happens to the next requests of a method, one after another; nil lets one pass.
-// It replaces what was planned for that method.
+// Plan sets the faults to inject into the next requests of a method, one per request. A nil fault lets its request
+// through. Plan replaces any earlier plan for that method.
 func (s *S3) Plan(method string, faults ...Fault) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.faults[method] = faults
 }
 
-// Planned is how much of the plan for a method has not happened yet.
+// Planned returns how many of a method's planned faults are still pending.
 func (s *S3) Planned(method string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,16 +96,16 @@ func (s *S3) next(method string) (f Fault) {
 	return f
 }
 
-// serve has gofakes3 answer, and adds what it lacks: it knows the condition If-None-Match of
-// PutObject, but not that of CompleteMultipartUpload, and no body in chunks without signatures,
-// which is what the client sends over plain HTTP.
+// serve passes a request to gofakes3, and adds two features that it lacks. gofakes3 supports If-None-Match on
+// PutObject, but not on CompleteMultipartUpload. It also cannot decode unsigned chunked bodies, which the client
+// sends over plain HTTP.
 func (s *S3) serve(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodPut || r.Method == http.MethodPost {
 		s.writing.Lock()
 		defer s.writing.Unlock()
 	}
 	sent := r.Body
-	defer io.Copy(io.Discard, sent) // what follows the last chunk: who has not read all does not learn that the client left
+	defer io.Copy(io.Discard, sent) // drain the trailer: net/http detects a client's disconnect only after the whole body is read
 	if strings.Contains(r.Header.Get("Content-Encoding"), "aws-chunked") {
 		r.Body = io.NopCloser(httputil.NewChunkedReader(bufio.NewReader(r.Body)))
 		r.Header.Set("Content-Length", r.Header.Get("X-Amz-Decoded-Content-Length"))
@@ -125,10 +125,10 @@ func (s *S3) has(key string) bool {
 	return err == nil
 }
 
-// Fault is what happens to a request on its way to the server, or to the answer on its way back.
+// Fault intercepts a request on its way to the server, or the response on its way back.
 type Fault func(server http.Handler, w http.ResponseWriter, r *http.Request)
 
-// Refuse answers with an S3 error, and the server never hears of the request.
+// Refuse responds with an S3 error, without forwarding the request to the server.
 func Refuse(status int, code string) Fault {
 	return func(_ http.Handler, w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -137,31 +137,31 @@ func Refuse(status int, code string) Fault {
 	}
 }
 
-// CutRequest has the server get half of a body, and breaks the connection.
+// CutRequest forwards half of the request body to the server, and then breaks the connection.
 func CutRequest(server http.Handler, _ http.ResponseWriter, r *http.Request) {
 	r.Body = io.NopCloser(io.LimitReader(r.Body, r.ContentLength/2))
 	server.ServeHTTP(httptest.NewRecorder(), r)
 	panic(http.ErrAbortHandler)
 }
 
-// CutAnswer has the server do what it is asked, and breaks the connection after half of the
-// answer's body, or before the answer where that has none.
+// CutResponse lets the server execute the request, and breaks the connection halfway through the response body. If
+// the response has no body, it sends nothing.
 func CutAnswer(server http.Handler, w http.ResponseWriter, r *http.Request) {
-	answer := httptest.NewRecorder()
-	server.ServeHTTP(answer, r)
-	if size := answer.Body.Len(); size > 0 {
-		for name, values := range answer.Header() {
+	response := httptest.NewRecorder()
+	server.ServeHTTP(response, r)
+	if size := response.Body.Len(); size > 0 {
+		for name, values := range response.Header() {
 			w.Header()[name] = values
 		}
 		w.Header().Set("Content-Length", strconv.Itoa(size))
-		w.WriteHeader(answer.Code)
-		_, _ = io.Copy(w, bytes.NewReader(answer.Body.Bytes()[:size/2]))
+		w.WriteHeader(response.Code)
+		_, _ = io.Copy(w, bytes.NewReader(response.Body.Bytes()[:size/2]))
 		_ = http.NewResponseController(w).Flush()
 	}
 	panic(http.ErrAbortHandler)
 }
 
-// Silence has the server do what it is asked, and answers nothing until the client has left.
+// NeverRespond lets the server execute the request, and then blocks until the client disconnects.
 func Silence(server http.Handler, _ http.ResponseWriter, r *http.Request) {
 	server.ServeHTTP(httptest.NewRecorder(), r)
 	<-r.Context().Done()
