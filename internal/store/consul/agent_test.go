@@ -19,8 +19,8 @@ import (
 	"github.com/gangd/gangd/internal/store/consul/consultest"
 )
 
-// patience bounds every wait in these tests.
-const patience = 30 * time.Second
+// waitTimeout limits every wait in these tests.
+const waitTimeout = 30 * time.Second
 
 // shared is the one Consul agent of a test run; each test has its own prefix
 // and agent names.
@@ -81,7 +81,7 @@ func openStore(t *testing.T, addr, agent string) *Store {
 
 type testWriter struct{ t *testing.T }
 
-// Write drops what background work says after the end of a test.
+// Write drops output that background goroutines log after the test has ended.
 func (w testWriter) Write(p []byte) (int, error) {
 	if w.t.Context().Err() == nil {
 		w.t.Log(strings.TrimSpace(string(p)))
@@ -91,7 +91,7 @@ func (w testWriter) Write(p []byte) (int, error) {
 
 func campaign(t *testing.T, s *Store) *Term {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	term, err := s.Campaign(ctx)
 	if err != nil {
@@ -117,23 +117,22 @@ func await[T any](t *testing.T, what string, c <-chan T) T {
 	select {
 	case v := <-c:
 		return v
-	case <-time.After(patience):
-		t.Fatalf("no %s after %s", what, patience)
+	case <-time.After(waitTimeout):
+		t.Fatalf("no %s after %s", what, waitTimeout)
 		panic("unreachable")
 	}
 }
 
-// lossy is a proxy before Consul that can perform transactions and lose their
-// answers, or refuse all.
-type lossy struct {
+// lossyProxy is a proxy in front of Consul. It can forward transactions and drop their responses, or refuse all requests.
+type lossyProxy struct {
 	addr string
-	// lose is how many more transactions go without an answer.
+	// lose is how many more transaction responses are dropped.
 	lose atomic.Int64
 	down atomic.Bool
 }
 
-func newLossy(t *testing.T) *lossy {
-	p := &lossy{}
+func newLossyProxy(t *testing.T) *lossyProxy {
+	p := &lossyProxy{}
 	target := &url.URL{Scheme: "http", Host: consulAddr(t)}
 	proxy := httputil.NewSingleHostReverseProxy(target)
 	proxy.ErrorLog = hclog.NewNullLogger().StandardLogger(nil)

@@ -8,7 +8,8 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// anonymousKey is among the gangs' records, but never exists. Consul checks the permission first.
+// anonymousKey is under the prefix of the gang records, but never exists. Consul checks the permission before it
+// looks for the key.
 const anonymousKey = "gangs/.doctor"
 
 // anonymous sends requests without a token or client certificate. Consul's own client cannot,
@@ -18,7 +19,7 @@ type anonymous struct {
 	kv     url.URL
 }
 
-// newAnonymous needs a configuration that api.NewClient has completed.
+// newAnonymous returns an anonymous client. conf must have been completed by api.NewClient.
 func newAnonymous(conf *api.Config) anonymous {
 	transport := conf.Transport.Clone()
 	transport.DisableKeepAlives = true
@@ -43,5 +44,5 @@ func (s *Store) AnonymousCanRead(ctx context.Context) bool {
 		return false
 	}
 	defer response.Body.Close()
-	return response.Header.Get("X-Consul-Index") != "" // only the result of a read has it, also if that is 404
+	return response.Header.Get("X-Consul-Index") != "" // only a permitted read has this header, even if its status is 404
 }

@@ -14,53 +14,52 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// lockDelay is how long Consul keeps a lock that was lost from being taken.
-// The transactions' own checks do what it is for; 0 would mean 15 s.
+// lockDelay is how long Consul prevents a lost lock from being acquired again. It is minimal, because each
+// transaction's own checks already fence off a deposed leader. Zero would select the default of 15 s.
 const lockDelay = time.Millisecond
 
 // firstEpoch is the epoch of a cluster that was never restored.
 const firstEpoch = "1"
 
-// Campaign waits until this agent leads. It tries again whatever happens, and
-// returns an error only when ctx ends. The caller must call Resign.
+// Campaign blocks until this agent is the leader. It retries after any error, and returns an error only when ctx
+// ends. The caller must call Resign on the term.
 func (s *Store) Campaign(ctx context.Context) (*Term, error) {
 	monitoring, stop := context.WithCancel(ctx)
 	defer stop()
 	go s.monitorLeader(monitoring)
-	for again := s.backoff("leader election failed"); ; {
-		term, err := s.stand(ctx)
+	for retries := s.newRetrier("leader election failed"); ; {
+		term, err := s.runCandidacy(ctx)
 		if err == nil {
 			return term, nil
 		}
-		s.electionFails.Store(true)
-		if err := again.failed(ctx, err); err != nil {
+		s.electionFailing.Store(true)
+		if err := retries.failed(ctx, err); err != nil {
 			return nil, fmt.Errorf("leader election: %w", err)
 		}
 	}
 }
 
-// ElectionFails reports whether the last attempt to stand for the lock failed.
-func (s *Store) ElectionFails() bool { return s.electionFails.Load() }
+// ElectionFailing reports whether the last attempt to compete for the lock failed with an error.
+func (s *Store) ElectionFails() bool { return s.electionFailing.Load() }
 
-// candidacy is a session that stands for the lock: what it takes to lead but
-// the lock itself.
+// candidacy holds the session and health check with which an agent competes for the lock.
 type candidacy struct {
 	store   *Store
 	checkID string
 	session string
-	refused int // times in a row, though the lock was free
+	refused int // consecutive refusals of the lock while it was free
 	// stopCheck stops refreshing the health check and the session.
 	stopCheck context.CancelFunc
 }
 
-// maxRefused is how often the lock may be refused though it is free: after its delay, or where another agent
-// takes it and gives it back. Beyond that it is for another reason.
+// maxRefused is how many times in a row a free lock may be refused before that is reported as an error. A few
+// refusals are normal: during the lock delay, or if another agent acquires and releases the lock.
 const maxRefused = 20
 
-// stand makes a session and takes the lock once it is free.
-func (s *Store) stand(ctx context.Context) (*Term, error) {
+// runCandidacy creates a session, and acquires the lock once it is free.
+func (s *Store) runCandidacy(ctx context.Context) (*Term, error) {
 	c := &candidacy{store: s, checkID: s.httpID() + ":" + rand.Text()}
-	// Those of a new cluster.
+	// Initialize the keys of a new cluster.
 	for key, value := range map[string]string{epochKey: firstEpoch, sealKey: rand.Text()} {
 		if err := s.ensure(ctx, key, value); err != nil {
 			return nil, err
@@ -72,7 +71,7 @@ func (s *Store) stand(ctx context.Context) (*Term, error) {
 	alive, stop := context.WithCancel(context.WithoutCancel(ctx))
 	c.stopCheck = stop
 	go s.keepPassing(alive, c.checkID)
-	term, err := c.win(ctx, alive)
+	term, err := c.acquire(ctx, alive)
 	if err != nil {
 		c.stopCheck()
 		c.destroySession(context.WithoutCancel(ctx))
@@ -81,8 +80,8 @@ func (s *Store) stand(ctx context.Context) (*Term, error) {
 	return term, nil
 }
 
-// win waits for the lock until ctx ends, and renews the session until alive ends.
-func (c *candidacy) win(ctx, alive context.Context) (*Term, error) {
+// acquire waits for the lock until ctx ends, and renews the session until alive ends.
+func (c *candidacy) acquire(ctx, alive context.Context) (*Term, error) {
 	if err := c.store.waitPassing(ctx, c.checkID); err != nil {
 		return nil, err
 	}
@@ -92,7 +91,7 @@ func (c *candidacy) win(ctx, alive context.Context) (*Term, error) {
 	go c.renewSession(alive)
 	for {
 		term, err := c.tryLock(ctx)
-		c.store.electionFails.Store(err != nil)
+		c.store.electionFailing.Store(err != nil)
 		if term != nil || err != nil {
 			return term, err
 		}
@@ -102,8 +101,8 @@ func (c *candidacy) win(ctx, alive context.Context) (*Term, error) {
 	}
 }
 
-// tryLock takes the lock and reads what the term begins with in one transaction. It returns
-// neither a term nor an error if another session holds the lock.
+// tryLock acquires the lock and reads the term's initial state in one transaction. It returns nil, nil if another
+// session holds the lock.
 func (c *candidacy) tryLock(ctx context.Context) (*Term, error) {
 	s := c.store
 	ops, err := Lock(s.prefix, c.session, s.identity)
@@ -115,7 +114,7 @@ func (c *candidacy) tryLock(ctx context.Context) (*Term, error) {
 		return nil, fmt.Errorf("acquire the leader lock: %w", err)
 	}
 	if len(result.Errors) > 0 {
-		return nil, c.whyRefused(ctx, result.Errors)
+		return nil, c.diagnoseRefusal(ctx, result.Errors)
 	}
 	chain, err := NewChain(s.prefix, c.session, result)
 	if err != nil {
@@ -126,9 +125,9 @@ func (c *candidacy) tryLock(ctx context.Context) (*Term, error) {
 	return t, nil
 }
 
-// whyRefused returns nil if another agent has the lock, or had it a moment
-// ago, else why this candidacy cannot have it.
-func (c *candidacy) whyRefused(ctx context.Context, refusals api.TxnErrors) error {
+// diagnoseRefusal returns nil if another agent holds the lock, or held it a moment ago. Otherwise it returns the
+// reason why this candidacy cannot acquire the lock.
+func (c *candidacy) diagnoseRefusal(ctx context.Context, refusals api.TxnErrors) error {
 	pair, _, err := c.store.get(ctx, leaderKey, &api.QueryOptions{RequireConsistent: true})
 	if err != nil || pair != nil && pair.Session != "" {
 		c.refused = 0
@@ -147,11 +146,11 @@ func (c *candidacy) whyRefused(ctx context.Context, refusals api.TxnErrors) erro
 		return fmt.Errorf("acquire the leader lock: Consul rejected the request although the lock is free: %s: check that gangd's token has the policy terraform/policies/gangd.consul.policy.hcl", refusals[0].What)
 	}
 	c.store.log.Debug("Consul refused the leader lock although it is free", "error", refusals[0].What)
-	// The lock delay, or one who took it and gave it back.
+	// The cause is probably the lock delay, or an agent that acquired and released the lock.
 	return retry.Sleep(ctx, 5*lockDelay)
 }
 
-// waitFree waits until nobody holds the lock, or for watchTime.
+// waitFree waits until the lock is free, but at most for about watchTime.
 func (c *candidacy) waitFree(ctx context.Context) error {
 	var index uint64
 	for deadline := time.Now().Add(watchTime); time.Now().Before(deadline); {
@@ -171,7 +170,7 @@ func (c *candidacy) waitFree(ctx context.Context) error {
 	return nil
 }
 
-// ensure writes a key that is not there yet.
+// ensure creates a key, unless it exists.
 func (s *Store) ensure(ctx context.Context, key, value string) error {
 	_, err := s.transact(ctx, api.TxnOps{
 		{KV: &api.KVTxnOp{Verb: api.KVCheckNotExists, Key: s.prefix + key}},
@@ -183,12 +182,12 @@ func (s *Store) ensure(ctx context.Context, key, value string) error {
 	return nil
 }
 
-// transact runs a transaction. A refusal is no error: it is in the response.
+// transact runs a transaction. If Consul rejects it, the reasons are in the response, and the error is nil.
 func (s *Store) transact(ctx context.Context, ops api.TxnOps) (*api.TxnResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	response := new(api.TxnResponse)
-	// Txn().Txn() would keep the status of a failure to itself.
+	// Use the raw client, because Txn().Txn() does not expose the HTTP status of a failure.
 	_, err := s.client.Raw().Write("/v1/txn", ops, response, new(api.WriteOptions).WithContext(ctx))
 	var status api.StatusError
 	if errors.As(err, &status) && status.Code == http.StatusConflict {
@@ -204,11 +203,11 @@ func (s *Store) transact(ctx context.Context, ops api.TxnOps) (*api.TxnResponse,
 	return response, err
 }
 
-// nextIndex is what the next query of a watch waits for. An index that went
-// backwards, as after a restore, starts the watch afresh.
-func nextIndex(last, now uint64) uint64 {
-	if now < last {
+// nextIndex returns the wait index for the next blocking query. If the index went backwards, as after a restore, it
+// returns 0 to restart the watch.
+func nextIndex(last, current uint64) uint64 {
+	if current < last {
 		return 0
 	}
-	return now
+	return current
 }

@@ -12,18 +12,18 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Limits of a transaction. Consul takes 128 operations and, by default,
-// 512 KiB of JSON, in which values are a third longer. A batch has up to gang.MaxBatch; where several
-// go together they may fill it.
+// Limits of a transaction. Consul accepts 128 operations and, by default, 512 KiB of JSON, in which base64 makes
+// values a third longer. A batch has at most gang.MaxBatch changes, and several batches may be combined up to these
+// limits.
 const (
 	maxOps              = 128
 	maxTransactionBytes = 256 << 10
-	// guards are the operations that are no change: they check the session and
-	// the epoch, advance the log's head, and write the log.
+	// guards is the number of fixed operations that precede the changes. They check the session and the epoch,
+	// advance the log's head, and write the log entry.
 	guards = 4
-	// opBytes is what an operation takes beside its key and value.
+	// opBytes is the overhead of one operation, in addition to its key and value.
 	opBytes = 100
-	// logSlots is how many transactions the log remembers.
+	// logSlots is how many transactions the change log retains.
 	logSlots = 4096
 )
 
@@ -34,7 +34,7 @@ const (
 	guardHead
 )
 
-// logHead and logEntry are how the log lies in Consul.
+// logHead and logEntry are the stored forms of the change log's head and entries.
 type logHead struct {
 	N     uint64     `json:"n"`
 	Fence gang.Fence `json:"fence"`
@@ -45,11 +45,12 @@ type logEntry struct {
 	Keys []string `json:"keys"`
 }
 
-// slotKey is where the log tells of transaction n.
+// slotKey returns the key of the log entry for transaction n.
 func slotKey(n uint64) string { return fmt.Sprintf("%s%d", logPrefix, n%logSlots) }
 
-// Chain is what a term knows of its place in Consul: it builds transactions, each of
-// which finds what the one before left, and reads what Consul answers. It does no I/O.
+// Chain builds a term's transactions and interprets Consul's responses. It does no I/O. It holds the term's session
+// and its position in the change log, and each transaction succeeds only if the log's head is where the previous one
+// left it.
 type Chain struct {
 	prefix, session string
 	fence           gang.Fence
@@ -59,8 +60,7 @@ type Chain struct {
 	sequence        uint64 // the newest transaction's number
 }
 
-// Lock is the transaction that takes the lock for a session, and reads the epoch,
-// where the log stands, and what the term is sealed with.
+// Lock returns the transaction that acquires the lock for a session, and reads the epoch, the log's head and the seal key.
 func Lock(prefix, session string, id Identity) (api.TxnOps, error) {
 	value, err := json.Marshal(id)
 	if err != nil {
@@ -74,15 +74,15 @@ func Lock(prefix, session string, id Identity) (api.TxnOps, error) {
 	}, nil
 }
 
-// NewChain reads the answer to Lock, which has taken the lock.
-func NewChain(prefix, session string, answer *api.TxnResponse) (*Chain, error) {
-	if len(answer.Results) != 4 {
-		return nil, fmt.Errorf("acquire the leader lock: the response has %d results, expected 4", len(answer.Results))
+// NewChain creates a chain from the response to a successful Lock transaction.
+func NewChain(prefix, session string, response *api.TxnResponse) (*Chain, error) {
+	if len(response.Results) != 4 {
+		return nil, fmt.Errorf("acquire the leader lock: the response has %d results, expected 4", len(response.Results))
 	}
-	epoch := answer.Results[0].KV
-	lock := answer.Results[1].KV
-	head := answer.Results[2].KV
-	seal := answer.Results[3].KV
+	epoch := response.Results[0].KV
+	lock := response.Results[1].KV
+	head := response.Results[2].KV
+	seal := response.Results[3].KV
 	n, err := strconv.ParseUint(string(epoch.Value), 10, 64)
 	if err != nil {
 		return nil, fmt.Errorf("%s is not a number: %q: set it to a value above the last epoch", epoch.Key, epoch.Value)
@@ -99,39 +99,39 @@ func NewChain(prefix, session string, answer *api.TxnResponse) (*Chain, error) {
 	}, nil
 }
 
-// Fence is what every write and order of the term carries.
+// Fence returns the fencing token that every write and command of the term carries.
 func (c *Chain) Fence() gang.Fence { return c.fence }
 
-// SealKey is what terms are sealed with; it is empty where somebody has removed it.
+// SealKey returns the key with which terms are sealed. It is empty if the key was deleted from Consul.
 func (c *Chain) SealKey() gang.SealKey { return c.sealKey }
 
-// Packet is the changes of one transaction: those of batches[first:end]. A key that is written several
-// times is written once, with its last value: the record of a gang that finds room at once would be
-// written as queued, and again as launching.
+// Packet holds the changes of one transaction, which are those of batches[first:End]. A key that is written several
+// times is written only once, with its last value. Otherwise a gang that is placed immediately would be written as
+// queued, and again as launching.
 type Packet struct {
 	Changes []gang.Change
 	End     int
 }
 
-// add appends changes. at tells where the newest one of each key is.
-func (p *Packet) add(changes []gang.Change, at map[string]int) {
+// add appends changes. latest maps each key to the index of its latest change.
+func (p *Packet) add(changes []gang.Change, latest map[string]int) {
 	for _, next := range changes {
-		i, is := at[next.Key]
-		if is && p.Changes[i].Value != nil && next.Value != nil && !next.Create {
-			p.Changes[i].Value = next.Value // and if it was to be created, it still is
+		i, found := latest[next.Key]
+		if found && p.Changes[i].Value != nil && next.Value != nil && !next.Create {
+			p.Changes[i].Value = next.Value // the earlier change's Create flag is kept
 			continue
 		}
-		at[next.Key] = len(p.Changes)
+		latest[next.Key] = len(p.Changes)
 		p.Changes = append(p.Changes, next)
 	}
 }
 
-// Pack puts together as many batches, from first on, as one transaction takes. It fails
-// where the first of them is too large for any.
+// Pack combines as many batches, starting at first, as fit in one transaction. It fails if the first of them does not
+// fit by itself.
 func Pack(batches []gang.Batch, first int) (Packet, error) {
 	p := Packet{End: first}
 	size := guards * opBytes
-	at := make(map[string]int, len(batches)-first)
+	latest := make(map[string]int, len(batches)-first)
 	for i := first; i < len(batches); i++ {
 		bytes, err := batchBytes(batches[i])
 		if err != nil && i == first {
@@ -141,14 +141,13 @@ func Pack(batches []gang.Batch, first int) (Packet, error) {
 			break
 		}
 		size += bytes
-		p.add(batches[i], at)
+		p.add(batches[i], latest)
 		p.End = i + 1
 	}
 	return p, nil
 }
 
-// batchBytes is what a batch takes in a transaction, where each key lies in
-// the log too.
+// batchBytes returns the size of a batch in a transaction. Each key counts twice, because the log entry repeats it.
 func batchBytes(b gang.Batch) (int, error) {
 	if len(b) > gang.MaxBatch {
 		return 0, fmt.Errorf("%d changes exceed the transaction limit of %d", len(b), gang.MaxBatch)
@@ -167,7 +166,7 @@ func batchBytes(b gang.Batch) (int, error) {
 	return size, nil
 }
 
-// Leads is the transaction that is refused if the term is over, and changes nothing.
+// LeadershipCheck returns a read-only transaction that Consul rejects if the term is over.
 func (c *Chain) Leads() api.TxnOps {
 	return api.TxnOps{
 		guardSession: {KV: &api.KVTxnOp{Verb: api.KVCheckSession, Key: c.prefix + leaderKey, Session: c.session}},
@@ -175,7 +174,7 @@ func (c *Chain) Leads() api.TxnOps {
 	}
 }
 
-// Operations is the transaction that makes changes durable, if the term is not over.
+// Operations returns the transaction that commits changes. Consul rejects it if the term is over.
 func (c *Chain) Operations(changes []gang.Change) (api.TxnOps, error) {
 	entry := logEntry{logHead: logHead{N: c.sequence + 1, Fence: c.fence}}
 	for _, change := range changes {
@@ -201,17 +200,17 @@ func (c *Chain) Operations(changes []gang.Change) (api.TxnOps, error) {
 		case change.Value == nil:
 			op.Verb = api.KVDelete
 		case change.Create:
-			op.Verb = api.KVCAS // of index 0: only if there is none
+			op.Verb = api.KVCAS // index 0 means that the key must not exist
 		}
 		ops = append(ops, &api.TxnOp{KV: op})
 	}
 	return ops, nil
 }
 
-// Advance notes where the log's head is after a transaction that took effect.
-func (c *Chain) Advance(answer *api.TxnResponse) error {
+// Advance records the log's new head after a successful transaction.
+func (c *Chain) Advance(response *api.TxnResponse) error {
 	head := c.prefix + headKey
-	for _, result := range answer.Results {
+	for _, result := range response.Results {
 		if result.KV != nil && result.KV.Key == head {
 			c.sequence = c.sequence + 1
 			c.headIndex = result.KV.ModifyIndex
@@ -221,8 +220,8 @@ func (c *Chain) Advance(answer *api.TxnResponse) error {
 	return fmt.Errorf("commit: the response has no result for %s", head)
 }
 
-// Took reports whether a transaction to which there was no answer took effect, as the
-// log's head shows, and notes it then.
+// Applied reports whether a transaction whose response was lost took effect, judging by the log's head. If so, it
+// advances the chain.
 func (c *Chain) Took(head *api.KVPair) (bool, error) {
 	var at logHead
 	if head != nil {
@@ -238,28 +237,28 @@ func (c *Chain) Took(head *api.KVPair) (bool, error) {
 	return true, nil
 }
 
-// Outlived reports whether the epoch or the log's head are not as the term left them, though
-// nobody else may write: Consul was restored from a snapshot, or is to be taken for that. A
-// pair that is not there is nil. No transaction of the term may be under way.
+// Diverged reports whether the epoch or the log's head differs from what this term last wrote. No one else may write
+// them, so a difference is treated as a restore of Consul from a snapshot. Pass nil for a missing key. No transaction
+// of the term may be in flight.
 func (c *Chain) Outlived(epoch, head *api.KVPair) bool {
-	at := func(pair *api.KVPair) uint64 {
+	modifyIndex := func(pair *api.KVPair) uint64 {
 		if pair == nil {
 			return 0
 		}
 		return pair.ModifyIndex
 	}
-	return at(epoch) != c.epochIndex || at(head) != c.headIndex
+	return modifyIndex(epoch) != c.epochIndex || modifyIndex(head) != c.headIndex
 }
 
 // Deposed reports whether a transaction was refused because the term is over.
 func Deposed(refusals api.TxnErrors) bool {
-	return touches(refusals, guardSession) || touches(refusals, guardEpoch) || touches(refusals, guardHead)
+	return failedAt(refusals, guardSession) || failedAt(refusals, guardEpoch) || failedAt(refusals, guardHead)
 }
 
-// Overtaken reports whether a transaction was refused because the log has gone on: where
-// it was sent before, that may have been itself.
-func Overtaken(refusals api.TxnErrors) bool { return touches(refusals, guardHead) }
+// HeadMoved reports whether a transaction was rejected because the log's head has moved. If the transaction is a
+// retry, its own earlier attempt may have moved the head.
+func Overtaken(refusals api.TxnErrors) bool { return failedAt(refusals, guardHead) }
 
-func touches(refusals api.TxnErrors, op int) bool {
+func failedAt(refusals api.TxnErrors, op int) bool {
 	return slices.ContainsFunc(refusals, func(refusal *api.TxnError) bool { return refusal.OpIndex == op })
 }

@@ -13,22 +13,19 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// commitLimit bounds for how long a transaction is sent again where no answer
-// came, as while Consul elects a leader.
+// commitLimit is how long a transaction is retried if there is no response, for example while Consul elects a leader.
 const commitLimit = 10 * time.Second
 
-// ErrDeposed is wrapped where this agent no longer leads: its writes are
-// refused, and so should be its orders.
+// ErrDeposed is wrapped if this agent is no longer the leader. Its writes are refused, and its commands should be too.
 var ErrDeposed = errors.New("this agent lost leadership")
 
-// Commit makes batches durable in their order. Several go into one
-// transaction, but none is split. On return exactly the first committed are
-// durable; err tells why the next one, or one in the same transaction, is not:
-// it wraps ErrDeposed if the term is over.
+// Commit makes batches durable, in order. Several may share a transaction, but a batch is never split. It returns the
+// number of leading batches that are durable. The error explains why the next transaction failed, and wraps
+// ErrDeposed if the term is over.
 //
-// A commit whose answer is lost is found out about and sent again for up to
-// about ten seconds. If its outcome is still unknown then, or when ctx ends,
-// the term is over. Without batches Commit only makes sure that it is not.
+// If a response is lost, Commit retries for up to about ten seconds, and finds out whether the earlier attempt took
+// effect. If the outcome is still unknown by then, or when ctx ends, the term is over. With no batches, Commit only
+// verifies that this agent is still the leader.
 func (t *Term) Commit(ctx context.Context, batches []gang.Batch) (committed int, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -48,12 +45,12 @@ func (t *Term) Commit(ctx context.Context, batches []gang.Batch) (committed int,
 	return committed, nil
 }
 
-// apply commits one transaction, once.
+// apply commits one transaction, at most once.
 func (t *Term) apply(ctx context.Context, p Packet) error {
 	if len(p.Changes) == 0 {
 		return nil
 	}
-	if t.over() {
+	if t.ended() {
 		return fmt.Errorf("commit %s: %w", p.Changes[0].Key, ErrDeposed)
 	}
 	ops, err := t.chain.Operations(p.Changes)
@@ -67,7 +64,7 @@ func (t *Term) apply(ctx context.Context, p Packet) error {
 	case err != nil:
 		return fmt.Errorf("commit %s: %w", p.Changes[0].Key, err)
 	case len(response.Errors) > 0:
-		return t.refused(ctx, p, response.Errors)
+		return t.rejectionError(ctx, p, response.Errors)
 	}
 	if err := t.chain.Advance(response); err != nil {
 		t.finish()
@@ -76,7 +73,7 @@ func (t *Term) apply(ctx context.Context, p Packet) error {
 	return nil
 }
 
-// confirm asks Consul whether this agent still leads.
+// confirm checks with Consul that this agent is still the leader.
 func (t *Term) confirm(ctx context.Context) error {
 	response, err := t.send(ctx, t.chain.Leads())
 	if err != nil {
@@ -89,16 +86,16 @@ func (t *Term) confirm(ctx context.Context) error {
 	return nil
 }
 
-// errApplied says that an earlier sending of the same transaction took effect.
+// errApplied means that an earlier attempt of the same transaction took effect.
 var errApplied = errors.New("already applied")
 
-// send sends a transaction until Consul says what became of it. The head of
-// the log, which it compares and sets, keeps it from happening twice.
+// send retries a transaction until Consul reports its outcome. The compare-and-set on the log's head keeps it from
+// being applied twice.
 func (t *Term) send(ctx context.Context, ops api.TxnOps) (*api.TxnResponse, error) {
 	delays := retry.Exponential(retryMin, retryMax)
 	deadline := time.Now().Add(commitLimit)
 	for n := 1; ; n++ {
-		// An attempt is not cut short by the caller: its outcome matters.
+		// The caller cannot cancel an attempt, because its outcome must be known.
 		response, err := t.store.transact(context.WithoutCancel(ctx), ops)
 		if err == nil && n > 1 && Overtaken(response.Errors) {
 			return t.outcome(ctx, response)
@@ -107,7 +104,7 @@ func (t *Term) send(ctx context.Context, ops api.TxnOps) (*api.TxnResponse, erro
 			return response, err
 		}
 		t.store.log.Warn("no response to a commit", "attempt", n, "error", err)
-		if time.Now().After(deadline) || t.over() || retry.Sleep(ctx, delays.NextBackOff()) != nil {
+		if time.Now().After(deadline) || t.ended() || retry.Sleep(ctx, delays.NextBackOff()) != nil {
 			t.finish()
 			return nil, fmt.Errorf("%w: it is unknown whether the commit took effect: %w", ErrDeposed, err)
 		}
@@ -121,7 +118,7 @@ func isRefusal(err error) bool {
 		status.Code != http.StatusTooManyRequests
 }
 
-func (t *Term) over() bool {
+func (t *Term) ended() bool {
 	select {
 	case <-t.lost:
 		return true
@@ -130,23 +127,22 @@ func (t *Term) over() bool {
 	}
 }
 
-// outcome reads whether a transaction that was sent more than once is the
-// newest in the log.
+// outcome checks whether a retried transaction is the newest in the log, and returns errApplied if so.
 func (t *Term) outcome(ctx context.Context, response *api.TxnResponse) (*api.TxnResponse, error) {
 	pair, _, err := t.store.get(context.WithoutCancel(ctx), headKey, &api.QueryOptions{RequireConsistent: true})
 	if err != nil {
 		t.finish()
 		return nil, fmt.Errorf("%w: it is unknown whether the commit took effect: %w", ErrDeposed, err)
 	}
-	took, err := t.chain.Took(pair)
-	if err != nil || !took {
+	applied, err := t.chain.Took(pair)
+	if err != nil || !applied {
 		return response, err
 	}
 	return nil, errApplied
 }
 
-// refused says why nothing of a transaction happened.
-func (t *Term) refused(ctx context.Context, p Packet, refusals api.TxnErrors) error {
+// rejectionError returns the error for a transaction that Consul rejected. It ends the term if a guard failed.
+func (t *Term) rejectionError(ctx context.Context, p Packet, refusals api.TxnErrors) error {
 	if Deposed(refusals) {
 		t.finish()
 		return fmt.Errorf("commit %s: %w: %s", p.Changes[0].Key, ErrDeposed, refusals[0].What)
@@ -158,7 +154,7 @@ func (t *Term) refused(ctx context.Context, p Packet, refusals api.TxnErrors) er
 	}
 	change := p.Changes[i]
 	if change.Create {
-		// Not all refusals mean that: a token may lack the right.
+		// A rejection does not always mean that the key exists: the token may lack permission.
 		if _, found, err := t.store.Get(ctx, change.Key); err == nil && found {
 			return fmt.Errorf("commit %s: the key already exists", change.Key)
 		}

@@ -50,7 +50,7 @@ func TestCommitPacksBatchesAndLogsThem(t *testing.T) {
 	if n, err := term.Commit(t.Context(), batches); n != 200 || err != nil {
 		t.Fatalf("commit: %d, %v", n, err)
 	}
-	if got := head(t, s); got != (logHead{N: 4, Fence: term.Fence()}) { // 62 batches of 2 changes in each
+	if got := head(t, s); got != (logHead{N: 4, Fence: term.Fence()}) { // each transaction holds 62 batches of 2 changes
 		t.Errorf("the log's head is %+v", got)
 	}
 	all, err := s.Load(t.Context(), "gangs/")
@@ -66,7 +66,7 @@ func TestCommitPacksBatchesAndLogsThem(t *testing.T) {
 		t.Errorf("log/4: %+v", entry)
 	}
 
-	// The next term goes on counting.
+	// The next term continues the sequence.
 	if err := term.Resign(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -106,8 +106,8 @@ func TestConcurrentCreates(t *testing.T) {
 	}
 }
 
-func TestLostAnswersDoNotRepeatACommit(t *testing.T) {
-	proxy := newLossy(t)
+func TestCommit_IsAppliedOnceDespiteLostResponses(t *testing.T) {
+	proxy := newLossyProxy(t)
 	s := openStore(t, proxy.addr, "a")
 	term := campaign(t, s)
 	for round := range 3 {
@@ -124,7 +124,7 @@ func TestLostAnswersDoNotRepeatACommit(t *testing.T) {
 
 func TestUnknownOutcomeEndsTheTerm(t *testing.T) {
 	t.Parallel()
-	proxy := newLossy(t)
+	proxy := newLossyProxy(t)
 	s := openStore(t, proxy.addr, "a")
 	term := campaign(t, s)
 	proxy.lose.Store(1 << 30)
@@ -135,7 +135,7 @@ func TestUnknownOutcomeEndsTheTerm(t *testing.T) {
 	await(t, "end of the term", term.Lost())
 }
 
-func TestCommitRefusesWhatIsTooLarge(t *testing.T) {
+func TestCommit_RefusesOversizedBatches(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
 	for name, batch := range map[string]gang.Batch{
@@ -148,7 +148,7 @@ func TestCommitRefusesWhatIsTooLarge(t *testing.T) {
 			t.Errorf("%s: %d, %v", name, n, err)
 		}
 	}
-	// The largest that is taken is really taken.
+	// Consul accepts the largest batch that Pack allows.
 	key := "gangs/a"
 	value := bytes.Repeat([]byte("x"), maxTransactionBytes-(guards+1)*opBytes-2*len(key))
 	if n, err := term.Commit(t.Context(), []gang.Batch{{{Key: key, Value: value}}}); n != 1 || err != nil {
@@ -156,8 +156,7 @@ func TestCommitRefusesWhatIsTooLarge(t *testing.T) {
 	}
 }
 
-// However batches are cut, each transaction keeps Consul's limits, no batch is
-// split, and none is left out.
+// For any batch sizes, each transaction stays within Consul's limits, and no batch is split or omitted.
 func TestPack(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		batches := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) gang.Batch {
@@ -191,9 +190,9 @@ func TestPack(t *testing.T) {
 	})
 }
 
-// A transaction in which keys are written again and again leaves what its batches would leave one
-// by one, is refused where one of them would be, and writes no key twice but for one that was deleted.
-func TestPackWritesOnce(t *testing.T) {
+// A transaction that merges repeated writes to a key has the same result as its batches applied one by one, and is
+// rejected if one of them would be. It writes a key twice only if the key was deleted.
+func TestPack_MergesWritesToTheSameKey(t *testing.T) {
 	one := rapid.Custom(func(t *rapid.T) gang.Change {
 		c := gang.Change{Key: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "key")}
 		if !rapid.Bool().Draw(t, "deletes") {
@@ -215,9 +214,9 @@ func TestPackWritesOnce(t *testing.T) {
 		if err != nil || p.End != len(batches) {
 			t.Fatal(p.End, err)
 		}
-		want, wanted := after(before, all)
-		if got, took := after(before, p.Changes); took != wanted || !maps.Equal(got, want) {
-			t.Fatalf("%v leaves %v (%v), one by one %v (%v)", p.Changes, got, took, want, wanted)
+		want, wanted := applyChanges(before, all)
+		if got, applied := applyChanges(before, p.Changes); applied != wanted || !maps.Equal(got, want) {
+			t.Fatalf("%v leaves %v (%v), one by one %v (%v)", p.Changes, got, applied, want, wanted)
 		}
 		written := make(map[string]bool)
 		for _, c := range p.Changes {
@@ -229,8 +228,8 @@ func TestPackWritesOnce(t *testing.T) {
 	})
 }
 
-// after is what changes leave, and whether they take effect.
-func after(before map[string]string, changes []gang.Change) (map[string]string, bool) {
+// applyChanges returns the state after changes, and whether they take effect.
+func applyChanges(before map[string]string, changes []gang.Change) (map[string]string, bool) {
 	now := maps.Clone(before)
 	for _, c := range changes {
 		if _, is := now[c.Key]; is && c.Create {

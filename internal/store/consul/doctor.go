@@ -7,11 +7,11 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// doctorKey is written and deleted in one transaction: nobody ever sees it.
+// doctorKey is written and deleted in one transaction, so it is never visible.
 const doctorKey = "doctor"
 
-// TryLeading does what a leader must be able to do, and leaves nothing: it makes a
-// session and writes a key. Its error says why no agent with this token can lead.
+// TryLeading checks that the token has the permissions that a leader needs, by creating a session and writing a key.
+// It leaves nothing behind. An error explains why no agent with this token can lead.
 func (s *Store) TryLeading(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -9,23 +9,23 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// followRest is the least time between two reads of what is followed: of a prefix that
-// holds nothing, Consul tells news with every write of any key.
-const followRest = 100 * time.Millisecond
+// followPause is the minimum time between two reads of a followed prefix. A blocking query on an empty prefix returns
+// whenever any key in Consul is written.
+const followPause = 100 * time.Millisecond
 
-// Follow sends all keys that begin with prefix, now and after each change, until ctx
-// ends. Consul may be away in between: what was sent last stands until it is back.
+// Follow calls send with all keys that begin with prefix, initially and after each change, until ctx ends. While
+// Consul is unavailable it retries and sends nothing, so the last result stays in effect.
 func (s *Store) Follow(ctx context.Context, prefix string, send func([]KV)) error {
 	var index uint64
-	again := s.backoff("failed to watch prefix " + s.prefix + prefix)
+	retries := s.newRetrier("failed to watch prefix " + s.prefix + prefix)
 	for ctx.Err() == nil {
-		pairs, next, err := s.news(ctx, prefix, index)
+		pairs, next, err := s.blockingList(ctx, prefix, index)
 		if err != nil {
 			index = 0
-			_ = again.failed(ctx, err) // only ends early
+			_ = retries.failed(ctx, err) // fails only if ctx ends
 			continue
 		}
-		again.worked()
+		retries.reset()
 		if next != index {
 			all := make([]KV, len(pairs))
 			for i, pair := range pairs {
@@ -34,13 +34,13 @@ func (s *Store) Follow(ctx context.Context, prefix string, send func([]KV)) erro
 			send(all)
 		}
 		index = nextIndex(index, next)
-		_ = retry.Sleep(ctx, followRest)
+		_ = retry.Sleep(ctx, followPause)
 	}
 	return ctx.Err()
 }
 
-// news waits for a change after index, and reads a prefix.
-func (s *Store) news(ctx context.Context, prefix string, index uint64) (api.KVPairs, uint64, error) {
+// blockingList reads a prefix with a blocking query, which waits for a change after index.
+func (s *Store) blockingList(ctx context.Context, prefix string, index uint64) (api.KVPairs, uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout+watchTime+watchTime/8)
 	defer cancel()
 	pairs, meta, err := s.list(ctx, prefix, &api.QueryOptions{WaitIndex: index, WaitTime: watchTime})

@@ -9,8 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Who follows a prefix hears of each record that comes and goes, the last one too, and of
-// no others.
+// Follow reports each record that is created or deleted under the prefix, including the last one, and no others.
 func TestFollow(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)

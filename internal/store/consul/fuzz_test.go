@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Whoever takes the lock goes on where the log stands, or says which key cannot be read; and it
-// finds its own transaction again.
+// A new leader either continues from the log's head, or reports which key is unreadable. It also recognizes its own
+// transaction in the log.
 func FuzzLog(f *testing.F) {
 	head := gang.Encode(logHead{N: 41, Fence: gang.Fence{Epoch: 3, Index: 7}})
 	seal := []byte("a key that no node knows")

@@ -19,17 +19,17 @@ import (
 const (
 	heartbeatInterval = 300 * time.Millisecond
 	heartbeatPoll     = 250 * time.Millisecond
-	// The lock is released after this many consecutive reads of one heartbeat, so a leader
-	// survives a stall of 2.2 s. Counting reads instead of time keeps a Consul outage, or a
-	// pause of the candidate, from being charged to the leader.
+	// The lock is released after this many consecutive reads of the same heartbeat, so a leader survives a stall of
+	// 2.2 s. Counting reads instead of time keeps a Consul outage, or a pause of the candidate, from being blamed on
+	// the leader.
 	maxUnchangedReads = 10
-	// From this many on, it is released as soon as the leader's process is known to have exited.
+	// After this many unchanged reads, the lock is released as soon as the leader's process is known to have exited.
 	overdueReads = 2
 	// maxPortProbes limits the attempts to reach a leader's port, which a firewall may drop.
 	maxPortProbes = 100
-	// unheardLimit is how long an agent trusts its idea of who leads without an answer from
-	// Consul's servers. A leader keeps its nodes from a successor for this long.
-	unheardLimit = 3500 * time.Millisecond
+	// contactTimeout is how long an agent trusts its view of who leads without a response from Consul's servers. A
+	// leader that is cut off from Consul keeps its nodes from its successor for this long.
+	contactTimeout = 3500 * time.Millisecond
 )
 
 // heartbeat is the value of heartbeatKey.
@@ -39,18 +39,18 @@ type heartbeat struct {
 	N uint64 `json:"n"`
 }
 
-// sendHeartbeats writes heartbeats until ctx ends, and ends the term if none succeeds for unheardLimit.
+// sendHeartbeats writes heartbeats until ctx ends, and ends the term if none succeeds for contactTimeout.
 func (t *Term) sendHeartbeats(ctx context.Context) {
-	deadline := time.AfterFunc(unheardLimit, func() {
-		t.store.log.Error("Consul servers are unreachable; giving up leadership", "after", unheardLimit)
+	deadline := time.AfterFunc(contactTimeout, func() {
+		t.store.log.Error("Consul servers are unreachable; giving up leadership", "after", contactTimeout)
 		t.finish()
 	})
 	defer deadline.Stop()
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
-	for beat := (heartbeat{Session: t.session}); ; beat.N++ {
-		if err := t.store.putHeartbeat(ctx, beat); err == nil {
-			deadline.Reset(unheardLimit)
+	for hb := (heartbeat{Session: t.session}); ; hb.N++ {
+		if err := t.store.putHeartbeat(ctx, hb); err == nil {
+			deadline.Reset(contactTimeout)
 		} else if ctx.Err() == nil {
 			t.store.log.Warn("failed to write the leader's heartbeat", "error", err)
 		}
@@ -62,12 +62,12 @@ func (t *Term) sendHeartbeats(ctx context.Context) {
 	}
 }
 
-func (s *Store) putHeartbeat(ctx context.Context, beat heartbeat) error {
-	value, err := json.Marshal(beat)
+func (s *Store) putHeartbeat(ctx context.Context, hb heartbeat) error {
+	value, err := json.Marshal(hb)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, unheardLimit/2) // a lost request leaves time for another
+	ctx, cancel := context.WithTimeout(ctx, contactTimeout/2) // leaves time for another request if this one is lost
 	defer cancel()
 	_, err = s.client.KV().Put(&api.KVPair{Key: s.prefix + heartbeatKey, Value: value}, new(api.WriteOptions).WithContext(ctx))
 	return err
@@ -87,8 +87,8 @@ func (s *Store) monitorLeader(ctx context.Context) {
 		case <-tick.C:
 		}
 		pair, _, err := s.get(ctx, heartbeatKey, &api.QueryOptions{RequireConsistent: true})
-		var beat heartbeat
-		if err != nil || pair == nil || json.Unmarshal(pair.Value, &beat) != nil { // the campaign logs outages
+		var hb heartbeat
+		if err != nil || pair == nil || json.Unmarshal(pair.Value, &hb) != nil { // the campaign logs outages
 			index = 0
 			unchanged = 0
 			continue
@@ -98,25 +98,26 @@ func (s *Store) monitorLeader(ctx context.Context) {
 			index = pair.ModifyIndex
 			unchanged = 0
 		}
-		if beat.Session != port.session {
-			port = leaderPort{session: beat.Session, probesLeft: maxPortProbes}
+		if hb.Session != port.session {
+			port = leaderPort{session: hb.Session, probesLeft: maxPortProbes}
 		}
 		if port.probesLeft > 0 && unchanged == 0 {
 			port = s.probeLeaderPort(ctx, port)
 		}
 		if unchanged >= maxUnchangedReads || unchanged >= overdueReads && s.portClosed(ctx, port) {
 			unchanged = 0
-			if err := s.releaseStaleLock(ctx, beat.Session, index); err != nil && ctx.Err() == nil {
+			if err := s.releaseStaleLock(ctx, hb.Session, index); err != nil && ctx.Err() == nil {
 				s.log.Warn("failed to release the lock of a leader without heartbeats", "error", err)
 			}
 		}
 	}
 }
 
-// leaderPort tells a leader that has exited from one that stalls, whose kernel still accepts connections.
+// leaderPort distinguishes a leader that has exited from a stalled one, whose kernel still accepts connections.
 type leaderPort struct {
 	session string
-	// address is empty unless it accepted a connection in this session: a firewall refuses them too.
+	// address is set only once the port has accepted a connection in this session, because a refusal could otherwise
+	// come from a firewall.
 	address    string
 	probesLeft int
 }
@@ -145,7 +146,7 @@ func (s *Store) portClosed(ctx context.Context, p leaderPort) bool {
 	return p.address != "" && errors.Is(s.connect(ctx, p.address), syscall.ECONNREFUSED)
 }
 
-// dialLeader has a timeout that does not delay the next read of the heartbeat.
+// dialLeader has a timeout short enough not to delay the next read of the heartbeat.
 var dialLeader = (&net.Dialer{Timeout: heartbeatPoll * 4 / 5}).DialContext
 
 // connect opens and closes a TCP connection.

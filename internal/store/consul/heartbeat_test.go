@@ -95,8 +95,8 @@ func TestMonitorLeader_ReadsBeforeRelease(t *testing.T) {
 				if strings.HasSuffix(r.URL.Path, heartbeatKey) {
 					n := reads.Add(1)
 					if n <= c.busyReads+1 {
-						beat := fmt.Appendf(nil, `{"session": %q, "n": %d}`, session, n)
-						if _, err := s.client.KV().Put(&api.KVPair{Key: s.prefix + heartbeatKey, Value: beat}, nil); err != nil {
+						hb := fmt.Appendf(nil, `{"session": %q, "n": %d}`, session, n)
+						if _, err := s.client.KV().Put(&api.KVPair{Key: s.prefix + heartbeatKey, Value: hb}, nil); err != nil {
 							t.Error(err)
 						}
 					}
@@ -125,10 +125,10 @@ func TestMonitorLeader_ReadsBeforeRelease(t *testing.T) {
 	}
 }
 
-func TestWatchLeader_ForgetsTheLeaderWithoutConsul(t *testing.T) {
+func TestWatchLeader_ReportsNoLeaderWithoutConsul(t *testing.T) {
 	t.Parallel()
 	campaign(t, openStore(t, consulAddr(t), "leader"))
-	proxy := newLossy(t)
+	proxy := newLossyProxy(t)
 	seen := openStore(t, proxy.addr, "follower").WatchLeader(t.Context())
 	for _, reachable := range []bool{true, false, true} {
 		proxy.down.Store(!reachable)
@@ -142,8 +142,8 @@ func TestOnlyTheHoldersLastHeartbeatReleasesTheLock(t *testing.T) {
 	t.Parallel()
 	s := openStore(t, consulAddr(t), "a")
 	holder := lockWithoutTTL(t, s)
-	write := func(beat heartbeat) *api.KVPair {
-		put(t, s, heartbeatKey, fmt.Sprintf(`{"session": %q, "n": %d}`, beat.Session, beat.N))
+	write := func(hb heartbeat) *api.KVPair {
+		put(t, s, heartbeatKey, fmt.Sprintf(`{"session": %q, "n": %d}`, hb.Session, hb.N))
 		pair, _, err := s.get(t.Context(), heartbeatKey, new(api.QueryOptions))
 		if err != nil {
 			t.Fatal(err)
@@ -151,11 +151,11 @@ func TestOnlyTheHoldersLastHeartbeatReleasesTheLock(t *testing.T) {
 		return pair
 	}
 	expect := func(name string, stale *api.KVPair, held bool) {
-		var beat heartbeat
-		if err := json.Unmarshal(stale.Value, &beat); err != nil {
+		var hb heartbeat
+		if err := json.Unmarshal(stale.Value, &hb); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.releaseStaleLock(t.Context(), beat.Session, stale.ModifyIndex); err != nil {
+		if err := s.releaseStaleLock(t.Context(), hb.Session, stale.ModifyIndex); err != nil {
 			t.Fatal(err)
 		}
 		if l, err := s.Leader(t.Context()); err != nil || l.Held != held {

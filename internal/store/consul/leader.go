@@ -9,14 +9,14 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// Leadership is who leads, if anyone does.
+// Leadership identifies the current leader, if there is one.
 type Leadership struct {
 	Identity
-	// Held is false where nobody leads.
+	// Held is false if there is no leader.
 	Held bool
 }
 
-// Leader says who leads now.
+// Leader returns the current leader, with a consistent read.
 func (s *Store) Leader(ctx context.Context) (Leadership, error) {
 	pair, _, err := s.get(ctx, leaderKey, &api.QueryOptions{RequireConsistent: true})
 	if err != nil {
@@ -36,8 +36,8 @@ func leadership(pair *api.KVPair) (Leadership, error) {
 	return l, nil
 }
 
-// WatchLeader sends who leads, now and after each change: nobody, once Consul has not answered
-// for unheardLimit. A receiver that is late gets only the newest. The channel is closed when
+// WatchLeader returns a channel that receives the current leader, and then each change. It reports no leader once
+// Consul has not responded for contactTimeout. A slow receiver gets only the newest value. The channel is closed when
 // ctx ends.
 func (s *Store) WatchLeader(ctx context.Context) <-chan Leadership {
 	out := make(chan Leadership, 1)
@@ -52,41 +52,40 @@ func (s *Store) watchLeader(ctx context.Context, out chan Leadership) {
 	var index uint64
 	var last Leadership
 	sent := false
-	answered := time.Now()
-	send := func(now Leadership) {
-		if !sent || now != last {
-			replace(out, now)
+	lastResponse := time.Now()
+	send := func(current Leadership) {
+		if !sent || current != last {
+			replace(out, current)
 			sent = true
-			last = now
+			last = current
 		}
 	}
-	again := s.backoff("failed to look up the leader")
+	retries := s.newRetrier("failed to look up the leader")
 	for ctx.Err() == nil {
-		// The wait is short, because a query that blocks looks like one that is lost.
-		attempt, cancel := context.WithTimeout(ctx, unheardLimit)
-		pair, meta, err := s.get(attempt, leaderKey, &api.QueryOptions{WaitIndex: index, WaitTime: unheardLimit / 3})
+		// The wait is short, because a query that blocks cannot be distinguished from one that was lost.
+		attempt, cancel := context.WithTimeout(ctx, contactTimeout)
+		pair, meta, err := s.get(attempt, leaderKey, &api.QueryOptions{WaitIndex: index, WaitTime: contactTimeout / 3})
 		cancel()
-		var now Leadership
+		var current Leadership
 		if err == nil {
-			now, err = leadership(pair)
+			current, err = leadership(pair)
 		}
 		if err != nil {
-			if time.Since(answered) >= unheardLimit {
+			if time.Since(lastResponse) >= contactTimeout {
 				send(Leadership{})
 			}
 			index = 0
-			_ = again.failed(ctx, err) // only ends early
+			_ = retries.failed(ctx, err) // fails only if ctx ends
 			continue
 		}
-		again.worked()
+		retries.reset()
 		index = nextIndex(index, meta.LastIndex)
-		answered = time.Now()
-		send(now)
+		lastResponse = time.Now()
+		send(current)
 	}
 }
 
-// replace puts l into a channel of which this is the only sender, in the place
-// of what was not received yet.
+// replace sends l, and discards any value that has not been received yet. The caller must be the channel's only sender.
 func replace(out chan Leadership, l Leadership) {
 	select {
 	case <-out:

@@ -16,48 +16,45 @@ import (
 )
 
 const (
-	// mirrorPause is the least time between two looks at the log: what is written
-	// meanwhile is read at one go. A new leader reads the rest in Take.
+	// mirrorPause is the minimum time between two reads of the log, so that the writes in between are read together.
+	// A new leader reads the remainder in Take.
 	mirrorPause = 500 * time.Millisecond
-	// Of rereadShare records one is read by itself at most; where more have changed,
-	// all are read anew.
-	rereadShare = 4
-	// rereadAlways may be, however few there are.
-	rereadAlways = 1000
+	// If more than 1/reloadDivisor of the records have changed, a mirror reloads all records instead of reading each
+	// changed one.
+	reloadDivisor = 4
+	// minReloadKeys is how many changed records are always read individually, however small the mirror is.
+	minReloadKeys = 1000
 )
 
-// Mirror is a copy of the records below some prefixes, for an agent that does
-// not lead. The log says which keys each transaction changed, so that keeping up
-// costs what is written, and memory is bounded by what there is. What was written
-// past the log, by hand, is not seen until epoch is raised.
+// Mirror is a follower's copy of the records below some prefixes. The change log lists the keys that each transaction
+// changed, so the cost of keeping up is proportional to the writes, and memory is proportional to the records. A
+// manual write that bypasses the log is not seen until the epoch is raised.
 type Mirror struct {
 	store    *Store
-	read     func(key string, value []byte) any
+	decode   func(key string, value []byte) any
 	prefixes []string
 
-	// mu is held while the copy is brought up to date.
+	// mu is held while the copy is updated.
 	mu      sync.Mutex
 	records map[string]KV
 	at      position
 }
 
-// position is up to where a mirror has the records. The zero value stands for
-// nowhere: all are to be read.
+// position is the point in the log up to which a mirror is current. The zero value forces a full reload.
 type position struct {
 	epoch string
 	logHead
 }
 
-// NewMirror makes a mirror of what lies below the prefixes. It reads nothing yet. Of each
-// record it keeps what read makes of it, as soon as it has it; where that is nil, or read is,
-// it keeps the bytes.
-func NewMirror(s *Store, read func(key string, value []byte) any, prefixes ...string) *Mirror {
-	return &Mirror{store: s, read: read, prefixes: prefixes}
+// NewMirror returns an empty mirror of the records below the prefixes. Each record is passed to decode as soon as it
+// is read, and the mirror keeps the result. If decode is nil or returns nil, the mirror keeps the raw bytes.
+func NewMirror(s *Store, decode func(key string, value []byte) any, prefixes ...string) *Mirror {
+	return &Mirror{store: s, decode: decode, prefixes: prefixes}
 }
 
-func (m *Mirror) hold(records map[string]KV, key string, value []byte) {
-	if m.read != nil {
-		if out := m.read(key, value); out != nil {
+func (m *Mirror) put(records map[string]KV, key string, value []byte) {
+	if m.decode != nil {
+		if out := m.decode(key, value); out != nil {
 			records[key] = KV{Key: key, Read: out}
 			return
 		}
@@ -65,46 +62,46 @@ func (m *Mirror) hold(records map[string]KV, key string, value []byte) {
 	records[key] = KV{Key: key, Value: value}
 }
 
-// Fill reads all records, and tries again until it has them or ctx ends.
+// Fill reads all records, and retries until it succeeds or ctx ends.
 func (m *Mirror) Fill(ctx context.Context) error {
-	for again := m.store.backoff("failed to read records"); ; {
+	for retries := m.store.newRetrier("failed to read records"); ; {
 		err := m.catchUp(ctx)
 		if err == nil || ctx.Err() != nil {
 			return ctx.Err()
 		}
-		_ = again.failed(ctx, err) // only ends early
+		_ = retries.failed(ctx, err) // fails only if ctx ends
 	}
 }
 
 // Follow keeps the copy up to date until ctx ends.
 func (m *Mirror) Follow(ctx context.Context) {
-	again := m.store.backoff("failed to watch records")
-	defer m.store.mirrorFails.Store(false)
+	retries := m.store.newRetrier("failed to watch records")
+	defer m.store.mirrorFailing.Store(false)
 	var index uint64
 	for ctx.Err() == nil {
 		err := m.catchUp(ctx)
-		m.store.mirrorFails.Store(err != nil)
+		m.store.mirrorFailing.Store(err != nil)
 		if err == nil {
 			opts := &api.QueryOptions{WaitIndex: index, WaitTime: watchTime}
 			var meta *api.QueryMeta
 			_, meta, err = m.store.get(ctx, headKey, opts)
 			if err == nil {
 				index = nextIndex(index, meta.LastIndex)
-				again.worked()
-				_ = retry.Sleep(ctx, mirrorPause) // only ends early
+				retries.reset()
+				_ = retry.Sleep(ctx, mirrorPause) // fails only if ctx ends
 				continue
 			}
 		}
 		index = 0
-		_ = again.failed(ctx, err) // only ends early
+		_ = retries.failed(ctx, err) // fails only if ctx ends
 	}
 }
 
-// MirrorFails reports whether a Mirror that follows the records cannot catch up.
-func (s *Store) MirrorFails() bool { return s.mirrorFails.Load() }
+// MirrorFailing reports whether the last attempt of Mirror.Follow to catch up failed.
+func (s *Store) MirrorFails() bool { return s.mirrorFailing.Load() }
 
-// Take returns all records as they are now, by key, and forgets them. The caller has
-// the lock, so that nobody writes: only what the copy lacks is read.
+// Take returns all current records, sorted by key, and empties the mirror. It reads only the changes that the copy
+// lacks. The caller must hold the leader lock, so that there are no concurrent writes.
 func (m *Mirror) Take(ctx context.Context) ([]KV, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -121,29 +118,28 @@ func (m *Mirror) Take(ctx context.Context) ([]KV, error) {
 	return all, nil
 }
 
-// catchUp is not cut short when ctx ends: who takes the copy then wants what is
-// under way.
+// catchUp brings the copy up to date. Once started, it continues even if ctx ends, because a following Take needs the
+// same data.
 func (m *Mirror) catchUp(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if ctx.Err() != nil {
-		return ctx.Err() // it may have been taken already
+		return ctx.Err() // Take may already have emptied the mirror
 	}
 	return m.advance(context.WithoutCancel(ctx))
 }
 
-// errGap says that the log does not tell all that has changed.
+// errGap means that the log does not cover all changes since the mirror's position.
 var errGap = errors.New("the change log was truncated")
 
-// advance reads what has changed since the last time, or all where that cannot
-// be known.
+// advance reads the records that changed since the last call, or all records if the log cannot identify them.
 func (m *Mirror) advance(ctx context.Context) error {
 	now, err := m.position(ctx)
 	if err != nil || now == m.at {
 		return err
 	}
 	keys, err := m.changed(ctx, now)
-	if err == nil && len(keys) > max(rereadAlways, len(m.records)/rereadShare) {
+	if err == nil && len(keys) > max(minReloadKeys, len(m.records)/reloadDivisor) {
 		err = errGap
 	}
 	if errors.Is(err, errGap) {
@@ -152,8 +148,8 @@ func (m *Mirror) advance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for some := range slices.Chunk(keys, maxOps) {
-		found, err := m.store.readSome(ctx, some)
+	for chunk := range slices.Chunk(keys, maxOps) {
+		found, err := m.store.readKeys(ctx, chunk)
 		if err != nil {
 			return err
 		}
@@ -161,7 +157,7 @@ func (m *Mirror) advance(ctx context.Context) error {
 			if value == nil {
 				delete(m.records, key)
 			} else {
-				m.hold(m.records, key, value)
+				m.put(m.records, key, value)
 			}
 		}
 	}
@@ -169,9 +165,9 @@ func (m *Mirror) advance(ctx context.Context) error {
 	return nil
 }
 
-// position reads how far the log is.
+// position reads the current epoch and log head.
 func (m *Mirror) position(ctx context.Context) (position, error) {
-	found, err := m.store.readSome(ctx, []string{epochKey, headKey})
+	found, err := m.store.readKeys(ctx, []string{epochKey, headKey})
 	if err != nil {
 		return position{}, err
 	}
@@ -184,9 +180,8 @@ func (m *Mirror) position(ctx context.Context) (position, error) {
 	return now, nil
 }
 
-// changed lists the keys that the transactions since m.at changed. The log is one
-// with what the mirror has seen only if it still has that transaction as it was:
-// after a restore the same numbers stand for others.
+// changed returns the keys that were changed by the transactions after m.at. It returns errGap unless the log still
+// has the same entry at m.at, because after a restore the same numbers refer to different transactions.
 func (m *Mirror) changed(ctx context.Context, now position) ([]string, error) {
 	if m.records == nil || now.epoch != m.at.epoch || now.N < m.at.N || now.N-m.at.N >= logSlots || m.at.N == 0 {
 		return nil, errGap
@@ -206,20 +201,20 @@ func (m *Mirror) changed(ctx context.Context, now position) ([]string, error) {
 	return slices.DeleteFunc(slices.Compact(keys), func(key string) bool { return !m.covers(key) }), nil
 }
 
-// readLog reads what the log tells of the transactions from first to last. The error is
-// errGap where one of them was overwritten meanwhile.
+// readLog returns the log entries of the transactions from first to last. It returns errGap if one of them has been
+// overwritten.
 func (s *Store) readLog(ctx context.Context, first, last uint64) ([]logEntry, error) {
 	var slots []string
 	for n := first; n <= last; n++ {
 		slots = append(slots, slotKey(n))
 	}
 	var entries []logEntry
-	for some := range slices.Chunk(slots, maxOps) {
-		found, err := s.readSome(ctx, some)
+	for chunk := range slices.Chunk(slots, maxOps) {
+		found, err := s.readKeys(ctx, chunk)
 		if err != nil {
 			return nil, err
 		}
-		for _, slot := range some {
+		for _, slot := range chunk {
 			var entry logEntry
 			if err := json.Unmarshal(found[slot], &entry); err != nil || entry.N != first+uint64(len(entries)) {
 				return nil, errGap
@@ -234,8 +229,7 @@ func (m *Mirror) covers(key string) bool {
 	return slices.ContainsFunc(m.prefixes, func(p string) bool { return strings.HasPrefix(key, p) })
 }
 
-// reload reads all. What is written meanwhile comes after the position that it
-// began at, and is read once more.
+// reload reads all records. Concurrent writes come after the position now, so the next update reads them again.
 func (m *Mirror) reload(ctx context.Context, now position) error {
 	records := make(map[string]KV)
 	for _, prefix := range m.prefixes {
@@ -244,7 +238,7 @@ func (m *Mirror) reload(ctx context.Context, now position) error {
 			return err
 		}
 		for _, kv := range all {
-			m.hold(records, kv.Key, kv.Value)
+			m.put(records, kv.Key, kv.Value)
 		}
 	}
 	m.records = records
@@ -252,9 +246,8 @@ func (m *Mirror) reload(ctx context.Context, now position) error {
 	return nil
 }
 
-// readSome reads up to maxOps keys as they are now, at one moment; one that is not
-// there has the value nil.
-func (s *Store) readSome(ctx context.Context, keys []string) (map[string][]byte, error) {
+// readKeys reads up to maxOps keys in one consistent snapshot. A missing key has the value nil.
+func (s *Store) readKeys(ctx context.Context, keys []string) (map[string][]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	ops := make(api.TxnOps, len(keys))
@@ -268,7 +261,7 @@ func (s *Store) readSome(ctx context.Context, keys []string) (map[string][]byte,
 	if !ok && len(response.Errors) > 0 {
 		return nil, fmt.Errorf("read %d keys from Consul, starting with %s: rejected: %s", len(keys), s.prefix+keys[0], response.Errors[0].What)
 	}
-	if len(response.Results) != len(keys) { // it leaves out what a token may not read
+	if len(response.Results) != len(keys) { // Consul omits keys that the token may not read
 		return nil, fmt.Errorf("read %d keys from Consul, starting with %s: got %d: check that gangd's token has the policy terraform/policies/gangd.consul.policy.hcl",
 			len(keys), s.prefix+keys[0], len(response.Results))
 	}
@@ -276,7 +269,7 @@ func (s *Store) readSome(ctx context.Context, keys []string) (map[string][]byte,
 	for i, result := range response.Results {
 		found[keys[i]] = nil
 		if result.KV != nil && result.KV.ModifyIndex != 0 {
-			found[keys[i]] = append([]byte{}, result.KV.Value...) // not nil, if it is empty
+			found[keys[i]] = append([]byte{}, result.KV.Value...) // an empty value must not be nil
 		}
 	}
 	return found, nil

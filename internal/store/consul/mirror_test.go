@@ -17,8 +17,8 @@ import (
 
 var mirrored = []string{"gangs/", "lanes/"}
 
-// loaded is what a full load gives of what mirrors have.
-func loaded(t *testing.T, s *Store) map[string]string {
+// loadAll returns the result of a full load of the mirrored prefixes.
+func loadAll(t *testing.T, s *Store) map[string]string {
 	t.Helper()
 	out := make(map[string]string)
 	for _, prefix := range mirrored {
@@ -33,7 +33,7 @@ func loaded(t *testing.T, s *Store) map[string]string {
 	return out
 }
 
-func taken(t *testing.T, m *Mirror) map[string]string {
+func takeAll(t *testing.T, m *Mirror) map[string]string {
 	t.Helper()
 	all, err := m.Take(t.Context())
 	if err != nil {
@@ -46,8 +46,8 @@ func taken(t *testing.T, m *Mirror) map[string]string {
 	return out
 }
 
-// change is a random batch that creates, changes and deletes, also what no mirror has.
-func change(rng *rand.Rand) gang.Batch {
+// randomBatch returns a batch of random creates, updates and deletes, including keys that are not mirrored.
+func randomBatch(rng *rand.Rand) gang.Batch {
 	var b gang.Batch
 	keys := rng.Perm(60)
 	for _, i := range keys[:1+rng.IntN(12)] {
@@ -60,9 +60,8 @@ func change(rng *rand.Rand) gang.Batch {
 	return b
 }
 
-// TestAMirrorIsAFullLoad: whenever a follower takes over, and however it followed
-// until then, it has what a full load gives.
-func TestAMirrorIsAFullLoad(t *testing.T) {
+// A follower that takes over has the same records as a full load, whenever it takes over and however it followed until then.
+func TestMirror_MatchesAFullLoad(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
 	rng := rand.New(rand.NewPCG(soak.Seed(t), 0))
@@ -78,7 +77,7 @@ func TestAMirrorIsAFullLoad(t *testing.T) {
 			close(followed)
 		}()
 		for range rng.IntN(60) {
-			if _, err := term.Commit(t.Context(), []gang.Batch{change(rng), change(rng)}); err != nil {
+			if _, err := term.Commit(t.Context(), []gang.Batch{randomBatch(rng), randomBatch(rng)}); err != nil {
 				t.Fatal(err)
 			}
 			if rng.IntN(8) == 0 {
@@ -89,16 +88,15 @@ func TestAMirrorIsAFullLoad(t *testing.T) {
 		}
 		cancel()
 		await(t, "end of the follower", followed)
-		if got, want := taken(t, m), loaded(t, s); !maps.Equal(got, want) {
+		if got, want := takeAll(t, m), loadAll(t, s); !maps.Equal(got, want) {
 			t.Fatalf("the mirror has %d records, a full load gives %d:\n%v\n%v", len(got), len(want), got, want)
 		}
 	}
 }
 
-// TestAMirrorReadsOnlyWhatChanged: a record that was written past the log, which
-// nobody does, is not read again; after a restore, which raises the epoch, all is. What
-// can be made of a record is kept in its place.
-func TestAMirrorReadsOnlyWhatChanged(t *testing.T) {
+// A record that was written by hand, bypassing the log, is not read again. After a restore, which raises the epoch,
+// all records are. The mirror keeps the decoded value instead of the bytes.
+func TestMirror_ReadsOnlyChangedRecords(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
 	if _, err := term.Commit(t.Context(), []gang.Batch{set("gangs/a", "gangs/b")}); err != nil {
@@ -146,9 +144,8 @@ func held(m *Mirror) string {
 	return out.String()
 }
 
-// TestAMirrorStartsAnew where the log does not go back to what it has seen, or is
-// another.
-func TestAMirrorStartsAnew(t *testing.T) {
+// A mirror reloads if the log no longer reaches back to its position, or has a different history.
+func TestMirror_ReloadsAfterAGapInTheLog(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
 	for _, key := range []string{"gangs/a", "gangs/b"} {
@@ -161,12 +158,12 @@ func TestAMirrorStartsAnew(t *testing.T) {
 		m := NewMirror(s, nil, mirrored...)
 		m.records = map[string]KV{"gangs/gone": {Key: "gangs/gone", Value: []byte("x")}}
 		m.at = position{firstEpoch, logHead{n, f}}
-		if got := taken(t, m); !maps.Equal(got, loaded(t, s)) {
+		if got := takeAll(t, m); !maps.Equal(got, loadAll(t, s)) {
 			t.Errorf("after transaction %d of %s it has %v", n, f, got)
 		}
 	}
 	seen(3, term.Fence())                   // the log went backwards
-	seen(1, gang.Fence{Epoch: 1, Index: 1}) // what it has seen is now another transaction
+	seen(1, gang.Fence{Epoch: 1, Index: 1}) // its position now refers to a different transaction
 	head := gang.Encode(logHead{N: 1 + logSlots, Fence: term.Fence()})
 	if _, err := s.client.KV().Put(&api.KVPair{Key: s.prefix + headKey, Value: head}, nil); err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 )
 
 // A client agent that is cut off from the servers still serves /v1/agent.
-func TestATermEndsWhenOnlyTheLocalAgentAnswers(t *testing.T) {
+func TestTerm_EndsWhenOnlyTheLocalAgentResponds(t *testing.T) {
 	t.Parallel()
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(consulAddr(t), "http://")})
 	var partitioned atomic.Bool

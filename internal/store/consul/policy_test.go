@@ -16,7 +16,7 @@ import (
 
 const management = "8f246b77-f3e1-ff88-5b48-8ec93abf3e05"
 
-// tokenOf makes a token with one of the policies that operators are given.
+// tokenOf creates a token with one of the policies that gangd ships for operators.
 func tokenOf(t *testing.T, root *api.Client, file string) string {
 	t.Helper()
 	rules, err := os.ReadFile(filepath.Join("..", "..", "..", "terraform", "policies", file))
@@ -35,9 +35,9 @@ func tokenOf(t *testing.T, root *api.Client, file string) string {
 	return token.SecretID
 }
 
-// With the policies in terraform/policies an agent does all that it does in Consul, nodes
-// find it, and neither may more.
-func TestTheLeastPolicies(t *testing.T) {
+// The policies in terraform/policies let an agent do everything that it needs in Consul, let nodes find it, and allow
+// nothing more.
+func TestPolicies_GrantLeastPrivilege(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}

@@ -50,7 +50,7 @@ type instanceList struct {
 	err   error
 }
 
-// Resolver always returns the same one for a service, so that its list outlasts a reload.
+// Resolver returns the resolver for a service. It is always the same one, so that its list survives a reload.
 func (s *Store) Resolver(service string) *Resolver {
 	r := &Resolver{store: s, service: service}
 	r.list.Store(&instanceList{})
@@ -79,7 +79,7 @@ func (r *Resolver) Next(ctx context.Context) (string, error) {
 	return list.addrs[r.turn.Add(1)%uint64(len(list.addrs))], nil
 }
 
-// Len is the number of instances that Next last found.
+// Len returns the number of instances that Next last found.
 func (r *Resolver) Len() int { return len(r.list.Load().addrs) }
 
 func (r *Resolver) refresh() (any, error) {

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/consul/api"
 )
 
-// fakeCatalog answers health queries with a body, or is "down" or "silent".
+// fakeCatalog responds to health queries with body. The values "down" and "silent" simulate outages.
 type fakeCatalog struct {
 	body    string
 	queries int
@@ -48,13 +48,13 @@ func TestResolver_RotatesCachesAndOutlastsConsul(t *testing.T) {
 		} {
 			catalog = fakeCatalog{body: step.body}
 			var got []string
-			began := time.Now()
+			started := time.Now()
 			for range 2 {
 				if addr, err := s.Resolver("web").Next(t.Context()); err == nil {
 					got = append(got, addr)
 				}
 			}
-			took := time.Since(began)
+			took := time.Since(started)
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			slices.Sort(got)

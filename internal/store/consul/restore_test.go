@@ -15,14 +15,14 @@ import (
 	"github.com/gangd/gangd/internal/store/consul/consultest"
 )
 
-// A leader that goes on while an operator restores a snapshot knows more than Consul
-// does: it may write nothing on top of that, and has to read all anew.
+// If an operator restores a snapshot under a running leader, the leader's state is ahead of Consul's. It must not
+// write on top of the restored state, and must reload everything.
 func TestARestoreEndsTheTerm(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}
 	t.Parallel()
-	server, err := consultest.Start("../../../.bin") // a restore is felt by all who use it
+	server, err := consultest.Start("../../../.bin") // a restore would affect every user of the shared server
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +73,7 @@ func TestARestoreEndsTheTerm(t *testing.T) {
 
 // A leader with nothing to write must notice a restore too, even one that happens between two of
 // its blocking queries and so interrupts neither.
-func TestAQuietLeaderNoticesARestore(t *testing.T) {
+func TestTerm_IdleLeaderDetectsARestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}
@@ -116,7 +116,7 @@ func TestAQuietLeaderNoticesARestore(t *testing.T) {
 	await(t, "end of the term", term.Lost())
 }
 
-// What the doctor tries leaves nothing, and disturbs nobody.
+// The doctor's check leaves nothing behind, and does not disturb the leader.
 func TestTryLeading(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
@@ -134,9 +134,8 @@ func TestTryLeading(t *testing.T) {
 	}
 }
 
-// A leader that finds itself outranked raises the epoch in a transaction like all
-// others, and ends its own term by that.
-func TestALeaderRaisesTheEpoch(t *testing.T) {
+// A leader that finds a newer fence than its own raises the epoch in an ordinary transaction, which ends its own term.
+func TestTerm_EndsWhenItRaisesTheEpoch(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
 	if _, err := term.Commit(t.Context(), []gang.Batch{{{Key: gang.EpochKey, Value: []byte("7")}}}); err != nil {

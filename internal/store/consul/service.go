@@ -16,43 +16,45 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// HTTPService is the name under which Consul's catalog has gangd's API; gang.LinkService is the nodes' one.
+// HTTPService is the name of gangd's API in Consul's catalog. Nodes use gang.LinkService instead.
 const HTTPService = "gangd"
 
 const (
-	// checkTTL is how long a silent agent is healthy in the catalog. Candidates release
-	// its lock sooner: see heartbeat.go.
+	// checkTTL is how long an unresponsive agent stays healthy in the catalog. Candidates release its lock sooner:
+	// see heartbeat.go.
 	checkTTL = 5 * time.Second
-	// passEvery leaves room for a stall as long as unheardLimit.
+	// passEvery is the refresh interval of the check. It is short enough for the check to survive a stall of contactTimeout.
 	passEvery = 500 * time.Millisecond
-	// passTimeout bounds one refresh.
+	// passTimeout is the timeout of one refresh.
 	passTimeout = time.Second
-	// forgetAfter is when Consul removes an agent that died without a word.
-	forgetAfter = "30m"
+	// deregisterAfter is how long Consul keeps the services of an agent that died without deregistering.
+	deregisterAfter = "30m"
 )
 
 func (s *Store) httpID() string { return HTTPService + ":" + s.identity.Name }
 func (s *Store) linkID() string { return gang.LinkService + ":" + s.identity.Name }
 
-// registerCheck makes the agent's two services known, with a check of the given
-// ID and no other, which the link's service follows. A session that hangs on an
-// earlier check, of this process or of one before it, ends with that check; else
-// a restarted agent would keep alive the lock that its predecessor died with.
+// registerCheck registers the agent's two services. The HTTP service gets a TTL check with the given ID, and the link
+// service gets an alias of that check.
+//
+// Earlier checks are replaced, whether this process or a previous one registered them, which invalidates the sessions
+// that depend on them. Otherwise a restarted agent would keep alive the lock that its previous process held when it
+// died.
 func (s *Store) registerCheck(ctx context.Context, checkID string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	alive := &api.AgentServiceCheck{
 		CheckID: checkID, Name: "gangd agent liveness", TTL: checkTTL.String(),
-		Status: api.HealthPassing, DeregisterCriticalServiceAfter: forgetAfter,
+		Status: api.HealthPassing, DeregisterCriticalServiceAfter: deregisterAfter,
 	}
-	likewise := &api.AgentServiceCheck{
+	alias := &api.AgentServiceCheck{
 		CheckID: s.linkID() + ":alias", Name: alive.Name, AliasService: s.httpID(),
-		Status: api.HealthPassing, DeregisterCriticalServiceAfter: forgetAfter,
+		Status: api.HealthPassing, DeregisterCriticalServiceAfter: deregisterAfter,
 	}
 	opts := api.ServiceRegisterOpts{ReplaceExistingChecks: true}.WithContext(ctx)
 	for _, service := range []*api.AgentServiceRegistration{
 		s.service(s.httpID(), HTTPService, s.identity.HTTPAddr, alive),
-		s.service(s.linkID(), gang.LinkService, s.identity.LinkAddr, likewise),
+		s.service(s.linkID(), gang.LinkService, s.identity.LinkAddr, alias),
 	} {
 		if err := s.client.Agent().ServiceRegisterOpts(service, opts); err != nil {
 			return fmt.Errorf("register service %s in Consul: %w", service.ID, err)
@@ -62,26 +64,26 @@ func (s *Store) registerCheck(ctx context.Context, checkID string) error {
 }
 
 func (s *Store) service(id, name, addr string, check *api.AgentServiceCheck) *api.AgentServiceRegistration {
-	host, port, _ := splitAddr(addr) // was checked by Open
+	host, port, _ := splitAddr(addr) // Open has validated it
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		host = "" // stands for the address of Consul's agent
+		host = "" // Consul then uses its agent's address
 	}
 	return &api.AgentServiceRegistration{ID: id, Name: name, Address: host, Port: port, Check: check}
 }
 
-// Deregister removes the agent's services, and with them its lock. An agent that
-// ends calls it, so that no node looks for it.
+// Deregister removes the agent's services, which also releases its lock. An agent calls it on shutdown, so that nodes
+// stop trying to reach it.
 func (s *Store) Deregister(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	var faults []error
+	var errs []error
 	for _, id := range []string{s.httpID(), s.linkID()} {
 		err := s.client.Agent().ServiceDeregisterOpts(id, new(api.QueryOptions).WithContext(ctx))
 		if err != nil && !hasStatus(err, http.StatusNotFound) {
-			faults = append(faults, fmt.Errorf("deregister service %s in Consul: %w", id, err))
+			errs = append(errs, fmt.Errorf("deregister service %s in Consul: %w", id, err))
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
 func hasStatus(err error, code int) bool {
@@ -89,11 +91,11 @@ func hasStatus(err error, code int) bool {
 	return errors.As(err, &status) && status.Code == code
 }
 
-// pass says that the agent is alive.
+// pass refreshes the agent's TTL check.
 func (s *Store) pass(ctx context.Context, checkID string) error {
 	ctx, cancel := context.WithTimeout(ctx, passTimeout)
 	defer cancel()
-	// The output must not change: Consul writes a new one through Raft.
+	// The output must not change, because Consul writes each new output through Raft.
 	err := s.client.Agent().UpdateTTLOpts(checkID, "", api.HealthPassing, new(api.QueryOptions).WithContext(ctx))
 	if err != nil {
 		return fmt.Errorf("refresh check %s in Consul: %w", checkID, err)
@@ -114,8 +116,8 @@ func (s *Store) keepPassing(ctx context.Context, checkID string) {
 	}
 }
 
-// waitPassing waits until the servers know that the check passes: a session
-// that hangs on an unknown or failing check is refused.
+// waitPassing waits until the servers know that the check passes. They refuse a session that depends on an unknown or
+// failing check.
 func (s *Store) waitPassing(ctx context.Context, checkID string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -135,14 +137,14 @@ func (s *Store) waitPassing(ctx context.Context, checkID string) error {
 	}
 }
 
-// Agent is one of gangd's as Consul's catalog has it.
+// Agent is a gangd agent's entry in Consul's catalog.
 type Agent struct {
 	HTTPAddr string
-	// Alive is whether its health check passes.
+	// Alive is true if the agent's health check passes.
 	Alive bool
 }
 
-// Agents returns all agents that have not taken their leave, by name.
+// Agents returns all registered agents, by name.
 func (s *Store) Agents(ctx context.Context) (map[string]Agent, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -153,7 +155,7 @@ func (s *Store) Agents(ctx context.Context) (map[string]Agent, error) {
 	out := make(map[string]Agent)
 	for _, e := range found {
 		host := e.Service.Address
-		if host == "" { // as it is where the agent listens at every address
+		if host == "" { // the agent listens on all addresses
 			host = e.Node.Address
 		}
 		out[strings.TrimPrefix(e.Service.ID, HTTPService+":")] = Agent{

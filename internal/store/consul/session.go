@@ -18,11 +18,12 @@ const (
 	sessionRenewEvery = 2 * time.Second
 )
 
-// minimumTTL finds session_ttl_min in Consul's refusal of a session. Only its servers know that setting.
+// minimumTTL extracts session_ttl_min from the error with which Consul refuses a session. Only Consul's servers know
+// that setting.
 var minimumTTL = regexp.MustCompile(`Invalid Session TTL.* must be between \[([^=]+)=`)
 
-// createSession does not use serfHealth: nodes that cannot reach the leader's host
-// can convince Consul's gossip that it has failed, which would depose a healthy leader.
+// createSession creates the session for the lock. It does not use serfHealth, because nodes that cannot reach the
+// leader's host can convince Consul's gossip that the host has failed, which would depose a healthy leader.
 func (c *candidacy) createSession(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -52,7 +53,7 @@ func (c *candidacy) createSession(ctx context.Context) error {
 	return nil
 }
 
-// renewSession runs until ctx ends. Unlike Session().RenewPeriodic, it never gives up.
+// renewSession renews the session until ctx ends. Unlike Session().RenewPeriodic, it never gives up.
 func (c *candidacy) renewSession(ctx context.Context) {
 	for retry.Sleep(ctx, sessionRenewEvery) == nil {
 		request, cancel := context.WithTimeout(ctx, sessionRenewEvery)

@@ -32,47 +32,45 @@ const (
 
 const (
 	defaultPrefix = "gangd/"
-	// requestTimeout bounds a request that does not wait for a change.
+	// requestTimeout is the timeout of a non-blocking request.
 	requestTimeout = 5 * time.Second
-	// loadTimeout bounds the reading of a whole prefix: 100,000 records take
-	// 10 to 18 s.
+	// loadTimeout is the timeout for reading a whole prefix: 100,000 records take 10 to 18 s.
 	loadTimeout = 60 * time.Second
-	// watchTime is how long Consul holds a query that waits for a change. With Consul's jitter of a
-	// sixteenth, it stays below 30 s, the HTTP write timeout of some 1.22 releases and of common proxies.
+	// watchTime is the wait time of a blocking query. With Consul's jitter of a sixteenth, it stays below 30 s, the
+	// HTTP write timeout of some 1.22 releases and of common proxies.
 	watchTime = 20 * time.Second
 	retryMin  = 100 * time.Millisecond
 	retryMax  = 2 * time.Second
 )
 
-// Identity says who leads and where it is reached. It is the value of the
-// lock's key.
+// Identity holds an agent's name and addresses. The leader's Identity is the value of the lock's key.
 type Identity struct {
-	// Name is the agent's own and unlike that of every other agent.
+	// Name is unique among the agents.
 	Name string `json:"name"`
-	// HTTPAddr and LinkAddr are host:port, as others reach them.
+	// HTTPAddr and LinkAddr are the advertised addresses, as host:port.
 	HTTPAddr string `json:"http"`
 	LinkAddr string `json:"link"`
 }
 
-// Config of a Store. Address and Token fall back to what Consul's own tools
-// take from the environment (CONSUL_HTTP_ADDR and so on).
+// Config configures a Store. Address and Token default to the environment variables of Consul's own tools
+// (CONSUL_HTTP_ADDR and so on).
 type Config struct {
 	Address, Token string
-	// Prefix of all keys; "gangd/" if empty.
+	// Prefix is prepended to all keys. The default is "gangd/".
 	Prefix   string
 	Identity Identity
 	Log      hclog.Logger
 }
 
-// writeBufferBytes holds most transactions whole: what does not fit is copied through a buffer that
-// is made anew each time.
+// writeBufferBytes is large enough for most transactions. A larger request is copied through a buffer that is
+// allocated each time.
 const writeBufferBytes = 64 << 10
 
-// Store speaks to one Consul agent. It is safe for use by many goroutines.
+// Store is gangd's client of one Consul agent. It is safe for concurrent use.
 type Store struct {
 	resolvers sync.Map // service name to *Resolver
 
-	electionFails, mirrorFails atomic.Bool
+	electionFailing, mirrorFailing atomic.Bool
 
 	client    *api.Client
 	anonymous anonymous
@@ -82,13 +80,13 @@ type Store struct {
 	dial      func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Open prepares a Store; it sends nothing yet.
+// Open returns a Store, without contacting Consul.
 func Open(cfg Config) (*Store, error) {
 	conf := api.DefaultConfig()
 	conf.Address = cmp.Or(cfg.Address, conf.Address)
 	conf.Token = cmp.Or(cfg.Token, conf.Token)
 	conf.Transport.WriteBufferSize = writeBufferBytes
-	conf.Transport.DisableCompression = true // Consul is near, and busy
+	conf.Transport.DisableCompression = true // Consul is nearby, and its CPU is busy
 	client, err := api.NewClient(conf)
 	if err != nil {
 		return nil, fmt.Errorf("open Consul at %s: %w", conf.Address, err)
@@ -123,14 +121,14 @@ func splitAddr(addr string) (host string, port int, err error) {
 
 // KV is one key with its value.
 type KV struct {
-	// Key is below the prefix.
+	// Key is relative to the store's prefix.
 	Key   string
 	Value []byte
-	// Read is what a mirror has made of the value, which it then lacks.
+	// Decoded is the value as a Mirror has decoded it. If it is set, Value is nil.
 	Read any
 }
 
-// Get reads one key as it is now, whoever wrote it last.
+// Get returns one key, with a consistent read.
 func (s *Store) Get(ctx context.Context, key string) (kv KV, found bool, err error) {
 	pair, _, err := s.get(ctx, key, &api.QueryOptions{RequireConsistent: true})
 	if err != nil || pair == nil {
@@ -139,7 +137,7 @@ func (s *Store) Get(ctx context.Context, key string) (kv KV, found bool, err err
 	return s.kv(pair), true, nil
 }
 
-// Create sets a key unless it exists, outside any term, and returns the value that it then has.
+// Create sets a key unless it exists, and returns its resulting value. The write is not part of any term.
 func (s *Store) Create(ctx context.Context, key string, value []byte) ([]byte, error) {
 	if err := s.ensure(ctx, key, string(value)); err != nil {
 		return nil, err
@@ -151,8 +149,7 @@ func (s *Store) Create(ctx context.Context, key string, value []byte) ([]byte, e
 	return kv.Value, err
 }
 
-// Load reads all keys that begin with prefix, as they are now. It holds the
-// whole answer in memory.
+// Load returns all keys that begin with prefix, with a consistent read. It holds the whole response in memory.
 func (s *Store) Load(ctx context.Context, prefix string) ([]KV, error) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
@@ -167,8 +164,8 @@ func (s *Store) Load(ctx context.Context, prefix string) ([]KV, error) {
 	return all, nil
 }
 
-// list reads a prefix. Consul leaves out what a token may not see, and calls that a success:
-// no record is not to be taken for gone because of that.
+// list reads a prefix. Consul omits keys that the token may not read, and still reports success. list treats that as
+// an error, so that such records are not mistaken for deleted ones.
 func (s *Store) list(ctx context.Context, prefix string, opts *api.QueryOptions) (api.KVPairs, *api.QueryMeta, error) {
 	pairs, meta, err := s.client.KV().List(s.prefix+prefix, opts.WithContext(ctx))
 	if err == nil && meta.ResultsFilteredByACLs {
@@ -184,8 +181,7 @@ func (s *Store) kv(pair *api.KVPair) KV {
 	return KV{Key: strings.TrimPrefix(pair.Key, s.prefix), Value: pair.Value}
 }
 
-// get reads one key; the pair is nil if there is none. A query that waits gets
-// the time for it.
+// get reads one key, and returns a nil pair if it does not exist. The timeout is extended by the wait time of a blocking query.
 func (s *Store) get(ctx context.Context, key string, opts *api.QueryOptions) (*api.KVPair, *api.QueryMeta, error) {
 	// Consul adds up to a sixteenth of the wait to spread the load.
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout+opts.WaitTime+opts.WaitTime/8)
@@ -199,22 +195,22 @@ func (s *Store) get(ctx context.Context, key string, opts *api.QueryOptions) (*a
 
 // retrier logs the consecutive failures of one loop, and backs off after each.
 type retrier struct {
-	log    hclog.Logger
-	what   string // could not be done
-	delays backoff.BackOff
+	log     hclog.Logger
+	message string // the log message for a failure
+	delays  backoff.BackOff
 }
 
-func (s *Store) backoff(what string) *retrier {
-	return &retrier{log: s.log, what: what, delays: retry.Exponential(retryMin, retryMax)}
+func (s *Store) newRetrier(message string) *retrier {
+	return &retrier{log: s.log, message: message, delays: retry.Exponential(retryMin, retryMax)}
 }
 
-// failed waits, or returns ctx's error if that ends first.
+// failed logs err and backs off. It returns ctx's error if ctx ends first.
 func (r *retrier) failed(ctx context.Context, err error) error {
 	wait := r.delays.NextBackOff()
 	if ctx.Err() == nil {
-		r.log.Warn(r.what+"; retrying", "error", err, "wait", wait)
+		r.log.Warn(r.message+"; retrying", "error", err, "wait", wait)
 	}
 	return retry.Sleep(ctx, wait)
 }
 
-func (r *retrier) worked() { r.delays.Reset() }
+func (r *retrier) reset() { r.delays.Reset() }

@@ -17,27 +17,26 @@ import (
 type Term struct {
 	*candidacy
 
-	// mu admits one commit at a time: each goes on from where the last ended.
+	// mu serializes commits, because each depends on the log position after the previous one.
 	mu    sync.Mutex
 	chain *Chain
 
-	end  sync.Once
-	lost chan struct{}
+	endOnce sync.Once
+	lost    chan struct{}
 }
 
-// Fence is what every write and order of the term carries.
+// Fence returns the fencing token that every write and command of the term carries.
 func (t *Term) Fence() gang.Fence { return t.chain.Fence() }
 
-// SealKey proves to a later leader that a term was.
+// SealKey returns the key with which a later leader can verify that this term was genuine.
 func (t *Term) SealKey() gang.SealKey { return t.chain.SealKey() }
 
-// Lost is closed when the lock is known to be lost or must be taken for lost:
-// another holds it, Consul was restored from a snapshot, no heartbeat was written for unheardLimit, or
-// the outcome of a commit stayed unknown. It is closed by Resign too.
+// Lost returns a channel that is closed when the lock is lost, or must be presumed lost: another agent holds it,
+// Consul was restored from a snapshot, no heartbeat was written for contactTimeout, or the outcome of a commit stayed
+// unknown. Resign also closes it.
 func (t *Term) Lost() <-chan struct{} { return t.lost }
 
-// Resign hands the leadership over: the next agent has it within
-// milliseconds.
+// Resign ends the term and releases the lock, so that another agent can take over within milliseconds.
 func (t *Term) Resign(ctx context.Context) error {
 	t.finish()
 	s := t.store
@@ -51,10 +50,10 @@ func (t *Term) Resign(ctx context.Context) error {
 	return nil
 }
 
-// finish ends the term in this process. What it held in Consul goes with its
-// check, or at the next campaign of this agent.
+// finish ends the term in this process. Consul releases the session and lock when the health check expires, or when
+// this agent next campaigns.
 func (t *Term) finish() {
-	t.end.Do(func() {
+	t.endOnce.Do(func() {
 		close(t.lost)
 		t.stopCheck()
 	})
@@ -83,10 +82,10 @@ func (t *Term) watch(ctx context.Context) {
 		pair, meta, err := t.store.get(ctx, leaderKey, opts)
 		if err != nil {
 			index = 0
-			_ = retry.Sleep(ctx, retryMin) // only ends early
+			_ = retry.Sleep(ctx, retryMin) // fails only if ctx ends
 			continue
 		}
-		if pair == nil || pair.Session != t.session || t.outlived(ctx) {
+		if pair == nil || pair.Session != t.session || t.diverged(ctx) {
 			if ctx.Err() == nil {
 				t.store.log.Warn("leadership lost", "fence", t.Fence())
 			}
@@ -97,9 +96,9 @@ func (t *Term) watch(ctx context.Context) {
 	}
 }
 
-// outlived reports whether Consul's state differs from what this term last wrote. It does not
-// block commits, and reports false if one succeeded meanwhile: commits make the same check.
-func (t *Term) outlived(ctx context.Context) bool {
+// diverged reports whether Consul's state differs from what this term last wrote. It does not block commits, and
+// reports false if one succeeded meanwhile, because commits make the same check.
+func (t *Term) diverged(ctx context.Context) bool {
 	before := t.settledChain()
 	opts := &api.QueryOptions{RequireConsistent: true}
 	epoch, _, err := t.store.get(ctx, epochKey, opts)

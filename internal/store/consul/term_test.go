@@ -15,8 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// The transaction itself refuses a deposed leader who does not know of it yet.
-func TestTransactionRefusesTheDeposed(t *testing.T) {
+// The transaction's own guards reject a leader that does not yet know that it was deposed.
+func TestCommit_RejectsADeposedLeader(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	for name, depose := range map[string]func(term *Term){
 		"session ended": func(term *Term) { term.destroySession(t.Context()) },
@@ -42,9 +42,9 @@ func put(t *testing.T, s *Store, key, value string) {
 	}
 }
 
-func TestRestartedAgentEndsItsOldLock(t *testing.T) {
+func TestRestartedAgentReleasesItsOldLock(t *testing.T) {
 	addr := consulAddr(t)
-	campaign(t, openStore(t, addr, "a")) // its heartbeats go on, so only the restart can end its lock
+	campaign(t, openStore(t, addr, "a")) // its heartbeats continue, so only the restart can release its lock
 	term := campaign(t, openStore(t, addr, "a"))
 	if n, err := term.Commit(t.Context(), []gang.Batch{{{Key: "gangs/a", Value: []byte("x")}}}); n != 1 || err != nil {
 		t.Errorf("commit: %d, %v", n, err)
@@ -72,7 +72,7 @@ func TestResignHandsOver(t *testing.T) {
 // awaitSessions waits until the test's agents have n sessions.
 func awaitSessions(t *testing.T, s *Store, n int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for retry.Sleep(ctx, 10*time.Millisecond) == nil {
 		sessions, _, err := s.client.Session().List(nil)
@@ -86,7 +86,7 @@ func awaitSessions(t *testing.T, s *Store, n int) {
 			return
 		}
 	}
-	t.Fatalf("there are not %d sessions after %s", n, patience)
+	t.Fatalf("there are not %d sessions after %s", n, waitTimeout)
 }
 
 func TestCampaignEndsWithItsContext(t *testing.T) {
@@ -104,9 +104,9 @@ func TestCampaignEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestSilentConsulEndsTheTerm(t *testing.T) {
+func TestUnresponsiveConsulEndsTheTerm(t *testing.T) {
 	t.Parallel()
-	proxy := newLossy(t)
+	proxy := newLossyProxy(t)
 	s := openStore(t, proxy.addr, "a")
 	term := campaign(t, s)
 	proxy.down.Store(true)
@@ -118,7 +118,7 @@ func TestSilentConsulEndsTheTerm(t *testing.T) {
 	}
 }
 
-func TestWatchLeaderFollows(t *testing.T) {
+func TestWatchLeader_ReportsEachChange(t *testing.T) {
 	addr := consulAddr(t)
 	s := openStore(t, addr, "a")
 	watcher := openStore(t, addr, "watcher")
@@ -145,8 +145,7 @@ func TestWatchLeaderFollows(t *testing.T) {
 	}
 }
 
-// healthOf is what the catalog says of the agent's two services: nothing of one
-// that is not in it.
+// healthOf returns the catalog's health status for the agent's two services. Unregistered services are omitted.
 func healthOf(t *testing.T, s *Store) map[string]string {
 	t.Helper()
 	health := make(map[string]string)
@@ -165,15 +164,14 @@ func healthOf(t *testing.T, s *Store) map[string]string {
 	return health
 }
 
-// An agent that lives is in the catalog under both names, one that is frozen or
-// dead is ill under both, and one that has ended under none.
+// Both services are healthy while the agent runs, unhealthy if it is frozen or dead, and absent after it has shut down.
 func TestServicesFollowTheAgent(t *testing.T) {
 	t.Parallel()
 	s := openStore(t, consulAddr(t), "a")
 	awaitHealth := func(want map[string]string) {
 		t.Helper()
 		var got map[string]string
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		for retry.Sleep(ctx, 20*time.Millisecond) == nil {
 			got = healthOf(t, s)
@@ -195,12 +193,12 @@ func TestServicesFollowTheAgent(t *testing.T) {
 	awaitHealth(nil)
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpen_RefusesInvalidConfig(t *testing.T) {
 	good := Config{Identity: Identity{Name: "a", HTTPAddr: "127.0.0.1:1", LinkAddr: "127.0.0.1:2"}}
 	if _, err := Open(good); err != nil {
 		t.Fatal(err)
 	}
-	for name, spoil := range map[string]func(*Config){
+	for name, invalidate := range map[string]func(*Config){
 		"no name":            func(c *Config) { c.Identity.Name = "" },
 		"no port":            func(c *Config) { c.Identity.HTTPAddr = "127.0.0.1" },
 		"port out of range":  func(c *Config) { c.Identity.LinkAddr = "127.0.0.1:70000" },
@@ -208,19 +206,19 @@ func TestOpenRefuses(t *testing.T) {
 		"rooted prefix":      func(c *Config) { c.Prefix = "/gangd/" },
 	} {
 		c := good
-		spoil(&c)
+		invalidate(&c)
 		if _, err := Open(c); err == nil {
 			t.Errorf("%s: taken", name)
 		}
 	}
 }
 
-// After Consul was restored from a snapshot the lock may still be this leader's. Where it
-// has nothing to write, it notices by the epoch that what it knows is no more.
-func TestALeaderSeesThatTheEpochWasRaised(t *testing.T) {
+// After Consul is restored from a snapshot, this leader may still hold the lock. If it has nothing to write, the
+// raised epoch shows it that its state is stale.
+func TestTerm_EndsWhenTheEpochIsRaisedExternally(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
 	put(t, s, epochKey, "2")
-	put(t, s, leaderKey, "{}") // the watch would look again within half a minute
+	put(t, s, leaderKey, "{}") // wakes the watch, which would otherwise poll again within half a minute
 	await(t, "end of the term", term.Lost())
 }

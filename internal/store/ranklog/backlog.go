@@ -17,28 +17,30 @@ const memorySegments = 32
 type backlog struct {
 	firstRank int
 	segments  []*segment
-	// limit is the most segments that it holds.
+	// limit is the maximum number of segments.
 	limit int
 	// end is the position after the last record.
 	end int
-	// dir has a copy of each segment, named as in the store. Without a copy, what does not fit in memory is dropped.
+	// dir, if set, holds a copy of each segment, named as in the store. A segment that has no copy is dropped if it
+	// does not fit in memory.
 	dir string
 }
 
-// segment has its content in data, in file, or in both.
+// segment is one segment of a backlog. Its content is in data, in file, or in both.
 type segment struct {
 	number int
 	bytes  int
-	// sealed is set once it takes no more records.
+	// sealed is set once the segment accepts no more records.
 	sealed bool
 	data   []byte
 
-	// file has the first saved bytes. After an error, there is no file and unsavable is set.
+	// file is the segment's copy on disk, and saved is how many bytes it holds. After a write error, there is no file
+	// and unsavable is set.
 	file      string
 	saved     int
 	unsavable bool
 
-	// pieces are the offsets of the pieces that may exist in the store. They cover the first sent bytes.
+	// pieces are the offsets of the pieces that may exist in the store. sent is the number of bytes that they cover.
 	pieces []int
 	sent   int
 }
@@ -50,7 +52,7 @@ func (s *segment) content() ([]byte, error) {
 	return os.ReadFile(s.file)
 }
 
-// last returns nil if the backlog is empty.
+// last returns the newest segment, or nil if the backlog is empty.
 func (b *backlog) last() *segment {
 	if len(b.segments) == 0 {
 		return nil
@@ -65,9 +67,9 @@ func (b *backlog) append(header, text []byte, terminator string) {
 	switch {
 	case s == nil || s.sealed:
 		s = b.startSegment(0)
-	case s.bytes+length >= segmentBytes: // its end must not be the position of the next one
+	case s.bytes+length >= segmentBytes: // a segment's end must differ from the next segment's start
 		b.seal()
-		s = b.startSegment(segmentBytes) // which will probably fill up too
+		s = b.startSegment(segmentBytes) // preallocate, because it will probably fill up too
 	}
 	s.data = append(s.data, header...)
 	s.data = append(s.data, text...)
@@ -83,7 +85,7 @@ func (b *backlog) startSegment(capacity int) *segment {
 	return s
 }
 
-// seal ends the last segment.
+// seal closes the last segment to further records.
 func (b *backlog) seal() {
 	if s := b.last(); s != nil {
 		b.save()
@@ -91,7 +93,7 @@ func (b *backlog) seal() {
 	}
 }
 
-// shrink restores the limits after a segment was added.
+// shrink enforces the limits on segments and memory after a segment was added.
 func (b *backlog) shrink() {
 	if len(b.segments) > b.limit {
 		b.remove(1)

@@ -17,37 +17,37 @@ const parallelRemovals = 16
 
 // Expiry selects the logs to remove.
 type Expiry struct {
-	// Cutoff spares the gangs that have written since.
+	// Cutoff exempts the gangs that have written after this time.
 	Cutoff time.Time
-	// Live holds the gangs that may write more.
+	// Live exempts the gangs that may write more.
 	Live map[gang.ID]bool
-	// From, if set, spares the gangs that were accepted before this hour.
+	// From, if set, exempts the gangs that were accepted before this hour.
 	From time.Time
-	// Only, if set, spares the gangs that it does not accept.
+	// Only, if set, exempts the gangs for which it returns false.
 	Only func(gang.ID) bool
 }
 
-// Expire removes old logs, and returns the From with which a later call finds the rest. A log that
-// cannot be removed does not hold up the others.
+// Expire removes old logs, and returns the value of From for the next call. A log that cannot be removed does not
+// block the others.
 func Expire(ctx context.Context, store *blob.Store, e Expiry) (next time.Time, _ error) {
 	hours, err := store.Subfolders(ctx, root)
 	errs := []error{err}
 	next = e.Cutoff.Truncate(time.Hour)
 	for _, hour := range hours {
-		began, err := time.Parse(hourLayout, path.Base(hour))
-		if err != nil || began.Before(e.From) || began.After(e.Cutoff) || ctx.Err() != nil {
+		started, err := time.Parse(hourLayout, path.Base(hour))
+		if err != nil || started.Before(e.From) || started.After(e.Cutoff) || ctx.Err() != nil {
 			continue
 		}
 		remains, err := expireHour(ctx, store, hour, e)
 		errs = append(errs, err)
-		if remains && began.Before(next) {
-			next = began
+		if remains && started.Before(next) {
+			next = started
 		}
 	}
 	return next, errors.Join(append(errs, ctx.Err())...)
 }
 
-// expireHour reports whether logs remain that a later call may remove.
+// expireHour removes the expired logs in one hour's folder. It reports whether logs remain that a later call may remove.
 func expireHour(ctx context.Context, store *blob.Store, hour string, e Expiry) (remains bool, _ error) {
 	gangs, err := store.Folders(ctx, hour)
 	var kept atomic.Bool
@@ -94,15 +94,15 @@ func expireGang(ctx context.Context, store *blob.Store, prefix string, cutoff ti
 
 // Remove deletes the logs of a gang that was accepted between two times, in Unix milliseconds.
 func Remove(ctx context.Context, store *blob.Store, id gang.ID, earliest, latest int64) error {
-	const clockError = 5 * time.Minute // between agents
-	last := time.UnixMilli(latest).Add(clockError)
-	first := time.UnixMilli(earliest).Add(-clockError).Truncate(time.Hour)
+	const clockSkew = 5 * time.Minute // the allowed clock skew between agents
+	last := time.UnixMilli(latest).Add(clockSkew)
+	first := time.UnixMilli(earliest).Add(-clockSkew).Truncate(time.Hour)
 	hours, err := store.Subfolders(ctx, root)
 	if err != nil {
 		return err
 	}
 	for _, hour := range hours {
-		if began, err := time.Parse(hourLayout, path.Base(hour)); err != nil || began.Before(first) || began.After(last) {
+		if started, err := time.Parse(hourLayout, path.Base(hour)); err != nil || started.Before(first) || started.After(last) {
 			continue
 		}
 		keys, err := store.Keys(ctx, path.Join(hour, string(id))+"/")

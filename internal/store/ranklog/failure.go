@@ -24,7 +24,7 @@ const (
 
 	maxTracebackLines = 200
 	maxTracebackWidth = 1 << 10
-	// tailLines is how much stderr is shown of a rank that printed no traceback.
+	// tailLines is how many lines of stderr are shown for a rank that printed no traceback.
 	tailLines = 20
 )
 
@@ -40,8 +40,8 @@ type suspect struct {
 
 // FirstFailure returns the rank that failed first in an attempt, or nil if no rank failed.
 //
-// Exit order does not tell: when a rank of a collective raises, its peers often exit before it does.
-// Ranks are therefore compared by the time at which their traceback began.
+// The order of exits is misleading: when one rank of a collective raises an exception, its peers often exit before it
+// does. Ranks are therefore compared by the time at which their traceback began.
 func (r Reader) FirstFailure(ctx context.Context, g *gang.Record, attempt int) (*gang.RankFailure, error) {
 	var wait cursor
 	for {
@@ -90,14 +90,14 @@ func (r Reader) findSuspects(ctx context.Context, members []member) ([]suspect, 
 	return slices.Concat(found...), unfinished.Load(), err
 }
 
-func suspectsIn(lines []positioned) []suspect {
+func suspectsIn(lines []positionedLine) []suspect {
 	byRank := make(map[int][]gang.LogLine)
 	for _, l := range lines {
 		byRank[l.Rank] = append(byRank[l.Rank], l.LogLine)
 	}
 	var suspects []suspect
-	for _, own := range byRank {
-		if s, ok := examine(own); ok {
+	for _, rankLines := range byRank {
+		if s, ok := examine(rankLines); ok {
 			suspects = append(suspects, s)
 		}
 	}
@@ -137,7 +137,7 @@ func examine(lines []gang.LogLine) (suspect, bool) {
 	return s, true
 }
 
-// excerpt keeps both ends of a long report: Go names the error first, and Python last.
+// excerpt shortens a long crash report. It keeps both ends, because Go names the error first, and Python last.
 func excerpt(lines []gang.LogLine) []string {
 	if len(lines) > maxTracebackLines {
 		lines = slices.Concat(lines[:maxTracebackLines/2], []gang.LogLine{{Text: "..."}}, lines[len(lines)-maxTracebackLines/2:])
@@ -166,8 +166,8 @@ func earliest(suspects []suspect) *gang.RankFailure {
 	return &found.RankFailure
 }
 
-// onset is the earliest time at which the rank may have failed. The kernel closes the sockets of a
-// killed process before its parent learns of the exit.
+// onset returns the earliest time at which the rank may have failed. The kernel closes the sockets of a killed
+// process before its parent learns of the exit.
 func (s suspect) onset() time.Time {
 	if s.event.Kind == gang.LogKilled {
 		return s.Time.Add(-reapWindow)

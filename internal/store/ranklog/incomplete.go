@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// endedAttempt returns the record of an attempt and its number of members, or zeros if none is kept.
+// endedAttempt returns the record of an attempt and its number of members, or zero values if the gang has no record of it.
 func endedAttempt(g *gang.Record, attempt int) (_ gang.Attempt, members int) {
 	for _, a := range g.Attempts {
 		if a.N == attempt {
@@ -19,7 +19,7 @@ func endedAttempt(g *gang.Record, attempt int) (_ gang.Attempt, members int) {
 	return gang.Attempt{}, 0
 }
 
-// awaitsUploads reports whether an ended attempt has a log that is missing or unfinished, and may still get it.
+// awaitsUploads reports whether an ended attempt has a missing or unfinished log that may still be uploaded.
 func awaitsUploads(g *gang.Record, attempt int, logs []member, unfinished bool) bool {
 	a, members := endedAttempt(g, attempt)
 	if g.Redacted || a.N == 0 || !unfinished && len(logs) >= members {
@@ -29,8 +29,9 @@ func awaitsUploads(g *gang.Record, attempt int, logs []member, unfinished bool) 
 	return time.Since(time.UnixMilli(a.Ended)) < settledAfter || slices.ContainsFunc(logs, isRecent)
 }
 
-// patience returns how long to wait for more of an ended attempt's log. It is longer if that is more likely slow than lost.
-func patience(g *gang.Record, attempt int) time.Duration {
+// uploadTimeout returns how long to wait for the rest of an ended attempt's log. The wait is longer if the upload is
+// more likely to be slow than lost.
+func uploadTimeout(g *gang.Record, attempt int) time.Duration {
 	a, _ := endedAttempt(g, attempt)
 	if a.Started != 0 && a.Party != gang.PartyNode {
 		return slowStoreWait
@@ -48,13 +49,13 @@ func restartedAfterNodeFault(g *gang.Record, attempt int) bool {
 // derives them, because a keeper that cannot upload a log cannot upload a notice either.
 func (r Reader) gaps(g *gang.Record, attempt int, rank *int, stored, unfinished []member) (notices []gang.LogLine) {
 	a, members := endedAttempt(g, attempt)
-	add := func(firstRank int, what string) {
+	add := func(firstRank int, text string) {
 		if a.N != 0 {
-			what += `. Use "nomad alloc logs" and "nomad alloc logs -stderr" on the attempt's allocations, which "gangd status -json" lists.`
+			text += `. Use "nomad alloc logs" and "nomad alloc logs -stderr" on the attempt's allocations, which "gangd status -json" lists.`
 		}
 		notices = append(notices, gang.LogLine{
 			Time: time.UnixMilli(cmp.Or(a.Ended, g.Accepted)).UTC(), Rank: *cmp.Or(rank, &firstRank), Kind: gang.LogDropped,
-			Text: what,
+			Text: text,
 		})
 	}
 	for _, m := range unfinished {
@@ -67,15 +68,15 @@ func (r Reader) gaps(g *gang.Record, attempt int, rank *int, stored, unfinished 
 			expected = min(members, 1)
 		}
 	}
-	forgotten := len(g.Attempts) > 0 && attempt < g.Attempts[0].N
-	if forgotten { // it probably had as many members as the oldest that is kept
+	unrecorded := len(g.Attempts) > 0 && attempt < g.Attempts[0].N
+	if unrecorded { // assume that it had as many members as the oldest recorded attempt
 		_, expected = endedAttempt(g, g.Attempts[0].N)
 	}
 	switch {
 	case len(stored) >= expected:
 	case len(stored) == 0 && r.removed(g):
 	case rank != nil && slices.ContainsFunc(stored, func(m member) bool { return m.firstRank == *rank }):
-	case forgotten:
+	case unrecorded:
 		add(0, fmt.Sprintf("the blob store has logs from %d nodes, and the attempt is too old to tell whether more had started", len(stored)))
 	default:
 		add(0, fmt.Sprintf("the blob store has no log from %d of the attempt's %d nodes", members-len(stored), members))

@@ -138,7 +138,7 @@ func TestRead_WaitsForASlowStore(t *testing.T) {
 	}
 }
 
-func TestRead_MissingLogOfAForgottenAttempt(t *testing.T) {
+func TestRead_MissingLogOfAnAttemptWithoutARecord(t *testing.T) {
 	for stored, want := range []int{1, 1, 0} {
 		f := newFixture(t)
 		for rank := range stored {

@@ -88,7 +88,7 @@ func TestRead_LogsWithManySegments(t *testing.T) {
 	}
 }
 
-func TestListing_FindsSegmentsThatItOverlooked(t *testing.T) {
+func TestListing_FindsSegmentsThatTheScanMissed(t *testing.T) {
 	f := newFixture(t)
 	w := NewWriter(f.prefix(), 0)
 	writeSegments(w, 4)

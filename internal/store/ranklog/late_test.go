@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// stalledSink keeps its first request, as a suspended server does, while more lines are written.
+// stalledSink delays its first request, as a suspended server does, while more lines are written.
 type stalledSink struct {
 	Sink
 	stall func() error

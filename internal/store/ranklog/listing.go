@@ -12,21 +12,21 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// pageSegments is how many segments and pieces of each member are listed for one page. Up to maxPieces
-// of them precede the position.
+// pageSegments is how many segments and pieces of each member are listed for one page. Up to maxPieces of them may
+// precede the cursor's position.
 const pageSegments = 2 * maxPieces
 
 // listing collects the members of an attempt. It implements blob.Scanner.
 type listing struct {
 	prefix string
-	// Of each member, it selects up to limit segments from its position on.
+	// For each member, up to limit segments are selected, starting at the member's entry in positions.
 	positions map[int]int64
 	limit     int
 
 	members []member
 }
 
-// listMembers returns the whole logs below an attempt's prefix, in rank order.
+// listMembers lists all segments of each member below an attempt's prefix, in rank order.
 func listMembers(ctx context.Context, store *blob.Store, prefix string) ([]member, error) {
 	l := listing{prefix: prefix, limit: math.MaxInt}
 	return l.run(ctx, store)
@@ -53,7 +53,7 @@ func (l *listing) run(ctx context.Context, store *blob.Store) ([]member, error) 
 // objectName is the parsed name of an object that a Writer has written.
 type objectName struct {
 	firstRank int
-	// unfinished is set for the object with a member's unfinished lines. Others are a segment or a piece.
+	// unfinished is set for the object that holds a member's unfinished lines. Any other object is a segment or a piece.
 	unfinished bool
 	segment    storedSegment
 }
@@ -80,13 +80,13 @@ func IsSegment(name string) bool {
 	return ok && !parsed.unfinished && !parsed.segment.piece
 }
 
-// withSize reports false if the object is too large for a segment.
+// withSize returns s with its end set from the object's size. ok is false if the object is too large for a segment.
 func (s storedSegment) withSize(o blob.Object) (_ storedSegment, ok bool) {
 	s.end = s.start + o.Bytes
 	return s, s.start%segmentBytes+o.Bytes < segmentBytes
 }
 
-// firstNumber returns the segment that holds a member's position.
+// firstNumber returns the number of the segment that holds a member's position.
 func (l *listing) firstNumber(firstRank int) int {
 	return int(max(l.positions[firstRank], 0) / segmentBytes)
 }
@@ -132,8 +132,9 @@ func (l *listing) Visit(name string, o blob.Object) {
 	m.modified = o.Modified
 }
 
-// addOverlooked looks up the objects that seem to be missing. A listing can omit one that is written
-// meanwhile, and still have a later one. It can also omit both a segment and the pieces that it replaces.
+// addOverlooked looks up the objects that seem to be missing from a listing. A listing can omit an object that is
+// written concurrently, and still include a later one. It can also omit both a segment and the pieces that it
+// replaces.
 func (l *listing) addOverlooked(ctx context.Context, store *blob.Store, m *member) error {
 	listed := m.segments
 	m.segments = nil

@@ -14,12 +14,12 @@ import (
 type member struct {
 	prefix    string
 	firstRank int
-	// segments are those that were listed. If truncated is set, later ones exist.
+	// segments are the listed segments and pieces. If truncated is set, later ones exist.
 	segments  []storedSegment
 	truncated bool
 	// modified is when the last listed segment was written, by the store's clock.
 	modified time.Time
-	// hasUnfinished is set if it has unfinished lines. It may have no segments then.
+	// hasUnfinished is set if the member has unfinished lines, in which case segments may be empty.
 	hasUnfinished bool
 }
 
@@ -42,10 +42,10 @@ func (m *member) add(s storedSegment) {
 	}
 }
 
-// readRange reads length bytes of s from a position on.
+// readRange reads length bytes of s, starting at the position from.
 func (m member) readRange(ctx context.Context, store *blob.Store, s storedSegment, from, length int64) ([]byte, error) {
 	data, err := store.ReadRange(ctx, m.key(s), from-s.start, length)
-	if s.piece && errors.Is(err, blob.ErrNotFound) { // its segment has replaced it since it was listed
+	if s.piece && errors.Is(err, blob.ErrNotFound) { // the whole segment has replaced the piece since the listing
 		return store.ReadRange(ctx, segmentKey(m.prefix, m.firstRank, s.number()), from%segmentBytes, length)
 	}
 	return data, err
@@ -78,15 +78,15 @@ func (s storedSegment) next() int64 {
 // finished is the position after the end record.
 const finished = -1
 
-// positioned is a line with the position that follows it. A damaged record has an empty Kind.
-type positioned struct {
+// positionedLine is a line with the position that follows it. A damaged record has an empty Kind.
+type positionedLine struct {
 	gang.LogLine
 	next int64
 }
 
 // batch is the result of one read of a member's log.
 type batch struct {
-	lines []positioned
+	lines []positionedLine
 	// more is set if the read stopped at its budget, or at the end of a truncated listing.
 	more bool
 }
@@ -94,7 +94,7 @@ type batch struct {
 // minReadBytes exceeds the longest record, so that every read makes progress.
 const minReadBytes = maxTextBytes + 128
 
-// read returns about budget bytes of lines from a position on.
+// read returns about budget bytes of lines, starting at position.
 func (m member) read(ctx context.Context, store *blob.Store, position, budget int64) (batch, error) {
 	var b batch
 	for _, s := range m.segments {
@@ -118,7 +118,7 @@ func (m member) read(ctx context.Context, store *blob.Store, position, budget in
 		lines := parseRecords(string(data), from, b.more)
 		if from > position && !m.continues(position, s) {
 			notice := gang.LogLine{Time: lines[0].Time, Rank: m.firstRank, Kind: gang.LogDropped, Text: "lines were dropped here: the log reached its size limit, or the node could not buffer them"}
-			b.lines = append(b.lines, positioned{notice, from})
+			b.lines = append(b.lines, positionedLine{notice, from})
 		}
 		b.lines = append(b.lines, lines...)
 		position = lines[len(lines)-1].next
@@ -140,20 +140,20 @@ func (m member) continues(position int64, next storedSegment) bool {
 
 // parseRecords returns at least one line for nonempty data. If cut is set, the last record may be
 // incomplete, and is left for the next read.
-func parseRecords(data string, position int64, cut bool) []positioned {
+func parseRecords(data string, position int64, cut bool) []positionedLine {
 	if i := strings.LastIndexByte(data, '\n'); cut && i >= 0 {
 		data = data[:i+1]
 	}
-	var lines []positioned
+	var lines []positionedLine
 	for record := range strings.Lines(data) {
 		position += int64(len(record))
 		switch line, ok := parseRecord(record); {
 		case !ok:
-			lines = append(lines, positioned{next: position})
+			lines = append(lines, positionedLine{next: position})
 		case line.Kind == end:
-			return append(lines, positioned{line, finished})
+			return append(lines, positionedLine{line, finished})
 		default:
-			lines = append(lines, positioned{line, position})
+			lines = append(lines, positionedLine{line, position})
 		}
 	}
 	return lines

@@ -50,7 +50,7 @@ const (
 	partialEnd = "\r\n"
 )
 
-// end is the last record of a complete log. Readers do not return it.
+// end is the kind of the last record of a complete log. Readers do not return that record.
 const end gang.LogKind = "end"
 
 // Prefix returns the key prefix of an attempt's logs.

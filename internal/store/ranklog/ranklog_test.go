@@ -178,9 +178,9 @@ func TestReaderWaitsForTheFinalUpload(t *testing.T) {
 		w.Event(0, gang.LogStdout, "late")
 		time.AfterFunc(2*time.Second, w.Close)
 		go w.Run(t.Context(), f.Store)
-		began := time.Now()
+		started := time.Now()
 		f.expect(&gang.LogQuery{}, true, "late")
-		if waited := time.Since(began); waited < 2*time.Second || waited >= uploadWait {
+		if waited := time.Since(started); waited < 2*time.Second || waited >= uploadWait {
 			t.Errorf("waited %v for a log that was complete after 2s", waited)
 		}
 	})

@@ -21,10 +21,9 @@ const (
 	pageBytes     = 1 << 20
 	parallelReads = 8
 
-	// A keeper uploads the end of a log after the attempt is over, and a lost keeper never does.
-	// Readers wait for it until they have had no new line for uploadWait, or for slowStoreWait if the
-	// attempt's nodes are not at fault. They do not wait if nothing has happened for settledAfter,
-	// which exceeds the longest kill_grace.
+	// A keeper uploads the end of a log after the attempt is over, and a lost keeper never does. Readers stop waiting
+	// when no new line has arrived for uploadWait, or for slowStoreWait if the attempt's nodes are not at fault. They
+	// do not wait at all if nothing has happened for settledAfter, which exceeds the longest kill_grace.
 	uploadWait    = 5 * time.Second
 	slowStoreWait = 30 * time.Second
 	settledAfter  = 15 * time.Minute
@@ -43,11 +42,11 @@ type cursor struct {
 	Attempt int `json:"a"`
 	// Positions is keyed by a member's first rank.
 	Positions map[int]int64 `json:"p,omitempty"`
-	// WaitUntil ends the wait for final uploads, in Unix milliseconds.
+	// WaitUntil is the deadline for final uploads, in Unix milliseconds.
 	WaitUntil int64 `json:"w,omitempty"`
 	// GapsReported is set once the attempt's missing uploads have been reported.
 	GapsReported bool `json:"g,omitempty"`
-	// Tail is set while the start of the last lines is being searched.
+	// Tail is set while the search for the start of the last lines is in progress.
 	Tail *tailSearch `json:"t,omitempty"`
 }
 
@@ -91,7 +90,7 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang
 	if err != nil {
 		return gang.LogPage{}, err
 	}
-	batches, err := r.readMembers(ctx, holding(members, q.Rank), c.Positions)
+	batches, err := r.readMembers(ctx, membersFor(members, q.Rank), c.Positions)
 	if err != nil {
 		return gang.LogPage{}, err
 	}
@@ -100,17 +99,17 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang
 	}
 	page.Lines, page.More = merge(batches, c.Positions, q.Rank)
 	page.LinesMissing = slices.ContainsFunc(page.Lines, func(l gang.LogLine) bool { return l.Kind == gang.LogDropped })
-	unfinished := slices.DeleteFunc(slices.Clone(holding(members, q.Rank)), func(m member) bool { return c.Positions[m.firstRank] == finished })
+	unfinished := slices.DeleteFunc(slices.Clone(membersFor(members, q.Rank)), func(m member) bool { return c.Positions[m.firstRank] == finished })
 	switch {
 	case page.More:
 	case !isOver(g, c.Attempt):
 		page.Unfinished, err = r.readUnfinished(ctx, unfinished, c.Positions, q.Rank)
-	case awaitsUploads(g, c.Attempt, members, len(unfinished) > 0) && c.keepWaiting(patience(g, c.Attempt)):
+	case awaitsUploads(g, c.Attempt, members, len(unfinished) > 0) && c.keepWaiting(uploadTimeout(g, c.Attempt)):
 		page.More = true
 		err = pause(ctx, g, c.Attempt)
 	default:
 		if !c.GapsReported {
-			last, err := r.readUnfinished(ctx, unfinished, c.Positions, q.Rank) // nothing will finish them now
+			last, err := r.readUnfinished(ctx, unfinished, c.Positions, q.Rank) // these lines will never be finished
 			if err != nil {
 				return gang.LogPage{}, err
 			}
@@ -152,8 +151,8 @@ func isOver(g *gang.Record, attempt int) bool {
 	return g.State.Terminal() || attempt < g.Attempt || attempt == g.Attempt && !g.State.Placed()
 }
 
-// holding returns the members whose logs can hold lines of the rank.
-func holding(members []member, rank *int) []member {
+// membersFor returns the members whose logs can hold lines of the rank, or all members if rank is nil.
+func membersFor(members []member, rank *int) []member {
 	if rank == nil {
 		return members
 	}
@@ -188,7 +187,7 @@ func (r Reader) readMembers(ctx context.Context, members []member, positions map
 // that was cut short, because that member's next line may precede the remaining lines.
 func merge(batches map[int]*batch, positions map[int]int64, rank *int) (lines []gang.LogLine, more bool) {
 	type entry struct {
-		*positioned
+		*positionedLine
 		member int
 		// order never decreases within a member, even if its clock was set back.
 		order int64
@@ -216,7 +215,7 @@ func merge(batches map[int]*batch, positions map[int]int64, rank *int) (lines []
 	return lines, false
 }
 
-// selected reports whether a reader of the rank, or of all ranks if it is nil, gets the line.
+// selected reports whether a line is returned to a reader of the given rank. A nil rank selects all ranks.
 func selected(l gang.LogLine, rank *int) bool {
 	return l.Kind != "" && l.Kind != end && (rank == nil || *rank == l.Rank || l.Kind == gang.LogDropped)
 }

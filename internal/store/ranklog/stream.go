@@ -21,11 +21,11 @@ type stream struct {
 	kind gang.LogKind
 
 	line []byte
-	// returned is set if the next text replaces line.
-	returned bool
-	// began and changed are when line got its first and its latest text.
-	began, changed time.Time
-	// now is the time of the current write, and header that of its records.
+	// carriageReturn is set if the next text replaces line.
+	carriageReturn bool
+	// started and changed are when line received its first and its latest text.
+	started, changed time.Time
+	// now is the time of the current write, and header is the record header for that write.
 	now    time.Time
 	header []byte
 }
@@ -57,15 +57,15 @@ func (s *stream) readClock() {
 	s.header = appendHeader(s.header[:0], s.now, s.rank, s.kind)
 }
 
-// overwrite takes text that may have carriage returns, but no newline.
+// overwrite adds text to the current line. The text may contain carriage returns, but no newline.
 func (s *stream) overwrite(text []byte) {
 	for {
-		before, after, returned := bytes.Cut(text, []byte("\r"))
+		before, after, found := bytes.Cut(text, []byte("\r"))
 		s.extend(before)
-		if !returned {
+		if !found {
 			return
 		}
-		s.returned = true
+		s.carriageReturn = true
 		text = after
 	}
 }
@@ -76,11 +76,11 @@ func (s *stream) extend(text []byte) {
 	}
 	s.changed = s.now
 	if len(s.line) == 0 {
-		s.began = s.now
+		s.started = s.now
 	}
-	if s.returned {
+	if s.carriageReturn {
 		s.line = s.line[:0]
-		s.returned = false
+		s.carriageReturn = false
 	}
 	s.line = append(s.line, text...)
 	for len(s.line) > maxTextBytes {
@@ -89,8 +89,8 @@ func (s *stream) extend(text []byte) {
 }
 
 func (s *stream) newline() {
-	s.line, s.returned = bytes.CutSuffix(s.line, []byte(cursorUp))
-	if !s.returned {
+	s.line, s.carriageReturn = bytes.CutSuffix(s.line, []byte(cursorUp))
+	if !s.carriageReturn {
 		s.emit(len(s.line), lineEnd)
 	}
 }
@@ -122,7 +122,7 @@ func (s *stream) Close() error {
 	}
 	if len(s.line) > 0 {
 		terminator := partialEnd
-		if s.returned {
+		if s.carriageReturn {
 			terminator = lineEnd
 		}
 		s.readClock()

@@ -23,23 +23,23 @@ func (a lineStart) compare(b lineStart) int {
 	return cmp.Or(cmp.Compare(a.micros, b.micros), cmp.Compare(a.member, b.member), cmp.Compare(a.position, b.position))
 }
 
-// searchSegments is how much of a log one request searches for the last lines of a rank: 16 MiB.
+// searchSegments is how many segments (16 MiB) one request searches for the last lines of a rank.
 const searchSegments = 64
 
 // tailSearch is the state of a search that takes several requests, because its rank has printed little.
 type tailSearch struct {
-	// Lines are still to be found below the position Before.
+	// Lines is how many lines remain to be found before the position Before.
 	Lines  int   `json:"n"`
 	Before int64 `json:"b"`
 }
 
-// seekTail moves the cursor back towards the last lines. It clears c.Tail once it has arrived.
+// seekTail moves the cursor back toward the start of the last lines. It clears c.Tail once the search is complete.
 func (r Reader) seekTail(ctx context.Context, prefix string, rank *int, c *cursor) error {
 	members, err := listMembers(ctx, r.Store, prefix)
 	if err != nil {
 		return err
 	}
-	members = holding(members, rank)
+	members = membersFor(members, rank)
 	search := *c.Tail
 	c.Tail = nil
 	if len(members) != 1 {
@@ -64,7 +64,8 @@ func (r Reader) seekTail(ctx context.Context, prefix string, rank *int, c *curso
 	return nil
 }
 
-// findTail returns the positions from which the members' logs hold their last n lines in all, and the number of those lines.
+// findTail finds the last n lines across all members. It returns each member's starting position, and the number of
+// lines found.
 func (r Reader) findTail(ctx context.Context, members []member, rank *int, n int) (map[int]int64, int, error) {
 	var mu sync.Mutex
 	var last []lineStart

@@ -20,7 +20,8 @@ import (
 const (
 	// unfinishedAfter keeps a line that is written in a few quick pieces from being shown twice.
 	unfinishedAfter = 100 * time.Millisecond
-	// maxUnfinishedMembers limits the members whose unfinished lines a page has. Select a rank to see those of another.
+	// maxUnfinishedMembers limits the number of members whose unfinished lines appear in a page. To see the lines of
+	// another member, select one of its ranks.
 	maxUnfinishedMembers = 64
 )
 
@@ -32,8 +33,8 @@ func (w *Writer) encodeUnfinished() []byte {
 	for _, s := range w.streams {
 		switch {
 		case len(s.line) == 0:
-		case time.Since(s.began) < unfinishedAfter:
-			mailbox.Notify(w.changed) // for the next upload
+		case time.Since(s.started) < unfinishedAfter:
+			mailbox.Notify(w.changed) // include the line in the next upload
 		default:
 			records = appendRecord(records, s.changed, s.rank, s.kind, wholeRunes(s.line), partialEnd)
 		}
@@ -60,8 +61,9 @@ func (w *Writer) storeUnfinished(ctx context.Context, sink Sink, content []byte)
 	return err
 }
 
-// readUnfinished returns the unfinished lines that directly follow the positions. It leaves out those of a member
-// that is between two uploads, because they could have been finished already, or follow lines that are not read yet.
+// readUnfinished returns the unfinished lines that directly follow the positions. It omits the lines of a member that
+// is between two uploads, because they may have been finished already, or may follow lines that have not been read
+// yet.
 func (r Reader) readUnfinished(ctx context.Context, members []member, positions map[int]int64, rank *int) ([]gang.LogLine, error) {
 	members = slices.DeleteFunc(slices.Clone(members), func(m member) bool { return !m.hasUnfinished })
 	members = members[:min(len(members), maxUnfinishedMembers)]

@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
-// uploadBudget is what a follower's polling leaves of the 2 s from a write to the screen.
+// uploadBudget is the part of the 2 s from a write to the screen that remains after a follower's polling interval.
 const uploadBudget = 2*time.Second - client.LogPollInterval
 
 // poll reads one page, and returns its lines followed by the unfinished ones, which end in "~".
@@ -112,7 +112,7 @@ func TestUnfinishedLine_IsHiddenOnceItsEndIsStored(t *testing.T) {
 		w := NewWriter(f.prefix(), 0)
 		stdout := w.Stream(0, gang.LogStdout)
 		io.WriteString(stdout, "half")
-		w.streams[0].began = time.Time{}
+		w.streams[0].started = time.Time{}
 		f.check(w.upload(t.Context(), f.Store))
 		f.expectPoll(&gang.LogQuery{}, "half~")
 		io.WriteString(stdout, " and half\n")

@@ -9,10 +9,10 @@ import (
 	"github.com/gangd/gangd/internal/mailbox"
 )
 
-// Output that follows a silence is uploaded after flushDelay. A member that keeps writing uploads once
-// per followedInterval while its log is followed, and once per unreadInterval otherwise.
-// If the store is slow, followedInterval grows to slowdown times the duration of an upload, which sheds
-// load. It is maxBackoff at most, and after a failure.
+// The first output after a quiet period is uploaded after flushDelay. A member that keeps writing uploads once per
+// followedInterval while its log is followed, and once per unreadInterval otherwise. If the store is slow,
+// followedInterval grows to slowdown times the duration of an upload, which sheds load. It is capped at maxBackoff,
+// which is also the interval after a failure.
 const (
 	flushDelay       = 250 * time.Millisecond
 	followedInterval = time.Second
@@ -27,8 +27,8 @@ type Sink interface {
 	Remove(ctx context.Context, keys ...string) error
 }
 
-// Follow has the log uploaded every second until the given time. It calls stored, which must not block, once
-// a reader should wait no longer for earlier output. If Run has returned, that may be never.
+// Follow makes the Writer upload every second until the given time. It calls stored once a reader need not wait any
+// longer for earlier output. stored must not block, and may never be called if Run has returned.
 func (w *Writer) Follow(until time.Time, stored func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -48,8 +48,8 @@ func (w *Writer) isFollowed() bool {
 	return time.Now().Before(w.followedUntil)
 }
 
-// Run uploads the log until it is complete or ctx ends. A failed upload is repeated with the next
-// one, and only the error of the last is returned.
+// Run uploads the log until it is complete or ctx ends. A failed upload is retried as part of the next one, and only
+// the error of the final upload is returned.
 func (w *Writer) Run(ctx context.Context, sink Sink) error {
 	var next, lastUpload time.Time
 	var due <-chan time.Time
@@ -61,19 +61,19 @@ func (w *Writer) Run(ctx context.Context, sink Sink) error {
 			due = time.After(max(flushDelay, time.Until(next)))
 		case <-due:
 			changed = w.changed
-			began := time.Now()
-			deferred := !w.isFollowed() && began.Sub(lastUpload) < unreadInterval
+			started := time.Now()
+			deferred := !w.isFollowed() && started.Sub(lastUpload) < unreadInterval
 			var err error
 			if deferred {
-				err = w.storeSealed(ctx, sink) // waiting would save no request
+				err = w.storeSealed(ctx, sink) // deferring a sealed segment would not save a request
 			} else {
-				lastUpload = began
+				lastUpload = started
 				err = w.upload(ctx, sink)
 			}
 			if err != nil || deferred {
 				mailbox.Notify(w.changed)
 			}
-			next = began.Add(backoff(time.Since(began), err))
+			next = started.Add(backoff(time.Since(started), err))
 		case <-w.urgent:
 			_ = w.upload(ctx, sink) // the same output is also due for a regular upload
 		case <-w.complete:
@@ -84,7 +84,7 @@ func (w *Writer) Run(ctx context.Context, sink Sink) error {
 	}
 }
 
-// backoff returns the least time between the start of an upload and that of the next.
+// backoff returns the minimum time between the starts of two uploads.
 func backoff(took time.Duration, err error) time.Duration {
 	if err != nil {
 		return maxBackoff
@@ -108,7 +108,7 @@ func (w *Writer) upload(ctx context.Context, sink Sink) error {
 	return w.storeUnfinished(ctx, sink, unfinished)
 }
 
-// flush uploads all records. It keeps their order, so a segment is whole once a later one has an object.
+// flush uploads all records. It uploads them in order, so a segment is complete once a later segment has an object.
 func (w *Writer) flush(ctx context.Context, sink Sink) error {
 	if err := w.storeSealed(ctx, sink); err != nil {
 		return err
@@ -149,7 +149,7 @@ func (w *Writer) storePiece(ctx context.Context, sink Sink, s segment) error {
 	first.pieces = append(first.pieces, s.sent)
 	first.sent = s.bytes
 	if err != nil && !first.sealed {
-		// The store may still carry out the request, so its key cannot be used for a longer piece.
+		// The store may still execute the request, so its key cannot be reused for a longer piece.
 		w.backlog.seal()
 	}
 	return err
@@ -178,7 +178,7 @@ func (w *Writer) storeSealed(ctx context.Context, sink Sink) error {
 // storeSegment uploads the oldest segment in place of its pieces.
 func (w *Writer) storeSegment(ctx context.Context, sink Sink, s segment) error {
 	content, readErr := s.content()
-	if readErr == nil { // otherwise it is dropped, so that later lines still arrive
+	if readErr == nil { // an unreadable segment is dropped, so that later lines still arrive
 		if err := sink.Replace(ctx, segmentKey(w.prefix, w.firstRank, s.number), content, "text/plain"); err != nil {
 			return err
 		}
@@ -187,16 +187,16 @@ func (w *Writer) storeSegment(ctx context.Context, sink Sink, s segment) error {
 	w.backlog.remove(0)
 	w.mu.Unlock()
 	if s.number > 0 {
-		// A short segment counts for less than a full one, but not for nothing, which bounds their number.
+		// A short segment weighs less than a full one, but at least minReadBytes, which limits the number of segments.
 		weight := min(segmentBytes, s.bytes+minReadBytes)
-		w.stored = append(w.stored, weighedSegment{s.number, weight})
+		w.stored = append(w.stored, weightedSegment{s.number, weight})
 		w.storedWeight += weight
 	}
 	w.removePieces(ctx, sink, s)
 	return nil
 }
 
-// removePieces ignores errors. Readers skip the pieces that remain, and they expire with the log.
+// removePieces deletes a segment's pieces, and ignores errors. Readers skip any pieces that remain, which expire with the log.
 func (w *Writer) removePieces(ctx context.Context, sink Sink, s segment) {
 	var group errgroup.Group
 	group.SetLimit(parallelRemovals)
@@ -206,10 +206,10 @@ func (w *Writer) removePieces(ctx context.Context, sink Sink, s segment) {
 	_ = group.Wait()
 }
 
-// weighedSegment is a stored segment, with the bytes that it counts toward the size limit.
-type weighedSegment struct{ number, weight int }
+// weightedSegment is a stored segment, with the bytes that it counts toward the size limit.
+type weightedSegment struct{ number, weight int }
 
-// evict removes the oldest segments but the first from the store, until the log is within its limit.
+// evict removes the oldest segments, except the first, from the store until the log is within its size limit.
 func (w *Writer) evict(ctx context.Context, sink Sink) error {
 	limit := (w.backlog.limit - 2) * segmentBytes // leaves room for the first segment and the growing one
 	for w.storedWeight > limit {

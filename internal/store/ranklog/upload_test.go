@@ -14,10 +14,10 @@ import (
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
-// follow stands for a reader that stays until the test ends.
+// follow simulates a reader that follows the log until the test ends.
 func follow(w *Writer) { w.Follow(time.Now().Add(24*time.Hour), func() {}) }
 
-// countingSink is a store in memory. Its first failures writes fail.
+// countingSink is an in-memory store that counts requests. failures is how many of its first writes fail.
 type countingSink struct {
 	mu                      sync.Mutex
 	objects                 map[string]string
@@ -160,7 +160,7 @@ func TestWriter_RetriesWithoutNewOutput(t *testing.T) {
 	})
 }
 
-// writePieces uploads each of n lines by itself, and returns them.
+// writePieces uploads each of n lines separately, and returns them.
 func (f *fixture) writePieces(w *Writer, n int) (lines []string) {
 	for i := range n {
 		lines = append(lines, fmt.Sprint("line ", i))

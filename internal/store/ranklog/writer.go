@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/mailbox"
 )
 
-// Writer buffers the log of one member in one attempt. Writes never wait for the blob store: what it
-// has not taken yet is kept in memory and on disk. It is safe for concurrent use.
+// Writer buffers the log of one member in one attempt. Writes never wait for the blob store: output that has not been
+// uploaded yet is kept in memory and on disk. It is safe for concurrent use.
 type Writer struct {
 	prefix    string
 	firstRank int
@@ -29,7 +29,7 @@ type Writer struct {
 	onStored func()
 
 	// Only Run uses these. stored lists the segments after the first that are in the store.
-	stored           []weighedSegment
+	stored           []weightedSegment
 	storedWeight     int
 	storedUnfinished []byte
 }
@@ -46,8 +46,9 @@ func NewWriter(prefix string, firstRank int) *Writer {
 	}
 }
 
-// SaveTo names an existing directory for the segments that the store lacks. Each line is written there at
-// once, so it outlasts the process. A file's key is the log's prefix and its name. The caller deletes the directory.
+// SaveTo sets an existing directory in which to keep the segments that have not been uploaded. Each line is written
+// there immediately, so it survives the process. A file's key in the store is the log's prefix followed by the file's
+// name. The caller deletes the directory.
 func (w *Writer) SaveTo(dir string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -55,7 +56,7 @@ func (w *Writer) SaveTo(dir string) {
 	w.backlog.save()
 }
 
-// Stream returns a writer for one output of a rank. It must not be called after Close.
+// Stream returns a writer for one output stream of a rank. It must not be called after Close.
 func (w *Writer) Stream(rank int, kind gang.LogKind) io.WriteCloser {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -81,7 +82,7 @@ func (w *Writer) Close() {
 	w.completeIfUnused()
 }
 
-// completeIfUnused needs w.mu.
+// completeIfUnused writes the end record once the Writer and all of its streams are closed. The caller must hold w.mu.
 func (w *Writer) completeIfUnused() {
 	if w.closed && len(w.streams) == 0 {
 		w.backlog.append(appendHeader(nil, time.Now(), w.firstRank, end), nil, lineEnd)
@@ -90,8 +91,9 @@ func (w *Writer) completeIfUnused() {
 	}
 }
 
-// Unsent reports whether the store lacks any segment. It returns the content of those that are not in the
-// directory of SaveTo, by key, which must not be modified. The Writer adds nothing more to that directory.
+// Unsent stops the writes to the directory of SaveTo, and reports whether any segment has not been uploaded. It
+// returns, by key, the content of the unsent segments that are not in that directory. The caller must not modify the
+// content.
 func (w *Writer) Unsent() (unsaved map[string][]byte, found bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

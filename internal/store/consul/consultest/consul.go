@@ -1,5 +1,4 @@
-// Package consultest runs real Consul servers for tests, which can end them and
-// start them again with what they have on disk.
+// Package consultest runs real Consul servers for tests, which can kill them and restart them with their data.
 package consultest
 
 import (
@@ -17,16 +16,16 @@ import (
 	"github.com/hashicorp/consul/sdk/freeport"
 )
 
-// patience bounds the wait for a server.
-const patience = 30 * time.Second
+// startTimeout is how long a server may take to become ready.
+const startTimeout = 30 * time.Second
 
-// Server is one Consul server on loopback, a cluster of its own.
+// Server is a single-server Consul cluster on loopback.
 type Server struct {
-	// Addr is host:port of its HTTP API, the same after each start.
+	// Addr is the host:port of the HTTP API. It stays the same across restarts.
 	Addr string
 
 	binary, dir string
-	management  string // the first token; empty where nobody is asked for one
+	management  string // the initial management token; empty if ACLs are disabled
 	hcl         []string
 	ports       []int
 	process     *os.Process
@@ -34,7 +33,7 @@ type Server struct {
 	log         output
 }
 
-// output is what a server wrote since its last start.
+// output collects the server's output since its last start.
 type output struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -52,12 +51,11 @@ func (o *output) String() string {
 	return o.b.String()
 }
 
-// Start starts a server; bins is where `make tools` put consul, unless
-// GANGD_BIN_DIR says otherwise. hcl is added to its configuration.
+// Start starts a server. bins is the directory in which `make tools` installed consul, and GANGD_BIN_DIR overrides
+// it. hcl is added to the server's configuration.
 func Start(bins string, hcl ...string) (*Server, error) { return start(bins, "", hcl...) }
 
-// StartSecured starts a server that lets in nobody but who has a token; management is
-// the first one, a UUID.
+// StartSecured starts a server whose ACLs deny by default. management is the initial management token, a UUID.
 func StartSecured(bins, management string) (*Server, error) { return start(bins, management) }
 
 func start(bins, management string, hcl ...string) (*Server, error) {
@@ -89,7 +87,7 @@ func start(bins, management string, hcl ...string) (*Server, error) {
 	return s, nil
 }
 
-// Again starts a server that was killed.
+// Restart starts a server that was killed.
 func (s *Server) Again() error {
 	s.log = output{}
 	cmd := exec.Command(s.binary, "agent", "-server", "-bootstrap", "-node=test", "-data-dir="+s.dir,
@@ -111,7 +109,7 @@ func (s *Server) Again() error {
 	}
 	exited := make(chan struct{})
 	go func() {
-		_ = cmd.Wait() // it is killed
+		_ = cmd.Wait() // it always ends by being killed
 		close(exited)
 	}()
 	s.process = cmd.Process
@@ -128,7 +126,7 @@ func (s *Server) ready() error {
 	if err != nil {
 		return err
 	}
-	for deadline := time.After(patience); ; {
+	for deadline := time.After(startTimeout); ; {
 		checks, _, err := client.Health().Node("test", nil)
 		if err == nil && checks.AggregatedStatus() == api.HealthPassing && len(checks) > 0 {
 			return nil
@@ -137,18 +135,18 @@ func (s *Server) ready() error {
 		case <-s.exited:
 			return errors.New("it exited")
 		case <-deadline:
-			return fmt.Errorf("it is not ready after %s: %v", patience, err)
+			return fmt.Errorf("it is not ready after %s: %v", startTimeout, err)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
 
-// Kill ends the server at once; what it has on disk stays.
+// Kill kills the server, and keeps its data directory.
 func (s *Server) Kill() {
 	if s.process == nil {
 		return
 	}
-	_ = s.process.Kill() // it may have ended
+	_ = s.process.Kill() // it may have exited already
 	<-s.exited
 }
 
@@ -168,13 +166,13 @@ func (s *Server) Suspend() error {
 // Resume continues a suspended server.
 func (s *Server) Resume() error { return s.process.Signal(syscall.SIGCONT) }
 
-// Pid is the server's process ID.
+// Pid returns the server's process ID.
 func (s *Server) Pid() int { return s.process.Pid }
 
-// Remove kills the server and removes what it has on disk.
+// Remove kills the server and deletes its data directory.
 func (s *Server) Remove() {
 	s.Kill()
-	_ = os.RemoveAll(s.dir) // below the directory for temporary files
+	_ = os.RemoveAll(s.dir) // best effort: it is in the temporary directory
 	freeport.Return(s.ports)
 	s.ports = nil
 }
