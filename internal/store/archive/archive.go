@@ -9,21 +9,21 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// Archive is that of a cluster's gangs.
+// Archive holds a cluster's finished gangs in the blob store. Index entries are written after the record that they list.
 type Archive struct {
 	Store *blob.Store
 
 	indexed indexState
 }
 
-func (a *Archive) shelf() shelf { return shelf{a.Store, "ended"} }
+func (a *Archive) collection() collection { return collection{a.Store, "ended"} }
 
-// Keep writes a gang that has ended, and returns once that is durable. It may be called again.
+// Keep archives a gang that has ended, and returns once it is durable. It is idempotent.
 func (a *Archive) Keep(ctx context.Context, g gang.Status) error {
-	conflict, err := a.shelf().keep(ctx, string(g.ID), g.Times.Ended, g)
-	if err == nil && leadsArray(&g) {
+	conflict, err := a.collection().put(ctx, string(g.ID), g.Times.Ended, g)
+	if err == nil && isFirstElement(&g) {
 		header := gang.Status{Record: gang.Record{ID: g.ID, Tenant: g.Tenant, Array: g.Array}, Spec: &gang.Spec{Array: g.Spec.Array}}
-		_, err = a.shelf().keep(ctx, string(g.Array.ID), g.Times.Ended, header)
+		_, err = a.collection().put(ctx, string(g.Array.ID), g.Times.Ended, header)
 	}
 	if err == nil && conflict {
 		err = a.indexStored(ctx, string(g.ID))
@@ -36,10 +36,10 @@ func (a *Archive) Keep(ctx context.Context, g gang.Status) error {
 	return nil
 }
 
-// Find reads a gang, or an array's header, which has its tenant, its indexes and the ID of its
-// first element; the error wraps gang.ErrNotFound where there is none.
+// Find returns an archived gang, or an array's header, which holds the array's tenant, its indexes and the ID of its
+// first element. The error wraps gang.ErrNotFound if there is neither.
 func (a *Archive) Find(ctx context.Context, id gang.ID) (g gang.Status, err error) {
-	err = a.shelf().read(ctx, string(id), &g)
+	err = a.collection().read(ctx, string(id), &g)
 	if errors.Is(err, blob.ErrNotFound) {
 		return g, fmt.Errorf("look up gang %s: %w", id, gang.ErrNotFound)
 	}
@@ -60,7 +60,7 @@ func (a *Archive) Redact(ctx context.Context, id gang.ID) error {
 	}
 	g.Spec = g.Spec.WithoutParams()
 	g.RedactMessages()
-	if err := a.Store.Replace(ctx, a.shelf().record(string(id)), gang.Encode(g), "application/json"); err != nil {
+	if err := a.Store.Replace(ctx, a.collection().record(string(id)), gang.Encode(g), "application/json"); err != nil {
 		return err
 	}
 	return a.Keep(ctx, g) // restores its other keys if the gang expired meanwhile

@@ -22,7 +22,7 @@ func open(t *testing.T) *Archive {
 	return &Archive{Store: store}
 }
 
-// ended is a gang whose result is the text.
+// ended returns a finished gang whose result is text.
 func (a *Archive) ended(t *testing.T, name string, at time.Time, text string) gang.Status {
 	t.Helper()
 	g := gang.Status{Spec: &gang.Spec{Name: name, GPUs: 8, Template: "ddim"}, AvoidNames: []string{"client-1"}}
@@ -37,7 +37,7 @@ func (a *Archive) ended(t *testing.T, name string, at time.Time, text string) ga
 	return g
 }
 
-func TestAGangIsFoundAsItWasKept(t *testing.T) {
+func TestFind_ReturnsTheGangAsFirstArchived(t *testing.T) {
 	a := open(t)
 	g := a.ended(t, "sea", time.Unix(1_800_000_000, 0), "a sea")
 	if _, err := a.Find(t.Context(), g.ID); !errors.Is(err, gang.ErrNotFound) {
@@ -45,7 +45,7 @@ func TestAGangIsFoundAsItWasKept(t *testing.T) {
 	}
 	again := g
 	again.Why = "Consul was set back"
-	for _, kept := range []gang.Status{g, g, again} { // who did not hear the answer asks again
+	for _, kept := range []gang.Status{g, g, again} { // a caller that missed the response repeats the call
 		if err := a.Keep(t.Context(), kept); err != nil {
 			t.Fatal(err)
 		}
@@ -87,7 +87,7 @@ func TestExpire_VisitsAKeptGangOnce(t *testing.T) {
 	if first != 1 || second != 0 || scanned() != 1 {
 		t.Errorf("%d and then %d visits; a scan finds %d gangs", first, second, scanned())
 	}
-	check(t, a.Keep(t.Context(), g)) // as after it was recalled for a dependant
+	check(t, a.Keep(t.Context(), g)) // as if the gang had been recalled for a dependent
 	if scanned() != 1 {
 		t.Errorf("a scan finds %d gangs", scanned())
 	}

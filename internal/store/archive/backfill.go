@@ -15,19 +15,19 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// progress tells a new leader which records may lack index entries.
+// progress is the stored state of a backfill. A new leader reads it to find the records that may lack index entries.
 type progress struct {
-	// Backlog has the hours that are still to be indexed. Its values are unused, and written as 0.
+	// Backlog is the set of hours that remain to be indexed. Its values are unused, and written as 0.
 	Backlog map[string]int64 `json:"backlog"`
 }
 
-func (s shelf) progressKey() string { return s.indexFolder() + "progress.json" }
+func (s collection) progressKey() string { return s.indexFolder() + "progress.json" }
 
-// progress returns nil if the backfill with that key has never begun.
-func (s shelf) progress(ctx context.Context, key string) (*progress, error) {
+// progress reads the progress at key. It returns nil if that backfill has never started.
+func (s collection) progress(ctx context.Context, key string) (*progress, error) {
 	p := new(progress)
 	err := s.store.ReadManifest(ctx, key, p)
-	if unreadable(err) { // corrupt progress starts over
+	if unreadable(err) { // if the progress is corrupt, start over
 		return nil, nil
 	}
 	if err != nil {
@@ -36,11 +36,11 @@ func (s shelf) progress(ctx context.Context, key string) (*progress, error) {
 	return p, nil
 }
 
-// indexState caches that the backfill has finished.
+// indexState caches whether the backfill has finished.
 type indexState struct{ complete atomic.Bool }
 
 // lacksEntries reports whether the backfill has yet to finish.
-func (i *indexState) lacksEntries(ctx context.Context, s shelf) (bool, error) {
+func (i *indexState) lacksEntries(ctx context.Context, s collection) (bool, error) {
 	if i.complete.Load() {
 		return false, nil
 	}
@@ -57,10 +57,10 @@ func (i *indexState) lacksEntries(ctx context.Context, s shelf) (bool, error) {
 	return lacks, nil
 }
 
-// Indexer maintains the index during one leader's term. It builds the index of an archive that
-// has none, the newest hours first, and resumes where the previous leader stopped.
+// Indexer maintains the index during one leader's term. If the archive has no index, it builds one, newest hours
+// first, resuming where the previous leader stopped.
 type Indexer struct {
-	shelf       shelf
+	collection  collection
 	progressKey string
 	// journal may be nil.
 	journal *journal
@@ -85,13 +85,13 @@ func (x *Indexer) Step(ctx context.Context) (err error) {
 		err = x.journal.expire(ctx, time.Now())
 	}
 	if err != nil {
-		return fmt.Errorf("index %s/: %w", x.shelf.name, err)
+		return fmt.Errorf("index %s/: %w", x.collection.name, err)
 	}
 	return nil
 }
 
 func (x *Indexer) loadBacklog(ctx context.Context) error {
-	p, err := x.shelf.progress(ctx, x.progressKey)
+	p, err := x.collection.progress(ctx, x.progressKey)
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func (x *Indexer) loadBacklog(ctx context.Context) error {
 		x.backlog = backlog
 		return nil
 	}
-	hours, err := x.shelf.hours(ctx)
+	hours, err := x.collection.hours(ctx)
 	if err != nil {
 		return err
 	}
@@ -125,20 +125,20 @@ func (x *Indexer) indexNewestHour(ctx context.Context) error {
 
 func (x *Indexer) indexHour(ctx context.Context, hour string) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(removals)
-	err := x.shelf.walkHour(ctx, hour, func(id string) {
+	group.SetLimit(parallelism)
+	err := x.collection.walkHour(ctx, hour, func(id string) {
 		group.Go(func() error { return x.index(ctx, id) })
 	})
 	return errors.Join(group.Wait(), err)
 }
 
-// setBacklog stores the backlog before it adopts it, so that the next step repeats a failed write.
+// setBacklog stores the backlog before updating it in memory, so that the next step repeats a failed write.
 func (x *Indexer) setBacklog(ctx context.Context, backlog map[string]int64) error {
 	content, err := json.Marshal(progress{Backlog: backlog})
 	if err != nil {
 		return err
 	}
-	if err := x.shelf.store.Replace(ctx, x.progressKey, content, "application/json"); err != nil {
+	if err := x.collection.store.Replace(ctx, x.progressKey, content, "application/json"); err != nil {
 		return err
 	}
 	x.backlog = backlog

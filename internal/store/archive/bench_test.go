@@ -57,7 +57,7 @@ func BenchmarkFirstPage(b *testing.B) {
 	}
 	for _, size := range []int{100_000, 1_000_000} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			a := populated(b, filepath.Join(root, fmt.Sprint(size)), size)
+			a := populatedArchive(b, filepath.Join(root, fmt.Sprint(size)), size)
 			server, err := api.New(api.Options{Scheduler: emptyConsul{}, History: listsOnly{a}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
 			if err != nil {
 				b.Fatal(err)
@@ -75,9 +75,9 @@ func BenchmarkFirstPage(b *testing.B) {
 			var took []time.Duration
 			cpu := cpuTime(b)
 			for b.Loop() {
-				began := time.Now()
+				started := time.Now()
 				firstPage()
-				took = append(took, time.Since(began))
+				took = append(took, time.Since(started))
 			}
 			b.ReportMetric((cpuTime(b)-cpu).Seconds()*1000/float64(len(took)), "cpu-ms/op")
 			slices.Sort(took)
@@ -107,16 +107,16 @@ func liveHeap() (kib float64) {
 	return float64(m.HeapAlloc) / 1024
 }
 
-// populated writes the records and index entries of an archive without syncing them. Other tenants'
+// populatedArchive writes the records and index entries of an archive without syncing them. Other tenants'
 // records are hard links, because the benchmark never reads them.
-func populated(b *testing.B, dir string, size int) *Archive {
+func populatedArchive(b *testing.B, dir string, size int) *Archive {
 	store, err := blob.Open(b.Context(), "file://"+dir)
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { store.Close() })
 	a := &Archive{Store: store}
-	if _, err := store.Stat(b.Context(), a.shelf().progressKey()); err == nil {
+	if _, err := store.Stat(b.Context(), a.collection().progressKey()); err == nil {
 		return a
 	}
 	create := func(key string, write func(name string) error) string {
@@ -134,7 +134,7 @@ func populated(b *testing.B, dir string, size int) *Archive {
 	for i := range size {
 		g := benchGang(i, benchEnd.Add(-benchSpan+benchSpan/time.Duration(size)*time.Duration(i)))
 		keys := a.IndexKeys(&g)
-		if record := a.shelf().record(string(g.ID)); i%benchTenants == 0 {
+		if record := a.collection().record(string(g.ID)); i%benchTenants == 0 {
 			source = create(record, func(name string) error { return os.WriteFile(name, gang.Encode(g), 0o644) })
 		} else {
 			keys = append(keys, record)

@@ -23,20 +23,20 @@ type entry struct {
 }
 
 const (
-	// maxSeq is inverted in keys, so that object stores list the newest entries first.
+	// Keys contain maxSeq minus the Seq, so that object stores list the newest entries first.
 	maxSeq = 1<<56 - 1
 	// A Seq counts microseconds. A folder spans 3.2 days and a subfolder 9 minutes, which is
 	// 7,500 entries at 50,000 gangs an hour.
 	folderShift, subfolderShift = 38, 29
 )
 
-// position begins the keys of the entries with a Seq.
+// position returns the key prefix of the entries with the given Seq.
 func position(seq uint64) string {
 	inverted := maxSeq - min(seq, maxSeq)
 	return fmt.Sprintf("%05x/%07x/%014x", inverted>>folderShift, inverted>>subfolderShift, inverted)
 }
 
-// key is relative to a scope.
+// key returns the entry's key, relative to a scope.
 func (e entry) key() string {
 	return fmt.Sprintf("%s.%x.%s.%x.%s.%s", position(e.seq), e.accepted, e.state, e.tags[:], e.array, e.id)
 }
@@ -57,8 +57,8 @@ func parseEntry(key string) (e entry, ok bool) {
 	return e, seqErr == nil && acceptedErr == nil && tagsErr == nil
 }
 
-// signature is a Bloom filter of a record's attributes. A false match costs one read of the
-// record: 1 in 2,500 entries with five attributes, and 1 in 20 with 16 labels more.
+// signature is a Bloom filter of a record's attributes. A false positive costs one read of the record. The rate is 1
+// in 2,500 entries with five attributes, and 1 in 20 with 16 additional labels.
 type signature [16]byte
 
 func (s *signature) add(attribute, value string) {
@@ -80,36 +80,36 @@ func (s *signature) contains(other *signature) bool {
 	return true
 }
 
-// digest makes a key segment of any text.
+// digest hashes arbitrary text into a valid key segment.
 func digest(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:12])
 }
 
-// A scope is a folder with the entries of one list.
+// indexFolder returns the folder that contains the scopes. A scope is a folder with the entries of one list.
 
-func (s shelf) indexFolder() string { return "index/" + s.name + "/" }
+func (s collection) indexFolder() string { return "index/" + s.name + "/" }
 
-// tenantScope has the records of all tenants if tenant is empty.
-func (s shelf) tenantScope(tenant string) string {
+// tenantScope returns the scope of a tenant's records, or of all records if tenant is empty.
+func (s collection) tenantScope(tenant string) string {
 	if tenant == "" {
 		return s.indexFolder() + "all/"
 	}
 	return s.indexFolder() + "tenant/" + digest(tenant) + "/"
 }
 
-// nameFolder has a scope for each tenant that has used the name.
-func (s shelf) nameFolder(name string) string {
+// nameFolder returns the folder that has a scope for each tenant that has used the name.
+func (s collection) nameFolder(name string) string {
 	sum := digest(name)
 	return s.indexFolder() + "name/" + sum[:2] + "/" + sum + "/"
 }
 
-func (s shelf) nameScope(name, tenant string) string {
+func (s collection) nameScope(name, tenant string) string {
 	return s.nameFolder(name) + digest(tenant) + "/"
 }
 
 // indexKeys returns the keys of an entry in all its scopes. name may be empty.
-func (s shelf) indexKeys(e entry, tenant, name string) []string {
+func (s collection) indexKeys(e entry, tenant, name string) []string {
 	key := e.key()
 	keys := []string{s.tenantScope("") + key, s.tenantScope(tenant) + key}
 	if name != "" {

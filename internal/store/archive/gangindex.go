@@ -13,11 +13,11 @@ func (a *Archive) submissions() journal { return journal{a.Store, "index/keys/"}
 
 // Indexer returns the indexer of the gangs for a new term.
 func (a *Archive) Indexer() *Indexer {
-	return &Indexer{shelf: a.shelf(), progressKey: a.shelf().progressKey(), journal: new(a.submissions()), index: a.indexStored}
+	return &Indexer{collection: a.collection(), progressKey: a.collection().progressKey(), journal: new(a.submissions()), index: a.indexStored}
 }
 
-// Backfill returns an Indexer that visits every ID that the archive has at its first step, in any term.
-// It stores its progress under the name.
+// Backfill returns an Indexer that calls visit for every ID that is in the archive at its first step. Its progress is
+// stored under name, so a later term resumes it.
 func (a *Archive) Backfill(name string, visit func(context.Context, gang.ID) error) *Indexer {
 	index := func(ctx context.Context, id string) error {
 		if _, err := gang.ParseID(id); err != nil {
@@ -25,7 +25,7 @@ func (a *Archive) Backfill(name string, visit func(context.Context, gang.ID) err
 		}
 		return visit(ctx, gang.ID(id))
 	}
-	return &Indexer{shelf: a.shelf(), progressKey: a.shelf().indexFolder() + name + ".json", index: index}
+	return &Indexer{collection: a.collection(), progressKey: a.collection().indexFolder() + name + ".json", index: index}
 }
 
 func (a *Archive) indexStored(ctx context.Context, id string) error {
@@ -36,13 +36,13 @@ func (a *Archive) indexStored(ctx context.Context, id string) error {
 	return a.index(ctx, g)
 }
 
-// stored returns the archived gang with an ID, or nil if the ID has no readable gang.
+// stored returns the archived gang with the given ID, or nil if it is missing or corrupt.
 func (a *Archive) stored(ctx context.Context, id string) (*gang.Status, error) {
 	if _, err := gang.ParseID(id); err != nil {
 		return nil, nil
 	}
 	g := new(gang.Status)
-	switch err := a.shelf().read(ctx, id, g); {
+	switch err := a.collection().read(ctx, id, g); {
 	case unreadable(err), err == nil && string(g.ID) != id: // the latter is an array's header
 		return nil, nil
 	case err != nil:
@@ -51,23 +51,22 @@ func (a *Archive) stored(ctx context.Context, id string) (*gang.Status, error) {
 	return g, nil
 }
 
-// index writes the entries of an archived gang. An array's first element stands for the others
-// under the idempotency key.
+// index writes the index entries of an archived gang. Only the first element of an array is recorded under the idempotency key.
 func (a *Archive) index(ctx context.Context, g *gang.Status) error {
 	keys := a.IndexKeys(g)
 	ended := time.UnixMilli(g.Times.Ended)
-	if j := a.submissions(); g.Spec != nil && g.Spec.Submission != nil && j.remembers(ended, time.Now()) && (g.Array == nil || leadsArray(g)) {
+	if j := a.submissions(); g.Spec != nil && g.Spec.Submission != nil && j.retains(ended, time.Now()) && (g.Array == nil || isFirstElement(g)) {
 		keys = append(keys, j.key(ended, g.Spec.Submission.Key, string(g.ID)))
 	}
 	return a.Store.Mark(ctx, keys...)
 }
 
-func leadsArray(g *gang.Status) bool {
+func isFirstElement(g *gang.Status) bool {
 	return g.Array != nil && g.Spec != nil && slices.Index(g.Spec.Indexes(), g.Array.Index) == 0
 }
 
-// Submitted returns the archived gangs with a gang.Submission.Key that ended today or yesterday.
-// Of an array it returns only the first element. The gangs may have expired.
+// Submitted returns the archived gangs that have the given gang.Submission.Key, and ended today or yesterday. For an
+// array it returns only the first element. The gangs' records may have expired.
 func (a *Archive) Submitted(ctx context.Context, key string) (ids []gang.ID, _ error) {
 	values, err := a.submissions().find(ctx, time.Now(), key)
 	if err != nil {

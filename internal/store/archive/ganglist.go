@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// gangBudget bounds the index entries that one list of gangs examines.
+	// gangBudget is the maximum number of index entries that one list of gangs examines.
 	gangBudget = 20_000
-	// maxNameScopes is the most tenants whose entries of one name are merged. A name that more
-	// tenants use is found by filtering the list of all gangs.
+	// maxNameScopes is the maximum number of tenants whose entries for one name are merged. If more tenants use a
+	// name, the query filters the list of all gangs instead.
 	maxNameScopes = 32
 	// maxSeqLead is how far a Seq may be ahead of its gang's acceptance, after a clock was set back.
 	maxSeqLead = 10 * time.Minute
 )
 
-// tagsOf returns the signature of a filter's attributes. A gang's is that of the narrowest filter
-// that matches it.
+// tagsOf returns the signature of a filter's attributes. A gang's signature is the signature of the narrowest filter
+// that matches the gang.
 func tagsOf(want *gang.Selection) (s signature) {
 	s.add("tenant", want.Tenant)
 	s.add("tier", want.Tier)
@@ -52,24 +52,24 @@ func (a *Archive) IndexKeys(g *gang.Status) []string {
 		e.array = string(g.Array.ID)
 	}
 	name := g.Name()
-	if video.IsGangName(name) { // each has a name of its own, which nobody types
+	if video.IsGangName(name) { // each video gang has a unique generated name, so an index by name is useless
 		name = ""
 	}
-	return a.shelf().indexKeys(e, g.Tenant, name)
+	return a.collection().indexKeys(e, g.Tenant, name)
 }
 
-// List returns a page of the archived gangs that match want and sort after want.After. If until
-// is not nil, it leaves out those that sort behind it. The gangs have no specifications or attempts.
+// List returns a page of the archived gangs that match want and sort after want.After. If until is not nil, it omits
+// the gangs that sort after until. The returned gangs have no specifications or attempts.
 func (a *Archive) List(ctx context.Context, want gang.Selection, until *gang.Cursor) (page gang.ArchivePage, err error) {
 	q := query[gang.Status]{
-		shelf: a.shelf(), limit: want.Limit, budget: gangBudget, oldestFirst: want.Order == gang.OldestFirst,
+		collection: a.collection(), limit: want.Limit, budget: gangBudget, oldestFirst: want.Order == gang.OldestFirst,
 		groupArrays: want.GroupArrays, accepts: gangFilter(want),
 		row: func(ctx context.Context, entries []entry) (gang.Status, bool, error) {
 			return a.row(ctx, &want, entries)
 		},
 	}
 	q.after, q.until = seqBounds(&want, until)
-	page.Indexing, err = a.indexed.lacksEntries(ctx, a.shelf())
+	page.Indexing, err = a.indexed.lacksEntries(ctx, a.collection())
 	if err == nil {
 		q.scopes, err = a.scopes(ctx, &want)
 	}
@@ -86,10 +86,10 @@ func (a *Archive) List(ctx context.Context, want gang.Selection, until *gang.Cur
 	return page, nil
 }
 
-// seqBounds combines the cursors with the bounds on acceptance.
+// seqBounds converts the cursors and the selection's time range to exclusive bounds on Seq.
 func seqBounds(want *gang.Selection, until *gang.Cursor) (after, end uint64) {
 	micros := func(millis int64) uint64 { return uint64(min(millis, maxSeq/1000)) * 1000 }
-	lower := func(a, b uint64) uint64 { return min(cmp.Or(a, b), cmp.Or(b, a)) } // 0 is no bound
+	lower := func(a, b uint64) uint64 { return min(cmp.Or(a, b), cmp.Or(b, a)) } // 0 means unbounded
 	low := max(1, micros(want.Since)) - 1
 	high := uint64(0)
 	if want.Until != 0 {
@@ -105,7 +105,7 @@ func seqBounds(want *gang.Selection, until *gang.Cursor) (after, end uint64) {
 
 // scopes returns the smallest part of the index that holds all matches.
 func (a *Archive) scopes(ctx context.Context, want *gang.Selection) ([]string, error) {
-	s := a.shelf()
+	s := a.collection()
 	name := cmp.Or(want.Name, want.Array.Name())
 	switch {
 	case name == "" || video.IsGangName(name):
@@ -119,7 +119,7 @@ func (a *Archive) scopes(ctx context.Context, want *gang.Selection) ([]string, e
 	return []string{s.tenantScope(want.Tenant)}, nil
 }
 
-// gangFilter applies as much of a selection as an entry can answer.
+// gangFilter returns a filter for the parts of a selection that can be checked from an index entry alone.
 func gangFilter(want gang.Selection) func(*entry) bool {
 	tags := tagsOf(&want)
 	want.Tenant = ""
@@ -135,7 +135,7 @@ func gangFilter(want gang.Selection) func(*entry) bool {
 }
 
 func (a *Archive) row(ctx context.Context, want *gang.Selection, entries []entry) (g gang.Status, matches bool, _ error) {
-	if err := a.shelf().read(ctx, entries[0].id, &g); err != nil {
+	if err := a.collection().read(ctx, entries[0].id, &g); err != nil {
 		return g, false, err
 	}
 	matches = g.Seq == entries[0].seq && want.Takes(&g.Record) && want.TakesSpec(cmp.Or(g.Spec, new(gang.Spec)))

@@ -50,7 +50,7 @@ func finished(name, tenant string, accepted time.Time) gang.Status {
 	}
 }
 
-// names follows all pages of a list.
+// names returns the names of the gangs on all pages of a list.
 func (a *Archive) names(t *testing.T, want gang.Selection) string {
 	t.Helper()
 	var names []string
@@ -134,7 +134,7 @@ func TestList_ASparseFilterStopsAtItsBudget(t *testing.T) {
 	for i := range 7 {
 		check(t, a.Keep(t.Context(), finished("sea", "alice", noon.Add(time.Duration(i)*time.Second))))
 	}
-	q := query[int]{shelf: a.shelf(), scopes: []string{a.shelf().tenantScope("")}, limit: 10, budget: 3, accepts: func(*entry) bool { return false }}
+	q := query[int]{collection: a.collection(), scopes: []string{a.collection().tenantScope("")}, limit: 10, budget: 3, accepts: func(*entry) bool { return false }}
 	var stops []int64
 	for {
 		_, last, err := q.run(t.Context())
@@ -177,13 +177,13 @@ func TestList_AFullArrayIsOneRow(t *testing.T) {
 func TestList_SkipsAndRemovesEntriesWithoutRecords(t *testing.T) {
 	a := open(t)
 	gone := finished("gone", "alice", noon.Add(time.Second))
-	check(t, a.Keep(t.Context(), finished("sea", "alice", noon)), a.Keep(t.Context(), gone), a.Store.Remove(t.Context(), a.shelf().record(string(gone.ID))))
-	if got := a.names(t, gang.Selection{}); got != "sea" || len(must(a.Store.Keys(t.Context(), a.shelf().tenantScope("")))) != 1 {
+	check(t, a.Keep(t.Context(), finished("sea", "alice", noon)), a.Keep(t.Context(), gone), a.Store.Remove(t.Context(), a.collection().record(string(gone.ID))))
+	if got := a.names(t, gang.Selection{}); got != "sea" || len(must(a.Store.Keys(t.Context(), a.collection().tenantScope("")))) != 1 {
 		t.Errorf("listed %q", got)
 	}
 }
 
-func TestKeep_IndexesTheRecordThatStands(t *testing.T) {
+func TestKeep_IndexesTheExistingRecordOnConflict(t *testing.T) {
 	a := open(t)
 	g := finished("sea", "alice", noon)
 	again := g
@@ -242,22 +242,22 @@ func TestIndex_ListsReleasedEntries(t *testing.T) {
 func TestIndexer_ResumesTheStoredBacklog(t *testing.T) {
 	a := open(t)
 	for _, g := range []gang.Status{finished("done", "alice", noon), finished("left", "alice", noon.Add(-time.Hour))} {
-		must(a.shelf().keep(t.Context(), string(g.ID), g.Times.Ended, g)) // without entries
+		must(a.collection().put(t.Context(), string(g.ID), g.Times.Ended, g)) // without entries
 	}
 	const stored = `{"backlog":{"2026-12-01T11":0},"open":["2026-12-01T12"],"open_from":"2026-12-01T13"}` // as 0.5 writes it
-	check(t, a.Store.Replace(t.Context(), a.shelf().progressKey(), []byte(stored), "application/json"))
+	check(t, a.Store.Replace(t.Context(), a.collection().progressKey(), []byte(stored), "application/json"))
 	drain(t, a.Indexer())
 	if got := a.names(t, gang.Selection{}); got != "left" {
 		t.Errorf("after the backlog, listed %q", got)
 	}
-	check(t, a.Store.Replace(t.Context(), a.shelf().progressKey(), []byte("{"), "application/json"))
+	check(t, a.Store.Replace(t.Context(), a.collection().progressKey(), []byte("{"), "application/json"))
 	drain(t, a.Indexer())
 	if got := a.names(t, gang.Selection{}); got != "done left" {
 		t.Errorf("after starting over, listed %q", got)
 	}
 }
 
-func TestJournal_RemembersForADay(t *testing.T) {
+func TestJournal_RetainsValuesForADay(t *testing.T) {
 	j := open(t).submissions()
 	late := noon.Add(12*time.Hour - time.Second)
 	check(t, j.store.Mark(t.Context(), j.key(late, "key", "sea"), j.key(late, "other", "lake")))
@@ -280,7 +280,7 @@ func TestVideos_AKeyOutlastsAShortRetention(t *testing.T) {
 	r := video.Record{ID: video.NewID("secret", "alice", "key"), Seq: 7, State: video.Failed, Tenant: "alice", Ended: time.Now().Add(-3 * time.Hour).UnixMilli()}
 	check(t, v.Keep(t.Context(), r))
 	must(v.Expire(t.Context(), time.Now()))
-	if left := must(v.Store.Keys(t.Context(), v.shelf().indexFolder())); len(left) > 0 || must(v.DeletedSeq(t.Context(), r.ID, "alice")) != r.Seq {
+	if left := must(v.Store.Keys(t.Context(), v.collection().indexFolder())); len(left) > 0 || must(v.DeletedSeq(t.Context(), r.ID, "alice")) != r.Seq {
 		t.Errorf("the index has %v", left)
 	}
 }

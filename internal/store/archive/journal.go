@@ -13,12 +13,12 @@ const (
 	day = 24 * time.Hour
 	// maxJournalValues exceeds the number of gangs and arrays in one submission.
 	maxJournalValues = 256
-	// maxJournalRemovals bounds one call of expire, which is called every minute.
+	// maxJournalRemovals limits the removals in one call of expire, which runs every minute.
 	maxJournalRemovals = 10_000
 )
 
-// journal maps names to short values until the end of the following UTC day, whatever the
-// retention of the archive is.
+// journal maps names to short values. A value is kept until the end of the following UTC day, regardless of the
+// archive's retention.
 type journal struct {
 	store  *blob.Store
 	folder string
@@ -26,8 +26,8 @@ type journal struct {
 
 func date(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
-// remembers reports whether a value from a time is still found.
-func (journal) remembers(at, now time.Time) bool { return date(at) >= date(now.Add(-day)) }
+// retains reports whether find still returns a value that was recorded for the time at.
+func (journal) retains(at, now time.Time) bool { return date(at) >= date(now.Add(-day)) }
 
 func (j journal) shard(at time.Time, sum string) string {
 	return j.folder + date(at) + "/" + sum[:3] + "/"

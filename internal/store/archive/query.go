@@ -13,22 +13,22 @@ import (
 const (
 	// Listings of the index grow from minBatch to maxBatch keys.
 	minBatch, maxBatch = 1024, 8192
-	// maxReads bounds the records that one query reads.
+	// maxReads is the maximum number of records that one query reads.
 	maxReads = 2000
 )
 
 // query is one bounded pass over the index.
 type query[Row any] struct {
-	shelf  shelf
-	scopes []string
-	// after and until are exclusive bounds on Seq in the query's order. 0 is no bound.
+	collection collection
+	scopes     []string
+	// after and until are exclusive bounds on Seq in the query's order. 0 means unbounded.
 	after, until uint64
 	oldestFirst  bool
-	// limit counts rows, and budget the entries that are examined.
+	// limit is the maximum number of rows, and budget the maximum number of entries examined.
 	limit, budget int
-	// groupArrays makes one row of the entries of an array.
+	// groupArrays combines the entries of an array into one row.
 	groupArrays bool
-	// accepts may pass entries whose records do not match.
+	// accepts filters index entries. It may have false positives.
 	accepts func(*entry) bool
 	// row reads the record of the first entry, and reports whether it matches. Its error wraps
 	// blob.ErrNotFound if there is no record.
@@ -37,11 +37,11 @@ type query[Row any] struct {
 
 // run returns the matching rows. Unless it reached the end, last is the last entry that it examined.
 func (q query[Row]) run(ctx context.Context) (rows []Row, last *entry, _ error) {
-	entries := &iterator{store: q.shelf.store, scopes: q.scopes, reverse: q.oldestFirst, more: true, batch: minBatch}
+	entries := &iterator{store: q.collection.store, scopes: q.scopes, reverse: q.oldestFirst, more: true, batch: minBatch}
 	if q.after != 0 {
 		entries.from = position(q.after)
 		if !q.oldestFirst {
-			entries.from += "z" // behind the keys with this Seq
+			entries.from += "z" // sorts after all keys with this Seq
 		}
 	}
 	for reads := 0; len(rows) < q.limit && reads < maxReads && entries.taken < q.budget; {
@@ -104,15 +104,16 @@ func (q query[Row]) read(ctx context.Context, groups [][]entry) ([]Row, error) {
 	return matching, err
 }
 
-// removeOrphan removes an entry without a record. Expiry leaves one if the record is corrupt, or is
-// being indexed. Entries are written after their records, so it cannot belong to one that is being archived.
+// removeOrphan removes an entry without a record. Expiry leaves such an entry if the record is corrupt, or is being
+// indexed. Entries are written after their records, so an orphan cannot belong to a record that is still being
+// archived.
 func (q query[Row]) removeOrphan(ctx context.Context, e entry) {
 	for _, scope := range q.scopes {
-		_ = q.shelf.store.Remove(ctx, scope+e.key()) // the next query tries again
+		_ = q.collection.store.Remove(ctx, scope+e.key()) // the next query tries again
 	}
 }
 
-// inParallel calls do with 0 to n-1, until one call fails.
+// inParallel calls do concurrently for each i from 0 to n-1, and stops when a call fails.
 func inParallel(ctx context.Context, n int, do func(ctx context.Context, i int) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	workers := min(n, scanReaders)
@@ -127,7 +128,7 @@ func inParallel(ctx context.Context, n int, do func(ctx context.Context, i int) 
 	return group.Wait()
 }
 
-// iterator reads the entries of several scopes in one order.
+// iterator merges the entries of several scopes in key order.
 type iterator struct {
 	store   *blob.Store
 	scopes  []string
@@ -143,7 +144,7 @@ type iterator struct {
 	taken int
 }
 
-// peek returns nil at the end.
+// peek returns the next entry without consuming it, or nil at the end.
 func (it *iterator) peek(ctx context.Context) (*entry, error) {
 	for len(it.pending) == 0 {
 		if !it.more {

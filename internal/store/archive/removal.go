@@ -10,59 +10,60 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// Remove deletes the record of a gang or an array's header. Its Entries remain.
+// Remove deletes the record of a gang or an array's header. It does not delete the keys that Entries returns.
 func (a *Archive) Remove(ctx context.Context, id gang.ID) error {
-	return a.Store.Remove(ctx, a.shelf().record(string(id)))
+	return a.Store.Remove(ctx, a.collection().record(string(id)))
 }
 
-// Entries returns the keys that list an archived gang.
+// Entries returns the index and hour keys of an archived gang.
 func (a *Archive) Entries(g *gang.Status) []string {
-	s := a.shelf()
+	s := a.collection()
 	hour := s.hour(string(g.ID), g.Times.Ended)
 	keys := append(a.IndexKeys(g), hour, s.keptHour(hour))
-	if leadsArray(g) {
+	if isFirstElement(g) {
 		keys = append(keys, s.hour(string(g.Array.ID), g.Times.Ended))
 	}
 	return keys
 }
 
-// Verdict says what an expiry has done with a gang.
+// Verdict is the outcome of Expiry.Decide for one gang.
 type Verdict int
 
 const (
-	// Removed means that the gang no longer has to be listed by its end.
+	// Removed means that the gang's hour key is no longer needed.
 	Removed Verdict = iota
-	// Kept means that only ExpireKept visits it from now on.
+	// Kept means that the gang stays in the archive, and that only ExpireKept visits it again.
 	Kept
 )
 
-// Expiry selects archived gangs by their end, and decides on each.
+// Expiry selects the archived gangs that ended before a time, and decides what happens to each.
 type Expiry struct {
 	Before time.Time
-	// Stays holds the gangs to skip.
+	// Skip holds the gangs not to visit.
 	Stays map[gang.ID]bool
-	// Decide is called concurrently. g is nil if the ID has no readable gang, as with an array's header.
+	// Decide is called concurrently. g is nil if the ID has no readable gang, for example if it is an array's header.
 	Decide func(ctx context.Context, id gang.ID, g *gang.Status) (Verdict, error)
 }
 
-// Expire visits the oldest gangs that have not been Kept, and reports whether there may be more.
-// It visits the gangs of an hour once all of that hour is before e.Before.
+// Expire visits the oldest gangs that have no Kept verdict, and reports whether there may be more. It visits the
+// gangs of an hour once that whole hour is before e.Before.
 func (a *Archive) Expire(ctx context.Context, e Expiry) (more bool, err error) {
-	return a.expire(ctx, a.shelf().hourFolder(), e)
+	return a.expire(ctx, a.collection().hourFolder(), e)
 }
 
-// ExpireKept is Expire for the other gangs, whose verdict must be Removed.
+// ExpireKept is like Expire, for the gangs with an earlier Kept verdict. Decide must return Removed.
 func (a *Archive) ExpireKept(ctx context.Context, e Expiry) (more bool, err error) {
-	return a.expire(ctx, a.shelf().keptFolder(), e)
+	return a.expire(ctx, a.collection().keptFolder(), e)
 }
 
-// expire removes the key of the hour last, so that an interrupted visit is repeated.
+// expire visits the expired gangs in a folder of hour keys. It removes each hour key last, so that an interrupted
+// visit is repeated.
 func (a *Archive) expire(ctx context.Context, folder string, e Expiry) (more bool, err error) {
-	stays := func(name string) bool { return e.Stays[gang.ID(name)] }
-	return a.shelf().expire(ctx, folder, e.Before, stays, func(ctx context.Context, name, hour string) error {
+	skip := func(name string) bool { return e.Stays[gang.ID(name)] }
+	return a.collection().expire(ctx, folder, e.Before, skip, func(ctx context.Context, name, hour string) error {
 		id, err := gang.ParseID(name)
 		if err != nil {
-			return a.Store.Remove(ctx, hour) // it is nobody's
+			return a.Store.Remove(ctx, hour) // the key belongs to no gang
 		}
 		g, err := a.stored(ctx, name)
 		if err != nil {
@@ -73,7 +74,7 @@ func (a *Archive) expire(ctx context.Context, folder string, e Expiry) (more boo
 			return err
 		}
 		if verdict == Kept {
-			if err := a.Store.Mark(ctx, a.shelf().keptHour(hour)); err != nil {
+			if err := a.Store.Mark(ctx, a.collection().keptHour(hour)); err != nil {
 				return err
 			}
 		}
@@ -81,11 +82,11 @@ func (a *Archive) expire(ctx context.Context, folder string, e Expiry) (more boo
 	})
 }
 
-// RemoveHeader deletes the header of an array once it has no elements, in the archive or among
-// those that exist elsewhere. If id is that of a corrupt record, it deletes that.
+// RemoveHeader deletes the header of an array once none of its elements is in the archive or in the set elsewhere. If
+// the record with that ID is corrupt, it deletes the record.
 func (a *Archive) RemoveHeader(ctx context.Context, id gang.ID, elsewhere map[gang.ID]bool) error {
 	var header gang.Status
-	err := a.shelf().read(ctx, string(id), &header)
+	err := a.collection().read(ctx, string(id), &header)
 	switch {
 	case errors.Is(err, blob.ErrNotFound):
 		return nil
@@ -100,7 +101,7 @@ func (a *Archive) RemoveHeader(ctx context.Context, id gang.ID, elsewhere map[ga
 		if elsewhere[element] {
 			return nil
 		}
-		_, err := a.Store.Stat(ctx, a.shelf().record(string(element)))
+		_, err := a.Store.Stat(ctx, a.collection().record(string(element)))
 		if !errors.Is(err, blob.ErrNotFound) {
 			return err
 		}

@@ -13,9 +13,9 @@ import (
 
 const scanReaders = 32
 
-// Scan visits the gangs that ended in the UTC hours that covers accepts, one at a time.
+// Scan calls visit, one call at a time, for each gang that ended in a UTC hour for which covers returns true.
 func (a *Archive) Scan(ctx context.Context, covers func(hour time.Time) bool, visit func(gang.Status) error) error {
-	hours, err := a.shelf().hours(ctx)
+	hours, err := a.collection().hours(ctx)
 	for i := 0; err == nil && i < len(hours); i++ {
 		if covers(hours[i]) {
 			err = a.scanHour(ctx, hours[i], visit)
@@ -35,14 +35,14 @@ func (a *Archive) scanHour(ctx context.Context, hour time.Time, visit func(gang.
 			return nil
 		case err != nil:
 			return err
-		case g.ID != id || !time.UnixMilli(g.Times.Ended).Truncate(time.Hour).Equal(hour): // an array's alias, or a second entry after a restore
+		case g.ID != id || !time.UnixMilli(g.Times.Ended).Truncate(time.Hour).Equal(hour): // an array's header, or a duplicate hour key after a restore
 			return nil
 		}
 		visiting.Lock()
 		defer visiting.Unlock()
 		return visit(g)
 	}
-	err := a.shelf().walkHour(ctx, hour.Format(hourFormat), func(name string) {
+	err := a.collection().walkHour(ctx, hour.Format(hourFormat), func(name string) {
 		if id, err := gang.ParseID(name); err == nil {
 			group.Go(func() error { return read(id) })
 		}

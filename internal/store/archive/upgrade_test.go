@@ -33,7 +33,7 @@ func TestRead_GivesVideosAFrameRate(t *testing.T) {
 		drain(t, videos.Indexer())
 		listed := must(videos.List(t.Context(), video.Selection{Limit: 1}, 0)).Videos[0]
 		found := must(videos.Find(t.Context(), listed.ID))
-		stored := must(videos.Store.ReadRange(t.Context(), videos.shelf().record(string(listed.ID)), 0, -1))
+		stored := must(videos.Store.ReadRange(t.Context(), videos.collection().record(string(listed.ID)), 0, -1))
 		decoded := must(video.Decode(video.Key(listed.ID), stored)) // as if it were still in Consul
 		for _, plan := range []video.Plan{listed.Plan, found.Plan, decoded.Plan} {
 			if plan.FPS != 8 || plan.PlaySeconds() != 1 {

@@ -10,12 +10,12 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// videoBudget bounds the index entries that one list of videos examines. It is large because
-// OpenAI's SDKs stop at an empty page.
+// videoBudget is the maximum number of index entries that one list of videos examines. It is large because OpenAI's
+// SDKs stop at an empty page.
 const videoBudget = 100_000
 
 func (v *Videos) videoKeys(r *video.Record) []string {
-	return v.shelf().indexKeys(entry{seq: r.Seq, accepted: r.Accepted, state: string(r.Status()), id: string(r.ID)}, r.Tenant, "")
+	return v.collection().indexKeys(entry{seq: r.Seq, accepted: r.Accepted, state: string(r.Status()), id: string(r.ID)}, r.Tenant, "")
 }
 
 // storedKeys returns the keys of an archived video's index entries, or nil if the ID has no readable video.
@@ -24,7 +24,7 @@ func (v *Videos) storedKeys(ctx context.Context, id string) ([]string, error) {
 		return nil, nil
 	}
 	var r video.Record
-	switch err := v.shelf().read(ctx, id, &r); {
+	switch err := v.collection().read(ctx, id, &r); {
 	case unreadable(err):
 		return nil, nil
 	case err != nil:
@@ -43,24 +43,24 @@ func (v *Videos) indexStored(ctx context.Context, id string) error {
 
 // Indexer returns the indexer of the videos for a new term.
 func (v *Videos) Indexer() *Indexer {
-	return &Indexer{shelf: v.shelf(), progressKey: v.shelf().progressKey(), journal: new(v.deleted()), index: v.indexStored}
+	return &Indexer{collection: v.collection(), progressKey: v.collection().progressKey(), journal: new(v.deleted()), index: v.indexStored}
 }
 
 // List returns a page of the archived videos that match want and follow want.AfterSeq. Unless
 // until is 0, it ends before that Seq.
 func (v *Videos) List(ctx context.Context, want video.Selection, until uint64) (page video.ArchivePage, err error) {
 	q := query[video.Record]{
-		shelf: v.shelf(), scopes: []string{v.shelf().tenantScope(want.Tenant)},
+		collection: v.collection(), scopes: []string{v.collection().tenantScope(want.Tenant)},
 		after: want.AfterSeq, until: until, oldestFirst: want.Oldest, limit: want.Limit, budget: videoBudget,
 		accepts: func(e *entry) bool { return want.Status == "" || e.state == string(want.Status) },
 		row: func(ctx context.Context, entries []entry) (r video.Record, matches bool, err error) {
-			err = v.shelf().read(ctx, entries[0].id, &r)
+			err = v.collection().read(ctx, entries[0].id, &r)
 			// A deleted video's ID can be used again.
 			return r, err == nil && r.Seq == entries[0].seq && (want.Tenant == "" || r.Tenant == want.Tenant), err
 		},
 	}
 	var last *entry
-	page.Indexing, err = v.indexed.lacksEntries(ctx, v.shelf())
+	page.Indexing, err = v.indexed.lacksEntries(ctx, v.collection())
 	if err == nil {
 		page.Videos, last, err = q.run(ctx)
 	}
@@ -76,13 +76,13 @@ func (v *Videos) List(ctx context.Context, want video.Selection, until uint64) (
 
 func (v *Videos) deleted() journal { return journal{v.Store, "index/deleted/"} }
 
-// MarkDeleted remembers for at least a day that an archived video was deleted.
+// MarkDeleted records, for at least a day, that an archived video was deleted.
 func (v *Videos) MarkDeleted(ctx context.Context, r *video.Record) error {
 	return v.Store.Mark(ctx, v.deleted().key(time.Now(), string(r.ID), fmt.Sprintf("%x.%s", r.Seq, digest(r.Tenant))))
 }
 
-// DeletedSeq returns the Seq of a video that MarkDeleted remembers. Its error wraps
-// video.ErrNotFound if there is none, or if tenant is neither empty nor the video's.
+// DeletedSeq returns the Seq of a video that MarkDeleted has recorded. The error wraps video.ErrNotFound if there is
+// none, or if tenant is set and does not own the video.
 func (v *Videos) DeletedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error) {
 	values, err := v.deleted().find(ctx, time.Now(), string(id))
 	if err != nil {

@@ -19,11 +19,11 @@ type Videos struct {
 	indexed indexState
 }
 
-func (v *Videos) shelf() shelf { return shelf{v.Store, "ended-videos"} }
+func (v *Videos) collection() collection { return collection{v.Store, "ended-videos"} }
 
-// Keep writes a video that has ended, and returns once that is durable. It may be called again.
+// Keep archives a video that has ended, and returns once it is durable. It is idempotent.
 func (v *Videos) Keep(ctx context.Context, r video.Record) error {
-	conflict, err := v.shelf().keep(ctx, string(r.ID), r.Ended, r)
+	conflict, err := v.collection().put(ctx, string(r.ID), r.Ended, r)
 	if err == nil && conflict {
 		err = v.indexStored(ctx, string(r.ID))
 	} else if err == nil {
@@ -35,9 +35,9 @@ func (v *Videos) Keep(ctx context.Context, r video.Record) error {
 	return nil
 }
 
-// Find reads a video; the error wraps video.ErrNotFound where there is none.
+// Find returns an archived video. The error wraps video.ErrNotFound if there is none.
 func (v *Videos) Find(ctx context.Context, id video.ID) (r video.Record, err error) {
-	err = v.shelf().read(ctx, string(id), &r)
+	err = v.collection().read(ctx, string(id), &r)
 	if errors.Is(err, blob.ErrNotFound) {
 		return r, fmt.Errorf("look up video %s: %w", id, video.ErrNotFound)
 	}
@@ -47,23 +47,22 @@ func (v *Videos) Find(ctx context.Context, id video.ID) (r video.Record, err err
 	return r, nil
 }
 
-// Remove takes a video from the archive with all that was stored for it.
+// Remove deletes a video from the archive, with its files and logs.
 func (v *Videos) Remove(ctx context.Context, r *video.Record) error {
 	if err := ranklog.Remove(ctx, v.Store, r.ID.GangID(), r.Accepted, r.Ended); err != nil {
 		return err
 	}
-	return v.remove(ctx, r.ID, v.shelf().hour(string(r.ID), r.Ended))
+	return v.remove(ctx, r.ID, v.collection().hour(string(r.ID), r.Ended))
 }
 
-// Expire removes videos that ended before a time, with their files, and says whether there may be
-// more.
+// Expire removes videos that ended before a time, with their files, and reports whether there may be more.
 func (v *Videos) Expire(ctx context.Context, before time.Time) (more bool, err error) {
-	return v.shelf().expire(ctx, v.shelf().hourFolder(), before, func(string) bool { return false }, func(ctx context.Context, name, hour string) error {
+	return v.collection().expire(ctx, v.collection().hourFolder(), before, func(string) bool { return false }, func(ctx context.Context, name, hour string) error {
 		id, err := video.ParseID(name)
 		if err != nil {
-			return v.Store.Remove(ctx, hour) // it is nobody's
+			return v.Store.Remove(ctx, hour) // the key belongs to no video
 		}
-		if time.Since(before) < day { // its idempotency key must outlast it
+		if time.Since(before) < day { // the video's idempotency key must outlive the video
 			if r, err := v.Find(ctx, id); err == nil && time.Since(time.UnixMilli(r.Ended)) < day {
 				if err := v.MarkDeleted(ctx, &r); err != nil {
 					return err
@@ -74,7 +73,8 @@ func (v *Videos) Expire(ctx context.Context, before time.Time) (more bool, err e
 	})
 }
 
-// remove takes the key of the hour last: a removal that is cut short is found again.
+// remove deletes a video's record, files and index entries. It deletes the hour key last, so that an interrupted
+// removal is repeated.
 func (v *Videos) remove(ctx context.Context, id video.ID, hour string) error {
 	files, err := v.storedKeys(ctx, string(id))
 	if err != nil {
@@ -87,6 +87,6 @@ func (v *Videos) remove(ctx context.Context, id video.ID, hour string) error {
 		}
 		files = append(files, found...)
 	}
-	keys := append(files, "gangs/"+string(id.GangID())+".json", video.ManifestKey(id), v.shelf().record(string(id)), hour)
+	keys := append(files, "gangs/"+string(id.GangID())+".json", video.ManifestKey(id), v.collection().record(string(id)), hour)
 	return v.Store.Remove(ctx, keys...)
 }

@@ -18,24 +18,25 @@ import (
 const (
 	root         = "checkpoints/"
 	manifestName = "manifest.json"
-	// extension of shards.
+	// extension is the file extension of shards and file contents.
 	extension = ".state"
-	// transfers is how many shards are fetched at one time.
+	// transfers is how many objects are transferred concurrently.
 	transfers = 8
 )
 
-// ErrUnusable is wrapped where a checkpoint is committed and cannot be resumed
-// from: an object of it is gone, or is not what the manifest says.
+// ErrUnusable is wrapped if a committed checkpoint cannot be restored, because one of its objects is missing or does
+// not match the manifest.
 var ErrUnusable = errors.New("invalid checkpoint")
 
-// Point names a gang checkpoint.
+// Point identifies a checkpoint.
 type Point struct {
 	Gang    gang.ID
 	Attempt int
 	Step    int
 }
 
-// Locate returns where a gang's checkpoint is stored, which another gang may have saved.
+// Locate returns the point at which one of a gang's checkpoints is stored. An inherited checkpoint is stored under
+// the gang that saved it.
 func Locate(id gang.ID, s gang.Saved) Point {
 	p := Point{id, s.Attempt, s.Step}
 	if s.FromGang != "" {
@@ -47,19 +48,19 @@ func Locate(id gang.ID, s gang.Saved) Point {
 	return p
 }
 
-// folder is the prefix of all that belongs to it.
+// folder returns the key prefix of the checkpoint's objects.
 func (p Point) folder() string {
-	return fmt.Sprintf("%s%04d-%06d/", home(p.Gang), p.Attempt, p.Step)
+	return fmt.Sprintf("%s%04d-%06d/", gangPrefix(p.Gang), p.Attempt, p.Step)
 }
 
-// Key is that of its manifest.
+// Key returns the key of the checkpoint's manifest.
 func (p Point) Key() string { return p.folder() + manifestName }
 
-// home is the prefix of all checkpoints of a gang.
-func home(id gang.ID) string { return root + string(id) + "/" }
+// gangPrefix returns the key prefix of all checkpoints of a gang.
+func gangPrefix(id gang.ID) string { return root + string(id) + "/" }
 
 // Prefix is the key prefix of everything that a gang has saved.
-func Prefix(id gang.ID) string { return home(id) }
+func Prefix(id gang.ID) string { return gangPrefix(id) }
 
 // GangOf returns the gang that has saved the checkpoint with the given key.
 func GangOf(key string) gang.ID {
@@ -67,52 +68,52 @@ func GangOf(key string) gang.ID {
 	return gang.ID(id)
 }
 
-// pointOf reads the key of an object below a gang's home.
+// pointOf parses the key of an object below a gang's prefix.
 func pointOf(id gang.ID, key string) (p Point, ok bool) {
-	folder, _, _ := strings.Cut(strings.TrimPrefix(key, home(id)), "/")
+	folder, _, _ := strings.Cut(strings.TrimPrefix(key, gangPrefix(id)), "/")
 	attempt, step, _ := strings.Cut(folder, "-")
 	a, errA := strconv.Atoi(attempt)
 	s, errS := strconv.Atoi(step)
 	return Point{id, a, s}, errA == nil && errS == nil
 }
 
-// older compares two points of one gang: a later attempt goes on from what the one
-// before it had.
-func older(p, q Point) int {
+// comparePoints orders two points of one gang, oldest first. The attempt takes precedence, because each attempt
+// continues from the one before it.
+func comparePoints(p, q Point) int {
 	return cmp.Or(cmp.Compare(p.Attempt, q.Attempt), cmp.Compare(p.Step, q.Step))
 }
 
-// Shard is one rank's part, as an object of the store.
+// Shard describes the stored object that holds one rank's part of a checkpoint.
 type Shard struct {
 	Rank   int    `json:"rank"`
 	Key    string `json:"key"`
 	SHA256 string `json:"sha256"`
 	Bytes  int64  `json:"bytes"`
-	// Name is that of its file, where the rank looks for it by that.
+	// Name is the shard's file name, if the rank looks the shard up by name.
 	Name string `json:"name,omitempty"`
 }
 
-// Manifest says what a gang checkpoint is made of.
+// Manifest lists the shards of a checkpoint, at most one per rank. All of them are in the checkpoint's own folder.
 type Manifest struct {
 	Gang  gang.ID    `json:"gang"`
 	Fence gang.Fence `json:"fence"`
 	gang.Saved
-	// Model is the digest of the weights with which it was made.
+	// Model is the digest of the weights with which the checkpoint was saved.
 	Model  string  `json:"model,omitempty"`
 	Shards []Shard `json:"shards"`
 }
 
-// Point names the checkpoint.
+// Point returns the checkpoint's point.
 func (m Manifest) Point() Point { return Point{m.Gang, m.Attempt, m.Step} }
 
-// check refuses a manifest that names other objects than those of its own checkpoint: what a
-// node has said of its shards is in it.
+// check rejects a manifest that refers to objects outside its own checkpoint. The shard list comes from nodes, so it
+// is not trusted.
 func (m Manifest) check() error {
 	ranks := make(map[int]bool)
 	for _, s := range m.Shards {
-		name, own := strings.CutPrefix(s.Key, m.Point().folder())
+		name, inFolder := strings.CutPrefix(s.Key, m.Point().folder())
 		switch {
-		case !own || name != s.SHA256+extension && name != s.SHA256+indexExtension || strings.Contains(name, "/"):
+		case !inFolder || name != s.SHA256+extension && name != s.SHA256+indexExtension || strings.Contains(name, "/"):
 			return fmt.Errorf("%q is not a shard of checkpoint %s", s.Key, m.Point().Key())
 		case s.Rank < 0 || s.Rank >= gang.MaxGPUs || ranks[s.Rank] || s.Bytes < 0:
 			return fmt.Errorf("rank %d's shard has an invalid size (%d bytes) or is a duplicate", s.Rank, s.Bytes)
@@ -122,7 +123,8 @@ func (m Manifest) check() error {
 	return nil
 }
 
-// Decode reads a manifest as JSON, to which some shards are added, and the keys of others.
+// Decode parses a JSON manifest, adds the shards in add to it, and validates the result. It also parses keys, which
+// must be manifest keys of the same gang, and returns their points.
 func Decode(text []byte, add []Shard, keys []string) (m Manifest, others []Point, err error) {
 	err = json.Unmarshal(text, &m)
 	if err == nil {
@@ -151,8 +153,7 @@ func Put(ctx context.Context, to *blob.Store, p Point, rank int, content io.Read
 	return Shard{Rank: rank, Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes}, nil
 }
 
-// Commit writes the manifest, once all shards are durable: from then on there is
-// such a checkpoint.
+// Commit writes the manifest, which makes the checkpoint exist. All shards must already be durable.
 func Commit(ctx context.Context, to *blob.Store, m Manifest) error {
 	err := m.checkRestorable(ctx, to)
 	if err == nil {
@@ -175,20 +176,19 @@ func fetchError(key string, err error) error {
 	return err
 }
 
-// Committed lists the newest checkpoints of one attempt of a gang, the newest first,
-// at most gang.MaxSaved.
+// Committed returns up to gang.MaxSaved of the checkpoints of one attempt of a gang, newest first.
 func Committed(ctx context.Context, in *blob.Store, id gang.ID, attempt int) ([]gang.Saved, error) {
 	l, err := list(ctx, in, id)
 	if err != nil {
 		return nil, fmt.Errorf("list checkpoints of gang %s: %w", id, err)
 	}
 	found := slices.DeleteFunc(l.committed, func(p Point) bool { return p.Attempt != attempt || p.Step == finalStep })
-	slices.SortFunc(found, func(a, b Point) int { return older(b, a) })
+	slices.SortFunc(found, func(a, b Point) int { return comparePoints(b, a) })
 	saved := make([]gang.Saved, 0, gang.MaxSaved)
 	for _, p := range found[:min(len(found), gang.MaxSaved)] {
 		var m Manifest
 		if err := in.ReadManifest(ctx, p.Key(), &m); errors.Is(err, blob.ErrDamaged) {
-			continue // no retry can help, and a gang waits for this list
+			continue // a retry cannot help, and a gang is waiting for this list
 		} else if err != nil {
 			return nil, fmt.Errorf("list checkpoints of gang %s: %w", id, err)
 		}

@@ -34,7 +34,7 @@ func folder(t *testing.T) *os.Root {
 	return root
 }
 
-// save makes a checkpoint of three ranks, whole or without its manifest.
+// save stores a checkpoint of three ranks, and writes its manifest if commit is true.
 func save(t *testing.T, s *blob.Store, p Point, commit bool) Manifest {
 	t.Helper()
 	m := Manifest{Gang: p.Gang, Saved: gang.Saved{Attempt: p.Attempt, Step: p.Step, Steps: 30}, Model: "m"}
@@ -53,7 +53,7 @@ func save(t *testing.T, s *blob.Store, p Point, commit bool) Manifest {
 	return m
 }
 
-func TestACheckpointComesBackAsItWas(t *testing.T) {
+func TestCheckpoint_RoundTrip(t *testing.T) {
 	s, _ := open(t)
 	want := save(t, s, Point{"sea-1", 2, 17}, true)
 	into := folder(t)
@@ -71,7 +71,7 @@ func TestACheckpointComesBackAsItWas(t *testing.T) {
 	}
 }
 
-// A shard that lost its end, or whose bits changed, at any place.
+// A shard is rejected if it is truncated or has flipped bits, at any offset.
 func TestADamagedShardIsRefused(t *testing.T) {
 	s, dir := open(t)
 	m := save(t, s, Point{"sea-1", 1, 3}, true)
@@ -81,9 +81,9 @@ func TestADamagedShardIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	for at := range whole {
-		turned := slices.Clone(whole)
-		turned[at] ^= 1
-		for _, content := range [][]byte{whole[:at], turned} {
+		flipped := slices.Clone(whole)
+		flipped[at] ^= 1
+		for _, content := range [][]byte{whole[:at], flipped} {
 			if err := os.WriteFile(path, content, 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -94,20 +94,20 @@ func TestADamagedShardIsRefused(t *testing.T) {
 	}
 }
 
-func TestTheNewestAndThoseToKeepStay(t *testing.T) {
+func TestPrune_KeepsTheNewestAndListedCheckpoints(t *testing.T) {
 	s, dir := open(t)
 	for _, p := range []Point{{"sea-1", 1, 4}, {"sea-1", 2, 5}, {"sea-1", 2, 7}, {"sea-11", 1, 1}} {
 		save(t, s, p, true)
 	}
 	save(t, s, Point{"sea-1", 2, 6}, false) // its keeper died
-	save(t, s, Point{"sea-1", 2, 8}, false) // is being written
+	save(t, s, Point{"sea-1", 2, 8}, false) // still being written
 	if err := Prune(t.Context(), s, Point{"sea-1", 2, 7}, Point{"sea-1", 2, 5}); err != nil {
 		t.Fatal(err)
 	}
 	if found, err := Committed(t.Context(), s, "sea-1", 2); err != nil || !slices.Equal(found, []gang.Saved{{Attempt: 2, Step: 7, Steps: 30}, {Attempt: 2, Step: 5, Steps: 30}}) {
 		t.Errorf("committed are %v, %v", found, err)
 	}
-	keys, err := s.Keys(t.Context(), home("sea-1"))
+	keys, err := s.Keys(t.Context(), gangPrefix("sea-1"))
 	if err != nil || len(keys) != 4+4+3 {
 		t.Errorf("%d objects are left: %v, %v", len(keys), keys, err)
 	}

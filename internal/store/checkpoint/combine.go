@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// combine returns the trees as one directory, by path. Unless they are merged, it loses no
-// file: if two ranks have used the same path, each rank gets a subdirectory.
+// combine returns the trees as one directory, keyed by path. Unless the trees are merged, no file is lost: if two
+// ranks have used the same path, each rank gets a subdirectory.
 func combine(trees []Tree) (dir map[string]File, perRank bool) {
 	files := Files(trees)
 	if IsMerged(trees) {
@@ -37,7 +37,7 @@ func combine(trees []Tree) (dir map[string]File, perRank bool) {
 	return dir, true
 }
 
-// addConflicts adds the versions that a merged directory hides as PATH.rank-N.
+// addConflicts adds the file versions that the merge has hidden, under the name PATH.rank-N.
 func addConflicts(dir map[string]File, files []File) {
 	for _, f := range files {
 		latest, kept := dir[f.Path]

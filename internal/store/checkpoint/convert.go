@@ -25,7 +25,7 @@ const (
 	maxPathBytes  = 4096
 )
 
-// convert returns the tree of a shard of release 0.1 or 0.2. dateConverted adds its times.
+// convert returns the tree of a shard from release 0.1 or 0.2. setConvertedTimes adds the modification times afterwards.
 func (m Manifest) convert(ctx context.Context, from *blob.Store, s Shard) (Tree, error) {
 	var stored []File
 	if !s.isIndex() {
@@ -58,9 +58,9 @@ func (m Manifest) convert(ctx context.Context, from *blob.Store, s Shard) (Tree,
 	return t, nil
 }
 
-// dateConverted gives the converted files modification times just before the checkpoint's. The
-// times follow the order of the paths, so that all ranks take the same file for the newest.
-func (m Manifest) dateConverted(trees []Tree) {
+// setConvertedTimes gives the converted files modification times just before the checkpoint's time. The times follow
+// the order of the paths, so that all ranks agree on which file is the newest.
+func (m Manifest) setConvertedTimes(trees []Tree) {
 	var files []*File
 	var paths []string
 	for i, s := range m.Shards {

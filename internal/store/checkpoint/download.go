@@ -55,7 +55,8 @@ func (m Manifest) Download(ctx context.Context, from *blob.Store, files []File, 
 	return group.Wait()
 }
 
-// downloadObject writes a separate copy for each name, because a rank may overwrite its file.
+// downloadObject downloads one object to each of the names. They are copies rather than hard links, because a rank
+// may overwrite its file.
 func downloadObject(ctx context.Context, from *blob.Store, object gang.Artifact, into *os.Root, names []string) (err error) {
 	first, err := createFile(into, names[0])
 	if err != nil {

@@ -13,18 +13,18 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// finalStep follows every other step, so that no commit of the same attempt prunes the final checkpoint.
+// finalStep is greater than any real step, so that no commit of the same attempt prunes the final checkpoint.
 const finalStep = 999_999_999
 
-// FinalPoint names the final checkpoint of an attempt.
+// FinalPoint returns the point of an attempt's final checkpoint.
 func FinalPoint(id gang.ID, attempt int) Point { return Point{id, attempt, finalStep} }
 
-// partName is that of the list of a member's shards.
+// partName is the name of the object that lists a member's shards.
 const partName = "member-%d.json"
 
-// openFinalPool returns the pool for a member's part of the final checkpoint at p. Member 0 may still
-// be committing another checkpoint, and then prunes whatever that does not refer to. So only the contents
-// of the member's latest save are reused, and new ones go to the final checkpoint's own folder.
+// openFinalPool returns the pool for a member's part of the final checkpoint at p. Member 0 may still be committing
+// another checkpoint, after which it prunes all contents that the other checkpoint does not refer to. So only the
+// contents of the member's latest save are reused, and new ones go to the final checkpoint's own folder.
 func openFinalPool(ctx context.Context, in *blob.Store, p Point, latest []Content) (*Pool, error) {
 	final := &Pool{store: in, point: p, sizes: make(map[string]int64), reusable: make(map[string]Content)}
 	if len(latest) == 0 {
@@ -43,7 +43,8 @@ func openFinalPool(ctx context.Context, in *blob.Store, p Point, latest []Conten
 	return final, nil
 }
 
-// putFinal also reuses the content of a file that the program has renamed or copied since its latest save.
+// putFinal is Put for a final checkpoint. It also reuses the content of a file that the program has renamed or copied
+// since its latest save.
 func (p *Pool) putFinal(ctx context.Context, content io.ReadSeeker) (Content, error) {
 	var isReusable func(sha256 string) bool // nil lets the store hash while it writes
 	if len(p.reusable) > 0 {
@@ -62,15 +63,15 @@ func (p *Pool) putFinal(ctx context.Context, content io.ReadSeeker) (Content, er
 // memberPart is one member's part of a final checkpoint or a local save. Members finish their uploads at
 // different times, so none of them can commit it.
 type memberPart struct {
-	// World is the number of ranks of all members.
+	// World is the total number of ranks in the gang.
 	World  int     `json:"world"`
 	Model  string  `json:"model,omitempty"`
 	Shards []Shard `json:"shards"`
 }
 
-// CommitFinal makes a checkpoint of the parts that the given members have stored, and returns f with its
-// size. It returns nil if they hold no file. The error wraps blob.ErrNotFound if the store lacks an object.
-// It may be called again.
+// CommitFinal commits the final checkpoint from the parts that the given members have stored, and returns f with its
+// size set. It returns nil if the parts contain no file. The error wraps blob.ErrNotFound if an object is missing. It
+// is idempotent.
 func CommitFinal(ctx context.Context, to *blob.Store, id gang.ID, f gang.FinalCheckpoint, members []int) (*gang.FinalCheckpoint, error) {
 	m := Manifest{Gang: id, Saved: f.Saved()}
 	m.Step = finalStep
@@ -128,7 +129,7 @@ func joinParts(ctx context.Context, from *blob.Store, p Point, members []int) (a
 	return all, nil
 }
 
-// addEmptyShards completes the shards for the members that stored no part, and orders them by rank, as a restore expects.
+// addEmptyShards adds empty shards for the members that stored no part, and sorts the shards by rank, as a restore expects.
 func (m *Manifest) addEmptyShards(ctx context.Context, to *blob.Store, world int) error {
 	present := make(map[int]bool)
 	for _, s := range m.Shards {
@@ -155,7 +156,7 @@ func byRank(a, b Shard) int { return a.Rank - b.Rank }
 // checkStored fails unless the store has the contents of the files of the checkpoint at p.
 func checkStored(ctx context.Context, in *blob.Store, p Point, files []File) error {
 	sizes := make(map[string]int64)
-	err := in.Walk(ctx, home(p.Gang), func(o blob.Object) error {
+	err := in.Walk(ctx, gangPrefix(p.Gang), func(o blob.Object) error {
 		sizes[o.Key] = o.Bytes
 		return nil
 	})
@@ -170,13 +171,13 @@ func checkStored(ctx context.Context, in *blob.Store, p Point, files []File) err
 	return nil
 }
 
-// PruneToFinal deletes all checkpoints of a gang but the final one of an attempt.
+// PruneToFinal deletes all checkpoints of a gang except the final checkpoint of the given attempt.
 func PruneToFinal(ctx context.Context, in *blob.Store, id gang.ID, attempt int) error {
 	final := FinalPoint(id, attempt)
 	others := func(l listing, p Point) bool { return p != final && !l.isUncommittedFinal(p) }
 	return remove(ctx, in, id, others, func(l listing) error {
 		if len(l.committed) == 0 {
-			return nil // it has expired meanwhile, and the pool is deleted with it
+			return nil // the final checkpoint has expired meanwhile, and its expiry deletes the pool
 		}
 		return prunePool(ctx, in, final, l)
 	})

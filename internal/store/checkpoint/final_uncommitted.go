@@ -13,10 +13,11 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// A member that succeeds stores its part of the final checkpoint without knowing how its peers end. If the
-// attempt does not succeed, that part is never committed. It stays, as files that the member wrote.
+// A member that succeeds stores its part of the final checkpoint without knowing whether its peers succeed. If the
+// attempt fails, that part is never committed, but it is kept as part of the member's output.
 
-// UncommittedFinalParts returns the files of such parts. A link to a file becomes a copy of it.
+// UncommittedFinalParts returns the files in a gang's uncommitted final parts. A link to a file is returned as a copy
+// of the file.
 func UncommittedFinalParts(ctx context.Context, in *blob.Store, id gang.ID) ([]gang.OutputPart, error) {
 	l, err := list(ctx, in, id)
 	if err != nil {
@@ -31,7 +32,7 @@ func (l listing) isUncommittedFinal(p Point) bool {
 
 func (l listing) uncommittedFinalParts(ctx context.Context, in *blob.Store) ([]gang.OutputPart, error) {
 	var parts []gang.OutputPart
-	for _, p := range slices.SortedFunc(maps.Keys(l.shards), older) {
+	for _, p := range slices.SortedFunc(maps.Keys(l.shards), comparePoints) {
 		if !l.isUncommittedFinal(p) {
 			continue
 		}
@@ -42,7 +43,7 @@ func (l listing) uncommittedFinalParts(ctx context.Context, in *blob.Store) ([]g
 			}
 			files, err := readFinalPart(ctx, in, p, member)
 			if errors.Is(err, ErrUnusable) || errors.Is(err, blob.ErrDamaged) {
-				continue // no retry can help, and the gang's other files must stay accessible
+				continue // a retry cannot help, and the gang's other files must stay accessible
 			} else if err != nil {
 				return nil, err
 			}
@@ -101,15 +102,15 @@ func (files filesByPath) resolve(name string) (File, bool) {
 	return File{}, false
 }
 
-// NewestFiles returns the files of the newest checkpoint that a gang has committed, if that can be read.
-// It omits the versions that a merged directory hides, because a restore may drop them.
+// NewestFiles returns the files of a gang's newest committed checkpoint, or nil if that checkpoint is unusable. It
+// omits the versions that a merged directory hides, because a restore may drop them.
 func NewestFiles(ctx context.Context, in *blob.Store, id gang.ID) ([]File, error) {
 	l, err := list(ctx, in, id)
 	if err != nil || len(l.committed) == 0 {
 		return nil, err
 	}
 	var trees []Tree
-	m, err := Load(ctx, in, slices.MaxFunc(l.committed, older).Key())
+	m, err := Load(ctx, in, slices.MaxFunc(l.committed, comparePoints).Key())
 	if err == nil {
 		trees, err = m.pooledTrees(ctx, in)
 	}

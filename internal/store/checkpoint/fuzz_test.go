@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// A manifest that is read names nothing but what is of its own gang, and is written as it was.
+// A decoded manifest refers only to objects of its own gang, and survives a round trip through JSON.
 func FuzzManifest(f *testing.F) {
 	sum := strings.Repeat("ab", 32)
 	m := Manifest{Gang: "sea-00000000", Fence: gang.Fence{Epoch: 1, Index: 7}, Saved: gang.Saved{Attempt: 2, Step: 17, Steps: 30, RunMillis: 9, At: 1, GPUs: 2}, Model: "m"}

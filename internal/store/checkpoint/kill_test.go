@@ -23,10 +23,10 @@ import (
 )
 
 const (
-	// envSave has this test's program save a step below a directory, and end.
-	envSave = "GANGD_TEST_SAVE"
-	film    = gang.ID("sea-1")
-	ranks   = 2
+	// envSave makes the test binary save one step below a directory, and exit.
+	envSave  = "GANGD_TEST_SAVE"
+	testGang = gang.ID("sea-1")
+	ranks    = 2
 )
 
 func TestMain(m *testing.M) {
@@ -42,13 +42,13 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// state is larger than what is written at one time.
+// state returns a rank's state, which is too large for a single write.
 func state(rank, step int) []byte {
 	return bytes.Repeat(fmt.Appendf(nil, "rank %d after step %d. ", rank, step), 4000)
 }
 
-// save does what ranks and keepers do to save a step: shards in files of the node, in
-// the store, the manifest, and old checkpoints are removed.
+// save saves a step as ranks and keepers do. It writes the shards to local files, uploads them, commits the manifest,
+// and prunes old checkpoints.
 func save(dir string, step int) error {
 	ctx := context.Background()
 	s, err := blob.Open(ctx, "file://"+filepath.Join(dir, "store"))
@@ -56,13 +56,13 @@ func save(dir string, step int) error {
 		return err
 	}
 	defer s.Close()
-	kept, err := checkpoint.Committed(ctx, s, film, 1)
+	kept, err := checkpoint.Committed(ctx, s, testGang, 1)
 	if err != nil {
 		return err
 	}
-	m := checkpoint.Manifest{Gang: film, Saved: gang.Saved{Attempt: 1, Step: step, Steps: 30}}
+	m := checkpoint.Manifest{Gang: testGang, Saved: gang.Saved{Attempt: 1, Step: step, Steps: 30}}
 	for rank := range ranks {
-		order := runner.Order{Attempt: runner.Attempt{Gang: string(film), Number: 1}, Rank: rank, CheckpointDir: filepath.Join(dir, "node")}
+		order := runner.Order{Attempt: runner.Attempt{Gang: string(testGang), Number: 1}, Rank: rank, CheckpointDir: filepath.Join(dir, "node")}
 		written, err := order.WriteShard(step, state(rank, step))
 		if err != nil {
 			return err
@@ -83,14 +83,13 @@ func save(dir string, step int) error {
 	}
 	var keep []checkpoint.Point
 	for _, k := range kept[:min(len(kept), gang.MaxSaved-1)] {
-		keep = append(keep, checkpoint.Point{Gang: film, Attempt: k.Attempt, Step: k.Step})
+		keep = append(keep, checkpoint.Point{Gang: testGang, Attempt: k.Attempt, Step: k.Step})
 	}
 	return checkpoint.Prune(ctx, s, m.Point(), keep...)
 }
 
-// TestKilledAtAnyMoment kills the process that saves a step before each of its system
-// calls that changes a file: what was committed last is there, whole, and the next save
-// clears up.
+// TestKilledAtAnyMoment kills the process that saves a step before each of its system calls that changes a file. The
+// last committed checkpoint must be intact, and the next save must clean up.
 func TestKilledAtAnyMoment(t *testing.T) {
 	before := t.TempDir()
 	for step := 1; step <= gang.MaxSaved; step++ {
@@ -98,27 +97,27 @@ func TestKilledAtAnyMoment(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	moments := 0
+	killPoints := 0
 	newest := make(map[int]int)
-	for done := false; !done; moments++ {
+	for done := false; !done; killPoints++ {
 		dir := filepath.Join(t.TempDir(), "copy")
 		if err := os.CopyFS(dir, os.DirFS(before)); err != nil {
 			t.Fatal(err)
 		}
-		done = saveAndDie(t, dir, gang.MaxSaved+1, moments)
+		done = saveAndDie(t, dir, gang.MaxSaved+1, killPoints)
 		newest[newestIn(t, dir)]++
 		if err := save(dir, gang.MaxSaved+2); err != nil {
-			t.Fatalf("the save after one that was killed at its change %d: %v", moments, err)
+			t.Fatalf("the save after one that was killed at its change %d: %v", killPoints, err)
 		}
 		if step := newestIn(t, dir); step != gang.MaxSaved+2 {
 			t.Fatalf("after another save the newest is step %d", step)
 		}
 		if left, err := filepath.Glob(filepath.Join(dir, "store/checkpoints/*/*")); err != nil || len(left) != gang.MaxSaved {
-			t.Fatalf("killed at change %d, then saved again: %v, %v are left", moments, left, err)
+			t.Fatalf("killed at change %d, then saved again: %v, %v are left", killPoints, left, err)
 		}
 		os.RemoveAll(dir)
 	}
-	t.Logf("killed at %d moments; the newest checkpoint was then that of step (times): %v", moments-1, newest)
+	t.Logf("killed at %d moments; the newest checkpoint was then that of step (times): %v", killPoints-1, newest)
 	if newest[gang.MaxSaved] < 10 || newest[gang.MaxSaved+1] < 3 || len(newest) != 2 {
 		t.Errorf("the newest were %v: the kills missed the writing or the removal", newest)
 	}
@@ -133,7 +132,7 @@ func newestIn(t *testing.T, dir string) int {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	saved, err := checkpoint.Committed(t.Context(), s, film, 1)
+	saved, err := checkpoint.Committed(t.Context(), s, testGang, 1)
 	if err != nil || len(saved) == 0 {
 		t.Fatalf("found %v, %v", saved, err)
 	}
@@ -143,7 +142,7 @@ func newestIn(t *testing.T, dir string) int {
 	}
 	defer into.Close()
 	step := saved[0].Step
-	_, names, err := checkpoint.Fetch(t.Context(), s, checkpoint.Point{Gang: film, Attempt: 1, Step: step}.Key(), into)
+	_, names, err := checkpoint.Fetch(t.Context(), s, checkpoint.Point{Gang: testGang, Attempt: 1, Step: step}.Key(), into)
 	if err != nil || len(names) != ranks {
 		t.Fatalf("fetch step %d: %v, %v", step, names, err)
 	}
@@ -155,11 +154,11 @@ func newestIn(t *testing.T, dir string) int {
 	return step
 }
 
-// saveAndDie saves a step in a process of its own, which is killed after so many
-// changes to files. It reports whether the process came to its end before.
+// saveAndDie saves a step in a child process, and kills it after the given number of file changes. It reports whether
+// the process finished first.
 func saveAndDie(t *testing.T, dir string, step, changes int) (done bool) {
 	t.Helper()
-	runtime.LockOSThread() // a traced process obeys one thread
+	runtime.LockOSThread() // all ptrace requests must come from one thread
 	defer runtime.UnlockOSThread()
 	pid, err := syscall.ForkExec(os.Args[0], os.Args[:1], &syscall.ProcAttr{
 		Env:   append(os.Environ(), envSave+"="+dir, fmt.Sprint("STEP=", step), "GODEBUG=asyncpreemptoff=1", "GOMAXPROCS=1"),
@@ -187,7 +186,7 @@ func saveAndDie(t *testing.T, dir string, step, changes int) (done bool) {
 				}
 				return status.Exited()
 			}
-			continue // one of its threads
+			continue // one of the child's threads
 		case first:
 			err = syscall.PtraceSetOptions(pid, syscall.PTRACE_O_TRACESYSGOOD|syscall.PTRACE_O_TRACECLONE|unix.PTRACE_O_EXITKILL)
 			if err != nil {
@@ -205,7 +204,7 @@ func saveAndDie(t *testing.T, dir string, step, changes int) (done bool) {
 				changes--
 			}
 			signal = 0
-		case syscall.SIGTRAP, syscall.SIGSTOP: // of the tracing itself
+		case syscall.SIGTRAP, syscall.SIGSTOP: // caused by the tracing itself
 			signal = 0
 		}
 		if err := syscall.PtraceSyscall(stopped, int(signal)); err != nil && !errors.Is(err, syscall.ESRCH) {

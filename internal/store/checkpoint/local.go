@@ -15,11 +15,11 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// A local save is whole on the nodes' disks when its attempt ends, and becomes a checkpoint afterwards. Each
-// member's node stores its plan, then its contents, and then its part. Once all parts are there, the leader
-// commits them. The plans alone let the gang resume on the same nodes before that.
+// A local save is complete on the nodes' disks when its attempt ends, and becomes a checkpoint afterwards. Each
+// member's node stores its plan, then its contents, and then its part. Once all parts are stored, the leader commits
+// them. Until then, the plans alone let the gang resume on the same nodes.
 
-// The names of a member's plan, and of its notice that it cannot store its part.
+// The object names of a member's plan, and of the marker with which it reports that its part is lost.
 const (
 	planName = "member-%d.plan"
 	lostName = "member-%d.lost"
@@ -40,10 +40,10 @@ func (plan PartPlan) PutPlan(ctx context.Context, to *blob.Store, p Point, membe
 	return to.Persistent().Replace(ctx, p.memberKey(planName, member), gang.Encode(plan), "application/json")
 }
 
-// PutLocal stores a member's part of the local save at p, and returns its trees by rank. It may be called again.
+// PutLocal stores a member's part of the local save at p, and returns its trees by rank. It is idempotent.
 //
-// New contents go to the pool's folder of the next attempt. No commit of p's attempt prunes that folder, and
-// the next attempt finds there the files that it has resumed with.
+// New contents go to the next attempt's folder in the pool. No commit of p's attempt prunes that folder, and the next
+// attempt finds the files that it resumed from already there.
 func (plan PartPlan) PutLocal(ctx context.Context, to *blob.Store, p Point, open OpenFunc) (map[int]Tree, error) {
 	pool, err := OpenPool(ctx, to, Point{Gang: p.Gang, Attempt: p.Attempt + 1})
 	if err != nil {
@@ -60,7 +60,7 @@ func checkUnchanged(f File, open *os.File) error {
 	return err
 }
 
-// PutLost tells the leader that a member's part of the local save at p will never be stored.
+// PutLost reports to the leader that a member's part of the local save at p will never be stored.
 func PutLost(ctx context.Context, to *blob.Store, p Point, member int) error {
 	return to.Persistent().Replace(ctx, p.memberKey(lostName, member), nil, "application/octet-stream")
 }
@@ -120,8 +120,8 @@ func (p Point) membersWithout(name string, members int, keys []string) (missing 
 	return missing
 }
 
-// CommitLocal makes the checkpoint m of the members' parts of a local save, unless it returns the members whose
-// parts are missing. The error wraps ErrLost or ErrUnusable if a retry cannot help. It may be called again.
+// CommitLocal commits the checkpoint m from the members' parts of a local save. If any parts are missing, it returns
+// those members instead. The error wraps ErrLost or ErrUnusable if a retry cannot help. It is idempotent.
 func CommitLocal(ctx context.Context, to *blob.Store, m Manifest, members int) (missing []int, err error) {
 	p := m.Point()
 	keys, err := to.Keys(ctx, p.folder())

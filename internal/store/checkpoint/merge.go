@@ -8,11 +8,11 @@ import (
 // MaxEntries limits the files, links and subdirectories of a checkpoint directory.
 const MaxEntries = 100_000
 
-// Removals maps deleted paths to when they last existed, like File.Seen.
+// Removals maps each deleted path to the time at which it last existed, in the same unit as File.Seen.
 type Removals map[string]int64
 
-// Covers reports whether the version of a path that was seen at the given time has been
-// deleted, by itself or with a parent.
+// Covers reports whether the version of a path that was seen at the given time has been deleted, either directly or
+// with a parent directory.
 func (r Removals) Covers(name string, seen int64) bool {
 	for ; name != "."; name = path.Dir(name) {
 		if at, known := r[name]; known && at >= seen {
@@ -27,8 +27,8 @@ func IsMerged(trees []Tree) bool {
 	return slices.ContainsFunc(trees, func(t Tree) bool { return t.Merged })
 }
 
-// Merge returns what a shared file system would hold: the latest version of each path among the
-// files, unless one of the trees has deleted it since.
+// Merge returns the files that a shared file system would hold: the latest version of each path, unless one of the
+// trees has deleted it since.
 func Merge(trees []Tree, files []File) map[string]File {
 	removed := Removals{}
 	for _, t := range trees {

@@ -14,13 +14,13 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// parallelFiles are uploaded at once for each directory.
+// parallelFiles is how many files of each directory are uploaded concurrently.
 const parallelFiles = 32
 
-// PartPlan is a member's part of a final checkpoint, or of a local save, while its files are still on the node.
-// The keeper makes it when the attempt ends, and the driver plugin uploads it.
+// PartPlan describes a member's part of a final checkpoint, or of a local save, while its files are still on the
+// node. The keeper creates it when the attempt ends, and the driver plugin uploads it.
 type PartPlan struct {
-	// First and Ranks are the member's ranks, out of World.
+	// First is the member's first rank, Ranks is its number of ranks, and World is the gang's number of ranks.
 	First int `json:"first"`
 	Ranks int `json:"ranks"`
 	World int `json:"world"`
@@ -28,21 +28,22 @@ type PartPlan struct {
 	Dirs map[int]PlannedDir `json:"dirs"`
 	// Model is as in Manifest.
 	Model string `json:"model,omitempty"`
-	// Latest are the contents of the member's latest save, which a final checkpoint does not upload again.
+	// Latest holds the contents of the member's latest save, which a final checkpoint does not upload again.
 	Latest []Content `json:"latest,omitempty"`
 }
 
-// PlannedDir is a tree whose new files lack their content.
+// PlannedDir is a tree whose new files have not been hashed or uploaded yet.
 type PlannedDir struct {
 	Tree Tree `json:"tree"`
-	// CopyOf has the SHA-256 of the restored files of other ranks that the program may only have touched, by path.
+	// CopyOf maps paths to the SHA-256 of files that were restored from other ranks, and that the program may have
+	// touched without changing them.
 	CopyOf map[string]string `json:"copy_of,omitempty"`
 }
 
 // OpenFunc opens a file in the checkpoint directory of a rank.
 type OpenFunc func(rank int, path string) (*os.File, error)
 
-// PutFinal stores the part of a member of the final checkpoint at p. It may be called again.
+// PutFinal stores a member's part of the final checkpoint at p. It is idempotent.
 func (plan PartPlan) PutFinal(ctx context.Context, to *blob.Store, p Point, member int, open OpenFunc) error {
 	pool, err := openFinalPool(ctx, to, p, plan.Latest)
 	if err != nil {
@@ -58,7 +59,7 @@ func (plan PartPlan) PutFinal(ctx context.Context, to *blob.Store, p Point, memb
 // checkFunc checks a file after its upload.
 type checkFunc func(File, *os.File) error
 
-// putContents returns the complete trees, by rank.
+// putContents uploads the files that the pool lacks, and returns the completed trees by rank.
 func (plan PartPlan) putContents(ctx context.Context, pool *Pool, open OpenFunc, check checkFunc) (map[int]Tree, error) {
 	trees := make(map[int]Tree)
 	for rank := plan.First; rank < plan.First+plan.Ranks; rank++ {
@@ -84,7 +85,7 @@ func (plan PartPlan) PutPart(ctx context.Context, to *blob.Store, p Point, membe
 	return to.Persistent().Replace(ctx, p.memberKey(partName, member), gang.Encode(part), "application/json")
 }
 
-// putContents returns the complete tree.
+// putContents uploads the files that the pool lacks, and returns the completed tree.
 func (d PlannedDir) putContents(ctx context.Context, pool *Pool, rank int, open OpenFunc, check checkFunc) (Tree, error) {
 	files := slices.Clone(d.Tree.Files)
 	uploads, ctx := errgroup.WithContext(ctx)
@@ -105,7 +106,7 @@ func (d PlannedDir) putContents(ctx context.Context, pool *Pool, rank int, open 
 		uploads.Go(func() error {
 			err := put()
 			if errors.Is(err, ErrOverwritten) {
-				return put() // the node may have copied it first
+				return put() // the node may have copied the file before it was overwritten
 			}
 			return err
 		})
@@ -116,7 +117,7 @@ func (d PlannedDir) putContents(ctx context.Context, pool *Pool, rank int, open 
 	tree := d.Tree
 	tree.Files = nil
 	for _, f := range files {
-		if f.SHA256 != "" && f.SHA256 == d.CopyOf[f.Path] { // it would hide what its owner has saved since
+		if f.SHA256 != "" && f.SHA256 == d.CopyOf[f.Path] { // this unchanged copy would hide any newer version from the file's owner
 			tree.Touched = append(tree.Touched, f)
 		} else {
 			tree.Files = append(tree.Files, f)

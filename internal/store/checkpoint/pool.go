@@ -13,25 +13,26 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// Pool holds the file contents of all directory checkpoints of a gang, so that an unchanged file
-// is uploaded once. Each attempt uploads to a folder of its own, and so relies on an earlier
-// attempt's object only after it has downloaded and verified it.
+// Pool holds the file contents of all directory checkpoints of a gang, so that an unchanged file is uploaded once.
+// Each attempt uploads to its own folder, and so relies on an earlier attempt's object only after it has downloaded
+// and verified it.
 type Pool struct {
 	store *blob.Store
 	point Point
 	// sizes maps the keys that existed when the pool was opened to their sizes.
 	sizes map[string]int64
-	// reusable is nil unless the pool is for a final checkpoint. It then has the only contents that may be reused, by SHA-256.
+	// reusable is nil unless the pool is for a final checkpoint. In that case it holds the only contents that may be
+	// reused, by SHA-256.
 	reusable map[string]Content
 }
 
-func poolPrefix(id gang.ID) string { return home(id) + "files/" }
+func poolPrefix(id gang.ID) string { return gangPrefix(id) + "files/" }
 
 func poolFolder(id gang.ID, attempt int) string {
 	return fmt.Sprintf("%s%06d/", poolPrefix(id), attempt)
 }
 
-// key returns where the checkpoint at p has the content.
+// key returns the key of the content in the checkpoint at p.
 func (c Content) key(p Point) string {
 	if c.Attempt == 0 {
 		return p.folder() + c.SHA256 + extension
@@ -55,7 +56,7 @@ func (p *Pool) Has(c Content) bool {
 	return exists && size == c.Bytes
 }
 
-// Put returns once the content is durable.
+// Put stores content in the pool, and returns once it is durable.
 func (p *Pool) Put(ctx context.Context, content io.ReadSeeker) (Content, error) {
 	if p.reusable != nil {
 		return p.putFinal(ctx, content)
@@ -70,7 +71,7 @@ func (m Manifest) pooledTrees(ctx context.Context, from *blob.Store) ([]Tree, er
 	return m.Trees(ctx, from)
 }
 
-// unrestorableError says why the shards cannot become a checkpoint.
+// unrestorableError is the reason why the shards cannot become a checkpoint.
 type unrestorableError string
 
 func (e unrestorableError) Error() string { return string(e) }
@@ -96,7 +97,8 @@ func (m Manifest) checkRestorable(ctx context.Context, in *blob.Store) error {
 	return nil
 }
 
-// prunePool deletes the objects, of attempts up to that of newest, that nothing in the listing refers to.
+// prunePool deletes the pool's objects that no checkpoint in the listing refers to. It leaves the objects of attempts
+// after newest.Attempt.
 func prunePool(ctx context.Context, in *blob.Store, newest Point, l listing) error {
 	if !slices.Contains(l.committed, newest) {
 		return fmt.Errorf("the store does not list %s", newest.Key())

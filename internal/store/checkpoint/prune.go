@@ -11,11 +11,11 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// Prune deletes a gang's checkpoints that are older than newest and not among those to keep,
-// including uncommitted ones other than final parts, and the content that only they refer to. It must not run during a Commit.
+// Prune deletes a gang's checkpoints that are older than newest and not in keep, and the content that only they refer
+// to. That includes uncommitted checkpoints, except for final parts. It must not run during a Commit.
 func Prune(ctx context.Context, in *blob.Store, newest Point, keep ...Point) error {
 	obsolete := func(l listing, p Point) bool {
-		return older(p, newest) < 0 && !slices.Contains(keep, p) && !l.isUncommittedFinal(p)
+		return comparePoints(p, newest) < 0 && !slices.Contains(keep, p) && !l.isUncommittedFinal(p)
 	}
 	return remove(ctx, in, newest.Gang, obsolete, func(remaining listing) error {
 		return prunePool(ctx, in, newest, remaining)
@@ -33,7 +33,7 @@ func Drop(ctx context.Context, in *blob.Store, id gang.ID) error {
 	})
 }
 
-// listing is the objects of a gang's checkpoints, without its pool, which may be far larger.
+// listing holds the keys of a gang's checkpoints, except for its pool, which may be far larger.
 type listing struct {
 	committed []Point
 	shards    map[Point][]string
@@ -44,9 +44,9 @@ var errPoolReached = errors.New("reached the pool")
 
 func list(ctx context.Context, in *blob.Store, id gang.ID) (listing, error) {
 	l := listing{shards: make(map[Point][]string)}
-	err := in.Walk(ctx, home(id), func(o blob.Object) error {
+	err := in.Walk(ctx, gangPrefix(id), func(o blob.Object) error {
 		switch p, ok := pointOf(id, o.Key); {
-		case strings.HasPrefix(o.Key, poolPrefix(id)): // which sorts last
+		case strings.HasPrefix(o.Key, poolPrefix(id)): // the pool sorts last
 			return errPoolReached
 		case ok && o.Key == p.Key():
 			l.committed = append(l.committed, p)
@@ -62,21 +62,21 @@ func list(ctx context.Context, in *blob.Store, id gang.ID) (listing, error) {
 	return l, err
 }
 
-// remove deletes manifests first, so that a partly deleted checkpoint does not exist. If the
-// gang has a pool, it then calls cleanPool with the remaining checkpoints.
-func remove(ctx context.Context, in *blob.Store, id gang.ID, which func(listing, Point) bool, cleanPool func(listing) error) error {
+// remove deletes the checkpoints for which match returns true. It deletes manifests first, so that a partly deleted
+// checkpoint is never visible. If the gang has a pool, it then calls cleanPool with the remaining checkpoints.
+func remove(ctx context.Context, in *blob.Store, id gang.ID, match func(listing, Point) bool, cleanPool func(listing) error) error {
 	l, err := list(ctx, in, id)
 	remaining := listing{shards: make(map[Point][]string)}
 	var keys []string
 	for _, p := range l.committed {
-		if which(l, p) {
+		if match(l, p) {
 			keys = append(keys, p.Key())
 		} else {
 			remaining.committed = append(remaining.committed, p)
 		}
 	}
 	for p, shards := range l.shards {
-		if which(l, p) {
+		if match(l, p) {
 			keys = append(keys, shards...)
 		} else {
 			remaining.shards[p] = shards
@@ -88,7 +88,7 @@ func remove(ctx context.Context, in *blob.Store, id gang.ID, which func(listing,
 	if err == nil && l.hasPool {
 		err = cleanPool(remaining)
 	}
-	err = errors.Join(err, in.Tidy(ctx, home(id)))
+	err = errors.Join(err, in.Tidy(ctx, gangPrefix(id)))
 	if err != nil {
 		return fmt.Errorf("remove checkpoints of gang %s: %w", id, err)
 	}

@@ -13,14 +13,14 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// maxListBytes bounds the trees that an agent reads for one request.
+// maxListBytes limits the total size of the trees that an agent reads for one request.
 const maxListBytes = 64 << 20
 
 // contentKey matches the key of a file's content. Its groups are the pool's prefix, the checkpoint's folder and the digest.
 var contentKey = regexp.MustCompile(`^(?:(.+/files/)\d+/|(.+/))([0-9a-f]{64})\.state$`)
 
-// Reader gives users the files of their directory checkpoints. Its errors wrap
-// gang.ErrNotDownloadable unless the store has failed.
+// Reader serves the files of directory checkpoints to users. Its errors wrap gang.ErrNotDownloadable unless the store
+// has failed.
 type Reader struct {
 	Store *blob.Store
 	// SharedDir returns a template's checkpoint_dir, or "" if that is unknown.
@@ -46,8 +46,8 @@ func (r Reader) List(ctx context.Context, g *gang.Record) (files []gang.Checkpoi
 	return describe(m.Point(), dir), perRank, nil
 }
 
-// Open opens the content at a key that List has returned for g, and returns its SHA-256. It
-// refuses all keys but those of files that g has saved or inherited.
+// Open opens the content at a key that List has returned for g, and returns its SHA-256. It accepts only the keys of
+// files that g has saved or inherited.
 func (r Reader) Open(ctx context.Context, g *gang.Record, key string) (_ io.ReadSeekCloser, sha256 string, err error) {
 	match := contentKey.FindStringSubmatch(key)
 	saved := g.Checkpoints()
@@ -76,7 +76,7 @@ func (r Reader) load(ctx context.Context, p Point) (Manifest, error) {
 	return m, downloadError(err)
 }
 
-// trees is Manifest.Trees with the limit of an agent.
+// trees is like Manifest.Trees, but enforces maxListBytes.
 func (r Reader) trees(ctx context.Context, m Manifest) ([]Tree, error) {
 	var size int64
 	for _, s := range m.Shards {

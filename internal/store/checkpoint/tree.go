@@ -20,11 +20,11 @@ import (
 const (
 	// indexExtension marks a shard that lists files in JSON.
 	indexExtension = ".files"
-	// treeName is the Name of such a shard if it is a Tree. convert.go describes the others.
+	// treeName is the Name of an index shard that holds a Tree. convert.go describes the older formats.
 	treeName = "tree"
 
 	maxTreeBytes = 64 << 20
-	// maxTreesBytes bounds the memory that the trees of all ranks take on each node.
+	// maxTreesBytes limits the memory that the trees of all ranks use on each node.
 	maxTreesBytes = 512 << 20
 )
 
@@ -40,7 +40,7 @@ type File struct {
 	Mode fs.FileMode `json:"mode,omitempty"`
 	// Modified is the modification time in Unix nanoseconds.
 	Modified int64 `json:"modified,omitempty"`
-	// Target is that of a symbolic link.
+	// Target is the target of a symbolic link.
 	Target string `json:"target,omitempty"`
 	// Inode is the same for the hard links to one file within a tree, and 0 for other files.
 	Inode uint64 `json:"inode,omitempty"`
@@ -61,25 +61,25 @@ type Content struct {
 	Attempt int `json:"attempt,omitempty"`
 }
 
-// Tree is what one rank contributes to a directory checkpoint.
+// Tree is one rank's part of a directory checkpoint.
 type Tree struct {
 	Files []File `json:"files,omitempty"`
 	// Touched are restored copies of other ranks' files that this rank has touched, or rewritten with the same content.
 	Touched []File `json:"touched,omitempty"`
-	// Superseded are the folders that keep = "newest" has left out.
+	// Superseded lists the folders that were omitted because of keep = "newest".
 	Superseded []string `json:"superseded,omitempty"`
 	// Merged is true if the ranks' trees are parts of one directory.
 	Merged bool `json:"merged,omitempty"`
-	// MaybeShard is true if the gang has not chosen to be merged, so that its members may be independent.
+	// MaybeShard is true if the gang did not explicitly choose merging, so its members' files may be independent of each other.
 	MaybeShard bool `json:"maybe_shard,omitempty"`
-	// Removed is what this rank has deleted from that directory.
+	// Removed holds the paths that this rank has deleted from the merged directory.
 	Removed Removals `json:"removed,omitempty"`
 	// External is true if the files are on a shared file system instead.
 	External bool `json:"external,omitempty"`
-	// PathName is the part of the directory's path that names a gang, on nodes where the path has one. A gang that
-	// resumes another inherits it.
+	// PathName is the component of the directory's path that names a gang, on nodes where the path has one. A gang
+	// that resumes another inherits it.
 	PathName string `json:"path_name,omitempty"`
-	// Histories let the next attempt continue to number the saves of a directory that so many Ranks share.
+	// Histories let the next attempt continue the numbering of saves. Ranks is how many ranks share the directory.
 	Histories []History `json:"histories,omitempty"`
 	Ranks     int       `json:"ranks,omitempty"`
 }
@@ -89,7 +89,7 @@ type History struct {
 	Name   string        `json:"name"`
 	Number int           `json:"number"`
 	Writes []saves.Write `json:"writes"`
-	// Files is how many files like Name the latest save has.
+	// Files is how many files that match Name are in the latest save.
 	Files int `json:"files"`
 	// Stepwise is true if a new number in the name means a new save.
 	Stepwise bool `json:"stepwise,omitempty"`
@@ -118,8 +118,8 @@ func (s Shard) isTree() bool  { return s.isIndex() && s.Name == treeName }
 // isRunnerState reports whether a rank saved the shard through the runner protocol.
 func (s Shard) isRunnerState() bool { return !s.isIndex() && s.Name == "" }
 
-// Trees returns a tree for each shard, in their order, whichever release stored them. A shard of the
-// runner protocol gives a tree of one file without a path. The error wraps ErrUnusable if a retry cannot help.
+// Trees returns one tree per shard, in the same order, whichever release stored them. A shard of the runner protocol
+// becomes a tree with one file that has no path. The error wraps ErrUnusable if a retry cannot help.
 func (m Manifest) Trees(ctx context.Context, from *blob.Store) ([]Tree, error) {
 	trees := make([]Tree, len(m.Shards))
 	var total atomic.Int64
@@ -141,7 +141,7 @@ func (m Manifest) Trees(ctx context.Context, from *blob.Store) ([]Tree, error) {
 	if err := group.Wait(); err != nil {
 		return trees, err
 	}
-	m.dateConverted(trees)
+	m.setConvertedTimes(trees)
 	return trees, nil
 }
 
@@ -187,7 +187,7 @@ func fetchList(ctx context.Context, from *blob.Store, object gang.Artifact, rank
 	return nil
 }
 
-// NaturalOrder sorts step-9 before step-10.
+// NaturalOrder compares by length first, so that step-9 sorts before step-10.
 func NaturalOrder(a, b string) int {
 	if len(a) != len(b) {
 		return len(a) - len(b)

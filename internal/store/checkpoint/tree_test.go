@@ -81,7 +81,7 @@ func TestCommit_RefusesMissingContent(t *testing.T) {
 	}
 }
 
-func TestCommit_RefusesWhatNoNodeCouldRestore(t *testing.T) {
+func TestCommit_RefusesAnUnrestorableCheckpoint(t *testing.T) {
 	store, _ := open(t)
 	m := Manifest{Gang: "sea-1", Saved: gang.Saved{Attempt: 1, Step: 1}}
 	for rank := range 2 {
@@ -122,7 +122,7 @@ func TestInvalidFileListIsUnusable(t *testing.T) {
 	}
 }
 
-// A stored file list is unusable, or has only paths inside the checkpoint.
+// A stored file list is either rejected as unusable, or contains only paths inside the checkpoint.
 func FuzzFileList(f *testing.F) {
 	for _, list := range []string{`[{"path":"a/b","sha256":"00","bytes":1}]`, `[{"path":"../a"}]`, `[null]`, `{`, `{"files":[{"path":"/a"}]}`} {
 		f.Add(list)

@@ -58,8 +58,8 @@ func (c *cluster) failOver(retention Retention) {
 	c.Service = New(c.store, c, retention, func() time.Time { return c.clock })
 }
 
-// pass advances the clock, and does the leader's periodic work until it has settled.
-func (c *cluster) pass(d time.Duration) {
+// advance advances the clock, and runs the leader's periodic work until it has settled.
+func (c *cluster) advance(d time.Duration) {
 	c.t.Helper()
 	c.clock = c.clock.Add(d)
 	c.must(c.Expire(c.t.Context()))
@@ -108,7 +108,7 @@ func (c *cluster) Inherited(_ context.Context, source gang.ID) (bool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, g := range c.consul {
-		if slices.Contains(describe(&g).sources, source) {
+		if slices.Contains(runOf(&g).sources, source) {
 			return true, nil
 		}
 	}
@@ -138,10 +138,10 @@ func (c *cluster) archiveAll() {
 	}
 }
 
-// option adds something to a gang that is being made.
+// option modifies a gang that is being created.
 type option func(*cluster, *gang.Status)
 
-// end adds a gang of tenant acme to Consul that has just failed, and has logs.
+// end adds a gang to Consul that belongs to tenant acme, has just failed, and has logs.
 func (c *cluster) end(name string, options ...option) gang.Status {
 	c.seq += gang.SeqStep
 	g := gang.Status{Spec: &gang.Spec{Name: name}, Record: gang.Record{
@@ -200,7 +200,7 @@ func element(array gang.ID, index, size int) option {
 	}
 }
 
-// expect compares what is left of a gang with a list such as "record logs".
+// expect compares a gang's remaining data with a list such as "record logs".
 func (c *cluster) expect(g gang.Status, want string) {
 	c.t.Helper()
 	var left []string

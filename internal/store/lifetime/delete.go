@@ -13,15 +13,15 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// eraseWithin is how long Delete waits for a run's files to go. Its task removes the rest.
-const eraseWithin = 3 * time.Second
+// eraseTimeout is how long Delete waits for a run's files to be removed. The scheduled task removes the rest.
+const eraseTimeout = 3 * time.Second
 
-// deletion is what remains to be removed after a run's record.
+// deletion lists the data that remains to be removed after a run's record is deleted.
 type deletion struct {
-	// KeepFiles spares output and checkpoints, and KeepLogs the logs.
+	// KeepFiles preserves the output and checkpoints, and KeepLogs preserves the logs.
 	KeepFiles bool `json:"keep_files,omitempty"`
 	KeepLogs  bool `json:"keep_logs,omitempty"`
-	// Entries are its keys in the archive's lists.
+	// Entries are the run's keys in the archive's lists.
 	Entries []string  `json:"entries,omitempty"`
 	Uploads []string  `json:"uploads,omitempty"`
 	Sources []gang.ID `json:"sources,omitempty"`
@@ -29,21 +29,21 @@ type deletion struct {
 }
 
 func isVideo(id gang.ID) bool {
-	_, is := video.OfGang(id)
-	return is
+	_, ok := video.OfGang(id)
+	return ok
 }
 
-// Delete removes an ended gang with all its data, or the files of a gang whose record has expired.
-// Unless tenant is empty, another tenant's gang is not found. The error wraps gang.ErrNotFound if there is
-// nothing to delete, and gang.ErrInUse if the gang has to stay. It may be repeated after any error.
+// Delete removes an ended gang with all its data, or the files of a gang whose record has expired. If tenant is set,
+// another tenant's gang is treated as not found. The error wraps gang.ErrNotFound if there is nothing to delete, and
+// gang.ErrInUse if the gang is still needed. It may be repeated after any error.
 func (s *Service) Delete(ctx context.Context, id gang.ID, tenant string) error {
 	r, err := s.deleteRecord(ctx, id, tenant)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, eraseWithin)
+	ctx, cancel := context.WithTimeout(ctx, eraseTimeout)
 	defer cancel()
-	_ = s.erase(ctx, r) // its task tries again, and reports a failure
+	_ = s.erase(ctx, r) // the scheduled task retries, and reports any failure
 	return nil
 }
 
@@ -62,14 +62,14 @@ func (s *Service) deleteRecord(ctx context.Context, id gang.ID, tenant string) (
 	return s.remove(ctx, &g.Record, deletion{})
 }
 
-// remove deletes a gang's record, and schedules the removal of all else that d does not spare.
+// remove deletes a gang's record, and schedules the removal of its other data, except for the data that d keeps.
 func (s *Service) remove(ctx context.Context, record *gang.Record, d deletion) (r run, _ error) {
 	err := s.leader.Withdraw(ctx, record, func() error {
 		g, err := s.archive.Find(ctx, record.ID)
 		if err != nil {
 			return err
 		}
-		r = describe(&g)
+		r = runOf(&g)
 		d.Entries = s.archive.Entries(&g)
 		d.Uploads = r.uploads
 		d.Sources = r.sources
@@ -85,8 +85,8 @@ func (s *Service) remove(ctx context.Context, record *gang.Record, d deletion) (
 	return r, err
 }
 
-// deleteUnrecorded schedules the removal of files that have outlasted their record. If their tenant is
-// unknown, only an operator can delete them.
+// deleteUnrecorded schedules the removal of files whose gang has no record anymore. If their tenant is unknown, only
+// an operator can delete them.
 func (s *Service) deleteUnrecorded(ctx context.Context, id gang.ID, tenant string) (run, error) {
 	owner, err := s.sizes.tenant(ctx, string(id))
 	if err != nil {
@@ -109,7 +109,7 @@ func (s *Service) deleteUnrecorded(ctx context.Context, id gang.ID, tenant strin
 	})
 }
 
-// hasFiles reports whether a gang has output or checkpoints of its own.
+// hasFiles reports whether a gang has output, or checkpoints that it saved itself.
 func (s *Service) hasFiles(ctx context.Context, id gang.ID) (bool, error) {
 	for _, prefix := range []string{gang.ResultPrefix(id), checkpoint.Prefix(id)} {
 		if has, err := s.hasObjects(ctx, prefix); err != nil || has {
@@ -119,7 +119,7 @@ func (s *Service) hasFiles(ctx context.Context, id gang.ID) (bool, error) {
 	return false, nil
 }
 
-// erase removes what belongs to a deleted run alone.
+// erase removes the data of a deleted run that no other gang shares.
 func (s *Service) erase(ctx context.Context, r run) error {
 	d := r.Deletion
 	if err := s.store.Remove(ctx, d.Entries...); err != nil {
@@ -146,7 +146,7 @@ func (s *Service) erase(ctx context.Context, r run) error {
 	return s.measure(ctx, r)
 }
 
-// finishDeletion also releases what the run has shared, and comes back for files that nodes upload later.
+// finishDeletion erases a run, releases its shared data, and schedules another pass for files that nodes may upload later.
 func (s *Service) finishDeletion(ctx context.Context, r run, references func() (gang.References, error)) error {
 	d := r.Deletion
 	now := s.now()

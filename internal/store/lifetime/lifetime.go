@@ -1,20 +1,20 @@
-// Package lifetime keeps a run's data in the blob store together, and deletes it together.
+// Package lifetime manages how long a run's data stays in the blob store, so that all of it is kept or deleted together.
 //
-// A run is an ended gang with its record, logs, output, checkpoints and uploaded files. All of it stays
-// until Delete or the Retention removes it. Removing the record is the moment of deletion, and a task
-// that was stored before then removes the rest, in this term or a later one.
+// A run is an ended gang with its record, logs, output, checkpoints and uploaded files. All of it stays until Delete
+// or the Retention removes it. A deletion takes effect when the record is removed. A task that was stored beforehand
+// removes the rest, in this term or a later one.
 //
-// Uploads, and checkpoints that another gang has inherited, are shared. They are deleted once neither
-// a gang in Consul nor an entry below index/uses/ refers to them. A gang gets its entries before it
-// leaves Consul, so Consul is always asked first.
+// Uploads, and checkpoints that another gang has inherited, are shared. They are deleted once neither a gang in
+// Consul nor an entry below index/uses/ refers to them. A gang's entries are written before it is removed from
+// Consul, so Consul is always checked first.
 //
 //	index/due/HOUR/TIME.NAME      a task, which the leader runs at that time
 //	index/uses/../SUBJECT/GANG    the gang uses an upload, or another gang's checkpoints
 //	index/waiting/GANG            the task that deletes a gang's checkpoints once they are unused
 //	index/stored/../NAME.TENANT.N a run or an upload has N bytes
 //
-// All periodic work is found through tasks and the archive's keys by hour, so its cost does not depend on
-// the number of kept runs.
+// All periodic work is found through tasks and the archive's hour keys, so its cost does not depend on the number of
+// stored runs.
 package lifetime
 
 import (
@@ -34,7 +34,7 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// parallelism bounds the runs, or the objects of one run, that are worked on at once.
+	// parallelism is how many runs, or objects of one run, are processed concurrently.
 	parallelism = 16
 )
 
@@ -46,8 +46,8 @@ type Leader interface {
 	References(ctx context.Context) (gang.References, error)
 	// Inherited reports whether a gang in Consul may still resume from the checkpoints of source.
 	Inherited(ctx context.Context, source gang.ID) (bool, error)
-	// Withdraw moves a gang to the archive, and then calls remove while no submission can name it.
-	// The error wraps gang.ErrInUse if the gang has to stay.
+	// Withdraw moves a gang to the archive, and then calls remove while no submission can refer to the gang. The
+	// error wraps gang.ErrInUse if the gang is still needed.
 	Withdraw(ctx context.Context, g *gang.Record, remove func() error) error
 }
 
@@ -61,7 +61,7 @@ type Service struct {
 	now       func() time.Time
 	sizes     *sizes
 
-	// upgraded is set once the runs of earlier releases have their entries.
+	// upgraded is set once the runs archived by earlier releases have their index/uses/ entries.
 	upgraded atomic.Bool
 
 	reviewing sync.Mutex
@@ -90,12 +90,12 @@ func (s *Service) Step(ctx context.Context) error {
 	return errors.Join(s.reviewRecent(ctx, ended), s.expireRecent(ctx, ended), s.runDueTasks(ctx))
 }
 
-// Archive is the archive as the leader writes it.
+// Archive wraps the archive for the leader, and adds this package's bookkeeping to Keep.
 type Archive struct{ *archive.Archive }
 
-// Keep records what a gang shares before it archives the gang, and schedules its review.
+// Keep records a gang's shared data, schedules its review, and then archives it.
 func (a Archive) Keep(ctx context.Context, g gang.Status) error {
-	if r := describe(&g); r.needsTasks() {
+	if r := runOf(&g); r.needsTasks() {
 		if err := addUses(ctx, a.Store, r.ID, r.shared(time.Now())); err != nil {
 			return err
 		}
@@ -106,7 +106,7 @@ func (a Archive) Keep(ctx context.Context, g gang.Status) error {
 	return a.Archive.Keep(ctx, g)
 }
 
-// forEach calls do for all items, several at a time. A failure does not hold up the others.
+// forEach calls do for all items, several at a time. A failure does not stop the other calls.
 func forEach[T any](items []T, do func(T) error) error {
 	var group errgroup.Group
 	group.SetLimit(parallelism)

@@ -15,22 +15,22 @@ const (
 	everything = "record logs output checkpoint project"
 )
 
-func TestARunStaysWholeByDefault(t *testing.T) {
+func TestRetention_KeepsAllOfARunByDefault(t *testing.T) {
 	c := newCluster(t, defaults)
 	archived := c.end("archived", withOutput, withCheckpoint, withProject)
 	onlyProject := c.end("project", withProject)
 	empty := c.end("empty")
 	c.archiveAll()
 	recent := c.end("recent", withOutput, withCheckpoint, withProject)
-	c.pass(91 * day)
+	c.advance(91 * day)
 	c.expect(empty, "")
-	c.pass(year)
+	c.advance(year)
 	c.expect(archived, everything)
 	c.expect(recent, everything)
 	c.expect(onlyProject, "record logs project")
 
 	c.lookups = 0
-	c.pass(year)
+	c.advance(year)
 	if c.lookups > 0 {
 		t.Errorf("kept runs are still looked at, %d times", c.lookups)
 	}
@@ -45,7 +45,7 @@ func TestDelete_LeavesNothing(t *testing.T) {
 		c.end("array", element(array, 1, 2)),
 	}
 	c.archiveAll()
-	c.pass(100 * day)
+	c.advance(100 * day)
 	gangs = append(gangs, c.end("recent", withOutput, withCheckpoint))
 	for _, g := range gangs[1:] {
 		c.delete(g)
@@ -53,15 +53,15 @@ func TestDelete_LeavesNothing(t *testing.T) {
 		if err := c.Delete(t.Context(), g.ID, ""); !errors.Is(err, gang.ErrNotFound) {
 			t.Errorf("a repeated deletion gets %v", err)
 		}
-		c.pass(0)
+		c.advance(0)
 		if _, err := c.archive.Find(t.Context(), array); (err == nil) != (g.ID == array.Element(0)) {
 			t.Errorf("after the deletion of %s, reading the array gives %v", g.ID, err)
 		}
 	}
 	c.delete(gangs[0])
-	c.pass(0)
+	c.advance(0)
 	c.expect(gangs[0], "")
-	c.pass(year)
+	c.advance(year)
 	c.expectEmptyStore()
 }
 
@@ -75,28 +75,28 @@ func TestDelete_Refusals(t *testing.T) {
 	if err := c.Delete(t.Context(), running.ID, ""); !errors.Is(err, gang.ErrInUse) {
 		t.Errorf("a running gang gives %v", err)
 	}
-	c.pass(day)
+	c.advance(day)
 	c.expect(ended, "record logs output")
 	c.expect(running, "record logs output")
 }
 
-func TestDelete_SparesASharedProject(t *testing.T) {
+func TestDelete_KeepsASharedProject(t *testing.T) {
 	c := newCluster(t, defaults)
 	first := c.end("first", withProject)
-	c.pass(10 * day)
+	c.advance(10 * day)
 	second := c.end("second", withProject)
 	c.archiveAll()
 	queued := c.end("queued", withProject, inState(gang.Queued))
-	c.pass(10 * day)
+	c.advance(10 * day)
 	for _, g := range []gang.Status{first, second} {
 		c.delete(g)
-		c.pass(day)
+		c.advance(day)
 		c.expect(g, "project")
 	}
 	queued.State = gang.Cancelled
 	c.consul[queued.ID] = queued
 	c.delete(queued)
-	c.pass(0)
+	c.advance(0)
 	c.expect(queued, "")
 }
 
@@ -104,30 +104,30 @@ func TestDelete_LeavesARecentUploadValid(t *testing.T) {
 	c := newCluster(t, defaults)
 	g := c.end("train", withProject)
 	c.delete(g)
-	c.pass(day)
+	c.advance(day)
 	c.expect(g, "project")
-	c.pass(2 * day)
+	c.advance(2 * day)
 	c.expect(g, "")
 }
 
-func TestDelete_SparesAnInheritedCheckpoint(t *testing.T) {
+func TestDelete_KeepsAnInheritedCheckpoint(t *testing.T) {
 	c := newCluster(t, defaults)
 	source := c.end("source", withOutput, withCheckpoint)
-	heir := c.end("heir", resuming(source))
+	inheritor := c.end("heir", resuming(source))
 	c.archiveAll()
 	c.delete(source)
-	c.pass(2 * year)
+	c.advance(2 * year)
 	c.expect(source, "checkpoint")
-	c.expect(heir, "record logs")
+	c.expect(inheritor, "record logs")
 
-	running := c.end("running", resuming(heir), inState(gang.Running))
-	c.delete(heir)
-	c.pass(day)
+	running := c.end("running", resuming(inheritor), inState(gang.Running))
+	c.delete(inheritor)
+	c.advance(day)
 	c.expect(source, "checkpoint")
 
-	running.Saved = nil // it has saved its own
+	running.Saved = nil // it has saved its own checkpoint
 	c.consul[running.ID] = running
-	c.pass(time.Hour)
+	c.advance(time.Hour)
 	c.expect(source, "")
 }
 
@@ -137,7 +137,7 @@ func TestDelete_IsFinishedByTheNextLeader(t *testing.T) {
 	_, err := c.deleteRecord(t.Context(), g.ID, "")
 	c.must(err)
 	c.failOver(defaults)
-	c.pass(0)
+	c.advance(0)
 	c.expect(g, "")
 }
 
@@ -145,21 +145,21 @@ func TestDelete_RemovesFilesThatArriveLater(t *testing.T) {
 	c := newCluster(t, defaults)
 	g := c.end("train")
 	c.delete(g)
-	c.pass(10 * day)
+	c.advance(10 * day)
 	withOutput(c, &g)
 	withCheckpoint(c, &g)
-	c.pass(30 * day)
+	c.advance(30 * day)
 	c.expect(g, "")
 }
 
-func TestDelete_SparesAGangThatASnapshotHasBroughtBack(t *testing.T) {
+func TestDelete_KeepsAGangRestoredFromASnapshot(t *testing.T) {
 	c := newCluster(t, defaults)
 	g := c.end("train")
 	c.delete(g)
 	g.State = gang.Running
 	withCheckpoint(c, &g)
 	c.consul[g.ID] = g
-	c.pass(year)
+	c.advance(year)
 	c.expect(g, "record checkpoint")
 }
 
@@ -170,13 +170,13 @@ func TestRetain_DeletesOnlyCheckpointsThatNoGangNeeds(t *testing.T) {
 	c.end("heir", resuming(source), withRetain(4*day))
 	c.archiveAll()
 	recent := c.end("recent", withCheckpoint, withRetain(2*day))
-	c.pass(day)
+	c.advance(day)
 	c.expect(alone, "record logs output checkpoint")
-	c.pass(day)
+	c.advance(day)
 	c.expect(alone, "record logs output")
 	c.expect(recent, "record logs")
 	c.expect(source, "record logs checkpoint")
-	c.pass(2 * day)
+	c.advance(2 * day)
 	c.expect(source, "record logs")
 }
 
@@ -197,9 +197,9 @@ func TestRetention(t *testing.T) {
 			archived := c.end("archived", withOutput, withCheckpoint, withProject)
 			c.archiveAll()
 			recent := c.end("recent", withOutput)
-			c.pass(99 * day)
+			c.advance(99 * day)
 			c.expect(archived, everything)
-			c.pass(2 * day)
+			c.advance(2 * day)
 			c.expect(archived, tc.archived)
 			c.expect(recent, tc.recent)
 		})
@@ -212,7 +212,7 @@ func TestFilesWithoutARecordCanBeDeleted(t *testing.T) {
 	unknown := c.end("unknown", withOutput, withCheckpoint)
 	delete(c.consul, unknown.ID) // an earlier release has expired it
 	c.archiveAll()
-	c.pass(2 * day)
+	c.advance(2 * day)
 	for id, tenant := range map[gang.ID]string{known.ID: "stranger", unknown.ID: "acme"} {
 		if err := c.Delete(t.Context(), id, tenant); !errors.Is(err, gang.ErrNotFound) {
 			t.Errorf("deleting %s as %s: %v", id, tenant, err)
@@ -232,15 +232,15 @@ func TestVideosKeepTheirOwnExpiry(t *testing.T) {
 	if err := c.Delete(t.Context(), g.ID, ""); !errors.As(err, new(*gang.RefusedError)) {
 		t.Errorf("deleting its gang: %v", err)
 	}
-	c.pass(6 * day)
+	c.advance(6 * day)
 	c.expect(g, "record logs output")
-	c.pass(2 * day)
+	c.advance(2 * day)
 	c.expect(g, "record output")
-	c.pass(90 * day)
+	c.advance(90 * day)
 	c.expect(g, "output")
 }
 
-func TestVideos_LoseShardsThatArriveLate(t *testing.T) {
+func TestVideos_LateShardsAreDeleted(t *testing.T) {
 	c := newCluster(t, defaults)
 	g := c.end("video", func(_ *cluster, g *gang.Status) {
 		id := video.NewID("secret", "acme", "key")
@@ -249,9 +249,9 @@ func TestVideos_LoseShardsThatArriveLate(t *testing.T) {
 		g.Spec.Checkpoint = new(gang.Checkpoint)
 	})
 	c.archiveAll()
-	c.pass(0)
+	c.advance(0)
 	withCheckpoint(c, &g)
-	c.pass(time.Hour)
+	c.advance(time.Hour)
 	c.expect(g, "record logs")
 }
 
@@ -270,13 +270,13 @@ func TestUpgrade_KeepsTheUploadsOfArchivedGangs(t *testing.T) {
 	delete(c.consul, expired.ID)
 
 	c.failOver(defaults)
-	c.pass(5 * day)
+	c.advance(5 * day)
 	c.must(c.Upgrade(t.Context()))
-	c.pass(year)
+	c.advance(year)
 	c.expect(kept, "record logs project")
 	c.expect(expired, "logs")
 	c.delete(kept)
-	c.pass(0)
+	c.advance(0)
 	c.expect(kept, "")
 }
 
@@ -298,13 +298,13 @@ func TestStoredBytes(t *testing.T) {
 
 	c.archiveAll()
 	withOutput(c, &other) // its node was slow
-	c.pass(5 * day)
+	c.advance(5 * day)
 	expect(2*log+output+saved+project, log+output)
 
 	c.delete(first)
 	expect(log+saved+project, log+output)
 	c.delete(second)
-	c.pass(0)
+	c.advance(0)
 	expect(0, log+output)
 	c.failOver(defaults)
 	expect(0, log+output)

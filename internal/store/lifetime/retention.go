@@ -13,11 +13,11 @@ import (
 	"github.com/gangd/gangd/internal/store/ranklog"
 )
 
-// Retention holds the ages at which the data of ended gangs is deleted. 0 is never.
+// Retention holds the ages at which the data of ended gangs is deleted. Zero disables a rule.
 type Retention struct {
 	// Runs is the age at which a run is deleted with all its data.
 	Runs time.Duration
-	// Gangs is the age at which an archived gang that has left no files is deleted.
+	// Gangs is the age at which an archived gang without files is deleted.
 	Gangs time.Duration
 	// AllGangs extends Gangs to the records of all archived gangs, and Artifacts extends it to their files too.
 	AllGangs, Artifacts bool
@@ -27,8 +27,8 @@ type Retention struct {
 	AllLogs bool
 }
 
-// Expire applies the retention to the archive and to logs, and ends the holds of old uploads.
-// It must not be called concurrently.
+// Expire applies the retention to the archive and to logs, and expires the holds on old uploads. It must not be
+// called concurrently.
 func (s *Service) Expire(ctx context.Context) error {
 	ended, err := s.leader.EndedGangs(ctx)
 	if err != nil {
@@ -69,11 +69,11 @@ func (s *Service) expireRecent(ctx context.Context, ended gang.EndedGangs) error
 	})
 }
 
-// archiveRule deletes gangs of one part of the archive at an age.
+// archiveRule deletes the gangs in one part of the archive once they reach an age.
 type archiveRule struct {
 	age    time.Duration
 	expire func(context.Context, archive.Expiry) (more bool, err error)
-	// keepRuns spares the gangs that have left files.
+	// keepRuns exempts the gangs that have files.
 	keepRuns bool
 	deletion deletion
 }
@@ -93,7 +93,8 @@ func (s *Service) archiveRules() []archiveRule {
 		archiveRule{age: r.Gangs, expire: s.archive.ExpireKept, deletion: byGangs})
 }
 
-// expireArchive spares gangs that are in Consul too, as after a snapshot restore or for a new dependant.
+// expireArchive applies the archive rules. It skips gangs that are also in Consul, which happens after a snapshot
+// restore, or when a new gang depends on one.
 func (s *Service) expireArchive(ctx context.Context, refs gang.References) error {
 	for _, rule := range s.archiveRules() {
 		expiry := archive.Expiry{Before: s.now().Add(-rule.age), Stays: refs.Gangs}
@@ -130,16 +131,16 @@ func (s *Service) expireGang(ctx context.Context, rule archiveRule, g *gang.Stat
 	return archive.Removed, err
 }
 
-// removeVideoGang removes little more than the record, because a video's files and logs have their own expiry.
+// removeVideoGang removes the record of a video's gang, and any late uploads. The video's files and logs expire separately.
 func (s *Service) removeVideoGang(ctx context.Context, g *gang.Status) error {
-	r := describe(g)
+	r := runOf(g)
 	logsExpired := s.retention.Logs > 0 && s.now().Sub(time.UnixMilli(r.Ended)) > s.retention.Logs
 	if r.Late && logsExpired { // a node may have stored them after their expiry
 		if err := s.removeBelow(ctx, r.logPrefix()); err != nil {
 			return err
 		}
 	}
-	if r.saves { // a slow store can complete an upload that the keeper has cancelled
+	if r.saves { // a slow store can complete an upload that the keeper has canceled
 		if err := checkpoint.Drop(ctx, s.store, g.ID); err != nil {
 			return err
 		}
@@ -156,14 +157,14 @@ func (s *Service) isRun(ctx context.Context, g *gang.Status) (bool, error) {
 	if g.Spec != nil && !policy.Governs(g.Spec) {
 		return false, nil
 	}
-	r := describe(g)
+	r := runOf(g)
 	if g.Array != nil || len(r.shared(s.now())) > 0 {
 		return true, nil
 	}
 	return s.hasFiles(ctx, g.ID)
 }
 
-// videoLogsKey holds the hour before which no video has logs any more.
+// videoLogsKey stores the hour before which all video logs have been removed.
 const videoLogsKey = "index/video-logs.json"
 
 func (s *Service) expireLogs(ctx context.Context, refs gang.References) error {
@@ -175,7 +176,7 @@ func (s *Service) expireLogs(ctx context.Context, refs gang.References) error {
 		_, err := ranklog.Expire(ctx, s.store, expiry)
 		return err
 	}
-	// The logs of runs stay among those of videos, so old hours are not listed again.
+	// The logs of runs remain in the same hour folders, so store the progress to avoid listing old hours again.
 	expiry.Only = isVideo
 	err := s.store.ReadManifest(ctx, videoLogsKey, &expiry.From)
 	if err != nil && !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, blob.ErrDamaged) {

@@ -12,10 +12,10 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// review brings the store in line with the state of a run, and schedules its next review.
+// review reconciles the store with the state of a run, and schedules its next review.
 //
-// A record overrules a deletion: that was interrupted before it took effect, or a snapshot of Consul has
-// brought the gang back.
+// If the gang has a record, a pending deletion is dropped. Either the deletion was interrupted before it took effect,
+// or restoring a Consul snapshot has brought the gang back.
 func (s *Service) review(ctx context.Context, r run, references func() (gang.References, error)) error {
 	g, err := s.leader.Gang(ctx, r.ID)
 	switch {
@@ -34,7 +34,7 @@ func (s *Service) review(ctx context.Context, r run, references func() (gang.Ref
 }
 
 func (s *Service) reviewKept(ctx context.Context, g *gang.Status) error {
-	r := describe(g)
+	r := runOf(g)
 	now := s.now()
 	if r.video && !r.saves {
 		return nil
@@ -61,7 +61,7 @@ func (s *Service) reviewKept(ctx context.Context, g *gang.Status) error {
 	return nil
 }
 
-// reviewRecent gives the ended gangs in Consul their first review of this term.
+// reviewRecent reviews each ended gang in Consul that has not been reviewed in this term.
 func (s *Service) reviewRecent(ctx context.Context, ended gang.EndedGangs) error {
 	s.reviewing.Lock()
 	defer s.reviewing.Unlock()
@@ -94,7 +94,7 @@ func (s *Service) measure(ctx context.Context, r run) error {
 	return s.sizes.set(ctx, string(r.ID), r.Tenant, bytes)
 }
 
-// measureUploads counts each upload once, for the tenant that has used it last.
+// measureUploads records the sizes of a run's uploads. Each upload counts once, for the tenant that used it last.
 func (s *Service) measureUploads(ctx context.Context, r run) error {
 	for _, key := range r.uploads {
 		file, err := s.store.Stat(ctx, key)

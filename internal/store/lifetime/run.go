@@ -10,38 +10,38 @@ import (
 	"github.com/gangd/gangd/internal/store/ranklog"
 )
 
-// settleTime outlasts every API request, such as a rerun that has just read a gang which is then deleted.
+// settleTime is longer than any API request, such as a rerun that has just read a gang which is then deleted.
 const settleTime = time.Minute
 
 // lateReviews are the ages at which a run is reviewed again if a node may still upload its files.
 var lateReviews = []time.Duration{10 * time.Minute, time.Hour, day, 7 * day, 30 * day, 365 * day}
 
-// run is what the service needs to know of an ended gang. Tasks store it, so it outlasts the record.
+// run holds the fields of an ended gang that the service needs. Tasks store it, so it is available after the record is deleted.
 type run struct {
 	ID     gang.ID `json:"id"`
 	Tenant string  `json:"tenant,omitempty"`
 	// Accepted and Ended are in Unix milliseconds.
 	Accepted int64 `json:"accepted,omitempty"`
 	Ended    int64 `json:"ended,omitempty"`
-	// Late means that an attempt did not succeed, so its node may upload files long after the end.
+	// Late is true if an attempt did not succeed, so its node may upload files long after the gang has ended.
 	Late bool `json:"late,omitempty"`
-	// CheckpointsUntil is the end of its retain, in Unix milliseconds, or 0.
+	// CheckpointsUntil is when the checkpoints' retain period ends, in Unix milliseconds, or 0 if it has no end.
 	CheckpointsUntil int64 `json:"checkpoints_until,omitempty"`
 	// Deletion is nil while the gang has a record.
 	Deletion *deletion `json:"deletion,omitempty"`
 
 	// The remaining fields are known only from the record.
 
-	// video marks a video's gang, whose checkpoints are all that the service manages.
+	// video marks a video's gang, for which the service manages only checkpoints.
 	video bool
-	// saves means that it has a checkpoint block.
+	// saves is true if the gang has a checkpoint block.
 	saves   bool
 	uploads []string
-	// sources are the gangs whose checkpoints it has inherited.
+	// sources are the gangs whose checkpoints this gang has inherited.
 	sources []gang.ID
 }
 
-func describe(g *gang.Status) run {
+func runOf(g *gang.Status) run {
 	spec := cmp.Or(g.Spec, new(gang.Spec))
 	r := run{
 		ID: g.ID, Tenant: g.Tenant, Accepted: g.Accepted, Ended: g.Times.Ended,
@@ -62,14 +62,15 @@ func describe(g *gang.Status) run {
 	return r
 }
 
-// needsTasks is false for most videos, which are far more numerous than runs.
+// needsTasks reports whether the run needs scheduled reviews. It is false for most videos, which are far more
+// numerous than runs.
 func (r *run) needsTasks() bool { return !r.video || r.Late && r.saves }
 
 func (r *run) checkpointsExpired(now time.Time) bool {
 	return r.CheckpointsUntil != 0 && r.CheckpointsUntil <= gang.Millis(now)
 }
 
-// shared returns the subjects of everything that the run shares with others.
+// shared returns the subjects (see usesFolder) of all data that the run shares with other gangs.
 func (r *run) shared(now time.Time) []string {
 	subjects := slices.Clone(r.uploads)
 	if !r.checkpointsExpired(now) {

@@ -10,12 +10,12 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// inUseAgain is the pause before data is looked at again that only a gang in Consul uses. Such a gang may stop
-// using it without notice, whereas the removal of an entry schedules a task.
-const inUseAgain = 15 * time.Minute
+// recheckInterval is the delay before checking again on data that only a gang in Consul uses. That needs polling,
+// because such a gang may stop using the data without notice, whereas the removal of an entry schedules a task.
+const recheckInterval = 15 * time.Minute
 
-// usesFolder has an entry for each run that uses a subject: the key of an upload, or the prefix of a
-// gang's checkpoints.
+// usesFolder returns the folder that has an entry for each run that uses a subject. A subject is the key of an
+// upload, or the prefix of a gang's checkpoints.
 func usesFolder(subject string) string {
 	sum := digest(subject)
 	return "index/uses/" + sum[:2] + "/" + sum + "/"
@@ -31,7 +31,7 @@ func addUses(ctx context.Context, store *blob.Store, user gang.ID, subjects []st
 	return store.Mark(ctx, keys...)
 }
 
-// releaseUploads ends a run's use of its uploads, and has them collected.
+// releaseUploads ends a run's use of its uploads, and schedules their collection.
 func (s *Service) releaseUploads(ctx context.Context, user gang.ID, keys []string) error {
 	for _, key := range keys {
 		if err := s.store.Remove(ctx, usesFolder(key)+string(user)); err != nil {
@@ -62,10 +62,10 @@ func (s *Service) collectUpload(ctx context.Context, key string, references func
 		if err := s.uploads.Spare(ctx, key); err != nil {
 			return err
 		}
-		return schedule(ctx, s.store, s.now().Add(inUseAgain).Truncate(inUseAgain), task{Upload: key})
+		return schedule(ctx, s.store, s.now().Add(recheckInterval).Truncate(recheckInterval), task{Upload: key})
 	}
 	deleted, err := s.uploads.Collect(ctx, s.now(), key)
-	if err != nil || !deleted { // the end of its hold schedules another task
+	if err != nil || !deleted { // the expiry of its hold schedules another task
 		return err
 	}
 	return s.sizes.set(ctx, digest(key), "", 0)
@@ -92,15 +92,15 @@ func (s *Service) releaseSources(ctx context.Context, user gang.ID, sources []ga
 	return nil
 }
 
-// dropCheckpoints deletes a run's checkpoints, now or once no other gang can resume from them.
+// dropCheckpoints deletes a run's checkpoints, either immediately or once no other gang can resume from them.
 func (s *Service) dropCheckpoints(ctx context.Context, r run) error {
 	stored, err := s.hasObjects(ctx, checkpoint.Prefix(r.ID))
 	if err != nil || !stored {
 		return err
 	}
-	// The task comes first, so that it is found by a release that the checks below do not see yet.
-	again := task{Run: &r}
-	if err := s.store.Replace(ctx, waitingKey(r.ID), gang.Encode(again), "application/json"); err != nil {
+	// Store the task before the checks below, so that a concurrent releaseSources that they miss will find it.
+	retryTask := task{Run: &r}
+	if err := s.store.Replace(ctx, waitingKey(r.ID), gang.Encode(retryTask), "application/json"); err != nil {
 		return err
 	}
 	inherited, err := s.leader.Inherited(ctx, r.ID)
@@ -112,7 +112,7 @@ func (s *Service) dropCheckpoints(ctx context.Context, r run) error {
 		return err
 	}
 	if inherited {
-		return schedule(ctx, s.store, s.now().Add(inUseAgain).Truncate(inUseAgain), again)
+		return schedule(ctx, s.store, s.now().Add(recheckInterval).Truncate(recheckInterval), retryTask)
 	}
 	if err := s.store.Remove(ctx, waitingKey(r.ID)); err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 const storedFolder = "index/stored/"
 
 // StoredBytes returns the size of each tenant's ended runs, with their uploads. The first call of a term lists the
-// index of sizes, and a call after a timeout continues that.
+// index of sizes. If it times out, the next call continues the listing.
 func (s *Service) StoredBytes(ctx context.Context) (map[string]int64, error) {
 	ended, err := s.leader.EndedGangs(ctx)
 	if err != nil {
@@ -39,7 +39,7 @@ type sizes struct {
 
 type shard struct {
 	mu sync.Mutex
-	// totals is the sum of the shard's objects by tenant, or nil if that is unknown.
+	// totals is the sum of the shard's sizes by tenant, or nil if the sums are unknown.
 	totals map[string]int64
 }
 
@@ -62,7 +62,7 @@ func parseSize(key string) (_ size, ok bool) {
 	return size{key, string(tenant), bytes}, tenantErr == nil && bytesErr == nil
 }
 
-// find returns the objects of a name. There are several only after an interrupted set.
+// find returns the index entries for a name. There are several only if a call of set was interrupted.
 func (z *sizes) find(ctx context.Context, name string) (found []size, _ error) {
 	const limit = 16
 	folder := shardFolder(shardOf(name))
@@ -84,7 +84,7 @@ func (z *sizes) tenant(ctx context.Context, name string) (string, error) {
 	return found[0].tenant, nil
 }
 
-// set replaces the size of a name. 0 removes it.
+// set replaces the size recorded for a name. A size of 0 removes the entry.
 func (z *sizes) set(ctx context.Context, name, tenant string, bytes int64) error {
 	n := shardOf(name)
 	shard := &z.shards[n]

@@ -20,15 +20,15 @@ const (
 	tasksPage = 500
 )
 
-// task is work for a later time. It has one of its fields, and may be run any number of times.
+// task is work that is scheduled for a later time. Exactly one of its fields is set. Tasks are idempotent.
 type task struct {
-	// Run is to be reviewed.
+	// Run is the run to review.
 	Run *run `json:"run,omitempty"`
 	// Upload is the key of a file to delete if it is unused.
 	Upload string `json:"upload,omitempty"`
 }
 
-// name is the same for two tasks that do the same.
+// name returns an identifier that is the same for equivalent tasks.
 func (t task) name() string {
 	switch {
 	case t.Run == nil:
@@ -44,7 +44,7 @@ func digest(text string) string {
 	return hex.EncodeToString(sum[:12])
 }
 
-// schedule returns once the task is durable.
+// schedule stores a task to run at the given time, and returns once it is durable.
 func schedule(ctx context.Context, store *blob.Store, at time.Time, t task) error {
 	err := store.Publish(ctx, dueFolder+at.UTC().Format(dueLayout)+"."+t.name(), t)
 	if errors.Is(err, blob.ErrAlreadyPublished) {
@@ -53,7 +53,7 @@ func schedule(ctx context.Context, store *blob.Store, at time.Time, t task) erro
 	return err
 }
 
-// runDueTasks leaves the tasks that fail for the next call.
+// runDueTasks runs the tasks that are due. A task that fails is retried by the next call.
 func (s *Service) runDueTasks(ctx context.Context) (failure error) {
 	for from := ""; ; {
 		// The references are read after this moment, so they include every gang that has taken over an upload
@@ -65,7 +65,7 @@ func (s *Service) runDueTasks(ctx context.Context) (failure error) {
 		if err != nil {
 			return err
 		}
-		var due []string // strictly before now, so that no task is rescheduled under the key of one that runs
+		var due []string // strictly before now, so that no task is rescheduled under the key of a running task
 		for _, key := range keys {
 			if key[:min(len(key), len(now))] < now {
 				due = append(due, dueFolder+key)
@@ -86,7 +86,7 @@ func (s *Service) runTask(ctx context.Context, key string, references func() (ga
 	err := s.store.ReadManifest(ctx, key, &t)
 	switch {
 	case errors.Is(err, blob.ErrNotFound), errors.Is(err, blob.ErrDamaged):
-		err = nil // no retry can help
+		err = nil // a retry cannot help
 	case err != nil:
 	case t.Run != nil:
 		err = s.review(ctx, *t.Run, references)

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// finalIndex is where release 0.5 had an empty object GANG.UNTIL for each final checkpoint.
+// finalIndex is the folder in which release 0.5 stored an empty object GANG.UNTIL for each final checkpoint.
 const finalIndex = "final-checkpoints/"
 
 // Upgrade reviews the runs that earlier releases have archived, once for the installation. No upload
@@ -38,7 +38,8 @@ func (s *Service) Upgrade(ctx context.Context) error {
 	return nil
 }
 
-// convertFinal replaces an entry of finalIndex with a task, because its retain may outlast its record.
+// convertFinal replaces an entry of finalIndex with a task, because the checkpoint's retain period may outlast the
+// gang's record.
 func (s *Service) convertFinal(ctx context.Context, key string) error {
 	name, millis, _ := strings.Cut(path.Base(key), ".")
 	id, idErr := gang.ParseID(name)

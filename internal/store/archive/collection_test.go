@@ -9,18 +9,18 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-func TestRecordsThatStayDoNotHideLaterOnes(t *testing.T) {
+func TestExpire_SkippedRecordsDoNotHideLaterOnes(t *testing.T) {
 	dir := t.TempDir()
 	store, err := blob.Open(t.Context(), "file://"+dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	s := shelf{store, "ended"}
-	if _, err := s.keep(t.Context(), "unused", 0, struct{}{}); err != nil {
+	s := collection{store, "ended"}
+	if _, err := s.put(t.Context(), "unused", 0, struct{}{}); err != nil {
 		t.Fatal(err)
 	}
-	for i := range expireAtOnce {
+	for i := range expireBatch {
 		if err := os.WriteFile(filepath.Join(dir, s.hour(fmt.Sprint("needed-", i), 0)), []byte("{}"), 0o600); err != nil {
 			t.Fatal(err)
 		}
