@@ -6,13 +6,14 @@ import (
 )
 
 const (
-	// layeredSuffix ends the Source of an image that is stored as layers. Without it, the image is a SIF file.
+	// layeredSuffix is appended to the Source of an image that is stored as layers. Without it, the image is a SIF file.
 	layeredSuffix = "#layers"
 	// maxAliases keeps a record within one Consul transaction.
 	maxAliases = 128
 )
 
-// Alias is a tag or index digest, with the version that it last pointed to. Losing one costs only a lookup.
+// Alias maps a tag or index digest to the version that it last pointed to. Aliases are only a cache, so losing one
+// costs a lookup.
 type Alias struct {
 	Name    string `json:"name"`
 	Version string `json:"version"`
@@ -32,7 +33,7 @@ func (v Version) OCIDigest() string {
 	return digest
 }
 
-// Image returns the version with an OCI digest or an alias.
+// Image returns the version that has the given OCI digest or alias.
 func (m Model) Image(id string) (Version, bool) {
 	for _, v := range m.Versions {
 		if id != "" && v.OCIDigest() == id || slices.Contains(m.Aliases, Alias{id, v.Digest}) {
@@ -50,7 +51,7 @@ func (m *Model) ClearNeedsGrant(digest string) {
 	}
 }
 
-// SetAlias points a name to a version, or to none if version is empty. It may drop the oldest alias.
+// SetAlias points a name at a version, or removes the alias if version is empty. It may drop the oldest alias.
 func (m *Model) SetAlias(name, version string) {
 	if slices.Contains(m.Aliases, Alias{name, version}) {
 		return

@@ -16,7 +16,7 @@ const (
 	Prefix = "models/"
 	// ImagePrefix starts the name of a container image. The OCI reference follows.
 	ImagePrefix = "image:"
-	// ImageFile holds an image that a release stored.
+	// ImageFile is the SIF file of an image that an earlier release stored.
 	ImageFile = "image.sif"
 
 	// These limits keep a record within one Consul transaction.
@@ -24,7 +24,7 @@ const (
 	maxSourceBytes = 512
 )
 
-// Errors that callers of the registry tell apart. Invalid requests are *gang.RefusedError.
+// Errors that callers of the registry distinguish. An invalid request returns a *gang.RefusedError.
 var (
 	ErrNotFound     = errors.New("not in the registry")
 	ErrInUse        = errors.New("in use")
@@ -43,13 +43,14 @@ type Version struct {
 	Source string `json:"source,omitempty"`
 	// Used is roughly when a tenant's image was last used, if that was after Pushed.
 	Used int64 `json:"used_ms,omitempty"`
-	// Unpacked is the further disk space that an image's layers take on a node.
+	// Unpacked is the additional disk space that an image's unpacked layers use on a node.
 	Unpacked int64 `json:"unpacked,omitempty"`
 	// NeedsGrant is set while a tenant has had access to its image only through the agent's credentials.
 	NeedsGrant bool `json:"needs_grant,omitempty"`
 }
 
-// Model is the stored record of a name. Current and Previous are digests.
+// Model is the stored record of a model or image name, with its versions. Current, Previous and Rollout.Digest are
+// digests, and must be empty or listed in Versions. Current is never empty in a stored record.
 type Model struct {
 	Schema   int       `json:"v"`
 	Name     string    `json:"name"`
@@ -60,7 +61,7 @@ type Model struct {
 	Aliases  []Alias   `json:"aliases,omitempty"`
 }
 
-// Usage is what depends on a version, and which nodes have it.
+// Usage describes which gangs, lanes and videos depend on a version, and which nodes have it.
 type Usage struct {
 	weights.Status
 	Videos int
@@ -70,7 +71,7 @@ type Usage struct {
 type Status struct {
 	Model
 	Usage []Usage
-	// Waiting says why the rollout has not reached its next phase.
+	// Waiting is the reason why the rollout has not reached its next phase.
 	Waiting string
 }
 
@@ -142,7 +143,7 @@ func (m Model) Pin(digest string) gang.Pin {
 	return pin
 }
 
-// Add lists a version, unless it is already listed. The first version becomes current.
+// Add adds a version, unless it is already listed. The first version becomes current.
 func (m *Model) Add(v Version) error {
 	switch {
 	case m.Has(v.Digest):
@@ -158,7 +159,7 @@ func (m *Model) Add(v Version) error {
 	return nil
 }
 
-// Remove drops a version that no new request can resolve to.
+// Remove drops a version. It fails if new requests can still resolve to that version.
 func (m *Model) Remove(digest string) error {
 	if digest == m.Current && m.Owner() == "" { // a tenant's image is always selected by its digest
 		return fmt.Errorf("%s is %w as the current version: promote another, or remove the whole model", m.Pin(digest), ErrInUse)

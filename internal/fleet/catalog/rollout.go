@@ -45,8 +45,8 @@ type Lanes struct {
 // Active reports whether there is a rollout.
 func (r Rollout) Active() bool { return r.Digest != "" }
 
-// Start begins a rollout. For the candidate of the active one, it changes the percentage.
-// Other settings are kept if they are zero, and restart the rollout if they differ.
+// Start starts a rollout. If r has the same candidate as the active rollout, it updates that rollout's percentage.
+// Its other settings are then kept if they are zero in r, and restart the rollout if they differ.
 func (m *Model) Start(r Rollout) error {
 	before := m.Rollout
 	switch {
@@ -75,7 +75,7 @@ func (m *Model) Start(r Rollout) error {
 	return nil
 }
 
-// CheckDownloads returns what the Prefetching phase still waits for, or nil.
+// CheckDownloads returns nil if the Prefetching phase is complete, or else an error that describes what it is waiting for.
 func (r Rollout) CheckDownloads(nodes []weights.NodeStatus) error {
 	ready := 0
 	wanted := len(nodes)
@@ -99,7 +99,7 @@ func (r Rollout) CheckDownloads(nodes []weights.NodeStatus) error {
 // NeedsLanes reports whether the rollout waits for warm lanes.
 func (r Rollout) NeedsLanes() bool { return r.Phase == Warming && r.Warm.Count > 0 }
 
-// Advance ends the phase of a rollout, unless an operator has changed that rollout meanwhile.
+// Advance moves the rollout r to its next phase, unless an operator has changed the rollout since r was read.
 func (m *Model) Advance(r Rollout) {
 	switch {
 	case m.Rollout != r:

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// TenantImageDir holds ImageConfigFile and the layers in a version of an image, also the operator's.
+	// TenantImageDir is the directory of an image version that holds ImageConfigFile and the layers. The operator's
+	// images use it too.
 	TenantImageDir = weights.PrivateDir + "/image"
 	// ImageConfigFile holds an ImageConfig as JSON.
 	ImageConfigFile = "config.json"
@@ -42,7 +43,7 @@ func OperatorPull(reference string) (Pull, error) {
 // UsesGrant reports whether a tenant pulls with the agent's credentials.
 func (p Pull) UsesGrant() bool { return p.Auth == nil && p.Policy.GrantsCredentials(p.Ref) }
 
-// MayReuse reports whether the owner may use its stored image without asking the OCI registry.
+// MayReuse reports whether the owner may use its stored image without checking with the OCI registry.
 func (p Pull) MayReuse(v Version) bool { return !v.NeedsGrant || p.Policy.GrantsCredentials(p.Ref) }
 
 // Name returns the name under which the image is stored.
@@ -73,9 +74,9 @@ func (i Import) Error() string {
 // Unwrap returns ErrConverting.
 func (Import) Unwrap() error { return ErrConverting }
 
-// ImageConfig is how an image is run.
+// ImageConfig holds the settings with which an image is run.
 type ImageConfig struct {
-	// Tenant and Source give every stored image a digest and pieces of its own.
+	// Tenant and Source make the digest and pieces of every stored image unique.
 	Tenant string `json:"tenant"`
 	Source string `json:"source"`
 
@@ -84,9 +85,10 @@ type ImageConfig struct {
 	Env        []string `json:"env,omitempty"`
 	WorkDir    string   `json:"work_dir,omitempty"`
 	User       string   `json:"user,omitempty"`
-	// Layers are paths in the version, lowest first, and may repeat. An image that a release stored has ImageFile instead.
+	// Layers are paths in the version, lowest first, and may repeat. An image that an earlier release stored has
+	// ImageFile instead.
 	Layers []string `json:"layers,omitempty"`
-	// Home is the home directory of the image's USER. Only releases set it.
+	// Home is the home directory of the image's USER. Only earlier releases set it.
 	Home string `json:"home,omitempty"`
 }
 

@@ -7,10 +7,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Declaration is what the registry tells the coordinator, which opens the warm lanes.
-// Each one replaces the last.
+// Declaration is the state that the registry sends to the coordinator, which opens the warm lanes. Each one replaces
+// the previous one.
 type Declaration struct {
-	// Models omits images, and is sorted by name.
+	// Models is sorted by name, and omits images.
 	Models []Model
 	// Warming has an entry for each rollout that waits for lanes.
 	Warming []WarmTarget
@@ -22,15 +22,15 @@ type WarmTarget struct {
 	Lanes int
 }
 
-// Warmth counts the lanes of a WarmTarget.
+// Warmth is the progress of a WarmTarget, as counts of lanes.
 type Warmth struct {
 	// Ready lanes have loaded the model. Pending lanes are opening, or their warm-up gang is queued.
 	Ready, Pending int
-	// Failure says why no more lanes are being opened.
+	// Failure is the reason why no more lanes are being opened.
 	Failure string
 }
 
-// Check returns what a rollout that needs so many lanes still waits for, or nil.
+// Check returns nil if the given number of lanes is ready, or else an error that describes the progress.
 func (w Warmth) Check(lanes int) error {
 	switch {
 	case w.Ready >= lanes:
@@ -41,7 +41,7 @@ func (w Warmth) Check(lanes int) error {
 	return fmt.Errorf("%d of %d lanes have loaded the model", w.Ready, lanes)
 }
 
-// Target returns the lanes that a version needs. typical is what is known about the model's gangs.
+// Target returns the WarmTarget for a version. typical is the spec of a typical gang of the model, and supplies the defaults.
 func (l Lanes) Target(pin gang.Pin, typical gang.Spec) (WarmTarget, error) {
 	spec := typical
 	spec.Model = pin.String()

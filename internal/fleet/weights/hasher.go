@@ -7,17 +7,17 @@ import (
 	"slices"
 )
 
-// Hasher is an io.Writer that computes the manifest entry of what is written to it.
+// Hasher is an io.Writer that computes the manifest entry of the data written to it.
 type Hasher struct {
 	piece  hash.Hash
 	bytes  int64
 	pieces []string
 }
 
-// NewHasher returns the Hasher of an empty file.
+// NewHasher returns a Hasher with no data.
 func NewHasher() *Hasher { return &Hasher{piece: sha256.New()} }
 
-// Write never fails.
+// Write implements io.Writer. It never fails.
 func (h *Hasher) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
 		n := min(len(rest), PieceBytes-int(h.bytes%PieceBytes))

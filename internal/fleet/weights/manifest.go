@@ -20,9 +20,9 @@ const (
 	Format = 1
 	// PieceBytes is the unit in which files are stored, verified and forwarded.
 	PieceBytes = 4 << 20
-	// MaxManifestBytes bounds an encoded manifest, which limits a version to about 2 TB.
+	// MaxManifestBytes is the maximum size of an encoded manifest, which limits a version to about 2 TB.
 	MaxManifestBytes = 32 << 20
-	// MaxFiles bounds the files of a version.
+	// MaxFiles is the maximum number of files in a version.
 	MaxFiles = 1 << 16
 	// PrivateDir is a directory of a version that only the owner of a node's cache can enter.
 	PrivateDir = ".gangd-private"
@@ -39,10 +39,10 @@ const (
 	ManifestPrefix = "weights/manifests/"
 )
 
-// PieceKey is the blob key of the piece with this SHA-256.
+// PieceKey returns the blob key of the piece with this SHA-256.
 func PieceKey(sum string) string { return PiecePrefix + sum }
 
-// ManifestKey is the blob key of the manifest with this digest.
+// ManifestKey returns the blob key of the manifest with this digest.
 func ManifestKey(digest string) string { return ManifestPrefix + digest }
 
 // ErrInvalidManifest is wrapped by the errors of Validate and Decode.
@@ -62,11 +62,12 @@ type File struct {
 	Bytes int64  `json:"bytes"`
 	// Pieces has a hash for every PieceBytes of the file; the last piece may be shorter.
 	Pieces []string `json:"pieces,omitempty"`
-	// Unpacked is positive for an OCI layer, which nodes unpack. It bounds the disk space of the result, in bytes.
+	// Unpacked is positive for an OCI layer, which nodes unpack. It is the maximum disk space of the unpacked layer, in bytes.
 	Unpacked int64 `json:"unpacked,omitempty"`
 }
 
-// ID identifies the content. It derives from the pieces, so verifying them verifies it.
+// ID returns an identifier of the file's content. It is derived from the piece hashes, so verifying the pieces also
+// verifies the ID.
 func (f File) ID() string { return Sum(fmt.Appendf(nil, "%d:%s", f.Bytes, strings.Join(f.Pieces, ""))) }
 
 // Piece returns the position of piece i in the file.
@@ -157,7 +158,7 @@ func (f File) validate() error {
 	return nil
 }
 
-// CheckPath reports why p cannot be the path of a file in a manifest.
+// CheckPath returns an error if p cannot be the path of a file in a manifest.
 func CheckPath(p string) error {
 	names := strings.Split(p, "/")
 	switch {
@@ -173,7 +174,7 @@ func CheckPath(p string) error {
 	return nil
 }
 
-// Distinct returns the first file of each content, in manifest order.
+// Distinct returns the files in manifest order, without those whose content repeats an earlier file.
 func (m *Manifest) Distinct() []File {
 	seen := make(map[string]bool)
 	return slices.DeleteFunc(slices.Clone(m.Files), func(f File) bool {
@@ -189,7 +190,7 @@ func (m *Manifest) Layers() []File {
 	return slices.DeleteFunc(slices.Clone(m.Files), func(f File) bool { return f.Unpacked == 0 })
 }
 
-// Unpacked is the disk space that the layers take on a node, in addition to Bytes.
+// Unpacked returns the disk space that the unpacked layers use on a node, in addition to Bytes.
 func (m *Manifest) Unpacked() (n int64) {
 	for _, f := range m.Files {
 		n += f.Unpacked
@@ -197,7 +198,7 @@ func (m *Manifest) Unpacked() (n int64) {
 	return n
 }
 
-// Bytes is the size of the version's files: identical files count once.
+// Bytes returns the size of the version's files. Identical files count once.
 func (m *Manifest) Bytes() (n int64) {
 	for _, f := range m.Distinct() {
 		n += f.Bytes

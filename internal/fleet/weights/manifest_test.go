@@ -15,7 +15,7 @@ func entry(path, content string) File {
 	return h.File(path)
 }
 
-func TestHasherSplitsPiecesWhateverTheWrites(t *testing.T) {
+func TestHasher_PiecesDoNotDependOnWriteSizes(t *testing.T) {
 	content := bytes.Repeat([]byte("abc"), PieceBytes)
 	for _, size := range []int{0, 1, PieceBytes, PieceBytes + 1} {
 		h := NewHasher()

@@ -7,7 +7,7 @@ import (
 	"fmt"
 )
 
-// MaxVersions bounds the versions in one node's cache.
+// MaxVersions is the maximum number of versions in one node's cache.
 const MaxVersions = 256
 
 // Origin stands for the blob store, or its proxy, in place of a node ID.
@@ -16,10 +16,10 @@ const Origin = "origin"
 // ErrorClass is the class of the error with which a keeper rejects its node's copy of a version.
 const ErrorClass = "weights_unusable"
 
-// State is that of one version on one node.
+// State is the state of one version on one node.
 type State string
 
-// The states.
+// The values of State.
 const (
 	Downloading State = "downloading"
 	Ready       State = "ready"
@@ -42,12 +42,12 @@ type Report struct {
 type Copy struct {
 	Digest string
 	State  State
-	// Bytes of Total are on disk and verified. Received counts only those that were transferred.
+	// Bytes is how much of Total is on disk and verified. Received counts only the bytes that were transferred.
 	Bytes, Total, Received int64
 	// UnpackTotal is the compressed size of the layers being unpacked, of which UnpackBytes are done.
 	// It is positive only once all files have arrived.
 	UnpackBytes, UnpackTotal int64
-	// Source and Assignment repeat the Fetch that the node follows.
+	// Source and Assignment echo the Fetch that the node is executing.
 	Source     string
 	Assignment uint64
 	// Verified is the last Fetch.Verify that the node completed.
@@ -56,8 +56,8 @@ type Copy struct {
 	Fault Fault
 }
 
-// Order is everything that a node should be downloading. It replaces the previous order, and
-// stays in force while there is no leader.
+// Order lists everything that a node should be downloading. It replaces the previous order, and stays in effect while
+// there is no leader.
 type Order struct {
 	BlobURL, Proxy, Mirror string
 	// BytesPerSecond caps sending and receiving separately; 0 is unlimited.
@@ -70,9 +70,9 @@ type Fetch struct {
 	Digest string
 	// Assignment is nonzero, and changes with Source.
 	Assignment uint64
-	// Source is zero while the node must wait for one.
+	// Source is zero while the node must wait for a source.
 	Source Source
-	// Verify, when it changes to a nonzero value, has the node hash its copy again.
+	// Verify makes the node hash its copy again whenever it changes to a nonzero value.
 	Verify uint64
 	// Keep lists versions that must not be evicted for this one.
 	Keep []string
@@ -108,7 +108,7 @@ const (
 	DiskError       FaultCode = "disk_error"
 )
 
-// OfSource reports whether the source is to blame.
+// IsSourceFault reports whether the fault was caused by the source.
 func (c FaultCode) OfSource() bool { return c == SourceUnavailable || c == SourceCorrupt }
 
 // Errorf returns a Fault with this code.
@@ -116,7 +116,7 @@ func (c FaultCode) Errorf(format string, args ...any) error {
 	return Fault{Code: c, Message: fmt.Sprintf(format, args...)}
 }
 
-// Fault says why a download makes no progress. The zero value is no fault.
+// Fault is the reason why a download makes no progress. The zero value means no fault.
 type Fault struct {
 	Code    FaultCode
 	Message string

@@ -5,19 +5,19 @@ const BytesPerMbit = 1e6 / 8
 
 // Settings configure distribution for the whole cluster.
 type Settings struct {
-	// OriginReaders bounds the downloads that read the blob store at one time.
+	// OriginReaders is the maximum number of downloads that read the blob store concurrently.
 	OriginReaders int
-	// Fanout bounds the peers to which a node sends one version.
+	// Fanout is the maximum number of peers to which a node sends one version.
 	Fanout int
-	// BandwidthMbit caps each direction of every node, and BusyBandwidthMbit of nodes
-	// that run a gang. Both are in Mbit/s; 0 is unlimited.
+	// BandwidthMbit caps each direction of every node, and BusyBandwidthMbit caps the nodes that run a gang. Both are
+	// in Mbit/s; 0 is unlimited.
 	BandwidthMbit, BusyBandwidthMbit int
-	// Proxy is the URL of a forward proxy, and Mirror that of a reverse proxy for the
-	// blob store. Either one replaces peers.
+	// Proxy is the URL of a forward proxy, and Mirror is the URL of a reverse proxy for the blob store. Setting
+	// either disables transfers between peers.
 	Proxy, Mirror string
 }
 
-// DefaultSettings returns those of an agent without a weights block.
+// DefaultSettings returns the settings of an agent without a weights block.
 func DefaultSettings() Settings {
 	return Settings{OriginReaders: 4, Fanout: 2, BusyBandwidthMbit: 10_000}
 }
@@ -25,7 +25,7 @@ func DefaultSettings() Settings {
 // Proxied reports whether nodes read through a proxy instead of from peers.
 func (s Settings) Proxied() bool { return s.Proxy != "" || s.Mirror != "" }
 
-// BytesPerSecond is the cap of a node; 0 is unlimited.
+// BytesPerSecond returns a node's bandwidth cap; 0 is unlimited.
 func (s Settings) BytesPerSecond(busy bool) int64 {
 	mbit := s.BandwidthMbit
 	if busy && s.BusyBandwidthMbit > 0 && (mbit == 0 || s.BusyBandwidthMbit < mbit) {

@@ -15,7 +15,7 @@ type Prefetch struct {
 	Count int
 }
 
-// Status says where a version is, and what uses it.
+// Status describes which nodes have a version, and what uses it.
 type Status struct {
 	Digest string
 	// Gangs counts the unfinished gangs that are pinned to it, and Lanes the open lanes.
@@ -32,7 +32,7 @@ type NodeStatus struct {
 	Bytes, Total int64
 	// Source is the name of a peer, Origin, or empty.
 	Source string
-	// Reason says why the download failed, waits, or changed its source.
+	// Reason explains why the download failed, is waiting, or changed its source.
 	Reason string
 }
 

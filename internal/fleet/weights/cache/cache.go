@@ -11,7 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
 
-// Cache is safe for concurrent use. Errors of the disk and of limits are weights.Faults.
+// Cache indexes the versions on a node's disk, and the files and layers that they share. It is safe for concurrent
+// use. Disk errors and exceeded limits are returned as weights.Fault.
 type Cache struct {
 	dir      layout
 	capacity int64
@@ -33,9 +34,9 @@ type Cache struct {
 type version struct {
 	digest   string
 	manifest *weights.Manifest
-	files    []*file // distinct, in manifest order
+	files    []*file // distinct by content, in manifest order
 	byID     map[string]*file
-	// unpacking lists the layers that Publish found missing, until it returns.
+	// layers lists the version's distinct layers. unpacking lists the missing ones while Publish runs.
 	layers, unpacking []*layer
 	ready             bool
 	// downloads counts the open Downloads, which prevent eviction.
@@ -75,7 +76,7 @@ func (c *Cache) LeaveFree(reserve func() int64) {
 // Close releases the directory to another process.
 func (c *Cache) Close() error { return c.owner.Close() }
 
-// load indexes what an earlier process left, and removes what belongs to no version.
+// load indexes the data that an earlier process left on disk, and removes the data that belongs to no version.
 func (c *Cache) load() error {
 	return errors.Join(
 		c.prune(versionsDir, func(digest string) bool {
@@ -107,7 +108,8 @@ func (c *Cache) load() error {
 	)
 }
 
-// prune removes entries of a subdirectory. It leaves alone names that the cache cannot have made.
+// prune removes the entries of a subdirectory for which keep returns false. It ignores names that the cache cannot
+// have created.
 func (c *Cache) prune(subdir string, keep func(name string) bool) error {
 	entries, err := os.ReadDir(c.dir.path(subdir))
 	for _, e := range entries {
@@ -118,7 +120,7 @@ func (c *Cache) prune(subdir string, keep func(name string) bool) error {
 	return err
 }
 
-// index adds a version to the maps, unless it is there.
+// index adds a version to the maps, unless it is already there.
 func (c *Cache) index(digest string, m *weights.Manifest) *version {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -170,7 +172,7 @@ func (c *Cache) Copies() []weights.Copy {
 	return out
 }
 
-// update changes the index and wakes those who wait for it.
+// update calls change with mu held, and wakes the callers of await.
 func (c *Cache) update(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -179,7 +181,7 @@ func (c *Cache) update(change func()) {
 	c.changed = make(chan struct{})
 }
 
-// read evaluates a function of the index.
+// read calls get with mu held, and returns its result.
 func read[T any](c *Cache, get func() T) T {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -52,7 +52,7 @@ func open(t *testing.T, dir string, limit int64) *Cache {
 	return c
 }
 
-// fill downloads a model, and checks its content and how many bytes that took.
+// fill downloads a model, and checks its content and the number of bytes transferred.
 func fill(t *testing.T, c *Cache, m model, wantBytes int64) {
 	t.Helper()
 	d, err := c.Begin(t.Context(), m.manifest, nil)
@@ -142,7 +142,7 @@ func TestOnlyVerifiedPiecesAreServedAndResumed(t *testing.T) {
 	fill(t, open(t, dir, 0), m, 4)
 }
 
-func TestEvictionSparesVersionsInUse(t *testing.T) {
+func TestEvictionSkipsVersionsInUse(t *testing.T) {
 	c := open(t, t.TempDir(), 12)
 	leased := newModel("aaaa")
 	old := newModel("bbbb")

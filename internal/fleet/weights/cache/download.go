@@ -31,8 +31,8 @@ func (c *Cache) Manifest(digest string) []byte {
 	return nil
 }
 
-// Begin reserves space for the version with this encoded manifest, evicting others if necessary,
-// though none in keep. It recovers the pieces of an earlier download. The end of ctx also interrupts Publish.
+// Begin reserves space for the version with this encoded manifest. It evicts other versions if necessary, except for
+// those in keep, and recovers the pieces of an earlier download. Canceling ctx also interrupts Publish.
 func (c *Cache) Begin(ctx context.Context, manifest []byte, keep []string) (*Download, error) {
 	m, err := weights.Decode(manifest)
 	if err != nil {
@@ -56,10 +56,10 @@ func (c *Cache) reserve(ctx context.Context, encoded []byte, m *weights.Manifest
 	defer c.structure.Unlock()
 	digest := weights.Sum(encoded)
 	isNew := c.versions[digest] == nil
-	v := c.index(digest, m) // first, so that eviction spares the files that it shares
+	v := c.index(digest, m) // index first, so that eviction keeps the files that the new version shares
 	if err := c.prepare(v, encoded, keep); err != nil {
 		if isNew {
-			_ = c.remove(v) // the next Open removes what is left
+			_ = c.remove(v) // the next Open removes any leftovers
 		}
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
 		}
 	}
 	for _, l := range v.missingLayers() {
-		c.withdrawUsers(l)
+		c.invalidateUsers(l)
 	}
 	if err := c.evictFor(v, keep); err != nil {
 		return err
@@ -102,7 +102,7 @@ func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
 	return nil
 }
 
-// allocate takes a file's disk space, so that a full disk is noticed before the transfer.
+// allocate preallocates a file's disk space, so that a full disk is detected before the transfer.
 func (c *Cache) allocate(f *file) error {
 	f.disk.Lock()
 	defer f.disk.Unlock()

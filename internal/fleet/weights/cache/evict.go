@@ -27,7 +27,7 @@ func diskSpace(dir string) (total, free int64) {
 	return int64(fs.Blocks) * fs.Bsize, int64(fs.Bavail) * fs.Bsize
 }
 
-// shortfall is how much must be evicted to meet each limit.
+// shortfall is how much must be evicted to meet each of the cache's limits.
 type shortfall struct {
 	cacheBytes, diskBytes int64
 	versions              int
@@ -56,23 +56,23 @@ func (c *Cache) shortfallOf(v *version) shortfall {
 			s.diskBytes += f.Bytes
 		}
 	}
-	promised := slices.Clone(v.layers) // unlike files, layers are not preallocated
+	reserved := slices.Clone(v.layers) // unlike files, layers are not preallocated
 	for _, other := range c.versions {
 		if read(c, func() bool { return other.downloads > 0 }) {
-			promised = append(promised, other.layers...)
+			reserved = append(reserved, other.layers...)
 		}
 	}
 	for _, l := range c.layers {
 		s.cacheBytes += l.bytes
-		if slices.Contains(promised, l) && !l.present() {
+		if slices.Contains(reserved, l) && !l.present() {
 			s.diskBytes += l.bytes
 		}
 	}
 	return s
 }
 
-// evictFor removes the least recently used versions until v fits. It removes nothing if that
-// cannot be enough. The caller holds structure.
+// evictFor removes the least recently used versions until v fits. It removes nothing if v would still not fit. The
+// caller holds c.structure.
 func (c *Cache) evictFor(v *version, keep []string) error {
 	if size := v.manifest.Bytes() + v.manifest.Unpacked(); size > c.capacity {
 		return weights.TooLarge.Errorf("the version (%s) is larger than the cache (%s): increase weights_max_mib",
@@ -90,7 +90,7 @@ func (c *Cache) evictFor(v *version, keep []string) error {
 			continue
 		}
 		if locked, err := lock(c.dir.version(other.digest), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
-			defer locked.Close() // no lane may acquire it before it is gone
+			defer locked.Close() // no lane may acquire the version before it is removed
 		} else if !errors.Is(err, os.ErrNotExist) {
 			continue
 		}
@@ -120,8 +120,8 @@ func (c *Cache) evictFor(v *version, keep []string) error {
 	return err
 }
 
-// Trim evicts unused versions, the least recently used first, until the reserve of LeaveFree is free.
-// It reports whether it evicted any.
+// Trim evicts unused versions, least recently used first, until the space reserved with LeaveFree is free. It reports
+// whether it evicted any.
 func (c *Cache) Trim() (evicted bool, err error) {
 	c.structure.Lock()
 	defer c.structure.Unlock()
@@ -161,9 +161,9 @@ func (c *Cache) leased(digest string) bool {
 	return errors.Is(err, syscall.EWOULDBLOCK)
 }
 
-// remove deletes a version and the files and layers that only it has. The caller holds structure.
+// remove deletes a version, with the files and layers that no other version shares. The caller holds c.structure.
 func (c *Cache) remove(v *version) (err error) {
-	// The manifest goes first: without it, the next Open finishes the removal.
+	// Remove the manifest first, because the next Open finishes the removal of any version without one.
 	paths := []string{c.dir.manifest(v.digest), c.dir.version(v.digest)}
 	c.update(func() {
 		delete(c.versions, v.digest)

@@ -13,12 +13,12 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
 
-// file is one content, which any number of versions share.
+// file tracks the pieces of one distinct file content, which any number of versions can share.
 type file struct {
 	weights.File
 	id string
-	// disk is shared by writers of pieces, and exclusive while the file is scanned, renamed or
-	// removed. It is taken after Cache.structure and before Cache.mu.
+	// disk is held shared by writers of pieces, and exclusively while the file is scanned, renamed or removed. It is
+	// taken after Cache.structure and before Cache.mu.
 	disk sync.RWMutex
 
 	state         fileState
@@ -30,7 +30,7 @@ type file struct {
 type fileState uint8
 
 const (
-	unscanned fileState = iota // an earlier process may have left a part
+	unscanned fileState = iota // an earlier process may have left a partial file
 	partial
 	complete
 )
@@ -65,13 +65,13 @@ const bufferBytes = 256 << 10
 
 var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
 
-// copyPiece copies piece i and checks its hash. It blames errors of src on the source.
+// copyPiece copies piece i and checks its hash. Errors from src are reported as faults of the source.
 func (f *file) copyPiece(i int, dst io.Writer, src io.Reader) error {
 	buffer := buffers.Get().(*[bufferBytes]byte)
 	defer buffers.Put(buffer)
 	hash := sha256.New()
-	for _, left := f.Piece(i); left > 0; left -= bufferBytes {
-		chunk := buffer[:min(left, bufferBytes)]
+	for _, remaining := f.Piece(i); remaining > 0; remaining -= bufferBytes {
+		chunk := buffer[:min(remaining, bufferBytes)]
 		if _, err := io.ReadFull(src, chunk); err != nil {
 			return weights.SourceUnavailable.Errorf("read piece %d of %s: %v", i, f.Path, err)
 		}
@@ -86,10 +86,11 @@ func (f *file) copyPiece(i int, dst io.Writer, src io.Reader) error {
 	return nil
 }
 
-// maxGap ends a scan. Pieces are requested in order, so a longer run of bad ones was never written.
+// maxGap is the number of consecutive bad pieces after which a scan stops. Pieces are requested in order, so a gap
+// this long means that the rest was never written.
 const maxGap = 64
 
-// scan returns the pieces that are correct in the file at path. Its only error is that of ctx.
+// scan returns the indexes of the correct pieces in the file at path. It fails only if ctx ends.
 func (f *file) scan(ctx context.Context, path string) (good []int, err error) {
 	content, err := os.Open(path)
 	if err != nil {
@@ -142,7 +143,7 @@ func (c *Cache) seal(f *file) error {
 	if err != nil {
 		return err
 	}
-	// The data must be durable before the time that vouches for it.
+	// The data must be durable before the modification time marks it as verified.
 	if err := errors.Join(content.Sync(), content.Close()); err != nil {
 		c.update(func() { f.reset(partial) })
 		return err

@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// parallelLayers applies to each version, so that a small one does not wait for a large one.
+	// parallelLayers is how many layers are unpacked concurrently. It applies per version, so that a small version
+	// does not wait for a large one.
 	parallelLayers = 4
 	// A layer of up to maxFsyncs files is synced file by file, because syncfs also waits for unrelated data.
 	maxFsyncs      = 2000
@@ -34,7 +35,7 @@ type layer struct {
 	dir      string
 	bytes    int64
 	versions int
-	// busy is held while it is being unpacked, and consumed counts the bytes of file read for that.
+	// busy is held while the layer is being unpacked, and consumed counts the bytes of file that have been read so far.
 	busy     *semaphore.Weighted
 	consumed atomic.Int64
 }
@@ -44,7 +45,7 @@ func (l *layer) present() bool {
 	return err == nil
 }
 
-// indexLayers requires mu.
+// indexLayers adds a version's layers to the index. The caller holds c.mu.
 func (c *Cache) indexLayers(v *version) {
 	for _, f := range v.manifest.Layers() {
 		name := layerName(f)
@@ -62,8 +63,9 @@ func (v *version) missingLayers() []*layer {
 	return slices.DeleteFunc(slices.Clone(v.layers), (*layer).present)
 }
 
-// withdrawUsers tells the versions and leases of a layer that it is missing. The caller holds structure.
-func (c *Cache) withdrawUsers(l *layer) {
+// invalidateUsers marks the versions that use a missing layer as not ready, and notifies their leases. The caller
+// holds c.structure.
+func (c *Cache) invalidateUsers(l *layer) {
 	for _, v := range c.versions {
 		if slices.Contains(v.layers, l) {
 			c.update(func() { v.ready = false })
@@ -81,7 +83,8 @@ func (c *Cache) unpackAll(ctx context.Context, layers []*layer) error {
 	return group.Wait()
 }
 
-// unpack creates a layer's directory, or in its place a file that says why its content is invalid.
+// unpack creates a layer's directory. If the layer's content is invalid, it instead creates a file of that name which
+// holds the reason.
 func (c *Cache) unpack(ctx context.Context, l *layer) error {
 	if err := l.busy.Acquire(ctx, 1); err != nil {
 		return err
@@ -106,7 +109,7 @@ func (c *Cache) unpack(ctx context.Context, l *layer) error {
 	defer content.Close()
 	l.consumed.Store(0)
 	err = extract(progressReader{ctx, content, &l.consumed}, result, l.bytes)
-	if err != nil && !errors.Is(err, syscall.ENOSPC) && untar(strings.NewReader(""), result) != nil { // only the node can fail an empty archive
+	if err != nil && !errors.Is(err, syscall.ENOSPC) && untar(strings.NewReader(""), result) != nil { // if even an empty archive fails, the node is at fault
 		return weights.DiskError.Errorf("cannot unpack images, which requires a Nomad client that runs as root: %v", err)
 	}
 	if cause := err; cause != nil && causedByContent(cause, result) {
@@ -170,8 +173,9 @@ func syncTree(root string) error {
 	return group.Wait()
 }
 
-// retireLayer moves a layer to the returned path for deletion, so that a crash leaves no part of it in place.
-// It stays until a later Open if that fails, or if a lane leases it through a version that the cache has lost.
+// retireLayer moves a layer to the returned path for deletion, so that a crash cannot leave a partial layer in place.
+// The layer stays until a later Open if the move fails, or if a lane leases it through a version that is no longer in
+// the index.
 func (c *Cache) retireLayer(name string) (trash string) {
 	trash = c.dir.path(scratchDir, name)
 	if locked, err := lock(c.dir.layer(name), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {

@@ -28,7 +28,7 @@ func openAsRoot(t *testing.T, limit int64) *Cache {
 	return open(t, t.TempDir(), limit)
 }
 
-// tarOf fills each file with Size times "x".
+// tarOf returns an archive in which each file holds Size bytes of "x".
 func tarOf(t *testing.T, headers ...tar.Header) string {
 	var b strings.Builder
 	w := tar.NewWriter(&b)

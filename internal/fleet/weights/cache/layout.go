@@ -1,10 +1,10 @@
-// Package cache keeps verified versions on a node's disk, within a size limit.
+// Package cache keeps verified versions of weights and images on a node's disk, within a size limit.
 //
 //	partial/ID                    a file being downloaded
 //	files/ID                      a complete file, shared by versions
 //	layers/NAME                   an unpacked OCI layer, or a file that says why it is invalid
 //	layers/.scratch/              layers being unpacked or deleted
-//	versions/DIGEST               locked by the lanes that use it; its time is the last use
+//	versions/DIGEST               locked by the lanes that use it; its mtime is the last use
 //	versions/DIGEST/manifest
 //	versions/DIGEST/discards      grows whenever one of its files is discarded as damaged
 //	versions/DIGEST/data/PATH     hard links to files, which runners read
@@ -51,7 +51,8 @@ func (l layout) discards(digest string) string { return l.path(versionsDir, dige
 
 func (l layout) layer(name string) string { return l.path(layersDir, name) }
 
-// layerName includes the limit, because that decides whether the layer is valid.
+// layerName returns the directory name of a layer. It includes the size limit, because the limit decides whether the
+// layer is valid.
 func layerName(f weights.File) string {
 	return weights.Sum(fmt.Appendf(nil, "%s:%d", f.ID(), f.Unpacked))
 }
@@ -65,8 +66,8 @@ func (l layout) discardMark(digest string) int64 {
 	return info.Size()
 }
 
-// markDiscard tells the holders of leases. It writes no data, because the disk may be full.
-// A failure must not prevent the repair.
+// markDiscard signals to the version's leaseholders that a file was discarded. It writes no data, because the disk
+// may be full. It ignores errors, which must not prevent the repair.
 func (l layout) markDiscard(digest string) {
 	if f, err := os.OpenFile(l.discards(digest), os.O_CREATE|os.O_WRONLY, 0o600); err == nil {
 		_ = f.Truncate(l.discardMark(digest) + 1)
@@ -77,7 +78,7 @@ func (l layout) markDiscard(digest string) {
 // MakeDir creates an empty directory in which a cache can be opened later.
 func MakeDir(dir string) error { return makeDirs(dir, 0o711) }
 
-// create makes the directories. Runners can open only the versions whose digests they know.
+// create creates the cache's directories. Runners can open only the versions whose digests they know.
 func (l layout) create() error {
 	return errors.Join(makeDirs(l.path(versionsDir), 0o711), makeDirs(l.path(filesDir), 0o700), makeDirs(l.path(partialDir), 0o700),
 		makeDirs(l.path(layersDir), 0o700), makeDirs(l.path(scratchDir), 0o700))
@@ -100,7 +101,7 @@ func intact(path string, f weights.File) bool {
 	return err == nil && info.Mode().IsRegular() && info.Size() == f.Bytes && info.ModTime().Equal(verifiedTime)
 }
 
-// checkData is the definition of a ready version.
+// checkData returns nil if a version is ready: all of its files are intact, and all of its layers are unpacked.
 func (l layout) checkData(digest string, m *weights.Manifest) error {
 	for _, f := range m.Files {
 		if !intact(filepath.Join(l.data(digest), f.Path), f) {
@@ -131,7 +132,7 @@ func (l layout) readManifest(digest string) (*weights.Manifest, error) {
 	return weights.Decode(data)
 }
 
-// lock opens a file and takes a flock, which ends when the file is closed.
+// lock opens a file and takes a flock, which is released when the file is closed.
 func lock(path string, how int) (*os.File, error) {
 	f, err := os.Open(path)
 	if err != nil {

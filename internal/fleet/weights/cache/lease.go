@@ -55,10 +55,10 @@ func Acquire(dir, digest string) (*Lease, error) {
 	return lease, nil
 }
 
-// VersionsDir returns the directory below which the Dir of every lease on the cache in dir lies.
+// VersionsDir returns the directory that contains the Dir of every lease on the cache in dir.
 func VersionsDir(dir string) string { return layout(dir).path(versionsDir) }
 
-// Bytes is the size of the version's files.
+// Bytes returns the size of the version's files.
 func (l *Lease) Bytes() int64 { return l.manifest.Bytes() }
 
 // ErrBadLayer means that a layer's content cannot be unpacked. The node is not at fault.
@@ -93,7 +93,7 @@ func (l *Lease) CheckDiscards() error {
 	return nil
 }
 
-// Close ends the lease.
+// Close releases the lease.
 func (l *Lease) Close() error {
 	for _, f := range l.layerLocks {
 		f.Close()
@@ -102,5 +102,5 @@ func (l *Lease) Close() error {
 	return l.lock.Close()
 }
 
-// touch records a use. A failure only changes the order of eviction.
+// touch records a use. Errors are ignored, because they only change the order of eviction.
 func touch(path string) { _ = os.Chtimes(path, time.Time{}, time.Now()) }

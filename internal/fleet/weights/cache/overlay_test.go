@@ -21,7 +21,7 @@ type inode struct {
 	mode    fs.FileMode
 	uid     int
 	content string
-	links   int // of a regular file, within its layer
+	links   int // a regular file's link count within its layer
 }
 
 // change edits a directory at random, and returns the entries that record it.
@@ -110,7 +110,7 @@ func TestLayer_GeneratedStacksMatchTheModel(t *testing.T) {
 		}
 		lease := leaseImage(t, c, newImage(layers...))
 		lower := t.TempDir()
-		must(t, os.Chdir(t.TempDir())) // of this thread only; mount options are limited to a page
+		must(t, os.Chdir(t.TempDir())) // affects only this thread; shortens the paths, since mount options are limited to a page
 		for i := range layers {
 			must(t, os.Symlink(layerDir(t, lease, i), fmt.Sprint(i)))
 			lower = fmt.Sprint(i, ":", lower)

@@ -24,8 +24,8 @@ func (c *Cache) OpenManifest(ctx context.Context, digest string) (*os.File, erro
 	return os.Open(c.dir.manifest(digest))
 }
 
-// OpenRange opens a file of a version, waiting until the bytes first to last are verified or
-// ctx ends. The caller must read no others.
+// OpenRange opens a file of a version, waiting until the bytes from first to last are verified or ctx ends. The
+// caller must not read outside that range.
 func (c *Cache) OpenRange(ctx context.Context, digest, id string, first, last int64) (*os.File, error) {
 	var refused error
 	err := c.await(ctx, func() bool {
@@ -46,14 +46,14 @@ func (c *Cache) OpenRange(ctx context.Context, digest, id string, first, last in
 	if err := errors.Join(err, refused); err != nil {
 		return nil, err
 	}
-	// In this order, a rename between the two is harmless.
+	// Try the partial file first, so that a rename between the two attempts is harmless.
 	if content, err := os.Open(c.dir.partial(id)); err == nil {
 		return content, nil
 	}
 	return os.Open(c.dir.file(id))
 }
 
-// await returns once done, which is called with mu held, is true.
+// await blocks until done returns true or ctx ends. It calls done with mu held.
 func (c *Cache) await(ctx context.Context, done func() bool) error {
 	for {
 		c.mu.Lock()

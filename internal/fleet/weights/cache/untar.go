@@ -25,7 +25,7 @@ import (
 const (
 	nobodyID = 65534
 	paxXattr = "SCHILY.xattr."
-	// minFreeBytes tells a full disk from an inode that has no room for an attribute. Both give ENOSPC.
+	// minFreeBytes distinguishes a full disk from an inode that has no space for an extended attribute. Both cause ENOSPC.
 	minFreeBytes = 64 << 20
 )
 
@@ -65,7 +65,8 @@ func decompress(layer io.Reader) (io.ReadCloser, error) {
 	return io.NopCloser(r), nil
 }
 
-// sanitize writes a layer as a plain archive without devices, unmappable owners, and attributes that direct overlayfs.
+// sanitize rewrites a layer as an uncompressed archive. It drops devices and the attributes that control overlayfs,
+// and replaces owners that cannot be mapped.
 func sanitize(dst *bufio.Writer, layer io.Reader, limit int64) error {
 	stream, err := decompress(layer)
 	if err != nil {
@@ -76,7 +77,7 @@ func sanitize(dst *bufio.Writer, layer io.Reader, limit int64) error {
 	out := tar.NewWriter(dst)
 	devices := make(map[string]bool)
 	buffer := make([]byte, bufferBytes)
-	for room := limit; ; {
+	for remaining := limit; ; {
 		h, err := in.Next()
 		if err == io.EOF {
 			_, err = io.Copy(io.Discard, io.LimitReader(stream, bufferBytes)) // the checksum follows the padding
@@ -84,8 +85,8 @@ func sanitize(dst *bufio.Writer, layer io.Reader, limit int64) error {
 		} else if err != nil {
 			return err
 		}
-		room -= max(0, h.Size)
-		if room < 0 { // the import has also counted the inodes of this same content
+		remaining -= max(0, h.Size)
+		if remaining < 0 { // only file sizes are checked; the import has already counted this content's inodes
 			return fmt.Errorf("it unpacks to more than the %s that its manifest declares", weights.FormatBytes(limit))
 		}
 		switch kind := h.Typeflag; {

@@ -16,8 +16,8 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// Verify hashes a version again and discards what is damaged. The version is not ready
-// until a Download has published it again. A file that cannot be checked stays, and is an error.
+// Verify hashes a version again and discards its damaged files. The version is not ready until a Download has
+// published it again. If a file cannot be checked, Verify keeps it and returns an error.
 func (c *Cache) Verify(ctx context.Context, digest string) error {
 	v := read(c, func() *version { return c.versions[digest] })
 	if v == nil {
@@ -25,7 +25,7 @@ func (c *Cache) Verify(ctx context.Context, digest string) error {
 	}
 	c.update(func() { v.ready = false })
 	for _, f := range v.files {
-		if c.distrustPartial(f) {
+		if c.rescanPartial(f) {
 			continue
 		}
 		if err := c.rehash(ctx, f); err != nil && !errors.Is(err, ErrRestart) {
@@ -35,11 +35,12 @@ func (c *Cache) Verify(ctx context.Context, digest string) error {
 	return nil
 }
 
-// Scrub hashes every complete file, because a failing disk changes neither size nor time. It reads for a
-// tenth of the time. It reports each file that it discards, with ErrRestart, or cannot check. Intact versions stay ready throughout.
+// Scrub hashes every complete file, because a failing disk changes neither size nor modification time. It spends a
+// tenth of its time reading. It calls report with ErrRestart for each file that it discards, and with another error
+// for each file that it cannot check. Intact versions stay ready throughout.
 func (c *Cache) Scrub(ctx context.Context, report func(path string, err error)) {
 	for _, f := range read(c, func() []*file { return slices.Collect(maps.Values(c.files)) }) {
-		began := time.Now()
+		started := time.Now()
 		cached := func() bool { return c.files[f.id] == f }
 		if !read(c, func() bool { return f.state == complete }) {
 			continue
@@ -47,7 +48,7 @@ func (c *Cache) Scrub(ctx context.Context, report func(path string, err error)) 
 		if err := c.rehash(ctx, f); err != nil && ctx.Err() == nil && read(c, cached) {
 			report(f.Path, err)
 		}
-		if retry.Sleep(ctx, 9*time.Since(began)) != nil {
+		if retry.Sleep(ctx, 9*time.Since(started)) != nil {
 			return
 		}
 	}
@@ -71,14 +72,15 @@ func (f *file) differs(ctx context.Context, path string) (differs bool, err erro
 	return differs, ctx.Err()
 }
 
-// isDamage reports whether an error is about a file itself. File systems report corruption with the last two.
+// isDamage reports whether an error means that the file itself is missing or damaged. File systems report corruption
+// with EBADMSG and EUCLEAN.
 func isDamage(err error) bool {
 	errno, _ := errors.AsType[syscall.Errno](err)
 	return slices.Contains([]syscall.Errno{syscall.ENOENT, syscall.EISDIR, syscall.EIO, syscall.EBADMSG, syscall.EUCLEAN}, errno)
 }
 
-// rehash discards a complete file if it is damaged, and then returns ErrRestart.
-// That fails the runs that use the file, so it takes two bad reads, and an error such as EMFILE is not one.
+// rehash discards a complete file if it is damaged, and then returns ErrRestart. Discarding fails the runs that use
+// the file, so it requires two bad reads. An error such as EMFILE does not count as a bad read.
 func (c *Cache) rehash(ctx context.Context, f *file) error {
 	for range 2 {
 		if differs, err := f.differs(ctx, c.dir.file(f.id)); !differs && !isDamage(err) {
@@ -93,8 +95,8 @@ func (c *Cache) rehash(ctx context.Context, f *file) error {
 	return ErrRestart
 }
 
-// distrustPartial has the next Begin scan a file, and reports false if it is complete.
-func (c *Cache) distrustPartial(f *file) bool {
+// rescanPartial makes the next Begin scan an incomplete file again. It returns false if the file is complete.
+func (c *Cache) rescanPartial(f *file) bool {
 	f.disk.Lock()
 	defer f.disk.Unlock()
 	if f.state == complete {
@@ -104,7 +106,7 @@ func (c *Cache) distrustPartial(f *file) bool {
 	return true
 }
 
-// discard takes a damaged file out of every version. The caller holds structure.
+// discard removes a damaged file from every version. The caller holds c.structure.
 func (c *Cache) discard(f *file) {
 	f.disk.Lock()
 	defer f.disk.Unlock()
@@ -113,10 +115,10 @@ func (c *Cache) discard(f *file) {
 			continue
 		}
 		c.update(func() { v.ready = false })
-		c.dir.markDiscard(v.digest) // before a runner can miss the file
+		c.dir.markDiscard(v.digest) // mark first, before a runner can find the file missing
 		for _, entry := range v.manifest.Files {
 			if entry.Bytes == f.Bytes && entry.ID() == f.id {
-				_ = os.Remove(filepath.Join(c.dir.data(v.digest), entry.Path)) // Publish replaces what stays
+				_ = os.Remove(filepath.Join(c.dir.data(v.digest), entry.Path)) // if this fails, Publish replaces the file
 			}
 		}
 		c.dir.markDiscard(v.digest) // for leases acquired since the first mark

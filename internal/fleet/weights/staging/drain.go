@@ -11,24 +11,25 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// drainAfter is how long a gang waits for room in full caches before nodes are drained for it.
+// drainAfter is how long a gang waits for space in full caches before nodes are drained for it.
 const drainAfter = 10 * time.Minute
 
-// drain keeps other versions' gangs off some nodes until the versions can be evicted. Otherwise a
-// steady stream of them would keep the caches full forever.
+// drain keeps the gangs of other versions off some nodes, until those versions can be evicted. Otherwise a steady
+// stream of such gangs would keep the caches full forever.
 //
-// There is one at a time. It lasts for a quarter of its gang's wait so far, and so eventually outlasts any
-// run. If it fails, its gang and the nodes that are still full pause for three times as long.
+// Only one drain is active at a time. It lasts for a quarter of its gang's wait so far, and so eventually outlasts
+// any run. If it fails, its gang and the nodes that are still full back off for three times as long.
 type drain struct {
 	gang gang.ID
-	*pinned
+	*pinnedGang
 	// nodes is empty between drains.
-	nodes        []string
-	perNode      int
-	began, until time.Time
+	nodes          []string
+	perNode        int
+	started, until time.Time
 }
 
-// drainPause keeps a node from being drained, except for a gang that was queued earlier than the last one.
+// drainPause keeps a node from being drained until a time, except for a gang that was queued earlier than the last
+// drain's gang.
 type drainPause struct{ queued, until time.Time }
 
 // drainFor starts or continues a drain for a backlog's first gang. If untried nodes would suit
@@ -46,7 +47,7 @@ func (s *Stager) drainFor(now time.Time, b *scheduler.Backlog, r placement.Reque
 		if fits(untried, r, remote) {
 			copy(slots, untried)
 		} else if len(d.nodes) == 0 && !now.Before(g.nextDrain) {
-			*d = drain{gang: b.Gangs[0], pinned: g, nodes: s.nodesToDrain(g, r, slots), perNode: r.PerNode, began: now, until: now.Add(waited / 4)}
+			*d = drain{gang: b.Gangs[0], pinnedGang: g, nodes: s.nodesToDrain(g, r, slots), perNode: r.PerNode, started: now, until: now.Add(waited / 4)}
 		}
 	}
 	if d.gang != b.Gangs[0] || d.perNode != r.PerNode {
@@ -54,7 +55,7 @@ func (s *Stager) drainFor(now time.Time, b *scheduler.Backlog, r placement.Reque
 	}
 	for _, node := range d.nodes {
 		if !slices.ContainsFunc(slots, func(c slot) bool { return c.Node.ID == node }) {
-			d.gang = "" // the next survey ends it
+			d.gang = "" // the next survey ends the drain
 		}
 		for _, pin := range g.pins {
 			s.Want(now, node, pin)
@@ -66,8 +67,8 @@ func (s *Stager) cacheFull(node string, pins gang.Pins) bool {
 	return slices.ContainsFunc(pins, func(p gang.Pin) bool { return s.tree.CacheFull(node, p.Digest) })
 }
 
-// nodesToDrain chooses the nodes whose runs end first, among those that have the pins or lack only room for them.
-func (s *Stager) nodesToDrain(g *pinned, r placement.Request, slots []slot) (nodes []string) {
+// nodesToDrain chooses the nodes whose runs end first, among the nodes that have the pins or lack only the space for them.
+func (s *Stager) nodesToDrain(g *pinnedGang, r placement.Request, slots []slot) (nodes []string) {
 	var candidates []slot
 	for i, c := range slots {
 		if i+1 < len(slots) && slots[i+1].Node == c.Node {
@@ -88,8 +89,8 @@ func (s *Stager) nodesToDrain(g *pinned, r placement.Request, slots []slot) (nod
 	return nodes
 }
 
-// updateDrain withholds the drained nodes from other versions, or returns them. It exempts the versions
-// of gangs that are ahead or preempting.
+// updateDrain removes the drained nodes from the node sets of other versions, and restores them when the drain ends.
+// It exempts the versions of gangs that are ahead in the queue or are preempting.
 func (s *Stager) updateDrain(now time.Time, pending []gang.ID) {
 	maps.DeleteFunc(s.paused, func(_ string, p drainPause) bool { return !now.Before(p.until) })
 	d := &s.drain
@@ -112,7 +113,9 @@ func (s *Stager) updateDrain(now time.Time, pending []gang.ID) {
 		}
 	}
 	for _, digest := range slices.Sorted(maps.Keys(s.versions)) {
-		if v, withheld := s.versions[digest], active && !exempt[digest]; v.withheld != withheld {
+		v := s.versions[digest]
+		withheld := active && !exempt[digest]
+		if v.withheld != withheld {
 			v.withheld = withheld
 			for _, node := range d.nodes {
 				state, _ := s.tree.State(now, node, digest)
@@ -123,7 +126,7 @@ func (s *Stager) updateDrain(now time.Time, pending []gang.ID) {
 	if active {
 		return
 	}
-	next := now.Add(3 * now.Sub(d.began))
+	next := now.Add(3 * now.Sub(d.started))
 	for _, node := range full {
 		s.paused[node] = drainPause{d.queued, next}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// refuse has a node that holds the model fail its downloads for lack of room.
-func (f *fixture) refuse(node string) {
+// failWithCacheFull makes a node that holds the model fail its downloads for lack of cache space.
+func (f *fixture) failWithCacheFull(node string) {
 	copies := []weights.Copy{ready(model)}
 	for _, fetch := range f.orders[node].Fetches {
 		copies = append(copies, weights.Copy{Digest: fetch.Digest, State: weights.Failed, Fault: weights.Fault{Code: weights.CacheFull}})
@@ -19,27 +19,27 @@ func (f *fixture) refuse(node string) {
 	f.report(node, copies...)
 }
 
-func (f *fixture) pass(d time.Duration) {
+func (f *fixture) advance(d time.Duration) {
 	f.now = f.now.Add(d)
 	f.step()
 }
 
-func (f *fixture) drains(want ...string) {
+func (f *fixture) wantDrained(want ...string) {
 	f.Helper()
 	if got := f.stager.drain.nodes; !slices.Equal(got, want) {
 		f.Fatalf("draining %v, want %v", got, want)
 	}
 }
 
-// newStarved has a gang whose model node a has no room for.
+// newStarved returns a fixture with a gang whose model does not fit in the cache of node a.
 func newStarved(t *testing.T) *fixture {
-	f := newContest(t)
+	f := newContention(t)
 	f.enqueue("starved", "capped", "low", otherModel)
-	f.refuse("a")
+	f.failWithCacheFull("a")
 	return f
 }
 
-func TestDrain_EvictsOnlyForItsTurn(t *testing.T) {
+func TestDrain_EvictsOnlyWhenItIsTheGangsTurn(t *testing.T) {
 	for name, c := range map[string]struct {
 		running, tier string // tiers of the gang on node a, if any, and of the one that needs the model
 		state         gang.State
@@ -66,10 +66,10 @@ func TestDrain_EvictsOnlyForItsTurn(t *testing.T) {
 				f.stager.Report(f.now, "b", weights.Report{CapacityBytes: 1, Copies: []weights.Copy{ready(model)}})
 			}
 			f.enqueue("rival", "t", c.tier, model)
-			f.pass(drainAfter)
-			f.refuse("a")
-			f.pass(time.Minute)
-			f.drains("a")
+			f.advance(drainAfter)
+			f.failWithCacheFull("a")
+			f.advance(time.Minute)
+			f.wantDrained("a")
 			if f.keepsModel() != c.keeps {
 				t.Errorf("the model is kept: %t", !c.keeps)
 			}
@@ -84,10 +84,10 @@ func TestDrain_UntriedNodesDownload(t *testing.T) {
 		f.now = f.now.Add(drainAfter)
 		if draining != nil {
 			f.step()
-			f.refuse("a")
+			f.failWithCacheFull("a")
 		}
 		f.report("b", ready(model))
-		f.drains(draining...)
+		f.wantDrained(draining...)
 		f.downloading("b")
 	}
 }
@@ -100,11 +100,11 @@ func TestDrain_EndsWhenItCannotHelp(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newStarved(t)
-			f.pass(drainAfter)
-			f.drains("a")
+			f.advance(drainAfter)
+			f.wantDrained("a")
 			change(f)
 			f.step()
-			f.drains()
+			f.wantDrained()
 		})
 	}
 }
@@ -112,16 +112,16 @@ func TestDrain_EndsWhenItCannotHelp(t *testing.T) {
 func TestDrain_AFailurePausesOnlyItsGangAndNodes(t *testing.T) {
 	f := newStarved(t)
 	f.enqueue("next", "t", "low", image)
-	f.refuse("a")
-	f.pass(drainAfter)
-	f.refuse("a")
-	f.pass(drainAfter / 2)
-	f.drains()
-	f.refuse("a")
+	f.failWithCacheFull("a")
+	f.advance(drainAfter)
+	f.failWithCacheFull("a")
+	f.advance(drainAfter / 2)
+	f.wantDrained()
+	f.failWithCacheFull("a")
 	f.join("b")
 	f.report("b", ready(model))
-	f.refuse("b")
-	f.drains("b")
+	f.failWithCacheFull("b")
+	f.wantDrained("b")
 	if f.stager.drain.gang != "next" {
 		t.Errorf("draining for %s", f.stager.drain.gang)
 	}

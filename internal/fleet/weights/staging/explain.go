@@ -11,19 +11,19 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// maxProgressed bounds the gangs of one backlog whose watchers are told of progress.
+// maxProgressed is the maximum number of gangs per backlog whose watchers are notified of progress.
 const maxProgressed = 64
 
-// obstacle is what keeps downloads from helping a gang.
+// obstacle is the reason why downloads cannot help a gang to start.
 type obstacle int
 
 const (
 	noObstacle obstacle = iota
-	noCache             // too few of its nodes can store the files
-	notWeights          // it would wait even if every node had them
+	noCache             // too few suitable nodes can store the files
+	notWeights          // the gang would wait even if every node had the files
 )
 
-// Delays reports whether a gang, with this code from the engine, waits for its weights or its image.
+// Delays reports whether a gang is waiting for its weights or its image. code is the engine's reason for the wait.
 func (s *Stager) Delays(id gang.ID, code gang.Code) bool {
 	g := s.gangs[id]
 	return g != nil && g.obstacle != notWeights && code == gang.CodeConstraint
@@ -72,8 +72,9 @@ func (s *Stager) progress(pin gang.Pin, v *version) string {
 	if v.summary.Downloading == 1 {
 		nodes = "node"
 	}
+	// The progress shown is the mean over the nodes.
 	sum := v.summary
-	n := int64(v.summary.Downloading) // progress is the mean of the nodes
+	n := int64(v.summary.Downloading)
 	if sum.Unpacking == sum.Downloading {
 		return fmt.Sprintf("unpacking %s on %d %s: %s", pin, n, nodes, weights.FormatProgress(sum.UnpackBytes/n, sum.UnpackTotal/n))
 	}
@@ -81,18 +82,18 @@ func (s *Stager) progress(pin gang.Pin, v *version) string {
 	if sum.Unpacking > 0 {
 		text += fmt.Sprintf(", %d unpacking", sum.Unpacking)
 	}
-	if left := v.summary.Left.Round(time.Second); left > 0 && v.summary.Problem == "" {
-		text += fmt.Sprintf(", about %s left", left)
+	if remaining := v.summary.Left.Round(time.Second); remaining > 0 && v.summary.Problem == "" {
+		text += fmt.Sprintf(", about %s left", remaining)
 	}
 	return text
 }
 
-// milestone changes when watchers need a progress update.
+// milestone returns a value that changes when watchers need a progress update.
 func (v *version) milestone() [3]int64 {
 	return [3]int64{v.percent() / 10, min(1, v.summary.UnpackTotal), 10 * v.summary.UnpackBytes / max(1, v.summary.UnpackTotal)}
 }
 
-// percent is the progress of all downloads together.
+// percent returns the combined progress of all downloads of the version.
 func (v *version) percent() int64 {
 	return min(100, 100*v.summary.Bytes/max(1, v.pin.Bytes*int64(v.summary.Downloading)))
 }

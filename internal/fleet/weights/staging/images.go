@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// repository is equal for the tags of one image.
+// repository returns a name that is the same for all tags of one image.
 func repository(pin gang.Pin) string {
 	_, reference, _ := strings.Cut(pin.Name, ":")
 	if !pin.Private() {
@@ -20,8 +20,8 @@ func repository(pin gang.Pin) string {
 	return pin.Name
 }
 
-// rememberImage relates a new version to the other tags of its image, and forgets those that no node has.
-func (s *Stager) rememberImage(v *version) {
+// indexImageTag records a new version among the tags of its image, and drops the tags that no node has.
+func (s *Stager) indexImageTag(v *version) {
 	if !v.pin.Layered {
 		return
 	}

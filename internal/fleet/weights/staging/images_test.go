@@ -34,7 +34,7 @@ func TestImages_UnpackedSizeMustFit(t *testing.T) {
 	}
 }
 
-func TestImages_UnpackingIsNoStall(t *testing.T) {
+func TestImages_UnpackingIsNotAStall(t *testing.T) {
 	f := newFixture(t, 40<<30, "a", "b")
 	pin := tag(gang.TenantImagePrefix + "t:torch")
 	f.submit(pin)

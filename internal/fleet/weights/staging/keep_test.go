@@ -13,8 +13,8 @@ import (
 
 var otherModel = gang.Pin{Kind: gang.PinModel, Name: "other", Digest: strings.Repeat("c", 64), Bytes: 4 << 30}
 
-// newContest has two tiers, a tenant with a quota, and one node that has the model on disk.
-func newContest(t *testing.T) *fixture {
+// newContention returns a fixture with two tiers, a tenant with a quota, and one node that has the model on disk.
+func newContention(t *testing.T) *fixture {
 	f := newFixture(t, 6<<30)
 	f.engine = scheduler.New(scheduler.Config{
 		Tiers:   []scheduler.Tier{{Name: "high", Priority: 2, Preempts: []string{"low"}, Grace: time.Hour}, {Name: "low", Priority: 1}},
@@ -42,7 +42,7 @@ func (f *fixture) keepsModel() bool {
 }
 
 func TestAPreemptingGangKeepsItsWeights(t *testing.T) {
-	f := newContest(t)
+	f := newContention(t)
 	f.enqueue("victim", "t", "low")
 	f.step(scheduler.Began{ID: "victim", Attempt: 1})
 	f.enqueue("urgent", "t", "high", model)
@@ -57,7 +57,7 @@ func TestAPreemptingGangKeepsItsWeights(t *testing.T) {
 
 func TestAGangOverQuotaKeepsNoWeights(t *testing.T) {
 	for tenant, want := range map[string]bool{"capped": false, "t": true} {
-		f := newContest(t)
+		f := newContention(t)
 		f.enqueue("running", "capped", "high")
 		f.enqueue("next", tenant, "high", model)
 		f.enqueue("later", "t", "low", otherModel)
@@ -69,7 +69,7 @@ func TestAGangOverQuotaKeepsNoWeights(t *testing.T) {
 
 func TestAGangWithoutSuitableNodesKeepsNoWeights(t *testing.T) {
 	for _, everywhere := range []bool{true, false} {
-		f := newContest(t)
+		f := newContention(t)
 		if !everywhere {
 			f.join("without a cache")
 		}

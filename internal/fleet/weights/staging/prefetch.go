@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// versionsOnJoin bounds what a new node downloads before any gang is meant for it.
+// versionsOnJoin is the maximum number of versions that a new node prefetches before any gang needs them there.
 const versionsOnJoin = 3
 
 // Prefetch starts the downloads of a request. Its error is a *gang.RefusedError.
@@ -23,7 +23,7 @@ func (s *Stager) Prefetch(now time.Time, p weights.Prefetch) error {
 	if reason := s.tooLarge(now, pins); reason != "" {
 		return gang.Refuse("%s", reason)
 	}
-	nodes, err := s.named(p.Nodes, p.Pin)
+	nodes, err := s.resolveNodes(p.Nodes, p.Pin)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (s *Stager) Prefetch(now time.Time, p weights.Prefetch) error {
 	return nil
 }
 
-func (s *Stager) named(names []string, pin gang.Pin) (nodes []*cluster.Node, err error) {
+func (s *Stager) resolveNodes(names []string, pin gang.Pin) (nodes []*cluster.Node, err error) {
 	connected := make(map[string]*cluster.Node)
 	for _, n := range s.engine.Cluster().Nodes() {
 		if _, known := s.tree.Capacity(n.ID); known {
@@ -56,8 +56,8 @@ func (s *Stager) named(names []string, pin gang.Pin) (nodes []*cluster.Node, err
 	return nodes, nil
 }
 
-// prefetchTargets returns all schedulable nodes, or those to add so that count of them have
-// the pins. It prefers nodes with free GPUs.
+// prefetchTargets returns the nodes to add so that count nodes have the pins, preferring nodes with free GPUs. If
+// count is 0, it returns all schedulable nodes that lack the pins.
 func (s *Stager) prefetchTargets(now time.Time, pins gang.Pins, count int) (nodes []*cluster.Node) {
 	missing := count
 	for _, n := range s.engine.Cluster().Nodes() {
@@ -65,7 +65,7 @@ func (s *Stager) prefetchTargets(now time.Time, pins gang.Pins, count int) (node
 		case !n.Schedulable || s.Lacks(n.ID, pins[0]) != "":
 		case l <= arriving:
 			missing--
-		case l == remote || count == 0: // a node that cannot take the version reports why
+		case l == remote || count == 0: // a node that cannot store the version reports why
 			nodes = append(nodes, n)
 		}
 	}
@@ -76,8 +76,8 @@ func (s *Stager) prefetchTargets(now time.Time, pins gang.Pins, count int) (node
 	return nodes[:min(len(nodes), max(0, missing))]
 }
 
-// prefetchOnJoined gives new nodes the versions with the most GPUs running or queued, up to
-// half of their caches. It omits tenants' images, which go only to the nodes that run their gangs.
+// prefetchOnJoined starts downloads on new nodes. It picks the versions with the most GPUs running or queued, up to
+// half of a node's cache. It omits tenants' images, which go only to the nodes that run their gangs.
 func (s *Stager) prefetchOnJoined(now time.Time) {
 	if len(s.joined) == 0 {
 		return
@@ -88,10 +88,10 @@ func (s *Stager) prefetchOnJoined(now time.Time) {
 	popular = slices.DeleteFunc(popular, func(v *version) bool { return v.pin.Private() })
 	for _, node := range s.joined {
 		capacity, _ := s.tree.Capacity(node)
-		room := capacity / 2
+		budget := capacity / 2
 		for _, v := range popular[:min(len(popular), versionsOnJoin)] {
-			if v.gpus > 0 && v.pin.DiskBytes() <= room {
-				room -= v.pin.DiskBytes()
+			if v.gpus > 0 && v.pin.DiskBytes() <= budget {
+				budget -= v.pin.DiskBytes()
 				s.Want(now, node, v.pin)
 			}
 		}

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// minDownloadTime covers orders and reports, however small the version.
+	// minDownloadTime is the latency of orders and reports, which even the smallest download has.
 	minDownloadTime = time.Second
-	// maxDoublings bounds the backoff between rounds of downloads for one gang.
+	// maxDoublings limits the backoff between rounds of downloads for one gang.
 	maxDoublings = 6
 )
 
@@ -91,7 +91,7 @@ func (s *Stager) stage(now time.Time, b *scheduler.Backlog, out *Result) bool {
 	return !everywhere
 }
 
-// impossible says why no node will ever have the pins.
+// impossible returns the reason why no node will ever have the pins, or "".
 func (s *Stager) impossible(now time.Time, pins gang.Pins) string {
 	for _, pin := range pins {
 		if fault := s.versions[pin.Digest].summary.Invalid; fault.Code != "" {
@@ -155,10 +155,11 @@ func (s *Stager) stageSize(now time.Time, b *scheduler.Backlog, r placement.Requ
 	return noObstacle
 }
 
-// pricing estimates the time until a member runs, from GPU memory, from disk or after a download.
+// pricing estimates the time until a member runs on a node, which may have the version in GPU memory, have it on
+// disk, or need a download. That time is a slot's price.
 type pricing struct {
 	load time.Duration
-	// queue is the least wait on the nodes that have the files.
+	// queue is the minimum wait on the nodes that have the files.
 	queue time.Duration
 	// credit makes a download cheaper by the time that gangs have already waited for the
 	// version's nodes. Otherwise many short waits would never justify one.
@@ -167,10 +168,10 @@ type pricing struct {
 
 func (p pricing) of(s slot) time.Duration {
 	switch {
-	case s.stalled > 0: // as a new download that first stalls for as long again
+	case s.stalled > 0: // assume that it stalls for as long again, and then starts over
 		return s.stalled + max(s.FreeIn, s.download) + minDownloadTime + p.load
 	case s.locality == arriving:
-		return 0 // already paid for
+		return 0 // the download is a sunk cost
 	case s.locality == remote:
 		return max(s.FreeIn, s.download-p.credit) + minDownloadTime + p.load
 	case s.Warm:

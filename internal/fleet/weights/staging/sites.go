@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// slot is a vacancy with its price.
+// slot is a vacancy with its price, which is the estimated time until a member could run there.
 type slot struct {
 	scheduler.Vacancy
 	locality        locality
@@ -25,8 +25,8 @@ func fits(slots []slot, r placement.Request, worst locality) bool {
 	return len(gather(slots, r, r.Require, 1, func(s *slot) bool { return s.locality <= worst })) > 0
 }
 
-// cheapest chooses slots for up to so many gangs. Among choices that start the last gang
-// equally early it prefers narrow domains, as placement does.
+// cheapest chooses slots for up to the given number of gangs. Among choices that start the last gang equally early,
+// it prefers narrow domains, as placement does.
 func cheapest(slots []slot, r placement.Request, gangs int) (out []slot) {
 	slices.SortFunc(slots, func(a, b slot) int {
 		return cmp.Or(cmp.Compare(a.price, b.price), cmp.Compare(a.FreeIn, b.FreeIn), cmp.Compare(a.Node.Index(), b.Node.Index()))
@@ -60,8 +60,8 @@ func groupOf(n *cluster.Node, level int) group {
 	return group{n.Domain(level), n.Model}
 }
 
-// gather passes over the slots in order, and returns those that first complete so many gangs,
-// each on distinct nodes of one GPU model within one domain of a level.
+// gather scans the usable slots in order, and returns the first ones that complete up to the given number of gangs.
+// Each gang gets distinct nodes of one GPU model, within one domain of the given level.
 func gather(slots []slot, r placement.Request, level, gangs int, usable func(*slot) bool) (out []*slot) {
 	segments, members := make(map[group][]*slot), make(map[group][]*slot)
 	collected := make(map[*cluster.Node]bool)

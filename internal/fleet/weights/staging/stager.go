@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	// A survey of all pinned gangs runs every surveyInterval, or less often at surveyPerGang for each.
+	// A survey of all pinned gangs runs every surveyInterval. With many gangs, the interval grows to surveyPerGang per gang.
 	surveyInterval = time.Second
 	surveyPerGang  = 50 * time.Microsecond
-	// backlogsPerPlan bounds the work of one Plan.
+	// backlogsPerPlan limits the work of one Plan.
 	backlogsPerPlan = 2
 	// setLifetime is how long the node set of a version outlives its last gang.
 	setLifetime = 10 * time.Minute
@@ -38,23 +38,24 @@ type Engine interface {
 	Vacancies(*scheduler.Backlog, placement.Request, time.Time) []scheduler.Vacancy
 }
 
-// Stager is not safe for concurrent use.
+// Stager tracks the gangs that have pins and the versions that they use, and starts downloads for them. It is not
+// safe for concurrent use.
 type Stager struct {
-	// Lacks returns what a node lacks to use a version, or "". By default every node can.
+	// Lacks returns the feature that a node lacks to use a version, or "". By default every node can use every version.
 	Lacks func(node string, pin gang.Pin) string
 
 	engine Engine
 	tree   *tree.Planner
 	state  func(gang.ID) gang.State
 
-	gangs    map[gang.ID]*pinned
+	gangs    map[gang.ID]*pinnedGang
 	arrivals []gang.ID
 	versions map[string]*version
 	events   []scheduler.Event
 	// tags has the sizes of the layered images that gangs have used, by repository and digest.
 	tags map[string]map[string]int64
 
-	// backlogs are those of the last survey that have not been priced yet.
+	// backlogs are the last survey's backlogs that have not been priced yet.
 	backlogs             []*scheduler.Backlog
 	surveyed, nextSurvey time.Time
 	// joined are nodes that have connected with an empty cache since the last survey.
@@ -63,40 +64,40 @@ type Stager struct {
 	paused map[string]drainPause
 }
 
-// pinned is a gang that has not ended.
-type pinned struct {
+// pinnedGang is a gang that has pins, and has not ended.
+type pinnedGang struct {
 	pins gang.Pins
 	gpus int
-	// queued is when it last entered the queue.
+	// queued is when the gang last entered the queue.
 	queued time.Time
-	// Each round of downloads for it doubles the time until the next.
+	// Each round of downloads for the gang doubles the delay until nextRound.
 	rounds    int
 	nextRound time.Time
 	nextDrain time.Time
 	obstacle  obstacle
-	// unplaceable is set if no nodes would suit it, even with its weights.
+	// unplaceable is set if no nodes would suit the gang, even if they had its weights.
 	unplaceable bool
 }
 
-// version is one that gangs use. It has a node set in the engine.
+// version is a version that gangs use. It has a node set in the engine.
 type version struct {
 	pin      gang.Pin
 	lastUsed time.Time
-	tags     map[string]int64 // of its repository
+	tags     map[string]int64 // the repository's entry in Stager.tags
 	// launching, gpus and summary are as of the last survey.
 	launching []gang.ID
 	gpus      int
 	summary   tree.Summary
-	// waited sums the time that gangs have queued for its nodes since it was last given more.
+	// waited is the total time that gangs have queued for the version's nodes since downloads were last started.
 	waited time.Duration
-	// withheld is set while its node set lacks the nodes of the drain.
+	// withheld is set while the drained nodes are excluded from the version's node set.
 	withheld bool
 }
 
 // New returns a Stager that reads the engine but never changes it. state must return a
 // terminal state for a gang that it does not know.
 func New(engine Engine, settings weights.Settings, state func(gang.ID) gang.State) *Stager {
-	s := &Stager{engine: engine, state: state, gangs: make(map[gang.ID]*pinned), versions: make(map[string]*version)}
+	s := &Stager{engine: engine, state: state, gangs: make(map[gang.ID]*pinnedGang), versions: make(map[string]*version)}
 	s.tags = make(map[string]map[string]int64)
 	s.Lacks = func(string, gang.Pin) string { return "" }
 	s.paused = make(map[string]drainPause)
@@ -110,12 +111,13 @@ func New(engine Engine, settings weights.Settings, state func(gang.ID) gang.Stat
 // Tree returns the planner of the transfers. Send reports through the Stager.
 func (s *Stager) Tree() *tree.Planner { return s.tree }
 
-// Want is the Want of the tree, but skips a node that cannot use the version.
+// Want is like tree.Planner.Want, but skips a node that cannot use the version.
 func (s *Stager) Want(now time.Time, node string, pin gang.Pin) bool {
 	return s.Lacks(node, pin) == "" && s.tree.Want(now, node, pin.Digest, pin.Bytes)
 }
 
-// launchesOn protects a version until its lane holds it. Protecting it on every node would let a stream of launches defeat a drain.
+// launchesOn reports whether a gang that uses the version is launching on the node. That protects the version from
+// eviction until the lane holds a lease. Protecting it on every node would let a stream of launches defeat a drain.
 func (s *Stager) launchesOn(node, digest string) bool {
 	v := s.versions[digest]
 	return v != nil && slices.ContainsFunc(v.launching, func(id gang.ID) bool { return s.engine.Occupies(id, node) })
@@ -132,7 +134,7 @@ func (s *Stager) Track(now time.Time, id gang.ID, spec *gang.Spec) (sets []strin
 	if s.gangs[id] == nil {
 		s.arrivals = append(s.arrivals, id)
 	}
-	s.gangs[id] = &pinned{pins: spec.Pins, gpus: spec.GPUs, queued: now}
+	s.gangs[id] = &pinnedGang{pins: spec.Pins, gpus: spec.GPUs, queued: now}
 	for _, pin := range spec.Pins {
 		s.use(now, pin)
 		sets = append(sets, setName(pin.Digest))
@@ -151,7 +153,7 @@ func (s *Stager) use(now time.Time, pin gang.Pin) {
 		s.versions[pin.Digest] = &version{pin: pin}
 		s.events = append(s.events, set)
 		s.nextSurvey = now
-		s.rememberImage(s.versions[pin.Digest])
+		s.indexImageTag(s.versions[pin.Digest])
 	}
 	s.versions[pin.Digest].lastUsed = now
 }
@@ -166,8 +168,8 @@ func (s *Stager) readyChanged(node, digest string, ready bool) {
 	}
 }
 
-// Events returns the changes to node sets since the last call. The engine must take them
-// before it decides.
+// Events returns the changes to node sets since the last call. The caller must apply them to the engine before it
+// next schedules.
 func (s *Stager) Events() []scheduler.Event {
 	events := s.events
 	s.events = nil
@@ -192,7 +194,7 @@ type Failure struct {
 	Reason string
 }
 
-// Result is what the caller of Plan must carry out.
+// Result holds the actions that the caller of Plan must execute.
 type Result struct {
 	Orders []tree.Dispatch
 	Failed []Failure
@@ -200,7 +202,7 @@ type Result struct {
 	Progressed []gang.ID
 }
 
-// Plan starts the downloads that are worth their time. Call it about ten times a second.
+// Plan starts the downloads that are expected to let gangs start sooner. Call it about ten times a second.
 func (s *Stager) Plan(now time.Time) (out Result) {
 	if len(s.backlogs) == 0 && !now.Before(s.nextSurvey) {
 		s.survey(now, &out)
@@ -240,8 +242,8 @@ func (s *Stager) survey(now time.Time, out *Result) {
 	s.nextSurvey = now.Add(max(surveyInterval, time.Duration(len(s.gangs))*surveyPerGang))
 }
 
-// countGangs forgets the gangs that have ended. It returns the pending ones, and the versions
-// of those that are preempting.
+// countGangs drops the gangs that have ended, and counts the rest. It returns the queued gangs, and the versions of
+// the gangs that are preempting.
 func (s *Stager) countGangs(now time.Time) (pending []gang.ID, preempting []string) {
 	for _, v := range s.versions {
 		v.gpus = 0
@@ -272,7 +274,8 @@ func (s *Stager) countGangs(now time.Time) (pending []gang.ID, preempting []stri
 	return pending, preempting
 }
 
-// summarize forgets unused versions, and returns those whose description has changed noticeably.
+// summarize drops unused versions, and updates the summaries of the rest. It returns the versions whose description
+// has changed noticeably.
 func (s *Stager) summarize(now time.Time) map[string]bool {
 	changed := make(map[string]bool)
 	for _, digest := range slices.Sorted(maps.Keys(s.versions)) {

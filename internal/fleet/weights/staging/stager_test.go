@@ -140,7 +140,7 @@ func TestFullDisksAreSkippedAndRetried(t *testing.T) {
 	f.downloading("a")
 }
 
-func TestAStalledDownloadDoesNotHoldAGang(t *testing.T) {
+func TestAStalledDownloadDoesNotBlockAGang(t *testing.T) {
 	f := newFixture(t, 10<<30, "a", "b", "c")
 	f.submit(model)
 	progress := weights.Copy{Digest: model.Digest, State: weights.Downloading}
@@ -182,7 +182,7 @@ func TestANodeWithoutACacheGetsNoPinnedGang(t *testing.T) {
 	f.waitsWith("too few nodes can store wan@aaaaaaaaaaaa (4.0 GiB); increase their weights_max_mib")
 }
 
-func TestANewNodePrefetchesWhatIsInUse(t *testing.T) {
+func TestANewNodePrefetchesVersionsInUse(t *testing.T) {
 	f := newFixture(t, 10<<30, "a", "idle")
 	f.report("a", ready(model))
 	f.submit(model)

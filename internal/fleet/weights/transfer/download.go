@@ -18,14 +18,14 @@ const (
 	// A failed source is retried with this backoff until the leader assigns another.
 	retryFirst = time.Second
 	retryLimit = 15 * time.Second
-	// notYetPause keeps a peer that answers 503 at once from being flooded.
+	// notYetPause avoids flooding a peer that responds with 503 immediately.
 	notYetPause = 50 * time.Millisecond
 )
 
 // errNoSource means that data is missing and the leader has assigned no source yet.
 var errNoSource = errors.New("no source is assigned")
 
-// download follows the leader's assignments for one version.
+// download executes the leader's assignments for one version.
 type download struct {
 	node   *Node
 	digest string
@@ -36,7 +36,7 @@ type download struct {
 	mu        sync.Mutex
 	order     weights.Order
 	fetch     weights.Fetch
-	interrupt context.CancelFunc // ends the work on the current assignment
+	interrupt context.CancelFunc // cancels the work on the current assignment
 	verified  uint64
 	received  int64
 	fault     weights.Fault
@@ -50,7 +50,7 @@ func (d *download) assign(o weights.Order, f weights.Fetch) {
 		return
 	}
 	if f.Verify == 0 {
-		f.Verify = d.fetch.Verify // a new leader does not know of it
+		f.Verify = d.fetch.Verify // a new leader does not know about the pending verification
 	}
 	d.order = o
 	d.fetch = f
@@ -58,7 +58,8 @@ func (d *download) assign(o weights.Order, f weights.Fetch) {
 	d.interrupt()
 }
 
-// status leaves the progress to the cache, and also the state unless it overrides that.
+// status returns the download's part of a report. The caller fills in the progress from the cache, and also the state
+// if it is empty.
 func (d *download) status() weights.Copy {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -83,14 +84,15 @@ func (d *download) run(ctx context.Context) {
 		fetch := d.fetch
 		d.interrupt = interrupt
 		d.mu.Unlock()
-		d.follow(ctx, assigned, order, fetch)
+		d.runAssignment(ctx, assigned, order, fetch)
 		d.node.wake()
 		<-assigned.Done()
 	}
 }
 
-// follow works on one assignment. Work on the disk uses ctx, so that a change of source does not repeat it.
-func (d *download) follow(ctx, assigned context.Context, o weights.Order, f weights.Fetch) {
+// runAssignment works on one assignment until it completes or the context assigned ends. Disk work uses ctx instead,
+// so that a change of source does not repeat it.
+func (d *download) runAssignment(ctx, assigned context.Context, o weights.Order, f weights.Fetch) {
 	for delays := retry.Exponential(retryFirst, retryLimit); ; {
 		err := d.attempt(ctx, assigned, o, f)
 		if errors.Is(err, cache.ErrRestart) {
@@ -119,7 +121,7 @@ func (d *download) follow(ctx, assigned context.Context, o weights.Order, f weig
 	}
 }
 
-// setFault has no effect once the assignment is replaced.
+// setFault records a fault, unless the assignment has been replaced.
 func (d *download) setFault(assigned context.Context, f weights.Fault) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -229,11 +231,11 @@ func (d *download) pieces(assigned context.Context, from source) error {
 	return errors.Join(group.Wait(), assigned.Err())
 }
 
-// get passes a response to consume. It asks again for as long as a peer waits for the data;
-// the leader sees the whole tree, and decides when that is too long.
+// get passes a response body to consume. It retries for as long as the peer is itself waiting for the data. The
+// leader sees the whole tree, and decides when that takes too long.
 func (d *download) get(ctx context.Context, open opener, consume func(io.Reader) error) error {
 	for {
-		content, err := openBody(ctx, d.node.silence, d.node.receiving, d.count, open)
+		content, err := openBody(ctx, d.node.silenceTimeout, d.node.receiving, d.count, open)
 		if errors.Is(err, errNotYet) && retry.Sleep(ctx, notYetPause) == nil {
 			continue
 		}

@@ -116,7 +116,7 @@ func (f *fleet) fetch(digest string, nodes ...string) {
 	f.until(digest, func(s weights.NodeStatus) bool { return s.State == weights.Ready })
 }
 
-// path is where a runner would find the file.
+// path returns the path at which a runner would find the file.
 func (f *fleet) path(id, digest string, file weights.File) string {
 	f.Helper()
 	lease, err := cache.Acquire(f.nodes[id].cfg.Dir, digest)

@@ -30,7 +30,7 @@ import (
 
 const (
 	progressInterval = time.Second
-	// silenceTimeout ends a request to a source that sends nothing.
+	// silenceTimeout is how long a source may send nothing before its request is canceled.
 	silenceTimeout = 20 * time.Second
 	// The cache is first scrubbed soon after the start, which may follow a crash.
 	firstScrub, scrubInterval = time.Minute, 24 * time.Hour
@@ -38,13 +38,13 @@ const (
 
 // Config describes a node.
 type Config struct {
-	// Dir and LimitBytes are those of cache.Open.
+	// Dir and LimitBytes are passed to cache.Open.
 	Dir        string
 	LimitBytes int64
 	// Reserve returns how many bytes of the file system the cache leaves free. It is optional.
 	Reserve func() int64
-	// Host returns where peers reach the node. It is called when there is something to serve,
-	// and again after an error. A Port of 0 selects a free one of Ports.
+	// Host returns the address at which peers reach the node. It is called when there is something to serve, and
+	// again after an error. If Port is 0, a free port is selected from Ports.
 	Host  func(context.Context) (string, error)
 	Port  int
 	Ports portrange.Range
@@ -53,12 +53,12 @@ type Config struct {
 	Log hclog.Logger
 }
 
-// Node creates no directory and opens no port until it needs them. Report, Changed and Order
-// never wait for the disk, so they are safe to call between heartbeats.
+// Node runs a node's downloads and its peer server. It creates no directory and opens no port until it needs them.
+// Report, Changed and Order never wait for the disk, so they are safe to call between heartbeats.
 type Node struct {
 	cfg                Config
 	secret             string
-	silence            time.Duration
+	silenceTimeout     time.Duration
 	sending, receiving *throttle
 
 	report          atomic.Pointer[weights.Report]
@@ -66,7 +66,7 @@ type Node struct {
 	changed, wakeUp chan struct{}
 	// needServer is signaled once the cache is open and peers may read it.
 	needServer chan struct{}
-	// downloads belongs to Run.
+	// downloads is used only by Run's goroutine.
 	downloads map[string]*download
 
 	mu                   sync.Mutex
@@ -78,7 +78,7 @@ type Node struct {
 // New returns a Node that does nothing until Run.
 func New(cfg Config) *Node {
 	return &Node{
-		cfg: cfg, secret: rand.Text(), silence: silenceTimeout, sending: newThrottle(), receiving: newThrottle(),
+		cfg: cfg, secret: rand.Text(), silenceTimeout: silenceTimeout, sending: newThrottle(), receiving: newThrottle(),
 		changed: make(chan struct{}, 1), wakeUp: make(chan struct{}, 1), needServer: make(chan struct{}, 1),
 		downloads: make(map[string]*download),
 	}
@@ -87,7 +87,7 @@ func New(cfg Config) *Node {
 // Report returns the latest state, or nil while the cache is being opened.
 func (n *Node) Report() *weights.Report { return n.report.Load() }
 
-// Changed signals a new Report.
+// Changed returns a channel that is signaled when there is a new Report.
 func (n *Node) Changed() <-chan struct{} { return n.changed }
 
 // Order replaces the node's order.
@@ -133,7 +133,7 @@ func (n *Node) scrub(ctx context.Context) {
 
 func (n *Node) wake() { mailbox.Notify(n.wakeUp) }
 
-// Run returns when ctx has ended and all transfers have stopped.
+// Run executes orders until ctx ends, and returns once all transfers have stopped.
 func (n *Node) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer n.close()
@@ -305,7 +305,7 @@ func (n *Node) listen(ctx context.Context) error {
 		ReadHeaderTimeout: silenceTimeout, WriteTimeout: time.Minute, IdleTimeout: time.Minute, MaxHeaderBytes: 8 << 10,
 		ErrorLog: n.cfg.Log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 	}
-	go n.server.Serve(listener) // until close
+	go n.server.Serve(listener) // returns when the Node closes the server
 	return nil
 }
 

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// arrivalWait is how long a request waits for data that the node is still downloading.
-	// After that the answer is 503, which tells a waiting peer from a dead one.
+	// arrivalWait is how long a request waits for data that the node is still downloading. After that the response is
+	// 503, which lets the client distinguish a waiting peer from a dead one.
 	arrivalWait = 2 * time.Second
-	// maxConnections bounds those of the peer server, half of them from one address.
+	// maxConnections limits the connections of the peer server. One address may have half of them.
 	maxConnections = 512
 	rangeFormat    = "bytes=%d-%d"
 )
@@ -76,7 +76,7 @@ func (s *server) manifest(arrival context.Context, w http.ResponseWriter, r *htt
 	return nil
 }
 
-// file does not use http.ServeContent, which may answer with more than the verified range.
+// file serves one range of a file. It does not use http.ServeContent, which may respond with more than the verified range.
 func (s *server) file(arrival context.Context, w http.ResponseWriter, r *http.Request) error {
 	var first, last int64
 	header := r.Header.Get("Range")
@@ -99,7 +99,7 @@ func (s *server) file(arrival context.Context, w http.ResponseWriter, r *http.Re
 	return nil
 }
 
-// send copies up to so many bytes. The peer notices a failure by the length or the hash.
+// send copies up to the given number of bytes. The peer detects a failure from the length or the hash.
 func (s *server) send(w http.ResponseWriter, r *http.Request, content *os.File, bytes int64) {
 	control := http.NewResponseController(w)
 	for ; bytes > 0; bytes -= chunkBytes {

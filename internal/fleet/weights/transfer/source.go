@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// Parallel requests of one download. An object store needs more, because each is slower.
+	// The number of parallel requests of one download. An object store needs more, because each request is slower.
 	peerRequests   = 4
 	originRequests = 16
-	// signatureLifetime is that of a URL that passes through a proxy.
+	// signatureLifetime is the lifetime of a presigned URL that is sent through a proxy.
 	signatureLifetime = 15 * time.Minute
 )
 
@@ -126,7 +126,9 @@ func (s *originSource) get(ctx context.Context, key, byteRange string) (content 
 	if err != nil {
 		return nil, err
 	}
-	if m, u := s.mirror, request.URL; m != nil { // the Host header stays the origin's, because it is signed
+	if m := s.mirror; m != nil {
+		// The Host header stays the origin's, because it is signed.
+		u := request.URL
 		u.Scheme = m.Scheme
 		u.User = m.User
 		u.Host = m.Host

@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// chunkBytes is the most that is sent or received between two looks at the cap.
+	// chunkBytes is the most that is sent or received between two checks of the bandwidth cap.
 	chunkBytes = 256 << 10
-	// burstTime at the cap may pass at once, which makes up for imprecise timers.
+	// burstTime sets the limiter's burst size, as a duration at the capped rate. Bursts make up for imprecise timers.
 	burstTime = 20 * time.Millisecond
 )
 
@@ -33,22 +33,22 @@ func (t *throttle) set(bytesPerSecond int64) {
 
 func (t *throttle) wait(ctx context.Context, bytes int) error { return t.limiter.WaitN(ctx, bytes) }
 
-// body is a response that is read within the cap, and cancelled if its source goes silent.
+// body is a response body that is read within the bandwidth cap, and canceled if its source stops sending.
 type body struct {
 	io.ReadCloser
-	ctx     context.Context
-	cancel  context.CancelCauseFunc
-	silence *time.Timer
-	timeout time.Duration
-	limit   *throttle
-	count   func(bytes int)
+	ctx          context.Context
+	cancel       context.CancelCauseFunc
+	silenceTimer *time.Timer
+	timeout      time.Duration
+	limit        *throttle
+	count        func(bytes int)
 }
 
 func openBody(ctx context.Context, timeout time.Duration, limit *throttle, count func(int), open opener) (*body, error) {
 	b := &body{timeout: timeout, limit: limit, count: count}
 	b.ctx, b.cancel = context.WithCancelCause(ctx)
-	b.silence = time.AfterFunc(timeout, func() { b.cancel(fmt.Errorf("no data for %s", timeout)) })
-	defer b.silence.Stop()
+	b.silenceTimer = time.AfterFunc(timeout, func() { b.cancel(fmt.Errorf("no data for %s", timeout)) })
+	defer b.silenceTimer.Stop()
 	var err error
 	b.ReadCloser, err = open(b.ctx)
 	if err != nil {
@@ -59,9 +59,9 @@ func openBody(ctx context.Context, timeout time.Duration, limit *throttle, count
 }
 
 func (b *body) Read(p []byte) (int, error) {
-	b.silence.Reset(b.timeout)
+	b.silenceTimer.Reset(b.timeout)
 	n, err := b.ReadCloser.Read(p[:min(len(p), chunkBytes)])
-	b.silence.Stop()
+	b.silenceTimer.Stop()
 	b.count(n)
 	if b.limit.wait(b.ctx, n) != nil {
 		err = context.Cause(b.ctx)

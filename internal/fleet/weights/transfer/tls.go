@@ -13,8 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
 
-// serverTLS makes a self-signed certificate for this process. Peers learn its fingerprint
-// over the link, so nodes need no server certificates from the operator.
+// serverTLS creates a self-signed certificate for this process. Peers learn its fingerprint over the link, so nodes
+// need no server certificates from the operator.
 func serverTLS() (config *tls.Config, fingerprint string, err error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -70,7 +70,7 @@ func TestADeadPeerIsReplaced(t *testing.T) {
 	stop := f.start("a", t.TempDir())
 	digest, file := f.push("model", 1000)
 	f.fetch(digest, "a")
-	stop() // unknown to the planner
+	stop() // the planner is not notified
 	f.fetch(digest, "b")
 	f.checkContent(digest, file)
 }
@@ -110,11 +110,11 @@ func TestTheCapDelaysTransfers(t *testing.T) {
 	f := newFleet(t, "file://"+t.TempDir(), weights.Settings{BandwidthMbit: 16}, "a", "b", "c")
 	digest, _ := f.push("model", 1e6+chunkBytes)
 	for _, nodes := range [][]string{{"a"}, {"b", "c"}} { // a receives one copy, then sends two
-		began := time.Now()
+		started := time.Now()
 		least := time.Duration(len(nodes)) * 450 * time.Millisecond
 		f.fetch(digest, nodes...)
-		if time.Since(began) < least {
-			t.Errorf("%v took %s, but the cap requires %s", nodes, time.Since(began), least)
+		if time.Since(started) < least {
+			t.Errorf("%v took %s, but the cap requires %s", nodes, time.Since(started), least)
 		}
 	}
 }

@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// maxAssignments bounds the work of one Plan.
+	// maxAssignments limits the work of one Plan.
 	maxAssignments = 128
-	// lagShare is the fraction of a version, as its inverse, by which a source may trail its
-	// child and still count as level: reports are up to a second old.
-	lagShare = 10
+	// A source may trail its child by 1/lagDivisor of a version and still count as level with it, because reports are
+	// up to a second old.
+	lagDivisor = 10
 	// listenTime is how long a node may take to start its peer server.
 	listenTime = 15 * time.Second
 )
 
-// assign finds sources for at most budget replicas, and returns for how many.
+// assign finds sources for at most budget replicas, and returns how many it assigned.
 func (p *Planner) assign(now time.Time, v *version, budget int) (assigned int) {
 	if now.Before(v.settled) {
 		return 0
@@ -50,12 +50,12 @@ func (p *Planner) assign(now time.Time, v *version, budget int) (assigned int) {
 	return assigned
 }
 
-// repair reacts to nodes that have come or gone since the last Plan.
+// repair adjusts the tree for nodes that have joined or left since the last Plan.
 func (p *Planner) repair(now time.Time, v *version) {
 	if !v.planned {
 		p.cutDeadEdges(v)
 	}
-	if v.lostRoot { // it may only have missed a heartbeat
+	if v.lostRoot { // the root may only have missed a heartbeat
 		v.origin.retry = now.Add(settleTime)
 	}
 	if v.regained {
@@ -68,12 +68,12 @@ func (p *Planner) repair(now time.Time, v *version) {
 	v.regained = false
 }
 
-// starting reports whether the replica should wait until it can serve: the tree would end at it.
+// starting reports whether the replica should wait for its peer server to start. Without that server it could have no children.
 func (r *replica) starting(now time.Time) bool {
 	return r.host.report.Address == "" && now.Sub(r.since) < listenTime
 }
 
-// choose returns "" if the replica must wait.
+// choose returns the source for a replica, or "" if the replica must wait.
 func (p *Planner) choose(f *forest, r *replica) string {
 	if p.settings.Proxied() {
 		return weights.Origin
@@ -89,7 +89,7 @@ func (p *Planner) choose(f *forest, r *replica) string {
 	return weights.Origin
 }
 
-// waitingReplicas lists those without a source. The first is the best to read the origin.
+// waitingReplicas returns the replicas that need a source, with the best candidate to read the origin first.
 func waitingReplicas(now time.Time, v *version) []*replica {
 	var out []*replica
 	for _, r := range v.downloading {
@@ -126,8 +126,8 @@ func (p *Planner) cutDeadEdges(v *version) {
 	}
 }
 
-// forest holds the replicas to which data flows from a complete copy or the origin. Only
-// they become sources, which rules out cycles.
+// forest holds the replicas to which data flows from a complete copy or the origin. Only these replicas can become
+// sources, which rules out cycles.
 type forest struct {
 	now    time.Time
 	fanout int
@@ -175,7 +175,7 @@ func (f *forest) nearest(r *replica) (best *replica) {
 	var least [6]int
 	for _, peer := range f.open {
 		hops := distance(peer.host.Domains, r.host.Domains)
-		cost := [6]int{btoi(f.now.Before(peer.slowUntil)), btoi(peer.bytes+r.version.total/lagShare < r.bytes), hops}
+		cost := [6]int{btoi(f.now.Before(peer.slowUntil)), btoi(peer.bytes+r.version.total/lagDivisor < r.bytes), hops}
 		if best != nil && slices.Compare(cost[:3], least[:3]) > 0 {
 			continue
 		}

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// A peer gets no new children for so long after a child found it unavailable, corrupt or slow.
+	// How long a peer gets no new children after a child has found it unavailable, corrupt or slow.
 	unavailableBan = 30 * time.Second
 	corruptBan     = 10 * time.Minute
 	slowPenalty    = time.Minute
-	// maxBlames bounds the peers that a node may blame in a row. After that it is the more likely cause.
+	// maxBlames is how many peers in a row a node may report as failed. After that, the node itself is the more likely cause.
 	maxBlames = 3
 
 	// A transfer is slow if, over rateWindow, it runs slowFactor times below the expected
@@ -25,34 +25,35 @@ const (
 
 	// stallTime is how long a download may go without progress before others are preferred.
 	stallTime = time.Minute
-	// unpackStallTime replaces it during unpacking, where syncing a large layer shows no progress.
+	// unpackStallTime replaces stallTime during unpacking, because syncing a large layer shows no progress.
 	unpackStallTime = 10 * time.Minute
 
-	// originPause separates attempts to read a failing origin, and originPatience ends them.
-	originPause    = 2 * time.Second
-	originPatience = 10 * time.Minute
+	// originPause is the delay between attempts to read a failing origin. After originTimeout, the downloads fail.
+	originPause   = 2 * time.Second
+	originTimeout = 10 * time.Minute
 )
 
-// health is what a replica's transfers have shown.
+// health holds the observations of a replica's transfers.
 type health struct {
-	// received is its last Copy.Received, and receivedBefore the part that this Planner did not time.
+	// received is the last reported Copy.Received, and receivedBefore is the part of it that this Planner did not time.
 	received, receivedBefore int64
 	sample                   sample
-	rate                     float64 // over the last rateWindow
-	// It serves nobody new until bannedUntil, and only as a last resort until slowUntil.
+	rate                     float64 // bytes per second, over the last rateWindow
+	// The replica gets no new children until bannedUntil, and gets them only as a last resort until slowUntil.
 	bannedUntil, slowUntil time.Time
-	// blames counts the peers that failed it since its last progress, and slowMoves those left as slow.
+	// blames counts the sources that have failed since the replica's last progress, and slowMoves counts the sources
+	// that were replaced as slow.
 	blames, slowMoves int
 	slowSource        string
 	originFailed      time.Time
-	// progressed is when it last verified data, or waited for an origin slot.
+	// progressed is when the replica last verified data, or waited for an origin slot.
 	progressed time.Time
-	// silentSince is when it began to ignore data that its source has. hungAt is when it lost
-	// its source for that. Any activity clears both.
+	// silentSince is when the replica stopped fetching data that its source has. hungAt is when it was detached from
+	// its source for that reason. Any activity clears both.
 	silentSince, hungAt time.Time
 }
 
-// sample begins a rateWindow.
+// sample holds the counters at the start of a rateWindow.
 type sample struct {
 	at                    time.Time
 	received, sourceBytes int64
@@ -83,12 +84,12 @@ func (p *Planner) checkHealth(now time.Time, r *replica, c weights.Copy) {
 	case r.farAhead(r.parent()):
 		p.setSource(r, "")
 	case p.slow(now, r) && !p.settings.Proxied():
-		p.leaveSlowSource(now, r)
+		p.replaceSlowSource(now, r)
 	}
 }
 
-// noteActivity must precede any other use of a report.
-func (r *replica) noteActivity(now time.Time, c weights.Copy) {
+// recordActivity updates the replica's activity times from a report. It must be called before the report's counters are stored.
+func (r *replica) recordActivity(now time.Time, c weights.Copy) {
 	if c.Bytes > r.bytes || c.UnpackBytes > r.unpackBytes {
 		r.progressed = now
 	}
@@ -131,7 +132,7 @@ func (p *Planner) detachHung(now time.Time, v *version) {
 	}
 }
 
-// originFailed lets another node try, because the fault may be this node's own.
+// originFailed handles a failed read of the origin. It lets another node try, because the fault may be specific to this node.
 func (p *Planner) originFailed(now time.Time, r *replica, f weights.Fault) {
 	v := r.version
 	if v.origin.since.IsZero() {
@@ -141,7 +142,7 @@ func (p *Planner) originFailed(now time.Time, r *replica, f weights.Fault) {
 	v.origin.fault = f
 	v.origin.retry = now.Add(originPause)
 	switch {
-	case now.Sub(v.origin.since) > originPatience:
+	case now.Sub(v.origin.since) > originTimeout:
 		v.origin = originHealth{}
 		p.failAll(now, v, f)
 	case !p.settings.Proxied():
@@ -171,7 +172,8 @@ func (p *Planner) peerFailed(now time.Time, r *replica, f weights.Fault) {
 	}
 }
 
-// slow measures a download. One that only waits for its source to receive data is not slow.
+// slow measures a download's rate, and reports whether it is slow. A download that only waits for its source to
+// receive data is not slow.
 func (p *Planner) slow(now time.Time, r *replica) bool {
 	v := r.version
 	before := r.sample
@@ -195,8 +197,8 @@ func (p *Planner) slow(now time.Time, r *replica) bool {
 	return r.bytes < before.sourceBytes && rate < expected/slowFactor && float64(v.total-r.bytes) > rate*tolerableTime.Seconds()
 }
 
-// leaveSlowSource routes around both ends of a slow transfer, since either may be the cause.
-func (p *Planner) leaveSlowSource(now time.Time, r *replica) {
+// replaceSlowSource routes around both ends of a slow transfer, since either may be the cause.
+func (p *Planner) replaceSlowSource(now time.Time, r *replica) {
 	r.slowUntil = now.Add(slowPenalty)
 	if r.slowMoves >= maxBlames {
 		return
@@ -209,7 +211,7 @@ func (p *Planner) leaveSlowSource(now time.Time, r *replica) {
 		}
 	} else {
 		if len(r.children()) == 0 || r.version.slowReaders >= maxBlames {
-			return // nobody can take over, or the origin itself is slow
+			return // no other node can take over, or the origin itself is slow
 		}
 		r.version.slowReaders++
 		r.originFailed = now

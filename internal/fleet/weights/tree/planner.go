@@ -1,5 +1,5 @@
-// Package tree assigns each node that downloads a version its source, so that the nodes form
-// a tree along the network topology and the origin is read once.
+// Package tree assigns a source to each node that downloads a version, so that the nodes form a tree along the
+// network topology and the origin is read once.
 //
 // The Planner is pure and stores nothing: a new leader rebuilds it from the nodes' reports.
 package tree
@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// RetryAfter is how long a node is left alone after its download failed.
+	// RetryAfter is how long a node must wait after a failed download before it is retried.
 	RetryAfter = 15 * time.Second
 	// failureShown is how long a failure stays in the status.
 	failureShown = time.Hour
@@ -28,7 +28,7 @@ type Node struct {
 	Domains  []string
 }
 
-// Hooks connect a Planner to its owner. Both are required, and must not change the Planner.
+// Hooks connect a Planner to its owner. Busy and Ready are required. Hooks must not modify the Planner.
 type Hooks struct {
 	// Busy reports whether a node runs a gang.
 	Busy func(node string) bool
@@ -44,9 +44,9 @@ type Planner struct {
 	hooks    Hooks
 	hosts    map[string]*host
 	versions map[string]*version
-	// outdated hosts need a new order.
+	// outdated holds the hosts that need a new order.
 	outdated map[string]*host
-	// rank orders the versions in demand, from 1.
+	// rank maps each version in demand to its priority, starting at 1 for the most urgent.
 	rank          map[string]int
 	originReaders int
 	serial        uint64
@@ -58,7 +58,7 @@ type Planner struct {
 type host struct {
 	Node
 	leaf     string
-	report   weights.Report // without its copies
+	report   weights.Report // with Copies cleared
 	replicas map[string]*replica
 	limit    int64 // the bandwidth cap in its last order; -1 before the first
 }
@@ -74,8 +74,8 @@ func New(s weights.Settings, hooks Hooks) *Planner {
 	}
 }
 
-// Want starts a download unless the node has the version, is downloading it, or failed within
-// RetryAfter. It reports whether it did. A download runs until it completes or fails.
+// Want starts a download unless the node has the version, is downloading it, or failed within RetryAfter. It reports
+// whether it started one. A download runs until it completes or fails.
 func (p *Planner) Want(now time.Time, node, digest string, bytes int64) bool {
 	h := p.hosts[node]
 	if h == nil {
@@ -87,20 +87,20 @@ func (p *Planner) Want(now time.Time, node, digest string, bytes int64) bool {
 		}
 		p.drop(r)
 	}
-	p.advance(now)
+	p.advanceSerial(now)
 	r := p.add(now, h, digest)
 	r.version.total = cmp.Or(r.version.total, bytes)
 	p.setSource(r, "")
 	return true
 }
 
-// Suspect has a node hash its copy again and repair it. Until then the copy is not ready.
+// Suspect makes a node hash its copy again and repair it. Until then the copy is not ready.
 func (p *Planner) Suspect(now time.Time, node, digest string) {
 	r := p.replica(node, digest)
 	if r == nil || r.state == weights.Failed || r.verify != 0 {
 		return
 	}
-	p.advance(now)
+	p.advanceSerial(now)
 	r.verify = p.nextSerial()
 	r.since = now
 	p.setState(r, weights.Downloading)
@@ -108,7 +108,7 @@ func (p *Planner) Suspect(now time.Time, node, digest string) {
 	p.setSource(r, "")
 }
 
-// Remove forgets a node that is disconnected or silent.
+// Remove drops a node that is disconnected or unresponsive.
 func (p *Planner) Remove(node string) {
 	h := p.hosts[node]
 	if h == nil {
@@ -121,8 +121,8 @@ func (p *Planner) Remove(node string) {
 	delete(p.outdated, node)
 }
 
-// Prioritize lists the versions that gangs wait for, most urgent first. They read the
-// origin in that order, and none is evicted for a later or unlisted one.
+// Prioritize sets the versions that gangs wait for, most urgent first. They read the origin in that order, and none
+// is evicted for a less urgent or unlisted version.
 func (p *Planner) Prioritize(digests []string) {
 	p.rank = make(map[string]int, len(digests))
 	for i, digest := range slices.Backward(digests) {
@@ -145,7 +145,7 @@ type Dispatch struct {
 // Plan assigns sources and returns the orders that changed. Its work is bounded, so call
 // it several times a second while Active.
 func (p *Planner) Plan(now time.Time) []Dispatch {
-	p.advance(now)
+	p.advanceSerial(now)
 	p.sweep(now)
 	var active []*version
 	for _, v := range p.versions {
@@ -207,7 +207,7 @@ func (p *Planner) order(h *host) weights.Order {
 	return o
 }
 
-// sweep forgets old failures.
+// sweep drops old failures.
 func (p *Planner) sweep(now time.Time) {
 	if now.Sub(p.swept) < time.Minute {
 		return
@@ -216,14 +216,16 @@ func (p *Planner) sweep(now time.Time) {
 	for _, v := range p.versions {
 		for _, r := range v.replicas {
 			if r.state == weights.Failed && now.Sub(r.since) > failureShown {
-				p.forget(r)
+				p.removeReplica(r)
 			}
 		}
 	}
 }
 
-// advance keeps serial numbers distinct from those of earlier leaders.
-func (p *Planner) advance(now time.Time) { p.serial = max(p.serial, uint64(max(0, now.UnixMicro()))) }
+// advanceSerial raises the serial number to the current time, so that it never repeats a number of an earlier leader.
+func (p *Planner) advanceSerial(now time.Time) {
+	p.serial = max(p.serial, uint64(max(0, now.UnixMicro())))
+}
 
 func (p *Planner) nextSerial() uint64 {
 	p.serial++

@@ -53,7 +53,7 @@ func (f *fleet) elect() {
 
 func (f *fleet) clock() time.Time { return time.Unix(0, 0).Add(f.now) }
 
-// run checks the limits every second.
+// run advances the simulation, and checks the limits every second.
 func (f *fleet) run(d time.Duration) {
 	for end := f.now + d; f.now < end; f.now += network.Tick {
 		f.network.Step(f.now, func(id string, r weights.Report) {

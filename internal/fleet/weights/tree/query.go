@@ -24,7 +24,7 @@ func (p *Planner) Prioritized(digest string) bool { return p.rank[digest] != 0 }
 // Knows reports whether any node has or is downloading a version.
 func (p *Planner) Knows(digest string) bool { return p.versions[digest] != nil }
 
-// Speed is the measured rate of recent downloads, in bytes per second.
+// Speed returns the measured rate of recent downloads, in bytes per second.
 func (p *Planner) Speed() float64 { return cmp.Or(p.speed, assumedSpeed) }
 
 // Capacity returns the size of a node's cache, and whether the node has reported one.
@@ -55,12 +55,12 @@ func (p *Planner) Stalled(now time.Time, node, digest string) time.Duration {
 // Summary describes the distribution of a version.
 type Summary struct {
 	Ready, Downloading int
-	// Bytes is the progress of all downloads together.
+	// Bytes is the combined progress of all downloads.
 	Bytes int64
-	// Unpacking counts the downloads that have all files. UnpackBytes of UnpackTotal is their progress together.
+	// Unpacking counts the downloads that have all files. Their combined progress is UnpackBytes out of UnpackTotal.
 	Unpacking                int
 	UnpackBytes, UnpackTotal int64
-	// Left estimates the time until the last of them ends; 0 until one has been measured.
+	// Remaining estimates the time until the last download ends. It is 0 until a rate has been measured.
 	Left time.Duration
 	// Invalid is set if no node can ever use the version.
 	Invalid weights.Fault
@@ -68,13 +68,13 @@ type Summary struct {
 	Problem string
 }
 
-// CacheFull reports whether a node's last download of a version failed because others were in use.
+// CacheFull reports whether a node's last download of a version failed because the cache was full of versions in use.
 func (p *Planner) CacheFull(node, digest string) bool {
 	r := p.replica(node, digest)
 	return r != nil && r.state == weights.Failed && r.fault.Code == weights.CacheFull
 }
 
-// Summarize visits every copy of a version.
+// Summarize returns the Summary of a version. Its cost is linear in the number of copies.
 func (p *Planner) Summarize(digest string) Summary {
 	v := p.versions[digest]
 	if v == nil {

@@ -7,19 +7,19 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
 
-// version is the distribution of one manifest. Its maps are keyed by node ID.
+// version tracks the distribution of one manifest. Its maps are keyed by node ID.
 type version struct {
 	digest                string
 	total                 int64
 	replicas, downloading map[string]*replica
-	// children lists the replicas that read each source, which may not have reported yet.
+	// children lists the replicas that read from each source. A source may not have reported yet.
 	children map[string][]*replica
 	// settled is when the nodes have had time to report a tree that an earlier leader built.
 	settled time.Time
-	// planned is set once that time has passed.
+	// planned is set once the time settled has passed.
 	planned bool
-	// lostRoot is set when a node that supplied others has gone, and regained when a complete copy
-	// has appeared while the origin is being read.
+	// lostRoot is set when a root of the tree has left. regained is set when a complete copy has appeared while the
+	// origin is being read.
 	lostRoot, regained bool
 	bestRate           float64
 	origin             originHealth
@@ -34,16 +34,16 @@ type replica struct {
 	host    *host
 	version *version
 	state   weights.State
-	// since is when the download began or failed.
+	// since is when the download started or failed.
 	since time.Time
 	bytes int64
 	fault weights.Fault
-	// unpackBytes and unpackTotal are those of its last report.
+	// unpackBytes and unpackTotal are from the node's last report.
 	unpackBytes, unpackTotal int64
 
 	source     string // a node ID, weights.Origin, or empty
 	assignment uint64
-	verify     uint64 // nonzero until the node confirms it
+	verify     uint64 // the requested verification; nonzero until the node confirms it
 	health
 }
 
@@ -56,10 +56,11 @@ func (r *replica) unpacking() bool {
 	return r.state == weights.Downloading && r.unpackTotal > 0 && r.verify == 0
 }
 
-// farAhead reports whether r lacks little, as with a new tag of its image, while the peer lacks most.
+// farAhead reports whether r is almost complete while the peer has less than half. That happens if r already has
+// another tag of the same image.
 func (r *replica) farAhead(peer *replica) bool {
 	total := r.version.total
-	return peer != nil && peer.state == weights.Downloading && peer.bytes < total/2 && total-r.bytes < total/lagShare
+	return peer != nil && peer.state == weights.Downloading && peer.bytes < total/2 && total-r.bytes < total/lagDivisor
 }
 
 func (r *replica) mayRetry(now time.Time) bool {
@@ -119,7 +120,7 @@ func (p *Planner) link(r *replica, source string) {
 	}
 }
 
-// setSource changes an edge and tells the node.
+// setSource changes an edge, and schedules a new order for the node.
 func (p *Planner) setSource(r *replica, source string) {
 	p.link(r, source)
 	r.assignment = p.nextSerial()
@@ -155,11 +156,11 @@ func (p *Planner) drop(r *replica) {
 	}
 	p.setState(r, weights.Failed)
 	p.releaseChildren(r)
-	p.forget(r)
+	p.removeReplica(r)
 }
 
-// forget removes a replica that has no edges.
-func (p *Planner) forget(r *replica) {
+// removeReplica removes a replica that has no edges.
+func (p *Planner) removeReplica(r *replica) {
 	v := r.version
 	delete(r.host.replicas, v.digest)
 	delete(v.replicas, r.host.ID)

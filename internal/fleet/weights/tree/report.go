@@ -11,14 +11,14 @@ import (
 const (
 	// settleTime is how long a new leader waits for a source that has not reported yet.
 	settleTime = 3 * time.Second
-	// minMeasuredBytes excludes downloads whose time is mostly latency from the measured speed.
+	// minMeasuredBytes is the smallest download that counts toward the measured speed. The time of a smaller one is
+	// mostly latency.
 	minMeasuredBytes = 64 << 20
 )
 
-// Report applies the state of a node. Nodes report every change of state at once, and
-// progress every second.
+// Report applies the state of a node. Nodes report every change of state immediately, and progress every second.
 func (p *Planner) Report(now time.Time, n Node, report weights.Report) {
-	p.advance(now)
+	p.advanceSerial(now)
 	h := p.hosts[n.ID]
 	if h == nil || h.report.Secret != report.Secret {
 		p.Remove(n.ID) // a restarted driver has no orders, and honors no old ticket
@@ -49,7 +49,7 @@ func (p *Planner) Report(now time.Time, n Node, report weights.Report) {
 	}
 }
 
-// adopt continues what an earlier leader or driver began.
+// adopt tracks a copy that was started under an earlier leader or driver.
 func (p *Planner) adopt(now time.Time, h *host, c weights.Copy) *replica {
 	r := p.add(now, h, c.Digest)
 	r.assignment = c.Assignment
@@ -59,7 +59,7 @@ func (p *Planner) adopt(now time.Time, h *host, c weights.Copy) *replica {
 	case c.State == weights.Ready:
 		v.regained = len(v.children[weights.Origin]) > 0 && !p.settings.Proxied()
 	case c.State != weights.Downloading:
-	case v.planned: // the tree has closed behind it
+	case v.planned: // the tree was already planned without this node
 		p.setSource(r, "")
 	default:
 		p.link(r, c.Source)
@@ -70,7 +70,7 @@ func (p *Planner) adopt(now time.Time, h *host, c weights.Copy) *replica {
 
 func (p *Planner) update(now time.Time, r *replica, c weights.Copy) {
 	v := r.version
-	r.noteActivity(now, c)
+	r.recordActivity(now, c)
 	v.total = cmp.Or(c.Total, v.total)
 	r.bytes = c.Bytes
 	if c.Verified == r.verify {
@@ -81,7 +81,7 @@ func (p *Planner) update(now time.Time, r *replica, c weights.Copy) {
 		p.endTransfer(now, r, c)
 	}
 	if c.Assignment != 0 && (c.State == weights.Ready || r.state == weights.Failed) {
-		p.outdated[r.host.ID] = r.host // to end the download
+		p.outdated[r.host.ID] = r.host // send an order that ends the download
 	}
 	switch {
 	case c.State == weights.Ready && r.verify == 0:
@@ -113,7 +113,9 @@ func (p *Planner) complete(now time.Time, r *replica, c weights.Copy) {
 
 // endTransfer measures a download that has all its files, and frees its source. Repeating it has no effect.
 func (p *Planner) endTransfer(now time.Time, r *replica, c weights.Copy) {
-	if bytes, took := c.Received-r.receivedBefore, now.Sub(r.since); bytes >= minMeasuredBytes && took > 0 && r.fault.Code == "" {
+	bytes := c.Received - r.receivedBefore
+	took := now.Sub(r.since)
+	if bytes >= minMeasuredBytes && took > 0 && r.fault.Code == "" {
 		rate := float64(bytes) / took.Seconds()
 		p.speed = 0.8*cmp.Or(p.speed, rate) + 0.2*rate
 	}
