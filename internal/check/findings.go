@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// Report concludes the check. The caller sets the time and the version.
+// Report returns the result of the check. The caller sets the time and the version.
 func (p *Plan) Report() Report {
-	p.judge()
+	p.classify()
 	var found []Finding
 	for _, s := range p.skipped {
 		if s.Fails {
@@ -80,8 +80,8 @@ func (n *Node) gpusWith(status Status) []GPU {
 	return slices.DeleteFunc(slices.Clone(n.GPUs), func(g GPU) bool { return g.Status != status })
 }
 
-// about returns a finding whose problem starts with the GPUs that have it.
-func (n *Node) about(gpus []GPU, test, problem string) Finding {
+// gpuFinding returns a finding whose problem text starts by naming the affected GPUs.
+func (n *Node) gpuFinding(gpus []GPU, test, problem string) Finding {
 	f := Finding{Test: test, Nodes: []string{n.Name}}
 	var indexes []string
 	for _, g := range gpus {
@@ -102,7 +102,7 @@ func (n *Node) about(gpus []GPU, test, problem string) Finding {
 func (n *Node) failedGPUs() (found []Finding) {
 	for _, same := range groupBy(n.gpusWith(Failed), func(g GPU) Failure { return *g.Failure }) {
 		f := same[0].Failure
-		found = append(found, n.about(same, f.Test, fmt.Sprintf("failed the %s test: %s", f.Test, f.Message)))
+		found = append(found, n.gpuFinding(same, f.Test, fmt.Sprintf("failed the %s test: %s", f.Test, f.Message)))
 	}
 	return found
 }
@@ -114,7 +114,7 @@ func (n *Node) slowGPUs() []Finding {
 	}
 	best := slices.MaxFunc(slow, func(a, b GPU) int { return cmp.Compare(a.TFLOPS, b.TFLOPS) })
 	problem := fmt.Sprintf("is slow: at most %s TFLOPS, where others reach %s", Figure(best.TFLOPS), Figure(best.Reference))
-	return []Finding{n.about(slow, testSlowGPU, problem)}
+	return []Finding{n.gpuFinding(slow, testSlowGPU, problem)}
 }
 
 func (a *AllReduce) shortfall() string {
@@ -134,7 +134,7 @@ func (pair *Pair) describe(partners string) (test, problem string) {
 	return cmp.Or(test, pair.Failure.Test), fmt.Sprintf("all-reduce with %s failed: %s", partners, pair.Failure.Message)
 }
 
-// networkFindings also sets the verdict of each node that the pairs can tell about.
+// networkFindings returns the findings about a group's network. It also sets Node.Network wherever the pairs are conclusive.
 func (p *Plan) networkFindings(group []*Node) (found []Finding) {
 	var unclear []string
 	var example *Pair
@@ -147,7 +147,7 @@ func (p *Plan) networkFindings(group []*Node) (found []Finding) {
 			found = append(found, p.linkFindings(n)...)
 		case len(blame) > 0:
 			n.Network = blame[0].Status
-			found = append(found, culprit(n, blame))
+			found = append(found, blameFinding(n, blame))
 		case bad >= 0:
 			unclear = append(unclear, n.Name)
 			example = cmp.Or(example, pairs[bad])
@@ -157,16 +157,16 @@ func (p *Plan) networkFindings(group []*Node) (found []Finding) {
 	}
 	if example != nil {
 		test, problem := example.describe("each other")
-		doubt := "No pair of them works, so they probably share the cause"
+		hint := "No pair of them works, so they probably share the cause"
 		if len(unclear) <= 2 {
-			doubt = "It takes a third node to tell which one is at fault"
+			hint = "It takes a third node to tell which one is at fault"
 		}
-		found = append(found, Finding{Test: test, Nodes: unclear, Problem: problem + ". " + doubt})
+		found = append(found, Finding{Test: test, Nodes: unclear, Problem: problem + ". " + hint})
 	}
 	return found
 }
 
-func culprit(n *Node, blame []*Pair) Finding {
+func blameFinding(n *Node, blame []*Pair) Finding {
 	var partners []string
 	for _, pair := range blame {
 		partners = append(partners, pair.partner(n).Name)
@@ -176,7 +176,7 @@ func culprit(n *Node, blame []*Pair) Finding {
 	return Finding{Test: test, Nodes: []string{n.Name}, Problem: problem + ". Its partners work with other nodes"}
 }
 
-// linkFindings covers the bad pairs that start at a proven node and end at another.
+// linkFindings returns the findings for the bad pairs that start at the proven node n and end at another proven node.
 func (p *Plan) linkFindings(n *Node) (found []Finding) {
 	for _, pair := range p.pairsOf[n] {
 		if pair.ends[0] == n && pair.bad() && p.proven(pair.ends[1]) {

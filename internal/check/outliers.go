@@ -5,76 +5,77 @@ import "slices"
 // deviceCPU stands in for simulated GPUs.
 const deviceCPU = "cpu"
 
-// margins say how far below its reference a measurement is slow.
+// margins define how far below its reference a measurement must be to count as slow.
 type margins struct {
 	compute, bandwidth float64 // fractions of the reference
-	// lostSeconds is how much longer than the reference a slow all-reduce also takes.
+	// lostSeconds is the minimum time by which a slow all-reduce must also exceed the reference.
 	lostSeconds float64
 }
 
 var (
 	gpuMargins = margins{compute: 0.8, bandwidth: 0.7}
-	// Simulated nodes compete for a few cores. The best of many short products varies little
-	// even then, but a collective waits for each of its processes to be scheduled.
+	// Simulated nodes compete for a few cores. The best of many short matrix products varies little even then, but a
+	// collective waits for each of its processes to be scheduled.
 	cpuMargins = margins{compute: 0.2, bandwidth: 0.2, lostSeconds: 2}
 )
 
-// peers identifies measurements that should be equal.
-type peers struct {
+// peerKey is the same for measurements that should be equal.
+type peerKey struct {
 	device, model string
 	// variant is a GPU's data type, or a pair's datacenter.
 	variant string
 	ranks   int
 }
 
-func (k peers) margins() margins {
+func (k peerKey) margins() margins {
 	if k.device == deviceCPU {
 		return cpuMargins
 	}
 	return gpuMargins
 }
 
-// reference is the upper quartile. The median would not do: one slow node of three is in two of three pairs.
+// reference returns the upper quartile. The median is not robust enough: with three nodes, one slow node is in two of
+// the three pairs.
 func reference(values []float64) float64 {
 	slices.Sort(values)
 	return values[3*len(values)/4]
 }
 
 type measured[T any] struct {
-	peers
+	peerKey
 	value T
 }
 
-func (m measured[T]) key() peers { return m.peers }
+func (m measured[T]) key() peerKey { return m.peerKey }
 
-// judge marks each measurement as OK or Slow, in the light of all so far.
-func (p *Plan) judge() {
+// classify marks each measurement as OK or Slow, by comparing it with all measurements so far.
+func (p *Plan) classify() {
 	var gpus []measured[*GPU]
 	var within, between []measured[*AllReduce]
 	for _, n := range p.nodes {
 		for i := range n.GPUs {
 			if g := &n.GPUs[i]; g.Failure == nil && g.TFLOPS > 0 {
-				gpus = append(gpus, measured[*GPU]{peers{n.Device, n.Model, g.SpeedDtype, 1}, g})
+				gpus = append(gpus, measured[*GPU]{peerKey{n.Device, n.Model, g.SpeedDtype, 1}, g})
 			}
 		}
 		if a := n.AllReduce; a != nil && a.Failure == nil {
-			within = append(within, measured[*AllReduce]{peers{n.Device, n.Model, "", a.Ranks}, a})
+			within = append(within, measured[*AllReduce]{peerKey{n.Device, n.Model, "", a.Ranks}, a})
 		}
 	}
 	for _, pair := range p.pairs {
 		if n := pair.ends[0]; pair.Failure == nil {
-			between = append(between, measured[*AllReduce]{peers{n.Device, n.Model, n.Fabric, pair.Ranks}, &pair.AllReduce})
+			between = append(between, measured[*AllReduce]{peerKey{n.Device, n.Model, n.Fabric, pair.Ranks}, &pair.AllReduce})
 		}
 	}
 	for _, group := range groupBy(gpus, measured[*GPU].key) {
-		judgeGPUs(group)
+		classifyGPUs(group)
 	}
 	for _, group := range append(groupBy(within, measured[*AllReduce].key), groupBy(between, measured[*AllReduce].key)...) {
-		judgeAllReduces(group)
+		classifyAllReduces(group)
 	}
 }
 
-func judgeGPUs(group []measured[*GPU]) {
+func classifyGPUs(group []measured[*GPU]) {
 	var values []float64
 	for _, m := range group {
 		values = append(values, m.value.TFLOPS)
@@ -89,7 +90,7 @@ func judgeGPUs(group []measured[*GPU]) {
 	}
 }
 
-func judgeAllReduces(group []measured[*AllReduce]) {
+func classifyAllReduces(group []measured[*AllReduce]) {
 	if len(group) < 2 {
 		return
 	}

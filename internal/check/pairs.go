@@ -2,24 +2,26 @@ package check
 
 import "slices"
 
-// witnesses is how many proven partners a node must fail with, so that one bad link does not condemn it.
-const witnesses = 2
+// minProvenPartners is how many proven partners a node must fail with before it is blamed, so that one bad link is
+// not mistaken for a bad node.
+const minProvenPartners = 2
 
-// groups partitions the nodes that are fit for pairs by where a gang can span them.
+// groups returns the nodes that passed their own tests, grouped by fabric and GPU model. A gang can span only the
+// nodes of one group.
 func (p *Plan) groups() [][]*Node {
 	fit := slices.DeleteFunc(slices.Clone(p.nodes), func(n *Node) bool { return !n.correct() })
 	return groupBy(fit, func(n *Node) [2]string { return [2]string{n.Fabric, n.Model} })
 }
 
-// wantedPairs returns the pairs that a group still needs. A ring gives each node two partners.
-// Nodes without a good pair then meet proven nodes, which tells a bad node from its neighbors.
+// wantedPairs returns the pairs that a group still needs. First, a ring gives each node two partners. Nodes without a
+// good pair are then tested with proven nodes, which distinguishes a bad node from its neighbors.
 func (p *Plan) wantedPairs(group []*Node) (wanted [][2]*Node) {
 	wanted = p.untriedAt(group, 1)
 	if len(wanted) > 0 {
 		return wanted
 	}
 	if !slices.ContainsFunc(group, p.proven) {
-		return p.untriedAt(group, 2) // every other node may be bad
+		return p.untriedAt(group, 2) // every second node may be bad
 	}
 	for i, n := range group {
 		tried := 0
@@ -27,11 +29,11 @@ func (p *Plan) wantedPairs(group []*Node) (wanted [][2]*Node) {
 			if p.proven(pair.partner(n)) {
 				tried++
 			}
-			if pair.ends[0] == n && p.doubtful(pair) {
+			if pair.ends[0] == n && p.worthRepeating(pair) {
 				wanted = append(wanted, pair.ends)
 			}
 		}
-		if !p.proven(n) && tried < witnesses {
+		if !p.proven(n) && tried < minProvenPartners {
 			if partner := p.nearestProven(group, i); partner != nil {
 				wanted = append(wanted, [2]*Node{n, partner})
 			}
@@ -66,8 +68,9 @@ func (p *Plan) proven(n *Node) bool {
 	return slices.ContainsFunc(p.pairsOf[n], func(pair *Pair) bool { return pair.Status == OK })
 }
 
-// doubtful reports whether a pair is worth repeating: other traffic can slow it, and another process can take its port.
-func (p *Plan) doubtful(pair *Pair) bool {
+// worthRepeating reports whether a bad pair should be tested again. Other traffic can slow a test, and another
+// process can take its port.
+func (p *Plan) worthRepeating(pair *Pair) bool {
 	unconnected := pair.Status == Failed && pair.Failure.Test == testConnect && p.proven(pair.ends[0]) && p.proven(pair.ends[1])
 	return pair.runs < maxRuns && (pair.Status == Slow || unconnected)
 }
@@ -85,7 +88,9 @@ func (p *Plan) ensurePair(a, b *Node) *Pair {
 	pair := p.pair(a, b)
 	if pair == nil {
 		pair = &Pair{Nodes: [2]string{a.Name, b.Name}, ends: [2]*Node{a, b}}
-		p.pairs, p.pairsOf[a], p.pairsOf[b] = append(p.pairs, pair), append(p.pairsOf[a], pair), append(p.pairsOf[b], pair)
+		p.pairs = append(p.pairs, pair)
+		p.pairsOf[a] = append(p.pairsOf[a], pair)
+		p.pairsOf[b] = append(p.pairsOf[b], pair)
 	}
 	return pair
 }
@@ -112,7 +117,7 @@ func (pair *Pair) record(o Outcome) {
 	pair.AllReduce = *better(old, r.AllReduce)
 }
 
-// blame returns the bad pairs that single out a node: it has no good pair, and these partners do.
+// blame returns the bad pairs that show a node to be at fault: the node has no good pair, while its partners in these pairs do.
 func (p *Plan) blame(n *Node) []*Pair {
 	if p.proven(n) {
 		return nil

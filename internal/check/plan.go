@@ -14,7 +14,7 @@ type Kind string
 const (
 	// NodeTest verifies and times each GPU of a node, and their all-reduce.
 	NodeTest Kind = "node"
-	// SaveTest saves checkpoints until it is cancelled. A gang of ResumeTest follows it at once.
+	// SaveTest saves checkpoints until it is canceled. A ResumeTest gang follows it immediately.
 	SaveTest   Kind = "save"
 	ResumeTest Kind = "resume"
 	// PairTest connects two nodes, and measures an all-reduce over their GPUs.
@@ -44,7 +44,7 @@ type Outcome struct {
 
 var programError = regexp.MustCompile(`(?s)\bcheck_([a-z_]+): (.*)`)
 
-// GangFailure interprets the reason of a failed gang, which has the program's error class if the program failed it.
+// GangFailure parses the reason why a gang failed. If the program failed, the reason contains its error class.
 func GangFailure(id, why string) *Failure {
 	if m := programError.FindStringSubmatch(why); m != nil {
 		return &Failure{Test: m[1], Message: m[2]}
@@ -73,7 +73,7 @@ func NewPlan(nodes []*Node, skipped []Skipped) *Plan {
 
 // Next returns tests that can run at the same time: no two share a node.
 func (p *Plan) Next() []Test {
-	p.judge()
+	p.classify()
 	var tests []Test
 	for _, n := range p.nodes {
 		if kind := n.nextTest(); kind != "" {
@@ -107,7 +107,7 @@ func (n *Node) nextTest() Kind {
 	return ""
 }
 
-// correct reports whether the node's own tests gave right results, so that a pair would test only the network.
+// correct reports whether the node's own tests gave correct results, so that a pair would test only the network.
 func (n *Node) correct() bool {
 	return n.Failure == nil && n.Compute() != Failed && (n.AllReduce == nil || n.AllReduce.Failure == nil)
 }
@@ -120,7 +120,7 @@ type result struct {
 	AllReduce *AllReduce        `json:"all_reduce"`
 }
 
-// decode returns the result of a gang that succeeded, if it is as complete as its test needs.
+// decode returns the result of a test's gang. It returns a Failure if the gang failed, or if complete rejects the result.
 func (o Outcome) decode(complete func(result) bool) (r result, _ *Failure) {
 	if o.Failure != nil {
 		return r, o.Failure
@@ -131,7 +131,7 @@ func (o Outcome) decode(complete func(result) bool) (r result, _ *Failure) {
 	return r, nil
 }
 
-// Record takes the outcome of a test from Next, or of the ResumeTest that followed a SaveTest.
+// Record records the outcome of a test from Next, or of the ResumeTest that followed a SaveTest.
 func (p *Plan) Record(t Test, o Outcome) {
 	n := p.byName[t.Nodes[0]]
 	gangs := &n.Gangs

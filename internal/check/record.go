@@ -10,13 +10,14 @@ import (
 // RecordPrefix starts the key of every Record.
 const RecordPrefix = "checks/"
 
-// GPUKey is the key of a GPU's record.
+// GPUKey returns the key of a GPU's record.
 func GPUKey(uuid string) string { return RecordPrefix + "gpus/" + uuid }
 
-// NodeKey is the key of a node's record.
+// NodeKey returns the key of a node's record.
 func NodeKey(id string) string { return RecordPrefix + "nodes/" + id }
 
-// Record is either a GPU that awaits a required check, or a node that has joined.
+// Record is the stored state of either a GPU that awaits a required check, or a node that has joined. Exactly one of
+// GPU and Node is set.
 type Record struct {
 	Version int `json:"v"`
 
@@ -25,9 +26,10 @@ type Record struct {
 	// Since and RetryAt are in Unix milliseconds.
 	Since   int64 `json:"since_ms,omitempty"`
 	RetryAt int64 `json:"retry_at_ms,omitempty"`
-	// Until is set if the check follows an inferred quarantine. The GPU then returns at that time, also unchecked.
+	// Until is set if the check follows an inferred quarantine. The GPU returns to service at that time, even if it
+	// has not been checked.
 	Until int64 `json:"until_ms,omitempty"`
-	// Failure says why the last check did not pass.
+	// Failure is the reason why the last check did not pass.
 	Failure string `json:"failure,omitempty"`
 	// Deferred is true while the circuit breaker keeps the GPU in service despite that failure.
 	Deferred bool `json:"deferred,omitempty"`

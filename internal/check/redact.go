@@ -20,9 +20,9 @@ var (
 	gangdToken       = regexp.MustCompile(`\bgangd_[0-9a-v_]{40,}`)
 )
 
-// Redact removes credentials from a message of another program, such as a blob store's error or the last output
-// of a rank. It finds gangd's tokens, the user and password of a URL, NAME=VALUE with a secret's name, and the
-// values of such variables in environ.
+// Redact removes credentials from another program's message, such as a blob store's error or the last output of a
+// rank. It removes gangd's tokens, the user and password of a URL, the VALUE in NAME=VALUE if NAME suggests a secret,
+// and the values of such variables in environ.
 func Redact(message string, environ []string) string {
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")

@@ -2,13 +2,13 @@ package check
 
 // Values of Failure.Test and Finding.Test that the command sets.
 const (
-	// TestNotRun is for a gang that was refused, cancelled or never started. It says nothing about the node.
+	// TestNotRun marks a gang that was refused, canceled or never started. It implies nothing about the node.
 	TestNotRun     = "not_run"
 	TestBlobStore  = "blob_store"
 	TestCheckpoint = "checkpoint"
 )
 
-// Further values. The program sets the others in remedies.
+// Further values of Failure.Test and Finding.Test. The remaining keys of remedies are set by the program.
 const (
 	testGang          = "gang"
 	testTemplate      = "template"

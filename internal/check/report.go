@@ -12,10 +12,10 @@ type Report struct {
 	// Gangd is the version of the command.
 	Gangd  string `json:"gangd"`
 	Passed bool   `json:"passed"`
-	// Error says why the check ended early. The rest is then what it had found until then.
+	// Error is the reason why the check ended early. The other fields then hold the results so far.
 	Error    string    `json:"error,omitempty"`
 	Findings []Finding `json:"findings"`
-	// Notes say what the check could not tell. They do not fail it.
+	// Notes describe what the check could not determine. They do not fail the check.
 	Notes   []string  `json:"notes,omitempty"`
 	Skipped []Skipped `json:"skipped,omitempty"`
 	Nodes   []*Node   `json:"nodes"`
@@ -24,7 +24,7 @@ type Report struct {
 	Inventory []Host `json:"inventory,omitempty"`
 }
 
-// Host is what gangd knows about a node without running a test.
+// Host is the information that gangd has about a node without running a test.
 type Host struct {
 	Name       string       `json:"name"`
 	State      string       `json:"state"`
@@ -36,7 +36,7 @@ type Host struct {
 	GPUs       []HostGPU    `json:"gpus"`
 }
 
-// HostVersions are those of gangd's driver plugin, Nomad, Linux and the NVIDIA driver.
+// HostVersions holds the versions of gangd's driver plugin, Nomad, Linux and the NVIDIA driver.
 type HostVersions struct {
 	Plugin string `json:"plugin,omitempty"`
 	Nomad  string `json:"nomad,omitempty"`
@@ -50,7 +50,7 @@ type HostGPU struct {
 	UUID      string `json:"uuid"`
 	Model     string `json:"model"`
 	MemoryMiB int    `json:"memory_mib"`
-	// Island is equal for GPUs that NVLink joins.
+	// Island is the same for GPUs that are connected by NVLink.
 	Island int `json:"nvlink_island"`
 	// NUMA is -1 if it is unknown.
 	NUMA    int  `json:"numa_node"`
@@ -62,7 +62,7 @@ type Finding struct {
 	// Test is a key of remedies.
 	Test  string   `json:"test"`
 	Nodes []string `json:"nodes"`
-	// GPUs are UUIDs. They are omitted if the problem is not that of single GPUs.
+	// GPUs are UUIDs. They are omitted unless the problem affects specific GPUs.
 	GPUs    []string `json:"gpus,omitempty"`
 	Problem string   `json:"problem"`
 	Remedy  string   `json:"remedy"`
@@ -72,28 +72,28 @@ type Finding struct {
 type Skipped struct {
 	Node   string `json:"node"`
 	Reason string `json:"reason"`
-	// Fails is set if the check cannot pass without it.
+	// Fails is set if skipping the node or GPUs fails the check.
 	Fails bool `json:"fails,omitempty"`
 }
 
 // Status is the verdict of one test. It is empty if the test was not run.
 type Status string
 
-// Verdicts.
+// The values of Status.
 const (
 	OK     Status = "ok"
 	Slow   Status = "slow"
 	Failed Status = "failed"
 )
 
-// Failure says why a test failed or was not run.
+// Failure is the reason why a test failed or was not run.
 type Failure struct {
 	// Test is a key of remedies.
 	Test    string `json:"test"`
 	Message string `json:"message"`
 }
 
-// Node is a node to check, and what the check finds there.
+// Node is a node to check, with its results.
 type Node struct {
 	Name    string   `json:"name"`
 	Fabric  string   `json:"fabric,omitempty"`
@@ -110,13 +110,13 @@ type Node struct {
 	AllReduce  *AllReduce `json:"all_reduce,omitempty"`
 	Checkpoint Step       `json:"checkpoint"`
 	Resume     Step       `json:"resume"`
-	// BlobStore says whether a result got from the node to the command.
+	// BlobStore is OK if a result from the node reached the command through the blob store.
 	BlobStore Status `json:"blob_store,omitempty"`
-	// Network is Failed or Slow only if the pairs single out this node.
+	// Network is Failed or Slow only if the pairs show that this node is at fault.
 	Network Status   `json:"network,omitempty"`
 	Gangs   []string `json:"gangs,omitempty"`
 
-	runs            int // of the node test
+	runs            int // how often NodeTest has run
 	checkpointTried bool
 }
 
@@ -126,7 +126,7 @@ type GPU struct {
 	UUID    string   `json:"uuid"`
 	Status  Status   `json:"status,omitempty"`
 	Failure *Failure `json:"failure,omitempty"`
-	// Verified lists the data types whose products were right.
+	// Verified lists the data types whose matrix products were correct.
 	Verified   []string `json:"verified,omitempty"`
 	MemoryMiB  int      `json:"memory_mib,omitempty"`
 	SpeedDtype string   `json:"speed_dtype,omitempty"`

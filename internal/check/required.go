@@ -11,19 +11,19 @@ import (
 const Template = "gangd-check"
 
 const (
-	// MaxRun bounds a check gang. It exceeds the sum of the program's own timeouts, which name a culprit.
+	// MaxRun limits the run time of a check gang. It exceeds the sum of the program's own timeouts, whose errors
+	// identify the cause.
 	MaxRun = 10 * time.Minute
 	// Estimate is the expected run time of the longest test, on healthy GPUs.
 	Estimate = time.Minute
 )
 
-// Required returns a gang that tests this many GPUs of one node. The caller sets its tenant, tier
-// and node.
+// Required returns a gang that tests the given number of GPUs on one node. The caller sets its tenant, tier and node.
 //
-// It succeeds if every GPU computes correctly, their all-reduce is right, and the blob store takes
-// its result. Otherwise it fails without a retry, and its reason names the test and the GPUs. It
-// does not judge speed. It also saves a checkpoint, but a runner is not told whether that was
-// stored: the record's CheckpointError says so.
+// The gang succeeds if every GPU computes correctly, their all-reduce is correct, and its result is stored in the
+// blob store. Otherwise it fails without a retry, and its reason names the test and the GPUs. It does not check
+// speed. It also saves a checkpoint, but a runner is not notified whether that was stored, so check the record's
+// CheckpointError.
 func Required(template string, gpus int) gang.Spec {
 	return gang.Spec{
 		Name: "check-required", Template: template, GPUs: gpus, GPUsPerNode: gpus,

@@ -11,7 +11,7 @@ func version(index uint64, config map[string]any) Job {
 		Tasks: []Task{{Count: 1, Definition: Definition{Driver: "gang", Config: config, Meta: map[string]string{"n": "8"}}}}}
 }
 
-func TestGang_StandsForVersion(t *testing.T) {
+func TestGang_SatisfiesVersion(t *testing.T) {
 	first := version(10, map[string]any{"gpus": 1})
 	same := version(30, map[string]any{"gpus": 1})
 	other := version(30, map[string]any{"gpus": 2})
@@ -24,7 +24,7 @@ func TestGang_StandsForVersion(t *testing.T) {
 		ended     int64
 		versions  []Job
 		withdrawn string
-		stands    bool
+		satisfies bool
 	}{
 		"restart after the end":   {15, []Job{first}, "", true},
 		"update in place":         {0, []Job{same, first}, "", true},
@@ -35,8 +35,8 @@ func TestGang_StandsForVersion(t *testing.T) {
 		"purged and run again":    {0, []Job{recreated}, "purged", false},
 	} {
 		g := Gang{Index: 10, Ended: c.ended}
-		if why, stands := Withdrawn(10, c.versions), g.StandsFor(c.versions[0], c.versions); why != c.withdrawn || stands != c.stands {
-			t.Errorf("%s: withdrawn %q, stands %v", name, why, stands)
+		if why, satisfies := Withdrawn(10, c.versions), g.StandsFor(c.versions[0], c.versions); why != c.withdrawn || satisfies != c.satisfies {
+			t.Errorf("%s: withdrawn %q, stands %v", name, why, satisfies)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func TestRequest_Refusals(t *testing.T) {
 	}
 }
 
-func TestPlace_Move(t *testing.T) {
+func TestPlace_MoveReason(t *testing.T) {
 	for place, want := range map[Place]bool{
 		{NodeDraining: true}:                                true,
 		{NodeDraining: true, GangEnded: true}:               false,

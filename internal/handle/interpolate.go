@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// maxSubstitutedBytes bounds the values that are substituted in one config.
+// maxSubstitutedBytes limits the total size of the values that are substituted in one config.
 const maxSubstitutedBytes = 1 << 20
 
-// variables are those of Nomad's runtime environment that are the same for every allocation of the job.
+// variables returns the variables of Nomad's runtime environment that are the same for every allocation of the job.
 func (j Job) variables(t Task) map[string]string {
 	values := map[string]string{
 		"NOMAD_JOB_ID": j.ID, "NOMAD_JOB_NAME": j.Name, "NOMAD_JOB_PARENT_ID": j.ParentID, "NOMAD_NAMESPACE": j.Namespace,

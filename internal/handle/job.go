@@ -1,5 +1,5 @@
-// Package handle holds the rules by which a Nomad job stands for a gang. Such a job has one task, the
-// handle, which runs nothing and reports the gang's state. The package is pure; handle/service does the I/O.
+// Package handle holds the rules by which a Nomad job represents a gang. Such a job has one task, the handle, which
+// runs nothing and reports the gang's state. The package is pure; handle/service does the I/O.
 package handle
 
 import (
@@ -9,13 +9,13 @@ import (
 	"strconv"
 )
 
-// ErrNotFound means that Nomad answered that a job or an allocation does not exist.
+// ErrNotFound means that Nomad has confirmed that a job or an allocation does not exist.
 var ErrNotFound = errors.New("not found in Nomad")
 
 // Job is one version of a Nomad job.
 type Job struct {
 	Namespace, ID, Name, ParentID, Region, Type string
-	// CreateIndex changes when the job is purged and registered again, and Index with every version.
+	// CreateIndex changes when the job is purged and registered again. Index changes with every version.
 	CreateIndex, Index uint64
 	// Submitted is when this version was registered, in Unix milliseconds.
 	Submitted int64
@@ -30,7 +30,7 @@ type Task struct {
 	Group, Name       string
 	Count             int
 	CPUMHz, MemoryMiB int
-	// Blocks names what else the task or its group has that acts on a process, such as "artifact".
+	// Blocks lists the other settings of the task or its group that act on a process, such as "artifact".
 	Blocks []string
 	Definition
 }
@@ -38,9 +38,9 @@ type Task struct {
 // Definition is the part of a task that determines its gang.
 type Definition struct {
 	Driver string
-	// Config has numbers as json.Number.
+	// Config holds numbers as json.Number.
 	Config map[string]any
-	// Meta merges that of the job, the group and the task.
+	// Meta is the merged meta of the job, the group and the task.
 	Meta map[string]string
 }
 
@@ -59,33 +59,33 @@ type Summary struct {
 	Dead bool
 }
 
-// Labels that tie a gang to its job. They count only on a gang that has the namespace's Submitter.
+// Labels that tie a gang to its job. They are trusted only on a gang that has the namespace's Submitter.
 const (
 	LabelJob   = "nomad/job"
 	LabelIndex = "nomad/index"
 )
 
-// Submitter is the submitter of a namespace's gangs.
+// Submitter returns the submitter of a namespace's gangs.
 func Submitter(namespace string) string { return "nomad-job:" + namespace }
 
-// Gang is what the rules need of a job's gang.
+// Gang holds the fields of a job's gang that the rules need.
 type Gang struct {
 	Job string
-	// Index is that of the job version that it was submitted for.
+	// Index is the index of the job version for which the gang was submitted.
 	Index uint64
 	// Ended is in Unix milliseconds, and 0 while the gang is active.
 	Ended int64
 }
 
-// GangOf reads a gang's labels. It reports false if they name no job.
+// GangOf parses a gang's labels. It returns false if they name no job.
 func GangOf(labels map[string]string) (Gang, bool) {
 	index, err := strconv.ParseUint(labels[LabelIndex], 10, 64)
 	return Gang{Job: labels[LabelJob], Index: index}, err == nil && labels[LabelJob] != ""
 }
 
-// Withdrawn says why the version with an index no longer asks for its gang, or returns "". Versions are
-// those that Nomad retains, in any order; a purged job has none. Changes that leave the gang's
-// definition alone, such as the job's priority, withdraw nothing.
+// Withdrawn returns the reason why the job version with the given index no longer requests its gang, or "". versions
+// are the versions that Nomad retains, in any order; a purged job has none. A change that does not affect the gang's
+// definition, such as the job's priority, does not withdraw the gang.
 func Withdrawn(index uint64, versions []Job) string {
 	if len(versions) == 0 || versions[0].CreateIndex > index {
 		return "purged"
@@ -101,8 +101,8 @@ func Withdrawn(index uint64, versions []Job) string {
 	return ""
 }
 
-// StandsFor reports whether a job's newest gang is the one that a version asks for, so that no other is
-// to be submitted. A version that was registered after the gang had ended runs it again.
+// Satisfies reports whether g, the job's newest gang, is the gang that a version requests, so that no other must be
+// submitted. A version that was registered after the gang had ended runs it again.
 func (g Gang) StandsFor(version Job, versions []Job) bool {
 	if g.Index >= version.Index {
 		return true

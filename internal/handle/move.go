@@ -2,7 +2,7 @@ package handle
 
 import "time"
 
-// idleGrace leaves the handles of short gangs where they are.
+// idleGrace is the minimum age of a handle that is moved off an idle node, so that the handles of short gangs are not moved.
 const idleGrace = 2 * time.Minute
 
 // Place describes where a handle runs.
@@ -20,8 +20,8 @@ type Place struct {
 	LogsStalled bool
 }
 
-// Move says why Nomad should replace the allocation, or returns "". Nomad itself never migrates a batch
-// job: a drain would wait for the gang to end, wherever that runs.
+// MoveReason returns the reason why Nomad should replace the allocation, or "". Nomad itself never migrates a batch
+// job, so a drain would otherwise wait for the gang to end, wherever the gang runs.
 func (p Place) Move() string {
 	switch {
 	case p.GangEnded:

@@ -14,13 +14,13 @@ import (
 	"github.com/gangd/gangd/internal/gang/attrs"
 )
 
-// A handle may reserve no more than this, because its reservation is lost to gangs. Nomad's defaults fit.
+// The most that a handle may reserve, because its reservation is unavailable to gangs. Nomad's defaults fit.
 const (
 	MaxCPUMHz    = 500
 	MaxMemoryMiB = 512
 )
 
-// refusedBlocks would act on the handle, and not on the ranks.
+// refusedBlocks maps the settings that would act on the handle, and not on the ranks, to their remedies.
 var refusedBlocks = map[string]string{
 	"artifact": "use an image or a volume",
 	"cores":    "set cores in config",
@@ -54,7 +54,7 @@ func (j Job) Request() ([]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("config.%s: %w", name, err)
 		}
-		if _, wasText := task.Config[name].(string); value != nil || !wasText { // empty pairs leave it unset
+		if _, wasText := task.Config[name].(string); value != nil || !wasText { // an empty string of pairs leaves the attribute unset
 			request[name] = value
 		}
 	}
@@ -70,12 +70,12 @@ func (j Job) Request() ([]byte, error) {
 	return json.MarshalIndent(request, "", " ")
 }
 
-// Key is the idempotency key of the job's submission.
+// Key returns the idempotency key of the job's submission.
 func (j Job) Key() string {
 	return fmt.Sprintf("nomad-job/%s/%d/%d", j.Namespace, j.CreateIndex, j.Index)
 }
 
-// Addressable reports whether the job's ID fits in a gang's label.
+// Addressable returns an error unless the job's ID fits in a gang's label.
 func (j Job) Addressable() error {
 	if gang.CheckLabels(map[string]string{LabelJob: j.ID}) != nil {
 		return fmt.Errorf("the job's ID must be printable, and have at most %d bytes with the suffix of a dispatch or period", gang.MaxLabelValueBytes)
@@ -83,7 +83,7 @@ func (j Job) Addressable() error {
 	return nil
 }
 
-// Check refuses a job that is more than a handle.
+// Check returns an error unless the job consists of only a handle.
 func (j Job) Check() error {
 	switch {
 	case j.Type != "batch":
@@ -104,7 +104,7 @@ func (j Job) Check() error {
 	return nil
 }
 
-// GangName derives a gang's name from the job's ID or, if it was dispatched or launched, its parent's.
+// GangName derives a gang's name from the job's ID, or from its parent's ID for a dispatched or periodic job.
 func (j Job) GangName() string { return gang.NameFromJob(cmp.Or(j.ParentID, j.ID)) }
 
 // retype undoes two conversions: Nomad stores a block as a list, and interpolation yields only strings.

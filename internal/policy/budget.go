@@ -61,7 +61,7 @@ func (r Rules) HasBudgets() bool {
 	return r.Defaults.Budget.IsSet()
 }
 
-// Exhausted describes a budget that is used up, or returns "". block and name say whose it is.
+// Exhausted returns a message if the budget is used up, or "". block and name identify the budget's configuration block.
 func (b Budget) Exhausted(used Amount, now time.Time, block, name string) string {
 	var limit string
 	switch {

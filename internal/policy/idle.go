@@ -7,15 +7,15 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// IdleTimeout is how long a gang may leave its GPUs idle, and where that is set.
+// IdleTimeout is how long a gang may leave its GPUs idle, with the setting that it comes from.
 type IdleTimeout struct {
-	// After is 0 for no limit.
+	// After is the timeout, or 0 for no limit.
 	After time.Duration
-	// block and name identify the operator's setting. They are empty for the gang's own.
+	// block and name identify the operator's setting. They are empty for the gang's own setting.
 	block, name string
 }
 
-// String gives the duration, and names the setting.
+// String returns the duration and the name of the setting.
 func (t IdleTimeout) String() string {
 	if t.block == "" {
 		return fmt.Sprintf("%s (the gang's idle_timeout)", t.After)
@@ -30,7 +30,7 @@ func (t IdleTimeout) min(o IdleTimeout) IdleTimeout {
 	return t
 }
 
-// IdleLimit is the shorter idle_timeout of a gang's tier and tenant.
+// IdleLimit returns the shorter idle_timeout of a gang's tier and tenant.
 func (r Rules) IdleLimit(s *gang.Spec) IdleTimeout {
 	if !Governs(s) {
 		return IdleTimeout{}
@@ -38,7 +38,8 @@ func (r Rules) IdleLimit(s *gang.Spec) IdleTimeout {
 	return IdleTimeout{r.Tiers[s.Tier].IdleTimeout, "tier", s.Tier}.min(IdleTimeout{r.Tenant(s.Tenant).IdleTimeout, "tenant", s.Tenant})
 }
 
-// IdleTimeout is the one in force. It is not fixed on acceptance, so a new limit applies to running gangs.
+// IdleTimeout returns the timeout that is in effect for a gang. It is not fixed on acceptance, so a new limit applies
+// to running gangs.
 func (r Rules) IdleTimeout(s *gang.Spec) IdleTimeout {
 	return r.IdleLimit(s).min(IdleTimeout{After: s.IdleTimeout})
 }

@@ -16,7 +16,7 @@ const (
 	defaultImageCount = 16
 )
 
-// Images limits the container images that a tenant's gangs name themselves.
+// Images limits the container images that a tenant's gangs specify themselves.
 type Images struct {
 	// Registries holds patterns of the form HOST or HOST/PATH, in which * matches any text. An empty list allows nothing.
 	Registries []string
@@ -26,13 +26,13 @@ type Images struct {
 	MaxMiB, MaxCount int
 }
 
-// Bytes limits an image's layers, both as downloaded and as unpacked.
+// Bytes returns the size limit for an image's layers, both as downloaded and as unpacked.
 func (p Images) Bytes() int64 { return int64(cmp.Or(p.MaxMiB, defaultImageMiB)) << 20 }
 
-// Count limits the tenant's stored images.
+// Count returns the limit on the tenant's stored images.
 func (p Images) Count() int { return cmp.Or(p.MaxCount, defaultImageCount) }
 
-// Allows reports whether a gang may name the image.
+// Allows reports whether a gang may use the image.
 func (p Images) Allows(ref gang.ImageRef) bool { return matchesRepository(p.Registries, ref) }
 
 // GrantsCredentials reports whether the image may be pulled with the agent's Docker credentials.

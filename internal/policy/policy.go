@@ -1,5 +1,5 @@
-// Package policy decides which gangs a tenant may submit. It holds no state: callers pass in
-// what the tenant already uses. The zero Rules allow everything but a gang's own image.
+// Package policy decides which gangs a tenant may submit. It holds no state: callers pass in the tenant's current
+// usage. The zero Rules allow everything except images that a gang specifies itself.
 package policy
 
 import (
@@ -33,7 +33,7 @@ type Rules struct {
 
 // Tier limits each gang of a tier. A zero field sets no limit.
 type Tier struct {
-	// DefaultMaxRun is the max_run of a gang that sets none. If it is 0, MaxRun is.
+	// DefaultMaxRun is the max_run of a gang that sets none. If it is 0, MaxRun is the default.
 	DefaultMaxRun, MaxRun time.Duration
 	MaxGPUs               int
 	IdleTimeout           time.Duration
@@ -42,21 +42,22 @@ type Tier struct {
 // Tenant limits one tenant. A zero field sets no limit.
 type Tenant struct {
 	Tiers, Templates, Models Allowlist
-	// MaxNonPreemptibleGPUs bounds the GPUs of its unfinished gangs with preemptible = false.
+	// MaxNonPreemptibleGPUs limits the GPUs of the tenant's unfinished gangs with preemptible = false.
 	MaxNonPreemptibleGPUs *int
 	SubmissionsPerMinute  int
 	Budget                Budget
 	IdleTimeout           time.Duration
-	// MaxCPUPerGPU, in MHz, and MaxMemoryPerGPU, in MiB, bound what its gangs override.
+	// MaxCPUPerGPU, in MHz, and MaxMemoryPerGPU, in MiB, limit the resources that a gang can set in its overrides.
 	MaxCPUPerGPU, MaxMemoryPerGPU int
 	Images                        Images
-	// MaxConstraintSets bounds the different node requirements of its unfinished gangs. 0 is DefaultMaxConstraintSets.
+	// MaxConstraintSets limits the distinct node requirements of the tenant's unfinished gangs. 0 means
+	// DefaultMaxConstraintSets.
 	MaxConstraintSets int
-	// User runs its gangs of templates with run_as = "tenant". If it is empty, gangd assigns one.
+	// User is the Unix user for the tenant's gangs whose template has run_as = "tenant". If it is empty, gangd assigns one.
 	User gang.UnixUser
 }
 
-// Allowlist holds names, in which * matches any text. A nil list allows every name, and an empty one none.
+// Allowlist holds name patterns, in which * matches any text. A nil list allows every name, and an empty list allows none.
 type Allowlist []string
 
 // Allows reports whether a name matches.
@@ -72,8 +73,8 @@ func (r Rules) Tenant(name string) Tenant {
 	return r.Defaults
 }
 
-// Governs reports whether a gang is subject to policy. Those that gangd submits itself, for videos,
-// warm-ups and required checks, follow the operator's configuration instead.
+// Governs reports whether a gang is subject to policy. The gangs that gangd submits itself, for videos, warm-ups and
+// required checks, follow the operator's configuration instead.
 func Governs(s *gang.Spec) bool { return s.Video == "" && !s.Warmup && len(s.Checks) == 0 }
 
 // Apply gives a gang its tier's default max_run, and checks it against the limits of its tier and
@@ -85,7 +86,7 @@ func (r Rules) Apply(s *gang.Spec, nonPreemptible int) error {
 	}
 	tenant := r.Tenant(s.Tenant)
 	err := tenant.Templates.check(s.Tenant, "template", s.Template)
-	// A gang that names no model loads its template's own.
+	// A gang that names no model loads its template's own model.
 	if model := gang.ModelName(s.Model); err == nil && model != "" && model != s.Template {
 		err = tenant.Models.check(s.Tenant, "model", model)
 	}
@@ -137,8 +138,8 @@ func (t Tenant) checkNonPreemptible(s *gang.Spec, others int) error {
 	return nil
 }
 
-// NonPreemptibleGPUs is the most that a gang holds at once without being preemptible.
-// unfinished counts the elements of an array, and is 1 for a single gang.
+// NonPreemptibleGPUs returns the most GPUs that a gang can hold at one time without being preemptible. unfinished
+// counts the elements of an array, and is 1 for a single gang.
 func NonPreemptibleGPUs(s *gang.Spec, unfinished int) int {
 	if !s.Pinned {
 		return 0
@@ -149,7 +150,7 @@ func NonPreemptibleGPUs(s *gang.Spec, unfinished int) int {
 	return largest(s) * unfinished
 }
 
-// largest is a gang's largest size, in GPUs.
+// largest returns a gang's largest size, in GPUs.
 func largest(s *gang.Spec) int {
 	if n := len(s.Elastic); n > 0 {
 		return s.Elastic[n-1].GPUs
@@ -157,7 +158,7 @@ func largest(s *gang.Spec) int {
 	return s.GPUs
 }
 
-// Remedy says who can change a setting, and in which block.
+// Remedy returns advice that names who can change a setting, and in which block.
 func Remedy(setting, block, name string) string {
 	return fmt.Sprintf("an operator can change %s in the agent's %s %q block", setting, block, name)
 }

@@ -19,7 +19,7 @@ func TestRules_Apply(t *testing.T) {
 		change  func(*gang.Spec)
 		others  int
 		maxRun  time.Duration
-		refused string // the attribute
+		refused string // the attribute that is refused, if any
 	}{
 		"default max_run":             {change: func(*gang.Spec) {}, maxRun: time.Hour},
 		"maximum as default":          {change: func(s *gang.Spec) { s.Tier = "background" }, maxRun: 9 * time.Hour},

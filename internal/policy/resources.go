@@ -12,9 +12,9 @@ const DefaultMaxConstraintSets = 128
 // assumedCoreMHz converts cores to CPU while no node reports its speed.
 const assumedCoreMHz = 3000
 
-// CheckResources limits the CPU and memory that a gang requests for each of its GPUs, so that it
-// cannot leave a node's other GPUs without any. What its template sets is the operator's choice.
-// The gang's GPUsPerNode must be set. coreMHz is the speed of the fastest core, or 0 if unknown.
+// CheckResources limits the CPU and memory that a gang requests per GPU, so that it cannot starve a node's other
+// GPUs. The template's own values are the operator's choice, and are not limited. The gang's GPUsPerNode must be set.
+// coreMHz is the speed of the fastest core, or 0 if unknown.
 func (r Rules) CheckResources(s *gang.Spec, coreMHz int) error {
 	o := s.Overrides
 	t := r.Tenant(s.Tenant)

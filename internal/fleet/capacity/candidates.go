@@ -10,20 +10,20 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// candidate is a machine that can take a member of a class.
+// candidate is a machine that can run a member of a class.
 type candidate struct {
 	*machine
 	// offer may belong to any class that shares the queue: only its source and slots apply.
 	offer *offer
-	// at is freeAt when it was last looked at, and rank breaks ties.
+	// at is the cached value of freeAt, and rank breaks ties.
 	at   time.Duration
 	rank int
 }
 
 func (c candidate) freeAt() time.Duration { return c.free[c.offer.slots-1] }
 
-// machineQueue is a heap of candidates by the time that they are free. Bookings only
-// delay that time, so stale entries are corrected when they reach the top.
+// machineQueue is a heap of candidates, ordered by the time at which they are free. Bookings only delay that time, so
+// stale entries are corrected when they reach the top.
 type machineQueue struct {
 	entries []candidate
 	// listed counts the machines of each offer that have been considered.
@@ -45,7 +45,7 @@ func (q *machineQueue) Pop() any {
 	return last
 }
 
-// popBy removes the candidate that is free first, if it is free by due.
+// popBy removes and returns the candidate that is free first, provided that it is free by due.
 func (q *machineQueue) popBy(due time.Duration) (candidate, bool) {
 	for q.Len() > 0 && q.entries[0].at <= due {
 		top := &q.entries[0]
@@ -77,7 +77,7 @@ func (r *round) queueFor(c *class) *machineQueue {
 	return r.queues[key]
 }
 
-// refill adds the machines that are new to a class's queue.
+// refill adds the machines that are not yet in a class's queue.
 func (r *round) refill(c *class) {
 	if c.queue == nil {
 		c.queue = r.queueFor(c)
@@ -95,18 +95,18 @@ func (r *round) refill(c *class) {
 	}
 }
 
-// tally collects candidates until enough of one GPU model meet a gang's topology.
-type tally struct {
+// collector collects candidates until it has enough of one GPU model to satisfy a gang's topology.
+type collector struct {
 	members, segment int
-	level            int // that the gang requires, or -1
-	// partial has the incomplete segments by leaf, and whole the rest by required domain.
+	level            int // the topology level that the gang requires, or -1
+	// partial holds the incomplete segments by leaf domain, and whole holds the complete segments by required domain.
 	partial, whole map[group][]candidate
 }
 
 type group struct{ gpu, domain string }
 
-func (r *round) newTally(c *class, topology gang.Topology) *tally {
-	t := &tally{members: c.members(), segment: 1}
+func (r *round) newCollector(c *class, topology gang.Topology) *collector {
+	t := &collector{members: c.members(), segment: 1}
 	if t.members == 1 {
 		return t
 	}
@@ -119,8 +119,8 @@ func (r *round) newTally(c *class, topology gang.Topology) *tally {
 	return t
 }
 
-// add returns the gang's machines once they are complete.
-func (t *tally) add(c candidate) []candidate {
+// add adds a candidate. It returns the gang's machines once there are enough, and nil until then.
+func (t *collector) add(c candidate) []candidate {
 	if t.members == 1 {
 		return []candidate{c}
 	}

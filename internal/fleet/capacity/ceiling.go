@@ -50,7 +50,7 @@ func (c *Ceiling) RemoveNode(id string) error {
 	return c.engine.Take(scheduler.NodeGone{ID: id}, time.Time{})
 }
 
-// Check is scheduler.Engine.Check for this cluster.
+// Check is like scheduler.Engine.Check, for the largest possible cluster.
 func (c *Ceiling) Check(spec gang.Spec) (perNode int, err error) {
 	perNode, err = c.engine.Check(spec)
 	if refused, ok := errors.AsType[*gang.RefusedError](err); ok && refused.Code == gang.Unschedulable {

@@ -19,7 +19,7 @@ type classKey struct {
 	need                     gang.Need
 	topology                 gang.Topology
 	spot                     bool
-	// saveEvery decides how much a reclaim loses.
+	// saveEvery is the checkpoint interval, which determines how much work a reclaim loses.
 	saveEvery time.Duration
 }
 
@@ -36,15 +36,15 @@ func keyOf(g *scheduler.GangDemand) classKey {
 	return k
 }
 
-// class caches, for one round, where the gangs of a key fit and what that costs.
+// class caches, for one round, where the gangs with one classKey fit and what that costs.
 type class struct {
 	classKey
 	sample *scheduler.GangDemand
-	// width is the GPUs of each member. Members that share a node count as one.
+	// width is the number of GPUs per member. Members that share a node count as one.
 	width int
 	// offers are the sources that fit, cheapest first.
 	offers []offer
-	// boot is the longest boot time among them.
+	// boot is the longest boot time among the offers.
 	boot  time.Duration
 	queue *machineQueue
 	// feasible is set once machines with the right topology were found for one of its gangs.
@@ -53,15 +53,15 @@ type class struct {
 	blocked *Wait
 }
 
-// offer is what a source's nodes do for a class.
+// offer describes the speed and cost with which a source's nodes run a class.
 type offer struct {
 	*source
-	// slots is the GPUs that a member takes, including those that its CPU and memory leave unusable.
+	// slots is the number of GPUs that a member occupies, including those that its CPU and memory needs leave unusable.
 	slots int
 	speed float64
 	// yield is the work that one GPU of a full node does, in GPUs at speed 1.
 	yield float64
-	// cost is per hour of such work.
+	// cost is the price of one GPU-hour of work at speed 1.
 	cost float64
 }
 
@@ -116,8 +116,8 @@ func (c *class) offerOf(s *source, now time.Time) (offer, bool) {
 	return o, true
 }
 
-// reclaimLoss is the node time that a reclaim wastes: the boots of a substitute and of the
-// replacement, a restart, and the work since the last checkpoint.
+// reclaimLoss returns the node time that a reclaim wastes: the boots of a substitute and of the replacement, a
+// restart, and the work since the last checkpoint.
 func (c *class) reclaimLoss(boot time.Duration) time.Duration {
 	g := c.sample
 	unsaved := min(g.Work, cmp.Or(c.saveEvery, g.Work)) / 2
@@ -139,7 +139,7 @@ func (s Shape) slots(gpus int, need gang.Need) int {
 	return max(gpus, share(need.MemoryMiB, s.Room.MemoryMiB), share(need.CPUMHz+need.Cores*s.CoreMHz, s.Room.CPUMHz))
 }
 
-// fits reports whether a machine of an offer can take a member of a class.
+// fits reports whether a machine of an offer can run a member of a class.
 func (r *round) fits(c *class, o *offer, m *machine) bool {
 	if len(m.free) < o.slots || m.node != nil && !m.node.Holds(m.node.Capacity.Less(m.node.Foreign), c.need) {
 		return false
@@ -149,7 +149,7 @@ func (r *round) fits(c *class, o *offer, m *machine) bool {
 
 func (s *source) orderable() bool { return s.pool != nil && s.pool.Max > 0 }
 
-// spotLimited reports whether max_spot_share applies to an offer. It does not to gangs that no on-demand pool can run.
+// spotLimited reports whether max_spot_share applies to an offer. It does not apply to gangs that no on-demand pool can run.
 func (r *round) spotLimited(c *class, o *offer) bool {
 	return o.spot && r.cfg.MaxSpotShare < 1 && slices.ContainsFunc(c.offers, func(o offer) bool { return !o.spot && o.orderable() })
 }

@@ -14,7 +14,7 @@ type Pool struct {
 	NodeClass string
 	// Datacenter is where its nodes are expected, or empty if that is unknown.
 	Datacenter string
-	// GPUs is per node, and GPU is their model.
+	// GPUs is the number of GPUs per node, and GPU is their model.
 	GPUs         int
 	GPU          string
 	GPUMemoryMiB int
@@ -24,16 +24,16 @@ type Pool struct {
 	// level that is absent, the whole pool is one domain. Pools share no domains below the datacenter.
 	DomainSize map[string]int
 	Min, Max   int
-	// Price is per node and hour.
+	// Price is the price per node and hour.
 	Price float64
 	Spot  bool
 	// Boot is the expected time from order to ready, until it has been measured.
 	Boot time.Duration
-	// OrderTimeout is when an order becomes overdue. Zero derives it from the boot time.
+	// OrderTimeout is the time after which an order is overdue. If it is zero, it is derived from the boot time.
 	OrderTimeout time.Duration
 }
 
-// NodeSpec describes the pool's node with an index from 0, on topology levels given widest first.
+// NodeSpec describes the pool's node with the given zero-based index. levels are the topology levels, widest first.
 func (p *Pool) NodeSpec(levels []string, index int) cluster.Spec {
 	id := fmt.Sprintf("%s-%d", p.Name, index)
 	s := cluster.Spec{ID: id, Name: id, Domains: p.domains(levels, index), Capacity: p.Room, Schedulable: true, Spot: p.Spot}
@@ -60,9 +60,9 @@ func (p *Pool) domains(levels []string, index int) []string {
 // Config holds the pools and the limits that span them. Start from DefaultConfig.
 type Config struct {
 	Pools []Pool
-	// MaxHourlyCost bounds the price of all nodes and outstanding orders. Zero means no limit.
+	// MaxHourlyCost limits the total price of all nodes and outstanding orders. Zero means no limit.
 	MaxHourlyCost float64
-	// MaxSpotShare bounds the share of GPUs on spot nodes, from 0 to 1.
+	// MaxSpotShare limits the share of GPUs on spot nodes, from 0 to 1.
 	MaxSpotShare float64
 	// ScaleDownAfter is how long nodes must be surplus before they are drained.
 	ScaleDownAfter time.Duration

@@ -9,8 +9,8 @@ func hasDatacenters(levels []string) bool {
 	return len(levels) > 0 && levels[0] == gang.LevelDatacenter
 }
 
-// expectedDatacenter predicts where the next nodes of a pool without ready nodes will be: with
-// its other nodes, or as configured, or else in the only datacenter that is known.
+// expectedDatacenter predicts the datacenter of the next nodes of a pool that has no ready nodes. It uses the
+// datacenter of the pool's other nodes, or else the configured one, or else the only one that is known.
 func (r *round) expectedDatacenter(p *Pool) (name string, known bool) {
 	for _, observed := range r.nodes[p.Name] {
 		if n := r.Demand.Cluster.Node(observed.ID); n != nil && n.Domains[0] != "" {

@@ -33,7 +33,7 @@ func TestPlanner_OrdersAGangWithinOneDatacenter(t *testing.T) {
 		"two datacenters, overridden":         {spot: "a", onDemand: "b", require: gang.RequireNone, want: []int{1, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, in(c.spot, spot(), 1), in(c.onDemand, onDemand(), 2))
+			r := newHarness(t, in(c.spot, spot(), 1), in(c.onDemand, onDemand(), 2))
 			r.engine = scheduler.New(datacenterRules())
 			if c.spotNode != "" {
 				r.join(in(c.spotNode, spot(), 1), 1)

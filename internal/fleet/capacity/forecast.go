@@ -12,36 +12,36 @@ import (
 const (
 	bucketsPerBoot = 10
 	maxBuckets     = 9 * bucketsPerBoot
-	// maxKinds bounds the kinds of gangs that a mix tells apart.
+	// maxKinds is the maximum number of kinds of gangs that a mix distinguishes.
 	maxKinds = 256
-	// calibrationDecay is per bucket.
+	// calibrationDecay is the factor by which forecast.used and forecast.estimated decay with each bucket.
 	calibrationDecay = 0.97
 )
 
 // forecast predicts the GPUs that future arrivals will hold one boot time from now.
 type forecast struct {
-	gangs   map[gang.ID]*sighting
-	seen    time.Time
-	opened  time.Time
-	current bucket
-	buckets []bucket
+	gangs        map[gang.ID]*observation
+	lastObserved time.Time
+	bucketStart  time.Time
+	current      bucket
+	buckets      []bucket
 	// used and estimated are decayed GPU-seconds of ended gangs. Their ratio corrects
 	// for wrong estimates, loading and repeated work.
 	used, estimated float64
-	outlook         outlook
+	prediction      prediction
 }
 
-// outlook is a prediction, in GPUs at speed 1.
-type outlook struct {
+// prediction is the forecast's result, in GPUs at speed 1.
+type prediction struct {
 	gpus, headroom float64
 	// tolerance is the surplus that may be noise, and is therefore kept.
 	tolerance float64
-	// mix adds up to 1.
+	// mix divides the demand among kinds of gangs. Its amounts add up to 1.
 	mix mix
 }
 
-// sighting follows one gang. Work is in GPU-seconds, and counts only up to the horizon.
-type sighting struct {
+// observation tracks one gang. Its work is in GPU-seconds, and counts only up to the horizon.
+type observation struct {
 	first, last     time.Time
 	used, estimated float64
 }
@@ -77,7 +77,7 @@ func (m mix) plus(p portion) mix {
 	return append(m, p)
 }
 
-// throughput is a running gang's GPUs at speed 1.
+// throughput returns a running gang's GPUs, converted to GPUs at speed 1.
 func throughput(g *scheduler.GangDemand, c *cluster.Cluster) float64 {
 	for _, m := range g.Placement {
 		if n := c.Node(m.Node); n != nil {
@@ -95,36 +95,36 @@ func (f *forecast) waited(id gang.ID, now time.Time) time.Duration { return now.
 // that a quota holds back arrive at the rate that the quota allows.
 func (f *forecast) observe(now time.Time, d scheduler.Demand, horizon time.Duration) {
 	if f.gangs == nil {
-		f.gangs = make(map[gang.ID]*sighting)
-		f.seen = now
-		f.opened = now
+		f.gangs = make(map[gang.ID]*observation)
+		f.lastObserved = now
+		f.bucketStart = now
 	}
 	for _, gangs := range [][]scheduler.GangDemand{d.Running, d.Pending} {
 		for i := range gangs {
 			g := &gangs[i]
-			s := f.sight(now, g, horizon)
-			s.used = min(s.used+throughput(g, d.Cluster)*max(0, now.Sub(f.seen).Seconds()), float64(g.GPUs)*horizon.Seconds())
+			s := f.observeGang(now, g, horizon)
+			s.used = min(s.used+throughput(g, d.Cluster)*max(0, now.Sub(f.lastObserved).Seconds()), float64(g.GPUs)*horizon.Seconds())
 		}
 	}
-	f.seen = now
-	f.forgetEnded()
-	if age := now.Sub(f.opened); age >= horizon/bucketsPerBoot {
+	f.lastObserved = now
+	f.dropEnded()
+	if age := now.Sub(f.bucketStart); age >= horizon/bucketsPerBoot {
 		f.current.seconds = age.Seconds()
 		f.buckets = append(f.buckets[max(0, len(f.buckets)-maxBuckets+1):], f.current)
 		f.current = bucket{}
-		f.opened = now
+		f.bucketStart = now
 		f.used = f.used * calibrationDecay
 		f.estimated = f.estimated * calibrationDecay
-		f.outlook = f.predict(horizon)
+		f.prediction = f.predict(horizon)
 	}
 }
 
-func (f *forecast) sight(now time.Time, g *scheduler.GangDemand, horizon time.Duration) *sighting {
+func (f *forecast) observeGang(now time.Time, g *scheduler.GangDemand, horizon time.Duration) *observation {
 	s := f.gangs[g.ID]
 	if s == nil {
-		s = &sighting{first: now, estimated: float64(g.GPUs) * max(time.Second, min(g.Work, horizon)).Seconds()}
+		s = &observation{first: now, estimated: float64(g.GPUs) * max(time.Second, min(g.Work, horizon)).Seconds()}
 		f.gangs[g.ID] = s
-		if b := &f.current; now.After(f.opened) { // the first round finds gangs, not arrivals
+		if b := &f.current; now.After(f.bucketStart) { // gangs seen in the first round are not new arrivals
 			sample := *g
 			sample.Spec = new(*g.Spec.WithoutParams())
 			sample.Spec.Overrides = g.Spec.Overrides.Placement()
@@ -137,10 +137,10 @@ func (f *forecast) sight(now time.Time, g *scheduler.GangDemand, horizon time.Du
 	return s
 }
 
-func (f *forecast) forgetEnded() {
+func (f *forecast) dropEnded() {
 	var used, estimated float64 // whole numbers, so that map order cannot change the sums
 	for id, s := range f.gangs {
-		if s.last.Equal(f.seen) {
+		if s.last.Equal(f.lastObserved) {
 			continue
 		}
 		delete(f.gangs, id)
@@ -155,7 +155,7 @@ func (f *forecast) forgetEnded() {
 
 func (f *forecast) newest(n int) []bucket { return f.buckets[len(f.buckets)-n:] }
 
-// dispersion is the variance of a bucket's rate divided by its mean.
+// dispersion returns the variance of a bucket's rate divided by its mean, over the newest window buckets.
 func (f *forecast) dispersion(window int) float64 {
 	work := epsilon
 	squares := 0.0
@@ -166,7 +166,7 @@ func (f *forecast) dispersion(window int) float64 {
 	return squares / work
 }
 
-func (f *forecast) predict(horizon time.Duration) (o outlook) {
+func (f *forecast) predict(horizon time.Duration) (o prediction) {
 	rates := make([]float64, len(f.buckets))
 	for i, b := range f.buckets {
 		rates[i] = b.work / b.seconds
@@ -175,7 +175,7 @@ func (f *forecast) predict(horizon time.Duration) (o outlook) {
 	width := f.newest(1)[0].seconds
 	o.gpus = t.extrapolate(horizon.Seconds() / width)
 	if o.gpus < epsilon {
-		return outlook{}
+		return prediction{}
 	}
 	for _, b := range f.newest(t.samples) {
 		for _, p := range b.mix {
@@ -195,16 +195,15 @@ func (f *forecast) predict(horizon time.Duration) (o outlook) {
 	return o
 }
 
-// queueingHeadroom is the spare capacity with which about 95 % of each tier's gangs start
-// within target_wait. In an M/M/c queue, P(wait > t) <= exp(-spare * t / gangWork), and
-// two standard deviations of the load make any wait rare. A tier that preempts competes
-// only with tiers that are at least as urgent.
-func (o *outlook) queueingHeadroom(gangWork float64) float64 {
+// queueingHeadroom returns the spare capacity with which about 95 % of each tier's gangs start within target_wait. In
+// an M/M/c queue, P(wait > t) <= exp(-spare * t / gangWork), and two standard deviations of the load make any wait
+// rare. A tier that preempts competes only with tiers that are at least as urgent.
+func (o *prediction) queueingHeadroom(gangWork float64) float64 {
 	size := 0.0
 	for _, p := range o.mix {
 		size += p.amount * float64(p.sample.GPUs)
 	}
-	headroom := max(0, size-o.gpus) // less than a whole gang is of no use
+	headroom := max(0, size-o.gpus) // capacity for less than a whole gang is useless
 	for _, p := range o.mix {
 		target := p.sample.TargetWait
 		competing := o.gpus

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Input is what one planning round observes.
+// Input holds the observations for one planning round.
 type Input struct {
 	Now    time.Time
 	Demand scheduler.Demand
@@ -19,26 +19,26 @@ type Input struct {
 	Deadline func(gang.ID) time.Time
 	// Allows reports whether a gang may run on a pool's nodes. Nil allows all.
 	Allows func(spec *gang.Spec, pool string) bool
-	// AllowsNode does the same for a registered node, in a pool or not. Nil allows all.
+	// AllowsNode is like Allows, for a registered node, whether or not it is in a pool. Nil allows all.
 	AllowsNode func(spec *gang.Spec, node *cluster.Node) bool
 }
 
 // Node is an observed node of a pool.
 type Node struct {
 	ID, Pool string
-	// Phase disregards the planner's own drains.
+	// Phase ignores the planner's own drains.
 	Phase Phase
 	// Grace extends the boot timeout of a node that has booted, and is still being tested.
 	Grace time.Duration
-	// Occupied is true while it has a lane, even an idle one, or another job's allocation.
+	// Occupied is true while the node has a lane, even an idle one, or another job's allocation.
 	Occupied bool
-	// Uploading is true while it may have partial output left to upload.
+	// Uploading is true while the node may have partial output left to upload.
 	Uploading bool
-	// Ineligible is true if Nomad places nothing on it, as from the moment that the autoscaler chooses it for removal.
+	// Ineligible is true if Nomad places nothing on the node, for example once the autoscaler has chosen it for removal.
 	Ineligible bool
-	// Foreign is true if it runs another job, other than a system job. It is then not drained.
+	// Foreign is true if the node runs another job that is not a system job. Such a node is not drained.
 	Foreign bool
-	// CachedBytes is the size of the weights on its disk.
+	// CachedBytes is the size of the weights on the node's disk.
 	CachedBytes int64
 }
 
@@ -48,7 +48,7 @@ type Phase int
 const (
 	// Ready nodes have reported their GPUs and can run gangs.
 	Ready Phase = iota
-	// NotReady nodes are still starting, or are silent, ineligible or in maintenance.
+	// NotReady nodes are still starting, or are unresponsive, ineligible or in maintenance.
 	NotReady
 	// Leaving nodes are being drained by Nomad.
 	Leaving

@@ -15,16 +15,16 @@ const (
 	actuatorDelay = 30 * time.Second
 	// removalTimeout is how long an emptied node may stay before it is reported as stuck.
 	removalTimeout = 10 * time.Minute
-	// orderExpiry is when an abandoned order is assumed to have been cancelled.
+	// orderExpiry is the time after which an abandoned order is assumed to have been canceled.
 	orderExpiry = 24 * time.Hour
-	// shapeExpiry is when an empty pool is trusted again to deliver the configured shape.
+	// shapeExpiry is the time after which an empty pool is again assumed to deliver the configured shape.
 	shapeExpiry = 6 * time.Hour
-	// maxProbes bounds the extra orders that test a failing pool.
+	// maxProbes limits the extra orders that test a failing pool.
 	maxProbes   = 3
 	bootSamples = 7
-	// reclaimMemory is the time constant of the measured reclaim rate.
-	reclaimMemory = 6 * time.Hour
-	// baseReclaimRate is assumed of every spot pool, per hour.
+	// reclaimDecay is the time constant of the measured reclaim rate.
+	reclaimDecay = 6 * time.Hour
+	// baseReclaimRate is the reclaim rate per node and hour that is assumed for every spot pool.
 	baseReclaimRate = 1.0 / 24
 )
 
@@ -35,7 +35,7 @@ type inventory struct {
 	surplus lowWater
 	// superseded counts the replaced members as of this round.
 	superseded int
-	// uploadsSince is when an unbroken series of uploads began, or zero.
+	// uploadsSince is when the current unbroken series of uploads started, or zero.
 	uploadsSince time.Time
 	// orderReason and drainReason explain the latest order and drain, while any is in progress.
 	orderReason, drainReason string
@@ -57,7 +57,7 @@ func shapeOf(n *cluster.Node) Shape {
 	return Shape{GPUs: len(n.GPUs), GPU: n.Model, GPUMemoryMiB: n.MemoryMiB, Room: n.Capacity, CoreMHz: n.CoreMHz}
 }
 
-// committed counts the machines that the pool has if every order arrives and none leaves.
+// committed returns the number of machines that the pool will have if every order arrives and no node is removed.
 func (v *inventory) committed() int { return len(v.Members) - v.superseded + len(v.Orders) }
 
 func (v *inventory) wanted() int {
@@ -88,7 +88,7 @@ func (v *inventory) findOrder(status OrderStatus) int {
 	return slices.IndexFunc(v.Orders, func(o Order) bool { return o.Status == status })
 }
 
-// bootTime is the median of the measured times and the configured one.
+// bootTime returns the median of the measured boot times and the configured one.
 func (v *inventory) bootTime() time.Duration {
 	all := append(slices.Clone(v.Boots), v.Boot)
 	slices.Sort(all)
@@ -101,7 +101,7 @@ func (v *inventory) timeout() time.Duration {
 
 func (v *inventory) failing() bool { return v.Failures > 0 }
 
-// fail backs off, once for all the failures within one backoff period.
+// fail records a failure and backs off. All failures within one backoff period count as one.
 func (v *inventory) fail(now time.Time) {
 	if !now.Before(v.RetryAt) {
 		v.Failures++
@@ -117,12 +117,12 @@ func (v *inventory) mayProbe(now time.Time) bool {
 }
 
 func (v *inventory) recentReclaims(now time.Time) float64 {
-	return v.Reclaims * math.Exp(-max(0, now.Sub(v.ReclaimedAt).Hours())/reclaimMemory.Hours())
+	return v.Reclaims * math.Exp(-max(0, now.Sub(v.ReclaimedAt).Hours())/reclaimDecay.Hours())
 }
 
-// reclaimRate is per node and hour.
+// reclaimRate returns the expected reclaims per node and hour.
 func (v *inventory) reclaimRate(now time.Time) float64 {
-	return baseReclaimRate + v.recentReclaims(now)/reclaimMemory.Hours()
+	return baseReclaimRate + v.recentReclaims(now)/reclaimDecay.Hours()
 }
 
 // order raises the wanted count by one. The provider still holds abandoned orders, so
@@ -134,7 +134,7 @@ func (v *inventory) order(now time.Time) {
 	v.Orders = append(v.Orders, Order{At: now})
 }
 
-// abandon takes up to n overdue orders out of the wanted count.
+// abandon removes up to n overdue orders from the wanted count.
 func (v *inventory) abandon(now time.Time, n int) {
 	for i, o := range v.Orders {
 		if o.Status == overdue && n > 0 {
@@ -151,8 +151,7 @@ func (v *inventory) setStage(id string, s Stage, now time.Time) {
 	v.Members[id] = Member{Stage: s, Since: now}
 }
 
-// observe reconciles the records with the pool's nodes, which are sorted by ID. It
-// returns those that have become ready.
+// observe reconciles the records with the pool's nodes, which are sorted by ID. It returns the nodes that have become ready.
 func (v *inventory) observe(now time.Time, nodes []Node, c *cluster.Cluster) (joined []string) {
 	for _, id := range slices.Sorted(maps.Keys(v.Members)) {
 		if _, present := slices.BinarySearchFunc(nodes, id, func(n Node, id string) int { return cmp.Compare(n.ID, id) }); !present {
@@ -190,13 +189,13 @@ func (v *inventory) depart(now time.Time, id string, nodes []Node) {
 	case stage == released || stage == replaced:
 	case stage == reclaimed:
 		v.Orders = append(v.Orders, Order{overdue, now})
-	case v.retain(nodes, now): // the autoscaler took this node instead of the emptied one
+	case v.retain(nodes, now): // the autoscaler removed this node instead of the emptied one
 	default:
 		v.Orders = append(v.Orders, Order{replacing, now})
 	}
 }
 
-// retain returns to service one node that was released by a time, if there is one.
+// retain returns to service one node that was released no later than by. It reports whether there was one.
 func (v *inventory) retain(nodes []Node, by time.Time) bool {
 	for _, n := range nodes {
 		if m := v.Members[n.ID]; m.Stage == released && n.Phase == Ready && !m.Since.After(by) {
@@ -207,8 +206,8 @@ func (v *inventory) retain(nodes []Node, by time.Time) bool {
 	return false
 }
 
-// supersede takes a node without an order as the successor of a lost one, if there is any.
-// A provider can replace a machine before Nomad marks it down.
+// supersede marks a lost node, if there is one, as replaced by a new node that has no order. A provider can replace a
+// machine before Nomad marks it down.
 func (v *inventory) supersede(now time.Time, nodes []Node) {
 	for _, n := range nodes {
 		if n.Phase != Reclaimed && n.Phase != NotReady {
@@ -221,7 +220,7 @@ func (v *inventory) supersede(now time.Time, nodes []Node) {
 	}
 }
 
-// register matches a new node with an order. A node that nobody ordered is adopted.
+// register matches a new node with an order. A node without an order is adopted.
 func (v *inventory) register(now time.Time, id string) {
 	m := Member{Stage: starting, Since: now}
 	for _, status := range []OrderStatus{replacing, renewed, placed, overdue, abandoned} {
@@ -245,9 +244,9 @@ func (v *inventory) register(now time.Time, id string) {
 // advance moves a member to its next stage, and reports whether it has become ready.
 func (v *inventory) advance(now time.Time, n Node, seen *cluster.Node) (joined bool) {
 	switch m := v.Members[n.ID]; {
-	case m.Stage == released && (seen == nil || seen.GoneAt.IsZero()): // it falls silent when it is terminated
+	case m.Stage == released && (seen == nil || seen.GoneAt.IsZero()): // a released node stops responding when it is terminated
 	case m.Stage == replaced:
-		// A new machine on the same GPUs makes it look ready until that machine has registered.
+		// A new machine on the same GPUs makes the old node look ready until that machine has registered.
 		if n.Phase == Ready && now.Sub(m.Since) > v.timeout() {
 			v.setStage(n.ID, serving, now)
 		}
@@ -271,14 +270,15 @@ func (v *inventory) advance(now time.Time, n Node, seen *cluster.Node) (joined b
 	return false
 }
 
-// learnBoot ignores a delivery so late that it must have waited for stock.
+// learnBoot records a measured boot time. It ignores a delivery so late that it must have waited for the provider to
+// have capacity.
 func (v *inventory) learnBoot(now, ordered time.Time) {
 	if took := now.Sub(ordered); took > 0 && took <= 2*v.timeout() && !v.ReclaimedAt.After(ordered.Add(-v.timeout())) {
 		v.Boots = append(v.Boots[max(0, len(v.Boots)-bootSamples+1):], took)
 	}
 }
 
-// bestShape is that of the best node in service, so that one faulty machine does not define the pool.
+// bestShape returns the shape of the best node in service, so that one faulty machine does not define the pool.
 func (v *inventory) bestShape(nodes []Node, c *cluster.Cluster) (best Shape) {
 	for _, n := range nodes {
 		if seen := c.Node(n.ID); seen != nil && v.Members[n.ID].Stage == serving {
@@ -290,7 +290,7 @@ func (v *inventory) bestShape(nodes []Node, c *cluster.Cluster) (best Shape) {
 	return best
 }
 
-// resume ends a backoff, and gives overdue orders another timeout to arrive in.
+// resume ends a backoff, and restarts the timeout of overdue orders.
 func (v *inventory) resume(now time.Time) {
 	if !v.failing() {
 		return
@@ -306,7 +306,7 @@ func (v *inventory) resume(now time.Time) {
 
 func (v *inventory) expireOrders(now time.Time, nodes []Node) {
 	cutoff := now.Add(-v.timeout())
-	left := v.Orders[:0]
+	kept := v.Orders[:0]
 	// A few machines that never join must not disable a pool that delivers the rest.
 	tolerated := v.countOrders(renewed) <= max(maxProbes, len(v.Members)/10)
 	few := v.fewOrdersLate(cutoff)
@@ -324,7 +324,7 @@ func (v *inventory) expireOrders(now time.Time, nodes []Node) {
 			}
 			o.Status = overdue
 		}
-		left = append(left, o)
+		kept = append(kept, o)
 	}
-	v.Orders = left
+	v.Orders = kept
 }

@@ -10,7 +10,7 @@ import (
 type layout struct {
 	pool   *Pool
 	levels []string
-	// nodes and children are by domain path.
+	// nodes counts the nodes in each domain, and children lists its subdomains. Both are keyed by domain path.
 	nodes    map[string]int
 	children map[string][]string
 }
@@ -25,7 +25,7 @@ func (l layout) clone() layout {
 	return l
 }
 
-// paths qualifies domain names, which are unique only within their parent.
+// paths returns the full path of each domain, because domain names are unique only within their parent.
 func paths(domains []string) []string {
 	out := make([]string, len(domains))
 	parent := ""

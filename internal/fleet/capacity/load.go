@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// switchSaving is how much cheaper a new node must be to replace one that the fleet has.
+	// switchSaving is the fraction by which a new node must be cheaper to replace an existing one.
 	switchSaving = 0.2
 	// backlogBoots is the time in which a backlog should be cleared, in boot times.
 	backlogBoots = 3.0
@@ -45,13 +45,13 @@ func (ls loads) constrainedFirst() loads {
 
 // plusForecast adds GPUs in the proportions of the recent arrivals.
 func (r *round) plusForecast(ls loads, gpus float64) loads {
-	for _, a := range r.forecast.outlook.mix {
+	for _, a := range r.forecast.prediction.mix {
 		ls = ls.plus(r.classOf(a.sample), gpus*a.amount)
 	}
 	return ls
 }
 
-// backlog is the capacity that short pending gangs will take from the expected arrivals.
+// backlog returns the capacity that short pending gangs need in addition to the expected arrivals.
 func (r *round) backlog() (ls loads) {
 	for i := range r.Demand.Pending {
 		if g := &r.Demand.Pending[i]; g.Work <= r.horizon {
@@ -63,12 +63,12 @@ func (r *round) backlog() (ls loads) {
 	return ls
 }
 
-// allocation spreads loads over the GPUs that long gangs leave, and marks the machines that it needs.
+// allocation spreads loads over the GPUs that long gangs do not hold, and marks the machines that it needs.
 type allocation struct {
 	*round
 	// spotLeft is the load that may still go to spot nodes.
 	spotLeft float64
-	// readyOnly excludes the machines that are on their way.
+	// readyOnly excludes the machines that are not ready yet.
 	readyOnly bool
 }
 
@@ -88,7 +88,7 @@ func (r *round) newAllocation(gpus float64) *allocation {
 
 // coverForecast orders nodes for the expected arrivals, their headroom and the backlog.
 func (r *round) coverForecast() {
-	f := &r.forecast.outlook
+	f := &r.forecast.prediction
 	if f.gpus == 0 {
 		return
 	}
@@ -104,7 +104,7 @@ func (r *round) coverForecast() {
 	}
 }
 
-// coverLasting prefers new nodes to existing ones that cost much more, which returns the
+// coverLasting covers a long-term load. It prefers new nodes to existing ones that cost much more, which returns the
 // fleet to a cheap pool after a fallback.
 func (a *allocation) coverLasting(l *load, reason string) {
 	offers := l.class.offers
@@ -116,7 +116,7 @@ func (a *allocation) coverLasting(l *load, reason string) {
 	a.order(l, offers, reason)
 }
 
-// useExisting takes the cheapest machines, and spot beyond its share only as a last resort.
+// useExisting covers a load with the cheapest existing machines. It exceeds the spot share only as a last resort.
 func (a *allocation) useExisting(l *load) {
 	for _, strict := range []bool{true, false} {
 		for i := range l.class.offers {
@@ -149,16 +149,16 @@ func (a *allocation) order(l *load, offers []offer, reason string) {
 	if l.gpus < epsilon {
 		return
 	}
-	left := slices.DeleteFunc(slices.Clone(offers), func(o offer) bool { return !o.orderable() })
-	for l.gpus >= epsilon && len(left) > 0 {
-		i := diversify(left)
-		o := &left[i]
+	remaining := slices.DeleteFunc(slices.Clone(offers), func(o offer) bool { return !o.orderable() })
+	for l.gpus >= epsilon && len(remaining) > 0 {
+		i := diversify(remaining)
+		o := &remaining[i]
 		var m *machine
 		if !a.spotLimited(l.class, o) || a.spotLeft >= o.yield*float64(o.shape.GPUs) {
 			m = a.growByOne(o.source, reason)
 		}
 		if m == nil {
-			left = slices.Delete(left, i, i+1)
+			remaining = slices.Delete(remaining, i, i+1)
 			continue
 		}
 		m.spare = float64(len(m.free) - m.held)
@@ -166,8 +166,8 @@ func (a *allocation) order(l *load, offers []offer, reason string) {
 	}
 }
 
-// diversify picks the cheapest offer or, among spot pools of similar cost, the smallest,
-// so that one reclaim takes less of the fleet.
+// diversify returns the index of the cheapest offer. Among spot pools of similar cost it picks the smallest, so that
+// one reclaim takes less of the fleet.
 func diversify(offers []offer) (best int) {
 	for i, o := range offers {
 		if offers[0].spot && o.spot && (1-switchSaving)*o.cost <= offers[0].cost && len(o.machines) < len(offers[best].machines) {

@@ -12,11 +12,11 @@ import (
 // These tests cover failures that users have reported of other autoscalers.
 
 func TestNodeWithLateGPUsIsNotOrderedAgain(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	r.submit(1, 8, time.Hour)
-	r.pass(boot)
+	r.advance(boot)
 	r.in.Nodes = []Node{{ID: "on-demand-0", Pool: "on-demand", Phase: NotReady}}
-	r.pass(boot)
+	r.advance(boot)
 	r.wants(1)
 	r.expect(r.plan.Pools[0].Pending == 1 && !r.plan.Pools[0].Failing, "one node on its way")
 	r.in.Nodes = nil
@@ -26,10 +26,10 @@ func TestNodeWithLateGPUsIsNotOrderedAgain(t *testing.T) {
 }
 
 func TestExhaustedSpotFallsBackAndReturns(t *testing.T) {
-	r := newRig(t, onDemand(), spot())
+	r := newHarness(t, onDemand(), spot())
 	r.submit(1, 16, time.Hour)
 	r.wants(0, 2)
-	r.pass(16 * time.Minute)
+	r.advance(16 * time.Minute)
 	r.wants(2, 2)
 	r.join(onDemand(), 2)
 	r.wants(2, 0)
@@ -42,31 +42,31 @@ func TestExhaustedSpotFallsBackAndReturns(t *testing.T) {
 }
 
 func TestNewlyBusyNodeIsNotRemoved(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	r.join(onDemand(), 1)
-	r.pass(r.cfg.ScaleDownAfter)
+	r.advance(r.cfg.ScaleDownAfter)
 	r.wants(1)
 	r.expect(len(r.plan.Drains) == 1, "placement to stop before the count falls")
 	r.in.Nodes[0].Occupied = true
-	r.pass(time.Hour)
+	r.advance(time.Hour)
 	r.wants(1)
 	r.in.Nodes[0].Occupied = false
 	r.wants(0)
 }
 
 func TestUnreadyMachinesCountTowardsTheCostLimit(t *testing.T) {
-	r := newRig(t, onDemand(), spot())
+	r := newHarness(t, onDemand(), spot())
 	r.configure(func(c *Config) { c.MaxHourlyCost = 250 })
 	id := r.submit(3, 8, 5*time.Hour)
 	r.wants(0, 3)
 	r.in.Nodes = []Node{{ID: "broken", Pool: "spot", Phase: NotReady, Occupied: true}}
-	r.pass(20 * time.Minute)
+	r.advance(20 * time.Minute)
 	r.wants(1, 3)
 	r.expect(strings.Contains(r.plan.Pools[0].Reason, "max_hourly_cost") && r.plan.Waits[id].Reason != "", "the limit as the reason")
 }
 
 func TestOneRoundDoesNotOvershootTheMaximum(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	id := r.submit(500, 24, time.Hour)
 	r.wants(99)
 	r.wants(99)
@@ -74,45 +74,45 @@ func TestOneRoundDoesNotOvershootTheMaximum(t *testing.T) {
 }
 
 func TestUndersizedNodesAreNotOrderedAgain(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	r.submit(1, 8, time.Hour, func(s *gang.Spec) { s.GPUMemoryMiB = 60 << 10 })
-	r.pass(boot)
+	r.advance(boot)
 	small := onDemand()
 	small.GPUMemoryMiB = 40 << 10
 	r.join(small, 1)
-	r.pass(boot)
+	r.advance(boot)
 	r.remove("on-demand-0")
 	r.failOver()
 	r.wants(0)
 	r.expect(r.plan.Pools[0].Mismatch != "", "a mismatch")
-	r.pass(shapeExpiry)
+	r.advance(shapeExpiry)
 	r.expect(r.plan.Pools[0].Wanted > 0, "another try, in case the image was fixed")
 }
 
 func TestMachinesThatNeverJoinDoNotAccumulate(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	r.submit(1, 16, time.Hour)
-	r.pass(40 * time.Minute)
+	r.advance(40 * time.Minute)
 	r.wants(2)
-	r.pass(20 * time.Hour)
+	r.advance(20 * time.Hour)
 	r.wants(2 + maxProbes)
 	r.expect(r.plan.Pools[0].Overdue == 2+maxProbes, "all orders to be overdue")
 }
 
 func TestNodeThatNeverBecomesReadyIsRemoved(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	r.submit(1, 8, time.Hour)
-	r.pass(boot)
+	r.advance(boot)
 	r.in.Nodes = []Node{{ID: "broken", Pool: "on-demand", Phase: NotReady}}
-	r.pass(2 * boot)
+	r.advance(2 * boot)
 	r.wants(0)
 	r.in.Nodes = nil
-	r.pass(3 * boot)
+	r.advance(3 * boot)
 	r.wants(1)
 }
 
 func TestEmptyPoolGrowsFromTheQueue(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	r.wants(0)
 	id := r.submit(1, 16, time.Minute)
 	r.wants(2)
@@ -122,7 +122,7 @@ func TestEmptyPoolGrowsFromTheQueue(t *testing.T) {
 }
 
 func TestLongDrainDoesNotBlockGrowth(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	r.join(onDemand(), 1)
 	r.submit(1, 8, 5*time.Hour)
 	r.wants(1)
@@ -132,9 +132,9 @@ func TestLongDrainDoesNotBlockGrowth(t *testing.T) {
 }
 
 func TestNodeThatCannotBeDeletedIsReportedAndReused(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	r.join(onDemand(), 1)
-	r.pass(time.Hour)
+	r.advance(time.Hour)
 	r.wants(0)
 	r.expect(slices.Equal(r.plan.Pools[0].Stuck, []string{"on-demand-0"}) && r.plan.Pools[0].CommittedCost == 100, "a stuck node that still costs")
 	id := r.submit(1, 8, time.Hour)

@@ -6,7 +6,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Plan is the outcome of a round. Except for Joined, it replaces the previous plan whole.
+// Plan is the outcome of a round. Except for Joined, it completely replaces the previous plan.
 type Plan struct {
 	// Pools are in the order of the configuration.
 	Pools []PoolPlan
@@ -34,7 +34,7 @@ type PoolPlan struct {
 	Overdue int
 	// Stuck are the emptied nodes that the autoscaler should have removed by now.
 	Stuck []string
-	// HourlyCost is that of the registered nodes. CommittedCost adds all outstanding orders.
+	// HourlyCost is the cost of the registered nodes. CommittedCost adds all outstanding orders.
 	HourlyCost, CommittedCost float64
 	// Boot is the learned boot time.
 	Boot time.Duration
@@ -47,7 +47,7 @@ type PoolPlan struct {
 // Drain is a node that is being emptied.
 type Drain struct {
 	Node string
-	// Evict asks its gangs to checkpoint and move. Otherwise they run to their end.
+	// Evict requests that the node's gangs checkpoint and move. Otherwise they run to completion.
 	Evict bool
 }
 

@@ -48,7 +48,7 @@ func (p *Planner) State() State {
 	return s
 }
 
-// horizon is the longest boot time.
+// horizon returns the longest boot time of any pool.
 func (p *Planner) horizon() time.Duration {
 	longest := time.Second
 	for _, v := range p.pools {
@@ -57,8 +57,8 @@ func (p *Planner) horizon() time.Duration {
 	return longest
 }
 
-// AvoidsSpot reports whether a gang with so much work left should enter the queue
-// restricted to on-demand nodes. From the next round on, Plan.AvoidSpot decides.
+// AvoidsSpot reports whether a gang with the given remaining work should enter the queue restricted to on-demand
+// nodes. From the next round on, Plan.AvoidSpot decides.
 func (p *Planner) AvoidsSpot(now, deadline time.Time, work time.Duration) bool {
 	return !deadline.IsZero() && deadline.Sub(now.Add(work)) < deadlineMargin*p.horizon() &&
 		slices.ContainsFunc(p.pools, func(v *inventory) bool { return v.Spot })
@@ -70,7 +70,7 @@ type round struct {
 	cfg      *Config
 	forecast *forecast
 	horizon  time.Duration
-	// nodes are by pool, sorted by ID.
+	// nodes holds the nodes of each pool, sorted by ID.
 	nodes map[string][]Node
 	// sources are the fixed nodes followed by the pools.
 	sources, pools []*source

@@ -17,7 +17,7 @@ func TestOrdersForPendingGangs(t *testing.T) {
 	pool.DomainSize = map[string]int{"leaf": 4}
 	pool.Room.MemoryMiB = 1000
 	for name, c := range map[string]struct {
-		busy        time.Duration // of one existing node
+		busy        time.Duration // how long the one existing node stays busy
 		count, gpus int
 		change      func(*gang.Spec)
 		wanted      int
@@ -39,25 +39,25 @@ func TestOrdersForPendingGangs(t *testing.T) {
 		}, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, pool)
+			r := newHarness(t, pool)
 			r.join(pool, 1)
 			r.submit(1, 8, c.busy)
 			r.submit(c.count, c.gpus, time.Hour, c.change)
 			r.wants(c.wanted)
-			r.pass(4 * time.Minute)
+			r.advance(4 * time.Minute)
 			r.wants(c.wanted)
 		})
 	}
 }
 
 func TestHeldGangOrdersNothing(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	r.apply(scheduler.Hold{ID: r.submit(1, 8, time.Hour), Held: true})
 	r.wants(0)
 }
 
 func TestTemplateConstraintsSelectNodesAndPools(t *testing.T) {
-	r := newRig(t, onDemand(), spot())
+	r := newHarness(t, onDemand(), spot())
 	fixed := onDemand()
 	r.apply(scheduler.NodeSet{Node: fixed.NodeSpec([]string{"leaf"}, 0)})
 	r.in.Allows = func(_ *gang.Spec, pool string) bool { return pool != "spot" }
@@ -69,12 +69,12 @@ func TestTemplateConstraintsSelectNodesAndPools(t *testing.T) {
 
 func TestPoolIsChosenByCostOfWork(t *testing.T) {
 	a100 := onDemand()
-	dearSpot := spot()
+	expensiveSpot := spot()
 	a100.Name = "a100"
 	a100.GPU = "A100"
 	a100.Price = 50
-	dearSpot.Price = 90
-	r := newRig(t, onDemand(), a100, dearSpot)
+	expensiveSpot.Price = 90
+	r := newHarness(t, onDemand(), a100, expensiveSpot)
 	r.submit(1, 8, 20*time.Hour, func(s *gang.Spec) { s.Model = "small" })
 	r.wants(0, 1, 0)
 	r.submit(1, 8, 20*time.Hour, func(s *gang.Spec) { s.Model = "large" })
@@ -94,33 +94,33 @@ func TestPoolIsChosenByCostOfWork(t *testing.T) {
 }
 
 func TestSpotShareIsLimited(t *testing.T) {
-	r := newRig(t, onDemand(), spot())
+	r := newHarness(t, onDemand(), spot())
 	r.configure(func(c *Config) { c.MaxSpotShare = 0.7 })
 	r.submit(10, 8, time.Hour)
 	r.wants(3, 7)
 }
 
 func TestGangSpansPools(t *testing.T) {
-	r := newRig(t, onDemand(), spot())
+	r := newHarness(t, onDemand(), spot())
 	r.submit(1, 1024, time.Hour)
 	r.wants(28, 100)
 }
 
 func TestGangNearItsDeadlineAvoidsSpot(t *testing.T) {
 	for slack, onDemandNodes := range map[time.Duration]int{time.Hour: 0, 15 * time.Minute: 1} {
-		r := newRig(t, onDemand(), spot())
+		r := newHarness(t, onDemand(), spot())
 		deadline := r.in.Now.Add(time.Hour + slack)
 		r.in.Deadline = func(gang.ID) time.Time { return deadline }
 		r.submit(1, 8, time.Hour)
 		r.expect(r.planner.AvoidsSpot(r.in.Now, deadline, time.Hour) == (onDemandNodes > 0), "the same answer on submission")
-		r.pass(boot)
+		r.advance(boot)
 		r.wants(onDemandNodes, 1-onDemandNodes)
 		r.expect(len(r.plan.AvoidSpot) == onDemandNodes, "a restriction near the deadline only")
 	}
 }
 
-func TestReclaimFallsBackAtOnce(t *testing.T) {
-	r := newRig(t, onDemand(), spot())
+func TestReclaimFallsBackImmediately(t *testing.T) {
+	r := newHarness(t, onDemand(), spot())
 	r.join(spot(), 2)
 	r.round()
 	r.in.Nodes[0].Phase = Reclaimed
@@ -133,13 +133,13 @@ func TestReclaimFallsBackAtOnce(t *testing.T) {
 	r.failOver()
 	r.wants(2, 2)
 	r.join(onDemand(), 2)
-	r.pass(2 * time.Hour)
+	r.advance(2 * time.Hour)
 	r.wants(0, 0)
 }
 
 func TestReplacementJoinsBeforeTheLostNodeIsDown(t *testing.T) {
 	for _, phase := range []Phase{Reclaimed, NotReady} {
-		r := newRig(t, spot())
+		r := newHarness(t, spot())
 		r.join(spot(), 2)
 		r.round()
 		r.in.Nodes[0].Phase = phase
@@ -158,7 +158,7 @@ func TestReplacementJoinsBeforeTheLostNodeIsDown(t *testing.T) {
 }
 
 func TestSteadyLoadMovesToACheaperPoolBeforeNodesLeave(t *testing.T) {
-	r := newRig(t, onDemand(), spot())
+	r := newHarness(t, onDemand(), spot())
 	r.join(onDemand(), 6)
 	r.stream(boot)
 	r.expect(r.plan.Pools[0].Ready == 6 && r.plan.Pools[1].Pending >= 6, "both pools during the boot")
@@ -168,9 +168,9 @@ func TestSteadyLoadMovesToACheaperPoolBeforeNodesLeave(t *testing.T) {
 }
 
 func TestBootTimeIsLearned(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	r.submit(1, 24, 8*time.Minute)
-	r.pass(3 * time.Minute)
+	r.advance(3 * time.Minute)
 	r.join(onDemand(), 3)
 	r.submit(1, 8, time.Hour)
 	r.wants(4)
@@ -179,7 +179,7 @@ func TestBootTimeIsLearned(t *testing.T) {
 
 func TestHeadroomFollowsTargetWaitWithoutFlapping(t *testing.T) {
 	for tier, nodes := range map[string]int{"plain": 7, "urgent": 12} {
-		r := newRig(t, onDemand())
+		r := newHarness(t, onDemand())
 		inTier := func(s *gang.Spec) { s.Tier = tier }
 		r.configure(func(c *Config) { c.ScaleDownAfter = boot })
 		r.join(onDemand(), 20)
@@ -188,13 +188,13 @@ func TestHeadroomFollowsTargetWaitWithoutFlapping(t *testing.T) {
 			r.stream(time.Minute, inTier)
 			r.expect(r.plan.Pools[0].Wanted == nodes, fmt.Sprint(nodes, " nodes for tier ", tier))
 		}
-		r.pass(2 * boot)
+		r.advance(2 * boot)
 		r.wants(0)
 	}
 }
 
 func TestFailoverKeepsHeadroom(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	urgent := func(s *gang.Spec) { s.Tier = "urgent" }
 	r.join(onDemand(), 12)
 	r.stream(time.Hour, urgent)
@@ -230,21 +230,21 @@ func TestLeastValuableNodesLeaveFirst(t *testing.T) {
 	pool := onDemand()
 	pool.DomainSize = map[string]int{"leaf": 4}
 	pool.Min = 3
-	r := newRig(t, pool)
+	r := newHarness(t, pool)
 	r.join(pool, 5)
 	for _, i := range []int{0, 2, 3, 4} {
 		r.in.Nodes[i].CachedBytes = 1 << 30
 	}
-	r.pass(boot)
+	r.advance(boot)
 	r.expect(slices.Equal(r.plan.Drains, []Drain{{Node: "on-demand-1"}, {Node: "on-demand-4"}}), "the cold node and the broken-up leaf to go")
 }
 
 func TestAutoscalerRemovesAnotherEmptyNode(t *testing.T) {
 	pool := onDemand()
 	pool.Min = 1
-	r := newRig(t, pool)
+	r := newHarness(t, pool)
 	r.join(pool, 2)
-	r.pass(boot)
+	r.advance(boot)
 	r.expect(r.plan.Drains[0].Node == "on-demand-1", "the second node to go")
 	r.in.Nodes[0].Phase = Leaving
 	r.wants(1)
@@ -255,13 +255,13 @@ func TestAutoscalerRemovesAnotherEmptyNode(t *testing.T) {
 
 func TestLongGangsAreConsolidatedOnlyIfTheyCanMove(t *testing.T) {
 	for pinned, drains := range map[bool]int{false: 1, true: 0} {
-		r := newRig(t, onDemand())
+		r := newHarness(t, onDemand())
 		for range 2 {
 			r.join(onDemand(), 1)
 			r.submit(1, 2, 5*time.Hour, func(s *gang.Spec) { s.Pinned = pinned })
 			r.submit(1, 6, time.Minute)
 		}
-		r.pass(boot)
+		r.advance(boot)
 		r.wants(2)
 		r.expect(len(r.plan.Drains) == drains && (pinned || r.plan.Drains[0].Evict), fmt.Sprint(drains, " evictions"))
 	}
@@ -269,11 +269,11 @@ func TestLongGangsAreConsolidatedOnlyIfTheyCanMove(t *testing.T) {
 
 func TestLoweredLimitsShrinkABusyFleet(t *testing.T) {
 	for _, lower := range []func(*Config){func(c *Config) { c.MaxHourlyCost = 250 }, func(c *Config) { c.Pools[0].Max = 2 }} {
-		r := newRig(t, onDemand())
+		r := newHarness(t, onDemand())
 		r.join(onDemand(), 4)
 		r.configure(lower)
 		r.submit(10, 8, 20*time.Minute)
-		r.pass(3 * boot)
+		r.advance(3 * boot)
 		r.wants(2)
 		r.expect(len(r.plan.Drains) == 2, "two drains")
 	}
@@ -286,7 +286,7 @@ func BenchmarkPlan(b *testing.B) {
 			pool := onDemand()
 			pool.Max = 2000
 			pool.DomainSize = map[string]int{"leaf": 16}
-			r := newRig(b, pool)
+			r := newHarness(b, pool)
 			r.join(pool, pool.Max)
 			r.submit(pool.Max+queued, 8, 3*time.Minute)
 			for b.Loop() {

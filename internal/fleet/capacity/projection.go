@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// maxSkipped bounds a round's search for topologies, which runs in the leader's loop.
+// maxSkipped limits a round's search for topologies, because it runs in the leader's loop.
 const maxSkipped = 20_000
 
 // projectQueue list-schedules the pending gangs on present and expected nodes, and
@@ -35,11 +35,11 @@ func (r *round) projectQueue() {
 	}
 }
 
-// latestStart is how long a gang may wait before nodes are ordered for it.
+// latestStart returns how long a gang may wait before nodes are ordered for it.
 func (r *round) latestStart(g *scheduler.GangDemand, c *class) time.Duration {
-	// Short gangs share a new node until it has as much work as its boot costs.
+	// Short gangs share a new node until their combined work is as long as its boot time.
 	due := max(c.boot, 2*c.boot-g.Work)
-	if g.Work < c.boot && r.forecast.outlook.gpus > 0 {
+	if g.Work < c.boot && r.forecast.prediction.gpus > 0 {
 		// coverForecast orders for this backlog. A shorter limit here would override it in every burst.
 		due = backlogBoots*c.boot - g.Work
 	}
@@ -57,7 +57,8 @@ func (r *round) projectSmaller(g *scheduler.GangDemand, due time.Duration) bool 
 			continue
 		}
 		smaller := *g
-		smaller.GPUs, smaller.Work = size.GPUs, time.Duration(float64(g.Work)*g.Spec.SpeedAt(g.GPUs)/g.Spec.SpeedAt(size.GPUs))
+		smaller.GPUs = size.GPUs
+		smaller.Work = time.Duration(float64(g.Work) * g.Spec.SpeedAt(g.GPUs) / g.Spec.SpeedAt(size.GPUs))
 		if r.project(&smaller, r.classOf(&smaller), due, true) {
 			return true
 		}
@@ -65,7 +66,7 @@ func (r *round) projectSmaller(g *scheduler.GangDemand, due time.Duration) bool 
 	return false
 }
 
-// slack is how long a gang can wait and still meet its deadline.
+// slack returns how long a gang can wait and still meet its deadline.
 func (r *round) slack(g *scheduler.GangDemand) (slack time.Duration, has bool) {
 	if r.Deadline == nil {
 		return 0, false
@@ -74,8 +75,8 @@ func (r *round) slack(g *scheduler.GangDemand) (slack time.Duration, has bool) {
 	return deadline.Sub(r.Now.Add(g.Work + g.Load)), !deadline.IsZero()
 }
 
-// projectOnDemand keeps a gang off spot nodes if a reclaim could cost it its deadline,
-// unless waiting for on-demand nodes certainly would.
+// projectOnDemand keeps a gang off spot nodes if a reclaim could make it miss its deadline, unless waiting for
+// on-demand nodes certainly would.
 func (r *round) projectOnDemand(g *scheduler.GangDemand, c *class) bool {
 	slack, has := r.slack(g)
 	if !has || slack >= deadlineMargin*r.horizon || !slices.ContainsFunc(c.offers, func(o offer) bool { return o.spot }) {
@@ -95,7 +96,7 @@ func (r *round) project(g *scheduler.GangDemand, c *class, due time.Duration, ma
 	r.refill(c)
 	var seen, found []candidate
 	topology := r.topologyOf(c, mayOrder)
-	for t := r.newTally(c, topology); found == nil; {
+	for t := r.newCollector(c, topology); found == nil; {
 		next, ok := c.queue.popBy(due)
 		if !ok {
 			break
@@ -118,8 +119,8 @@ func (r *round) project(g *scheduler.GangDemand, c *class, due time.Duration, ma
 	return found != nil
 }
 
-// topologyOf ignores a class's topology once the round's search is used up, unless that
-// could order nodes for gangs that fit nowhere.
+// topologyOf returns the topology to enforce for a class. Once the round has used up maxSkipped it returns none,
+// unless that could order nodes for gangs that fit nowhere.
 func (r *round) topologyOf(c *class, mayOrder bool) gang.Topology {
 	if r.skipped > maxSkipped && (c.feasible || !mayOrder) {
 		return gang.Topology{}
@@ -143,8 +144,8 @@ func (r *round) book(g *scheduler.GangDemand, found []candidate) {
 	}
 }
 
-// orderForGang completes the machines that a gang has with new ones: from the cheapest
-// pool that can supply them all, or else from several. It orders all or nothing.
+// orderForGang orders the machines that a gang needs in addition to those in have. It uses the cheapest pool that can
+// supply them all, or else several pools. It orders all or nothing.
 func (r *round) orderForGang(g *scheduler.GangDemand, c *class, have []candidate, due time.Duration) []candidate {
 	var choices [][]*offer
 	var usable []*offer
@@ -160,7 +161,7 @@ func (r *round) orderForGang(g *scheduler.GangDemand, c *class, have []candidate
 		}
 	}
 	for _, offers := range choices {
-		t := r.newTally(c, r.topologyOf(c, true))
+		t := r.newCollector(c, r.topologyOf(c, true))
 		for _, h := range have {
 			t.add(h)
 		}
@@ -177,8 +178,8 @@ func (r *round) orderForGang(g *scheduler.GangDemand, c *class, have []candidate
 	return nil
 }
 
-// complete adds machines to a purchase until the tally holds a whole gang.
-func (r *round) complete(c *class, t *tally, offers []*offer, due time.Duration) (*purchase, []candidate) {
+// complete adds machines to a purchase until the collector holds a whole gang.
+func (r *round) complete(c *class, t *collector, offers []*offer, due time.Duration) (*purchase, []candidate) {
 	p := r.newPurchase()
 	for _, o := range offers {
 		limited := r.spotLimited(c, o)

@@ -10,11 +10,11 @@ import (
 )
 
 // deepQueue has 2,000 nodes and 10,000 pending gangs.
-func deepQueue(tb testing.TB, gpus, models int, require string, target time.Duration) *rig {
+func deepQueue(tb testing.TB, gpus, models int, require string, target time.Duration) *harness {
 	pool := onDemand()
 	pool.Max = 2000
 	pool.DomainSize = map[string]int{"leaf": 16}
-	r := newRig(tb, pool)
+	r := newHarness(tb, pool)
 	r.join(pool, pool.Max)
 	r.round()
 	for i := range 10_000 {
@@ -39,7 +39,7 @@ func TestProjectionOfADeepQueueIsBounded(t *testing.T) {
 }
 
 func TestBurstDuringSteadyArrivalsIsOrderedAsBacklog(t *testing.T) {
-	// The burst is 600 node-minutes. Over 30 minutes, it needs 20 nodes beside the 7 for arrivals.
+	// The burst is 600 node-minutes. Over 30 minutes, it needs 20 nodes in addition to the 7 for arrivals.
 	for name, c := range map[string]struct {
 		deadline time.Duration
 		nodes    int
@@ -48,7 +48,7 @@ func TestBurstDuringSteadyArrivalsIsOrderedAsBacklog(t *testing.T) {
 		"an earlier deadline": {2 * boot, 54},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, onDemand())
+			r := newHarness(t, onDemand())
 			r.join(onDemand(), 7)
 			r.stream(time.Hour)
 			r.in.Deadline = func(gang.ID) time.Time { return r.in.Now.Add(c.deadline) }

@@ -18,9 +18,9 @@ type purchase struct {
 type item struct {
 	machines []*machine
 	layout   layout
-	// revived counts the parked machines, which come first.
+	// revived counts the parked machines that return to service. They come first in machines.
 	revived int
-	// prepaid is the abandoned orders that are left to reuse, and extra the new commitments.
+	// prepaid counts the abandoned orders that can still be reused, and extra counts the new commitments.
 	prepaid, extra int
 }
 
@@ -123,7 +123,7 @@ func (p *purchase) commit(reason string) {
 	}
 }
 
-// growByOne returns the added machine, or nil at a limit.
+// growByOne adds one machine to a pool and returns it, or returns nil if a limit is reached.
 func (r *round) growByOne(s *source, reason string) *machine {
 	p := r.newPurchase()
 	m := p.add(s)
@@ -131,7 +131,7 @@ func (r *round) growByOne(s *source, reason string) *machine {
 	return m
 }
 
-// fillMinimums comes before all other orders, so that they cannot use up the cost limit.
+// fillMinimums orders each pool's minimum. It runs before all other orders, so that they cannot use up the cost limit.
 func (r *round) fillMinimums() {
 	for _, s := range r.pools {
 		v := s.pool
@@ -143,7 +143,7 @@ func (r *round) fillMinimums() {
 	}
 }
 
-// probe places a test order with each failing pool that was asked for nodes and has backed off.
+// probe places a test order with each failing pool whose nodes are in demand, and whose backoff has ended.
 func (r *round) probe() {
 	for _, s := range r.pools {
 		if s.limit != "" && s.pool.mayProbe(r.Now) && r.newPurchase().reserve(s) {

@@ -7,11 +7,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// faultStates are the states of an unusable node that no operator has asked for.
+// faultStates are the states of a node that is unusable for a reason other than an operator's request.
 var faultStates = []cluster.NodeState{cluster.NodeUnhealthy, cluster.NodeUnknown, cluster.NodeSilent}
 
-// drainFaulty removes the empty nodes that have been unusable for the order timeout. Faults in over
-// a fifth of a pool suggest an outage that new nodes would share, so those leave only without demand.
+// drainFaulty removes the empty nodes that have been unusable for the order timeout. Faults in over a fifth of a pool
+// suggest an outage that new nodes would share, so those nodes are removed only if there is no demand.
 func (r *round) drainFaulty(v *inventory) {
 	faulty, leaving := r.trackFaults(v)
 	limit := len(faulty)
@@ -30,7 +30,7 @@ func (r *round) drainFaulty(v *inventory) {
 	}
 }
 
-// trackFaults lists the faulty nodes in service, counts those that are leaving, and records when each fault began.
+// trackFaults lists the faulty nodes in service, counts those that are being removed, and records when each fault started.
 func (r *round) trackFaults(v *inventory) (faulty []string, leaving int) {
 	for _, n := range r.nodes[v.Name] {
 		m := v.Members[n.ID]
@@ -44,16 +44,19 @@ func (r *round) trackFaults(v *inventory) (faulty []string, leaving int) {
 		}
 		if !unusable {
 			m.Since = time.Time{}
-		} else if faulty = append(faulty, n.ID); m.Since.IsZero() {
-			m.Since = r.Now
+		} else {
+			faulty = append(faulty, n.ID)
+			if m.Since.IsZero() {
+				m.Since = r.Now
+			}
 		}
 		v.Members[n.ID] = m
 	}
 	return faulty, leaving
 }
 
-// fewOrdersLate reports whether the orders from before cutoff are few enough to be faulty
-// machines, rather than a lack of stock.
+// fewOrdersLate reports whether the orders from before cutoff are few enough to indicate faulty machines, rather than
+// a provider without capacity.
 func (v *inventory) fewOrdersLate(cutoff time.Time) bool {
 	allowed := len(v.Members) / 10
 	if !v.Spot && len(v.Members) > 0 {
@@ -67,8 +70,8 @@ func (v *inventory) fewOrdersLate(cutoff time.Time) bool {
 	return allowed >= 0
 }
 
-// abandonForStuck gives up one overdue order for each released node that stays. If the autoscaler
-// has removed a reclaimed or faulty node instead, the replacement that the count includes does not exist.
+// abandonForStuck abandons one overdue order for each released node that has not been removed. If the autoscaler has
+// removed a reclaimed or faulty node instead, the replacement that the count includes does not exist.
 func (v *inventory) abandonForStuck(now time.Time) {
 	stuck := 0
 	for _, m := range v.Members {

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-func (r *rig) setState(node int, phase Phase, state cluster.NodeState) {
+func (r *harness) setState(node int, phase Phase, state cluster.NodeState) {
 	s := r.node(r.in.Nodes[node].ID).Spec
 	r.in.Nodes[node].Phase = phase
 	s.State = state
@@ -16,34 +16,34 @@ func (r *rig) setState(node int, phase Phase, state cluster.NodeState) {
 	r.apply(scheduler.NodeSet{Node: s})
 }
 
-func TestOneMissingMachineDoesNotCostAGangTheRest(t *testing.T) {
-	r := newRig(t, onDemand())
+func TestOneMissingMachineDoesNotLoseAGangsOtherNodes(t *testing.T) {
+	r := newHarness(t, onDemand())
 	id := r.submit(1, 64*8, 5*time.Hour)
-	r.pass(boot)
+	r.advance(boot)
 	r.join(onDemand(), 63)
-	r.pass(boot)
+	r.advance(boot)
 	r.wants(65)
 	r.join(onDemand(), 1)
 	r.expect(!r.engine.Waits(id), "the gang to start")
 }
 
 func TestPartialDeliveryFallsBackAfterOneMoreOrder(t *testing.T) {
-	r := newRig(t, onDemand(), spot())
+	r := newHarness(t, onDemand(), spot())
 	r.submit(1, 64*8, 5*time.Hour)
-	r.pass(boot)
+	r.advance(boot)
 	r.join(spot(), 63)
-	r.pass(25 * time.Minute)
+	r.advance(25 * time.Minute)
 	r.wants(1, 65)
 }
 
 func TestOneDeadClientDoesNotStopGrowth(t *testing.T) {
 	pool := onDemand()
 	pool.Min = 4
-	r := newRig(t, pool)
+	r := newHarness(t, pool)
 	r.join(pool, 4)
 	r.round()
 	r.remove("on-demand-0")
-	r.pass(2 * boot)
+	r.advance(2 * boot)
 	r.submit(10, 8, time.Hour)
 	r.wants(11)
 }
@@ -52,39 +52,39 @@ func TestFaultyNodesLeaveAnIdlePool(t *testing.T) {
 	for state, wanted := range map[cluster.NodeState]int{
 		cluster.NodeUnhealthy: 0, cluster.NodeUnknown: 0, cluster.NodeSilent: 0, cluster.NodeIneligible: 2,
 	} {
-		r := newRig(t, onDemand())
+		r := newHarness(t, onDemand())
 		r.join(onDemand(), 2)
 		r.round()
 		r.setState(0, NotReady, state)
 		r.setState(1, NotReady, state)
-		r.pass(boot)
+		r.advance(boot)
 		r.wants(2)
 		r.failOver()
-		r.pass(boot)
+		r.advance(boot)
 		r.wants(wanted)
 	}
 }
 
 func TestFaultyNodeStaysWhileItRunsAGang(t *testing.T) {
-	r := newRig(t, onDemand())
+	r := newHarness(t, onDemand())
 	r.join(onDemand(), 1)
 	r.submit(1, 8, 5*time.Hour)
 	r.round()
 	r.setState(0, NotReady, cluster.NodeUnhealthy)
-	r.pass(4 * boot)
+	r.advance(4 * boot)
 	r.expect(len(r.plan.Drains) == 0, "no drain, which would evict the gang once the node recovers")
 }
 
 func TestOutageDoesNotDrainBelowTheMinimum(t *testing.T) {
 	pool := onDemand()
 	pool.Min = 2
-	r := newRig(t, pool)
+	r := newHarness(t, pool)
 	r.join(pool, 10)
 	r.round()
 	for i := range 10 {
 		r.setState(i, NotReady, cluster.NodeUnhealthy)
 	}
-	r.pass(2 * boot)
+	r.advance(2 * boot)
 	if p := r.plan.Pools[0]; p.Wanted != 2 || p.Pending != 0 {
 		t.Errorf("want two nodes to stay and no orders, got %+v", p)
 	}
@@ -101,14 +101,14 @@ func TestOnlyIsolatedLastingFaultsAreReplaced(t *testing.T) {
 	} {
 		pool := onDemand()
 		pool.Min = 5
-		r := newRig(t, pool)
+		r := newHarness(t, pool)
 		r.join(pool, 5)
 		for range 2 {
 			r.round()
 			for i := range c.faulty {
 				r.setState(i, NotReady, cluster.NodeUnhealthy)
 			}
-			r.pass(boot)
+			r.advance(boot)
 			if c.recovers {
 				r.setState(0, Ready, cluster.NodeReady)
 			}
@@ -121,20 +121,20 @@ func TestOnlyIsolatedLastingFaultsAreReplaced(t *testing.T) {
 }
 
 func TestAutoscalerRemovesAReclaimedNodeInsteadOfTheEmptiedOne(t *testing.T) {
-	r := newRig(t, spot())
+	r := newHarness(t, spot())
 	r.join(spot(), 2)
 	r.round()
 	r.in.Nodes[0].Phase = Reclaimed
-	r.pass(3 * time.Minute)
+	r.advance(3 * time.Minute)
 	r.wants(1)
 	r.remove("spot-0") // the group now has the wanted size, and launches no replacement
-	r.pass(removalTimeout)
+	r.advance(removalTimeout)
 	r.wants(0)
 	r.expect(r.plan.Pools[0].CommittedCost == 80, "the replacement to count, in case it does arrive")
 }
 
 func TestAdoptedNodesDoNotReplaceEachOther(t *testing.T) {
-	r := newRig(t, spot())
+	r := newHarness(t, spot())
 	r.join(spot(), 3)
 	r.in.Nodes[0].Phase = Reclaimed
 	r.round()

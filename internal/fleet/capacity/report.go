@@ -74,14 +74,14 @@ func (r *round) reason(s *source, p *PoolPlan) string {
 		return "minimum size"
 	case len(v.surplus) > 0:
 		return fmt.Sprintf("surplus nodes are kept for %s", r.cfg.ScaleDownAfter)
-	case r.forecast.outlook.gpus > 0:
-		return fmt.Sprintf("arrivals need %.0f GPUs and headroom %.0f", r.forecast.outlook.gpus, r.forecast.outlook.headroom)
+	case r.forecast.prediction.gpus > 0:
+		return fmt.Sprintf("arrivals need %.0f GPUs and headroom %.0f", r.forecast.prediction.gpus, r.forecast.prediction.headroom)
 	}
 	return "nodes are in use"
 }
 
-// shortOf describes the first way in which a shape is less than another. Memory and CPU
-// may be 5 % less, because hardware reports less than its nominal size.
+// shortOf describes the first way in which a shape falls short of want, or returns "". Memory and CPU may be 5 %
+// less, because hardware reports less than its nominal size.
 func (s Shape) shortOf(want Shape) string {
 	less := func(have, want int) bool { return have > 0 && have*100 < want*95 }
 	switch {
@@ -109,8 +109,8 @@ func (r *round) modelsInDemand() []Model {
 			total = total + amount
 		}
 	}
-	for _, p := range r.forecast.outlook.mix {
-		add(p.sample, p.amount*r.forecast.outlook.gpus)
+	for _, p := range r.forecast.prediction.mix {
+		add(p.sample, p.amount*r.forecast.prediction.gpus)
 	}
 	for _, gangs := range [][]scheduler.GangDemand{r.Demand.Running, r.Demand.Pending} {
 		for i := range gangs {

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// lowWater holds, for each n, since when a count has been greater than n.
+// lowWater tracks the recent minimum of a count. Element n is the time since which the count has been greater than n.
 type lowWater []time.Time
 
 // observe returns the lowest count within a period that ends now.
@@ -24,11 +24,11 @@ func (w *lowWater) observe(now time.Time, count int, period time.Duration) (lowe
 	return lowest
 }
 
-// staying is the wanted count once the current drains have ended.
+// staying returns the wanted count once the current drains have ended.
 func (v *inventory) staying() int { return v.wanted() - v.countMembers(draining, evicting) }
 
-// retainForLoad marks the ready machines that the present load needs. Machines on their
-// way do not count, so a node outlives the boot of its replacement.
+// retainForLoad marks the ready machines that the present load needs. Machines that are not ready yet do not count,
+// so a node stays until its replacement has booted.
 func (r *round) retainForLoad() {
 	var ls loads
 	for i := range r.Demand.Running {
@@ -36,7 +36,7 @@ func (r *round) retainForLoad() {
 			ls = ls.plus(r.classOf(g), throughput(g, r.Demand.Cluster))
 		}
 	}
-	f := &r.forecast.outlook
+	f := &r.forecast.prediction
 	missing := f.gpus + f.headroom - ls.total()
 	ls = r.plusForecast(ls, max(0, missing))
 	a := r.newAllocation(ls.total())
@@ -44,7 +44,7 @@ func (r *round) retainForLoad() {
 	for _, l := range ls.constrainedFirst() {
 		a.useExisting(&l)
 	}
-	// The tolerance does not keep a pool alive that the load has left.
+	// The tolerance applies only to pools that still carry load.
 	for _, l := range r.plusForecast(nil, f.tolerance+min(0, missing)) {
 		for _, o := range l.class.offers {
 			if slices.ContainsFunc(o.machines, func(m *machine) bool { return m.needed }) {
@@ -54,13 +54,13 @@ func (r *round) retainForLoad() {
 	}
 }
 
-// shrink drains the machines of least value that have been surplus for long enough.
+// shrink drains the least valuable machines that have been surplus for long enough.
 func (r *round) shrink(s *source) {
 	v := s.pool
 	if v.Forecasting && !r.forecast.settled() { // a new leader has no arrival history yet
 		return
 	}
-	v.Forecasting = r.forecast.settled() && r.forecast.outlook.gpus > 0
+	v.Forecasting = r.forecast.settled() && r.forecast.prediction.gpus > 0
 	var surplus []*machine
 	for _, m := range slices.Backward(s.machines) {
 		if m.node != nil && !m.needed && !m.booked && !m.Foreign && (m.held == 0 || r.consolidate(m)) {
@@ -80,7 +80,8 @@ func (r *round) shrink(s *source) {
 	}
 }
 
-// consolidate reports whether all gangs of a machine can checkpoint and move to machines that stay anyway.
+// consolidate reports whether all gangs of a machine can checkpoint and move to machines that are kept anyway. If so,
+// it reserves those machines.
 func (r *round) consolidate(m *machine) bool {
 	if len(r.Demand.Pending) > 0 || slices.ContainsFunc(m.gangs, func(g *scheduler.GangDemand) bool {
 		return g.Spec.Checkpoint == nil || g.Spec.Pinned || len(g.Placement) > 1
@@ -89,7 +90,7 @@ func (r *round) consolidate(m *machine) bool {
 	}
 	moved := make(map[*machine]int)
 	for _, g := range m.gangs {
-		if !r.findRoom(r.classOf(g), m, moved) {
+		if !r.findDestination(r.classOf(g), m, moved) {
 			return false
 		}
 	}
@@ -102,7 +103,7 @@ func (r *round) consolidate(m *machine) bool {
 	return true
 }
 
-func (r *round) findRoom(c *class, from *machine, moved map[*machine]int) bool {
+func (r *round) findDestination(c *class, from *machine, moved map[*machine]int) bool {
 	for i := range c.offers {
 		o := &c.offers[i]
 		for _, to := range o.machines {
@@ -118,8 +119,8 @@ func (r *round) findRoom(c *class, from *machine, moved map[*machine]int) bool {
 	return false
 }
 
-// enforceLimits evicts nodes beyond a maximum or a cost limit that has been lowered,
-// from the pool with the highest price per GPU first.
+// enforceLimits evicts the nodes that exceed a lowered maximum or cost limit, starting with the pool that has the
+// highest price per GPU.
 func (r *round) enforceLimits() {
 	cost := 0.0
 	for _, s := range r.pools {
@@ -151,8 +152,9 @@ func (r *round) evictWhile(s *source, reason string, tooLarge func(size int) boo
 	}
 }
 
-// occupiedUploadWait bounds how long the uploads of occupied nodes delay scale-in. A busy pool may always have one.
-// If it empties just as the autoscaler acts, the guard in gangd-autoscaler prevents its removal.
+// occupiedUploadWait limits how long the uploads of occupied nodes delay scale-in, because a busy pool may always
+// have an upload. If such a node empties just as the autoscaler acts, the guard in gangd-autoscaler prevents its
+// removal.
 const occupiedUploadWait = 30 * time.Minute
 
 // uploader returns a node of the pool that has output to upload, or "". The pool must then keep its
@@ -172,7 +174,7 @@ func (r *round) uploader(v *inventory) string {
 	return ""
 }
 
-// release lowers the wanted count for each node that is empty a round after its drain began.
+// release lowers the wanted count for each node that is empty at least one round after its drain started.
 func (r *round) release(s *source) {
 	v := s.pool
 	// A lower count would cancel an order that the autoscaler has not seen yet.

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// State is what must survive a failover so that nothing is ordered twice.
+// State is the durable state that must survive a failover, so that nothing is ordered twice.
 type State struct {
 	Pools map[string]PoolState `json:"pools,omitempty"`
 }
@@ -29,7 +29,7 @@ type PoolState struct {
 	// Reclaims is the decayed sum of the shares of the pool that were reclaimed, as of ReclaimedAt.
 	Reclaims    float64   `json:"reclaims,omitempty"`
 	ReclaimedAt time.Time `json:"reclaimed_at,omitzero"`
-	// Delivered is the real shape of its nodes. It applies while Configured is unchanged.
+	// Delivered is the real shape of the pool's nodes. It applies while Configured is unchanged.
 	Delivered   Shape     `json:"delivered,omitzero"`
 	Configured  Shape     `json:"configured,omitzero"`
 	DeliveredAt time.Time `json:"delivered_at,omitzero"`
@@ -47,13 +47,13 @@ type Shape struct {
 // Member is a registered node.
 type Member struct {
 	Stage Stage `json:"stage,omitempty"`
-	// Since is when it entered the stage. For a node in service, it is when a fault began, or zero.
+	// Since is when the node entered its stage. For a node in service, it is when a fault started, or zero.
 	Since time.Time `json:"since,omitzero"`
 	// Ordered is when a starting node was ordered, if that is known.
 	Ordered time.Time `json:"ordered,omitzero"`
 }
 
-// Stage is where a member is in its life.
+// Stage is a member's lifecycle stage.
 type Stage string
 
 const (
@@ -72,7 +72,7 @@ type Order struct {
 	At     time.Time   `json:"at"`
 }
 
-// OrderStatus says whether an order is relied on. All orders count towards the limits.
+// OrderStatus determines whether the planner relies on an order. All orders count toward the limits.
 type OrderStatus string
 
 const (

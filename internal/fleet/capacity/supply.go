@@ -9,18 +9,18 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// source is the machines of a pool, or the fixed nodes of one shape, during a round.
+// source holds the machines of a pool, or the fixed nodes of one shape, during a round.
 type source struct {
 	pool  *inventory // nil for fixed nodes
 	shape Shape
 	spot  bool
 	boot  time.Duration
-	// machines are in service, most valuable first, and then on their way.
+	// machines lists the machines in service, most valuable first, followed by the expected ones.
 	machines []*machine
-	// parked machines are being drained, and can return to service at once.
+	// parked machines are being drained, and can return to service immediately.
 	parked []*machine
 	layout layout
-	// limit says why the pool could not grow in this round.
+	// limit is the reason why the pool could not grow in this round.
 	limit string
 }
 
@@ -31,7 +31,7 @@ func (s *source) name() string {
 	return s.pool.Name
 }
 
-// machine is a node or an expected node. Its times count from the start of the round.
+// machine is a node or an expected node. Its times are relative to the start of the round.
 type machine struct {
 	Node
 	node    *cluster.Node // nil until it is ready
@@ -42,7 +42,7 @@ type machine struct {
 	gangs []*scheduler.GangDemand
 	// held counts the GPUs of gangs that outlast the horizon.
 	held int
-	// spare is the GPUs that the current allocation has not used.
+	// spare is the number of GPUs that the current allocation has not used.
 	spare float64
 	// booked machines have a pending gang projected on them, and needed ones have a share of the load.
 	booked, needed bool
@@ -148,7 +148,7 @@ func (r *round) surveyFixed(byID map[string]*machine) {
 	}
 }
 
-// surveyOrders adds the nodes on their way. The orders of a failing pool are not relied on.
+// surveyOrders adds the nodes that are ordered or starting. It ignores the orders of a failing pool.
 func (r *round) surveyOrders(s *source) {
 	expect := func(ordered time.Time) {
 		s.machines = append(s.machines, s.expectedMachine(&s.layout, min(s.boot, ordered.Add(s.boot).Sub(r.Now))))
@@ -165,7 +165,7 @@ func (r *round) surveyOrders(s *source) {
 	}
 }
 
-// compareValue orders ready machines by what removing them would lose.
+// compareValue orders ready machines by the cost of removing them.
 func (s *source) compareValue(a, b *machine) int {
 	if c := cmp.Or(cmp.Compare(a.held, b.held), cmp.Compare(a.busyUntil(), b.busyUntil())); c != 0 {
 		return c

@@ -17,17 +17,17 @@ const maxOvershoot = 1.25
 type trend struct {
 	samples     int
 	mean, slope float64
-	// ceiling is the value to which larger samples were cut.
+	// ceiling is the value to which larger samples were clipped.
 	ceiling float64
 }
 
-// at evaluates the line a number of samples after the end of its window.
+// at evaluates the line at the given number of samples after the end of its window.
 func (t trend) at(ahead float64) float64 {
 	return max(0, t.mean+t.slope*(float64(t.samples)/2+ahead))
 }
 
-// extrapolate goes no further than a quarter of the window, and little above what was
-// observed, because a step looks like a steep ramp at first.
+// extrapolate is like at, but looks ahead by at most a quarter of the window, and stays close to the observed rates,
+// because a step looks like a steep ramp at first.
 func (t trend) extrapolate(ahead float64) float64 {
 	return min(t.at(min(ahead, float64(t.samples)/4)), maxOvershoot*t.ceiling)
 }
@@ -53,8 +53,8 @@ func fitTrend(samples []float64, dispersion func(window int) float64) trend {
 	return accepted[len(accepted)-1]
 }
 
-// fitLine is a least-squares fit that cuts the few largest samples, because a burst says
-// nothing about the rate after it. The slope is damped unless it stands out from the noise.
+// fitLine is a least-squares fit that clips the few largest samples, because a burst does not predict the rate after
+// it. The slope is damped unless it stands out from the noise.
 func fitLine(samples []float64, dispersion float64) trend {
 	t := trend{samples: len(samples)}
 	n := float64(len(samples))

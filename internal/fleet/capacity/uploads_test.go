@@ -38,7 +38,7 @@ func TestUpload_DoesNotReplaceANodeThatIsBeingRemoved(t *testing.T) {
 func TestUpload_KeepsOrdersAboveALoweredMaximum(t *testing.T) {
 	p := onDemand()
 	p.Min = 3
-	r := newRig(t, p)
+	r := newHarness(t, p)
 	r.join(p, 1)
 	r.wants(3)
 	r.in.Nodes[0].Uploading = true
@@ -50,12 +50,12 @@ func TestUpload_KeepsOrdersAboveALoweredMaximum(t *testing.T) {
 }
 
 // withReleasedNode returns a pool of two nodes, of which the second awaits its removal.
-func withReleasedNode(t *testing.T) *rig {
+func withReleasedNode(t *testing.T) *harness {
 	p := onDemand()
 	p.Min = 1
-	r := newRig(t, p)
+	r := newHarness(t, p)
 	r.join(p, 2)
-	r.pass(r.cfg.ScaleDownAfter + time.Minute)
+	r.advance(r.cfg.ScaleDownAfter + time.Minute)
 	r.wants(1)
 	r.expect(r.plan.Drains[0].Node == r.in.Nodes[1].ID, "the second node released")
 	return r
@@ -66,7 +66,7 @@ func TestUpload_BusyNodeDelaysScaleInForALimitedTime(t *testing.T) {
 	r.in.Nodes[0].Uploading = true
 	r.in.Nodes[0].Occupied = true
 	r.wants(2)
-	r.pass(occupiedUploadWait)
+	r.advance(occupiedUploadWait)
 	r.wants(1)
 	r.in.Nodes[0].Occupied = false
 	r.wants(2)

@@ -24,7 +24,7 @@ const credentialReaderName = "gangd-read-credentials"
 // credentialsTimeout is below resolveTimeout. Tests shorten it.
 var credentialsTimeout = 10 * time.Second
 
-// credentialReads lets concurrent pulls from a registry share one run of its helper. It keeps no result.
+// credentialReads lets concurrent pulls from a registry share one run of its helper. Results are not cached.
 var credentialReads singleflight.Group
 
 // CredentialsError reports that the agent's Docker configuration or credential helper failed.
@@ -32,7 +32,7 @@ var credentialReads singleflight.Group
 type CredentialsError struct {
 	Registry string
 	TimedOut bool
-	// Detail includes what the helper printed. Only operators may see it, so Error omits it.
+	// Detail includes the helper's output. Only operators may see it, so Error omits it.
 	Detail string
 }
 
@@ -48,7 +48,7 @@ func (e *CredentialsError) Error() string {
 // Unwrap returns ErrUnavailable.
 func (*CredentialsError) Unwrap() error { return ErrUnavailable }
 
-// credentialKey is what is looked up in the Docker configuration: REGISTRY or REGISTRY/PATH.
+// credentialKey is the key to look up in the Docker configuration: REGISTRY or REGISTRY/PATH.
 type credentialKey string
 
 // String implements authn.Resource.
@@ -63,7 +63,7 @@ func (k credentialKey) RegistryStr() string {
 // readerOutput drops the JSON methods of authn.AuthConfig, which invent an "auth" field.
 type readerOutput authn.AuthConfig
 
-// The reader starts here for the same reason as the scanner.
+// The credential reader starts here rather than in main, so that it works in any program that imports this package.
 func init() {
 	if len(os.Args) != 2 || os.Args[0] != credentialReaderName {
 		return
@@ -87,21 +87,21 @@ func printCredentials(key credentialKey) error {
 	return json.NewEncoder(os.Stdout).Encode(readerOutput(*config))
 }
 
-// credentials follows the order of Nomad's Docker driver: the job's own credentials, then the
-// agent's, and otherwise none. It runs a credential helper each time, so the token is always current.
+// credentials returns the credentials for the pull, in the same order as Nomad's Docker driver: the job's own, then
+// the agent's, and otherwise none. It runs the credential helper each time, so the token is always current.
 func (im *Image) credentials(ctx context.Context) (authn.Authenticator, error) {
 	switch own := im.pull.Auth; {
 	case own != nil:
 		return &authn.Basic{Username: own.Username, Password: own.Password}, nil
 	case im.pull.Tenant == "": // Podman's auth.json can have an entry for a single repository
 		return agentCredentials(ctx, credentialKey(im.repo.String()))
-	case im.pull.UsesGrant(): // no text of a tenant's choice reaches a helper, or starts another process
+	case im.pull.UsesGrant(): // pass only the host, so that no tenant-chosen text reaches a helper or starts another process
 		return agentCredentials(ctx, credentialKey(im.repo.RegistryStr()))
 	}
 	return authn.Anonymous, nil
 }
 
-// agentCredentials returns authn.Anonymous if the agent has no credentials for the key.
+// agentCredentials returns the agent's credentials for the key, or authn.Anonymous if it has none.
 func agentCredentials(ctx context.Context, key credentialKey) (authn.Authenticator, error) {
 	read := credentialReads.DoChan(key.String(), func() (any, error) { return readCredentials(key) })
 	select {

@@ -76,7 +76,7 @@ func TestCredentials_FollowTheDockerConfiguration(t *testing.T) {
 	}
 }
 
-func TestCredentials_CauseOfAFailureIsForOperators(t *testing.T) {
+func TestCredentials_FailureDetailIsOnlyForOperators(t *testing.T) {
 	helpers := map[string]string{"failing": "echo role/internal is expired >&2; exit 1"}
 	for config, detail := range map[string]string{
 		`{"credsStore": "failing"}`: "role/internal is expired",
@@ -137,7 +137,7 @@ func TestCredentials_HungHelperIsKilled(t *testing.T) {
 		t.Errorf("got %v, want a timeout", err)
 	}
 	_ = running.SetReadDeadline(time.Now().Add(time.Minute))
-	if _, err := io.ReadAll(running); err != nil { // it ends once no process has the FIFO open
+	if _, err := io.ReadAll(running); err != nil { // returns once no process has the FIFO open
 		t.Errorf("the helper's child is still running: %v", err)
 	}
 }

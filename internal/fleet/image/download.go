@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// The limits apply to each chunk, so that a download of any size continues while it makes progress.
+// The retry limits reset after each chunk, so that a download of any size continues while it makes progress.
 const (
 	chunkBytes  = 1 << 20
 	maxAttempts = 10

@@ -107,7 +107,7 @@ func TestDownload_Resumes(t *testing.T) {
 	}
 }
 
-func TestCopyLayer_BrokenDownloadIsNoRefusal(t *testing.T) {
+func TestCopyLayer_BrokenDownloadIsNotARefusal(t *testing.T) {
 	for text, handler := range map[string]http.HandlerFunc{
 		"INTERNAL_ERROR": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 		"does not match": func(w http.ResponseWriter, _ *http.Request) { w.Write(bytes.Repeat([]byte("x"), chunkBytes)) },

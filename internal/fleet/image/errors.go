@@ -22,19 +22,19 @@ import (
 // ErrUnavailable is wrapped when a registry is unreachable, overloaded or failing.
 var ErrUnavailable = errors.New("the registry is unavailable")
 
-// ErrUnverified is wrapped when a blob is corrupt or its scan does not finish, which may or may not recur.
+// ErrUnverified is wrapped when a blob is corrupt or its scan does not finish. A retry may or may not succeed.
 var ErrUnverified = errors.New("verification failed")
 
 // brokenConnection matches the errors of net/http that have no exported type.
 var brokenConnection = regexp.MustCompile(`stream error: |http2: |TLS handshake timeout|server closed idle connection`)
 
-// ContentError is a refusal that another download of the same digest would repeat.
+// ContentError is a refusal caused by the image's content, so downloading the same digest again cannot help.
 type ContentError struct{ error }
 
 // Unwrap returns the *gang.RefusedError.
 func (e ContentError) Unwrap() error { return e.error }
 
-// TooLarge refuses an image whose "compressed" or "unpacked" layers exceed max_image_size.
+// TooLarge returns the refusal for an image whose layers exceed max_image_size. form is "compressed" or "unpacked".
 func TooLarge(pull catalog.Pull, form string) error {
 	remedy := "use a smaller image"
 	if pull.Tenant != "" {
@@ -51,8 +51,8 @@ func statusOf(err error) int {
 	return 0
 }
 
-// pullError tells a refusal from a failure that may pass. It drops URLs, which may be signed, and
-// response bodies, which may repeat credentials or come from a server that is not a registry.
+// pullError classifies an error as a refusal or a transient failure. It drops URLs, which may be signed, and response
+// bodies, which may repeat credentials or come from a server that is not a registry.
 func (im *Image) pullError(err error) error {
 	pull := im.pull
 	if failed, ok := errors.AsType[*CredentialsError](err); ok {
@@ -84,7 +84,7 @@ func (im *Image) pullError(err error) error {
 	return gang.RefuseField("image", "cannot read %s: %.300v", pull.Ref, err)
 }
 
-// denialRemedy says which credentials were used, and who can change them.
+// denialRemedy returns advice that names the credentials that were used, and who can change them.
 func (im *Image) denialRemedy() string {
 	const ownCredentials = "image_auth (in a Nomad job, auth)"
 	switch pull := im.pull; {

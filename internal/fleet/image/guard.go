@@ -13,7 +13,7 @@ import (
 const dialTimeout = 10 * time.Second
 
 var (
-	// Each transport has its own connections, so none is reused under a stricter rule.
+	// Each transport has its own connections, so a connection is never reused under a stricter rule.
 	toAllowedHost = newTransport(func(a netip.Addr) bool { return !a.IsLinkLocalUnicast() })
 	toPublicHost  = newTransport(isPublic)
 	toProxy       = http.DefaultTransport
@@ -22,8 +22,8 @@ var (
 	sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
 )
 
-// guard restricts the requests of a pull. Registries send clients on to token services and
-// blob storage. Such a host must be one that policy allows, or have HTTPS and a public address.
+// guard restricts the requests of a pull. Registries redirect clients to token services and blob storage. Such a host
+// must either be allowed by policy, or use HTTPS and have a public address.
 type guard struct {
 	registry string
 	policy   policy.Images
@@ -42,7 +42,7 @@ func (g guard) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case proxy != nil: // it resolves names itself, and has its own rules
+	case proxy != nil: // the proxy resolves names itself, and has its own rules
 		return toProxy.RoundTrip(r)
 	case allowed:
 		return toAllowedHost.RoundTrip(r)
@@ -54,7 +54,8 @@ func isPublic(a netip.Addr) bool {
 	return a.IsGlobalUnicast() && !a.IsPrivate() && !sharedAddresses.Contains(a)
 }
 
-// newTransport checks each address after name resolution, so that DNS cannot evade the rule.
+// newTransport returns a transport that dials only accepted addresses. It checks after name resolution, so that DNS
+// cannot evade the rule.
 func newTransport(accept func(netip.Addr) bool) *http.Transport {
 	dialer := &net.Dialer{Timeout: dialTimeout, Control: func(_, address string, _ syscall.RawConn) error {
 		if a, err := netip.ParseAddrPort(address); err != nil || !accept(a.Addr().Unmap()) {

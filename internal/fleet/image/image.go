@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// MaxLayers bounds the layers of an image.
+	// MaxLayers is the maximum number of layers in an image.
 	MaxLayers = 256
 	// resolveTimeout is below the API's timeout, because a request waits for it.
 	resolveTimeout  = 15 * time.Second
@@ -39,13 +39,13 @@ type Blob struct {
 	Bytes  int64
 }
 
-// Path returns where a version holds the layer.
+// Path returns the layer's path within a version.
 func (b Blob) Path() string { return catalog.TenantImageDir + "/layers/" + b.SHA256 }
 
 // Image is a resolved reference. It is not safe for concurrent use.
 type Image struct {
-	// Target is the digest that the reference points to. If that is an index, Digest is the one of
-	// its image for this machine's architecture; otherwise they are equal.
+	// Target is the digest that the reference points to. If that is an index, Digest is the digest of its image for
+	// this machine's architecture. Otherwise the two are equal.
 	Target, Digest string
 	// Layers lists each layer once.
 	Layers []Blob
@@ -60,8 +60,8 @@ type Image struct {
 	anonymous bool
 }
 
-// Resolve looks up a reference, and refuses a manifest that breaks a limit. If stored accepts a
-// digest, Resolve stops there and returns no layers: Docker Hub counts each GET of a manifest as a pull.
+// Resolve looks up a reference, and refuses a manifest that exceeds a limit. If stored returns true for a digest,
+// Resolve stops early and returns no layers, because Docker Hub counts each GET of a manifest as a pull.
 func Resolve(ctx context.Context, pull catalog.Pull, stored func(digest string) bool) (*Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
@@ -74,7 +74,7 @@ func Resolve(ctx context.Context, pull catalog.Pull, stored func(digest string) 
 		return nil, gang.RefuseField("image", "%s is not a valid reference", pull.Ref)
 	}
 	im := &Image{pull: pull, repo: ref.Context()}
-	for attempt := 1; ; attempt++ { // one failed request must not select an outdated image
+	for attempt := 1; ; attempt++ { // retry, so that one failed request does not select an outdated image
 		err := im.resolve(ctx, ref, stored)
 		if err == nil {
 			return im, nil
@@ -115,7 +115,7 @@ func (im *Image) resolve(ctx context.Context, ref name.Reference, stored func(st
 	case err == nil:
 		im.Target = head.Digest.String()
 	case !slices.Contains([]int{0, http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}, statusOf(err)):
-		return err // only a server without proper support for HEAD is asked again
+		return err // fall back to GET only if the server lacks proper support for HEAD
 	}
 	target, err := remote.Get(ref, options...)
 	if err != nil {
@@ -139,7 +139,7 @@ func (im *Image) resolve(ctx context.Context, ref name.Reference, stored func(st
 
 func (im *Image) setManifest(m *v1.Manifest) error {
 	ref := im.pull.Ref
-	room := im.pull.Policy.Bytes()
+	remaining := im.pull.Policy.Bytes()
 	switch {
 	case !m.Config.MediaType.IsConfig() || len(m.Layers) == 0:
 		return gang.RefuseField("image", "%s is not a container image, or has no layers", ref)
@@ -150,12 +150,12 @@ func (im *Image) setManifest(m *v1.Manifest) error {
 		switch {
 		case len(d.URLs) > 0:
 			return gang.RefuseField("image", "%s has foreign layers, which are stored outside its registry; push all layers to the registry", ref)
-		case d.Size < 0 || d.Size > room:
+		case d.Size < 0 || d.Size > remaining:
 			return TooLarge(im.pull, "compressed")
 		case d.Digest.Algorithm != "sha256":
 			return gang.RefuseField("image", "%s has a digest that is not SHA-256", ref)
 		}
-		room -= d.Size
+		remaining -= d.Size
 	}
 	im.config = Blob{m.Config.Digest.Hex, m.Config.Size}
 	for _, d := range m.Layers {
@@ -178,7 +178,7 @@ func (im *Image) Config(ctx context.Context) (none catalog.ImageConfig, _ error)
 	if err := json.Unmarshal(data.Bytes(), &file); err != nil {
 		return none, ContentError{gang.RefuseField("image", "%s has an invalid configuration: %.200v", im.pull.Ref, err)}
 	}
-	if file.OS != "linux" && file.OS != "" { // Docker accepts an image that names no system
+	if file.OS != "linux" && file.OS != "" { // Docker accepts an image that names no operating system
 		return none, ContentError{gang.RefuseField("image", "%s is not a Linux image", im.pull.Ref)}
 	}
 	c := file.Config

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// Each entry is charged an inode and at least one block, so that the size limit also bounds inodes.
+	// Each entry is charged an inode and at least one block, so that the size limit also limits inodes.
 	blockBytes = 4096
 	inodeBytes = 1024
 
-	// These bound the scanner's memory. The window is the largest that the zstd command accepts by default.
+	// These limit the scanner's memory. The window is the largest that the zstd command accepts by default.
 	maxWindowBytes = 128 << 20
 	maxTreeBytes   = 512 << 20
 	nodeBytes      = 160
@@ -36,20 +36,20 @@ const (
 
 var errEscapes = errors.New("the path leaves the layer")
 
-// scan returns the disk space that a layer needs, or the length of its tar stream if that is more.
-// Sparse files count in full. It stops once the result exceeds room.
-func scan(layer io.Reader, room int64) (int64, error) {
+// scan returns the disk space that a layer needs, or the length of its tar stream if that is more. Sparse files count
+// in full. It stops once the result exceeds limit.
+func scan(layer io.Reader, limit int64) (int64, error) {
 	content, err := decompress(bufio.NewReaderSize(layer, 64<<10))
 	if err != nil {
 		return 0, err
 	}
-	stream := &io.LimitedReader{R: content, N: room + 1}
+	stream := &io.LimitedReader{R: content, N: limit + 1}
 	t := tree{root: &node{kind: tar.TypeDir}, nodes: map[entry]*node{}, disk: blockBytes + inodeBytes}
-	for entries := tar.NewReader(stream); err == nil && t.disk <= room; {
+	for entries := tar.NewReader(stream); err == nil && t.disk <= limit; {
 		var h *tar.Header
 		h, err = entries.Next()
 		if err == nil {
-			h.Size = min(h.Size, room+1) // sums must not overflow
+			h.Size = min(h.Size, limit+1) // sums must not overflow
 			err = t.add(h)
 			if err != nil {
 				err = fmt.Errorf("%.100q: %w", h.Name, err)
@@ -59,7 +59,7 @@ func scan(layer io.Reader, room int64) (int64, error) {
 	if err == io.EOF {
 		_, err = io.Copy(io.Discard, stream)
 	}
-	return max(t.disk, room+1-stream.N), err
+	return max(t.disk, limit+1-stream.N), err
 }
 
 // decompress detects the format as Docker does, whatever the media type says.
@@ -109,7 +109,7 @@ func (t *tree) add(h *tar.Header) error {
 			t.disk += wholeBlocks(int64(len(key) + len(value)))
 		}
 	}
-	if name, is := strings.CutPrefix(at.name, whiteoutPrefix); is {
+	if name, ok := strings.CutPrefix(at.name, whiteoutPrefix); ok {
 		at.name = name
 		if name == "" || name == "." || name == ".." || t.nodes[at] != nil {
 			return errors.New("a whiteout must name a file of a lower layer")

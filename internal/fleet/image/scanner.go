@@ -22,35 +22,35 @@ import (
 // scannerName is argv[0] of the child process that parses a layer.
 const scannerName = "gangd-scan-layer"
 
-// verdict is the scanner's output.
-type verdict struct {
+// scanResult is the scanner's output.
+type scanResult struct {
 	Unpacked int64
 	Invalid  string
 }
 
-// The scanner starts here rather than in main, so that any program that imports images can be its own scanner.
+// The scanner starts here rather than in main, so that any program that imports this package can be its own scanner.
 func init() {
 	if len(os.Args) != 2 || os.Args[0] != scannerName {
 		return
 	}
-	room, err := strconv.ParseInt(os.Args[1], 10, 64)
+	limit, err := strconv.ParseInt(os.Args[1], 10, 64)
 	err = cmp.Or(err, confine())
 	if err != nil {
 		fmt.Print(err)
 		os.Exit(1)
 	}
-	var v verdict
-	v.Unpacked, err = scan(os.Stdin, room)
-	if err != nil && v.Unpacked <= room {
+	var v scanResult
+	v.Unpacked, err = scan(os.Stdin, limit)
+	if err != nil && v.Unpacked <= limit {
 		v.Invalid = fmt.Sprintf("%.300v", err)
-		_, _ = io.Copy(io.Discard, os.Stdin) // the digest tells an invalid layer from a corrupt download
+		_, _ = io.Copy(io.Discard, os.Stdin) // let the download finish: its digest distinguishes an invalid layer from corruption
 	}
 	_ = json.NewEncoder(os.Stdout).Encode(v)
 	syscall.Exit(0) // os.Exit sleeps for a second under the race detector
 }
 
-// confine leaves the process one core at a low priority and, on Linux, only the system calls
-// that the Go runtime needs. It can then open no file or socket, and signal no other process.
+// confine restricts the process to one core at a low priority and, on Linux, to the system calls that the Go runtime
+// needs. It then cannot open files or sockets, or signal other processes.
 func confine() error {
 	runtime.GOMAXPROCS(1)
 	debug.SetMemoryLimit(maxTreeBytes + 2*maxWindowBytes)
@@ -71,19 +71,19 @@ func confine() error {
 	})
 }
 
-// scannerCommand returns a process that ends with its input, and therefore with the agent.
-func scannerCommand(ctx context.Context, room int64) *exec.Cmd {
-	cmd := selfCommand(ctx, scannerName, strconv.FormatInt(room, 10))
+// scannerCommand returns the command for a scanner. The scanner exits when its input closes, and therefore with the agent.
+func scannerCommand(ctx context.Context, limit int64) *exec.Cmd {
+	cmd := selfCommand(ctx, scannerName, strconv.FormatInt(limit, 10))
 	cmd.Env = []string{}
 	cmd.Dir = "/"
 	return cmd
 }
 
-// CopyLayer writes a compressed layer to w, and returns the disk space that it needs when unpacked,
-// which may not exceed room. After an error, what was written must be discarded.
-func (im *Image) CopyLayer(ctx context.Context, layer Blob, room int64, w io.Writer) (unpacked int64, _ error) {
+// CopyLayer writes a compressed layer to w, and returns the disk space that it needs when unpacked. It fails if that
+// exceeds limit. After an error, the caller must discard anything that was written.
+func (im *Image) CopyLayer(ctx context.Context, layer Blob, limit int64, w io.Writer) (unpacked int64, _ error) {
 	var output bytes.Buffer
-	cmd := scannerCommand(ctx, room)
+	cmd := scannerCommand(ctx, limit)
 	cmd.Stdout = &output
 	input, err := cmd.StdinPipe()
 	if err == nil {
@@ -94,13 +94,13 @@ func (im *Image) CopyLayer(ctx context.Context, layer Blob, room int64, w io.Wri
 	}
 	err = im.download(ctx, layer, io.MultiWriter(input, w))
 	input.Close()
-	var v verdict
+	var v scanResult
 	switch failure := cmp.Or(cmd.Wait(), json.Unmarshal(output.Bytes(), &v)); {
 	case ctx.Err() != nil:
 		return 0, context.Cause(ctx)
 	case failure != nil:
 		return 0, fmt.Errorf("%w: scan layer %.12s: %w %.200s", ErrUnverified, layer.SHA256, failure, output.Bytes())
-	case v.Unpacked > room:
+	case v.Unpacked > limit:
 		return 0, TooLarge(im.pull, "unpacked")
 	case err == nil && v.Invalid != "":
 		return 0, ContentError{gang.RefuseField("image", "%s has an invalid layer %.12s: %s", im.pull.Ref, layer.SHA256, v.Invalid)}

@@ -8,7 +8,8 @@ import (
 	"syscall"
 )
 
-// selfCommand runs this program again in a new process group. An init function selects the child's work by name.
+// selfCommand returns a command that runs this program again in a new process group, with name as argv[0]. An init
+// function uses the name to select the child's work.
 func selfCommand(ctx context.Context, name, argument string) *exec.Cmd {
 	self := "/proc/self/exe" // still valid after an upgrade has replaced the file
 	if runtime.GOOS != "linux" {

@@ -31,7 +31,7 @@ type tombstone struct {
 	Schema  int      `json:"v"`
 	Digests []string `json:"digests"`
 
-	// The other fields describe a layer of an unpublished image, which is kept until Due.
+	// The remaining fields describe a layer of an unpublished image, which is kept until Due.
 	Due   int64  `json:"due_ms,omitempty"`
 	Owner string `json:"owner,omitempty"`
 	Layer string `json:"layer,omitempty"`
@@ -42,7 +42,7 @@ type tombstone struct {
 
 func (t tombstone) isDue() bool { return t.Due <= time.Now().UnixMilli() }
 
-// tombstones returns them in the order in which they become due.
+// tombstones returns all tombstones, in the order in which they become due.
 func (c *content) tombstones(ctx context.Context) (all []tombstone, _ error) {
 	records, err := c.cfg.Load(ctx, tombstonePrefix)
 	for key, value := range records {
@@ -92,10 +92,10 @@ func (c *content) collect(ctx context.Context, tombstones []tombstone) error {
 	if len(c.table.corrupt) > 0 {
 		return errors.New("a corrupt model record may refer to them")
 	}
-	if err := c.turn.Acquire(ctx, 1); err != nil {
+	if err := c.exclusive.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer c.turn.Release(1)
+	defer c.exclusive.Release(1)
 	c.sizes.Clear()
 	var manifests []string
 	var done []gang.Batch
@@ -114,7 +114,7 @@ func (c *content) collect(ctx context.Context, tombstones []tombstone) error {
 	}
 	for _, keys := range [][]string{pieces, manifests} {
 		if deleted, err := c.delete(ctx, keys); err != nil || deleted < len(keys) {
-			return err // the end of the import that holds the rest starts another collection
+			return err // an import holds the rest, and starts another collection when it ends
 		}
 	}
 	return c.table.commit(done...)
@@ -159,8 +159,8 @@ func (c *content) readManifest(ctx context.Context, o blob.Object) (*weights.Man
 	return weights.Decode(data.Bytes())
 }
 
-// delete confirms the leadership before each group, because the next leader may publish these objects again.
-// It skips held pieces.
+// delete removes objects from the blob store, except for held pieces. It confirms the leadership before each group,
+// because the next leader may publish these objects again.
 func (c *content) delete(ctx context.Context, keys []string) (deleted int, _ error) {
 	for chunk := range slices.Chunk(keys, parallelRequests) {
 		err := c.holds.withUnheld(chunk, func(keys []string) error {

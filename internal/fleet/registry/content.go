@@ -16,23 +16,23 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// parallelRequests bounds the concurrent lookups or deletions in the blob store.
+// parallelRequests limits the concurrent lookups or deletions in the blob store.
 const parallelRequests = 32
 
-// content publishes versions and collects their garbage, one at a time, so that no piece is
-// deleted between the check that it exists and the publication.
+// content publishes versions and collects their garbage. Only one of these operations runs at a time, so that no
+// piece is deleted between the check that it exists and the publication.
 type content struct {
-	cfg     Config
-	table   *table
-	removed chan struct{}
-	turn    *semaphore.Weighted
-	holds   holds
-	// sizes remembers the pieces that an interrupted publication has found.
+	cfg       Config
+	table     *table
+	removed   chan struct{}
+	exclusive *semaphore.Weighted
+	holds     holds
+	// sizes caches the sizes of the pieces that an interrupted publication has already checked.
 	sizes sync.Map
 }
 
 func newContent(cfg Config, t *table) *content {
-	return &content{cfg: cfg, table: t, removed: make(chan struct{}, 1), turn: semaphore.NewWeighted(1), holds: holds{keys: map[string][]*importJob{}}}
+	return &content{cfg: cfg, table: t, removed: make(chan struct{}, 1), exclusive: semaphore.NewWeighted(1), holds: holds{keys: map[string][]*importJob{}}}
 }
 
 // publish adds a version with these files to a name. The caller sets the fields of v that describe its origin.
@@ -47,10 +47,10 @@ func (c *content) publish(ctx context.Context, name string, v catalog.Version, f
 	v.Unpacked = manifest.Unpacked()
 	v.Files = len(files)
 	v.Pushed = time.Now().UnixMilli()
-	if err := c.turn.Acquire(ctx, 1); err != nil {
+	if err := c.exclusive.Acquire(ctx, 1); err != nil {
 		return v, err
 	}
-	defer c.turn.Release(1)
+	defer c.exclusive.Release(1)
 	if err := c.checkPieces(ctx, manifest.Distinct()); err != nil {
 		return v, err
 	}

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// tokenHelper answers with the content of the file "token" beside it.
+	// tokenHelper is a credential helper that returns the content of the file "token" in its directory.
 	tokenHelper = `printf '{"Username": "AWS", "Secret": "%s"}' "$(cat "${0%/*}/token")"`
-	// ownPassword is one that a tenant has itself.
+	// ownPassword is a tenant's own password for the registry.
 	ownPassword = "own-password"
 )
 
@@ -169,15 +169,15 @@ func TestGrant_RevocationCoversStoredImages(t *testing.T) {
 	p := newPrivateOrigin(t)
 	index, platform := p.tag("team/app:1", base)
 	p.pulls("acme", "team/app:1", "")
-	p.pulls("acme", "team/app@"+platform, "unchecked") // proves nothing, because the registry is not asked
+	p.pulls("acme", "team/app@"+platform, "unchecked") // grants no access, because the registry is not contacted
 	p.revoke()
 	p.failOver()
 
-	p.answer("", http.StatusServiceUnavailable)
+	p.respondWith("", http.StatusServiceUnavailable)
 	if _, err := p.outcome("acme", "team/app:1", ownPassword); !errors.Is(err, gang.ErrNotNow) {
 		t.Errorf("during an outage: got %v, want no fallback to the stored image", err)
 	}
-	p.answer("", 0)
+	p.respondWith("", 0)
 	for _, reference := range []string{"team/app@" + index, "team/app@" + platform, "team/app:1"} {
 		p.isDenied("acme", reference, "", "image_credentials")
 	}
@@ -208,7 +208,7 @@ func TestGrant_DenialNamesTheAgentsCredentials(t *testing.T) {
 	p := newPrivateOrigin(t)
 	p.setHelper(`echo '{"Username": "AWS", "Secret": "expired"}'`)
 	p.isDenied("acme", "team/app:1", "", "refused the agent's Docker credentials")
-	// ECR's helper answers this way when it has no AWS credentials.
+	// ECR's helper responds this way when it has no AWS credentials.
 	p.setHelper("echo credentials not found in native keychain; exit 1")
 	p.isDenied("acme", "team/app:1", "", "the agent has no Docker credentials for "+p.private)
 }

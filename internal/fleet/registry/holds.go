@@ -16,7 +16,7 @@ type holds struct {
 	keys map[string][]*importJob // by blob key
 }
 
-// add holds the pieces whose hashes store returns. Nothing is deleted while store runs.
+// add calls store, and holds the pieces whose hashes it returns. Nothing is deleted while store runs.
 func (h *holds) add(job *importJob, store func() []string) {
 	h.deleting.RLock()
 	defer h.deleting.RUnlock()
@@ -38,7 +38,7 @@ func (h *holds) release(job *importJob) {
 	})
 }
 
-// withUnheld passes remove the keys that are not held. No hold is added while it runs.
+// withUnheld calls remove with the keys that are not held. No hold is added while it runs.
 func (h *holds) withUnheld(keys []string, remove func([]string) error) error {
 	h.deleting.Lock()
 	defer h.deleting.Unlock()

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// imageRetention is how long a tenant's image outlives its last use.
+	// imageRetention is how long a tenant's image is kept after its last use.
 	imageRetention = 14 * 24 * time.Hour
-	// usePrecision is how often a use is recorded in Consul, and how often images expire.
+	// usePrecision is how often a use is recorded in Consul, and how often expiry runs.
 	usePrecision = time.Hour
 )
 
@@ -61,8 +61,8 @@ func (q *imageQuota) remove(ctx context.Context, image storedImage) error {
 	return q.table.remove(image.name, image.Digest, func(pins gang.Pins) error { return checkUnused(ctx, q.cfg.Cluster, pins) })
 }
 
-// checkRoom refuses an import for which makeRoom would fail after the tenant's pending ones.
-func (q *imageQuota) checkRoom(ctx context.Context, pull catalog.Pull, pending int) error {
+// checkQuota refuses an import for which evictFor would fail once the tenant's pending imports have finished.
+func (q *imageQuota) checkQuota(ctx context.Context, pull catalog.Pull, pending int) error {
 	return q.fit(pull, pending, func(image storedImage) error {
 		pin, err := q.table.peek(image.name, image.Digest)
 		if err != nil {
@@ -74,8 +74,8 @@ func (q *imageQuota) checkRoom(ctx context.Context, pull catalog.Pull, pending i
 	})
 }
 
-// makeRoom removes unused images until one more fits. The caller starts garbage collection.
-func (q *imageQuota) makeRoom(ctx context.Context, pull catalog.Pull) error {
+// evictFor removes unused images until one more fits. The caller starts garbage collection.
+func (q *imageQuota) evictFor(ctx context.Context, pull catalog.Pull) error {
 	return q.fit(pull, 0, func(image storedImage) error { return q.remove(ctx, image) })
 }
 
@@ -119,7 +119,8 @@ func (q *imageQuota) run(ctx context.Context) {
 	}
 }
 
-// expire counts an unfinished gang as a use, so that a long run can still be rerun afterwards.
+// expire removes an image that has not been used for imageRetention. An unfinished gang counts as a use, so that a
+// long run can still be rerun afterwards.
 func (q *imageQuota) expire(ctx context.Context, image storedImage) error {
 	usage, err := q.cfg.Cluster.Usage(ctx, image.Digest)
 	switch {

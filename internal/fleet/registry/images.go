@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// images turns the OCI references of the operator and of tenants into versions.
+// images imports the OCI references of the operator and of tenants as versions.
 type images struct {
 	cfg     Config
 	table   *table
@@ -22,7 +22,7 @@ type images struct {
 	imports *imports
 	quota   *imageQuota
 	limits  pullLimits
-	pulls   singleflight.Group // the operator's, by reference
+	pulls   singleflight.Group // the operator's pulls, by reference
 }
 
 // ensure imports a template's image on first use. Later submissions do not contact its registry.
@@ -32,7 +32,7 @@ func (is *images) ensure(ctx context.Context, reference string) error {
 	}
 	for _, job := range is.imports.unfinished() {
 		if job.pull.Name() == catalog.ImagePrefix+reference && time.Since(job.started) > firstWait {
-			return job.progress() // waiting videos would occupy the workers that start all others
+			return job.progress() // do not wait, or these videos would occupy the workers that start all others
 		}
 	}
 	return is.pull(ctx, reference)
@@ -52,7 +52,7 @@ func (is *images) pull(ctx context.Context, reference string) error {
 		}
 		_, err := is.fetch(ctx, pull)
 		if err != nil && !errors.Is(err, catalog.ErrConverting) {
-			is.imports.noteFailure(pull, err)
+			is.imports.recordFailure(pull, err)
 		}
 		return nil, err
 	}):
@@ -62,8 +62,8 @@ func (is *images) pull(ctx context.Context, reference string) error {
 	}
 }
 
-// fetch returns the version that a reference points to now, and imports it unless its owner has it.
-// A stored digest needs neither the OCI registry nor credentials, unless its grant has been revoked.
+// fetch returns the version that a reference currently points to, and imports it unless its owner already has it. A
+// stored digest needs neither the OCI registry nor credentials, unless its grant has been revoked.
 func (is *images) fetch(ctx context.Context, pull catalog.Pull) (v catalog.Version, err error) {
 	if _, found := is.table.reusableImage(pull, pull.Ref.Digest); found {
 		return is.adopt(ctx, pull, &image.Image{Target: pull.Ref.Digest, Digest: pull.Ref.Digest}, false)
@@ -82,7 +82,7 @@ func (is *images) fetch(ctx context.Context, pull catalog.Pull) (v catalog.Versi
 		return v, err
 	}
 	job, err := is.imports.start(pull, im,
-		func(pending int) error { return is.quota.checkRoom(ctx, pull, pending) },
+		func(pending int) error { return is.quota.checkQuota(ctx, pull, pending) },
 		func(ctx context.Context, job *importJob) (catalog.Version, error) {
 			if !stored(im.Digest) { // another tag may have been imported while the job waited
 				if err := is.importImage(ctx, job); err != nil {
@@ -112,8 +112,8 @@ func (is *images) importImage(ctx context.Context, job *importJob) error {
 	} else if errors.Is(err, image.ErrUnverified) {
 		err = is.limits.countUnverified(time.Now(), pull, im.Digest, err)
 	}
-	if err == nil { // only now, so that a failed import costs the tenant no stored image
-		err = is.quota.makeRoom(ctx, pull)
+	if err == nil { // evict only after the download, so that a failed import costs the tenant no stored image
+		err = is.quota.evictFor(ctx, pull)
 	}
 	if err == nil {
 		origin := catalog.Version{Source: catalog.LayeredSource(pull.Ref.Repository(), im.Digest), NeedsGrant: pull.UsesGrant()}
@@ -125,7 +125,7 @@ func (is *images) importImage(ctx context.Context, job *importJob) error {
 	return err
 }
 
-// logCredentialsError tells the operator why the agent's credentials failed, if they did. The error itself does not say.
+// logCredentialsError logs the details if err is a failure of the agent's credentials. The error's own message omits them.
 func (is *images) logCredentialsError(pull catalog.Pull, err error) {
 	if failed, ok := errors.AsType[*image.CredentialsError](err); ok {
 		is.cfg.Log.Warn("failed to read the agent's Docker credentials",
@@ -133,14 +133,14 @@ func (is *images) logCredentialsError(pull catalog.Pull, err error) {
 	}
 }
 
-// adopt records that the reference points to a stored image, and makes the operator's image current.
-// ownAccess means that the OCI registry has just shown the image to its owner without a grant.
+// adopt records that the reference points to a stored image, and makes the operator's image current. ownAccess is
+// true if the OCI registry has just let the owner read the image without a grant.
 func (is *images) adopt(ctx context.Context, pull catalog.Pull, im *image.Image, ownAccess bool) (catalog.Version, error) {
-	if pull.Tenant == "" { // the version may be another name's, and must not be collected before it is listed
-		if err := is.content.turn.Acquire(ctx, 1); err != nil {
+	if pull.Tenant == "" { // the version may belong to another name, and must not be collected before it is added
+		if err := is.content.exclusive.Acquire(ctx, 1); err != nil {
 			return catalog.Version{}, err
 		}
-		defer is.content.turn.Release(1)
+		defer is.content.exclusive.Release(1)
 	}
 	v, found := is.table.image(pull, im.Digest)
 	if !found {
@@ -161,10 +161,10 @@ func (is *images) adopt(ctx context.Context, pull catalog.Pull, im *image.Image,
 		if im.Target != v.OCIDigest() {
 			m.SetAlias(im.Target, v.Digest)
 		}
-		if pull.Ref.Digest == "" { // a tag beside a digest was not looked up
+		if pull.Ref.Digest == "" { // a tag that came with a digest was not looked up
 			m.SetAlias(pull.Ref.Tag, v.Digest)
 		}
-		if pull.Tenant != "" || v.Digest == m.Current { // a tag that has not moved leaves a rollout alone
+		if pull.Tenant != "" || v.Digest == m.Current { // a tag that has not moved must not end a rollout
 			return nil
 		}
 		return m.Promote(v.Digest)
@@ -190,7 +190,8 @@ func (t *table) image(pull catalog.Pull, id string) (catalog.Version, bool) {
 	return v, found
 }
 
-// reusableImage is image for callers that do not ask the OCI registry. It omits an image whose grant has been revoked.
+// reusableImage is like image, for callers that do not contact the OCI registry. It omits an image whose grant has
+// been revoked.
 func (t *table) reusableImage(pull catalog.Pull, id string) (catalog.Version, bool) {
 	v, found := t.image(pull, id)
 	return v, found && pull.MayReuse(v)

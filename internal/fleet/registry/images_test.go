@@ -77,7 +77,7 @@ func (o *origin) startBlocked(reference string, layer []byte) (resume func()) {
 	o.eventually("the layer is requested", func() bool { return o.count("GET", weights.Sum(layer)) > 0 })
 	return func() {
 		close(blocked)
-		request.Wait() // until then it may hold the image
+		request.Wait() // the request may hold the image until it returns
 	}
 }
 
@@ -104,11 +104,11 @@ func TestImport_NamingALayerGivesNoAccess(t *testing.T) {
 	o.accepted("", "app:1")
 	o.accepted("acme", "app:1")
 	o.refused("unpublished", "broken:1", "invalid layer")
-	o.answer(weights.Sum(base), http.StatusNotFound)
+	o.respondWith(weights.Sum(base), http.StatusNotFound)
 	o.refused("other", "app:1", "not found")
-	o.answer("", 0)
+	o.respondWith("", 0)
 	o.tag("app:same", base)
-	o.wantLayers(o.accepted("other", "app:same"), base) // the failed download is not remembered
+	o.wantLayers(o.accepted("other", "app:same"), base) // the failed download is not cached
 }
 
 func TestImport_FailoverKeepsFinishedLayers(t *testing.T) {
@@ -192,7 +192,7 @@ func TestPinImages_StoredImageCostsNoPull(t *testing.T) {
 		t.Errorf("got %s after %d pulls", got.Overrides.Image, o.count("GET", "/manifests/"))
 	}
 	o.tag("app:1", monday)
-	o.answer("HEAD", http.StatusMethodNotAllowed)
+	o.respondWith("HEAD", http.StatusMethodNotAllowed)
 	o.wantLayers(o.accepted("acme", "app:1"), monday)
 }
 
@@ -211,17 +211,17 @@ func TestPinImages_FallsBackOnlyDuringAnOutage(t *testing.T) {
 		}
 	}
 	for _, status := range []int{429, 500, 503} {
-		o.answer("/manifests/", status)
+		o.respondWith("/manifests/", status)
 		fallsBack(fmt.Sprint("status ", status))
 	}
 	for status, text := range map[int]string{401: "denied", 403: "denied", 404: "not found"} {
-		o.answer("/manifests/", status)
+		o.respondWith("/manifests/", status)
 		o.refused("acme", "app:1", text)
-		o.answer("", 503)
+		o.respondWith("", 503)
 		if _, err := o.submit("acme", "app:1"); !errors.Is(err, gang.ErrNotNow) {
 			t.Errorf("an outage after status %d: %v", status, err)
 		}
-		o.answer("", 0)
+		o.respondWith("", 0)
 		if got := o.accepted("acme", "app:1"); got.ImageWarning != "" {
 			t.Errorf("needless warning %q", got.ImageWarning)
 		}
@@ -230,7 +230,7 @@ func TestPinImages_FallsBackOnlyDuringAnOutage(t *testing.T) {
 	fallsBack("unavailable")
 }
 
-func TestPinImages_KeepsAReleasedImage(t *testing.T) {
+func TestPinImages_KeepsAnImageFromAnEarlierRelease(t *testing.T) {
 	o := newOrigin(newFixture(t))
 	_, platform := o.tag("app:1", base)
 	name := "tenant-image:acme:" + o.host + "/app"
@@ -247,7 +247,7 @@ func TestPinImages_KeepsAReleasedImage(t *testing.T) {
 
 func TestPin_TemplateImageChangesOnlyWithPull(t *testing.T) {
 	o := newOrigin(newFixture(t))
-	o.answer("/down/", http.StatusServiceUnavailable)
+	o.respondWith("/down/", http.StatusServiceUnavailable)
 	if _, err := o.r.Pin(t.Context(), new(gang.Spec), o.host+"/down:1"); !errors.Is(err, gang.ErrNotNow) {
 		t.Errorf("with the OCI registry down: %v", err)
 	}
@@ -278,7 +278,7 @@ func TestPinImages_MovedTagWithFailingRegistry(t *testing.T) {
 	o.tag("app:1", base)
 	o.accepted("acme", "app:1")
 	moved, _ := o.tag("app:1", monday)
-	o.answer("GET /v2/app/manifests/", http.StatusTooManyRequests)
+	o.respondWith("GET /v2/app/manifests/", http.StatusTooManyRequests)
 	if got := o.accepted("acme", "app:1").ImageWarning; !strings.Contains(got, "now points to "+moved[:19]) {
 		t.Errorf("got warning %q", got)
 	}
@@ -291,7 +291,7 @@ func TestPinImages_MovedTagWithFailingRegistry(t *testing.T) {
 	o.wantLayers(o.accepted("acme", "app:1"), monday)
 }
 
-func TestImport_SmallLayerPassesLargeOnes(t *testing.T) {
+func TestImport_SmallLayerOvertakesLargeOnes(t *testing.T) {
 	o := newOrigin(newFixture(t))
 	term, err := o.r.leading(t.Context())
 	o.must(err)
@@ -319,10 +319,10 @@ func TestImport_StalledRegistryLosesItsSlot(t *testing.T) {
 func TestImport_RepeatedCorruptionIsRefused(t *testing.T) {
 	o := newOrigin(newFixture(t))
 	layer := layerOf("file", 10)
-	for i := range maxUnverified { // each tag has its own failureMemory
+	for i := range maxUnverified { // each tag has its own failureTTL
 		o.tag(fmt.Sprint("app:", i), layer)
 	}
-	o.answer(weights.Sum(layer), http.StatusOK)
+	o.respondWith(weights.Sum(layer), http.StatusOK)
 	for i := 1; i < maxUnverified; i++ {
 		if _, err := o.submit("acme", fmt.Sprint("app:", i)); !errors.Is(err, gang.ErrNotNow) {
 			t.Fatalf("attempt %d: %v", i, err)

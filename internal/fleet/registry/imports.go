@@ -21,27 +21,27 @@ import (
 )
 
 const (
-	// parallelLayers is how many small layers tenants download at once, and separately how many
-	// large ones, so that a new tag need not wait for whole images. The operator needs no slot.
+	// parallelLayers is how many small layers all tenants download concurrently. Large layers have a separate limit
+	// of the same size, so that a new tag need not wait for whole images. The operator needs no slot.
 	parallelLayers  = 2
 	smallLayerBytes = 64 << 20
 	// slotTimeout keeps a slow registry from holding a slot indefinitely.
 	slotTimeout = 2 * time.Hour
-	// maxImports bounds the unfinished imports of all tenants, and separately the operator's.
+	// maxImports limits the unfinished imports of all tenants together, and separately those of the operator.
 	maxImports = 1024
 	// Requests wait until an import is firstWait old, and for at least pollWait, before they report its progress.
 	firstWait = 3 * time.Second
 	pollWait  = time.Second
-	// failureMemory is how long a failure is reported before the import is tried again.
-	failureMemory = 10 * time.Second
+	// failureTTL is how long a failure is reported before the import is tried again.
+	failureTTL = 10 * time.Second
 )
 
-// imports schedules image imports. Each owner runs one at a time, and slots are granted for one
-// layer in order of arrival, so tenants take turns.
+// imports schedules image imports. Each owner runs one import at a time. A download slot is granted for one layer, in
+// order of arrival, so tenants take turns.
 type imports struct {
 	log          hclog.Logger
 	queue        chan func(context.Context)
-	small, large *semaphore.Weighted // slots
+	small, large *semaphore.Weighted // download slots for small and large layers
 	slotTimeout  time.Duration
 
 	starting sync.Mutex // held from counting a tenant's images until its new job is listed
@@ -50,7 +50,7 @@ type imports struct {
 	jobs map[pullKey]*importJob
 }
 
-// pullKey has the reference as submitted, so that a repeated request finds its job without resolving a tag.
+// pullKey identifies an import by its reference as submitted, so that a repeated request finds its job without resolving a tag.
 type pullKey struct{ name, reference string }
 
 func keyOf(pull catalog.Pull) pullKey { return pullKey{pull.Name(), pull.Ref.String()} }
@@ -58,7 +58,7 @@ func keyOf(pull catalog.Pull) pullKey { return pullKey{pull.Name(), pull.Ref.Str
 type importJob struct {
 	pull           catalog.Pull
 	image          *image.Image
-	turn           *semaphore.Weighted // shared by the owner's unfinished jobs
+	ownerLock      *semaphore.Weighted // shared by the owner's unfinished jobs
 	started, ended time.Time           // ended is guarded by imports.mu
 	running        atomic.Bool
 	bytes          atomic.Int64
@@ -107,14 +107,14 @@ func (q *imports) find(pull catalog.Pull) *importJob {
 	defer q.mu.Unlock()
 	own := keyOf(pull)
 	maps.DeleteFunc(q.jobs, func(key pullKey, j *importJob) bool {
-		// Other credentials or another policy may succeed.
-		return !j.ended.IsZero() && (j.err == nil || time.Since(j.ended) > failureMemory || key == own && !reflect.DeepEqual(j.pull, pull))
+		// Also drop a failure if the request differs, because other credentials or another policy may succeed.
+		return !j.ended.IsZero() && (j.err == nil || time.Since(j.ended) > failureTTL || key == own && !reflect.DeepEqual(j.pull, pull))
 	})
 	return q.jobs[own]
 }
 
-// noteFailure makes await report an error that occurred before there was a job.
-func (q *imports) noteFailure(pull catalog.Pull, err error) {
+// recordFailure makes await report an error that occurred before there was a job.
+func (q *imports) recordFailure(pull catalog.Pull, err error) {
 	job := &importJob{pull: pull, image: new(image.Image), ended: time.Now(), done: make(chan struct{}), err: err}
 	close(job.done)
 	q.mu.Lock()
@@ -132,7 +132,7 @@ func (q *imports) unfinished() []*importJob {
 
 type importFunc func(context.Context, *importJob) (catalog.Version, error)
 
-// start queues a job, provided that admit accepts one more beside so many pending ones of its owner.
+// start queues a job, unless admit returns an error. admit is called with the number of the owner's pending jobs.
 func (q *imports) start(pull catalog.Pull, im *image.Image, admit func(pending int) error, work importFunc) (*importJob, error) {
 	q.starting.Lock()
 	defer q.starting.Unlock()
@@ -142,13 +142,13 @@ func (q *imports) start(pull catalog.Pull, im *image.Image, admit func(pending i
 		}
 		return job, nil
 	}
-	job := &importJob{pull: pull, image: im, turn: semaphore.NewWeighted(1), started: time.Now(), done: make(chan struct{})}
+	job := &importJob{pull: pull, image: im, ownerLock: semaphore.NewWeighted(1), started: time.Now(), done: make(chan struct{})}
 	all := q.unfinished()
 	own := 0
 	for _, j := range all {
 		if j.pull.Tenant == pull.Tenant {
 			own = own + 1
-			job.turn = j.turn
+			job.ownerLock = j.ownerLock
 		}
 	}
 	if own >= maxImports || pull.Tenant != "" && len(all) >= maxImports {
@@ -160,8 +160,8 @@ func (q *imports) start(pull catalog.Pull, im *image.Image, admit func(pending i
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.jobs[keyOf(pull)] = job
-	q.queue <- func(ctx context.Context) { // the queue has room for every unfinished job
-		v, err := job.inTurn(ctx, work)
+	q.queue <- func(ctx context.Context) { // never blocks: the queue can hold every unfinished job
+		v, err := job.runExclusive(ctx, work)
 		if ctx.Err() != nil {
 			err = gang.ErrNotLeading
 		} else if err != nil {
@@ -177,19 +177,19 @@ func (q *imports) start(pull catalog.Pull, im *image.Image, admit func(pending i
 	return job, nil
 }
 
-func (j *importJob) inTurn(ctx context.Context, work importFunc) (catalog.Version, error) {
-	if err := j.turn.Acquire(ctx, 1); err != nil {
+func (j *importJob) runExclusive(ctx context.Context, work importFunc) (catalog.Version, error) {
+	if err := j.ownerLock.Acquire(ctx, 1); err != nil {
 		return catalog.Version{}, err
 	}
-	defer j.turn.Release(1)
+	defer j.ownerLock.Release(1)
 	j.running.Store(true)
 	return work(ctx, j)
 }
 
-// copyLayer is Image.CopyLayer within a slot.
-func (q *imports) copyLayer(ctx context.Context, job *importJob, layer image.Blob, room int64, w io.Writer) (unpacked int64, _ error) {
+// copyLayer calls Image.CopyLayer while holding a download slot.
+func (q *imports) copyLayer(ctx context.Context, job *importJob, layer image.Blob, limit int64, w io.Writer) (unpacked int64, _ error) {
 	if job.pull.Tenant == "" {
-		return job.image.CopyLayer(ctx, layer, room, w)
+		return job.image.CopyLayer(ctx, layer, limit, w)
 	}
 	slots := q.large
 	if layer.Bytes <= smallLayerBytes {
@@ -203,7 +203,7 @@ func (q *imports) copyLayer(ctx context.Context, job *importJob, layer image.Blo
 	job.running.Store(true)
 	ctx, cancel := context.WithTimeoutCause(ctx, q.slotTimeout, fmt.Errorf("%w: layer %.12s took more than %v", image.ErrUnverified, layer.SHA256, q.slotTimeout))
 	defer cancel()
-	return job.image.CopyLayer(ctx, layer, room, w)
+	return job.image.CopyLayer(ctx, layer, limit, w)
 }
 
 func (q *imports) run(ctx context.Context) {

@@ -21,22 +21,23 @@ import (
 // layerRetention is how long the finished layers of an unfinished import are kept.
 const layerRetention = 24 * time.Hour
 
-// layerImport stores the files of one image. Until the image is published, each downloaded layer has
-// a manifest of its own, with a tombstone that is not yet due. An owner has one import at a time.
+// layerImport stores the files of one image. Until the image is published, each downloaded layer has its own
+// manifest, with a tombstone that is not yet due. An owner has one import at a time.
 type layerImport struct {
 	content *content
 	imports *imports
 	job     *importJob
 	// kept are the owner's unpublished layers, oldest first.
 	kept []tombstone
-	// loose is the last file, if no manifest lists it.
-	loose weights.File
+	// unlisted is the last file that was written, if no manifest lists it.
+	unlisted weights.File
 }
 
-// store returns the files of the version. The caller must call finish, also after an error.
+// store stores the image's layers and configuration, and returns the files of the version. The caller must call
+// finish, even after an error.
 func (l *layerImport) store(ctx context.Context) (files []weights.File, _ error) {
 	im := l.job.image
-	room := l.job.pull.Policy.Bytes()
+	limit := l.job.pull.Policy.Bytes()
 	config, err := im.Config(ctx)
 	if err != nil {
 		return nil, err
@@ -47,26 +48,26 @@ func (l *layerImport) store(ctx context.Context) (files []weights.File, _ error)
 	}
 	for _, f := range reused {
 		files = append(files, f)
-		room = room - f.Unpacked
+		limit = limit - f.Unpacked
 	}
-	if room < 0 {
+	if limit < 0 {
 		return nil, image.TooLarge(l.job.pull, "unpacked")
 	}
 	for _, layer := range im.Layers {
 		if _, found := reused[layer]; found {
 			continue
 		}
-		f, err := l.download(ctx, layer, room)
+		f, err := l.download(ctx, layer, limit)
 		if err != nil {
 			return nil, err
 		}
 		files = append(files, f)
-		room = room - f.Unpacked
+		limit = limit - f.Unpacked
 	}
 	w := l.content.newPieceWriter(ctx, l.job, catalog.TenantImageDir+"/"+catalog.ImageConfigFile)
 	_, _ = w.Write(gang.Encode(config)) // close returns the error
-	l.loose, err = w.close()
-	return append(files, l.loose), err
+	l.unlisted, err = w.close()
+	return append(files, l.unlisted), err
 }
 
 // Write counts downloaded bytes.
@@ -75,13 +76,13 @@ func (l *layerImport) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (l *layerImport) download(ctx context.Context, layer image.Blob, room int64) (weights.File, error) {
+func (l *layerImport) download(ctx context.Context, layer image.Blob, limit int64) (weights.File, error) {
 	w := l.content.newPieceWriter(ctx, l.job, layer.Path())
-	unpacked, copyErr := l.imports.copyLayer(ctx, l.job, layer, room, io.MultiWriter(w, l))
+	unpacked, copyErr := l.imports.copyLayer(ctx, l.job, layer, limit, io.MultiWriter(w, l))
 	f, err := w.close()
 	err = cmp.Or(err, copyErr)
 	if err != nil {
-		l.loose = f
+		l.unlisted = f
 		return f, err
 	}
 	f.Unpacked = unpacked
@@ -92,9 +93,9 @@ func (l *layerImport) download(ctx context.Context, layer image.Blob, room int64
 	return f, err
 }
 
-// record gives a file a manifest. Its tombstone comes first, because nothing else deletes a manifest.
+// record stores a manifest for a single file. It writes the tombstone first, because only a tombstone deletes a manifest.
 func (l *layerImport) record(ctx context.Context, f weights.File, t tombstone) (tombstone, error) {
-	id := rand.Text() // as an empty file, it keeps owners from sharing the manifest
+	id := rand.Text() // listed as an empty file, so that owners never share the manifest
 	m, err := weights.NewManifest([]weights.File{f, {Path: id}})
 	if err != nil {
 		return t, err
@@ -113,8 +114,8 @@ func (l *layerImport) needs(t tombstone) bool {
 	return slices.Contains(l.job.image.Layers, image.Blob{SHA256: t.Layer, Bytes: t.Bytes})
 }
 
-// ownManifests returns the digests of the manifests that may have the image's layers. It omits other
-// owners', because knowing a layer's digest does not prove access to it.
+// ownManifests returns the digests of the owner's manifests that may contain the image's layers. It omits the
+// manifests of other owners, because knowing a layer's digest does not prove access to it.
 func (l *layerImport) ownManifests(ctx context.Context) (digests []string, _ error) {
 	tombstones, err := l.content.tombstones(ctx)
 	for _, t := range tombstones {
@@ -135,7 +136,7 @@ func (l *layerImport) ownManifests(ctx context.Context) (digests []string, _ err
 	return digests, err
 }
 
-// reuse finds and holds the layers that the owner has. A layer that has lost pieces is downloaded again.
+// reuse finds and holds the layers that the owner already has. A layer that has lost pieces is downloaded again.
 func (l *layerImport) reuse(ctx context.Context) (map[image.Blob]weights.File, error) {
 	digests, err := l.ownManifests(ctx)
 	if err != nil {
@@ -170,18 +171,18 @@ func (l *layerImport) reuse(ctx context.Context) (map[image.Blob]weights.File, e
 	return found, nil
 }
 
-// finish leaves to garbage collection what is neither published nor among the owner's newest
-// unpublished layers, which together may be as large as one image.
+// finish releases the import's data for garbage collection, except for what was published and for the owner's newest
+// unpublished layers. Those layers are kept up to the size limit of one image.
 func (l *layerImport) finish(ctx context.Context, published bool) (err error) {
 	c := l.content
-	if err := c.turn.Acquire(ctx, 1); err != nil {
+	if err := c.exclusive.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer c.turn.Release(1)
+	defer c.exclusive.Release(1)
 	defer mailbox.Notify(c.removed)
 	defer c.holds.release(l.job)
-	if !published && l.loose.Bytes > 0 {
-		_, err = l.record(ctx, l.loose, tombstone{})
+	if !published && l.unlisted.Bytes > 0 {
+		_, err = l.record(ctx, l.unlisted, tombstone{})
 	}
 	var manifests []string
 	var changes []gang.Batch
@@ -191,7 +192,11 @@ func (l *layerImport) finish(ctx context.Context, published bool) (err error) {
 		if published && l.needs(t) { // the version lists its pieces, so no collection is needed
 			manifests = append(manifests, weights.ManifestKey(t.Digests[0]))
 			changes = append(changes, gang.Batch{{Key: t.key}})
-		} else if bytes, count = bytes-t.Bytes, count-1; bytes < 0 || count < 0 {
+			continue
+		}
+		bytes -= t.Bytes
+		count--
+		if bytes < 0 || count < 0 {
 			t.Due = 0
 			changes = append(changes, gang.Batch{{Key: t.key, Value: gang.Encode(t)}})
 		}

@@ -63,8 +63,8 @@ func newOrigin(f *fixture) *origin {
 	return o
 }
 
-// answer makes matching requests fail with a status, or succeed if it is 0.
-func (o *origin) answer(match string, status int) {
+// respondWith makes matching requests fail with a status, or succeed if it is 0.
+func (o *origin) respondWith(match string, status int) {
 	o.locked(func() {
 		o.match = match
 		o.status = func(*http.Request) int { return status }

@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Peek is Pin without effects: it imports no image, holds no version, and does not count
-// towards a rollout. An image that has not been imported gets a pin without a digest.
+// Peek is like Pin, but has no side effects: it imports no image, holds no version, and does not count toward a
+// rollout. An image that has not been imported gets a pin without a digest.
 func (r *Registry) Peek(ctx context.Context, spec *gang.Spec, image string) error {
 	t, err := r.leading(ctx)
 	if err != nil {
@@ -27,7 +27,7 @@ func (r *Registry) Peek(ctx context.Context, spec *gang.Spec, image string) erro
 		return gang.RefuseField("model", "%v", err)
 	}
 	if ref, named := spec.OwnImage(); named {
-		var pin gang.Pin // a tag is not resolved
+		var pin gang.Pin // stays empty for a tag, which Peek does not resolve
 		pull := catalog.Pull{Tenant: spec.Tenant, Ref: ref}
 		if v, stored := t.table.image(pull, ref.Digest); stored {
 			pin, _ = t.table.peek(pull.Name(), v.Digest)

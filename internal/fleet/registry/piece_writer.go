@@ -55,7 +55,7 @@ func (w *pieceWriter) flush() {
 			*sum, err = stored.SHA256, putErr
 			if err != nil {
 				*sum = weights.Sum(data)
-				data = nil // the request may still store the piece, and read the buffer
+				data = nil // do not reuse the buffer, because the failed request may still be reading it
 			}
 			return []string{*sum}
 		})
@@ -65,7 +65,7 @@ func (w *pieceWriter) flush() {
 	w.buffer = <-w.spare
 }
 
-// close returns what was written, also after an error.
+// close waits for the uploads, and returns the file that was written, even after an error.
 func (w *pieceWriter) close() (weights.File, error) {
 	if len(w.buffer) > 0 {
 		w.flush()

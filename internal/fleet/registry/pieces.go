@@ -24,7 +24,7 @@ func storeError(err error) error {
 	return fmt.Errorf("%w: %w", catalog.ErrStore, err)
 }
 
-// PieceSize returns the size of a stored piece, or wraps catalog.ErrNotFound.
+// PieceSize returns the size of a stored piece. The error wraps catalog.ErrNotFound if there is none.
 func (p Pieces) PieceSize(ctx context.Context, sum string) (int64, error) {
 	if weights.IsSum(sum) {
 		if o, err := p.blobs.Stat(ctx, weights.PieceKey(sum)); !errors.Is(err, blob.ErrNotFound) {

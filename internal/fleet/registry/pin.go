@@ -9,9 +9,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Pin fixes the versions of a gang's model and, unless it is empty, of its template's image.
-// A model that is not in the registry is left alone. The versions cannot be removed until
-// release is called, by when the gang or video must have been accepted or refused.
+// Pin fixes the version of a gang's model and, unless image is empty, of its template's image. A model that is not in
+// the registry is not pinned. The versions cannot be removed until release is called. Call it once the gang or video
+// has been accepted or refused.
 func (r *Registry) Pin(ctx context.Context, spec *gang.Spec, image string) (release func(), err error) {
 	t, err := r.leading(ctx)
 	if err != nil {

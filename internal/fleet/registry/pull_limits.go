@@ -15,21 +15,21 @@ import (
 const (
 	// minLookupsPerMinute lets one submission name as many images as max_images can allow.
 	minLookupsPerMinute = 300
-	// refusalMemory is how long a refused import is not repeated.
-	refusalMemory = 5 * time.Minute
-	// maxUnverified is how often an image may fail verification before it is refused.
+	// refusalTTL is how long the refusal of an import is cached.
+	refusalTTL = 5 * time.Minute
+	// maxUnverified is how many times an image may fail verification before it is refused.
 	maxUnverified = 3
-	// maxPullRecords bounds the remembered tenants, and the remembered refusals.
+	// maxPullRecords is the size of each of the two caches in pullLimits.
 	maxPullRecords = 4096
 )
 
-// pullLimits bounds the work of pulls that fail, which submissions_per_minute does not count.
+// pullLimits limits the work caused by failing pulls, which submissions_per_minute does not count.
 type pullLimits struct {
 	lookups  *lru.Cache[lookupKey, *rate.Limiter]
 	refusals *lru.Cache[refusalKey, refusal]
 }
 
-// Both keys include the policy, so that a change takes effect at once.
+// Both keys include the policy, so that a change of policy takes effect immediately.
 type (
 	lookupKey struct {
 		tenant    string
@@ -50,8 +50,8 @@ func newPullLimits() pullLimits {
 	return pullLimits{lookups, refusals}
 }
 
-// lookUp charges a tenant for resolving one reference.
-func (p pullLimits) lookUp(now time.Time, tenant string, submissionsPerMinute int) error {
+// chargeLookup counts the resolution of one reference against a tenant's rate limit.
+func (p pullLimits) chargeLookup(now time.Time, tenant string, submissionsPerMinute int) error {
 	perMinute := max(minLookupsPerMinute, submissionsPerMinute)
 	key := lookupKey{tenant, perMinute}
 	bucket := rate.NewLimiter(rate.Limit(perMinute)/60, perMinute)
@@ -72,12 +72,13 @@ func refusalKeyOf(pull catalog.Pull, digest string) refusalKey {
 	return refusalKey{pull.Tenant, digest, fmt.Sprint(pull.Policy)}
 }
 
-// refuse remembers why a resolved image cannot be imported.
+// refuse caches the reason why a resolved image cannot be imported.
 func (p pullLimits) refuse(now time.Time, pull catalog.Pull, digest string, err error) {
-	p.refusals.Add(refusalKeyOf(pull, digest), refusal{err: err, until: now.Add(refusalMemory)})
+	p.refusals.Add(refusalKeyOf(pull, digest), refusal{err: err, until: now.Add(refusalTTL)})
 }
 
-// countUnverified turns a repeated failure into a refusal, because videos and Nomad jobs retry all other errors.
+// countUnverified counts a verification failure. It turns repeated failures into a refusal, because videos and Nomad
+// jobs retry all other errors.
 func (p pullLimits) countUnverified(now time.Time, pull catalog.Pull, digest string, err error) error {
 	key := refusalKeyOf(pull, digest)
 	if r, _ := p.refusals.Get(key); r.unverified+1 < maxUnverified {

@@ -29,7 +29,7 @@ func TestPullLimits_RefusalEnds(t *testing.T) {
 	limits := newPullLimits()
 	now := time.Unix(1e9, 0)
 	limits.refuse(now, catalog.Pull{}, "", gang.Refuse("too large"))
-	if err := errors.Join(limits.refused(now.Add(refusalMemory), catalog.Pull{}, ""), limits.refused(now, catalog.Pull{Policy: policy.Images{MaxMiB: 2}}, "")); err != nil {
+	if err := errors.Join(limits.refused(now.Add(refusalTTL), catalog.Pull{}, ""), limits.refused(now, catalog.Pull{Policy: policy.Images{MaxMiB: 2}}, "")); err != nil {
 		t.Errorf("after the expiry or a change of policy: %v", err)
 	}
 }

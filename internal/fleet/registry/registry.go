@@ -25,18 +25,18 @@ type Term interface {
 	Commit(ctx context.Context, batches []gang.Batch) (committed int, err error)
 }
 
-// Cluster is where versions are distributed and used.
+// Cluster is the registry's interface to the coordinator, which distributes and uses the versions.
 type Cluster interface {
 	// Prefetch is idempotent.
 	Prefetch(ctx context.Context, p weights.Prefetch) error
 	Usage(ctx context.Context, digest string) (catalog.Usage, error)
-	// Declare replaces the models, and the warm lanes that rollouts need.
+	// Declare replaces the list of models, and the warm lanes that rollouts need.
 	Declare(ctx context.Context, d catalog.Declaration) error
 	// Warmth counts the lanes of the declared rollout of a NAME@VERSION.
 	Warmth(ctx context.Context, model string) (catalog.Warmth, error)
 	// CheckTemplate refuses a template that is missing or invalid.
 	CheckTemplate(ctx context.Context, name string) error
-	// TypicalGang returns what is known about the gangs that use a model.
+	// TypicalGang returns the known settings of the gangs that use a model.
 	TypicalGang(name string) gang.Spec
 }
 
@@ -49,7 +49,8 @@ type Config struct {
 	Log     hclog.Logger
 }
 
-// Registry is safe for concurrent use. Every agent stores pieces; the other methods need Lead.
+// Registry serves the requests for models and images. Any agent can store pieces, while the other methods work only
+// during Lead. It is safe for concurrent use.
 type Registry struct {
 	Pieces
 	cfg Config

@@ -100,7 +100,7 @@ func checkUnused(ctx context.Context, cluster Cluster, pins gang.Pins) error {
 	return nil
 }
 
-// StartRollout begins or adjusts a rollout. Its Digest may be a prefix.
+// StartRollout starts or adjusts a rollout. rollout.Digest may be a prefix.
 func (r *Registry) StartRollout(ctx context.Context, name string, rollout catalog.Rollout) error {
 	if rollout.Warm.Count > 0 {
 		if err := r.checkLanes(ctx, name, rollout); err != nil {

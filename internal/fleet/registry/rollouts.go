@@ -15,7 +15,7 @@ import (
 
 const (
 	reconcileInterval = time.Second
-	// prefetchInterval is how often nodes whose download failed try again.
+	// prefetchInterval is how often failed downloads are retried.
 	prefetchInterval = time.Minute
 )
 
@@ -27,7 +27,7 @@ type rollouts struct {
 	changed chan struct{}
 	// requested holds the recent prefetch requests. Only run uses it.
 	requested map[catalog.Rollout]time.Time
-	// declared is what the coordinator was last told, or nil. Only run uses it.
+	// declared is the last declaration sent to the coordinator, or nil. Only run uses it.
 	declared *catalog.Declaration
 
 	mu      sync.Mutex
@@ -78,7 +78,7 @@ func (r *rollouts) reconcile(ctx context.Context) {
 	r.waiting = waiting
 }
 
-// declare tells the coordinator the models and the lanes that rollouts need, if they have changed.
+// declare sends the coordinator the models and the lanes that rollouts need, if they have changed.
 func (r *rollouts) declare(ctx context.Context, models []catalog.Model) error {
 	var d catalog.Declaration
 	for _, m := range models {
@@ -88,7 +88,7 @@ func (r *rollouts) declare(ctx context.Context, models []catalog.Model) error {
 		if !m.Rollout.NeedsLanes() {
 			continue
 		}
-		if target, err := warmTarget(r.cfg.Cluster, m.Pin(m.Rollout.Digest), m.Rollout); err == nil { // checkLanes reports it
+		if target, err := warmTarget(r.cfg.Cluster, m.Pin(m.Rollout.Digest), m.Rollout); err == nil { // checkLanes reports the error
 			d.Warming = append(d.Warming, target)
 		}
 	}
@@ -107,7 +107,7 @@ func warmTarget(cluster Cluster, pin gang.Pin, rollout catalog.Rollout) (catalog
 	return rollout.Warm.Target(pin, cluster.TypicalGang(pin.Name))
 }
 
-// advance moves a rollout to its next phase, or returns what it is waiting for.
+// advance moves a rollout to its next phase, or returns an error that describes what it is waiting for.
 func (r *rollouts) advance(ctx context.Context, pin gang.Pin, rollout catalog.Rollout) error {
 	check := r.checkLanes
 	if rollout.Phase == catalog.Prefetching {

@@ -17,7 +17,8 @@ import (
 
 const maxModels = 4096
 
-// table owns the records. Readers never wait for Consul.
+// table holds the model records in memory. A change is visible only after it is committed to Consul, and readers
+// never wait for Consul.
 type table struct {
 	// commit uses the term's context, because an interrupted commit ends the term.
 	commit  func(...gang.Batch) error
@@ -27,7 +28,7 @@ type table struct {
 
 	mu       sync.Mutex
 	models   map[string]catalog.Model
-	requests map[string]uint64 // by name
+	requests map[string]uint64 // request counts for rollout routing, by name
 	// accepting counts the submissions that hold a pin and are not yet visible as gangs or videos.
 	accepting map[gang.Pin]int
 	removing  []gang.Pin
@@ -76,14 +77,14 @@ func (t *table) getLocked(name string) (catalog.Model, error) {
 	return m, cmp.Or(t.corrupt[catalog.Key(name)], fmt.Errorf("model %.300q is %w", name, catalog.ErrNotFound))
 }
 
-// add lists a version, and creates its model if necessary.
+// add adds a version, and creates its model if necessary.
 func (t *table) add(name string, v catalog.Version) error {
 	t.writing.Lock()
 	defer t.writing.Unlock()
 	m, err := t.get(name)
 	if errors.Is(err, catalog.ErrNotFound) {
 		m = catalog.Model{Schema: gang.SchemaVersion, Name: name}
-		private := func(m catalog.Model) bool { return m.Owner() != "" } // max_images limits those
+		private := func(m catalog.Model) bool { return m.Owner() != "" } // max_images limits private images instead
 		if !private(m) && len(slices.DeleteFunc(t.list(), private)) >= maxModels {
 			return gang.Refuse("the registry has reached its limit of %d names: remove unused ones", maxModels)
 		}
@@ -109,7 +110,7 @@ func (t *table) update(name string, change func(*catalog.Model) error) error {
 	return t.store(m)
 }
 
-// updateIfChanged is update, but does not wait for Consul if the change has no effect.
+// updateIfChanged is like update, but does not write to Consul if the change has no effect.
 func (t *table) updateIfChanged(name string, change func(*catalog.Model) error) error {
 	m, err := t.get(name)
 	if changed := m; err != nil || change(&changed) == nil && reflect.DeepEqual(m, changed) {
@@ -118,7 +119,7 @@ func (t *table) updateIfChanged(name string, change func(*catalog.Model) error) 
 	return t.update(name, change)
 }
 
-// store commits a record, or deletes it if it has no versions. The caller holds writing.
+// store commits a record, or deletes it if it has no versions. The caller holds t.writing.
 func (t *table) store(m catalog.Model, also ...gang.Change) error {
 	change := gang.Change{Key: catalog.Key(m.Name)}
 	if len(m.Versions) > 0 {
@@ -178,8 +179,8 @@ func (t *table) release(pins gang.Pins) {
 	}
 }
 
-// remove drops one version, or all if version is empty, provided that unused accepts them.
-func (t *table) remove(name, version string, unused func(gang.Pins) error) error {
+// remove drops one version, or all if version is empty, unless checkUnused returns an error for them.
+func (t *table) remove(name, version string, checkUnused func(gang.Pins) error) error {
 	t.writing.Lock()
 	defer t.writing.Unlock()
 	m, err := t.get(name)
@@ -190,15 +191,15 @@ func (t *table) remove(name, version string, unused func(gang.Pins) error) error
 	if err != nil {
 		return err
 	}
-	// The first check keeps a refused removal from delaying submissions. The second one decides.
-	if err := unused(pins); err != nil {
+	// The first check keeps a refused removal from delaying submissions. The second one is authoritative.
+	if err := checkUnused(pins); err != nil {
 		return err
 	}
 	if !t.setRemoving(pins) {
 		return fmt.Errorf("%s is %w by a submission in progress", name, catalog.ErrInUse)
 	}
 	defer t.setRemoving(nil)
-	if err := unused(pins); err != nil {
+	if err := checkUnused(pins); err != nil {
 		return err
 	}
 	return t.store(m, tombstoneOf(pins))
@@ -220,7 +221,7 @@ func takeVersions(m *catalog.Model, version string) (pins gang.Pins, err error) 
 	return pins, m.Remove(digest)
 }
 
-// setRemoving blocks acquire for the pins. It reports false if one is held.
+// setRemoving makes acquire fail for the pins. It returns false if one of them is held.
 func (t *table) setRemoving(pins gang.Pins) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

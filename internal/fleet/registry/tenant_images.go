@@ -14,8 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// PinImages pins the images that the gangs name themselves, after Pin. The caller has checked policy.
-// The error wraps catalog.ErrConverting while an import continues in the background.
+// PinImages pins the images that the gangs specify themselves. Call it after Pin, and after checking policy. The
+// error wraps catalog.ErrConverting while an import continues in the background.
 func (r *Registry) PinImages(ctx context.Context, specs []gang.Spec, rules policy.Rules) (release func(), err error) {
 	t, err := r.leading(ctx)
 	if err != nil {
@@ -24,7 +24,7 @@ func (r *Registry) PinImages(ctx context.Context, specs []gang.Spec, rules polic
 	pulls := make(map[int]catalog.Pull)
 	for i := range specs {
 		if ref, named := specs[i].OwnImage(); named {
-			if specs[i].Tenant == "" { // it would get the operator's credentials
+			if specs[i].Tenant == "" { // the gang would get the operator's credentials
 				return nil, gang.RefuseField("tenant", "is required with image")
 			}
 			pulls[i] = catalog.Pull{Tenant: specs[i].Tenant, Ref: ref, Auth: specs[i].Overrides.ImageAuth, Policy: rules.Tenant(specs[i].Tenant).Images}
@@ -47,7 +47,7 @@ func (r *Registry) PinImages(ctx context.Context, specs []gang.Spec, rules polic
 			if err != nil {
 				if errors.Is(err, catalog.ErrConverting) { // the import should evict the submission's other images last
 					for _, other := range found {
-						_ = t.images.quota.recordUse(other.storedImage, 0) // a failure only changes that order
+						_ = t.images.quota.recordUse(other.storedImage, 0) // a failure only changes the order of eviction
 					}
 				}
 				t.table.release(held)
@@ -64,22 +64,23 @@ func (r *Registry) PinImages(ctx context.Context, specs []gang.Spec, rules polic
 
 func nameRefused(name string, err error) error {
 	if refused, ok := errors.AsType[*gang.RefusedError](err); ok {
-		return gang.NameRefused(name, new(*refused)) // requests share an import's error
+		return gang.NameRefused(name, new(*refused)) // copy the error, because requests share it
 	}
 	return err
 }
 
-// pinnedImage is a held version.
+// pinnedImage is an image version that is held against removal.
 type pinnedImage struct {
 	storedImage
 	pin     gang.Pin
 	warning string
 }
 
-// pin holds a tenant's image. While its registry is unavailable, a tag means the image that it last pointed to.
+// pin resolves and holds a tenant's image. While its registry is unavailable, a tag resolves to the image that it
+// last pointed to.
 func (is *images) pin(ctx context.Context, pull catalog.Pull, submissionsPerMinute int) (p pinnedImage, err error) {
 	if _, stored := is.table.reusableImage(pull, pull.Ref.Digest); !stored {
-		if err := is.limits.lookUp(time.Now(), pull.Tenant, submissionsPerMinute); err != nil {
+		if err := is.limits.chargeLookup(time.Now(), pull.Tenant, submissionsPerMinute); err != nil {
 			return p, err
 		}
 	}

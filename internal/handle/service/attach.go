@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/handle"
 )
 
-// clockSkew is how far Nomad's clock may be ahead of gangd's in a search of the archive.
+// clockSkew is how far Nomad's clock may be ahead of gangd's when the archive is searched.
 const clockSkew = time.Hour
 
 // attachment is an allocation that Nomad has confirmed, with its gang once that is known.
@@ -28,9 +28,9 @@ type attachment struct {
 type attachmentState struct {
 	gang, tenant string
 	state        client.State
-	asked        time.Time
+	lastQuery    time.Time
 	logsStalled  bool
-	// moving is the reason for which Nomad was asked to replace it, and moveError why that failed.
+	// moving is the reason why the allocation's replacement was requested, and moveError is why that request failed.
 	moving, moveError string
 }
 
@@ -67,11 +67,11 @@ func (t *term) attach(ctx context.Context, q Query) (*attachment, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gangd cannot read the job from Nomad: %w", err)
 	}
-	// Also for a job that has a gang: an update could otherwise hold resources for as long as that lives.
+	// Check even a job that already has a gang, or an update could hold resources for as long as the gang lives.
 	if err := cmp.Or(alloc.Job.Addressable(), alloc.Job.Check()); err != nil {
 		return nil, refusal{err}
 	}
-	a.asked = a.since
+	a.lastQuery = a.since
 	a = t.handles.add(q.Allocation, a)
 	defer t.lockJob(alloc.Job)()
 	g, err := t.gangFor(ctx, alloc)
@@ -119,7 +119,7 @@ func (t *term) submit(ctx context.Context, job handle.Job, tenant string) (clien
 	if err != nil {
 		return client.Gang{}, refusal{err}
 	}
-	accepted, err := t.as(job.Namespace, tenant, job.Key()).SubmitFile(ctx, request)
+	accepted, err := t.clientFor(job.Namespace, tenant, job.Key()).SubmitFile(ctx, request)
 	if e, ok := errors.AsType[*client.Error](err); ok && e.StatusCode < 500 && e.RetryAfter == 0 {
 		err = refusal{errors.New(withoutSource(e.Message))}
 	}
@@ -131,7 +131,7 @@ func (t *term) submit(ctx context.Context, job handle.Job, tenant string) (clien
 	return g, nil
 }
 
-// versions returns none for a job that was purged.
+// versions returns a job's versions, or none if the job was purged.
 func (t *term) versions(ctx context.Context, namespace, job string) ([]handle.Job, error) {
 	versions, err := t.Nomad.Versions(ctx, namespace, job)
 	if errors.Is(err, handle.ErrNotFound) {
@@ -140,8 +140,8 @@ func (t *term) versions(ctx context.Context, namespace, job string) ([]handle.Jo
 	return versions, err
 }
 
-// newestGang returns the last gang that was submitted for a job's ID, or the zero value. It searches all
-// tenants, so that mapping the namespace to another does not run the job twice.
+// newestGang returns the last gang that was submitted for a job's ID, or the zero value. It searches all tenants, so
+// that mapping the namespace to another tenant does not run the job twice.
 func (t *term) newestGang(ctx context.Context, job handle.Job) (client.Gang, error) {
 	filter := client.GangFilter{
 		Name: job.GangName(), Submitter: handle.Submitter(job.Namespace), Labels: client.LabelSelector("").And(handle.LabelJob, job.ID),
@@ -167,7 +167,8 @@ func (t *term) newestGang(ctx context.Context, job handle.Job) (client.Gang, err
 	return client.Gang{}, nil
 }
 
-// gangOf reports false unless the gang was submitted for a job of the namespace.
+// gangOf converts a gang for the rules of package handle. It returns false unless the gang was submitted for a job of
+// the namespace.
 func gangOf(namespace string, g client.Gang) (handle.Gang, bool) {
 	if g.Spec == nil || g.Spec.Submitter != handle.Submitter(namespace) {
 		return handle.Gang{}, false

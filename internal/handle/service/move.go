@@ -9,18 +9,18 @@ import (
 	"github.com/gangd/gangd/internal/handle"
 )
 
-// forgetAfter is how long an allocation is remembered after its last query.
-const forgetAfter = 2 * time.Minute
+// attachmentTTL is how long an allocation is tracked after its last query.
+const attachmentTTL = 2 * time.Minute
 
-// moveHandles has Nomad replace the allocations that should leave their nodes.
+// moveHandles requests that Nomad replace the allocations that should leave their nodes.
 func (s *sweeper) moveHandles(ctx context.Context, now time.Time) error {
 	handles := s.handles.snapshot()
 	for id, a := range handles {
 		state := a.read()
-		if now.Sub(state.asked) > forgetAfter {
+		if now.Sub(state.lastQuery) > attachmentTTL {
 			s.handles.remove(id)
 		}
-		if now.Sub(state.asked) > forgetAfter || state.state.Terminal() || state.moving != "" || s.Tenants()[a.namespace] == "" {
+		if now.Sub(state.lastQuery) > attachmentTTL || state.state.Terminal() || state.moving != "" || s.Tenants()[a.namespace] == "" {
 			delete(handles, id)
 		}
 	}

@@ -6,7 +6,7 @@ func TestReport_QuotesTheProgramOnlyInTheLog(t *testing.T) {
 	const event = "Gang a failed: rank 0: exited with code 1"
 	const message = event + " (its last line: KeyError)"
 	r := Report{Message: message, Done: true}
-	r.hideQuotes()
+	r.redactOutput()
 	if r.Message != event || string(r.Stderr) != "gangd  | "+message+"\n" {
 		t.Errorf("the event is %q, and the log %q", r.Message, r.Stderr)
 	}

@@ -35,43 +35,43 @@ func (t *term) answer(ctx context.Context, q Query) (_ Report, err error) {
 			return Report{}, err
 		}
 	}
-	now := a.update(func(s *attachmentState) {
-		s.asked = time.Now()
+	state := a.update(func(s *attachmentState) {
+		s.lastQuery = time.Now()
 		s.logsStalled = q.LogsStalled
 	})
-	if t.Tenants()[a.namespace] != now.tenant {
-		return Report{}, fmt.Errorf("namespace %q is no longer mapped to the tenant of gang %s, which is left as it is", a.namespace, now.gang)
+	if t.Tenants()[a.namespace] != state.tenant {
+		return Report{}, fmt.Errorf("namespace %q is no longer mapped to the tenant of gang %s, which is left as it is", a.namespace, state.gang)
 	}
 	if err := t.reporting.Acquire(ctx, 1); err != nil {
 		return Report{}, err
 	}
 	defer t.reporting.Release(1)
 	if q.Stopping {
-		return t.reportStop(ctx, a.namespace, now)
+		return t.reportStop(ctx, a.namespace, state)
 	}
-	api := t.as(a.namespace, now.tenant, "")
-	g, err := api.Gang(ctx, now.gang)
+	api := t.clientFor(a.namespace, state.tenant, "")
+	g, err := api.Gang(ctx, state.gang)
 	if err != nil {
 		return Report{}, err
 	}
 	a.update(func(s *attachmentState) { s.state = g.State })
 	report := describe(g)
-	if now.moveError != "" && !g.State.Terminal() {
+	if state.moveError != "" && !g.State.Terminal() {
 		report.Topic += "/unmoved"
-		report.Message += "; gangd cannot move this allocation: " + now.moveError
+		report.Message += "; gangd cannot move this allocation: " + state.moveError
 	}
 	if q.Gang == g.ID {
 		report.Cursor = q.Cursor
 	}
 	report.addOutput(ctx, api, g)
-	report.hideQuotes()
+	report.redactOutput()
 	report.Message = oneLine(report.Message)
 	return report, nil
 }
 
-// hideQuotes keeps the gang's output out of task events, which Nomad shows without the capability read-logs.
-// The task's log ends with the whole message instead.
-func (r *Report) hideQuotes() {
+// redactOutput keeps quotes of the gang's output out of task events, which Nomad shows without the read-logs
+// capability. The task's log ends with the whole message instead.
+func (r *Report) redactOutput() {
 	event := gang.WithoutQuotes(r.Message)
 	if r.Done && event != r.Message {
 		r.Stderr = fmt.Appendf(r.Stderr, "gangd  | %s\n", r.Message)
@@ -79,10 +79,10 @@ func (r *Report) hideQuotes() {
 	r.Message = event
 }
 
-// reportStop cancels the gang at once if its job was stopped, and says what becomes of it.
-func (t *term) reportStop(ctx context.Context, namespace string, now attachmentState) (Report, error) {
-	tr := t.gangs.get(now.gang)
-	if tr == nil || now.state.Terminal() {
+// reportStop reports what happens to a gang whose handle is stopping. It cancels the gang immediately if its job was stopped.
+func (t *term) reportStop(ctx context.Context, namespace string, state attachmentState) (Report, error) {
+	tr := t.gangs.get(state.gang)
+	if tr == nil || state.state.Terminal() {
 		return Report{}, nil
 	}
 	versions, err := t.versions(ctx, namespace, tr.Job)
@@ -91,16 +91,16 @@ func (t *term) reportStop(ctx context.Context, namespace string, now attachmentS
 	}
 	why, err := t.cancelIfWithdrawn(ctx, tr, versions)
 	if why != "" {
-		return Report{Topic: "stop", Message: fmt.Sprintf("Gang %s is cancelled because the job was %s", now.gang, why)}, err
+		return Report{Topic: "stop", Message: fmt.Sprintf("Gang %s is cancelled because the job was %s", state.gang, why)}, err
 	}
-	message := fmt.Sprintf("Gang %s continues without this task", now.gang)
-	if now.moving != "" {
-		message += ", which is replaced because " + now.moving
+	message := fmt.Sprintf("Gang %s continues without this task", state.gang)
+	if state.moving != "" {
+		message += ", which is replaced because " + state.moving
 	}
 	return Report{Topic: "stop", Message: message}, err
 }
 
-// addOutput adds the next page of the gang's logs, and ends the handle after the last.
+// addOutput adds the next page of the gang's logs, and ends the handle after the last page.
 func (r *Report) addOutput(ctx context.Context, api Gangs, g client.Gang) {
 	page := client.LogPage{Complete: true}
 	if g.Attempt > 0 {
@@ -130,7 +130,7 @@ func (r *Report) addOutput(ctx context.Context, api Gangs, g client.Gang) {
 	r.Succeeded = g.State == client.Succeeded
 }
 
-// describe words a gang's state as a task event.
+// describe formats a gang's state as a task event.
 func describe(g client.Gang) Report {
 	var message string
 	switch {
@@ -173,7 +173,7 @@ func nodesOf(g client.Gang) string {
 	return strings.Join(slices.Compact(names), ", ")
 }
 
-// reportError ends a handle only for a refusal. After any other error it asks again.
+// reportError converts an error to a report. Only a refusal ends the handle. After any other error, the handle queries again.
 func reportError(err error) Report {
 	if _, refused := errors.AsType[refusal](err); refused {
 		return Report{Topic: "refused", Message: oneLine("gangd refused the job: " + err.Error()), Done: true}
@@ -183,7 +183,7 @@ func reportError(err error) Report {
 		report.RetryAfter = e.RetryAfter
 		if e.Code == client.CodeNotLeading {
 			return Report{}
-		} else if e.Import != nil { // the request itself waits, and ends with the import
+		} else if e.Import != nil { // the request itself waits, and returns when the import ends
 			report.Topic = "importing"
 			report.RetryAfter = 0
 		}
@@ -198,7 +198,7 @@ func oneLine(message string) string {
 // sourceLine matches the headings and quoted lines in the errors of a gang file.
 var sourceLine = regexp.MustCompile(`(?m)^(request:\d+: .*| +\d* \|.*| *Expected here: .*)$`)
 
-// withoutSource keeps only the explanations, because the job's author never saw the gang file.
+// withoutSource removes the quoted source lines from a gang file's errors, because the job's author never saw that file.
 func withoutSource(message string) string {
 	return cmp.Or(strings.Join(strings.Fields(sourceLine.ReplaceAllString(message, "")), " "), message)
 }

@@ -19,13 +19,14 @@ import (
 )
 
 const (
-	// maxAttaching and maxReporting bound the queries in progress. Log reads leave room for the API's other users.
+	// maxAttaching and maxReporting limit the concurrent queries, so that their log reads leave capacity for the
+	// API's other users.
 	maxAttaching = 8
 	maxReporting = 16
 	queryTimeout = 40 * time.Second
 )
 
-// Nomad reads jobs and allocations. Errors wrap handle.ErrNotFound only if Nomad said so.
+// Nomad reads jobs and allocations. An error wraps handle.ErrNotFound only if Nomad confirmed that the object does not exist.
 type Nomad interface {
 	Allocation(ctx context.Context, id string) (handle.Allocation, error)
 	Versions(ctx context.Context, namespace, job string) ([]handle.Job, error)
@@ -49,12 +50,12 @@ type Term interface {
 	Commit(ctx context.Context, batches []gang.Batch) (committed int, err error)
 }
 
-// Config is what a Service needs.
+// Config holds a Service's dependencies.
 type Config struct {
 	Nomad Nomad
-	// API returns a client that acts as who, and submits with an idempotency key.
+	// API returns a client that acts with the token who, and submits with the idempotency key.
 	API func(who auth.Token, key string) Gangs
-	// Tenants returns the tenant of each mapped namespace, as now configured.
+	// Tenants returns the tenant of each mapped namespace, as currently configured.
 	Tenants func() map[string]string
 	// IdleNodes returns the IDs of the nodes without a gang, if the cluster is autoscaled.
 	IdleNodes func(context.Context) (map[string]bool, error)
@@ -63,20 +64,20 @@ type Config struct {
 	Log  hclog.Logger
 }
 
-// Service answers handles. Its state lasts for one term, and is rebuilt from Nomad and the gangs' labels.
+// Service responds to the queries of handles. Its state lasts for one term, and is rebuilt from Nomad and the gangs' labels.
 type Service struct {
 	cfg     Config
 	current atomic.Pointer[term]
 }
 
-// New returns a service that answers nothing until it leads.
+// New returns a service that returns only empty reports until Lead is called.
 func New(cfg Config) *Service { return &Service{cfg: cfg} }
 
 // term is the service's state while this agent leads.
 type term struct {
 	Config
-	handles              *table[*attachment] // by allocation ID
-	gangs                *table[*tracked]    // by gang ID
+	handles              *table[*attachment]  // by allocation ID
+	gangs                *table[*trackedGang] // by gang ID
 	attaching, reporting *semaphore.Weighted
 
 	seed     maphash.Seed
@@ -85,7 +86,7 @@ type term struct {
 
 func newTerm(cfg Config) *term {
 	return &term{
-		Config: cfg, handles: newTable[*attachment](), gangs: newTable[*tracked](), seed: maphash.MakeSeed(),
+		Config: cfg, handles: newTable[*attachment](), gangs: newTable[*trackedGang](), seed: maphash.MakeSeed(),
 		attaching: semaphore.NewWeighted(maxAttaching), reporting: semaphore.NewWeighted(maxReporting),
 	}
 }
@@ -100,19 +101,19 @@ func (s *Service) Lead(ctx context.Context, held Term) {
 
 // Query is a node's request for the state of a handle.
 type Query struct {
-	// Node is the name or ID that the node's credentials prove, or empty if they are valid for any node.
+	// Node is the node name or ID that the caller's credentials prove, or empty if they are valid for any node.
 	Node, Allocation string
 	// Gang and Cursor are from the last report whose output was written.
 	Gang, Cursor          string
 	Stopping, LogsStalled bool
 }
 
-// Report answers a Query. The zero value means that there is no news.
+// Report is the response to a Query. The zero value means that there is nothing new.
 type Report struct {
 	Gang, Cursor   string
 	Stdout, Stderr []byte
 	More           bool
-	// Topic changes with the situation; Message also changes with its details.
+	// Topic changes only when the situation does. Message also changes with its details.
 	Topic, Message  string
 	Done, Succeeded bool
 	RetryAfter      time.Duration
@@ -133,12 +134,12 @@ func (s *Service) Answer(ctx context.Context, q Query) Report {
 	return report
 }
 
-// as returns a client for a namespace's tenant.
-func (t *term) as(namespace, tenant, key string) Gangs {
+// clientFor returns a client that acts as a namespace's tenant.
+func (t *term) clientFor(namespace, tenant, key string) Gangs {
 	return t.API(auth.Token{ID: handle.Submitter(namespace), Role: auth.Tenant, Tenant: tenant}, key)
 }
 
-// lockJob keeps two allocations of a job from submitting at once.
+// lockJob keeps two allocations of a job from submitting concurrently.
 func (t *term) lockJob(j handle.Job) (unlock func()) {
 	lock := &t.jobLocks[maphash.String(t.seed, j.Namespace+"/"+j.ID)%uint64(len(t.jobLocks))]
 	lock.Lock()

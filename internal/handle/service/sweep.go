@@ -16,42 +16,42 @@ import (
 
 const (
 	sweepInterval = 3 * time.Second
-	// listInterval bounds how long a gang stays untracked after a submission whose outcome was unknown.
+	// listInterval limits how long a gang stays untracked after a submission whose outcome was unknown.
 	listInterval = time.Minute
-	// reviveInterval spaces the attempts to have Nomad place a dead job again.
+	// reviveInterval is the minimum time between attempts to make Nomad place a dead job again.
 	reviveInterval = time.Minute
-	// DetachedPrefix has a record for each active gang whose job died without being stopped. Nomad
-	// garbage-collects such a job, which must not be taken for a purge. The value is the namespace.
+	// DetachedPrefix holds a record for each active gang whose job died without being stopped. Nomad garbage-collects
+	// such a job, which must not be mistaken for a purge. The value is the namespace.
 	DetachedPrefix = "detached/"
 )
 
-// tracked is a gang that is to be cancelled when its job is withdrawn.
-type tracked struct {
+// trackedGang is a gang that must be canceled when its job is withdrawn.
+type trackedGang struct {
 	handle.Gang
 	id, namespace, tenant string
 
-	// Only the sweeper uses the rest.
-	checked  uint64 // the job's index when it last still asked for the gang
+	// Only the sweeper uses the remaining fields.
+	checked  uint64 // the latest job index that is known to still request the gang
 	revived  time.Time
 	leftIdle map[string]bool // by node ID
 }
 
-// track returns nil unless the gang was submitted for a job of the namespace.
-func (t *term) track(namespace string, g client.Gang) *tracked {
-	of, ok := gangOf(namespace, g)
+// track starts tracking a gang. It returns nil unless the gang was submitted for a job of the namespace.
+func (t *term) track(namespace string, g client.Gang) *trackedGang {
+	parsed, ok := gangOf(namespace, g)
 	if !ok {
 		return nil
 	}
-	return t.gangs.add(g.ID, &tracked{Gang: of, id: g.ID, namespace: namespace, tenant: g.Tenant, checked: of.Index, leftIdle: make(map[string]bool)})
+	return t.gangs.add(g.ID, &trackedGang{Gang: parsed, id: g.ID, namespace: namespace, tenant: g.Tenant, checked: parsed.Index, leftIdle: make(map[string]bool)})
 }
 
-// cancelIfWithdrawn returns why the gang is no longer wanted, or "".
-func (t *term) cancelIfWithdrawn(ctx context.Context, tr *tracked, versions []handle.Job) (string, error) {
+// cancelIfWithdrawn cancels a gang that its job no longer requests. It returns the reason, or "".
+func (t *term) cancelIfWithdrawn(ctx context.Context, tr *trackedGang, versions []handle.Job) (string, error) {
 	why := handle.Withdrawn(tr.Index, versions)
 	if why == "" {
 		return "", nil
 	}
-	api := t.as(tr.namespace, tr.tenant, "")
+	api := t.clientFor(tr.namespace, tr.tenant, "")
 	g, err := api.Gang(ctx, tr.id)
 	if err != nil || g.State.Terminal() || g.Target == client.Cancelled {
 		return why, err
@@ -64,12 +64,12 @@ func (t *term) cancelIfWithdrawn(ctx context.Context, tr *tracked, versions []ha
 	return why, err
 }
 
-// sweeper compares gangs with their jobs, and moves handles. It does nothing on an error but try again.
+// sweeper reconciles gangs with their jobs, and moves handles. After an error it takes no action, and retries later.
 type sweeper struct {
 	*term
 	held     Term
 	detached map[string]string // namespaces by gang ID; nil until loaded
-	// listed has the mapping for which the active gangs were listed at listedAt.
+	// listed is the namespace mapping with which the active gangs were last listed, at listedAt.
 	listed   map[string]string
 	listedAt time.Time
 }
@@ -96,7 +96,7 @@ func (s *sweeper) sweep(ctx context.Context, now time.Time) error {
 		return err
 	}
 	errs := []error{s.listGangs(ctx, tenants, now)}
-	byNamespace := make(map[string][]*tracked)
+	byNamespace := make(map[string][]*trackedGang)
 	for id, tr := range s.gangs.snapshot() {
 		if tenants[tr.namespace] == tr.tenant {
 			byNamespace[tr.namespace] = append(byNamespace[tr.namespace], tr)
@@ -125,13 +125,13 @@ func (s *sweeper) loadDetached(ctx context.Context) error {
 	return nil
 }
 
-// listGangs tracks the gangs that have no handle to report them.
+// listGangs tracks all active gangs of Nomad jobs, including those that have no handle to report them.
 func (s *sweeper) listGangs(ctx context.Context, tenants map[string]string, now time.Time) error {
 	if maps.Equal(s.listed, tenants) && now.Sub(s.listedAt) < listInterval {
 		return nil
 	}
 	for namespace, tenant := range tenants {
-		api := s.as(namespace, tenant, "")
+		api := s.clientFor(namespace, tenant, "")
 		filter := client.GangFilter{State: client.AnyActive, Submitter: handle.Submitter(namespace), Sort: client.SortOldest, SkipArchive: true}
 		for more := true; more; more = filter.Cursor != "" {
 			page, err := api.Gangs(ctx, filter)
@@ -144,9 +144,9 @@ func (s *sweeper) listGangs(ctx context.Context, tenants map[string]string, now 
 			filter.Cursor = page.Next
 		}
 	}
-	for id, namespace := range s.detached { // so that the records of those that have ended are removed
+	for id, namespace := range s.detached { // so that the records of ended gangs are removed
 		if tenant := tenants[namespace]; tenant != "" {
-			if err := s.trackID(ctx, s.as(namespace, tenant, ""), namespace, id); err != nil && client.ErrorCode(err) != client.CodeNotFound {
+			if err := s.trackID(ctx, s.clientFor(namespace, tenant, ""), namespace, id); err != nil && client.ErrorCode(err) != client.CodeNotFound {
 				return err
 			}
 		}
@@ -165,8 +165,8 @@ func (s *sweeper) trackID(ctx context.Context, api Gangs, namespace, id string) 
 	return err
 }
 
-// reconcileAll returns the last error.
-func (s *sweeper) reconcileAll(ctx context.Context, namespace string, gangs []*tracked, now time.Time) error {
+// reconcileAll reconciles a namespace's gangs with their jobs, and returns the last error.
+func (s *sweeper) reconcileAll(ctx context.Context, namespace string, gangs []*trackedGang, now time.Time) error {
 	jobs, err := s.Nomad.Jobs(ctx, namespace)
 	if err != nil {
 		return err
@@ -183,9 +183,9 @@ func (s *sweeper) reconcileAll(ctx context.Context, namespace string, gangs []*t
 	return err
 }
 
-// reconcile takes the zero Summary for a job that is not listed.
-func (s *sweeper) reconcile(ctx context.Context, tr *tracked, job handle.Summary, now time.Time) error {
-	g, err := s.as(tr.namespace, tr.tenant, "").Gang(ctx, tr.id)
+// reconcile reconciles one gang with its job. job is the zero Summary if Nomad does not list the job.
+func (s *sweeper) reconcile(ctx context.Context, tr *trackedGang, job handle.Summary, now time.Time) error {
+	g, err := s.clientFor(tr.namespace, tr.tenant, "").Gang(ctx, tr.id)
 	if g.State.Terminal() || client.ErrorCode(err) == client.CodeNotFound {
 		s.gangs.remove(tr.id)
 		return s.setDetached(ctx, tr, false)
@@ -210,7 +210,7 @@ func (s *sweeper) reconcile(ctx context.Context, tr *tracked, job handle.Summary
 	return s.Nomad.Revive(ctx, tr.namespace, tr.Job)
 }
 
-func (s *sweeper) setDetached(ctx context.Context, tr *tracked, detached bool) error {
+func (s *sweeper) setDetached(ctx context.Context, tr *trackedGang, detached bool) error {
 	if detached == (s.detached[tr.id] != "") {
 		return nil
 	}

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// table is a map for concurrent use.
+// table is a map that is safe for concurrent use.
 type table[V any] struct {
 	mu      sync.Mutex
 	entries map[string]V
@@ -19,7 +19,7 @@ func (t *table[V]) get(key string) V {
 	return t.entries[key]
 }
 
-// add returns the key's value, which is v unless it had one.
+// add stores v unless the key already has a value, and returns the key's value.
 func (t *table[V]) add(key string, v V) V {
 	t.mu.Lock()
 	defer t.mu.Unlock()

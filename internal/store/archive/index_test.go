@@ -157,7 +157,9 @@ func TestList_AFullArrayIsOneRow(t *testing.T) {
 	check(t, a.Keep(t.Context(), finished("mine", "alice", noon)))
 	for i := range gang.MaxArraySize {
 		g := array
-		g.ID, g.Seq, g.Array = array.ID.Element(i), array.Seq+uint64(i), &gang.ArrayElement{ID: array.ID, Index: i, Size: gang.MaxArraySize}
+		g.ID = array.ID.Element(i)
+		g.Seq = array.Seq + uint64(i)
+		g.Array = &gang.ArrayElement{ID: array.ID, Index: i, Size: gang.MaxArraySize}
 		if i == gang.MaxArraySize-1 { // no other record is read
 			check(t, a.Keep(t.Context(), g))
 			continue

@@ -29,8 +29,8 @@ func spot() Pool {
 	return p
 }
 
-// rig runs a planner on the real scheduler. The test acts as the provider.
-type rig struct {
+// harness runs a planner on the real scheduler. The test acts as the provider.
+type harness struct {
 	testing.TB
 	cfg     Config
 	planner *Planner
@@ -42,8 +42,8 @@ type rig struct {
 	joined  map[string]int
 }
 
-func newRig(t testing.TB, pools ...Pool) *rig {
-	r := &rig{TB: t, cfg: DefaultConfig(), in: Input{Now: time.Unix(1e9, 0)}, joined: make(map[string]int)}
+func newHarness(t testing.TB, pools ...Pool) *harness {
+	r := &harness{TB: t, cfg: DefaultConfig(), in: Input{Now: time.Unix(1e9, 0)}, joined: make(map[string]int)}
 	r.cfg.Pools = pools
 	r.planner = New(r.cfg, State{})
 	r.engine = scheduler.New(scheduler.Config{
@@ -55,26 +55,26 @@ func newRig(t testing.TB, pools ...Pool) *rig {
 	return r
 }
 
-func (r *rig) configure(change func(*Config)) {
+func (r *harness) configure(change func(*Config)) {
 	change(&r.cfg)
 	r.planner.Reconfigure(r.cfg)
 }
 
-func (r *rig) check(err error) {
+func (r *harness) check(err error) {
 	r.Helper()
 	if err != nil {
 		r.Fatal(err)
 	}
 }
 
-func (r *rig) apply(e scheduler.Event) {
+func (r *harness) apply(e scheduler.Event) {
 	r.Helper()
 	_, err := r.engine.Apply(e, r.in.Now)
 	r.check(err)
 }
 
 // submit queues gangs that can checkpoint, and returns the ID of the last.
-func (r *rig) submit(count, gpus int, run time.Duration, changes ...func(*gang.Spec)) (id gang.ID) {
+func (r *harness) submit(count, gpus int, run time.Duration, changes ...func(*gang.Spec)) (id gang.ID) {
 	s := &gang.Spec{Tenant: "t", Tier: "plain", GPUs: gpus, GPUsPerNode: min(gpus, 8), Estimate: run, Checkpoint: &gang.Checkpoint{Every: time.Minute}}
 	for _, change := range changes {
 		change(s)
@@ -89,7 +89,7 @@ func (r *rig) submit(count, gpus int, run time.Duration, changes ...func(*gang.S
 	return id
 }
 
-func (r *rig) join(p Pool, count int) {
+func (r *harness) join(p Pool, count int) {
 	for range count {
 		s := p.NodeSpec(r.engine.Rules().Levels, r.joined[p.Name])
 		r.joined[p.Name]++
@@ -98,13 +98,13 @@ func (r *rig) join(p Pool, count int) {
 	}
 }
 
-func (r *rig) remove(id string) {
+func (r *harness) remove(id string) {
 	r.in.Nodes = slices.DeleteFunc(r.in.Nodes, func(n Node) bool { return n.ID == id })
 	r.apply(scheduler.NodeGone{ID: id})
 }
 
 // round ends the gangs that are due, plans, and applies the drains.
-func (r *rig) round() {
+func (r *harness) round() {
 	for _, g := range r.engine.Demand(r.in.Now).Running {
 		for i := range g.Placement {
 			if g.End.Sub(r.in.Now) <= tick {
@@ -130,30 +130,30 @@ func (r *rig) round() {
 	}
 }
 
-func (r *rig) node(id string) *cluster.Node { return r.engine.Cluster().Node(id) }
+func (r *harness) node(id string) *cluster.Node { return r.engine.Cluster().Node(id) }
 
-func (r *rig) pass(d time.Duration) {
+func (r *harness) advance(d time.Duration) {
 	for range d / tick {
 		r.round()
 	}
 }
 
 // stream submits a gang of one minute in every round, which keeps six nodes busy.
-func (r *rig) stream(d time.Duration, changes ...func(*gang.Spec)) {
+func (r *harness) stream(d time.Duration, changes ...func(*gang.Spec)) {
 	for range d / tick {
 		r.submit(1, 8, time.Minute+time.Second, changes...)
 		r.round()
 	}
 }
 
-func (r *rig) failOver() {
+func (r *harness) failOver() {
 	var s State
 	r.check(json.Unmarshal(r.stored, &s))
 	r.planner = New(r.cfg, s)
 }
 
 // wants runs a round and checks the count of each pool.
-func (r *rig) wants(counts ...int) {
+func (r *harness) wants(counts ...int) {
 	r.Helper()
 	r.round()
 	if !slices.EqualFunc(r.plan.Pools, counts, func(p PoolPlan, n int) bool { return p.Wanted == n && p.Reason != "" }) {
@@ -161,7 +161,7 @@ func (r *rig) wants(counts ...int) {
 	}
 }
 
-func (r *rig) expect(ok bool, what string) {
+func (r *harness) expect(ok bool, what string) {
 	r.Helper()
 	if !ok {
 		r.Fatalf("want %s, got %+v", what, r.plan)
