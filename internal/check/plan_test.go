@@ -101,9 +101,9 @@ func summary(r Report) string {
 func TestPlan_NamesCulprits(t *testing.T) {
 	type shares = map[string]float64
 	for name, c := range map[string]struct {
-		nodes      int
-		fleet      fleet
-		want, says string
+		nodes          int
+		fleet          fleet
+		want, mentions string
 	}{
 		"healthy":                   {5, fleet{share: shares{"n1/0": 0.85, "n2": 0.8, "n3 net": 0.75}}, "", ""},
 		"one node":                  {1, fleet{}, "", "network of n0 was not checked"},
@@ -126,8 +126,8 @@ func TestPlan_NamesCulprits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := c.fleet.check(t, newNodes(c.nodes))
-			if text := fmt.Sprint(r.Findings, r.Notes); summary(r) != c.want || r.Passed != (c.want == "") || !strings.Contains(text, c.says) {
-				t.Errorf("got %q, want %q with %q\n%s", summary(r), c.want, c.says, text)
+			if text := fmt.Sprint(r.Findings, r.Notes); summary(r) != c.want || r.Passed != (c.want == "") || !strings.Contains(text, c.mentions) {
+				t.Errorf("got %q, want %q with %q\n%s", summary(r), c.want, c.mentions, text)
 			}
 		})
 	}

@@ -78,9 +78,9 @@ func TestExpire_VisitsAKeptGangOnce(t *testing.T) {
 	due := Expiry{Before: end.Add(time.Hour)}
 
 	early := visits(a.Expire, Expiry{Before: end}, Removed)
-	spared := visits(a.Expire, Expiry{Before: due.Before, Stays: map[gang.ID]bool{g.ID: true}}, Removed)
-	if early+spared > 0 {
-		t.Errorf("%d visits too early, and %d of a gang that stays", early, spared)
+	skipped := visits(a.Expire, Expiry{Before: due.Before, Stays: map[gang.ID]bool{g.ID: true}}, Removed)
+	if early+skipped > 0 {
+		t.Errorf("%d visits too early, and %d of a gang that stays", early, skipped)
 	}
 	first := visits(a.Expire, due, Kept)
 	second := visits(a.Expire, due, Kept)

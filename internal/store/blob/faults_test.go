@@ -142,13 +142,13 @@ func TestStore_RecoversFromTransientFaults(t *testing.T) {
 // manifest wins, and all publishers see the same one.
 func TestPublish_HasOneWinnerAfterALostResponse(t *testing.T) {
 	withFaults(t, func(t *testing.T, server *blobtest.S3, s *Store, fault blobtest.Fault) {
-		patient := s.retry
+		savedRetry := s.retry
 		s.retry.attempts = 1
 		server.Plan("PUT", fault)
 		if err := s.Publish(t.Context(), "videos/v1", "one"); err == nil || errors.Is(err, ErrAlreadyPublished) {
 			t.Fatalf("one, who heard nothing, was told %v", err)
 		}
-		s.retry = patient
+		s.retry = savedRetry
 		two := s.Publish(t.Context(), "videos/v1", "two")
 		one := s.Publish(t.Context(), "videos/v1", "one")
 		var winner string

@@ -27,7 +27,7 @@ type backoff struct {
 var defaultBackoff = backoff{attempts: 4, first: 200 * time.Millisecond, limit: 2 * time.Second, timeout: 15 * time.Second}
 
 // Persistent returns a view of the store that retries each request for at least a minute, for
-// transfers that are expensive to repeat. S3 answers SlowDown while it scales a prefix. Only the
+// transfers that are expensive to repeat. S3 returns SlowDown while it scales a prefix. Only the
 // original store needs to be closed.
 func (s *Store) Persistent() *Store {
 	view := *s

@@ -90,12 +90,12 @@ func TestFetch_DetectsCorruption(t *testing.T) {
 		short := a
 		other := a
 		gone := a
-		nosum := a
+		noChecksum := a
 		long.Bytes++
 		short.Bytes--
 		other.SHA256 = strings.Repeat("0", 64)
 		gone.Key += "x"
-		nosum.SHA256 = ""
+		noChecksum.SHA256 = ""
 		for name, c := range map[string]struct {
 			a    gang.Artifact
 			want error
@@ -107,7 +107,7 @@ func TestFetch_DetectsCorruption(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		if err := s.Fetch(t.Context(), nosum, io.Discard); err == nil {
+		if err := s.Fetch(t.Context(), noChecksum, io.Discard); err == nil {
 			t.Error("an artifact without a SHA-256 was fetched unchecked")
 		}
 	})

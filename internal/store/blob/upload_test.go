@@ -148,15 +148,15 @@ func TestS3Upload_AwaitsGateBeforeCompleting(t *testing.T) {
 	server := blobtest.NewS3(t)
 	server.Plan(http.MethodPut, nil, nil)
 	s := openWithoutSDKRetries(t, server)
-	errShut := errors.New("the gate is shut")
+	errClosed := errors.New("the gate is shut")
 	ctx := WithWriteGate(t.Context(), func(context.Context) error {
 		if server.Planned(http.MethodPut) == 0 {
-			return errShut
+			return errClosed
 		}
 		return nil
 	})
 	_, err := s.PutContent(ctx, "a/", bytes.NewReader(randomBytes(minPartBytes+1)), "", "")
-	if keys, _ := s.Keys(t.Context(), "a/"); !errors.Is(err, errShut) || len(keys) > 0 {
+	if keys, _ := s.Keys(t.Context(), "a/"); !errors.Is(err, errClosed) || len(keys) > 0 {
 		t.Errorf("the store holds %v: %v", keys, err)
 	}
 }

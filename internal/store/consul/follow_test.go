@@ -17,11 +17,11 @@ func TestFollow(t *testing.T) {
 	defer cancel()
 	seen := make(chan string, 100)
 	go s.Follow(ctx, "tokens/", func(all []KV) {
-		var words []string
+		var entries []string
 		for _, kv := range all {
-			words = append(words, fmt.Sprintf("%s=%s", kv.Key, kv.Value))
+			entries = append(entries, fmt.Sprintf("%s=%s", kv.Key, kv.Value))
 		}
-		seen <- strings.Join(words, " ")
+		seen <- strings.Join(entries, " ")
 	})
 	until := func(want string) {
 		t.Helper()

@@ -134,7 +134,7 @@ func (s *Store) probeLeaderPort(ctx context.Context, p leaderPort) leaderPort {
 		return leaderPort{session: p.session}
 	}
 	switch err := s.connect(ctx, holder.LinkAddr); {
-	case os.IsTimeout(err): // all nodes connect to a new leader at once
+	case os.IsTimeout(err): // all nodes connect to a new leader at the same time
 		return p
 	case err != nil:
 		return leaderPort{session: p.session}

@@ -68,11 +68,11 @@ func TestPolicies_GrantLeastPrivilege(t *testing.T) {
 	if all, err := s.Load(t.Context(), "tokens/"); err != nil || len(all) != 1 {
 		t.Errorf("it reads %v, %v", all, err)
 	}
-	blind, err := Open(Config{Address: server.Addr, Token: node, Identity: Identity{Name: "b", HTTPAddr: "127.0.0.1:4752", LinkAddr: "127.0.0.1:4753"}, Log: hclog.NewNullLogger()})
+	restricted, err := Open(Config{Address: server.Addr, Token: node, Identity: Identity{Name: "b", HTTPAddr: "127.0.0.1:4752", LinkAddr: "127.0.0.1:4753"}, Log: hclog.NewNullLogger()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if all, err := blind.Load(t.Context(), "tokens/"); err == nil || !strings.Contains(err.Error(), "ACLs") {
+	if all, err := restricted.Load(t.Context(), "tokens/"); err == nil || !strings.Contains(err.Error(), "ACLs") {
 		t.Errorf("who may not see the records takes them for gone: %v, %v", all, err)
 	}
 	if l, err := s.Leader(t.Context()); err != nil || !l.Held || l.Name != "a" {

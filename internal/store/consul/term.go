@@ -69,7 +69,7 @@ func (t *Term) start() {
 	go t.sendHeartbeats(ctx)
 }
 
-// restorePoll bounds how long a restore goes unnoticed. Consul interrupts blocking queries when
+// restorePoll limits how long a restore goes unnoticed. Consul interrupts blocking queries when
 // it restores a snapshot, but the restore may fall between two of them.
 const restorePoll = time.Second
 

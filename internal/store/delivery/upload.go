@@ -37,7 +37,7 @@ type Upload struct {
 	Unflushed         bool
 }
 
-// Put returns once the delivery is durable. Repeating it sends only what the store lacks.
+// Put uploads the delivery, and returns once it is durable. A repeated call sends only the missing objects.
 func (u Upload) Put(ctx context.Context, to *blob.Store) error {
 	m := Manifest{Unflushed: u.Unflushed}
 	var warnings []string

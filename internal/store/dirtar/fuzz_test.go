@@ -26,7 +26,7 @@ func FuzzUnpack(f *testing.F) {
 		must(t, err)
 		defer dir.Close()
 		for _, suffix := range []string{".member-0", ".member-1"} {
-			_ = unpack(bytes.NewReader(archive.Bytes()), dir, suffix) // what a failure leaves must be safe too
+			_ = unpack(bytes.NewReader(archive.Bytes()), dir, suffix) // files left by a failure must be safe too
 		}
 		if warning := list(t, dir).Warning(); warning != "" {
 			t.Error(warning)

@@ -113,7 +113,7 @@ func TestFetch_DetectsDamage(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		extension string
-		spoil     func(string) error
+		damage    func(string) error
 		want      error
 	}{
 		"a lost piece":     {pieceExtension, os.Remove, blob.ErrNotFound},
@@ -124,7 +124,7 @@ func TestFetch_DetectsDamage(t *testing.T) {
 	} {
 		store, dir, a, _ := put(t, 3, 3)
 		objects, err := filepath.Glob(dir + "/artifacts/a/*" + c.extension)
-		must(t, errors.Join(err, c.spoil(objects[0])))
+		must(t, errors.Join(err, c.damage(objects[0])))
 		if err := Fetch(t.Context(), store, a, io.Discard); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}

@@ -211,7 +211,7 @@ type weightedSegment struct{ number, weight int }
 
 // evict removes the oldest segments, except the first, from the store until the log is within its size limit.
 func (w *Writer) evict(ctx context.Context, sink Sink) error {
-	limit := (w.backlog.limit - 2) * segmentBytes // leaves room for the first segment and the growing one
+	limit := (w.backlog.limit - 2) * segmentBytes // reserve space for the first segment and the growing one
 	for w.storedWeight > limit {
 		oldest := w.stored[0]
 		if err := sink.Remove(ctx, segmentKey(w.prefix, w.firstRank, oldest.number)); err != nil {
