@@ -9,8 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Who follows a prefix hears of each record that comes and goes, the last one too, and of
-// no others.
+// Follow reports each record that is created or deleted under the prefix, including the last one, and no others.
 func TestFollow(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term := campaign(t, s)
@@ -18,11 +17,11 @@ func TestFollow(t *testing.T) {
 	defer cancel()
 	seen := make(chan string, 100)
 	go s.Follow(ctx, "tokens/", func(all []KV) {
-		var words []string
+		var entries []string
 		for _, kv := range all {
-			words = append(words, fmt.Sprintf("%s=%s", kv.Key, kv.Value))
+			entries = append(entries, fmt.Sprintf("%s=%s", kv.Key, kv.Value))
 		}
-		seen <- strings.Join(words, " ")
+		seen <- strings.Join(entries, " ")
 	})
 	until := func(want string) {
 		t.Helper()

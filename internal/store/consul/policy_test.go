@@ -16,7 +16,7 @@ import (
 
 const management = "8f246b77-f3e1-ff88-5b48-8ec93abf3e05"
 
-// tokenOf makes a token with one of the policies that operators are given.
+// tokenOf creates a token with one of the policies that gangd ships for operators.
 func tokenOf(t *testing.T, root *api.Client, file string) string {
 	t.Helper()
 	rules, err := os.ReadFile(filepath.Join("..", "..", "..", "terraform", "policies", file))
@@ -35,9 +35,9 @@ func tokenOf(t *testing.T, root *api.Client, file string) string {
 	return token.SecretID
 }
 
-// With the policies in terraform/policies an agent does all that it does in Consul, nodes
-// find it, and neither may more.
-func TestTheLeastPolicies(t *testing.T) {
+// The policies in terraform/policies let an agent do everything that it needs in Consul, let nodes find it, and allow
+// nothing more.
+func TestPolicies_GrantLeastPrivilege(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}
@@ -68,11 +68,11 @@ func TestTheLeastPolicies(t *testing.T) {
 	if all, err := s.Load(t.Context(), "tokens/"); err != nil || len(all) != 1 {
 		t.Errorf("it reads %v, %v", all, err)
 	}
-	blind, err := Open(Config{Address: server.Addr, Token: node, Identity: Identity{Name: "b", HTTPAddr: "127.0.0.1:4752", LinkAddr: "127.0.0.1:4753"}, Log: hclog.NewNullLogger()})
+	restricted, err := Open(Config{Address: server.Addr, Token: node, Identity: Identity{Name: "b", HTTPAddr: "127.0.0.1:4752", LinkAddr: "127.0.0.1:4753"}, Log: hclog.NewNullLogger()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if all, err := blind.Load(t.Context(), "tokens/"); err == nil || !strings.Contains(err.Error(), "ACLs") {
+	if all, err := restricted.Load(t.Context(), "tokens/"); err == nil || !strings.Contains(err.Error(), "ACLs") {
 		t.Errorf("who may not see the records takes them for gone: %v, %v", all, err)
 	}
 	if l, err := s.Leader(t.Context()); err != nil || !l.Held || l.Name != "a" {
