@@ -1,3 +1,3 @@
-// Package auth defines roles and tokens, and verifies token secrets. It knows no clock,
-// no randomness and no I/O; package tokens applies it to requests.
+// Package auth defines roles and tokens, and verifies token secrets. It is pure: it uses no clock, randomness or I/O.
+// Package tokens applies it to requests.
 package auth

@@ -9,9 +9,10 @@ import (
 	"unicode"
 )
 
-// NomadLogin says which Nomad ACL tokens authenticate, and as what. Without mappings, none does.
+// NomadLogin configures which Nomad ACL tokens can authenticate, and which role they get. Without mappings, all Nomad
+// tokens are rejected.
 type NomadLogin struct {
-	// CacheTTL is how long an agent relies on Nomad's answer about a token.
+	// CacheTTL is how long an agent caches the result of looking up a token in Nomad.
 	CacheTTL time.Duration
 	// Mappings are tried in order, and the first match applies.
 	Mappings []Mapping
@@ -27,13 +28,13 @@ type Mapping struct {
 	Scope  Scope
 }
 
-// NomadIdentity is what Nomad says about an ACL token.
+// NomadIdentity describes an ACL token, as reported by Nomad.
 type NomadIdentity struct {
 	Accessor, Name string
 	Management     bool
-	// Policies are those that exist, whether attached directly or through Roles.
+	// Policies lists the token's policies that exist in Nomad, whether attached directly or through Roles.
 	Policies, Roles []string
-	// Expires is in Unix milliseconds, or 0.
+	// Expires is in Unix milliseconds, or 0 if the token does not expire.
 	Expires int64
 }
 
@@ -46,20 +47,21 @@ const (
 	maxNomadName = 128
 )
 
-var nomadSecretRule = regexp.MustCompile(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
+var nomadSecretPattern = regexp.MustCompile(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
 
-// IsNomadSecret reports whether text has the form of an ACL token's secret ID. Workload identities do not.
-func IsNomadSecret(text string) bool { return nomadSecretRule.MatchString(text) }
+// IsNomadSecret reports whether text has the form of an ACL token's secret ID. It is false for workload identities.
+func IsNomadSecret(text string) bool { return nomadSecretPattern.MatchString(text) }
 
-// FromNomad reports whether the token stands for a Nomad ACL token.
+// FromNomad reports whether the token was derived from a Nomad ACL token.
 func (t Token) FromNomad() bool { return strings.HasPrefix(t.ID, nomadIDPrefix) }
 
-// Token maps an identity. With ErrUnmapped, the token has only its ID and name, for the audit log.
-func (l NomadLogin) Token(who NomadIdentity) (Token, error) {
-	name := slices.DeleteFunc([]rune(who.Name), func(r rune) bool { return !unicode.IsPrint(r) })
-	token := Token{ID: nomadIDPrefix + who.Accessor, Name: string(name[:min(len(name), maxNomadName)]), Expires: who.Expires}
+// Token returns the gangd token for a Nomad identity. If the error is ErrUnmapped, the token has only its ID and
+// name, for the audit log.
+func (l NomadLogin) Token(identity NomadIdentity) (Token, error) {
+	name := slices.DeleteFunc([]rune(identity.Name), func(r rune) bool { return !unicode.IsPrint(r) })
+	token := Token{ID: nomadIDPrefix + identity.Accessor, Name: string(name[:min(len(name), maxNomadName)]), Expires: identity.Expires}
 	for _, m := range l.Mappings {
-		if m.matches(who) {
+		if m.matches(identity) {
 			token.Role = m.Role
 			token.Tenant = m.Tenant
 			token.Scope = m.Scope
@@ -69,12 +71,12 @@ func (l NomadLogin) Token(who NomadIdentity) (Token, error) {
 	return token, ErrUnmapped
 }
 
-func (m Mapping) matches(who NomadIdentity) bool {
-	if m.Management || who.Management {
-		return m.Management == who.Management
+func (m Mapping) matches(identity NomadIdentity) bool {
+	if m.Management || identity.Management {
+		return m.Management == identity.Management
 	}
 	if m.NomadPolicy != "" {
-		return slices.Contains(who.Policies, m.NomadPolicy)
+		return slices.Contains(identity.Policies, m.NomadPolicy)
 	}
-	return slices.Contains(who.Roles, m.NomadRole)
+	return slices.Contains(identity.Roles, m.NomadRole)
 }

@@ -15,49 +15,48 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Role is what the holder of a token may do.
+// Role determines what the holder of a token may do.
 type Role string
 
 // The roles.
 const (
-	// Operator may do everything on HTTP.
+	// Operator has full access to the HTTP API.
 	Operator Role = "operator"
 	// Viewer reads the state of the cluster and of all gangs, but not tenants' content.
 	Viewer Role = "viewer"
-	// Tenant sees and touches the gangs of one tenant, and no others.
+	// Tenant can read and modify the gangs of one tenant only.
 	Tenant Role = "tenant"
-	// Node speaks for a node on the link, and is nobody on HTTP.
+	// Node authenticates a node on the link. It has no access to the HTTP API.
 	Node Role = "node"
 )
 
-// Token is one as operators see it, and whoever came with it. Its secret is known
-// to its holder alone.
+// Token holds a token's public metadata. Operators see it in listings, and it identifies the caller of an
+// authenticated request. It never contains the secret, which only the token's holder knows.
 type Token struct {
-	// ID names it in logs and lists; it is no secret.
+	// ID identifies the token in logs and listings. It is not secret.
 	ID   string `json:"id"`
 	Name string `json:"name,omitempty"`
 	Role Role   `json:"role"`
-	// Tenant is whose gangs a tenant's token is for.
+	// Tenant is the tenant whose gangs a tenant token can access.
 	Tenant string `json:"tenant,omitempty"`
 	// Scope restricts a tenant's token. Record stores it within the role.
 	Scope Scope `json:"-"`
-	// Node is the node that a node's token speaks for, by its name or ID in Nomad;
-	// where it is empty, any.
+	// Node restricts a node token to one node, given by its Nomad name or ID. If it is empty, any node may use the token.
 	Node string `json:"node,omitempty"`
-	// Made and Expires are in Unix milliseconds; one with Expires 0 does not.
+	// Created and Expires are in Unix milliseconds. Expires is 0 if the token never expires.
 	Made    int64 `json:"made_ms,omitempty"`
 	Expires int64 `json:"expires_ms,omitempty"`
 }
 
-// Submitter is how gangs record the token's holder.
+// Submitter returns the name under which gangs record the token's holder.
 func (t Token) Submitter() string { return cmp.Or(t.Name, t.ID) }
 
-// Expired reports whether the token's time is over.
+// Expired reports whether the token has expired.
 func (t Token) Expired(now time.Time) bool {
 	return t.Expires != 0 && now.UnixMilli() >= t.Expires
 }
 
-// Validate returns a *gang.RefusedError where the token makes no sense.
+// Validate returns a *gang.RefusedError if the token's fields are invalid.
 func (t Token) Validate() error {
 	switch {
 	case t.Role != Operator && t.Role != Viewer && t.Role != Tenant && t.Role != Node:
@@ -78,8 +77,8 @@ func (t Token) Validate() error {
 	return t.Scope.validate(t.Role)
 }
 
-// Record is what Consul keeps of a token under tokens/<id>. From Salt and Hash
-// nobody finds the secret: it has 256 random bits, so that a fast hash will do.
+// Record is a token as stored in Consul under tokens/<id>. The secret cannot be recovered from Salt and Hash. It has
+// 256 random bits, so a fast hash is sufficient.
 type Record struct {
 	Version int `json:"v"`
 	Token
@@ -87,60 +86,58 @@ type Record struct {
 	Hash []byte `json:"hash"`
 }
 
-// Lengths in bytes. A secret's text is its token's ID and the random bytes, so that
-// one look finds the record.
+// Lengths in bytes. A secret contains its token's ID as well as the random bytes, so that a single lookup finds the record.
 const (
 	idBytes     = 5
 	secretBytes = 32
 	saltBytes   = 16
-	// RandomBytes is what New needs.
+	// RandomBytes is the number of random bytes that New needs.
 	RandomBytes = idBytes + secretBytes + saltBytes
 )
 
-// secretPrefix lets people, and programs that look for secrets in the wrong places,
-// see what it is.
+// secretPrefix makes a secret recognizable to people and to secret scanners.
 const secretPrefix = "gangd_"
 
 var encoding = base32.HexEncoding.WithPadding(base32.NoPadding)
 
 func encode(b []byte) string { return strings.ToLower(encoding.EncodeToString(b)) }
 
-// New makes a token with its record and its secret, which is nowhere else.
+// New creates a token, and returns its record and its secret. The secret is not stored anywhere.
 func New(t Token, random [RandomBytes]byte) (r Record, secret string) {
 	id, rest := random[:idBytes], random[idBytes:]
 	t.ID = encode(id)
-	words := encode(rest[:secretBytes])
+	randomPart := encode(rest[:secretBytes])
 	r = Record{Version: gang.SchemaVersion, Token: t, Salt: slices.Clone(rest[secretBytes:])}
-	r.Hash = hashOf(r.Salt, words)
-	return r, secretPrefix + t.ID + "_" + words
+	r.Hash = hashOf(r.Salt, randomPart)
+	return r, secretPrefix + t.ID + "_" + randomPart
 }
 
-func hashOf(salt []byte, words string) []byte {
-	sum := sha256.Sum256(append(slices.Clone(salt), words...))
+func hashOf(salt []byte, randomPart string) []byte {
+	sum := sha256.Sum256(append(slices.Clone(salt), randomPart...))
 	return sum[:]
 }
 
-var secretRule = regexp.MustCompile(fmt.Sprintf(`^%s([0-9a-v]{%d})_([0-9a-v]{%d})$`,
+var secretPattern = regexp.MustCompile(fmt.Sprintf(`^%s([0-9a-v]{%d})_([0-9a-v]{%d})$`,
 	secretPrefix, encoding.EncodedLen(idBytes), encoding.EncodedLen(secretBytes)))
 
-// parse takes a secret apart.
-func parse(secret string) (id, words string, ok bool) {
-	if m := secretRule.FindStringSubmatch(secret); m != nil {
+// parse splits a secret into the token's ID and the random part.
+func parse(secret string) (id, randomPart string, ok bool) {
+	if m := secretPattern.FindStringSubmatch(secret); m != nil {
 		return m[1], m[2], true
 	}
 	return "", "", false
 }
 
-// Key is where a token lies.
+// Key returns the store key of a token's record.
 func Key(id string) string { return "tokens/" + id }
 
-// Decode reads a token's record; its errors are those of gang.Decode.
+// Decode parses a token's record. It returns the same errors as gang.Decode.
 func Decode(key string, value []byte) (*Record, error) {
 	r := new(Record)
-	return r, gang.Decode(key, value, r, r.damage)
+	return r, gang.Decode(key, value, r, r.validateStored)
 }
 
-func (r *Record) damage(key string) error {
+func (r *Record) validateStored(key string) error {
 	if Key(r.ID) != key {
 		return fmt.Errorf("record belongs to token %q", r.ID)
 	}
@@ -150,20 +147,20 @@ func (r *Record) damage(key string) error {
 	return r.Validate()
 }
 
-// Errors of Table.Check and of those who ask it.
+// Errors returned by Table.Check and its callers.
 var (
-	// ErrUnknown says no more than that: who guesses learns nothing.
+	// ErrUnknown deliberately omits why the token is invalid, so that guessing secrets reveals nothing.
 	ErrUnknown = errors.New("the token is not valid: it may be mistyped, revoked or expired")
-	// ErrMissing is for those who came without a token.
+	// ErrMissing is returned for a request without a token.
 	ErrMissing = errors.New("a token is required")
-	// ErrNoToken is wrapped where there is no token of the ID that was asked for.
+	// ErrNoToken is wrapped if no token has the requested ID.
 	ErrNoToken = errors.New("no such token")
 )
 
-// Table is all tokens at one time. It never changes.
+// Table is an immutable snapshot of all tokens.
 type Table struct{ byID map[string]Record }
 
-// NewTable makes the table of the records.
+// NewTable returns a table of the given records.
 func NewTable(records []Record) Table {
 	t := Table{byID: make(map[string]Record, len(records))}
 	for _, r := range records {
@@ -172,21 +169,20 @@ func NewTable(records []Record) Table {
 	return t
 }
 
-// nobody is compared with where there is no record, so that the time of the answer
-// does not tell which IDs there are.
-var nobody = Record{Salt: make([]byte, saltBytes), Hash: make([]byte, sha256.Size)}
+// dummyRecord is compared with a secret whose ID is unknown, so that response times do not reveal which IDs exist.
+var dummyRecord = Record{Salt: make([]byte, saltBytes), Hash: make([]byte, sha256.Size)}
 
-// Check returns the token of a secret, or ErrUnknown.
+// Check returns the token that the secret belongs to, or ErrUnknown.
 func (t Table) Check(secret string, now time.Time) (Token, error) {
-	id, words, ok := parse(secret)
+	id, randomPart, ok := parse(secret)
 	if !ok {
 		return Token{}, ErrUnknown
 	}
 	r, known := t.byID[id]
 	if !known {
-		r = nobody
+		r = dummyRecord
 	}
-	if subtle.ConstantTimeCompare(hashOf(r.Salt, words), r.Hash) != 1 || !known || r.Expired(now) {
+	if subtle.ConstantTimeCompare(hashOf(r.Salt, randomPart), r.Hash) != 1 || !known || r.Expired(now) {
 		return Token{}, ErrUnknown
 	}
 	return r.Token, nil
@@ -198,14 +194,13 @@ func IsSecret(text string) bool {
 	return ok
 }
 
-// Stands reports whether a token that was good once still is.
+// StillValid reports whether a token that was accepted earlier still exists, is unchanged and has not expired.
 func (t Table) Stands(token Token, now time.Time) bool {
 	r, known := t.byID[token.ID]
 	return known && r.Token == token && !r.Expired(now)
 }
 
-// Sorted lists tokens as operators read them: by role, then by the time at which
-// they were made.
+// Sorted sorts tokens in place for display, by role and then by creation time, and returns them.
 func Sorted(tokens []Token) []Token {
 	slices.SortFunc(tokens, func(a, b Token) int {
 		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Made, b.Made), cmp.Compare(a.ID, b.ID))
@@ -215,6 +210,5 @@ func Sorted(tokens []Token) []Token {
 
 var secretInText = regexp.MustCompile(fmt.Sprintf(`%s([0-9a-v]{%d})_[0-9a-zA-Z]*`, secretPrefix, encoding.EncodedLen(idBytes)))
 
-// Hide takes secrets out of a text that goes into a log, as where somebody put one into
-// an address.
+// Redact removes secrets from text before it is logged, for example from a URL that contains one.
 func Hide(text string) string { return secretInText.ReplaceAllString(text, secretPrefix+"${1}_...") }

@@ -12,18 +12,17 @@ import (
 
 var noon = time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 
-// made is a token whose random bytes all are n.
-func made(n byte, t Token) (Record, string) {
+// newTestToken creates a token whose random bytes all equal n.
+func newTestToken(n byte, t Token) (Record, string) {
 	var random [RandomBytes]byte
 	copy(random[:], bytes.Repeat([]byte{n}, RandomBytes))
 	return New(t, random)
 }
 
-// Nothing but the whole secret of a token that still stands is taken, and whatever is
-// wrong with it, the answer is the same.
-func TestOnlyTheSecretItselfIsTaken(t *testing.T) {
-	acme, secret := made(1, Token{Role: Tenant, Tenant: "acme", Expires: gang.Millis(noon)})
-	other, otherSecret := made(2, Token{Role: Operator})
+// Only the complete secret of a valid token is accepted. Every other secret gets the same error.
+func TestCheck_AcceptsOnlyTheExactSecret(t *testing.T) {
+	acme, secret := newTestToken(1, Token{Role: Tenant, Tenant: "acme", Expires: gang.Millis(noon)})
+	other, otherSecret := newTestToken(2, Token{Role: Operator})
 	table := NewTable([]Record{acme, other})
 	before := noon.Add(-time.Millisecond)
 	if got, err := table.Check(secret, before); err != nil || got != acme.Token {
@@ -53,8 +52,8 @@ func TestOnlyTheSecretItselfIsTaken(t *testing.T) {
 	}
 }
 
-func TestARecordDoesNotHoldItsSecret(t *testing.T) {
-	r, secret := made(3, Token{Role: Node, Node: "dgx-07"})
+func TestRecord_OmitsTheSecret(t *testing.T) {
+	r, secret := newTestToken(3, Token{Role: Node, Node: "dgx-07"})
 	encoded := gang.Encode(r)
 	words := strings.TrimPrefix(secret, secretPrefix+r.ID+"_")
 	if bytes.Contains(encoded, []byte(words)) || bytes.Contains(encoded, bytes.Repeat([]byte{3}, secretBytes)) {
@@ -64,15 +63,15 @@ func TestARecordDoesNotHoldItsSecret(t *testing.T) {
 	if err != nil || !bytes.Equal(back.Hash, r.Hash) || back.Token != r.Token {
 		t.Errorf("%+v, %v", back, err)
 	}
-	if again, _ := made(4, Token{Role: Node, Node: "dgx-07"}); bytes.Equal(again.Salt, r.Salt) {
+	if again, _ := newTestToken(4, Token{Role: Node, Node: "dgx-07"}); bytes.Equal(again.Salt, r.Salt) {
 		t.Error("two records have one salt")
 	}
 }
 
-// A record that somebody damaged, or put under another's key, lets nobody in.
-func TestDamagedRecords(t *testing.T) {
-	r, _ := made(5, Token{Role: Operator})
-	for name, spoil := range map[string]func(*Record) string{
+// A record that is corrupt, or stored under another token's key, authenticates no one.
+func TestDecode_RejectsCorruptRecords(t *testing.T) {
+	r, _ := newTestToken(5, Token{Role: Operator})
+	for name, corrupt := range map[string]func(*Record) string{
 		"another's key":       func(*Record) string { return "tokens/00000000" },
 		"no hash":             func(r *Record) string { r.Hash = nil; return Key(r.ID) },
 		"a short salt":        func(r *Record) string { r.Salt = r.Salt[:3]; return Key(r.ID) },
@@ -80,15 +79,15 @@ func TestDamagedRecords(t *testing.T) {
 		"a tenant of no name": func(r *Record) string { r.Role = Tenant; return Key(r.ID) },
 		"a later schema":      func(r *Record) string { r.Version = 2; return Key(r.ID) },
 	} {
-		spoiled := r
-		key := spoil(&spoiled)
-		if got, err := Decode(key, gang.Encode(spoiled)); err == nil {
+		corrupted := r
+		key := corrupt(&corrupted)
+		if got, err := Decode(key, gang.Encode(corrupted)); err == nil {
 			t.Errorf("%s: read as %+v", name, got)
 		}
 	}
 }
 
-func TestTokensThatCannotBe(t *testing.T) {
+func TestValidate_RejectsInvalidTokens(t *testing.T) {
 	for field, token := range map[string]Token{
 		"role":       {},
 		"tenant":     {Role: Operator, Tenant: "acme"},
@@ -103,10 +102,9 @@ func TestTokensThatCannotBe(t *testing.T) {
 	}
 }
 
-// A token that is revoked, or made anew with other rights, no longer stands for what was
-// opened with it.
-func TestWhatNoLongerStands(t *testing.T) {
-	r, _ := made(6, Token{Role: Tenant, Tenant: "acme", Expires: gang.Millis(noon)})
+// A token that was revoked, or recreated with other rights, is no longer valid for the sessions opened with it.
+func TestStillValid_RejectsRevokedOrChangedTokens(t *testing.T) {
+	r, _ := newTestToken(6, Token{Role: Tenant, Tenant: "acme", Expires: gang.Millis(noon)})
 	table := NewTable([]Record{r})
 	if !table.Stands(r.Token, noon.Add(-time.Second)) {
 		t.Error("it does not stand")
@@ -118,9 +116,9 @@ func TestWhatNoLongerStands(t *testing.T) {
 	}
 }
 
-// Whoever measures how long the answer takes does not learn which IDs there are.
-func TestAWrongTokenTakesTheSameWork(t *testing.T) {
-	record, secret := made(7, Token{Role: Operator})
+// Timing the response must not reveal which token IDs exist.
+func TestCheck_DoesTheSameWorkForWrongAndUnknownTokens(t *testing.T) {
+	record, secret := newTestToken(7, Token{Role: Operator})
 	table := NewTable([]Record{record})
 	work := func(secret string) float64 {
 		return testing.AllocsPerRun(100, func() {

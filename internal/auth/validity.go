@@ -25,7 +25,7 @@ func (v Validity) Expiring(now time.Time) bool {
 	return v.Until != 0 && v.Until-now.UnixMilli() < margin
 }
 
-// CredentialKind says what a credential is for. It is a metric label.
+// CredentialKind identifies the purpose of a credential. It is a metric label.
 type CredentialKind string
 
 // The credentials of an agent.
@@ -65,7 +65,7 @@ func (t Token) Credential() Credential {
 	if t.Name != "" {
 		c.Name += " (" + t.Name + ")"
 	}
-	if t.Role == Node { // its expiry takes nodes out of service, however short its life
+	if t.Role == Node { // an expired node token takes nodes out of service, however short its lifetime
 		c.Kind = NodeToken
 		c.From = 0
 	}

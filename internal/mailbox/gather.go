@@ -1,10 +1,10 @@
 package mailbox
 
-// Gather is the first of some inputs with those that wait behind it, up to so many: a loop that takes
-// them in together decides, and writes, once.
-func Gather[T any](first T, most int, inputs, requests <-chan T) []T {
+// Gather returns first and the values already queued on either channel, up to limit in total. It never blocks.
+// Batching lets an event loop handle many inputs with one decision and one write.
+func Gather[T any](first T, limit int, inputs, requests <-chan T) []T {
 	all := []T{first}
-	for len(all) < most {
+	for len(all) < limit {
 		select {
 		case in := <-inputs:
 			all = append(all, in)

@@ -8,7 +8,8 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
-// Memo shares the result of a call, even an error, among all who need it within a lifetime.
+// Memo caches the result of a call, including an error, for a fixed lifetime. Concurrent callers with the same key
+// share one call.
 type Memo[K comparable, V any] struct {
 	lifetime time.Duration
 
@@ -16,14 +17,15 @@ type Memo[K comparable, V any] struct {
 	calls *simplelru.LRU[K, *call[V]]
 }
 
+// call is one invocation of a load function, shared by all of its waiters. done is closed once value and err are set.
 type call[V any] struct {
-	began time.Time
-	done  chan struct{}
-	value V
-	err   error
+	started time.Time
+	done    chan struct{}
+	value   V
+	err     error
 }
 
-// NewMemo keeps at most size results. The size must be positive.
+// NewMemo returns a Memo that keeps at most size results. The size must be positive.
 func NewMemo[K comparable, V any](size int, lifetime time.Duration) *Memo[K, V] {
 	calls, err := simplelru.NewLRU[K, *call[V]](size, nil)
 	if err != nil {
@@ -32,12 +34,13 @@ func NewMemo[K comparable, V any](size int, lifetime time.Duration) *Memo[K, V] 
 	return &Memo[K, V]{lifetime: lifetime, calls: calls}
 }
 
-// Get returns a recent result, or calls load. That call outlives a caller who leaves, by up to the lifetime.
+// Get returns the cached result for key, or calls load. If ctx is canceled, Get returns, but load keeps running for
+// up to the lifetime.
 func (m *Memo[K, V]) Get(ctx context.Context, key K, load func(context.Context) (V, error)) (value V, err error) {
 	m.mu.Lock()
-	c, known := m.calls.Get(key)
-	if !known || time.Since(c.began) >= m.lifetime {
-		c = &call[V]{began: time.Now(), done: make(chan struct{})}
+	c, cached := m.calls.Get(key)
+	if !cached || time.Since(c.started) >= m.lifetime {
+		c = &call[V]{started: time.Now(), done: make(chan struct{})}
 		m.calls.Add(key, c)
 		go func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.lifetime)

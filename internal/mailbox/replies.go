@@ -8,7 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Replies matches answers with those who wait for them.
+// Replies routes an event loop's replies to the requests that wait for them. Each pending request has an ID, and
+// receives at most one reply. It is safe for concurrent use.
 type Replies struct {
 	limit int
 
@@ -18,15 +19,15 @@ type Replies struct {
 	closed  bool
 }
 
-// NewReplies makes room for so many who wait.
+// NewReplies returns a Replies that allows up to limit pending requests.
 func NewReplies(limit int) *Replies { return &Replies{limit: limit, waiting: make(map[int]chan any)} }
 
-// Expect makes room for an answer. Its errors wrap gang.ErrOverloaded, or gang.ErrNotLeading once
-// all were abandoned.
+// Expect registers a pending request, and returns its ID and the channel for its reply. Its error wraps
+// gang.ErrOverloaded at the limit, or gang.ErrNotLeading after Close.
 func (r *Replies) Expect() (int, <-chan any, error) { return r.expect(r.limit) }
 
-// ExpectAnyway is Expect for those whom no number of others is to keep waiting: something else
-// bounds them.
+// ExpectUnlimited is like Expect, but ignores the limit. It is for requests that other requests must not crowd out,
+// and whose number is limited elsewhere.
 func (r *Replies) ExpectAnyway() (int, <-chan any, error) { return r.expect(math.MaxInt) }
 
 func (r *Replies) expect(limit int) (int, <-chan any, error) {
@@ -44,7 +45,7 @@ func (r *Replies) expect(limit int) (int, <-chan any, error) {
 	return r.next, c, nil
 }
 
-// Give hands an answer over, if somebody still waits for it.
+// Deliver sends the reply to a request, if that request is still pending.
 func (r *Replies) Give(reply int, value any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -54,14 +55,14 @@ func (r *Replies) Give(reply int, value any) {
 	}
 }
 
-// Drop is for who no longer waits.
+// Drop removes a pending request whose caller has stopped waiting.
 func (r *Replies) Drop(reply int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.waiting, reply)
 }
 
-// Abandon answers all who wait, and takes no more.
+// Close replies to all pending requests with err, and rejects new requests.
 func (r *Replies) Abandon(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

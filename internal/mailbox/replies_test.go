@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestARequestThatMeetsTheEndOfATermIsAnswered(t *testing.T) {
+func TestReplies_CloseAnswersConcurrentRequests(t *testing.T) {
 	r := NewReplies(2)
 	_, waits, err := r.Expect()
 	if err != nil {
@@ -22,7 +22,7 @@ func TestARequestThatMeetsTheEndOfATermIsAnswered(t *testing.T) {
 	}
 }
 
-func TestNoMoreWaitThanMay(t *testing.T) {
+func TestReplies_LimitsPendingRequests(t *testing.T) {
 	r := NewReplies(1)
 	reply, answer, err := r.Expect()
 	if err != nil {
@@ -38,12 +38,12 @@ func TestNoMoreWaitThanMay(t *testing.T) {
 	if got := <-answer; got != "yes" {
 		t.Errorf("the answer is %v", got)
 	}
-	r.Drop(reply) // it is answered already
+	r.Drop(reply) // already answered
 }
 
-func TestWatchersAreToldOnceHoweverOftenItChanges(t *testing.T) {
+func TestWatchers_CoalescesNotifications(t *testing.T) {
 	w := NewWatchers[string](1)
-	poked, forget, err := w.Add("a")
+	notified, unsubscribe, err := w.Add("a")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,13 +53,13 @@ func TestWatchersAreToldOnceHoweverOftenItChanges(t *testing.T) {
 	w.Poke("b")
 	w.Poke("a")
 	w.Poke("a")
-	<-poked
+	<-notified
 	select {
-	case <-poked:
+	case <-notified:
 		t.Error("there are two pokes")
 	default:
 	}
-	forget()
+	unsubscribe()
 	if w.Len() != 0 {
 		t.Errorf("%d watch", w.Len())
 	}

@@ -8,22 +8,23 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Watchers are told that a thing changed, not how: they ask.
+// Watchers notifies subscribers that the object with a given key has changed. A notification carries no data, so the
+// subscriber must read the object again. It is safe for concurrent use.
 type Watchers[K comparable] struct {
 	limit int
 
 	mu    sync.Mutex
 	count int
-	of    map[K]map[chan struct{}]bool
+	byKey map[K]map[chan struct{}]bool
 }
 
-// NewWatchers makes room for so many.
+// NewWatchers returns a Watchers that allows up to limit subscriptions.
 func NewWatchers[K comparable](limit int) *Watchers[K] {
-	return &Watchers[K]{limit: limit, of: make(map[K]map[chan struct{}]bool)}
+	return &Watchers[K]{limit: limit, byKey: make(map[K]map[chan struct{}]bool)}
 }
 
-// Add returns a channel that has something whenever the thing changed since it was last read. Its
-// error wraps gang.ErrOverloaded.
+// Add subscribes to a key. It returns a channel that is readable if the object has changed since the last receive,
+// and a function that unsubscribes. Its error wraps gang.ErrOverloaded.
 func (w *Watchers[K]) Add(id K) (<-chan struct{}, func(), error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -32,38 +33,38 @@ func (w *Watchers[K]) Add(id K) (<-chan struct{}, func(), error) {
 	}
 	w.count++
 	c := make(chan struct{}, 1)
-	if w.of[id] == nil {
-		w.of[id] = make(map[chan struct{}]bool)
+	if w.byKey[id] == nil {
+		w.byKey[id] = make(map[chan struct{}]bool)
 	}
-	w.of[id][c] = true
+	w.byKey[id][c] = true
 	return c, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.count--
-		delete(w.of[id], c)
-		if len(w.of[id]) == 0 {
-			delete(w.of, id)
+		delete(w.byKey[id], c)
+		if len(w.byKey[id]) == 0 {
+			delete(w.byKey, id)
 		}
 	}, nil
 }
 
-// Poke tells those who watch a thing. It waits for nobody.
+// Notify signals all subscribers of a key. It never blocks.
 func (w *Watchers[K]) Poke(id K) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for c := range w.of[id] {
+	for c := range w.byKey[id] {
 		Notify(c)
 	}
 }
 
-// Keys lists the things that are watched, in no order.
+// Keys returns the keys that have subscribers, in no particular order.
 func (w *Watchers[K]) Keys() []K {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return slices.Collect(maps.Keys(w.of))
+	return slices.Collect(maps.Keys(w.byKey))
 }
 
-// Len counts those who watch anything.
+// Len returns the number of subscriptions across all keys.
 func (w *Watchers[K]) Len() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()

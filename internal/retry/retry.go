@@ -1,6 +1,6 @@
-// Package retry configures github.com/cenkalti/backoff for gangd's I/O loops.
-// A bounded call passes one of these schedules to backoff.Retry. A loop that
-// reconnects forever calls NextBackOff, Reset and Sleep itself.
+// Package retry configures github.com/cenkalti/backoff for gangd's I/O loops. Code that retries for a limited time
+// passes one of these schedules to backoff.Retry. A loop that reconnects forever calls NextBackOff, Reset and Sleep
+// itself.
 package retry
 
 import (

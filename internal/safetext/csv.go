@@ -9,7 +9,7 @@ import (
 // Cell is a CSV field: Text or Value.
 type Cell interface{ field() string }
 
-// Text is shown by a spreadsheet as written, behind an apostrophe where necessary.
+// Text is a cell that a spreadsheet must show as written. It is prefixed with an apostrophe if necessary.
 type Text string
 
 // Value is a number or a date that the program has formatted.
@@ -43,10 +43,10 @@ func Unquote(field string) string {
 // CSVWriter writes CSV that is safe to open in a spreadsheet.
 type CSVWriter struct{ out *csv.Writer }
 
-// NewCSVWriter starts a file with a header.
+// NewCSVWriter returns a writer that has buffered the header row.
 func NewCSVWriter(out io.Writer, header ...string) *CSVWriter {
 	w := &CSVWriter{csv.NewWriter(out)}
-	_ = w.out.Write(header) // Flush reports it
+	_ = w.out.Write(header) // Flush reports the error
 	return w
 }
 

@@ -50,7 +50,7 @@ type Writer struct {
 // NewWriter wraps out.
 func NewWriter(out io.Writer) *Writer { return &Writer{out: out} }
 
-// Unwrap returns the writer that out escapes for, or out itself if it is no Writer.
+// Unwrap returns the underlying writer if out is a *Writer, and otherwise out itself.
 func Unwrap(out io.Writer) io.Writer {
 	if w, ok := out.(*Writer); ok {
 		return w.out

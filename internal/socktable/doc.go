@@ -1,2 +1,3 @@
-// Package socktable asks the Linux kernel about the TCP sockets of a network namespace: who listens, and who has connected.
+// Package socktable queries the Linux kernel for the TCP sockets of a network namespace, to find listeners and the
+// owners of connections.
 package socktable

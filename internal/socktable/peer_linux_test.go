@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// connectAs returns the server's end of a connection from a shell of that user, and a function that ends the shell.
+// connectAs connects from a shell that runs as uid. It returns the server's end of the connection, and a function
+// that stops the shell.
 func connectAs(t *testing.T, uid uint32) (net.Conn, func()) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -34,7 +35,7 @@ func connectAs(t *testing.T, uid uint32) (net.Conn, func()) {
 	return conn, end
 }
 
-func TestPeerUID_IsThatOfTheConnectingProgram(t *testing.T) {
+func TestPeerUID_ReturnsTheConnectingUser(t *testing.T) {
 	for _, want := range []uint32{0, 65533} {
 		conn, _ := connectAs(t, want)
 		if got, err := PeerUID(conn); err != nil || got != int(want) {

@@ -13,11 +13,11 @@ import (
 // The constants and structures are those of sock_diag(7) and linux/inet_diag.h. Unlike /proc/net/tcp6, that
 // interface says whether an IPv6 listener also accepts IPv4, and does not walk every connection of the host.
 const (
-	tcpListen = 10 // a state
+	tcpListen = 10 // the TCP_LISTEN socket state
 	// attributeV6Only is INET_DIAG_SKV6ONLY, which Linux has since 4.2.
 	attributeV6Only = 11
 	noCookie        = ^uint32(0)
-	// maxReplyBytes is the most that the kernel puts into one netlink datagram.
+	// maxReplyBytes is the maximum size of a netlink datagram from the kernel.
 	maxReplyBytes = 32 << 10
 )
 
@@ -78,7 +78,8 @@ func (l Listener) LocalAddress() netip.Addr {
 // Table reads the TCP sockets of a network namespace.
 type Table struct{ fd int }
 
-// Open opens the table of the network namespace in which socket, which is like socket(2), creates its sockets.
+// Open opens the socket table of a network namespace. The socket function works like socket(2), and selects the
+// namespace by creating its sockets there.
 func Open(socket func(domain, kind, protocol int) (fd int, err error)) (Table, error) {
 	fd, err := socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
@@ -100,7 +101,7 @@ func (t Table) Listeners() ([]Listener, error) {
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 		request := diagRequest{Family: family, Protocol: unix.IPPROTO_TCP, States: 1 << tcpListen}
 		err := t.query(unix.NLM_F_DUMP, request, func(m diagMessage, attributes []byte) {
-			all = append(all, listenerOf(m, attributes))
+			all = append(all, parseListener(m, attributes))
 		})
 		if err != nil {
 			return nil, tableError(err)
@@ -109,7 +110,7 @@ func (t Table) Listeners() ([]Listener, error) {
 	return all, nil
 }
 
-func listenerOf(m diagMessage, attributes []byte) Listener {
+func parseListener(m diagMessage, attributes []byte) Listener {
 	address := netip.AddrFrom16(m.ID.Local).Unmap()
 	if m.Family == unix.AF_INET {
 		address = netip.AddrFrom4([4]byte(m.ID.Local[:4]))
@@ -159,7 +160,7 @@ func (t Table) connection(local, remote netip.AddrPort) (socket diagMessage, fou
 	request := diagRequest{Family: uint8(Family(local.Addr())), Protocol: unix.IPPROTO_TCP, ID: id}
 	err := t.query(unix.NLM_F_ACK, request, func(m diagMessage, _ []byte) {
 		socket = m
-		found = m.State != tcpListen // without such a connection, the kernel answers with the listener
+		found = m.State != tcpListen // if there is no such connection, the kernel returns the listener
 	})
 	if err != nil && !errors.Is(err, unix.ENOENT) {
 		return diagMessage{}, false, tableError(err)
@@ -167,7 +168,7 @@ func (t Table) connection(local, remote netip.AddrPort) (socket diagMessage, fou
 	return socket, found, nil
 }
 
-// query calls each for every socket in the answer.
+// query sends a request, and calls each for every socket in the response.
 func (t Table) query(flags uint16, request diagRequest, each func(m diagMessage, attributes []byte)) error {
 	header := unix.NlMsghdr{Len: uint32(unix.SizeofNlMsghdr + binary.Size(request)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST | flags}
 	packet, err := binary.Append(nil, binary.NativeEndian, struct {
@@ -196,7 +197,7 @@ func (t Table) query(flags uint16, request diagRequest, each func(m diagMessage,
 		}
 		for _, reply := range replies {
 			if reply.Header.Type == unix.NLMSG_DONE || reply.Header.Type == unix.NLMSG_ERROR {
-				return outcomeOf(reply)
+				return replyError(reply)
 			}
 			var m diagMessage
 			size, err := binary.Decode(reply.Data, binary.NativeEndian, &m)
@@ -208,8 +209,8 @@ func (t Table) query(flags uint16, request diagRequest, each func(m diagMessage,
 	}
 }
 
-// outcomeOf reads the last message of an answer, which holds 0 or a negative error number.
-func outcomeOf(last syscall.NetlinkMessage) error {
+// replyError returns the error in the last message of a response, which holds 0 or a negated errno.
+func replyError(last syscall.NetlinkMessage) error {
 	var code int32
 	if _, err := binary.Decode(last.Data, binary.NativeEndian, &code); err != nil || code == 0 {
 		return err

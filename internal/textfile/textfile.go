@@ -9,8 +9,8 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// NewReader decodes text as its byte-order mark says, drops the mark, and converts CRLF and CR to LF.
-// Text without a mark is taken for UTF-8. Invalid bytes pass through, so that the caller can report their position.
+// NewReader decodes text according to its byte-order mark, drops the mark, and converts CRLF and CR to LF. Text
+// without a mark is assumed to be UTF-8. Invalid bytes pass through, so that the caller can report their position.
 func NewReader(r io.Reader) io.Reader {
 	return transform.NewReader(r, newDecoder())
 }

@@ -12,7 +12,7 @@ import (
 // Header is the response header that carries the phases (https://www.w3.org/TR/server-timing/).
 const Header = "Server-Timing"
 
-// Timeline is a sequence of phases without gaps. It is safe for concurrent use, and nil records nothing.
+// Timeline is a sequence of consecutive phases. It is safe for concurrent use. A nil Timeline records nothing.
 type Timeline struct {
 	mu     sync.Mutex
 	last   time.Time
@@ -32,7 +32,7 @@ func From(ctx context.Context) *Timeline {
 	return t
 }
 
-// End ends the current phase under a name, and starts the next.
+// End records the current phase under the given name, and starts the next phase.
 func (t *Timeline) End(phase string) {
 	if t == nil {
 		return
@@ -44,7 +44,7 @@ func (t *Timeline) End(phase string) {
 	t.last = now
 }
 
-// String returns the ended phases as the value of Header, in milliseconds.
+// String formats the completed phases as the value of Header, with durations in milliseconds.
 func (t *Timeline) String() string {
 	if t == nil {
 		return ""

@@ -13,7 +13,7 @@ import (
 // withDays captures a sign, a number of days, and the smaller units that follow.
 var withDays = regexp.MustCompile(`^([-+]?)([0-9.]+)d([0-9.].*[^0-9])?$`)
 
-// Parse accepts all that time.ParseDuration does, and leading days of 24 hours: "7d", "1d12h", "0.5d".
+// Parse accepts everything that time.ParseDuration does, plus a leading number of 24-hour days: "7d", "1d12h", "0.5d".
 func Parse(text string) (time.Duration, error) {
 	m := withDays.FindStringSubmatch(text)
 	if m == nil {
@@ -34,9 +34,9 @@ func Parse(text string) (time.Duration, error) {
 }
 
 // Var is flag.FlagSet.DurationVar with the syntax of Parse.
-func Var(flags *flag.FlagSet, into *time.Duration, name string, byDefault time.Duration, usage string) {
-	*into = byDefault
-	flags.Var((*value)(into), name, usage)
+func Var(flags *flag.FlagSet, target *time.Duration, name string, defaultValue time.Duration, usage string) {
+	*target = defaultValue
+	flags.Var((*value)(target), name, usage)
 }
 
 type value time.Duration

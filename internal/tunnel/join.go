@@ -36,7 +36,7 @@ func Join(ctx context.Context, a, b net.Conn) {
 			abortBoth()
 			return
 		}
-		// If this fails, the other direction still delivers what it has, and then ends too.
+		// If this fails, the other direction still delivers its remaining data, and then ends too.
 		_ = to.(interface{ CloseWrite() error }).CloseWrite()
 	}
 	var copying sync.WaitGroup

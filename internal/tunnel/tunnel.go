@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// MaxConnections is how many connections a tunnel carries at a time.
+	// MaxConnections is the maximum number of concurrent connections in a tunnel.
 	MaxConnections = 128
 	// writeTimeout allows for a slow network, on which a write or a ping waits behind other streams' data.
 	writeTimeout   = time.Minute
@@ -40,13 +40,13 @@ func config() *yamux.Config {
 
 // Target is the port at the keeper's end. Its errors are shown to the user.
 type Target interface {
-	// Check returns why Dial would fail now, without connecting.
+	// Check returns the error with which Dial would currently fail, without connecting.
 	Check() error
 	// Dial returns a connection that has a CloseWrite method.
 	Dial(ctx context.Context) (net.Conn, error)
 }
 
-// Serve is the keeper's end. It returns when the transport or ctx has ended, and all connections are closed.
+// Serve runs the keeper's end of a tunnel. It returns when the transport or ctx has ended, and all connections are closed.
 func Serve(ctx context.Context, transport net.Conn, target Target) error {
 	defer transport.Close()
 	defer context.AfterFunc(ctx, func() { transport.Close() })()
@@ -54,7 +54,7 @@ func Serve(ctx context.Context, transport net.Conn, target Target) error {
 		return err
 	}
 	c := config()
-	c.MaxIncomingStreams = 2 * MaxConnections // leaves room to tell the others why they are refused
+	c.MaxIncomingStreams = 2 * MaxConnections // so that streams over the limit can still receive a refusal
 	c.MaxStreamWindowSize = c.InitialStreamWindowSize
 	session, err := yamux.Server(transport, c, nil)
 	if err != nil {
@@ -65,22 +65,22 @@ func Serve(ctx context.Context, transport net.Conn, target Target) error {
 	defer session.Close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	open := make(chan struct{}, MaxConnections)
+	slots := make(chan struct{}, MaxConnections)
 	for {
 		accepted, err := session.AcceptStream()
 		if err != nil {
 			return err
 		}
-		connections.Go(func() { serveStream(ctx, stream{accepted}, target, open) })
+		connections.Go(func() { serveStream(ctx, stream{accepted}, target, slots) })
 	}
 }
 
-// serveStream connects a stream to the target, if open has room.
-func serveStream(ctx context.Context, s stream, target Target, open chan struct{}) {
+// serveStream connects a stream to the target, if the slots semaphore has a free slot.
+func serveStream(ctx context.Context, s stream, target Target, slots chan struct{}) {
 	defer s.Close()
 	select {
-	case open <- struct{}{}:
-		defer func() { <-open }()
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
 	default:
 		_ = writeStatus(s, fmt.Errorf("%d connections are open, which is the limit; close some", MaxConnections))
 		return
@@ -92,7 +92,7 @@ func serveStream(ctx context.Context, s stream, target Target, open chan struct{
 	}
 }
 
-// Client is the user's end.
+// Client is the user's end of a tunnel.
 type Client struct {
 	// Refusal is why the port could not be reached when the tunnel opened, or "".
 	Refusal string
@@ -100,14 +100,15 @@ type Client struct {
 	session *yamux.Session
 }
 
-// Open starts a tunnel, which lasts until the transport is closed. It closes a transport that is silent.
+// Open starts a tunnel, which lasts until the transport is closed. The tunnel closes the transport if the peer stops
+// responding.
 func Open(transport net.Conn) (*Client, error) {
 	refusal, err := readStatus(transport)
 	if err != nil {
 		return nil, err
 	}
 	c := config()
-	c.MaxStreamWindowSize = 4 * c.InitialStreamWindowSize // for downloads over a long distance
+	c.MaxStreamWindowSize = 4 * c.InitialStreamWindowSize // for downloads over high-latency networks
 	session, err := yamux.Client(transport, c, nil)
 	if err != nil {
 		return nil, err
@@ -149,7 +150,7 @@ func writeStatus(w io.Writer, refusal error) error {
 	return err
 }
 
-// readStatus reads nothing beyond the line.
+// readStatus reads a status line, without consuming any bytes after it.
 func readStatus(r io.Reader) (refusal string, _ error) {
 	var line []byte
 	var next [1]byte

@@ -45,7 +45,7 @@ func newServer(t *testing.T) *server {
 	return s
 }
 
-// openTo returns a tunnel, and a function that ends the keeper's side and waits for it.
+// openTo returns a tunnel to s, and a function that stops the keeper's side and waits for it.
 func openTo(t *testing.T, s *server) (*Client, func()) {
 	near, far := net.Pipe()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -125,7 +125,7 @@ func TestTunnel_AbandonedDownloadBlocksNothing(t *testing.T) {
 		t.Errorf("beside an unread download, got %q", got)
 	}
 	abandoned.Close()
-	downloading.Wait() // the program learns of it
+	downloading.Wait() // the program's write fails
 }
 
 func TestTunnel_LimitsConnections(t *testing.T) {

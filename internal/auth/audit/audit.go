@@ -12,29 +12,29 @@ import (
 	"github.com/gangd/gangd/internal/store/logfile"
 )
 
-// Entry is one request that changed something, or that was refused.
+// Entry records one request that changed something or was refused.
 type Entry struct {
 	Time time.Time `json:"time"`
-	// Request is its ID, which the answer has as X-Request-Id.
+	// Request is the request's ID, which the response carries as X-Request-Id.
 	Request string `json:"request,omitempty"`
-	// Token is the ID of the one that it came with, and Name, Role, Tenant and Node are of that;
-	// all are empty where there was none that is valid.
+	// Token is the ID of the request's token. Name, Role, Tenant and Node are copied from that token. All five are
+	// empty if the request had no valid token.
 	Token  string `json:"token,omitempty"`
 	Name   string `json:"name,omitempty"`
 	Role   string `json:"role,omitempty"`
 	Tenant string `json:"tenant,omitempty"`
 	Node   string `json:"node,omitempty"`
-	// Address is where the connection came from; For is who that says it speaks for, as
-	// an agent that forwards does, and anybody may.
+	// Address is the connection's remote address. For is the client on whose behalf the peer claims to act.
+	// Forwarding agents set it, but so can anyone else.
 	Address string `json:"address"`
 	For     string `json:"for,omitempty"`
-	// Method is LINK, and Path empty, where a node was refused, for the reason in Why.
+	// For a refused node connection, Method is LINK, Path is empty, and Why holds the reason.
 	Method string `json:"method"`
 	Path   string `json:"path,omitempty"`
 	Why    string `json:"why,omitempty"`
-	// Touched are the gangs and tokens that were made.
+	// Touched lists the gangs and tokens that the request created.
 	Touched []string `json:"touched,omitempty"`
-	// Status is that of HTTP; on the link, 401 and 403 as there.
+	// Status is the HTTP status code. Link entries use 401 and 403 with their HTTP meanings.
 	Status int   `json:"status"`
 	Exec   *Exec `json:"exec,omitempty"`
 }
@@ -48,11 +48,11 @@ type Exec struct {
 	Command  []string  `json:"command,omitempty"`
 	Port     uint16    `json:"port,omitempty"`
 	ExitCode *int      `json:"exit_code,omitempty"`
-	// Error says why it was denied, or ended without an exit code.
+	// Error is the reason why the request was denied, or why the session ended without an exit code.
 	Error string `json:"error,omitempty"`
 }
 
-// ExecEvent is what happened to such a request.
+// ExecEvent is the stage of an Exec request that an entry records.
 type ExecEvent string
 
 // The events.
@@ -62,20 +62,20 @@ const (
 	ExecEnded   ExecEvent = "ended"
 )
 
-// Log is where entries go. It is safe for use by many goroutines.
+// Log writes audit entries to a file or to the agent's log. It is safe for concurrent use.
 type Log struct {
 	log hclog.Logger
 
 	mu     sync.Mutex
-	file   *logfile.Writer // nil: the agent's log
+	file   *logfile.Writer // if nil, entries go to the agent's log
 	failed bool
 }
 
-// ToLog writes into the agent's log.
+// ToLog returns a Log that writes to the agent's log.
 func ToLog(log hclog.Logger) *Log { return &Log{log: log} }
 
-// Open appends to a file. When that has maxBytes it becomes PATH.1, that one PATH.2, and
-// so on; keep of them stay.
+// Open returns a Log that appends to a file. When the file reaches maxBytes, it is renamed to PATH.1, PATH.1 to
+// PATH.2, and so on. At most keep rotated files are retained.
 func Open(path string, maxBytes int64, keep int, log hclog.Logger) (*Log, error) {
 	l := &Log{file: &logfile.Writer{Path: path, MaxBytes: maxBytes, Backups: keep}, log: log}
 	if err := l.file.Open(); err != nil {
@@ -84,7 +84,7 @@ func Open(path string, maxBytes int64, keep int, log hclog.Logger) (*Log, error)
 	return l, nil
 }
 
-// Write notes one entry. Where the file cannot be written it goes into the agent's log.
+// Write records one entry. If the file cannot be written, the entry goes to the agent's log.
 func (l *Log) Write(e Entry) {
 	line, err := json.Marshal(e)
 	if err != nil {
@@ -107,7 +107,7 @@ func (l *Log) Write(e Entry) {
 	l.failed = err != nil
 }
 
-// Close ends the file.
+// Close closes the file.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

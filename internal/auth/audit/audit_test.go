@@ -27,11 +27,11 @@ func entries(t *testing.T, path string) []Entry {
 	return out
 }
 
-// The newest entries are there, whole, in so many files and no more.
-func TestTheFilesAreBounded(t *testing.T) {
+// Rotation keeps the newest entries intact, in no more than the configured number of files.
+func TestLog_RotatesWithinItsLimits(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.jsonl")
 	const maxBytes, keep = 400, 2
-	for run := range 2 { // the agent is restarted
+	for run := range 2 { // simulates an agent restart
 		l, err := Open(path, maxBytes, keep, hclog.NewNullLogger())
 		if err != nil {
 			t.Fatal(err)
@@ -63,7 +63,7 @@ func TestTheFilesAreBounded(t *testing.T) {
 	}
 }
 
-func TestAnEntryIsNotLostWithItsFile(t *testing.T) {
+func TestLog_FallsBackToTheAgentLog(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "gone")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -77,15 +77,14 @@ func TestAnEntryIsNotLostWithItsFile(t *testing.T) {
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
-	l.Write(Entry{Path: "/second"}) // is to begin another file
+	l.Write(Entry{Path: "/second"}) // triggers a rotation
 	if !bytes.Contains(out.Bytes(), []byte("/second")) {
 		t.Errorf("the agent's log has %s", out.String())
 	}
 }
 
-// A file that cannot make room for the next one, as in a folder that is root's, is not
-// written beyond its limit.
-func TestAFileThatCannotBeRenamedIsBounded(t *testing.T) {
+// A file that cannot be rotated, for example in a directory owned by root, does not grow beyond its limit.
+func TestLog_KeepsItsSizeLimitIfRotationFails(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.jsonl")
 	if err := os.MkdirAll(filepath.Join(path+".1", "in the way"), 0o700); err != nil {
 		t.Fatal(err)

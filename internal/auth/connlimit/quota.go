@@ -8,8 +8,7 @@ import (
 	"golang.org/x/net/netutil"
 )
 
-// Tally counts what each of many holds at one time, up to a limit. It is safe for use by
-// many goroutines.
+// Counter counts the slots that each client holds, and enforces a per-client limit. It is safe for concurrent use.
 type Tally struct {
 	limit int
 
@@ -17,34 +16,34 @@ type Tally struct {
 	held map[string]int
 }
 
-// New makes a tally in which each may hold limit.
+// New returns a Counter that allows each client up to limit slots.
 func New(limit int) *Tally { return &Tally{limit: limit, held: make(map[string]int)} }
 
-// Take reports false where one holds as much as may be.
-func (t *Tally) Take(who string) bool {
+// Acquire takes a slot for the client. It returns false if the client is at its limit.
+func (t *Tally) Take(client string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.held[who] >= t.limit {
+	if t.held[client] >= t.limit {
 		return false
 	}
-	t.held[who]++
+	t.held[client]++
 	return true
 }
 
-// Give takes back what Take has given.
-func (t *Tally) Give(who string) {
+// Release frees a slot taken by Acquire.
+func (t *Tally) Give(client string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.held[who]--
-	if t.held[who] == 0 {
-		delete(t.held, who)
+	t.held[client]--
+	if t.held[client] == 0 {
+		delete(t.held, client)
 	}
 }
 
-// Listen bounds the connections of a listener: all of them, beyond which others wait in the
-// kernel's queue, and those of each address, beyond which they are closed.
-func Listen(l net.Listener, all, each int) net.Listener {
-	return fairListener{netutil.LimitListener(l, all), New(each)}
+// Listen limits a listener's open connections. Connections beyond the total limit wait in the kernel's accept queue.
+// Connections beyond the perHost limit of their remote address are closed.
+func Listen(l net.Listener, total, perHost int) net.Listener {
+	return fairListener{netutil.LimitListener(l, total), New(perHost)}
 }
 
 type fairListener struct {
@@ -67,7 +66,7 @@ func (l fairListener) Accept() (net.Conn, error) {
 	}
 }
 
-// host is the address of a client without its port.
+// host returns a client's address without the port.
 func host(address net.Addr) string {
 	name, _, err := net.SplitHostPort(address.String())
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestOneAddressCannotTakeAllConnections(t *testing.T) {
+func TestListen_LimitsConnectionsPerHost(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func TestOneAddressCannotTakeAllConnections(t *testing.T) {
 		t.Errorf("%s was let in", other.RemoteAddr())
 	}
 	first.Close()
-	first.Close() // counts once
+	first.Close() // a second Close must not free another slot
 	dial("127.0.0.1")
 	<-accepted
 }

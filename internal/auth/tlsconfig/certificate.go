@@ -1,5 +1,5 @@
-// Package tlsconfig builds TLS configurations from certificate and key files. They are
-// read again when they change, so that a certificate is renewed without a restart.
+// Package tlsconfig builds TLS configurations from certificate and key files. It reloads the files when they change,
+// so that a certificate can be renewed without a restart.
 package tlsconfig
 
 import (
@@ -15,33 +15,31 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// minVersion is the oldest TLS that is spoken.
+// minVersion is the oldest supported TLS version.
 const minVersion = tls.VersionTLS12
 
-// Files are those of one process, in PEM.
+// Files holds the paths of one process's PEM files.
 type Files struct {
-	// Cert and Key are its own certificate, with those between it and the CA, and its key.
+	// Cert holds the process's certificate and any intermediate certificates. Key holds its private key.
 	Cert, Key string
-	// CA holds the certificates that vouch for the others; the system's count where it
-	// is empty.
+	// CA holds the CA certificates that verify peers. If it is empty, the system's roots are used.
 	CA string
-	// ServerName is the name that certificates of gangd's agents are held against; where it
-	// is empty, the host that is connected to.
+	// ServerName is the name against which agents' certificates are verified. It defaults to the host being dialed.
 	ServerName string
 }
 
-// Client returns how to connect to an agent at host.
+// Client returns the TLS configuration for connecting to an agent at host.
 func (f Files) Client(host string) (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: minVersion, ServerName: cmp.Or(f.ServerName, host)}
 	var err error
 	if f.CA != "" {
-		cfg.RootCAs, err = pool(f.CA)
+		cfg.RootCAs, err = loadCertPool(f.CA)
 		if err != nil {
 			return nil, err
 		}
 	}
 	if f.Cert != "" {
-		cfg.Certificates, err = f.own()
+		cfg.Certificates, err = f.loadKeyPair()
 		if err != nil {
 			return nil, err
 		}
@@ -49,8 +47,8 @@ func (f Files) Client(host string) (*tls.Config, error) {
 	return cfg, nil
 }
 
-// own reads the process's own certificate with its key.
-func (f Files) own() ([]tls.Certificate, error) {
+// loadKeyPair reads the process's own certificate and key.
+func (f Files) loadKeyPair() ([]tls.Certificate, error) {
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {
 		return nil, fmt.Errorf("read the certificate %s and its key %s: %w", f.Cert, f.Key, err)
@@ -58,7 +56,7 @@ func (f Files) own() ([]tls.Certificate, error) {
 	return []tls.Certificate{pair}, nil
 }
 
-func pool(path string) (*x509.CertPool, error) {
+func loadCertPool(path string) (*x509.CertPool, error) {
 	pem, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("read CA certificates: %w", err)
@@ -70,17 +68,17 @@ func pool(path string) (*x509.CertPool, error) {
 	return out, nil
 }
 
-// Server returns how to serve a protocol ("http/1.1" or "h2"). Where nodeCA is not empty,
-// whoever connects must have a certificate that one in that file vouches for. A change of
-// the files that cannot be used is logged, and what was there before stays.
+// Server returns the TLS configuration for serving a protocol ("http/1.1" or "h2"). If nodeCA is not empty, clients
+// must present a certificate signed by a CA in that file. If the files change and cannot be loaded, the error is
+// logged and the previous configuration stays in use.
 func (f Files) Server(protocol, nodeCA string, log hclog.Logger) (*tls.Config, error) {
 	s := &server{files: f, protocol: protocol, nodeCA: nodeCA, log: log}
-	s.stamp = s.changed()
+	s.loadedModTimes = s.modTimes()
 	first, err := s.load()
 	if err != nil {
 		return nil, err
 	}
-	s.now = first
+	s.config = first
 	cfg := first.Clone()
 	cfg.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.current(), nil }
 	return cfg, nil
@@ -91,32 +89,31 @@ type server struct {
 	protocol, nodeCA string
 	log              hclog.Logger
 
-	mu    sync.Mutex
-	now   *tls.Config
-	stamp [3]time.Time
-	// fault is why the files cannot be used, as it was logged: whoever connects has them
-	// read again.
-	fault string
+	mu             sync.Mutex
+	config         *tls.Config
+	loadedModTimes [3]time.Time
+	// lastError is the load error that was last logged. Every connection retries the load, so this suppresses duplicates.
+	lastError string
 }
 
 func (s *server) load() (*tls.Config, error) {
 	if s.files.Cert == "" || s.files.Key == "" {
 		return nil, errors.New("serving TLS requires a certificate and its key")
 	}
-	own, err := s.files.own()
+	own, err := s.files.loadKeyPair()
 	if err != nil {
 		return nil, err
 	}
 	cfg := &tls.Config{MinVersion: minVersion, Certificates: own, NextProtos: []string{s.protocol}}
 	if s.nodeCA != "" {
 		cfg.ClientAuth = tls.RequireAndVerifyClientCert
-		cfg.ClientCAs, err = pool(s.nodeCA)
+		cfg.ClientCAs, err = loadCertPool(s.nodeCA)
 	}
 	return cfg, err
 }
 
-// changed is when each file was last written.
-func (s *server) changed() (at [3]time.Time) {
+// modTimes returns each file's modification time.
+func (s *server) modTimes() (at [3]time.Time) {
 	for i, path := range []string{s.files.Cert, s.files.Key, s.nodeCA} {
 		if info, err := os.Stat(path); err == nil {
 			at[i] = info.ModTime()
@@ -128,20 +125,20 @@ func (s *server) changed() (at [3]time.Time) {
 func (s *server) current() *tls.Config {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	stamp := s.changed()
-	if stamp == s.stamp {
-		return s.now
+	stamp := s.modTimes()
+	if stamp == s.loadedModTimes {
+		return s.config
 	}
 	next, err := s.load()
-	if err != nil { // the key may not be there yet
-		if s.fault != err.Error() {
-			s.fault = err.Error()
+	if err != nil { // the new key may not have been written yet
+		if s.lastError != err.Error() {
+			s.lastError = err.Error()
 			s.log.Warn("failed to reload certificates; keeping the previous ones", "error", err)
 		}
-		return s.now
+		return s.config
 	}
-	s.now = next
-	s.stamp = stamp
-	s.fault = ""
+	s.config = next
+	s.loadedModTimes = stamp
+	s.lastError = ""
 	return next
 }

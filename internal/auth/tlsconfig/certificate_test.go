@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
 )
 
-// serve answers handshakes, and returns where.
+// serve accepts TLS handshakes in the background, and returns its address.
 func serve(t *testing.T, cfg *tls.Config) string {
 	t.Helper()
 	l, err := tls.Listen("tcp", "127.0.0.1:0", cfg)
@@ -38,9 +38,9 @@ func serve(t *testing.T, cfg *tls.Config) string {
 	return l.Addr().String()
 }
 
-// meet returns the name in the certificate of whoever answers; with TLS 1.3 a client hears
-// only then that it is refused.
-func meet(address string, cfg *tls.Config) (string, error) {
+// handshake connects to address and returns the name in the server's certificate. It also reads from the connection,
+// because with TLS 1.3 a client learns only then that it was rejected.
+func handshake(address string, cfg *tls.Config) (string, error) {
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: 10 * time.Second}, "tcp", address, cfg)
 	if err != nil {
 		return "", err
@@ -52,16 +52,16 @@ func meet(address string, cfg *tls.Config) (string, error) {
 	return conn.ConnectionState().PeerCertificates[0].Subject.CommonName, nil
 }
 
-func TestWhoTrustsWhom(t *testing.T) {
-	house, stranger := tlstest.New(t), tlstest.New(t)
-	cert, key := house.Issue("gangd")
-	nodeCert, nodeKey := house.Issue("dgx-07")
-	strangeCert, strangeKey := stranger.Issue("dgx-07")
+func TestHandshake_VerifiesBothPeers(t *testing.T) {
+	trustedCA, otherCA := tlstest.New(t), tlstest.New(t)
+	cert, key := trustedCA.Issue("gangd")
+	nodeCert, nodeKey := trustedCA.Issue("dgx-07")
+	otherCert, otherKey := otherCA.Issue("dgx-07")
 	open, err := Files{Cert: cert, Key: key}.Server("h2", "", hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
-	closed, err := Files{Cert: cert, Key: key}.Server("h2", house.File, hclog.NewNullLogger())
+	closed, err := Files{Cert: cert, Key: key}.Server("h2", trustedCA.File, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,19 +71,19 @@ func TestWhoTrustsWhom(t *testing.T) {
 		change func(*tls.Config)
 		ok     bool
 	}{
-		"the same CA":        {open, Files{CA: house.File}, nil, true},
-		"another CA":         {open, Files{CA: stranger.File}, nil, false},
+		"the same CA":        {open, Files{CA: trustedCA.File}, nil, true},
+		"another CA":         {open, Files{CA: otherCA.File}, nil, false},
 		"the system's CAs":   {open, Files{}, nil, false},
-		"under its name":     {open, Files{CA: house.File, ServerName: "gangd"}, nil, true},
-		"under another name": {open, Files{CA: house.File, ServerName: "consul"}, nil, false},
-		"TLS 1.1": {open, Files{CA: house.File}, func(c *tls.Config) {
+		"under its name":     {open, Files{CA: trustedCA.File, ServerName: "gangd"}, nil, true},
+		"under another name": {open, Files{CA: trustedCA.File, ServerName: "consul"}, nil, false},
+		"TLS 1.1": {open, Files{CA: trustedCA.File}, func(c *tls.Config) {
 			c.MinVersion = tls.VersionTLS10
 			c.MaxVersion = tls.VersionTLS11
 		}, false},
-		"a node without a certificate":        {closed, Files{CA: house.File}, nil, false},
-		"a node with one of another CA":       {closed, Files{CA: house.File, Cert: strangeCert, Key: strangeKey}, nil, false},
-		"a node with a certificate":           {closed, Files{CA: house.File, Cert: nodeCert, Key: nodeKey}, nil, true},
-		"a node with one where none is asked": {open, Files{CA: house.File, Cert: nodeCert, Key: nodeKey}, nil, true},
+		"a node without a certificate":        {closed, Files{CA: trustedCA.File}, nil, false},
+		"a node with one of another CA":       {closed, Files{CA: trustedCA.File, Cert: otherCert, Key: otherKey}, nil, false},
+		"a node with a certificate":           {closed, Files{CA: trustedCA.File, Cert: nodeCert, Key: nodeKey}, nil, true},
+		"a node with one where none is asked": {open, Files{CA: trustedCA.File, Cert: nodeCert, Key: nodeKey}, nil, true},
 	} {
 		cfg, err := c.client.Client("127.0.0.1")
 		if err != nil {
@@ -92,26 +92,26 @@ func TestWhoTrustsWhom(t *testing.T) {
 		if c.change != nil {
 			c.change(cfg)
 		}
-		if who, err := meet(serve(t, c.server), cfg); (err == nil) != c.ok || c.ok && who != "gangd" {
+		if who, err := handshake(serve(t, c.server), cfg); (err == nil) != c.ok || c.ok && who != "gangd" {
 			t.Errorf("%s: %q, %v", name, who, err)
 		}
 	}
 }
 
-// lines counts what is logged.
-type lines struct{ atomic.Int32 }
+// lineCounter counts log lines.
+type lineCounter struct{ atomic.Int32 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *lineCounter) Write(p []byte) (int, error) {
 	l.Add(1)
 	return len(p), nil
 }
 
-// A certificate is renewed by writing its files anew. While they do not fit each other the
-// one from before stays, which is said once, however many connect.
-func TestCertificatesAreReadAgain(t *testing.T) {
+// A certificate is renewed by overwriting its files. While the certificate and the key do not match, the previous
+// pair stays in use, and the error is logged once, however many clients connect.
+func TestServer_ReloadsCertificates(t *testing.T) {
 	house := tlstest.New(t)
 	cert, key := house.Issue("old")
-	var logged lines
+	var logged lineCounter
 	cfg, err := Files{Cert: cert, Key: key}.Server("http/1.1", "", hclog.New(&hclog.LoggerOptions{Output: &logged}))
 	if err != nil {
 		t.Fatal(err)
@@ -123,7 +123,7 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 	}
 	newCert, newKey := house.Issue("new")
 	move := func(from, to string) {
-		later := time.Now().Add(time.Minute) // however coarse the file system's clock is
+		later := time.Now().Add(time.Minute) // differs even if the file system's timestamps are coarse
 		if err := os.Chtimes(from, later, later); err != nil {
 			t.Fatal(err)
 		}
@@ -133,7 +133,7 @@ func TestCertificatesAreReadAgain(t *testing.T) {
 	}
 	check := func(want string) {
 		t.Helper()
-		if who, err := meet(address, client); who != want {
+		if who, err := handshake(address, client); who != want {
 			t.Errorf("it is %q, %v, want %q", who, err, want)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 )
 
-// ChainValidity returns the validity of the certificate in a PEM file that expires first. It is zero
-// if there is none: whoever uses the file reports that.
+// ChainValidity returns the validity of the certificate in a PEM file that expires first. It returns the zero value
+// if the file has no certificate, because the code that loads the file reports that error.
 func ChainValidity(path string) auth.Validity { return validities(path)[0] }
 
 // CAValidity is like ChainValidity for the certificate that expires last, because a CA file keeps

@@ -17,27 +17,27 @@ import (
 )
 
 const (
-	// lookEvery is how often the gate looks for tokens that have expired, and for a
-	// change of the operator's file.
-	lookEvery = 500 * time.Millisecond
-	// newsTime is how long news of a token may take from the leader, through Consul,
-	// to this agent: so long a secret is waited for that has the right form. maxWaiting
-	// bounds those who wait.
-	newsTime   = time.Second
-	maxWaiting = 64
+	// pollInterval is how often the gate checks for expired tokens and rereads the operator token file.
+	pollInterval = 500 * time.Millisecond
+	// propagationTimeout is how long a new token may take to travel from the leader, through Consul, to this agent. A
+	// well-formed secret that matches no token waits this long before it is rejected. maxWaiting limits the number of
+	// waiting requests.
+	propagationTimeout = time.Second
+	maxWaiting         = 64
 )
 
-// fileID is the ID of the token in the operator's file.
+// fileID is the ID of the token in the operator token file.
 const fileID = "operator-file"
 
-// ErrRevoked ends what was opened with a token that no longer stands.
+// ErrRevoked is the cause with which a session is canceled when its token is no longer valid.
 var ErrRevoked = errors.New("the token was revoked, or has expired")
 
-// Gate is one agent's. It is safe for use by many goroutines.
+// Gate authenticates the requests to one agent. It holds the current tokens and the open sessions, and cancels a
+// session when its token becomes invalid. It is safe for concurrent use.
 type Gate struct {
-	path string // of the first operator's token
+	path string // the operator token file
 	log  hclog.Logger
-	now  func() time.Time // time.Now, but in tests
+	now  func() time.Time // time.Now, except in tests
 
 	mu     sync.Mutex
 	table  auth.Table
@@ -47,20 +47,19 @@ type Gate struct {
 	// changed is closed and replaced when table changes.
 	changed  chan struct{}
 	waiting  int
-	operator [sha256.Size]byte // the hash of what the file holds
-	stays    map[*stay]bool
+	operator [sha256.Size]byte // hash of the secret in the operator token file
+	sessions map[*session]bool
 }
 
-// stay is something that lasts as long as its token.
-type stay struct {
+// session is a long-running request, such as a stream, that must end when its token becomes invalid.
+type session struct {
 	token auth.Token
-	// operator is what the operator's file held when it began.
+	// operator is the hash of the operator secret at the time the session started.
 	operator [sha256.Size]byte
-	end      context.CancelCauseFunc
+	cancel   context.CancelCauseFunc
 }
 
-// New makes a gate that knows the first operator's token, from its file. The others
-// come with Set.
+// New returns a gate that accepts the bootstrap operator token in operatorFile. Set supplies all other tokens.
 func New(operatorFile string, log hclog.Logger) (*Gate, error) {
 	secret, err := ReadSecret(operatorFile)
 	if err != nil {
@@ -68,11 +67,11 @@ func New(operatorFile string, log hclog.Logger) (*Gate, error) {
 	}
 	return &Gate{
 		path: operatorFile, log: log, now: time.Now, changed: make(chan struct{}),
-		operator: sha256.Sum256([]byte(secret)), stays: make(map[*stay]bool),
+		operator: sha256.Sum256([]byte(secret)), sessions: make(map[*session]bool),
 	}, nil
 }
 
-// Set replaces all tokens, and ends what was opened with those that are gone.
+// Set replaces all tokens, and cancels the sessions of tokens that are no longer valid.
 func (g *Gate) Set(records []auth.Record) {
 	g.mu.Lock()
 	g.table = auth.NewTable(records)
@@ -81,7 +80,7 @@ func (g *Gate) Set(records []auth.Record) {
 	close(g.changed)
 	g.changed = make(chan struct{})
 	g.mu.Unlock()
-	g.sendAway()
+	g.cancelInvalidSessions()
 }
 
 // AdmitsTenants reports whether any tenant has a token.
@@ -91,27 +90,27 @@ func (g *Gate) AdmitsTenants() bool {
 	return g.tenants
 }
 
-// Run ends what was opened with tokens that expire, until ctx ends.
+// Run periodically rereads the operator token file and cancels the sessions of expired tokens, until ctx ends.
 func (g *Gate) Run(ctx context.Context) error {
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	for fault := ""; ; {
+	for errText := ""; ; {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-tick.C:
 		}
-		last := fault
-		fault = g.readOperator()
-		if fault != "" && fault != last {
-			g.log.Error("failed to reload the operator token; keeping the previous one", "error", fault)
+		last := errText
+		errText = g.readOperator()
+		if errText != "" && errText != last {
+			g.log.Error("failed to reload the operator token; keeping the previous one", "error", errText)
 		}
-		g.sendAway()
+		g.cancelInvalidSessions()
 	}
 }
 
-// readOperator takes in what the operator's file holds now.
-func (g *Gate) readOperator() (fault string) {
+// readOperator reloads the operator token file. It returns an error message, or "" on success.
+func (g *Gate) readOperator() (errText string) {
 	secret, err := ReadSecret(g.path)
 	if err != nil {
 		return err.Error()
@@ -122,28 +121,28 @@ func (g *Gate) readOperator() (fault string) {
 	return ""
 }
 
-func (g *Gate) sendAway() {
+func (g *Gate) cancelInvalidSessions() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := g.now()
-	for s := range g.stays {
-		if !g.stands(s, now) {
-			s.end(ErrRevoked)
-			delete(g.stays, s)
+	for s := range g.sessions {
+		if !g.stillValid(s, now) {
+			s.cancel(ErrRevoked)
+			delete(g.sessions, s)
 		}
 	}
 }
 
-// stands reports whether a stay may go on. The caller holds mu.
-func (g *Gate) stands(s *stay, now time.Time) bool {
+// stillValid reports whether a session may continue. The caller holds mu.
+func (g *Gate) stillValid(s *session, now time.Time) bool {
 	if s.token.ID == fileID {
 		return s.operator == g.operator
 	}
 	return g.table.Stands(s.token, now)
 }
 
-// Enter returns the token of a secret. Its errors wrap auth.ErrMissing, auth.ErrUnknown,
-// or gang.ErrNotNow while the tokens are not known yet.
+// Authenticate returns the token that the secret belongs to. Its errors wrap auth.ErrMissing, auth.ErrUnknown, or
+// gang.ErrNotNow if the tokens have not been loaded yet.
 func (g *Gate) Enter(ctx context.Context, secret string) (auth.Token, error) {
 	if secret == "" {
 		return auth.Token{}, auth.ErrMissing
@@ -158,17 +157,17 @@ func (g *Gate) Enter(ctx context.Context, secret string) (auth.Token, error) {
 	if !auth.IsSecret(secret) {
 		return auth.Token{}, auth.ErrUnknown
 	}
-	return g.awaitNews(ctx, secret)
+	return g.awaitToken(ctx, secret)
 }
 
-// awaitNews checks a secret, at once where it is that of a token. Else this may have been
-// made a moment ago; a wrong secret waits as long whether there is a token of its ID or not.
-func (g *Gate) awaitNews(ctx context.Context, secret string) (auth.Token, error) {
-	ctx, cancel := context.WithTimeout(ctx, newsTime)
+// awaitToken checks a secret, and returns immediately if it is valid. Otherwise it waits, because the token may have
+// just been created. A wrong secret waits equally long whether or not its ID exists.
+func (g *Gate) awaitToken(ctx context.Context, secret string) (auth.Token, error) {
+	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	waits := g.waiting < maxWaiting
+	mayWait := g.waiting < maxWaiting
 	g.waiting++
 	defer func() { g.waiting-- }()
 	for {
@@ -176,7 +175,7 @@ func (g *Gate) awaitNews(ctx context.Context, secret string) (auth.Token, error)
 		switch {
 		case err == nil:
 			return token, nil
-		case waits && ctx.Err() == nil:
+		case mayWait && ctx.Err() == nil:
 		case !g.loaded:
 			return token, fmt.Errorf("the tokens have not been read from Consul yet: %w", gang.ErrNotNow)
 		default:
@@ -192,22 +191,22 @@ func (g *Gate) awaitNews(ctx context.Context, secret string) (auth.Token, error)
 	}
 }
 
-// Stay returns a context that ends with ErrRevoked as its cause once the token no
-// longer stands. The caller calls leave when it is done.
-func (g *Gate) Stay(ctx context.Context, token auth.Token) (staying context.Context, leave func()) {
+// WatchToken returns a context that is canceled with the cause ErrRevoked once the token is no longer valid. The
+// caller must call release when it is done.
+func (g *Gate) Stay(ctx context.Context, token auth.Token) (watched context.Context, release func()) {
 	ctx, end := context.WithCancelCause(ctx)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	s := &stay{token: token, operator: g.operator, end: end}
-	if !g.stands(s, g.now()) { // it was revoked since it entered
+	s := &session{token: token, operator: g.operator, cancel: end}
+	if !g.stillValid(s, g.now()) { // revoked since it was authenticated
 		end(ErrRevoked)
 		return ctx, func() {}
 	}
-	g.stays[s] = true
+	g.sessions[s] = true
 	return ctx, func() {
 		end(nil)
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		delete(g.stays, s)
+		delete(g.sessions, s)
 	}
 }

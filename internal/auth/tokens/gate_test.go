@@ -16,19 +16,19 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 var noon = time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 
-// first is what the operator's file holds.
-var first = strings.Repeat("a1", 32)
+// operatorSecret is the initial content of the operator token file.
+var operatorSecret = strings.Repeat("a1", 32)
 
 func write(t *testing.T, path, text string, mode os.FileMode) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), mode); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Chmod(path, mode); err != nil { // whatever the umask says
+	if err := os.Chmod(path, mode); err != nil { // regardless of the umask
 		t.Fatal(err)
 	}
 }
@@ -36,7 +36,7 @@ func write(t *testing.T, path, text string, mode os.FileMode) {
 func newGate(t *testing.T) *Gate {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "operator.token")
-	write(t, path, first+"\n", 0o600)
+	write(t, path, operatorSecret+"\n", 0o600)
 	g, err := New(path, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
@@ -45,59 +45,58 @@ func newGate(t *testing.T) *Gate {
 	return g
 }
 
-func made(token auth.Token) (auth.Record, string) {
+func newTestToken(token auth.Token) (auth.Record, string) {
 	return auth.New(token, [auth.RandomBytes]byte{1, 2, 3})
 }
 
-func TestAFileThatOthersCanReadIsRefused(t *testing.T) {
+func TestReadSecret_RejectsFilesThatOthersCanRead(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "token")
 	for name, c := range map[string]struct {
 		text string
 		mode os.FileMode
 		want string
 	}{
-		"readable by all":       {first, 0o644, "chmod 600 " + path},
-		"readable by the group": {first, 0o640, "chmod 600 " + path},
+		"readable by all":       {operatorSecret, 0o644, "chmod 600 " + path},
+		"readable by the group": {operatorSecret, 0o640, "chmod 600 " + path},
 		"short":                 {"secret", 0o600, "at least 32"},
 		"empty":                 {"", 0o600, "at least 32"},
-		"two words":             {first + " " + first, 0o600, "one word"},
-		"a whole book":          {strings.Repeat(first, 100), 0o600, "1024 bytes"},
+		"two words":             {operatorSecret + " " + operatorSecret, 0o600, "one word"},
+		"a whole book":          {strings.Repeat(operatorSecret, 100), 0o600, "1024 bytes"},
 	} {
 		write(t, path, c.text, c.mode)
-		if _, err := New(path, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), first) {
+		if _, err := New(path, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), operatorSecret) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}
 }
 
-func TestWhoIsLetIn(t *testing.T) {
+func TestGate_Authenticate(t *testing.T) {
 	g := newGate(t)
-	if who, err := g.Enter(t.Context(), first); err != nil || who.Role != auth.Operator {
-		t.Errorf("the first operator: %+v, %v", who, err)
+	if identity, err := g.Enter(t.Context(), operatorSecret); err != nil || identity.Role != auth.Operator {
+		t.Errorf("the first operator: %+v, %v", identity, err)
 	}
-	record, secret := made(auth.Token{Role: auth.Tenant, Tenant: "acme"})
+	record, secret := newTestToken(auth.Token{Role: auth.Tenant, Tenant: "acme"})
 	ended, cancel := context.WithCancel(t.Context())
-	cancel() // nothing is waited for
+	cancel() // so that Authenticate does not wait
 	if _, err := g.Enter(ended, secret); !errors.Is(err, gang.ErrNotNow) {
 		t.Errorf("before the tokens are known: %v", err)
 	}
 	g.Set([]auth.Record{record})
-	if who, err := g.Enter(t.Context(), secret); err != nil || who != record.Token {
-		t.Errorf("a tenant: %+v, %v", who, err)
+	if identity, err := g.Enter(t.Context(), secret); err != nil || identity != record.Token {
+		t.Errorf("a tenant: %+v, %v", identity, err)
 	}
-	for secret, want := range map[string]error{"": auth.ErrMissing, first[1:]: auth.ErrUnknown, first + "0": auth.ErrUnknown, record.ID: auth.ErrUnknown} {
+	for secret, want := range map[string]error{"": auth.ErrMissing, operatorSecret[1:]: auth.ErrUnknown, operatorSecret + "0": auth.ErrUnknown, record.ID: auth.ErrUnknown} {
 		if _, err := g.Enter(t.Context(), secret); !errors.Is(err, want) {
 			t.Errorf("%q: %v, want %v", secret, err, want)
 		}
 	}
 }
 
-// A token can be used as soon as the leader has answered with it, though this agent
-// hears of it a little later.
-func TestATokenIsWaitedFor(t *testing.T) {
+// A token is usable as soon as the leader has returned it, even though this agent receives it slightly later.
+func TestGate_WaitsForANewToken(t *testing.T) {
 	g := newGate(t)
 	g.Set(nil)
-	record, secret := made(auth.Token{Role: auth.Operator})
+	record, secret := newTestToken(auth.Token{Role: auth.Operator})
 	entered := make(chan error, 1)
 	go func() {
 		_, err := g.Enter(t.Context(), secret)
@@ -109,100 +108,99 @@ func TestATokenIsWaitedFor(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Error("it waits still")
 	}
 }
 
-// Whoever tries secrets does not learn from the time of the answer which IDs there are.
-func TestAWrongTokenWaitsAsLongAsAnUnknownOne(t *testing.T) {
+// Response times must not reveal which token IDs exist.
+func TestGate_DelaysWrongAndUnknownTokensEqually(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate(t)
-		record, secret := made(auth.Token{Role: auth.Operator})
+		record, secret := newTestToken(auth.Token{Role: auth.Operator})
 		g.Set([]auth.Record{record})
 		wrong := secret[:len(secret)-1] + "v"
 		for name, secret := range map[string]string{"wrong": wrong, "unknown": strings.Replace(wrong, record.ID, "00000000", 1)} {
-			began := time.Now()
-			if _, err := g.Enter(t.Context(), secret); !errors.Is(err, auth.ErrUnknown) || time.Since(began) != newsTime {
-				t.Errorf("%s: %v after %s", name, err, time.Since(began))
+			started := time.Now()
+			if _, err := g.Enter(t.Context(), secret); !errors.Is(err, auth.ErrUnknown) || time.Since(started) != propagationTimeout {
+				t.Errorf("%s: %v after %s", name, err, time.Since(started))
 			}
 		}
 	})
 }
 
-func ended(t *testing.T, ctx context.Context) error {
+func awaitCause(t *testing.T, ctx context.Context) error {
 	t.Helper()
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("it goes on")
 		return nil
 	}
 }
 
-func TestWhatWasOpenedEndsWithItsToken(t *testing.T) {
+func TestGate_CancelsSessionsOfInvalidTokens(t *testing.T) {
 	g := newGate(t)
-	record, secret := made(auth.Token{Role: auth.Tenant, Tenant: "acme", Expires: gang.Millis(noon.Add(time.Second))})
+	record, secret := newTestToken(auth.Token{Role: auth.Tenant, Tenant: "acme", Expires: gang.Millis(noon.Add(time.Second))})
 	g.Set([]auth.Record{record})
-	who, err := g.Enter(t.Context(), secret)
+	identity, err := g.Enter(t.Context(), secret)
 	if err != nil {
 		t.Fatal(err)
 	}
-	revoked, _ := g.Stay(t.Context(), who)
-	g.sendAway()
+	revoked, _ := g.Stay(t.Context(), identity)
+	g.cancelInvalidSessions()
 	if revoked.Err() != nil {
 		t.Fatal("it ended while the token stands")
 	}
 	g.Set(nil)
-	if err := ended(t, revoked); !errors.Is(err, ErrRevoked) {
+	if err := awaitCause(t, revoked); !errors.Is(err, ErrRevoked) {
 		t.Errorf("after it was revoked: %v", err)
 	}
-	if late, _ := g.Stay(t.Context(), who); !errors.Is(ended(t, late), ErrRevoked) {
+	if late, _ := g.Stay(t.Context(), identity); !errors.Is(awaitCause(t, late), ErrRevoked) {
 		t.Error("it begins after it was revoked")
 	}
 
 	g.Set([]auth.Record{record})
-	expired, _ := g.Stay(t.Context(), who)
-	left, leave := g.Stay(t.Context(), who)
-	leave()
+	expired, _ := g.Stay(t.Context(), identity)
+	left, release := g.Stay(t.Context(), identity)
+	release()
 	g.now = func() time.Time { return noon.Add(time.Second) }
-	g.sendAway()
-	if err := ended(t, expired); !errors.Is(err, ErrRevoked) {
+	g.cancelInvalidSessions()
+	if err := awaitCause(t, expired); !errors.Is(err, ErrRevoked) {
 		t.Errorf("after it has expired: %v", err)
 	}
-	if errors.Is(ended(t, left), ErrRevoked) || len(g.stays) > 0 {
-		t.Errorf("%d stays are left", len(g.stays))
+	if errors.Is(awaitCause(t, left), ErrRevoked) || len(g.sessions) > 0 {
+		t.Errorf("%d stays are left", len(g.sessions))
 	}
 }
 
-// The first operator's token is changed by writing its file anew, on each agent; a
-// file that will not do changes nothing.
-func TestTheOperatorsFileIsReadAgain(t *testing.T) {
+// The bootstrap operator token is rotated by overwriting its file on each agent. An invalid file is ignored.
+func TestGate_ReloadsTheOperatorTokenFile(t *testing.T) {
 	g := newGate(t)
-	who, err := g.Enter(t.Context(), first)
+	identity, err := g.Enter(t.Context(), operatorSecret)
 	if err != nil {
 		t.Fatal(err)
 	}
-	session, _ := g.Stay(t.Context(), who)
+	sessionCtx, _ := g.Stay(t.Context(), identity)
 	write(t, g.path, "short", 0o600)
-	if fault := g.readOperator(); fault == "" {
+	if errText := g.readOperator(); errText == "" {
 		t.Error("a short token is taken")
 	}
-	g.sendAway()
-	if _, err := g.Enter(t.Context(), first); err != nil || session.Err() != nil {
+	g.cancelInvalidSessions()
+	if _, err := g.Enter(t.Context(), operatorSecret); err != nil || sessionCtx.Err() != nil {
 		t.Errorf("a spoiled file locks the operator out: %v", err)
 	}
 	next := strings.Repeat("b2", 32)
 	write(t, g.path, next, 0o600)
-	if fault := g.readOperator(); fault != "" {
-		t.Error(fault)
+	if errText := g.readOperator(); errText != "" {
+		t.Error(errText)
 	}
-	g.sendAway()
-	if _, err := g.Enter(t.Context(), next); err != nil || !errors.Is(ended(t, session), ErrRevoked) {
-		t.Errorf("the new token: %v; what was opened with the old one: %v", err, session.Err())
+	g.cancelInvalidSessions()
+	if _, err := g.Enter(t.Context(), next); err != nil || !errors.Is(awaitCause(t, sessionCtx), ErrRevoked) {
+		t.Errorf("the new token: %v; what was opened with the old one: %v", err, sessionCtx.Err())
 	}
-	if _, err := g.Enter(t.Context(), first); !errors.Is(err, auth.ErrUnknown) {
+	if _, err := g.Enter(t.Context(), operatorSecret); !errors.Is(err, auth.ErrUnknown) {
 		t.Errorf("the old token: %v", err)
 	}
 }

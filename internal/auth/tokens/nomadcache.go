@@ -20,7 +20,8 @@ import (
 // Limits of one agent's lookups in Nomad.
 const (
 	maxCached = 4096
-	// maxLookups run at once for tokens that were valid before, and as many for other secrets.
+	// maxLookups limits the concurrent lookups of previously valid tokens. Other secrets have a separate limit of the
+	// same size.
 	maxLookups = 8
 	// Other secrets are also limited in rate, because anyone can send them.
 	newSecretsPerSecond, newSecretsBurst = 20, 100
@@ -34,14 +35,14 @@ var (
 	errTooManySecrets   = fmt.Errorf("this agent verifies at most %d new Nomad tokens per second: %w", newSecretsPerSecond, gang.ErrOverloaded)
 )
 
-// Identify asks Nomad about a secret. Its error wraps auth.ErrUnknown if Nomad rejects it.
+// Identify looks up a secret in Nomad. Its error wraps auth.ErrUnknown if Nomad rejects the secret.
 type Identify func(ctx context.Context, secret string) (auth.NomadIdentity, error)
 
-// lookup is the outcome of a call to Identify that began at a time.
+// lookup is the result of a call to Identify, and the time at which the call started.
 type lookup struct {
-	who auth.NomadIdentity
-	err error
-	at  time.Time
+	identity auth.NomadIdentity
+	err      error
+	at       time.Time
 }
 
 // nomadCache caches and limits lookups. Valid tokens have their own cache and their own slots, so
@@ -51,7 +52,7 @@ type nomadCache struct {
 	log      hclog.Logger
 	now      func() time.Time
 
-	valid, failed        *lru.Cache[string, lookup] // by the secret's hash
+	valid, failed        *lru.Cache[string, lookup] // keyed by the secret's hash
 	validSlots, newSlots *semaphore.Weighted
 	newSecrets           *rate.Limiter
 	flights              singleflight.Group
@@ -75,13 +76,13 @@ func newLRU[V any]() *lru.Cache[string, V] {
 func (c *nomadCache) get(secret string, ttl time.Duration) (auth.NomadIdentity, error) {
 	hash := sha256.Sum256([]byte(secret))
 	key := string(hash[:])
-	who, err, _ := c.flights.Do(key, func() (any, error) {
+	identity, err, _ := c.flights.Do(key, func() (any, error) {
 		last, wasValid := c.valid.Get(key)
 		if wasValid && c.now().Sub(last.at) < ttl {
-			return last.who, nil
+			return last.identity, nil
 		}
 		if failure, found := c.failed.Get(key); found && c.now().Sub(failure.at) < failureTTL {
-			return failure.who, failure.err
+			return failure.identity, failure.err
 		}
 		switch {
 		case wasValid:
@@ -91,23 +92,23 @@ func (c *nomadCache) get(secret string, ttl time.Duration) (auth.NomadIdentity, 
 		}
 		return auth.NomadIdentity{}, errTooManySecrets
 	})
-	return who.(auth.NomadIdentity), err
+	return identity.(auth.NomadIdentity), err
 }
 
-func (c *nomadCache) refresh(key, secret string, slots *semaphore.Weighted) (who auth.NomadIdentity, err error) {
-	// Several requests share the lookup, so it does not end with any of them.
+func (c *nomadCache) refresh(key, secret string, slots *semaphore.Weighted) (identity auth.NomadIdentity, err error) {
+	// Several requests share the lookup, so it must not use the context of any one of them.
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	began := c.now()
+	started := c.now()
 	err = slots.Acquire(ctx, 1)
 	if err == nil {
 		defer slots.Release(1)
-		who, err = c.identify(ctx, secret)
+		identity, err = c.identify(ctx, secret)
 	}
 	switch {
 	case err == nil:
-		c.valid.Add(key, lookup{who: who, at: began})
-		return who, nil
+		c.valid.Add(key, lookup{identity: identity, at: started})
+		return identity, nil
 	case errors.Is(err, auth.ErrUnknown):
 		c.valid.Remove(key)
 	default:

@@ -10,24 +10,25 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 )
 
-// NomadGate accepts mapped Nomad ACL tokens as well as those of its Gate. It is only for HTTP.
+// NomadGate accepts mapped Nomad ACL tokens in addition to the tokens of its Gate. It is used only for HTTP.
 type NomadGate struct {
-	own   *Gate
+	gate  *Gate
 	login func() auth.NomadLogin
 	cache *nomadCache
-	// secrets, by token ID, let Stay verify a token again.
+	// secrets maps token IDs to secrets, so that WatchToken can verify a token again.
 	secrets *lru.Cache[string, string]
 }
 
-// WithNomad extends the gate. login returns the configuration in force, so a reload applies at once.
+// WithNomad returns a gate that also accepts Nomad tokens. login returns the current configuration, so that a reload
+// takes effect immediately.
 func (g *Gate) WithNomad(identify Identify, login func() auth.NomadLogin) *NomadGate {
-	return &NomadGate{own: g, login: login, cache: newNomadCache(identify, g.now, g.log), secrets: newLRU[string]()}
+	return &NomadGate{gate: g, login: login, cache: newNomadCache(identify, g.now, g.log), secrets: newLRU[string]()}
 }
 
-// Enter is like Gate.Enter. Its error may also wrap auth.ErrUnmapped or gang.ErrOverloaded, and wraps
+// Authenticate is like Gate.Authenticate. Its error may also wrap auth.ErrUnmapped or gang.ErrOverloaded, and wraps
 // gang.ErrNotNow while Nomad is unreachable.
 func (n *NomadGate) Enter(ctx context.Context, secret string) (auth.Token, error) {
-	token, err := n.own.Enter(ctx, secret)
+	token, err := n.gate.Enter(ctx, secret)
 	if !errors.Is(err, auth.ErrUnknown) || !auth.IsNomadSecret(secret) {
 		return token, err
 	}
@@ -43,28 +44,28 @@ func (n *NomadGate) verify(secret string) (auth.Token, error) {
 	if len(login.Mappings) == 0 {
 		return auth.Token{}, auth.ErrUnknown
 	}
-	who, err := n.cache.get(secret, login.CacheTTL)
+	identity, err := n.cache.get(secret, login.CacheTTL)
 	if err != nil {
 		return auth.Token{}, err
 	}
-	token, err := login.Token(who)
-	if token.Expired(n.own.now()) {
+	token, err := login.Token(identity)
+	if token.Expired(n.gate.now()) {
 		return auth.Token{}, auth.ErrUnknown
 	}
 	return token, err
 }
 
-// Stay is like Gate.Stay. For a Nomad token, the context also ends if the token's rights change or
-// cannot be verified.
-func (n *NomadGate) Stay(ctx context.Context, token auth.Token) (staying context.Context, leave func()) {
+// WatchToken is like Gate.WatchToken. For a Nomad token, the context also ends if the token's rights change or cannot
+// be verified.
+func (n *NomadGate) Stay(ctx context.Context, token auth.Token) (watched context.Context, release func()) {
 	if !token.FromNomad() {
-		return n.own.Stay(ctx, token)
+		return n.gate.Stay(ctx, token)
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	secret, known := n.secrets.Get(token.ID)
 	go func() {
 		defer end(ErrRevoked)
-		tick := time.NewTicker(lookEvery)
+		tick := time.NewTicker(pollInterval)
 		defer tick.Stop()
 		for known {
 			select {

@@ -19,11 +19,11 @@ func nomadSecret(n int) string { return fmt.Sprintf("00000000-0000-0000-0000-%01
 
 // fakeNomad knows one token, whose secret is nomadSecret(0).
 type fakeNomad struct {
-	mu      sync.Mutex
-	login   auth.NomadLogin
-	who     auth.NomadIdentity
-	err     error
-	lookups int
+	mu       sync.Mutex
+	login    auth.NomadLogin
+	identity auth.NomadIdentity
+	err      error
+	lookups  int
 }
 
 func (f *fakeNomad) change(do func(*fakeNomad)) {
@@ -34,23 +34,23 @@ func (f *fakeNomad) change(do func(*fakeNomad)) {
 
 func newNomadGate(t *testing.T) (*NomadGate, *fakeNomad) {
 	f := &fakeNomad{
-		who: auth.NomadIdentity{Accessor: "a1", Name: "sso\n-user", Policies: []string{"ml"}},
+		identity: auth.NomadIdentity{Accessor: "a1", Name: "sso\n-user", Policies: []string{"ml"}},
 		login: auth.NomadLogin{CacheTTL: loginTTL, Mappings: []auth.Mapping{
 			{NomadRole: "sre", Role: auth.Operator}, {NomadPolicy: "ml", Role: auth.Tenant, Tenant: "acme", Scope: auth.ScopeGangs},
 		}},
 	}
 	g := newGate(t)
 	g.now = time.Now
-	identify := func(_ context.Context, secret string) (who auth.NomadIdentity, err error) {
+	identify := func(_ context.Context, secret string) (identity auth.NomadIdentity, err error) {
 		f.change(func(f *fakeNomad) {
 			f.lookups = f.lookups + 1
-			who = f.who
+			identity = f.identity
 			err = f.err
 		})
 		if secret != nomadSecret(0) {
 			return auth.NomadIdentity{}, auth.ErrUnknown
 		}
-		return who, err
+		return identity, err
 	}
 	return g.WithNomad(identify, func() (login auth.NomadLogin) {
 		f.change(func(f *fakeNomad) { login = f.login })
@@ -66,10 +66,10 @@ func TestNomadGate_ChangesApplyWithinTheTTL(t *testing.T) {
 		role   auth.Role
 	}{
 		"revoked":          {func(f *fakeNomad) { f.err = auth.ErrUnknown }, loginTTL, auth.ErrUnknown, ""},
-		"expired":          {func(f *fakeNomad) { f.who.Expires = 1 }, loginTTL, auth.ErrUnknown, ""},
-		"policy removed":   {func(f *fakeNomad) { f.who.Policies = nil }, loginTTL, auth.ErrUnmapped, ""},
-		"management":       {func(f *fakeNomad) { f.who.Management = true }, loginTTL, auth.ErrUnmapped, ""},
-		"earlier mapping":  {func(f *fakeNomad) { f.who.Roles = []string{"sre"} }, loginTTL, nil, auth.Operator},
+		"expired":          {func(f *fakeNomad) { f.identity.Expires = 1 }, loginTTL, auth.ErrUnknown, ""},
+		"policy removed":   {func(f *fakeNomad) { f.identity.Policies = nil }, loginTTL, auth.ErrUnmapped, ""},
+		"management":       {func(f *fakeNomad) { f.identity.Management = true }, loginTTL, auth.ErrUnmapped, ""},
+		"earlier mapping":  {func(f *fakeNomad) { f.identity.Roles = []string{"sre"} }, loginTTL, nil, auth.Operator},
 		"Nomad is down":    {func(f *fakeNomad) { f.err = errors.New("connection refused") }, loginTTL, gang.ErrNotNow, ""},
 		"mappings removed": {func(f *fakeNomad) { f.login.Mappings = nil }, 0, auth.ErrUnknown, ""},
 	} {
@@ -80,12 +80,12 @@ func TestNomadGate_ChangesApplyWithinTheTTL(t *testing.T) {
 				if want := (auth.Token{ID: "nomad:a1", Name: "sso-user", Role: auth.Tenant, Tenant: "acme", Scope: auth.ScopeGangs}); err != nil || token != want {
 					t.Fatalf("got %+v, %v", token, err)
 				}
-				stream, leave := g.Stay(t.Context(), token)
-				defer leave()
+				stream, release := g.Stay(t.Context(), token)
+				defer release()
 				nomad.change(c.change)
-				began := time.Now()
+				started := time.Now()
 				<-stream.Done()
-				if took := time.Since(began); took < c.within || took > c.within+lookEvery {
+				if took := time.Since(started); took < c.within || took > c.within+pollInterval {
 					t.Errorf("the stream ended after %s, want %s", took, c.within)
 				}
 				if token, err := g.Enter(t.Context(), nomadSecret(0)); !errors.Is(err, c.err) || token.Role != c.role {
@@ -123,12 +123,12 @@ func TestNomadGate_WrongSecretsNeitherFloodNomadNorLockUsersOut(t *testing.T) {
 
 func TestNomadGate_OtherSecretsNeverReachNomad(t *testing.T) {
 	g, nomad := newNomadGate(t)
-	for secret, want := range map[string]error{first: nil, "": auth.ErrMissing, "anonymous": auth.ErrUnknown, "eyJhbGciOiJSUzI1NiJ9.e30.c2ln": auth.ErrUnknown} {
+	for secret, want := range map[string]error{operatorSecret: nil, "": auth.ErrMissing, "anonymous": auth.ErrUnknown, "eyJhbGciOiJSUzI1NiJ9.e30.c2ln": auth.ErrUnknown} {
 		if _, err := g.Enter(t.Context(), secret); !errors.Is(err, want) {
 			t.Errorf("%q: got %v, want %v", secret, err, want)
 		}
 	}
-	if _, err := g.own.Enter(t.Context(), nomadSecret(0)); !errors.Is(err, auth.ErrUnknown) {
+	if _, err := g.gate.Enter(t.Context(), nomadSecret(0)); !errors.Is(err, auth.ErrUnknown) {
 		t.Errorf("the link's gate: %v", err)
 	}
 	if nomad.lookups > 0 {

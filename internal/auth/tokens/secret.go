@@ -13,7 +13,7 @@ const (
 	maxSecretBytes = 1024
 )
 
-// ReadSecret reads a secret from a file that nobody but its owner may read.
+// ReadSecret reads a secret from a file, which must be readable only by its owner.
 func ReadSecret(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package tlstest makes certificates for tests.
+// Package tlstest issues certificates for tests.
 package tlstest
 
 import (
@@ -16,17 +16,17 @@ import (
 	"time"
 )
 
-// Authority is a CA of its own.
+// Authority is a self-signed test CA.
 type Authority struct {
 	t    testing.TB
 	dir  string
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
-	// File holds its certificate.
+	// File is the path of the CA's certificate.
 	File string
 }
 
-// New makes a CA.
+// New creates a CA.
 func New(t testing.TB) *Authority {
 	t.Helper()
 	a := &Authority{t: t, dir: t.TempDir()}
@@ -44,7 +44,7 @@ func New(t testing.TB) *Authority {
 	return a
 }
 
-// Issue writes a certificate for a name, which is for 127.0.0.1 too, and its key.
+// Issue writes a certificate that is valid for name and for 127.0.0.1, and its key. It returns their paths.
 func (a *Authority) Issue(name string) (cert, key string) {
 	a.t.Helper()
 	own := a.newKey()
