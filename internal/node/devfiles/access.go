@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// paramsFile has the parameters of the module nvidia, as lines of "Name: decimal".
+// paramsFile lists the parameters of the nvidia kernel module, as lines of "Name: decimal".
 const paramsFile = "/proc/driver/nvidia/params"
 
-// access describes a new device file.
+// access holds the owner and mode for a new device file.
 type access struct {
 	uid, gid int
 	mode     fs.FileMode
@@ -18,11 +18,11 @@ type access struct {
 	unmanaged bool
 }
 
-var everyone = access{mode: 0o666}
+var worldAccessible = access{mode: 0o666}
 
-// configuredAccess applies NVreg_DeviceFileMode and its relatives, as nvidia-modprobe does.
+// configuredAccess returns the access set by NVreg_DeviceFileMode and related parameters, as nvidia-modprobe does.
 func (h Host) configuredAccess() access {
-	a := everyone
+	a := worldAccessible
 	params, _ := os.ReadFile(h.path(paramsFile))
 	for line := range strings.Lines(string(params)) {
 		name, text, _ := strings.Cut(line, ":")

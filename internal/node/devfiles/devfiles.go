@@ -1,7 +1,7 @@
 // Package devfiles loads the NVIDIA driver's optional kernel modules, and creates their device files.
 //
-// The driver's libraries would have the setuid program nvidia-modprobe do that on first use, which
-// cannot work for a tenant's user or in a container. The NVIDIA Container Toolkit does it for the same reason.
+// The driver's libraries normally run the setuid program nvidia-modprobe for this on first use, which does not work
+// for a tenant's user or in a container. The NVIDIA Container Toolkit does the same setup for the same reason.
 package devfiles
 
 import (
@@ -28,7 +28,7 @@ const (
 	ControlMinor = 255
 )
 
-// UVM is the module of unified memory, without which CUDA cannot initialize.
+// UVM is the unified memory kernel module, without which CUDA cannot initialize.
 const UVM = "nvidia-uvm"
 
 const modprobeTimeout = time.Minute
@@ -52,7 +52,7 @@ func (h Host) Prepare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, modprobeTimeout)
 	defer cancel()
 	err := h.prepareUVM(ctx)
-	_ = h.prepareModeset(ctx) // only graphics need it, and a driver for computing may lack it
+	_ = h.prepareModeset(ctx) // only graphics programs need it, and a compute-only driver may lack it
 	return err
 }
 
@@ -65,8 +65,8 @@ func (h Host) prepareUVM(ctx context.Context) error {
 			return cmp.Or(loadErr, err)
 		}
 	}
-	// The driver's parameters do not apply to these.
-	return errors.Join(h.create("/dev/nvidia-uvm", major, 0, everyone), h.create("/dev/nvidia-uvm-tools", major, 1, everyone))
+	// The driver's access parameters do not apply to the UVM devices.
+	return errors.Join(h.create("/dev/nvidia-uvm", major, 0, worldAccessible), h.create("/dev/nvidia-uvm-tools", major, 1, worldAccessible))
 }
 
 func (h Host) prepareModeset(ctx context.Context) error {
@@ -79,7 +79,8 @@ func (h Host) prepareModeset(ctx context.Context) error {
 	return h.create("/dev/nvidia-modeset", NVIDIAMajor, ModesetMinor, h.configuredAccess())
 }
 
-// modprobe can return an error although it has loaded the module, because a keeper reaps all its children elsewhere.
+// modprobe loads a kernel module. It can return an error even if the module was loaded, because a keeper reaps all of
+// its child processes elsewhere.
 func (h Host) modprobe(ctx context.Context, module string) error {
 	configured, _ := os.ReadFile(h.path("/proc/sys/kernel/modprobe"))
 	program := cmp.Or(strings.TrimSpace(string(configured)), "/sbin/modprobe")
@@ -91,7 +92,7 @@ func (h Host) modprobe(ctx context.Context, module string) error {
 	return nil
 }
 
-// Major returns the number that the kernel gave to the devices of a module when that was loaded.
+// Major returns the major device number that the kernel assigned to a module when it was loaded.
 func (h Host) Major(module string) (uint32, error) {
 	devices, err := os.ReadFile(h.path("/proc/devices"))
 	if err != nil {
@@ -106,8 +107,8 @@ func (h Host) Major(module string) (uint32, error) {
 	return 0, fmt.Errorf("the kernel module %s is not loaded", module)
 }
 
-// create makes a character device. It keeps the permissions of one that exists, unless its number
-// is out of date. Other processes may be doing the same, so the file appears in one step.
+// create creates a character device file. An existing file keeps its permissions, unless its device number is out of
+// date. Other processes may be creating the same file, so it is renamed into place atomically.
 func (h Host) create(name string, major, minor uint32, a access) error {
 	path := h.path(name)
 	number := unix.Mkdev(major, minor)

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// booted is a host with the module nvidia. Its modprobe logs its arguments, and imitates the kernel.
+// booted is a script that sets up a host with the nvidia module loaded. Its modprobe logs its arguments, and imitates
+// the kernel.
 const booted = `mkdir -p dev proc/driver/nvidia proc/sys/kernel sys/module bin
 printf 'ModifyDeviceFiles: 1\nDeviceFileUID: 0\nDeviceFileGID: 44\nDeviceFileMode: 432\nRmMsg: ""\n' >proc/driver/nvidia/params
 printf '195 nvidia\n234 nvidia-caps-imex-channels\n' >proc/devices
@@ -40,7 +41,7 @@ func newHost(t *testing.T, script string) Host {
 	return h
 }
 
-// The numbers, modes and groups are those that nvidia-modprobe gives.
+// The expected device numbers, modes and groups are the ones that nvidia-modprobe uses.
 func TestPrepare(t *testing.T) {
 	const (
 		modeset = "nvidia-modeset=c3:fe,660,44"

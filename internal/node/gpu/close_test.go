@@ -19,7 +19,7 @@ func TestClose_KeepsNVMLLoadedUnderAHungCall(t *testing.T) {
 			},
 			ShutdownFunc: func() nvml.Return { return nvml.ERROR_IN_USE },
 		}}
-		if _, err := l.GPUs(); !errors.Is(err, errSilent) {
+		if _, err := l.GPUs(); !errors.Is(err, errProbeTimeout) {
 			t.Errorf("GPUs: %v", err)
 		}
 		if err := l.Close(); err != nil {

@@ -11,50 +11,47 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// GPU is what does not change about a GPU while its driver is loaded.
+// GPU holds the properties of a GPU that do not change while its driver is loaded.
 type GPU struct {
 	UUID string
-	// Index is NVML's: GPUs of a node in the order of their PCI addresses.
+	// Index is the NVML index, which orders a node's GPUs by PCI address.
 	Index int
 	// Minor is the N in /dev/nvidiaN.
 	Minor int
 	// Model is the product and its memory, such as "H100-80GB".
 	Model string
-	// Name is the product as NVML calls it, such as "NVIDIA H100 80GB HBM3".
+	// Name is NVML's product name, such as "NVIDIA H100 80GB HBM3".
 	Name      string
 	MemoryMiB uint64
-	// NUMANode is the node of the CPUs and memory next to the GPU, or -1 where
-	// the machine does not tell.
+	// NUMANode is the NUMA node of the CPUs and memory closest to the GPU, or -1 if it is unknown.
 	NUMANode int
-	// Island numbers, from 0, the sets of GPUs of a node that full-bandwidth
-	// NVLink joins, directly or through switches. A GPU without NVLink is an
-	// island by itself.
+	// Island identifies the set of the node's GPUs that are connected to this one by full-bandwidth NVLink, directly
+	// or through switches. Islands are numbered from 0. A GPU without NVLink forms its own island.
 	Island int
-	// NVLinks is how many should be up: where switches join the GPUs, as many as
-	// the best-linked one of the model has; else those that were up when the GPU
-	// was listed.
+	// NVLinks is the number of links that should be up. With NVSwitches, it is the highest count among the node's
+	// GPUs of this model. Otherwise it is the number that were up when the GPU was listed.
 	NVLinks int
-	// PCIBusID is as in /sys/bus/pci/devices, such as "0000:18:00.0".
+	// PCIBusID has the format of /sys/bus/pci/devices, such as "0000:18:00.0".
 	PCIBusID string
 	// CUDACapability is the compute capability, such as "9.0".
 	CUDACapability string
 }
 
-// memoryMiB rounds up, so that no memory that is held looks free.
+// memoryMiB converts bytes to MiB. It rounds up, so that used memory never appears free.
 func memoryMiB(bytes uint64) uint64 {
 	const mib = 1 << 20
 	return bytes/mib + min(bytes%mib, 1)
 }
 
-// reading is what one GPU says when the node's GPUs are listed.
+// reading is the result of querying one GPU while listing the node's GPUs.
 type reading struct {
 	gpu   GPU
 	links []farEnd
 	err   error
 }
 
-// GPUs lists the node's GPUs by index. A GPU that cannot be read, or hangs, is
-// left out and told of in the error, which then comes with the rest of the list.
+// GPUs lists the node's GPUs by index. A GPU that cannot be read, or hangs, is omitted and reported in the error. The
+// remaining GPUs are returned together with that error.
 func (l *Library) GPUs() ([]GPU, error) {
 	count, ret := l.api.DeviceGetCount()
 	if ret != nvml.SUCCESS {
@@ -65,13 +62,13 @@ func (l *Library) GPUs() ([]GPU, error) {
 		ends [][]farEnd
 		errs []error
 	)
-	readings := each(count, probeLimit, l.read)
+	readings := queryAll(count, probeTimeout, l.read)
 	for index := range count {
 		r, ok := readings[index]
 		switch {
 		case !ok:
 			l.abandoned.Store(true)
-			errs = append(errs, fmt.Errorf("reading GPU %d: %w", index, errSilent))
+			errs = append(errs, fmt.Errorf("reading GPU %d: %w", index, errProbeTimeout))
 		case r.err != nil:
 			errs = append(errs, r.err)
 		default:
@@ -80,10 +77,10 @@ func (l *Library) GPUs() ([]GPU, error) {
 		}
 	}
 	found := countLinks(gpus, ends)
-	found.complete(gpus)
+	found.addDownLinks(gpus)
 	for i, island := range islands(found) {
 		gpus[i].Island = island
-		gpus[i].NVLinks = found.of(i)
+		gpus[i].NVLinks = found.total(i)
 	}
 	return gpus, errors.Join(errs...)
 }
@@ -97,7 +94,7 @@ func (l *Library) read(index int) reading {
 	if err != nil {
 		return reading{err: fmt.Errorf("reading GPU %d through NVML: %w", index, err)}
 	}
-	l.keep(gpu.UUID, device)
+	l.cacheHandle(gpu.UUID, device)
 	return reading{gpu: gpu, links: l.farEnds(device)}
 }
 
@@ -136,22 +133,22 @@ func (l *Library) describe(device nvml.Device, index int) (GPU, error) {
 	return g, nil
 }
 
-// pciBusID turns NVML's address, whose domain has eight digits, into the
-// kernel's, whose domain has four unless it needs more.
+// pciBusID converts a PCI address from NVML's format, with an eight-digit domain, to the kernel's, whose domain has
+// four digits unless it needs more.
 func pciBusID(pci nvml.PciInfo) string {
-	id := strings.ToLower(text(pci.BusId[:]))
+	id := strings.ToLower(cString(pci.BusId[:]))
 	if domain, _, ok := strings.Cut(id, ":"); ok && len(domain) == 8 {
 		id = strings.TrimPrefix(id, "0000")
 	}
 	return id
 }
 
-// numaNode asks for the memory next to the GPU first: GetNumaNodeId is for
+// numaNode returns the GPU's NUMA node, or -1. It prefers the memory affinity, because GetNumaNodeId applies only to
 // machines where the GPU's own memory is a NUMA node.
 func (l *Library) numaNode(device nvml.Device) int {
-	const mostNodes = 1024
+	const maxNodes = 1024
 	if l.has("nvmlDeviceGetMemoryAffinity") {
-		words, ret := device.GetMemoryAffinity(mostNodes, nvml.AFFINITY_SCOPE_NODE)
+		words, ret := device.GetMemoryAffinity(maxNodes, nvml.AFFINITY_SCOPE_NODE)
 		if ret == nvml.SUCCESS {
 			for i, word := range words {
 				if word != 0 {
@@ -163,7 +160,7 @@ func (l *Library) numaNode(device nvml.Device) int {
 	return l.ownNUMANode(device)
 }
 
-// ownNUMANode is the NUMA node of the GPU's own memory, or -1 unless the kernel manages that.
+// ownNUMANode returns the NUMA node of the GPU's own memory, or -1 if the kernel does not manage that memory.
 func (l *Library) ownNUMANode(device nvml.Device) int {
 	if l.has("nvmlDeviceGetNumaNodeId") {
 		if node, ret := device.GetNumaNodeId(); ret == nvml.SUCCESS {

@@ -2,24 +2,23 @@ package gpu
 
 import "time"
 
-// each asks n GPUs side by side, and returns the answers that came within the
-// limit, by number. A call that NVML does not return from is left behind, and
-// holds up no other.
-func each[T any](n int, limit time.Duration, ask func(i int) T) map[int]T {
+// queryAll runs query for n GPUs concurrently, and returns the results that arrive within the timeout, keyed by i. A
+// call that hangs in NVML is abandoned, and does not delay the others.
+func queryAll[T any](n int, timeLimit time.Duration, query func(i int) T) map[int]T {
 	type answer struct {
 		i     int
 		value T
 	}
-	answers := make(chan answer, n)
+	results := make(chan answer, n)
 	for i := range n {
-		go func() { answers <- answer{i, ask(i)} }()
+		go func() { results <- answer{i, query(i)} }()
 	}
-	timeout := time.NewTimer(limit)
+	timeout := time.NewTimer(timeLimit)
 	defer timeout.Stop()
 	got := make(map[int]T, n)
 	for len(got) < n {
 		select {
-		case a := <-answers:
+		case a := <-results:
 			got[a.i] = a.value
 		case <-timeout.C:
 			return got

@@ -8,51 +8,48 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// eventTypes are those that say something about a GPU's health. Drivers are
-// asked for the ones that they support.
+// eventTypes are the NVML events that concern a GPU's health. Only the types that the driver supports are registered.
 const eventTypes = nvml.EventTypeXidCriticalError | nvml.EventTypeDoubleBitEccError | nvml.EventTypeDramRetirementEvent |
 	nvml.EventTypeDramRetirementFailure | nvml.EventTypeFatalPoisonError | nvml.EventTypeGpuUnavailableError |
 	nvml.EventTypeGpuRecoveryAction | nvml.EventMigConfigChange
 
-// ErrNoEvent is returned by a wait that ended without an event.
+// ErrNoEvent is returned by Events.Wait if it times out.
 var ErrNoEvent = errors.New("no event")
 
-// Event is what a GPU reported.
+// Event is an NVML event of a GPU.
 type Event struct {
-	// UUID is empty where NVML does not say which GPU it was.
+	// UUID is empty if NVML does not identify the GPU.
 	UUID string
-	// XID is the code of NVIDIA's error catalogue, or 0 for an event of another
-	// kind, which only says that the GPU should be looked at.
+	// XID is the code in NVIDIA's error catalog. It is 0 for other kinds of event, which only mean that the GPU
+	// should be probed.
 	XID uint64
 }
 
-// Events delivers what the GPUs report from the time of its making. One
-// goroutine may wait at a time.
+// Events delivers the GPU events that occur after its creation. Only one goroutine may call Wait at a time.
 type Events struct {
 	set     nvml.EventSet
 	uuids   map[nvml.Device]string
 	watched map[string]bool
-	// hung is set while a GPU has not returned from being registered. The set
-	// must then outlive the watch.
+	// hung is set if a GPU's registration call did not return. That call may still use the event set, so Close must
+	// not free it.
 	hung bool
 }
 
-// Events registers for the events of the GPUs. It fails where none of them can
-// be watched.
+// Events subscribes to the events of the GPUs. It fails only if none of them can be watched.
 func (l *Library) Events(gpus []GPU) (*Events, error) {
 	set, ret := l.api.EventSetCreate()
 	if ret != nvml.SUCCESS {
 		return nil, fmt.Errorf("creating an NVML event set: %w", ret)
 	}
 	e := &Events{set: set, uuids: map[nvml.Device]string{}, watched: map[string]bool{}}
-	registered := each(len(gpus), probeLimit, func(i int) registration { return l.register(set, gpus[i]) })
+	registered := queryAll(len(gpus), probeTimeout, func(i int) registration { return l.register(set, gpus[i]) })
 	var errs []error
 	for i, g := range gpus {
 		r, ok := registered[i]
 		switch {
 		case !ok:
 			e.hung = true
-			errs = append(errs, fmt.Errorf("registering for the events of GPU %d: %w", g.Index, errSilent))
+			errs = append(errs, fmt.Errorf("registering for the events of GPU %d: %w", g.Index, errProbeTimeout))
 		case r.err != nil:
 			errs = append(errs, r.err)
 		default:
@@ -82,7 +79,7 @@ func (l *Library) register(set nvml.EventSet, g GPU) registration {
 	}
 	supported, ret := device.GetSupportedEventTypes()
 	if ret != nvml.SUCCESS {
-		l.forget(g.UUID)
+		l.dropHandle(g.UUID)
 		return registration{err: fmt.Errorf("asking which events GPU %d reports: %w", g.Index, ret)}
 	}
 	if supported&nvml.EventTypeXidCriticalError == 0 {
@@ -94,11 +91,11 @@ func (l *Library) register(set nvml.EventSet, g GPU) registration {
 	return registration{device: device}
 }
 
-// Watched tells whether a GPU's events are delivered.
+// Watched reports whether a GPU's events are delivered.
 func (e *Events) Watched(uuid string) bool { return e.watched[uuid] }
 
-// Wait returns the next event. It fails with ErrNoEvent when there was none for
-// so long, and with another error when the set is broken and must be replaced.
+// Wait returns the next event. It returns ErrNoEvent on timeout. Any other error means that the event set is broken
+// and must be replaced.
 func (e *Events) Wait(timeout time.Duration) (Event, error) {
 	data, ret := e.set.Wait(uint32(timeout.Milliseconds()))
 	switch ret {
@@ -118,8 +115,8 @@ func (e *Events) Wait(timeout time.Duration) (Event, error) {
 	return event, nil
 }
 
-// uuidOf knows the GPU by its handle, for one that fell off the bus cannot be
-// asked any more.
+// uuidOf returns a device's UUID, or "". It first looks up the handle in a map, because a GPU that fell off the bus
+// can no longer be queried.
 func (e *Events) uuidOf(device nvml.Device) string {
 	if uuid, ok := e.uuids[device]; ok {
 		return uuid
@@ -134,7 +131,7 @@ func (e *Events) uuidOf(device nvml.Device) string {
 	return uuid
 }
 
-// Close ends the watch.
+// Close ends the subscription.
 func (e *Events) Close() error {
 	if e.hung {
 		return nil

@@ -2,22 +2,21 @@ package gpu
 
 import "github.com/NVIDIA/go-nvml/pkg/nvml"
 
-// Fabric is how a GPU stands with the NVSwitches, from Hopper on. Before, and
-// without switches, there is nothing to say.
+// Fabric is the state of a GPU's registration with the NVSwitch fabric. It applies only to Hopper and later GPUs that
+// have switches.
 type Fabric int
 
 const (
-	// FabricFine is also that of a GPU without a fabric.
+	// FabricHealthy also applies to a GPU without a fabric.
 	FabricFine Fabric = iota
-	// FabricWaiting is a GPU that the fabric manager has not registered: CUDA
-	// does not start on it (error 802).
+	// FabricWaiting means that the fabric manager has not registered the GPU, so CUDA does not start on it (error 802).
 	FabricWaiting
 	FabricRefused
 	FabricMisconfigured
 	FabricRouteBroken
 )
 
-// fabric asks through the newest function that the driver has.
+// fabric reads the fabric state through the newest function that the driver has.
 func (l *Library) fabric(device nvml.Device) Fabric {
 	switch {
 	case l.has("nvmlDeviceGetGpuFabricInfo_v4"):
@@ -36,9 +35,9 @@ func (l *Library) fabric(device nvml.Device) Fabric {
 	return FabricFine
 }
 
-// fabricOf judges by nvml.h's constants. Each kind of trouble has its bits in
-// the mask, where 0 says that the GPU does not tell. Less bandwidth is no fault
-// here: whoever runs the fabric may want it so, and lost links are counted.
+// fabricOf interprets the fabric info using nvml.h's constants. Each kind of problem has a bit field in the mask, in
+// which 0 means that the GPU does not report it. Degraded bandwidth is not a fault here: the fabric's operator may
+// intend it, and lost links are detected separately.
 func fabricOf(state uint8, status, mask uint32) Fabric {
 	bits := func(shift, width uint32) uint32 { return mask >> shift & width }
 	switch {

@@ -18,14 +18,13 @@ import (
 )
 
 const (
-	// faultChunkBytes bounds what is read from a fault file at a time, and so
-	// the length of a line.
+	// faultChunkBytes is the most that is read from a fault file at a time, and therefore the maximum line length.
 	faultChunkBytes = 1 << 20
-	// faultEventsMost bounds the events that wait for a slow waiter.
-	faultEventsMost = 4096
+	// maxFaultEvents limits the events that are buffered for a slow reader.
+	maxFaultEvents = 4096
 )
 
-// mockState is a simulated GPU's present state.
+// mockState is a simulated GPU's current state.
 type mockState struct {
 	lost      bool
 	action    RecoveryAction
@@ -36,7 +35,7 @@ type mockState struct {
 
 	hung         bool
 	throttle     uint64 // NVML's mask of clock reasons
-	memoryErrors uint64 // uncorrectable ones
+	memoryErrors uint64 // uncorrectable ECC errors
 
 	remappedRows              int
 	remapPending, remapFailed bool
@@ -57,24 +56,24 @@ func (s mockState) usedBytes() uint64 {
 type mockEvent struct {
 	gpu  int
 	kind uint64 // NVML's event type
-	xid  uint64 // of an XID event
+	xid  uint64 // set only for an XID event
 }
 
-// faults follows a fault file. The state is that of the file's lines, one after
-// another; so every process that reads the file sees the same.
+// faults tails a fault file. Its state results from applying the file's lines in order, so every process that reads
+// the file sees the same state.
 type faults struct {
 	path string
 	log  hclog.Logger
 
 	mu     sync.Mutex
 	states []mockState
-	// file and offset say how far which file was read.
+	// file identifies the file being read, and offset is the position in it.
 	file   fs.FileInfo
 	offset int64
 	line   int
-	// failing is the last error of reading, so that each is logged once.
-	failing string
-	// events are the last ones; dropped is how many came before them.
+	// lastError is the last read error, kept so that each error is logged once.
+	lastError string
+	// events holds the most recent events. dropped counts the earlier events that were discarded.
 	events  []mockEvent
 	dropped int
 }
@@ -87,7 +86,7 @@ func newFaults(path string, gpus int, log hclog.Logger) *faults {
 	return f
 }
 
-// state is a copy of a GPU's present state.
+// state returns a copy of a GPU's current state.
 func (f *faults) state(gpu int) mockState {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -97,7 +96,7 @@ func (f *faults) state(gpu int) mockState {
 	return s
 }
 
-// end is the cursor behind all events so far.
+// end returns the cursor position after the last event so far.
 func (f *faults) end() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -105,7 +104,7 @@ func (f *faults) end() int {
 	return f.dropped + len(f.events)
 }
 
-// next takes the event at the cursor.
+// next returns the event at the cursor, if any, and advances the cursor.
 func (f *faults) next(cursor *int) (mockEvent, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -122,7 +121,7 @@ func (f *faults) next(cursor *int) (mockEvent, bool) {
 	return e, true
 }
 
-// refresh takes what was appended to the file.
+// refresh applies the lines that were appended to the file.
 func (f *faults) refresh() {
 	if f.path == "" {
 		return
@@ -130,9 +129,9 @@ func (f *faults) refresh() {
 	err := f.read()
 	switch {
 	case err == nil:
-		f.failing = ""
-	case err.Error() != f.failing:
-		f.failing = err.Error()
+		f.lastError = ""
+	case err.Error() != f.lastError:
+		f.lastError = err.Error()
 		f.log.Error("failed to read the fault file", "error", err)
 	}
 }
@@ -141,7 +140,7 @@ func (f *faults) read() error {
 	info, err := os.Stat(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if f.file != nil {
-			f.forget()
+			f.reset()
 		}
 		return nil
 	}
@@ -149,7 +148,7 @@ func (f *faults) read() error {
 		return fmt.Errorf("checking the fault file: %w", err)
 	}
 	if f.file != nil && (!os.SameFile(f.file, info) || info.Size() < f.offset) {
-		f.forget()
+		f.reset()
 	}
 	f.file = info
 	if info.Size() == f.offset {
@@ -179,16 +178,15 @@ func (f *faults) read() error {
 	return nil
 }
 
-// forget goes back to the state before any fault.
-func (f *faults) forget() {
+// reset discards all faults and the read position.
+func (f *faults) reset() {
 	f.states = make([]mockState, len(f.states))
 	f.file = nil
 	f.offset = 0
 	f.line = 0
 }
 
-// faultForms are the lines that a fault file can have. Words in capitals stand
-// for a value.
+// faultForms lists the valid line formats of a fault file. Uppercase words are placeholders for values.
 var faultForms = []struct {
 	form  string
 	apply func(f *faults, v faultValues)
@@ -216,29 +214,29 @@ var faultForms = []struct {
 	{"throttle REASON gpu INDEX", func(f *faults, v faultValues) { f.states[v.gpu].throttle = v.throttle }},
 	{"ecc gpu INDEX", func(f *faults, v faultValues) {
 		f.states[v.gpu].memoryErrors++
-		f.tell(mockEvent{gpu: v.gpu, kind: nvml.EventTypeDoubleBitEccError})
+		f.emit(mockEvent{gpu: v.gpu, kind: nvml.EventTypeDoubleBitEccError})
 	}},
 	{"remap pending gpu INDEX", func(f *faults, v faultValues) {
 		f.states[v.gpu].remappedRows++
 		f.states[v.gpu].remapPending = true
-		f.tell(mockEvent{gpu: v.gpu, kind: nvml.EventTypeDramRetirementEvent})
+		f.emit(mockEvent{gpu: v.gpu, kind: nvml.EventTypeDramRetirementEvent})
 	}},
 	{"remap failed gpu INDEX", func(f *faults, v faultValues) {
 		f.states[v.gpu].remapFailed = true
-		f.tell(mockEvent{gpu: v.gpu, kind: nvml.EventTypeDramRetirementFailure})
+		f.emit(mockEvent{gpu: v.gpu, kind: nvml.EventTypeDramRetirementFailure})
 	}},
 	{"nvlink down gpu INDEX", func(f *faults, v faultValues) { f.states[v.gpu].linksDown++ }},
 	{"nvlink flap gpu INDEX", func(f *faults, v faultValues) { f.states[v.gpu].linkRecoveries++ }},
 	{"fabric down gpu INDEX", func(f *faults, v faultValues) { f.states[v.gpu].fabricDown = true }},
 	{"mig gpu INDEX", func(f *faults, v faultValues) {
 		f.states[v.gpu].mig = true
-		f.tell(mockEvent{gpu: v.gpu, kind: nvml.EventMigConfigChange})
+		f.emit(mockEvent{gpu: v.gpu, kind: nvml.EventMigConfigChange})
 	}},
 	{"hang gpu INDEX", func(f *faults, v faultValues) { f.states[v.gpu].hung = true }},
 }
 
-// throttleBits are the reasons that a fault file can name, as the hardware
-// reports them: the general one comes with each special one.
+// throttleBits maps the throttle reasons of a fault file to NVML's bits. As on real hardware, each specific reason
+// also sets the general slowdown bit.
 var throttleBits = map[string]uint64{
 	"none":        0,
 	"hardware":    nvml.ClocksThrottleReasonHwSlowdown,
@@ -246,7 +244,7 @@ var throttleBits = map[string]uint64{
 	"power_brake": nvml.ClocksThrottleReasonHwSlowdown | nvml.ClocksThrottleReasonHwPowerBrakeSlowdown,
 }
 
-// effectOf is what an XID leaves behind in the GPU.
+// effectOf returns the lasting change that an XID makes to a GPU's state.
 func effectOf(xid uint64) func(*mockState) {
 	return func(s *mockState) {
 		switch ClassOf(xid) {
@@ -262,25 +260,25 @@ func effectOf(xid uint64) func(*mockState) {
 
 func (f *faults) xid(gpu int, xid uint64, effect func(*mockState)) {
 	effect(&f.states[gpu])
-	f.tell(mockEvent{gpu: gpu, kind: nvml.EventTypeXidCriticalError, xid: xid})
+	f.emit(mockEvent{gpu: gpu, kind: nvml.EventTypeXidCriticalError, xid: xid})
 }
 
-func (f *faults) tell(e mockEvent) {
+func (f *faults) emit(e mockEvent) {
 	f.events = append(f.events, e)
-	if extra := len(f.events) - faultEventsMost; extra > 0 {
+	if extra := len(f.events) - maxFaultEvents; extra > 0 {
 		f.events = slices.Delete(f.events, 0, extra)
 		f.dropped += extra
 	}
 }
 
-// recover leaves who uses the GPU as it is, and the rows that were replaced.
+// recover clears a GPU's faults. It keeps the GPU's processes, held memory and remapped row count.
 func (f *faults) recover(gpu int) {
 	f.xid(gpu, xidRecoveryAction, func(s *mockState) {
 		*s = mockState{processes: s.processes, heldMiB: s.heldMiB, remappedRows: s.remappedRows}
 	})
 }
 
-// faultValues are the values in a line.
+// faultValues holds the values parsed from one line.
 type faultValues struct {
 	code      uint64
 	gpu, pid  int

@@ -14,14 +14,14 @@ const (
 	// has changed, and at least every listInterval.
 	scanInterval = 2 * time.Second
 	listInterval = 30 * time.Second
-	// kernelListInterval replaces both where the kernel manages the memory, whose use then says
-	// nothing about processes. A listing costs four calls, so the rate of calls is the same.
+	// kernelListInterval replaces both intervals if the kernel manages the GPU's memory, because memory use then says
+	// nothing about processes. A listing costs four calls, so the call rate is the same.
 	kernelListInterval = 4 * scanInterval
-	// maxNamed is how many processes a description names.
+	// maxNamed is the maximum number of processes named in a ForeignUse.Reason.
 	maxNamed = 4
 )
 
-// Origin says who started a process.
+// Origin classifies a process by who started it.
 type Origin int
 
 const (
@@ -29,15 +29,15 @@ const (
 	OriginUnknown Origin = iota
 	// OriginNomad is a lane, or a Nomad task that has reserved the GPU.
 	OriginNomad
-	// OriginForeign is neither.
+	// OriginForeign is a process that is known to be neither a lane nor such a task.
 	OriginForeign
 )
 
 // Inspector returns the origin and the name, if known, of a process on a GPU.
 type Inspector func(pid int, uuid string) (origin Origin, name string)
 
-// ForeignUse is the use of a GPU by anything that is not known to be a lane or a Nomad task.
-// It is no fault, so it does not affect the GPU's health.
+// ForeignUse is the use of a GPU by anything that is not known to be a lane or a Nomad task. It is not a fault, so it
+// does not affect the GPU's health.
 type ForeignUse struct {
 	// Reason names the processes, their memory and the remedy. It is empty if there is no such use.
 	Reason string
@@ -69,8 +69,8 @@ func (m *Monitor) watchForeignUse(ctx context.Context, s *foreignScanner) {
 	}
 }
 
-// foreignScanner follows the foreign use of one GPU. It reports a holder once two consecutive
-// scans have found it, because a process that is exiting can no longer be identified.
+// foreignScanner tracks the foreign use of one GPU. It reports a holder only after two consecutive scans have found
+// it, because a process that is exiting can no longer be identified.
 type foreignScanner struct {
 	library *Library
 	inspect Inspector
@@ -78,9 +78,9 @@ type foreignScanner struct {
 
 	use       ForeignUse
 	described time.Time
-	// suspects are the holders of the last listing, and reported those that use describes.
+	// suspects are the possibly foreign holders in the last listing. reported are the holders that the use field describes.
 	suspects, reported []suspect
-	// own are the PIDs of the last listing with OriginNomad.
+	// own holds the PIDs with OriginNomad in the last listing.
 	own     []int
 	usedMiB uint64
 	listed  time.Time
@@ -97,13 +97,13 @@ type suspect struct {
 
 func (s suspect) same(other suspect) bool { return s.PID == other.PID && s.origin == other.origin }
 
-// scan returns the current use. That of a GPU that does not respond is unchanged.
+// scan returns the GPU's current foreign use. If the GPU does not respond, it returns the previous result.
 func (s *foreignScanner) scan(now time.Time) ForeignUse {
 	settled := slices.EqualFunc(s.suspects, s.reported, suspect.same)
 	if settled && s.kernelManaged && now.Sub(s.listed) < kernelListInterval {
 		return s.use
 	}
-	h, usage, err := s.library.reach(s.gpu.UUID)
+	h, usage, err := s.library.findResponsive(s.gpu.UUID)
 	if err != nil {
 		return s.use
 	}
@@ -122,7 +122,7 @@ func (s *foreignScanner) scan(now time.Time) ForeignUse {
 	confirmed := slices.DeleteFunc(slices.Clone(s.suspects), func(found suspect) bool {
 		return !slices.ContainsFunc(previous, func(p suspect) bool { return p.PID == found.PID })
 	})
-	// Each change is sent to the leader, so the memory figures are refreshed only now and then.
+	// Each change is sent to the leader, so the memory figures are refreshed only every listInterval.
 	if !slices.EqualFunc(confirmed, s.reported, suspect.same) || now.Sub(s.described) >= listInterval {
 		s.use = describeUse(s.gpu, confirmed)
 		s.reported = confirmed
@@ -158,7 +158,7 @@ func describeUse(g GPU, holders []suspect) ForeignUse {
 	}
 	if holders[0].PID == 0 {
 		return ForeignUse{Reason: fmt.Sprintf("%d MiB are in use, but NVML reports no process: find it with `fuser -v /dev/nvidia%d` and stop it, or %s.",
-			holders[0].MemoryMiB, g.Minor, reset(g))}
+			holders[0].MemoryMiB, g.Minor, resetInstructions(g))}
 	}
 	if !slices.ContainsFunc(holders, func(h suspect) bool { return !h.GraphicsOnly }) {
 		return describeDesktop(holders)
@@ -170,7 +170,7 @@ func describeUse(g GPU, holders []suspect) ForeignUse {
 	}
 }
 
-// describeDesktop is for graphics programs, which may stay if they need less memory.
+// describeDesktop describes use by graphics programs only, which may keep running if they use less memory.
 func describeDesktop(holders []suspect) ForeignUse {
 	largestFirst := slices.SortedStableFunc(slices.Values(holders), func(a, b suspect) int { return cmp.Compare(b.MemoryMiB, a.MemoryMiB) })
 	return ForeignUse{

@@ -7,8 +7,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Of the lines of a fault file each is taken, or refused with what is wrong; and what they did
-// can be ended.
+// Each line of a fault file is either applied or rejected with an error, and every resulting fault can be recovered.
 func FuzzFaults(f *testing.F) {
 	values := strings.NewReplacer("CODE", "79", "INDEX", "1", "PID", "7", "MEMORY", "1000MiB", "ACTION", "reset", "REASON", "heat")
 	all := "# a comment\n"
@@ -24,7 +23,7 @@ func FuzzFaults(f *testing.F) {
 				t.Errorf("%q is refused without a word", line)
 			}
 		}
-		if len(faulty.events) > faultEventsMost {
+		if len(faulty.events) > maxFaultEvents {
 			t.Errorf("%d events wait", len(faulty.events))
 		}
 		if err := faulty.apply("recover all"); err != nil {

@@ -8,14 +8,14 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// handles keeps NVML's handle of each GPU. According to nvml.h, a lookup by UUID fails if any
-// GPU of the node is lost, whereas a call on a handle fails only for its own GPU.
+// handles caches the NVML handle of each GPU. According to nvml.h, a lookup by UUID fails if any GPU of the node is
+// lost, whereas a call on a handle fails only for its own GPU.
 type handles struct {
 	mu     sync.Mutex
 	byUUID map[string]*handle
 }
 
-// handle is a GPU's handle, with the answers that save calls.
+// handle is a GPU's NVML handle, with cached results that save calls.
 type handle struct {
 	device nvml.Device
 	// isNUMANode reports whether the kernel manages the GPU's memory, as on Grace systems.
@@ -25,8 +25,8 @@ type handle struct {
 	links linkCount
 }
 
-// keep returns the handle of a GPU, which is device unless one is kept already.
-func (l *Library) keep(uuid string, device nvml.Device) *handle {
+// cacheHandle returns the cached handle of a GPU. If there is none, it caches and returns one for device.
+func (l *Library) cacheHandle(uuid string, device nvml.Device) *handle {
 	l.handles.mu.Lock()
 	defer l.handles.mu.Unlock()
 	if h := l.handles.byUUID[uuid]; h != nil {
@@ -40,14 +40,14 @@ func (l *Library) keep(uuid string, device nvml.Device) *handle {
 	return h
 }
 
-// forget drops a handle after a call has failed: a GPU that was lost comes back with a new one.
-func (l *Library) forget(uuid string) {
+// dropHandle removes a handle from the cache after a failed call, because a lost GPU gets a new handle when it returns.
+func (l *Library) dropHandle(uuid string) {
 	l.handles.mu.Lock()
 	defer l.handles.mu.Unlock()
 	delete(l.handles.byUUID, uuid)
 }
 
-// find returns the kept handle of a GPU, or looks it up.
+// find returns the cached handle of a GPU, or looks it up.
 func (l *Library) find(uuid string) (*handle, error) {
 	l.handles.mu.Lock()
 	h := l.handles.byUUID[uuid]
@@ -62,10 +62,11 @@ func (l *Library) find(uuid string) (*handle, error) {
 			return nil, fmt.Errorf("asking NVML for GPU %s: %w", uuid, ret)
 		}
 	}
-	return l.keep(uuid, device), nil
+	return l.cacheHandle(uuid, device), nil
 }
 
-// findByIndex finds a GPU while another one is lost. It returns nil if there is none.
+// findByIndex searches all indexes for the GPU, which works even while another GPU is lost. It returns nil if the GPU
+// is not found.
 func (l *Library) findByIndex(uuid string) nvml.Device {
 	count, ret := l.api.DeviceGetCount()
 	if ret != nvml.SUCCESS {
@@ -90,36 +91,36 @@ func (l *Library) handle(uuid string) (nvml.Device, error) {
 	return h.device, nil
 }
 
-// reach finds a GPU and reads its memory. Unlike the identity, that comes from the driver each
-// time, so it shows whether the GPU responds.
-func (l *Library) reach(uuid string) (*handle, Usage, error) {
+// findResponsive finds a GPU and reads its memory usage. Unlike the GPU's identity, memory usage comes from the
+// driver on every call, so it shows whether the GPU responds.
+func (l *Library) findResponsive(uuid string) (*handle, Usage, error) {
 	h, err := l.find(uuid)
 	if err != nil {
 		return nil, Usage{}, err
 	}
 	usage, err := l.memory(h.device)
 	if err != nil {
-		l.forget(uuid)
+		l.dropHandle(uuid)
 		return nil, Usage{}, fmt.Errorf("reading the memory of GPU %s: %w", uuid, err)
 	}
 	return h, usage, nil
 }
 
-// linkSweep is how often a count includes the link numbers that have never answered.
+// linkSweep is how often a count also queries the link numbers that have never responded.
 const linkSweep = time.Minute
 
 // linkCount is the last count of a GPU's NVLinks. Each link costs a call, for which the kernel
 // module may lock all GPUs.
 type linkCount struct {
-	// active is Unread if no link answered.
+	// active is the number of links that are up, or Unknown if no link responded.
 	active int
-	// present has a bit for each link that has ever answered.
+	// present has a bit set for each link that has ever responded.
 	present uint64
-	// swept is zero before the first count.
+	// swept is when all link numbers were last queried. It is zero before the first count.
 	swept time.Time
 }
 
-// countActiveLinks asks for the state of the GPU's NVLinks.
+// countActiveLinks queries the GPU's NVLinks, and returns and caches the number that are up.
 func (h *handle) countActiveLinks() int {
 	c := h.lastLinkCount()
 	sweep := time.Since(c.swept) >= linkSweep
@@ -147,7 +148,7 @@ func (h *handle) countActiveLinks() int {
 	return c.active
 }
 
-// activeLinks is the count of the last probe, if there was one.
+// activeLinks returns the link count of the last probe, or counts the links if there was no probe.
 func (h *handle) activeLinks() int {
 	if c := h.lastLinkCount(); !c.swept.IsZero() {
 		return c.active

@@ -9,23 +9,21 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// Policy says how often GPUs are probed, and what it takes to trust one again.
+// Policy configures how often GPUs are probed, and when an unhealthy GPU returns to service.
 type Policy struct {
-	// Poll is the interval for a GPU whose events are watched, and PollBlind
-	// for one whose events are not.
+	// Poll is the probe interval for a GPU whose events are watched. PollUnwatched is the interval for any other GPU.
 	Poll, PollBlind time.Duration
-	// Retry is the wait after a fault before the first probe. It doubles with
-	// each probe that fails, up to RetryMax, and with each fault within
-	// Forgive of the one before.
+	// Retry is the delay between a fault and the first probe. It doubles, up to RetryMax, with each failed probe, and
+	// with each fault that follows the previous one within RepeatWindow.
 	Retry, RetryMax time.Duration
 	Forgive         time.Duration
-	// BlindProbes is how many probes in a row must succeed where the driver
-	// cannot say whether the GPU still needs a reset: that it answers is then
-	// little evidence. Where the driver can say, one is enough.
+	// ProbesWithoutAction is the number of consecutive successful probes required if the driver cannot report a
+	// recovery action. A response alone is weak evidence that the GPU needs no reset. If the driver reports the
+	// action, one probe is enough.
 	BlindProbes int
 }
 
-// DefaultPolicy is what the device plugin uses.
+// DefaultPolicy returns the policy that the device plugin uses.
 func DefaultPolicy() Policy {
 	return Policy{
 		Poll:        10 * time.Second,
@@ -37,34 +35,33 @@ func DefaultPolicy() Policy {
 	}
 }
 
-// Status is a GPU with the verdict on it.
+// Status is a GPU and its health.
 type Status struct {
 	GPU     GPU
 	Healthy bool
 	// Reason is a sentence for the operator: what happened, and what to do. It
 	// is empty for a healthy GPU.
 	Reason string
-	// Failed says that what runs on the GPU cannot go on, or not be trusted; else an
-	// unhealthy one is only to take nothing new.
+	// Failed means that work running on the GPU cannot continue, or cannot be trusted. An unhealthy GPU that has not
+	// failed only stops accepting new work.
 	Failed bool
-	// Unresponsive says that the last probe timed out. The GPU may still compute.
+	// Unresponsive means that the last probe timed out. The GPU may still be computing.
 	Unresponsive bool
 	// Foreign is set by a Monitor that has an Inspector.
 	Foreign ForeignUse
 }
 
-// Record is an XID that was taken note of.
+// Record describes an XID error of one GPU.
 type Record struct {
 	At    time.Time
 	UUID  string
 	XID   uint64
 	Class Class
-	// Cause is, for a secondary XID, the one that it came with; 0 where none
-	// was seen.
+	// Cause is the XID that preceded a secondary XID, or 0 if none was seen.
 	Cause uint64
 }
 
-// scope is which GPUs a fault makes unusable.
+// scope is the set of GPUs that a fault makes unusable.
 type scope int
 
 const (
@@ -73,85 +70,82 @@ const (
 	scopeNode
 )
 
-// fault is why a GPU is bad by its own doing.
+// fault is a problem that originates in a GPU. Its scope may extend to other GPUs.
 type fault struct {
 	scope scope
-	// own tells it of the GPU itself, peers of the others in the scope.
-	own, peers string
-	// probed is set where a probe found it, and the next may know better.
-	probed bool
-	// works: what runs on the GPU may go on.
-	works bool
+	// ownReason is the Status.Reason for the faulty GPU, and peerReason is the one for the other GPUs in the scope.
+	ownReason, peerReason string
+	// fromProbe is set if a probe found the fault, so that a later probe may replace it.
+	fromProbe bool
+	// nonFatal means that work running on the GPU may continue.
+	nonFatal bool
 }
 
-// condition is what is known of one GPU.
-type condition struct {
+// gpuState holds the health and probe schedule of one GPU.
+type gpuState struct {
 	gpu     GPU
 	fault   *fault
 	watched bool
-	// faultedAt is when the last fault came, and repeats how many came before
-	// it that are not forgiven.
-	faultedAt time.Time
-	repeats   int
-	retry     time.Duration
-	clean     int
-	nextProbe time.Time
-	// newsAt is when an event last told of the GPU: probes asked before it say
-	// nothing about it.
-	newsAt time.Time
-	// actionChanged is set until the driver's recovery action was read.
+	// faultedAt is the time of the last fault. repeats counts the earlier faults in the same series, each within
+	// Policy.RepeatWindow of the next.
+	faultedAt   time.Time
+	repeats     int
+	retry       time.Duration
+	cleanProbes int
+	nextProbe   time.Time
+	// lastEventAt is the time of the GPU's last event. The results of probes that started earlier are stale.
+	lastEventAt time.Time
+	// actionChanged is set from an XID 154 until a probe has read the driver's recovery action.
 	actionChanged bool
 	// listedLinks is how many NVLinks were up when this GPU last caused a new listing.
 	listedLinks int
 	// unresponsive is set while the last probe has timed out.
 	unresponsive bool
-	// condemned says that a bad GPU cannot be mended by a reset.
-	condemned bool
-	// explained is set until the next probe after an XID that told of an error
-	// of the memory which leaves the GPU usable: its count is then no news.
-	explained bool
-	// memoryErrors and linkRecoveries are the counts of the last probe: those of
-	// before the first one are old news.
+	// needsReplacement means that a reset cannot repair the GPU.
+	needsReplacement bool
+	// eccExpected is set from an XID for a harmless memory error until the next probe. That probe ignores an increase
+	// in the ECC error count.
+	eccExpected bool
+	// memoryErrors and linkRecoveries are the counter values from the last probe. Errors counted before the first
+	// probe are ignored.
 	memoryErrors, linkRecoveries int64
-	last                         Record
+	lastXID                      Record
 }
 
-// Health decides which GPUs of a node are usable. It is a state machine without
-// I/O or clock: its owner feeds it XIDs, probes and the time, probes what is
-// due, and reads the verdicts. Not for concurrent use.
+// Health decides which GPUs of a node are usable. It is a state machine without I/O or a clock. Its owner passes in
+// XIDs, probe results and the time, probes the GPUs that are due, and reads the statuses. It is not safe for
+// concurrent use.
 //
-// What a fault does to other GPUs is not stored but derived from the fault, so
-// that they are usable again as soon as the one that caused it is. A GPU whose
-// neighbour is bad by itself, without an error of the link between them, stays
-// usable.
+// A fault is stored only on the GPU that caused it. Its effect on other GPUs is derived, so they are usable again as
+// soon as that GPU recovers. A GPU stays usable if its neighbor has a fault that does not involve the link between
+// them.
 type Health struct {
-	policy     Policy
-	conditions []*condition
+	policy Policy
+	states []*gpuState
 }
 
-// NewHealth starts with every GPU healthy, unwatched and due for a probe.
+// NewHealth returns a Health in which every GPU is healthy, unwatched and due for a probe.
 func NewHealth(gpus []GPU, policy Policy) *Health {
 	h := &Health{policy: policy}
 	for _, g := range gpus {
-		h.conditions = append(h.conditions, &condition{gpu: g, memoryErrors: Unread, linkRecoveries: Unread})
+		h.states = append(h.states, &gpuState{gpu: g, memoryErrors: Unread, linkRecoveries: Unread})
 	}
-	slices.SortFunc(h.conditions, func(a, b *condition) int { return cmp.Compare(a.gpu.Index, b.gpu.Index) })
+	slices.SortFunc(h.states, func(a, b *gpuState) int { return cmp.Compare(a.gpu.Index, b.gpu.Index) })
 	return h
 }
 
-// XID takes an error that a GPU reported, and returns what was noted. An error
-// of an unknown or unnamed GPU counts for all of them: to stop placing for the
-// few seconds until a probe has spoken for the good ones is cheaper than to
-// start a gang on a broken GPU.
+// RecordXID applies an XID error, and returns a record for each affected GPU. If uuid is empty or unknown, the error
+// applies to all GPUs. Pausing placement for the few seconds until probes clear the healthy GPUs is cheaper than
+// starting a gang on a broken one.
 func (h *Health) XID(now time.Time, uuid string, xid uint64) []Record {
 	var records []Record
-	for _, c := range h.named(uuid) {
-		c.newsAt = now
+	for _, c := range h.lookupOrAll(uuid) {
+		c.lastEventAt = now
 		r := Record{At: now, UUID: c.gpu.UUID, XID: xid, Class: ClassOf(xid)}
-		if r.Class == ClassSecondary && now.Sub(c.last.At) <= secondaryWindow {
-			r.Cause = c.last.XID
+		if r.Class == ClassSecondary && now.Sub(c.lastXID.At) <= secondaryWindow {
+			r.Cause = c.lastXID.XID
 		} else {
-			c.last = r
+			c.lastXID = r
 		}
 		records = append(records, r)
 		h.apply(now, c, r)
@@ -159,15 +153,15 @@ func (h *Health) XID(now time.Time, uuid string, xid uint64) []Record {
 	return records
 }
 
-// secondaryWindow is how long after an error a secondary one belongs to it.
+// secondaryWindow is how long after an error a secondary XID is attributed to it.
 const secondaryWindow = 10 * time.Second
 
-func (h *Health) apply(now time.Time, c *condition, r Record) {
+func (h *Health) apply(now time.Time, c *gpuState, r Record) {
 	switch r.Class {
 	case ClassApplication, ClassObserve, ClassSecondary:
-		// The GPU stays as it is, unless its memory has to be repaired now.
+		// The GPU's health is unchanged. After a memory error, probe immediately in case a row needs remapping.
 		if r.XID == xidContainedECC || r.XID == xidRowRemapped {
-			c.explained = true
+			c.eccExpected = true
 			c.nextProbe = now
 		}
 	case ClassRecoveryAction:
@@ -175,43 +169,42 @@ func (h *Health) apply(now time.Time, c *condition, r Record) {
 		c.nextProbe = now
 	default:
 		f := faultOf(c.gpu, r)
-		f.works = ambiguous(r.XID) && (c.fault == nil || c.fault.works)
+		f.nonFatal = ambiguous(r.XID) && (c.fault == nil || c.fault.nonFatal)
 		h.fail(now, c, f)
 	}
 }
 
-// Suspect makes a GPU due for a probe, after an event that names no XID. An
-// empty uuid means all of them.
+// Suspect makes a GPU due for a probe, after an event without an XID. An empty uuid means all GPUs.
 func (h *Health) Suspect(now time.Time, uuid string) {
-	for _, c := range h.named(uuid) {
-		c.newsAt = now
+	for _, c := range h.lookupOrAll(uuid) {
+		c.lastEventAt = now
 		c.nextProbe = now
 	}
 }
 
-// Watch says which GPUs' events are delivered from now on. All are due for a
-// probe, as what happened before was not heard.
+// Watch records which GPUs' events are delivered from now on. All GPUs become due for a probe, because earlier events
+// may have been missed.
 func (h *Health) Watch(now time.Time, watched func(uuid string) bool) {
-	for _, c := range h.conditions {
+	for _, c := range h.states {
 		c.watched = watched(c.gpu.UUID)
-		c.newsAt = now
+		c.lastEventAt = now
 		c.nextProbe = now
 	}
 }
 
-// Probed takes a GPU's answer to a question asked at that time. An answer that
-// an event has overtaken is dropped, and the GPU stays due.
-func (h *Health) Probed(now, asked time.Time, uuid string, p Probe) {
-	for _, c := range h.conditions {
-		if c.gpu.UUID != uuid || asked.Before(c.newsAt) {
+// RecordProbe applies the result of a probe that began at started. If an event has arrived since then, the result is
+// dropped and the GPU stays due.
+func (h *Health) Probed(now, started time.Time, uuid string, p Probe) {
+	for _, c := range h.states {
+		if c.gpu.UUID != uuid || started.Before(c.lastEventAt) {
 			continue
 		}
-		f := h.found(c, p)
+		f := h.diagnose(c, p)
 		if p.Err == nil {
-			c.condemned = p.RemapFailed
+			c.needsReplacement = p.RemapFailed
 			c.memoryErrors = p.MemoryErrors
 			c.linkRecoveries = p.LinkRecoveries
-			c.explained = false
+			c.eccExpected = false
 		}
 		c.actionChanged = false
 		c.unresponsive = p.timedOut()
@@ -221,64 +214,63 @@ func (h *Health) Probed(now, asked time.Time, uuid string, p Probe) {
 		case c.fault == nil:
 			h.fail(now, c, *f)
 		case f == nil:
-			h.probedClean(now, c, p)
+			h.handleCleanProbe(now, c, p)
 		default:
-			h.probedBad(now, c, *f)
+			h.handleFailedProbe(now, c, *f)
 		}
 	}
 }
 
-// found is what a probe has against a GPU, the gravest first, or nil. How fast
-// the GPU runs is not among it: one that is hot or short of power is slow, and
-// works.
-func (h *Health) found(c *condition, p Probe) *fault {
+// diagnose returns the most severe fault in a probe result, or nil. Speed is not considered: a GPU that is hot or
+// short of power is slow, but works.
+func (h *Health) diagnose(c *gpuState, p Probe) *fault {
 	var f fault
 	switch {
 	case p.timedOut():
 		f = faultOfTimeout(c.gpu, p.Err)
-		f.works = c.fault == nil || c.fault.works
+		f.nonFatal = c.fault == nil || c.fault.nonFatal
 	case p.Err != nil:
-		f = faultOfSilence(c.gpu, p.Err)
+		f = faultOfProbeError(c.gpu, p.Err)
 	case p.Action > ActionNone:
 		f = faultOfAction(c.gpu, p.Action)
 	case p.Action == ActionUnread && c.actionChanged && c.fault == nil:
-		f = faultOfUnreadAction(c.gpu)
+		f = faultOfUnknownAction(c.gpu)
 	case p.RemapFailed:
 		f = faultOfFailedRemap(c.gpu)
 	case p.RemapPending:
 		f = faultOfPendingRemap(c.gpu)
 	case p.MIG:
 		f = faultOfMIG(c.gpu)
-	case rose(c.memoryErrors, p.MemoryErrors) && !c.explained:
+	case increased(c.memoryErrors, p.MemoryErrors) && !c.eccExpected:
 		f = faultOfMemoryErrors(c.gpu, p.MemoryErrors)
 	case p.Fabric == FabricWaiting && h.needsFabric(c, p), p.Fabric > FabricWaiting:
 		f = faultOfFabric(c.gpu, p.Fabric)
 	case p.NVLinks != Unread && p.NVLinks < c.gpu.NVLinks:
 		f = faultOfLostLinks(c.gpu, p.NVLinks)
-	case rose(c.linkRecoveries, p.LinkRecoveries):
+	case increased(c.linkRecoveries, p.LinkRecoveries):
 		f = faultOfLinkRecoveries(c.gpu, p.LinkRecoveries)
 	default:
 		return nil
 	}
-	f.probed = true
+	f.fromProbe = true
 	return &f
 }
 
 func (p Probe) timedOut() bool {
-	return errors.Is(p.Err, errSilent) || errors.Is(p.Err, nvml.ERROR_TIMEOUT)
+	return errors.Is(p.Err, errProbeTimeout) || errors.Is(p.Err, nvml.ERROR_TIMEOUT)
 }
 
-// rose tells whether a counter went up. A reset takes it back to 0.
-func rose(from, to int64) bool { return from != Unread && to > from }
+// increased reports whether a counter went up. A GPU reset sets the counter back to 0.
+func increased(from, to int64) bool { return from != Unread && to > from }
 
-// probedClean trusts a bad GPU again once enough probes had nothing against it.
-func (h *Health) probedClean(now time.Time, c *condition, p Probe) {
-	c.clean++
+// handleCleanProbe returns an unhealthy GPU to service once enough probes have found no fault.
+func (h *Health) handleCleanProbe(now time.Time, c *gpuState, p Probe) {
+	c.cleanProbes++
 	needed := 1
 	if p.Action == ActionUnread {
 		needed = h.policy.BlindProbes
 	}
-	if c.clean < needed {
+	if c.cleanProbes < needed {
 		c.nextProbe = now.Add(c.retry)
 		return
 	}
@@ -286,22 +278,22 @@ func (h *Health) probedClean(now time.Time, c *condition, p Probe) {
 	c.nextProbe = now.Add(h.interval(c))
 }
 
-func (h *Health) probedBad(now time.Time, c *condition, f fault) {
-	c.clean = 0
-	h.widen(c, f)
+func (h *Health) handleFailedProbe(now time.Time, c *gpuState, f fault) {
+	c.cleanProbes = 0
+	h.escalate(c, f)
 	c.retry = min(2*c.retry, h.policy.RetryMax)
 	c.nextProbe = now.Add(c.retry)
 }
 
-// fail makes a GPU bad, or worse.
-func (h *Health) fail(now time.Time, c *condition, f fault) {
+// fail records a new fault of a GPU, which may already be unhealthy, and schedules the next probe.
+func (h *Health) fail(now time.Time, c *gpuState, f fault) {
 	if !c.faultedAt.IsZero() && now.Sub(c.faultedAt) < h.policy.Forgive {
 		c.repeats++
 	} else {
 		c.repeats = 0
 	}
 	c.faultedAt = now
-	c.clean = 0
+	c.cleanProbes = 0
 	c.retry = h.policy.Retry
 	for range c.repeats {
 		c.retry = min(2*c.retry, h.policy.RetryMax)
@@ -314,25 +306,25 @@ func (h *Health) fail(now time.Time, c *condition, f fault) {
 		c.fault = &f
 		return
 	}
-	h.widen(c, f)
+	h.escalate(c, f)
 }
 
-// widen replaces a fault by one that makes more GPUs unusable. Of equal ones
-// the first stays, because later ones are often its consequences; but what a
-// probe found is replaced by what is found now.
-func (h *Health) widen(c *condition, f fault) {
-	turnsFatal := c.fault.works && !f.works
-	if f.scope > c.fault.scope || f.scope == c.fault.scope && (c.fault.probed || turnsFatal) {
+// escalate replaces the current fault if the new one makes more GPUs unusable. With equal scopes the first fault
+// stays, because later ones are often its consequences, unless the first was found by a probe or only the new one is
+// fatal.
+func (h *Health) escalate(c *gpuState, f fault) {
+	turnsFatal := c.fault.nonFatal && !f.nonFatal
+	if f.scope > c.fault.scope || f.scope == c.fault.scope && (c.fault.fromProbe || turnsFatal) {
 		c.fault = &f
 	} else if turnsFatal {
-		c.fault.works = false
+		c.fault.nonFatal = false
 	}
 }
 
-// Due lists the GPUs to be probed, by index.
+// Due returns the UUIDs of the GPUs that are due for a probe, ordered by index.
 func (h *Health) Due(now time.Time) []string {
 	var due []string
-	for _, c := range h.conditions {
+	for _, c := range h.states {
 		if !c.nextProbe.After(now) {
 			due = append(due, c.gpu.UUID)
 		}
@@ -340,11 +332,10 @@ func (h *Health) Due(now time.Time) []string {
 	return due
 }
 
-// Next is when the next GPU is due, leaving out those to skip, and at the latest
-// at the given time.
+// Next returns when the next probe is due, ignoring the GPUs that skip selects. The result is no later than latest.
 func (h *Health) Next(latest time.Time, skip func(uuid string) bool) time.Time {
 	next := latest
-	for _, c := range h.conditions {
+	for _, c := range h.states {
 		if c.nextProbe.Before(next) && !skip(c.gpu.UUID) {
 			next = c.nextProbe
 		}
@@ -352,64 +343,64 @@ func (h *Health) Next(latest time.Time, skip func(uuid string) bool) time.Time {
 	return next
 }
 
-// Statuses gives the verdict on each GPU, by index.
+// Statuses returns the status of each GPU, ordered by index.
 func (h *Health) Statuses() []Status {
-	statuses := make([]Status, 0, len(h.conditions))
-	for _, c := range h.conditions {
+	statuses := make([]Status, 0, len(h.states))
+	for _, c := range h.states {
 		reason := h.reason(c)
-		failed := slices.ContainsFunc(h.conditions, c.failedBy)
+		failed := slices.ContainsFunc(h.states, c.failedBy)
 		statuses = append(statuses, Status{GPU: c.gpu, Healthy: reason == "", Reason: reason, Failed: failed, Unresponsive: c.unresponsive})
 	}
 	return statuses
 }
 
 // failedBy reports whether other, which may be c, has a fatal fault that covers c.
-func (c *condition) failedBy(other *condition) bool {
+func (c *gpuState) failedBy(other *gpuState) bool {
 	f := other.fault
-	if f == nil || f.works {
+	if f == nil || f.nonFatal {
 		return false
 	}
 	return other == c || f.scope == scopeNode || f.scope == scopeIsland && other.gpu.Island == c.gpu.Island
 }
 
-// reason is empty for a healthy GPU. A GPU's own fault comes before those of
-// others, which come by index.
-func (h *Health) reason(c *condition) string {
+// reason returns why a GPU is unhealthy, or "". Its own fault takes precedence over the faults of other GPUs, which
+// are considered in index order.
+func (h *Health) reason(c *gpuState) string {
 	if c.fault != nil {
-		if c.condemned {
-			return c.fault.own + condemnation(c.gpu)
+		if c.needsReplacement {
+			return c.fault.ownReason + replacementAdvice(c.gpu)
 		}
-		return c.fault.own
+		return c.fault.ownReason
 	}
-	for _, other := range h.conditions {
+	for _, other := range h.states {
 		if other == c || other.fault == nil {
 			continue
 		}
 		switch other.fault.scope {
 		case scopeNode:
-			return other.fault.peers
+			return other.fault.peerReason
 		case scopeIsland:
 			if other.gpu.Island == c.gpu.Island {
-				return other.fault.peers
+				return other.fault.peerReason
 			}
 		}
 	}
 	return ""
 }
 
-func (h *Health) interval(c *condition) time.Duration {
+func (h *Health) interval(c *gpuState) time.Duration {
 	if c.watched {
 		return h.policy.Poll
 	}
 	return h.policy.PollBlind
 }
 
-// named finds the GPU of that UUID, or all where there is none.
-func (h *Health) named(uuid string) []*condition {
-	for _, c := range h.conditions {
+// lookupOrAll returns the GPU with this UUID, or all GPUs if none matches.
+func (h *Health) lookupOrAll(uuid string) []*gpuState {
+	for _, c := range h.states {
 		if c.gpu.UUID == uuid {
-			return []*condition{c}
+			return []*gpuState{c}
 		}
 	}
-	return h.conditions
+	return h.states
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// fourGPUs are two NVLink islands of two.
+// fourGPUs returns two NVLink islands of two GPUs each.
 func fourGPUs() []GPU {
 	var gpus []GPU
 	for i := range 4 {
@@ -28,7 +28,7 @@ var testPolicy = Policy{
 
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func bad(h *Health) []int {
+func unhealthy(h *Health) []int {
 	var indexes []int
 	for _, s := range h.Statuses() {
 		if !s.Healthy {
@@ -44,7 +44,7 @@ func TestXIDClasses(t *testing.T) {
 	tests := []struct {
 		xids  []uint64
 		class Class
-		bad   []int // after the XID on GPU 2
+		bad   []int // unhealthy GPUs after the XID on GPU 2
 	}{
 		{[]uint64{8, 11, 13, 31, 32, 68, 69, 94}, ClassApplication, nil},
 		{[]uint64{38, 43, 44, 63, 92, 121, 137, 157, 160, 161}, ClassObserve, nil},
@@ -63,7 +63,7 @@ func TestXIDClasses(t *testing.T) {
 			if len(records) != 1 || records[0].Class != tt.class || records[0].UUID != "GPU-2" {
 				t.Errorf("XID %d: recorded %+v, want one of class %v", xid, records, tt.class)
 			}
-			if got := bad(h); !slices.Equal(got, tt.bad) {
+			if got := unhealthy(h); !slices.Equal(got, tt.bad) {
 				t.Errorf("XID %d: bad GPUs %v, want %v", xid, got, tt.bad)
 			}
 			for _, index := range tt.bad {
@@ -76,7 +76,7 @@ func TestXIDClasses(t *testing.T) {
 	}
 }
 
-func TestReasonsSayWhatToDo(t *testing.T) {
+func TestHealth_ReasonsIncludeTheRemedy(t *testing.T) {
 	tests := []struct {
 		xid   uint64
 		index int
@@ -99,8 +99,8 @@ func TestReasonsSayWhatToDo(t *testing.T) {
 	}
 }
 
-// A secondary error changes nothing, and is noted with the one that it came with.
-func TestSecondaryFollows(t *testing.T) {
+// A secondary XID changes no status, and its record names the XID that caused it.
+func TestHealth_SecondaryXIDRecordsItsCause(t *testing.T) {
 	tests := []struct {
 		first uint64
 		after time.Duration
@@ -115,21 +115,21 @@ func TestSecondaryFollows(t *testing.T) {
 		h := NewHealth(fourGPUs(), testPolicy)
 		h.XID(start, "GPU-1", tt.first)
 		r := h.XID(start.Add(tt.after), "GPU-1", 45)
-		if r[0].Cause != tt.cause || !slices.Equal(bad(h), tt.bad) {
-			t.Errorf("45 after %d by %v: cause %d, bad %v; want %d, %v", tt.first, tt.after, r[0].Cause, bad(h), tt.cause, tt.bad)
+		if r[0].Cause != tt.cause || !slices.Equal(unhealthy(h), tt.bad) {
+			t.Errorf("45 after %d by %v: cause %d, bad %v; want %d, %v", tt.first, tt.after, r[0].Cause, unhealthy(h), tt.cause, tt.bad)
 		}
 	}
 }
 
-func TestUnnamedGPUCountsForAll(t *testing.T) {
+func TestHealth_XIDOfAnUnknownGPUAffectsAll(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
 	h.XID(start, "", 119)
-	if got := bad(h); len(got) != 4 {
+	if got := unhealthy(h); len(got) != 4 {
 		t.Errorf("bad GPUs %v, want all", got)
 	}
 }
 
-// The recovery action that is read decides what an XID 154 means.
+// The meaning of XID 154 depends on the recovery action that the next probe reads.
 func TestRecoveryAction(t *testing.T) {
 	tests := []struct {
 		action RecoveryAction
@@ -158,24 +158,24 @@ func TestRecoveryAction(t *testing.T) {
 			t.Errorf("action %v: due %v at once, want GPU-1", tt.action, due)
 		}
 		h.Probed(start, start, "GPU-1", Probe{Action: tt.action})
-		if got := bad(h); !slices.Equal(got, tt.bad) || !strings.Contains(reason(h, 1), tt.reason) {
+		if got := unhealthy(h); !slices.Equal(got, tt.bad) || !strings.Contains(reason(h, 1), tt.reason) {
 			t.Errorf("action %v: bad %v for %q, want %v for %q", tt.action, got, reason(h, 1), tt.bad, tt.reason)
 		}
 	}
 }
 
-// A driver that cannot tell the action is no reason to distrust a GPU.
-func TestUnreadActionAloneIsFine(t *testing.T) {
+// A GPU is not unhealthy merely because its driver cannot report the recovery action.
+func TestHealth_UnknownActionIsNotAFault(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
 	h.Probed(start, start, "GPU-0", Probe{Action: ActionUnread})
-	if got := bad(h); got != nil {
+	if got := unhealthy(h); got != nil {
 		t.Errorf("bad GPUs %v, want none", got)
 	}
 }
 
-// What no event told is found by a probe, and told with what to do.
+// A probe finds faults that raised no event, and the reason includes the remedy.
 func TestProbeFindsFaults(t *testing.T) {
-	sound := func(change func(*Probe)) Probe {
+	healthy := func(change func(*Probe)) Probe {
 		p := Probe{NVLinks: 18, MemoryErrors: 7, LinkRecoveries: 7}
 		change(&p)
 		return p
@@ -187,32 +187,32 @@ func TestProbeFindsFaults(t *testing.T) {
 		reason string
 	}{
 		{"silent", Probe{Err: errors.New("lost")}, []int{1}, "not responding: lost"},
-		{"wants a reset", sound(func(p *Probe) { p.Action = ActionReset }), []int{1}, "--gpu-reset -i 0000:01:00.0"},
-		{"wants a reboot", sound(func(p *Probe) { p.Action = ActionReboot }), []int{0, 1, 2, 3}, "reboot the node"},
-		{"row remap pending", sound(func(p *Probe) { p.RemapPending = true }), []int{1}, "pending memory row remapping"},
-		{"row remap failed", sound(func(p *Probe) { p.RemapFailed = true }), []int{1}, "replace the board"},
-		{"split", sound(func(p *Probe) {
+		{"wants a reset", healthy(func(p *Probe) { p.Action = ActionReset }), []int{1}, "--gpu-reset -i 0000:01:00.0"},
+		{"wants a reboot", healthy(func(p *Probe) { p.Action = ActionReboot }), []int{0, 1, 2, 3}, "reboot the node"},
+		{"row remap pending", healthy(func(p *Probe) { p.RemapPending = true }), []int{1}, "pending memory row remapping"},
+		{"row remap failed", healthy(func(p *Probe) { p.RemapFailed = true }), []int{1}, "replace the board"},
+		{"split", healthy(func(p *Probe) {
 			p.MIG = true
 			p.NVLinks = 0
 		}), []int{1}, "-i 0000:01:00.0 -mig 0"},
-		{"new ECC error", sound(func(p *Probe) { p.MemoryErrors = 8 }), []int{1}, "ECC errors, 8"},
-		{"link down", sound(func(p *Probe) { p.NVLinks = 17 }), []int{1}, "17 of its 18 NVLinks"},
-		{"link lost and back", sound(func(p *Probe) { p.LinkRecoveries = 8 }), []int{1}, "nvidia-smi nvlink -e"},
-		{"no fabric manager", sound(func(p *Probe) { p.Fabric = FabricWaiting }), []int{1}, "not registered"},
-		{"refused by the fabric", sound(func(p *Probe) { p.Fabric = FabricRefused }), []int{1}, "could not be registered"},
-		{"wrong in the fabric", sound(func(p *Probe) { p.Fabric = FabricMisconfigured }), []int{1}, "misconfigured"},
-		{"no route", sound(func(p *Probe) { p.Fabric = FabricRouteBroken }), []int{1}, "broken route"},
-		{"sound", sound(func(*Probe) {}), nil, ""},
+		{"new ECC error", healthy(func(p *Probe) { p.MemoryErrors = 8 }), []int{1}, "ECC errors, 8"},
+		{"link down", healthy(func(p *Probe) { p.NVLinks = 17 }), []int{1}, "17 of its 18 NVLinks"},
+		{"link lost and back", healthy(func(p *Probe) { p.LinkRecoveries = 8 }), []int{1}, "nvidia-smi nvlink -e"},
+		{"no fabric manager", healthy(func(p *Probe) { p.Fabric = FabricWaiting }), []int{1}, "not registered"},
+		{"refused by the fabric", healthy(func(p *Probe) { p.Fabric = FabricRefused }), []int{1}, "could not be registered"},
+		{"wrong in the fabric", healthy(func(p *Probe) { p.Fabric = FabricMisconfigured }), []int{1}, "misconfigured"},
+		{"no route", healthy(func(p *Probe) { p.Fabric = FabricRouteBroken }), []int{1}, "broken route"},
+		{"sound", healthy(func(*Probe) {}), nil, ""},
 		{"tells nothing", Probe{Action: ActionUnread, NVLinks: Unread, MemoryErrors: Unread, LinkRecoveries: Unread}, nil, ""},
 	}
 	for _, tt := range tests {
 		gpus := fourGPUs()
 		gpus[1].NVLinks = 18
 		h := NewHealth(gpus, testPolicy)
-		h.Probed(start, start, "GPU-1", sound(func(*Probe) {}))
+		h.Probed(start, start, "GPU-1", healthy(func(*Probe) {}))
 		h.Probed(start, start, "GPU-1", tt.probe)
 		r := reason(h, 1)
-		if got := bad(h); !slices.Equal(got, tt.bad) || !strings.Contains(r, tt.reason) {
+		if got := unhealthy(h); !slices.Equal(got, tt.bad) || !strings.Contains(r, tt.reason) {
 			t.Errorf("%s: bad GPUs %v for %q, want %v for %q", tt.name, got, r, tt.bad, tt.reason)
 		}
 		if r != "" && (!strings.HasPrefix(r, "GPU 1") || !strings.HasSuffix(r, ".")) {
@@ -221,23 +221,22 @@ func TestProbeFindsFaults(t *testing.T) {
 	}
 }
 
-// A machine of one GPU has no links to switches, and waits for no fabric.
-func TestNoLinksNeedNoFabric(t *testing.T) {
+// A single-GPU machine has no links to switches, and does not wait for the fabric manager.
+func TestHealth_GPUWithoutLinksNeedsNoFabric(t *testing.T) {
 	h := NewHealth(fourGPUs()[:1], testPolicy)
 	h.Probed(start, start, "GPU-0", Probe{Fabric: FabricWaiting})
-	if got := bad(h); got != nil {
+	if got := unhealthy(h); got != nil {
 		t.Errorf("bad GPUs %v, want none: %s", got, reason(h, 0))
 	}
 }
 
-// Of counters only a rise since the last probe counts, and none that an XID
-// explained which leaves the GPU usable.
-func TestOnlyNewErrorsCount(t *testing.T) {
+// An error counter matters only if it has increased since the last probe, and no harmless XID explains the increase.
+func TestHealth_CountsOnlyNewErrors(t *testing.T) {
 	const none = 0
 	tests := []struct {
 		name   string
 		counts []int64
-		xid    uint64 // before the last probe
+		xid    uint64 // reported before the last probe
 		bad    bool
 	}{
 		{"old ones", []int64{5, 5}, none, false},
@@ -261,15 +260,14 @@ func TestOnlyNewErrorsCount(t *testing.T) {
 			}
 			h.Probed(now, now, "GPU-2", Probe{MemoryErrors: count})
 		}
-		if got := len(bad(h)) > 0; got != tt.bad {
+		if got := len(unhealthy(h)) > 0; got != tt.bad {
 			t.Errorf("%s: bad is %v, want %v: %s", tt.name, got, tt.bad, reason(h, 2))
 		}
 	}
 }
 
-// An error of the memory may have left a row to be remapped: that is looked at
-// now, and not with the next poll.
-func TestMemoryIsLookedAtAtOnce(t *testing.T) {
+// A memory error may leave a row to be remapped, so the GPU is probed immediately rather than at the next poll.
+func TestHealth_ProbesImmediatelyAfterAMemoryError(t *testing.T) {
 	for _, xid := range []uint64{63, 94} {
 		h := NewHealth(fourGPUs(), testPolicy)
 		h.Watch(start, func(string) bool { return true })
@@ -283,9 +281,9 @@ func TestMemoryIsLookedAtAtOnce(t *testing.T) {
 	}
 }
 
-// What a probe found is told as the newest one found it; what an XID told stays,
-// and a fault of the whole node is not taken for less.
-func TestReasonFollowsTheProbes(t *testing.T) {
+// A newer probe replaces the reason from an older probe. It does not replace the reason from an XID, or downgrade a
+// node-wide fault.
+func TestHealth_NewerProbeReplacesTheReason(t *testing.T) {
 	tests := []struct {
 		name   string
 		xid    uint64
@@ -311,14 +309,13 @@ func TestReasonFollowsTheProbes(t *testing.T) {
 	}
 }
 
-// A bad GPU is offered again after a probe that finds nothing, and the GPUs that
-// were bad for its sake with it.
+// An unhealthy GPU returns to service after a clean probe, together with the GPUs that its fault affected.
 func TestRecovery(t *testing.T) {
 	tests := []struct {
 		name   string
 		xid    uint64
 		probes []Probe
-		bad    []int // after the probes of GPU 2
+		bad    []int // unhealthy GPUs after the probes of GPU 2
 	}{
 		{"sound", 119, []Probe{{}}, nil},
 		{"still to be reset", 119, []Probe{{Action: ActionReset}}, []int{2}},
@@ -343,14 +340,14 @@ func TestRecovery(t *testing.T) {
 				now = now.Add(time.Minute)
 				h.Probed(now, now, "GPU-2", p)
 			}
-			if got := bad(h); !slices.Equal(got, tt.bad) {
+			if got := unhealthy(h); !slices.Equal(got, tt.bad) {
 				t.Errorf("bad GPUs %v, want %v", got, tt.bad)
 			}
 		})
 	}
 }
 
-func TestNoSpareRowsIsSaid(t *testing.T) {
+func TestHealth_ReportsMissingSpareRows(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
 	h.XID(start, "GPU-2", 64)
 	h.Probed(start.Add(time.Minute), start.Add(time.Minute), "GPU-2", Probe{RemapFailed: true})
@@ -359,8 +356,7 @@ func TestNoSpareRowsIsSaid(t *testing.T) {
 	}
 }
 
-// The waits after a fault double with each failed probe and each new fault, up
-// to the limit.
+// The probe delay after a fault doubles with each failed probe and each new fault, up to the limit.
 func TestBackoff(t *testing.T) {
 	h := NewHealth(fourGPUs()[:1], testPolicy)
 	now := start
@@ -390,19 +386,19 @@ func TestBackoff(t *testing.T) {
 	}
 }
 
-// The answer to a question asked before a fault does not clear it.
-func TestStaleAnswerIsDropped(t *testing.T) {
+// A probe that started before a fault does not clear that fault.
+func TestHealth_DropsStaleProbeResults(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	asked := start
-	h.XID(asked.Add(time.Millisecond), "GPU-0", 119)
-	h.Probed(asked.Add(2*time.Millisecond), asked, "GPU-0", Probe{})
-	if got := bad(h); !slices.Equal(got, []int{0}) {
+	started := start
+	h.XID(started.Add(time.Millisecond), "GPU-0", 119)
+	h.Probed(started.Add(2*time.Millisecond), started, "GPU-0", Probe{})
+	if got := unhealthy(h); !slices.Equal(got, []int{0}) {
 		t.Errorf("bad GPUs %v, want [0]", got)
 	}
 }
 
-// A GPU's own fault is told before a neighbour's, and outlives it.
-func TestOwnFaultOutlivesNeighbours(t *testing.T) {
+// A GPU's own fault takes precedence over a neighbor's, and remains after the neighbor recovers.
+func TestHealth_OwnFaultOutlastsANeighbors(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
 	h.XID(start, "GPU-0", 79)
 	h.XID(start, "GPU-3", 119)
@@ -411,15 +407,15 @@ func TestOwnFaultOutlivesNeighbours(t *testing.T) {
 	}
 	later := start.Add(time.Minute)
 	h.Probed(later, later, "GPU-0", Probe{})
-	if got := bad(h); !slices.Equal(got, []int{3}) {
+	if got := unhealthy(h); !slices.Equal(got, []int{3}) {
 		t.Errorf("bad GPUs %v, want [3]", got)
 	}
 }
 
 func TestHealth_UnresponsiveFollowsTheLastProbe(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.XID(start, "GPU-2", 9999) // its reason outranks a probe's
-	for _, err := range []error{errSilent, nil, nvml.ERROR_TIMEOUT} {
+	h.XID(start, "GPU-2", 9999) // the XID's reason takes precedence over a probe's
+	for _, err := range []error{errProbeTimeout, nil, nvml.ERROR_TIMEOUT} {
 		h.Probed(start, start, "GPU-2", Probe{Err: err, Action: ActionUnread})
 		if s := h.Statuses(); s[2].Unresponsive != (err != nil) || s[2].Failed || s[3].Unresponsive {
 			t.Errorf("after %v: %+v", err, s)

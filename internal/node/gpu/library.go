@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// What Config.NVML may say.
+// Valid values of Config.NVML.
 const (
 	NVMLReal        = "real"
 	NVMLMockDGXA100 = "mock:dgxa100"
@@ -21,35 +21,31 @@ const (
 	NVMLMockDGXB200 = "mock:dgxb200"
 )
 
-// Config selects an NVML. Errors about it name the fields as the plugins'
-// configuration spells them: nvml, mock_node, mock_gpus, mock_island_gpus,
-// fault_file.
+// Config selects an NVML library. Its errors use the field names of the plugins' configuration: nvml, mock_node,
+// mock_gpus, mock_island_gpus and fault_file.
 type Config struct {
 	// NVML is "real", which is the default, or the name of a simulated server.
 	NVML string
-	// Mock says more about a simulated server. It must be zero for a real one.
+	// Mock configures a simulated server. It must be zero for real GPUs.
 	Mock Mock
-	// Log is told what goes wrong without failing; nil for nobody.
+	// Log receives non-fatal errors. It may be nil.
 	Log hclog.Logger
 }
 
-// Mock is what can be set about a simulated server.
+// Mock holds the settings of a simulated server.
 type Mock struct {
-	// Node seeds the UUIDs: nodes of different names have different GPUs, and
-	// every process that gives the same name sees the same ones.
+	// Node seeds the GPU UUIDs. Nodes with different names have different GPUs, and all processes that use the same
+	// name see the same GPUs.
 	Node string
-	// GPUs is how many the server has, 1 to 8; 0 means 8.
+	// GPUs is the number of GPUs, from 1 to 8. Zero means 8.
 	GPUs int
-	// IslandGPUs is how many GPUs full-bandwidth NVLink joins, in index order;
-	// 0 means all of them.
+	// IslandGPUs is the size of each NVLink island. GPUs are grouped in index order. Zero means one island of all GPUs.
 	IslandGPUs int
-	// FaultFile is the path of the file described at the package; empty for
-	// none. It need not exist yet.
+	// FaultFile is the optional path of the fault file, which the package comment describes. The file need not exist yet.
 	FaultFile string
 }
 
-// Validate tells what is wrong with the configuration, before anything is
-// opened.
+// Validate checks the configuration without opening the library.
 func (c Config) Validate() error {
 	if c.NVML == "" || c.NVML == NVMLReal {
 		if c.Mock != (Mock{}) {
@@ -77,22 +73,21 @@ func (m Mock) validate() error {
 	return nil
 }
 
-// Library is an open NVML. Its methods may be called from several goroutines;
-// against a real driver each can take long, or for ever, while a GPU hangs.
+// Library is an open NVML library. It is safe for concurrent use. With a real driver, any method can block for a long
+// time, or forever, while a GPU hangs.
 type Library struct {
 	api  nvml.Interface
 	log  hclog.Logger
 	real bool
 
 	handles handles
-	// abandoned is set once GPUs has stopped waiting for a call.
+	// abandoned is set once the GPUs method has given up on a hung call.
 	abandoned atomic.Bool
 }
 
-// Open opens the NVML that the configuration names. It fails where the
-// configuration is invalid, and where the driver's library cannot be loaded or
-// finds no driver, with nvml.ERROR_LIBRARY_NOT_FOUND and
-// nvml.ERROR_DRIVER_NOT_LOADED in the chain.
+// Open opens the NVML library that the configuration selects. It fails if the configuration is invalid. Its error
+// wraps nvml.ERROR_LIBRARY_NOT_FOUND if the driver's library cannot be loaded, and nvml.ERROR_DRIVER_NOT_LOADED if
+// the library finds no driver.
 func Open(c Config) (*Library, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -126,7 +121,7 @@ func openError(ret nvml.Return) error {
 	}
 }
 
-// Close ends the use of NVML. It stays loaded if a call from GPUs may still be running in it.
+// Close shuts down NVML. It leaves the library loaded if a call that the GPUs method abandoned may still be running.
 func (l *Library) Close() error {
 	if l.abandoned.Load() {
 		return nil
@@ -137,10 +132,10 @@ func (l *Library) Close() error {
 	return nil
 }
 
-// Real tells whether the GPUs exist, so that they have device files.
+// Real reports whether the GPUs are real, and therefore have device files.
 func (l *Library) Real() bool { return l.real }
 
-// DriverVersion is the NVIDIA driver's, such as "550.54.15".
+// DriverVersion returns the NVIDIA driver's version, such as "550.54.15".
 func (l *Library) DriverVersion() (string, error) {
 	version, ret := l.api.SystemGetDriverVersion()
 	if ret != nvml.SUCCESS {
@@ -149,14 +144,14 @@ func (l *Library) DriverVersion() (string, error) {
 	return version, nil
 }
 
-// has tells whether the loaded library has a function that older drivers lack.
-// Calling one that is missing would end the process.
+// has reports whether the loaded library has a function that older drivers lack. Calling a missing function would
+// crash the process.
 func (l *Library) has(symbol string) bool {
 	return l.api.Extensions().LookupSymbol(symbol) == nil
 }
 
-// text is a string in a C array of fixed size.
-func text(chars []int8) string {
+// cString converts a fixed-size, NUL-terminated C array to a string.
+func cString(chars []int8) string {
 	var b strings.Builder
 	for _, c := range chars {
 		if c == 0 {
@@ -167,8 +162,8 @@ func text(chars []int8) string {
 	return b.String()
 }
 
-// absent tells whether a function answered that this GPU or driver does not
-// have what was asked for, in contrast to having failed or refused.
-func absent(ret nvml.Return) bool {
+// unsupported reports whether a return code means that the GPU or driver lacks the feature, rather than that the call
+// failed or was denied.
+func unsupported(ret nvml.Return) bool {
 	return ret == nvml.ERROR_NOT_SUPPORTED || ret == nvml.ERROR_FUNCTION_NOT_FOUND
 }

@@ -77,7 +77,7 @@ func TestConfigErrorsNameTheField(t *testing.T) {
 	}
 }
 
-func TestOpenErrorsSayWhatToDo(t *testing.T) {
+func TestOpen_ErrorsIncludeTheRemedy(t *testing.T) {
 	tests := []struct {
 		ret  nvml.Return
 		want []string
@@ -119,8 +119,7 @@ func TestMockInventory(t *testing.T) {
 	}
 }
 
-// Each simulated server answers whatever is asked of a GPU, and has nothing
-// against it.
+// Each simulated server supports every GPU query, and reports healthy GPUs.
 func TestMockServers(t *testing.T) {
 	for _, tt := range []struct {
 		nvml, model     string
@@ -142,7 +141,7 @@ func TestMockServers(t *testing.T) {
 		}
 		h := NewHealth(gpus, testPolicy)
 		h.Probed(start, start, g.UUID, l.Probe(g.UUID))
-		if bad(h) != nil {
+		if unhealthy(h) != nil {
 			t.Errorf("%s: a GPU is bad from the start: %s", tt.nvml, reason(h, 7))
 		}
 		want := Measurement{TotalMiB: g.MemoryMiB, Celsius: 30, Watts: tt.limitW / 10, LimitWatts: tt.limitW, NVLinks: tt.nvlinks}
@@ -159,7 +158,7 @@ func TestMockServers(t *testing.T) {
 	}
 }
 
-// UUIDs are those of the node's name: the same in each process, unlike others.
+// UUIDs derive from the node's name, so they are equal across processes and differ between nodes.
 func TestMockUUIDs(t *testing.T) {
 	seen := map[string]string{}
 	for _, node := range []string{"n1", "n2", "n11"} {
@@ -352,9 +351,8 @@ func TestProbeFollowsTheFaultFile(t *testing.T) {
 	}
 }
 
-// Each kind of trouble is in the probes until the GPU is recovered; and it is
-// told by an event where a driver would do that.
-func TestTroubleFollowsTheFaultFile(t *testing.T) {
+// Each kind of fault appears in probes until the GPU is recovered, and raises an event if a real driver would.
+func TestFaultFile_DrivesProbesAndEvents(t *testing.T) {
 	for _, tt := range []struct {
 		line  string
 		is    func(Probe) bool
@@ -419,9 +417,8 @@ func TestThrottle(t *testing.T) {
 	}
 }
 
-// A GPU that has lost a link is of its island, and known to have lost it, also
-// for a plugin that is started afterwards.
-func TestAListKnowsWhatIsMissing(t *testing.T) {
+// A plugin that starts after a GPU has lost a link still assigns the GPU to its island, and detects the missing link.
+func TestGPUs_DetectsLinksLostBeforeListing(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	appendLines(t, path, "nvlink down gpu 2")
 	l := openMock(t, Mock{FaultFile: path})
@@ -431,7 +428,7 @@ func TestAListKnowsWhatIsMissing(t *testing.T) {
 	}
 	h := NewHealth(gpus, testPolicy)
 	h.Probed(start, start, gpus[2].UUID, l.Probe(gpus[2].UUID))
-	if got := bad(h); !slices.Equal(got, []int{2}) {
+	if got := unhealthy(h); !slices.Equal(got, []int{2}) {
 		t.Errorf("bad GPUs %v, want [2]", got)
 	}
 }
@@ -448,11 +445,11 @@ func TestFabric(t *testing.T) {
 		{nvml.GPU_FABRIC_STATE_IN_PROGRESS, 0, 0, FabricWaiting},
 		{completed, 0, 0, FabricFine},
 		{completed, uint32(nvml.ERROR_UNKNOWN), 0, FabricRefused},
-		{completed, 0, 1 << 8, FabricFine},          // configured well
+		{completed, 0, 1 << 8, FabricFine},          // correctly configured
 		{completed, 0, 5 << 8, FabricMisconfigured}, // too few links
 		{completed, 0, 1 << 4, FabricRouteBroken},
-		{completed, 0, 2 << 4, FabricFine}, // the route is well
-		{completed, 0, 1, FabricFine},      // less bandwidth
+		{completed, 0, 2 << 4, FabricFine}, // healthy route
+		{completed, 0, 1, FabricFine},      // degraded bandwidth
 	} {
 		if got := fabricOf(tt.state, tt.status, tt.mask); got != tt.want {
 			t.Errorf("state %d, status %d, mask %#x: %v, want %v", tt.state, tt.status, tt.mask, got, tt.want)
@@ -460,8 +457,8 @@ func TestFabric(t *testing.T) {
 	}
 }
 
-// A GPU that hangs NVML is left out, and asked again once it has answered.
-func TestMeterLeavesOutWhatHangs(t *testing.T) {
+// A GPU that hangs NVML is skipped, and is measured again once its call returns.
+func TestMeter_SkipsAHungGPU(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	l := openMock(t, Mock{FaultFile: path})
 	gpus := listGPUs(t, l)
@@ -477,8 +474,8 @@ func TestMeterLeavesOutWhatHangs(t *testing.T) {
 	eventually(t, 2*time.Second, "all GPUs are measured again", func() bool { return len(meter.Read(l, gpus)) == 8 })
 }
 
-// A process that opens the library later sees the state, and not the events.
-func TestEventsBeginWithTheWatch(t *testing.T) {
+// A process that opens the library later sees the current state, but no past events.
+func TestEvents_OmitsEarlierEvents(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	appendLines(t, path, "xid 119 gpu 2")
 	l := openMock(t, Mock{FaultFile: path})
@@ -502,7 +499,7 @@ func TestEventsBeginWithTheWatch(t *testing.T) {
 	}
 }
 
-// Half a line waits for its other half.
+// A partial line is not applied until it is complete.
 func TestPartialLine(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	l := openMock(t, Mock{FaultFile: path})
@@ -524,7 +521,7 @@ func TestPartialLine(t *testing.T) {
 	}
 }
 
-func TestBadLinesAreToldAndLeftOut(t *testing.T) {
+func TestFaultFile_LogsAndSkipsInvalidLines(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	appendLines(t, path, "xid 119 gpu 1", "xid 119", "xid 119 gpu 8", "hold gpu 0 memory 5GB", "xid 154 gpu 0 action dance", "xid x gpu 0", "process gpu 0 pid 1 memory 9MiB")
 	var log bytes.Buffer

@@ -7,30 +7,28 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// Measurement is what a GPU's sensors and counters say at one moment. A number
-// is Unread where the driver does not tell it.
+// Measurement is a snapshot of a GPU's sensors and counters. A number is Unknown if the driver does not report it.
 type Measurement struct {
 	TotalMiB, UsedMiB uint64
-	// BusyPercent is the part of the last sample period, of a second or less,
-	// in which a kernel ran.
+	// BusyPercent is the share of the last sample period (at most a second) in which a kernel ran.
 	BusyPercent int
 	Celsius     int
-	// Watts are drawn, of at most LimitWatts.
+	// Watts is the power draw, and LimitWatts is the enforced power limit.
 	Watts, LimitWatts int
 	// CorrectedErrors and UncorrectedErrors are the ECC errors since the driver
 	// was loaded.
 	CorrectedErrors, UncorrectedErrors int64
 	RemappedRows                       int
 	RemapPending, RemapFailed          bool
-	// NVLinks is how many were up at the last probe.
+	// NVLinks is the number of links that were up at the last probe.
 	NVLinks int
-	// Throttle is as Library.Throttle gives it.
+	// Throttle lists the same reasons as Library.Throttle.
 	Throttle []string
 }
 
-// Measure reads a GPU. It fails for one that is unknown or lost.
+// Measure reads a GPU's sensors and counters. It fails if the GPU is unknown or lost.
 func (l *Library) Measure(uuid string) (Measurement, error) {
-	h, usage, err := l.reach(uuid)
+	h, usage, err := l.findResponsive(uuid)
 	if err != nil {
 		return Measurement{}, err
 	}
@@ -61,26 +59,26 @@ func (l *Library) Measure(uuid string) (Measurement, error) {
 	return m, nil
 }
 
-// MeasureInterval is the least time between two measurements for Nomad, which asks every second
-// by default. A measurement costs nine NVML calls.
+// MeasureInterval is the minimum time between two measurements for Nomad, which requests statistics every second by
+// default. A measurement costs nine NVML calls.
 const MeasureInterval = 10 * time.Second
 
-// measureLimit is how long a round of measurements waits for a GPU.
-const measureLimit = time.Second
+// measureTimeout is how long a round of measurements waits for a GPU.
+const measureTimeout = time.Second
 
-// Meter measures GPUs again and again. One that hangs costs a round its limit
-// once, and is then left out until it has answered. The zero Meter is ready.
+// Meter measures GPUs repeatedly. A GPU that hangs delays one round by measureTimeout, and is then skipped until its
+// call returns. The zero Meter is ready to use.
 type Meter struct {
 	mu sync.Mutex
-	// asked are the GPUs whose last measurement still runs.
-	asked map[string]bool
+	// inFlight holds the UUIDs of the GPUs whose last measurement is still running.
+	inFlight map[string]bool
 }
 
-// Read measures the GPUs that answer, by UUID.
+// Read returns the measurements of the GPUs that respond, keyed by UUID.
 func (m *Meter) Read(l *Library, gpus []GPU) map[string]Measurement {
 	due := m.due(gpus)
-	answers := each(len(due), measureLimit, func(i int) *Measurement {
-		defer m.answered(due[i])
+	results := queryAll(len(due), measureTimeout, func(i int) *Measurement {
+		defer m.finish(due[i])
 		measured, err := l.Measure(due[i])
 		if err != nil {
 			l.log.Debug("failed to read GPU statistics", "error", err)
@@ -88,8 +86,8 @@ func (m *Meter) Read(l *Library, gpus []GPU) map[string]Measurement {
 		}
 		return &measured
 	})
-	read := make(map[string]Measurement, len(answers))
-	for i, measured := range answers {
+	read := make(map[string]Measurement, len(results))
+	for i, measured := range results {
 		if measured != nil {
 			read[due[i]] = *measured
 		}
@@ -100,21 +98,21 @@ func (m *Meter) Read(l *Library, gpus []GPU) map[string]Measurement {
 func (m *Meter) due(gpus []GPU) []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.asked == nil {
-		m.asked = map[string]bool{}
+	if m.inFlight == nil {
+		m.inFlight = map[string]bool{}
 	}
 	var due []string
 	for _, g := range gpus {
-		if !m.asked[g.UUID] {
-			m.asked[g.UUID] = true
+		if !m.inFlight[g.UUID] {
+			m.inFlight[g.UUID] = true
 			due = append(due, g.UUID)
 		}
 	}
 	return due
 }
 
-func (m *Meter) answered(uuid string) {
+func (m *Meter) finish(uuid string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.asked, uuid)
+	delete(m.inFlight, uuid)
 }

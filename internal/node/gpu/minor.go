@@ -14,7 +14,7 @@ func (l *Library) Minor(uuid string) (int, error) {
 	}
 	minor, ret := device.GetMinorNumber()
 	if ret != nvml.SUCCESS {
-		l.forget(uuid)
+		l.dropHandle(uuid)
 		return 0, fmt.Errorf("reading the minor number of GPU %s: %w", uuid, ret)
 	}
 	return minor, nil

@@ -2,7 +2,7 @@ package gpu
 
 import "testing"
 
-func TestTheMinorNumberIsThatOfTheInventory(t *testing.T) {
+func TestMinor_MatchesTheInventory(t *testing.T) {
 	l, err := Open(Config{NVML: NVMLMockDGXH100, Mock: Mock{Node: "n1"}})
 	if err != nil {
 		t.Fatal(err)

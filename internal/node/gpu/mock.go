@@ -22,8 +22,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// mockServers are go-nvml's. Each has 8 GPUs, half of them on each of two
-// sockets.
+// mockServers lists go-nvml's simulated servers. Each has 8 GPUs, split evenly between two sockets.
 var mockServers = map[string]mockModel{
 	NVMLMockDGXA100: {new: dgxa100.NewWithGPUs, gpu: gpus.A100_SXM4_40GB, memoryMiB: 40960, nvlinks: 12, watts: 400},
 	NVMLMockDGXH100: {new: dgxh100.NewWithGPUs, gpu: gpus.H100_SXM5_80GB, memoryMiB: 81559, nvlinks: 18, watts: 700, fabric: true},
@@ -36,24 +35,23 @@ const (
 	dgxPerSocket = 4
 )
 
-// mockModel is what differs between the servers.
+// mockModel holds the properties that differ between the simulated servers.
 type mockModel struct {
 	new     func(...gpus.Config) *server.Server
 	gpu     gpus.Config
-	nvlinks int // of each GPU
+	nvlinks int // per GPU
 	watts   uint32
 	// memoryMiB is what nvidia-smi shows for the real product. go-nvml has the nominal size.
 	memoryMiB uint64
-	// fabric says that GPUs register with the switches, as from Hopper on.
+	// fabric is true if the GPUs register with the NVSwitch fabric, as Hopper and later GPUs do.
 	fabric bool
 }
 
-// mockPoll is how often a wait for events looks at the fault file.
+// mockPoll is how often a wait for events polls the fault file.
 const mockPoll = 40 * time.Millisecond
 
-// mockServer is go-nvml's simulated server with what it leaves out, and with
-// faults. What is asked again and again is answered by methods, since go-nvml's
-// functions remember each call with its arguments for good.
+// mockServer extends go-nvml's simulated server with missing functions and with faults. Frequently called functions
+// are overridden by methods, because go-nvml's mocks record every call and its arguments forever.
 type mockServer struct {
 	*server.Server
 	devices    []*mockDevice
@@ -61,13 +59,12 @@ type mockServer struct {
 	faults     *faults
 }
 
-// mockDevice is one of its GPUs.
+// mockDevice is one GPU of a mockServer.
 type mockDevice struct {
 	*server.Device
 	model  mockModel
 	faults *faults
-	// switched says that its links lead to switches; else they lead to peers, in
-	// turn.
+	// switched is true if the GPU's links lead to switches. Otherwise they are distributed round-robin over peers.
 	switched bool
 	peers    []*mockDevice
 	// simulated is set by SimulateLoad.
@@ -84,18 +81,18 @@ func newMockServer(name string, c Mock, log hclog.Logger) *mockServer {
 		faults:     newFaults(c.FaultFile, count, log),
 	}
 	s.islandGPUs = cmp.Or(s.islandGPUs, count)
-	refuseRest(&s.Interface)
+	stubUnsetFuncs(&s.Interface)
 	for index := range s.Devices {
 		d := &mockDevice{Device: s.Devices[index].(*server.Device), model: model, faults: s.faults}
 		d.UUID = mockUUID(c.Node, index)
-		refuseRest(&d.Device.Device)
+		stubUnsetFuncs(&d.Device.Device)
 		s.devices = append(s.devices, d)
 	}
 	s.link()
 	return s
 }
 
-// link joins all GPUs through switches, or those of each island directly.
+// link connects all GPUs through switches or, if there are several islands, the GPUs of each island directly.
 func (s *mockServer) link() {
 	for _, d := range s.devices {
 		d.switched = s.islandGPUs >= len(s.devices)
@@ -107,10 +104,9 @@ func (s *mockServer) link() {
 	}
 }
 
-// refuseRest makes the functions that are still unset answer that they are not
-// supported, where they would end the process. It takes a pointer to one of
-// go-nvml's mocks.
-func refuseRest(functions any) {
+// stubUnsetFuncs makes a mock's unset functions return ERROR_NOT_SUPPORTED instead of panicking. It takes a pointer
+// to one of go-nvml's mocks.
+func stubUnsetFuncs(functions any) {
 	fields := reflect.ValueOf(functions).Elem()
 	for i := range fields.NumField() {
 		field := fields.Field(i)
@@ -131,18 +127,17 @@ func refuseRest(functions any) {
 	}
 }
 
-// mockUUID is the same for every process that names the node.
+// mockUUID derives a GPU's UUID from its node name and index, so that every process computes the same one.
 func mockUUID(node string, index int) string {
 	return "GPU-" + uuid.NewSHA1(uuid.NameSpaceOID, fmt.Appendf(nil, "gangd mock GPU %d of node %s", index, node)).String()
 }
 
-// Extensions looks up what the library has.
+// Extensions returns the symbol lookup of the simulated library.
 func (s *mockServer) Extensions() nvml.ExtendedInterface { return mockSymbols{} }
 
 type mockSymbols struct{}
 
-// LookupSymbol misses the one function whose answer cannot be simulated: it calls
-// the real library.
+// LookupSymbol finds every function except one, which cannot be simulated because its result calls into the real library.
 func (mockSymbols) LookupSymbol(symbol string) error {
 	if symbol == "nvmlDeviceGetGpuFabricInfoV" {
 		return fmt.Errorf("%s is not simulated", symbol)
@@ -170,8 +165,8 @@ func (s *mockServer) DeviceGetHandleByUUID(id string) (nvml.Device, nvml.Return)
 	return nil, nvml.ERROR_NOT_FOUND
 }
 
-// respond blocks while the GPU hangs, and fails if it is lost. The calls that list a GPU do not
-// use it, so the node's inventory is whole after a restart.
+// respond blocks while the GPU hangs, and fails if it is lost. The calls that list a GPU do not use it, so the node's
+// inventory is complete after a restart.
 func (d *mockDevice) respond() nvml.Return {
 	for d.state().hung {
 		time.Sleep(mockPoll)
@@ -212,8 +207,7 @@ func (d *mockDevice) GetTopologyCommonAncestor(other nvml.Device) (nvml.GpuTopol
 	}
 }
 
-// links is how many lead anywhere. Directly there are as many to each peer as to
-// any other.
+// links returns the number of connected NVLinks. Without switches, each peer gets the same number of links.
 func (d *mockDevice) links() int {
 	switch {
 	case d.switched:
@@ -303,8 +297,7 @@ func (d *mockDevice) GetGpuFabricInfo_v4() (nvml.GpuFabricInfo_v4, nvml.Return) 
 	}
 }
 
-// GetCurrentClocksEventReasons are those of a GPU that idles,
-// but for what holds its clocks down.
+// GetCurrentClocksEventReasons returns the idle reason, plus any simulated throttle reasons.
 func (d *mockDevice) GetCurrentClocksEventReasons() (uint64, nvml.Return) {
 	return d.state().throttle | nvml.ClocksEventReasonGpuIdle, d.respond()
 }
@@ -313,7 +306,7 @@ func (d *mockDevice) GetEnforcedPowerLimit() (uint32, nvml.Return) {
 	return d.model.watts * 1000, nvml.SUCCESS
 }
 
-// GetMemoryInfo, and the processes, are those that the fault file tells of.
+// GetMemoryInfo reports the memory used by the fault file's processes and the simulated load.
 func (d *mockDevice) GetMemoryInfo() (nvml.Memory, nvml.Return) {
 	total := d.Config.MemoryMB << 20
 	used := d.usedBytes()
@@ -351,7 +344,7 @@ func (d *mockDevice) RegisterEvents(types uint64, _ nvml.EventSet) nvml.Return {
 	return nvml.SUCCESS
 }
 
-// mockEvents delivers what is appended to the fault file from its making on.
+// mockEvents delivers the events that are appended to the fault file after its creation.
 type mockEvents struct {
 	mock.EventSet
 	server *mockServer

@@ -14,39 +14,38 @@ import (
 )
 
 const (
-	// eventWait bounds one wait for an event, and so how long the end of a
-	// monitor takes. NVML ends a wait as soon as there is an event.
+	// eventWait is the timeout of one wait for an event, and therefore limits how long a monitor takes to stop. NVML
+	// returns as soon as there is an event.
 	eventWait = 500 * time.Millisecond
-	// eventBacklog is how many events may wait for the monitor; then NVML holds
-	// them.
+	// eventBacklog is the number of events that can queue for the monitor. Further events stay in NVML.
 	eventBacklog = 64
-	// resubscribeFirst and resubscribeMax bound the wait before events that
-	// failed are asked for again. GPUs are polled meanwhile.
+	// resubscribeFirst and resubscribeMax are the backoff limits for resubscribing after the event watch fails. GPUs
+	// are polled in the meantime.
 	resubscribeFirst = time.Second
 	resubscribeMax   = 30 * time.Second
-	// probeLimit is how long a GPU may take to answer a probe.
-	probeLimit = 10 * time.Second
-	// firstProbes is how long the first inventory waits for the first probes.
-	firstProbes = time.Second
+	// probeTimeout is how long a GPU may take to respond to a probe.
+	probeTimeout = 10 * time.Second
+	// firstProbesTimeout is how long the first inventory waits for the first probes.
+	firstProbesTimeout = time.Second
 )
 
-// errSilent is the answer of a GPU that gave none in time.
-var errSilent = fmt.Errorf("NVML probe timed out after %v", probeLimit)
+// errProbeTimeout is the error for a GPU that did not respond in time.
+var errProbeTimeout = fmt.Errorf("NVML probe timed out after %v", probeTimeout)
 
-// Inventory is a node's GPUs with the verdicts on them.
+// Inventory lists a node's GPUs and their health.
 type Inventory struct {
 	DriverVersion string
 	// GPUs is ordered by index.
 	GPUs []Status
 }
 
-// source is what a monitor needs of a Library.
+// source is the part of Library that a monitor uses.
 type source interface {
 	Probe(uuid string) Probe
 	watch(gpus []GPU) (watch, error)
 }
 
-// watch is what it needs of Events.
+// watch is the part of Events that a monitor uses.
 type watch interface {
 	Watched(uuid string) bool
 	Wait(timeout time.Duration) (Event, error)
@@ -55,10 +54,10 @@ type watch interface {
 
 func (l *Library) watch(gpus []GPU) (watch, error) { return l.Events(gpus) }
 
-// MonitorConfig is what a monitor is made of.
+// MonitorConfig configures a Monitor.
 type MonitorConfig struct {
 	Library *Library
-	// Policy is DefaultPolicy where it is zero.
+	// Policy defaults to DefaultPolicy if it is zero.
 	Policy Policy
 	// Changed is called with the whole inventory once at the start and after
 	// each change, one call at a time. It must not block.
@@ -68,9 +67,8 @@ type MonitorConfig struct {
 	Log     hclog.Logger
 }
 
-// Monitor keeps the verdicts on a node's GPUs up to date, by their events and by
-// probes. It probes every GPU whenever events may have been missed, and polls
-// where there are none.
+// Monitor keeps the health of a node's GPUs up to date, using events and probes. It probes every GPU whenever events
+// may have been missed, and polls the GPUs whose events are unavailable.
 type Monitor struct {
 	source        source
 	gpus          []GPU
@@ -80,14 +78,14 @@ type Monitor struct {
 	log           hclog.Logger
 
 	signals chan signal
-	answers chan answer
-	// listening is set once it is known whether there are events.
+	results chan probeResult
+	// listening is set after the first attempt to subscribe to events, whether or not it succeeded.
 	listening bool
-	// asked is when the probes that run now began. A GPU has one at a time,
-	// however long NVML takes.
-	asked map[string]time.Time
-	// silent are those of them that took too long.
-	silent map[string]bool
+	// inFlight holds the start time of each running probe, by UUID. A GPU has at most one running probe, however long
+	// NVML takes.
+	inFlight map[string]time.Time
+	// timedOut marks the running probes that have exceeded probeTimeout.
+	timedOut map[string]bool
 
 	scanners       []*foreignScanner
 	foreignReports chan foreignReport
@@ -95,27 +93,27 @@ type Monitor struct {
 
 	published []Status
 
-	// list reads the GPUs again; nil if their topology is fixed.
+	// list reads the GPUs again. It is nil if their topology is fixed.
 	list func() ([]GPU, error)
 }
 
-// signal is what the listening goroutine tells the loop.
+// signal is a message from the listening goroutine to the loop: an event, or a change of subscription.
 type signal struct {
-	// watched is set when listening began, or ended: then for no GPU.
+	// watched is set if a subscription has started or failed. After a failure, it returns false for every GPU.
 	watched func(uuid string) bool
 	event   Event
 }
 
-type answer struct {
-	uuid  string
-	asked time.Time
-	probe Probe
+type probeResult struct {
+	uuid    string
+	started time.Time
+	probe   Probe
 	// relisted is set if the probe found new NVLinks.
 	relisted []GPU
 }
 
-// NewMonitor lists the GPUs. Those that cannot be read are logged and not in the
-// inventory: without a UUID nothing can be placed on them.
+// NewMonitor lists the GPUs, and returns a monitor for them. Unreadable GPUs are logged and omitted from the
+// inventory, because nothing can be placed on a GPU without a UUID.
 func NewMonitor(c MonitorConfig) (*Monitor, error) {
 	gpus, err := c.Library.GPUs()
 	if err != nil {
@@ -150,17 +148,16 @@ func newMonitor(src source, gpus []GPU, driverVersion string, c MonitorConfig) *
 		changed:       c.Changed,
 		log:           c.Log,
 		signals:       make(chan signal, eventBacklog),
-		answers:       make(chan answer, len(gpus)),
-		asked:         map[string]time.Time{},
-		silent:        map[string]bool{},
+		results:       make(chan probeResult, len(gpus)),
+		inFlight:      map[string]time.Time{},
+		timedOut:      map[string]bool{},
 
 		foreignReports: make(chan foreignReport),
 		foreign:        map[string]ForeignUse{},
 	}
 }
 
-// Run watches until the context ends. A probe that NVML does not return from is
-// left behind.
+// Run monitors the GPUs until the context ends. It does not wait for probes that hang in NVML.
 func (m *Monitor) Run(ctx context.Context) {
 	var listening sync.WaitGroup
 	listening.Go(func() { m.listen(ctx) })
@@ -169,7 +166,7 @@ func (m *Monitor) Run(ctx context.Context) {
 		go m.watchForeignUse(ctx, s)
 	}
 
-	first := time.After(firstProbes)
+	first := time.After(firstProbesTimeout)
 	started := false
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -178,12 +175,12 @@ func (m *Monitor) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case s := <-m.signals:
-			m.take(s)
-		case a := <-m.answers:
-			delete(m.asked, a.uuid)
-			delete(m.silent, a.uuid)
+			m.handleSignal(s)
+		case a := <-m.results:
+			delete(m.inFlight, a.uuid)
+			delete(m.timedOut, a.uuid)
 			m.health.updateTopology(a)
-			m.health.Probed(time.Now(), a.asked, a.uuid, a.probe)
+			m.health.Probed(time.Now(), a.started, a.uuid, a.probe)
 		case r := <-m.foreignReports:
 			m.foreign[r.uuid] = r.use
 		case <-first:
@@ -191,7 +188,7 @@ func (m *Monitor) Run(ctx context.Context) {
 		case <-timer.C:
 		}
 		timer.Reset(m.probe(time.Now()))
-		started = started || m.listening && len(m.asked) == 0
+		started = started || m.listening && len(m.inFlight) == 0
 		if started {
 			m.publish()
 		}
@@ -201,7 +198,7 @@ func (m *Monitor) Run(ctx context.Context) {
 // RunOnce replaces Run for a caller that needs one inventory. It does not call Changed, and hangs if NVML does.
 func (m *Monitor) RunOnce(ctx context.Context) (first Inventory) {
 	for _, s := range m.scanners {
-		s.scan(time.Now()) // a holder counts from the second scan on
+		s.scan(time.Now()) // a holder is reported only after two scans
 		m.foreign[s.gpu.UUID] = s.scan(time.Now())
 	}
 	m.scanners = nil
@@ -215,8 +212,8 @@ func (m *Monitor) RunOnce(ctx context.Context) (first Inventory) {
 	return first
 }
 
-// take applies what the listening goroutine heard.
-func (m *Monitor) take(s signal) {
+// handleSignal applies a message from the listening goroutine.
+func (m *Monitor) handleSignal(s signal) {
 	now := time.Now()
 	switch {
 	case s.watched != nil:
@@ -232,33 +229,34 @@ func (m *Monitor) take(s signal) {
 	}
 }
 
-// probe asks the GPUs that are due, and returns when to look again.
+// probe starts the probes that are due, records the ones that have timed out, and returns the delay until it must be
+// called again.
 func (m *Monitor) probe(now time.Time) time.Duration {
-	running := func(uuid string) bool { _, ok := m.asked[uuid]; return ok }
+	running := func(uuid string) bool { _, ok := m.inFlight[uuid]; return ok }
 	for _, uuid := range m.health.Due(now) {
 		if running(uuid) {
 			continue
 		}
-		m.asked[uuid] = now
+		m.inFlight[uuid] = now
 		links := m.health.knownLinks(uuid)
-		go func() { m.answers <- m.probeAndRelist(uuid, now, links) }()
+		go func() { m.results <- m.probeAndRelist(uuid, now, links) }()
 	}
-	for uuid, asked := range m.asked {
-		if !m.silent[uuid] && now.Sub(asked) >= probeLimit {
-			m.silent[uuid] = true
-			m.health.Probed(now, now, uuid, Probe{Err: errSilent, Action: ActionUnread})
+	for uuid, started := range m.inFlight {
+		if !m.timedOut[uuid] && now.Sub(started) >= probeTimeout {
+			m.timedOut[uuid] = true
+			m.health.Probed(now, now, uuid, Probe{Err: errProbeTimeout, Action: ActionUnread})
 		}
 	}
 	next := m.health.Next(now.Add(m.health.policy.Poll), running)
-	for uuid, asked := range m.asked {
-		if limit := asked.Add(probeLimit); !m.silent[uuid] && limit.Before(next) {
+	for uuid, started := range m.inFlight {
+		if limit := started.Add(probeTimeout); !m.timedOut[uuid] && limit.Before(next) {
 			next = limit
 		}
 	}
 	return max(next.Sub(now), time.Millisecond)
 }
 
-// publish tells of the verdicts where one has changed.
+// publish calls the Changed callback if any GPU's status has changed.
 func (m *Monitor) publish() {
 	statuses := m.health.Statuses()
 	for i := range statuses {
@@ -283,21 +281,20 @@ func (m *Monitor) publish() {
 	m.changed(Inventory{DriverVersion: m.driverVersion, GPUs: slices.Clone(statuses)})
 }
 
-// listen passes events to the loop until the context ends, and asks for them
-// anew when they fail.
+// listen passes events to the loop until the context ends, and resubscribes when the watch fails.
 func (m *Monitor) listen(ctx context.Context) {
 	delays := retry.Exponential(resubscribeFirst, resubscribeMax)
 	for ctx.Err() == nil {
 		watch, err := m.source.watch(m.gpus)
 		if err == nil {
 			m.send(ctx, signal{watched: watch.Watched})
-			var heard bool
-			heard, err = m.forward(ctx, watch)
-			if heard {
+			var worked bool
+			worked, err = m.forward(ctx, watch)
+			if worked {
 				delays.Reset()
 			}
-			if closing := watch.Close(); closing != nil {
-				m.log.Warn("failed to close the GPU event watch", "error", closing)
+			if closeErr := watch.Close(); closeErr != nil {
+				m.log.Warn("failed to close the GPU event watch", "error", closeErr)
 			}
 		}
 		if ctx.Err() != nil {
@@ -310,22 +307,21 @@ func (m *Monitor) listen(ctx context.Context) {
 	}
 }
 
-// forward passes events on until the watch fails. It tells whether the watch
-// worked at all.
-func (m *Monitor) forward(ctx context.Context, w watch) (heard bool, err error) {
+// forward passes events to the loop until the watch fails. It reports whether any wait succeeded.
+func (m *Monitor) forward(ctx context.Context, w watch) (worked bool, err error) {
 	for ctx.Err() == nil {
 		event, err := w.Wait(eventWait)
 		switch {
 		case errors.Is(err, ErrNoEvent):
-			heard = true
+			worked = true
 		case err != nil:
-			return heard, err
+			return worked, err
 		default:
-			heard = true
+			worked = true
 			m.send(ctx, signal{event: event})
 		}
 	}
-	return heard, nil
+	return worked, nil
 }
 
 func (m *Monitor) send(ctx context.Context, s signal) {

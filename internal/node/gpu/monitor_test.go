@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// inventories collects what a monitor tells.
+// inventories collects the inventories that a monitor publishes.
 type inventories struct {
 	mu  sync.Mutex
 	all []Inventory
@@ -37,9 +37,8 @@ func (i *inventories) newest() Inventory {
 	return i.all[len(i.all)-1]
 }
 
-// bad lists the unhealthy GPUs of the newest inventory; ok is false before the
-// first.
-func (i *inventories) bad() (indexes []int, ok bool) {
+// unhealthy lists the unhealthy GPUs of the newest inventory. ok is false before the first inventory.
+func (i *inventories) unhealthy() (indexes []int, ok bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if len(i.all) == 0 {
@@ -68,7 +67,7 @@ func eventually(t *testing.T, limit time.Duration, what string, condition func()
 	}
 }
 
-func (i *inventories) wantBad(t *testing.T, limit time.Duration, want ...int) {
+func (i *inventories) wantUnhealthy(t *testing.T, limit time.Duration, want ...int) {
 	t.Helper()
 	var got []int
 	defer func() {
@@ -77,7 +76,7 @@ func (i *inventories) wantBad(t *testing.T, limit time.Duration, want ...int) {
 		}
 	}()
 	eventually(t, limit, "the verdicts", func() bool {
-		indexes, ok := i.bad()
+		indexes, ok := i.unhealthy()
 		got = indexes
 		return ok && slices.Equal(got, want)
 	})
@@ -97,7 +96,7 @@ func runMonitor(t *testing.T, m *Monitor) {
 	})
 }
 
-// The whole way from the fault file to the verdicts and back.
+// Faults and recoveries in the fault file reach the published inventory.
 func TestMonitorFollowsFaults(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	appendLines(t, path, "xid 119 gpu 6")
@@ -109,7 +108,7 @@ func TestMonitorFollowsFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	runMonitor(t, m)
-	got.wantBad(t, 2*time.Second, 6)
+	got.wantUnhealthy(t, 2*time.Second, 6)
 	if got.count() != 1 {
 		t.Errorf("%d inventories before anything changed, want 1", got.count())
 	}
@@ -134,15 +133,15 @@ func TestMonitorFollowsFaults(t *testing.T) {
 		{"recover all", nil},
 	} {
 		appendLines(t, path, step.line)
-		got.wantBad(t, budget, step.bad...)
+		got.wantUnhealthy(t, budget, step.bad...)
 	}
 	if v := got.newest().DriverVersion; v != "550.54.15" {
 		t.Errorf("driver version %q", v)
 	}
 }
 
-// Where one GPU hangs from the start, the faults of the others are found.
-func TestMonitorBesideAHungGPU(t *testing.T) {
+// If one GPU hangs from the start, the monitor still finds the faults of the others.
+func TestMonitor_FindsFaultsWhileAnotherGPUHangs(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	appendLines(t, path, "hang gpu 1")
 	var got inventories
@@ -154,13 +153,13 @@ func TestMonitorBesideAHungGPU(t *testing.T) {
 	}
 	runMonitor(t, m)
 	t.Cleanup(func() { appendLines(t, path, "recover all") })
-	got.wantBad(t, 2*firstProbes)
+	got.wantUnhealthy(t, 2*firstProbesTimeout)
 	appendLines(t, path, "xid 119 gpu 2")
-	got.wantBad(t, 5*time.Second, 2)
+	got.wantUnhealthy(t, 5*time.Second, 2)
 }
 
-// A burst of events changes what it changes, and nothing of it is lost.
-func TestMonitorTakesBursts(t *testing.T) {
+// Every event of a burst takes effect.
+func TestMonitor_HandlesEventBursts(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	var got inventories
 	m, err := NewMonitor(MonitorConfig{
@@ -170,27 +169,27 @@ func TestMonitorTakesBursts(t *testing.T) {
 		t.Fatal(err)
 	}
 	runMonitor(t, m)
-	got.wantBad(t, 2*time.Second)
+	got.wantUnhealthy(t, 2*time.Second)
 	var lines []string
 	for range 500 {
 		lines = append(lines, "xid 31 gpu 4", "xid 43 gpu 5")
 	}
 	appendLines(t, path, append(lines, "xid 109 gpu 7")...)
-	got.wantBad(t, time.Second, 7)
+	got.wantUnhealthy(t, time.Second, 7)
 	if got.count() != 2 {
 		t.Errorf("%d inventories, want 2: application faults change nothing", got.count())
 	}
 }
 
-// fakeSource is a driver whose events and answers the test gives.
+// fakeSource is a driver whose events and probe results the test controls.
 type fakeSource struct {
-	mu      sync.Mutex
-	probes  map[string]Probe
-	hang    map[string]chan struct{}
-	watches int
-	refuse  error // why events cannot be watched
-	events  chan Event
-	broken  chan error
+	mu       sync.Mutex
+	probes   map[string]Probe
+	hang     map[string]chan struct{}
+	watches  int
+	watchErr error // if set, watch fails with this error
+	events   chan Event
+	broken   chan error
 }
 
 func newFakeSource() *fakeSource {
@@ -219,8 +218,8 @@ func (s *fakeSource) watch([]GPU) (watch, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.watches++
-	if s.refuse != nil {
-		return nil, s.refuse
+	if s.watchErr != nil {
+		return nil, s.watchErr
 	}
 	return s, nil
 }
@@ -249,53 +248,53 @@ func fakeMonitor(t *testing.T, s *fakeSource, p Policy) *inventories {
 // Without events, polls find the fault and the recovery.
 func TestMonitorPollsWithoutEvents(t *testing.T) {
 	s := newFakeSource()
-	s.refuse = errors.New("not supported")
+	s.watchErr = errors.New("not supported")
 	got := fakeMonitor(t, s, Policy{Poll: time.Hour, PollBlind: 5 * time.Millisecond, Retry: 5 * time.Millisecond, RetryMax: 20 * time.Millisecond, BlindProbes: 1})
-	got.wantBad(t, time.Second)
+	got.wantUnhealthy(t, time.Second)
 	s.set("GPU-2", Probe{Action: ActionReset})
-	got.wantBad(t, time.Second, 2)
+	got.wantUnhealthy(t, time.Second, 2)
 	s.set("GPU-2", Probe{})
-	got.wantBad(t, time.Second)
+	got.wantUnhealthy(t, time.Second)
 }
 
-// What happened while the watch was broken is found when it is mended.
+// Faults that occurred while the watch was broken are found once it is restored.
 func TestMonitorProbesAfterAGap(t *testing.T) {
 	s := newFakeSource()
 	never := Policy{Poll: time.Hour, PollBlind: time.Hour, Retry: time.Hour, RetryMax: time.Hour, BlindProbes: 1}
 	got := fakeMonitor(t, s, never)
-	got.wantBad(t, time.Second)
+	got.wantUnhealthy(t, time.Second)
 	s.set("GPU-3", Probe{Action: ActionReset})
 	s.broken <- errors.New("broken")
-	got.wantBad(t, time.Second, 3)
+	got.wantUnhealthy(t, time.Second, 3)
 	eventually(t, 3*time.Second, "a second watch", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return s.watches == 2
 	})
 	s.events <- Event{UUID: "GPU-0", XID: 119}
-	got.wantBad(t, time.Second, 0, 3)
+	got.wantUnhealthy(t, time.Second, 0, 3)
 }
 
-// A GPU that hangs NVML holds up neither the inventory nor the others' events.
-func TestMonitorOutlivesAHungProbe(t *testing.T) {
+// A GPU that hangs NVML delays neither the inventory nor the events of other GPUs.
+func TestMonitor_IsNotBlockedByAHungProbe(t *testing.T) {
 	s := newFakeSource()
 	hang := make(chan struct{})
 	s.hang["GPU-1"] = hang
 	got := fakeMonitor(t, s, testPolicy)
 	t.Cleanup(func() { close(hang) })
-	got.wantBad(t, 2*firstProbes)
+	got.wantUnhealthy(t, 2*firstProbesTimeout)
 	s.events <- Event{UUID: "GPU-0", XID: 119}
-	got.wantBad(t, time.Second, 0)
+	got.wantUnhealthy(t, time.Second, 0)
 }
 
-// An event that is no XID makes the GPU be looked at, now.
-func TestMonitorLooksAfterOtherEvents(t *testing.T) {
+// An event without an XID triggers an immediate probe.
+func TestMonitor_ProbesAfterANonXIDEvent(t *testing.T) {
 	s := newFakeSource()
 	got := fakeMonitor(t, s, Policy{Poll: time.Hour, PollBlind: time.Hour, Retry: time.Hour, RetryMax: time.Hour})
-	got.wantBad(t, time.Second)
+	got.wantUnhealthy(t, time.Second)
 	s.set("GPU-1", Probe{Err: errors.New("lost")})
 	s.events <- Event{UUID: "GPU-1"}
-	got.wantBad(t, time.Second, 1)
+	got.wantUnhealthy(t, time.Second, 1)
 	if r := got.newest().GPUs[1].Reason; !strings.Contains(r, "not responding: lost") {
 		t.Errorf("reason %q", r)
 	}

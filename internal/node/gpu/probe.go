@@ -7,12 +7,11 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// RecoveryAction is what the driver asks for to mend a GPU, by NVML's numbers
-// (nvmlDeviceGpuRecoveryAction_t).
+// RecoveryAction is the action that the driver requests to repair a GPU. It has NVML's values (nvmlDeviceGpuRecoveryAction_t).
 type RecoveryAction int
 
 const (
-	// ActionUnread is not NVML's: the driver is too old to say.
+	// ActionUnknown is not an NVML value. It means that the driver is too old to report the action.
 	ActionUnread RecoveryAction = -1
 
 	ActionNone          = RecoveryAction(nvml.GPU_RECOVERY_ACTION_NONE)
@@ -44,32 +43,32 @@ func (a RecoveryAction) String() string {
 	return fmt.Sprintf("action_%d", int(a))
 }
 
-// Unread stands for a number that the driver does not tell, as the GPU has no
-// such thing or the driver is too old. It is never held against a GPU.
+// Unknown stands for a number that the driver does not report, because the GPU lacks the feature or the driver is too
+// old. It never makes a GPU unhealthy.
 const Unread = -1
 
-// Probe is what NVML says about a GPU's condition when asked.
+// Probe is the result of querying NVML for a GPU's health.
 type Probe struct {
-	// Err is why the GPU does not answer, or nil.
+	// Err is set if the GPU did not respond.
 	Err error
-	// Action is what the driver asks for.
+	// Action is the recovery action that the driver requests.
 	Action RecoveryAction
-	// RemapPending says that a row of memory was replaced, which takes effect
-	// with the next reset; RemapFailed, that none was left to replace it.
+	// RemapPending means that a memory row was remapped, which takes effect at the next reset. RemapFailed means that
+	// no spare row was left.
 	RemapPending, RemapFailed bool
-	// MIG says that the GPU is split into instances.
+	// MIG is true if the GPU is split into MIG instances.
 	MIG bool
-	// MemoryErrors counts the uncorrectable ECC errors since the driver was
-	// loaded, and LinkRecoveries how often an NVLink had to be set up anew.
+	// MemoryErrors counts the uncorrectable ECC errors since the driver was loaded. LinkRecoveries counts how often
+	// an NVLink had to be reestablished.
 	MemoryErrors, LinkRecoveries int64
-	// NVLinks is how many are up.
+	// NVLinks is the number of links that are up.
 	NVLinks int
 	Fabric  Fabric
 }
 
-// Probe asks a GPU for its condition.
+// Probe queries a GPU's health.
 func (l *Library) Probe(uuid string) Probe {
-	h, _, err := l.reach(uuid)
+	h, _, err := l.findResponsive(uuid)
 	if err != nil {
 		return Probe{Err: err, Action: ActionUnread}
 	}
@@ -79,7 +78,7 @@ func (l *Library) Probe(uuid string) Probe {
 		NVLinks:      h.countActiveLinks(),
 		Fabric:       l.fabric(device),
 	}
-	p.Action, p.LinkRecoveries = conditionFields(device)
+	p.Action, p.LinkRecoveries = healthFields(device)
 	_, p.RemapPending, p.RemapFailed = l.remappedRows(device)
 	if l.has("nvmlDeviceGetMigMode") {
 		mode, _, ret := device.GetMigMode()
@@ -88,13 +87,14 @@ func (l *Library) Probe(uuid string) Probe {
 	return p
 }
 
-// conditionFields reads what NVML has no functions for, in one call.
-func conditionFields(device nvml.Device) (RecoveryAction, int64) {
+// healthFields returns the recovery action and the number of link recoveries. NVML has no dedicated functions for
+// them, so they are read as fields, in one call.
+func healthFields(device nvml.Device) (RecoveryAction, int64) {
 	values := []nvml.FieldValue{
 		{FieldId: nvml.FI_DEV_GET_GPU_RECOVERY_ACTION},
 		{FieldId: nvml.FI_DEV_NVLINK_RECOVERY_ERROR_COUNT_TOTAL},
 	}
-	// From Blackwell on each link counts for itself.
+	// Blackwell and later GPUs have a counter per link.
 	for link := range nvml.NVLINK_MAX_LINKS {
 		values = append(values, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_COUNT_LINK_RECOVERY_EVENTS, ScopeId: uint32(link)})
 	}
@@ -114,7 +114,7 @@ func conditionFields(device nvml.Device) (RecoveryAction, int64) {
 	return action, recoveries
 }
 
-// fieldNumber is false for a field that the driver or the GPU does not have.
+// fieldNumber returns a field's value, or false if the driver or the GPU does not have the field.
 func fieldNumber(v nvml.FieldValue) (int64, bool) {
 	if nvml.Return(v.NvmlReturn) != nvml.SUCCESS {
 		return 0, false
@@ -136,7 +136,7 @@ func memoryErrors(device nvml.Device, kind nvml.MemoryErrorType) int64 {
 	return int64(count)
 }
 
-// remappedRows counts the rows of memory that others have taken the place of.
+// remappedRows returns the number of remapped memory rows, and whether a remapping is pending or has failed.
 func (l *Library) remappedRows(device nvml.Device) (rows int, pending, failed bool) {
 	if !l.has("nvmlDeviceGetRemappedRows") {
 		return Unread, false, false

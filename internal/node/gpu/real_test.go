@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/node/gpu/nvmltest"
 )
 
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 func openReal(t *testing.T) *Library {
 	t.Helper()
@@ -116,21 +116,21 @@ func TestMonitor_LostGPUFailsAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		runMonitor(t, m)
-		got.wantBad(t, patience)
+		got.wantUnhealthy(t, testTimeout)
 		d.Set("lost.3")
-		got.wantBad(t, patience, 3)
+		got.wantUnhealthy(t, testTimeout, 3)
 		if !got.newest().GPUs[3].Failed {
 			t.Error("the gang on the lost GPU is not stopped")
 		}
 		d.Unset("lost.3") // it needs a new handle
-		got.wantBad(t, patience)
+		got.wantUnhealthy(t, testTimeout)
 		if got.count() != 3 {
 			t.Errorf("other GPUs were affected: %+v", got.all)
 		}
 	})
 }
 
-func TestMonitor_TimeoutSparesRunningGangs(t *testing.T) {
+func TestMonitor_TimeoutDoesNotFailRunningGangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newFakeSource()
 		stall := make(chan struct{})
@@ -138,8 +138,8 @@ func TestMonitor_TimeoutSparesRunningGangs(t *testing.T) {
 			s.hang[g.UUID] = stall
 		}
 		got := fakeMonitor(t, s, DefaultPolicy())
-		time.Sleep(3 * probeLimit)
-		got.wantBad(t, time.Second, 0, 1, 2, 3)
+		time.Sleep(3 * probeTimeout)
+		got.wantUnhealthy(t, time.Second, 0, 1, 2, 3)
 		s.events <- Event{UUID: "GPU-2", XID: 119}
 		synctest.Wait()
 		for i, status := range got.newest().GPUs {
@@ -149,7 +149,7 @@ func TestMonitor_TimeoutSparesRunningGangs(t *testing.T) {
 		}
 		s.set("GPU-2", Probe{Action: ActionReset})
 		close(stall)
-		got.wantBad(t, time.Minute, 2)
+		got.wantUnhealthy(t, time.Minute, 2)
 	})
 }
 
@@ -162,7 +162,7 @@ type simulatedWaits struct {
 func (s simulatedWaits) Probe(uuid string) Probe         { return s.Library.Probe(uuid) }
 func (s simulatedWaits) watch(gpus []GPU) (watch, error) { return s.fakeSource.watch(gpus) }
 
-// BenchmarkIdleNVMLCalls of the device plugin measures the same in real time.
+// The device plugin's BenchmarkIdleNVMLCalls measures the same rate in real time.
 func TestMonitor_IdleCallRate(t *testing.T) { idleCallRate(t, false) }
 
 func TestMonitor_IdleCallRateOnGrace(t *testing.T) { idleCallRate(t, true) }
@@ -192,7 +192,7 @@ func idleCallRate(t *testing.T, grace bool) {
 				uuids = append(uuids, nvmltest.UUID(index))
 			}
 			sampler := NewSampler(l, uuids)
-			for range time.Minute / gang.SampleInterval { // the driver plugin's share
+			for range time.Minute / gang.SampleInterval { // the driver plugin's calls
 				sampler.Read()
 			}
 			if rate := float64(d.Calls()-before) / time.Minute.Seconds(); rate > 5 {

@@ -22,7 +22,7 @@ func TestNVLinksThatComeUpLateJoinTheirIsland(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, c := range m.health.conditions { // as listed while all links are down
+	for i, c := range m.health.states { // the topology as listed while all links are down
 		c.gpu.Island = i
 		c.gpu.NVLinks = 0
 	}

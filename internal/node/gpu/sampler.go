@@ -7,7 +7,7 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// Sample is a GPU's load. A number is Unread if the driver does not report it.
+// Sample is a GPU's load. A number is Unknown if the driver does not report it.
 type Sample struct {
 	// BusyPercent is the share of the time since the previous sample in which a kernel ran.
 	// It is 0 only if none did.
@@ -15,14 +15,14 @@ type Sample struct {
 	UsedMiB, Celsius, Watts int
 }
 
-// Sampler reads the load of GPUs with five or six NVML calls each.
-// A GPU that hangs delays one round by measureLimit, and is skipped until it answers.
+// Sampler reads the load of GPUs with five or six NVML calls each. A GPU that hangs delays one round by
+// measureTimeout, and is skipped until it responds.
 type Sampler struct {
 	library *Library
 	gpus    []*sampledGPU
 }
 
-// sampledGPU belongs to the goroutine that has set reading.
+// sampledGPU is the sampling state of one GPU. It is owned by the goroutine that set its reading flag.
 type sampledGPU struct {
 	uuid    string
 	reading atomic.Bool
@@ -39,7 +39,7 @@ func NewSampler(l *Library, uuids []string) *Sampler {
 	return s
 }
 
-// Read samples the GPUs that answer, by UUID.
+// Read returns the samples of the GPUs that respond, keyed by UUID.
 func (s *Sampler) Read() map[string]Sample {
 	var due []*sampledGPU
 	for _, g := range s.gpus {
@@ -48,7 +48,7 @@ func (s *Sampler) Read() map[string]Sample {
 		}
 	}
 	read := make(map[string]Sample, len(due))
-	for i, sample := range each(len(due), measureLimit, func(i int) *Sample { return s.read(due[i]) }) {
+	for i, sample := range queryAll(len(due), measureTimeout, func(i int) *Sample { return s.read(due[i]) }) {
 		if sample != nil {
 			read[due[i].uuid] = *sample
 		}
@@ -58,7 +58,7 @@ func (s *Sampler) Read() map[string]Sample {
 
 func (s *Sampler) read(g *sampledGPU) *Sample {
 	defer g.reading.Store(false)
-	h, usage, err := s.library.reach(g.uuid)
+	h, usage, err := s.library.findResponsive(g.uuid)
 	if err != nil {
 		s.library.log.Debug("failed to sample a GPU", "gpu", g.uuid, "error", err)
 		return nil
@@ -90,7 +90,7 @@ func (s *Sampler) busyPercent(g *sampledGPU, device nvml.Device) int {
 	return Unread
 }
 
-// mean averages the entries that it has not seen before, and rounds up.
+// mean returns the average of the entries that are newer than g.seen, rounded up, or Unknown if there are none.
 func (g *sampledGPU) mean(buffered []nvml.Sample) int {
 	sum := 0
 	count := 0

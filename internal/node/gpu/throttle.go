@@ -6,9 +6,8 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// throttles are the reasons for low clocks that make a GPU slower than its
-// peers at the same work. That it idles, or is at its power limit as all are
-// under load, is none.
+// throttles lists the clock reasons that make a GPU slower than its peers at the same work. It omits idleness, and
+// the power limit, which every GPU reaches under load.
 var throttles = []struct {
 	bit  uint64
 	name string
@@ -18,18 +17,17 @@ var throttles = []struct {
 	{nvml.ClocksThrottleReasonSwThermalSlowdown, "software thermal slowdown"},
 }
 
-// Throttle tells why a GPU's clocks are held down now: a hint for whoever
-// wonders about a slow rank, and no fault. It is empty for a GPU that runs as it
-// should, and where the driver does not tell. It fails for a GPU that is unknown
-// or lost, and takes as long as NVML does.
+// Throttle returns the reasons why a GPU's clocks are currently throttled. They help to explain a slow rank, and are
+// not faults. The result is empty if the GPU runs normally or the driver does not report reasons. Throttle fails if
+// the GPU is unknown or lost, and has no timeout.
 func (l *Library) Throttle(uuid string) ([]string, error) {
 	device, err := l.handle(uuid)
 	if err != nil {
 		return nil, err
 	}
 	mask, ret := l.clocksMask(device)
-	if ret != nvml.SUCCESS && !absent(ret) {
-		l.forget(uuid)
+	if ret != nvml.SUCCESS && !unsupported(ret) {
+		l.dropHandle(uuid)
 		return nil, fmt.Errorf("reading the throttle reasons of GPU %s: %w", uuid, ret)
 	}
 	return throttleNames(mask), nil
@@ -39,7 +37,7 @@ func (l *Library) clocksMask(device nvml.Device) (uint64, nvml.Return) {
 	if l.has("nvmlDeviceGetCurrentClocksEventReasons") {
 		return device.GetCurrentClocksEventReasons()
 	}
-	return device.GetCurrentClocksThrottleReasons() // its name before R535
+	return device.GetCurrentClocksThrottleReasons() // the function's name before driver R535
 }
 
 func throttleNames(mask uint64) []string {
@@ -49,7 +47,7 @@ func throttleNames(mask uint64) []string {
 			names = append(names, t.name)
 		}
 	}
-	// The general reason comes with the special ones, where the GPU has them.
+	// The general slowdown bit accompanies the specific ones, so report it only if it is set alone.
 	const special = nvml.ClocksThrottleReasonHwThermalSlowdown | nvml.ClocksThrottleReasonHwPowerBrakeSlowdown
 	if mask&nvml.ClocksThrottleReasonHwSlowdown != 0 && mask&special == 0 {
 		names = append(names, "hardware slowdown")

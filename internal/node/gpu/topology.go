@@ -8,9 +8,9 @@ import (
 
 // links counts the active NVLinks of a node's GPUs.
 type links struct {
-	// direct[i][j] is how many join GPU i to GPU j.
+	// direct[i][j] is the number of links from GPU i to GPU j.
 	direct [][]int
-	// switched[i] is how many join GPU i to NVSwitches.
+	// switched[i] is the number of links from GPU i to NVSwitches.
 	switched []int
 }
 
@@ -22,14 +22,14 @@ func newLinks(gpus int) links {
 	return l
 }
 
-// farEnd is what an active NVLink leads to.
+// farEnd is the remote end of an active NVLink.
 type farEnd struct {
 	switched bool
-	pciBusID string // of a GPU; empty where NVML does not tell
+	pciBusID string // the remote GPU's address; empty if NVML does not report it
 }
 
-// farEnds reads a GPU's active NVLinks. The kind of the far end is known to
-// drivers from R470 on; before, only links between GPUs count.
+// farEnds returns the remote ends of a GPU's active NVLinks. Drivers before R470 do not report the remote device
+// type, so only links between GPUs are counted there.
 func (l *Library) farEnds(device nvml.Device) []farEnd {
 	knowsKind := l.has("nvmlDeviceGetNvLinkRemoteDeviceType")
 	var ends []farEnd
@@ -52,7 +52,7 @@ func (l *Library) farEnds(device nvml.Device) []farEnd {
 	return ends
 }
 
-// countLinks sorts the links of GPUs by what they lead to.
+// countLinks counts each GPU's links by their remote end.
 func countLinks(gpus []GPU, ends [][]farEnd) links {
 	byPCI := make(map[string]int, len(gpus))
 	for i, g := range gpus {
@@ -71,10 +71,10 @@ func countLinks(gpus []GPU, ends [][]farEnd) links {
 	return found
 }
 
-// complete adds the links to switches that are down: GPUs of one model on one
-// board are wired alike. So a GPU is of its island, and ill, also for those who
-// first see it when it has lost a link.
-func (l links) complete(gpus []GPU) {
+// addDownLinks adds the switch links that are down, assuming that GPUs of one model on one board are wired alike. A
+// process that first lists a GPU after it has lost a link therefore still assigns it to the right island, and finds
+// it unhealthy.
+func (l links) addDownLinks(gpus []GPU) {
 	full := map[string]int{}
 	for i, g := range gpus {
 		full[g.Model] = max(full[g.Model], l.switched[i])
@@ -84,8 +84,8 @@ func (l links) complete(gpus []GPU) {
 	}
 }
 
-// of is how many links a GPU has in all.
-func (l links) of(gpu int) int {
+// total returns a GPU's total number of links.
+func (l links) total(gpu int) int {
 	all := l.switched[gpu]
 	for _, count := range l.direct[gpu] {
 		all += count
@@ -93,10 +93,9 @@ func (l links) of(gpu int) int {
 	return all
 }
 
-// islands numbers, for each GPU, the connected component of full-bandwidth
-// NVLink that it belongs to, in the order of the lowest GPU of each. Through
-// switches a GPU has full bandwidth when it has as many links as the best of
-// them; a pair does directly when it has as many as the best pair.
+// islands returns each GPU's island number. An island is a connected component of full-bandwidth NVLink, and islands
+// are numbered in the order of their lowest GPU. A GPU has full bandwidth through switches if no GPU has more switch
+// links. A directly connected pair has full bandwidth if no pair has more links.
 func islands(l links) []int {
 	n := len(l.switched)
 	fullSwitched := 0
@@ -120,14 +119,14 @@ func islands(l links) []int {
 		if island[i] >= 0 {
 			continue
 		}
-		flood(island, i, next, joined)
+		floodFill(island, i, next, joined)
 		next++
 	}
 	return island
 }
 
-// flood gives the number to every GPU that is joined to one that has it.
-func flood(island []int, from, number int, joined func(i, j int) bool) {
+// floodFill assigns number to the GPU from, and to every GPU that is reachable from it.
+func floodFill(island []int, from, number int, joined func(i, j int) bool) {
 	island[from] = number
 	reached := []int{from}
 	for len(reached) > 0 {

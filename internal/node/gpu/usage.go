@@ -9,14 +9,13 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// Usage is who holds a GPU at one moment.
+// Usage is a snapshot of a GPU's memory use and processes.
 type Usage struct {
 	TotalMiB uint64
-	// UsedMiB is the memory in use, without what the driver reserves for
-	// itself where it tells the two apart. A GPU on which nothing runs can
-	// still show a few MiB.
+	// UsedMiB is the memory in use. It excludes the driver's own reserve if the driver reports that separately. An
+	// idle GPU can still show a few MiB.
 	UsedMiB uint64
-	// Processes is ordered by PID, each once.
+	// Processes is ordered by PID, without duplicates.
 	Processes []Process
 	// KernelManaged is true if the GPU's memory is a NUMA node, as on Grace systems. According to
 	// nvml.h, UsedMiB then includes the kernel's own use, and may stay high after a process exits.
@@ -26,14 +25,14 @@ type Usage struct {
 // Process is an operating system process that has a context on a GPU.
 type Process struct {
 	PID int
-	// MemoryMiB is 0 where the driver does not tell.
+	// MemoryMiB is 0 if the driver does not report it.
 	MemoryMiB uint64
 	// GraphicsOnly is true if it has no compute context, like a display server.
 	GraphicsOnly bool
 }
 
-// idleMiB is how much memory graphics contexts may hold on a free GPU. As much again may belong
-// to no process, because old drivers report their own reserve as used.
+// idleMiB is how much memory graphics contexts may hold on a free GPU. The same amount again may belong to no
+// process, because old drivers report their own reserve as used.
 const idleMiB = 1024
 
 // Holders returns the processes that keep a gang from starting on the GPU.
@@ -44,7 +43,8 @@ func (u Usage) Holders() []Process {
 	return slices.DeleteFunc(slices.Clone(u.Processes), func(p Process) bool { return p.GraphicsOnly })
 }
 
-// OrphanedMiB is the memory that keeps a gang from starting on a GPU without holders, or 0.
+// OrphanedMiB returns the used memory that belongs to no process, if the GPU has no holders and the amount is enough
+// to keep a gang from starting. Otherwise it returns 0.
 func (u Usage) OrphanedMiB() uint64 {
 	if u.KernelManaged || len(u.Holders()) > 0 || u.UsedMiB <= u.graphicsMiB()+idleMiB {
 		return 0
@@ -61,9 +61,9 @@ func (u Usage) graphicsMiB() (sum uint64) {
 	return sum
 }
 
-// Usage reads who uses a GPU. It fails for a GPU that is unknown or lost.
+// Usage reads a GPU's memory use and processes. It fails if the GPU is unknown or lost.
 func (l *Library) Usage(uuid string) (Usage, error) {
-	h, usage, err := l.reach(uuid)
+	h, usage, err := l.findResponsive(uuid)
 	if err != nil {
 		return Usage{}, err
 	}
@@ -90,7 +90,7 @@ func (l *Library) memory(device nvml.Device) (Usage, error) {
 	return Usage{TotalMiB: memoryMiB(memory.Total), UsedMiB: memoryMiB(memory.Used)}, nil
 }
 
-// withProcesses completes a reading of the memory.
+// withProcesses adds the GPU's processes to a Usage that has only the memory figures.
 func (l *Library) withProcesses(h *handle, usage Usage) (Usage, error) {
 	type list struct {
 		read     func() ([]nvml.ProcessInfo, nvml.Return)
@@ -103,7 +103,7 @@ func (l *Library) withProcesses(h *handle, usage Usage) (Usage, error) {
 	byPID := map[int]Process{}
 	for _, list := range lists {
 		infos, ret := list.read()
-		if absent(ret) {
+		if unsupported(ret) {
 			continue
 		}
 		if ret != nvml.SUCCESS {
@@ -114,7 +114,7 @@ func (l *Library) withProcesses(h *handle, usage Usage) (Usage, error) {
 			p, seen := byPID[int(info.Pid)]
 			p.PID = int(info.Pid)
 			p.GraphicsOnly = list.graphics && (!seen || p.GraphicsOnly)
-			// All ones says that the memory is not known.
+			// NVML sets all bits if the amount is unknown.
 			if info.UsedGpuMemory != ^uint64(0) {
 				p.MemoryMiB = max(p.MemoryMiB, memoryMiB(info.UsedGpuMemory))
 			}

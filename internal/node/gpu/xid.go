@@ -2,31 +2,28 @@ package gpu
 
 import "fmt"
 
-// Class is what an XID error calls for, by the immediate action in NVIDIA's XID
-// catalogue (as of October 2025).
+// Class is the response that an XID error requires, based on the immediate action in NVIDIA's XID catalog (as of October 2025).
 type Class int
 
 const (
-	// ClassUnknown is for codes that the catalogue gave no action when this was
-	// written.
+	// ClassUnknown is for codes for which that version of the catalog lists no action.
 	ClassUnknown Class = iota
 	// ClassApplication is a fault of the process on the GPU, which stays usable.
 	ClassApplication
-	// ClassObserve is worth a note, and stops nothing.
+	// ClassObserve is logged, but has no effect on the GPU's health.
 	ClassObserve
-	// ClassSecondary follows another error, which decides.
+	// ClassSecondary is a consequence of another error, which determines the response.
 	ClassSecondary
 	// ClassReset makes the GPU unusable until it is reset.
 	ClassReset
-	// ClassWorkflow makes the GPU unusable until an operator has found out more.
+	// ClassWorkflow makes the GPU unusable until an operator has investigated.
 	ClassWorkflow
 	// ClassLink is ClassWorkflow for NVLink errors: the GPUs on the other ends
 	// of the links cannot work either.
 	ClassLink
 	// ClassReboot makes the whole node unusable until it is rebooted.
 	ClassReboot
-	// ClassRecoveryAction says that the driver asks for something else than
-	// before, which must be read.
+	// ClassRecoveryAction means that the driver's requested recovery action has changed, and must be read again.
 	ClassRecoveryAction
 )
 
@@ -61,7 +58,7 @@ const (
 	xidRecoveryAction = 154
 )
 
-// ClassOf gives the class of an XID code.
+// ClassOf returns the class of an XID code.
 func ClassOf(xid uint64) Class {
 	switch xid {
 	case 8, 11, 13, 25, 31, 32, 39, 40, 41, 60, 68, 69, 70, 71, 72, 75, 76, 77, 80, 82, 83, 84, 85, 86, 88, 89, xidContainedECC,
@@ -92,7 +89,7 @@ func ambiguous(xid uint64) bool {
 	return ClassOf(xid) == ClassUnknown || xid >= 144 && xid <= 150
 }
 
-// xidMeanings are for the errors about which operators are told most.
+// xidMeanings describes the XIDs that operators see most often.
 var xidMeanings = map[uint64]string{
 	46:  "GPU stopped processing",
 	48:  "double-bit ECC error",
@@ -111,7 +108,7 @@ var xidMeanings = map[uint64]string{
 	154: "recovery action changed",
 }
 
-// xidName is "XID 119 (GSP RPC timeout)".
+// xidName formats an XID, such as "XID 119 (GSP RPC timeout)".
 func xidName(xid uint64) string {
 	if meaning, ok := xidMeanings[xid]; ok {
 		return fmt.Sprintf("XID %d (%s)", xid, meaning)

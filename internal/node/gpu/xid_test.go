@@ -13,8 +13,8 @@ func TestHarmlessXIDsLeaveTheGPUHealthy(t *testing.T) {
 		for xid := span[0]; xid <= span[1]; xid++ {
 			h := NewHealth(fourGPUs(), testPolicy)
 			h.XID(start, "GPU-2", xid)
-			if bad(h) != nil {
-				t.Errorf("XID %d: unhealthy GPUs %v", xid, bad(h))
+			if unhealthy(h) != nil {
+				t.Errorf("XID %d: unhealthy GPUs %v", xid, unhealthy(h))
 			}
 		}
 	}
@@ -53,8 +53,8 @@ func TestAmbiguousXIDsStopGangsOnlyWhenConfirmed(t *testing.T) {
 				failed = append(failed, s.GPU.Index)
 			}
 		}
-		if !slices.Equal(failed, tc.failed) || !slices.Contains(bad(h), 2) {
-			t.Errorf("%v: failed %v, want %v; unhealthy %v", tc.events, failed, tc.failed, bad(h))
+		if !slices.Equal(failed, tc.failed) || !slices.Contains(unhealthy(h), 2) {
+			t.Errorf("%v: failed %v, want %v; unhealthy %v", tc.events, failed, tc.failed, unhealthy(h))
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package gpulist defines the output of `gangd-device list-gpus`. `gangd dev` asks that program for the host's
-// GPUs, because NVML needs cgo, and gangd can be built without.
+// Package gpulist defines the output of `gangd-device list-gpus`. `gangd dev` runs that program to list the host's
+// GPUs, because NVML needs cgo, and gangd can be built without cgo.
 package gpulist
 
 // Argument makes gangd-device print a List as JSON. If it finds no GPU, it prints why on stderr and exits with 1.
@@ -12,7 +12,7 @@ type List struct {
 	GPUs []GPU `json:"gpus"`
 }
 
-// GPU can take a gang if it has neither a Fault nor a ForeignUse. Both include the remedy.
+// GPU describes one GPU. It can run a gang if Fault and ForeignUse are both empty. Both messages include the remedy.
 type GPU struct {
 	Index      int    `json:"index"`
 	Model      string `json:"model"`

@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// maxChecks bounds the checks that wait for one node, and those that it runs at once.
+	// maxChecks limits both the checks queued for one node and the checks that a node runs concurrently.
 	maxChecks = 32
-	// maxCheckPeers bounds the connections of one check.
+	// maxCheckPeers limits the number of peers that one check connects to.
 	maxCheckPeers = 16
 )
 
-// Checked is the answer of the host with these GPUs to a check.
+// Checked carries the result of a check on the host with these GPUs.
 type Checked struct {
 	UUIDs  []string
 	Result *linkpb.CheckResult
@@ -46,7 +46,7 @@ func (s *Server) checked(uuids []string, m *linkpb.CheckResult) {
 	}
 }
 
-// checker runs a node's checks beside its stream, so that they delay no heartbeat.
+// checker runs a node's checks in their own goroutines, so that they do not delay heartbeats.
 type checker struct {
 	run     func(context.Context, *linkpb.Check) *linkpb.CheckResult
 	running chan struct{}
@@ -57,13 +57,13 @@ func newChecker(run func(context.Context, *linkpb.Check) *linkpb.CheckResult) *c
 	return &checker{run: run, running: make(chan struct{}, maxChecks), results: make(chan *linkpb.CheckResult)}
 }
 
-// deliver starts checks, and passes other orders on. A check ends with its stream, because its
-// ID means nothing to another leader.
-func (c *checker) deliver(others func(context.Context, *linkpb.NodeOrder)) func(context.Context, *linkpb.NodeOrder) {
+// deliver returns an order handler that starts checks, and passes other orders to next. A check is canceled when its
+// stream ends, because its ID means nothing to another leader.
+func (c *checker) deliver(next func(context.Context, *linkpb.NodeOrder)) func(context.Context, *linkpb.NodeOrder) {
 	return func(ctx context.Context, order *linkpb.NodeOrder) {
 		check := order.GetCheck()
 		if check == nil {
-			others(ctx, order)
+			next(ctx, order)
 			return
 		}
 		if c.run == nil || len(check.Peers) > maxCheckPeers {
@@ -71,13 +71,13 @@ func (c *checker) deliver(others func(context.Context, *linkpb.NodeOrder)) func(
 		}
 		select {
 		case c.running <- struct{}{}:
-			go c.answer(ctx, check)
+			go c.runCheck(ctx, check)
 		default:
 		}
 	}
 }
 
-func (c *checker) answer(ctx context.Context, check *linkpb.Check) {
+func (c *checker) runCheck(ctx context.Context, check *linkpb.Check) {
 	defer func() { <-c.running }()
 	result := c.run(ctx, check)
 	if ctx.Err() != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 func TestOrderCheck_SlowCheckDelaysNoOther(t *testing.T) {
-	a := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	if a.OrderCheck("GPU-0", &linkpb.Check{Id: 1}) {
 		t.Error("a check for an unknown host was accepted")
 	}

@@ -24,76 +24,75 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// ClientConfig is what every stream of a node needs.
+// ClientConfig holds the settings common to all of a node's streams.
 type ClientConfig struct {
 	Resolver    Resolver
 	Credentials Credentials
 	Log         hclog.Logger
-	// Exec serves the sessions of a keeper.
+	// Exec serves a keeper's exec sessions.
 	Exec ExecHandler
 	// DialRelay connects a keeper to the Relay of its driver plugin. It may be nil.
 	DialRelay func() (net.Conn, error)
-	// deadAfter, retellFirst and leaderless are the package's, but in tests.
-	deadAfter, retellFirst time.Duration
-	// leaderless is how long an agent may know of no leader before another is asked.
+	// deadAfter and resendFirst override the package constants in tests.
+	deadAfter, resendFirst time.Duration
+	// leaderless is how long the client stays with an agent that knows no leader before it tries another.
 	leaderless time.Duration
 	// dialOptions lets tests replace the network.
 	dialOptions []grpc.DialOption
 }
 
-// endpoint is one kind of stream, seen from the node.
+// endpoint describes the node's side of one kind of stream. R is the type of its reports, and O the type of its orders.
 type endpoint[R, O any] struct {
 	name string
 	open func(context.Context, linkpb.LinkClient) (grpc.BidiStreamingClient[R, O], error)
-	// pump sends the hello, and then reports until its context ends. It returns errClosed
-	// where there is nothing more to say in this stream.
+	// pump sends the hello, and then sends reports until its context ends. It returns errClosed once it has nothing
+	// more to send on this stream.
 	pump func(ctx context.Context, send func(*R) error) error
 	// leader returns the Leader message in an order, or nil.
 	leader func(*O) *linkpb.Leader
-	// lease does the same for a Lease. It is nil for streams without leases.
+	// lease returns the Lease in an order, or nil. The field is nil for streams without leases.
 	lease func(*O) *linkpb.Lease
-	// deliver hands an order on; it may block.
+	// deliver passes an order to its consumer. It may block.
 	deliver func(context.Context, *O)
-	// relay, if set, passes the renewals that arrive by another way to take, until its context
-	// ends. It starts with each order in which the agent says that it leads.
-	relay func(ctx context.Context, leads *O, take func(*O))
-	// home is the agent that has read all that was said, and is tried first the next time; nil
-	// where there is none.
-	home *string
+	// relay, if set, passes the renewals that arrive outside the stream to handle, until its context ends. It is
+	// restarted for each order in which the agent announces that it is the leader.
+	relay func(ctx context.Context, announcement *O, handle func(*O))
+	// lastAgent, if not nil, stores the address of the agent that last read all reports. The next run tries that agent first.
+	lastAgent *string
 }
 
 var errMoved = errors.New("another agent is the leader")
 var errDead = errors.New("no answer from the agent")
 
-// errTimeout is the errDead of an agent that may only be slow.
+// errTimeout wraps errDead for an agent that may only be slow.
 var errTimeout = fmt.Errorf("%w: timed out", errDead)
 var errLeaderless = errors.New("the agent knows no reachable leader")
 
-// run keeps a stream open, to the leader where one is known. It returns when ctx ends, or once
-// an agent has read all that there was to say.
+// run keeps a stream open, to the leader if one is known. It returns when ctx ends, or once an agent has read the
+// endpoint's last report.
 func run[R, O any](ctx context.Context, cfg ClientConfig, e endpoint[R, O]) error {
 	cfg.deadAfter = cmp.Or(cfg.deadAfter, deadAfter)
-	// Relayed renewals would hide a keeper's broken connection. This makes grpc-go set TCP_USER_TIMEOUT, so
-	// that a report that is never acknowledged ends it. A stream is never quiet for long enough to cause a ping.
+	// Relayed renewals would hide a keeper's broken connection. This option makes grpc-go set TCP_USER_TIMEOUT, so
+	// that an unacknowledged report closes the connection. A stream is never idle for long enough to cause a ping.
 	unacknowledged := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: time.Hour, Timeout: unacknowledgedLimit})
 	s := newSearch(cfg, e.name)
 	d := newDialer(cfg.Credentials, append([]grpc.DialOption{unacknowledged}, cfg.dialOptions...)...)
 	defer d.close()
-	if e.home != nil {
-		s.redirect = *e.home
+	if e.lastAgent != nil {
+		s.redirect = *e.lastAgent
 	}
 	for {
 		address, err := s.next(ctx)
 		if err != nil {
 			return err
 		}
-		v := session(ctx, address, s, d, e)
+		v := runStream(ctx, address, s, d, e)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if errors.Is(v.err, errClosed) {
-			if e.home != nil {
-				*e.home = address
+			if e.lastAgent != nil {
+				*e.lastAgent = address
 			}
 			return nil
 		}
@@ -101,68 +100,67 @@ func run[R, O any](ctx context.Context, cfg ClientConfig, e endpoint[R, O]) erro
 	}
 }
 
-// troubles puts into the log what keeps a node from gangd: each thing once, and not every
-// two seconds.
-type troubles struct {
-	log  hclog.Logger
-	told string
-	// away is since when no agent has said a word, and patience how long that is no news;
-	// missed is whether it was told.
-	away     time.Time
-	patience time.Duration
-	missed   bool
+// problemLog logs why a node cannot reach gangd. It logs each problem once, rather than on every retry.
+type problemLog struct {
+	log        hclog.Logger
+	lastLogged string
+	// unreachableSince is the start of the period in which no agent has responded. Once that period exceeds
+	// warnAfter, a warning is logged and warned is set.
+	unreachableSince time.Time
+	warnAfter        time.Duration
+	warned           bool
 }
 
-func (t *troubles) tell(problem string, err error, about ...any) {
-	if err.Error() != t.told {
-		t.told = err.Error()
-		t.log.Warn(problem, append(about, "error", err)...)
+func (t *problemLog) warnOnce(problem string, err error, args ...any) {
+	if err.Error() != t.lastLogged {
+		t.lastLogged = err.Error()
+		t.log.Warn(problem, append(args, "error", err)...)
 	}
 }
 
-// ended takes in what ended a stream.
-func (t *troubles) ended(address string, err error) {
+// streamEnded records the error that ended a stream.
+func (t *problemLog) streamEnded(address string, err error) {
 	t.log.Debug("link stream ended", "address", address, "error", err)
 	switch {
-	case kept(err):
-		t.tell("cannot connect to gangd", err, "address", address)
+	case isPermanent(err):
+		t.warnOnce("cannot connect to gangd", err, "address", address)
 	case !errors.Is(err, errDead):
-		t.away = time.Time{}
-		t.missed = false
-	case t.away.IsZero():
-		t.away = time.Now()
-	case !t.missed && time.Since(t.away) > t.patience:
-		t.missed = true
+		t.unreachableSince = time.Time{}
+		t.warned = false
+	case t.unreachableSince.IsZero():
+		t.unreachableSince = time.Now()
+	case !t.warned && time.Since(t.unreachableSince) > t.warnAfter:
+		t.warned = true
 		t.log.Warn("gangd is unreachable; retrying", "address", address, "error", err,
 			"mend", "check that an agent is running there; if it uses TLS, set gangd_ca_file to its CA")
 	}
 }
 
-// errCredentials is wrapped where the files of the node's credentials will not do.
+// errCredentials is wrapped if the node's credential files are unreadable or invalid.
 var errCredentials = errors.New("invalid node credentials")
 
-// kept reports whether what ended a stream stays so until somebody changes it.
-func kept(err error) bool {
+// isPermanent reports whether a stream error will persist until an operator changes the configuration.
+func isPermanent(err error) bool {
 	code := status.Code(err)
 	return errors.Is(err, errCredentials) || code == codes.Unauthenticated || code == codes.PermissionDenied
 }
 
-// unreached is the error of a stream on which no word came: where not even a refusal did,
-// nobody is there.
-func unreached(err error) error {
+// markUnreachable classifies the error of a stream that received no message. Unless the agent explicitly refused the
+// stream, the result wraps errDead.
+func markUnreachable(err error) error {
 	if status.Code(err) != codes.Unavailable {
 		return err
 	}
 	return fmt.Errorf("%w: %w", errDead, err)
 }
 
-// session runs one stream to its end. It ends when nothing was heard for the agent's timeout,
-// before or after the connection is established.
-func session[R, O any](ctx context.Context, address string, s *search, d *dialer, e endpoint[R, O]) (v visit) {
-	began := time.Now()
+// runStream runs one stream until it ends. It gives up if nothing arrives within the agent's timeout, either before
+// or after the connection is established.
+func runStream[R, O any](ctx context.Context, address string, s *search, d *dialer, e endpoint[R, O]) (v streamResult) {
+	started := time.Now()
 	ctx, conn, err := d.connect(context.WithValue(ctx, agentAddressKey{}, address), address)
 	if err != nil {
-		return visit{err: err}
+		return streamResult{err: err}
 	}
 	defer func() { d.release(address, conn, v.err) }()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -174,93 +172,93 @@ func session[R, O any](ctx context.Context, address string, s *search, d *dialer
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
 		}
-		return visit{err: fmt.Errorf("open %s stream to gangd at %s: %w", e.name, address, unreached(err))}
+		return streamResult{err: fmt.Errorf("open %s stream to gangd at %s: %w", e.name, address, markUnreachable(err))}
 	}
 	pumped := make(chan error, 1)
 	go func() {
 		err := e.pump(ctx, stream.Send)
 		if errors.Is(err, errClosed) {
-			stream.CloseSend() // the agent ends the stream once it has read all; it never fails
-		} else if err != nil && !errors.Is(err, io.EOF) { // that is all that sending says of a stream which ended: receiving says why
+			stream.CloseSend() // never fails; the agent ends the stream once it has read everything
+		} else if err != nil && !errors.Is(err, io.EOF) { // Send returns only io.EOF for an ended stream, and Recv returns the cause
 			cancel(err)
 		}
 		pumped <- err
 	}()
 	redirect, err := receive(ctx, stream, e, watch)
 	cancel(err)
-	if said := <-pumped; errors.Is(said, errClosed) && errors.Is(err, io.EOF) && watch.led {
-		return visit{err: said}
+	if pumpErr := <-pumped; errors.Is(pumpErr, errClosed) && errors.Is(err, io.EOF) && watch.wasLeader {
+		return streamResult{err: pumpErr}
 	}
-	if !watch.spoke {
-		err = unreached(err)
+	if !watch.responded {
+		err = markUnreachable(err)
 	}
-	return visit{err: err, lasted: time.Since(began), led: watch.led, redirect: redirect, reconnectDelay: watch.reconnectDelay}
+	return streamResult{err: err, lasted: time.Since(started), wasLeader: watch.wasLeader, redirect: redirect, reconnectDelay: watch.reconnectDelay}
 }
 
-// agentWatch ends a stream whose agent is dead, or does not lead.
+// agentWatch cancels a stream whose agent is dead, or is not the leader.
 type agentWatch struct {
 	search  *search
 	address string
 
-	spoke, led     bool
-	told           *linkpb.Leader
-	dead, leave    *time.Timer
-	reconnectDelay time.Duration // from the leader
+	responded, wasLeader       bool
+	lastLeader                 *linkpb.Leader
+	deadTimer, leaderlessTimer *time.Timer
+	reconnectDelay             time.Duration // from the leader
 }
 
-func watchAgent(end context.CancelCauseFunc, s *search, address string) *agentWatch {
+func watchAgent(cancel context.CancelCauseFunc, s *search, address string) *agentWatch {
 	return &agentWatch{
 		search: s, address: address,
-		dead:  time.AfterFunc(s.timeouts.connecting(address), func() { end(errTimeout) }),
-		leave: time.AfterFunc(math.MaxInt64, func() { end(errLeaderless) }),
+		deadTimer:       time.AfterFunc(s.timeouts.connecting(address), func() { cancel(errTimeout) }),
+		leaderlessTimer: time.AfterFunc(math.MaxInt64, func() { cancel(errLeaderless) }),
 	}
 }
 
 func (w *agentWatch) stop() {
-	w.dead.Stop()
-	w.leave.Stop()
+	w.deadTimer.Stop()
+	w.leaderlessTimer.Stop()
 }
 
-// heard notes a message, and the leader that it names, if any. It reports whether to follow
-// a redirect to that leader now.
-func (w *agentWatch) heard(leader *linkpb.Leader) bool {
-	w.spoke = true
-	w.dead.Reset(w.search.timeouts.connected(w.address))
-	if leader == nil || w.told != nil && leader.Self == w.told.Self && leader.Address == w.told.Address {
+// onMessage records a message from the agent, and the leader that it names, if any. It reports whether to follow a
+// redirect to that leader now.
+func (w *agentWatch) onMessage(leader *linkpb.Leader) bool {
+	w.responded = true
+	w.deadTimer.Reset(w.search.timeouts.connected(w.address))
+	if leader == nil || w.lastLeader != nil && leader.Self == w.lastLeader.Self && leader.Address == w.lastLeader.Address {
 		return false
 	}
-	w.told = leader
+	w.lastLeader = leader
 	switch {
 	case leader.Self:
-		w.led = true
+		w.wasLeader = true
 		w.reconnectDelay = min(time.Duration(leader.ReconnectDelayMillis)*time.Millisecond, reconnectWindow)
-		w.leave.Stop()
-		w.search.patience.Reset()
-		w.search.timeouts.leaderIs(w.address)
+		w.leaderlessTimer.Stop()
+		w.search.leaderlessWaits.Reset()
+		w.search.timeouts.setLeader(w.address)
 	case leader.Address == "":
-		w.search.timeouts.leaderIs("")
-		w.leave.Reset(w.search.patience.NextBackOff())
+		w.search.timeouts.setLeader("")
+		w.leaderlessTimer.Reset(w.search.leaderlessWaits.NextBackOff())
 	default:
-		w.search.timeouts.leaderIs(leader.Address)
+		w.search.timeouts.setLeader(leader.Address)
 		wait := w.search.distrust(leader.Address)
 		if wait <= 0 {
 			return true
 		}
-		w.leave.Reset(wait) // this agent is the first to learn of a successor
+		w.leaderlessTimer.Reset(wait) // stay, because this agent will learn of a successor before the node does
 	}
 	return false
 }
 
-// receive delivers orders until the stream ends, or redirects to the address that it returns.
+// receive delivers orders until the stream ends. If the agent redirects the client, receive returns the leader's address.
 func receive[R, O any](ctx context.Context, stream grpc.BidiStreamingClient[R, O], e endpoint[R, O], watch *agentWatch) (string, error) {
-	var mu sync.Mutex // the relay also takes orders
-	take := func(ctx context.Context, order *O) (moved bool) {
+	var mu sync.Mutex // the relay goroutine also calls handle
+	handle := func(ctx context.Context, order *O) (moved bool) {
 		mu.Lock()
 		defer mu.Unlock()
 		if e.leader(order).GetOverloaded() || e.lease != nil && e.lease(order).GetOverloaded() {
 			watch.search.timeouts.overloadedAt = time.Now()
 		}
-		if watch.heard(e.leader(order)) {
+		if watch.onMessage(e.leader(order)) {
 			return true
 		}
 		e.deliver(ctx, order)
@@ -277,12 +275,12 @@ func receive[R, O any](ctx context.Context, stream grpc.BidiStreamingClient[R, O
 		if leader != nil {
 			stopRelay()
 		}
-		if take(ctx, order) {
+		if handle(ctx, order) {
 			return leader.Address, errMoved
 		}
 		if leader.GetSelf() && e.relay != nil {
 			stopRelay = runUntilStopped(ctx, func(ctx context.Context) {
-				e.relay(ctx, order, func(renewal *O) { take(ctx, renewal) })
+				e.relay(ctx, order, func(renewal *O) { handle(ctx, renewal) })
 			})
 		}
 	}
@@ -299,27 +297,26 @@ func runUntilStopped(ctx context.Context, f func(context.Context)) (stop func())
 	}
 }
 
-// Node is what the driver plugin says of its node.
+// Node connects the driver plugin to its stream. It supplies the node's reports, and handles the leader's orders.
 type Node struct {
 	Hello func() *linkpb.NodeHello
-	// Changed has the hello said again.
+	// Changed signals that the hello must be sent again.
 	Changed <-chan struct{}
 	// Cache is optional.
 	Cache Cache
-	// Check carries out a check, and may block.
+	// Check runs a check, and may block.
 	Check func(context.Context, *linkpb.Check) *linkpb.CheckResult
 	// Decode is required if the hello offers decoders.
 	Decode DecodeFunc
 	// Samples is optional.
 	Samples <-chan *linkpb.GpuSamples
-	// LaneNamespace, if set, receives that of each leader. It must not block.
+	// LaneNamespace, if set, receives each leader's Nomad namespace for lanes. It must not block.
 	LaneNamespace func(string)
 	// Relay is optional. Without it, the agent renews each keeper's stream.
 	Relay *Relay
 }
 
-// RunNode keeps the driver plugin's stream, and beats at the interval. It
-// returns when ctx ends.
+// RunNode maintains the driver plugin's stream, and sends a heartbeat every interval. It returns when ctx ends.
 func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n Node) error {
 	cache := cmp.Or[Cache](n.Cache, noCache{})
 	checks := newChecker(n.Check)
@@ -329,7 +326,7 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 	var overloaded, answersRequests atomic.Bool
 	period := func() time.Duration {
 		if overloaded.Load() {
-			return beatSlowdown * interval
+			return heartbeatSlowdown * interval
 		}
 		return interval
 	}
@@ -341,19 +338,19 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 		}
 		var requested time.Time
 		send := func(report *linkpb.NodeReport) error {
-			// The next heartbeat would be too late.
+			// Request a renewal now if the next heartbeat would be too late for it.
 			if answersRequests.Load() && time.Since(requested) > renewEvery+slot-period() {
 				report.Renew = relay.request()
 				requested = time.Now()
 			}
 			return sendReport(report)
 		}
-		overloaded.Store(false) // this may be another agent
+		overloaded.Store(false) // the new stream may go to a different agent
 		answersRequests.Store(false)
 		err := send(hello())
-		tick := time.NewTimer(untilSlot(rand.N(interval))) // so that nodes which came together do not beat together
+		tick := time.NewTimer(untilSlot(rand.N(interval))) // spreads the heartbeats of nodes that connected together
 		defer tick.Stop()
-		for ; err == nil; tick.Reset(untilSlot(period())) { // any report is a heartbeat
+		for ; err == nil; tick.Reset(untilSlot(period())) { // any report counts as a heartbeat
 			select {
 			case <-tick.C:
 				err = send(new(linkpb.NodeReport))
@@ -392,23 +389,23 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 	})
 }
 
-// RunDevice tells the leader of a node's GPUs: at once when an inventory arrives, and the newest again
-// after pauses that grow from retellFirst to retellMost. It returns when ctx ends.
+// RunDevice reports a node's GPUs to the leader. It sends each new inventory immediately, and resends the latest one
+// at intervals that grow from resendFirst to resendMax. It returns when ctx ends.
 func RunDevice(ctx context.Context, cfg ClientConfig, inventory <-chan []*linkpb.Gpu) error {
-	d := devices{boot: BootID(), inventory: inventory, first: cmp.Or(cfg.retellFirst, retellFirst)}
-	again := time.NewTimer(math.MaxInt64)
-	defer again.Stop()
+	d := deviceReporter{boot: BootID(), inventory: inventory, firstPause: cmp.Or(cfg.resendFirst, resendFirst)}
+	resend := time.NewTimer(math.MaxInt64)
+	defer resend.Stop()
 	for {
 		select {
 		case next, open := <-d.inventory:
-			d.take(next, open)
+			d.update(next, open)
 			if !open {
 				continue
 			}
-		case <-again.C:
-			d.pause = min(retellSlower*d.pause, retellMost)
-			if time.Since(d.changed) < retellIll && d.ill() {
-				d.pause = d.first
+		case <-resend.C:
+			d.pause = min(resendFactor*d.pause, resendMax)
+			if time.Since(d.changed) < resendUnhealthyFor && d.anyUnusable() {
+				d.pause = d.firstPause
 			}
 		case <-ctx.Done():
 			return ctx.Err()
@@ -416,36 +413,36 @@ func RunDevice(ctx context.Context, cfg ClientConfig, inventory <-chan []*linkpb
 		if err := run(ctx, cfg, d.endpoint()); err != nil {
 			return err
 		}
-		again.Reset(d.pause/2 + rand.N(d.pause/2+1)) // thousands that reported together do not come back together
+		resend.Reset(d.pause/2 + rand.N(d.pause/2+1)) // jitter, so that thousands of nodes do not reconnect together
 	}
 }
 
-// devices is what a device plugin has to tell.
-type devices struct {
-	boot      string
-	inventory <-chan []*linkpb.Gpu
-	latest    []*linkpb.Gpu
-	changed   time.Time
-	pause     time.Duration // until it is told again
-	first     time.Duration
-	home      string
+// deviceReporter holds a device plugin's latest inventory, and its resend schedule.
+type deviceReporter struct {
+	boot       string
+	inventory  <-chan []*linkpb.Gpu
+	latest     []*linkpb.Gpu
+	changed    time.Time
+	pause      time.Duration // delay until the next resend
+	firstPause time.Duration
+	lastAgent  string
 }
 
-func (d *devices) ill() bool {
+func (d *deviceReporter) anyUnusable() bool {
 	return slices.ContainsFunc(d.latest, func(g *linkpb.Gpu) bool { return !g.Healthy || g.ForeignUse != "" })
 }
 
-func (d *devices) take(next []*linkpb.Gpu, open bool) {
+func (d *deviceReporter) update(next []*linkpb.Gpu, open bool) {
 	if !open {
-		d.inventory = nil // there will be no news
+		d.inventory = nil // no more updates will arrive
 		return
 	}
 	d.latest = next
 	d.changed = time.Now()
-	d.pause = d.first
+	d.pause = d.firstPause
 }
 
-func (d *devices) endpoint() endpoint[linkpb.DeviceReport, linkpb.DeviceOrder] {
+func (d *deviceReporter) endpoint() endpoint[linkpb.DeviceReport, linkpb.DeviceOrder] {
 	return endpoint[linkpb.DeviceReport, linkpb.DeviceOrder]{
 		name: "device",
 		open: func(ctx context.Context, c linkpb.LinkClient) (grpc.BidiStreamingClient[linkpb.DeviceReport, linkpb.DeviceOrder], error) {
@@ -453,8 +450,8 @@ func (d *devices) endpoint() endpoint[linkpb.DeviceReport, linkpb.DeviceOrder] {
 		},
 		pump: func(_ context.Context, send func(*linkpb.DeviceReport) error) error {
 			select {
-			case next, open := <-d.inventory: // while gangd was away
-				d.take(next, open)
+			case next, open := <-d.inventory: // arrived while gangd was unreachable
+				d.update(next, open)
 			default:
 			}
 			if err := send(&linkpb.DeviceReport{Protocol: Protocol, BootId: d.boot, Gpus: d.latest}); err != nil {
@@ -462,17 +459,16 @@ func (d *devices) endpoint() endpoint[linkpb.DeviceReport, linkpb.DeviceOrder] {
 			}
 			return errClosed
 		},
-		leader:  (*linkpb.DeviceOrder).GetLeader,
-		deliver: func(context.Context, *linkpb.DeviceOrder) {},
-		home:    &d.home,
+		leader:    (*linkpb.DeviceOrder).GetLeader,
+		deliver:   func(context.Context, *linkpb.DeviceOrder) {},
+		lastAgent: &d.lastAgent,
 	}
 }
 
-// RunKeeper keeps a keeper's stream: at each start of a stream hello is sent,
-// then what the queue replays, then what is put into it. A keeper that has nothing to say
-// answers where the agent asks: a node may have many, and its driver plugin beats for it. Orders are delivered
-// to the channel. It returns when ctx ends, or once the queue is closed and an agent has
-// read all that was in it.
+// RunKeeper maintains a keeper's stream, and delivers its orders to the channel. Each new stream starts with the
+// hello, followed by the queue's replayed reports and then its queued reports. An idle keeper sends a heartbeat only
+// on request, because a node may have many keepers, and its driver plugin sends heartbeats for all of them. RunKeeper
+// returns when ctx ends, or once the queue is closed and an agent has read all of its reports.
 func RunKeeper(ctx context.Context, cfg ClientConfig, hello func() *linkpb.Admit, out *Queue, orders chan<- *linkpb.KeeperOrder) error {
 	return run(ctx, cfg, endpoint[linkpb.KeeperReport, linkpb.KeeperOrder]{
 		name: "keeper",
@@ -484,7 +480,7 @@ func RunKeeper(ctx context.Context, cfg ClientConfig, hello func() *linkpb.Admit
 		lease:  (*linkpb.KeeperOrder).GetLease,
 		relay:  relayedRenewals(cfg.DialRelay),
 		deliver: deliverExecs(cfg, func(ctx context.Context, o *linkpb.KeeperOrder) {
-			out.answer(o)
+			out.answerProbe(o)
 			select {
 			case orders <- o:
 			case <-ctx.Done():

@@ -27,8 +27,8 @@ func runNode(t *testing.T, cfg ClientConfig, uuids ...string) {
 	})
 }
 
-// What a keeper says last is heard before it leaves.
-func TestAKeeperLeavesOnceItsLastWordsWereRead(t *testing.T) {
+// RunKeeper does not return until an agent has read the keeper's last reports.
+func TestRunKeeper_ReturnsOnceItsLastReportsAreRead(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) { s.SetLeader(true, "", gang.Sealed{}) })
 	queue := NewQueue(1000)
 	last := make(chan error, 1)
@@ -45,20 +45,20 @@ func TestAKeeperLeavesOnceItsLastWordsWereRead(t *testing.T) {
 	if err := <-last; err != nil {
 		t.Errorf("it left with: %v", err)
 	}
-	if heard := await[KeeperReported](t, a.recorder, 0); len(heard) != 501 {
-		t.Errorf("%d reports were read when it had left, want 501", len(heard))
+	if received := await[KeeperReported](t, a.recorder, 0); len(received) != 501 {
+		t.Errorf("%d reports were read when it had left, want 501", len(received))
 	}
 }
 
 func TestNodesFollowTheLeader(t *testing.T) {
-	b := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	b := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	a := startAgent(t, "", func(s *Server) { s.SetLeader(false, b.address, gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}}) })
 	runNode(t, clientOf(a.address), "u0")
 	hello := await[DriverHello](t, b.recorder, 1)[0].Hello
 	if !slices.Equal(hello.GpuUuids, []string{"u0"}) || hello.Protocol != Protocol {
 		t.Errorf("the leader heard %v", hello)
 	}
-	// The lead passes to a while the stream stands.
+	// Agent a becomes the leader while the stream is open.
 	before := len(await[DriverHello](t, a.recorder, 0))
 	a.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 2}})
 	b.SetLeader(false, a.address, gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 2}})
@@ -66,17 +66,17 @@ func TestNodesFollowTheLeader(t *testing.T) {
 	await[DriverGone](t, b.recorder, 1)
 }
 
-// Who was told to say hello again does so there, and asks nobody who leads: thousands of nodes do so
-// together.
-func TestHelloIsSaidAgainToTheSameAgent(t *testing.T) {
+// A node that is told to reconnect returns to the same agent without an address lookup, because thousands of nodes do
+// so at the same time.
+func TestRunNode_ReconnectsToTheSameAgentOnRequest(t *testing.T) {
 	a := startAgent(t, "", nil)
-	asked := new(atomic.Int32)
+	lookups := new(atomic.Int32)
 	cfg := clientOf()
 	cfg.Resolver = resolverFunc(func() []string {
-		asked.Add(1)
+		lookups.Add(1)
 		return []string{a.address}
 	})
-	// It beats all the time, and so also when its stream ends.
+	// The node sends heartbeats constantly, so it is also sending when its stream ends.
 	node := Node{Hello: func() *linkpb.NodeHello { return &linkpb.NodeHello{GpuUuids: []string{"u0"}} }}
 	background(t, func(ctx context.Context) error { return RunNode(ctx, cfg, 10*time.Microsecond, node) })
 	await[DriverHello](t, a.recorder, 1)
@@ -84,14 +84,13 @@ func TestHelloIsSaidAgainToTheSameAgent(t *testing.T) {
 		a.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: term + 1}})
 		await[DriverHello](t, a.recorder, int(term)+2)
 	}
-	if n := asked.Load(); n != 1 {
+	if n := lookups.Load(); n != 1 {
 		t.Errorf("it has asked for addresses %d times", n)
 	}
 }
 
-// A node keeps to an agent that does not lead and knows no leader, for leaderlessFirst: its leases
-// are renewed there.
-func TestNodesStayForAWhileWhereNoLeaderIsKnown(t *testing.T) {
+// A node stays for leaderlessFirst with an agent that knows no leader, and its leases are renewed there.
+func TestClient_StaysBrieflyWithALeaderlessAgent(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) { s.renewEvery = 20 * time.Millisecond })
 	orders := make(chan *linkpb.KeeperOrder, 100)
 	background(t, func(ctx context.Context) error {
@@ -113,16 +112,15 @@ func receiveOrder(t *testing.T, orders <-chan *linkpb.KeeperOrder) *linkpb.Keepe
 	select {
 	case order := <-orders:
 		return order
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("no order came")
 		return nil
 	}
 }
 
-// After each start of a stream gangd hears the hello, then what it may have
-// missed, then what came meanwhile.
-func TestAKeeperComesBack(t *testing.T) {
-	lead := leads(gang.Fence{Epoch: 1, Index: 1})
+// On each new stream, the agent receives the hello, then the replayed reports, then the reports queued in the meantime.
+func TestRunKeeper_ReplaysReportsAfterReconnecting(t *testing.T) {
+	lead := asLeader(gang.Fence{Epoch: 1, Index: 1})
 	a := startAgent(t, "", lead)
 	state := new(atomic.Int32)
 	state.Store(int32(linkpb.LaneState_LANE_STATE_NEW))
@@ -146,7 +144,7 @@ func TestAKeeperComesBack(t *testing.T) {
 	await[KeeperGone](t, a.recorder, 1)
 	queue.Put(stepOf(7))
 	again := startAgent(t, a.address, lead)
-	// The step may have gone into the old stream: only what is replayed is sure.
+	// The step may have been sent on the old stream, so only the replayed reports are guaranteed.
 	checkReports(t, await[KeeperReported](t, again.recorder, 2)[:2], "admit BUSY", "ready again")
 }
 
@@ -168,8 +166,8 @@ func checkReports(t *testing.T, got []KeeperReported, want ...string) {
 	}
 }
 
-// What waits when a stream starts comes behind the hello and the replay.
-func TestTheQueueIsSentLast(t *testing.T) {
+// Reports that are already queued when a stream starts follow the hello and the replay.
+func TestRunKeeper_SendsQueuedReportsAfterTheReplay(t *testing.T) {
 	queue := NewQueue(10)
 	queue.Put(stepOf(1))
 	queue.Put(stepOf(2))
@@ -182,44 +180,44 @@ func TestTheQueueIsSentLast(t *testing.T) {
 	checkReports(t, await[KeeperReported](t, a.recorder, 4), "admit BUSY", "ready again", "step 1", "step 2")
 }
 
-// A device plugin tells the agent that leads what has changed, and again after a while.
-func TestDevicesTellTheirInventoryAndGo(t *testing.T) {
-	a := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+// A device plugin reports each change to the leader, and resends it later.
+func TestRunDevice_ReportsItsInventoryAndDisconnects(t *testing.T) {
+	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	follower := startAgent(t, "", func(s *Server) { s.SetLeader(false, a.address, gang.Sealed{}) })
 	inventory := make(chan []*linkpb.Gpu)
 	cfg := clientOf(follower.address)
-	cfg.retellFirst = 20 * time.Millisecond
+	cfg.resendFirst = 20 * time.Millisecond
 	background(t, func(ctx context.Context) error { return RunDevice(ctx, cfg, inventory) })
 	inventory <- []*linkpb.Gpu{{Uuid: "u0", Healthy: true}}
 	await[Inventory](t, a.recorder, 2)
 	inventory <- []*linkpb.Gpu{{Uuid: "u0", Reason: "XID 79"}}
-	close(inventory) // there will be no news
-	ill := func(i Inventory) bool { return i.GPUs[0].Reason == "XID 79" }
+	close(inventory) // no more updates will arrive
+	unhealthy := func(i Inventory) bool { return i.GPUs[0].Reason == "XID 79" }
 	for n := 3; ; n++ {
-		told := await[Inventory](t, a.recorder, n)
-		if first := slices.IndexFunc(told, ill); first >= 0 && len(told) > first+2 {
-			if !ill(told[first+2]) {
-				t.Errorf("after that it told %v", told[first+2])
+		reported := await[Inventory](t, a.recorder, n)
+		if first := slices.IndexFunc(reported, unhealthy); first >= 0 && len(reported) > first+2 {
+			if !unhealthy(reported[first+2]) {
+				t.Errorf("after that it told %v", reported[first+2])
 			}
 			break
 		}
 	}
-	told, _ := follower.all()
-	told = slices.DeleteFunc(told, func(e Event) bool { _, is := e.(Inventory); return !is })
-	if len(told) > 1 { // or not at all, if it was quick to say who leads
-		t.Errorf("the agent that does not lead was told again: %v", told)
+	reported, _ := follower.all()
+	reported = slices.DeleteFunc(reported, func(e Event) bool { _, is := e.(Inventory); return !is })
+	if len(reported) > 1 { // zero is possible too, if the follower redirected quickly
+		t.Errorf("the agent that does not lead was told again: %v", reported)
 	}
 }
 
-// An agent that does not know who leads yet keeps a device plugin until it does, and has it say
-// everything again where it leads itself, whether all was read by then or not.
+// An agent that knows no leader keeps a device plugin's stream open until it does. If it becomes the leader itself,
+// it makes the plugin resend its report, whether or not it had already read it.
 func TestDevicesWaitForALeader(t *testing.T) {
 	for range 20 {
 		a := startAgent(t, "", nil)
 		inventory := make(chan []*linkpb.Gpu, 1)
 		inventory <- []*linkpb.Gpu{{Uuid: "u0"}}
 		cfg := clientOf(a.address)
-		cfg.retellFirst = time.Hour
+		cfg.resendFirst = time.Hour
 		background(t, func(ctx context.Context) error { return RunDevice(ctx, cfg, inventory) })
 		await[Inventory](t, a.recorder, 1)
 		a.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
@@ -227,11 +225,11 @@ func TestDevicesWaitForALeader(t *testing.T) {
 	}
 }
 
-// An agent that knows of no leader may be the only one that is cut off from Consul. It is kept while
-// there is no other, also where nobody can be asked for addresses.
-func TestAnAgentWithoutALeaderIsLeft(t *testing.T) {
+// An agent that knows no leader may be the only one cut off from Consul, so the node tries others. The node keeps
+// using it while there is no other agent, even if the address lookup fails.
+func TestClient_LeavesALeaderlessAgent(t *testing.T) {
 	lost := startAgent(t, "", nil)
-	leader := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	leader := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	asked := new(atomic.Int32)
 	cfg := clientOf()
 	cfg.leaderless = 10 * time.Millisecond
@@ -249,14 +247,13 @@ func TestAnAgentWithoutALeaderIsLeft(t *testing.T) {
 	await[DriverHello](t, leader.recorder, 1)
 }
 
-// resolverFunc gives addresses call by call.
+// resolverFunc adapts a function to the Resolver interface.
 type resolverFunc func() []string
 
 func (f resolverFunc) Addresses(context.Context) ([]string, error) { return f(), nil }
 
-// An address that takes connections and says nothing, as that of a stopped
-// process does, keeps a node for a moment only.
-func TestAMuteAddressIsLeft(t *testing.T) {
+// A node quickly leaves an address that accepts connections but never responds, as a frozen process does.
+func TestClient_LeavesAnUnresponsiveAddress(t *testing.T) {
 	mute, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -273,17 +270,17 @@ func TestAMuteAddressIsLeft(t *testing.T) {
 		return []string{a.address}
 	})
 	runNode(t, cfg, "u0")
-	began := time.Now()
+	started := time.Now()
 	await[DriverHello](t, a.recorder, 1)
-	if took := time.Since(began); took > 10*time.Second {
+	if took := time.Since(started); took > 10*time.Second {
 		t.Errorf("it took %s to leave an address that says nothing", took)
 	}
 }
 
-// A node that nobody answers says so, once: all that gangd could tell is that it is silent.
-func TestAnAgentThatCannotBeReachedIsInTheLog(t *testing.T) {
-	house := tlstest.New(t)
-	cert, key := house.Issue("gangd")
+// A node that cannot reach any agent logs that once. gangd itself can only see that the node is silent.
+func TestClient_LogsAnUnreachableAgentOnce(t *testing.T) {
+	ca := tlstest.New(t)
+	cert, key := ca.Issue("gangd")
 	over, err := tlsconfig.Files{Cert: cert, Key: key}.Server("h2", "", hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
@@ -317,8 +314,8 @@ func (w lineWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// An agent that answered once, and then says nothing more, is left.
-func TestAnAgentThatFellSilentIsLeft(t *testing.T) {
+// A node leaves an agent that responded once and then stopped responding.
+func TestClient_LeavesAnAgentThatStopsResponding(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) { s.renewEvery = time.Hour })
 	cfg := clientOf(a.address)
 	cfg.deadAfter = 50 * time.Millisecond
@@ -329,11 +326,11 @@ func TestAnAgentThatFellSilentIsLeft(t *testing.T) {
 	await[KeeperReported](t, a.recorder, 2)
 }
 
-// An agent that is stopped, or dead, is taken for the leader by the others until it has lost
-// the lock. A node that found out before them goes back to it only after a while.
-func TestANodeIsNotSentBackToASilentAgent(t *testing.T) {
-	for name, meet := range map[string]func(net.Conn){
-		"stopped": func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }, // until it is given up
+// Followers consider a frozen or dead agent the leader until it has lost the lock. A node that detected the failure
+// earlier follows their redirects only after a delay.
+func TestClient_DelaysRedirectsToAFailedAgent(t *testing.T) {
+	for name, serveConn := range map[string]func(net.Conn){
+		"stopped": func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }, // until the node gives up
 		"dead":    func(c net.Conn) { _ = c.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -355,7 +352,7 @@ func TestANodeIsNotSentBackToASilentAgent(t *testing.T) {
 				if away := time.Since(left); visit > 0 && away < cfg.deadAfter/2 {
 					t.Errorf("it was back at the agent after %s", away)
 				}
-				meet(conn)
+				serveConn(conn)
 				left = time.Now()
 			}
 			await[DriverHello](t, a.recorder, 2)
@@ -405,7 +402,7 @@ func missedOf(done uint32) *linkpb.KeeperReport {
 	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Missed{Missed: &linkpb.SaveMissed{Done: done}}}
 }
 
-func TestTakingFromAnEmptyQueueWaits(t *testing.T) {
+func TestQueue_TakeBlocksWhileEmpty(t *testing.T) {
 	q := NewQueue(3)
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -438,8 +435,8 @@ func TestConsulCatalog(t *testing.T) {
 	}
 }
 
-// Who does not find gangd for an hour asks a thousand times.
-func TestQuestionsLeaveNoConnection(t *testing.T) {
+// A node that cannot find gangd for an hour sends a thousand queries, so none may leak a connection.
+func TestConsulCatalog_ClosesItsConnections(t *testing.T) {
 	var open atomic.Int32
 	closed := make(chan struct{}, 100)
 	consul := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("[]")) }))
@@ -455,16 +452,16 @@ func TestQuestionsLeaveNoConnection(t *testing.T) {
 	consul.Start()
 	defer consul.Close()
 	resolver := ConsulCatalog(consul.URL, "")
-	const questions = 20
-	for range questions {
+	const queries = 20
+	for range queries {
 		if _, err := resolver.Addresses(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for range questions {
+	for range queries {
 		select {
 		case <-closed:
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatalf("%d connections are left open", open.Load())
 		}
 	}

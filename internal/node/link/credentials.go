@@ -14,22 +14,21 @@ import (
 	"github.com/gangd/gangd/internal/auth/tokens"
 )
 
-// Credentials name the files with which a node shows who it is, and knows gangd. They are
-// read for each connection, so that what is in them can be changed at any time, and no
-// secret is in an argument, the environment or a record.
+// Credentials names the files with which a node authenticates itself and verifies gangd. The files are read for each
+// connection, so they can be replaced at any time, and no secret appears in an argument, the environment or a record.
 type Credentials struct {
-	// TokenFile holds a node's token; empty where gangd asks for none.
+	// TokenFile holds a node token. It is empty if gangd requires none.
 	TokenFile string `json:"token_file,omitempty"`
-	// CAFile vouches for gangd's agents; the link is plain where it is empty.
+	// CAFile holds the CA that verifies gangd's agents. If it is empty, the link does not use TLS.
 	CAFile string `json:"ca_file,omitempty"`
-	// ServerName is the name in the agents' certificates, where that is not their address.
+	// ServerName is the name in the agents' certificates, if that differs from their address.
 	ServerName string `json:"server_name,omitempty"`
-	// CertFile and KeyFile are the node's own certificate, where gangd asks for one.
+	// CertFile and KeyFile hold the node's client certificate and key, if gangd requires one.
 	CertFile string `json:"cert_file,omitempty"`
 	KeyFile  string `json:"key_file,omitempty"`
 }
 
-// Validate says which field is missing.
+// Validate returns an error that names a missing field.
 func (c Credentials) Validate() error {
 	switch {
 	case (c.CertFile == "") != (c.KeyFile == ""):
@@ -40,7 +39,7 @@ func (c Credentials) Validate() error {
 	return nil
 }
 
-// transport is how to connect to the agent at address.
+// transport returns the transport credentials for connecting to the agent at address.
 func (c Credentials) transport(address string) (grpc.DialOption, error) {
 	if c.CAFile == "" {
 		return grpc.WithTransportCredentials(insecure.NewCredentials()), nil
@@ -56,8 +55,8 @@ func (c Credentials) transport(address string) (grpc.DialOption, error) {
 	return grpc.WithTransportCredentials(credentials.NewTLS(cfg)), nil
 }
 
-// show adds the token to what a stream begins with.
-func (c Credentials) show(ctx context.Context) (context.Context, error) {
+// withToken adds the node's token to the context's outgoing metadata.
+func (c Credentials) withToken(ctx context.Context) (context.Context, error) {
 	if c.TokenFile == "" {
 		return ctx, nil
 	}

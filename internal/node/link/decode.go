@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// MaxDecoders bounds the slots that a node may offer. Urgent videos exceed them, up to maxDecodes.
+	// MaxDecoders limits the decoder slots that a node may offer. Urgent videos can exceed the slots, up to maxDecodes.
 	MaxDecoders = 32
 	maxDecodes  = 8 * MaxDecoders
-	// maxDecodeBytes bounds a result, which has the sampled frames.
+	// maxDecodeBytes limits the size of a result, which contains the sampled frames.
 	maxDecodeBytes = 96 << 20
 	// resultChunkBytes keeps a message under 32 KiB. For a larger one, gRPC clears a buffer of 1 MiB.
 	resultChunkBytes = 31 << 10
@@ -24,16 +24,16 @@ const (
 
 // Decoder is a host whose driver plugin is connected.
 type Decoder struct {
-	// Key is the UUID of one of its GPUs. ID is the Nomad node's, once one of its keepers has connected.
+	// Key is the UUID of one of the host's GPUs. ID is its Nomad node ID, which is known once one of its keepers has connected.
 	Key, ID, Name string
-	// Slots is 0 if it cannot decode videos.
+	// Slots is 0 if the host cannot decode videos.
 	Slots int
 }
 
-// DecodeFunc carries out a job on a node.
+// DecodeFunc runs a decode job on a node.
 type DecodeFunc func(ctx context.Context, job []byte, result io.Writer) error
 
-// Decoders lists the hosts that are not silent, in no order.
+// Decoders lists the connected hosts that are not silent, in no particular order.
 func (s *Server) Decoders() []Decoder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,8 +47,8 @@ func (s *Server) Decoders() []Decoder {
 	return all
 }
 
-// Decode runs a job on a host. The result comes in an exec session, so that it delays no heartbeat.
-// The job ends with ctx, and with the stream of the driver plugin.
+// Decode runs a job on a host. The result arrives through an exec session, so that it does not delay heartbeats. The
+// job is canceled when ctx or the driver plugin's stream ends.
 func (s *Server) Decode(ctx context.Context, uuid string, job []byte) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -82,7 +82,7 @@ func (s *Server) Decode(ctx context.Context, uuid string, job []byte) ([]byte, e
 	return nil, cmp.Or(ctx.Err(), fmt.Errorf("lost the node: %w", err))
 }
 
-// deliverDecodes starts jobs, and passes other orders on.
+// deliverDecodes returns an order handler that starts decode jobs, and passes other orders to next.
 func deliverDecodes(cfg ClientConfig, decode DecodeFunc, next func(context.Context, *linkpb.NodeOrder)) func(context.Context, *linkpb.NodeOrder) {
 	running := make(chan struct{}, maxDecodes)
 	return func(ctx context.Context, order *linkpb.NodeOrder) {

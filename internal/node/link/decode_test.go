@@ -15,10 +15,10 @@ import (
 )
 
 func TestDecode(t *testing.T) {
-	a := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 
 	large := bytes.Repeat([]byte("frame"), maxMessageBytes)
-	began := make(chan bool)
+	started := make(chan bool)
 	ended := make(chan bool)
 	node := Node{
 		Hello: func() *linkpb.NodeHello {
@@ -30,7 +30,7 @@ func TestDecode(t *testing.T) {
 			case "fail":
 				return errors.New("\xffno codec")
 			case "hang":
-				began <- true
+				started <- true
 				<-ctx.Done()
 				ended <- true
 			}
@@ -52,7 +52,7 @@ func TestDecode(t *testing.T) {
 	}
 	wanted, abandon := context.WithCancel(t.Context())
 	for _, interrupt := range []func(){abandon, kill} {
-		go func() { <-began; interrupt() }()
+		go func() { <-started; interrupt() }()
 		if _, err := a.Decode(wanted, "GPU-0", []byte("hang")); err == nil {
 			t.Error("an interrupted job has a result")
 		}

@@ -10,34 +10,34 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// spareFor is how long an unused connection is kept: longer than backoffMax, and shorter than idleTimeout.
-const spareFor = 4 * time.Second
+// idleConnLifetime is how long an unused connection is kept. It is longer than backoffMax, and shorter than idleTimeout.
+const idleConnLifetime = 4 * time.Second
 
 // dialer provides the connections for a sequence of streams. During a failover, all nodes open several
 // streams to the future leader at once, so it reuses connections to save that agent the handshakes.
 type dialer struct {
 	credentials Credentials
 	options     []grpc.DialOption
-	spares      map[string]spare // by address
+	idleConns   map[string]idleConn // by address
 }
 
-type spare struct {
+type idleConn struct {
 	conn   *grpc.ClientConn
 	expiry *time.Timer // closes conn
 }
 
 func newDialer(c Credentials, options ...grpc.DialOption) *dialer {
-	return &dialer{credentials: c, options: options, spares: make(map[string]spare)}
+	return &dialer{credentials: c, options: options, idleConns: make(map[string]idleConn)}
 }
 
 // connect returns a connection for one stream, and a context that carries the node's token.
 func (d *dialer) connect(ctx context.Context, address string) (context.Context, *grpc.ClientConn, error) {
-	ctx, err := d.credentials.show(ctx)
+	ctx, err := d.credentials.withToken(ctx)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", errCredentials, err)
 	}
-	s, found := d.spares[address]
-	delete(d.spares, address)
+	s, found := d.idleConns[address]
+	delete(d.idleConns, address)
 	if found && s.expiry.Stop() {
 		return ctx, s.conn, nil
 	}
@@ -57,17 +57,18 @@ func (d *dialer) connect(ctx context.Context, address string) (context.Context, 
 	return ctx, conn, nil
 }
 
-// release closes a connection, unless its stream ended in a way that shows that the agent answers.
+// release keeps a connection for reuse if the way its stream ended shows that the agent is responsive. Otherwise it
+// closes the connection.
 func (d *dialer) release(address string, conn *grpc.ClientConn, ended error) {
-	if status.Code(ended) == helloAgain || errors.Is(ended, errLeaderless) || errors.Is(ended, errMoved) {
-		d.spares[address] = spare{conn, time.AfterFunc(spareFor, func() { conn.Close() })}
+	if status.Code(ended) == codeReconnect || errors.Is(ended, errLeaderless) || errors.Is(ended, errMoved) {
+		d.idleConns[address] = idleConn{conn, time.AfterFunc(idleConnLifetime, func() { conn.Close() })}
 		return
 	}
 	conn.Close()
 }
 
 func (d *dialer) close() {
-	for _, s := range d.spares {
+	for _, s := range d.idleConns {
 		if s.expiry.Stop() {
 			s.conn.Close()
 		}

@@ -1,10 +1,10 @@
-// Package link implements the gRPC streams between nodes and agents: one each for the
-// driver plugin, the device plugin and a keeper, as defined in linkpb. It knows
-// addresses, liveness and leases; what the messages mean is its callers' business.
+// Package link implements the gRPC streams between nodes and agents, as defined in linkpb. The driver plugin, the
+// device plugin and each keeper have their own stream. The package handles addresses, liveness and leases, and leaves
+// the meaning of the messages to its callers.
 //
-// A healthy node sends one heartbeat for all its lanes. Every third one asks for a renewal,
-// which the driver plugin relays to the keepers. A stream that gets no such renewal in time, as while
-// Nomad restarts, is renewed directly.
+// A healthy node sends one heartbeat for all its lanes. Every third heartbeat requests a renewal, which the driver
+// plugin relays to the keepers. A stream that gets no relayed renewal in time, for example while Nomad restarts, is
+// renewed directly.
 package link
 
 import (
@@ -16,77 +16,81 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Protocol is the version that a hello carries, and the agent's answer to it.
+// Protocol is the protocol version sent in a hello and in the agent's response.
 const Protocol = gang.LinkProtocol
 
-// Times of the link. A host is silent when none of its processes was heard for SilentAfter, which
-// allows a heartbeat to be 0.4 s late. Lease is how long a keeper waits for a leader before it
-// applies its run's limits itself. It outlasts a failover, so that one pauses no run.
+// Timing of the link. A host is silent if none of its processes has sent anything for SilentAfter, which allows a
+// heartbeat to be 0.4 s late. Lease is how long a keeper waits for a leader before it enforces its run's limits
+// itself. It is longer than a failover, so that a failover pauses no run.
 const (
 	BeatInterval  = 500 * time.Millisecond
 	SilentAfter   = 900 * time.Millisecond
 	Lease         = 15 * time.Second
 	renewInterval = 1200 * time.Millisecond
-	// deadAfter is how long a client waits for a sign of life of the agent
-	// before it looks for another: an agent says something each renewInterval. One
-	// that is stopped has lost the lock by then, or is about to. See timeouts for an agent that is only slow.
+	// deadAfter is how long a client waits for a message from its agent before it looks for another agent. An agent
+	// sends something every renewInterval. By this time, a frozen leader has lost the lock or is about to. See the
+	// timeouts type for agents that are only slow.
 	deadAfter = 2700 * time.Millisecond
 	// unacknowledgedLimit is how long a client's data may go without a TCP acknowledgement. It exceeds the longest timeout.
 	unacknowledgedLimit = 7 * time.Second
-	// aloneAfter is how long a leader hears no host before it considers itself cut off.
-	aloneAfter = 5 * time.Second
+	// isolatedAfter is how long a leader may receive nothing from any host before it considers itself cut off.
+	isolatedAfter = 5 * time.Second
 	// reconnectWithin is how long the nodes of a frozen leader may take to reach its successor, with the base timeout.
 	reconnectWithin = 2 * time.Second
-	// When a leader exits, hosts connect to its successor reconnectSpacing apart, so that its requests
-	// do not wait behind thousands of handshakes. The window is shorter than the least silence after which a lane is lost.
+	// When a leader exits, hosts connect to its successor reconnectSpacing apart, so that the successor's requests do
+	// not wait behind thousands of handshakes. reconnectWindow is shorter than the minimum silence after which a lane
+	// is lost.
 	reconnectSpacing = 1250 * time.Microsecond
 	reconnectWindow  = 2500 * time.Millisecond
 )
 
-// helloAgain ends the streams of an agent that begins to lead: its clients come
-// back without delay.
-const helloAgain = codes.Aborted
+// codeReconnect is the status code with which an agent ends its streams when it becomes the leader. Its clients
+// reconnect immediately.
+const codeReconnect = codes.Aborted
 
 // Limits.
 const (
 	maxMessageBytes = 1 << 20
-	// windowBytes may be under way to a node. With windows that grow its grpc-go would answer what it is
-	// told each renewInterval with a ping, to measure the bandwidth.
+	// windowBytes is the fixed HTTP/2 flow control window. With a dynamic window, a node's grpc-go would answer every
+	// renewal with a ping, to measure the bandwidth.
 	windowBytes = 64 << 10
-	// maxIDBytes bounds the names of a lane and an allocation, which go into records, and
-	// those of GPUs.
+	// maxIDBytes limits the length of GPU UUIDs, and of lane and allocation IDs, which are stored in records.
 	maxIDBytes = 128
-	// maxConnections bounds those of all nodes: one for each lane, one for the driver plugin, and for
-	// moments one for the device plugin. So
-	// many nodes may come from one address that it may have most of them.
+	// maxConnections limits the connections from all nodes together. A node has one per lane, one for the driver
+	// plugin, and briefly one for the device plugin. Many nodes may share an address, so a single address may use
+	// most of the limit.
 	maxConnections = 1 << 16
-	// A connection, which is for one stream at a time, is closed where its client takes idleTimeout to speak
-	// HTTP/2, over TLS or not, to open the stream, or to say its first word.
+	// idleTimeout is how long a client may take to complete the TLS and HTTP/2 handshakes, open a stream and send its
+	// first message, before its connection is closed. A connection carries one stream at a time.
 	idleTimeout = 10 * time.Second
-	// maxNodeStreams bounds the streams of a node whose token or certificate names it: one for
-	// each lane, and two more, and as many again that are broken, which it takes time to see.
+	// maxNodeStreams limits the streams of a node that is identified by its token or certificate. It allows for one
+	// per lane, two for the plugins, and the same number again of broken streams that have not been detected yet.
 	maxNodeStreams = 4 * cluster.MaxGPUsPerNode
-	// maxHostGPUs bounds the GPUs that one host ever tells of: they may be replaced. Of hosts
-	// that are silent at most so many GPUs are remembered that there are maxKnownGPUs in all.
+	// maxHostGPUs limits the distinct GPUs that one host may ever report, allowing for replacements. Beyond
+	// maxKnownGPUs in total, the GPUs of silent hosts are evicted.
 	maxHostGPUs  = 4 * cluster.MaxGPUsPerNode
 	maxKnownGPUs = 1 << 16
-	// quietRenewals is how many renewals in a row may pass without a word on the stream of a driver
-	// plugin, which beats, or of a keeper, which is asked to answer: other processes of its host may live,
-	// but this one is frozen. Times would not do: after a pause of this agent all are long ago.
-	quietRenewals = 4
-	// unaskedRenewals pass after a keeper's last message before it is asked. Its driver plugin shows that the host is alive.
-	unaskedRenewals = 4
-	// A device plugin tells a change at once, again within retellFirst, and then within retellSlower times as long
-	// each time, up to retellMost: the agent that was told may be gone a moment later. Between them it
-	// has no connection: there would be thousands on which nothing is said. Where a GPU has fallen ill it
-	// is told within retellFirst for retellIll: Nomad, by which a new leader goes, knows it after 10 s.
-	retellFirst  = 2 * time.Second
-	retellSlower = 4
-	retellMost   = 4 * time.Minute
-	retellIll    = 15 * time.Second
-	// maxQueuedOrders bounds what waits for one keeper. One that lets so much
-	// pile up is disconnected: it will come back and say where it stands.
+	// maxMissedRenewals is how many consecutive renewals may pass without a message from a driver plugin, which sends
+	// heartbeats, or from a keeper that was asked to respond. The process is then presumed frozen, even if others on
+	// its host are alive. The limit counts renewals rather than time, because after a pause of this agent every
+	// stream would appear to have timed out.
+	maxMissedRenewals = 4
+	// renewalsBeforeProbe is the number of renewals after a keeper's last message that request no response. In the
+	// meantime, its driver plugin shows that the host is alive.
+	renewalsBeforeProbe = 4
+	// A device plugin reports a change immediately, and then resends it, because the agent that received it may exit
+	// a moment later. The first resend happens within resendFirst, and the interval then grows by resendFactor, up to
+	// resendMax. The plugin disconnects between reports, to avoid thousands of idle connections. After a GPU becomes
+	// unhealthy, the interval stays at resendFirst for resendUnhealthyFor, because a new leader relies on Nomad,
+	// which learns of the change only after 10 s.
+	resendFirst        = 2 * time.Second
+	resendFactor       = 4
+	resendMax          = 4 * time.Minute
+	resendUnhealthyFor = 15 * time.Second
+	// maxQueuedOrders limits the orders queued for one keeper. A keeper whose queue overflows is disconnected, and
+	// reports its state when it reconnects.
 	maxQueuedOrders = 64
-	// handoverWithin bounds how long nodes may take to go on to the next leader when this agent ends.
-	handoverWithin = 250 * time.Millisecond
+	// handoverGrace is how long an exiting agent keeps its connections open, so that nodes can follow its redirect to
+	// the next leader.
+	handoverGrace = 250 * time.Millisecond
 )

@@ -12,17 +12,17 @@ import (
 // driverStream is the stream of a host's driver plugin.
 type driverStream struct {
 	lifetime
-	// downloads holds only the next order.
+	// downloads holds only the latest unsent order.
 	downloads, checks chan *linkpb.NodeOrder
 	hello             atomic.Pointer[linkpb.NodeHello]
 }
 
-// driverUp makes a new stream the host's latest, and observes its hello.
+// driverUp registers a new stream as the host's latest, and emits its hello.
 func (s *Server) driverUp(ctx context.Context, h *host, hello *linkpb.NodeHello) *driverStream {
 	stream := &driverStream{lifetime: newLifetime(ctx), downloads: make(chan *linkpb.NodeOrder, 1), checks: make(chan *linkpb.NodeOrder, maxChecks+MaxDecoders)}
 	stream.hello.Store(hello)
-	s.tell.Lock()
-	defer s.tell.Unlock()
+	s.eventMu.Lock()
+	defer s.eventMu.Unlock()
 	s.mu.Lock()
 	if h.driver != nil {
 		stream.replace(h.driver.lifetime)
@@ -33,10 +33,10 @@ func (s *Server) driverUp(ctx context.Context, h *host, hello *linkpb.NodeHello)
 	return stream
 }
 
-// observeDriver observes an event of a driver plugin, if its stream is the host's latest.
+// observeDriver emits an event of a driver plugin, if its stream is the host's latest.
 func (s *Server) observeDriver(h *host, stream *driverStream, event Event) {
-	s.tell.Lock()
-	defer s.tell.Unlock()
+	s.eventMu.Lock()
+	defer s.eventMu.Unlock()
 	s.mu.Lock()
 	latest := h.driver == stream
 	s.mu.Unlock()
@@ -45,10 +45,10 @@ func (s *Server) observeDriver(h *host, stream *driverStream, event Event) {
 	}
 }
 
-// driverGone observes the end of a stream, if it is the latest.
+// driverGone emits DriverGone for an ended stream, if it is the host's latest.
 func (s *Server) driverGone(h *host, stream *driverStream) {
-	s.tell.Lock()
-	defer s.tell.Unlock()
+	s.eventMu.Lock()
+	defer s.eventMu.Unlock()
 	s.mu.Lock()
 	latest := h.driver == stream
 	if latest {

@@ -16,19 +16,19 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// An exec session has a connection of its own, so that its data never delays orders or reports. It
-// ends with the keeper's stream, which detects a dead peer and a change of leader for both.
+// An exec session has its own connection, so that its data never delays orders or reports. It ends with the keeper's
+// stream, which detects a dead peer and a change of leader for both.
 
 const (
 	// execOpenTimeout is how long a keeper may take to connect.
 	execOpenTimeout = 10 * time.Second
-	// maxQueuedExecs bounds the requests that wait for one keeper, apart from its orders.
+	// maxQueuedExecs limits the exec requests queued for one keeper, separately from its orders.
 	maxQueuedExecs = 16
-	// maxKeeperExecs bounds a keeper's sessions, including those whose command is being killed.
+	// maxKeeperExecs limits a keeper's sessions, including those whose command is being killed.
 	maxKeeperExecs = 64
 )
 
-// ErrKeeperUnreachable is an error of OpenExec.
+// ErrKeeperUnreachable is returned by OpenExec if the keeper is not connected, or does not open the session.
 var ErrKeeperUnreachable = errors.New("the keeper is unreachable")
 
 // ExecStream is the agent's side of a session.
@@ -44,8 +44,8 @@ func isExec(info *grpc.StreamServerInfo) bool {
 // pendingExec is a session that awaits its keeper's connection.
 type pendingExec struct {
 	ctx    context.Context
-	owner  context.Context // of the stream that carried the order
-	opened chan openedExec // has room for one
+	owner  context.Context // context of the stream that carried the order
+	opened chan openedExec // capacity 1
 }
 
 type openedExec struct {
@@ -53,8 +53,8 @@ type openedExec struct {
 	first  *linkpb.ExecOutput
 }
 
-// OpenExec has a keeper connect for a session, which lasts until ctx ends. It returns the stream and
-// the keeper's first message. With a port, the session is a tunnel to it. With 0, it runs a command.
+// OpenExec orders a keeper to open a session, which lasts until ctx ends. It returns the stream and the keeper's
+// first message. If port is 0, the session runs a command. Otherwise it is a tunnel to that port.
 func (s *Server) OpenExec(ctx context.Context, to Keeper, id gang.ID, attempt int, port uint16) (ExecStream, *linkpb.ExecOutput, error) {
 	s.mu.Lock()
 	k := s.keepers[to]
@@ -103,7 +103,7 @@ func (s *Server) takeExec(session string) (pendingExec, bool) {
 	return pending, found
 }
 
-// Exec implements linkpb.LinkServer. Only the lane's keeper was told the session's secret.
+// Exec implements linkpb.LinkServer. The session ID is a secret that was sent only to the lane's keeper.
 func (s *Server) Exec(stream linkpb.Link_ExecServer) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -113,7 +113,7 @@ func (s *Server) Exec(stream linkpb.Link_ExecServer) error {
 	if !found {
 		return status.Error(codes.NotFound, "unknown or expired exec session")
 	}
-	// A status would wait behind input that the command does not read.
+	// Close the connection, because a gRPC status would wait behind input that the command does not read.
 	defer connInfoOf(stream.Context()).conn.Close()
 	pending.opened <- openedExec{stream, first}
 	select {
@@ -130,9 +130,9 @@ type ExecHandler func(ctx context.Context, order *linkpb.KeeperOrder, stream lin
 // agentAddressKey holds the agent's address in the context of a client's stream.
 type agentAddressKey struct{}
 
-// serveExec connects to the agent that sent the order. ctx is that of the stream that carried it.
+// serveExec connects to the agent that sent the order. ctx is the context of the stream that carried the order.
 func serveExec(ctx context.Context, cfg ClientConfig, serve func(context.Context, linkpb.Link_ExecClient)) error {
-	ctx = metadata.NewOutgoingContext(ctx, nil) // without that stream's token, which may have been replaced
+	ctx = metadata.NewOutgoingContext(ctx, nil) // drops that stream's token, which may have been replaced
 	ctx, conn, err := newDialer(cfg.Credentials).connect(ctx, ctx.Value(agentAddressKey{}).(string))
 	if err != nil {
 		return err
@@ -145,7 +145,7 @@ func serveExec(ctx context.Context, cfg ClientConfig, serve func(context.Context
 	return err
 }
 
-// deliverExecs starts sessions, and passes other orders on.
+// deliverExecs returns an order handler that starts exec sessions, and passes other orders to next.
 func deliverExecs(cfg ClientConfig, next func(context.Context, *linkpb.KeeperOrder)) func(context.Context, *linkpb.KeeperOrder) {
 	if cfg.Exec == nil {
 		return next
@@ -160,7 +160,7 @@ func deliverExecs(cfg ClientConfig, next func(context.Context, *linkpb.KeeperOrd
 	}
 }
 
-// startSession serves a session in the background, if running has room.
+// startSession serves a session in the background, if the running semaphore has a free slot.
 func startSession(ctx context.Context, cfg ClientConfig, running chan struct{}, serve func(context.Context, linkpb.Link_ExecClient)) {
 	select {
 	case running <- struct{}{}:

@@ -8,7 +8,7 @@ import (
 )
 
 func TestOpenExec_NeedsAKeeper(t *testing.T) {
-	a := startAgent(t, "", leads(gang.Fence{Index: 1}))
+	a := startAgent(t, "", asLeader(gang.Fence{Index: 1}))
 	keeper := Keeper{Lane: "lane", Allocation: "alloc"}
 	if _, _, err := a.OpenExec(t.Context(), keeper, "g", 1, 0); !errors.Is(err, ErrKeeperUnreachable) {
 		t.Errorf("without a keeper: %v", err)

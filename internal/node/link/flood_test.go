@@ -18,7 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Whoever is not let in may keep no connection: each takes a file of gangd's.
+// A client that is not admitted must not keep its connection, because each one uses a file descriptor of the agent.
 func TestAConnectionWithoutAStreamIsClosed(t *testing.T) {
 	r := newRecorder()
 	a := serveAgent(t, newServer(hclog.NewNullLogger(), r.observe, Guard{}, 50*time.Millisecond), r)
@@ -38,8 +38,8 @@ func TestAConnectionWithoutAStreamIsClosed(t *testing.T) {
 	}
 }
 
-// A stolen token opens no more streams than its node needs.
-func TestANodeHasAsManyStreamsAsItNeeds(t *testing.T) {
+// A stolen token can open no more streams than its node needs.
+func TestServer_LimitsStreamsPerNode(t *testing.T) {
 	all := newTokens(t)
 	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate}))
 	a.streams = connlimit.New(2)
@@ -53,8 +53,8 @@ func TestANodeHasAsManyStreamsAsItNeeds(t *testing.T) {
 	}
 }
 
-// What a node makes up takes memory: there is a limit to the GPUs of a host, now and over time.
-func TestAHostWithTooManyGPUs(t *testing.T) {
+// Invented GPUs use the agent's memory, so a host's GPUs are limited both per report and over time.
+func TestServer_LimitsGPUsPerHost(t *testing.T) {
 	a := startAgent(t, "", nil)
 	made := 0
 	invent := func(n int) []string {
@@ -64,7 +64,7 @@ func TestAHostWithTooManyGPUs(t *testing.T) {
 		}
 		return out
 	}
-	says := func(uuids []string) error {
+	sendHello := func(uuids []string) error {
 		node, err := dial(t, a.address).Node(testContext(t))
 		if err := errors.Join(err, node.Send(helloOf(uuids...))); err != nil {
 			t.Fatal(err)
@@ -72,12 +72,12 @@ func TestAHostWithTooManyGPUs(t *testing.T) {
 		_, err = node.Recv()
 		return err
 	}
-	if err := says(invent(cluster.MaxGPUsPerNode + 1)); status.Code(err) != codes.InvalidArgument {
+	if err := sendHello(invent(cluster.MaxGPUsPerNode + 1)); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("too many at once: %v", err)
 	}
 	var err error
 	for n := 0; err == nil && n < 10; n++ {
-		err = says(invent(cluster.MaxGPUsPerNode))
+		err = sendHello(invent(cluster.MaxGPUsPerNode))
 	}
 	if status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("others again and again: %v", err)
@@ -89,9 +89,9 @@ func TestAHostWithTooManyGPUs(t *testing.T) {
 	}
 }
 
-// Hosts that were never there are silent soon, and of those not all are remembered.
-func TestSilentHostsAreForgottenWhereTheyAreTooMany(t *testing.T) {
-	s, _ := idle()
+// Invented hosts soon become silent, and only a limited number of silent hosts are kept.
+func TestHostIndex_EvictsSilentHostsOverTheLimit(t *testing.T) {
+	s, _ := newIdleServer()
 	for n := range maxKnownGPUs + 10 {
 		s.join([]string{fmt.Sprint("u", n)})
 	}
@@ -101,13 +101,13 @@ func TestSilentHostsAreForgottenWhereTheyAreTooMany(t *testing.T) {
 	}
 }
 
-// A node may be away for longer than the link remembers it. Its owner was told that it is
-// silent, and would never use it again.
-func TestAHostThatWasForgottenIsHeardAgain(t *testing.T) {
-	s, r := idle()
+// A node may be down for so long that the link evicts it. The server's owner still considers it silent, and would
+// never use it again without a HostResponsive event.
+func TestHostIndex_ReportsAnEvictedHostThatReturns(t *testing.T) {
+	s, r := newIdleServer()
 	s.join([]string{"u0", "u1"})
 	s.silentSince(time.Now().Add(time.Minute))
-	s.silentSince(time.Now().Add(2 * forgetAfter))
+	s.silentSince(time.Now().Add(2 * evictAfter))
 	if _, known := s.LastHeard("u0"); known {
 		t.Fatal("it is not forgotten")
 	}

@@ -11,23 +11,25 @@ import (
 const (
 	// followFor is how long a keeper uploads its log every second after a FollowLog order.
 	followFor = 10 * time.Second
-	// refollowAfter is the least time between two such orders.
+	// refollowAfter is the minimum time between two FollowLog orders.
 	refollowAfter = followFor / 2
 	// logStoredWait is how long readers wait for a keeper whose log was not followed.
 	logStoredWait = 2 * time.Second
 )
 
-// logFollowing is what a keeper's stream has been told about readers. A new stream, as after a failover, starts over.
+// logFollowing tracks the FollowLog orders sent on one keeper stream. A new stream, as after a failover, starts over.
 type logFollowing struct {
 	mu      sync.Mutex
 	ordered time.Time
-	// stale ends when the store has the output from before the log was followed, or after logStoredWait.
-	stale context.Context
-	fresh context.CancelFunc
+	// stale is done once the store has the output from before the log was followed, or after logStoredWait. markFresh
+	// cancels it.
+	stale     context.Context
+	markFresh context.CancelFunc
 }
 
-// FollowLogs has keepers upload their logs every second for a while. It returns once the store has what
-// their ranks printed until about a second ago. It does not wait for a keeper that is disconnected, nor long for a slow one.
+// FollowLogs orders keepers to upload their logs every second, for the next followFor. It returns once the store has
+// what their ranks printed until about a second ago. It skips disconnected keepers, and waits at most logStoredWait
+// for a slow one.
 func (s *Server) FollowLogs(ctx context.Context, keepers []Keeper) {
 	var waits []<-chan struct{}
 	for _, keeper := range keepers {
@@ -47,7 +49,7 @@ func (s *Server) FollowLogs(ctx context.Context, keepers []Keeper) {
 	}
 }
 
-// follow queues an order if one is due. The result is closed when readers should wait no longer.
+// follow queues an order if one is due. The returned channel is closed when readers can stop waiting.
 func (f *logFollowing) follow(stream context.Context, queue chan<- *linkpb.KeeperOrder) <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -56,26 +58,26 @@ func (f *logFollowing) follow(stream context.Context, queue chan<- *linkpb.Keepe
 		return f.stale.Done()
 	}
 	if age >= followFor {
-		f.stale, f.fresh = context.WithTimeout(stream, logStoredWait)
+		f.stale, f.markFresh = context.WithTimeout(stream, logStoredWait)
 	}
 	order := &linkpb.FollowLog{ForMillis: uint32(followFor.Milliseconds())}
 	select {
 	case queue <- &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_FollowLog{FollowLog: order}}:
 		f.ordered = time.Now()
 	default: // the next read tries again
-		f.fresh()
+		f.markFresh()
 	}
 	return f.stale.Done()
 }
 
-// confirm takes the keeper's answer. It ignores one that was not requested.
+// confirm handles the keeper's LogStored report. It ignores a report that was not requested.
 func (f *logFollowing) confirm() {
 	if f == nil {
 		return
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.fresh != nil {
-		f.fresh()
+	if f.markFresh != nil {
+		f.markFresh()
 	}
 }

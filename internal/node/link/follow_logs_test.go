@@ -18,7 +18,7 @@ func TestFollowLogs_ReachesOnlyKeepersThatDeferTheirLogs(t *testing.T) {
 	k := &keeper{t, stream}
 	admit := admitOf("current", linkpb.LaneState_LANE_STATE_BUSY)
 	admit.GetAdmit().DefersLogs = true
-	k.say(admit)
+	k.sendReport(admit)
 	await[KeeperReported](t, a.recorder, 2)
 
 	followed := make(chan struct{})
@@ -28,8 +28,8 @@ func TestFollowLogs_ReachesOnlyKeepersThatDeferTheirLogs(t *testing.T) {
 	}()
 	for k.next().GetFollowLog() == nil { // leases may precede it
 	}
-	k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_LogStored{LogStored: new(linkpb.LogStored)}})
-	k.say(stepOf(1))
+	k.sendReport(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_LogStored{LogStored: new(linkpb.LogStored)}})
+	k.sendReport(stepOf(1))
 	<-followed
 	if report := await[KeeperReported](t, a.recorder, 3)[2].Report; report.GetStep() == nil {
 		t.Errorf("the coordinator got %v", report)
@@ -41,16 +41,16 @@ func TestLogFollowing_OnlyTheFirstReadWaits(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var f logFollowing
 			orders := make(chan *linkpb.KeeperOrder, 100)
-			for range 2 { // a reader that returns is a new one
+			for range 2 { // a reader that returns after a pause waits again
 				answer := time.AfterFunc(answerAfter, f.confirm)
-				began := time.Now()
+				started := time.Now()
 				const polls = 120
 				for range polls {
 					<-f.follow(t.Context(), orders)
 					time.Sleep(time.Second / 2)
 				}
 				answer.Stop()
-				waited := time.Since(began) - polls*time.Second/2
+				waited := time.Since(started) - polls*time.Second/2
 				if want := min(answerAfter, logStoredWait); waited != want {
 					t.Errorf("the reader waited %v, want %v", waited, want)
 				}

@@ -13,7 +13,7 @@ import (
 
 func TestKeeper_ForeignGetsNoTerm(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
-		leads(gang.Fence{Epoch: 1, Index: 5})(s)
+		asLeader(gang.Fence{Epoch: 1, Index: 5})(s)
 		s.guard.Foreign = func(context.Context, gang.LaneID) bool { return true }
 	})
 	stream, err := dial(t, a.address).Keeper(testContext(t))
@@ -21,7 +21,7 @@ func TestKeeper_ForeignGetsNoTerm(t *testing.T) {
 		t.Fatal(err)
 	}
 	k := &keeper{t, stream}
-	k.say(admitOf("theirs", linkpb.LaneState_LANE_STATE_BUSY))
+	k.sendReport(admitOf("theirs", linkpb.LaneState_LANE_STATE_BUSY))
 	if _, err := k.Recv(); status.Code(err) != codes.FailedPrecondition {
 		t.Errorf("the stream ends with %v", err)
 	}

@@ -18,141 +18,138 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Guard says who may open a stream, and for what it may speak. The zero value lets
-// everybody in.
+// Guard controls who may open a stream, and which GPUs and lanes the stream may report on. The zero value allows everything.
 type Guard struct {
-	// TLS is nil where the link is plain. Where it asks for certificates, the common name
-	// of one is that of its node in Nomad.
+	// TLS is nil for a plaintext link. If it requires client certificates, a certificate's common name identifies its
+	// Nomad node.
 	TLS *tls.Config
-	// Gate is nil where nodes need no token.
+	// Gate is nil if nodes need no token.
 	Gate Gate
-	// Owns says whether GPUs and a lane are a node's, as far as this agent knows; its error
-	// says which are not. It is asked for nodes whose tokens or certificates name them.
+	// Owns checks that the GPUs and the lane belong to the node, as far as this agent knows. Its error names those
+	// that do not. It is called only for nodes that are identified by their token or certificate.
 	Owns func(ctx context.Context, node string, lane gang.LaneID, uuids []string) error
 	// Foreign reports whether a lane belongs to another installation; it may be nil.
 	Foreign func(ctx context.Context, lane gang.LaneID) bool
 	// Namespace, if set, is the only Nomad namespace whose tasks may become lanes.
 	Namespace string
-	// Handle answers handles, and checks that they are the node's; it may be nil.
+	// Handle answers handle queries, and checks that the handles belong to the node. It may be nil.
 	Handle HandleFunc
-	// Refused is told of who was sent away; it may be nil.
-	Refused func(who auth.Token, from string, err error)
+	// Refused is called for each rejected client. It may be nil.
+	Refused func(client auth.Token, from string, err error)
 }
 
-// Gate knows who has which token.
+// Gate authenticates tokens.
 type Gate interface {
 	Enter(ctx context.Context, secret string) (auth.Token, error)
-	// Stay returns a context that ends once the token no longer stands.
+	// WatchToken returns a context that ends once the token is no longer valid.
 	Stay(ctx context.Context, token auth.Token) (staying context.Context, leave func())
 }
 
-// maxClaims bounds the questions of ownership at one time: after a change of leaders all
-// nodes come at once.
+// maxClaims limits concurrent ownership checks, because all nodes reconnect at the same time after a failover.
 const maxClaims = 64
 
 // tokenHeader carries a token as "Bearer SECRET".
 const tokenHeader = "authorization"
 
-// visitor is who opened a stream: with which token, and of which node that makes it;
-// empty for any.
-type visitor struct {
+// principal is the authenticated client of a stream. node is the node that its token or certificate names, or empty
+// if the credentials are valid for any node.
+type principal struct {
 	token auth.Token
 	node  string
 }
 
-type visitorKey struct{}
+type principalKey struct{}
 
-// identify finds out who opens a stream.
-func (g *Guard) identify(ctx context.Context) (visitor, error) {
-	who := visitor{node: certified(ctx)}
+// identify authenticates the client that is opening a stream.
+func (g *Guard) identify(ctx context.Context) (principal, error) {
+	client := principal{node: certificateNode(ctx)}
 	if g.Gate == nil {
-		return who, nil
+		return client, nil
 	}
 	header := strings.Join(metadata.ValueFromIncomingContext(ctx, tokenHeader), ",")
 	var err error
-	who.token, err = g.Gate.Enter(ctx, strings.TrimPrefix(header, "Bearer "))
+	client.token, err = g.Gate.Enter(ctx, strings.TrimPrefix(header, "Bearer "))
 	switch {
 	case errors.Is(err, gang.ErrNotNow):
-		return who, status.Error(codes.Unavailable, err.Error())
+		return client, status.Error(codes.Unavailable, err.Error())
 	case err != nil:
-		return who, status.Errorf(codes.Unauthenticated, "%v: set the plugin's gangd_token_file to a file containing a node token (gangd token create -role node)", err)
-	case who.token.Role != auth.Node:
-		return who, status.Errorf(codes.PermissionDenied, "token %s has role %s; the link requires a node token", who.token.ID, who.token.Role)
-	case who.token.Node != "" && who.node != "" && who.token.Node != who.node:
-		return who, status.Errorf(codes.PermissionDenied, "token %s belongs to node %q, but the certificate to %q", who.token.ID, who.token.Node, who.node)
+		return client, status.Errorf(codes.Unauthenticated, "%v: set the plugin's gangd_token_file to a file containing a node token (gangd token create -role node)", err)
+	case client.token.Role != auth.Node:
+		return client, status.Errorf(codes.PermissionDenied, "token %s has role %s; the link requires a node token", client.token.ID, client.token.Role)
+	case client.token.Node != "" && client.node != "" && client.token.Node != client.node:
+		return client, status.Errorf(codes.PermissionDenied, "token %s belongs to node %q, but the certificate to %q", client.token.ID, client.token.Node, client.node)
 	}
-	who.node = cmp.Or(who.node, who.token.Node)
-	return who, nil
+	client.node = cmp.Or(client.node, client.token.Node)
+	return client, nil
 }
 
-// certified is the node that a certificate names; empty without one.
-func certified(ctx context.Context) string {
+// certificateNode returns the node that the client's certificate names, or "" if there is no certificate.
+func certificateNode(ctx context.Context) string {
 	if t, ok := connInfoOf(ctx).AuthInfo.(credentials.TLSInfo); ok && len(t.State.VerifiedChains) > 0 {
 		return t.State.VerifiedChains[0][0].Subject.CommonName
 	}
 	return ""
 }
 
-// guarded is a stream that ends with its token.
-type guarded struct {
+// guardedStream is a stream whose context ends when its token becomes invalid.
+type guardedStream struct {
 	grpc.ServerStream
 	ctx context.Context
 }
 
 // Context implements grpc.ServerStream.
-func (s guarded) Context() context.Context { return s.ctx }
+func (s guardedStream) Context() context.Context { return s.ctx }
 
-// enter lets in who may open a stream.
-func (s *Server) enter(server any, stream grpc.ServerStream, info *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
+// authenticate is the stream interceptor that authenticates the client, and enforces the per-node stream limit.
+func (s *Server) authenticate(server any, stream grpc.ServerStream, info *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
 	ctx := stream.Context()
-	who, err := s.guard.identify(ctx)
+	client, err := s.guard.identify(ctx)
 	if err != nil {
-		s.refuse(ctx, who, err)
+		s.refuse(ctx, client, err)
 		return err
 	}
-	if who.node != "" {
+	if client.node != "" {
 		streams := s.streams
-		if isExec(info) { // sessions must not take the keepers' places
+		if isExec(info) { // counted separately, so that exec sessions cannot crowd out keepers
 			streams = s.execStreams
 		}
-		if !streams.Take(who.node) {
-			err := status.Errorf(codes.ResourceExhausted, "node %s has reached the limit of %d open streams", who.node, maxNodeStreams)
-			s.refuse(ctx, who, err)
+		if !streams.Take(client.node) {
+			err := status.Errorf(codes.ResourceExhausted, "node %s has reached the limit of %d open streams", client.node, maxNodeStreams)
+			s.refuse(ctx, client, err)
 			return err
 		}
-		defer streams.Give(who.node)
+		defer streams.Give(client.node)
 	}
 	if s.guard.Gate != nil {
-		var leave func()
-		ctx, leave = s.guard.Gate.Stay(ctx, who.token)
-		defer leave()
+		var release func()
+		ctx, release = s.guard.Gate.Stay(ctx, client.token)
+		defer release()
 	}
-	err = serve(server, guarded{stream, context.WithValue(ctx, visitorKey{}, who)})
+	err = serve(server, guardedStream{stream, context.WithValue(ctx, principalKey{}, client)})
 	if ctx.Err() != nil && stream.Context().Err() == nil {
 		return status.Errorf(codes.Unauthenticated, "%v", context.Cause(ctx))
 	}
 	return err
 }
 
-func (s *Server) refuse(ctx context.Context, who visitor, err error) {
+func (s *Server) refuse(ctx context.Context, client principal, err error) {
 	from := ""
 	if p, ok := peer.FromContext(ctx); ok {
 		from = p.Addr.String()
 	}
-	s.log.Warn("rejected a node connection", "from", from, "node", who.node, "token", who.token.ID, "error", err)
+	s.log.Warn("rejected a node connection", "from", from, "node", client.node, "token", client.token.ID, "error", err)
 	if s.guard.Refused != nil {
-		s.guard.Refused(who.token, from, err)
+		s.guard.Refused(client.token, from, err)
 	}
 }
 
-// claim refuses who speaks for GPUs or a lane of another node than its own, and who tells of
-// more GPUs than a host has.
-func (s *Server) claim(ctx context.Context, lane string, uuids []string) error {
-	if err := s.plausible(uuids); err != nil {
+// authorizeClaim rejects a client that reports another node's GPUs or lane, or more GPUs than a host can have.
+func (s *Server) authorizeClaim(ctx context.Context, lane string, uuids []string) error {
+	if err := s.checkGPULimits(uuids); err != nil {
 		return err
 	}
-	who, _ := ctx.Value(visitorKey{}).(visitor)
-	if who.node == "" || s.guard.Owns == nil {
+	client, _ := ctx.Value(principalKey{}).(principal)
+	if client.node == "" || s.guard.Owns == nil {
 		return nil
 	}
 	select {
@@ -161,12 +158,12 @@ func (s *Server) claim(ctx context.Context, lane string, uuids []string) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if err := s.guard.Owns(ctx, who.node, gang.LaneID(lane), uuids); err != nil {
+	if err := s.guard.Owns(ctx, client.node, gang.LaneID(lane), uuids); err != nil {
 		if ctx.Err() != nil {
-			return ctx.Err() // it has left, and nobody knows whose they are
+			return ctx.Err() // the client disconnected before ownership was determined
 		}
-		err = status.Errorf(codes.PermissionDenied, "node %s is not authorized: %v", who.node, err)
-		s.refuse(ctx, who, err)
+		err = status.Errorf(codes.PermissionDenied, "node %s is not authorized: %v", client.node, err)
+		s.refuse(ctx, client, err)
 		return err
 	}
 	return nil

@@ -35,7 +35,7 @@ func writeToken(t *testing.T, secret string) string {
 	return path
 }
 
-// testTokens are those of these tests, with their gate and secrets.
+// testTokens holds the tokens of these tests, their secrets, and a gate that accepts them.
 type testTokens struct {
 	gate    *tokens.Gate
 	records []auth.Record
@@ -71,7 +71,7 @@ func open(t *testing.T, a *agent, secret, lane string, uuids ...string) (linkpb.
 	ctx := testContext(t)
 	if secret != "" {
 		var err error
-		ctx, err = (Credentials{TokenFile: writeToken(t, secret)}).show(ctx)
+		ctx, err = (Credentials{TokenFile: writeToken(t, secret)}).withToken(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -80,12 +80,12 @@ func open(t *testing.T, a *agent, secret, lane string, uuids ...string) (linkpb.
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = stream.Send(admitOf(lane, linkpb.LaneState_LANE_STATE_BUSY, uuids...)) // it may be refused by now
+	_ = stream.Send(admitOf(lane, linkpb.LaneState_LANE_STATE_BUSY, uuids...)) // the stream may already have been refused
 	_, err = stream.Recv()
 	return stream, err
 }
 
-// The link is for nodes alone, and for those that have a token.
+// Only clients with a node token can open a stream.
 func TestOnlyNodesOpenStreams(t *testing.T) {
 	all := newTokens(t)
 	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate}))
@@ -101,8 +101,8 @@ func TestOnlyNodesOpenStreams(t *testing.T) {
 	}
 }
 
-// A stream ends with its token, and the next one is refused.
-func TestAStreamOfARevokedToken(t *testing.T) {
+// A stream ends when its token is revoked, and a new stream with that token is refused.
+func TestGuard_EndsTheStreamOfARevokedToken(t *testing.T) {
 	all := newTokens(t)
 	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate}))
 	stream, err := open(t, a, all.secrets["node"], "lane")
@@ -119,7 +119,7 @@ func TestAStreamOfARevokedToken(t *testing.T) {
 	await[KeeperGone](t, a.recorder, 1)
 }
 
-// owners are the nodes of GPUs and lanes.
+// owners returns a Guard.Owns function for a map from GPUs and lanes to their nodes.
 func owners(of map[string]string) func(context.Context, string, gang.LaneID, []string) error {
 	return func(_ context.Context, node string, lane gang.LaneID, uuids []string) error {
 		for _, what := range append(slices.Clone(uuids), string(lane)) {
@@ -131,9 +131,8 @@ func owners(of map[string]string) func(context.Context, string, gang.LaneID, []s
 	}
 }
 
-// With the token of one node nobody speaks for another: not for its lanes, not for its
-// GPUs, and a keeper that was there keeps its stream.
-func TestAStolenNodeTokenSpeaksForItsNodeAlone(t *testing.T) {
+// One node's token cannot claim another node's lanes or GPUs, and the attempt does not disturb the real keeper's stream.
+func TestGuard_NodeTokenCannotClaimAnotherNode(t *testing.T) {
 	all := newTokens(t)
 	var refused atomic.Int32
 	a := startAgent(t, "", guardedBy(Guard{
@@ -153,7 +152,7 @@ func TestAStolenNodeTokenSpeaksForItsNodeAlone(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	ctx, err := (Credentials{TokenFile: writeToken(t, thief)}).show(testContext(t))
+	ctx, err := (Credentials{TokenFile: writeToken(t, thief)}).withToken(testContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +170,7 @@ func TestAStolenNodeTokenSpeaksForItsNodeAlone(t *testing.T) {
 	if err == nil {
 		err = device.Send(&linkpb.DeviceReport{Protocol: Protocol, Gpus: []*linkpb.Gpu{{Uuid: "u2"}}})
 	}
-	for err == nil { // who leads is told to anybody
+	for err == nil { // any client receives the Leader message
 		_, err = device.Recv()
 	}
 	if status.Code(err) != codes.PermissionDenied {
@@ -190,10 +189,9 @@ func TestAStolenNodeTokenSpeaksForItsNodeAlone(t *testing.T) {
 	}
 }
 
-// A node that leaves before the leader has said whose its GPUs are is not told of as one that
-// was refused.
-func TestWhoLeavesIsNotRefused(t *testing.T) {
-	ctx, leave := context.WithCancel(context.WithValue(t.Context(), visitorKey{}, visitor{node: "n1"}))
+// A node that disconnects before the ownership check has finished is not reported as refused.
+func TestGuard_DisconnectIsNotReportedAsARefusal(t *testing.T) {
+	ctx, leave := context.WithCancel(context.WithValue(t.Context(), principalKey{}, principal{node: "n1"}))
 	s := NewServer(hclog.NewNullLogger(), func(Event) {}, Guard{
 		Owns: func(ctx context.Context, _ string, _ gang.LaneID, _ []string) error {
 			leave()
@@ -201,14 +199,13 @@ func TestWhoLeavesIsNotRefused(t *testing.T) {
 		},
 		Refused: func(_ auth.Token, _ string, err error) { t.Errorf("it was refused: %v", err) },
 	})
-	if err := s.claim(ctx, "lane", nil); !errors.Is(err, context.Canceled) {
+	if err := s.authorizeClaim(ctx, "lane", nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("its claim ends with %v", err)
 	}
 }
 
-// Whose GPUs they are may take long to say. A plugin that has left meanwhile, and come back, must not be
-// there twice.
-func TestWhoLeavesBeforeItsClaimIsAnsweredIsNoticed(t *testing.T) {
+// The ownership check can be slow. A plugin that disconnects and reconnects during it must not be registered twice.
+func TestGuard_DetectsADisconnectDuringTheOwnershipCheck(t *testing.T) {
 	all := newTokens(t)
 	asked, left := make(chan struct{}, 1), make(chan struct{}, 1)
 	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate, Owns: func(ctx context.Context, _ string, _ gang.LaneID, _ []string) error {
@@ -217,7 +214,7 @@ func TestWhoLeavesBeforeItsClaimIsAnsweredIsNoticed(t *testing.T) {
 		left <- struct{}{}
 		return ctx.Err()
 	}}))
-	ctx, err := (Credentials{TokenFile: writeToken(t, all.secrets["noden1"])}).show(testContext(t))
+	ctx, err := (Credentials{TokenFile: writeToken(t, all.secrets["noden1"])}).withToken(testContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,17 +227,17 @@ func TestWhoLeavesBeforeItsClaimIsAnsweredIsNoticed(t *testing.T) {
 	leave()
 	select {
 	case <-left:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Error("the agent still asks")
 	}
 }
 
-// Nodes speak TLS, and show a certificate where gangd wants one; its name is the node's.
+// Nodes connect over TLS, and present a certificate if the agent requires one. The certificate's name identifies the node.
 func TestTheLinkOverTLS(t *testing.T) {
-	house := tlstest.New(t)
-	cert, key := house.Issue("gangd")
-	nodeCert, nodeKey := house.Issue("n1")
-	cfg, err := tlsconfig.Files{Cert: cert, Key: key}.Server("h2", house.File, hclog.NewNullLogger())
+	ca := tlstest.New(t)
+	cert, key := ca.Issue("gangd")
+	nodeCert, nodeKey := ca.Issue("n1")
+	cfg, err := tlsconfig.Files{Cert: cert, Key: key}.Server("h2", ca.File, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -264,11 +261,11 @@ func TestTheLinkOverTLS(t *testing.T) {
 		t.Cleanup(func() { conn.Close() })
 		return linkpb.NewLinkClient(conn)
 	}
-	good := Credentials{CAFile: house.File, ServerName: "gangd", CertFile: nodeCert, KeyFile: nodeKey}
+	good := Credentials{CAFile: ca.File, ServerName: "gangd", CertFile: nodeCert, KeyFile: nodeKey}
 	runNode(t, with(good), "u1")
 	await[DriverHello](t, r, 1)
 	for name, c := range map[string]Credentials{
-		"plain": {}, "without a certificate": {CAFile: house.File}, "of another CA": {CAFile: tlstest.New(t).File, CertFile: nodeCert, KeyFile: nodeKey},
+		"plain": {}, "without a certificate": {CAFile: ca.File}, "of another CA": {CAFile: tlstest.New(t).File, CertFile: nodeCert, KeyFile: nodeKey},
 	} {
 		stream, err := connect(c).Device(testContext(t))
 		if err == nil {
@@ -290,8 +287,8 @@ func TestTheLinkOverTLS(t *testing.T) {
 	}
 }
 
-// What a node says is bounded, whoever it is.
-func TestAMessageThatIsTooLong(t *testing.T) {
+// The message size limit applies to every node.
+func TestServer_RejectsOversizedMessages(t *testing.T) {
 	a := startAgent(t, "", nil)
 	conn, err := grpc.NewClient("passthrough:///"+a.address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 	if err != nil {

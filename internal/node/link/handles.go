@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	// maxHandleQueries is how many queries of one stream are answered at once. The others wait unread.
+	// maxHandleQueries is how many queries of one stream are answered concurrently. Further queries are not read
+	// until a slot is free.
 	maxHandleQueries = 16
-	// handleChunkBytes of each output fit in one message.
+	// handleChunkBytes is the amount of stdout, and of stderr, that fits in one message.
 	handleChunkBytes = 128 << 10
 )
 
-// HandleFunc answers a query of a node, which is its name or ID; empty if its credentials are valid for any node.
+// HandleFunc answers a node's query. node is its name or ID, or empty if its credentials are valid for any node.
 type HandleFunc func(ctx context.Context, node string, query *linkpb.HandleQuery) *linkpb.HandleStatus
 
 // Handles implements linkpb.LinkServer.
@@ -45,7 +46,7 @@ func (s *Server) Handles(stream grpc.BidiStreamingServer[linkpb.HandleReport, li
 		}
 	}()
 	return sendLoop(s, writer[linkpb.HandleOrder]{
-		ctx: life.ctx, orders: orders, send: stream.Send, restart: s.restarted(),
+		ctx: life.ctx, orders: orders, send: stream.Send, restart: s.restartSignal(),
 		leader: func(l *linkpb.Leader) *linkpb.HandleOrder {
 			return &linkpb.HandleOrder{Order: &linkpb.HandleOrder_Leader{Leader: l}}
 		},
@@ -53,13 +54,13 @@ func (s *Server) Handles(stream grpc.BidiStreamingServer[linkpb.HandleReport, li
 }
 
 func (s *Server) answerHandle(ctx context.Context, query *linkpb.HandleQuery, orders chan<- *linkpb.HandleOrder) {
-	who, _ := ctx.Value(visitorKey{}).(visitor)
-	whole := s.guard.Handle(ctx, who.node, query)
+	client, _ := ctx.Value(principalKey{}).(principal)
+	remaining := s.guard.Handle(ctx, client.node, query)
 	for last := false; !last; {
-		next := whole
-		last = max(len(whole.Stdout), len(whole.Stderr)) <= handleChunkBytes
+		next := remaining
+		last = max(len(remaining.Stdout), len(remaining.Stderr)) <= handleChunkBytes
 		if !last {
-			next = &linkpb.HandleStatus{Partial: true, Stdout: takeChunk(&whole.Stdout), Stderr: takeChunk(&whole.Stderr)}
+			next = &linkpb.HandleStatus{Partial: true, Stdout: takeChunk(&remaining.Stdout), Stderr: takeChunk(&remaining.Stderr)}
 		}
 		next.Id = query.Id
 		select {
@@ -94,12 +95,12 @@ type handleCall struct {
 	answer         chan *linkpb.HandleStatus // closed if the stream ends first
 }
 
-// NewHandleClient returns a client whose queries wait until it runs.
+// NewHandleClient returns a client. Its queries block until Run is called.
 func NewHandleClient() *HandleClient {
 	return &HandleClient{calls: make(chan *handleCall), pending: make(map[uint64]*handleCall)}
 }
 
-// Run keeps a stream to the leader until ctx ends.
+// Run maintains a stream to the leader until ctx ends.
 func (c *HandleClient) Run(ctx context.Context, cfg ClientConfig) error {
 	return run(ctx, cfg, endpoint[linkpb.HandleReport, linkpb.HandleOrder]{
 		name: "handles",
@@ -110,7 +111,7 @@ func (c *HandleClient) Run(ctx context.Context, cfg ClientConfig) error {
 	})
 }
 
-// Ask sends a query, whose ID it sets, and returns the whole answer.
+// Query sets the query's ID, sends it, and returns the complete response.
 func (c *HandleClient) Ask(ctx context.Context, query *linkpb.HandleQuery) (*linkpb.HandleStatus, error) {
 	call := &handleCall{query: query, answer: make(chan *linkpb.HandleStatus, 1)}
 	for calls := c.calls; ; calls = nil {

@@ -14,41 +14,42 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// host is the machine whose processes speak of the same GPUs.
+// host is the liveness state of one machine. Processes that report the same GPUs belong to the same host.
 type host struct {
 	uuids []string
-	node  string // its ID in Nomad, as its keepers report it
-	// found is by how many of its GPUs it is found: others may be another host's by now.
-	found  int
-	heard  time.Time
-	asked  time.Time // when its keepers were asked for a sign of life last
-	silent bool
-	// reconnectDelay is the host's turn to reach the next leader.
+	node  string // Nomad node ID, as reported by the host's keepers
+	// indexed is the number of entries in hosts.byUUID that point to this host. Its other GPUs may since have been
+	// claimed by another host.
+	indexed     int
+	lastContact time.Time
+	lastProbe   time.Time // when the host's keepers were last asked for a heartbeat
+	silent      bool
+	// reconnectDelay is how long the host waits before it connects to the next leader.
 	reconnectDelay time.Duration
-	place          *list.Element // in hosts.byHeard, or nil
+	element        *list.Element // the host's element in hosts.byLastContact, or nil
 	// driver is the latest stream of its driver plugin, or nil once that has ended.
 	driver *driverStream
 }
 
-// hosts finds a host by any of its GPUs.
+// hosts indexes the known hosts by GPU UUID and by the time of their last message.
 type hosts struct {
 	byUUID map[string]*host
-	// known are those that are found by a GPU: there are far fewer than GPUs.
+	// known is the set of hosts in byUUID. It is much smaller than byUUID, so it is cheaper to iterate.
 	known map[*host]bool
-	// byHeard has the hosts that are not silent, the least recently heard first.
-	byHeard *list.List
-	// forgot: one that was silent is not here any more.
-	forgot bool
-	joined int       // hosts ever
-	swept  time.Time // the last search for hosts to forget
+	// byLastContact lists the hosts that are not silent, ordered by their last message, oldest first.
+	byLastContact *list.List
+	// evictedAny is set once a silent host has been evicted.
+	evictedAny bool
+	joined     int       // number of hosts ever added
+	swept      time.Time // time of the last scan for hosts to evict
 }
 
 func newHosts() hosts {
-	return hosts{byUUID: make(map[string]*host), known: make(map[*host]bool), byHeard: list.New()}
+	return hosts{byUUID: make(map[string]*host), known: make(map[*host]bool), byLastContact: list.New()}
 }
 
-// of returns the host that has one of the GPUs; nil where none is known.
-func (all hosts) of(uuids []string) *host {
+// find returns the host that has one of the GPUs, or nil.
+func (all hosts) find(uuids []string) *host {
 	for _, u := range uuids {
 		if h := all.byUUID[u]; h != nil {
 			return h
@@ -64,14 +65,14 @@ func (all *hosts) nextReconnectDelay() time.Duration {
 	return time.Duration(turn) * reconnectSpacing % reconnectWindow
 }
 
-// plausible refuses GPUs that no host can have: each that is told of is remembered.
-func (s *Server) plausible(uuids []string) error {
+// checkGPULimits rejects a GPU list that no real host can have, because every reported GPU is kept in memory.
+func (s *Server) checkGPULimits(uuids []string) error {
 	if len(uuids) > cluster.MaxGPUsPerNode || slices.ContainsFunc(uuids, func(u string) bool { return len(u) > maxIDBytes }) {
 		return status.Errorf(codes.InvalidArgument, "a host is limited to %d GPUs, with UUIDs of at most %d bytes", cluster.MaxGPUsPerNode, maxIDBytes)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	h := s.hosts.of(uuids)
+	h := s.hosts.find(uuids)
 	if h == nil {
 		return nil
 	}
@@ -87,38 +88,39 @@ func (s *Server) plausible(uuids []string) error {
 	return nil
 }
 
-// join returns the host that has one of the GPUs, or makes one. A fuller
-// inventory widens the host.
+// join returns the host that has one of the GPUs, or creates one. It adds any new GPUs to the host, and records
+// contact with it.
 func (s *Server) join(uuids []string) *host {
 	s.mu.Lock()
-	h := s.hosts.of(uuids)
+	h := s.hosts.find(uuids)
 	if h == nil {
-		// It may be one that was forgotten: who was told that it is silent holds it for that still.
-		h = &host{heard: time.Now(), silent: s.hosts.forgot && len(uuids) > 0, reconnectDelay: s.hosts.nextReconnectDelay()}
+		// The host may have been evicted earlier, and the observer would still consider it silent. Start it as
+		// silent, so that HostResponsive is emitted.
+		h = &host{lastContact: time.Now(), silent: s.hosts.evictedAny && len(uuids) > 0, reconnectDelay: s.hosts.nextReconnectDelay()}
 	}
 	for _, u := range uuids {
 		if s.hosts.byUUID[u] != h {
-			s.hosts.forget(u)
+			s.hosts.removeGPU(u)
 			s.hosts.byUUID[u] = h
 			s.hosts.known[h] = true
-			if !slices.Contains(h.uuids, u) { // else another host told of it meanwhile
+			if !slices.Contains(h.uuids, u) { // already listed if another host had claimed the GPU in the meantime
 				h.uuids = append(h.uuids, u)
 			}
-			h.found++
+			h.indexed++
 		}
 	}
 	s.mu.Unlock()
-	s.hear(h)
+	s.markAlive(h)
 	return h
 }
 
-// rejoin is join for a client that has joined h with the same GPUs. Every heartbeat calls it, so
-// it looks up nothing unless h is silent, or another host has taken one of its GPUs.
+// rejoin is like join, for a client that has already joined h with the same GPUs. Every heartbeat calls it, so it
+// does no lookup unless h is silent, or another host has claimed one of its GPUs.
 func (s *Server) rejoin(h *host, uuids []string) *host {
 	s.mu.Lock()
-	unchanged := !h.silent && h.found == len(h.uuids)
+	unchanged := !h.silent && h.indexed == len(h.uuids)
 	if unchanged {
-		s.noteHeard(h)
+		s.recordContact(h)
 	}
 	s.mu.Unlock()
 	if unchanged {
@@ -127,43 +129,43 @@ func (s *Server) rejoin(h *host, uuids []string) *host {
 	return s.join(uuids)
 }
 
-// hear notes a sign of life.
-func (s *Server) hear(h *host) {
+// markAlive records a message from the host, and emits HostResponsive if the host was silent.
+func (s *Server) markAlive(h *host) {
 	s.mu.Lock()
-	s.noteHeard(h)
-	back := h.silent
+	s.recordContact(h)
+	wasSilent := h.silent
 	s.mu.Unlock()
-	if !back {
+	if !wasSilent {
 		return
 	}
-	s.tell.Lock()
-	defer s.tell.Unlock()
+	s.eventMu.Lock()
+	defer s.eventMu.Unlock()
 	s.mu.Lock()
-	back = h.silent
+	wasSilent = h.silent
 	h.silent = false
-	s.noteHeard(h) // it may have left byHeard during the wait for tell
+	s.recordContact(h) // the host may have left byLastContact while this goroutine waited for eventMu
 	uuids := slices.Clone(h.uuids)
 	s.mu.Unlock()
-	if back {
+	if wasSilent {
 		s.observe(HostHeard{uuids})
 	}
 }
 
-func (s *Server) noteHeard(h *host) {
-	h.heard = time.Now()
-	s.heardInTerm = h.heard
-	if h.place == nil {
-		h.place = s.hosts.byHeard.PushBack(h)
+func (s *Server) recordContact(h *host) {
+	h.lastContact = time.Now()
+	s.lastContactInTerm = h.lastContact
+	if h.element == nil {
+		h.element = s.hosts.byLastContact.PushBack(h)
 	}
-	s.hosts.byHeard.MoveToBack(h.place)
+	s.hosts.byLastContact.MoveToBack(h.element)
 }
 
-// LastHeard returns when something was last heard from the host with this GPU.
+// LastContact returns when a message was last received from the host with this GPU.
 func (s *Server) LastHeard(uuid string) (time.Time, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if h := s.hosts.byUUID[uuid]; h != nil {
-		return h.heard, true
+		return h.lastContact, true
 	}
 	return time.Time{}, false
 }
@@ -172,18 +174,19 @@ func (s *Server) LastHeard(uuid string) (time.Time, bool) {
 func (s *Server) hostHealth(uuids []string) (late, silent bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	h := s.hosts.of(uuids)
+	h := s.hosts.find(uuids)
 	if h == nil {
 		return false, false
 	}
-	return h.silent || h.heard.Before(s.lateBefore(time.Now())), h.silent
+	return h.silent || h.lastContact.Before(s.lateBefore(time.Now())), h.silent
 }
 
-// lateBefore returns the time before which a last heartbeat is overdue. That leaves time to ask the host's keepers.
+// lateBefore returns the cutoff for late hosts: a host whose last heartbeat is older is overdue. The cutoff leaves
+// time to probe the host's keepers before it counts as silent.
 func (s *Server) lateBefore(now time.Time) time.Time { return now.Add(-s.silenceLimit(now) * 2 / 3) }
 
-// watchHosts reports silent hosts, and that the leader hears none. Hosts get time to be
-// heard after a pause of this process, and after it has ended all streams to lead.
+// watchHosts emits HostSilent for silent hosts, and Isolated if the leader has lost contact with all hosts. Hosts get
+// a grace period after this process has paused, and after it has become the leader and ended all streams.
 func (s *Server) watchHosts(ctx context.Context) {
 	tick := time.NewTicker(s.silentAfter / 18)
 	defer tick.Stop()
@@ -194,42 +197,43 @@ func (s *Server) watchHosts(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case due := <-tick.C:
-			runtime.Gosched() // a timer jumps the run queue, whose delay is to be measured
+			runtime.Gosched() // a timer skips the run queue, so yield to measure that queue's delay
 			s.recordLag(time.Now(), time.Since(due))
 		}
 		now := time.Now()
 		s.mu.Lock()
 		limit := s.silenceLimit(now)
-		grace = later(grace, s.ledSince.Add(reconnectWithin+limit))
+		grace = later(grace, s.leaderSince.Add(reconnectWithin+limit))
 		s.mu.Unlock()
 		if now.Sub(last) > limit/2 {
 			grace = later(grace, now.Add(limit))
 		}
 		last = now
-		s.askKeepers(now) // also during the grace period, which ends with a verdict
+		s.probeKeepers(now) // also during the grace period, because hosts are judged as soon as it ends
 		if now.Before(grace) {
 			continue
 		}
-		s.tell.Lock()
-		for _, uuids := range s.silentSince(now.Add(-s.verdictLimit(now))) {
+		s.eventMu.Lock()
+		for _, uuids := range s.silentSince(now.Add(-s.effectiveSilenceLimit(now))) {
 			s.observe(HostSilent{uuids})
 		}
-		s.tell.Unlock()
-		if s.becameAlone(now) {
+		s.eventMu.Unlock()
+		if s.becameIsolated(now) {
 			s.observe(Alone{})
 		}
 	}
 }
 
-// becameAlone reports, once, that the leader heard hosts in its term and then none for aloneAfter.
-// A leader that never heard one stays, so agents do not take turns while all nodes are down.
-func (s *Server) becameAlone(now time.Time) bool {
+// becameIsolated reports, once, that the leader had contact with hosts in its term and then had none for
+// isolatedAfter. It is false for a leader that never had contact, so that leadership does not rotate while all nodes
+// are down.
+func (s *Server) becameIsolated(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.leader.Self || s.heardInTerm.IsZero() || now.Sub(s.heardInTerm) < aloneAfter {
+	if !s.leader.Self || s.lastContactInTerm.IsZero() || now.Sub(s.lastContactInTerm) < isolatedAfter {
 		return false
 	}
-	s.heardInTerm = time.Time{}
+	s.lastContactInTerm = time.Time{}
 	return true
 }
 
@@ -240,45 +244,45 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// forgetAfter is how long a silent host is remembered.
-const forgetAfter = 24 * time.Hour
+// evictAfter is how long a silent host is kept in memory.
+const evictAfter = 24 * time.Hour
 
-// silentSince marks and returns the hosts last heard before then, by their
-// GPUs, and forgets those that have been silent for long.
-func (s *Server) silentSince(then time.Time) [][]string {
+// silentSince marks the hosts whose last contact was before cutoff as silent, and returns the GPUs of each. It also
+// evicts hosts that have been silent for evictAfter.
+func (s *Server) silentSince(cutoff time.Time) [][]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var out [][]string
-	for s.hosts.anyBefore(then) {
-		h := s.hosts.byHeard.Remove(s.hosts.byHeard.Front()).(*host)
-		h.place = nil
-		if h.found > 0 && !h.silent {
+	for s.hosts.anyBefore(cutoff) {
+		h := s.hosts.byLastContact.Remove(s.hosts.byLastContact.Front()).(*host)
+		h.element = nil
+		if h.indexed > 0 && !h.silent {
 			h.silent = true
 			out = append(out, slices.Clone(h.uuids))
 		}
 	}
-	if then.Sub(s.hosts.swept) >= time.Minute {
-		s.hosts.swept = then
+	if cutoff.Sub(s.hosts.swept) >= time.Minute {
+		s.hosts.swept = cutoff
 		for h := range s.hosts.known {
-			if h.silent && h.heard.Before(then.Add(-forgetAfter)) {
-				s.hosts.forgetHost(h)
+			if h.silent && h.lastContact.Before(cutoff.Add(-evictAfter)) {
+				s.hosts.evictHost(h)
 			}
 		}
 	}
 	if over := len(s.hosts.byUUID) - maxKnownGPUs; over > 0 {
-		s.hosts.forgetSilent(over)
+		s.hosts.evictSilent(over)
 	}
 	slices.SortFunc(out, slices.Compare[[]string])
 	return out
 }
 
-// askKeepers has the keepers of late hosts give a sign of life, and again where none comes. Their driver
-// plugins beat for them, but do not while Nomad's agent there starts anew.
-func (s *Server) askKeepers(now time.Time) {
+// probeKeepers asks the keepers of late hosts for a heartbeat, and repeats the request if none arrives. The driver
+// plugin normally sends heartbeats for them, but not while the node's Nomad agent restarts.
+func (s *Server) probeKeepers(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	then := s.lateBefore(now)
-	if !s.hosts.anyBefore(then) {
+	cutoff := s.lateBefore(now)
+	if !s.hosts.anyBefore(cutoff) {
 		return
 	}
 	for _, k := range s.keepers {
@@ -286,56 +290,56 @@ func (s *Server) askKeepers(now time.Time) {
 			continue
 		}
 		h := s.hosts.byUUID[k.uuids[0]]
-		if h == nil || !h.heard.Before(then) || !h.asked.Before(then) && !h.asked.Equal(now) {
+		if h == nil || !h.lastContact.Before(cutoff) || !h.lastProbe.Before(cutoff) && !h.lastProbe.Equal(now) {
 			continue
 		}
 		if (s.leader.Overloaded || s.catchingUp(now)) && h.driver != nil {
-			continue // its heartbeat is probably waiting to be read, so the next renewal asks
+			continue // the driver's heartbeat is probably waiting to be read, so leave the probe to the next renewal
 		}
-		h.asked = now
-		mailbox.Notify(k.ask)
+		h.lastProbe = now
+		mailbox.Notify(k.probe)
 	}
 }
 
-// anyBefore reports whether a host that is not silent was last heard before then.
-func (all *hosts) anyBefore(then time.Time) bool {
-	first := all.byHeard.Front()
-	return first != nil && first.Value.(*host).heard.Before(then)
+// anyBefore reports whether a host that is not silent had its last contact before cutoff.
+func (all *hosts) anyBefore(cutoff time.Time) bool {
+	first := all.byLastContact.Front()
+	return first != nil && first.Value.(*host).lastContact.Before(cutoff)
 }
 
-// forget has nobody found by a GPU.
-func (all *hosts) forget(uuid string) {
+// removeGPU removes a GPU from the index, and drops its host if that was the host's last GPU.
+func (all *hosts) removeGPU(uuid string) {
 	h := all.byUUID[uuid]
 	if h == nil {
 		return
 	}
 	delete(all.byUUID, uuid)
-	h.found--
-	if h.found == 0 {
+	h.indexed--
+	if h.indexed == 0 {
 		delete(all.known, h)
 	}
 }
 
-func (all *hosts) forgetHost(h *host) {
-	all.forgot = true
+func (all *hosts) evictHost(h *host) {
+	all.evictedAny = true
 	for _, u := range h.uuids {
 		if all.byUUID[u] == h {
-			all.forget(u)
+			all.removeGPU(u)
 		}
 	}
 }
 
-// forgetSilent drops up to n GPUs of hosts that are silent, those first that are so for longest.
-func (all *hosts) forgetSilent(n int) {
+// evictSilent drops up to n GPUs of silent hosts, starting with the hosts that have been silent longest.
+func (all *hosts) evictSilent(n int) {
 	var silent []string
 	for u, h := range all.byUUID {
 		if h.silent {
 			silent = append(silent, u)
 		}
 	}
-	slices.SortFunc(silent, func(a, b string) int { return all.byUUID[a].heard.Compare(all.byUUID[b].heard) })
+	slices.SortFunc(silent, func(a, b string) int { return all.byUUID[a].lastContact.Compare(all.byUUID[b].lastContact) })
 	for _, u := range silent[:min(n, len(silent))] {
-		all.forgot = true
-		all.forget(u)
+		all.evictedAny = true
+		all.removeGPU(u)
 	}
 }

@@ -16,16 +16,16 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-func quiet(s *Server) { s.silentAfter = 90 * time.Millisecond }
+func shortSilenceLimit(s *Server) { s.silentAfter = 90 * time.Millisecond }
 
 func TestSilence(t *testing.T) {
-	a := startAgent(t, "", quiet)
+	a := startAgent(t, "", shortSilenceLimit)
 	node, err := dial(t, a.address).Node(testContext(t))
 	if err := errors.Join(err, node.Send(helloOf("u0", "u1"))); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 3 {
-		// Nothing is said: the host is suspected, once, with all its GPUs.
+		// Without messages, the host is reported as silent once, with all its GPUs.
 		silent := await[HostSilent](t, a.recorder, i+1)
 		if got := silent[i].UUIDs; !slices.Equal(got, []string{"u0", "u1"}) {
 			t.Fatalf("%v is silent, want [u0 u1]", got)
@@ -41,7 +41,7 @@ func TestSilence(t *testing.T) {
 			t.Fatalf("%v is heard again, want [u0 u1]", got)
 		}
 	}
-	// Silence and its end alternate, whatever the threads do.
+	// HostSilent and HostResponsive alternate, however the goroutines are scheduled.
 	events, _ := a.all()
 	silent := false
 	for _, e := range events {
@@ -60,41 +60,40 @@ func TestSilence(t *testing.T) {
 	}
 }
 
-// An agent that begins to lead has ended all streams itself: whoever takes a
-// pause before it comes back is not silent.
-func TestNobodyIsSilentRightAfterTheAgentBeginsToLead(t *testing.T) {
+// A new leader has ended all streams itself, so a node that waits before reconnecting does not count as silent.
+func TestWatchHosts_GrantsAGracePeriodAfterAnElection(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) { s.silentAfter = 300 * time.Millisecond })
 	node, err := dial(t, a.address).Node(testContext(t))
 	if err := errors.Join(err, node.Send(helloOf("u0"))); err != nil {
 		t.Fatal(err)
 	}
 	await[DriverHello](t, a.recorder, 1)
-	began := time.Now()
+	started := time.Now()
 	a.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
 	before := len(await[HostSilent](t, a.recorder, 0))
 	await[HostSilent](t, a.recorder, before+1)
-	if after := time.Since(began); after < reconnectWithin {
+	if after := time.Since(started); after < reconnectWithin {
 		t.Errorf("it was suspected after %s", after)
 	}
 }
 
-// The clock of these is driven by hand: nothing serves.
-func idle() (*Server, *recorder) {
+// newIdleServer returns a server that is not serving. Tests advance its time by hand.
+func newIdleServer() (*Server, *recorder) {
 	r := newRecorder()
 	return NewServer(hclog.NewNullLogger(), r.observe, Guard{}), r
 }
 
-func age(s *Server, by time.Duration) {
+func ageHosts(s *Server, by time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for e := s.hosts.byHeard.Front(); e != nil; e = e.Next() {
+	for e := s.hosts.byLastContact.Front(); e != nil; e = e.Next() {
 		h := e.Value.(*host)
-		h.heard = h.heard.Add(-by)
+		h.lastContact = h.lastContact.Add(-by)
 	}
 }
 
 func TestAHostIsSilentAfterNineTenthsOfASecond(t *testing.T) {
-	s, _ := idle()
+	s, _ := newIdleServer()
 	s.join([]string{"u0"})
 	now := time.Now()
 	if got := s.silentSince(now.Add(-SilentAfter)); len(got) > 0 {
@@ -108,9 +107,9 @@ func TestAHostIsSilentAfterNineTenthsOfASecond(t *testing.T) {
 	}
 }
 
-// beat has the hosts from first to before end send heartbeats for a virtual time.
-func beat(s *Server, first, end int, d time.Duration) {
-	for began := time.Now(); time.Since(began) < d; time.Sleep(BeatInterval / 4) {
+// sendHeartbeats sends heartbeats from the hosts in [first, end) for the virtual duration d.
+func sendHeartbeats(s *Server, first, end int, d time.Duration) {
+	for started := time.Now(); time.Since(started) < d; time.Sleep(BeatInterval / 4) {
 		for i := first; i < end; i++ {
 			s.join([]string{fmt.Sprint("u", i)})
 		}
@@ -121,10 +120,10 @@ func beat(s *Server, first, end int, d time.Duration) {
 func TestWatchHosts_ReportsWithinASecondAtAnySize(t *testing.T) {
 	for _, c := range []struct{ silent, all int }{{1, 1}, {1, 4}, {4, 5}, {1000, 2000}, {2000, 2000}} {
 		synctest.Test(t, func(t *testing.T) {
-			s, r := idle()
+			s, r := newIdleServer()
 			go s.watchHosts(t.Context())
-			beat(s, 0, c.all, time.Second)
-			beat(s, c.silent, c.all, time.Second-BeatInterval/4)
+			sendHeartbeats(s, 0, c.all, time.Second)
+			sendHeartbeats(s, c.silent, c.all, time.Second-BeatInterval/4)
 			if got := len(await[HostSilent](t, r, 0)); got != c.silent {
 				t.Errorf("%d of %d hosts are silent, and %d were reported", c.silent, c.all, got)
 			}
@@ -132,42 +131,42 @@ func TestWatchHosts_ReportsWithinASecondAtAnySize(t *testing.T) {
 	}
 }
 
-func TestWatchHosts_AloneOncePerSilence(t *testing.T) {
+func TestWatchHosts_ReportsIsolationOncePerOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, r := idle()
+		s, r := newIdleServer()
 		go s.watchHosts(t.Context())
 		expect := func(after time.Duration, want int, when string) {
 			t.Helper()
-			beat(s, 0, 0, after)
+			sendHeartbeats(s, 0, 0, after)
 			if got := len(await[Alone](t, r, 0)); got != want {
 				t.Errorf("%s: alone %d times, want %d", when, got, want)
 			}
 		}
-		beat(s, 0, 2, time.Second)
+		sendHeartbeats(s, 0, 2, time.Second)
 		expect(time.Minute, 0, "as a follower")
 		s.SetLeader(true, "", gang.Sealed{})
 		expect(time.Minute, 0, "without a host in this term")
-		beat(s, 0, 2, time.Second)
-		beat(s, 0, 1, time.Minute)
-		expect(aloneAfter-time.Second, 0, "after a short outage")
+		sendHeartbeats(s, 0, 2, time.Second)
+		sendHeartbeats(s, 0, 1, time.Minute)
+		expect(isolatedAfter-time.Second, 0, "after a short outage")
 		expect(2*time.Second, 1, "after a longer one")
 		expect(time.Hour, 1, "an hour later")
 	})
 }
 
-// Nomad's agents start anew on many hosts, where only keepers speak meanwhile: one that dies is found as soon
-// as ever, and none of the others suspected.
-func TestHostsWithKeepersAloneAreNotLate(t *testing.T) {
+// While Nomad restarts on many hosts, only their keepers send messages. A host that dies is still detected just as
+// quickly, and no other host is reported as silent.
+func TestWatchHosts_HostsWithOnlyKeepersAreNotSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, r := idle()
+		s, r := newIdleServer()
 		ctx, end := context.WithCancel(t.Context())
 		const all, alone = 100, 60
-		began := time.Now()
+		started := time.Now()
 		for i := range all {
 			uuids := []string{fmt.Sprint("u", i)}
 			s.join(uuids)
-			k := &keeperStream{uuids: uuids, ask: make(chan struct{}, 1)}
-			every := BeatInterval // its driver plugin beats, or its keeper answers the renewals
+			k := &keeperStream{uuids: uuids, probe: make(chan struct{}, 1)}
+			every := BeatInterval // the driver plugin's heartbeats, or else the keeper's responses to renewals
 			if i < alone {
 				every = renewInterval
 				s.keepers[Keeper{Lane: gang.LaneID(uuids[0])}] = k
@@ -175,10 +174,10 @@ func TestHostsWithKeepersAloneAreNotLate(t *testing.T) {
 			go func() {
 				time.Sleep(every * time.Duration(i) / all)
 				s.join(uuids)
-				for tick := time.NewTicker(every); i < all-1 || time.Since(began) < 5*time.Second; s.join(uuids) {
+				for tick := time.NewTicker(every); i < all-1 || time.Since(started) < 5*time.Second; s.join(uuids) {
 					select {
 					case <-tick.C:
-					case <-k.ask:
+					case <-k.probe:
 						time.Sleep(2 * time.Millisecond)
 					case <-ctx.Done():
 						return
@@ -197,15 +196,15 @@ func TestHostsWithKeepersAloneAreNotLate(t *testing.T) {
 	})
 }
 
-// Two keepers were heard before the driver told which GPUs are on one host.
-// From then on each of them speaks for all of it.
-func TestAnyProcessSpeaksForItsHost(t *testing.T) {
-	s, _ := idle()
+// Two keepers connect before the driver plugin reports that their GPUs are on one host. From then on, a message from
+// either keeper counts for the whole host.
+func TestHostIndex_AnyProcessKeepsItsHostAlive(t *testing.T) {
+	s, _ := newIdleServer()
 	s.join([]string{"u0", "u1"})
 	s.join([]string{"u6", "u7"})
 	s.join([]string{"u9"}) // another host
 	s.join([]string{"u0", "u1", "u2", "u3", "u4", "u5", "u6", "u7"})
-	age(s, time.Minute)
+	ageHosts(s, time.Minute)
 	s.join([]string{"u6", "u7"})
 	silent := s.silentSince(time.Now().Add(-SilentAfter))
 	if len(silent) != 1 || !slices.Equal(silent[0], []string{"u9"}) {
@@ -219,9 +218,9 @@ func TestAnyProcessSpeaksForItsHost(t *testing.T) {
 	}
 }
 
-// Somebody else has told of a GPU of a host: with its next word it has that back.
-func TestAHostTakesItsGPUsBack(t *testing.T) {
-	s, _ := idle()
+// If another client claims a host's GPU, the host reclaims it with its next message.
+func TestHostIndex_HostReclaimsItsGPUs(t *testing.T) {
+	s, _ := newIdleServer()
 	own := []string{"u0", "u1"}
 	h := s.join(own)
 	other := s.join([]string{"u9"})
@@ -237,19 +236,19 @@ func TestAHostTakesItsGPUsBack(t *testing.T) {
 	}
 }
 
-// A driver plugin beats for its node. While it is away, as Nomad's agent starts anew, the
-// keepers there are asked, before the node counts as silent.
-func TestKeepersAreAskedWhereTheDriverIsAway(t *testing.T) {
+// The driver plugin sends its node's heartbeats. While it is down, as during a Nomad restart, the node's keepers are
+// probed before the node counts as silent.
+func TestProbeKeepers_WhileTheDriverIsDown(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) { s.silentAfter = time.Hour })
 	hello := func() *linkpb.Admit { return &linkpb.Admit{Lane: "l", GpuUuids: []string{"u0"}} }
 	background(t, func(ctx context.Context) error {
 		return RunKeeper(ctx, clientOf(a.address), hello, NewQueue(10), make(chan *linkpb.KeeperOrder, 100))
 	})
 	await[KeeperReported](t, a.recorder, 1)
-	a.join([]string{"u1"}) // another host, from which nothing will come
-	age(a.Server, 50*time.Minute)
-	a.askKeepers(time.Now())
-	for deadline := time.Now().Add(patience); ; <-time.After(time.Millisecond) {
+	a.join([]string{"u1"}) // another host, which will send nothing
+	ageHosts(a.Server, 50*time.Minute)
+	a.probeKeepers(time.Now())
+	for deadline := time.Now().Add(testTimeout); ; <-time.After(time.Millisecond) {
 		if heard, _ := a.LastHeard("u0"); time.Since(heard) < time.Minute {
 			break
 		}
@@ -262,13 +261,13 @@ func TestKeepersAreAskedWhereTheDriverIsAway(t *testing.T) {
 	}
 }
 
-// An agent that begins to lead gives all time to come back. At its end those are judged, too,
-// for whom only keepers speak.
-func TestKeepersAreAskedWhileNobodyIsJudged(t *testing.T) {
+// A new leader gives all hosts a grace period to reconnect. Hosts that have only keepers are also judged when it
+// ends, so they must be probed during it.
+func TestProbeKeepers_DuringTheGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, r := idle()
+		s, r := newIdleServer()
 		uuids := []string{"u0"}
-		k := &keeperStream{uuids: uuids, ask: make(chan struct{}, 1)}
+		k := &keeperStream{uuids: uuids, probe: make(chan struct{}, 1)}
 		s.join(uuids)
 		s.keepers[Keeper{Lane: "l"}] = k
 		ctx, end := context.WithCancel(t.Context())
@@ -276,7 +275,7 @@ func TestKeepersAreAskedWhileNobodyIsJudged(t *testing.T) {
 		go func() {
 			for {
 				select {
-				case <-k.ask:
+				case <-k.probe:
 					s.join(uuids)
 				case <-ctx.Done():
 					return
@@ -294,8 +293,8 @@ func TestKeepersAreAskedWhileNobodyIsJudged(t *testing.T) {
 	})
 }
 
-func TestTheNewestDriverOfAHostCounts(t *testing.T) {
-	s, r := idle()
+func TestNode_NewestDriverStreamWins(t *testing.T) {
+	s, r := newIdleServer()
 	h := s.join([]string{"u0"})
 	first := s.driverUp(t.Context(), h, helloOf("u0").GetHello())
 	second := s.driverUp(t.Context(), h, helloOf("u0").GetHello())
@@ -309,8 +308,8 @@ func TestTheNewestDriverOfAHostCounts(t *testing.T) {
 	}
 }
 
-// What a driver says of its node may change while its stream stands.
-func TestAChangedHelloIsToldAgain(t *testing.T) {
+// A driver plugin's hello may change while its stream is open.
+func TestRunNode_ResendsAChangedHello(t *testing.T) {
 	a := startAgent(t, "", nil)
 	changed := make(chan struct{})
 	var notice atomic.Pointer[linkpb.SpotNotice]
@@ -334,14 +333,14 @@ func TestAChangedHelloIsToldAgain(t *testing.T) {
 }
 
 func TestWatchHosts_GraceIfLeadingBeforeItStarts(t *testing.T) {
-	began := time.Now()
+	started := time.Now()
 	a := startAgent(t, "", func(s *Server) {
-		quiet(s)
+		shortSilenceLimit(s)
 		s.join([]string{"u0"})
 		s.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
 	})
 	await[HostSilent](t, a.recorder, 1)
-	if after := time.Since(began); after < reconnectWithin {
+	if after := time.Since(started); after < reconnectWithin {
 		t.Errorf("the host was reported silent after %s, before it could reconnect", after)
 	}
 }

@@ -19,19 +19,19 @@ type keeperStream struct {
 	id     streamID
 	orders chan *linkpb.KeeperOrder
 	timer  renewalTimer
-	// restart is closed if the agent has begun to lead since the stream was opened.
+	// restart is closed if the agent has become the leader since the stream was opened.
 	restart        <-chan struct{}
 	reconnectDelay time.Duration
-	// relayed counts the renewals through the driver plugin since the keeper's last message.
-	// Beyond maxRelayed, it gets no more of them.
+	// relayed counts the renewals through the driver plugin since the keeper's last message. Beyond maxRelayed,
+	// renewals are no longer relayed.
 	relayed atomic.Int32
-	// admitted keepers get their lease renewed, whoever leads.
+	// admitted is true once the keeper is admitted. Any agent then renews its lease, even a follower.
 	admitted atomic.Bool
-	heard    atomic.Bool
+	received atomic.Bool
 	uuids    []string
-	// ask has room for one: the keeper is to give a sign of life.
-	ask chan struct{}
-	// execs is apart from orders, so that sessions and readers of logs cannot fill their queue.
+	// probe signals that the keeper must be asked for a heartbeat. It has capacity 1.
+	probe chan struct{}
+	// execs is separate from orders, so that exec sessions and log readers cannot fill the order queue.
 	execs chan *linkpb.KeeperOrder
 	// logs is nil if the keeper uploads its logs every second anyway.
 	logs *logFollowing
@@ -40,7 +40,7 @@ type keeperStream struct {
 
 var errKeeperStuck = status.Error(codes.ResourceExhausted, "the keeper is not reading commands and its queue is full")
 
-// send queues an order. A keeper that takes none is disconnected.
+// send queues an order, and reports whether it did. A keeper whose queue is full is disconnected.
 func (k *keeperStream) send(order *linkpb.KeeperOrder) bool {
 	if k.ctx.Err() != nil {
 		return false
@@ -57,7 +57,7 @@ func (k *keeperStream) send(order *linkpb.KeeperOrder) bool {
 
 // Keeper implements linkpb.LinkServer.
 func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, linkpb.KeeperOrder]) error {
-	restart := s.restarted()
+	restart := s.restartSignal()
 	first, err := stream.Recv()
 	if err != nil {
 		return err
@@ -70,18 +70,18 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 		return status.Errorf(codes.InvalidArgument, "the lane ID has %d bytes and the allocation ID %d; the limit for each is %d", len(admit.Lane), len(admit.Allocation), maxIDBytes)
 	}
 	readRelease05(admit)
-	if err := s.claim(stream.Context(), admit.Lane, admit.GpuUuids); err != nil {
+	if err := s.authorizeClaim(stream.Context(), admit.Lane, admit.GpuUuids); err != nil {
 		return err
 	}
 	if s.guard.Foreign != nil && s.guard.Foreign(stream.Context(), gang.LaneID(admit.Lane)) {
-		// The keeper tries other agents. It is told no term, which it could mistake for its own leader's.
+		// The keeper will try other agents. It is sent no term, which it could mistake for its own leader's.
 		return status.Errorf(codes.FailedPrecondition, "lane %s belongs to another gangd installation", admit.Lane)
 	}
 	working := admit.State > linkpb.LaneState_LANE_STATE_NEW && admit.State != linkpb.LaneState_LANE_STATE_CLOSING // a keeper also closes if it was never admitted
 	if own := s.guard.Namespace; own != "" && admit.NomadNamespace != own && !working {
 		return status.Errorf(codes.PermissionDenied, "lanes run only in gangd's Nomad namespace, not in %.128q", admit.NomadNamespace)
 	}
-	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids}
+	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), probe: make(chan struct{}, 1), uuids: admit.GpuUuids}
 	k.id = newStreamID()
 	k.restart = restart
 	k.execs = make(chan *linkpb.KeeperOrder, maxQueuedExecs)
@@ -101,46 +101,45 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 	host.node = admit.NomadNode
 	s.keeperStreams[k.id] = k
 	s.mu.Unlock()
-	defer s.forgetStream(k.id)
-	go s.keeperReports(k, host, first, stream) // it may have to wait, and the keeper does not for who leads
+	defer s.removeStream(k.id)
+	go s.keeperReports(k, host, first, stream) // may block, which must not delay the Leader message to the keeper
 	return s.keeperOrders(k, stream)
 }
 
-// keeperReports observes the first word of a keeper of a host, and has the others observed as they come.
+// keeperReports emits a keeper's first report, and then each further report as it arrives.
 func (s *Server) keeperReports(k *keeperStream, h *host, first *linkpb.KeeperReport, stream linkpb.Link_KeeperServer) {
 	admit := first.GetAdmit()
 	from := keeperOf(admit)
-	s.tell.Lock()
-	if s.newest(from, k) {
+	s.eventMu.Lock()
+	if s.isNewestStream(from, k) {
 		s.observe(KeeperReported{from, first})
 	}
-	s.tell.Unlock()
+	s.eventMu.Unlock()
 	defer s.keeperGone(k, from)
 	for {
 		report, err := stream.Recv()
-		if err != nil || k.ctx.Err() != nil { // reports after a token's revocation do not count
+		if err != nil || k.ctx.Err() != nil { // ignore reports that arrive after the token was revoked
 			return
 		}
-		k.heard.Store(true)
+		k.received.Store(true)
 		k.relayed.Store(0)
 		h = s.rejoin(h, admit.GpuUuids)
 		if report.GetLogStored() != nil {
 			k.logs.confirm()
 			continue
 		}
-		if report.GetBeat() == nil && s.newest(from, k) {
+		if report.GetBeat() == nil && s.isNewestStream(from, k) {
 			s.observe(KeeperReported{from, report})
 		}
 	}
 }
 
-// keeperGone ends the stream of a keeper from which nothing more comes, and observes that if it is the
-// keeper's newest.
+// keeperGone ends the stream of a keeper that can send nothing more. It emits KeeperGone if this is the keeper's newest stream.
 func (s *Server) keeperGone(k *keeperStream, from Keeper) {
 	defer k.end(nil)
-	s.tell.Lock()
-	defer s.tell.Unlock()
-	if !s.newest(from, k) {
+	s.eventMu.Lock()
+	defer s.eventMu.Unlock()
+	if !s.isNewestStream(from, k) {
 		return
 	}
 	s.observe(KeeperGone{from})
@@ -151,7 +150,7 @@ func (s *Server) keeperGone(k *keeperStream, from Keeper) {
 	}
 }
 
-func (s *Server) newest(from Keeper, k *keeperStream) bool {
+func (s *Server) isNewestStream(from Keeper, k *keeperStream) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.keepers[from] == k
@@ -163,9 +162,9 @@ func (s *Server) keeperOrders(k *keeperStream, stream grpc.BidiStreamingServer[l
 		return &linkpb.KeeperOrder{Fence: l.Fence, StreamId: uint64(k.id), Order: &linkpb.KeeperOrder_Leader{Leader: l}}
 	}
 	return sendLoop(s, writer[linkpb.KeeperOrder]{
-		ctx:   k.ctx,
-		heard: &k.heard,
-		// No lease goes before the admission, nor after a refusal.
+		ctx:      k.ctx,
+		received: &k.received,
+		// Track the admission here, so that no lease is sent before it, or after a refusal.
 		send: func(order *linkpb.KeeperOrder) error {
 			if order.GetNotAdmitted() != nil {
 				k.admitted.Store(false)
@@ -176,14 +175,14 @@ func (s *Server) keeperOrders(k *keeperStream, stream grpc.BidiStreamingServer[l
 			}
 			return err
 		},
-		orders:         k.orders,
-		requests:       k.execs,
-		ask:            k.ask,
-		restart:        k.restart,
-		timer:          &k.timer,
-		reconnectDelay: k.reconnectDelay,
-		leader:         leader,
-		unasked:        unaskedRenewals,
+		orders:              k.orders,
+		requests:            k.execs,
+		probe:               k.probe,
+		restart:             k.restart,
+		timer:               &k.timer,
+		reconnectDelay:      k.reconnectDelay,
+		leader:              leader,
+		renewalsBeforeProbe: renewalsBeforeProbe,
 		renew: func(l *linkpb.Leader, wantAnswer bool) *linkpb.KeeperOrder {
 			if !k.admitted.Load() {
 				return leader(l)

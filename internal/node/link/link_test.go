@@ -15,10 +15,10 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// patience bounds every wait of these tests.
-const patience = 20 * time.Second
+// testTimeout limits every wait in these tests.
+const testTimeout = 20 * time.Second
 
-// recorder keeps what a server observed.
+// recorder collects a server's events.
 type recorder struct {
 	mu      sync.Mutex
 	events  []Event
@@ -41,10 +41,10 @@ func (r *recorder) all() ([]Event, <-chan struct{}) {
 	return append([]Event(nil), r.events...), r.changed
 }
 
-// await waits until n events of the kind were observed, and returns them.
+// await waits until n events of type E have been observed, and returns them.
 func await[E Event](t *testing.T, r *recorder, n int) []E {
 	t.Helper()
-	late := time.After(patience)
+	late := time.After(testTimeout)
 	for {
 		events, changed := r.all()
 		var out []E
@@ -64,7 +64,7 @@ func await[E Event](t *testing.T, r *recorder, n int) []E {
 	}
 }
 
-// agent is a server that answers on loopback.
+// agent is a server that listens on loopback.
 type agent struct {
 	*Server
 	*recorder
@@ -72,7 +72,7 @@ type agent struct {
 	stop    func()
 }
 
-// startAgent serves at address, or at a free port where it is empty.
+// startAgent serves at address, or at a free port if address is empty.
 func startAgent(t *testing.T, address string, change func(*Server)) *agent {
 	t.Helper()
 	if address == "" {
@@ -110,11 +110,11 @@ func serveAt(t *testing.T, address string, s *Server, r *recorder) *agent {
 	return &agent{s, r, l.Addr().String(), stop}
 }
 
-func leads(f gang.Fence) func(*Server) {
+func asLeader(f gang.Fence) func(*Server) {
 	return func(s *Server) { s.SetLeader(true, "", gang.Sealed{Fence: f}) }
 }
 
-// dial returns a bare client of the agent.
+// dial returns a raw gRPC client for the agent.
 func dial(t *testing.T, address string) linkpb.LinkClient {
 	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
@@ -125,7 +125,7 @@ func dial(t *testing.T, address string) linkpb.LinkClient {
 	return linkpb.NewLinkClient(conn)
 }
 
-// background starts a client and ends it with the test.
+// background starts a client, and stops it when the test ends.
 func background(t *testing.T, run func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -144,19 +144,18 @@ func clientOf(addresses ...string) ClientConfig {
 }
 
 func testContext(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// keeper is a keeper's stream, opened by hand.
+// keeper is a keeper stream that the test drives directly.
 type keeper struct {
 	t *testing.T
 	grpc.BidiStreamingClient[linkpb.KeeperReport, linkpb.KeeperOrder]
 }
 
-// openKeeper says hello for a lane, and returns once the agent has observed
-// it, the n-th.
+// openKeeper sends the hello for a lane, and returns once the agent has observed it.
 func openKeeper(t *testing.T, a *agent, lane string, state linkpb.LaneState, uuids ...string) *keeper {
 	t.Helper()
 	stream, err := dial(t, a.address).Keeper(testContext(t))
@@ -165,19 +164,19 @@ func openKeeper(t *testing.T, a *agent, lane string, state linkpb.LaneState, uui
 	}
 	k := &keeper{t, stream}
 	before := len(await[KeeperReported](t, a.recorder, 0))
-	k.say(admitOf(lane, state, uuids...))
+	k.sendReport(admitOf(lane, state, uuids...))
 	await[KeeperReported](t, a.recorder, before+1)
 	return k
 }
 
-func (k *keeper) say(r *linkpb.KeeperReport) {
+func (k *keeper) sendReport(r *linkpb.KeeperReport) {
 	k.t.Helper()
 	if err := k.Send(r); err != nil {
 		k.t.Fatal(err)
 	}
 }
 
-// next returns the next order that is none of the Leader messages.
+// next returns the next order that is not a Leader message.
 func (k *keeper) next() *linkpb.KeeperOrder {
 	k.t.Helper()
 	for {

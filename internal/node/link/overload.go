@@ -10,14 +10,14 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// An agent that lacks CPU time takes nodes for silent, and they take it for dead. The probes and
-// reconnections that follow would keep it overloaded. As in memberlist's Lifeguard, the agent therefore
-// watches its own health. While it is overloaded, both sides send less often and wait longer.
+// An agent that lacks CPU time considers nodes silent, and they consider it dead. The probes and reconnections that
+// follow would keep it overloaded. As in memberlist's Lifeguard, the agent therefore monitors its own health. While
+// it is overloaded, both sides send less often and wait longer.
 const (
-	// overloadLag is the moving average of the scheduling delay from which an agent is behind.
+	// overloadLag is the average scheduling delay above which an agent is behind.
 	overloadLag = 50 * time.Millisecond
-	// overloadAfter is how long it must stay behind to be overloaded. A garbage collection, or the
-	// reconnections after a failover, pass sooner by themselves.
+	// overloadAfter is how long the agent must stay behind to count as overloaded. A garbage collection, or the
+	// reconnections after a failover, finish sooner than that.
 	overloadAfter = 5 * time.Second
 	// maxLag caps each sample, so that one pause is not an overload.
 	maxLag     = 5 * overloadLag
@@ -27,8 +27,8 @@ const (
 	// overloadHold is how long the delay must stay low before the overload ends. The slowdown itself
 	// lowers the delay, so a short hold would flap.
 	overloadHold = 2 * time.Minute
-	// beatSlowdown multiplies the heartbeat interval and SilentAfter.
-	beatSlowdown = 3
+	// heartbeatSlowdown multiplies the heartbeat interval and SilentAfter during an overload.
+	heartbeatSlowdown = 3
 	// renewalSlowdown multiplies renewInterval. The product must stay below deadAfter and the keeper's write window.
 	renewalSlowdown = 2
 	// catchUpTime is how long the agent must run without a stall before it trusts a host's silence.
@@ -44,14 +44,14 @@ type overloadDetector struct {
 	lag time.Duration // moving average
 	// behindSince is zero unless lag exceeds overloadLag.
 	behindSince time.Time
-	// stalledAt is the last single delay above overloadLag.
+	// stalledAt is the time of the last single delay above overloadLag.
 	stalledAt time.Time
 	until     time.Time
 }
 
 // Overloaded reports whether this agent has slowed down the link because it cannot keep up.
 func (s *Server) Overloaded() bool {
-	leader, _ := s.leaderNow()
+	leader, _ := s.currentLeader()
 	return leader.Overloaded
 }
 
@@ -80,16 +80,16 @@ func (s *Server) recordLag(now time.Time, lag time.Duration) {
 	s.mu.Unlock()
 	switch {
 	case is && !was:
-		s.log.Warn("the agent is overloaded; slowing down node heartbeats", "silent_after", beatSlowdown*s.silentAfter)
+		s.log.Warn("the agent is overloaded; slowing down node heartbeats", "silent_after", heartbeatSlowdown*s.silentAfter)
 	case was && !is:
 		s.log.Info("the agent is no longer overloaded")
 	}
 }
 
-// silenceLimit returns how long a host may go unheard. The caller holds s.mu.
+// silenceLimit returns how long a host may send nothing before it counts as silent. The caller holds s.mu.
 func (s *Server) silenceLimit(now time.Time) time.Duration {
 	if now.Before(s.overload.until.Add(recoveryTime)) {
-		return beatSlowdown * s.silentAfter
+		return heartbeatSlowdown * s.silentAfter
 	}
 	return s.silentAfter
 }
@@ -98,12 +98,12 @@ func (s *Server) silenceLimit(now time.Time) time.Duration {
 // The caller holds s.mu.
 func (s *Server) catchingUp(now time.Time) bool { return now.Sub(s.overload.stalledAt) < catchUpTime }
 
-// verdictLimit is silenceLimit, but as long as in an overload while the agent catches up.
-func (s *Server) verdictLimit(now time.Time) time.Duration {
+// effectiveSilenceLimit is like silenceLimit, but returns the longer overload limit while the agent is catching up.
+func (s *Server) effectiveSilenceLimit(now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.catchingUp(now) {
-		return beatSlowdown * s.silentAfter
+		return heartbeatSlowdown * s.silentAfter
 	}
 	return s.silenceLimit(now)
 }

@@ -43,7 +43,7 @@ func TestOverload_Detection(t *testing.T) {
 		"lagging":       {100, 70, 100 * time.Millisecond, true},
 		"starved":       {2000, 10, time.Second, true},
 	} {
-		s, _ := idle()
+		s, _ := newIdleServer()
 		joinHosts(s, c.hosts)
 		now := time.Now()
 		for range c.samples {
@@ -59,7 +59,7 @@ func TestOverload_Detection(t *testing.T) {
 
 func TestOverload_OnlyDeadHostsBecomeSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, r := idle()
+		s, r := newIdleServer()
 		overload(s)
 		go s.watchHosts(t.Context())
 		beat := func(hosts int, interval, total time.Duration, wantSilent int) {
@@ -71,7 +71,7 @@ func TestOverload_OnlyDeadHostsBecomeSilent(t *testing.T) {
 				t.Fatalf("%d hosts became silent, want %d", got, wantSilent)
 			}
 		}
-		const slow = beatSlowdown * BeatInterval
+		const slow = heartbeatSlowdown * BeatInterval
 		beat(99, slow, 3*time.Second, 1)
 		for s.Overloaded() {
 			beat(99, slow, slow, 1)
@@ -83,16 +83,16 @@ func TestOverload_OnlyDeadHostsBecomeSilent(t *testing.T) {
 }
 
 func TestOverload_ProbesOnlyHostsWithoutADriver(t *testing.T) {
-	s, _ := idle()
+	s, _ := newIdleServer()
 	overload(s)
 	for uuid := range s.hosts.byUUID {
-		s.keepers[Keeper{Allocation: uuid}] = &keeperStream{uuids: []string{uuid}, ask: make(chan struct{}, 1)}
+		s.keepers[Keeper{Allocation: uuid}] = &keeperStream{uuids: []string{uuid}, probe: make(chan struct{}, 1)}
 	}
 	s.driverUp(t.Context(), s.join([]string{"u0"}), helloOf("u0").GetHello())
-	age(s, 2*time.Second)
-	s.askKeepers(time.Now())
+	ageHosts(s, 2*time.Second)
+	s.probeKeepers(time.Now())
 	for id, k := range s.keepers {
-		if asked := len(k.ask) > 0; asked != (id.Allocation != "u0") {
+		if asked := len(k.probe) > 0; asked != (id.Allocation != "u0") {
 			t.Errorf("host %s: asked is %t", id.Allocation, asked)
 		}
 	}
@@ -100,10 +100,10 @@ func TestOverload_ProbesOnlyHostsWithoutADriver(t *testing.T) {
 
 func TestWatchHosts_MeasuresItsOwnDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := idle()
+		s, _ := newIdleServer()
 		s.observe = func(Event) { time.Sleep(300 * time.Millisecond) }
 		go s.watchHosts(t.Context())
-		s.join([]string{"u0"}) // its silence holds up the watch
+		s.join([]string{"u0"}) // reporting this host's silence blocks watchHosts
 		time.Sleep(time.Minute)
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -116,7 +116,7 @@ func TestWatchHosts_MeasuresItsOwnDelay(t *testing.T) {
 func TestOverload_SlowsRenewals(t *testing.T) {
 	const want = 2400 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := idle()
+		s, _ := newIdleServer()
 		overload(s)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -127,7 +127,7 @@ func TestOverload_SlowsRenewals(t *testing.T) {
 		err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
 			longest = max(longest, time.Since(last))
 			last = time.Now()
-			k.heard.Store(true)
+			k.received.Store(true)
 			if !l.Overloaded {
 				t.Errorf("%v does not announce the overload", l)
 			}
@@ -138,19 +138,19 @@ func TestOverload_SlowsRenewals(t *testing.T) {
 	})
 }
 
-func TestOverload_KeeperCoversForAFrozenDriver(t *testing.T) {
+func TestOverload_KeeperKeepsItsHostAliveIfTheDriverFreezes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, r := idle()
+		s, r := newIdleServer()
 		overload(s)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		k := &keeperStream{lifetime: newLifetime(ctx), uuids: []string{"u0"}}
 		k.admitted.Store(true)
-		age(s, 2*time.Second)
+		ageHosts(s, 2*time.Second)
 		time.AfterFunc(renewInterval, func() { s.watchHosts(ctx) })
 		err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
 			if !l.NoAnswer {
-				k.heard.Store(true)
+				k.received.Store(true)
 				s.join(k.uuids)
 			}
 		}})
@@ -164,7 +164,7 @@ func TestOverload_SuccessorOfAKilledLeaderGetsTheLongTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := searchAmong("a", "b")
 		s.timeouts.overloadedAt = time.Now()
-		s.ended("a", visit{err: errDead, led: true})
+		s.ended("a", streamResult{err: errDead, wasLeader: true})
 		for try := range 2 {
 			if _, waited := visitLeader(t, s, "b", 0, time.Second); waited != 6750*time.Millisecond {
 				t.Errorf("try %d timed out after %s", try, waited)
@@ -184,8 +184,8 @@ func (c countingConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// runClient connects a client to the server through memory. It returns how many messages the client
-// sends in a minute, and how long it then waits for a frozen agent and for a second one.
+// runClient connects a client to the server in memory. It returns how many messages the client sends in a minute, and
+// how long it then waits for a frozen agent and for a second one.
 func runClient(t *testing.T, s *Server, client func(context.Context, ClientConfig)) (sent int64, waits [2]time.Duration) {
 	var (
 		writes   atomic.Int64
@@ -199,7 +199,7 @@ func runClient(t *testing.T, s *Server, client func(context.Context, ClientConfi
 	cfg.dialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 		dials <- time.Now()
 		conn, err := listener.DialContext(ctx)
-		return countingConn{deafConn{conn, &frozen, &lastRead}, &writes}, err
+		return countingConn{inboundDropConn{conn, &frozen, &lastRead}, &writes}, err
 	})}
 	go client(t.Context(), cfg)
 	<-dials
@@ -213,20 +213,20 @@ func runClient(t *testing.T, s *Server, client func(context.Context, ClientConfi
 	return sent, [2]time.Duration{second.Sub(*lastRead.Load()), third.Sub(second)}
 }
 
-// deafConn discards what arrives while deaf is set.
-type deafConn struct {
+// inboundDropConn discards incoming data while dropInbound is set.
+type inboundDropConn struct {
 	net.Conn
-	deaf *atomic.Bool
-	last *atomic.Pointer[time.Time]
+	dropInbound *atomic.Bool
+	last        *atomic.Pointer[time.Time]
 }
 
-func (c deafConn) Read(b []byte) (int, error) {
+func (c inboundDropConn) Read(b []byte) (int, error) {
 	for {
 		n, err := c.Conn.Read(b)
 		if err != nil {
 			return 0, err
 		}
-		if !c.deaf.Load() {
+		if !c.dropInbound.Load() {
 			c.last.Store(new(time.Now()))
 			return n, nil
 		}
@@ -252,7 +252,7 @@ func TestOverload_ClientsSendLessAndWaitLonger(t *testing.T) {
 		"keeper, overloaded": {keeper, true, 5, 6750 * time.Millisecond},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s, _ := idle()
+			s, _ := newIdleServer()
 			s.SetLeader(true, "", gang.Sealed{})
 			if c.overloaded {
 				time.AfterFunc(time.Second, func() { overload(s) })
@@ -266,10 +266,10 @@ func TestOverload_ClientsSendLessAndWaitLonger(t *testing.T) {
 }
 
 func TestStall_DelaysVerdictsOnlyUntilTheAgentHasCaughtUp(t *testing.T) {
-	s, _ := idle()
+	s, _ := newIdleServer()
 	now := time.Now()
 	s.recordLag(now, 300*time.Millisecond)
-	if during, after := s.verdictLimit(now), s.verdictLimit(now.Add(catchUpTime)); during <= SilentAfter || after != SilentAfter {
+	if during, after := s.effectiveSilenceLimit(now), s.effectiveSilenceLimit(now.Add(catchUpTime)); during <= SilentAfter || after != SilentAfter {
 		t.Errorf("hosts may be silent for %s during a stall, and for %s after it", during, after)
 	}
 }

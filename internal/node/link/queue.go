@@ -10,10 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// Queue holds a keeper's reports until they are sent, in order. When it is
-// full the oldest report gives way of those that a runner can make without end, then the
-// newest report of any kind is refused: what a keeper must not lose it tells again after a
-// reconnect.
+// Queue holds a keeper's unsent reports, in order. When it is full, it drops the oldest progress report, because a
+// runner can produce those without limit. If there is none, it drops the new report. The keeper resends its essential
+// reports after a reconnect. Queue is safe for concurrent use.
 type Queue struct {
 	mu      sync.Mutex
 	reports []*linkpb.KeeperReport
@@ -24,20 +23,20 @@ type Queue struct {
 	changed chan struct{}
 }
 
-// maxBacklog is how many progress reports a new stream starts with: those of a failover, at ten
-// a second. After a long outage, older ones from every keeper would flood the leader.
+// maxBacklog is the number of progress reports kept for a new stream, enough for a failover at ten per second. After
+// a long outage, older reports from every keeper would flood the leader.
 const maxBacklog = 32
 
-// errClosed says that there is nothing more to send.
+// errClosed means that there is nothing more to send.
 var errClosed = errors.New("report queue is closed")
 
-// NewQueue makes a queue for at most limit reports.
+// NewQueue returns a queue that holds at most limit reports.
 func NewQueue(limit int) *Queue {
 	return &Queue{limit: limit, changed: make(chan struct{}, 1)}
 }
 
-// Replay sets the function that gives, after each reconnect, the reports that
-// gangd may not have seen. It is called before anything else is sent.
+// Replay sets the function that returns the reports that gangd may have missed. It is called after each reconnect,
+// before any queued report is sent.
 func (q *Queue) Replay(f func() []*linkpb.KeeperReport) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -47,7 +46,7 @@ func (q *Queue) Replay(f func() []*linkpb.KeeperReport) {
 // Put adds a report; it never blocks.
 func (q *Queue) Put(r *linkpb.KeeperReport) {
 	q.mu.Lock()
-	if clocks := r.GetClocks(); clocks != nil { // it can flap for hours, and only the newest counts
+	if clocks := r.GetClocks(); clocks != nil { // throttling can flap for hours, and only the newest report matters
 		q.reports = slices.DeleteFunc(q.reports, func(old *linkpb.KeeperReport) bool {
 			return old.GetClocks() != nil && old.GetClocks().GpuUuid == clocks.GpuUuid
 		})
@@ -62,8 +61,8 @@ func (q *Queue) Put(r *linkpb.KeeperReport) {
 	mailbox.Notify(q.changed)
 }
 
-// answer sends a heartbeat if the order asks for one and no report is waiting.
-func (q *Queue) answer(o *linkpb.KeeperOrder) {
+// answerProbe queues a heartbeat if the order requests a response and no report is waiting.
+func (q *Queue) answerProbe(o *linkpb.KeeperOrder) {
 	if o.GetLeader() == nil && (o.GetLease() == nil || o.GetLease().NoAnswer) {
 		return
 	}
@@ -75,7 +74,7 @@ func (q *Queue) answer(o *linkpb.KeeperOrder) {
 	mailbox.Notify(q.changed)
 }
 
-// Close says that nothing is put into the queue any more.
+// Close marks the end of the reports. Reports that are already queued are still sent.
 func (q *Queue) Close() {
 	q.mu.Lock()
 	q.closed = true
@@ -83,22 +82,22 @@ func (q *Queue) Close() {
 	mailbox.Notify(q.changed)
 }
 
-// Dropped returns how many reports were lost to the limit.
+// Dropped returns the number of reports dropped because the queue was full.
 func (q *Queue) Dropped() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.dropped
 }
 
-// givesWay reports whether a report is of what a runner says as often as it likes. The end of
-// its run must not be lost for that: while the stream stands it is told once.
-func givesWay(r *linkpb.KeeperReport) bool {
+// isDroppable reports whether r is a progress report, which a runner can produce at any rate. Such reports must not
+// displace the end of a run, which is sent only once per stream.
+func isDroppable(r *linkpb.KeeperReport) bool {
 	return r.GetStep() != nil || r.GetStage() != nil || r.GetMissed() != nil || r.GetCheckpointProgress() != nil || r.GetActivity() != nil
 }
 
 func (q *Queue) dropOldest() bool {
 	for i, r := range q.reports {
-		if givesWay(r) {
+		if isDroppable(r) {
 			q.reports = append(q.reports[:i], q.reports[i+1:]...)
 			q.dropped++
 			return true
@@ -107,7 +106,7 @@ func (q *Queue) dropOldest() bool {
 	return false
 }
 
-// take waits for reports and removes them. After the last one its error is errClosed.
+// take waits for reports, and removes and returns them. It returns errClosed once the queue is closed and empty.
 func (q *Queue) take(ctx context.Context) ([]*linkpb.KeeperReport, error) {
 	for {
 		q.mu.Lock()
@@ -129,14 +128,14 @@ func (q *Queue) take(ctx context.Context) ([]*linkpb.KeeperReport, error) {
 	}
 }
 
-// restart prepares for a new stream. It discards stale progress, and returns what must be
-// sent again before the reports that wait.
+// restart prepares for a new stream. It discards stale progress reports, and returns the reports to replay before the
+// queued ones.
 func (q *Queue) restart() []*linkpb.KeeperReport {
 	q.mu.Lock()
 	progress := 0
 	slices.Reverse(q.reports)
 	q.reports = slices.DeleteFunc(q.reports, func(r *linkpb.KeeperReport) bool {
-		if !givesWay(r) {
+		if !isDroppable(r) {
 			return false
 		}
 		progress++

@@ -21,8 +21,8 @@ import (
 func reconnections(t *testing.T, hosts int) (drivers, keepers map[string]time.Duration) {
 	drivers = make(map[string]time.Duration)
 	keepers = make(map[string]time.Duration)
-	first, _ := idle()
-	second, _ := idle()
+	first, _ := newIdleServer()
+	second, _ := newIdleServer()
 	var mu sync.Mutex
 	var exited time.Time
 	second.observe = func(e Event) {
@@ -87,7 +87,7 @@ func TestReconnect_HostsTakeTurnsWithTheirKeepers(t *testing.T) {
 }
 
 func TestReconnect_DelaysStayWithinTheWindow(t *testing.T) {
-	s, _ := idle()
+	s, _ := newIdleServer()
 	perSecond := make(map[time.Duration]int)
 	for i := range 5000 {
 		delay := s.join([]string{fmt.Sprint("u", i)}).reconnectDelay

@@ -15,26 +15,27 @@ import (
 )
 
 const (
-	// redialRelay is how often a keeper looks for a driver plugin that is gone.
+	// redialRelay is how often a keeper tries to reconnect to its driver plugin.
 	redialRelay = time.Second
-	// relayBufferBytes holds one message on a relay's connection.
+	// relayBufferBytes is large enough for one message on a relay connection.
 	relayBufferBytes = 64
 )
 
-// Relay passes the leader's renewals from a driver plugin's stream to the keepers on its node.
-// The leader directly renews the streams of keepers that it does not serve.
+// Relay passes the leader's renewals from a driver plugin's stream to the keepers on its node. The leader directly
+// renews any keeper that the relay does not serve.
 type Relay struct {
 	mu sync.Mutex
-	// waiting has the keepers that have asked for their next renewal. A frozen one does not ask again.
+	// waiting maps the connection of each keeper that has requested its next renewal to its stream ID. A frozen
+	// keeper sends no further request.
 	waiting map[net.Conn]uint64
-	// unanswered is true from a request until the next message of the agent.
+	// unanswered is true from a renewal request until the agent's next message.
 	unanswered bool
 }
 
 // NewRelay returns a relay without keepers.
 func NewRelay() *Relay { return &Relay{waiting: make(map[net.Conn]uint64)} }
 
-// ServeKeeper serves one keeper until its connection ends, and closes that.
+// ServeKeeper serves one keeper until its connection ends, and then closes the connection.
 func (r *Relay) ServeKeeper(conn net.Conn) {
 	defer conn.Close()
 	in := bufio.NewReaderSize(conn, relayBufferBytes)
@@ -52,7 +53,8 @@ func (r *Relay) ServeKeeper(conn net.Conn) {
 	}
 }
 
-// request names no keeper while the last request is unanswered, so that they are renewed directly.
+// request returns a renewal request for the waiting keepers. While the previous request is unanswered, it lists no
+// keepers, so that the leader renews them directly.
 func (r *Relay) request() *linkpb.RenewalRequest {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -67,7 +69,8 @@ func (r *Relay) request() *linkpb.RenewalRequest {
 	return request
 }
 
-// renew cannot block on a frozen keeper, because each gets only one message for each request.
+// renew sends a lease to each waiting keeper whose stream is listed. It cannot block on a frozen keeper, because a
+// keeper gets only one message per request.
 func (r *Relay) renew(streams []uint64, overloaded bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,14 +89,14 @@ func (r *Relay) renew(streams []uint64, overloaded bool) {
 
 // relayedRenewals returns a keeper's endpoint.relay. Each renewal becomes the order that the agent would have sent.
 func relayedRenewals(dial func() (net.Conn, error)) func(context.Context, *linkpb.KeeperOrder, func(*linkpb.KeeperOrder)) {
-	return func(ctx context.Context, leads *linkpb.KeeperOrder, take func(*linkpb.KeeperOrder)) {
-		if dial == nil || leads.StreamId == 0 {
+	return func(ctx context.Context, announcement *linkpb.KeeperOrder, handle func(*linkpb.KeeperOrder)) {
+		if dial == nil || announcement.StreamId == 0 {
 			return
 		}
 		for {
 			if conn, err := dial(); err == nil {
-				followRelay(ctx, conn, leads.StreamId, func(lease *linkpb.Lease) {
-					take(&linkpb.KeeperOrder{Fence: leads.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: lease}})
+				followRelay(ctx, conn, announcement.StreamId, func(lease *linkpb.Lease) {
+					handle(&linkpb.KeeperOrder{Fence: announcement.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: lease}})
 				})
 			}
 			if retry.Sleep(ctx, redialRelay) != nil {
@@ -103,7 +106,7 @@ func relayedRenewals(dial func() (net.Conn, error)) func(context.Context, *linkp
 	}
 }
 
-// followRelay returns when the connection or ctx ends.
+// followRelay requests renewals and passes each to renewed, until the connection or ctx ends.
 func followRelay(ctx context.Context, conn net.Conn, stream uint64, renewed func(*linkpb.Lease)) {
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { conn.Close() })

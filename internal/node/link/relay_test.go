@@ -37,12 +37,12 @@ type relayNode struct {
 	t        *testing.T
 	listener *bufconn.Listener
 	relay    atomic.Pointer[Relay]
-	// messages counts those on all connections to the leader, in both directions.
+	// messages counts the messages on all connections to the leader, in both directions.
 	messages atomic.Int64
 }
 
 func newRelayNode(t *testing.T) *relayNode {
-	s, events := idle()
+	s, events := newIdleServer()
 	n := &relayNode{Server: s, events: events, t: t, listener: bufconn.Listen(1 << 16)}
 	n.relay.Store(NewRelay())
 	s.SetLeader(true, "", relayTerm)
@@ -50,11 +50,11 @@ func newRelayNode(t *testing.T) *relayNode {
 	return n
 }
 
-// faults are those of one process.
+// faults holds the faults injected into one process.
 type faults struct {
-	mute   atomic.Bool // its packets to the leader are dropped
-	deaf   atomic.Bool // so are the leader's to it
-	frozen atomic.Bool
+	dropOutbound atomic.Bool // drops the process's packets to the leader
+	dropInbound  atomic.Bool // drops the leader's packets to the process
+	frozen       atomic.Bool
 }
 
 // faultyConn applies faults, and counts messages.
@@ -66,7 +66,7 @@ type faultyConn struct {
 }
 
 func (c faultyConn) Write(b []byte) (int, error) {
-	if c.faults.mute.Load() || c.faults.frozen.Load() {
+	if c.faults.dropOutbound.Load() || c.faults.frozen.Load() {
 		return len(b), nil
 	}
 	c.messages.Add(1)
@@ -75,7 +75,7 @@ func (c faultyConn) Write(b []byte) (int, error) {
 
 func (c faultyConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	for err == nil && c.faults.deaf.Load() {
+	for err == nil && c.faults.dropInbound.Load() {
 		n, err = c.Conn.Read(b)
 	}
 	if c.faults.frozen.Load() {
@@ -110,7 +110,7 @@ func (n *relayNode) startDriver(f *faults) (stop func()) {
 	}
 }
 
-// leaseWatch follows the leases of the leader's term that one keeper gets.
+// leaseWatch tracks the leases with the leader's term that one keeper receives.
 type leaseWatch struct {
 	faults
 	mu         sync.Mutex
@@ -189,7 +189,7 @@ func TestRelay_LanesAddAlmostNoMessages(t *testing.T) {
 		})
 		return messages
 	}
-	// Without a relay, each lane has 60. With it, one question and its answer about every 30 s remain.
+	// Without a relay, each lane adds 60 messages per minute. With it, only a probe and its response remain, about every 30 s.
 	if none, eight := perMinute(0), perMinute(8); eight > none+8*6 {
 		t.Errorf("a node has %d messages a minute, and %d with eight lanes", none, eight)
 	}
@@ -230,15 +230,15 @@ func TestRelay_KeepsKeepersFenced(t *testing.T) {
 		knownWithin time.Duration
 	}{
 		"the leader cannot hear the host": {func(_ *relayNode, driver, keeper *faults) {
-			driver.mute.Store(true)
-			keeper.mute.Store(true)
+			driver.dropOutbound.Store(true)
+			keeper.dropOutbound.Store(true)
 		}, time.Second},
 		"the leader is deposed": {func(n *relayNode, _, _ *faults) { n.SetLeader(false, "", gang.Sealed{}) }, 0},
 		"the lane is refused": {func(n *relayNode, _, _ *faults) {
 			n.Send(keeperNamed("lane"), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_NotAdmitted{NotAdmitted: new(linkpb.Refused)}})
 		}, 0},
 		"the leader has ended the stream of a keeper that cannot hear it": {func(n *relayNode, _, keeper *faults) {
-			keeper.mute.Store(true)
+			keeper.dropOutbound.Store(true)
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			n.keepers[keeperNamed("lane")].end(errFrozen)
@@ -266,7 +266,7 @@ func TestRelay_HidesNoBrokenKeeper(t *testing.T) {
 		within time.Duration
 	}{
 		"frozen":                    {func(f *faults) { f.frozen.Store(true) }, 10 * time.Second},
-		"its own connection is cut": {func(f *faults) { f.mute.Store(true) }, 40 * time.Second},
+		"its own connection is cut": {func(f *faults) { f.dropOutbound.Store(true) }, 40 * time.Second},
 	} {
 		inVirtualTime(t, func(t *testing.T) {
 			n := newRelayNode(t)
@@ -287,10 +287,10 @@ func TestRelay_HidesNoBrokenKeeper(t *testing.T) {
 }
 
 func TestRenewNode_OnlyTheHostsOwnKeepers(t *testing.T) {
-	s, _ := idle()
+	s, _ := newIdleServer()
 	s.SetLeader(true, "", relayTerm)
 	own, other := s.join([]string{"u0"}), s.join([]string{"u1"})
-	k := &keeperStream{lifetime: newLifetime(t.Context()), uuids: []string{"u0"}, restart: s.restarted()}
+	k := &keeperStream{lifetime: newLifetime(t.Context()), uuids: []string{"u0"}, restart: s.restartSignal()}
 	k.admitted.Store(true)
 	s.keeperStreams[1] = k
 	request := &linkpb.RenewalRequest{KeeperStreams: []uint64{1, 2}}
@@ -308,8 +308,8 @@ func TestRelay_AnUndeliveredOrderEndsTheRenewals(t *testing.T) {
 		n.startDriver(new(faults))
 		keeper := n.startKeeper("lane", "u0")
 		time.Sleep(10*time.Second + time.Millisecond)
-		keeper.mute.Store(true)
-		keeper.deaf.Store(true)
+		keeper.dropOutbound.Store(true)
+		keeper.dropInbound.Store(true)
 		n.Send(keeperNamed("lane"), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Cancel{Cancel: new(linkpb.Cancel)}})
 		time.Sleep(deadAfter)
 		if age, _ := keeper.read(); age < deadAfter {

@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// This file has all that the link does for peers of release 0.5, which negotiate features one by one.
+// This file holds all of the link's compatibility code for release 0.5, whose peers negotiate features individually.
 // Delete it, and reserve its fields in link.proto, when gang.MinLinkProtocol exceeds 5.
 
 const (

@@ -12,7 +12,7 @@ import (
 // The expected values are what the keeper and the agent of release 0.5 read. TestRelease in e2e runs the real ones.
 
 func TestRelease05_KeeperAndAgentGetWhatTheyNeed(t *testing.T) {
-	a := startAgent(t, "", leads(gang.Fence{Index: 1}))
+	a := startAgent(t, "", asLeader(gang.Fence{Index: 1}))
 	keeper := Keeper{Lane: "lane", Allocation: "alloc"}
 	hello := func() *linkpb.Admit { return &linkpb.Admit{Lane: "lane", Allocation: "alloc", Resets: true} }
 	orders := make(chan *linkpb.KeeperOrder, 100)

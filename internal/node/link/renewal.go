@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// maxRelayed renewals in a row, about 30 s, may pass without a message from a keeper. It is then asked
-// for one, because its own connection can break while the driver plugin's works.
+// maxRelayed is the number of consecutive relayed renewals (about 30 s) allowed without a message from a keeper. The
+// keeper is then probed, because its own connection can break while the driver plugin's works.
 const maxRelayed = 20
 
 // streamID names a keeper's stream. It is random, so no other agent or term has the same one.
@@ -20,8 +20,8 @@ func newStreamID() streamID { return streamID(rand.Uint64() | 1) } // 0 means no
 // requestedRenewalInterval is how often a driver plugin asks for a renewal: every 1.5 s.
 func requestedRenewalInterval(deadAfter time.Duration) time.Duration { return deadAfter * 5 / 9 }
 
-// requestedRenewalLasts is how long a requested renewal replaces the unasked ones: 2 s. That is
-// longer than the interval of requests, and shorter than deadAfter and a keeper's write window.
+// requestedRenewalLasts is how long a requested renewal postpones the unsolicited ones: 2 s. That is longer than the
+// interval between requests, and shorter than deadAfter and a keeper's write window.
 func (s *Server) requestedRenewalLasts() time.Duration { return s.renewEvery * 5 / 3 }
 
 // renewNode answers a driver plugin's request. It renews only the streams that would get the
@@ -36,15 +36,15 @@ func (s *Server) renewNode(h *host, request *linkpb.RenewalRequest) *linkpb.Node
 	}
 	for _, id := range request.KeeperStreams {
 		k := s.keeperStreams[streamID(id)]
-		if k == nil || k.restart != s.restart || k.ctx.Err() != nil || !k.admitted.Load() || s.hosts.of(k.uuids) != h {
+		if k == nil || k.restart != s.restart || k.ctx.Err() != nil || !k.admitted.Load() || s.hosts.find(k.uuids) != h {
 			continue
 		}
 		relayed := k.relayed.Add(1)
 		if relayed >= maxRelayed {
-			mailbox.Notify(k.ask)
+			mailbox.Notify(k.probe)
 		}
 		if relayed > maxRelayed {
-			continue // it has not answered a question or an order
+			continue // the keeper has not responded to a probe or an order
 		}
 		k.timer.postpone(s.requestedRenewalLasts())
 		answer.RenewedStreams = append(answer.RenewedStreams, id)
@@ -52,11 +52,11 @@ func (s *Server) renewNode(h *host, request *linkpb.RenewalRequest) *linkpb.Node
 	return answer
 }
 
-// expectAnswer suspends relayed renewals until the keeper is heard. If its connection is broken, and an
-// order is lost, it then times out and reconnects.
+// expectAnswer suspends relayed renewals until the keeper sends a message. If its connection is broken and an order
+// is lost, the keeper therefore times out and reconnects.
 func (k *keeperStream) expectAnswer() { k.relayed.Store(maxRelayed) }
 
-func (s *Server) forgetStream(id streamID) {
+func (s *Server) removeStream(id streamID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.keeperStreams, id)

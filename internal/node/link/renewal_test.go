@@ -36,7 +36,7 @@ func TestRenewals_ForAMinute(t *testing.T) {
 		"frozen keeper":   {func(*linkpb.Lease) bool { return false }, 4, errFrozen},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s, _ := idle()
+			s, _ := newIdleServer()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			k := &keeperStream{lifetime: newLifetime(ctx)}
@@ -51,7 +51,7 @@ func TestRenewals_ForAMinute(t *testing.T) {
 				if !l.NoAnswer {
 					asked++
 				}
-				k.heard.Store(c.answers(l))
+				k.received.Store(c.answers(l))
 			}})
 			if !errors.Is(err, c.want) || asked > c.maxAsked {
 				t.Errorf("%s: ended with %v after %d requests for an answer, want %v after at most %d", name, err, asked, c.want, c.maxAsked)
@@ -61,10 +61,10 @@ func TestRenewals_ForAMinute(t *testing.T) {
 }
 
 // Released agents never set no_answer, and disconnect a keeper that does not answer.
-func TestRunKeeper_AnswersUnlessExcused(t *testing.T) {
+func TestRunKeeper_AnswersUnlessNoAnswerIsSet(t *testing.T) {
 	for _, excused := range []bool{false, true} {
 		out := NewQueue(1)
-		out.answer(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: 15000, NoAnswer: excused}}})
+		out.answerProbe(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: 15000, NoAnswer: excused}}})
 		if answered := slices.ContainsFunc(out.reports, func(r *linkpb.KeeperReport) bool { return r.GetBeat() != nil }); answered == excused {
 			t.Errorf("no_answer is %t, and answered is %t", excused, answered)
 		}
@@ -88,8 +88,8 @@ func TestRenewals_SilentHostGetsNoFence(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
 		s.silentAfter = time.Hour
 		s.renewEvery = 10 * time.Millisecond
-		s.quiet = math.MaxInt
-		leads(gang.Fence{Epoch: 1, Index: 7})(s)
+		s.maxMissed = math.MaxInt
+		asLeader(gang.Fence{Epoch: 1, Index: 7})(s)
 	})
 	k := openKeeper(t, a, "l", linkpb.LaneState_LANE_STATE_BUSY, "u0")
 	awaitFence := func(index uint64) *linkpb.Lease {
@@ -104,6 +104,6 @@ func TestRenewals_SilentHostGetsNoFence(t *testing.T) {
 	if awaitFence(0).NoAnswer {
 		t.Error("the keeper of a silent host is not asked to answer")
 	}
-	k.say(stepOf(1))
+	k.sendReport(stepOf(1))
 	awaitFence(7)
 }

@@ -28,17 +28,16 @@ type static []string
 
 func (s static) Addresses(context.Context) ([]string, error) { return s, nil }
 
-// ConsulCatalog resolves through the catalog of the Consul agent at address
-// (host:port or URL). Agents that Consul thinks ill are listed too: a follower
-// is worth asking, and Consul may be wrong. The token needs the right to read
-// nodes and the service; where it is empty, CONSUL_HTTP_TOKEN counts.
+// ConsulCatalog resolves through the catalog of the Consul agent at address (host:port or URL). It includes agents
+// that fail their health checks, because a follower can still redirect, and Consul may be wrong. The token needs read
+// access to nodes and the service. It defaults to CONSUL_HTTP_TOKEN.
 func ConsulCatalog(address, token string) Resolver { return catalog{address, token} }
 
 type catalog struct{ address, token string }
 
 func (c catalog) Addresses(ctx context.Context) ([]string, error) {
-	// Its connection ends with the question. Questions are rare, but after a long outage many
-	// processes ask again and again, and Consul refuses a host that has 200 connections.
+	// Close the connection after each query. Queries are rare, but during a long outage many processes repeat them,
+	// and Consul refuses a host that has 200 connections.
 	cfg := consulapi.DefaultNonPooledConfig()
 	cfg.Address = c.address
 	cfg.Token = cmp.Or(c.token, cfg.Token)
@@ -60,7 +59,7 @@ func (c catalog) Addresses(ctx context.Context) ([]string, error) {
 	return out, nil
 }
 
-// Chain asks each resolver in turn and returns all that they found.
+// Chain returns a resolver that queries each resolver in turn, and combines their results.
 func Chain(resolvers ...Resolver) Resolver { return chain(resolvers) }
 
 type chain []Resolver
@@ -81,8 +80,7 @@ func (c chain) Addresses(ctx context.Context) ([]string, error) {
 	return out, nil
 }
 
-// BootID returns an identifier that differs after each boot of this machine;
-// empty where the kernel gives none.
+// BootID returns an identifier that changes with each boot of this machine, or "" if the kernel provides none.
 func BootID() string {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

@@ -17,80 +17,80 @@ import (
 
 // Timing of the search for the leader.
 const (
-	// An agent that knows no leader may be the only one without Consul, so it is left after
-	// leaderlessFirst. While no agent knows one, that grows to leaderlessMost.
+	// An agent that knows no leader may be the only one cut off from Consul, so the client leaves it after
+	// leaderlessFirst. While no agent knows a leader, this timeout grows to leaderlessMax.
 	leaderlessFirst = time.Second
-	leaderlessMost  = 4 * time.Second
-	// distrustFor is how long redirects to an agent are ignored after it failed. The others
-	// name a dead leader until it has lost the lock.
+	leaderlessMax   = 4 * time.Second
+	// distrustFor is how long redirects to an agent are ignored after it failed. Other agents keep redirecting to a
+	// dead leader until it has lost the lock.
 	distrustFor = 2 * time.Second
-	// lookupEvery limits the queries to Consul's catalog, which all nodes send at once.
+	// lookupEvery rate-limits queries to Consul's catalog, which all nodes send at the same time.
 	lookupEvery = time.Second
-	// These bound the interval between two connections to one agent.
+	// backoffMin and backoffMax limit the delay between two connections to the same agent.
 	backoffMin = 50 * time.Millisecond
 	backoffMax = 2 * time.Second
 )
 
-// visit is the outcome of one stream to an agent.
-type visit struct {
-	err      error
-	lasted   time.Duration
-	led      bool   // the agent said that it leads
-	redirect string // the leader that it named, if the stream was left for that
-	// reconnectDelay is what the agent asked for while it led.
+// streamResult is the outcome of one stream to an agent.
+type streamResult struct {
+	err       error
+	lasted    time.Duration
+	wasLeader bool   // the agent announced that it is the leader
+	redirect  string // the leader's address, if the stream ended with a redirect
+	// reconnectDelay is the delay that the agent requested while it was the leader.
 	reconnectDelay time.Duration
 }
 
-// departure records when the last stream to an agent ended.
-type departure struct{ at, distrustedUntil time.Time }
+// disconnect records when the last stream to an agent ended.
+type disconnect struct{ at, distrustedUntil time.Time }
 
-// search chooses the agent to connect to: the one named as the leader, or else the one
-// that was left longest ago. No agent can therefore keep a node from the others.
+// search chooses the agent to connect to. It follows a redirect to the leader, or else picks the least recently tried
+// agent. No single agent can therefore keep a node from reaching the others.
 type search struct {
 	resolver Resolver
-	trouble  troubles
+	problems problemLog
 	timeouts timeouts
 
 	redirect string
-	// turn is this host's time to connect after a leader has exited.
-	turn     time.Time
-	known    []string
-	lookedUp time.Time
-	left     map[string]departure // since the last stream to a leader
-	// patience is for agents without a leader, and delays for reconnecting.
-	patience, delays backoff.BackOff
+	// notBefore is the earliest time at which this host may connect after a leader has exited.
+	notBefore   time.Time
+	known       []string
+	lookedUp    time.Time
+	disconnects map[string]disconnect // by address; cleared after a stable stream to a leader
+	// leaderlessWaits yields how long to stay with an agent that knows no leader. delays yields the waits before reconnecting.
+	leaderlessWaits, delays backoff.BackOff
 }
 
 func newSearch(cfg ClientConfig, stream string) *search {
 	return &search{
-		resolver: cfg.Resolver,
-		trouble:  troubles{log: cfg.Log.With("stream", stream), patience: 5 * cfg.deadAfter},
-		timeouts: timeouts{base: cfg.deadAfter, recent: make(map[string]expiries)},
-		left:     make(map[string]departure),
-		patience: retry.Jittered(cmp.Or(cfg.leaderless, leaderlessFirst), leaderlessMost),
-		delays:   retry.Jittered(backoffMin, backoffMax),
+		resolver:        cfg.Resolver,
+		problems:        problemLog{log: cfg.Log.With("stream", stream), warnAfter: 5 * cfg.deadAfter},
+		timeouts:        timeouts{base: cfg.deadAfter, recent: make(map[string]expiries)},
+		disconnects:     make(map[string]disconnect),
+		leaderlessWaits: retry.Jittered(cmp.Or(cfg.leaderless, leaderlessFirst), leaderlessMax),
+		delays:          retry.Jittered(backoffMin, backoffMax),
 	}
 }
 
-// next returns the address to try, once that is due. It fails only when ctx ends.
+// next waits until the next attempt is due, and returns the address to try. It fails only when ctx ends.
 func (s *search) next(ctx context.Context) (string, error) {
-	if err := retry.Sleep(ctx, time.Until(s.turn)); err != nil {
+	if err := retry.Sleep(ctx, time.Until(s.notBefore)); err != nil {
 		return "", err
 	}
 	if address := s.redirect; address != "" {
 		s.redirect = ""
-		return address, retry.Sleep(ctx, time.Until(s.left[address].at.Add(rand.N(backoffMin))))
+		return address, retry.Sleep(ctx, time.Until(s.disconnects[address].at.Add(rand.N(backoffMin))))
 	}
 	for s.lookUp(ctx); len(s.known) == 0; s.lookUp(ctx) {
 		if err := retry.Sleep(ctx, lookupEvery); err != nil {
 			return "", err
 		}
 	}
-	address := slices.MinFunc(s.known, func(a, b string) int { return s.left[a].at.Compare(s.left[b].at) })
-	return address, retry.Sleep(ctx, time.Until(s.left[address].at.Add(s.delays.NextBackOff())))
+	address := slices.MinFunc(s.known, func(a, b string) int { return s.disconnects[a].at.Compare(s.disconnects[b].at) })
+	return address, retry.Sleep(ctx, time.Until(s.disconnects[address].at.Add(s.delays.NextBackOff())))
 }
 
-// lookUp refreshes the addresses. It keeps the old ones if there are none: agents outlive Consul.
+// lookUp refreshes the addresses. If it finds none, it keeps the old ones, because agents keep running when Consul is down.
 func (s *search) lookUp(ctx context.Context) {
 	if time.Since(s.lookedUp) < lookupEvery {
 		return
@@ -98,7 +98,7 @@ func (s *search) lookUp(ctx context.Context) {
 	found, err := s.resolver.Addresses(ctx)
 	s.lookedUp = time.Now()
 	if err != nil {
-		s.trouble.tell("no gangd link address found", err)
+		s.problems.warnOnce("no gangd link address found", err)
 	}
 	if len(found) > 0 {
 		s.known = slices.Clone(found)
@@ -106,32 +106,33 @@ func (s *search) lookUp(ctx context.Context) {
 	}
 }
 
-// distrust returns how much longer redirects to an address are ignored; at most 0 if they are followed.
+// distrust returns how much longer redirects to an address are ignored. A result of 0 or less means that they are followed.
 func (s *search) distrust(address string) time.Duration {
-	return time.Until(s.left[address].distrustedUntil)
+	return time.Until(s.disconnects[address].distrustedUntil)
 }
 
 // ended records the outcome of a stream.
-func (s *search) ended(address string, v visit) {
-	s.trouble.ended(address, v.err)
+func (s *search) ended(address string, v streamResult) {
+	s.problems.streamEnded(address, v.err)
 	if errors.Is(v.err, errTimeout) {
 		s.timeouts.expired(address)
 	}
-	if v.led && v.lasted > backoffMax { // a shorter stream may be one of many that an agent ends
-		clear(s.left)
+	if v.wasLeader && v.lasted > backoffMax { // a shorter stream may be one of many that an agent keeps ending
+		clear(s.disconnects)
 		s.delays.Reset()
 	}
-	// Timeouts expire at different times anyway, and an agent that ends a stream with a status has not exited.
+	// Stagger the reconnect only if the leader may have exited. Timeouts expire at different times anyway, and an
+	// agent that ends a stream with a status is still running.
 	if status.Code(v.err) == codes.Unavailable || errors.Is(v.err, errMoved) {
-		s.turn = time.Now().Add(v.reconnectDelay)
+		s.notBefore = time.Now().Add(v.reconnectDelay)
 	}
-	left := departure{at: time.Now()}
+	last := disconnect{at: time.Now()}
 	switch {
-	case status.Code(v.err) == helloAgain:
+	case status.Code(v.err) == codeReconnect:
 		v.redirect = address
-	case !errors.Is(v.err, errLeaderless): // a leaderless agent may be about to lead
-		left.distrustedUntil = left.at.Add(distrustFor)
+	case !errors.Is(v.err, errLeaderless): // a leaderless agent may be about to become the leader
+		last.distrustedUntil = last.at.Add(distrustFor)
 	}
-	s.left[address] = left
+	s.disconnects[address] = last
 	s.redirect = v.redirect
 }

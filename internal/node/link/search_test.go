@@ -15,17 +15,18 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// scriptedAgent says what an agent tells a new stream, and how it then ends it. Without either it is frozen.
+// scriptedAgent returns the Leader message that an agent sends on a new stream, and the error with which it then ends
+// the stream. If both are nil, the agent is frozen.
 type scriptedAgent func() (*linkpb.Leader, error)
 
-func says(l *linkpb.Leader, end error) scriptedAgent {
+func scripted(l *linkpb.Leader, end error) scriptedAgent {
 	return func() (*linkpb.Leader, error) { return l, end }
 }
 
-// seek runs a search in virtual time until an agent leads and keeps the stream, or limit has
-// passed. It returns the agents that it visited.
-func seek(t *testing.T, s *search, agents map[string]scriptedAgent, limit time.Duration) (visited []string) {
-	for began := time.Now(); time.Since(began) < limit; {
+// runSearch runs a search in virtual time until it finds a leader that keeps the stream open, or until limit has
+// passed. It returns the agents that it tried.
+func runSearch(t *testing.T, s *search, agents map[string]scriptedAgent, limit time.Duration) (visited []string) {
+	for started := time.Now(); time.Since(started) < limit; {
 		address, err := s.next(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -40,13 +41,13 @@ func seek(t *testing.T, s *search, agents map[string]scriptedAgent, limit time.D
 	return visited
 }
 
-func scriptedVisit(t *testing.T, s *search, address string, told *linkpb.Leader, end error) visit {
+func scriptedVisit(t *testing.T, s *search, address string, announced *linkpb.Leader, end error) streamResult {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	w := watchAgent(cancel, s, address)
 	defer w.stop()
 	for end == nil {
-		if told != nil && w.heard(told) {
-			return visit{err: errMoved, redirect: told.Address}
+		if announced != nil && w.onMessage(announced) {
+			return streamResult{err: errMoved, redirect: announced.Address}
 		}
 		select {
 		case <-ctx.Done():
@@ -54,7 +55,7 @@ func scriptedVisit(t *testing.T, s *search, address string, told *linkpb.Leader,
 		case <-time.After(renewInterval):
 		}
 	}
-	return visit{err: end, led: told.GetSelf()}
+	return streamResult{err: end, wasLeader: announced.GetSelf()}
 }
 
 func searchAmong(addresses ...string) *search {
@@ -62,26 +63,26 @@ func searchAmong(addresses ...string) *search {
 }
 
 var (
-	leading    = says(&linkpb.Leader{Self: true}, nil)
-	leaderless = says(&linkpb.Leader{}, nil)
-	frozen     = says(nil, nil)
-	stopped    = says(nil, errDead)
+	leading    = scripted(&linkpb.Leader{Self: true}, nil)
+	leaderless = scripted(&linkpb.Leader{}, nil)
+	frozen     = scripted(nil, nil)
+	stopped    = scripted(nil, errDead)
 )
 
-func names(leader string) scriptedAgent { return says(&linkpb.Leader{Address: leader}, nil) }
+func redirectsTo(leader string) scriptedAgent { return scripted(&linkpb.Leader{Address: leader}, nil) }
 
 func TestSearch_NoAgentKeepsANodeFromTheLeader(t *testing.T) {
 	for name, bad := range map[string][2]scriptedAgent{
 		"leaderless":              {leaderless, leaderless},
-		"names a frozen agent":    {frozen, names("a")},
-		"names a leaderless one":  {leaderless, names("a")},
-		"name each other":         {names("b"), names("a")},
-		"leads, but ends streams": {says(&linkpb.Leader{Self: true}, status.Error(codes.FailedPrecondition, "no")), stopped},
+		"names a frozen agent":    {frozen, redirectsTo("a")},
+		"names a leaderless one":  {leaderless, redirectsTo("a")},
+		"name each other":         {redirectsTo("b"), redirectsTo("a")},
+		"leads, but ends streams": {scripted(&linkpb.Leader{Self: true}, status.Error(codes.FailedPrecondition, "no")), stopped},
 	} {
 		for range 50 { // the order is random
 			synctest.Test(t, func(t *testing.T) {
 				agents := map[string]scriptedAgent{"a": bad[0], "b": bad[1], "leader": leading}
-				visited := seek(t, searchAmong("a", "b", "leader"), agents, time.Minute)
+				visited := runSearch(t, searchAmong("a", "b", "leader"), agents, time.Minute)
 				if len(visited) > 4 || visited[len(visited)-1] != "leader" {
 					t.Fatalf("%s: visited %v", name, visited)
 				}
@@ -95,8 +96,8 @@ func TestSearch_TriesOthersBeforeTheAgentThatFailed(t *testing.T) {
 		for range 50 {
 			synctest.Test(t, func(t *testing.T) {
 				s := searchAmong("old", "new")
-				s.ended("old", visit{err: why, led: true, lasted: time.Hour})
-				if visited := seek(t, s, map[string]scriptedAgent{"old": leaderless, "new": leading}, time.Minute); len(visited) != 1 {
+				s.ended("old", streamResult{err: why, wasLeader: true, lasted: time.Hour})
+				if visited := runSearch(t, s, map[string]scriptedAgent{"old": leaderless, "new": leading}, time.Minute); len(visited) != 1 {
 					t.Fatalf("after %v: visited %v", why, visited)
 				}
 			})
@@ -111,13 +112,13 @@ func TestSearch_FindsTheLeaderSoonAfterALongOutage(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := searchAmong("a", "mistyped")
 				agents := map[string]scriptedAgent{"a": during, "mistyped": leaderless}
-				if n := len(seek(t, s, agents, outage)); n > int(outage/time.Second) {
+				if n := len(runSearch(t, s, agents, outage)); n > int(outage/time.Second) {
 					t.Errorf("outage of %s: %d connections", name, n)
 				}
 				agents["a"] = leading
-				began := time.Now() // virtual
-				seek(t, s, agents, time.Minute)
-				if took := time.Since(began); took > 5*time.Second {
+				started := time.Now() // virtual
+				runSearch(t, s, agents, time.Minute)
+				if took := time.Since(started); took > 5*time.Second {
 					t.Errorf("outage of %s: the leader was found %s after it", name, took)
 				}
 			})

@@ -14,35 +14,35 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// writer is the gangd side of one stream.
+// writer configures sendLoop for the agent's side of one stream.
 type writer[O any] struct {
-	// ctx ends with the stream, or with the token that it came with, or when its handler cancels it.
+	// ctx ends when the stream ends, its token becomes invalid, or its handler cancels it.
 	ctx  context.Context
 	send func(*O) error
-	// orders and requests, for checks or exec sessions, are sent on; nil where there are none.
+	// orders and requests are queues of messages to send. requests carries checks or exec sessions. Either may be nil.
 	orders, requests <-chan *O
-	// restart is what restarted returned before the first word of the stream was
-	// told to anybody, so that no hello is said to a follower alone.
+	// restart is the result of Server.restartSignal from before the stream's first message was observed. If the agent
+	// becomes the leader after that, the stream restarts, so a hello is never delivered only to a follower.
 	restart <-chan struct{}
 	leader  func(*linkpb.Leader) *O
-	// renew gives what is said each renewInterval, and when ask has something.
-	// Where it is nil, that is who leads.
+	// renew builds the message that is sent every renewInterval, and when probe is signaled. If it is nil, the Leader
+	// message is sent.
 	renew func(l *linkpb.Leader, wantAnswer bool) *O
-	ask   <-chan struct{}
-	// unasked is how many renewals want no answer after the client was heard.
-	unasked int
-	// heard is set when something comes; nil for a device plugin, which has said all.
-	heard *atomic.Bool
-	// reconnectDelay is that of the client's host.
+	probe <-chan struct{}
+	// renewalsBeforeProbe is the number of renewals after a client's message that request no response.
+	renewalsBeforeProbe int
+	// received is set whenever a message arrives. It is nil for a device plugin, which sends nothing after its report.
+	received *atomic.Bool
+	// reconnectDelay is the reconnect delay of the client's host.
 	reconnectDelay time.Duration
 	// timer may be nil if the stream's renewals are never postponed.
 	timer *renewalTimer
 }
 
-// renewalTimer times the renewals that an agent sends unasked. The zero value is ready for start.
+// renewalTimer schedules an agent's unsolicited renewals. The zero value is ready for start.
 type renewalTimer struct {
 	timer     atomic.Pointer[time.Timer]
-	postponed atomic.Bool // since it last fired
+	postponed atomic.Bool // since the timer last fired
 }
 
 func (r *renewalTimer) start(after time.Duration) *time.Timer {
@@ -51,7 +51,7 @@ func (r *renewalTimer) start(after time.Duration) *time.Timer {
 	return timer
 }
 
-// postpone notes that the client was renewed on request. It wakes no goroutine.
+// postpone delays the next unsolicited renewal, because the client was renewed on request. It wakes no goroutine.
 func (r *renewalTimer) postpone(by time.Duration) {
 	if timer := r.timer.Load(); timer != nil {
 		r.postponed.Store(true)
@@ -83,7 +83,7 @@ func (s *sharedSender[O]) close() {
 // sendLoop sends the leader at the start and on each change, the queued orders, and a renewal
 // every renewInterval unless that is postponed.
 func sendLoop[O any](s *Server, w writer[O]) error {
-	leader, changed := s.leaderNow()
+	leader, changed := s.currentLeader()
 	first := proto.CloneOf(leader)
 	first.ReconnectDelayMillis = uint32(w.reconnectDelay.Milliseconds())
 	err := w.send(w.leader(first))
@@ -96,37 +96,37 @@ func sendLoop[O any](s *Server, w writer[O]) error {
 	// A random phase spreads out streams that connected together.
 	renewal := w.timer.start(rand.N(s.renewEvery))
 	defer renewal.Stop()
-	for quiet := 0; err == nil; {
+	for missed := 0; err == nil; {
 		select {
 		case <-renewal.C:
-			if w.heard == nil || w.heard.Swap(false) {
-				quiet = 0
-			} else if quiet++; quiet-w.unasked >= s.quiet {
+			if w.received == nil || w.received.Swap(false) {
+				missed = 0
+			} else if missed++; missed-w.renewalsBeforeProbe >= s.maxMissed {
 				return errFrozen
 			}
 			if w.timer.postponed.Swap(false) {
-				quiet = w.unasked // the requests have stopped, so the client may be frozen
+				missed = w.renewalsBeforeProbe // the requests have stopped, so the client may be frozen
 			}
-			leader, _ = s.leaderNow()
+			leader, _ = s.currentLeader()
 			renewal.Reset(untilSlot(s.renewalPeriod(leader)))
-			err = w.send(w.renew(leader, quiet >= w.unasked))
+			err = w.send(w.renew(leader, missed >= w.renewalsBeforeProbe))
 		case next := <-w.orders:
 			err = w.send(next)
 		case next := <-w.requests:
 			err = w.send(next)
 		case <-w.restart:
-			return status.Error(helloAgain, "this agent became the leader: reconnect")
+			return status.Error(codeReconnect, "this agent became the leader: reconnect")
 		case <-w.ctx.Done():
-			return whyEnded(w.ctx)
+			return closeStatus(w.ctx)
 		case <-changed:
-			leader, changed = s.leaderNow()
+			leader, changed = s.currentLeader()
 			err = w.send(w.leader(leader))
-		case <-w.ask: // its host is late, so every renewal wants an answer from now on
-			if w.heard.Swap(false) {
-				quiet = 0
+		case <-w.probe: // the host is late, so every renewal from now on requests a response
+			if w.received.Swap(false) {
+				missed = 0
 			}
-			quiet = max(quiet, w.unasked)
-			leader, _ = s.leaderNow()
+			missed = max(missed, w.renewalsBeforeProbe)
+			leader, _ = s.currentLeader()
 			err = w.send(w.renew(leader, true))
 		}
 	}

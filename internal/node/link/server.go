@@ -21,45 +21,45 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// Event is what the server tells its owner. Events of one stream come in
-// order.
+// Event is a notification from the server to its owner. The events of one stream arrive in order.
 type Event interface{ event() }
 
-// DriverHello: a node's driver plugin opened its stream, or says its hello again
-// since it has changed, At a time by gangd's clock. DriverGone: the stream ended, and no
-// newer one took its place.
+// DriverHello means that a node's driver plugin has opened its stream, or has resent a changed hello. At is the time
+// of receipt, by the agent's clock.
 type DriverHello struct {
 	Hello *linkpb.NodeHello
 	At    time.Time
 }
+
+// DriverGone means that a driver plugin's stream has ended, and no newer stream has replaced it.
 type DriverGone struct{ UUIDs []string }
 
-// Inventory: a device plugin told its GPUs, all of them.
+// Inventory is a device plugin's complete list of GPUs.
 type Inventory struct{ GPUs []*linkpb.Gpu }
 
-// Alone: this agent leads, and no longer hears any host. It may be cut off from them.
+// Isolated means that this agent is the leader, and no longer receives messages from any host. It may be cut off from them.
 type Alone struct{}
 
-// HostSilent: nothing was heard for SilentAfter from any process of the host
-// with these GPUs. HostHeard: something was again.
+// HostSilent means that no process of the host with these GPUs has sent a message for SilentAfter.
 type HostSilent struct{ UUIDs []string }
+
+// HostResponsive means that a silent host has sent a message again.
 type HostHeard struct{ UUIDs []string }
 
-// Keeper names a keeper: Nomad may start a second allocation of a lane, whose
-// keeper is another.
+// Keeper identifies a keeper. It includes the allocation, because Nomad may start a second allocation of a lane,
+// which has a different keeper.
 type Keeper struct {
 	Lane       gang.LaneID
 	Allocation string
 }
 
-// KeeperReported: a keeper said something; the first report of a stream is
-// Admit.
+// KeeperReported carries a report from a keeper. The first report of a stream is Admit.
 type KeeperReported struct {
 	Keeper Keeper
 	Report *linkpb.KeeperReport
 }
 
-// KeeperGone: the stream of a keeper ended, and no newer one took its place.
+// KeeperGone means that a keeper's stream has ended, and no newer stream has replaced it.
 type KeeperGone struct{ Keeper Keeper }
 
 func (DriverHello) event()    {}
@@ -71,22 +71,24 @@ func (HostHeard) event()      {}
 func (KeeperReported) event() {}
 func (KeeperGone) event()     {}
 
-// Server is gangd's side of the link.
+// Server is the agent's side of the link. It holds the open streams, the liveness of each host and the current
+// leader, and reports changes to its owner as events. Only the newest stream of a keeper or driver plugin receives
+// orders.
 type Server struct {
 	linkpb.UnimplementedLinkServer
 	log     hclog.Logger
 	observe func(Event)
 	idle    time.Duration
-	// silentAfter, renewEvery and quiet are SilentAfter, renewInterval and quietRenewals, but in tests.
+	// silentAfter, renewEvery and maxMissed equal SilentAfter, renewInterval and maxMissedRenewals, except in tests.
 	silentAfter, renewEvery time.Duration
-	quiet                   int
+	maxMissed               int
 	guard                   Guard
-	claims                  chan struct{}    // has room for maxClaims
-	streams, execStreams    *connlimit.Tally // of nodes that are named
+	claims                  chan struct{}    // semaphore of size maxClaims
+	streams, execStreams    *connlimit.Tally // open streams per identified node
 
-	// tell is held while a change of who is there is made and observed, so that
-	// such events come in the order of the changes. It is taken before mu.
-	tell    sync.Mutex
+	// eventMu is held while a stream or host changes state and its event is emitted, so that events arrive in the
+	// order of the changes. It must be acquired before mu.
+	eventMu sync.Mutex
 	mu      sync.Mutex
 	leader  *linkpb.Leader
 	hosts   hosts
@@ -94,22 +96,23 @@ type Server struct {
 	// keeperStreams also has the streams that newer ones have replaced.
 	keeperStreams map[streamID]*keeperStream
 	execs         map[string]pendingExec // by session
-	// heardInTerm is when any host was last heard; zero if none was since this agent began to lead.
-	heardInTerm time.Time
-	overload    overloadDetector
-	// ledSince is when the agent last became the leader.
-	ledSince time.Time
-	// restart is closed and replaced when this agent begins to lead, and changed at any other change of leader.
+	// lastContactInTerm is the time of the last message from any host. It is zero if none has arrived since this
+	// agent became the leader.
+	lastContactInTerm time.Time
+	overload          overloadDetector
+	// leaderSince is when the agent last became the leader.
+	leaderSince time.Time
+	// restart is closed and replaced when this agent becomes the leader. changed is closed and replaced on any other
+	// change of leader.
 	changed, restart chan struct{}
 }
 
-// NewServer makes a server that calls observe for each event. observe may
-// block; it then holds up the streams, not more.
+// NewServer returns a server that calls observe for each event. observe may block, which stalls only the streams.
 func NewServer(log hclog.Logger, observe func(Event), guard Guard) *Server {
 	return newServer(log, observe, guard, idleTimeout)
 }
 
-// newServer closes connections without a stream after idle.
+// newServer is like NewServer, but closes connections that have had no stream for the idle duration.
 func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Duration) *Server {
 	return &Server{
 		idle:          idle,
@@ -125,7 +128,7 @@ func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Dur
 
 		silentAfter: SilentAfter,
 		renewEvery:  renewInterval,
-		quiet:       quietRenewals,
+		maxMissed:   maxMissedRenewals,
 		guard:       guard,
 		claims:      make(chan struct{}, maxClaims),
 		streams:     connlimit.New(maxNodeStreams),
@@ -133,7 +136,7 @@ func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Dur
 	}
 }
 
-// Serve answers on the listener until ctx ends.
+// Serve accepts streams on the listener until ctx ends.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	watch, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -143,23 +146,23 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	server := s.newGRPCServer(open)
 	stop := context.AfterFunc(ctx, func() {
 		var grace time.Duration
-		if now, _ := s.leaderNow(); now.Address != "" {
-			grace = handoverWithin // the nodes know where to go
+		if now, _ := s.currentLeader(); now.Address != "" {
+			grace = handoverGrace // gives the nodes time to follow the redirect
 		}
 		time.AfterFunc(grace, closeAll)
 		server.GracefulStop()
 	})
 	defer stop()
-	all := connections()
-	if err := server.Serve(connlimit.Listen(&yieldingListener{Listener: l}, all, all-all/4)); err != nil && ctx.Err() == nil {
+	limit := connectionLimit()
+	if err := server.Serve(connlimit.Listen(&yieldingListener{Listener: l}, limit, limit-limit/4)); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("serve the link on %s: %w", l.Addr(), err)
 	}
 	return nil
 }
 
-// connections is how many there may be at one time: a quarter of the files that this process
-// may open is for Consul, Nomad and HTTP, whoever comes here.
-func connections() int {
+// connectionLimit returns the maximum number of concurrent link connections. It reserves a quarter of the process's
+// file descriptors for Consul, Nomad and HTTP.
+func connectionLimit() int {
 	var files syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
 		return maxConnections
@@ -167,10 +170,9 @@ func connections() int {
 	return int(min(files.Cur-files.Cur/4, maxConnections))
 }
 
-// SetLeader tells every stream who leads: this agent (self, with its term),
-// another one at address, or, with neither, nobody that is known. An agent that
-// begins to lead ends its streams, so that every process of the nodes comes
-// back and says where it stands.
+// SetLeader announces the leader to every stream. The leader is this agent with the given term if self is true, or
+// otherwise the agent at address. If address is also empty, no leader is known. An agent that becomes the leader ends
+// its streams, so that every node process reconnects and reports its state.
 func (s *Server) SetLeader(self bool, address string, term gang.Sealed) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,8 +180,8 @@ func (s *Server) SetLeader(self bool, address string, term gang.Sealed) {
 	s.leader = &linkpb.Leader{Self: self, Address: address, Fence: FenceOf(term), Protocol: Protocol, Overloaded: s.leader.Overloaded, LaneNamespace: s.guard.Namespace}
 	switch {
 	case self:
-		s.heardInTerm = time.Time{}
-		s.ledSince = time.Now()
+		s.lastContactInTerm = time.Time{}
+		s.leaderSince = time.Now()
 		close(s.restart)
 		s.restart = make(chan struct{})
 	case before.Self || before.Address != address:
@@ -188,38 +190,37 @@ func (s *Server) SetLeader(self bool, address string, term gang.Sealed) {
 	}
 }
 
-// FenceOf is a term as the link has it, and TermOf the way back.
+// FenceOf converts a term to its wire format.
 func FenceOf(t gang.Sealed) *linkpb.Fence {
 	return &linkpb.Fence{Epoch: t.Epoch, Index: t.Index, Seal: t.Seal}
 }
 
-// TermOf reads a term.
+// TermOf is the inverse of FenceOf.
 func TermOf(f *linkpb.Fence) gang.Sealed {
 	return gang.Sealed{Fence: gang.Fence{Epoch: f.GetEpoch(), Index: f.GetIndex()}, Seal: f.GetSeal()}
 }
 
-func (s *Server) restarted() <-chan struct{} {
+func (s *Server) restartSignal() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.restart
 }
 
-func (s *Server) leaderNow() (*linkpb.Leader, <-chan struct{}) {
+func (s *Server) currentLeader() (*linkpb.Leader, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.leader, s.changed
 }
 
-// hasLedSince reports whether this agent leads, and did when restarted returned restart.
+// hasLedSince reports whether this agent is the leader, and already was when restartSignal returned restart.
 func (s *Server) hasLedSince(restart <-chan struct{}) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.leader.Self && s.restart == restart
 }
 
-// Send puts an order into the stream of a keeper, under the present
-// term. It reports false where there is no such stream, or it takes nothing
-// more; the keeper then comes back with an Admit.
+// Send queues an order for a keeper, stamped with the current term. It returns false if the keeper has no stream, or
+// the stream accepts no more orders. The keeper then reconnects and sends an Admit.
 func (s *Server) Send(to Keeper, order *linkpb.KeeperOrder) bool {
 	s.mu.Lock()
 	k := s.keepers[to]
@@ -234,7 +235,7 @@ func (s *Server) Send(to Keeper, order *linkpb.KeeperOrder) bool {
 
 // Node implements linkpb.LinkServer.
 func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.NodeOrder]) error {
-	restart := s.restarted()
+	restart := s.restartSignal()
 	first, err := stream.Recv()
 	if err != nil {
 		return err
@@ -243,29 +244,29 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 	if hello == nil {
 		return status.Error(codes.InvalidArgument, "the first message of a node stream must be its hello")
 	}
-	if err := s.claim(stream.Context(), "", hello.GpuUuids); err != nil {
+	if err := s.authorizeClaim(stream.Context(), "", hello.GpuUuids); err != nil {
 		return err
 	}
 	host := s.join(hello.GpuUuids)
-	mine := s.driverUp(stream.Context(), host, hello)
-	ctx := mine.ctx
-	end := mine.end
+	driver := s.driverUp(stream.Context(), host, hello)
+	ctx := driver.ctx
+	end := driver.end
 	defer end(nil)
-	defer s.driverGone(host, mine)
-	s.cacheReported(host, mine, hello.GpuUuids, first.GetCache())
-	heard := new(atomic.Bool)
+	defer s.driverGone(host, driver)
+	s.cacheReported(host, driver, hello.GpuUuids, first.GetCache())
+	received := new(atomic.Bool)
 	timer := new(renewalTimer)
-	// The receiver answers requests itself, because waking sendLoop would cost more than the answer.
+	// The receiving goroutine answers renewal requests itself, because waking sendLoop would cost more than the answer.
 	sender := &sharedSender[linkpb.NodeOrder]{stream: stream}
 	defer sender.close()
 	go func() {
-		report := new(linkpb.NodeReport) // reused, which resets only its own fields
+		report := new(linkpb.NodeReport) // safe to reuse: RecvMsg resets only the top-level fields
 		for h := host; ; {
 			if err := stream.RecvMsg(report); err != nil || ctx.Err() != nil {
 				end(err)
 				return
 			}
-			heard.Store(true)
+			received.Store(true)
 			h = s.rejoin(h, hello.GpuUuids)
 			if request := report.GetRenew(); request != nil {
 				timer.postpone(s.requestedRenewalLasts())
@@ -274,24 +275,24 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 					return
 				}
 			}
-			s.cacheReported(host, mine, hello.GpuUuids, report.GetCache())
+			s.cacheReported(host, driver, hello.GpuUuids, report.GetCache())
 			s.checked(hello.GpuUuids, report.GetChecked())
 			s.sampled(hello.GpuUuids, report.GetSamples())
-			if again := report.GetHello(); again != nil {
-				if err := s.claim(ctx, "", again.GpuUuids); err != nil {
+			if newHello := report.GetHello(); newHello != nil {
+				if err := s.authorizeClaim(ctx, "", newHello.GpuUuids); err != nil {
 					end(err)
 					return
 				}
-				mine.hello.Store(again)
-				s.observeDriver(host, mine, DriverHello{again, time.Now()})
+				driver.hello.Store(newHello)
+				s.observeDriver(host, driver, DriverHello{newHello, time.Now()})
 			}
 		}
 	}()
 	return sendLoop(s, writer[linkpb.NodeOrder]{
 		ctx:            ctx,
-		heard:          heard,
-		orders:         mine.downloads,
-		requests:       mine.checks,
+		received:       received,
+		orders:         driver.downloads,
+		requests:       driver.checks,
 		send:           sender.send,
 		timer:          timer,
 		reconnectDelay: host.reconnectDelay,
@@ -304,17 +305,17 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 
 // Device implements linkpb.LinkServer.
 func (s *Server) Device(stream grpc.BidiStreamingServer[linkpb.DeviceReport, linkpb.DeviceOrder]) error {
-	restart := s.restarted()
+	restart := s.restartSignal()
 	ctx, end := context.WithCancelCause(stream.Context())
 	defer end(nil)
 	go func() {
 		for {
 			m, err := stream.Recv()
 			if errors.Is(err, io.EOF) && !s.hasLedSince(restart) {
-				return // it is to be told who leads, once that is known, or to say it again
+				return // keep the stream open, to redirect the plugin once a leader is known, or to make it resend
 			}
 			if err == nil {
-				err = s.claim(ctx, "", uuids(m.Gpus))
+				err = s.authorizeClaim(ctx, "", uuids(m.Gpus))
 			}
 			if err != nil {
 				end(err)
@@ -353,20 +354,19 @@ func newLifetime(stream context.Context) lifetime {
 	return lifetime{ctx, end}
 }
 
-// replace makes the client of an earlier stream reconnect when this one ends. A busy server can
-// read an abandoned stream last, and would otherwise ignore the live one forever. Ending the
-// earlier stream at once would make two processes with one identity evict each other in a loop.
+// replace makes the client of an earlier stream reconnect when this stream ends. A busy server can read an abandoned
+// stream last, and would otherwise ignore the live one forever. Ending the earlier stream immediately would make two
+// processes with the same identity evict each other in a loop.
 func (l lifetime) replace(earlier lifetime) {
 	context.AfterFunc(l.ctx, func() { earlier.end(errReplaced) })
 }
 
-var errReplaced = status.Error(helloAgain, "another stream replaced this one and has ended: reconnect")
+var errReplaced = status.Error(codeReconnect, "another stream replaced this one and has ended: reconnect")
 
 var errFrozen = status.Error(codes.DeadlineExceeded, "stream timed out: the process is presumed frozen")
 
-// whyEnded is what a stream's other side is told of its end: nothing, unless this side ended
-// it with a status as the cause.
-func whyEnded(ctx context.Context) error {
+// closeStatus returns the error with which to close a stream. It is nil unless the context's cause is a gRPC status.
+func closeStatus(ctx context.Context) error {
 	if why, is := status.FromError(context.Cause(ctx)); is {
 		return why.Err()
 	}

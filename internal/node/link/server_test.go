@@ -48,7 +48,7 @@ func TestStreamsBeginWithAHello(t *testing.T) {
 	}
 }
 
-func TestTheFirstAnswerSaysWhoLeads(t *testing.T) {
+func TestServer_FirstMessageNamesTheLeader(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
 		s.SetLeader(false, "10.0.0.7:4751", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 5}})
 	})
@@ -60,7 +60,7 @@ func TestTheFirstAnswerSaysWhoLeads(t *testing.T) {
 		t.Fatal(err)
 	}
 	n, err1 := node.Recv()
-	d, err2 := device.Recv() // before it sends anything
+	d, err2 := device.Recv() // before the plugin has sent anything
 	k, err3 := keeper.Recv()
 	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
@@ -72,11 +72,11 @@ func TestTheFirstAnswerSaysWhoLeads(t *testing.T) {
 	}
 }
 
-// A plugin takes an agent that says nothing for dead.
-func TestPluginsAreToldAgainAndAgainWhoLeads(t *testing.T) {
+// A plugin considers a silent agent dead, so the agent repeats the Leader message.
+func TestServer_RepeatsTheLeaderMessage(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
 		s.renewEvery = 20 * time.Millisecond
-		s.quiet = math.MaxInt
+		s.maxMissed = math.MaxInt
 	})
 	ctx := testContext(t)
 	node, err := dial(t, a.address).Node(ctx)
@@ -94,7 +94,7 @@ func TestPluginsAreToldAgainAndAgainWhoLeads(t *testing.T) {
 }
 
 func TestOrdersCarryTheTerm(t *testing.T) {
-	a := startAgent(t, "", leads(gang.Fence{Epoch: 2, Index: 7}))
+	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 2, Index: 7}))
 	if a.Send(keeperNamed("lane"), &linkpb.KeeperOrder{}) {
 		t.Error("an order to a lane without a keeper was taken")
 	}
@@ -112,14 +112,14 @@ func TestOrdersCarryTheTerm(t *testing.T) {
 	}
 }
 
-// A new leader must hear from everybody where they stand.
-func TestStreamsRestartWhenTheAgentBeginsToLead(t *testing.T) {
+// A new leader must receive the current state from every client.
+func TestServer_RestartsStreamsWhenItBecomesLeader(t *testing.T) {
 	a := startAgent(t, "", nil)
 	k := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_IDLE)
 	a.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 2}})
 	for {
 		if _, err := k.Recv(); err != nil {
-			if status.Code(err) != helloAgain {
+			if status.Code(err) != codeReconnect {
 				t.Errorf("the stream ended with %v", err)
 			}
 			break
@@ -128,15 +128,14 @@ func TestStreamsRestartWhenTheAgentBeginsToLead(t *testing.T) {
 	await[KeeperGone](t, a.recorder, 1)
 }
 
-// Whoever leads, a keeper that may run has its lease renewed; one that may not
-// never gets one.
+// Any agent renews the lease of an admitted keeper. A keeper that is not admitted never gets a lease.
 func TestLeases(t *testing.T) {
 	lease := func(o *linkpb.KeeperOrder) bool { return o.GetLease() != nil }
 	for _, c := range []struct {
-		name    string
-		leads   bool
-		state   linkpb.LaneState
-		renewed bool
+		name         string
+		announcement bool
+		state        linkpb.LaneState
+		renewed      bool
 	}{
 		{"the leader, a new lane", true, linkpb.LaneState_LANE_STATE_NEW, false},
 		{"a follower, a new lane", false, linkpb.LaneState_LANE_STATE_NEW, false},
@@ -147,11 +146,11 @@ func TestLeases(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			a := startAgent(t, "", func(s *Server) {
 				s.renewEvery = 20 * time.Millisecond
-				s.quiet = math.MaxInt
-				s.SetLeader(c.leads, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
+				s.maxMissed = math.MaxInt
+				s.SetLeader(c.announcement, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
 			})
 			k := openKeeper(t, a, "lane", c.state)
-			for range 5 { // five renewals; the first word is who leads
+			for range 5 { // five renewals; the first message names the leader
 				order, err := k.Recv()
 				if err != nil {
 					t.Fatal(err)
@@ -172,7 +171,7 @@ func TestLeases(t *testing.T) {
 func TestNoLeaseBeforeTheAdmissionNorAfterARefusal(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
 		s.renewEvery = 20 * time.Millisecond
-		s.quiet = math.MaxInt
+		s.maxMissed = math.MaxInt
 		s.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
 	})
 	for range 20 {
@@ -202,8 +201,8 @@ func TestNoLeaseBeforeTheAdmissionNorAfterARefusal(t *testing.T) {
 	}
 }
 
-func TestTheNewestStreamOfAKeeperCounts(t *testing.T) {
-	a := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+func TestKeeper_NewestStreamWins(t *testing.T) {
+	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	first := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_IDLE)
 	second := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_IDLE)
 	if !a.Send(keeperNamed("lane"), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{Reason: "idle"}}}) {
@@ -224,7 +223,7 @@ func TestTheNewestStreamOfAKeeperCounts(t *testing.T) {
 	}
 }
 
-// finish ends a stream from the client's side, and waits for the agent's.
+// finish closes the client's side of a stream, and waits for the agent to close its side.
 func finish(t *testing.T, k *keeper) {
 	t.Helper()
 	if err := k.CloseSend(); err != nil {
@@ -241,13 +240,13 @@ func finish(t *testing.T, k *keeper) {
 	}
 }
 
-// What a keeper said is observed in order, and before its end.
+// A keeper's reports are observed in order, and before its KeeperGone event.
 func TestReportsOfAStreamAreObservedInOrder(t *testing.T) {
 	a := startAgent(t, "", nil)
 	k := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_BUSY)
 	const steps = 200
 	for i := range uint32(steps) {
-		k.say(stepOf(i))
+		k.sendReport(stepOf(i))
 	}
 	if err := k.CloseSend(); err != nil {
 		t.Fatal(err)
@@ -264,10 +263,9 @@ func TestReportsOfAStreamAreObservedInOrder(t *testing.T) {
 	}
 }
 
-// A keeper that takes nothing is let go; it will come back and say where it
-// stands.
+// A keeper that reads no orders is disconnected. It will reconnect and report its state.
 func TestAStuckKeeperIsDisconnected(t *testing.T) {
-	a := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	k := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_IDLE)
 	run := &linkpb.Run{Gang: "g", Params: make([]byte, 256<<10)}
 	taken := 0
@@ -291,10 +289,10 @@ func TestAStuckKeeperIsDisconnected(t *testing.T) {
 	}
 }
 
-// Nomad may start a second allocation of a lane: its keeper is another, and
-// neither takes the other's orders, or its place.
-func TestTwoKeepersOfOneLaneAreApart(t *testing.T) {
-	a := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 7}))
+// Nomad may start a second allocation of a lane, with its own keeper. Neither keeper receives the other's orders, or
+// replaces its stream.
+func TestKeeper_AllocationsOfOneLaneAreIndependent(t *testing.T) {
+	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 7}))
 	first := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_BUSY)
 	stream, err := dial(t, a.address).Keeper(testContext(t))
 	if err != nil {
@@ -303,7 +301,7 @@ func TestTwoKeepersOfOneLaneAreApart(t *testing.T) {
 	second := &keeper{t, stream}
 	asks := admitOf("lane", linkpb.LaneState_LANE_STATE_NEW)
 	asks.GetAdmit().Allocation = "another"
-	second.say(asks)
+	second.sendReport(asks)
 	await[KeeperReported](t, a.recorder, 2)
 	refused := &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_NotAdmitted{NotAdmitted: &linkpb.Refused{Reason: "one is enough"}}}
 	if !a.Send(Keeper{"lane", "another"}, refused) {
@@ -330,10 +328,10 @@ func TestTwoKeepersOfOneLaneAreApart(t *testing.T) {
 	}
 }
 
-// An agent that ends sends its nodes on: they know no other address.
-func TestAnAgentThatEndsSendsItsNodesOn(t *testing.T) {
-	next := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 2}))
-	last := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+// An exiting agent redirects its nodes, which may know no other address.
+func TestServer_RedirectsNodesOnShutdown(t *testing.T) {
+	next := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 2}))
+	last := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	for _, gpu := range []string{"u0", "u1", "u2"} {
 		runNode(t, clientOf(last.address), gpu)
 	}
@@ -343,12 +341,12 @@ func TestAnAgentThatEndsSendsItsNodesOn(t *testing.T) {
 	await[DriverHello](t, next.recorder, 3)
 }
 
-// The driver plugin of a node is stopped, and another process of it lives on: its stream ends, and
-// it is not counted as connected any more.
+// If a node's driver plugin is frozen while another of its processes is alive, the plugin's stream ends, and it no
+// longer counts as connected.
 func TestAFrozenProcessIsDisconnected(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
 		s.renewEvery = 50 * time.Millisecond
-		s.quiet = 10
+		s.maxMissed = 10
 	})
 	frozen, err := dial(t, a.address).Node(testContext(t))
 	if err := errors.Join(err, frozen.Send(helloOf("u0"))); err != nil {
@@ -373,14 +371,14 @@ func TestAFrozenProcessIsDisconnected(t *testing.T) {
 
 // A busy agent can read an abandoned stream after the one that replaced it.
 func TestKeeper_ReplacedStreamRestartsWhenItsReplacementEnds(t *testing.T) {
-	a := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	live := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_BUSY)
 	finish(t, openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_BUSY))
 	wantRestart(t, live.Recv)
 }
 
 func TestNode_ReplacedStreamRestartsWhenItsReplacementEnds(t *testing.T) {
-	a := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	var streams []linkpb.Link_NodeClient
 	for i := range 2 {
 		stream, err := dial(t, a.address).Node(testContext(t))
@@ -399,14 +397,14 @@ func TestNode_ReplacedStreamRestartsWhenItsReplacementEnds(t *testing.T) {
 	wantRestart(t, streams[0].Recv)
 }
 
-// wantRestart requires that a stream ends with the request to reconnect at once.
+// wantRestart requires that a stream ends with a request to reconnect immediately.
 func wantRestart[O any](t *testing.T, receive func() (*O, error)) {
 	t.Helper()
 	var err error
 	for err == nil {
 		_, err = receive()
 	}
-	if status.Code(err) != helloAgain {
+	if status.Code(err) != codeReconnect {
 		t.Errorf("the stream ended with %v, want a request to reconnect", err)
 	}
 }

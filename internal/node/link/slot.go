@@ -2,11 +2,11 @@ package link
 
 import "time"
 
-// slot is the grid, on the wall clock, of heartbeats and renewals. Waking up costs an agent more than
-// a message does, so nodes with synchronized clocks send in bursts. Nothing else depends on the clocks.
+// slot is the wall-clock interval to which heartbeats and renewals are aligned. A wakeup costs an agent more than a
+// message does, so nodes with synchronized clocks send in bursts. Nothing else depends on the clocks.
 const slot = 50 * time.Millisecond
 
-// untilSlot shortens a wait so that it ends on the grid.
+// untilSlot shortens a wait so that it ends on a multiple of slot.
 func untilSlot(wait time.Duration) time.Duration {
 	if wait < 2*slot {
 		return wait

@@ -13,8 +13,8 @@ const timeoutMemory = time.Minute
 type timeouts struct {
 	base   time.Duration
 	recent map[string]expiries // by address
-	// overloadedAt is when an agent last announced an overload. That applies to all agents,
-	// because its successor will have the same load, and all reconnections too.
+	// overloadedAt is when an agent last announced an overload. It applies to all agents, because a successor will
+	// have the same load, plus all the reconnections.
 	overloadedAt time.Time
 }
 
@@ -30,8 +30,8 @@ func (t *timeouts) count(address string) int {
 	return 0
 }
 
-// after returns the timeout after so many expiries. The limit leaves a node time to reach a frozen
-// leader's successor before that gives up its lanes, or considers itself cut off.
+// after returns the timeout that applies after count expiries. It is capped so that a node reaches a frozen leader's
+// successor before the successor gives up on the node's lanes, or considers itself cut off.
 func (t *timeouts) after(count int) time.Duration {
 	limit := t.base * 5 / 2
 	if time.Since(t.overloadedAt) < timeoutMemory {
@@ -51,8 +51,8 @@ func (t *timeouts) connected(address string) time.Duration {
 	return t.after(t.count(address))
 }
 
-// expired records a timeout. After an overload, only this agent keeps the long one, because long
-// waits for several unreachable agents would add up.
+// expired records a timeout. After an overload, only this agent keeps the long timeout, because long waits for
+// several unreachable agents would add up.
 func (t *timeouts) expired(address string) {
 	count := t.count(address) + 1
 	if time.Since(t.overloadedAt) < timeoutMemory {
@@ -62,7 +62,7 @@ func (t *timeouts) expired(address string) {
 	t.recent[address] = expiries{count, time.Now()}
 }
 
-// leaderIs forgets all other agents, since only a leader is worth waiting for. The address may be empty.
-func (t *timeouts) leaderIs(address string) {
+// setLeader drops the timeout history of all other agents, since only a leader is worth waiting for. The address may be empty.
+func (t *timeouts) setLeader(address string) {
 	maps.DeleteFunc(t.recent, func(other string, _ expiries) bool { return other != address })
 }

@@ -18,11 +18,11 @@ func visitLeader(t *testing.T, s *search, address string, messages int, delay ti
 	for heard, last := 0, time.Now(); ; {
 		select {
 		case <-ctx.Done():
-			s.ended(address, visit{err: context.Cause(ctx), led: w.led})
+			s.ended(address, streamResult{err: context.Cause(ctx), wasLeader: w.wasLeader})
 			return heard, time.Since(last)
 		case <-time.After(delay):
 			if heard < messages {
-				w.heard(&linkpb.Leader{Self: true})
+				w.onMessage(&linkpb.Leader{Self: true})
 				heard = heard + 1
 				last = time.Now()
 			}
@@ -44,7 +44,7 @@ func TestTimeouts_NodeStaysWithSlowLeader(t *testing.T) {
 	}
 }
 
-func TestTimeouts_FrozenLeaderIsLeftPromptly(t *testing.T) {
+func TestTimeouts_NodeLeavesAFrozenLeaderPromptly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := searchAmong("a", "b")
 		for _, c := range []struct {
@@ -67,7 +67,7 @@ func TestTimeouts_FrozenLeaderIsLeftPromptly(t *testing.T) {
 func TestTimeouts_FrozenAgentDoesNotSlowTheSearch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := searchAmong("frozen", "live")
-		seek(t, s, map[string]scriptedAgent{"frozen": says(nil, nil), "live": says(&linkpb.Leader{}, nil)}, 5*time.Minute)
+		runSearch(t, s, map[string]scriptedAgent{"frozen": scripted(nil, nil), "live": scripted(&linkpb.Leader{}, nil)}, 5*time.Minute)
 		if _, waited := visitLeader(t, s, "frozen", 0, renewInterval); waited != deadAfter {
 			t.Errorf("left after %s, want %s", waited, deadAfter)
 		}

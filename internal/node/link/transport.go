@@ -26,7 +26,7 @@ const (
 	readBufferBytes = 2 << 10
 	// sendTimeout is how long a client that does not read may block a message.
 	sendTimeout = 4 * time.Second
-	// halfClosedTimeout bounds a stream after the client has sent everything.
+	// halfClosedTimeout is how long a stream may stay open after the client has sent everything.
 	halfClosedTimeout = 2 * time.Minute
 )
 
@@ -39,8 +39,8 @@ func (s *Server) newGRPCServer(ctx context.Context) *grpc.Server {
 	}
 	server := grpc.NewServer(
 		grpc.Creds(timedCredentials{security, ctx, s.idle, s.log}),
-		grpc.ChainStreamInterceptor(s.enter, s.enforceTimeouts),
-		grpc.MaxConcurrentStreams(1), // so the connection limit also bounds streams
+		grpc.ChainStreamInterceptor(s.authenticate, s.enforceTimeouts),
+		grpc.MaxConcurrentStreams(1), // so that the connection limit also limits streams
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.ReadBufferSize(readBufferBytes),

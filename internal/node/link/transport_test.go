@@ -34,7 +34,7 @@ func dialRaw(t *testing.T, a *agent, send string) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(patience))
+	_ = conn.SetDeadline(time.Now().Add(testTimeout))
 	_, _ = io.WriteString(conn, send) // the server may have closed it already
 	return conn
 }
@@ -65,7 +65,7 @@ func TestActiveStreamsOutliveTheIdleTimeout(t *testing.T) {
 	a := agentWithIdleTimeout(t, 2*time.Second)
 	k := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_IDLE)
 	awaitClosed(t, dialRaw(t, a, ""))
-	k.say(stepOf(1))
+	k.sendReport(stepOf(1))
 	await[KeeperReported](t, a.recorder, 2)
 }
 
@@ -108,7 +108,7 @@ func TestClientsThatDoNotReadAreDisconnected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	(&keeper{t, stream}).say(admitOf("lane", linkpb.LaneState_LANE_STATE_IDLE))
+	(&keeper{t, stream}).sendReport(admitOf("lane", linkpb.LaneState_LANE_STATE_IDLE))
 	await[KeeperReported](t, a.recorder, 1)
 	run := &linkpb.Run{Params: make([]byte, 512<<10)}
 	for range maxQueuedOrders {

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// Bounds of a cache report, which the leader keeps in memory and computes with.
+// Limits on a cache report, which the leader keeps in memory and uses in calculations.
 const (
 	maxCopies     = 2 * weights.MaxVersions
 	maxFaultBytes = 512
@@ -23,7 +23,7 @@ type Cache interface {
 	Order(weights.Order)
 }
 
-// noCache is that of a Node without one.
+// noCache is the Cache of a Node that has none.
 type noCache struct{}
 
 func (noCache) Report() *weights.Report  { return nil }
@@ -62,7 +62,7 @@ func (s *Server) cacheReported(h *host, stream *driverStream, uuids []string, m 
 	}
 }
 
-// truncate also makes the text valid UTF-8, without which a message cannot be encoded.
+// truncate cuts s to a length in bytes. It also makes the text valid UTF-8, without which a message cannot be encoded.
 func truncate(s string, bytes int) string { return strings.ToValidUTF8(s[:min(len(s), bytes)], "") }
 
 func boundedSize(bytes int64) int64 { return min(max(bytes, 0), maxCacheBytes) }
@@ -122,8 +122,8 @@ func decodeOrder(m *linkpb.Downloads) weights.Order {
 	return o
 }
 
-// deliverDownloads passes orders to a cache. They carry no fence: one from a deposed leader can
-// only fetch verified data, and the next report makes the current leader replace it.
+// deliverDownloads returns an order handler that passes download orders to a cache. They carry no fence: an order
+// from a deposed leader can only fetch verified data, and the next report makes the current leader replace it.
 func deliverDownloads(cache Cache) func(context.Context, *linkpb.NodeOrder) {
 	return func(_ context.Context, order *linkpb.NodeOrder) {
 		if m := order.GetDownloads(); m != nil {

@@ -15,20 +15,20 @@ import (
 )
 
 const (
-	// lowest is the first port that a rank can bind without privileges.
+	// lowest is the lowest port that a rank can bind without privileges.
 	lowest = 1024
 	// defaultProbePort is in Linux's default ephemeral range, like the ports of ranks, so that the
 	// same firewall rules apply. It is even, because listeners on port 0 get odd ones first.
 	defaultProbePort = 60998
-	// kernelTries bounds how often the kernel is asked for an ephemeral port that is not reserved.
+	// kernelTries limits the attempts to get an unreserved ephemeral port from the kernel.
 	kernelTries = 64
 )
 
 // ErrExhausted is wrapped if no port is free.
 var ErrExhausted = errors.New("no free port")
 
-// Range is the driver plugin's port_range. It includes both ends, and keeps Last for network probes.
-// The zero value leaves the choice to the kernel.
+// Range is the driver plugin's port_range. It includes both ends, and Last is set aside for network probes. The zero
+// value leaves the choice to the kernel.
 type Range struct {
 	First uint16 `json:"first"`
 	Last  uint16 `json:"last"`
@@ -51,12 +51,12 @@ func Parse(text string) (Range, error) {
 // IsZero reports whether the kernel chooses the ports.
 func (r Range) IsZero() bool { return r == Range{} }
 
-// Contains reports whether port is in a range that is set.
+// Contains reports whether port is in the range. The zero Range contains no ports.
 func (r Range) Contains(port int) bool {
 	return !r.IsZero() && int(r.First) <= port && port <= int(r.Last)
 }
 
-// ProbePort is where other nodes probe this one. Nothing listens there, so a probe disturbs no rank.
+// ProbePort returns the port at which other nodes probe this one. Nothing listens there, so a probe disturbs no rank.
 func (r Range) ProbePort() int {
 	if r.IsZero() {
 		return defaultProbePort
@@ -68,13 +68,13 @@ func (r Range) ProbePort() int {
 func (r Range) Listen(ctx context.Context, config net.ListenConfig, host string) (net.Listener, error) {
 	l, reservation, err := r.take(ctx, config, host)
 	if err == nil {
-		reservation.Close() // the listener now keeps others away
+		reservation.Close() // the listener now holds the port
 	}
 	return l, err
 }
 
-// Reservation keeps the Listen and Reserve of every process on the host away from a port, until it is
-// closed or its process ends. Other programs can still take the port.
+// Reservation prevents Listen and Reserve, in every process on the host, from choosing a port. It lasts until it is
+// closed or its process exits. Other programs can still take the port.
 type Reservation struct {
 	Port int
 	io.Closer
@@ -99,7 +99,7 @@ func (r Range) take(ctx context.Context, config net.ListenConfig, host string) (
 	// A random start makes it unlikely that the ranks of an earlier attempt still dial the port.
 	count := int(r.Last - r.First)
 	for i, start := 0, rand.IntN(count); i < count; i++ {
-		// The reservation comes first: even a brief listener would fail the rank that the port is for.
+		// Reserve before listening, because even a brief listener would break a rank for which the port is reserved.
 		reservation, err := reserve(int(r.First) + (start+i)%count)
 		if err == nil {
 			var l net.Listener

@@ -11,39 +11,39 @@ import (
 )
 
 const (
-	// sendQueue is how many lines may wait to be written.
+	// sendQueue is the maximum number of lines waiting to be written.
 	sendQueue = 64
 
-	// SendTimeout bounds how long Send waits for room in the queue, and how long one line may take to be written. A peer
-	// that reads nothing for that long is taken for dead.
+	// SendTimeout limits both how long Send waits for space in the queue, and how long writing one line may take. A
+	// peer that reads nothing for that long is considered dead.
 	SendTimeout = 10 * time.Second
 
-	// closeTimeout bounds how long Close waits for the lines still queued.
+	// closeTimeout limits how long Close spends writing the queued lines.
 	closeTimeout = 2 * time.Second
 )
 
-// ErrSlowPeer is returned by Send when the peer has not read for SendTimeout. The connection is closed then.
+// ErrSlowPeer is returned by Send if the peer has not read for SendTimeout. The connection is then closed.
 var ErrSlowPeer = errors.New("peer is not reading")
 
 // Conn is one end of a runner's socket. Send and Close may be called from several goroutines, Receive from one.
 type Conn struct {
-	nc      net.Conn
-	reader  *bufio.Reader
-	receive Receiver // whose messages are read here
+	nc     net.Conn
+	reader *bufio.Reader
+	side   Receiver // the side that this end receives for
 
 	queue   chan []byte
-	closing chan struct{} // closed by Close: write what is queued, then end
-	done    chan struct{} // closed when the writer has ended
+	closing chan struct{} // closed by Close: the writer flushes the queue, then exits
+	done    chan struct{} // closed when the writer has exited
 	once    sync.Once
-	failure error // why the writer ended; read after done
+	failure error // why the writer exited; read only after done is closed
 }
 
-// NewConn takes over a connected socket. self is the side that calls: a keeper passes ToKeeper.
+// NewConn takes ownership of a connected socket. self is the caller's side, so a keeper passes ToKeeper.
 func NewConn(nc net.Conn, self Receiver) *Conn {
 	c := &Conn{
 		nc:      nc,
 		reader:  bufio.NewReaderSize(nc, 64<<10),
-		receive: self,
+		side:    self,
 		queue:   make(chan []byte, sendQueue),
 		closing: make(chan struct{}),
 		done:    make(chan struct{}),
@@ -52,10 +52,10 @@ func NewConn(nc net.Conn, self Receiver) *Conn {
 	return c
 }
 
-// Send queues a message. It returns before the message is written; a failed write is told by the next Send and ends
-// Receive. It waits at most SendTimeout for room.
+// Send queues a message, waiting at most SendTimeout for space. It returns before the message is written. A failed
+// write is returned by the next Send, and makes Receive fail.
 func (c *Conn) Send(m Message) error {
-	line, err := c.line(m)
+	line, err := c.encode(m)
 	if err != nil {
 		return err
 	}
@@ -74,10 +74,10 @@ func (c *Conn) Send(m Message) error {
 	}
 }
 
-// Post is Send for a caller that cannot wait, and keeps the order of its messages. Where the queue is full, the peer has
-// not read for long: it is taken for dead, and the connection is closed.
+// TrySend is like Send, but never blocks, and messages stay in order. A full queue means that the peer has not read
+// for a long time, so it is considered dead, and the connection is closed.
 func (c *Conn) Post(m Message) error {
-	line, err := c.line(m)
+	line, err := c.encode(m)
 	if err != nil {
 		return err
 	}
@@ -90,8 +90,8 @@ func (c *Conn) Post(m Message) error {
 	}
 }
 
-// line encodes a message. A closed connection takes none, even while its queue has room.
-func (c *Conn) line(m Message) ([]byte, error) {
+// encode encodes a message as a line. It fails if the connection is closed, even if the queue has space.
+func (c *Conn) encode(m Message) ([]byte, error) {
 	line, err := Encode(m)
 	if err != nil {
 		return nil, err
@@ -106,20 +106,20 @@ func (c *Conn) line(m Message) ([]byte, error) {
 	}
 }
 
-// Receive waits for the next message. It returns io.EOF when the peer has closed the connection between two messages,
-// and an error that wraps ErrProtocol when the peer sent what this side does not understand.
+// Receive waits for the next message. It returns io.EOF if the peer has closed the connection between two messages,
+// and an error that wraps ErrProtocol if the peer sent an invalid message.
 func (c *Conn) Receive() (Message, error) {
 	line, err := c.readLine()
 	if err != nil {
 		return nil, err
 	}
-	return Decode(c.receive, line)
+	return Decode(c.side, line)
 }
 
-// SetReceiveDeadline makes a Receive that is not done by t fail with os.ErrDeadlineExceeded. Zero means no deadline.
+// SetReceiveDeadline makes Receive fail with os.ErrDeadlineExceeded if it has not finished by t. Zero means no deadline.
 func (c *Conn) SetReceiveDeadline(t time.Time) error { return c.nc.SetReadDeadline(t) }
 
-// Close writes what is queued, for at most two seconds, and closes the socket. Later calls wait for the first one.
+// Close flushes the queue, for at most two seconds, and closes the socket. Later calls wait for the first one.
 func (c *Conn) Close() error {
 	c.once.Do(func() { close(c.closing) })
 	<-c.done
@@ -142,11 +142,11 @@ func (c *Conn) readLine() ([]byte, error) {
 			return line, nil
 		case errors.Is(err, bufio.ErrBufferFull):
 		case errors.Is(err, io.EOF) && len(line) > 0:
-			return nil, fmt.Errorf("read from the %s's peer, in the middle of a line: %w", c.receive, io.ErrUnexpectedEOF)
+			return nil, fmt.Errorf("read from the %s's peer, in the middle of a line: %w", c.side, io.ErrUnexpectedEOF)
 		case errors.Is(err, io.EOF):
 			return nil, io.EOF
 		default:
-			return nil, fmt.Errorf("read from the %s's peer: %w", c.receive, err)
+			return nil, fmt.Errorf("read from the %s's peer: %w", c.side, err)
 		}
 	}
 }
@@ -157,7 +157,7 @@ func (c *Conn) write() {
 	close(c.done)
 }
 
-// writeQueue returns net.ErrClosed once Close was called and nothing is queued any more.
+// writeQueue writes queued lines until a write fails. It returns net.ErrClosed once Close was called and the queue is empty.
 func (c *Conn) writeQueue() error {
 	for {
 		select {

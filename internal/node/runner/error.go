@@ -7,29 +7,30 @@ import (
 	"strings"
 )
 
-// What a program's process exits with that could not be run, as shells have it.
+// Exit codes for a program that could not be started. They follow the shell convention.
 const (
 	ExitNotExecutable = 126
 	ExitNotFound      = 127
 )
 
-// Classes of errors that this package gives itself. Programs add their own.
+// The error classes that gangd defines. Programs can add their own.
 const (
 	ClassCancelled = "cancelled" // the keeper cancelled the attempt
-	ClassDraining  = "draining"  // the order came to a runner that is about to end
-	ClassBusy      = "busy"      // the order came while one runs and another one is announced
+	ClassDraining  = "draining"  // the order reached a runner that is shutting down
+	ClassBusy      = "busy"      // the order arrived while one run was active and another was queued
 	ClassLoad      = "load"      // the weights could not be loaded
-	ClassInternal  = "internal"  // the program gave an error without a class
+	ClassInternal  = "internal"  // the program returned an error without a class
 
-	// ClassBadModel says, in place of ClassLoad, that the model is missing or invalid, so that loading it again on this
-	// node cannot help. gangd treats it like a missing program.
+	// ClassBadModel replaces ClassLoad if the model is missing or invalid, so that loading it again on this node
+	// cannot help. gangd treats it like a missing program.
 	ClassBadModel = "bad_model"
 
-	// ClassPeerLost is for programs: another rank is gone, and this one is not
-	// to blame. gangd looks for the one that is.
+	// ClassPeerLost is reported by a program if another rank is gone, and this rank is not to blame. gangd looks for
+	// the rank that failed first.
 	ClassPeerLost = "peer_lost"
 
-	// ClassBadCheckpoint says that the checkpoint to resume from cannot be used. gangd tries it on another node, and then the one before it.
+	// ClassBadCheckpoint means that the checkpoint to resume from is unusable. gangd tries it on another node, and
+	// then falls back to the previous checkpoint.
 	ClassBadCheckpoint = "bad_checkpoint"
 
 	// ClassAmbiguousResume is a keeper's warning that ranks may have resumed with each other's state.
@@ -38,30 +39,30 @@ const (
 	// ClassInputIgnored is a program's warning that a param or an input had no effect. The client sees its message.
 	ClassInputIgnored = "input_ignored"
 
-	// ClassCorrupt is for programs: a rank computed another result than it should have, without any error of its device.
-	// Error.Rank says which one, if it is not the one that reports.
+	// ClassCorrupt is reported by a program if a rank computed a wrong result without any device error. Error.Rank
+	// identifies that rank, if it is not the reporting one.
 	ClassCorrupt = "corrupt"
 
-	// ClassNotFinite is for programs: a rank has numbers that are not finite. gangd knows whose went first from the
-	// reports of the steps, and it may be the program itself that is wrong.
+	// ClassNotFinite is reported by a program if a rank has NaN or infinite values. gangd uses the step reports to
+	// find which rank had them first. The cause may be the program itself.
 	ClassNotFinite = "not_finite"
 
-	// ClassDisputed is for programs: this rank and Error.Rank computed different results, and nobody could tell which of
-	// them is wrong.
+	// ClassDisputed is reported by a program if this rank and Error.Rank computed different results, and it is
+	// unknown which of them is wrong.
 	ClassDisputed = "disputed"
 )
 
-// Error is a program's failure with what the scheduler has to know about it.
+// Error describes a program's failure, with the details that the scheduler needs.
 type Error struct {
-	Class     string `json:"class"`     // one word for machines, as "peer_lost"
+	Class     string `json:"class"`     // a machine-readable code, such as "peer_lost"
 	Retryable bool   `json:"retryable"` // another attempt may succeed
-	Message   string `json:"message"`   // for people
+	Message   string `json:"message"`   // human-readable
 
-	// Rank is the global rank that is to blame, where that is another one than the rank that reports.
+	// Rank is the global rank that is to blame, if it is not the reporting rank.
 	Rank *int `json:"rank,omitempty"`
 
-	// GoodStep, for ClassCorrupt and ClassDisputed, is the newest step after which the state is known to have been right:
-	// a checkpoint of a later one must not be resumed from.
+	// GoodStep, for ClassCorrupt and ClassDisputed, is the last step after which the state is known to be correct. A
+	// gang must not resume from a checkpoint of a later step.
 	GoodStep int `json:"good_step,omitempty"`
 
 	// ExitCode is set by the keeper if the error is a program's exit. It is not part of the runner protocol.
@@ -70,8 +71,8 @@ type Error struct {
 
 func (e *Error) Error() string { return fmt.Sprintf("%s: %s", e.Class, e.Message) }
 
-// IsRefusal reports whether the error blames the gang's request, as "bad_params" does, and so says nothing against the
-// process or its GPU. Unknown classes do not count, because they may describe a broken process.
+// IsRefusal reports whether the error blames the gang's request, as "bad_params" does, rather than the process or its
+// GPU. Unknown classes do not count, because they may describe a broken process.
 func (e *Error) IsRefusal() bool {
 	return !e.Retryable && strings.HasPrefix(e.Class, "bad_") && e.Class != ClassBadModel
 }
@@ -79,15 +80,15 @@ func (e *Error) IsRefusal() bool {
 // ErrCancelled is the cause of a Run's context when the keeper cancelled its attempt.
 var ErrCancelled = errors.New("cancelled by the keeper")
 
-// classify finds what to report for an error of a run whose context is ctx.
+// classify converts the error of a run, whose context is ctx, to the Error to report.
 func classify(ctx context.Context, err error) Error {
 	if errors.Is(context.Cause(ctx), ErrCancelled) {
 		return Error{Class: ClassCancelled, Message: ErrCancelled.Error()}
 	}
-	return typed(err, ClassInternal)
+	return toError(err, ClassInternal)
 }
 
-func typed(err error, class string) Error {
+func toError(err error, class string) Error {
 	var e *Error
 	if errors.As(err, &e) && e.Class != "" {
 		return Error{Class: e.Class, Retryable: e.Retryable, Message: clip(e.Message), Rank: e.Rank, GoodStep: e.GoodStep}
@@ -95,7 +96,7 @@ func typed(err error, class string) Error {
 	return Error{Class: class, Message: clip(err.Error())}
 }
 
-// clip keeps a message well inside a line, even when every byte of it has to be escaped.
+// clip truncates a message so that it fits in a line, even if every byte has to be escaped.
 func clip(message string) string {
 	const limit = 16 << 10
 	if len(message) <= limit {

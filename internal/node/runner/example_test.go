@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// counter is a program whose state is a number. It goes on from where another run of the gang was stopped.
+// counter is a program whose state is a number. It resumes where an earlier attempt of the gang was stopped.
 type counter struct{}
 
 func (counter) Load(context.Context) (modelDigest string, err error) { return "counter-1", nil }
@@ -37,7 +37,8 @@ func (counter) Run(ctx context.Context, order runner.Order, progress runner.Prog
 	return runner.Result{}, nil
 }
 
-// A program under a keeper: it reports each step, saves where it is asked to, and takes one order after another.
+// This example runs a program under a keeper. It reports each step, saves checkpoints on request, and executes one
+// order after another.
 func ExampleServe() {
 	if err := runner.Serve(context.Background(), counter{}); err != nil {
 		fmt.Println(err)

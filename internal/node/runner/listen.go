@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// HelloTimeout bounds how long a runner that has connected may take to say hello.
+	// HelloTimeout is how long a connected runner may take to send its hello.
 	HelloTimeout = 10 * time.Second
 
-	// MaxSocketPath is the longest path of a Unix socket that Linux takes (sun_path, less its NUL).
+	// MaxSocketPath is the longest Unix socket path that Linux accepts (the size of sun_path, minus its NUL).
 	MaxSocketPath = 107
 )
 
@@ -22,8 +22,8 @@ type Listener struct {
 	socket *net.UnixListener
 }
 
-// Listen opens a rank's socket for its owner alone (mode 0600). A socket file that a dead keeper left is replaced; one
-// that somebody listens on is not. Close removes the file.
+// Listen creates a rank's socket, accessible only to its owner (mode 0600). It replaces a stale socket file left by a
+// dead keeper, but fails if another process is listening on it. Close removes the file.
 func Listen(path string) (*Listener, error) {
 	if len(path) > MaxSocketPath {
 		return nil, fmt.Errorf("listen for a runner: the socket path has %d bytes, but Linux allows %d: choose a shorter directory than %s", len(path), MaxSocketPath, path)
@@ -60,8 +60,8 @@ func removeStale(path string) error {
 	return os.Remove(path)
 }
 
-// Accept waits for the runner to connect and to say hello. It fails when ctx ends, when the hello does not come within
-// HelloTimeout, and, wrapping ErrProtocol, when it is no hello of this protocol.
+// Accept waits for the runner to connect and send its hello. It fails if ctx ends, or if the hello does not arrive
+// within HelloTimeout. The error wraps ErrProtocol if the first message is not a hello of this protocol version.
 func (l *Listener) Accept(ctx context.Context) (*Conn, Hello, error) {
 	stop := context.AfterFunc(ctx, func() { l.socket.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
@@ -83,7 +83,7 @@ func (l *Listener) Accept(ctx context.Context) (*Conn, Hello, error) {
 	return conn, hello, nil
 }
 
-// Close stops listening and removes the socket file. Connections that were accepted stay.
+// Close stops listening and removes the socket file. Accepted connections stay open.
 func (l *Listener) Close() error { return l.socket.Close() }
 
 func receiveHello(c *Conn) (Hello, error) {

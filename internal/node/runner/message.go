@@ -8,15 +8,15 @@ import (
 )
 
 const (
-	// Protocol is the version of the protocol that this package speaks.
+	// Protocol is the protocol version that this package implements.
 	Protocol = 1
 
 	// MaxLine is the longest message, in bytes, with its newline.
 	MaxLine = 1 << 20
 )
 
-// ErrProtocol is wrapped by every error about what a peer sent: a line too long, no JSON object, an unknown type, a
-// field out of range. A connection that gave one is of no further use.
+// ErrProtocol is wrapped by every error about invalid input from a peer: a line that is too long or is not a JSON
+// object, an unknown type, or a field out of range. The connection is unusable afterwards.
 var ErrProtocol = errors.New("runner protocol violated")
 
 // Message is one line of the protocol.
@@ -26,7 +26,7 @@ type Message interface {
 	validate() error
 }
 
-// Receiver is the side a message is addressed to. The name "checkpoint" has another meaning on each side.
+// Receiver is the side to which a message is addressed. The type "checkpoint" has a different meaning on each side.
 type Receiver int
 
 const (
@@ -41,10 +41,10 @@ func (r Receiver) String() string {
 	return "keeper"
 }
 
-// Attempt names one run of one gang.
+// Attempt identifies one run of one gang.
 type Attempt struct {
 	Gang   string `json:"gang"`
-	Number int    `json:"attempt"` // from 1
+	Number int    `json:"attempt"` // starts at 1
 }
 
 func (a Attempt) validate() error {
@@ -57,7 +57,7 @@ func (a Attempt) validate() error {
 	return nil
 }
 
-// Order is the message run: carry out one attempt as one rank of it.
+// Order is the "run" message. It tells the runner to execute one attempt as the given rank.
 type Order struct {
 	Attempt
 	Rank  int      `json:"rank"`
@@ -68,7 +68,7 @@ type Order struct {
 	Env map[string]string `json:"env"`
 
 	Params json.RawMessage   `json:"params,omitempty"` // a JSON object: the gang's params
-	Inputs map[string]string `json:"inputs,omitempty"` // paths of files that belong to the params, by their names
+	Inputs map[string]string `json:"inputs,omitempty"` // paths of the input files that accompany the params, by name
 	Resume *Resume           `json:"resume"`           // nil: start from the beginning
 
 	OutputDir     string `json:"output_dir"`     // where artifacts go
@@ -78,9 +78,9 @@ type Order struct {
 	Warnings bool `json:"warnings,omitempty"`
 }
 
-// Resume is the gang checkpoint to go on from.
+// Resume is the gang checkpoint to resume from.
 type Resume struct {
-	Step   int     `json:"step"` // steps that were complete
+	Step   int     `json:"step"` // number of steps completed at the checkpoint
 	Shards []Shard `json:"shards"`
 }
 
@@ -92,14 +92,15 @@ type Shard struct {
 	Bytes  int64  `json:"bytes"`
 }
 
-// CheckpointOrder is the keeper's message checkpoint: write a shard once AtStep steps are complete. All ranks are told
-// the same step, which should lie ahead of all of them. A newer order for the attempt replaces an older one.
+// CheckpointOrder is the keeper's "checkpoint" message. It tells the rank to write a shard once AtStep steps are
+// complete. All ranks get the same step, which none of them should have reached yet. A newer order for the attempt
+// replaces an older one.
 type CheckpointOrder struct {
 	Attempt
 	AtStep int `json:"at_step"`
 
-	// Hold keeps the rank from going on after AtStep, also where that is the last step, until it is cancelled or a newer
-	// order does not ask it to hold at the step where it stands.
+	// Hold pauses the rank after AtStep, even if that is the last step. The rank waits until it is cancelled, or
+	// until a newer order no longer holds it at that step.
 	Hold bool `json:"hold,omitempty"`
 }
 
@@ -108,13 +109,13 @@ type Cancel struct {
 	Attempt
 }
 
-// Drain lets the current run end, and then the runner.
+// Drain tells the runner to exit after its current run.
 type Drain struct{}
 
 // Hello is the runner's first message, sent as soon as it is connected.
 type Hello struct {
 	Protocol    int    `json:"protocol"`
-	ModelDigest string `json:"model_digest"` // empty where only loading tells it
+	ModelDigest string `json:"model_digest"` // empty if it is known only after loading
 	LocalRank   int    `json:"local_rank"`
 	PID         int    `json:"pid"`
 
@@ -122,12 +123,12 @@ type Hello struct {
 	Parking bool `json:"parking,omitempty"`
 }
 
-// Ready says that the weights are loaded. Its digest is the one that counts.
+// Ready reports that the weights are loaded. Its digest takes precedence over the one in Hello.
 type Ready struct {
 	ModelDigest  string         `json:"model_digest"`
 	ResumeShards ShardSelection `json:"resume_shards,omitempty"`
 
-	// ID is that of the Wake that this answers, or 0 without parking.
+	// ID is the ID in the Wake that this message answers, or 0 without parking.
 	ID int `json:"id,omitempty"`
 
 	// StartupMillis is how long a run may be unable to stop before its first step, as while NCCL
@@ -148,7 +149,7 @@ const (
 	AnyShard ShardSelection = "any"
 )
 
-// The stages of a run, in their order. A program may have others.
+// The standard stages of a run, in order. A program may define others.
 const (
 	StageLoad       = "load"
 	StageEncodeText = "encode_text"
@@ -157,28 +158,28 @@ const (
 	StageWrite      = "write"
 )
 
-// Stage says which part of the run begins.
+// Stage reports that a stage of the run has started.
 type Stage struct {
 	Attempt
 	Stage string `json:"stage"`
 }
 
-// Step says that step I of N is complete, 1 <= I <= N.
+// Step reports that step I of N is complete, where 1 <= I <= N.
 type Step struct {
 	Attempt
 	I      int     `json:"i"`
 	N      int     `json:"n"`
-	Millis float64 `json:"ms"`     // time that the rank worked on the step, without its waits for peers where it can tell them
-	CRC    uint32  `json:"crc"`    // of what the ranks reduced: equal on all of them
+	Millis float64 `json:"ms"`     // the rank's time on the step, excluding waits for peers if it can measure them
+	CRC    uint32  `json:"crc"`    // checksum of the ranks' reduced data; equal on all ranks
 	Finite bool    `json:"finite"` // no NaN and no infinity in this rank's state
 }
 
-// Checkpoint says that this rank's shard of the state after I steps is durable in its local file. The keeper removes the
-// file when it needs it no more.
+// Checkpoint reports that this rank's shard of the state after I steps is durable in a local file. The keeper removes
+// the file when it no longer needs it.
 //
-// Without a path it says that the rank has no shard for the newest order, because it had completed AtStep or more when the
-// order arrived, or could not write the file. I is then how many steps it has completed: name a later one. An answer
-// with an I below AtStep belongs to an older order.
+// An empty Path means that the rank has no shard for the newest order. Either it had already completed AtStep steps
+// when the order arrived, or it could not write the file. I is then the number of steps it has completed, and the
+// keeper should order a later step. A response whose I is below AtStep belongs to an older order.
 type Checkpoint struct {
 	Attempt
 	I      int    `json:"i"`
@@ -187,18 +188,18 @@ type Checkpoint struct {
 	Bytes  int64  `json:"bytes,omitempty"`
 }
 
-// Result ends a run well. Only a rank that wrote an artifact gives a path.
+// Result reports that a run succeeded. Only a rank that wrote an artifact sets Path.
 type Result struct {
 	Attempt
 	Path        string `json:"path,omitempty"`
 	Thumbnail   string `json:"thumbnail,omitempty"`
-	ContentType string `json:"content_type,omitempty"` // of Path
+	ContentType string `json:"content_type,omitempty"` // media type of the file at Path
 
-	// Retire says that the process must serve no other run. The keeper closes the lane once this one has ended.
+	// Retire means that the process must not serve another run. The keeper closes the lane once this run has ended.
 	Retire bool `json:"retire,omitempty"`
 }
 
-// Failure is the message error: it ends a run, or, without a gang, the load.
+// Failure is the "error" message. It reports that a run failed or, if it names no gang, that loading failed.
 type Failure struct {
 	Attempt
 	Error
@@ -217,7 +218,7 @@ func (Checkpoint) Type() string      { return "checkpoint" }
 func (Result) Type() string          { return "result" }
 func (Failure) Type() string         { return "error" }
 
-// Encode gives the message's line, newline included. It fails with ErrProtocol on a message that Decode would refuse.
+// Encode returns the message's line, including the newline. It fails with ErrProtocol for a message that Decode would reject.
 func Encode(m Message) ([]byte, error) {
 	if err := m.validate(); err != nil {
 		return nil, fmt.Errorf("encode %s: %w: %w", m.Type(), ErrProtocol, err)

@@ -10,7 +10,7 @@ import (
 
 var seaOne = Attempt{Gang: "sea", Number: 1}
 
-// messages holds one of each type, with every field set.
+// messages holds one message of each type, with every field set.
 var messages = []struct {
 	to Receiver
 	m  Message
@@ -50,7 +50,7 @@ var messages = []struct {
 	{ToKeeper, ModelError{ID: 3, Class: ClassTooLarge, Message: "no room", Bytes: 1 << 41}},
 }
 
-func TestMessagesSurviveTheWire(t *testing.T) {
+func TestMessages_RoundTrip(t *testing.T) {
 	for _, c := range messages {
 		line, err := Encode(c.m)
 		if err != nil {
@@ -140,7 +140,7 @@ func TestDecodeIgnoresUnknownFields(t *testing.T) {
 	}
 }
 
-func TestEncodeRefusesWhatDecodeWould(t *testing.T) {
+func TestEncode_RejectsInvalidMessages(t *testing.T) {
 	for _, m := range []Message{
 		Cancel{},
 		Step{Attempt: seaOne, I: 1},
@@ -152,7 +152,7 @@ func TestEncodeRefusesWhatDecodeWould(t *testing.T) {
 	}
 }
 
-// What decodes must encode, and decode again to the same.
+// Any message that decodes must survive another round trip unchanged.
 func FuzzDecode(f *testing.F) {
 	for _, c := range messages {
 		line, err := Encode(c.m)

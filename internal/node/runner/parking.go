@@ -26,13 +26,13 @@ const (
 	EnvModelVersion = "GANGD_MODEL_VERSION"
 )
 
-// Classes of a ModelError, beside ClassLoad and ClassBadModel.
+// Classes of a ModelError, in addition to ClassLoad and ClassBadModel.
 const (
-	// ClassTooLarge says that the model needs more than Load.MaxBytes.
+	// ClassTooLarge means that the model needs more than Load.MaxBytes.
 	ClassTooLarge = "too_large"
-	// ClassUnsupported says that the runner cannot load in the background.
+	// ClassUnsupported means that the runner cannot load in the background.
 	ClassUnsupported = "unsupported"
-	// ClassWake says that a model could not be parked or woken. No model is active afterwards.
+	// ClassWake means that a model could not be parked or woken. No model is active afterwards.
 	ClassWake = "wake"
 )
 
@@ -50,13 +50,13 @@ type Load struct {
 	// ID names this copy of the model in later messages. It is positive, and a lane never repeats it.
 	ID    int   `json:"id"`
 	Model Model `json:"model"`
-	// MaxBytes bounds the host RAM that all ranks of the lane together may keep for the model. If it
-	// is 0, the lane holds no other model: load straight onto the GPUs. Such a model is never parked.
+	// MaxBytes limits the host RAM that all ranks of the lane together may use for the model. If it is 0, the lane
+	// holds no other model, and the rank loads directly onto the GPUs. Such a model is never parked.
 	MaxBytes int64 `json:"max_bytes"`
 	// SharedDir is an empty directory in RAM, through which the lane's ranks can share one copy. Its
 	// files count towards MaxBytes, and the keeper removes it after the eviction. Empty if MaxBytes is 0.
 	SharedDir string `json:"shared_dir,omitempty"`
-	// Background says that runs may proceed meanwhile. The load must not use the GPUs, nor affect them.
+	// Background means that runs may proceed during the load. The load must not use or affect the GPUs.
 	Background bool `json:"background,omitempty"`
 }
 
@@ -65,30 +65,30 @@ type Wake struct {
 	ID int `json:"id"`
 }
 
-// Evict orders a rank to free a model, on the GPUs too if it is active, or to abandon its load.
-// It is answered also for an ID that the rank does not hold. Nothing else about the ID follows the answer.
+// Evict orders a rank to free a model, including its GPU memory if it is active, or to abandon its load. The rank
+// responds even if it does not hold the ID, and sends nothing about the ID after that response.
 type Evict struct {
 	ID int `json:"id"`
 }
 
-// Loaded says that a model is ready to be woken.
+// Loaded reports that a model is ready to be woken.
 type Loaded struct {
 	ID int `json:"id"`
-	// Bytes is the host RAM that this rank keeps for it outside Load.SharedDir.
+	// Bytes is the host RAM that this rank uses for the model outside Load.SharedDir.
 	Bytes int64 `json:"bytes"`
 }
 
-// Evicted says that the rank has freed the model.
+// Evicted reports that the rank has freed the model.
 type Evicted struct {
 	ID int `json:"id"`
 }
 
-// ModelError says that a Load or a Wake failed. The rank keeps serving, and the keeper evicts the model.
+// ModelError reports that a Load or a Wake failed. The rank keeps serving, and the keeper evicts the model.
 type ModelError struct {
 	ID      int    `json:"id"`
 	Class   string `json:"class"`
 	Message string `json:"message"`
-	// Bytes, for ClassTooLarge, is what all ranks of the lane together would need.
+	// Bytes, for ClassTooLarge, is the host RAM that all ranks of the lane together would need.
 	Bytes int64 `json:"bytes,omitempty"`
 }
 

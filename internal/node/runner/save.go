@@ -9,48 +9,48 @@ import (
 )
 
 const (
-	// maxWriting is how many shards a runner writes at one time. Beyond that, Save waits.
+	// maxWriting is the number of shards that a runner writes concurrently. Beyond that, Save waits.
 	maxWriting = 2
 
-	// settleTimeout bounds how long the end of a run waits for shards that are still being written.
-	settleTimeout = time.Minute
+	// flushTimeout limits how long the end of a run waits for shards that are still being written.
+	flushTimeout = time.Minute
 )
 
 // saver writes one run's shards as the keeper orders them. Orders and steps arrive on different goroutines.
 type saver struct {
 	order   Order
-	writing chan struct{} // shared by all runs of the runner
+	writing chan struct{} // semaphore for shard writes, shared by all runs of the runner
 	report  func(Message)
 	writes  sync.WaitGroup
 
-	mu        sync.Mutex
-	completed int             // steps
-	asked     CheckpointOrder // the newest order that was not too late
-	news      chan struct{}   // closed when asked changes
-	taken     int             // the newest step of which there is a snapshot
-	over      bool            // the run has ended: nothing is reported any more
+	mu           sync.Mutex
+	completed    int             // number of completed steps
+	requested    CheckpointOrder // the newest order, or zero if that came too late
+	changed      chan struct{}   // closed when requested changes
+	snapshotStep int             // the newest step that has a snapshot
+	ended        bool            // the run has ended, so nothing more is reported
 }
 
 func newSaver(order Order, writing chan struct{}, report func(Message)) *saver {
-	s := &saver{order: order, writing: writing, report: report, news: make(chan struct{})}
+	s := &saver{order: order, writing: writing, report: report, changed: make(chan struct{})}
 	if order.Resume != nil {
 		s.completed = order.Resume.Step
 	}
 	return s
 }
 
-// ordered takes the newest order. One that is told again, of a step whose shard is there or on its way, is not too late:
-// all that it can change is whether the rank holds.
-func (s *saver) ordered(order CheckpointOrder) {
+// handleOrder applies the newest checkpoint order. A repeated order for a step whose shard is written or being
+// written does not count as too late. It can only change whether the rank holds.
+func (s *saver) handleOrder(order CheckpointOrder) {
 	s.mu.Lock()
 	completed := s.completed
-	tooLate := order.AtStep <= completed && order.AtStep != s.taken
+	tooLate := order.AtStep <= completed && order.AtStep != s.snapshotStep
 	if tooLate {
 		order = CheckpointOrder{}
 	}
-	s.asked = order
-	close(s.news)
-	s.news = make(chan struct{})
+	s.requested = order
+	close(s.changed)
+	s.changed = make(chan struct{})
 	s.mu.Unlock()
 	if tooLate {
 		s.report(Checkpoint{Attempt: s.order.Attempt, I: completed})
@@ -74,14 +74,14 @@ func (s *saver) Save(ctx context.Context, step int, snapshot func() []byte) erro
 	return s.hold(ctx, step)
 }
 
-// complete reports whether a shard is due.
+// complete records that a step is complete, and reports whether a shard is due.
 func (s *saver) complete(step int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.completed = step
-	due := s.asked.AtStep == step
+	due := s.requested.AtStep == step
 	if due {
-		s.taken = step
+		s.snapshotStep = step
 	}
 	return due
 }
@@ -90,59 +90,58 @@ func (s *saver) complete(step int) bool {
 func (s *saver) hold(ctx context.Context, step int) error {
 	for {
 		s.mu.Lock()
-		held := s.asked.Hold && s.asked.AtStep == step
-		news := s.news
+		held := s.requested.Hold && s.requested.AtStep == step
+		changed := s.changed
 		s.mu.Unlock()
 		if !held {
 			return context.Cause(ctx)
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// write makes a shard durable and reports it. A run does not fail with its checkpoint: the keeper hears that there is
-// none, and the log why.
+// write makes a shard durable and reports it. A failed write does not fail the run: the keeper is told that there is
+// no shard, and the error is logged.
 func (s *saver) write(step int, state []byte) {
 	shard, err := s.order.WriteShard(step, state)
-	s.mu.Lock() // held while it reports, so that settle is not done before
+	s.mu.Lock() // held while reporting, so that flush cannot return first
 	defer s.mu.Unlock()
 	switch {
 	case err != nil:
 		log.Printf("gang %s attempt %d continues without a checkpoint: %v", s.order.Gang, s.order.Number, err)
-		if s.taken == step {
-			s.taken = 0
+		if s.snapshotStep == step {
+			s.snapshotStep = 0
 		}
-		if !s.over {
+		if !s.ended {
 			s.report(Checkpoint{Attempt: s.order.Attempt, I: s.completed})
 		}
-	case s.over:
-		os.Remove(shard.Path) // nobody else will: it was never reported
+	case s.ended:
+		os.Remove(shard.Path) // never reported, so the keeper will not remove it
 	default:
 		s.report(shard)
 	}
 }
 
-// settle waits until all shards are reported. Those of a run that was cancelled are given up, and so are those that take
-// too long.
-func (s *saver) settle(ctx context.Context) {
+// flush waits until all shards are reported. It abandons them if the run was cancelled, or after flushTimeout.
+func (s *saver) flush(ctx context.Context) {
 	written := make(chan struct{})
 	go func() {
 		s.writes.Wait()
 		close(written)
 	}()
-	timeout := time.NewTimer(settleTimeout)
+	timeout := time.NewTimer(flushTimeout)
 	defer timeout.Stop()
 	select {
 	case <-written:
 	case <-ctx.Done():
 	case <-timeout.C:
-		log.Printf("gang %s attempt %d: writing a checkpoint shard timed out after %v", s.order.Gang, s.order.Number, settleTimeout)
+		log.Printf("gang %s attempt %d: writing a checkpoint shard timed out after %v", s.order.Gang, s.order.Number, flushTimeout)
 	}
 	s.mu.Lock()
-	s.over = true
+	s.ended = true
 	s.mu.Unlock()
 }

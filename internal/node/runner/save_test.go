@@ -11,16 +11,16 @@ import (
 	"time"
 )
 
-// walk is a run that the test leads: each number that comes is a step to complete, and it ends when there are no more.
-// Its state is the number of the step.
-type walk struct {
+// steppedRun is a run that the test drives. It completes each step number sent on steps, and ends when that channel
+// is closed. Its state is the step number.
+type steppedRun struct {
 	steps chan int
 	saved chan error // what Save returned
 }
 
-func newWalk() walk { return walk{make(chan int), make(chan error, 1)} }
+func newSteppedRun() steppedRun { return steppedRun{make(chan int), make(chan error, 1)} }
 
-func (w walk) run(ctx context.Context, _ Order, progress Progress) (Result, error) {
+func (w steppedRun) run(ctx context.Context, _ Order, progress Progress) (Result, error) {
 	progress.Stage(StageDenoise)
 	for {
 		select {
@@ -30,7 +30,7 @@ func (w walk) run(ctx context.Context, _ Order, progress Progress) (Result, erro
 			}
 			state := []byte{byte(step)}
 			err := progress.Save(ctx, step, func() []byte { return append([]byte(nil), state...) })
-			state[0] = 255 // the next step changes it
+			state[0] = 255 // simulates the next step modifying the state
 			w.saved <- err
 			if err != nil {
 				return Result{}, err
@@ -41,26 +41,26 @@ func (w walk) run(ctx context.Context, _ Order, progress Progress) (Result, erro
 	}
 }
 
-func (w walk) step(t *testing.T, step int) {
+func (w steppedRun) step(t *testing.T, step int) {
 	t.Helper()
 	w.steps <- step
-	w.goesOn(t)
+	w.expectSaveReturns(t)
 }
 
-func (w walk) goesOn(t *testing.T) {
+func (w steppedRun) expectSaveReturns(t *testing.T) {
 	t.Helper()
 	select {
 	case err := <-w.saved:
 		if err != nil {
 			t.Fatalf("Save returned %v", err)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("Save does not return")
 	}
 }
 
-// begin starts the walk as attempt 1 of sea.
-func (w walk) begin(t *testing.T, dir string) *lane {
+// begin starts the run as attempt 1 of the gang "sea".
+func (w steppedRun) begin(t *testing.T, dir string) *lane {
 	t.Helper()
 	l := openLane(t, program{run: w.run})
 	l.expect(Ready{ModelDigest: "sha256:bank"})
@@ -71,18 +71,19 @@ func (w walk) begin(t *testing.T, dir string) *lane {
 	return l
 }
 
-// order sends a checkpoint order and waits until it was taken.
+// order sends a checkpoint order, and waits until the runner has handled it.
 func (l *lane) order(atStep int, hold bool) {
 	l.t.Helper()
 	l.send(CheckpointOrder{Attempt: seaOne, AtStep: atStep, Hold: hold})
-	l.settled()
+	l.sync()
 }
 
-// settled returns once the runner has read all that was sent before: it then refuses an order, for one is announced.
-func (l *lane) settled() {
+// sync returns once the runner has read all earlier messages. It sends an order that the runner must refuse, because
+// another is already queued, and waits for the refusal.
+func (l *lane) sync() {
 	l.t.Helper()
 	l.probes++
-	l.send(order("announced", 1)) // taken once, then stale
+	l.send(order("announced", 1)) // accepted the first time, and stale afterwards
 	l.send(order("probe", l.probes))
 	l.expect(Failure{Attempt: Attempt{"probe", l.probes}, Error: Error{Class: ClassBusy, Retryable: true,
 		Message: `gang "sea" is running and gang "announced" is queued; a runner queues only one run`}})
@@ -90,7 +91,7 @@ func (l *lane) settled() {
 
 func (l *lane) expectShard(step int) {
 	l.t.Helper()
-	l.conn.SetReceiveDeadline(time.Now().Add(patience))
+	l.conn.SetReceiveDeadline(time.Now().Add(testTimeout))
 	m, err := l.conn.Receive()
 	c, is := m.(Checkpoint)
 	if err != nil || !is || c.I != step || c.Attempt != seaOne {
@@ -103,26 +104,26 @@ func (l *lane) expectShard(step int) {
 }
 
 func TestAShardIsWrittenAtTheOrderedStep(t *testing.T) {
-	w := newWalk()
+	w := newSteppedRun()
 	l := w.begin(t, t.TempDir())
 	l.order(2, false)
-	l.send(CheckpointOrder{Attempt: Attempt{"sea", 2}, AtStep: 1}) // of another attempt
-	l.settled()
+	l.send(CheckpointOrder{Attempt: Attempt{"sea", 2}, AtStep: 1}) // for another attempt
+	l.sync()
 	w.step(t, 1)
 	w.step(t, 2)
 	l.expectShard(2)
 	w.step(t, 3)
 	l.order(5, false)
-	l.order(4, false) // replaces it
+	l.order(4, false) // replaces the previous order
 	w.step(t, 4)
 	w.step(t, 5)
 	close(w.steps)
-	l.expectShard(4) // also where the run ends at once
+	l.expectShard(4) // even if the run ends immediately
 	l.expect(Result{Attempt: seaOne})
 }
 
-func TestAnOrderThatComesTooLate(t *testing.T) {
-	w := newWalk()
+func TestSave_LateOrderReportsTheCompletedSteps(t *testing.T) {
+	w := newSteppedRun()
 	l := w.begin(t, t.TempDir())
 	w.step(t, 1)
 	w.step(t, 2)
@@ -130,35 +131,35 @@ func TestAnOrderThatComesTooLate(t *testing.T) {
 		l.send(CheckpointOrder{Attempt: seaOne, AtStep: at, Hold: true})
 		l.expect(Checkpoint{Attempt: seaOne, I: 2})
 	}
-	w.step(t, 3) // it does not hold
+	w.step(t, 3) // the rank does not hold
 	l.order(4, false)
 	w.step(t, 4)
 	l.expectShard(4)
-	l.order(4, false) // told twice: the answer was given
+	l.order(4, false) // a duplicate, which was already answered
 	w.step(t, 5)
 	close(w.steps)
 	l.expect(Result{Attempt: seaOne})
 }
 
 func TestARankHoldsUntilANewerOrder(t *testing.T) {
-	w := newWalk()
+	w := newSteppedRun()
 	l := w.begin(t, t.TempDir())
 	l.order(1, true)
 	w.steps <- 1
 	l.expectShard(1)
-	l.order(1, true) // told twice: it holds on
+	l.order(1, true) // a duplicate, so the rank keeps holding
 	select {
 	case err := <-w.saved:
 		t.Fatalf("the rank does not hold: %v", err)
 	default:
 	}
 	l.order(1, false)
-	w.goesOn(t)
+	w.expectSaveReturns(t)
 	l.order(2, true)
 	w.steps <- 2
 	l.expectShard(2)
 	l.order(3, true)
-	w.goesOn(t)
+	w.expectSaveReturns(t)
 	w.steps <- 3
 	l.expectShard(3)
 	l.send(Cancel{seaOne})
@@ -168,13 +169,13 @@ func TestARankHoldsUntilANewerOrder(t *testing.T) {
 	}
 }
 
-// A disk that is full costs the checkpoint, not the run.
-func TestAShardThatCannotBeWritten(t *testing.T) {
+// A full disk fails the checkpoint, but not the run.
+func TestSave_FailedWriteDoesNotFailTheRun(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w := newWalk()
+	w := newSteppedRun()
 	l := w.begin(t, filepath.Join(file, "no-directory"))
 	l.order(1, false)
 	w.step(t, 1)
@@ -186,7 +187,7 @@ func TestAShardThatCannotBeWritten(t *testing.T) {
 	l.expect(Result{Attempt: seaOne})
 }
 
-// stuckDisk makes the write of a shard wait until released: its .partial is a pipe that nobody reads.
+// stuckDisk blocks the write of a shard until release is called, by making its .partial file a pipe without a reader.
 func stuckDisk(t *testing.T, step int) (dir string, release func()) {
 	t.Helper()
 	dir = t.TempDir()
@@ -205,9 +206,9 @@ func stuckDisk(t *testing.T, step int) (dir string, release func()) {
 	}
 }
 
-// A cancel does not wait for the disk, and nothing of the run is told after its end.
-func TestACancelGivesUpTheShards(t *testing.T) {
-	w := newWalk()
+// A cancel does not wait for the disk, and nothing is reported about the run after it has ended.
+func TestSave_CancelAbandonsPendingShards(t *testing.T) {
+	w := newSteppedRun()
 	dir, release := stuckDisk(t, 1)
 	l := w.begin(t, dir)
 	l.order(1, false)
@@ -224,18 +225,18 @@ func TestACancelGivesUpTheShards(t *testing.T) {
 	}
 }
 
-// The outcome waits for the shards, and not more than a few are written at one time.
-func TestSlowDisksHoldTheRunUp(t *testing.T) {
+// The run's result waits for its shards, and at most maxWriting shards are written concurrently.
+func TestSave_BlocksOnASlowDisk(t *testing.T) {
 	reports := make(chan Message, 8)
 	s := newSaver(Order{Attempt: seaOne}, make(chan struct{}, 1), func(m Message) { reports <- m })
 	dir, release := stuckDisk(t, 1)
 	s.order.CheckpointDir = dir
 	state := func() []byte { return []byte{1} }
-	s.ordered(CheckpointOrder{Attempt: seaOne, AtStep: 1})
+	s.handleOrder(CheckpointOrder{Attempt: seaOne, AtStep: 1})
 	if err := s.Save(t.Context(), 1, state); err != nil {
 		t.Fatal(err)
 	}
-	s.ordered(CheckpointOrder{Attempt: seaOne, AtStep: 2})
+	s.handleOrder(CheckpointOrder{Attempt: seaOne, AtStep: 2})
 	full := errors.New("impatient")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(full)
@@ -244,7 +245,7 @@ func TestSlowDisksHoldTheRunUp(t *testing.T) {
 	}
 	done := make(chan struct{})
 	go func() {
-		s.settle(t.Context())
+		s.flush(t.Context())
 		close(done)
 	}()
 	release()
@@ -259,7 +260,7 @@ func TestSlowDisksHoldTheRunUp(t *testing.T) {
 	}
 }
 
-func TestOnlyAWholeShardIsRead(t *testing.T) {
+func TestShard_ReadRejectsCorruptFiles(t *testing.T) {
 	o := Order{Attempt: Attempt{"a/b", 2}, Rank: 3, CheckpointDir: filepath.Join(t.TempDir(), "new")}
 	c, err := o.WriteShard(7, []byte("latents"))
 	if err != nil {
@@ -272,12 +273,12 @@ func TestOnlyAWholeShardIsRead(t *testing.T) {
 	if got, err := shard.Read(); err != nil || string(got) != "latents" {
 		t.Errorf("read %q, %v", got, err)
 	}
-	for content, says := range map[string]string{"latent": "6 bytes", "latentz": "its sha256 is"} {
+	for content, wantErr := range map[string]string{"latent": "6 bytes", "latentz": "its sha256 is"} {
 		if err := os.WriteFile(c.Path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := shard.Read(); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%q: %v, want an error with %q", content, err, says)
+		if _, err := shard.Read(); err == nil || !strings.Contains(err.Error(), wantErr) {
+			t.Errorf("%q: %v, want an error with %q", content, err, wantErr)
 		}
 	}
 	os.Remove(c.Path)

@@ -22,30 +22,30 @@ const (
 	// inboxLength is how many of the keeper's messages may wait while the program loads.
 	inboxLength = 16
 
-	// recentAttempts is how many accepted orders are remembered to tell a stale one.
+	// recentAttempts is the number of accepted orders that are remembered, to detect stale orders.
 	recentAttempts = 64
 
-	// stopTimeout bounds how long Serve waits for a Run that was told to end because Serve itself ends.
+	// stopTimeout limits how long Serve waits for a cancelled Run before it returns.
 	stopTimeout = 5 * time.Second
 )
 
 // ErrNoSocket is returned by Serve outside a lane.
 var ErrNoSocket = errors.New(EnvSocket + " is not set: this program was not started by a keeper")
 
-// Program is what a runner does. Load is called once, before any Run; Run is called for one order at a time.
+// Program is the workload of a runner. Load is called once, before any Run. Run is called for one order at a time.
 type Program interface {
-	// Load gets the weights ready and gives their digest.
+	// Load loads the weights and returns their digest.
 	Load(ctx context.Context) (modelDigest string, err error)
 
-	// Run carries out an order with fresh state. Its context ends when the attempt is cancelled, with the cause
-	// ErrCancelled, or when the keeper is gone; Run then has to return at once, in the middle of a step if need be. An
-	// *Error in err's chain is reported as it is; any other error as ClassInternal, not to be retried. Serve fills in
-	// the result's attempt.
+	// Run executes an order, starting from fresh state. Its context ends if the attempt is cancelled, with the cause
+	// ErrCancelled, or if the keeper is gone. Run must then return immediately, even in the middle of a step. An
+	// *Error in the error's chain is reported unchanged. Any other error is reported as a non-retryable
+	// ClassInternal. Serve fills in the result's attempt.
 	Run(ctx context.Context, order Order, progress Progress) (Result, error)
 }
 
-// Progress is how a Run tells what it does, and how it saves its state. Its methods fill in the attempt. All but Save may
-// be called from several goroutines.
+// Progress lets a Run report its progress and save its state. Its methods fill in the attempt. All methods except
+// Save are safe for concurrent use.
 type Progress interface {
 	Stage(stage string)
 	Step(step Step)
@@ -53,15 +53,17 @@ type Progress interface {
 	// Warn reports a problem that does not end the run.
 	Warn(class, message string)
 
-	// Save is to be called after each completed step, before the next one begins; step is how many are complete. Where a
-	// checkpoint was ordered for this step, it takes a snapshot of the rank's state, which nobody may change any more, and
-	// writes it in the background. It returns when the run is to go on: mostly at once, later where the keeper wants the
-	// gang to hold, or where earlier shards are still being written. Its only error is the cause of ctx's end.
+	// Save must be called after each completed step, before the next one starts. step is the number of completed
+	// steps. If a checkpoint was ordered for this step, Save calls snapshot, and writes the result in the background.
+	// The snapshot's bytes must not be modified afterwards.
+	//
+	// Save usually returns immediately. It blocks while the keeper holds the gang, or while too many earlier shards
+	// are still being written. Its only error is the cause of ctx's cancellation.
 	Save(ctx context.Context, step int, snapshot func() []byte) error
 }
 
-// Serve connects to the keeper, loads the program, and carries out orders until the keeper drains the runner (nil), the
-// connection is lost, the load fails or ctx ends. Runs that still go on then are cancelled.
+// Serve connects to the keeper, loads the program, and executes orders. It returns nil when the keeper drains the
+// runner. It returns an error if the connection is lost, the load fails or ctx ends, and cancels any run in progress.
 func Serve(ctx context.Context, program Program) error {
 	path := os.Getenv(EnvSocket)
 	if path == "" {
@@ -96,7 +98,8 @@ func Serve(ctx context.Context, program Program) error {
 	return s.serve(ctx, localRank)
 }
 
-// server is the state of one Serve. Apart from receive and the jobs' Runs, all of it belongs to one goroutine.
+// server is the state of one call to Serve. One goroutine owns it. Only receive and the jobs' Run calls execute on
+// other goroutines.
 type server struct {
 	conn    *Conn
 	program Program
@@ -105,14 +108,14 @@ type server struct {
 
 	inbox    chan Message
 	finished chan Message  // the current job's result or failure
-	writing  chan struct{} // holds a token for each shard that is being written
+	writing  chan struct{} // semaphore with one slot per shard being written
 
 	current, next *job
 	recent        []Attempt // the newest accepted orders, oldest first
 	draining      bool
 }
 
-// job is one order in work, or announced. It is the order's Progress.
+// job is a running or queued order. It implements Progress for that order.
 type job struct {
 	*saver
 	server *server
@@ -134,14 +137,14 @@ func (s *server) receive(ctx context.Context) {
 	}
 }
 
-// load gets the only model of a program without parking ready.
+// load loads the single model of a program that does not use parking.
 func (s *server) load(ctx context.Context) error {
 	digest, err := s.program.Load(ctx)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	if err != nil {
-		s.send(Failure{Error: typed(err, ClassLoad)})
+		s.send(Failure{Error: toError(err, ClassLoad)})
 		return fmt.Errorf("load the program's weights: %w", err)
 	}
 	s.send(Ready{ModelDigest: digest})
@@ -191,13 +194,13 @@ func (s *server) awaitCurrent() {
 func (s *server) handle(ctx context.Context, m Message) {
 	switch m := m.(type) {
 	case Order:
-		s.take(ctx, m)
+		s.acceptOrder(ctx, m)
 	case Cancel:
 		s.cancelAttempt(m.Attempt)
 	case CheckpointOrder:
 		for _, j := range []*job{s.current, s.next} {
 			if j != nil && j.order.Attempt == m.Attempt {
-				j.ordered(m)
+				j.handleOrder(m)
 			}
 		}
 	case Load, Wake, Evict:
@@ -213,7 +216,7 @@ func (s *server) handle(ctx context.Context, m Message) {
 	}
 }
 
-func (s *server) take(ctx context.Context, order Order) {
+func (s *server) acceptOrder(ctx context.Context, order Order) {
 	if s.stale(order.Attempt) {
 		return
 	}
@@ -241,7 +244,7 @@ func (s *server) take(ctx context.Context, order Order) {
 	s.start(ctx, j)
 }
 
-// stale tells whether the attempt, or a later one of its gang, was accepted before.
+// stale reports whether this attempt, or a later attempt of its gang, was already accepted.
 func (s *server) stale(a Attempt) bool {
 	return slices.ContainsFunc(s.recent, func(r Attempt) bool { return r.Gang == a.Gang && r.Number >= a.Number })
 }
@@ -253,7 +256,7 @@ func (s *server) start(ctx context.Context, j *job) {
 	go func() {
 		defer cancel(nil)
 		result, err := s.program.Run(runCtx, j.order, j)
-		j.settle(runCtx)
+		j.flush(runCtx)
 		if err != nil {
 			s.finished <- Failure{Attempt: j.order.Attempt, Error: classify(runCtx, err)}
 			return
@@ -263,7 +266,8 @@ func (s *server) start(ctx context.Context, j *job) {
 	}()
 }
 
-// cancelAttempt ends the current or the announced run. Any other attempt is over or was never ordered: nothing to do.
+// cancelAttempt cancels the running or the queued job. It ignores any other attempt, which has either ended or was
+// never ordered.
 func (s *server) cancelAttempt(a Attempt) {
 	switch {
 	case s.current != nil && s.current.order.Attempt == a:
@@ -276,7 +280,7 @@ func (s *server) cancelAttempt(a Attempt) {
 
 func (s *server) refuse(a Attempt, why Error) { s.send(Failure{Attempt: a, Error: why}) }
 
-// send ends Serve when the message cannot be sent: a runner that cannot report is of no use.
+// send sends a message to the keeper. If that fails, it stops Serve, because a runner that cannot report is useless.
 func (s *server) send(m Message) {
 	if err := s.conn.Send(m); err != nil {
 		s.stop(fmt.Errorf("report to the keeper: %w", err))

@@ -32,7 +32,7 @@ type LoadedModel interface {
 
 // TooLargeError is returned by LoadModel if the model needs more than Load.MaxBytes.
 type TooLargeError struct {
-	// Bytes is what all ranks of the lane together would need.
+	// Bytes is the host RAM that all ranks of the lane together would need.
 	Bytes int64
 }
 
@@ -40,8 +40,8 @@ func (e *TooLargeError) Error() string {
 	return fmt.Sprintf("the model needs %d bytes of host RAM", e.Bytes)
 }
 
-// modelSet carries out the keeper's orders about models. Loads and evictions run in the background, so
-// that they cannot delay a cancel; everything else belongs to the server's goroutine.
+// modelSet executes the keeper's orders about models. Loads and evictions run in the background, so that they cannot
+// delay a cancel. Everything else runs on the server's goroutine.
 type modelSet struct {
 	program ParkingProgram
 	send    func(Message)
@@ -69,7 +69,7 @@ func acceptParking(program Program, send func(Message)) *modelSet {
 	return &modelSet{program: p, send: send, byID: make(map[int]*heldModel), finished: make(chan func())}
 }
 
-// continuations is nil, and so never ready, without parking.
+// continuations returns the channel of finished background work. Without parking it returns nil, which blocks forever.
 func (s *modelSet) continuations() <-chan func() {
 	if s == nil {
 		return nil
@@ -77,7 +77,7 @@ func (s *modelSet) continuations() <-chan func() {
 	return s.finished
 }
 
-// handle carries out a Load, Wake or Evict. Its errors wrap ErrProtocol.
+// handle executes a Load, Wake or Evict. Its errors wrap ErrProtocol.
 func (s *modelSet) handle(ctx context.Context, order Message, running bool) error {
 	if s == nil {
 		return fmt.Errorf("%w: %s without parking", ErrProtocol, order.Type())
@@ -106,7 +106,7 @@ func (s *modelSet) handle(ctx context.Context, order Message, running bool) erro
 	return nil
 }
 
-// background runs work in a new goroutine, and then done in the server's.
+// background calls work in a new goroutine, and then calls done on the server's goroutine.
 func (s *modelSet) background(ctx context.Context, work, done func()) {
 	go func() {
 		work()
@@ -127,12 +127,12 @@ func (s *modelSet) load(ctx context.Context, order Load) {
 		stop()
 		switch {
 		case err != nil && m.evicting:
-			s.forget(m.id)
+			s.finishEviction(m.id)
 		case err != nil:
 			delete(s.byID, m.id)
 			s.send(loadError(m.id, err))
 		case m.evicting:
-			s.background(ctx, loaded.Free, func() { s.forget(m.id) })
+			s.background(ctx, loaded.Free, func() { s.finishEviction(m.id) })
 		default:
 			m.loaded = loaded
 			s.send(Loaded{ID: m.id, Bytes: loaded.Bytes()})
@@ -144,11 +144,11 @@ func loadError(id int, err error) ModelError {
 	if large := new(TooLargeError); errors.As(err, &large) {
 		return ModelError{ID: id, Class: ClassTooLarge, Message: clip(err.Error()), Bytes: large.Bytes}
 	}
-	e := typed(err, ClassLoad)
+	e := toError(err, ClassLoad)
 	return ModelError{ID: id, Class: e.Class, Message: e.Message}
 }
 
-// wake leaves no model active if it fails.
+// wake parks the active model, and activates the given one. If it fails, no model is active.
 func (s *modelSet) wake(ctx context.Context, id int) (err error) {
 	m := s.byID[id]
 	previous := s.active
@@ -174,22 +174,22 @@ func (s *modelSet) wake(ctx context.Context, id int) (err error) {
 func (s *modelSet) evict(ctx context.Context, id int) {
 	switch m := s.byID[id]; {
 	case m == nil:
-		s.forget(id)
+		s.finishEviction(id)
 	case m.evicting: // one answer serves both orders
 	case m == s.active: // the GPUs must be free before the next order
 		s.active = nil
 		m.loaded.Free()
-		s.forget(id)
+		s.finishEviction(id)
 	case m.loaded == nil:
 		m.evicting = true
 		m.stopLoad()
 	default:
 		m.evicting = true
-		s.background(ctx, m.loaded.Free, func() { s.forget(id) })
+		s.background(ctx, m.loaded.Free, func() { s.finishEviction(id) })
 	}
 }
 
-func (s *modelSet) forget(id int) {
+func (s *modelSet) finishEviction(id int) {
 	delete(s.byID, id)
 	s.send(Evicted{ID: id})
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// parkingProgram records what is done to its models, whose names choose their faults.
+// parkingProgram records the calls on its models. A model's name selects which call fails.
 type parkingProgram struct {
 	program
 	mu    sync.Mutex

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-const patience = 5 * time.Second
+const testTimeout = 5 * time.Second
 
-// program is a runner whose loads and runs the test steers.
+// program is a Program whose Load and Run the test supplies.
 type program struct {
 	load func(ctx context.Context) (string, error)
 	run  func(ctx context.Context, order Order, progress Progress) (Result, error)
@@ -52,7 +52,7 @@ func openLane(t *testing.T, p Program) *lane {
 	t.Setenv(EnvSocket, path)
 	t.Setenv("LOCAL_RANK", "3")
 	l := &lane{t: t, ended: make(chan error, 1)}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	go func() { l.ended <- Serve(t.Context(), p) }()
 	l.conn, l.hello, err = listener.Accept(ctx)
@@ -72,7 +72,7 @@ func (l *lane) send(m Message) {
 
 func (l *lane) expect(want Message) {
 	l.t.Helper()
-	if err := l.conn.SetReceiveDeadline(time.Now().Add(patience)); err != nil {
+	if err := l.conn.SetReceiveDeadline(time.Now().Add(testTimeout)); err != nil {
 		l.t.Fatal(err)
 	}
 	got, err := l.conn.Receive()
@@ -86,7 +86,7 @@ func (l *lane) end() error {
 	select {
 	case err := <-l.ended:
 		return err
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		l.t.Fatal("Serve does not return")
 		return nil
 	}
@@ -102,7 +102,7 @@ func untilCancelled(ctx context.Context, _ Order, progress Progress) (Result, er
 	return Result{}, ctx.Err()
 }
 
-func TestServeCarriesOutOneOrderAfterAnother(t *testing.T) {
+func TestServe_RunsOrdersSequentially(t *testing.T) {
 	l := openLane(t, program{run: func(_ context.Context, o Order, progress Progress) (Result, error) {
 		progress.Stage(StageDenoise)
 		progress.Step(Step{I: 1, N: 1, CRC: 7, Finite: true})
@@ -127,16 +127,16 @@ func TestServeCarriesOutOneOrderAfterAnother(t *testing.T) {
 func TestStaleOrdersAndCancelsAreIgnored(t *testing.T) {
 	l := openLane(t, program{run: untilCancelled})
 	l.expect(Ready{ModelDigest: "sha256:bank"})
-	l.send(Cancel{Attempt{"sea", 1}}) // before there is any run: must not kill the next one
+	l.send(Cancel{Attempt{"sea", 1}}) // arrives before any run, and must not cancel the next one
 	l.send(order("sea", 2))
 	l.expect(Stage{Attempt: Attempt{"sea", 2}, Stage: StageDenoise})
-	l.send(order("sea", 2))           // told twice
+	l.send(order("sea", 2))           // a duplicate
 	l.send(order("sea", 1))           // an older attempt
-	l.send(Cancel{Attempt{"sea", 1}}) // of the attempt before
-	l.send(Cancel{Attempt{"sky", 2}}) // of another gang
+	l.send(Cancel{Attempt{"sea", 1}}) // for the previous attempt
+	l.send(Cancel{Attempt{"sky", 2}}) // for another gang
 	l.send(Cancel{Attempt{"sea", 2}})
 	l.expect(Failure{Attempt: Attempt{"sea", 2}, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
-	l.send(order("sea", 2)) // over already
+	l.send(order("sea", 2)) // already ended
 	l.send(Drain{})
 	if err := l.end(); err != nil {
 		t.Errorf("Serve after a drain: %v", err)
@@ -146,7 +146,7 @@ func TestStaleOrdersAndCancelsAreIgnored(t *testing.T) {
 	}
 }
 
-func TestTheNextOrderIsAnnouncedWhileOneRuns(t *testing.T) {
+func TestServe_QueuesOneOrderDuringARun(t *testing.T) {
 	l := openLane(t, program{run: untilCancelled})
 	l.expect(Ready{ModelDigest: "sha256:bank"})
 	cancelled := Error{Class: ClassCancelled, Message: ErrCancelled.Error()}
@@ -187,7 +187,7 @@ func TestServe_SendsWarnings(t *testing.T) {
 	l.expect(Result{Attempt: seaOne})
 }
 
-func TestErrorsAreTyped(t *testing.T) {
+func TestServe_ClassifiesErrors(t *testing.T) {
 	typed := Error{Class: "peer_lost", Retryable: true, Message: "rank 3 is gone"}
 	for _, c := range []struct {
 		err  error
@@ -223,7 +223,7 @@ func TestALostKeeperEndsTheRun(t *testing.T) {
 	}
 }
 
-func TestAKeeperThatTalksNonsenseIsLeft(t *testing.T) {
+func TestServe_ExitsOnAProtocolViolation(t *testing.T) {
 	l := openLane(t, program{run: untilCancelled})
 	l.expect(Ready{ModelDigest: "sha256:bank"})
 	if _, err := l.conn.nc.Write([]byte(`{"type":"explode"}` + "\n")); err != nil {
@@ -338,7 +338,7 @@ func TestReceiveRefusesAnEndlessLine(t *testing.T) {
 	}
 }
 
-func TestReceiveTellsATornLine(t *testing.T) {
+func TestReceive_ReportsATruncatedLine(t *testing.T) {
 	near, far := net.Pipe()
 	conn := NewConn(near, ToKeeper)
 	defer conn.Close()

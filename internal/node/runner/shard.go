@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 )
 
-// WriteShard makes this rank's state after the given step durable, in a file of the order's checkpoint directory that no
-// other gang, attempt, step or rank uses, and gives what is to be reported of it.
+// WriteShard durably writes this rank's state after the given step, and returns the message that reports it. The file
+// is in the order's checkpoint directory, and its name is unique to the gang, attempt, step and rank.
 func (o Order) WriteShard(step int, state []byte) (Checkpoint, error) {
 	path := o.shardPath(step)
 	if err := writeDurably(path, state); err != nil {
@@ -27,7 +27,7 @@ func (o Order) shardPath(step int) string {
 	return filepath.Join(o.CheckpointDir, name)
 }
 
-// writeDurably makes a whole file or none: a crash leaves at most a .partial behind.
+// writeDurably writes a file atomically. A crash leaves at most a .partial file behind.
 func writeDurably(path string, data []byte) error {
 	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -66,7 +66,7 @@ func syncDir(dir string) error {
 	return d.Sync()
 }
 
-// Read gives the shard's bytes, if they are those that were written: their number and their sum are checked.
+// Read returns the shard's content, after verifying its size and checksum.
 func (s Shard) Read() ([]byte, error) {
 	data, err := s.read()
 	if err != nil {
@@ -76,7 +76,7 @@ func (s Shard) Read() ([]byte, error) {
 }
 
 func (s Shard) read() ([]byte, error) {
-	info, err := os.Stat(s.Path) // before it is opened: a pipe would wait for a writer
+	info, err := os.Stat(s.Path) // check first, because opening a pipe would block
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 )
 
-// maxWorld bounds the ranks of a gang: four times the widest gang that is planned for (1,024 GPUs).
+// maxWorld limits the ranks of a gang. It is four times the largest supported gang (1,024 GPUs).
 const maxWorld = 4096
 
 func (o Order) validate() error {
@@ -46,7 +46,7 @@ func (c CheckpointOrder) validate() error {
 
 func (Drain) validate() error { return nil }
 
-// The version is not judged here: Listener.Accept refuses another one with a sentence of its own.
+// validate does not compare the version with Protocol, because Listener.Accept reports a mismatch with a more specific error.
 func (h Hello) validate() error {
 	if h.Protocol < 1 {
 		return fmt.Errorf(`"protocol" is %d, want %d`, h.Protocol, Protocol)

@@ -29,7 +29,7 @@ type Driver struct {
 	dir string
 }
 
-// UUID is that of the GPU with this index.
+// UUID returns the UUID of the stand-in's GPU with this index.
 func UUID(index int) string { return fmt.Sprintf("GPU-%08x-0000-4000-8000-000000000000", index) }
 
 // Run runs the body of a top-level test in a new process that finds the stand-in, because the
@@ -58,8 +58,8 @@ func RunBenchmark(b *testing.B, body func(*Driver)) {
 
 func only(tb testing.TB) string { return "^" + regexp.QuoteMeta(tb.Name()) + "$" }
 
-// failed is false if the exit status is unknown because another test's process.Spawner, which reaps
-// every child, took it. Run still detects a failure, by the child's output.
+// failed reports whether a child process failed. It returns false if the exit status is unknown because another
+// test's process.Spawner, which reaps every child, took it. Run still detects a failure from the child's output.
 func failed(err error) bool { return err != nil && !errors.Is(err, syscall.ECHILD) }
 
 // rerun starts the test binary with the stand-in, and returns its output.
@@ -129,7 +129,7 @@ func (d *Driver) XID(index, xid int) {
 	d.must(err)
 }
 
-// Calls is the number of NVML calls that all processes have begun so far.
+// Calls returns the number of NVML calls that all processes have started so far.
 func (d *Driver) Calls() int {
 	info, err := os.Stat(d.path("calls"))
 	if err != nil {
