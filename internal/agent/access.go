@@ -19,7 +19,7 @@ func accessOf(cfg *config.Agent) doctor.Access {
 	return access
 }
 
-// admitsOthers reports whether an agent serves other hosts, or users without a token of its own.
+// admitsOthers reports whether an agent is reachable from other hosts, or accepts Nomad ACL tokens.
 func admitsOthers(cfg *config.Agent) bool {
 	setting, _ := cfg.NetworkAddress()
 	return setting != "" || len(cfg.NomadLogin.Mappings) > 0

@@ -29,30 +29,31 @@ import (
 	"github.com/gangd/gangd/internal/video/media"
 )
 
-// lookAgain is the pause before damaged records are read a second time: they are not
-// read in one moment, and what changes meanwhile may look damaged.
-const lookAgain = time.Second
+// recheckDelay is the pause before corrupt records are read a second time. Records are not read atomically, so a
+// concurrent change can look like corruption.
+const recheckDelay = time.Second
 
-// Limits of a checkup. A request to the API lasts 30 s: before that the answer is to be
-// there, which says who does not answer.
+// Timeouts of a checkup. An API request times out after 30 s, and the report must be ready before then, so that it
+// can name the service that is not responding.
 const (
-	lookLimit = 20 * time.Second
-	mendLimit = 5 * time.Second
-	// cleanupLimit is for the removal of the test object.
-	cleanupLimit = 4 * time.Second
+	checkTimeout  = 20 * time.Second
+	repairTimeout = 5 * time.Second
+	// cleanupTimeout limits the removal of the blob store's test object.
+	cleanupTimeout = 4 * time.Second
 )
 
-// checkup gathers the facts for the doctor, as an agent of a configuration sees them.
+// checkup is one run of the doctor. It gathers the facts as an agent with the given configuration sees them.
 type checkup struct {
 	cfg    *config.Agent
-	loop   *leader.Loop // nil where no agent looks
+	loop   *leader.Loop // nil if the checkup runs outside an agent
 	consul *consul.Store
 	nomad  *nomad.Client
-	blobs  *blob.Store // nil where it cannot be opened
+	blobs  *blob.Store // nil if the store cannot be opened
 	facts  doctor.Facts
-	// private means that only operators on this host can submit, as on a development cluster. Tenants' limits then protect nobody.
+	// private means that only operators on this host can submit gangs, as on a development cluster. Tenant limits are
+	// then unnecessary.
 	private bool
-	// liveLanes run on the nodes of the configured pool.
+	// liveLanes are the lanes that run on the nodes of the configured pool.
 	liveLanes []gang.LaneID
 	templates map[string]doctor.TemplateAccess
 	anonymous doctor.Anonymous
@@ -73,7 +74,7 @@ type checkup struct {
 	modelFindings, modelWarnings []doctor.Finding
 }
 
-// run looks at everything, and with fix mends what can be mended safely.
+// run runs all checks. If fix is set, it also repairs the problems that are safe to repair.
 func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Report, error) {
 	cfg := c.cfg
 	c.facts.Version = version
@@ -81,7 +82,7 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 	c.facts.Agent = cfg.Name
 	c.facts.Autoscaled = len(cfg.Capacity.Pools) > 0
 	for _, level := range cfg.Topology.Levels {
-		if level != gang.LevelDatacenter { // defaults to Nomad's
+		if level != gang.LevelDatacenter { // the datacenter needs no metadata, because it defaults to Nomad's
 			c.facts.Keys = append(c.facts.Keys, cfg.Topology.MetaPrefix+level)
 		}
 	}
@@ -90,7 +91,7 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 	if cfg.Videos != nil {
 		go func() { decoder <- media.SelfTest(ctx) }()
 	}
-	c.look(ctx)
+	c.gatherFacts(ctx)
 	report := doctor.Report{Findings: doctor.Examine(c.facts)}
 	if !c.private {
 		report.Warnings = accessOf(cfg).Warnings()
@@ -100,7 +101,7 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 	report.Findings = slices.Concat(report.Findings, isolation.Findings(), checkModeration(cfg.Videos), c.classifier)
 	report.Findings = append(report.Findings, doctor.RemovedDriverSettings(c.facts.Nomad.Nodes)...)
 	if len(c.classifier) > 0 {
-		c.validation.Outage = video.Outage{} // the finding names its cause
+		c.validation.Outage = video.Outage{} // the classifier finding already names the outage's cause
 	}
 	if cfg.Videos != nil {
 		checkValidation(&report, <-decoder, c.decoders, c.validation)
@@ -108,13 +109,13 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 	report.Findings = append(report.Findings, c.modelFindings...)
 	report.Warnings = append(report.Warnings, c.modelWarnings...)
 	if fix {
-		mending, end := context.WithTimeout(ctx, mendLimit)
-		defer end()
+		repairCtx, cancel := context.WithTimeout(ctx, repairTimeout)
+		defer cancel()
 		for i := range report.Findings {
-			c.mend(mending, &report.Findings[i])
+			c.repair(repairCtx, &report.Findings[i])
 		}
 		for i := range c.leftovers {
-			c.mend(mending, &c.leftovers[i])
+			c.repair(repairCtx, &c.leftovers[i])
 		}
 	}
 	report.Warnings = append(c.leftovers, report.Warnings...)
@@ -135,21 +136,21 @@ func (a *agent) checkUp(ctx context.Context, fix bool) (doctor.Report, error) {
 	return report, err
 }
 
-// look asks the leader before and after all others, so that what opens or closes
-// meanwhile is not taken for stray.
-func (c *checkup) look(ctx context.Context) {
-	began := time.Now()
+// gatherFacts runs the checks. It takes a census of the leader before and after the other checks, so that a lane that
+// opens or closes in between is not mistaken for a stray.
+func (c *checkup) gatherFacts(ctx context.Context) {
+	started := time.Now()
 	before := c.census(ctx)
-	// A new leader's wait for its nodes counts towards the limit, but leaves the other checks half of it.
-	limited, end := context.WithTimeout(ctx, max(lookLimit-time.Since(began), lookLimit/2))
-	defer end()
-	c.lookAround(limited, before)
+	// A new leader's wait for its nodes counts towards the timeout, but the other checks always get at least half of it.
+	checkCtx, cancelChecks := context.WithTimeout(ctx, max(checkTimeout-time.Since(started), checkTimeout/2))
+	defer cancelChecks()
+	c.checkServices(checkCtx, before)
 	var after *coordinator.Census
 	if before != nil {
 		after = c.census(ctx)
 	}
 	if after == nil {
-		c.noteMissingRecords()
+		c.reportMissingRecords()
 		return
 	}
 	c.facts.Leads = true
@@ -167,35 +168,35 @@ func (c *checkup) look(ctx context.Context) {
 	}
 	shared, _ := c.loop.Credentials(ctx)
 	c.facts.Credentials = append(c.facts.Credentials, shared...)
-	c.facts.Nodes, _ = c.loop.Nodes(ctx) // an error is that of one who no longer leads
-	c.noteOwnership(after)
-	c.noteUnconfirmed("nomad", "stopped jobs", c.leftoversErr)
-	// A service that hangs has used up the limit, but must not disable the check of the other.
-	confirming, cancel := context.WithTimeout(ctx, max(lookLimit-time.Since(began), time.Second))
+	c.facts.Nodes, _ = c.loop.Nodes(ctx) // fails only if this agent is no longer the leader
+	c.recordOwnership(after)
+	c.warnUnconfirmed("nomad", "stopped jobs", c.leftoversErr)
+	// A service that hangs has used up the timeout, but must not disable the check of another service.
+	confirmCtx, cancel := context.WithTimeout(ctx, max(checkTimeout-time.Since(started), time.Second))
 	defer cancel()
-	c.confirmOrphans(confirming)
+	c.confirmOrphans(confirmCtx)
 }
 
-// lookAround looks at all three at one time: one that does not answer is not to take
+// checkServices checks Consul, Nomad and the blob store concurrently, so that an unresponsive service does not use up
 // the others' time.
-func (c *checkup) lookAround(ctx context.Context, census *coordinator.Census) {
-	var looks sync.WaitGroup
-	looks.Go(func() { c.lookAtConsul(ctx) })
-	looks.Go(func() { c.anonymous.ReadsConsul = c.consul.AnonymousCanRead(ctx) })
-	looks.Go(func() { c.anonymous.NomadNamespace = c.nomad.AnonymousNamespace(ctx) })
-	looks.Go(func() { c.lookAtClassifier(ctx) })
-	looks.Go(func() { c.lookAtNomad(ctx, census) })
-	looks.Go(func() { c.facts.Credentials = newCredentialWatch(c.cfg, c.consul, c.nomad).own(ctx) })
+func (c *checkup) checkServices(ctx context.Context, census *coordinator.Census) {
+	var checks sync.WaitGroup
+	checks.Go(func() { c.checkConsul(ctx) })
+	checks.Go(func() { c.anonymous.ReadsConsul = c.consul.AnonymousCanRead(ctx) })
+	checks.Go(func() { c.anonymous.NomadNamespace = c.nomad.AnonymousNamespace(ctx) })
+	checks.Go(func() { c.checkClassifier(ctx) })
+	checks.Go(func() { c.checkNomad(ctx, census) })
+	checks.Go(func() { c.facts.Credentials = newCredentialWatch(c.cfg, c.consul, c.nomad).agentCredentials(ctx) })
 	if census != nil && c.cfg.Videos != nil {
-		looks.Go(func() { c.modelFindings, c.modelWarnings = checkModelSizes(ctx, c.loop, c.cfg.Videos.Catalog.Models) })
+		checks.Go(func() { c.modelFindings, c.modelWarnings = checkModelSizes(ctx, c.loop, c.cfg.Videos.Catalog.Models) })
 	}
 	if c.facts.Blob.Err == nil {
-		looks.Go(func() { c.lookAtBlobs(ctx, census) })
+		checks.Go(func() { c.checkBlobs(ctx, census) })
 	}
-	looks.Wait()
+	checks.Wait()
 }
 
-// census is nil where this agent does not lead.
+// census returns the leader's census, or nil if this agent is not the leader.
 func (c *checkup) census(ctx context.Context) *coordinator.Census {
 	if c.loop == nil {
 		return nil
@@ -207,7 +208,7 @@ func (c *checkup) census(ctx context.Context) *coordinator.Census {
 	return &found
 }
 
-func (c *checkup) lookAtConsul(ctx context.Context) {
+func (c *checkup) checkConsul(ctx context.Context) {
 	out := &c.facts.Consul
 	out.Gangs = make(map[gang.ID]bool)
 	leader, err := c.consul.Leader(ctx)
@@ -217,8 +218,8 @@ func (c *checkup) lookAtConsul(ctx context.Context) {
 	}
 	out.Leader = leader.Name
 	out.Leading = c.consul.TryLeading(ctx)
-	c.lookAtAgents(ctx)
-	first, err := c.damages(ctx)
+	c.checkAgents(ctx)
+	first, err := c.corruptRecords(ctx)
 	if err != nil {
 		out.Err = err
 	}
@@ -226,10 +227,10 @@ func (c *checkup) lookAtConsul(ctx context.Context) {
 		return
 	}
 	select {
-	case <-time.After(lookAgain):
+	case <-time.After(recheckDelay):
 	case <-ctx.Done():
 	}
-	again, _ := c.damages(ctx) // the first answer was one already
+	again, _ := c.corruptRecords(ctx) // errors are ignored, because Consul answered the first read
 	for _, d := range again {
 		if slices.ContainsFunc(first, func(was recovery.Damage) bool { return was.Key == d.Key }) {
 			out.Damaged = append(out.Damaged, doctor.Damage{Key: c.cfg.Consul.Prefix + "/" + d.Key, Problem: d.Err.Error(), Do: d.Then})
@@ -237,7 +238,7 @@ func (c *checkup) lookAtConsul(ctx context.Context) {
 	}
 }
 
-func (c *checkup) damages(ctx context.Context) ([]recovery.Damage, error) {
+func (c *checkup) corruptRecords(ctx context.Context) ([]recovery.Damage, error) {
 	var all []recovery.KV
 	for _, prefix := range recovery.Prefixes() {
 		found, err := (consulPort{c.consul}).Load(ctx, prefix)
@@ -254,17 +255,17 @@ func (c *checkup) damages(ctx context.Context) ([]recovery.Damage, error) {
 	return recovery.Damages(leader.DecodeAll(all))
 }
 
-func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
+func (c *checkup) checkNomad(ctx context.Context, census *coordinator.Census) {
 	out := &c.facts.Nomad
 	all, err := c.nomad.All(ctx)
 	if err != nil {
 		out.Err = err
 		return
 	}
-	out.Warnings, _ = c.nomad.CheckScheduler(ctx) // the token may lack the right, as is said to be fine
-	ours := &nomadPort{pool: c.cfg.Nomad.NodePool}
+	out.Warnings, _ = c.nomad.CheckScheduler(ctx) // the token may lack this optional permission
+	port := &nomadPort{pool: c.cfg.Nomad.NodePool}
 	for _, n := range all.Nodes {
-		if ours.ours(n) {
+		if port.inPool(n) {
 			node := doctor.Node{Name: n.Name, Ready: n.Status == nomad.NodeReady, Driver: n.Driver, GPUs: len(n.Devices), Meta: n.Meta, DuplicateGroups: n.DuplicateGroups}
 			if n.Properties != nil {
 				node.Attributes = n.Properties.Attributes
@@ -272,8 +273,8 @@ func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
 			out.Nodes = append(out.Nodes, node)
 		}
 	}
-	c.facts.Conditions = c.lookAtHealthChecks(ctx)
-	c.liveLanes = ours.liveLanes(all)
+	c.facts.Conditions = c.checkHealthChecks(ctx)
+	c.liveLanes = port.liveLanes(all)
 	out.Jobs = make(map[gang.LaneID]string)
 	for _, l := range all.Lanes {
 		out.Jobs[l.Lane] = l.Job
@@ -282,12 +283,12 @@ func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
 	out.Models = make(map[string]error)
 	if census != nil {
 		for _, name := range slices.Sorted(maps.Keys(census.Templates)) {
-			c.lookAtTemplate(ctx, name, name, out.Templates)
+			c.checkTemplate(ctx, name, name, out.Templates)
 		}
 	}
 	if c.cfg.Videos != nil {
 		for _, m := range c.cfg.Videos.Catalog.Models {
-			c.lookAtTemplate(ctx, m.Template, m.Name, out.Models)
+			c.checkTemplate(ctx, m.Template, m.Name, out.Models)
 		}
 	}
 	c.templates = c.templateAccess(ctx, all.Templates)
@@ -296,21 +297,21 @@ func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
 	}
 }
 
-// lookAtTemplate notes why Nomad's job will not do for what needs it, if it will not.
-func (c *checkup) lookAtTemplate(ctx context.Context, template, by string, wrong map[string]error) {
+// checkTemplate records an error in errs under key if the template is missing or invalid.
+func (c *checkup) checkTemplate(ctx context.Context, template, key string, errs map[string]error) {
 	if _, err := c.nomad.Template(ctx, template); errors.Is(templateError(err), msg.ErrTemplate) {
-		wrong[by] = err
+		errs[key] = err
 	}
 }
 
-func (c *checkup) lookAtBlobs(ctx context.Context, census *coordinator.Census) {
+func (c *checkup) checkBlobs(ctx context.Context, census *coordinator.Census) {
 	out := &c.facts.Blob
 	out.Err = c.probeBlobs(ctx)
 	if out.Err != nil {
 		return
 	}
 	c.publicBlobDir, _ = c.blobs.PublicDir(ctx)
-	if census == nil { // the probe has covered its errors
+	if census == nil { // the probe has already reported any error of PublicDir
 		return
 	}
 	out.Missing = make(map[gang.ID]string)
@@ -321,20 +322,20 @@ func (c *checkup) lookAtBlobs(ctx context.Context, census *coordinator.Census) {
 	}
 }
 
-// probeBlobs writes an object, reads it and removes it.
+// probeBlobs writes, reads and removes a test object.
 func (c *checkup) probeBlobs(ctx context.Context) (err error) {
 	key := "doctor/" + rand.Text()
 	wrote := rand.Text()
 	read := ""
 	defer func() { // also after a cancelled write, which may have arrived
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupLimit)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
 		err = cmp.Or(err, c.blobs.Remove(ctx, key))
 	}()
 	if err := c.blobs.Publish(ctx, key, wrote); err != nil {
 		return err
 	}
-	// Not every server that speaks S3 knows the condition under which results are published once.
+	// Not every S3-compatible server supports the conditional write that ensures that a result is published only once.
 	if err := c.blobs.Publish(ctx, key, wrote+" again"); !errors.Is(err, blob.ErrAlreadyPublished) {
 		return fmt.Errorf("%s allowed an object to be overwritten, so results could be published twice: the store must honour If-None-Match: * (%w)", key, cmp.Or(err, errOverwritten))
 	}
@@ -347,8 +348,8 @@ func (c *checkup) probeBlobs(ctx context.Context) (err error) {
 
 var errOverwritten = errors.New("the second write was accepted")
 
-// mend does what a finding allows, and says so in it.
-func (c *checkup) mend(ctx context.Context, f *doctor.Finding) {
+// repair fixes the problem of a finding, if it is repairable, and records the outcome in the finding.
+func (c *checkup) repair(ctx context.Context, f *doctor.Finding) {
 	var err error
 	var done string
 	switch parent, _, _ := nomad.LaneOf(f.Job); {

@@ -9,13 +9,14 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// sizeChecker is the leader's.
+// sizeChecker is the part of the leader's loop that checkModelSizes uses.
 type sizeChecker interface {
 	RefusedSizes(ctx context.Context, specs []gang.Spec) ([]gang.SizeRefusal, error)
 }
 
-// checkModelSizes returns a finding for each model that cannot run at all, and a warning for each that lists more GPUs than its
-// template supports. A count above a tier's limit or the cluster's size is no mistake, because one model block suits many clusters.
+// checkModelSizes returns a finding for each model that cannot run at all, and a warning for each that lists more
+// GPUs than its template supports. A count above a tier's limit or the cluster's size is not an error, because the
+// same model block may be used in many clusters.
 func checkModelSizes(ctx context.Context, leader sizeChecker, models []video.Model) (findings, warnings []doctor.Finding) {
 	for _, model := range models {
 		problem, canRun := checkSizesOf(ctx, leader, &model)

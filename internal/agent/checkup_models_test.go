@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// twoNodes is a leader with 16 GPUs. Its template "engine" supports one node.
+// twoNodes is a fake leader with 16 GPUs. Its template "engine" supports one node.
 type twoNodes struct{}
 
 func (twoNodes) RefusedSizes(_ context.Context, specs []gang.Spec) (refusals []gang.SizeRefusal, err error) {

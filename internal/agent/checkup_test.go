@@ -45,7 +45,7 @@ func TestDoctorFindsDuplicateGPUsAndModelsWithoutATemplate(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := &checkup{cfg: cfg, nomad: client}
-	c.lookAtNomad(t.Context(), nil)
+	c.checkNomad(t.Context(), nil)
 	findings := doctor.Examine(c.facts)
 	for name, want := range map[string]bool{"orphan-model": true, "nvidia/gpu/H100": true, "nvidia/gpu/T4": false} {
 		if got := slices.ContainsFunc(findings, func(f doctor.Finding) bool { return strings.Contains(f.Problem, name) }); got != want {
@@ -77,7 +77,7 @@ func TestCheckup_CancelledProbeLeavesNoObject(t *testing.T) {
 	}
 }
 
-func TestCheckup_MissesOnlyTheFilesOfPublishedVideos(t *testing.T) {
+func TestCheckup_ExpectsOnlyTheFilesOfPublishedVideos(t *testing.T) {
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -93,7 +93,7 @@ func TestCheckup_MissesOnlyTheFilesOfPublishedVideos(t *testing.T) {
 		"expired":   {video.Record{State: video.Succeeded, Expires: 1000}, false},
 	} {
 		checks := &checkup{blobs: store, video: func(context.Context, video.ID) (video.View, error) { return video.View{Record: c.record}, nil }}
-		checks.lookAtBlobs(t.Context(), &coordinator.Census{Results: map[gang.ID]gang.Artifact{id: {Key: "artifacts/absent.mp4"}}})
+		checks.checkBlobs(t.Context(), &coordinator.Census{Results: map[gang.ID]gang.Artifact{id: {Key: "artifacts/absent.mp4"}}})
 		if got := checks.facts.Blob; got.Err != nil || (got.Missing[id] != "") != c.missing {
 			t.Errorf("%s: %+v, want missing: %t", name, got, c.missing)
 		}

@@ -22,11 +22,11 @@ const (
 	statusLifetime = 10 * time.Minute
 )
 
-// statusRecord is an agent's key under consul.StatusPrefix.
+// statusRecord is the value of an agent's key under consul.StatusPrefix.
 type statusRecord struct {
 	Schema  int   `json:"v"`
 	Updated int64 `json:"updated_ms"`
-	// HTTPAddr lets doctor ask an agent that is missing from the catalog.
+	// HTTPAddr lets the doctor query an agent that is missing from the catalog.
 	HTTPAddr string `json:"http,omitempty"`
 	doctor.ConfigStatus
 }
@@ -77,12 +77,12 @@ func loadStatuses(ctx context.Context, store *consul.Store) (current map[string]
 	return current, addresses, err
 }
 
-// pruneStatuses deletes stale statuses. It keeps that of an agent that runs but is not ready:
-// if it is cut off from Consul, nothing else may show that it exists.
-func pruneStatuses(ctx context.Context, store *consul.Store, over config.TLS) error {
+// pruneStatuses deletes stale statuses. It keeps the status of an agent that is running but not ready, because if
+// that agent is cut off from Consul, the status may be the only trace of it.
+func pruneStatuses(ctx context.Context, store *consul.Store, tlsConfig config.TLS) error {
 	current, addresses, err := loadStatuses(ctx, store)
 	for name, address := range addresses {
-		if _, ok := current[name]; !ok && awaitHealth(ctx, over, address, false).Unready == "" {
+		if _, ok := current[name]; !ok && awaitHealth(ctx, tlsConfig, address, false).Unready == "" {
 			err = errors.Join(err, store.DeleteStatus(ctx, name))
 		}
 	}

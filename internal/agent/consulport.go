@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/store/consul"
 )
 
-// consulPort makes Consul the coordinator's store.
+// consulPort adapts the Consul store to leader.Store.
 type consulPort struct{ store *consul.Store }
 
 // Campaign implements leader.Store.
@@ -30,7 +30,7 @@ func records(found []consul.KV) []recovery.KV {
 	return out
 }
 
-// mirrorPort makes a mirror of Consul what a follower keeps of the records.
+// mirrorPort adapts a Consul mirror to leader.Follower, which keeps a follower's copy of the records.
 type mirrorPort struct{ *consul.Mirror }
 
 // Take implements leader.Follower.

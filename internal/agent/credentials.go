@@ -26,10 +26,11 @@ var (
 		"Certificates or tokens that are due for renewal, usually 14 days before they expire. Sampled every minute.", []string{"kind"}, nil)
 )
 
-// credentialWatch finds out when certificates and tokens expire, and exports that as metrics.
+// credentialWatch tracks when certificates and tokens expire, and exports that as metrics.
 type credentialWatch struct {
 	tls config.TLS
-	// unread are the ACL tokens that have yet to be read. They cannot change without a restart.
+	// unread holds a function for each ACL token that has not been read yet. The tokens cannot change without a
+	// restart, so each is read once.
 	unread []func(context.Context) (auth.Credential, error)
 	acl    []auth.Credential
 
@@ -37,7 +38,8 @@ type credentialWatch struct {
 	latest []auth.Credential
 }
 
-// newCredentialWatch skips the services without a token, which would log each request as an error.
+// newCredentialWatch returns a watch for the configured credentials. It skips a service for which there is no token,
+// because that service would log each request as an error.
 func newCredentialWatch(cfg *config.Agent, store *consul.Store, client *nomad.Client) *credentialWatch {
 	w := &credentialWatch{tls: cfg.TLS}
 	if cfg.Consul.Token+os.Getenv("CONSUL_HTTP_TOKEN")+os.Getenv("CONSUL_HTTP_TOKEN_FILE") != "" {
@@ -49,8 +51,8 @@ func newCredentialWatch(cfg *config.Agent, store *consul.Store, client *nomad.Cl
 	return w
 }
 
-// own lists the agent's credentials that expire. Calls must not overlap.
-func (w *credentialWatch) own(ctx context.Context) []auth.Credential {
+// agentCredentials returns the agent's own credentials that expire. Calls must not overlap.
+func (w *credentialWatch) agentCredentials(ctx context.Context) []auth.Credential {
 	w.unread = slices.DeleteFunc(w.unread, func(read func(context.Context) (auth.Credential, error)) bool {
 		ctx, cancel := context.WithTimeout(ctx, credentialsTimeout)
 		defer cancel()
@@ -70,7 +72,7 @@ func (w *credentialWatch) own(ctx context.Context) []auth.Credential {
 
 // sampleCredentials updates the metrics, and returns the agent's own credentials.
 func (a *agent) sampleCredentials(ctx context.Context) []auth.Credential {
-	own := a.credentials.own(ctx)
+	own := a.credentials.agentCredentials(ctx)
 	ctx, cancel := context.WithTimeout(ctx, credentialsTimeout)
 	defer cancel()
 	shared, _ := a.loop.Credentials(ctx) // a follower has none

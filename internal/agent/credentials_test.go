@@ -40,7 +40,7 @@ func TestCredentialWatch_ExportsCertificatesAndACLTokens(t *testing.T) {
 	}
 	w := newCredentialWatch(cfg, store, client)
 	for range 3 {
-		w.latest = w.own(t.Context())
+		w.latest = w.agentCredentials(t.Context())
 	}
 	if got := requests.Load(); got != 3 {
 		t.Errorf("%d requests, want one per token and one retry", got)
@@ -56,7 +56,7 @@ func TestCredentialWatch_ExportsCertificatesAndACLTokens(t *testing.T) {
 			}
 		}
 	}
-	// First the kinds that have an expiry, then those that are expiring.
+	// The kinds that have an expiry come first, followed by the kinds that are expiring.
 	if want := "agent_certificate consul_token nomad_token consul_token nomad_token"; err != nil || strings.Join(got, " ") != want {
 		t.Errorf("got %v, %v", got, err)
 	}

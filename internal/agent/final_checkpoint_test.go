@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// finalStore is a blob store in which gangs of one rank succeed.
+// finalStore is a blob store with helpers that make single-rank gangs succeed.
 type finalStore struct {
 	*blob.Store
 	t *testing.T
@@ -36,7 +36,7 @@ func (s finalStore) must(err error) {
 	}
 }
 
-// storePart does what the node does, and returns the key of the model's content.
+// storePart stores a final checkpoint part as a node would, and returns the key of the model's content.
 func (s finalStore) storePart(id gang.ID) string {
 	weights := []byte("weights")
 	path := filepath.Join(s.t.TempDir(), "model")

@@ -10,9 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// A collection delays the submissions that arrive meanwhile, for longer the larger the heap is. A small
-// agent therefore keeps Go's default, and a large one collects up to ten times less often. A soft
-// limit keeps it under 2 GiB, also with a full queue.
+// A garbage collection delays concurrent submissions, and the delay grows with the heap. A small agent therefore
+// keeps Go's default, and a large one collects up to ten times less often. A soft limit keeps the agent under 2 GiB,
+// even with a full queue.
 const (
 	// gcPercentStep is added to GOGC for each heapStep of live heap.
 	gcPercentStep      = 100
@@ -26,7 +26,7 @@ func gcPercent(liveBytes uint64) int {
 	return min(gcPercentStep*max(1, int(liveBytes/heapStep)), maxGCPercent)
 }
 
-// tuneGC applies the agent's defaults for GOGC and GOMEMLIMIT where the environment sets none, until ctx ends.
+// tuneGC applies the agent's defaults for GOGC and GOMEMLIMIT, unless the environment sets them, until ctx ends.
 func tuneGC(ctx context.Context) {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(defaultMemoryLimit)

@@ -21,16 +21,16 @@ import (
 	"github.com/gangd/gangd/internal/store/consul"
 )
 
-// Files of the audit log.
+// Rotation limits of the audit log.
 const (
 	maxAuditBytes = 64 << 20
 	auditFiles    = 8
 )
 
-// guards stand before an agent's doors.
+// guards holds the authentication, TLS and audit settings of an agent's HTTP and link listeners.
 type guards struct {
-	gate     *tokens.Gate // nil where everybody may do everything
-	httpGate api.Gate     // nil if gate is
+	gate     *tokens.Gate // nil if authentication is disabled
+	httpGate api.Gate     // nil if authentication is disabled
 	audit    *audit.Log
 	http     api.TLS
 	link     link.Guard
@@ -45,7 +45,7 @@ func newGuards(cfg *config.Agent, log hclog.Logger) (*guards, error) {
 			return nil, err
 		}
 	}
-	g.link.Refused = g.refused
+	g.link.Refused = g.auditRefusal
 	if err := g.useTLS(cfg.TLS, log); err != nil {
 		return nil, fmt.Errorf("tls: %w", err)
 	}
@@ -80,25 +80,25 @@ func (g *guards) useTLS(cfg config.TLS, log hclog.Logger) (err error) {
 	return err
 }
 
-// agentFiles are those with which agents reach each other.
+// agentFiles returns the TLS files with which agents connect to each other.
 func agentFiles(cfg config.TLS) tlsconfig.Files {
 	return tlsconfig.Files{Cert: cfg.CertFile, Key: cfg.KeyFile, CA: cfg.CAFile, ServerName: cfg.ServerName}
 }
 
-// useNomadLogin sets the gate for HTTP. The link keeps the gate that knows no Nomad tokens.
+// useNomadLogin makes the HTTP gate accept Nomad tokens. The link keeps the plain gate, which does not.
 func (g *guards) useNomadLogin(settings *reloader, client *nomad.Client) {
 	if g.gate != nil {
 		g.httpGate = g.gate.WithNomad(client.Identify, func() auth.NomadLogin { return settings.config().NomadLogin })
 	}
 }
 
-// refused notes a node that was sent away.
-func (g *guards) refused(who auth.Token, from string, err error) {
+// auditRefusal writes an audit entry for a rejected node.
+func (g *guards) auditRefusal(token auth.Token, from string, err error) {
 	status := http.StatusForbidden
-	if who.ID == "" {
+	if token.ID == "" {
 		status = http.StatusUnauthorized
 	}
-	g.audit.Write(audit.Entry{Time: time.Now().UTC(), Token: who.ID, Name: who.Name, Role: string(who.Role), Tenant: who.Tenant, Node: who.Node,
+	g.audit.Write(audit.Entry{Time: time.Now().UTC(), Token: token.ID, Name: token.Name, Role: string(token.Role), Tenant: token.Tenant, Node: token.Node,
 		Address: from, Method: "LINK", Why: auth.Hide(err.Error()), Status: status})
 }
 
@@ -110,7 +110,7 @@ func warnOfPlainTokens(cfg *config.Agent, log hclog.Logger) {
 	}
 }
 
-// followTokens keeps the gate's tokens as they are in Consul, whoever leads.
+// followTokens keeps the gate's tokens in sync with Consul, on the leader and on followers.
 func (a *agent) followTokens(ctx context.Context, log hclog.Logger) error {
 	return a.store.Follow(ctx, auth.Key(""), func(all []consul.KV) {
 		records := make([]auth.Record, 0, len(all))

@@ -41,12 +41,12 @@ func TestGuards_WarnOnlyOfTokensInPlainText(t *testing.T) {
 	}
 }
 
-// The doctor compares the clocks of agents that speak TLS, too.
-func TestTheTimeOverTLS(t *testing.T) {
+// The doctor also compares the clocks of agents that use TLS.
+func TestFetchHealth_ReadsTheClockOverTLS(t *testing.T) {
 	clock := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
-	house := tlstest.New(t)
-	cert, key := house.Issue("gangd")
-	cfg := config.TLS{CertFile: cert, KeyFile: key, CAFile: house.File, ServerName: "gangd"}
+	ca := tlstest.New(t)
+	cert, key := ca.Issue("gangd")
+	cfg := config.TLS{CertFile: cert, KeyFile: key, CAFile: ca.File, ServerName: "gangd"}
 	var g guards
 	if err := g.useTLS(cfg, hclog.NewNullLogger()); err != nil {
 		t.Fatal(err)
@@ -58,7 +58,7 @@ func TestTheTimeOverTLS(t *testing.T) {
 	agent.TLS = g.http.Server
 	agent.StartTLS()
 	defer agent.Close()
-	if h := askAgent(t.Context(), cfg, agent.Listener.Addr().String()); h.Err != nil || (h.ClockAhead-time.Until(clock)).Abs() > time.Hour || !h.Leading {
+	if h := fetchHealth(t.Context(), cfg, agent.Listener.Addr().String()); h.Err != nil || (h.ClockAhead-time.Until(clock)).Abs() > time.Hour || !h.Leading {
 		t.Errorf("got %+v", h)
 	}
 }

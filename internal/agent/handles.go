@@ -20,11 +20,11 @@ import (
 func (a *agent) newHandleService(log hclog.Logger) *handles.Service {
 	return handles.New(handles.Config{
 		Nomad: a.nomad.Handles(), Tenants: a.namespaceTenants, IdleNodes: a.idleNodes, Load: registryPort{a}.load, Log: log,
-		API: func(who auth.Token, key string) handles.Gangs { return a.http.LocalClient(who, key) },
+		API: func(token auth.Token, key string) handles.Gangs { return a.http.LocalClient(token, key) },
 	})
 }
 
-// namespaceTenants omits gangd's own namespace, which a reload cannot change.
+// namespaceTenants maps Nomad namespaces to tenants. It omits gangd's own namespace, which a reload cannot change.
 func (a *agent) namespaceTenants() map[string]string {
 	tenants := a.reloader.config().NomadNamespaces
 	if tenants[a.cfg.Nomad.Namespace] != "" {
@@ -46,7 +46,7 @@ func (a *agent) idleNodes(ctx context.Context) (map[string]bool, error) {
 	return idle, err
 }
 
-// leadHandles runs the service in each term.
+// leadHandles makes the loop run the handle service during each term.
 func leadHandles(loop *leader.LoopConfig, service *handles.Service) {
 	others := loop.Beside
 	loop.Beside = func(ctx context.Context, held leader.Term) {

@@ -11,7 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// handOverInOutages ends this agent's terms while only other agents have Nomad or the blob store, until ctx ends.
+// handOverInOutages makes this agent step down if it has lost Nomad or the blob store while another agent has not. It
+// runs until ctx ends.
 func (a *agent) handOverInOutages(ctx context.Context) {
 	var timer handover.Timer
 	var before handover.Outages
@@ -31,7 +32,7 @@ func (a *agent) handOverInOutages(ctx context.Context) {
 	}
 }
 
-// otherStatuses returns those of the other live agents, or none if Consul fails.
+// otherStatuses returns the statuses of the other live agents, or none if Consul fails.
 func (a *agent) otherStatuses(ctx context.Context) (others []doctor.ConfigStatus) {
 	agents, _ := a.store.Agents(ctx)
 	statuses, _, _ := loadStatuses(ctx, a.store)

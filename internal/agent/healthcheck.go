@@ -32,7 +32,7 @@ type healthChecker struct {
 	}
 }
 
-// runHealthChecks reconciles the checks whenever this agent leads, until ctx ends.
+// runHealthChecks reconciles the checks whenever this agent is the leader, until ctx ends.
 func (a *agent) runHealthChecks(ctx context.Context, log hclog.Logger) error {
 	if a.cfg.HealthCheck.Template == "" {
 		return nil
@@ -51,7 +51,8 @@ func (a *agent) runHealthChecks(ctx context.Context, log hclog.Logger) error {
 	return ctx.Err()
 }
 
-// checkName includes the start of the quarantine, so that an old result cannot end a new one.
+// checkName returns the name of a quarantine's check. It includes the quarantine's start time, so that an old result
+// cannot end a new quarantine.
 func checkName(q gang.Quarantine) string { return fmt.Sprintf("%s.%d", q.UUID, q.Since) }
 
 func (h healthChecker) reconcile(ctx context.Context, now time.Time) error {
@@ -71,7 +72,7 @@ func (h healthChecker) reconcile(ctx context.Context, now time.Time) error {
 			errs = append(errs, h.leader.FailHealthCheck(ctx, q.Quarantine))
 		}
 		switch {
-		case q.Lane != "" || q.NodeID == "": // hung processes still hold it, or its node is unknown
+		case q.Lane != "" || q.NodeID == "": // hung processes still hold the GPU, or its node is unknown
 		case q.Manual: // the operator may know of a fault that the check cannot find
 		case !started:
 			errs = append(errs, h.nomad.StartGPUCheck(ctx, name, h.cfg.Template, q.NodeID, q.UUID))
@@ -88,8 +89,8 @@ func (h healthChecker) reconcile(ctx context.Context, now time.Time) error {
 	return errors.Join(errs...)
 }
 
-// lookAtHealthChecks finds an unusable health check template, and failed checks.
-func (c *checkup) lookAtHealthChecks(ctx context.Context) (out []gang.Condition) {
+// checkHealthChecks reports an unusable health check template, and failed health checks.
+func (c *checkup) checkHealthChecks(ctx context.Context) (out []gang.Condition) {
 	cfg := c.cfg.HealthCheck
 	if cfg.Template == "" {
 		return nil
@@ -100,7 +101,7 @@ func (c *checkup) lookAtHealthChecks(ctx context.Context) (out []gang.Condition)
 	if c.loop == nil {
 		return nil
 	}
-	// Other findings report it if Nomad or the leader does not answer.
+	// Errors are ignored, because other findings report an unresponsive Nomad or leader.
 	checks, _ := c.nomad.GPUChecks(ctx)
 	quarantines, _ := c.loop.Quarantines(ctx)
 	for _, q := range quarantines {

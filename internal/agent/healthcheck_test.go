@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad"
 )
 
-// checkRecorder stands in for Nomad and the leader.
+// checkRecorder fakes Nomad and the leader, and records their calls.
 type checkRecorder struct {
 	quarantine gang.QuarantineStatus
 	checks     map[string]nomad.GPUCheck

@@ -8,7 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/nomad"
 )
 
-// templateAccess reads the templates until ctx ends. Other checks report those that are invalid.
+// templateAccess reads the access settings of each template, until ctx ends. It skips invalid templates, which other
+// checks report.
 func (c *checkup) templateAccess(ctx context.Context, jobs []nomad.TemplateChanged) map[string]doctor.TemplateAccess {
 	found := make(map[string]doctor.TemplateAccess)
 	access := accessOf(c.cfg)
@@ -20,7 +21,8 @@ func (c *checkup) templateAccess(ctx context.Context, jobs []nomad.TemplateChang
 	return found
 }
 
-// describeAccess exempts the check template, which parses no tenant's input.
+// describeAccess returns a template's access settings. The check template is exempt from InputAsRoot, because it
+// parses no tenant input.
 func describeAccess(name string, t nomad.Template, access doctor.Access) doctor.TemplateAccess {
 	namesUser := t.User != "" || t.RunAsTenant || t.RunAsService
 	return doctor.TemplateAccess{

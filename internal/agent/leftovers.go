@@ -18,7 +18,7 @@ import (
 
 const leftoverSweepInterval = time.Minute
 
-// runLeftoverSweep purges the jobs that Nomad will not collect whenever this agent leads, until ctx ends.
+// runLeftoverSweep purges the jobs that Nomad will not garbage-collect, while this agent is the leader. It runs until ctx ends.
 func (a *agent) runLeftoverSweep(ctx context.Context, log hclog.Logger) error {
 	for retry.Sleep(ctx, leftoverSweepInterval) == nil {
 		if !a.loop.Leading() {
@@ -44,7 +44,7 @@ func (a *agent) runLeftoverSweep(ctx context.Context, log hclog.Logger) error {
 func findLeftovers(ctx context.Context, client *nomad.Client, takeCensus func(context.Context) (coordinator.Census, error)) (out []doctor.Finding, _ error) {
 	var censusErr error
 	var own gang.Installation
-	recorded := sync.OnceValue(func() map[gang.LaneID]bool { // after the first listing, and only if that has a job
+	recorded := sync.OnceValue(func() map[gang.LaneID]bool { // runs after Nomad's first listing, and only if that contains a job
 		census, err := takeCensus(ctx)
 		ids := make(map[gang.LaneID]bool, len(census.Lanes))
 		for _, l := range census.Lanes {

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// lifetimeInterval is how often due tasks are run. Without any, that takes one request.
+	// lifetimeInterval is how often due retention tasks are run. If none is due, a pass costs one request.
 	lifetimeInterval = 20 * time.Second
-	// expiryInterval keeps a pass short: at 14 videos a second it removes the logs of 8,400.
+	// expiryInterval keeps each pass short: at 14 videos a second, a pass removes the logs of 8,400 videos.
 	expiryInterval = 10 * time.Minute
 )
 
@@ -68,7 +68,7 @@ func retentionOf(r config.Retention) lifetime.Retention {
 	return lifetime.Retention{Runs: r.Runs, Gangs: r.Gangs, AllGangs: r.GangsSet, Artifacts: r.Artifacts, Logs: r.Logs, AllLogs: r.LogsSet}
 }
 
-// logRetention is the age at which the logs of every gang expire, or 0.
+// logRetention returns the age at which the logs of all gangs expire, or 0 if there is no such limit.
 func logRetention(r config.Retention) time.Duration {
 	if !r.LogsSet {
 		return 0
@@ -76,7 +76,7 @@ func logRetention(r config.Retention) time.Duration {
 	return r.Logs
 }
 
-// repeat calls do soon after a term has begun, and then at an interval, until ctx ends.
+// repeat calls do shortly after a term has started, and then at every interval, until ctx ends.
 func repeat(ctx context.Context, interval time.Duration, log hclog.Logger, what string, do func(context.Context) error) {
 	for pause := lifetimeInterval; retry.Sleep(ctx, pause) == nil; pause = interval {
 		if err := do(ctx); err != nil && ctx.Err() == nil {

@@ -9,14 +9,14 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 )
 
-// nodesPort makes the link what the coordinator's orders travel on.
+// nodesPort adapts the link server to leader.Nodes, through which the coordinator sends its orders.
 type nodesPort struct {
 	agent  *agent
 	server *link.Server
 }
 
 // Lead implements leader.Nodes.
-func (p nodesPort) Lead(leads bool, term gang.Sealed) { p.agent.lead(leads, term) }
+func (p nodesPort) Lead(leads bool, term gang.Sealed) { p.agent.setLeading(leads, term) }
 
 // Heard implements leader.Nodes.
 func (p nodesPort) Heard(uuid string) (time.Duration, bool) {

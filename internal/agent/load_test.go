@@ -38,8 +38,9 @@ import (
 	"github.com/gangd/gangd/internal/store/consul/consultest"
 )
 
-// A load run is `go test ./internal/agent -run TestLoad -v -timeout 1h -load.nodes=2000
-// -load.running=1000 -load.rates=14,140 -load.for=10m`; by default it is a small one.
+// The default load test is small. The full-size run is:
+//
+//	go test ./internal/agent -run TestLoad -v -timeout 1h -load.nodes=2000 -load.running=1000 -load.rates=14,140 -load.for=10m
 var (
 	loadNodes   = flag.Int("load.nodes", 40, "machines with 8 GPUs on the link")
 	loadRunning = flag.Int("load.running", 10, "gangs that run all the time, step and save")
@@ -50,28 +51,27 @@ var (
 	loadFlood   = flag.Int("load.flood", 300, "clients that submit as fast as they can, at the end")
 )
 
-// patience bounds what is not measured.
-const patience = time.Minute
+// testTimeout limits the waits that are not measured.
+const testTimeout = time.Minute
 
-// loadBench is one agent, a process of its own, with a real Consul and everything
-// else simulated.
+// loadBench runs one agent as a separate process, with a real Consul. Everything else is simulated.
 type loadBench struct {
 	t       testing.TB
 	consul  *consultest.Server
-	yard    *yard  // nil where the cluster is a process of its own
-	address string // of the agent's HTTP
+	cluster *simCluster // nil if the cluster is simulated in a separate process
+	address string      // the agent's HTTP URL
 	agent   *exec.Cmd
 	starts  int
 	config  string
 	link    string
-	nomad   string // the yard's address
+	nomad   string // the simulated cluster's URL
 	log     string
-	blobs   string // the store's directory
-	// collections has the garbage collections of each agent that was started.
+	blobs   string // the blob store's directory
+	// collections holds the garbage collection trace of each agent that was started.
 	collections []*collectionTrace
 }
 
-// TestAgentOfALoadRun is the agent, and nothing else.
+// TestAgentOfALoadRun is not a test. It is the entry point of the agent process that the load tests start.
 func TestAgentOfALoadRun(t *testing.T) {
 	path := os.Getenv("GANGD_LOAD_CONFIG")
 	nomad := os.Getenv("GANGD_LOAD_NOMAD")
@@ -94,7 +94,7 @@ func TestAgentOfALoadRun(t *testing.T) {
 		if openErr != nil {
 			t.Fatal(openErr)
 		}
-		err = serveWith(ctx, cfg, client, remoteYard{nomad}, Options{}, log)
+		err = serveWith(ctx, cfg, client, simClusterClient{nomad}, Options{}, log)
 	}
 	if !errors.Is(err, context.Canceled) {
 		t.Error(err)
@@ -124,15 +124,15 @@ func writeProfileOnSignal(log hclog.Logger) {
 	log.Info(profileWritten)
 }
 
-// TestClusterOfALoadRun is the simulated machines and what stands in for Nomad, and nothing else.
+// TestClusterOfALoadRun is not a test. It is the entry point of the process that simulates the nodes and Nomad.
 func TestClusterOfALoadRun(t *testing.T) {
-	listen := os.Getenv("GANGD_LOAD_YARD")
+	listen := os.Getenv("GANGD_LOAD_CLUSTER")
 	link := os.Getenv("GANGD_LOAD_LINK")
 	if listen == "" {
 		t.Skip("TestLoad runs it")
 	}
-	runtime.GOMAXPROCS(1) // its threads would keep looking for work
-	// While it collects garbage it says nothing, and the agent would take all machines for silent.
+	runtime.GOMAXPROCS(1) // extra threads would spin looking for work
+	// This process sends nothing during a garbage collection, so the agent would consider all nodes silent.
 	debug.SetGCPercent(-1)
 	debug.SetMemoryLimit(4 << 30)
 	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGTERM)
@@ -141,7 +141,7 @@ func TestClusterOfALoadRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := http.Server{Handler: simulateAll(ctx, *loadNodes, videoWork{}, link)}
+	server := http.Server{Handler: startSimCluster(ctx, *loadNodes, videoWork{}, link)}
 	context.AfterFunc(ctx, func() { _ = server.Close() })
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		t.Error(err)
@@ -152,13 +152,13 @@ func TestLoad(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // who measures leaves the cores to the others
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // the measuring process leaves the cores to the others
 	b := newLoadBench(t)
-	b.simulateApart()
+	b.simulateInSubprocess()
 	b.start()
-	began := time.Now()
+	started := time.Now()
 	b.await("all nodes are ready", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
-	t.Logf("%d nodes were ready after %s; %s", *loadNodes, time.Since(began).Round(time.Millisecond), b.memory())
+	t.Logf("%d nodes were ready after %s; %s", *loadNodes, time.Since(started).Round(time.Millisecond), b.memory())
 	b.submitMany(*loadRunning, `gang "always" {
   template = "sim"
   gpus = 8
@@ -167,14 +167,14 @@ func TestLoad(t *testing.T) {
   checkpoint {}
   params = { steps = 100000, step_ms = 2000 }
 }`)
-	began = time.Now()
+	started = time.Now()
 	b.submitMany(*loadQueued, `gang "waiting" {
   template = "sim"
   gpus = 8
-  gpu = "`+scarce+`"
+  gpu = "`+scarceModel+`"
   params = { steps = 100000, step_ms = 10000 }
 }`)
-	t.Logf("%d gangs that wait were accepted in %s; %s", *loadQueued, time.Since(began).Round(time.Millisecond), b.memory())
+	t.Logf("%d gangs that wait were accepted in %s; %s", *loadQueued, time.Since(started).Round(time.Millisecond), b.memory())
 	b.await("all nodes are heard after that", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
 	closeConsoles := b.openConsoles()
 	for _, text := range strings.Split(*loadRates, ",") {
@@ -190,7 +190,7 @@ func TestLoad(t *testing.T) {
 	b.awaitState(accepted, func(gang.State) bool { return true })
 }
 
-// newLoadBench has no cluster yet.
+// newLoadBench starts Consul and writes the agent's configuration. It starts neither the agent nor the cluster.
 func newLoadBench(t testing.TB) *loadBench {
 	t.Helper()
 	consul, err := consultest.Start("../../.bin")
@@ -203,9 +203,9 @@ func newLoadBench(t testing.TB) *loadBench {
 	http, link := freeAddress(t), freeAddress(t)
 	b.address = "http://" + http
 	b.link = link
-	// A cluster of this size has a store elsewhere: on the disk of Consul's log its writes would
-	// be what is measured.
-	blobs, err := os.MkdirTemp(memoryDisk(), "gangd-load")
+	// A real cluster of this size has a remote blob store. On the disk with Consul's log, the store's writes would
+	// dominate the measurement.
+	blobs, err := os.MkdirTemp(tmpfsDir(), "gangd-load")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -224,26 +224,26 @@ limits { queue = %d }
 	return b
 }
 
-// simulateHere has this process simulate the cluster, so that a test can do things to it.
-func (b *loadBench) simulateHere(count int, work videoWork, otherLinks ...string) {
-	b.yard = simulateAll(b.t.Context(), count, work, append([]string{b.link}, otherLinks...)...)
-	server := httptest.NewServer(b.yard)
+// simulateInProcess simulates the cluster in this process, so that a test can manipulate it.
+func (b *loadBench) simulateInProcess(count int, work videoWork, otherLinks ...string) {
+	b.cluster = startSimCluster(b.t.Context(), count, work, append([]string{b.link}, otherLinks...)...)
+	server := httptest.NewServer(b.cluster)
 	b.t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
 	b.nomad = server.URL
 }
 
-// simulateApart has a process of its own simulate the cluster. It competes with the agent for
-// cores, so check lateness before trusting a run.
-func (b *loadBench) simulateApart() {
+// simulateInSubprocess simulates the cluster in a separate process. That process competes with the agent for cores,
+// so check simulatorLag before trusting a run.
+func (b *loadBench) simulateInSubprocess() {
 	address := freeAddress(b.t)
 	b.nomad = "http://" + address
 	cluster := exec.Command(os.Args[0], "-test.run=^TestClusterOfALoadRun$", "-test.timeout=0", fmt.Sprint("-load.nodes=", *loadNodes))
-	cluster.Env = append(os.Environ(), "GANGD_LOAD_YARD="+address, "GANGD_LOAD_LINK="+b.link)
+	cluster.Env = append(os.Environ(), "GANGD_LOAD_CLUSTER="+address, "GANGD_LOAD_LINK="+b.link)
 	b.run(cluster)
 }
 
-// lateness is by how much the simulated machines spoke late at most, since this was last asked.
-func (b *loadBench) lateness() string {
+// simulatorLag returns the longest delay of the simulated nodes' timers since the previous call.
+func (b *loadBench) simulatorLag() string {
 	resp, err := http.Get(b.nomad + "/late")
 	if err != nil {
 		return err.Error()
@@ -253,8 +253,8 @@ func (b *loadBench) lateness() string {
 	return string(late)
 }
 
-// memoryDisk is a folder without a disk, or none.
-func memoryDisk() string {
+// tmpfsDir returns a directory in memory, or "" if there is none.
+func tmpfsDir() string {
 	if info, err := os.Stat("/dev/shm"); err == nil && info.IsDir() {
 		return "/dev/shm"
 	}
@@ -266,7 +266,7 @@ func freeAddress(t testing.TB) string {
 	return fmt.Sprint("127.0.0.1:", freeport.GetOne(t))
 }
 
-// start starts the agent, which is this program again.
+// start starts the agent by running the test binary again.
 func (b *loadBench) start() {
 	b.t.Helper()
 	args := []string{"-test.run=^TestAgentOfALoadRun$", "-test.timeout=0"}
@@ -296,7 +296,7 @@ func (b *loadBench) startFollower(link string) {
 	b.startReady()
 }
 
-// run starts a process that ends with the test, and writes into the log.
+// run starts a process that writes to the shared log, and is stopped when the test ends.
 func (b *loadBench) run(p *exec.Cmd) {
 	b.t.Helper()
 	log, err := os.OpenFile(b.log, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
@@ -312,7 +312,7 @@ func (b *loadBench) run(p *exec.Cmd) {
 		b.t.Fatal(err)
 	}
 	b.t.Cleanup(func() {
-		b.end(p)
+		b.stop(p)
 		if b.t.Failed() {
 			text, _ := os.ReadFile(b.log)
 			b.t.Logf("the log ends with:\n%s", text[max(0, len(text)-4000):])
@@ -320,30 +320,30 @@ func (b *loadBench) run(p *exec.Cmd) {
 	})
 }
 
-func (b *loadBench) end(p *exec.Cmd) {
+func (b *loadBench) stop(p *exec.Cmd) {
 	if p.ProcessState != nil {
 		return
 	}
-	_ = p.Process.Signal(syscall.SIGTERM) // it may have ended
-	late := time.AfterFunc(patience, func() { _ = p.Process.Kill() })
+	_ = p.Process.Signal(syscall.SIGTERM) // the process may already have exited
+	late := time.AfterFunc(testTimeout, func() { _ = p.Process.Kill() })
 	defer late.Stop()
-	_ = p.Wait() // how it ended is in its log
+	_ = p.Wait() // the log shows how the process exited
 }
 
 func (b *loadBench) await(what string, done func() bool, why ...func() string) {
 	b.t.Helper()
-	for deadline := time.Now().Add(patience); !done(); {
+	for deadline := time.Now().Add(testTimeout); !done(); {
 		if time.Now().After(deadline) {
 			for _, w := range why {
 				b.t.Log(w())
 			}
-			b.t.Fatalf("%s: not within %s", what, patience)
+			b.t.Fatalf("%s: not within %s", what, testTimeout)
 		}
 		<-time.After(20 * time.Millisecond)
 	}
 }
 
-// ready is how many nodes take gangs, beside the first.
+// ready returns the number of nodes that accept gangs, not counting the first node.
 func (b *loadBench) ready() int { return int(b.metric(`kind="usable",model="H100-80GB"}`)) / 8 }
 
 // metric sums the series that contain a text. It is 0 if the agent does not answer.
@@ -364,7 +364,7 @@ func metricAt(address, text string) (sum float64) {
 	return sum
 }
 
-// unready says what keeps the first nodes from taking gangs.
+// unready describes why nodes do not accept gangs, for up to ten nodes.
 func (b *loadBench) unready() string {
 	resp, err := http.Get(b.address + "/v1/cluster")
 	if err != nil {
@@ -384,7 +384,7 @@ func (b *loadBench) unready() string {
 	return fmt.Sprintf("%d nodes are known\n%s", len(answer.Nodes), strings.Join(out, "\n"))
 }
 
-// list is all gangs, as the agent has them.
+// list returns the status of all gangs from the agent.
 func (b *loadBench) list() []gang.Status {
 	var answer struct{ Gangs []gang.Status }
 	resp, err := http.Get(b.address + "/v1/gangs")
@@ -398,7 +398,8 @@ func (b *loadBench) list() []gang.Status {
 	return answer.Gangs
 }
 
-// running is how many gangs run; -1 where others are there, or the agent cannot tell.
+// running returns the number of gangs if all are running. It returns -1 if any gang is in another state, or the agent
+// does not respond.
 func (b *loadBench) running() int {
 	all := b.list()
 	if all == nil || slices.ContainsFunc(all, func(g gang.Status) bool { return g.State != gang.Running }) {
@@ -407,21 +408,21 @@ func (b *loadBench) running() int {
 	return len(all)
 }
 
-// reply is what became of one submission.
+// reply is the outcome of one submission.
 type reply struct {
-	status int
-	took   time.Duration
-	again  string // Retry-After
-	why    string // it is refused
-	gangs  []gang.Status
-	phases []string // Server-Timing
+	status     int
+	took       time.Duration
+	retryAfter string // the Retry-After header
+	message    string // the error message, if refused
+	gangs      []gang.Status
+	phases     []string // the Server-Timing headers
 }
 
-// loadClient is who submits a lot: it keeps its connections.
+// loadClient keeps many idle connections, as a client that submits at a high rate would.
 var loadClient = http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 1000}}
 
 func (b *loadBench) submit(ctx context.Context, file string) reply {
-	began := time.Now()
+	started := time.Now()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, b.address+"/v1/gangs", strings.NewReader(file))
 	if err != nil {
 		return reply{}
@@ -429,7 +430,7 @@ func (b *loadBench) submit(ctx context.Context, file string) reply {
 	req.Header.Set("Content-Type", "application/hcl")
 	resp, err := loadClient.Do(req)
 	if err != nil {
-		return reply{took: time.Since(began)}
+		return reply{took: time.Since(started)}
 	}
 	defer resp.Body.Close()
 	var answer struct {
@@ -437,19 +438,19 @@ func (b *loadBench) submit(ctx context.Context, file string) reply {
 		client.ErrorBody
 	}
 	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil {
-		return reply{took: time.Since(began)}
+		return reply{took: time.Since(started)}
 	}
-	return reply{resp.StatusCode, time.Since(began), resp.Header.Get("Retry-After"), answer.Error.Message, answer.Gangs, resp.Header.Values("Server-Timing")}
+	return reply{resp.StatusCode, time.Since(started), resp.Header.Get("Retry-After"), answer.Error.Message, answer.Gangs, resp.Header.Values("Server-Timing")}
 }
 
-// submitMany has n gangs accepted, however often it is told to come again.
+// submitMany submits n copies of a gang, retrying until all are accepted.
 func (b *loadBench) submitMany(n int, one string) {
 	b.t.Helper()
 	for left := n; left > 0; left -= min(left, gangs.MaxSpecs) {
 		file := strings.Repeat(one+"\n", min(left, gangs.MaxSpecs))
 		b.await("gangs are accepted", func() bool {
 			r := b.submit(b.t.Context(), file)
-			if r.status != http.StatusCreated && r.again == "" {
+			if r.status != http.StatusCreated && r.retryAfter == "" {
 				b.t.Fatalf("a submission is answered with %d", r.status)
 			}
 			return r.status == http.StatusCreated
@@ -457,8 +458,8 @@ func (b *loadBench) submitMany(n int, one string) {
 	}
 }
 
-// fleeting is a gang that finds room at once.
-const fleeting = `gang "short" {
+// shortGang is a short gang that can start immediately.
+const shortGang = `gang "short" {
   template = "sim"
   gpus = 8
   gpu = "H100-80GB"
@@ -466,84 +467,84 @@ const fleeting = `gang "short" {
   params = { steps = 2, step_ms = 500 }
 }`
 
-// atRate submits at an even rate, whatever becomes of it, beside raw writes to Consul.
+// atRate submits gangs at a constant rate, without waiting for responses. It also measures raw Consul writes, as a baseline.
 func (b *loadBench) atRate(rate int) {
 	b.t.Helper()
 	var mu sync.Mutex
-	var acknowledged, decided times
+	var acknowledged, decided latencies
 	var accepted []gang.Status
 	refused := make(map[int]int)
-	silent := 0 // refusals that do not say when to come again
-	b.lateness()
+	withoutRetryAfter := 0 // refusals without a Retry-After header
+	b.simulatorLag()
 	raw := b.writeRaw(*loadFor)
-	evenly(rate, func() {
-		r := b.submit(b.t.Context(), fleeting)
+	callAtRate(rate, func() {
+		r := b.submit(b.t.Context(), shortGang)
 		mu.Lock()
 		defer mu.Unlock()
 		if r.status != http.StatusCreated {
 			refused[r.status]++
-			if r.again == "" {
-				silent++
+			if r.retryAfter == "" {
+				withoutRetryAfter++
 			}
 			return
 		}
 		acknowledged = append(acknowledged, r.took)
 		accepted = append(accepted, r.gangs...)
-		if r.gangs[0].State == gang.Launching { // the answer comes after that is written
+		if r.gangs[0].State == gang.Launching { // the response is sent after the placement is committed
 			decided = append(decided, r.took)
 		}
 	})
 	writes := <-raw
 	b.t.Logf("%d/s: %d acknowledged, %d of them with GPUs, refused %v\n  raw Consul write %s\n  acknowledged     %s%s\n  decided          %s%s\n  %s; the simulated machines spoke up to %s late%s", rate, len(acknowledged), len(decided), refused,
-		writes, acknowledged, acknowledged.ratio(writes), decided, decided.ratio(writes), b.memory(), b.lateness(), b.warnings())
-	if silent > 0 || len(acknowledged) == 0 {
-		b.t.Errorf("at %d/s %d submissions were refused for good", rate, silent)
+		writes, acknowledged, acknowledged.ratio(writes), decided, decided.ratio(writes), b.memory(), b.simulatorLag(), b.warnings())
+	if withoutRetryAfter > 0 || len(acknowledged) == 0 {
+		b.t.Errorf("at %d/s %d submissions were refused for good", rate, withoutRetryAfter)
 	}
 	b.checkRefusals(refused, rate > specifiedRate)
 	b.awaitState(accepted, gang.State.Terminal)
 }
 
-// evenly calls f so often a second, for as long as a load run lasts, and returns once all calls have.
-func evenly(rate int, f func()) {
-	var under sync.WaitGroup
+// callAtRate calls f rate times per second, for the duration of a load run. It returns once all calls have returned.
+func callAtRate(rate int, f func()) {
+	var inFlight sync.WaitGroup
 	// A ticker would drop ticks on a busy machine, and so lower the rate.
 	until := time.Now().Add(*loadFor)
 	for due := time.Now(); due.Before(until); due = due.Add(time.Second / time.Duration(rate)) {
 		time.Sleep(time.Until(due))
-		under.Go(f)
+		inFlight.Go(f)
 	}
-	under.Wait()
+	inFlight.Wait()
 }
 
 // writeRaw writes records of the usual size to Consul, ten a second.
-func (b *loadBench) writeRaw(for_ time.Duration) <-chan times {
-	out := make(chan times, 1)
+func (b *loadBench) writeRaw(duration time.Duration) <-chan latencies {
+	out := make(chan latencies, 1)
 	client, err := consulapi.NewClient(&consulapi.Config{Address: b.consul.Addr})
 	if err != nil {
 		b.t.Fatal(err)
 	}
 	go func() {
-		var took times
-		each := make(chan time.Duration, 100)
-		under := 0
+		var took latencies
+		results := make(chan time.Duration, 100)
+		inFlight := 0
 		tick := time.NewTicker(100 * time.Millisecond)
 		defer tick.Stop()
-		for until := time.Now().Add(for_); time.Now().Before(until) || under > 0; {
+		for until := time.Now().Add(duration); time.Now().Before(until) || inFlight > 0; {
 			select {
-			case now := <-tick.C: // whatever became of those before, as with submissions
-				if under < cap(each) && now.Before(until) {
-					under++
+			case now := <-tick.C: // without waiting for earlier writes, as with submissions
+				if inFlight < cap(results) && now.Before(until) {
+					inFlight++
 					go func() {
-						began := time.Now()
+						started := time.Now()
 						_, err := client.KV().Put(&consulapi.KVPair{Key: "raw", Value: bytes.Repeat([]byte("x"), 300)}, nil)
 						if err != nil {
 							b.t.Log("a raw write failed:", err)
 						}
-						each <- time.Since(began)
+						results <- time.Since(started)
 					}()
 				}
-			case t := <-each:
-				under--
+			case t := <-results:
+				inFlight--
 				took = append(took, t)
 			}
 		}
@@ -552,10 +553,10 @@ func (b *loadBench) writeRaw(for_ time.Duration) <-chan times {
 	return out
 }
 
-// times are of one kind of thing.
-type times []time.Duration
+// latencies holds the samples of one measurement.
+type latencies []time.Duration
 
-func (t times) at(share float64) time.Duration {
+func (t latencies) quantile(share float64) time.Duration {
 	if len(t) == 0 {
 		return 0
 	}
@@ -563,20 +564,20 @@ func (t times) at(share float64) time.Duration {
 	return sorted[int(share*float64(len(sorted)-1))]
 }
 
-func (t times) String() string {
+func (t latencies) String() string {
 	round := func(d time.Duration) time.Duration { return d.Round(100 * time.Microsecond) }
-	return fmt.Sprintf("p50 %s, p99 %s, max %s", round(t.at(0.5)), round(t.at(0.99)), round(t.at(1)))
+	return fmt.Sprintf("p50 %s, p99 %s, max %s", round(t.quantile(0.5)), round(t.quantile(0.99)), round(t.quantile(1)))
 }
 
-func (t times) ratio(raw times) string {
-	if raw.at(0.5) == 0 {
+func (t latencies) ratio(raw latencies) string {
+	if raw.quantile(0.5) == 0 {
 		return ""
 	}
-	of := func(share float64) float64 { return float64(t.at(share)) / float64(raw.at(share)) }
+	of := func(share float64) float64 { return float64(t.quantile(share)) / float64(raw.quantile(share)) }
 	return fmt.Sprintf(" (%.1f, %.1f, %.1f raw writes)", of(0.5), of(0.99), of(1))
 }
 
-// warnings are the last ones of the agent, and nothing where it had none.
+// warnings returns the last warnings and errors in the agent's log, or "" if there are none.
 func (b *loadBench) warnings() string {
 	text, _ := os.ReadFile(b.log)
 	all := slices.DeleteFunc(strings.Split(string(text), "\n"), func(line string) bool {
@@ -588,12 +589,12 @@ func (b *loadBench) warnings() string {
 	return fmt.Sprintf("\n  of %d warnings the last:\n%s", len(all), strings.Join(all[max(0, len(all)-5):], "\n"))
 }
 
-// memory is what the agent and Consul hold now.
+// memory describes the current memory use of the agent and of Consul.
 func (b *loadBench) memory() string {
 	return fmt.Sprintf("gangd has %d MiB, Consul %d MiB", resident(b.agent.Process.Pid), resident(b.consul.Pid()))
 }
 
-// resident is the memory of a process, in MiB.
+// resident returns the resident memory of a process, in MiB.
 func resident(pid int) int {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	_, rest, _ := strings.Cut(string(text), "VmRSS:")
@@ -605,26 +606,26 @@ func resident(pid int) int {
 	return kib >> 10
 }
 
-// flood has more clients submit than the agent can serve: it says so, and serves on.
+// flood overloads the agent with submissions. It checks that the agent refuses the excess with Retry-After, and keeps serving.
 func (b *loadBench) flood() (accepted []gang.Status) {
 	b.t.Helper()
 	var mu sync.Mutex
 	statuses := make(map[int]int)
 	reasons := make(map[string]int)
-	silent := 0
+	withoutRetryAfter := 0
 	ctx, cancel := context.WithTimeout(b.t.Context(), 3*time.Second)
 	defer cancel()
 	var clients sync.WaitGroup
 	for range *loadFlood {
 		clients.Go(func() {
 			for ctx.Err() == nil {
-				r := b.submit(b.t.Context(), strings.Repeat(fleeting+"\n", 10))
+				r := b.submit(b.t.Context(), strings.Repeat(shortGang+"\n", 10))
 				mu.Lock()
 				statuses[r.status]++
-				reasons[r.why]++
+				reasons[r.message]++
 				accepted = append(accepted, r.gangs...)
-				if r.status != http.StatusCreated && r.again == "" {
-					silent++
+				if r.status != http.StatusCreated && r.retryAfter == "" {
+					withoutRetryAfter++
 				}
 				mu.Unlock()
 			}
@@ -636,23 +637,23 @@ func (b *loadBench) flood() (accepted []gang.Status) {
 	for why, n := range reasons {
 		b.t.Logf("  %d were told: %s", n, why)
 	}
-	if silent > 0 {
-		b.t.Errorf("%d refusals do not say when to come again", silent)
+	if withoutRetryAfter > 0 {
+		b.t.Errorf("%d refusals do not say when to come again", withoutRetryAfter)
 	}
 	b.checkRefusals(statuses, true)
 	b.await("it takes gangs as before", func() bool {
-		r := b.submit(b.t.Context(), fleeting)
+		r := b.submit(b.t.Context(), shortGang)
 		return r.status == http.StatusCreated && r.took < time.Second
 	})
 	return accepted
 }
 
-// coldStart ends the agent, the only one, and starts it with all that is in Consul.
+// coldStart stops the only agent, and starts it again with the full state in Consul.
 func (b *loadBench) coldStart() {
 	b.t.Helper()
-	b.end(b.agent)
-	began := time.Now()
+	b.stop(b.agent)
+	started := time.Now()
 	b.start()
-	b.await("the next agent decides", func() bool { return b.submit(b.t.Context(), fleeting).status == http.StatusCreated })
-	b.t.Logf("with %d gangs queued an agent that starts has accepted one after %s; %s", *loadQueued, time.Since(began).Round(time.Millisecond), b.memory())
+	b.await("the next agent decides", func() bool { return b.submit(b.t.Context(), shortGang).status == http.StatusCreated })
+	b.t.Logf("with %d gangs queued an agent that starts has accepted one after %s; %s", *loadQueued, time.Since(started).Round(time.Millisecond), b.memory())
 }

@@ -7,11 +7,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// specifiedRate is the number of submissions a second up to which none may be refused.
+// specifiedRate is the number of submissions per second up to which none may be refused.
 const specifiedRate = 14
 
-// checkRefusals fails the test for every refusal but a 429 under overload.
-// Status 0 counts requests that got no response.
+// checkRefusals fails the test for every refusal except a 429 under overload. Status 0 counts requests that got no response.
 func (b *loadBench) checkRefusals(byStatus map[int]int, overload bool) {
 	b.t.Helper()
 	for status, count := range byStatus {

@@ -56,7 +56,7 @@ func (b *loadBench) openConsoles() (closeAll func()) {
 }
 
 func (b *loadBench) openConsole(browser context.Context, i int) (refreshes func() int) {
-	tab, closeTab := chromedp.NewContext(browser, chromedp.WithNewBrowserContext()) // its own window, and an empty cache
+	tab, closeTab := chromedp.NewContext(browser, chromedp.WithNewBrowserContext()) // a separate window, with an empty cache
 	b.t.Cleanup(closeTab)
 	faults, err := uitest.Watch(tab)
 	if err != nil {
@@ -81,7 +81,7 @@ func (b *loadBench) openConsole(browser context.Context, i int) (refreshes func(
 
 func (b *loadBench) evaluateAfter(tab context.Context, expression string, steps ...uitest.Action) (result int) {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(tab, patience)
+	ctx, cancel := context.WithTimeout(tab, testTimeout)
 	defer cancel()
 	evaluate := chromedp.Func(func(ctx context.Context, target *chromedp.Target) (err error) {
 		result, err = chromedp.Evaluate[int](expression, chromedp.EvalAwaitPromise)(ctx, target)

@@ -25,9 +25,8 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// simulated is a machine with 8 GPUs whose plugins and keepers speak to gangd as
-// the real ones do, over the real link. Nothing runs there.
-type simulated struct {
+// simNode is a simulated node with 8 GPUs. Its plugins and keepers use the real link, as real ones do, but run no processes.
+type simNode struct {
 	id, leaf string
 	gpus     []*linkpb.Gpu
 	link     link.ClientConfig
@@ -58,12 +57,13 @@ func (w videoWork) store(run *linkpb.Run) *linkpb.Artifact {
 	return &linkpb.Artifact{Key: key, Sha256: sum, Bytes: max(1, w.bytes), ContentType: "video/mp4"}
 }
 
-// scarce is the model of the GPUs of the first machine alone: who wants it waits.
-const scarce = "H200-141GB"
+// scarceModel is the GPU model of the first node only, so gangs that request it have to queue.
+const scarceModel = "H200-141GB"
 
-// simulate scatters the IDs, as Nomad does. With a common prefix, every placement would wake all clients that have no allocation.
-func simulate(i int, addresses []string) *simulated {
-	n := &simulated{
+// newSimNode returns the ith node. It scatters the IDs, as Nomad does. With a common prefix, every placement would
+// wake all clients that have no allocation.
+func newSimNode(i int, addresses []string) *simNode {
+	n := &simNode{
 		id: fmt.Sprintf("%08x-0000-4000-8000-000000000000", crc32.ChecksumIEEE(fmt.Append(nil, i))), leaf: fmt.Sprint("l", i/16),
 		link: link.ClientConfig{Resolver: link.Static(addresses), Log: hclog.NewNullLogger()},
 	}
@@ -75,7 +75,7 @@ func simulate(i int, addresses []string) *simulated {
 	}
 	model := "H100-80GB"
 	if i == 0 {
-		model = scarce
+		model = scarceModel
 	}
 	for g := range 8 {
 		n.gpus = append(n.gpus, &linkpb.Gpu{Uuid: fmt.Sprintf("GPU-%08x-%d", i, g), Index: uint32(g), Model: model, MemoryMib: 81559, Healthy: true})
@@ -83,8 +83,8 @@ func simulate(i int, addresses []string) *simulated {
 	return n
 }
 
-// view is the node as Nomad shows it.
-func (n *simulated) view() msg.NodeView {
+// view returns the node as Nomad would report it.
+func (n *simNode) view() msg.NodeView {
 	v := msg.NodeView{ID: n.id, Name: "sim-" + n.id[:8], Ready: true, Eligible: true, Domains: []string{"dc1", "s0", n.leaf}, Devices: make(map[string]msg.GPUView)}
 	for _, g := range linkadapter.Input(link.Inventory{GPUs: n.gpus}).(msg.Inventory).GPUs {
 		v.Devices[g.UUID] = g
@@ -92,7 +92,7 @@ func (n *simulated) view() msg.NodeView {
 	return v
 }
 
-func (n *simulated) hello() *linkpb.NodeHello {
+func (n *simNode) hello() *linkpb.NodeHello {
 	hello := &linkpb.NodeHello{Protocol: link.Protocol, Host: n.id, BootId: "boot", BeatMillis: uint32(link.BeatInterval.Milliseconds()), Decoders: n.work.decoders}
 	for _, g := range n.gpus {
 		hello.GpuUuids = append(hello.GpuUuids, g.Uuid)
@@ -100,8 +100,8 @@ func (n *simulated) hello() *linkpb.NodeHello {
 	return hello
 }
 
-// run keeps the streams of both plugins until ctx ends.
-func (n *simulated) run(ctx context.Context) {
+// run maintains the streams of both plugins until ctx ends.
+func (n *simNode) run(ctx context.Context) {
 	inventory := make(chan []*linkpb.Gpu, 1)
 	inventory <- n.gpus
 	go link.RunDevice(ctx, n.link, inventory)
@@ -112,8 +112,8 @@ func (n *simulated) run(ctx context.Context) {
 	})
 }
 
-// sample reports telemetry at the real rate, from a random phase on. Most nodes are busy, and some idle.
-func (n *simulated) sample(ctx context.Context, out chan<- *linkpb.GpuSamples) {
+// sample reports telemetry at the real rate, starting at a random offset. Most nodes are busy, and some are idle.
+func (n *simNode) sample(ctx context.Context, out chan<- *linkpb.GpuSamples) {
 	level := []uint32{0, 20, 45, 70, 95, 95, 95, 100, 100, 100}[rand.N(10)]
 	for wait := rand.N(gang.SampleInterval); retry.Sleep(ctx, wait) == nil; wait = gang.SampleInterval {
 		report := &linkpb.GpuSamples{WindowMillis: uint64(gang.SampleInterval.Milliseconds())}
@@ -130,8 +130,8 @@ func (n *simulated) sample(ctx context.Context, out chan<- *linkpb.GpuSamples) {
 	}
 }
 
-// idler is a keeper whose ranks only pass the time.
-type idler struct {
+// simKeeper is a simulated keeper. Its ranks report steps on a timer, and compute nothing.
+type simKeeper struct {
 	admit  *linkpb.Admit
 	orders chan *linkpb.KeeperOrder
 	out    *link.Queue
@@ -139,26 +139,25 @@ type idler struct {
 	// outcome holds the start and the final reports of the last run, which are sent again after a reconnect.
 	outcome atomic.Pointer[[]*linkpb.KeeperReport]
 
-	run   *linkpb.Run
-	pace  pace
-	done  uint32 // steps
-	save  uint32 // the step that is to be saved
-	tick  *time.Ticker
-	ended bool
+	run    *linkpb.Run
+	params simParams
+	done   uint32 // number of completed steps
+	save   uint32 // the step at which to save
+	tick   *time.Ticker
+	ended  bool
 }
 
-// pace is what the parameters of a gang say: how many steps it has, and how long
-// they take.
-type pace struct {
+// simParams holds a gang's params: the number of steps, and the duration of each.
+type simParams struct {
 	Steps  uint32 `json:"steps"`
 	Millis int    `json:"step_ms"`
 }
 
-// keep runs a keeper until its lane closes, and then calls ended.
-func (n *simulated) keep(ctx context.Context, j msg.LaneJob, uuids []string, orders *atomic.Int64, ended func()) {
+// runKeeper runs a keeper until its lane closes, and then calls ended.
+func (n *simNode) runKeeper(ctx context.Context, j msg.LaneJob, uuids []string, orders *atomic.Int64, ended func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	k := &idler{
+	k := &simKeeper{
 		admit: &linkpb.Admit{Protocol: link.Protocol, Lane: string(j.Lane), Allocation: j.Allocation, NomadNode: n.id, NomadJob: j.Job, NomadNamespace: "default",
 			GpuUuids: uuids, BootId: "boot", Address: "127.0.0.1", State: linkpb.LaneState_LANE_STATE_NEW, Resets: true},
 		orders: make(chan *linkpb.KeeperOrder), tick: time.NewTicker(time.Hour), out: link.NewQueue(1024), work: n.work,
@@ -185,7 +184,7 @@ func (n *simulated) keep(ctx context.Context, j msg.LaneJob, uuids []string, ord
 			if o.GetLeader() == nil && o.GetLease() == nil {
 				orders.Add(1)
 			}
-			k.obey(o)
+			k.handleOrder(o)
 		case <-lease.C:
 			k.end(linkpb.Outcome_OUTCOME_LEASE_EXPIRED)
 			k.close("its lease ran out")
@@ -205,13 +204,13 @@ func (n *simulated) keep(ctx context.Context, j msg.LaneJob, uuids []string, ord
 		states <- now
 	}
 	select {
-	case <-time.After(2 * link.BeatInterval): // its last word is sent by then
+	case <-time.After(2 * link.BeatInterval): // enough time to send the last report
 	case <-ctx.Done():
 	}
 	ended()
 }
 
-func (k *idler) say(r *linkpb.KeeperReport) {
+func (k *simKeeper) report(r *linkpb.KeeperReport) {
 	switch {
 	case r.GetAccepted() != nil:
 		k.outcome.Store(&[]*linkpb.KeeperReport{r})
@@ -221,12 +220,12 @@ func (k *idler) say(r *linkpb.KeeperReport) {
 	k.out.Put(r)
 }
 
-func (k *idler) obey(o *linkpb.KeeperOrder) {
+func (k *simKeeper) handleOrder(o *linkpb.KeeperOrder) {
 	switch o := o.Order.(type) {
 	case *linkpb.KeeperOrder_Admitted:
 		if k.admit.State == linkpb.LaneState_LANE_STATE_NEW {
 			k.admit.State = linkpb.LaneState_LANE_STATE_IDLE
-			k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: &linkpb.LaneReady{ModelDigest: "sim"}}})
+			k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: &linkpb.LaneReady{ModelDigest: "sim"}}})
 		}
 	case *linkpb.KeeperOrder_NotAdmitted:
 		k.ended = true
@@ -234,13 +233,13 @@ func (k *idler) obey(o *linkpb.KeeperOrder) {
 		k.start(o.Run)
 	case *linkpb.KeeperOrder_Save:
 		if o.Save.AtStep <= k.done {
-			k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Missed{Missed: &linkpb.SaveMissed{Gang: o.Save.Gang, Attempt: o.Save.Attempt, Done: k.done}}})
+			k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Missed{Missed: &linkpb.SaveMissed{Gang: o.Save.Gang, Attempt: o.Save.Attempt, Done: k.done}}})
 			return
 		}
 		k.save = o.Save.AtStep
 	case *linkpb.KeeperOrder_Commit:
 		c := o.Commit
-		k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Committed{Committed: &linkpb.CheckpointCommitted{Gang: c.Gang, Attempt: c.Attempt, Step: c.Step}}})
+		k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Committed{Committed: &linkpb.CheckpointCommitted{Gang: c.Gang, Attempt: c.Attempt, Step: c.Step}}})
 	case *linkpb.KeeperOrder_Yield:
 		k.end(linkpb.Outcome_OUTCOME_YIELDED)
 	case *linkpb.KeeperOrder_Cancel:
@@ -251,55 +250,55 @@ func (k *idler) obey(o *linkpb.KeeperOrder) {
 	}
 }
 
-func (k *idler) start(r *linkpb.Run) {
+func (k *simKeeper) start(r *linkpb.Run) {
 	if k.run.GetGang() == r.Gang && k.run.GetAttempt() == r.Attempt {
 		return
 	}
 	k.run = r
 	k.done = 0
 	k.save = 0
-	k.pace = pace{Steps: 1, Millis: 1000}
-	_ = json.Unmarshal(r.Params, &k.pace) // what is missing stays
+	k.params = simParams{Steps: 1, Millis: 1000}
+	_ = json.Unmarshal(r.Params, &k.params) // omitted params keep their defaults
 	k.admit.State = linkpb.LaneState_LANE_STATE_BUSY
-	// Gangs that were started together do not step together for long.
-	k.tick.Reset(time.Duration(k.pace.Millis) * time.Duration(500+rand.IntN(1000)) * time.Microsecond)
-	k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Accepted{Accepted: &linkpb.RunAccepted{Gang: r.Gang, Attempt: r.Attempt, MasterPort: 20000}}})
+	// Randomize the first step, because gangs that start together do not stay synchronized for long.
+	k.tick.Reset(time.Duration(k.params.Millis) * time.Duration(500+rand.IntN(1000)) * time.Microsecond)
+	k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Accepted{Accepted: &linkpb.RunAccepted{Gang: r.Gang, Attempt: r.Attempt, MasterPort: 20000}}})
 }
 
-// step is one of all ranks of the lane; after the last one the result is stored.
-func (k *idler) step() {
+// step completes one step on all ranks of the lane. After the last step, it stores the result.
+func (k *simKeeper) step() {
 	if k.admit.State != linkpb.LaneState_LANE_STATE_BUSY {
 		return
 	}
 	k.done++
 	if k.done == 1 {
-		k.tick.Reset(time.Duration(k.pace.Millis) * time.Millisecond)
+		k.tick.Reset(time.Duration(k.params.Millis) * time.Millisecond)
 	}
 	first := k.run.FirstRank
-	millis := float64(k.pace.Millis)
-	step := &linkpb.Step{Gang: k.run.Gang, Attempt: k.run.Attempt, Rank: first, I: k.done, N: k.pace.Steps, Millis: millis, Crc: k.done, Finite: true}
+	millis := float64(k.params.Millis)
+	step := &linkpb.Step{Gang: k.run.Gang, Attempt: k.run.Attempt, Rank: first, I: k.done, N: k.params.Steps, Millis: millis, Crc: k.done, Finite: true}
 	for i := range k.admit.GpuUuids[1:] {
 		step.Others = append(step.Others, &linkpb.RankStep{Rank: first + 1 + uint32(i), I: k.done, Millis: millis, Crc: k.done, Finite: true})
 	}
-	k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: step}})
+	k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: step}})
 	if k.done == k.save {
-		// As member 0 it keeps what its shards are: all gangs of a load run have one member.
-		k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: &linkpb.ShardsSaved{Gang: k.run.Gang, Attempt: k.run.Attempt, Step: k.done, ModelDigest: "sim"}}})
+		// Member 0 does not report its own shards, and every gang of a load run has only that member.
+		k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: &linkpb.ShardsSaved{Gang: k.run.Gang, Attempt: k.run.Attempt, Step: k.done, ModelDigest: "sim"}}})
 	}
-	if k.done == k.pace.Steps {
-		k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{Result: &linkpb.Result{Gang: k.run.Gang, Attempt: k.run.Attempt, Artifact: k.work.store(k.run)}}})
+	if k.done == k.params.Steps {
+		k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{Result: &linkpb.Result{Gang: k.run.Gang, Attempt: k.run.Attempt, Artifact: k.work.store(k.run)}}})
 		k.end(linkpb.Outcome_OUTCOME_SUCCEEDED)
 	}
 }
 
-func (k *idler) end(how linkpb.Outcome) {
+func (k *simKeeper) end(how linkpb.Outcome) {
 	if k.admit.State == linkpb.LaneState_LANE_STATE_BUSY {
 		k.admit.State = linkpb.LaneState_LANE_STATE_IDLE
-		k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ended{Ended: &linkpb.Ended{Gang: k.run.Gang, Attempt: k.run.Attempt, Outcome: how}}})
+		k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ended{Ended: &linkpb.Ended{Gang: k.run.Gang, Attempt: k.run.Attempt, Outcome: how}}})
 	}
 }
 
-func (k *idler) close(why string) {
+func (k *simKeeper) close(why string) {
 	k.ended = true
-	k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Closed{Closed: &linkpb.LaneClosed{Reason: why}}})
+	k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Closed{Closed: &linkpb.LaneClosed{Reason: why}}})
 }

@@ -13,13 +13,13 @@ const silentHosts = `="HostSilent"}`
 
 // silenceLastNode freezes the last node twice in each half of a run, and returns how long it took to
 // become suspect. It does nothing in a run that is too short to keep that apart from the failover.
-func (b *nomadBench) silenceLastNode(run time.Duration) (took times) {
+func (b *nomadBench) silenceLastNode(run time.Duration) (took latencies) {
 	if run < time.Minute {
 		return nil
 	}
-	began := time.Now()
+	started := time.Now()
 	for _, tenths := range []time.Duration{2, 4, 7, 9} {
-		time.Sleep(time.Until(began.Add(run * tenths / 10)))
+		time.Sleep(time.Until(started.Add(run * tenths / 10)))
 		took = append(took, b.timeSilence().Round(time.Millisecond))
 	}
 	return took
@@ -27,18 +27,18 @@ func (b *nomadBench) silenceLastNode(run time.Duration) (took times) {
 
 func (b *nomadBench) timeSilence() time.Duration {
 	process := b.sims[len(b.sims)-1].Process
-	path := "/v1/cluster?node=" + simulate(*loadNodes-1, nil).id
-	began := time.Now()
-	_ = process.Signal(syscall.SIGSTOP) // if it has ended, its gangs fail the test
+	path := "/v1/cluster?node=" + newSimNode(*loadNodes-1, nil).id
+	started := time.Now()
+	_ = process.Signal(syscall.SIGSTOP) // if the process has exited, its gangs fail the test
 	defer process.Signal(syscall.SIGCONT)
-	time.Sleep(link.SilentAfter - link.BeatInterval) // the earliest verdict
-	for ; time.Since(began) < patience; time.Sleep(20 * time.Millisecond) {
+	time.Sleep(link.SilentAfter - link.BeatInterval) // the earliest time at which the node can count as silent
+	for ; time.Since(started) < testTimeout; time.Sleep(20 * time.Millisecond) {
 		var cluster client.Cluster
 		b.get(path, &cluster)
 		if len(cluster.Nodes) == 1 && cluster.Nodes[0].State == "silent" {
-			return time.Since(began)
+			return time.Since(started)
 		}
 	}
-	b.t.Errorf("a frozen node was not suspect after %s", patience)
-	return patience
+	b.t.Errorf("a frozen node was not suspect after %s", testTimeout)
+	return testTimeout
 }

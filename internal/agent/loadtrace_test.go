@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// leaderPhases are those of the leader's Server-Timing header, in order.
+// leaderPhases lists the phases in the leader's Server-Timing header, in order.
 var leaderPhases = []string{"parse", "check", "queue", "decide", "batch", "commit", "reply"}
 
 // submission is one request as the load generator saw it, with the phases that the agents reported.
@@ -23,7 +23,7 @@ type submission struct {
 	phases map[string]time.Duration
 }
 
-func durations(all []submission) (out times) {
+func durations(all []submission) (out latencies) {
 	for _, s := range all {
 		out = append(out, s.duration())
 	}
@@ -39,8 +39,8 @@ func parsePhases(headers []string) map[string]time.Duration {
 	return phases
 }
 
-// waited returns the time in a phase of the leader, or in one of two more. "forward" is the follower's
-// part, which includes the leader's HTTP server. "client" is all outside the first agent's handler.
+// waited returns the time spent in one of the leader's phases, or in one of two derived phases. "forward" is the
+// follower's part, which includes the leader's HTTP server. "client" is all time outside the first agent's handler.
 func (s submission) waited(phase string) time.Duration {
 	var leader time.Duration
 	for _, name := range leaderPhases {
@@ -88,10 +88,10 @@ func (b *loadBench) breakdown(all []submission) string {
 	slowest := sorted[:(len(sorted)+99)/100]
 	row("slowest 1%", slowest)
 	b.must(table.Flush())
-	began := slices.MinFunc(all, func(a, b submission) int { return a.from.Compare(b.from) }).from
+	started := slices.MinFunc(all, func(a, b submission) int { return a.from.Compare(b.from) }).from
 	var seconds []int
 	for _, s := range slowest {
-		seconds = append(seconds, int(s.from.Sub(began).Seconds()))
+		seconds = append(seconds, int(s.from.Sub(started).Seconds()))
 	}
 	slices.Sort(seconds)
 	fmt.Fprintf(&out, "the slowest 1%% began in these seconds of the run: %v", seconds)

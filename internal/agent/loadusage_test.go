@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// usage is what processes have used so far.
+// usage is the resource usage of a set of processes so far.
 type usage struct {
 	cpu time.Duration
 	// runnable is how long their threads have waited for a core.
@@ -17,7 +17,7 @@ type usage struct {
 	peakMiB  uint64
 }
 
-// usageOf adds up live processes.
+// usageOf returns the total usage of the given live processes.
 func usageOf(pids ...int) (sum usage) {
 	for _, pid := range pids {
 		process, err := procfs.NewProc(pid)

@@ -75,7 +75,7 @@ type customer struct {
 	mu      sync.Mutex
 	ordered map[string]time.Time
 	ended   map[string]time.Time
-	events  map[string]map[string]string // their types, by video and webhook-id
+	events  map[string]map[string]string // event types, by video and webhook-id
 }
 
 func (b *loadBench) newCustomer() *customer {
@@ -90,14 +90,14 @@ func (b *loadBench) newCustomer() *customer {
 
 // order retries with one idempotency key until the video is accepted.
 func (c *customer) order() {
-	for key, began := rand.Text(), time.Now(); !c.b.t.Failed(); time.Sleep(200 * time.Millisecond) {
+	for key, started := rand.Text(), time.Now(); !c.b.t.Failed(); time.Sleep(200 * time.Millisecond) {
 		v, err := c.api.CreateVideo(c.b.t.Context(), client.VideoRequest{Prompt: "a calm sea", WebhookURL: c.webhook}, key)
 		if err == nil {
 			c.mu.Lock()
-			c.ordered[v.ID] = began
+			c.ordered[v.ID] = started
 			c.mu.Unlock()
 			return
-		} else if time.Since(began) > patience {
+		} else if time.Since(started) > testTimeout {
 			c.b.t.Errorf("create a video: %v", err)
 			return
 		}
@@ -135,7 +135,7 @@ func (c *customer) pending() (ids []string) {
 	return ids
 }
 
-// awaitEvents waits for an event of each video, as long as they keep coming.
+// awaitEvents waits for an event for each video, for as long as events keep arriving.
 func (c *customer) awaitEvents() {
 	for left := c.pending(); len(left) > 0; left = c.pending() {
 		c.b.await("another video ends", func() bool { return len(c.pending()) < len(left) }, func() string {

@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 )
 
-// logPort tells keepers that their logs are being read.
+// logPort notifies keepers that their logs are being read.
 type logPort struct{ server *link.Server }
 
 // Follow implements api.LiveLogs.

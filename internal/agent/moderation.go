@@ -76,9 +76,9 @@ func checkModeration(cfg *config.Videos) []doctor.Finding {
 	return []doctor.Finding{f}
 }
 
-// lookAtClassifier reports an unusable token, and a service without healthy instances.
-// lookAtConsul reports a failure of Consul.
-func (c *checkup) lookAtClassifier(ctx context.Context) {
+// checkClassifier reports an unusable token, and a service without healthy instances. It ignores Consul errors, which
+// checkConsul reports.
+func (c *checkup) checkClassifier(ctx context.Context) {
 	v := c.cfg.Videos
 	if v == nil || v.Classifier == nil {
 		return

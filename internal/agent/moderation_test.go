@@ -89,7 +89,7 @@ func TestDoctor_WarnsOfUnclassifiedFrames(t *testing.T) {
 func TestDoctor_ReportsUnusableClassifierToken(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "missing")
 	c := checkup{cfg: &config.Agent{Videos: &config.Videos{Classifier: &config.Classifier{TokenFile: path}}}}
-	c.lookAtClassifier(t.Context())
+	c.checkClassifier(t.Context())
 	if len(c.classifier) != 1 || !strings.Contains(c.classifier[0].Problem, path) {
 		t.Errorf("doctor finds %+v", c.classifier)
 	}

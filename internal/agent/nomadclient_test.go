@@ -30,11 +30,11 @@ type object = map[string]any
 // nomadClient is the Nomad agent of a simulated node. It registers with a real server, sends
 // heartbeats, and runs a simulated keeper for each allocation.
 type nomadClient struct {
-	node    *simulated
+	node    *simNode
 	session *yamux.Session
 }
 
-func registerWithNomad(address string, node *simulated) (*nomadClient, error) {
+func registerWithNomad(address string, node *simNode) (*nomadClient, error) {
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
 		return nil, err
@@ -176,7 +176,7 @@ func (c *nomadClient) startTask(ctx context.Context, a clientAllocation) context
 	taskCtx, stop := context.WithCancel(ctx)
 	go func() {
 		report("running")
-		c.node.keep(taskCtx, msg.LaneJob{Job: job, Lane: lane, Allocation: a.ID}, uuids, new(atomic.Int64), func() {})
+		c.node.runKeeper(taskCtx, msg.LaneJob{Job: job, Lane: lane, Allocation: a.ID}, uuids, new(atomic.Int64), func() {})
 		report("complete")
 	}()
 	return stop

@@ -77,7 +77,7 @@ type nomadBench struct {
 	server, first *exec.Cmd
 	sims          []*exec.Cmd // the last one simulates only the last node
 	firstAddress  string
-	// These are the first agent's, just before it was killed.
+	// firstUsage and firstSilences are the first agent's values, just before it was killed.
 	firstUsage    usage
 	firstSilences float64
 }
@@ -107,15 +107,15 @@ func TestLoadWithNomad(t *testing.T) {
 	if *loadBusy {
 		b.run(exec.Command("sh", "-c", "while :; do :; done"))
 	}
-	var silences times
+	var silences latencies
 	load.Go(func() { silences = b.silenceLastNode(*loadFor) })
-	began := time.Now()
+	started := time.Now()
 	for left := *loadRunning; left > 0; left -= 50 {
 		accepted = append(accepted, b.submitWithRetries(strings.Repeat(timedGang("background"), min(left, 50))).gangs...)
 	}
 	raw := b.writeRaw(*loadFor)
 	load.Go(func() {
-		evenly(specifiedRate, func() {
+		callAtRate(specifiedRate, func() {
 			tier := "production"
 			at := time.Now()
 			if sent.Add(1)%5 == 0 {
@@ -144,7 +144,7 @@ func TestLoadWithNomad(t *testing.T) {
 	t.Logf("%d gangs accepted; %s%s", len(accepted), b.resources(), b.warnings())
 	defer b.checkTerms() // also explains a failure of the next check
 	b.checkResults(accepted)
-	b.reportFill(began)
+	b.reportFill(started)
 }
 
 type interval struct{ from, to time.Time }
@@ -190,7 +190,7 @@ func runNomadClients(t *testing.T, rpc string, links []string) {
 	registrations.SetLimit(8)
 	for i := *loadFirstNode; i < min(*loadNodes, *loadFirstNode+nodesPerProcess); i++ {
 		registrations.Go(func() error {
-			c, err := registerWithNomad(rpc, simulate(i, links))
+			c, err := registerWithNomad(rpc, newSimNode(i, links))
 			if err == nil {
 				go c.heartbeat(ctx)
 				go c.watchAllocations(ctx)
@@ -232,7 +232,7 @@ func newNomadBench(t *testing.T) *nomadBench {
 		simulateRange(first, last)
 	}
 	simulateRange(last, *loadNodes)
-	b.address = leader // only its metrics count the nodes
+	b.address = leader // only the leader's metrics count the nodes
 	// Registration can take minutes on a busy machine, so only a lack of progress times out.
 	for ready := 0; ready < *loadNodes-1; {
 		before := ready
@@ -294,13 +294,13 @@ func (b *loadBench) get(path string, into any) int {
 
 func (b *nomadBench) submitWithRetries(file string) reply {
 	var r reply
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
 		r = b.submit(b.t.Context(), file)
 		if r.status == http.StatusCreated {
 			return r
 		}
 	}
-	b.t.Errorf("a submission was still refused after %s: %d %s", patience, r.status, r.why)
+	b.t.Errorf("a submission was still refused after %s: %d %s", testTimeout, r.status, r.message)
 	return r
 }
 
@@ -321,12 +321,12 @@ func (b *nomadBench) failOver() (interval, []gang.Status) {
 	}
 	b.firstSilences = metricAt(b.firstAddress, silentHosts)
 	b.firstUsage = usageOf(b.first.Process.Pid)
-	began := time.Now()
+	started := time.Now()
 	_ = b.first.Process.Kill()
 	_ = b.first.Wait()
 	accepted := b.submitWithRetries(timedGang("interactive"))
 	b.t.Logf("the new leader's first answer: %v", accepted.phases)
-	return interval{began, time.Now()}, accepted.gangs
+	return interval{started, time.Now()}, accepted.gangs
 }
 
 // logLines returns the lines of all processes' logs that contain one of the texts.
@@ -340,17 +340,17 @@ func (b *nomadBench) logLines(texts ...string) []string {
 
 // checkTerms requires that the only change of leader was the planned one.
 func (b *nomadBench) checkTerms() {
-	const began, ended = "coordinator: leading:", "coordinator: no longer leading:"
-	b.t.Logf("elections:\n%s", strings.Join(b.logLines(began, ended, "released the leader lock", "loaded records", "warm-up timed out", "overloaded", "coordinator: deciding:"), "\n"))
-	if terms, lost := len(b.logLines(began)), len(b.logLines(ended)); terms != 2 || lost > 0 {
+	const started, ended = "coordinator: leading:", "coordinator: no longer leading:"
+	b.t.Logf("elections:\n%s", strings.Join(b.logLines(started, ended, "released the leader lock", "loaded records", "warm-up timed out", "overloaded", "coordinator: deciding:"), "\n"))
+	if terms, lost := len(b.logLines(started)), len(b.logLines(ended)); terms != 2 || lost > 0 {
 		b.t.Errorf("%d terms began and %d ended early, want one term for each agent", terms, lost)
 	}
 }
 
 // checkResults requires that every gang succeeds without spending a retry.
 func (b *nomadBench) checkResults(accepted []gang.Status) {
-	deadline := time.Now().Add(2*patience + 4**loadRunTime)
-	launch := make(map[string]times)
+	deadline := time.Now().Add(2*testTimeout + 4**loadRunTime)
+	launch := make(map[string]latencies)
 	for _, g := range accepted {
 		for b.get("/v1/gangs/"+string(g.ID), &g); !g.State.Terminal(); b.get("/v1/gangs/"+string(g.ID), &g) {
 			if time.Now().After(deadline) {
@@ -367,7 +367,7 @@ func (b *nomadBench) checkResults(accepted []gang.Status) {
 }
 
 // reportFill logs when nodes got their first allocation.
-func (b *nomadBench) reportFill(began time.Time) {
+func (b *nomadBench) reportFill(started time.Time) {
 	all := b.allocations()
 	first := make(map[string]int64)
 	for _, a := range all {
@@ -375,9 +375,9 @@ func (b *nomadBench) reportFill(began time.Time) {
 			first[a.NodeID] = a.CreateTime
 		}
 	}
-	var filled times
+	var filled latencies
 	for _, at := range first {
-		filled = append(filled, time.Unix(0, at).Sub(began))
+		filled = append(filled, time.Unix(0, at).Sub(started))
 	}
 	b.t.Logf("%d allocations on %d nodes; time to a node's first: %s", len(all), len(first), filled)
 }

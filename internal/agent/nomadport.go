@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// nomadPort makes Nomad what the coordinator opens lanes with.
+// nomadPort adapts the Nomad client to leader.Nomad, through which the coordinator opens lanes.
 type nomadPort struct {
 	client   *nomad.Client
 	topology config.Topology
@@ -46,35 +46,34 @@ func (p *nomadPort) HoldNode(ctx context.Context, node string) error {
 	return p.client.HoldNode(ctx, node)
 }
 
-// templateError tells the coordinator where a template is the cause, and
-// whether it is to blame.
+// templateError wraps a template-related error from the Nomad client in the matching coordinator error, which
+// determines whether the template is to blame. It returns other errors unchanged.
 func templateError(err error) error {
-	var faulty *nomad.TemplateError
+	var invalid *nomad.TemplateError
 	switch {
 	case errors.Is(err, nomad.ErrTemplateVersion):
-		return templateFault{err, msg.ErrTemplateVersion}
+		return classifiedError{err, msg.ErrTemplateVersion}
 	case errors.Is(err, nomad.ErrGangVolumeDenied):
-		return templateFault{err, msg.ErrGangDenied}
+		return classifiedError{err, msg.ErrGangDenied}
 	case errors.Is(err, nomad.ErrVolumeDenied):
-		return templateFault{err, msg.ErrTemplateDenied}
-	case errors.Is(err, nomad.ErrNoTemplate) || errors.As(err, &faulty):
-		return templateFault{err, msg.ErrTemplate}
+		return classifiedError{err, msg.ErrTemplateDenied}
+	case errors.Is(err, nomad.ErrNoTemplate) || errors.As(err, &invalid):
+		return classifiedError{err, msg.ErrTemplate}
 	}
 	return err
 }
 
-// templateFault is one of the coordinator's errors in the words of Nomad's
-// adapter, which say all.
-type templateFault struct {
+// classifiedError has the message of an error from the Nomad client, and also matches the coordinator error kind.
+type classifiedError struct {
 	error
 	kind error
 }
 
-// Is implements what errors.Is looks for.
-func (f templateFault) Is(target error) bool { return errors.Is(f.kind, target) }
+// Is reports whether target matches the coordinator error.
+func (f classifiedError) Is(target error) bool { return errors.Is(f.kind, target) }
 
-// Unwrap returns the error as Nomad's adapter made it.
-func (f templateFault) Unwrap() error { return f.error }
+// Unwrap returns the Nomad client's original error.
+func (f classifiedError) Unwrap() error { return f.error }
 
 // Watch implements leader.Nomad.
 func (p *nomadPort) Watch(ctx context.Context, observe func(msg.Input)) error {
@@ -92,13 +91,13 @@ func (p *nomadPort) Watch(ctx context.Context, observe func(msg.Input)) error {
 	})
 }
 
-// inputs translates what Nomad tells into the coordinator's words.
+// inputs converts a Nomad event to coordinator inputs.
 func (p *nomadPort) inputs(e nomad.Event) []msg.Input {
 	switch e := e.(type) {
 	case nomad.Resync:
-		return p.all(e)
+		return p.resyncInputs(e)
 	case nomad.NodeChanged:
-		if p.ours(e.Node) {
+		if p.inPool(e.Node) {
 			return []msg.Input{msg.NodeChanged{Node: p.node(e.Node)}}
 		}
 		return []msg.Input{msg.NodeRemoved{ID: e.ID}}
@@ -129,39 +128,39 @@ func templateInputs(t nomad.TemplateChanged) (out []msg.Input) {
 	return append(out, msg.TemplateSeen{Name: t.Name, Version: t.Version})
 }
 
-// all translates the whole list. What befell lanes while nobody watched is told
-// in the words in which the stream would have told it.
-func (p *nomadPort) all(e nomad.Resync) []msg.Input {
+// resyncInputs converts a full listing to coordinator inputs. For lanes that were removed or blocked while the event
+// stream was down, it adds the inputs that the stream would have produced.
+func (p *nomadPort) resyncInputs(e nomad.Resync) []msg.Input {
 	var nodes msg.NodesListed
 	for _, n := range e.Nodes {
-		if p.ours(n) {
+		if p.inPool(n) {
 			nodes.Nodes = append(nodes.Nodes, p.node(n))
 		}
 	}
-	// The templates come first: what is decided with the nodes needs them.
+	// Templates come first, because the decisions that the node list triggers depend on them.
 	var out []msg.Input
 	for _, t := range e.Templates {
 		out = append(out, templateInputs(t)...)
 	}
 	jobs := msg.LaneJobsListed{Age: time.Since(e.Began)}
-	var befell []msg.Input
+	var missed []msg.Input
 	for _, l := range e.Lanes {
 		jobs.Jobs = append(jobs.Jobs, laneJob(l))
 		if why := l.Blocked(); l.Gone {
-			befell = append(befell, msg.LaneJobRemoved{Lane: l.Lane})
+			missed = append(missed, msg.LaneJobRemoved{Lane: l.Lane})
 		} else if why != "" {
-			befell = append(befell, msg.LaneBlocked{Lane: l.Lane, Reason: why, Mismatch: l.Children[0].Mismatch})
+			missed = append(missed, msg.LaneBlocked{Lane: l.Lane, Reason: why, Mismatch: l.Children[0].Mismatch})
 		}
 	}
-	return append(append(out, nodes, jobs), befell...)
+	return append(append(out, nodes, jobs), missed...)
 }
 
-// ours are the nodes of the configured pool.
-func (p *nomadPort) ours(n nomad.Node) bool {
+// inPool reports whether a node belongs to the configured pool.
+func (p *nomadPort) inPool(n nomad.Node) bool {
 	return p.pool == "" || p.pool == "all" || n.Pool == "" || n.Pool == p.pool
 }
 
-// node translates a node.
+// node converts a Nomad node to the coordinator's view of it.
 func (p *nomadPort) node(n nomad.Node) msg.NodeView {
 	v := msg.NodeView{
 		ID: n.ID, Name: n.Name, Class: n.Class, Domains: domainsOf(n, p.topology), OtherJobs: n.Foreign.Occupied,
@@ -180,7 +179,7 @@ func (p *nomadPort) node(n nomad.Node) msg.NodeView {
 	return v
 }
 
-// versionsOf needs a node with GPUs.
+// versionsOf returns a node's software versions. The node must have a GPU.
 func versionsOf(n nomad.Node) cluster.NodeVersions {
 	versions := cluster.NodeVersions{Driver: n.Devices[0].Attributes["driver_version"].String}
 	if n.Properties != nil {
@@ -190,7 +189,7 @@ func versionsOf(n nomad.Node) cluster.NodeVersions {
 	return versions
 }
 
-// device reads the attributes that gangd's device plugin gives.
+// device converts a GPU, using the attributes that gangd's device plugin reports.
 func device(d nomad.Device) msg.GPUView {
 	number := func(name string) int { return int(d.Attributes[name].Int) }
 	numa := -1
@@ -204,7 +203,7 @@ func device(d nomad.Device) msg.GPUView {
 	}
 }
 
-// laneJob takes the newest allocation of a lane's children.
+// laneJob describes a lane's job by the newest allocation of its dispatched children.
 func laneJob(l nomad.LaneJob) msg.LaneJob {
 	out := msg.LaneJob{Job: l.Job, Lane: l.Lane}
 	for _, child := range l.Children {

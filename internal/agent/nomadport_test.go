@@ -12,9 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// The list that follows a lost stream tells of a lane what the stream would
-// have told, behind the nodes and the jobs.
-func TestTheListTellsWhatTheStreamWouldHaveTold(t *testing.T) {
+// After a lost stream, the full listing produces the same lane inputs as the stream would have, after the nodes and the jobs.
+func TestResync_ReplaysMissedLaneEvents(t *testing.T) {
 	const job, reason = "gangd.wan.4cf8a1b2.0l", "Nomad cannot place it: 1 nodes evaluated"
 	child := nomad.Child{Job: job + "/dispatch-1-2"}
 	placed := child
@@ -26,8 +25,7 @@ func TestTheListTellsWhatTheStreamWouldHaveTold(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		lane nomad.LaneJob
-		// event is the stream's; nil where it would have said nothing more than
-		// how the allocation stands.
+		// event is the equivalent stream event, or nil if the stream would have reported only the allocation's state.
 		event nomad.Event
 	}{
 		"nothing is dispatched yet":            {nomad.LaneJob{}, nil},
@@ -61,7 +59,7 @@ func TestTheListTellsWhatTheStreamWouldHaveTold(t *testing.T) {
 	}
 }
 
-func TestHowALanesAllocationStands(t *testing.T) {
+func TestAllocation_ConvertsItsStatus(t *testing.T) {
 	const evict = "evict"
 	type stands struct{ ended, failed, ending, stopped, lost, preempted bool }
 	for _, c := range []struct {
@@ -109,7 +107,7 @@ func TestTemplatesComeBeforeTheNodes(t *testing.T) {
 	}
 }
 
-func TestOnlyATemplateThatWillNotDoIsBlamed(t *testing.T) {
+func TestTemplateError_BlamesOnlyInvalidTemplates(t *testing.T) {
 	for _, c := range []struct{ from, is, isNot error }{
 		{nomad.ErrNoTemplate, msg.ErrTemplate, msg.ErrTemplateVersion},
 		{&nomad.TemplateError{Template: "wan"}, msg.ErrTemplate, msg.ErrTemplateVersion},
@@ -127,7 +125,7 @@ func TestOnlyATemplateThatWillNotDoIsBlamed(t *testing.T) {
 	}
 }
 
-func TestWhatBefellLanesComesInTheirOrder(t *testing.T) {
+func TestResync_KeepsTheOrderOfLanes(t *testing.T) {
 	all := (&nomadPort{}).inputs(nomad.Resync{Lanes: []nomad.LaneJob{
 		{Lane: "a", Gone: true},
 		{Lane: "b", Children: []nomad.Child{{Blocked: "full"}}},
@@ -139,7 +137,7 @@ func TestWhatBefellLanesComesInTheirOrder(t *testing.T) {
 	}
 }
 
-func TestWhatANodeHasBesideGPUsIsHandedOn(t *testing.T) {
+func TestNode_ConvertsCPUAndMemory(t *testing.T) {
 	n := nomad.Node{ID: "n", CPUMHz: 4700, CoreMHz: 2400, MemoryMiB: 24_000, Foreign: nomad.Foreign{CPUMHz: 950, MemoryMiB: 2080, Devices: map[string]string{"GPU-0": "notebook"}}}
 	v := (&nomadPort{}).inputs(nomad.NodeChanged{Node: n})[0].(msg.NodeChanged).Node
 	if v.Capacity != (cluster.Room{CPUMHz: 4700, MemoryMiB: 24_000}) || v.CoreMHz != 2400 || v.Foreign != (cluster.Room{CPUMHz: 950, MemoryMiB: 2080}) || v.HeldBy["GPU-0"] != "notebook" {

@@ -11,19 +11,18 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 )
 
-// TestConsulIsAway: while Consul is killed or stopped, gangs run on, nothing is
-// accepted, ordered or opened, and who asks is told to come again. When it is back all
-// goes on, and nothing is there twice.
-func TestConsulIsAway(t *testing.T) {
+// While Consul is killed or stopped, gangs keep running, no submission is accepted, no order is sent and no lane is
+// opened. Clients are told to retry. Once Consul is back, work resumes, and nothing is duplicated.
+func TestOutage_GangsSurviveConsul(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}
 	t.Parallel()
 	b := newLoadBench(t)
-	b.simulateHere(4, videoWork{})
+	b.simulateInProcess(4, videoWork{})
 	b.start()
 	b.await("all nodes are ready", func() bool { return b.ready() == 3 })
-	b.submitMany(2, lasting)
+	b.submitMany(2, longGang)
 	b.await("two gangs run", func() bool { return b.running() == 2 })
 	for _, way := range []struct {
 		name        string
@@ -34,58 +33,58 @@ func TestConsulIsAway(t *testing.T) {
 	} {
 		accepted := b.running()
 		way.leave()
-		b.await("submissions are refused", func() bool { return b.refuses(t) == http.StatusServiceUnavailable })
-		orders := b.yard.orders.Load()
-		opened, _ := b.yard.lanes()
-		// Longer than the lease, so that a gang which outlives that had it renewed.
+		b.await("submissions are refused", func() bool { return b.submitStatus(t) == http.StatusServiceUnavailable })
+		orders := b.cluster.orders.Load()
+		opened, _ := b.cluster.lanes()
+		// Wait longer than the lease, so that a surviving gang proves that its lease was renewed.
 		for until := time.Now().Add(link.Lease + time.Second); time.Now().Before(until); <-time.After(time.Second) {
-			if status := b.refuses(t); status != http.StatusServiceUnavailable {
+			if status := b.submitStatus(t); status != http.StatusServiceUnavailable {
 				t.Errorf("%s: a submission is answered with %d", way.name, status)
 			}
 		}
-		if now, _ := b.yard.lanes(); now != opened || b.yard.orders.Load() != orders {
-			t.Errorf("%s: without Consul %d lanes were opened, and %d orders given", way.name, now-opened, b.yard.orders.Load()-orders)
+		if now, _ := b.cluster.lanes(); now != opened || b.cluster.orders.Load() != orders {
+			t.Errorf("%s: without Consul %d lanes were opened, and %d orders given", way.name, now-opened, b.cluster.orders.Load()-orders)
 		}
 		way.back()
-		b.submitMany(1, lasting)
+		b.submitMany(1, longGang)
 		// The first refused submission may have been committed when Consul came back.
 		b.await("the next gang runs too", func() bool { n := b.running(); return n > accepted && n == len(b.list()) })
-		b.ranOnce(t, way.name)
+		b.checkRanOnce(t, way.name)
 	}
 }
 
-// TestNomadIsAway: gangs run on, and those that find no lane wait, which is no failure
-// of theirs. When Nomad is back, each is opened one.
-func TestNomadIsAway(t *testing.T) {
+// While Nomad is down, gangs keep running. Gangs without a lane wait, which does not count as a failure. Once Nomad
+// is back, each gets exactly one lane.
+func TestOutage_GangsSurviveNomad(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}
 	t.Parallel()
 	b := newLoadBench(t)
-	b.simulateHere(4, videoWork{})
+	b.simulateInProcess(4, videoWork{})
 	b.start()
 	b.await("all nodes are ready", func() bool { return b.ready() == 3 })
-	b.submitMany(2, lasting)
+	b.submitMany(2, longGang)
 	b.await("two gangs run", func() bool { return b.running() == 2 })
-	b.yard.leave(true)
-	b.submitMany(2, lasting)
+	b.cluster.setUnavailable(true)
+	b.submitMany(2, longGang)
 	b.await("lanes are not opened", func() bool {
 		return slices.ContainsFunc(b.list(), func(g gang.Status) bool { return len(g.Why) > 0 })
 	})
-	b.yard.leave(false)
+	b.cluster.setUnavailable(false)
 	b.await("all run", func() bool { return b.running() == 4 })
 	for _, g := range b.list() {
 		if g.Failures > 0 {
 			t.Errorf("gang %s has failed %d times: %s", g.ID, g.Failures, g.Why)
 		}
 	}
-	if opened, again := b.yard.lanes(); opened != 4 || again > 0 {
+	if opened, again := b.cluster.lanes(); opened != 4 || again > 0 {
 		t.Errorf("%d lanes were opened for 4 gangs, %d of them again", opened, again)
 	}
 }
 
-// lasting is a gang that runs as long as a test.
-const lasting = `gang "lasting" {
+// longGang is a gang that outlasts the test.
+const longGang = `gang "lasting" {
   template = "sim"
   gpus = 4
   estimate = "1h"
@@ -99,19 +98,18 @@ func (b *loadBench) must(err error) {
 	}
 }
 
-// refuses returns how a submission is refused, which says when to come again.
-func (b *loadBench) refuses(t *testing.T) int {
+// submitStatus submits a gang and returns the HTTP status. It fails the test for a refusal without Retry-After.
+func (b *loadBench) submitStatus(t *testing.T) int {
 	t.Helper()
-	r := b.submit(t.Context(), strings.Replace(lasting, "lasting", "refused", 1))
-	if r.status != http.StatusCreated && r.again == "" {
+	r := b.submit(t.Context(), strings.Replace(longGang, "lasting", "refused", 1))
+	if r.status != http.StatusCreated && r.retryAfter == "" {
 		t.Errorf("it is answered with %d, and does not say when to come again", r.status)
 	}
 	return r.status
 }
 
-// ranOnce: all gangs that were accepted run in their first attempt, in lanes that were
-// opened once.
-func (b *loadBench) ranOnce(t *testing.T, when string) {
+// checkRanOnce requires that all accepted gangs are in their first attempt, and that each lane was opened once.
+func (b *loadBench) checkRanOnce(t *testing.T, when string) {
 	t.Helper()
 	all := b.list()
 	for _, g := range all {
@@ -119,7 +117,7 @@ func (b *loadBench) ranOnce(t *testing.T, when string) {
 			t.Errorf("%s: gang %s is %s at attempt %d: %s", when, g.ID, g.State, g.Attempt, g.Why)
 		}
 	}
-	if opened, again := b.yard.lanes(); opened != len(all) || again > 0 {
+	if opened, again := b.cluster.lanes(); opened != len(all) || again > 0 {
 		t.Errorf("%s: %d lanes were opened for %d gangs, %d of them again", when, opened, len(all), again)
 	}
 }

@@ -15,12 +15,12 @@ import (
 
 // liveLanes lists the lanes that run on the nodes of the configured pool, sorted.
 func (p *nomadPort) liveLanes(all nomad.Resync) (out []gang.LaneID) {
-	ours := make(map[string]bool)
+	inPool := make(map[string]bool)
 	for _, n := range all.Nodes {
-		ours[n.ID] = p.ours(n)
+		inPool[n.ID] = p.inPool(n)
 	}
 	for _, l := range all.Lanes {
-		if j := laneJob(l); j.Live() && !l.Gone && ours[j.Node] {
+		if j := laneJob(l); j.Live() && !l.Gone && inPool[j.Node] {
 			out = append(out, l.Lane)
 		}
 	}
@@ -28,32 +28,32 @@ func (p *nomadPort) liveLanes(all nomad.Resync) (out []gang.LaneID) {
 	return out
 }
 
-// noteMissingRecords explains why no agent leads, if the store is empty beside live lanes.
-func (c *checkup) noteMissingRecords() {
+// reportMissingRecords explains why there is no leader, if Consul has no gang records although lanes are running.
+func (c *checkup) reportMissingRecords() {
 	if store := c.facts.Consul; store.Err == nil && (store.Leader == "" || store.Idle) && len(store.Gangs) == 0 && len(c.liveLanes) > 0 {
 		c.facts.Conditions = append(c.facts.Conditions, strays.MissingRecords(c.liveLanes))
 	}
 }
 
-// noteOwnership adds the leader's view of lanes that have no record.
-func (c *checkup) noteOwnership(census *coordinator.Census) {
+// recordOwnership adds the leader's view of lanes that have no record to the facts.
+func (c *checkup) recordOwnership(census *coordinator.Census) {
 	c.facts.Ownership = doctor.Ownership{Installation: census.Installation, Orphans: make(map[gang.LaneID]gang.ID)}
 	for id, run := range census.Orphans {
 		c.facts.Ownership.Orphans[id] = run.Gang
 	}
-	// The findings about those lanes cover their nodes, and can be fixed.
+	// Omit the nodes that such lanes occupy. The findings about the lanes cover them, and are repairable.
 	c.facts.Nodes = slices.DeleteFunc(c.facts.Nodes, func(n cluster.NodeStatus) bool {
 		return n.State == cluster.NodeFull && slices.Contains(census.Withheld, n.ID)
 	})
 }
 
-// confirmOrphans lists jobs again if some have no record. A record is created before
-// them and deleted after them, so only those that exist before and after the census are orphans.
+// confirmOrphans lists Nomad's jobs again if some have no lane record. A record is created before its job and deleted
+// after it, so only a job that exists both before and after the census is an orphan.
 func (c *checkup) confirmOrphans(ctx context.Context) {
 	f := &c.facts
 	if suspects := f.UnrecordedLanes(); len(suspects) > 0 {
 		jobs, err := c.nomad.LaneJobIDs(ctx)
-		c.noteUnconfirmed("nomad", "jobs", err)
+		c.warnUnconfirmed("nomad", "jobs", err)
 		for _, id := range suspects {
 			if jobs[id] == "" {
 				delete(f.Nomad.Jobs, id)
@@ -62,7 +62,7 @@ func (c *checkup) confirmOrphans(ctx context.Context) {
 	}
 }
 
-func (c *checkup) noteUnconfirmed(where, what string, err error) {
+func (c *checkup) warnUnconfirmed(where, what string, err error) {
 	if err != nil {
 		c.skipped = append(c.skipped, doctor.Finding{Where: where, Problem: fmt.Sprintf("could not check for orphaned %s: %v", what, err), Do: "run `gangd doctor` again"})
 	}

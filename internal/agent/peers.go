@@ -19,20 +19,20 @@ import (
 )
 
 const (
-	// maxReadinessBytes bounds the readiness response of another agent.
+	// maxReadinessBytes limits the size of another agent's readiness response.
 	maxReadinessBytes = 64 << 10
-	// agentsLimit is how long another agent has to answer that all is well.
-	agentsLimit = 3 * time.Second
-	agentsPoll  = 250 * time.Millisecond
+	// agentsTimeout is how long another agent has to report that it is healthy.
+	agentsTimeout = 3 * time.Second
+	agentsPoll    = 250 * time.Millisecond
 )
 
-// lookAtAgents asks every agent for its health, because the catalog can be wrong: a Consul agent
-// that is cut off from the servers leaves its checks passing, and one that has left takes its services along.
-func (c *checkup) lookAtAgents(ctx context.Context) {
+// checkAgents queries every agent's health directly, because the catalog can be wrong. A Consul agent that is cut off
+// from the servers leaves its checks passing, and one that has left the cluster removes its services.
+func (c *checkup) checkAgents(ctx context.Context) {
 	out := &c.facts.Consul
-	registered, _ := c.consul.Agents(ctx) // Consul has answered before
+	registered, _ := c.consul.Agents(ctx) // errors are ignored, because Consul has just responded
 	configs, addresses, _ := loadStatuses(ctx, c.consul)
-	// A renamed agent leaves a status with the same address.
+	// A renamed agent leaves an old status with the same address.
 	for _, a := range registered {
 		maps.DeleteFunc(addresses, func(_, address string) bool { return address == a.HTTPAddr })
 	}
@@ -40,47 +40,48 @@ func (c *checkup) lookAtAgents(ctx context.Context) {
 		addresses[name] = a.HTTPAddr
 	}
 	out.Agents = make([]doctor.Agent, len(addresses))
-	var asked sync.WaitGroup
+	var queries sync.WaitGroup
 	for i, name := range slices.Sorted(maps.Keys(addresses)) {
 		entry, listed := registered[name]
 		_, hasStatus := configs[name]
 		a := &out.Agents[i]
 		*a = doctor.Agent{Name: name, Silent: listed && !entry.Alive, Expected: entry.Alive && hasStatus && (c.loop == nil || name != c.cfg.Name)}
-		asked.Go(func() { a.Health = awaitHealth(ctx, c.cfg.TLS, addresses[name], entry.Alive) })
+		queries.Go(func() { a.Health = awaitHealth(ctx, c.cfg.TLS, addresses[name], entry.Alive) })
 	}
-	asked.Wait()
+	queries.Wait()
 	maps.DeleteFunc(configs, func(name string, _ doctor.ConfigStatus) bool { return !registered[name].Alive })
 	out.Configs = configs
 	out.Idle = slices.ContainsFunc(out.Agents, func(a doctor.Agent) bool { return a.Name == out.Leader && a.Err == nil && !a.Leading })
 }
 
-// awaitHealth repeats the question for up to agentsLimit, so that a start or a failover is not taken for a fault.
-func awaitHealth(ctx context.Context, over config.TLS, address string, alive bool) doctor.Health {
-	ctx, cancel := context.WithTimeout(ctx, agentsLimit)
+// awaitHealth polls an agent's health for up to agentsTimeout, so that a startup or a failover is not mistaken for a fault.
+func awaitHealth(ctx context.Context, tlsConfig config.TLS, address string, alive bool) doctor.Health {
+	ctx, cancel := context.WithTimeout(ctx, agentsTimeout)
 	defer cancel()
-	health := askAgent(ctx, over, address)
+	health := fetchHealth(ctx, tlsConfig, address)
 	if health.Err != nil && !alive {
-		return health // Consul does not expect an answer either
+		return health // Consul considers the agent dead too
 	}
 	for (health.Err != nil || health.Unready != "" || health.Failing != doctor.Failing{}) && retry.Sleep(ctx, agentsPoll) == nil {
-		if again := askAgent(ctx, over, address); ctx.Err() == nil {
+		if again := fetchHealth(ctx, tlsConfig, address); ctx.Err() == nil {
 			health = again
 		}
 	}
 	return health
 }
 
-// askAgent reads an agent's /readyz, which needs no token. HTTP tells its time to the second.
-func askAgent(ctx context.Context, over config.TLS, address string) doctor.Health {
+// fetchHealth reads an agent's /readyz, which needs no token. The clock offset comes from the Date header, which has
+// a resolution of one second.
+func fetchHealth(ctx context.Context, tlsConfig config.TLS, address string) doctor.Health {
 	if address == "" {
 		return doctor.Health{Err: errors.New("its address is unknown")}
 	}
 	scheme := "http://"
 	transport := &http.Transport{DisableKeepAlives: true}
-	if over.CertFile != "" {
+	if tlsConfig.CertFile != "" {
 		host, _, err := net.SplitHostPort(address)
 		if err == nil {
-			transport.TLSClientConfig, err = agentFiles(over).Client(host)
+			transport.TLSClientConfig, err = agentFiles(tlsConfig).Client(host)
 		}
 		if err != nil {
 			return doctor.Health{Err: err}
@@ -91,19 +92,19 @@ func askAgent(ctx context.Context, over config.TLS, address string) doctor.Healt
 	if err != nil {
 		return doctor.Health{Err: err}
 	}
-	answer, err := transport.RoundTrip(r)
+	resp, err := transport.RoundTrip(r)
 	if err != nil {
 		return doctor.Health{Err: err}
 	}
-	defer answer.Body.Close()
+	defer resp.Body.Close()
 	var body struct {
 		client.Readiness
 		client.ErrorBody
 	}
-	if err := json.NewDecoder(io.LimitReader(answer.Body, maxReadinessBytes)).Decode(&body); err != nil {
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxReadinessBytes)).Decode(&body); err != nil {
 		return doctor.Health{Err: err}
 	}
-	at, err := http.ParseTime(answer.Header.Get("Date"))
+	at, err := http.ParseTime(resp.Header.Get("Date"))
 	if err != nil {
 		return doctor.Health{Err: err}
 	}

@@ -25,15 +25,15 @@ import (
 	"github.com/gangd/gangd/internal/store/consul/consultest"
 )
 
-// breakable is an HTTP server that can refuse some requests.
-type breakable struct {
+// faultyServer is an HTTP server that can be made to refuse some requests.
+type faultyServer struct {
 	*httptest.Server
 	refused     atomic.Value // func(*http.Request) bool
 	connections atomic.Int32
 }
 
-func newBreakable(t *testing.T, next http.Handler) *breakable {
-	b := new(breakable)
+func newFaultyServer(t *testing.T, next http.Handler) *faultyServer {
+	b := new(faultyServer)
 	b.refused.Store(noRequest)
 	b.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if b.refused.Load().(func(*http.Request) bool)(r) {
@@ -54,8 +54,8 @@ func newBreakable(t *testing.T, next http.Handler) *breakable {
 func noRequest(*http.Request) bool    { return false }
 func everyRequest(*http.Request) bool { return true }
 
-// refuse also ends the requests in progress.
-func (b *breakable) refuse(which func(*http.Request) bool) {
+// refuse makes the server refuse the matching requests. It also ends the requests in progress.
+func (b *faultyServer) refuse(which func(*http.Request) bool) {
 	b.refused.Store(which)
 	b.CloseClientConnections()
 }
@@ -73,18 +73,18 @@ func emptyNomad(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// peer is an agent in this process, with its own ways to Consul and Nomad.
+// peer is an agent in this process, with its own proxies for Consul and Nomad.
 type peer struct {
 	*client.Client
 	cfg           *config.Agent
-	consul, nomad *breakable
+	consul, nomad *faultyServer
 	stop          func()
 }
 
 func startPeer(t *testing.T, name, consul, blobs string) *peer {
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: consul})
 	proxy.ErrorLog = hclog.NewNullLogger().StandardLogger(nil)
-	p := &peer{consul: newBreakable(t, proxy), nomad: newBreakable(t, http.HandlerFunc(emptyNomad))}
+	p := &peer{consul: newFaultyServer(t, proxy), nomad: newFaultyServer(t, http.HandlerFunc(emptyNomad))}
 	file := filepath.Join(t.TempDir(), "agent.hcl")
 	b := &loadBench{t: t}
 	b.must(os.WriteFile(file, fmt.Appendf(nil, "name = %q\nhttp { address = %q }\nlink { address = %q }\nconsul { address = %q }\nnomad { address = %q }\nblob { url = %q }\n",
@@ -133,7 +133,7 @@ func TestDoctor_FaultsOfAFollower(t *testing.T) {
 			return err == nil && !missing && (len(want) == 0) == (got == "")
 		}, func() string { return got })
 	}
-	under := func(prefix string) func(*http.Request) bool {
+	inFlight := func(prefix string) func(*http.Request) bool {
 		return func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, prefix) }
 	}
 	reports(leader)
@@ -149,12 +149,12 @@ func TestDoctor_FaultsOfAFollower(t *testing.T) {
 	}
 
 	// A Consul agent without servers still serves /v1/agent, and the catalog does not change.
-	follower.consul.refuse(func(r *http.Request) bool { return !under("/v1/agent/")(r) })
+	follower.consul.refuse(func(r *http.Request) bool { return !inFlight("/v1/agent/")(r) })
 	reports(leader, "second: the agent could not take over from first")
 	reports(follower, "second cannot use Consul")
 
-	// It finds the leader again, but can neither stand for election nor read the records.
-	follower.consul.refuse(under("/v1/txn"))
+	// The follower finds the leader again, but can neither stand for election nor read the records.
+	follower.consul.refuse(inFlight("/v1/txn"))
 	follower.nomad.refuse(everyRequest)
 	b.await("the follower's tasks fail", func() bool {
 		ready, _ := follower.Ready(t.Context())

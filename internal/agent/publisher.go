@@ -16,7 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/store/delivery"
 )
 
-// maxResultLookups bounds the concurrent requests for one gang's files.
+// maxResultLookups limits the concurrent requests for one gang's files.
 const maxResultLookups = 16
 
 // publisher writes manifests for the coordinator.
@@ -84,22 +84,22 @@ func (p publisher) deliveredOutput(ctx context.Context, ref delivery.Ref) (*gang
 	return o, nil
 }
 
-// writeManifest returns m, or the manifest that the gang already has.
+// writeManifest publishes m and returns it. If the gang already has a manifest, it returns that one instead.
 func (p publisher) writeManifest(ctx context.Context, key string, m msg.Manifest) (msg.Manifest, error) {
 	err := p.store.Publish(ctx, key, m)
-	var there *blob.PublishedError
-	if !errors.As(err, &there) {
+	var published *blob.PublishedError
+	if !errors.As(err, &published) {
 		return m, err
 	}
 	var before msg.Manifest
-	if json.Unmarshal(there.Existing, &before) != nil || before.Gang != m.Gang {
+	if json.Unmarshal(published.Existing, &before) != nil || before.Gang != m.Gang {
 		return before, fmt.Errorf("%w: %w", msg.ErrPublished, err)
 	}
 	return before, p.findFiles(ctx, before)
 }
 
-// findFiles keeps a gang from succeeding with a result that only its nodes can read. The error is
-// retried like an outage, because this agent's mount may be the one at fault.
+// findFiles checks that this agent can see the manifest's files, so that a gang cannot succeed with a result that
+// only its nodes can read. The error is retried like an outage, because this agent's mount may be the one at fault.
 func (p publisher) findFiles(ctx context.Context, m msg.Manifest) error {
 	files := []*gang.Artifact{m.Artifact, m.Thumbnail}
 	for _, o := range m.Outputs {

@@ -71,7 +71,7 @@ func TestPublisher_WaitsForEveryDeliveryOfItsAttempt(t *testing.T) {
 	}
 }
 
-func TestPublisher_RefusesFilesThatARestartMayHaveCutShort(t *testing.T) {
+func TestPublisher_RefusesFilesThatARestartMayHaveTruncated(t *testing.T) {
 	s := newFinalStore(t)
 	const id, key = "a-00000000", "gangs/a-00000000.json"
 	s.deliver(delivery.Upload{Ref: delivery.Ref{Gang: id, Attempt: 1}, Unflushed: true})

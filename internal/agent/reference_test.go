@@ -64,7 +64,7 @@ func TestReference_IsCurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range append(new(agent).collectors(), recordingLoss(nil)) {
-		_ = own.Register(c) // it cannot fail
+		_ = own.Register(c) // cannot fail
 	}
 	want := fmt.Sprintf(strings.ReplaceAll(metricsPage, "~", "`"), cluster, own, alertTable(t))
 

@@ -90,7 +90,7 @@ func (p registryPort) TypicalGang(name string) gang.Spec {
 			}
 			request := &video.Request{Model: m.Name, Prompt: "warm-up"}
 			if plan, err := videos.Estimate(context.Background(), "", request); err == nil {
-				template, _ := p.agent.loop.CheckTemplate(context.Background(), m.Template) // the warm-ups report an error
+				template, _ := p.agent.loop.CheckTemplate(context.Background(), m.Template) // if this fails, the warm-up gangs report the error
 				plan.Gang.LoadTogether = template.LoadTogether
 				return plan.Gang
 			}

@@ -22,7 +22,7 @@ import (
 // moderationSetting names the digest of the moderation policy's content.
 const moderationSetting = "videos.moderation"
 
-// loadedConfig is a configuration with the files that it names. It is immutable once in force.
+// loadedConfig is a configuration together with the files that it references. It is immutable once it is in effect.
 type loadedConfig struct {
 	*config.Agent
 	review *moderation.Reviewer // nil without a videos block
@@ -50,7 +50,7 @@ func prepareConfig(cfg *config.Agent, store *consul.Store, log hclog.Logger) (_ 
 	return out, nil
 }
 
-// CheckConfig validates the video settings and the moderation files that a configuration names, offline.
+// CheckConfig validates a configuration's video settings and moderation files, without contacting any service.
 func CheckConfig(cfg *config.Agent) error {
 	_, err := prepareConfig(cfg, nil, hclog.NewNullLogger())
 	return err
@@ -59,7 +59,7 @@ func CheckConfig(cfg *config.Agent) error {
 // ConfigLoader reads the agent's configuration files.
 type ConfigLoader func() (*config.Agent, error)
 
-// reloader holds the configuration in force, and replaces it completely or not at all.
+// reloader holds the current configuration, and replaces it atomically.
 type reloader struct {
 	current atomic.Pointer[loadedConfig]
 	store   *consul.Store
@@ -79,7 +79,7 @@ func newReloader(cfg *config.Agent, store *consul.Store, apply func(*loadedConfi
 	return r, nil
 }
 
-// config returns the configuration in force.
+// config returns the current configuration.
 func (r *reloader) config() *loadedConfig { return r.current.Load() }
 
 func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, load ConfigLoader) error {
@@ -150,8 +150,8 @@ func describeReloadError(err error) (summary, detail string) {
 	return fmt.Sprintf("%s:%d: %s", first.Subject.Filename, first.Subject.Start.Line, first.Summary), unreadable.Diagnostics.Error()
 }
 
-// applyConfig passes the reloadable settings on. The scheduler goes first, because a new
-// video model may use a new tier.
+// applyConfig passes the reloadable settings to the running services. The scheduler goes first, because a new video
+// model may use a new tier.
 func (a *agent) applyConfig(cfg *loadedConfig) {
 	a.loop.Reconfigure(msg.Reconfigure{
 		Rules: cfg.Rules, Policy: cfg.Policy, Capacity: cfg.Capacity, MaxQueue: cfg.Limits.Queue, MaxOpening: cfg.Limits.LanesOpening,

@@ -41,8 +41,7 @@ import (
 	"github.com/gangd/gangd/internal/video/service"
 )
 
-// maxFinished is how many gangs that have ended stay in Consul; older ones are in the
-// archive.
+// maxFinished is the number of ended gangs that stay in Consul. Older ones are archived.
 const maxFinished = 1000
 
 // Options are the agent's settings that do not come from its configuration files.
@@ -65,7 +64,7 @@ func Serve(ctx context.Context, cfg *config.Agent, opts Options, log hclog.Logge
 	return serveWith(ctx, cfg, client, &nomadPort{client: client, topology: cfg.Topology, pool: cfg.Nomad.NodePool, log: log.Named("nomad")}, opts, log)
 }
 
-// serveWith serves with what opens lanes.
+// serveWith is like Serve, but opens lanes through the given adapter, so that tests can replace Nomad.
 func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lanes leader.Nomad, opts Options, log hclog.Logger) error {
 	go tuneGC(ctx)
 	a, err := newAgent(ctx, cfg, client, lanes, opts.Recorder, log)
@@ -91,7 +90,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lan
 	defer a.deregister(ctx, log)
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {
-		if err := a.storeID.establish(ctx); err != nil { // orders to nodes and the status carry it
+		if err := a.storeID.establish(ctx); err != nil { // orders to nodes and the agent's status include the ID
 			return err
 		}
 		go a.storeID.watch(ctx)
@@ -105,7 +104,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lan
 	group.Go(func() error { return a.runLeftoverSweep(ctx, log.Named("nomad")) })
 	group.Go(func() error { return a.runHealthChecks(ctx, log.Named("health_check")) })
 	group.Go(func() error { return a.reloader.run(ctx, opts.Reload, opts.LoadConfig) })
-	// The link ends last: this agent sends the nodes on to the next leader.
+	// The link stops last, so that this agent can redirect the nodes to the next leader.
 	linkCtx, endLink := context.WithCancel(context.WithoutCancel(ctx))
 	group.Go(func() error { return a.link.Serve(linkCtx, linkListener) })
 	group.Go(func() error {
@@ -121,14 +120,15 @@ func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lan
 	return group.Wait()
 }
 
-// deregister takes the agent out of Consul's catalog when it ends.
+// deregister removes the agent from Consul's catalog at shutdown.
 func (a *agent) deregister(ctx context.Context, log hclog.Logger) {
 	if err := a.store.Deregister(context.WithoutCancel(ctx)); err != nil {
 		log.Warn("failed to deregister the agent from Consul", "error", err)
 	}
 }
 
-// agent is the wired parts.
+// agent holds the components of a running daemon, and its view of who the leader is. The link always announces that
+// view, which mu guards.
 type agent struct {
 	version string
 	cfg     *config.Agent
@@ -141,19 +141,19 @@ type agent struct {
 	link    *link.Server
 	http    *api.Server
 	videos  *videoService // nil without a videos block
-	// webhooks is a part of videos, if there are any.
+	// webhooks is shared with videos, if the video service is enabled.
 	webhooks webhookService
-	// reloader has the settings in force; cfg keeps those of the start.
+	// reloader holds the current settings, whereas cfg keeps the settings from startup.
 	reloader    *reloader
 	credentials *credentialWatch
 
 	storeMonitor   *blob.Monitor
 	outagesChanged chan struct{} // signalled when an outage begins or ends
 
-	mu     sync.Mutex
-	leader consul.Leadership // as Consul tells it
-	leads  bool              // as the loop tells it, with its term
-	term   gang.Sealed
+	mu      sync.Mutex
+	leader  consul.Leadership // the leader according to Consul
+	leading bool              // whether the loop is leading, in the term below
+	term    gang.Sealed
 }
 
 func openConsul(cfg *config.Agent, log hclog.Logger) (*consul.Store, error) {
@@ -205,7 +205,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 		loop.Recorder = recorder
 		registry.MustRegister(recordingLoss(recorder.Lost))
 	}
-	// The services are made below, of the loop, which runs later.
+	// These services are created below, because they depend on the loop. The closures run only after that.
 	loop.Beside = func(ctx context.Context, held leader.Term) { a.webhooks.Lead(ctx, held) }
 	loop.Subscribers = func(ctx context.Context) ([]string, error) { return a.webhooks.Subscribers(ctx) }
 	if cfg.Videos != nil {
@@ -231,9 +231,9 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 		LiveLogs: logPort{a.link},
 	}
 	if cfg.Videos != nil {
-		shown := service.NewMetrics()
-		a.videos = newVideoService(a.reloader, a.loop, models, decoderPort{a.link, a.storeID}, a.store, a.blobs, shown, log.Named("videos"))
-		if err := shown.Register(registry); err != nil {
+		videoMetrics := service.NewMetrics()
+		a.videos = newVideoService(a.reloader, a.loop, models, decoderPort{a.link, a.storeID}, a.store, a.blobs, videoMetrics, log.Named("videos"))
+		if err := videoMetrics.Register(registry); err != nil {
 			return nil, err
 		}
 		options.Videos = a.videos
@@ -247,7 +247,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	return a, err
 }
 
-// loopConfig is what the coordinator's loop is made of: its rules, and the adapters.
+// loopConfig returns the rules and adapters of the coordinator's loop.
 func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConfig {
 	cfg := a.cfg
 	return leader.LoopConfig{
@@ -270,9 +270,9 @@ func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConf
 	}
 }
 
-// observe takes in what the nodes say.
+// observe passes a link event to the coordinator's loop.
 func (a *agent) observe(e link.Event) {
-	if _, alone := e.(link.Alone); alone {
+	if _, isolated := e.(link.Alone); isolated {
 		a.loop.HeartbeatsStopped()
 		return
 	}
@@ -281,66 +281,66 @@ func (a *agent) observe(e link.Event) {
 	}
 }
 
-// followLeader keeps who leads, for forwarding and for the link, until ctx ends.
+// followLeader tracks the leader in Consul, for request forwarding and for the link, until ctx ends.
 func (a *agent) followLeader(ctx context.Context) error {
 	for leader := range a.store.WatchLeader(ctx) {
-		a.follow(leader)
+		a.setConsulLeader(leader)
 	}
 	return ctx.Err()
 }
 
-// successorLimit bounds how long an agent that ends waits for the next one to lead.
-const successorLimit = 500 * time.Millisecond
+// successorTimeout is how long an exiting agent waits for the next leader.
+const successorTimeout = 500 * time.Millisecond
 
-// awaitSuccessor returns once another agent leads and the nodes have been told so; at once
-// where there is no other agent, and after successorLimit at the latest.
+// awaitSuccessor returns once another agent is the leader and the nodes have been notified, or after
+// successorTimeout. It returns immediately if there is no other agent.
 func (a *agent) awaitSuccessor(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, successorLimit)
+	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()
-	if !a.hasOthers(ctx) {
+	if !a.hasOtherAgents(ctx) {
 		return
 	}
 	for leader := range a.store.WatchLeader(ctx) {
 		if leader.Held && leader.Name != a.cfg.Name {
-			a.follow(leader)
+			a.setConsulLeader(leader)
 			return
 		}
 	}
 }
 
-// hasOthers reports whether Consul knows of other agents that live.
-func (a *agent) hasOthers(ctx context.Context) bool {
+// hasOtherAgents reports whether Consul lists other live agents.
+func (a *agent) hasOtherAgents(ctx context.Context) bool {
 	all, err := a.store.Agents(ctx)
 	delete(all, a.cfg.Name)
 	maps.DeleteFunc(all, func(_ string, one consul.Agent) bool { return !one.Alive })
 	return err == nil && len(all) > 0
 }
 
-// follow notes what Consul says of who leads. What a leader told its streams
-// stands until it stops leading.
-func (a *agent) follow(leader consul.Leadership) {
+// setConsulLeader records the leader according to Consul. While this agent is the leader, its announcement to the
+// nodes does not change.
+func (a *agent) setConsulLeader(leader consul.Leadership) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.leader = leader
-	if !a.leads {
-		a.tellLink()
+	if !a.leading {
+		a.announceLeader()
 	}
 }
 
-// lead notes that this agent began or ceased to lead. Consul may have told of
-// the next leader before this one has noticed that it is deposed.
-func (a *agent) lead(leads bool, term gang.Sealed) {
+// setLeading records that this agent has started or stopped leading. Consul may have reported the next leader before
+// this agent noticed that it was deposed.
+func (a *agent) setLeading(leads bool, term gang.Sealed) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.leads = leads
+	a.leading = leads
 	a.term = term
-	a.tellLink()
+	a.announceLeader()
 }
 
-// tellLink tells the nodes who leads. The caller holds mu, so that what is told
-// last is what holds.
-func (a *agent) tellLink() {
-	if a.leads {
+// announceLeader announces the leader to the nodes. The caller holds mu, so that the last announcement reflects the
+// latest state.
+func (a *agent) announceLeader() {
+	if a.leading {
 		a.link.SetLeader(true, "", a.term)
 		return
 	}
@@ -351,7 +351,7 @@ func (a *agent) tellLink() {
 	a.link.SetLeader(false, address, gang.Sealed{})
 }
 
-// apiScheduler adds to the loop what the API asks of the whole agent.
+// apiScheduler extends the loop with the api.Scheduler methods that need the whole agent.
 type apiScheduler struct {
 	*leader.Loop
 	agent *agent
@@ -398,7 +398,7 @@ func (o blobObjects) Open(ctx context.Context, key string) (io.ReadSeekCloser, e
 	return body, err
 }
 
-// checkpoints finds and removes those of gangs for the coordinator.
+// checkpoints finds, commits and removes gangs' checkpoints for the coordinator.
 type checkpoints struct{ store *blob.Store }
 
 // Find implements leader.Checkpoints.

@@ -21,9 +21,9 @@ import (
 	"github.com/gangd/gangd/internal/store/consul"
 )
 
-// Consul may tell of the next leader before the loop has noticed that it is
-// deposed, and of the last one after it began to lead.
-func TestNodesAreToldWhoLeads(t *testing.T) {
+// Consul may report the next leader before the loop has noticed that it is deposed. It may also report the previous
+// leader after the loop has started leading.
+func TestAgent_AnnouncesTheLeaderToNodes(t *testing.T) {
 	other := consul.Leadership{Identity: consul.Identity{Name: "b", LinkAddr: "10.0.0.2:4751"}, Held: true}
 	term := gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 9}}
 	for name, c := range map[string]struct {
@@ -32,22 +32,22 @@ func TestNodesAreToldWhoLeads(t *testing.T) {
 		address string
 		index   uint64
 	}{
-		"the news of the next leader comes before the end of the term": {func(a *agent, tell func(consul.Leadership)) {
-			a.lead(true, term)
-			tell(other)
-			a.lead(false, gang.Sealed{})
+		"the news of the next leader comes before the end of the term": {func(a *agent, notify func(consul.Leadership)) {
+			a.setLeading(true, term)
+			notify(other)
+			a.setLeading(false, gang.Sealed{})
 		}, false, other.LinkAddr, 0},
-		"the news of the last leader comes after the start of the term": {func(a *agent, tell func(consul.Leadership)) {
-			a.lead(true, term)
-			tell(consul.Leadership{})
+		"the news of the last leader comes after the start of the term": {func(a *agent, notify func(consul.Leadership)) {
+			a.setLeading(true, term)
+			notify(consul.Leadership{})
 		}, true, "", term.Index},
-		"nobody leads": {func(a *agent, tell func(consul.Leadership)) { tell(consul.Leadership{}) }, false, "", 0},
+		"nobody leads": {func(a *agent, notify func(consul.Leadership)) { notify(consul.Leadership{}) }, false, "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := &agent{cfg: &config.Agent{Link: config.Link{Advertise: "10.0.0.1:4751"}}}
 			a.link = link.NewServer(hclog.NewNullLogger(), func(link.Event) {}, link.Guard{})
-			c.events(a, a.follow)
-			l := told(t, a.link)
+			c.events(a, a.setConsulLeader)
+			l := announcedLeader(t, a.link)
 			if l.Self != c.self || l.Address != c.address || l.Fence.GetIndex() != c.index {
 				t.Errorf("nodes are told %v", l)
 			}
@@ -55,8 +55,8 @@ func TestNodesAreToldWhoLeads(t *testing.T) {
 	}
 }
 
-// told returns what a node is told at the start of a stream.
-func told(t *testing.T, s *link.Server) *linkpb.Leader {
+// announcedLeader returns the Leader message that a node receives at the start of a stream.
+func announcedLeader(t *testing.T, s *link.Server) *linkpb.Leader {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -81,8 +81,8 @@ func told(t *testing.T, s *link.Server) *linkpb.Leader {
 	return order.GetLeader()
 }
 
-// A gang that runs again since Consul was set back has its result already.
-func TestTheFirstResultOfAGangStands(t *testing.T) {
+// A gang that runs again after Consul was restored from a snapshot keeps its first result.
+func TestPublisher_KeepsTheFirstResult(t *testing.T) {
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -95,8 +95,8 @@ func TestTheFirstResultOfAGangStands(t *testing.T) {
 	again.Attempt = 2
 	others.Gang = "b-00000000"
 	for _, m := range []msg.Manifest{first, first, again} {
-		if stands, err := (publisher{store}).Publish(t.Context(), key, m); !reflect.DeepEqual(stands, first) || err != nil {
-			t.Errorf("after %+v there is %+v, %v", m, stands, err)
+		if published, err := (publisher{store}).Publish(t.Context(), key, m); !reflect.DeepEqual(published, first) || err != nil {
+			t.Errorf("after %+v there is %+v, %v", m, published, err)
 		}
 	}
 	if _, err := (publisher{store}).Publish(t.Context(), key, others); !errors.Is(err, msg.ErrPublished) {

@@ -20,8 +20,8 @@ const storeIDInterval = 5 * time.Second
 
 var errStoreUnidentified = errors.New("cannot identify the blob store")
 
-// storeID is the ID of the installation's file:// store. Consul holds it, so that no host can take
-// another directory for the store, such as the mount point of a missing file system.
+// storeID is the ID of the installation's file:// store. It is kept in Consul, so that no host can mistake another
+// directory for the store, such as the mount point of a missing file system.
 type storeID struct {
 	url    string
 	consul *consul.Store
@@ -34,17 +34,17 @@ func newStoreID(url string, store *consul.Store, log hclog.Logger) *storeID {
 	return &storeID{url: url, consul: store, log: log}
 }
 
-// get is empty for a bucket, and until establish has returned.
+// get returns the ID. It is empty for a bucket, and until establish has returned.
 func (s *storeID) get() string {
 	id, _ := s.id.Load().(string)
 	return id
 }
 
-// boundURL is the URL with which nodes open this store and no other.
+// boundURL returns the store's URL with its ID, so that nodes can open only this store.
 func (s *storeID) boundURL() string { return blob.WithID(s.url, s.get()) }
 
-// establish waits for Consul. It needs the store only if Consul does not know its ID yet, and then
-// also waits for one that hangs.
+// establish reads or creates the ID, retrying until Consul responds. It accesses the store only if Consul has no ID
+// yet, and then also retries while the store is unavailable.
 func (s *storeID) establish(ctx context.Context) error {
 	for pauses := retry.Exponential(100*time.Millisecond, time.Second); blob.HasID(s.url); {
 		err := s.refresh(ctx)
@@ -71,7 +71,7 @@ func (s *storeID) watch(ctx context.Context) {
 // refresh reads the ID from Consul, and records it first if it is not there.
 func (s *storeID) refresh(ctx context.Context) error {
 	kv, found, err := s.consul.Get(ctx, blob.IDKey)
-	id := s.get() // it outlives the restore of an older snapshot
+	id := s.get() // keep the known ID if Consul was restored from an older snapshot
 	if err == nil && !found && id == "" {
 		id, err = s.discover(ctx)
 	}
@@ -89,7 +89,8 @@ func (s *storeID) refresh(ctx context.Context) error {
 	return nil
 }
 
-// recordedStoreID is empty before the first start, and if Consul fails, which doctor reports anyway.
+// recordedStoreID returns the ID in Consul. It is empty before the first start, and if Consul fails, which the doctor
+// reports anyway.
 func recordedStoreID(ctx context.Context, store *consul.Store) string {
 	kv, _, _ := store.Get(ctx, blob.IDKey)
 	id, _ := blob.ParseID(kv.Value)
@@ -112,11 +113,11 @@ func (s *storeID) discover(ctx context.Context) (string, error) {
 	return id, nil
 }
 
-// expectedObjects returns what tells the store of these gangs from a bare mount point.
+// expectedObjects returns the keys that distinguish the store of these gangs from an empty mount point.
 func expectedObjects(gangs []consul.KV) (keys []string) {
 	for _, kv := range gangs {
 		switch r, err := gang.DecodeRecord(kv.Key, kv.Value); {
-		case err != nil: // the leader reports it
+		case err != nil: // the leader reports corrupt records
 		case r.Artifact != nil || len(r.Outputs) > 0:
 			keys = append(keys, gang.ResultPrefix(r.ID))
 		case len(r.Checkpoints()) > 0 && r.CheckpointsUntil() == 0:

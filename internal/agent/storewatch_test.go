@@ -20,10 +20,10 @@ func TestStoreHangs(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	b := newLoadBench(t)
-	b.simulateHere(4, videoWork{})
+	b.simulateInProcess(4, videoWork{})
 	b.start()
 	b.await("all nodes are ready", func() bool { return b.ready() == 3 })
-	b.submitMany(1, lasting)
+	b.submitMany(1, longGang)
 	b.await("the gang runs", func() bool { return b.running() == 1 })
 	id, err := os.ReadFile(filepath.Join(b.blobs, blob.IDKey))
 	b.must(err)
@@ -55,7 +55,7 @@ func TestStoreHangs(t *testing.T) {
 		t.Error("the metric shows no outage")
 	}
 
-	b.end(b.agent)
+	b.stop(b.agent)
 	if !b.agent.ProcessState.Success() {
 		t.Errorf("after SIGTERM: %v", b.agent.ProcessState)
 	}

@@ -13,7 +13,7 @@ func (a *agent) uploads() upload.Store {
 	return upload.Store{Blobs: a.blobs, DailyBytes: int64(a.reloader.config().Limits.UploadsPerDayMiB) << 20}
 }
 
-// uploadsPort applies the quota that is in force at each upload.
+// uploadsPort applies the currently configured quota to each upload.
 type uploadsPort struct {
 	upload.Store
 	agent *agent

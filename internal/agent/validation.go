@@ -44,7 +44,7 @@ func validationSettings(loaded *loadedConfig) service.ValidationSettings {
 	return s
 }
 
-// checkValidation adds to the doctor's report what keeps videos from being decoded, moderated or played.
+// checkValidation adds the problems that keep videos from being decoded, moderated or played to the doctor's report.
 func checkValidation(report *doctor.Report, agentErr error, hosts []link.Decoder, status video.ValidationStatus) {
 	var unable []string
 	for _, h := range hosts {
@@ -54,7 +54,7 @@ func checkValidation(report *doctor.Report, agentErr error, hosts []link.Decoder
 	}
 	if agentErr != nil {
 		to := &report.Warnings
-		if len(unable) == len(hosts) && media.CheckDecoder() == nil { // without ffmpeg, a service may serve only GIFs
+		if len(unable) == len(hosts) && media.CheckDecoder() == nil { // a missing ffmpeg is only a warning, because the service may serve only GIFs
 			to = &report.Findings
 		}
 		*to = append(*to, doctor.Finding{Where: "gangd", Problem: "this agent can validate only GIFs: " + agentErr.Error(),
@@ -75,7 +75,8 @@ func checkValidation(report *doctor.Report, agentErr error, hosts []link.Decoder
 	}
 }
 
-// retainsResult reports whether a gang's result should be in the blob store. A video's may be gone unless it is published.
+// retainsResult reports whether a gang's result should be in the blob store. A video's result is expected only while
+// the video is published.
 func (c *checkup) retainsResult(ctx context.Context, id gang.ID) bool {
 	videoID, isVideo := video.OfGang(id)
 	if !isVideo || c.video == nil {

@@ -42,7 +42,7 @@ func benchmarkValidation(b *testing.B, clip mediatest.Clip, path string, batch i
 	const nodes = 16
 	bench := newLoadBench(b)
 	decoder := new(recordingDecoder)
-	bench.simulateHere(nodes, bench.offerClip(clip, path, batch, decoder.decode))
+	bench.simulateInProcess(nodes, bench.offerClip(clip, path, batch, decoder.decode))
 	bench.start()
 	bench.await("the nodes are ready", func() bool { return bench.ready() == nodes-1 }, bench.unready)
 	c := bench.newCustomer()
@@ -52,7 +52,7 @@ func benchmarkValidation(b *testing.B, clip mediatest.Clip, path string, batch i
 		plain += mediatest.FFmpeg(b, "-i", path, "-f", "null", "-")
 		c.order()
 		for until := time.Now().Add(5 * time.Minute); len(c.pending()) > 0 && time.Now().Before(until); {
-			time.Sleep(200 * time.Millisecond) // on a busy machine, one decode outlasts the usual patience
+			time.Sleep(200 * time.Millisecond) // on a busy machine, one decode takes longer than testTimeout
 		}
 		c.awaitEvents()
 	}
@@ -63,7 +63,7 @@ func benchmarkValidation(b *testing.B, clip mediatest.Clip, path string, batch i
 	// peak rate, which one machine reaches only by replaying the result.
 	decoder.replay.Store(true)
 	before := bench.agentCPU()
-	evenly(15, c.order)
+	callAtRate(15, c.order)
 	c.awaitEvents()
 	leader := (bench.agentCPU() - before).Seconds() / float64(len(c.ordered)-b.N)
 
@@ -98,9 +98,9 @@ func (d *recordingDecoder) decode(ctx context.Context, job []byte, result io.Wri
 }
 
 func cpuWithChildren() (nanoseconds int64) {
-	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
+	for _, token := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
 		var usage syscall.Rusage
-		_ = syscall.Getrusage(who, &usage) // the arguments are valid
+		_ = syscall.Getrusage(token, &usage) // the arguments are valid
 		nanoseconds += usage.Utime.Nano() + usage.Stime.Nano()
 	}
 	return nanoseconds

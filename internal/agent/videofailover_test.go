@@ -39,7 +39,7 @@ func TestVideoFailover(t *testing.T) {
 	clip := mediatest.Clips[i]
 	path := clip.Write(t)
 	secondLink := freeAddress(t)
-	b.simulateHere(*loadNodes, b.offerClip(clip, path, 8, b.replayDecode(clip, path)), secondLink)
+	b.simulateInProcess(*loadNodes, b.offerClip(clip, path, 8, b.replayDecode(clip, path)), secondLink)
 	b.start()
 	b.await("all nodes are ready", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
 	leader := b.agent
@@ -47,23 +47,23 @@ func TestVideoFailover(t *testing.T) {
 	b.startFollower(secondLink)
 
 	c := b.newCustomer()
-	began := time.Now()
+	started := time.Now()
 	var load sync.WaitGroup
 	defer load.Wait()
-	load.Go(func() { evenly(15, c.order) })
+	load.Go(func() { callAtRate(15, c.order) })
 	time.Sleep(*loadFor / 2)
 	var validating float64
 	b.await("a video is validating", func() bool {
 		validating = metricAt(leaderAddress, "gangd_videos_validating{")
-		return validating > 0 || time.Since(began) > *loadFor && len(c.pending()) == 0
+		return validating > 0 || time.Since(started) > *loadFor && len(c.pending()) == 0
 	})
 	b.must(leader.Process.Kill())
-	t.Logf("killed the leader after %s, with %v videos validating", time.Since(began).Round(time.Second), validating)
+	t.Logf("killed the leader after %s, with %v videos validating", time.Since(started).Round(time.Second), validating)
 	load.Wait()
 	c.awaitEvents()
-	c.reportBacklog(began)
+	c.reportBacklog(started)
 	t.Logf("the second leader's decodes: %v on the origin, %v on other nodes, %v of its own; %s; nodes were up to %s late%s", b.metric(`place="origin"`),
-		b.metric(`place="other_node"`), b.metric(`place="agent"`), b.memory(), b.lateness(), b.warnings())
+		b.metric(`place="other_node"`), b.metric(`place="agent"`), b.memory(), b.simulatorLag(), b.warnings())
 	c.checkVideos()
 }
 
@@ -87,16 +87,16 @@ func (b *loadBench) replayDecode(clip mediatest.Clip, path string) link.DecodeFu
 }
 
 // reportBacklog logs how many videos were between their first request and their event, at up to 40 times.
-func (c *customer) reportBacklog(began time.Time) {
+func (c *customer) reportBacklog(started time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	step := max(time.Second, *loadFor/40)
 	backlog := make([]int, *loadFor/step)
-	var took times
+	var took latencies
 	for id, ordered := range c.ordered {
 		took = append(took, c.ended[id].Sub(ordered))
 		for i := range backlog {
-			if at := began.Add(step * time.Duration(i+1)); ordered.Before(at) && c.ended[id].After(at) {
+			if at := started.Add(step * time.Duration(i+1)); ordered.Before(at) && c.ended[id].After(at) {
 				backlog[i]++
 			}
 		}

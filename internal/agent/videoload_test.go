@@ -16,12 +16,11 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// moderationTakes is how long a classifier thinks in a load run.
-const moderationTakes = 5 * time.Second
+// moderationLatency is the classifier's response time in a load run.
+const moderationLatency = 5 * time.Second
 
-// offered is what the agent is told of videos: a model whose gangs pass the time, a classifier, and
-// receivers that are on this machine.
-const offered = `webhooks {
+// videoLoadConfig configures a model with simulated gangs, a classifier, and webhook receivers on this machine.
+const videoLoadConfig = `webhooks {
   private_addresses = true
   plain_http        = true
 }
@@ -45,23 +44,22 @@ videos {
 }
 `
 
-// TestVideoLoad has videos asked for while moderation takes its time, and who is to hear of them
-// hangs. Its flags are those of TestLoad: `go test ./internal/agent -run TestVideoLoad -v -load.rates=14,140
-// -load.for=20s`.
+// TestVideoLoad requests videos while moderation is slow and the webhook receiver hangs. It takes the flags of
+// TestLoad: `go test ./internal/agent -run TestVideoLoad -v -load.rates=14,140 -load.for=20s`.
 func TestVideoLoad(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}
 	b := newLoadBench(t)
-	b.simulateApart()
-	classifier := newSlow(t, moderationTakes, `{"results": [{"flagged": false}]}`)
-	receiver := newSlow(t, time.Hour, "")
-	b.configure(fmt.Sprintf(offered, classifier.URL))
+	b.simulateInSubprocess()
+	classifier := newSlowServer(t, moderationLatency, `{"results": [{"flagged": false}]}`)
+	receiver := newSlowServer(t, time.Hour, "")
+	b.configure(fmt.Sprintf(videoLoadConfig, classifier.URL))
 	b.start()
 	b.await("all nodes are ready", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
 	b.await("a receiver hangs", func() bool {
-		b.cancelVideo(b.askForVideo(receiver.URL).id) // of which the receiver is told
-		return receiver.asked.Load() > 0
+		b.cancelVideo(b.requestVideo(receiver.URL).id) // triggers a webhook
+		return receiver.requests.Load() > 0
 	})
 	for _, text := range strings.Split(*loadRates, ",") {
 		rate, err := strconv.Atoi(text)
@@ -70,22 +68,22 @@ func TestVideoLoad(t *testing.T) {
 		}
 		b.videosAtRate(rate, receiver.URL)
 	}
-	t.Logf("the classifier was asked %d times, the receiver %d times", classifier.asked.Load(), receiver.asked.Load())
-	if classifier.asked.Load() == 0 {
+	t.Logf("the classifier was asked %d times, the receiver %d times", classifier.requests.Load(), receiver.requests.Load())
+	if classifier.requests.Load() == 0 {
 		t.Error("nothing was moderated")
 	}
 }
 
-// slow answers after a time; until then, or the end of the test, it hangs.
-type slow struct {
+// slowServer responds after a delay, or hangs until the test ends.
+type slowServer struct {
 	*httptest.Server
-	asked atomic.Int64
+	requests atomic.Int64
 }
 
-func newSlow(t *testing.T, takes time.Duration, answer string) *slow {
-	s := new(slow)
+func newSlowServer(t *testing.T, takes time.Duration, answer string) *slowServer {
+	s := new(slowServer)
 	s.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s.asked.Add(1)
+		s.requests.Add(1)
 		select {
 		case <-time.After(takes):
 			fmt.Fprint(w, answer)
@@ -96,7 +94,7 @@ func newSlow(t *testing.T, takes time.Duration, answer string) *slow {
 	return s
 }
 
-// configure adds to what the agent will be told.
+// configure appends text to the agent's configuration file.
 func (b *loadBench) configure(text string) {
 	b.t.Helper()
 	before, err := os.ReadFile(b.config)
@@ -108,26 +106,26 @@ func (b *loadBench) configure(text string) {
 	}
 }
 
-// asked is what became of a request for a video.
-type asked struct {
-	status int
-	took   time.Duration
-	again  string // Retry-After
-	id     string
+// videoReply is the outcome of a video request.
+type videoReply struct {
+	status     int
+	took       time.Duration
+	retryAfter string // the Retry-After header
+	id         string
 }
 
-func (b *loadBench) askForVideo(webhook string) asked {
-	began := time.Now()
+func (b *loadBench) requestVideo(webhook string) videoReply {
+	started := time.Now()
 	resp, err := http.Post(b.address+"/v1/videos", "application/json", strings.NewReader(fmt.Sprintf(`{"prompt": "a calm sea", "webhook_url": %q}`, webhook)))
 	if err != nil {
-		return asked{took: time.Since(began)}
+		return videoReply{took: time.Since(started)}
 	}
 	defer resp.Body.Close()
 	var v client.Video
 	if err := json.NewDecoder(resp.Body).Decode(&v); err != nil {
-		return asked{took: time.Since(began)}
+		return videoReply{took: time.Since(started)}
 	}
-	return asked{resp.StatusCode, time.Since(began), resp.Header.Get("Retry-After"), v.ID}
+	return videoReply{resp.StatusCode, time.Since(started), resp.Header.Get("Retry-After"), v.ID}
 }
 
 func (b *loadBench) cancelVideo(id string) {
@@ -137,28 +135,29 @@ func (b *loadBench) cancelVideo(id string) {
 	}
 }
 
-// videosAtRate asks for videos at an even rate, whatever becomes of them, beside raw writes to Consul.
+// videosAtRate requests videos at a constant rate, without waiting for responses. It also measures raw Consul writes,
+// as a baseline.
 func (b *loadBench) videosAtRate(rate int, webhook string) {
 	b.t.Helper()
 	var mu sync.Mutex
-	var acknowledged times
+	var acknowledged latencies
 	var cancelled sync.WaitGroup
 	refused := make(map[int]int)
-	silent := 0 // refusals that do not say when to come again
+	withoutRetryAfter := 0 // refusals without a Retry-After header
 	raw := b.writeRaw(*loadFor)
-	evenly(rate, func() {
-		a := b.askForVideo(webhook)
+	callAtRate(rate, func() {
+		a := b.requestVideo(webhook)
 		mu.Lock()
 		defer mu.Unlock()
 		if a.status/100 != 2 {
 			refused[a.status]++
-			if a.again == "" {
-				silent++
+			if a.retryAfter == "" {
+				withoutRetryAfter++
 			}
 			return
 		}
 		acknowledged = append(acknowledged, a.took)
-		if len(acknowledged)%2 == 0 { // so that there is more and more that the receiver does not take
+		if len(acknowledged)%2 == 0 { // builds up a backlog of webhooks that the receiver does not accept
 			cancelled.Go(func() { b.cancelVideo(a.id) })
 		}
 	})
@@ -166,8 +165,8 @@ func (b *loadBench) videosAtRate(rate int, webhook string) {
 	writes := <-raw
 	b.t.Logf("%d videos/s: %d acknowledged, refused %v\n  raw Consul write %s\n  acknowledged     %s%s\n  %s%s", rate, len(acknowledged), refused,
 		writes, acknowledged, acknowledged.ratio(writes), b.memory(), b.warnings())
-	if silent > 0 || len(acknowledged) == 0 {
-		b.t.Errorf("at %d/s %d videos were refused for good", rate, silent)
+	if withoutRetryAfter > 0 || len(acknowledged) == 0 {
+		b.t.Errorf("at %d/s %d videos were refused for good", rate, withoutRetryAfter)
 	}
 	b.checkRefusals(refused, rate > specifiedRate)
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/gangd/gangd/internal/video/webhook"
 )
 
-// videoService is the studio with what the API asks of the configuration.
+// videoService extends the video service with the configuration values that the API needs.
 type videoService struct {
 	webhookService
 	currency string
@@ -44,12 +44,12 @@ func newVideoService(reloader *reloader, loop *leader.Loop, pinner service.Pinne
 		log.Warn("this agent can validate only GIFs; other videos need a node with ffmpeg", "error", err)
 	}
 	archived := &archive.Videos{Store: blobs}
-	studio := service.Config{
+	serviceConfig := service.Config{
 		Settings: settings, Gangs: loop, Pinner: pinner, Nodes: nodes, Inspect: media.Inspect,
 		Archive: archived, Index: archived, Blobs: blobs, Log: log, Metrics: metrics,
 	}
 	return &videoService{
-		webhookService: newWebhookService(loaded.Agent, studio, loop, store),
+		webhookService: newWebhookService(loaded.Agent, serviceConfig, loop, store),
 		currency:       cfg.Currency, settings: reloader, blobs: blobs,
 	}
 }
@@ -62,10 +62,10 @@ func videoSettings(loaded *loadedConfig) service.Settings {
 	}}
 }
 
-// recordsPort makes Consul what the studio reads its records from.
+// recordsPort adapts the Consul store to service.Records.
 type recordsPort struct{ store *consul.Store }
 
-// Load implements studio.Records.
+// Load implements service.Records.
 func (p recordsPort) Load(ctx context.Context, prefix string) ([]service.KV, error) {
 	found, err := p.store.Load(ctx, prefix)
 	out := make([]service.KV, len(found))
@@ -75,7 +75,7 @@ func (p recordsPort) Load(ctx context.Context, prefix string) ([]service.KV, err
 	return out, err
 }
 
-// reviewer says what moderation found in the words of the video service.
+// reviewer adapts the moderation reviewer to service.Reviewer, converting its verdicts and errors.
 type reviewer struct{ *moderation.Reviewer }
 
 // NormalizeImage implements service.Reviewer.
@@ -90,7 +90,7 @@ func (r reviewer) NormalizeImage(ctx context.Context, content []byte, size video
 	return content, contentType, err
 }
 
-// Prompt implements studio.Reviewer.
+// Prompt implements service.Reviewer.
 func (r reviewer) Prompt(ctx context.Context, tenant, text string, content []byte) (video.Verdict, error) {
 	var picture *moderation.Picture
 	if len(content) > 0 {
@@ -102,12 +102,12 @@ func (r reviewer) Prompt(ctx context.Context, tenant, text string, content []byt
 	}
 	found, err := r.ReviewPrompt(ctx, tenant, text, picture)
 	if errors.Is(err, moderation.ErrText) {
-		return video.Verdict{Flagged: true, Categories: []string{"unreadable"}}, nil // nor will it be tomorrow
+		return video.Verdict{Flagged: true, Categories: []string{"unreadable"}}, nil // a retry could not read the text either
 	}
 	return verdict(&found), notModerated(err)
 }
 
-// Frames implements studio.Reviewer.
+// Frames implements service.Reviewer.
 func (r reviewer) Frames(ctx context.Context, tenant string, frames *moderation.Frames) (video.Verdict, error) {
 	found, err := r.ReviewFrames(ctx, tenant, frames)
 	return verdict(&found), notModerated(err)

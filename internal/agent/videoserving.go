@@ -20,8 +20,8 @@ func (v videoService) Presign(ctx context.Context, a gang.Artifact, filename str
 	return v.blobs.Presign(ctx, a, filename, until)
 }
 
-// checkServing takes the configuration that would be in force rather than the files, because a reload
-// changes neither auth nor blob.url.
+// checkServing validates the video serving settings. It takes the configuration that would be in effect rather than
+// the files, because a reload changes neither auth nor blob.url.
 func checkServing(cfg *config.Agent) error {
 	serving := cfg.Videos.Serving
 	if cfg.Auth.OperatorTokenFile == "" && slices.Contains(serving.Origins, video.AnyOrigin) {

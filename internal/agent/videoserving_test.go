@@ -20,7 +20,7 @@ func TestReload_ServingSettings(t *testing.T) {
 	if problem := reloadWith(`cors { origins = ["https://app.example"] }`); problem != "" {
 		t.Fatal(problem)
 	}
-	// Both need a restart, so they must not make the settings below valid.
+	// Both changes need a restart, so they must not make the settings below valid.
 	f.write("blob.hcl", `blob { url = "s3://videos?region=eu-west-1" }`)
 	f.write("auth.hcl", `auth { operator_token_file = "/token" }`)
 	for setting, want := range map[string]string{`cors { origins = ["*"] }`: "authentication is disabled", `presigned_urls = "5m"`: "requires an s3://"} {

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/video/webhook"
 )
 
-// webhookService is the studio that delivers webhook events, with the rules for their addresses.
+// webhookService is the service that delivers webhook events, with the rules for their URLs.
 type webhookService struct {
 	*service.Studio
 	rules webhook.Rules
@@ -27,28 +27,28 @@ func (w webhookService) CheckURL(url string) error { return webhook.CheckURL(url
 // NewSecret implements videoapi.Webhooks.
 func (webhookService) NewSecret() string { return webhook.NewSecret().Reveal() }
 
-// newWebhookService completes the configuration of a studio, and creates it.
-func newWebhookService(cfg *config.Agent, studio service.Config, endings service.Endings, store *consul.Store) webhookService {
+// newWebhookService adds the Consul and webhook adapters to a service configuration, and creates the service.
+func newWebhookService(cfg *config.Agent, serviceConfig service.Config, endings service.Endings, store *consul.Store) webhookService {
 	rules := webhook.Rules{Private: cfg.Webhooks.PrivateAddresses, PlainHTTP: cfg.Webhooks.PlainHTTP}
-	studio.Records = recordsPort{store}
-	studio.Endings = endings
-	studio.Mailer = mailer{webhook.NewSender(rules, net.DefaultResolver), studio.Log}
-	return webhookService{service.New(studio), rules}
+	serviceConfig.Records = recordsPort{store}
+	serviceConfig.Endings = endings
+	serviceConfig.Mailer = webhookSender{webhook.NewSender(rules, net.DefaultResolver), serviceConfig.Log}
+	return webhookService{service.New(serviceConfig), rules}
 }
 
-// webhooksOnly configures the studio of a cluster without videos.
+// webhooksOnly returns the service configuration for a cluster without videos.
 func webhooksOnly(log hclog.Logger) service.Config {
 	return service.Config{WebhooksOnly: true, Settings: service.Settings{Desk: video.Config{NextSend: webhook.Next}}, Log: log}
 }
 
-// mailer sends events.
-type mailer struct {
+// webhookSender delivers webhook events for the service.
+type webhookSender struct {
 	sender *webhook.Sender
 	log    hclog.Logger
 }
 
-// Send implements studio.Mailer. Why it failed is for the log: it may tell what there is in the house.
-func (m mailer) Send(ctx context.Context, s video.Send) video.SendResult {
+// Send delivers one event. The full error goes only to the log, because it may reveal details of the internal network.
+func (m webhookSender) Send(ctx context.Context, s video.Send) video.SendResult {
 	to := webhook.Endpoint{URL: s.URL}
 	for _, text := range s.Secrets {
 		secret, err := webhook.ParseSecret(text)

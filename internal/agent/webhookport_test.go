@@ -31,7 +31,7 @@ func TestWebhooks_WorkWithoutVideos(t *testing.T) {
 	b.must(err)
 	config = append(config, "webhooks {\n  private_addresses = true\n  plain_http = true\n}\n"...)
 	b.must(os.WriteFile(b.config, config, 0o600))
-	b.simulateHere(2, videoWork{})
+	b.simulateInProcess(2, videoWork{})
 	b.startReady()
 	api, err := client.New(client.Config{Address: b.address})
 	b.must(err)
@@ -39,7 +39,7 @@ func TestWebhooks_WorkWithoutVideos(t *testing.T) {
 		_, err = api.CreateWebhook(t.Context(), client.WebhookRequest{URL: receiver.URL})
 		return err == nil
 	}, func() string { return err.Error() })
-	b.submitMany(1, fleeting)
+	b.submitMany(1, shortGang)
 
 	b.await("the event arrives", func() bool { return received.Load() != nil })
 	event := received.Load()

@@ -14,20 +14,20 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// maxLevels bounds a topology.
+// maxLevels is the maximum number of topology levels.
 const maxLevels = 8
 
-var wordRule = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,39}$`)
+var levelNamePattern = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,39}$`)
 
-func wordProblem(s string) string {
+func invalidLevelName(s string) string {
 	return fmt.Sprintf("Invalid name %q: use a letter a-z followed by up to 39 of a-z, 0-9, '_' and '-'.", s)
 }
 
-// label takes a name as gangs have them for templates and models.
+// label decodes a name with the syntax of a gang's template or model.
 var label = decode.Where(decode.Text, gang.IsLabel,
 	fmt.Sprintf("is %%q, but must have up to %d letters, digits, '.', '_', '-' and '/'", gang.MaxLabelLen))
 
-// optional leaves the default where the string is empty.
+// optional wraps a setter so that an empty string keeps the default.
 func optional(set decode.Setter) decode.Setter {
 	return func(v any) error {
 		if v == "" {
@@ -45,8 +45,7 @@ var hostPort = decode.Where(decode.Text, func(s string) bool {
 	return err == nil && !strings.ContainsAny(host, "/ ")
 }, `is %q, but must be HOST:PORT, such as "127.0.0.1:4750"`)
 
-// unspecified reports whether an address listens everywhere, and so cannot be
-// connected to.
+// unspecified reports whether an address covers all interfaces, so that peers cannot connect to it.
 func unspecified(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -56,8 +55,8 @@ func unspecified(address string) bool {
 	return host == "" || ip != nil && ip.IsUnspecified()
 }
 
-// server takes a URL, or HOST:PORT for one with http.
-var server = decode.Then(decode.Text, func(s string) (string, error) {
+// serverURL decodes an HTTP or HTTPS URL. A bare HOST:PORT means HTTP.
+var serverURL = decode.Then(decode.Text, func(s string) (string, error) {
 	full := s
 	if !strings.Contains(s, "://") {
 		full = "http://" + s
@@ -74,8 +73,7 @@ var blobURL = decode.Where(decode.Text, func(s string) bool {
 	return err == nil && u.Scheme != ""
 }, `is %q, but must be a URL, such as "file:///var/lib/gangd/blobs" or "s3://BUCKET?region=REGION"`)
 
-// keyPrefix takes a path in Consul's key space and keeps it without slashes
-// at its ends.
+// keyPrefix decodes a Consul KV path, and trims its leading and trailing slashes.
 var keyPrefix = decode.Then(decode.Text, func(s string) (string, error) {
 	trimmed := strings.Trim(s, "/")
 	if trimmed == "" || strings.Contains(trimmed, "//") {
@@ -90,8 +88,8 @@ var levels = decode.Check(decode.Texts, func(list []string) error {
 	}
 	for i, level := range list {
 		switch {
-		case !wordRule.MatchString(level):
-			return errors.New("holds " + strings.TrimSuffix(wordProblem(level), "."))
+		case !levelNamePattern.MatchString(level):
+			return errors.New("holds " + strings.TrimSuffix(invalidLevelName(level), "."))
 		case level == "node":
 			return errors.New(`must not contain "node", which is the implicit lowest level`)
 		case slices.Contains(list[:i], level):
@@ -101,7 +99,7 @@ var levels = decode.Check(decode.Texts, func(list []string) error {
 	return nil
 })
 
-// escapeGlob makes a path match itself alone.
+// escapeGlob escapes the glob metacharacters in a path.
 func escapeGlob(path string) string {
 	return regexp.MustCompile(`[*?\[\\]`).ReplaceAllString(path, `\$0`)
 }

@@ -19,7 +19,7 @@ import (
 
 // Agent is the configuration of an agent, with defaults filled in.
 type Agent struct {
-	// Name is this agent's own, for logs and the leader's record.
+	// Name identifies this agent in logs and in the leader's record.
 	Name     string
 	LogLevel string
 	LogJSON  bool
@@ -30,8 +30,7 @@ type Agent struct {
 	Nomad    Nomad
 	Blob     Blob
 	Topology Topology
-	// Rules are those of the engine. Tiers are sorted by priority, highest first,
-	// then by name.
+	// Rules configures the scheduler. Its tiers are sorted by priority, highest first, and then by name.
 	Rules     scheduler.Config
 	Policy    policy.Rules
 	Start     Start
@@ -46,16 +45,15 @@ type Agent struct {
 	NomadLogin    auth.NomadLogin
 	HealthCheck   HealthCheck
 	RequiredCheck check.Requirement
-	// NomadNamespaces has the tenant of each namespace whose jobs may submit gangs.
+	// NomadNamespaces maps each namespace whose jobs may submit gangs to its tenant.
 	NomadNamespaces map[string]string
-	// Videos is nil where no videos are made.
+	// Videos is nil if the video API is disabled.
 	Videos   *Videos
 	Webhooks Webhooks
 }
 
-// TLS names files in PEM; HTTP and the link are plain without CertFile. Nodes need a
-// certificate where NodeCAFile is given. Other agents are held against CAFile and
-// ServerName.
+// TLS holds the paths of PEM files. Without CertFile, HTTP and the link use plaintext. If NodeCAFile is set, nodes
+// need a client certificate. Other agents' certificates are verified against CAFile and ServerName.
 type TLS struct{ CertFile, KeyFile, CAFile, ServerName, NodeCAFile string }
 
 // HealthCheck names the Nomad job that tests quarantined GPUs. A check that has not passed
@@ -65,17 +63,17 @@ type HealthCheck struct {
 	Interval time.Duration
 }
 
-// Audit is where it is written who did what; without Path that is the agent's log.
+// Audit configures the audit log. Without Path, entries go to the agent's log.
 type Audit struct{ Path string }
 
-// HTTP is where users are served, and the address that other agents are told.
+// HTTP holds the API's listen address, and the address that is advertised to other agents.
 type HTTP struct {
 	Address, Advertise string
 	// PublicURL is empty unless the operator has set it.
 	PublicURL string `json:",omitempty"`
 }
 
-// PublicURL is where browsers reach the agents.
+// PublicURL returns the URL at which browsers reach the agents.
 func (a *Agent) PublicURL() string {
 	switch {
 	case a.HTTP.PublicURL != "":
@@ -86,23 +84,23 @@ func (a *Agent) PublicURL() string {
 	return "http://" + a.HTTP.Advertise
 }
 
-// Link is where nodes are served, and the address that they are told.
+// Link holds the link's listen address, and the address that is advertised to nodes.
 type Link struct{ Address, Advertise string }
 
-// Consul is the server with the durable state.
+// Consul configures the connection to Consul, which stores the durable state.
 type Consul struct{ Address, Token, Prefix string }
 
-// Nomad is the server that holds lanes.
+// Nomad configures the connection to Nomad, which runs the lanes.
 type Nomad struct{ Address, Token, Namespace, NodePool string }
 
-// Blob is the store of artifacts, as a URL of gocloud.dev/blob.
+// Blob configures the blob store. URL has the syntax of gocloud.dev/blob.
 type Blob struct {
 	URL string
 	// OutageTimeout is how long a result waits on its node for the store; 0 means the default.
 	OutageTimeout time.Duration
 }
 
-// Shown is the URL without a password.
+// Redacted returns the URL without its password.
 func (b Blob) Shown() string {
 	u, err := url.Parse(b.URL)
 	if err != nil {
@@ -111,11 +109,11 @@ func (b Blob) Shown() string {
 	return u.Redacted()
 }
 
-// Start bounds how long a gang's members may take until all are ready, and how long
-// a lane that no gang has stays up for the next one; 0 means not at all.
+// Start configures how lanes open and close. ReadyTimeout is how long a gang's members may take to become ready.
+// LaneIdle is how long an idle lane stays open for the next gang, and 0 closes it immediately.
 type Start struct{ ReadyTimeout, LaneIdle time.Duration }
 
-// Limits bound what an agent holds at once.
+// Limits caps the load that an agent accepts.
 type Limits struct {
 	Queue, SubmissionsInFlight int
 	// LanesOpening limits the lanes that wait for placement in Nomad.
@@ -124,7 +122,7 @@ type Limits struct {
 	UploadsPerDayMiB int
 }
 
-// Retention holds the ages at which the data of ended gangs is deleted. 0 is never.
+// Retention holds the ages at which the data of ended gangs is deleted. Zero means that the data is kept forever.
 type Retention struct {
 	// Runs applies to a gang with all its data.
 	Runs time.Duration
@@ -164,13 +162,12 @@ func defaultAgent() *Agent {
 	}
 }
 
-// LoadAgent reads the configuration from files, and from all *.hcl of
-// directories in the order of their names, as one. Whatever is wrong with it
-// makes an *UnreadableError.
+// LoadAgent reads and merges configuration files. A directory stands for its *.hcl files, in name order. An invalid
+// configuration returns a *ParseError.
 func LoadAgent(paths ...string) (*Agent, error) { return loadAgent(paths, hcl.MergeFiles) }
 
 func loadAgent(paths []string, merge func([]*hcl.File) hcl.Body) (*Agent, error) {
-	files, err := expand(paths)
+	files, err := expandPaths(paths)
 	if err != nil {
 		return nil, err
 	}
@@ -188,26 +185,26 @@ func loadAgent(paths []string, merge func([]*hcl.File) hcl.Body) (*Agent, error)
 		parsed = append(parsed, file)
 	}
 	if diags.HasErrors() {
-		return nil, unreadable(diags, sources)
+		return nil, newParseError(diags, sources)
 	}
 	r := newAgentReader()
 	r.file(merge(parsed))
-	if err := unreadable(r.diags, sources); err != nil {
+	if err := newParseError(r.diags, sources); err != nil {
 		return nil, err
 	}
 	return r.agent, nil
 }
 
-// expand replaces directories by the *.hcl files in them.
-func expand(paths []string) ([]string, error) {
+// expandPaths replaces each directory with the *.hcl files in it.
+func expandPaths(paths []string) ([]string, error) {
 	if len(paths) == 0 {
-		return nil, unreadableFile("No configuration", "specify a file, or a directory of *.hcl files")
+		return nil, fileError("No configuration", "specify a file, or a directory of *.hcl files")
 	}
 	var files []string
 	for _, path := range paths {
 		info, err := os.Stat(path)
 		if err != nil {
-			return nil, unreadableFile("Cannot read the configuration", "%v", err)
+			return nil, fileError("Cannot read the configuration", "%v", err)
 		}
 		if !info.IsDir() {
 			files = append(files, path)
@@ -215,27 +212,26 @@ func expand(paths []string) ([]string, error) {
 		}
 		found, err := filepath.Glob(filepath.Join(escapeGlob(path), "*.hcl"))
 		if err != nil {
-			return nil, unreadableFile("Cannot read the configuration", "%s: %v", path, err)
+			return nil, fileError("Cannot read the configuration", "%s: %v", path, err)
 		}
 		if len(found) == 0 {
-			return nil, unreadableFile("Cannot read the configuration", "no *.hcl files in directory %s", path)
+			return nil, fileError("Cannot read the configuration", "no *.hcl files in directory %s", path)
 		}
 		files = append(files, found...)
 	}
 	return files, nil
 }
 
-// readFile reads one byte more than may be, so that the parser sees the limit
-// broken.
+// readFile reads up to MaxFileBytes+1 bytes of a file, so that the parser can detect one that is too large.
 func readFile(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
-		return nil, unreadableFile("Cannot read the configuration", "%v", err)
+		return nil, fileError("Cannot read the configuration", "%v", err)
 	}
 	defer f.Close()
 	src, err := io.ReadAll(io.LimitReader(f, MaxFileBytes+1))
 	if err != nil {
-		return nil, unreadableFile("Cannot read the configuration", "%v", err)
+		return nil, fileError("Cannot read the configuration", "%v", err)
 	}
 	return src, nil
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// The example shows every default, so reading it gives what an empty file
-// gives, but for what has no default.
+// The example file shows every default, so it yields the same configuration as an empty file, except for settings
+// without a default.
 func TestExampleShowsTheDefaults(t *testing.T) {
 	got, err := LoadAgent("testdata/agent.hcl")
 	if err != nil {
@@ -50,7 +50,7 @@ func TestTokensComeFromTheEnvironment(t *testing.T) {
 	}
 }
 
-func TestDirectoryIsReadAsOne(t *testing.T) {
+func TestLoadAgent_MergesADirectory(t *testing.T) {
 	dir := files(t, map[string]string{
 		"10-base.hcl": "name = \"one\"\nblob {\n url = \"file:///b\"\n}\ntier \"production\" {\n priority = 500\n}\n",
 		"20-site.hcl": "consul {\n address = \"consul.example:8500/\"\n prefix = \"/site/gangd/\"\n}\n" +
@@ -77,7 +77,7 @@ func TestDirectoryIsReadAsOne(t *testing.T) {
 	}
 }
 
-func TestFilesThatContradict(t *testing.T) {
+func TestLoadAgent_RejectsConflictingFiles(t *testing.T) {
 	dir := files(t, map[string]string{
 		"a.hcl": "name = \"one\"\nblob {\n url = \"file:///b\"\n}\n",
 		"b.hcl": "name = \"two\"\nblob {\n url = \"file:///c\"\n}\n",
@@ -93,9 +93,9 @@ func TestFilesThatContradict(t *testing.T) {
 	}
 }
 
-func TestFilesThatAreNotThere(t *testing.T) {
+func TestLoadAgent_RejectsMissingFiles(t *testing.T) {
 	for _, paths := range [][]string{nil, {filepath.Join(t.TempDir(), "none.hcl")}, {t.TempDir()}} {
-		if _, err := LoadAgent(paths...); !isUnreadable(err) {
+		if _, err := LoadAgent(paths...); !isParseError(err) {
 			t.Errorf("%v: got %v, want an UnreadableError", paths, err)
 		}
 	}
@@ -112,8 +112,8 @@ func files(t *testing.T, content map[string]string) string {
 	return dir
 }
 
-// What an agent takes for its configuration an engine can be made of, and all else is shown to
-// its operator.
+// Any configuration that loads can be used to create a scheduler engine. Any other input returns an error that can be
+// shown to the operator.
 func FuzzLoadAgent(f *testing.F) {
 	example, err := os.ReadFile("testdata/agent.hcl")
 	if err != nil {
@@ -134,7 +134,7 @@ func FuzzLoadAgent(f *testing.F) {
 		}
 		a, err := LoadAgent(file)
 		if err != nil {
-			if !isUnreadable(err) || err.Error() == "" {
+			if !isParseError(err) || err.Error() == "" {
 				t.Fatalf("not an UnreadableError that can be shown: %v", err)
 			}
 			return

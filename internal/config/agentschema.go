@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// agentReader reads the schema of an agent's configuration.
+// agentReader decodes an agent's configuration.
 type agentReader struct {
 	bodyReader
 	rulesReader
@@ -39,10 +39,10 @@ func (r *agentReader) file(body hcl.Body) {
 				doc: "The least severe level that is logged. Logs go to standard error."},
 			{name: "log_json", set: boolean(&a.LogJSON), def: "false", doc: "Writes the log as JSON lines."},
 		},
-		slices.Concat(r.connectionBlocks(), []nested{
+		slices.Concat(r.connectionBlocks(), []blockSchema{
 			{kind: "topology", read: r.topology,
 				doc: "Describes the network that [placement](../internals/scheduling.md#placement) takes into account."},
-			// Before tenants, which have limits of their own.
+			// Read before the tenant blocks, which override the video limits.
 			{kind: "videos", read: r.videos,
 				doc: "Enables the [video API](../guides/video-api.md) and the page `/ui/`. Give every agent the same block, and `ffmpeg` " +
 					"on its `PATH`. Adding or removing the block rejects a reload."},
@@ -50,7 +50,7 @@ func (r *agentReader) file(body hcl.Body) {
 				doc: "Sets the [limits](../operate/security.md#tenant-limits) of tenants without a `tenant` block, and those that a `tenant` " +
 					"block omits. They follow the gang's tenant, so they also apply to what operators submit. Only the budget applies to " +
 					"videos."},
-		}, r.ruleBlocks(), pools.blocks(), r.resourceBlocks(), r.accessBlocks(), []nested{
+		}, r.ruleBlocks(), pools.blocks(), r.resourceBlocks(), r.accessBlocks(), []blockSchema{
 			{kind: "health_check", read: r.healthCheck,
 				doc: "Tests [quarantined GPUs](../operate/nodes.md#quarantine), to release them early or confirm their faults. Without " +
 					"this block, a GPU that has computed wrong results returns untested after an hour."},
@@ -63,28 +63,28 @@ func (r *agentReader) file(body hcl.Body) {
 				doc: "Relaxes the rule that [webhooks](../guides/pipelines.md#get-notified) go only to public addresses over HTTPS."},
 			{kind: "audit",
 				doc: "Writes the audit log, one JSON line for each change and each denied request, to a file instead of the agent's log.",
-				read: r.only(
+				read: r.attributesOnly(
 					attribute{name: "path", required: true, set: nameOf(&a.Audit.Path),
 						doc: "The file to write. It is rotated at 64 MiB, and at most 9 files are kept."},
 				)},
 		})...)
-	r.checkLater()
+	r.runDeferredChecks()
 	r.finish(body)
 }
 
-// only reads a block that has nothing but attributes.
-func (r *agentReader) only(attributes ...attribute) func(*hcl.Block) {
+// attributesOnly returns the read function for a block that has no nested blocks.
+func (r *agentReader) attributesOnly(attributes ...attribute) func(*hcl.Block) {
 	return func(b *hcl.Block) { r.read(b.Body, attributes) }
 }
 
-func (r *agentReader) connectionBlocks() []nested {
+func (r *agentReader) connectionBlocks() []blockSchema {
 	a := r.agent
-	return []nested{
+	return []blockSchema{
 		{kind: "http",
 			doc: "The listener for the API, the console and metrics.",
 			read: r.listener(&a.HTTP.Address, &a.HTTP.Advertise,
 				"Other agents cannot forward to %s: set advertise to the address at which they reach this agent.",
-				attribute{name: "public_url", set: optional(decode.Into(&a.HTTP.PublicURL, server)), def: "the leader's `advertise` address",
+				attribute{name: "public_url", set: optional(decode.Into(&a.HTTP.PublicURL, serverURL)), def: "the leader's `advertise` address",
 					doc: "The URL at which browsers reach the agents, such as `https://gangd.example.com`. Lanes link to the console there from " +
 						"Nomad's UI."},
 			)},
@@ -95,8 +95,8 @@ func (r *agentReader) connectionBlocks() []nested {
 		{kind: "consul",
 			doc: "The Consul agent through which gangd stores its state and elects a leader. For TLS, use an `https://` address, and set " +
 				"`CONSUL_CACERT`, `CONSUL_CLIENT_CERT` and `CONSUL_CLIENT_KEY` in the agent's environment.",
-			read: r.only(
-				attribute{name: "address", set: decode.Into(&a.Consul.Address, server), def: `"http://127.0.0.1:8500"`,
+			read: r.attributesOnly(
+				attribute{name: "address", set: decode.Into(&a.Consul.Address, serverURL), def: `"http://127.0.0.1:8500"`,
 					doc: "The URL of Consul's HTTP API, or `HOST:PORT`."},
 				attribute{name: "token", set: optional(text(&a.Consul.Token)), def: "`CONSUL_HTTP_TOKEN`",
 					doc: "The Consul [ACL token](../operate/install.md#consul-and-nomad-acls)."},
@@ -106,8 +106,8 @@ func (r *agentReader) connectionBlocks() []nested {
 		{kind: "nomad",
 			doc: "The Nomad cluster that runs the lanes. For TLS, use an `https://` address, and set `NOMAD_CACERT`, `NOMAD_CLIENT_CERT` " +
 				"and `NOMAD_CLIENT_KEY` in the agent's environment.",
-			read: r.only(
-				attribute{name: "address", set: decode.Into(&a.Nomad.Address, server), def: `"http://127.0.0.1:4646"`,
+			read: r.attributesOnly(
+				attribute{name: "address", set: decode.Into(&a.Nomad.Address, serverURL), def: `"http://127.0.0.1:4646"`,
 					doc: "The URL of Nomad's HTTP API, or `HOST:PORT`."},
 				attribute{name: "token", set: optional(text(&a.Nomad.Token)), def: "`NOMAD_TOKEN`",
 					doc: "The Nomad [ACL token](../operate/install.md#consul-and-nomad-acls)."},
@@ -119,7 +119,7 @@ func (r *agentReader) connectionBlocks() []nested {
 		{kind: "blob",
 			doc: "The [blob store](../operate/install.md#blob-store) for results, checkpoints, logs and weights. This is the only " +
 				"required block.",
-			read: r.only(
+			read: r.attributesOnly(
 				attribute{name: "url", required: true, set: decode.Into(&a.Blob.URL, blobURL),
 					doc: "A `file://` or `s3://` URL in the syntax of gocloud.dev/blob, such as `s3://BUCKET?region=REGION`. All agents and " +
 						"nodes must reach the same store through it."},
@@ -129,12 +129,12 @@ func (r *agentReader) connectionBlocks() []nested {
 	}
 }
 
-func (r *agentReader) resourceBlocks() []nested {
+func (r *agentReader) resourceBlocks() []blockSchema {
 	a := r.agent
-	return []nested{
+	return []blockSchema{
 		{kind: "start",
 			doc: "Configures how lanes open and close.",
-			read: r.only(
+			read: r.attributesOnly(
 				attribute{name: "ready_timeout", set: timeout(&a.Start.ReadyTimeout), def: `"60s"`,
 					doc: "The `ready_timeout` of [templates](template.md#task-configuration) that set none."},
 				attribute{name: "lane_idle", set: duration(&a.Start.LaneIdle), def: `"5m"`,
@@ -142,7 +142,7 @@ func (r *agentReader) resourceBlocks() []nested {
 			)},
 		{kind: "retention",
 			doc: "Sets how long the data of ended gangs is [kept](../internals/storage.md#retention). By default, a run stays until it is deleted.",
-			read: r.only(
+			read: r.attributesOnly(
 				attribute{name: "runs", set: duration(&a.Retention.Runs), def: `"0s"`,
 					doc: "How long after its end a gang is deleted with all its data, as by `gangd delete`. `0s` keeps it."},
 				attribute{name: "gangs", set: explicitDuration(&a.Retention.Gangs, &a.Retention.GangsSet),
@@ -157,7 +157,7 @@ func (r *agentReader) resourceBlocks() []nested {
 			)},
 		{kind: "limits",
 			doc: "Bounds the load that the cluster accepts.",
-			read: r.only(
+			read: r.attributesOnly(
 				attribute{name: "queue", set: numberBetween(&a.Limits.Queue, 1, 1_000_000), def: "100000",
 					doc: "The maximum number of gangs that are unfinished, or ended but cannot be archived yet. " +
 						"One organization may fill 90% of what the others leave, and one tenant 90% of " +
@@ -175,9 +175,9 @@ func (r *agentReader) resourceBlocks() []nested {
 	}
 }
 
-func (r *agentReader) accessBlocks() []nested {
+func (r *agentReader) accessBlocks() []blockSchema {
 	a := r.agent
-	return []nested{
+	return []blockSchema{
 		{kind: "auth", read: r.auth,
 			doc: "Enables [authentication](../operate/install.md#start-the-agents). The block is required unless all addresses of `http` " +
 				"and `link` are loopback addresses or `localhost`. Without it, every client has full access."},
@@ -189,7 +189,7 @@ func (r *agentReader) accessBlocks() []nested {
 		{kind: "tls",
 			doc: "Enables [TLS](../operate/install.md#create-the-credentials) for both HTTP and the link. All files are in PEM format. A replaced " +
 				"certificate or key takes effect without a reload.",
-			read: r.only(
+			read: r.attributesOnly(
 				attribute{name: "cert_file", required: true, set: nameOf(&a.TLS.CertFile),
 					doc: "The agent's certificate. It must be valid for server and client use, and for the hosts of the `advertise` addresses or " +
 						"for `server_name`."},
@@ -215,8 +215,8 @@ func (r *agentReader) healthCheck(b *hcl.Block) {
 	})
 }
 
-// listener reads an address to listen at, and the one that others are told,
-// which is needed where the first is no address of one interface.
+// listener returns the read function for a block with a listen address and an advertise address. The latter is
+// required if the listen address covers all interfaces.
 func (r *agentReader) listener(address, advertise *string, problem string, more ...attribute) func(*hcl.Block) {
 	return func(b *hcl.Block) {
 		found := r.read(b.Body, append([]attribute{
@@ -225,24 +225,23 @@ func (r *agentReader) listener(address, advertise *string, problem string, more 
 				doc: "The `HOST:PORT` that this listener's peers are told to connect to: other agents for `http`, and nodes for `link`. It " +
 					"is required if `address` covers all interfaces, as `0.0.0.0` does."},
 		}, more...))
-		if found.faulty["address"] || found.faulty["advertise"] || *advertise != "" || !unspecified(*address) {
+		if found.invalid["address"] || found.invalid["advertise"] || *advertise != "" || !unspecified(*address) {
 			return
 		}
-		r.diags = append(r.diags, fault("advertise", found.at["address"], "Missing advertise", fmt.Sprintf(problem, *address)))
+		r.diags = append(r.diags, newDiagnostic("advertise", found.at["address"], "Missing advertise", fmt.Sprintf(problem, *address)))
 	}
 }
 
-// finish fills in what follows from the rest, and says what is missing from
-// it.
+// finish fills in derived settings, and reports missing required ones.
 func (r *agentReader) finish(body hcl.Body) {
 	a := r.agent
 	if a.Blob.URL == "" && !r.diags.HasErrors() {
-		r.diags = append(r.diags, fault("blob", body.MissingItemRange(), "Missing blob block",
+		r.diags = append(r.diags, newDiagnostic("blob", body.MissingItemRange(), "Missing blob block",
 			`Configure artifact storage: blob { url = "file:///var/lib/gangd/blobs" }, or "s3://BUCKET?region=REGION".`+
 				" If this is only part of a configuration, pass all of its files or their directory."))
 	}
 	if !a.Auth.NodeTokens && a.TLS.NodeCAFile == "" && !r.diags.HasErrors() {
-		r.diags = append(r.diags, fault("node_tokens", body.MissingItemRange(), "Missing node authentication",
+		r.diags = append(r.diags, newDiagnostic("node_tokens", body.MissingItemRange(), "Missing node authentication",
 			"With auth.node_tokens = false, nodes need client certificates: set tls.node_ca_file to the CA that signs them."))
 	}
 	r.requireAuth(body)

@@ -11,7 +11,7 @@ import (
 
 // Auth configures authentication. Without OperatorTokenFile, every client has full access.
 type Auth struct {
-	// OperatorTokenFile holds the first operator's token, the same on all agents.
+	// OperatorTokenFile holds the bootstrap operator token, which must be the same on all agents.
 	OperatorTokenFile string
 	// NodeTokens requires a token from each node. Otherwise client certificates identify the nodes.
 	NodeTokens bool
@@ -21,7 +21,7 @@ type Auth struct {
 
 func (r *agentReader) auth(b *hcl.Block) {
 	auth := &r.agent.Auth
-	faults := len(r.diags)
+	diagsBefore := len(r.diags)
 	r.read(b.Body, []attribute{
 		{name: "operator_token_file", set: nameOf(&auth.OperatorTokenFile),
 			doc: "A file that holds the first operator token. It must be the same on every agent, have mode 0600, and belong to the " +
@@ -33,12 +33,12 @@ func (r *agentReader) auth(b *hcl.Block) {
 				"Whoever reaches it then has full access. It excludes `operator_token_file`."},
 	})
 	switch {
-	case len(r.diags) > faults:
+	case len(r.diags) > diagsBefore:
 	case auth.Disabled && auth.OperatorTokenFile != "":
-		r.diags = append(r.diags, fault("disabled", b.DefRange, "Conflicting auth settings",
+		r.diags = append(r.diags, newDiagnostic("disabled", b.DefRange, "Conflicting auth settings",
 			"disabled = true excludes operator_token_file: remove one of them."))
 	case !auth.Disabled && auth.OperatorTokenFile == "":
-		r.diags = append(r.diags, fault("operator_token_file", b.DefRange, "Missing operator_token_file",
+		r.diags = append(r.diags, newDiagnostic("operator_token_file", b.DefRange, "Missing operator_token_file",
 			"Set operator_token_file to a file that holds the first operator token."))
 	}
 }
@@ -50,7 +50,7 @@ func (r *agentReader) requireAuth(body hcl.Body) {
 	if setting == "" || a.Auth.OperatorTokenFile != "" || a.Auth.Disabled || r.diags.HasErrors() {
 		return
 	}
-	r.diags = append(r.diags, fault("auth", body.MissingItemRange(), "Missing auth block", fmt.Sprintf(
+	r.diags = append(r.diags, newDiagnostic("auth", body.MissingItemRange(), "Missing auth block", fmt.Sprintf(
 		`%s is %s, so other hosts would have full access to this agent. Add auth { operator_token_file = "FILE" }. `+
 			"To keep running without authentication, add auth { disabled = true }. See docs/operate/security.md#run-without-authentication.",
 		setting, address)))

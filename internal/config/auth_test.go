@@ -19,7 +19,7 @@ func loadErrors(t *testing.T, text string) []error {
 	return []error{err, devErr}
 }
 
-// requireRefusal requires a valid configuration if want is empty.
+// requireRefusal requires that loading text fails with an error that contains want, or succeeds if want is empty.
 func requireRefusal(t *testing.T, text, want string) {
 	t.Helper()
 	for _, err := range loadErrors(t, text) {

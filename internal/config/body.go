@@ -11,17 +11,16 @@ import (
 	"github.com/gangd/gangd/internal/gang/attrs"
 )
 
-// attribute is one attribute that a body may have, and what becomes of its
-// value. An error of set says what was expected, as the end of a sentence that
-// starts with the attribute's name. One that is refused is known only to say
-// why, and is not told among those that are expected.
+// attribute is the schema of one attribute, with the setter that decodes and stores its value. An error from set
+// completes a sentence that starts with the attribute's name. A refused attribute is declared only to produce a
+// helpful error, and is omitted from the list of expected attributes.
 type attribute struct {
 	name     string
 	required bool
 	refused  bool
 	set      decode.Setter
-	// def and doc are for docs/reference, in Markdown. A def that is an HCL literal is tested against the parser.
-	// The type and range are not repeated here: schema_test.go learns them from set.
+	// def and doc are Markdown for docs/reference. If def is an HCL literal, a test compares it with the parser's
+	// default. The type and range are not repeated here, because schema_test.go infers them from set.
 	def, doc string
 }
 
@@ -36,12 +35,12 @@ func appendRows(list []attribute, rows ...attrs.Attribute) []attribute {
 	return list
 }
 
-// nested is a kind of block that a body may have.
-type nested struct {
+// blockSchema is the schema of one kind of nested block.
+type blockSchema struct {
 	kind    string
 	refused bool
-	// label is what its one label means; empty where it has none. A block
-	// without a label may occur once, unless there may be many.
+	// label names the block's single label, and is empty if it has none. A block without a label may occur only once,
+	// unless many is set.
 	label string
 	many  bool
 	read  func(*hcl.Block)
@@ -49,27 +48,26 @@ type nested struct {
 	doc string
 }
 
-// bodyReader decodes bodies and collects what is wrong with them.
+// bodyReader decodes HCL bodies and collects their diagnostics.
 type bodyReader struct {
 	diags hcl.Diagnostics
-	// observe, unless nil, is given the schema of each body. A schema exists only while its body is read.
-	observe func(hcl.Body, []attribute, []nested)
+	// observe, if set, is called with the schema of each body. A schema exists only while its body is being read.
+	observe func(hcl.Body, []attribute, []blockSchema)
 	// checkRemoved is set for the formats that the table of package removed covers.
 	checkRemoved bool
-	// path has the kinds of the blocks around the body that is being read.
+	// path holds the types of the blocks that enclose the body being read.
 	path []string
 }
 
-// places says where the attributes of a body were read, and which of them
-// were faulty or are missing.
-type places struct {
-	at     map[string]hcl.Range
-	faulty map[string]bool
+// attrRanges records the source range of each attribute that was read, and which attributes were invalid or are missing.
+type attrRanges struct {
+	at      map[string]hcl.Range
+	invalid map[string]bool
 }
 
-// add takes in what was read in a body within this one. An attribute of the
-// outer body is the one that its name means.
-func (p places) add(block string, inner places) {
+// add merges in the attributes of a nested body. If both bodies have an attribute of the same name, the outer one
+// takes precedence.
+func (p attrRanges) add(block string, inner attrRanges) {
 	for name, at := range inner.at {
 		if block != "" {
 			p.at[block+"."+name] = at
@@ -78,14 +76,13 @@ func (p places) add(block string, inner places) {
 			p.at[name] = at
 		}
 	}
-	for name, faulty := range inner.faulty {
-		p.faulty[name] = p.faulty[name] || faulty
+	for name, faulty := range inner.invalid {
+		p.invalid[name] = p.invalid[name] || faulty
 	}
 }
 
-// read decodes one body. Attributes are set in the order in which they are
-// given here, so that faults are told in the same order each time.
-func (r *bodyReader) read(body hcl.Body, attributes []attribute, blocks ...nested) places {
+// read decodes one body. Attributes are set in the order of the schema, so that errors are reported in a stable order.
+func (r *bodyReader) read(body hcl.Body, attributes []attribute, blocks ...blockSchema) attrRanges {
 	if r.observe != nil {
 		r.observe(body, attributes, blocks)
 	}
@@ -104,23 +101,23 @@ func (r *bodyReader) read(body hcl.Body, attributes []attribute, blocks ...neste
 	content, diags := body.Content(schema)
 	if len(diags) > 0 {
 		_, _, known := body.PartialContent(schema)
-		for _, unknown := range diags[len(known):] { // what Content adds to the faults of what is known
+		for _, unknown := range diags[len(known):] { // the extra diagnostics from Content are about unknown names
 			unknown.Detail += "\n" + expected(attributes, blocks)
 		}
 	}
 	r.diags = append(r.diags, diags...)
 
-	found := places{at: map[string]hcl.Range{}, faulty: map[string]bool{}}
+	found := attrRanges{at: map[string]hcl.Range{}, invalid: map[string]bool{}}
 	for _, a := range attributes {
 		got, ok := content.Attributes[a.name]
 		if !ok {
 			if a.required {
-				found.faulty[a.name] = true
+				found.invalid[a.name] = true
 			}
 			continue
 		}
 		found.at[a.name] = got.Expr.Range()
-		found.faulty[a.name] = !r.set(a, got)
+		found.invalid[a.name] = !r.set(a, got)
 	}
 	for _, n := range blocks {
 		r.blocks(n, content.Blocks.OfType(n.kind))
@@ -128,8 +125,8 @@ func (r *bodyReader) read(body hcl.Body, attributes []attribute, blocks ...neste
 	return found
 }
 
-// expected lists what a body may have.
-func expected(attributes []attribute, blocks []nested) string {
+// expected lists the valid attributes and blocks of a body, for an error message.
+func expected(attributes []attribute, blocks []blockSchema) string {
 	var names []string
 	for _, a := range attributes {
 		if !a.refused {
@@ -148,7 +145,7 @@ func expected(attributes []attribute, blocks []nested) string {
 	return "Expected here: " + strings.Join(names, ", ") + "."
 }
 
-// set reports whether the attribute's value was what it should be.
+// set decodes and stores an attribute's value, and reports whether it was valid.
 func (r *bodyReader) set(a attribute, got *hcl.Attribute) bool {
 	value, diags := got.Expr.Value(nil)
 	if diags.HasErrors() {
@@ -156,16 +153,16 @@ func (r *bodyReader) set(a attribute, got *hcl.Attribute) bool {
 		return false
 	}
 	if err := a.set(native(value)); err != nil {
-		r.diags = append(r.diags, fault(a.name, got.Expr.Range(), "Invalid "+a.name, fmt.Sprintf("%s %v.", a.name, err)))
+		r.diags = append(r.diags, newDiagnostic(a.name, got.Expr.Range(), "Invalid "+a.name, fmt.Sprintf("%s %v.", a.name, err)))
 		return false
 	}
 	return true
 }
 
-func (r *bodyReader) blocks(n nested, found hcl.Blocks) {
+func (r *bodyReader) blocks(n blockSchema, found hcl.Blocks) {
 	for i, block := range found {
 		if i > 0 && n.label == "" && !n.many {
-			r.diags = append(r.diags, fault(n.kind, block.DefRange, "Duplicate "+n.kind+" block",
+			r.diags = append(r.diags, newDiagnostic(n.kind, block.DefRange, "Duplicate "+n.kind+" block",
 				fmt.Sprintf("Only one is allowed; the first is at %s:%d.", found[0].DefRange.Filename, found[0].DefRange.Start.Line)))
 			continue
 		}

@@ -10,12 +10,12 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// LoadDevAgent is LoadAgent for `gangd dev`, whose first file is generated. Each file may have a videos
-// and a webhooks block, which override those before them. The paths in a videos block are relative to its file.
+// LoadDevAgent is LoadAgent for `gangd dev`, whose first file is generated. Each file may have a videos and a
+// webhooks block, which override those of earlier files. The paths in a videos block are relative to its file.
 func LoadDevAgent(paths ...string) (*Agent, error) { return loadAgent(paths, mergeDevFiles) }
 
-// mergeDevFiles merges the syntax, so that it needs no knowledge of most settings, and errors keep
-// their positions. A second block in one file remains a duplicate.
+// mergeDevFiles merges the files' syntax trees, so that it needs no knowledge of most settings, and errors keep their
+// positions. A second block in one file remains a duplicate.
 func mergeDevFiles(files []*hcl.File) hcl.Body {
 	overridden := new(hclsyntax.Body)
 	bodies := []hcl.Body{overridden}
@@ -27,7 +27,7 @@ func mergeDevFiles(files []*hcl.File) hcl.Body {
 		bodies = append(bodies, &body)
 	}
 	if len(videos) > 0 {
-		yieldToModels(videos[0].Body, videos[1:])
+		preferUserModels(videos[0].Body, videos[1:])
 		for _, block := range videos[1:] {
 			resolvePaths(block.Body)
 		}
@@ -39,7 +39,7 @@ func mergeDevFiles(files []*hcl.File) hcl.Body {
 	return hcl.MergeBodies(bodies)
 }
 
-// takeFirst removes the first block of a kind from a body, and returns it, or no block.
+// takeFirst removes the first block of a kind from a body. It returns a slice with that block, or nil.
 func takeFirst(body *hclsyntax.Body, kind string) []*hclsyntax.Block {
 	i := slices.IndexFunc(body.Blocks, isBlock(kind))
 	if i < 0 {
@@ -68,8 +68,10 @@ func override(base, over *hclsyntax.Block) *hclsyntax.Block {
 	body.Attributes = maps.Clone(base.Body.Attributes)
 	body.Blocks = nil
 	for name, a := range over.Body.Attributes {
-		if object, before := objectOf(a), objectOf(body.Attributes[name]); object != nil && before != nil {
-			object.Items = slices.Concat(before.Items, object.Items) // the last of equal keys counts
+		object := objectOf(a)
+		before := objectOf(body.Attributes[name])
+		if object != nil && before != nil {
+			object.Items = slices.Concat(before.Items, object.Items) // if a key repeats, the last one wins
 		}
 		body.Attributes[name] = a
 	}
@@ -96,9 +98,9 @@ func objectOf(a *hclsyntax.Attribute) *hclsyntax.ObjectConsExpr {
 	return object
 }
 
-// yieldToModels makes the user's first model the built-in default, and drops built-in aliases
+// preferUserModels makes the user's first model the built-in default, and drops built-in aliases
 // that have the name of one of the user's models.
-func yieldToModels(builtIn *hclsyntax.Body, added []*hclsyntax.Block) {
+func preferUserModels(builtIn *hclsyntax.Body, added []*hclsyntax.Block) {
 	var names []string
 	for _, videos := range added {
 		for _, b := range videos.Body.Blocks {

@@ -1,13 +1,11 @@
-// Package config reads HCL: the configuration of an agent, the gangs that users
-// submit, and scenarios. What a gang asks of a cluster has one schema, wherever
-// it stands; submitted gangs may also come as JSON. So the same fault is told
-// in the same words.
+// Package config parses HCL files: an agent's configuration, the gangs that users submit, and simulator scenarios. A
+// gang has one schema, whether it is in a gang file, a scenario or JSON, so the same mistake always gets the same
+// message.
 //
-// What cannot be read is an *UnreadableError, which shows file, line and the
-// offending text. Nothing is passed over in silence: an attribute or block
-// that is not known is a fault.
+// Invalid input returns a *ParseError, which shows the file, the line and the offending text. Nothing is silently
+// ignored: an unknown attribute or block is an error.
 //
-// Files hold plain values only. Variables, functions, operators and template
-// sequences are refused, which also keeps the cost of reading a file from a
-// stranger linear in its size.
+// The parsers accept only literal values. They reject variables, functions, operators and template sequences, which
+// also keeps the cost of parsing an untrusted file linear in its size. The CLI evaluates such expressions in gang
+// files beforehand, with ExpandVariables.
 package config

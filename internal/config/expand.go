@@ -23,7 +23,7 @@ func isDeclaration(blockType string) bool {
 	return slices.ContainsFunc(declarationSchema.Blocks, func(h hcl.BlockHeaderSchema) bool { return h.Type == blockType })
 }
 
-// IsGangFile tells a gang file from an agent's configuration, even if it has syntax errors.
+// IsGangFile reports whether src is a gang file rather than an agent's configuration, even if it has syntax errors.
 func IsGangFile(src []byte) bool {
 	file, _ := parseExpressions("", src)
 	body, ok := file.Body.(*hclsyntax.Body)
@@ -36,7 +36,7 @@ func IsGangFile(src []byte) bool {
 func ExpandVariables(filename string, src []byte, in VariableInputs) ([]byte, error) {
 	if IsJSON(src) {
 		if len(in.Files)+len(in.Assignments) > 0 {
-			return nil, unreadableFile("Variables require HCL", "%s is JSON", filename)
+			return nil, fileError("Variables require HCL", "%s is JSON", filename)
 		}
 		return src, nil
 	}
@@ -81,7 +81,7 @@ type sourceEdit struct {
 	text string
 }
 
-// check keeps diags, and reports whether they are free of errors.
+// check records diags, and reports whether they are free of errors.
 func (x *evaluator) check(diags hcl.Diagnostics) bool {
 	for _, d := range diags {
 		d.Subject = cmp.Or(d.Subject, new(hcl.Range))
@@ -91,10 +91,10 @@ func (x *evaluator) check(diags hcl.Diagnostics) bool {
 }
 
 func (x *evaluator) fail(at hcl.Range, summary, format string, args ...any) {
-	x.diags = append(x.diags, fault("", at, summary, fmt.Sprintf(format, args...)))
+	x.diags = append(x.diags, newDiagnostic("", at, summary, fmt.Sprintf(format, args...)))
 }
 
-func (x *evaluator) err() error { return unreadable(x.diags, x.sources) }
+func (x *evaluator) err() error { return newParseError(x.diags, x.sources) }
 
 func (x *evaluator) attributes(body hcl.Body) hcl.Attributes {
 	attributes, diags := body.JustAttributes()
@@ -174,7 +174,7 @@ func (x *evaluator) rewriteFile(body *hclsyntax.Body) {
 func (x *evaluator) rewriteBody(body *hclsyntax.Body) {
 	for _, name := range slices.Sorted(maps.Keys(body.Attributes)) {
 		a := body.Attributes[name]
-		found := hclsyntax.VisitAll(a.Expr, plainValue)
+		found := hclsyntax.VisitAll(a.Expr, requireLiteral)
 		duplicates := slices.DeleteFunc(slices.Clone(found), func(d *hcl.Diagnostic) bool { return d.Summary != duplicateKey })
 		if found.HasErrors() && x.check(duplicates) {
 			x.rewriteAttribute(a)
@@ -185,7 +185,7 @@ func (x *evaluator) rewriteBody(body *hclsyntax.Body) {
 	}
 }
 
-// jsonToHCL covers the differences: HCL has templates, and lacks two escapes.
+// jsonToHCL converts a JSON literal to HCL, which has template sequences and lacks two of JSON's escapes.
 var jsonToHCL = strings.NewReplacer(`\\`, `\\`, `\b`, `\u0008`, `\f`, `\u000c`, `${`, `$\u007b`, `%{`, `%\u007b`)
 
 func (x *evaluator) rewriteAttribute(a *hclsyntax.Attribute) {
@@ -207,7 +207,7 @@ func (x *evaluator) rewriteAttribute(a *hclsyntax.Attribute) {
 	}
 }
 
-// applyEdits keeps the newlines of the text that it replaces.
+// applyEdits returns src with the edits applied. It keeps the newlines of the replaced text, to preserve line numbers.
 func applyEdits(src []byte, edits []sourceEdit) []byte {
 	slices.SortFunc(edits, func(a, b sourceEdit) int { return cmp.Compare(a.at.Start.Byte, b.at.Start.Byte) })
 	var out bytes.Buffer

@@ -16,8 +16,8 @@ import (
 // the names that they get in the gang.
 type FileResolver func(name, localPath string) (map[string]string, error)
 
-// ResolveFiles returns a gang file with the local paths in its files attributes replaced by upload
-// IDs. Line numbers are preserved. Other faults of the file are left for ParseGangs to report.
+// ResolveFiles returns a gang file with the local paths in its files attributes replaced by upload IDs. Line numbers
+// are preserved. Other errors in the file are left for ParseGangs to report.
 func ResolveFiles(filename string, src []byte, resolve FileResolver) ([]byte, error) {
 	r, err := readGangFile(filename, src)
 	if err != nil {
@@ -31,7 +31,7 @@ func ResolveFiles(filename string, src []byte, resolve FileResolver) ([]byte, er
 		at := g.at[gang.OverrideFiles]
 		ids, err := resolveSources(g.files, resolve)
 		if err != nil {
-			return nil, unreadable(hcl.Diagnostics{fault(gang.OverrideFiles, at, "Invalid files", err.Error()+".")}, r.sources)
+			return nil, newParseError(hcl.Diagnostics{newDiagnostic(gang.OverrideFiles, at, "Invalid files", err.Error()+".")}, r.sources)
 		}
 		src = splice(src, at, gang.Encode(ids))
 	}
@@ -52,7 +52,7 @@ func ResolveProjects(filename string, src []byte, resolve func(dir string, inclu
 		at := g.at[gang.FieldProject]
 		ids, err := resolve(g.project, g.include)
 		if err != nil {
-			return nil, unreadable(hcl.Diagnostics{fault(gang.FieldProject, at, "Invalid project", err.Error()+".")}, r.sources)
+			return nil, newParseError(hcl.Diagnostics{newDiagnostic(gang.FieldProject, at, "Invalid project", err.Error()+".")}, r.sources)
 		}
 		values := map[hcl.Range][]byte{at: gang.Encode(ids)}
 		if len(g.include) > 0 {
@@ -66,7 +66,7 @@ func ResolveProjects(filename string, src []byte, resolve func(dir string, inclu
 	return src, nil
 }
 
-// splice replaces an expression with a JSON object or list, which is also valid HCL, on as many lines.
+// splice replaces an expression with a JSON object or list, which is also valid HCL. It keeps the number of lines.
 func splice(src []byte, at hcl.Range, value []byte) []byte {
 	padding := bytes.Repeat([]byte("\n"), at.End.Line-at.Start.Line)
 	return slices.Concat(src[:at.Start.Byte], value[:1], padding, value[1:], src[at.End.Byte:])

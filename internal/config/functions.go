@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/textfile"
 )
 
-// functions returns those that a gang file in dir can call.
+// functions returns the functions that a gang file in dir can call.
 func functions(dir string) map[string]function.Function {
 	return map[string]function.Function{
 		"can": tryfunc.CanFunc, "try": tryfunc.TryFunc, "file": fileFunction(dir),

@@ -17,16 +17,15 @@ const (
 	DefaultInfraRetries = 3
 )
 
-// ParseGangs reads HCL with one or more gang blocks. The specifications that
-// it returns are valid; any fault makes an *UnreadableError, with all faults
-// that were found, or a *gang.RefusedError where all can be read and ask for
-// what cannot be.
+// ParseGangs parses HCL with one or more gang blocks. If the error is nil, all specs are valid. Malformed input
+// returns a *ParseError with all errors that were found. If the input is well formed but requests something
+// impossible, the error is a *gang.RefusedError.
 func ParseGangs(filename string, src []byte) ([]gang.Spec, error) {
 	r, err := readGangs(filename, src)
 	if err != nil {
 		return nil, err
 	}
-	return r.specs, r.verdict()
+	return r.specs, r.result()
 }
 
 // readGangFile reads either HCL or JSON.
@@ -41,18 +40,18 @@ func readGangs(filename string, src []byte) (*gangReader, error) {
 	file, diags := parse(filename, src)
 	r := &gangReader{sources: map[string]*hcl.File{filename: file}}
 	if diags.HasErrors() {
-		return nil, unreadable(diags, r.sources)
+		return nil, newParseError(diags, r.sources)
 	}
 	r.file(file.Body)
 	if len(r.specs) == 0 && !r.diags.HasErrors() {
 		at := hcl.Range{Filename: filename, Start: hcl.InitialPos, End: hcl.InitialPos}
-		r.diags = append(r.diags, fault("", at, "No gang", `The file must contain at least one gang "NAME" { ... } block.`))
+		r.diags = append(r.diags, newDiagnostic("", at, "No gang", `The file must contain at least one gang "NAME" { ... } block.`))
 	}
 	return r, nil
 }
 
 func (r *gangReader) file(body hcl.Body) {
-	r.read(body, nil, nested{kind: "gang", label: "name",
+	r.read(body, nil, blockSchema{kind: "gang", label: "name",
 		doc: "Describes one gang. Its name has up to 40 of `a-z`, `0-9` and `-`, and neither starts nor ends with `-`. Its ID is the " +
 			"name followed by 8 unique characters. An attribute that is marked as an override needs that entry in the template's " +
 			"[`allow_overrides`](template.md#task-configuration). A gang with any override gets new processes and clean directories, " +
@@ -65,30 +64,30 @@ func (r *gangReader) file(body hcl.Body) {
 		}})
 }
 
-// newSpec has the defaults. A gang that is submitted has no tenant of its own: who
-// submits it may be one.
+// newSpec returns a spec with the defaults. A submitted gang gets an empty tenant, because the submitter's token may
+// determine it.
 func newSpec(tenant string) gang.Spec {
 	return gang.Spec{Tenant: tenant, Tier: DefaultTier, InfraRetries: DefaultInfraRetries}
 }
 
-// gangReader reads the one schema of a gang, from HCL and from JSON.
+// gangReader decodes gangs, with the same schema for HCL and JSON.
 type gangReader struct {
 	bodyReader
 	sources map[string]*hcl.File
 	specs   []gang.Spec
-	gangs   []located // as specs
-	// refusals are faults of gangs that can be read.
+	gangs   []gangSource // parallel to specs
+	// refusals are the errors of well-formed gangs that request something impossible.
 	refusals hcl.Diagnostics
 }
 
-// verdict says what is wrong with all that was read.
-func (r *gangReader) verdict() error {
+// result returns the combined error for everything that was read, or nil.
+func (r *gangReader) result() error {
 	r.checkPipeline()
 	if !r.diags.HasErrors() && r.refusals.HasErrors() {
-		faults := unreadable(r.refusals, r.sources)
-		return fileRefusal{&gang.RefusedError{Field: fieldOf(r.refusals), Shown: faults.Error()}, r.refusals}
+		parseErr := newParseError(r.refusals, r.sources)
+		return fileRefusal{&gang.RefusedError{Field: fieldOf(r.refusals), Shown: parseErr.Error()}, r.refusals}
 	}
-	return unreadable(append(r.diags, r.refusals...), r.sources)
+	return newParseError(append(r.diags, r.refusals...), r.sources)
 }
 
 // checkPipeline checks the references between gangs. A file with more gangs than a
@@ -98,37 +97,37 @@ func (r *gangReader) checkPipeline() {
 		return
 	}
 	if i, err := gang.Pipeline(r.specs).Check(); err != nil {
-		r.check(err, places{at: r.gangs[i].at}, r.gangs[i].whole)
+		r.check(err, attrRanges{at: r.gangs[i].at}, r.gangs[i].whole)
 	}
 }
 
-const ofScenarios = "is only valid in scenarios"
+const onlyInScenarios = "is only valid in scenarios"
 
 var scenarioOnly = []attribute{
-	refused("count", ofScenarios),
-	refused("at", ofScenarios),
-	refused("every", ofScenarios),
-	refused("duration", ofScenarios+": use estimate for a submitted gang"),
+	refused("count", onlyInScenarios),
+	refused("at", onlyInScenarios),
+	refused("every", onlyInScenarios),
+	refused("duration", onlyInScenarios+": use estimate for a submitted gang"),
 }
 
-// gang reads and validates a submitted gang. Errors about a missing attribute point to whole.
+// gang reads and validates a submitted gang. Errors about a missing attribute point to the range whole.
 func (r *gangReader) gang(body hcl.Body, d *attrs.Draft, whole, name hcl.Range, more ...attribute) {
-	found := r.readTable(body, d.Attributes(), append(more, scenarioOnly...), r.refusedBlock("exit", ofScenarios))
+	found := r.readTable(body, d.Attributes(), append(more, scenarioOnly...), r.refusedBlock("exit", onlyInScenarios))
 	d.Finish()
 	if _, ok := found.at["name"]; !ok {
 		found.at["name"] = name
 	}
 	r.check(d.Spec.Validate(), found, whole)
-	r.gangs = append(r.gangs, located{d.Spec.Name, whole, found.at, d.FileSources, d.ProjectDir, d.Include})
+	r.gangs = append(r.gangs, gangSource{d.Spec.Name, whole, found.at, d.FileSources, d.ProjectDir, d.Include})
 }
 
 // readTable reads a body that has rows of the table of gang attributes, and further attributes and blocks.
-func (r *gangReader) readTable(body hcl.Body, rows []attrs.Attribute, more []attribute, blocks ...nested) places {
-	inner := places{at: map[string]hcl.Range{}, faulty: map[string]bool{}}
+func (r *gangReader) readTable(body hcl.Body, rows []attrs.Attribute, more []attribute, blocks ...blockSchema) attrRanges {
+	inner := attrRanges{at: map[string]hcl.Range{}, invalid: map[string]bool{}}
 	for _, a := range rows {
 		if open := a.Block; open != nil {
 			read := func(b *hcl.Block) { inner.add(b.Type, r.read(b.Body, appendRows(nil, open()...))) }
-			blocks = append(blocks, nested{kind: a.Name, doc: a.Doc, read: read})
+			blocks = append(blocks, blockSchema{kind: a.Name, doc: a.Doc, read: read})
 		}
 	}
 	found := r.read(body, appendRows(more, rows...), blocks...)
@@ -136,8 +135,8 @@ func (r *gangReader) readTable(body hcl.Body, rows []attrs.Attribute, more []att
 	return found
 }
 
-// located is where a gang and its attributes were read.
-type located struct {
+// gangSource holds the source positions of a gang and its attributes.
+type gangSource struct {
 	name    string
 	whole   hcl.Range
 	at      map[string]hcl.Range
@@ -150,16 +149,16 @@ func refused(name, why string) attribute {
 	return attribute{name: name, refused: true, set: func(any) error { return errors.New(why) }}
 }
 
-func (r *gangReader) refusedBlock(kind, why string) nested {
-	return nested{kind: kind, refused: true, read: func(b *hcl.Block) {
-		r.diags = append(r.diags, fault(b.Type, b.DefRange, "Invalid "+b.Type, b.Type+" "+why+"."))
+func (r *gangReader) refusedBlock(kind, why string) blockSchema {
+	return blockSchema{kind: kind, refused: true, read: func(b *hcl.Block) {
+		r.diags = append(r.diags, newDiagnostic(b.Type, b.DefRange, "Invalid "+b.Type, b.Type+" "+why+"."))
 	}}
 }
 
-// check maps the faults of a specification to where they were read. A field
-// that could not be read has its fault already.
-func (r *gangReader) check(faults error, found places, whole hcl.Range) {
-	for _, err := range each(faults) {
+// check converts a spec's validation errors to diagnostics at their attributes' positions. It skips fields that could
+// not be decoded, which already have a diagnostic.
+func (r *gangReader) check(errs error, found attrRanges, whole hcl.Range) {
+	for _, err := range flattenErrors(errs) {
 		field := ""
 		at := whole
 		into := &r.diags
@@ -169,22 +168,22 @@ func (r *gangReader) check(faults error, found places, whole hcl.Range) {
 				into = &r.refusals
 			}
 		}
-		if found.faulty[field] {
+		if found.invalid[field] {
 			continue
 		}
 		if place, ok := found.at[field]; ok {
 			at = place
 		}
-		*into = append(*into, fault(field, at, "Invalid "+field, fmt.Sprintf("%v.", err)))
+		*into = append(*into, newDiagnostic(field, at, "Invalid "+field, fmt.Sprintf("%v.", err)))
 	}
 }
 
-// each takes joined errors apart, also those that are joined in others.
-func each(err error) []error {
+// flattenErrors splits joined errors, recursively.
+func flattenErrors(err error) []error {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		var all []error
 		for _, one := range joined.Unwrap() {
-			all = append(all, each(one)...)
+			all = append(all, flattenErrors(one)...)
 		}
 		return all
 	}

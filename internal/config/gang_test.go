@@ -75,7 +75,7 @@ func TestHCLAndJSONGiveTheSameGangs(t *testing.T) {
 func TestSizes(t *testing.T) {
 	for _, c := range []struct {
 		size string
-		mib  int // -1 where it is refused
+		mib  int // -1 if the size is invalid
 	}{
 		{"60GiB", 61440}, {"80GB", 76293}, {"80 GB", 76293}, {"1.5GiB", 1536}, {"512MiB", 512}, {"1TiB", 1 << 20}, {"0GiB", 0},
 		{"80", -1}, {"80G", -1}, {"80gb", -1}, {"-1GiB", -1}, {"GiB", -1}, {"2TiB", -1}, {"1e3GiB", -1}, {"", -1}, {" 1GiB", -1},
@@ -94,8 +94,8 @@ func TestSizes(t *testing.T) {
 	}
 }
 
-// What a gang finds as files may lie anywhere in the blob store: gangd alone names it.
-func TestUsersNameNoInputs(t *testing.T) {
+// Users cannot set a gang's inputs directly, because an input can name any object in the blob store.
+func TestParseGangs_RejectsInputs(t *testing.T) {
 	_, inHCL := ParseGangs("g.hcl", []byte("gang \"a\" {\n  template = \"t\"\n  gpus = 1\n  inputs = { x = \"artifacts/b-00000000/video.mp4\" }\n}"))
 	_, inJSON := ParseGangsJSON("request", []byte(`{"name": "a", "template": "t", "gpus": 1, "inputs": {"x": {"key": "artifacts/b-00000000/video.mp4"}}}`))
 	for _, err := range []error{inHCL, inJSON} {
@@ -105,8 +105,8 @@ func TestUsersNameNoInputs(t *testing.T) {
 	}
 }
 
-// What a stranger sends must cost no more than its size: each of these would
-// otherwise take the process's stack, or gigabytes, or ages.
+// The cost of parsing untrusted input must be linear in its size. Each of these inputs would otherwise overflow the
+// stack, use gigabytes of memory, or take very long.
 func TestHostileInput(t *testing.T) {
 	body := func(s string) string {
 		return "gang \"a\" {\n template = \"t\"\n gpus = 1\n params = {\n x = " + s + "\n }\n}\n"
@@ -131,7 +131,7 @@ func TestHostileInput(t *testing.T) {
 		"params":              body(`"` + strings.Repeat("x", gang.MaxParamsSize) + `"`),
 	}
 	for name, src := range hcl {
-		if _, err := ParseGangs("g.hcl", []byte(src)); !isUnreadable(err) {
+		if _, err := ParseGangs("g.hcl", []byte(src)); !isParseError(err) {
 			t.Errorf("HCL %s: got %v, want an UnreadableError", name, err)
 		}
 	}
@@ -143,18 +143,18 @@ func TestHostileInput(t *testing.T) {
 		"twice":        object(`{"a": 1, "a": 2}`),
 		"size":         strings.Repeat(" ", MaxFileBytes) + object("1"),
 	} {
-		if _, err := ParseGangsJSON("request", []byte(src)); !isUnreadable(err) {
+		if _, err := ParseGangsJSON("request", []byte(src)); !isParseError(err) {
 			t.Errorf("JSON %s: got %v, want an UnreadableError", name, err)
 		}
 	}
 }
 
-func isUnreadable(err error) bool {
+func isParseError(err error) bool {
 	var unreadable *UnreadableError
 	return errors.As(err, &unreadable) && len(err.Error()) < 64<<10
 }
 
-func TestFieldOfTheFirstFault(t *testing.T) {
+func TestParseError_FieldNamesTheFirstInvalidAttribute(t *testing.T) {
 	_, err := ParseGangsJSON("request", []byte(`{"name": "a", "template": "t", "gpus": 0, "infra_retries": -1}`))
 	var unreadable *UnreadableError
 	if !errors.As(err, &unreadable) || unreadable.Field() != "gpus" {
@@ -178,10 +178,9 @@ func FuzzParseGangsJSON(f *testing.F) {
 	f.Fuzz(func(t *testing.T, src []byte) { checkParsed(t, src, ParseGangsJSON) })
 }
 
-// A gang that is written well and cannot be is refused, as one that is larger
-// than the cluster is, with the place of what was asked for. Beside what cannot
-// be read it is one more fault.
-func TestWhatCannotBeIsRefused(t *testing.T) {
+// A well-formed but impossible gang is refused, like one that is larger than the cluster, and the error points to the
+// attribute. If the file also has parse errors, the refusal is listed among them.
+func TestParseGangs_RefusesImpossibleGangs(t *testing.T) {
 	for _, c := range []struct{ attributes, words string }{
 		{"gpus = 12\n gpus_per_node = 8", "g.hcl:3: Invalid gpus (in gang \"a\")\n  3 |  gpus = 12\n    |         ^^\n  gpus: 12 "},
 		{"gpus = 5000", "gpus: 5000 is not between 1 and 1024."},
@@ -190,7 +189,7 @@ func TestWhatCannotBeIsRefused(t *testing.T) {
 		_, err := ParseGangs("g.hcl", []byte("gang \"a\" {\n template = \"t\"\n "+c.attributes+"\n}\n"))
 		var refused *gang.RefusedError
 		if c.words == "" {
-			if !isUnreadable(err) || !strings.Contains(err.Error(), "5000") {
+			if !isParseError(err) || !strings.Contains(err.Error(), "5000") {
 				t.Errorf("%q: got %v, want an UnreadableError with both", c.attributes, err)
 			}
 		} else if !errors.As(err, &refused) || !strings.Contains(err.Error(), c.words) {
@@ -199,12 +198,12 @@ func TestWhatCannotBeIsRefused(t *testing.T) {
 	}
 }
 
-// checkParsed holds for any input: valid gangs, or an error that can be shown.
+// checkParsed checks that any input yields either valid gangs or a printable error.
 func checkParsed(t *testing.T, src []byte, parse func(string, []byte) ([]gang.Spec, error)) {
 	specs, err := parse("input", src)
 	if err != nil {
 		var refused *gang.RefusedError
-		if !isUnreadable(err) && !errors.As(err, &refused) || err.Error() == "" {
+		if !isParseError(err) && !errors.As(err, &refused) || err.Error() == "" {
 			t.Fatalf("neither an UnreadableError that can be shown nor a refusal: %v", err)
 		}
 		return

@@ -15,14 +15,14 @@ import (
 	"github.com/gangd/gangd/internal/textfile"
 )
 
-// ParseGangsJSON reads one gang, as a JSON object, or several, as an array of
-// objects. The words are those of the HCL; the block's label is "name".
+// ParseGangsJSON parses one gang as a JSON object, or several as an array of objects. The keys are the same as in
+// HCL, and the block's label becomes "name".
 func ParseGangsJSON(filename string, src []byte) ([]gang.Spec, error) {
 	r, err := readGangsJSON(filename, src)
 	if err != nil {
 		return nil, err
 	}
-	return r.specs, r.verdict()
+	return r.specs, r.result()
 }
 
 func readGangsJSON(filename string, src []byte) (*gangReader, error) {
@@ -33,7 +33,7 @@ func readGangsJSON(filename string, src []byte) (*gangReader, error) {
 	r := &gangReader{sources: map[string]*hcl.File{filename: {Bytes: src}}}
 	objects, d := doc.objects()
 	if d != nil {
-		return nil, unreadable(hcl.Diagnostics{d}, r.sources)
+		return nil, newParseError(hcl.Diagnostics{d}, r.sources)
 	}
 	r.specs = make([]gang.Spec, len(objects))
 	for i, o := range objects {
@@ -54,7 +54,7 @@ func (r *gangReader) jsonGang(doc document, o span, into *gang.Spec) {
 	r.gang(file.Body, d, whole, whole, appendRows(nil, d.Name())...)
 }
 
-// document is text in which offsets are turned into lines.
+// document is a source text that can convert byte offsets to HCL positions.
 type document struct {
 	filename string
 	src      []byte
@@ -65,13 +65,13 @@ type span struct{ from, to int }
 
 // notUTF8 reports the byte at an offset as invalid.
 func (d document) notUTF8(at int) *hcl.Diagnostic {
-	return fault("", d.at(at, at+1), "Invalid character encoding", "The input is not UTF-8. Save it as UTF-8.")
+	return newDiagnostic("", d.at(at, at+1), "Invalid character encoding", "The input is not UTF-8. Save it as UTF-8.")
 }
 
-// objects returns where the document's gangs lie.
+// objects returns the span of each gang object in the document.
 func (d document) objects() ([]span, *hcl.Diagnostic) {
 	if len(d.src) > MaxFileBytes {
-		return nil, fault("", d.at(0, 1), "Too large", fmt.Sprintf("The input has %d bytes; the limit is %d.", len(d.src), MaxFileBytes))
+		return nil, newDiagnostic("", d.at(0, 1), "Too large", fmt.Sprintf("The input has %d bytes; the limit is %d.", len(d.src), MaxFileBytes))
 	}
 	if at := textfile.IndexInvalid(d.src); at >= 0 {
 		return nil, d.notUTF8(at)
@@ -83,7 +83,7 @@ func (d document) objects() ([]span, *hcl.Diagnostic) {
 	}
 	end := int(dec.InputOffset())
 	if _, err := dec.Token(); err != io.EOF {
-		return nil, fault("", d.at(end, end+1), "Invalid JSON", "Unexpected data after the JSON value.")
+		return nil, newDiagnostic("", d.at(end, end+1), "Invalid JSON", "Unexpected data after the JSON value.")
 	}
 	outer := span{end - len(whole), end}
 	if whole[0] != '[' {
@@ -92,8 +92,7 @@ func (d document) objects() ([]span, *hcl.Diagnostic) {
 	return d.onlyObjects(d.elements(outer))
 }
 
-// elements returns the places of an array's elements; the array is known to
-// be well formed.
+// elements returns the spans of an array's elements. The array must be well formed.
 func (d document) elements(array span) []span {
 	var spans []span
 	dec := json.NewDecoder(bytes.NewReader(d.src[array.from:array.to]))
@@ -109,11 +108,11 @@ func (d document) elements(array span) []span {
 
 func (d document) onlyObjects(spans []span) ([]span, *hcl.Diagnostic) {
 	if len(spans) == 0 {
-		return nil, fault("", d.at(0, 1), "No gang", "The array must contain at least one object.")
+		return nil, newDiagnostic("", d.at(0, 1), "No gang", "The array must contain at least one object.")
 	}
 	for _, s := range spans {
 		if d.src[s.from] != '{' {
-			return nil, fault("", d.at(s.from, s.to), "Not a gang", "Expected a JSON object, or an array of objects.")
+			return nil, newDiagnostic("", d.at(s.from, s.to), "Not a gang", "Expected a JSON object, or an array of objects.")
 		}
 	}
 	return spans, nil
@@ -125,7 +124,7 @@ func (d document) syntax(err error) *hcl.Diagnostic {
 	if errors.As(err, &syntax) && syntax.Offset > 0 {
 		at = int(syntax.Offset) - 1
 	}
-	return fault("", d.at(at, at+1), "Invalid JSON", fmt.Sprintf("Parsing failed: %v.", err))
+	return newDiagnostic("", d.at(at, at+1), "Invalid JSON", fmt.Sprintf("Parsing failed: %v.", err))
 }
 
 func (d document) at(from, to int) hcl.Range {

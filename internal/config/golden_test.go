@@ -11,14 +11,13 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected diagnostics")
 
-// TestDiagnostics reads every file in testdata/agent, gang and scenario; each
-// is wrong in some way, and the file of the same name with .txt says what its
-// author is told.
+// TestDiagnostics parses every file in testdata/agent, gang and scenario. Each file is invalid, and the file with the
+// same name plus .txt holds the expected error.
 func TestDiagnostics(t *testing.T) {
 	read := map[string]func(name string, src []byte) error{
-		"gang/*.hcl":     func(name string, src []byte) error { return only(ParseGangs(name, src)) },
-		"scenario/*.hcl": func(name string, src []byte) error { return only(ParseScenario(name, src)) },
-		"gang/*.json":    func(name string, src []byte) error { return only(ParseGangsJSON(name, src)) },
+		"gang/*.hcl":     func(name string, src []byte) error { return errorOf(ParseGangs(name, src)) },
+		"scenario/*.hcl": func(name string, src []byte) error { return errorOf(ParseScenario(name, src)) },
+		"gang/*.json":    func(name string, src []byte) error { return errorOf(ParseGangsJSON(name, src)) },
 		"agent/*.hcl": func(name string, _ []byte) error {
 			_, err := LoadAgent(name)
 			return err
@@ -46,7 +45,7 @@ func TestDiagnostics(t *testing.T) {
 	}
 }
 
-func only[T any](_ T, err error) error { return err }
+func errorOf[T any](_ T, err error) error { return err }
 
 func compare(t *testing.T, golden, got string) {
 	t.Helper()

@@ -26,7 +26,7 @@ func AddLabels(filename string, src []byte, labels map[string]string) ([]byte, e
 		maps.Copy(merged, labels)
 		literal := escape(string(gang.Encode(merged)))
 		at, present := g.at["labels"]
-		if !present { // every gang has gpus
+		if !present { // insert after gpus, which every gang has
 			at = g.at["gpus"]
 			literal = separator + literal
 			at.Start = at.End

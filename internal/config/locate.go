@@ -11,25 +11,24 @@ import (
 	"github.com/gangd/gangd/internal/textfile"
 )
 
-// IsJSON reports whether a file of gangs is JSON: HCL cannot begin as that does.
+// IsJSON reports whether a gang file is JSON. HCL cannot start with a brace or a bracket.
 func IsJSON(src []byte) bool {
 	start := bytes.TrimLeft(textfile.Normalize(src), " \t\r\n")
 	return len(start) > 0 && (start[0] == '{' || start[0] == '[')
 }
 
-// Locate shows a refusal of one of the gangs of a file as ParseGangs shows
-// faults: with file, line and the text that it is about. It leaves any other
-// error as it is.
+// Locate adds the file, the line and the source text to a refusal of one of a file's gangs, in the format of
+// ParseGangs's errors. It returns any other error unchanged.
 func Locate(filename string, src []byte, err error) error {
 	var refused *gang.RefusedError
 	if !errors.As(err, &refused) || refused.Gang == "" {
 		return err
 	}
-	r, unread := readGangFile(filename, src)
-	if unread != nil {
+	r, readErr := readGangFile(filename, src)
+	if readErr != nil {
 		return err
 	}
-	i := slices.IndexFunc(r.gangs, func(g located) bool { return g.name == refused.Gang })
+	i := slices.IndexFunc(r.gangs, func(g gangSource) bool { return g.name == refused.Gang })
 	if i < 0 {
 		return err
 	}
@@ -40,8 +39,8 @@ func Locate(filename string, src []byte, err error) error {
 	reason := *refused
 	shown := *refused
 	if !IsJSON(src) {
-		reason.Gang = "" // the place tells it
+		reason.Gang = "" // the position already names the gang
 	}
-	shown.Shown = unreadable(hcl.Diagnostics{fault(refused.Field, at, "Refused", reason.Error())}, r.sources).Error()
+	shown.Shown = newParseError(hcl.Diagnostics{newDiagnostic(refused.Field, at, "Refused", reason.Error())}, r.sources).Error()
 	return &shown
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// What the cluster refuses is shown where it was asked for.
+// A refusal by the cluster is shown at the attribute that caused it.
 func TestRefusalsAreLocated(t *testing.T) {
 	const pair = "gang \"lake\" {\n  template = \"ddim\"\n  gpus = 8\n}\n" +
 		"gang \"sea\" {\n  template = \"ddim\"\n  gpus = 64\n  topology {\n    require = \"rack\"\n  }\n}\n"
@@ -47,7 +47,7 @@ func TestRefusalsAreLocated(t *testing.T) {
 	}
 }
 
-func TestARefusalOfAFileNamesItsField(t *testing.T) {
+func TestLocate_RefusalNamesItsField(t *testing.T) {
 	_, err := ParseGangs("f", []byte("gang \"a\" {\n template = \"t\"\n gpus = 12\n gpus_per_node = 8\n}\n"))
 	var refused *gang.RefusedError
 	if !errors.As(err, &refused) || refused.Field != "gpus" || !strings.HasPrefix(err.Error(), "f:3: ") {

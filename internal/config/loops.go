@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// maxOutputIterations bounds a loop that adds to the gang in every iteration. More cannot fit in a request.
+	// maxOutputIterations limits a loop that adds to the gang in every iteration. More cannot fit in a request.
 	maxOutputIterations = MaxFileBytes / 2
-	// maxIterations bounds the other loops, whose results may be filtered or reduced.
+	// maxIterations limits all other loops, whose results may be filtered or reduced.
 	maxIterations = 100_000_000
 )
 
@@ -52,7 +52,7 @@ func (l *loop) Value(ctx *hcl.EvalContext) (cty.Value, hcl.Diagnostics) {
 	return collection, diags
 }
 
-// elements returns a float, so that products cannot overflow.
+// elements returns the length of a collection as a float, so that products cannot overflow.
 func elements(v cty.Value) float64 {
 	if !v.IsKnown() || v.IsNull() || !v.CanIterateElements() {
 		return 0
@@ -77,7 +77,8 @@ func (x *evaluator) limitLoops(root hclsyntax.Node) {
 	for _, node := range descendants(root) {
 		switch e := node.(type) {
 		case *hclsyntax.ForExpr:
-			e.CollExpr, fors = x.newLoop(e, e.CollExpr, elements), append(fors, e)
+			e.CollExpr = x.newLoop(e, e.CollExpr, elements)
+			fors = append(fors, e)
 		case *hclsyntax.FunctionCallExpr:
 			if e.Name != "setproduct" || len(e.Args) == 0 {
 				continue

@@ -10,7 +10,7 @@ import (
 
 const defaultLoginCacheTTL = 15 * time.Second
 
-// nomadLogin must be read after the auth block.
+// nomadLogin reads the nomad_login block. It must run after the auth block has been read.
 func (r *agentReader) nomadLogin(b *hcl.Block) {
 	login := &r.agent.NomadLogin
 	login.CacheTTL = defaultLoginCacheTTL
@@ -18,18 +18,18 @@ func (r *agentReader) nomadLogin(b *hcl.Block) {
 		[]attribute{{name: "cache_ttl", set: durationBetween(&login.CacheTTL, time.Second, 10*time.Minute), def: `"15s"`,
 			doc: "How long an agent relies on Nomad's answer about a token. Changes to a token, policy or role take effect within this " +
 				"time."}},
-		nested{kind: "mapping", many: true, read: func(b *hcl.Block) { login.Mappings = append(login.Mappings, r.loginMapping(b)) },
+		blockSchema{kind: "mapping", many: true, read: func(b *hcl.Block) { login.Mappings = append(login.Mappings, r.loginMapping(b)) },
 			doc: "Gives a gangd role to the Nomad tokens that match. Set exactly one of `nomad_policy`, `nomad_role` and `management`. " +
 				"The first matching block applies, and a valid token that matches none gets status 403."})
 	if r.agent.Auth.OperatorTokenFile == "" {
-		r.diags = append(r.diags, fault("nomad_login", b.DefRange, "Missing auth block", "nomad_login has no effect while authentication is disabled: set auth.operator_token_file."))
+		r.diags = append(r.diags, newDiagnostic("nomad_login", b.DefRange, "Missing auth block", "nomad_login has no effect while authentication is disabled: set auth.operator_token_file."))
 	}
 }
 
 func (r *agentReader) loginMapping(b *hcl.Block) (m auth.Mapping) {
 	role := string(auth.Tenant)
 	scope := ""
-	faults := len(r.diags)
+	diagsBefore := len(r.diags)
 	r.read(b.Body, []attribute{
 		{name: "nomad_policy", set: nameOf(&m.NomadPolicy),
 			doc: "Matches tokens that have this ACL policy, directly or through a role. The policy must exist, but needs no capability."},
@@ -50,11 +50,11 @@ func (r *agentReader) loginMapping(b *hcl.Block) (m auth.Mapping) {
 		}
 	}
 	switch err := (auth.Token{Role: m.Role, Tenant: m.Tenant, Scope: m.Scope}).Validate(); {
-	case len(r.diags) > faults:
+	case len(r.diags) > diagsBefore:
 	case selectors != 1:
-		r.diags = append(r.diags, fault("mapping", b.DefRange, "Invalid mapping", "Set exactly one of nomad_policy, nomad_role and management = true."))
+		r.diags = append(r.diags, newDiagnostic("mapping", b.DefRange, "Invalid mapping", "Set exactly one of nomad_policy, nomad_role and management = true."))
 	case err != nil:
-		r.diags = append(r.diags, fault("mapping", b.DefRange, "Invalid mapping", err.Error()+"."))
+		r.diags = append(r.diags, newDiagnostic("mapping", b.DefRange, "Invalid mapping", err.Error()+"."))
 	}
 	return m
 }

@@ -12,7 +12,7 @@ import (
 
 func (r *rulesReader) organization(b *hcl.Block) {
 	o := scheduler.Organization{Name: b.Labels[0], Weight: 1}
-	if !r.claim("organization", o.Name, b.LabelRanges[0]) {
+	if !r.declareName("organization", o.Name, b.LabelRanges[0]) {
 		return
 	}
 	found := r.readRules(b, []attribute{
@@ -27,7 +27,7 @@ func (r *rulesReader) organization(b *hcl.Block) {
 	})
 	r.rules.Organizations = append(r.rules.Organizations, o)
 	if at, given := found.at["guaranteed"]; given {
-		r.later = append(r.later, func() { r.checkGuarantee(o, at) })
+		r.deferred = append(r.deferred, func() { r.checkGuarantee(o, at) })
 	}
 }
 
@@ -41,24 +41,24 @@ func (r *rulesReader) checkGuarantee(o scheduler.Organization, at hcl.Range) {
 	}
 	switch {
 	case total > o.Guaranteed:
-		r.fault("guaranteed", at, "Organization %q is guaranteed %d GPUs, but its tenants are guaranteed %d in total; raise it, or omit it to use that total.",
+		r.errorf("guaranteed", at, "Organization %q is guaranteed %d GPUs, but its tenants are guaranteed %d in total; raise it, or omit it to use that total.",
 			o.Name, o.Guaranteed, total)
 	case o.MaxGPUs > 0 && o.Guaranteed > o.MaxGPUs:
-		r.fault("guaranteed", at, "Organization %q is guaranteed %d GPUs, but its max_gpus is %d.", o.Name, o.Guaranteed, o.MaxGPUs)
+		r.errorf("guaranteed", at, "Organization %q is guaranteed %d GPUs, but its max_gpus is %d.", o.Name, o.Guaranteed, o.MaxGPUs)
 	}
 }
 
 // referOrganization checks, once the whole file is read, that an organization is declared.
 func (r *rulesReader) referOrganization(name string, at hcl.Range) {
-	r.later = append(r.later, func() {
+	r.deferred = append(r.deferred, func() {
 		declared := r.named["organization"]
 		if _, known := declared[name]; known {
 			return
 		}
 		if len(declared) == 0 {
-			r.fault("organization", at, "Unknown organization %q; declare it with organization %q {}.", name, name)
+			r.errorf("organization", at, "Unknown organization %q; declare it with organization %q {}.", name, name)
 			return
 		}
-		r.fault("organization", at, "Unknown organization %q; available: %s.", name, strings.Join(slices.Sorted(maps.Keys(declared)), ", "))
+		r.errorf("organization", at, "Unknown organization %q; available: %s.", name, strings.Join(slices.Sorted(maps.Keys(declared)), ", "))
 	})
 }

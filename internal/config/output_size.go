@@ -10,7 +10,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// exposure says how much of an expression's value ends up in the expanded file.
+// exposure describes how much of an expression's value ends up in the expanded file.
 type exposure int
 
 const (

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// stageBlock has five lines, with the attribute on the fourth.
+// stageBlock returns a gang block of five lines, with the attribute on the fourth.
 func stageBlock(name, attribute string) string {
 	return fmt.Sprintf("gang %q {\ntemplate = \"ddim\"\ngpus = 1\n%s\n}\n", name, attribute)
 }

@@ -16,16 +16,16 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// blockExtension is what a tier, tenant or organization block may have beside the scheduler's settings.
+// blockExtension holds the settings of a tier, tenant or organization block that are not the scheduler's.
 type blockExtension struct {
 	attributes []attribute
-	blocks     []nested
+	blocks     []blockSchema
 	// done is called once the block is read. It may be nil.
-	done func(places)
+	done func(attrRanges)
 }
 
 // readRules reads a block's scheduler settings and, in an agent's configuration, its policy.
-func (r *rulesReader) readRules(b *hcl.Block, attributes []attribute) places {
+func (r *rulesReader) readRules(b *hcl.Block, attributes []attribute) attrRanges {
 	var more blockExtension
 	if r.extend != nil {
 		more = r.extend(b.Type, b.Labels[0])
@@ -45,23 +45,23 @@ func (r *agentReader) policyOf(kind, name string) blockExtension {
 		return r.tierPolicy(name)
 	case "organization":
 		var budget policy.Budget
-		return blockExtension{blocks: []nested{r.budget(&budget)}, done: func(places) { put(&rules.Organizations, name, budget, policy.Budget{}) }}
+		return blockExtension{blocks: []blockSchema{r.budget(&budget)}, done: func(attrRanges) { putUnlessDefault(&rules.Organizations, name, budget, policy.Budget{}) }}
 	}
 	tenant := rules.Defaults
 	return blockExtension{
 		attributes: slices.Concat(tenantPolicy(&tenant), imagePolicy(&tenant.Images), []attribute{tenantUser(&tenant.User)}),
-		blocks:     []nested{r.budget(&tenant.Budget), r.videosOf(name)},
-		done: func(found places) {
+		blocks:     []blockSchema{r.budget(&tenant.Budget), r.videosOf(name)},
+		done: func(found attrRanges) {
 			r.referTiers(tenant.Tiers, found)
-			r.checkOwnUser(tenant.User, found)
-			put(&rules.Tenants, name, tenant, rules.Defaults)
+			r.checkUniqueUser(tenant.User, found)
+			putUnlessDefault(&rules.Tenants, name, tenant, rules.Defaults)
 		},
 	}
 }
 
-// put omits an entry that equals its default, so that a block without limits is no change of policy.
-func put[V any](m *map[string]V, key string, value, standard V) {
-	if reflect.DeepEqual(value, standard) {
+// putUnlessDefault adds a map entry unless it equals the default, so that a block without limits does not change the policy.
+func putUnlessDefault[V any](m *map[string]V, key string, value, defaultValue V) {
+	if reflect.DeepEqual(value, defaultValue) {
 		return
 	}
 	if *m == nil {
@@ -85,11 +85,11 @@ func (r *agentReader) tierPolicy(name string) blockExtension {
 				doc: "Fails the tier's gangs when their GPUs have been [idle](../operate/monitoring.md#gpu-utilization) this long. It is at " +
 					"least `30s`, and does not apply to videos. The shortest of the gang's, the tier's and the tenant's timeouts applies."},
 		},
-		done: func(found places) {
+		done: func(found attrRanges) {
 			if tier.MaxRun > 0 && tier.DefaultMaxRun > tier.MaxRun {
-				r.fault("default_max_run", found.at["default_max_run"], "default_max_run must not exceed max_run, which is %s.", tier.MaxRun)
+				r.errorf("default_max_run", found.at["default_max_run"], "default_max_run must not exceed max_run, which is %s.", tier.MaxRun)
 			}
-			put(&r.agent.Policy.Tiers, name, tier, policy.Tier{})
+			putUnlessDefault(&r.agent.Policy.Tiers, name, tier, policy.Tier{})
 		},
 	}
 }
@@ -131,7 +131,7 @@ func tenantPolicy(t *policy.Tenant) []attribute {
 }
 
 // referTiers catches a mistyped tier, which would otherwise lock tenants out.
-func (r *agentReader) referTiers(patterns policy.Allowlist, found places) {
+func (r *agentReader) referTiers(patterns policy.Allowlist, found attrRanges) {
 	for _, pattern := range patterns {
 		if at, given := found.at["tiers"]; given && !strings.Contains(pattern, "*") {
 			r.referTier("tiers", pattern, at)
@@ -148,10 +148,10 @@ var allowlist = decode.Then(decode.Texts, func(names []string) (policy.Allowlist
 	return append(policy.Allowlist{}, names...), nil
 })
 
-// budget replaces the whole budget, so an empty block lifts that of the defaults.
-func (r *agentReader) budget(into *policy.Budget) nested {
+// budget returns the schema of a budget block. The block replaces the whole budget, so an empty one removes the default budget.
+func (r *agentReader) budget(into *policy.Budget) blockSchema {
 	const least, most = 1e-6, math.MaxInt32
-	return nested{kind: "budget",
+	return blockSchema{kind: "budget",
 		doc: "Limits the GPU time that [`gangd usage`](../operate/security.md#usage) reports, including videos and running attempts. " +
 			"When it is used up, new gangs and videos are refused, and queued gangs wait with the code `budget`. The budget in " +
 			"`tenant_defaults` applies to each tenant separately. A tenant's own block replaces it entirely, so an empty block " +

@@ -40,8 +40,8 @@ func newPoolsReader(rules *rulesReader, into *capacity.Config, levels *[]string,
 	return &poolsReader{rulesReader: rules, config: into, levels: levels, maxNodes: nodesPerPool}
 }
 
-func (r *poolsReader) blocks() []nested {
-	return []nested{
+func (r *poolsReader) blocks() []blockSchema {
+	return []blockSchema{
 		{kind: "pool", label: "name", read: r.pool,
 			doc: "Declares a group of identical nodes that gangd [scales](../operate/autoscaling.md), such as a cloud instance group. " +
 				"There can be 64 pools. Nodes outside all pools are fixed capacity, which gangd uses but never removes. Renaming a pool " +
@@ -59,7 +59,7 @@ func (r *poolsReader) pool(b *hcl.Block) {
 	}
 	earlier := len(r.in.diags)
 	found := r.in.read(b.Body, attributes)
-	if !r.claim("pool", p.Name, b.LabelRanges[0]) || len(r.in.diags) > earlier {
+	if !r.declareName("pool", p.Name, b.LabelRanges[0]) || len(r.in.diags) > earlier {
 		return
 	}
 	at := func(name string) hcl.Range {
@@ -122,19 +122,19 @@ func memoryInName(model string) (mib int) {
 
 func (r *poolsReader) check(p capacity.Pool, at func(attribute string) hcl.Range) {
 	if len(r.config.Pools) == maxPools {
-		r.fault("pool", at(""), "At most %d pools are allowed.", maxPools)
+		r.errorf("pool", at(""), "At most %d pools are allowed.", maxPools)
 	}
 	if p.Min > p.Max {
-		r.fault("min", at("min"), "min is %d, but max is %d.", p.Min, p.Max)
+		r.errorf("min", at("min"), "min is %d, but max is %d.", p.Min, p.Max)
 	}
 	if p.GPUMemoryMiB == 0 {
-		r.fault("gpu_memory", at("gpu_memory"), `Set gpu_memory to the memory of one %s, such as "80GB".`, p.GPU)
+		r.errorf("gpu_memory", at("gpu_memory"), `Set gpu_memory to the memory of one %s, such as "80GB".`, p.GPU)
 	}
 	if p.OrderTimeout != 0 && p.OrderTimeout <= p.Boot {
-		r.fault("boot_timeout", at("boot_timeout"), "boot_timeout must be longer than boot_time, %s.", p.Boot)
+		r.errorf("boot_timeout", at("boot_timeout"), "boot_timeout must be longer than boot_time, %s.", p.Boot)
 	}
 	if i := slices.IndexFunc(r.config.Pools, func(o capacity.Pool) bool { return o.NodeClass == p.NodeClass }); i >= 0 {
-		r.fault("node_class", at("node_class"), "Node class %q already belongs to pool %q.", p.NodeClass, r.config.Pools[i].Name)
+		r.errorf("node_class", at("node_class"), "Node class %q already belongs to pool %q.", p.NodeClass, r.config.Pools[i].Name)
 	}
 }
 
@@ -145,7 +145,7 @@ func (r *poolsReader) domainSizes(parts map[string]int, at hcl.Range) map[string
 	}
 	for _, level := range slices.Sorted(maps.Keys(parts)) {
 		if !slices.Contains(*r.levels, level) {
-			r.fault("fanout", at, "Unknown level %q: the topology has %s, widest first.", level, strings.Join(*r.levels, ", "))
+			r.errorf("fanout", at, "Unknown level %q: the topology has %s, widest first.", level, strings.Join(*r.levels, ", "))
 		}
 	}
 	sizes := make(map[string]int)
@@ -159,7 +159,7 @@ func (r *poolsReader) domainSizes(parts map[string]int, at hcl.Range) map[string
 	return sizes
 }
 
-// limits is read after all pools.
+// limits reads the autoscaling block. It must run after all pools have been read.
 func (r *poolsReader) limits(b *hcl.Block) {
 	c := r.config
 	found := r.in.read(b.Body, []attribute{
@@ -176,7 +176,7 @@ func (r *poolsReader) limits(b *hcl.Block) {
 		least += float64(p.Min) * p.Price
 	}
 	if c.MaxHourlyCost > 0 && least-c.MaxHourlyCost > minHourlyPrice/2 { // allow for rounding
-		r.fault("max_hourly_cost", found.at["max_hourly_cost"], "The pools cost %.2f an hour at their minimum sizes, which is over the limit.", least)
+		r.errorf("max_hourly_cost", found.at["max_hourly_cost"], "The pools cost %.2f an hour at their minimum sizes, which is over the limit.", least)
 	}
 }
 

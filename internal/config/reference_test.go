@@ -47,7 +47,7 @@ func jobSettings(t *testing.T, table map[string]string) string {
 
 type referenceWriter struct {
 	t *testing.T
-	// described has the block in whose section a description stands.
+	// described maps each description to the block in whose section it appears.
 	described map[string]schemaBlock
 }
 
@@ -130,7 +130,8 @@ var (
 	}
 )
 
-// reload says what a reload does with each attribute of an agent's block, and with all of them if they agree.
+// reload describes what a reload does with each attribute of an agent's block. It also returns the common behavior,
+// if all attributes agree.
 func (w referenceWriter) reload(b schemaBlock) (each map[string]string, all string) {
 	if b.page != agentFormat.page {
 		return nil, ""
@@ -150,7 +151,7 @@ func (w referenceWriter) reload(b schemaBlock) (each map[string]string, all stri
 	return each, all
 }
 
-// sortedAttributes has the required ones first.
+// sortedAttributes returns the block's attributes, with the required ones first.
 func (b schemaBlock) sortedAttributes() []attribute {
 	optional := map[bool]int{false: 1}
 	return slices.SortedFunc(slices.Values(b.attributes), func(x, y attribute) int {

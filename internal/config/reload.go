@@ -19,14 +19,14 @@ type onChange int
 
 const (
 	reloadable onChange = iota
-	// needsRestart keeps the old value, and applies the rest of the file.
+	// needsRestart keeps the old value, while the rest of the file is applied.
 	needsRestart
 	// rejectsReload is for settings that give reloadable ones their meaning, as the
 	// currency does for prices.
 	rejectsReload
 )
 
-// settingScope says whether all agents of a cluster should agree on a setting.
+// settingScope specifies whether all agents of a cluster should agree on a setting.
 type settingScope int
 
 const (
@@ -76,7 +76,7 @@ var agentSettings = []agentSetting{
 	{"videos.max_validating", "Videos.MaxValidating", reloadable, clusterWide},
 	{"videos.max_ended", "Videos.MaxEnded", reloadable, clusterWide},
 	{"videos.charge_cancelled", "Videos.ChargeCancelled", reloadable, clusterWide},
-	{"videos.moderation", "Videos.Moderation", reloadable, perAgent}, // agents compare its content
+	{"videos.moderation", "Videos.Moderation", reloadable, perAgent}, // agents compare the file's content, not its path
 	{"videos.moderation_wait", "Videos.ModerationWait", reloadable, clusterWide},
 	{"videos.sample_interval", "Videos.SampleInterval", reloadable, clusterWide},
 	{"videos.classifier", "Videos.Classifier", reloadable, perAgent},
@@ -111,8 +111,8 @@ var agentSettings = []agentSetting{
 	{"videos.currency", "Videos.Currency", rejectsReload, clusterWide},
 }
 
-// in returns the field, or false if its block is absent.
-func (s agentSetting) in(a *Agent) (reflect.Value, bool) {
+// valueIn returns the setting's field in a, or false if its block is absent.
+func (s agentSetting) valueIn(a *Agent) (reflect.Value, bool) {
 	v := reflect.ValueOf(a)
 	for name := range strings.SplitSeq(s.field, ".") {
 		v = reflect.Indirect(v)
@@ -142,8 +142,8 @@ func PlanReload(running, loaded *Agent) (Reload, error) {
 		out.Effective.Videos = new(*running.Videos)
 	}
 	for _, s := range agentSettings {
-		current, present := s.in(out.Effective)
-		next, _ := s.in(loaded)
+		current, present := s.valueIn(out.Effective)
+		next, _ := s.valueIn(loaded)
 		if !present || reflect.DeepEqual(current.Interface(), next.Interface()) {
 			continue
 		}
@@ -169,7 +169,7 @@ func (a *Agent) Digests() (map[string]string, error) {
 	sorted.Rules.Models = slices.SortedFunc(slices.Values(a.Rules.Models), func(a, b scheduler.Model) int { return cmp.Compare(a.Name, b.Name) })
 	out := make(map[string]string)
 	for _, s := range agentSettings {
-		v, present := s.in(&sorted)
+		v, present := s.valueIn(&sorted)
 		if !present || s.scope == perAgent {
 			continue
 		}

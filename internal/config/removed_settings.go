@@ -23,10 +23,10 @@ func (r *bodyReader) rejectRemoved(body hcl.Body) hcl.Body {
 		content, rest, diags := body.PartialContent(&schema)
 		r.diags = append(r.diags, diags...)
 		for _, attribute := range content.Attributes {
-			r.diags = append(r.diags, fault(setting.Name, attribute.NameRange, "Removed setting", setting.Message()))
+			r.diags = append(r.diags, newDiagnostic(setting.Name, attribute.NameRange, "Removed setting", setting.Message()))
 		}
 		for _, block := range content.Blocks {
-			r.diags = append(r.diags, fault(setting.Name, block.DefRange, "Removed setting", setting.Message()))
+			r.diags = append(r.diags, newDiagnostic(setting.Name, block.DefRange, "Removed setting", setting.Message()))
 		}
 		body = rest
 	}

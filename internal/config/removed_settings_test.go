@@ -13,7 +13,7 @@ func TestRemovedSettings_InEveryFormatThatHadThem(t *testing.T) {
 	_, directory := LoadAgent(files(t, map[string]string{"base.hcl": blob, "user.hcl": tier}))
 	_, dev := LoadDevAgent(devFiles(t, tier)...)
 	for name, err := range map[string]error{"scenario": scenario, "directory": directory, "gangd dev": dev} {
-		if !isUnreadable(err) {
+		if !isParseError(err) {
 			t.Fatalf("%s: got %v, want an UnreadableError", name, err)
 		}
 		for _, part := range []string{"user.hcl:2: Removed setting", `lost_writer_wait = "1h"`} {

@@ -14,10 +14,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// defaultGrace is that of every tier.
+// defaultGrace is the default grace period of every tier.
 const defaultGrace = 10 * time.Second
 
-// BuiltInTiers are there without being declared, highest priority first.
+// BuiltInTiers returns the tiers that exist without being declared, highest priority first.
 func BuiltInTiers() []scheduler.Tier {
 	return []scheduler.Tier{
 		{Name: "interactive", Priority: 300, Preempts: []string{"production", "background"}, Grace: defaultGrace, ScaledGrace: true, ScaledProtection: true},
@@ -26,17 +26,16 @@ func BuiltInTiers() []scheduler.Tier {
 	}
 }
 
-// rulesReader reads what the engine is told of tiers, tenants and models: one
-// schema for agents and scenarios.
+// rulesReader decodes the scheduler's tiers, tenants and models. Agents and scenarios share this schema.
 type rulesReader struct {
 	in    *bodyReader
 	rules *scheduler.Config
 	// extend returns the further settings of a named block. It may be nil.
 	extend func(kind, name string) blockExtension
-	// named has, for each kind of thing, the names that were given and where.
+	// named holds the position of each declared name, by kind and name.
 	named map[string]map[string]hcl.Range
-	// later are the checks that need the whole file.
-	later []func()
+	// deferred holds the checks that need the whole file.
+	deferred []func()
 }
 
 func newRulesReader(in *bodyReader, rules *scheduler.Config) rulesReader {
@@ -48,9 +47,9 @@ func newRulesReader(in *bodyReader, rules *scheduler.Config) rulesReader {
 	return rulesReader{in: in, rules: rules, named: map[string]map[string]hcl.Range{}}
 }
 
-// ruleBlocks are those in which rules are told.
-func (r *rulesReader) ruleBlocks() []nested {
-	return []nested{
+// ruleBlocks returns the schemas of the blocks that configure the scheduler.
+func (r *rulesReader) ruleBlocks() []blockSchema {
+	return []blockSchema{
 		{kind: "tier", label: "name", read: r.tier,
 			doc: "Adds a [priority tier](../start/tiers.md), or changes one of the built-in tiers `interactive`, `production` " +
 				"and `background`. A built-in tier keeps the settings that the block omits."},
@@ -65,19 +64,18 @@ func (r *rulesReader) ruleBlocks() []nested {
 	}
 }
 
-// checkLater makes the checks that need the whole file, once tiers are in their
-// order.
-func (r *rulesReader) checkLater() {
+// runDeferredChecks sorts the tiers, and then runs the checks that need the whole file.
+func (r *rulesReader) runDeferredChecks() {
 	slices.SortFunc(r.rules.Tiers, func(a, b scheduler.Tier) int {
 		return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.Name, b.Name))
 	})
-	for _, check := range r.later {
+	for _, check := range r.deferred {
 		check()
 	}
 }
 
-// tierNamed returns what is known of a tier before its block is read: the
-// defaults, where it is not among the built-in ones.
+// tierNamed returns a tier's settings before its block is read: those of the built-in tier with that name, or else
+// the defaults.
 func (r *rulesReader) tierNamed(name string) scheduler.Tier {
 	for _, t := range r.rules.Tiers {
 		if t.Name == name {
@@ -87,11 +85,11 @@ func (r *rulesReader) tierNamed(name string) scheduler.Tier {
 	return scheduler.Tier{Name: name, Grace: defaultGrace, ScaledGrace: true, ScaledProtection: true}
 }
 
-// tier replaces a built-in tier, or adds one. What a block leaves out of a
-// built-in tier stays as it is.
+// tier reads a tier block, which adds a tier or overrides a built-in one. A built-in tier keeps the settings that the
+// block omits.
 func (r *rulesReader) tier(b *hcl.Block) {
 	name := b.Labels[0]
-	if !r.claim("tier", name, b.LabelRanges[0]) {
+	if !r.declareName("tier", name, b.LabelRanges[0]) {
 		return
 	}
 	known := r.knowsTier(name)
@@ -144,7 +142,7 @@ func (r *rulesReader) tier(b *hcl.Block) {
 
 func (r *rulesReader) tenant(b *hcl.Block) {
 	t := scheduler.Tenant{Name: b.Labels[0], Weight: 1}
-	if !r.claim("tenant", t.Name, b.LabelRanges[0]) {
+	if !r.declareName("tenant", t.Name, b.LabelRanges[0]) {
 		return
 	}
 	found := r.readRules(b, []attribute{
@@ -195,7 +193,7 @@ func (r *rulesReader) fairness(b *hcl.Block) {
 
 func (r *rulesReader) model(b *hcl.Block) {
 	m := scheduler.Model{Name: b.Labels[0], Speed: map[string]float64{}}
-	if !r.claim("model", m.Name, b.LabelRanges[0]) {
+	if !r.declareName("model", m.Name, b.LabelRanges[0]) {
 		return
 	}
 	r.in.read(b.Body, []attribute{
@@ -213,20 +211,19 @@ func (r *rulesReader) model(b *hcl.Block) {
 	r.rules.Models = append(r.rules.Models, m)
 }
 
-// fault notes what is wrong with one thing.
-func (r *rulesReader) fault(field string, at hcl.Range, format string, args ...any) {
-	r.in.diags = append(r.in.diags, fault(field, at, "Invalid "+field, fmt.Sprintf(format, args...)))
+// errorf records an error about a field.
+func (r *rulesReader) errorf(field string, at hcl.Range, format string, args ...any) {
+	r.in.diags = append(r.in.diags, newDiagnostic(field, at, "Invalid "+field, fmt.Sprintf(format, args...)))
 }
 
-// claim gives a name to a thing of a kind. It reports false, and notes why,
-// where the name cannot be given.
-func (r *rulesReader) claim(kind, name string, at hcl.Range) bool {
+// declareName registers a name of the given kind. If the name is invalid or a duplicate, it records an error and returns false.
+func (r *rulesReader) declareName(kind, name string, at hcl.Range) bool {
 	if !gang.IsLabel(name) {
-		r.fault(kind, at, "Invalid name %q: use up to %d letters, digits, '.', '_', '-' and '/'.", name, gang.MaxLabelLen)
+		r.errorf(kind, at, "Invalid name %q: use up to %d letters, digits, '.', '_', '-' and '/'.", name, gang.MaxLabelLen)
 		return false
 	}
 	if first, taken := r.named[kind][name]; taken {
-		r.in.diags = append(r.in.diags, fault(kind, at, "Duplicate "+kind,
+		r.in.diags = append(r.in.diags, newDiagnostic(kind, at, "Duplicate "+kind,
 			fmt.Sprintf("%q is already declared as a %s at %s:%d.", name, kind, first.Filename, first.Start.Line)))
 		return false
 	}
@@ -242,15 +239,15 @@ func (r *rulesReader) knowsTier(name string) bool {
 	return slices.ContainsFunc(r.rules.Tiers, func(t scheduler.Tier) bool { return t.Name == name })
 }
 
-// referTier checks, once the whole file is read, that there is such a tier.
+// referTier checks, once the whole file is read, that the named tier exists.
 func (r *rulesReader) referTier(field, name string, at hcl.Range) {
-	r.later = append(r.later, func() {
+	r.deferred = append(r.deferred, func() {
 		if !r.knowsTier(name) {
 			var names []string
 			for _, t := range r.rules.Tiers {
 				names = append(names, t.Name)
 			}
-			r.fault(field, at, "Unknown tier %q; available: %s.", name, strings.Join(names, ", "))
+			r.errorf(field, at, "Unknown tier %q; available: %s.", name, strings.Join(names, ", "))
 		}
 	})
 }

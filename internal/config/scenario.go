@@ -19,14 +19,13 @@ const (
 	maxGangs = 200_000
 )
 
-// Scenario is a cluster, a workload, and what happens to both.
+// Scenario is the input of a simulation: a cluster, a workload, and timed events that affect them.
 type Scenario struct {
-	// Rules are what the engine is told of levels, tiers, tenants and models.
+	// Rules configures the scheduler's levels, tiers, tenants and models.
 	Rules scheduler.Config
-	// Nodes are in the order of the file.
+	// Nodes are in file order.
 	Nodes []cluster.Spec
-	// Gangs and Events are in the order of the file. Those of one moment happen
-	// in the order of their lines.
+	// Gangs and Events are in file order. Entries with the same time happen in the order of their lines.
 	Gangs  []ScenarioGang
 	Events []ScenarioEvent
 	// Weights is nil if every node has every model on disk.
@@ -35,13 +34,12 @@ type Scenario struct {
 	Capacity ScenarioCapacity
 	// LaneIdle is how long an idle lane stays open. If nil, lanes never time out.
 	LaneIdle *time.Duration
-	// ParkedModels is how many models a lane keeps in host RAM beside its active one; 0 disables parking.
+	// ParkedModels is how many models a lane keeps in host RAM in addition to its active one. Zero disables parking.
 	ParkedModels int
 }
 
-// EngineRules are the rules with a block for the tenant of each gang. Tenants need
-// none; but an engine bounds how many it takes that nobody named, and who writes a
-// scenario has named them.
+// EngineRules returns Rules with an entry for every gang's tenant. Tenants need no block, but the engine limits the
+// number of undeclared tenants, and that limit should not apply to tenants that a scenario names.
 func (s *Scenario) EngineRules() scheduler.Config {
 	rules := s.Rules
 	rules.Tenants = slices.Clone(rules.Tenants)
@@ -58,20 +56,19 @@ func (s *Scenario) EngineRules() scheduler.Config {
 	return rules
 }
 
-// ScenarioGang is a gang that arrives.
+// ScenarioGang is a gang that is submitted during a scenario.
 type ScenarioGang struct {
 	ID gang.ID
 	// Spec is shared by the gangs of one block, unless they have a deadline.
 	Spec *gang.Spec
 	At   time.Duration
-	// Duration is its true run time at its preferred size and at speed 1, of
-	// which the engine knows the estimate alone.
+	// Duration is the gang's true run time at its preferred size and at speed 1. The engine sees only the estimate.
 	Duration time.Duration
-	// Deadline is the time after At by which it should have finished, or 0. See SetDeadline.
+	// Deadline is the time after At by which the gang should have finished, or 0. See SetDeadline.
 	Deadline time.Duration
-	// Upload is the time to upload its checkpoint, or to download it. It is 0 without a checkpoint_size.
+	// Upload is the time to upload or download the gang's checkpoint. It is 0 without a checkpoint_size.
 	Upload time.Duration
-	// Exit is nil where no member fails.
+	// Exit is nil if no member fails.
 	Exit *Exit
 	Line int
 }
@@ -88,14 +85,14 @@ func (g *ScenarioGang) SetDeadline(after time.Duration) {
 	g.Deadline = after
 }
 
-// Exit is the failure of a member, once, when the run has come to After.
+// Exit makes a member fail once, when the gang's run time reaches After.
 type Exit struct {
 	Member    int
 	After     time.Duration
 	Retryable bool
 }
 
-// EventKind is one of those below.
+// EventKind is the type of a scenario event.
 type EventKind string
 
 // The kinds of events.
@@ -111,7 +108,7 @@ const (
 	Cancel     EventKind = "cancel"
 )
 
-// ScenarioEvent is what happens to a node, a GPU or a gang.
+// ScenarioEvent is a timed change to a node, a GPU or a gang.
 type ScenarioEvent struct {
 	At   time.Duration
 	Kind EventKind
@@ -125,31 +122,29 @@ type ScenarioEvent struct {
 	Line   int
 }
 
-// ParseScenario reads a scenario. Any fault makes an *UnreadableError, with all
-// faults that were found.
+// ParseScenario parses a scenario. Invalid input returns a *ParseError with all errors that were found.
 func ParseScenario(filename string, src []byte) (*Scenario, error) {
 	file, diags := parse(filename, src)
 	sources := map[string]*hcl.File{filename: file}
 	if diags.HasErrors() {
-		return nil, unreadable(diags, sources)
+		return nil, newParseError(diags, sources)
 	}
 	r := newScenarioReader()
 	r.file(file.Body)
-	if err := unreadable(append(r.diags, r.refusals...), sources); err != nil {
+	if err := newParseError(append(r.diags, r.refusals...), sources); err != nil {
 		return nil, err
 	}
 	return r.scenario, nil
 }
 
-// scenarioReader reads the schema of a scenario.
+// scenarioReader decodes a scenario.
 type scenarioReader struct {
 	gangReader
 	rulesReader
 	scenario *Scenario
-	// levelless: the levels could not be read, and no name can be held against
-	// them.
-	levelless bool
-	// templates holds those of the gang blocks, by line. Only parking uses them.
+	// levelsInvalid is set if the levels could not be decoded, so that level names cannot be validated.
+	levelsInvalid bool
+	// templates holds the template of each gang block, by line. Only parking uses them.
 	templates map[int]string
 	storage   storageRates
 	// checkpointMiB holds the checkpoint sizes of the gang blocks, by line.
@@ -168,7 +163,7 @@ func newScenarioReader() *scenarioReader {
 func (r *scenarioReader) file(body hcl.Body) {
 	clustered := false
 	r.read(body, nil, slices.Concat(
-		[]nested{{kind: "cluster",
+		[]blockSchema{{kind: "cluster",
 			doc: "Declares the fixed nodes. It is required unless the scenario has a `pool`.",
 			read: func(b *hcl.Block) {
 				clustered = true
@@ -176,7 +171,7 @@ func (r *scenarioReader) file(body hcl.Body) {
 			}}},
 		r.ruleBlocks(),
 		r.poolBlocks(),
-		[]nested{
+		[]blockSchema{
 			{kind: "start", read: r.start,
 				doc: "Makes idle lanes close as they do in an agent. Without this block, lanes stay open in `gangd sim`, and close after 5 " +
 					"minutes in `gangd trace`."},
@@ -197,19 +192,18 @@ func (r *scenarioReader) file(body hcl.Body) {
 					"lines."},
 		})...)
 	if !clustered && len(r.scenario.Capacity.Pools) == 0 && !r.diags.HasErrors() {
-		r.diags = append(r.diags, fault("cluster", body.MissingItemRange(), "Missing cluster block",
+		r.diags = append(r.diags, newDiagnostic("cluster", body.MissingItemRange(), "Missing cluster block",
 			`A scenario requires a cluster, such as cluster { node "n" { count = 2 } }.`))
 	}
-	r.checkLater()
+	r.runDeferredChecks()
 	r.applyParking()
 	r.applyCheckpointSizes()
 }
 
-// claimEach gives a name to each of count things, which are told apart by
-// their number. It reports false where one of them cannot be given.
-func (r *scenarioReader) claimEach(kind, name string, count int, at hcl.Range) bool {
+// declareNumbered registers count numbered names, from NAME-0 on. It returns false if any of them is invalid or a duplicate.
+func (r *scenarioReader) declareNumbered(kind, name string, count int, at hcl.Range) bool {
 	for i := range count {
-		if !r.claim(kind, numbered(name, i), at) {
+		if !r.declareName(kind, numbered(name, i), at) {
 			return false
 		}
 	}
@@ -218,9 +212,9 @@ func (r *scenarioReader) claimEach(kind, name string, count int, at hcl.Range) b
 
 func numbered(name string, i int) string { return fmt.Sprintf("%s-%d", name, i) }
 
-// refer checks, once the whole file is read, that a name is that of a thing.
+// refer checks, once the whole file is read, that a name of the given kind was declared.
 func (r *scenarioReader) refer(kind, name string, at hcl.Range) {
-	r.later = append(r.later, func() {
+	r.deferred = append(r.deferred, func() {
 		if _, known := r.named[kind][name]; known {
 			return
 		}
@@ -228,16 +222,16 @@ func (r *scenarioReader) refer(kind, name string, at hcl.Range) {
 		if _, counted := r.named[kind][numbered(name, 0)]; counted {
 			hint = fmt.Sprintf(": with count, names are numbered, such as %q.", numbered(name, 0))
 		}
-		r.fault(kind, at, "Unknown %s %q%s", kind, name, hint)
+		r.errorf(kind, at, "Unknown %s %q%s", kind, name, hint)
 	})
 }
 
-// checkLevel notes a level that the cluster does not have.
+// checkLevel records an error if the cluster has no such level.
 func (r *scenarioReader) checkLevel(field, name string, at hcl.Range) {
 	if field == "require" && name == gang.RequireNone {
 		return
 	}
-	if !r.levelless && !slices.Contains(r.scenario.Rules.Levels, name) {
-		r.fault(field, at, "Unknown level %q: the cluster has %s, widest first.", name, strings.Join(r.scenario.Rules.Levels, ", "))
+	if !r.levelsInvalid && !slices.Contains(r.scenario.Rules.Levels, name) {
+		r.errorf(field, at, "Unknown level %q: the cluster has %s, widest first.", name, strings.Join(r.scenario.Rules.Levels, ", "))
 	}
 }

@@ -182,7 +182,7 @@ func TestNodesOfAScenario(t *testing.T) {
 	}
 }
 
-// The defaults that the format promises.
+// The defaults are the documented ones.
 func TestDefaultsOfAScenario(t *testing.T) {
 	s := readScenario(t, "cluster {\n node \"n\" {}\n}\ngang \"a\" {\n gpus = 8\n duration = \"60s\"\n}\n")
 	if got := s.Rules; !reflect.DeepEqual(got, scheduler.Config{Levels: []string{"leaf"}, Tiers: BuiltInTiers(), HalfLife: time.Hour, FloodLimit: 5 * time.Minute,
@@ -206,7 +206,7 @@ func FuzzParseScenario(f *testing.F) {
 	f.Fuzz(func(t *testing.T, src []byte) {
 		s, err := ParseScenario("input", src)
 		if err != nil {
-			if !isUnreadable(err) || err.Error() == "" {
+			if !isParseError(err) || err.Error() == "" {
 				t.Fatalf("not an UnreadableError that can be shown: %v", err)
 			}
 			return
@@ -225,8 +225,8 @@ func FuzzParseScenario(f *testing.F) {
 	})
 }
 
-// An engine takes all tenants of a scenario, however many there are without a block.
-func TestEachTenantOfAScenarioIsNamed(t *testing.T) {
+// The engine accepts all tenants of a scenario, however many have no block.
+func TestEngineRules_DeclaresEveryTenant(t *testing.T) {
 	src := "cluster {\n  node \"n\" {}\n}\ntenant \"t0\" {\n  weight = 2\n}\n"
 	for i := range 2000 {
 		src += fmt.Sprintf("gang \"g%d\" {\n  gpus = 1\n  duration = \"1s\"\n  tenant = \"t%d\"\n}\n", i, i/2)
@@ -241,7 +241,7 @@ func TestEachTenantOfAScenarioIsNamed(t *testing.T) {
 	}
 }
 
-// Whoever lists tiers lists them as the rules have them.
+// Code that lists tiers relies on their order in the rules.
 func TestTiersAreInTheOrderOfTheirPriority(t *testing.T) {
 	s := readScenario(t, `
 tier "late" {

@@ -37,12 +37,12 @@ func (r *scenarioReader) applyCheckpointSizes() {
 		c.Cost += disk
 		c.Restore += disk
 		c.Every = max(cmp.Or(c.Every, gang.SaveInterval(c.Cost)), g.Upload) // a periodic save waits for the previous upload
-		g.Spec = new(*g.Spec)                                               // the gangs of a block share theirs
+		g.Spec = new(*g.Spec)                                               // copy the spec, which the gangs of a block share
 		g.Spec.Checkpoint = &c
 	}
 }
 
-// transferTime is rounded to milliseconds, and at least one.
+// transferTime returns the time to move mib MiB at mbit Mbit/s, rounded to milliseconds. It is at least one millisecond.
 func transferTime(mib, mbit int) time.Duration {
 	const mbitPerMiB = 8.388608
 	d := time.Duration(float64(mib) * mbitPerMiB / float64(mbit) * float64(time.Second))

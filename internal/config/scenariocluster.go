@@ -12,11 +12,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// nowhere is the domain, at each level, of the nodes for which none is given.
-const nowhere = "(none)"
+// defaultDomain is a node's domain at any level for which the scenario gives none.
+const defaultDomain = "(none)"
 
 func (r *scenarioReader) cluster(b *hcl.Block) {
-	// Attributes are read before blocks: nodes know the levels.
+	// Attributes are read before blocks, so the levels are known when the nodes are read.
 	rules := &r.scenario.Rules
 	found := r.read(b.Body,
 		[]attribute{
@@ -24,13 +24,13 @@ func (r *scenarioReader) cluster(b *hcl.Block) {
 				doc: "The names of 1 to 8 network levels above the node, widest first.",
 				set: func(v any) error {
 					err := decode.Into(&rules.Levels, levels)(v)
-					r.levelless = err != nil
+					r.levelsInvalid = err != nil
 					return err
 				}},
 			{name: "require", set: nameOf(&rules.Require), def: "`datacenter` if that is a level, otherwise `none`",
 				doc: "The `topology.require` of gangs that set none."},
 		},
-		nested{kind: "node", label: "name", read: r.node,
+		blockSchema{kind: "node", label: "name", read: r.node,
 			doc: "Declares a node, or a series of identical nodes. Nodes without `at` or `fanout` share one domain. A cluster can have " +
 				"20,000 nodes."})
 	if rules.Require != "" {
@@ -40,10 +40,10 @@ func (r *scenarioReader) cluster(b *hcl.Block) {
 	}
 }
 
-// nodeBlock is what one block says of its nodes.
+// nodeBlock holds the attributes of one node block.
 type nodeBlock struct {
 	name      string
-	count     int // 0: one node, named as the block is
+	count     int // 0 means a single node with the block's name
 	gpus      int
 	model     string
 	memoryMiB int
@@ -51,7 +51,7 @@ type nodeBlock struct {
 	islands   [][]int
 	numaNodes int
 	at        map[string]string // domain by level
-	fanout    map[string]int    // parts of a domain by level
+	fanout    map[string]int    // number of children per domain, by level
 	spot      bool
 	warm      []string
 }
@@ -80,16 +80,16 @@ func (r *scenarioReader) node(b *hcl.Block) {
 	})
 	r.checkNode(n, found)
 	if len(r.scenario.Nodes)+max(n.count, 1) > maxNodes {
-		r.fault("count", b.DefRange, "The cluster has more than %d nodes.", maxNodes)
+		r.errorf("count", b.DefRange, "The cluster has more than %d nodes.", maxNodes)
 		return
 	}
 	if n.count == 0 {
-		if r.claim("node", n.name, b.LabelRanges[0]) {
+		if r.declareName("node", n.name, b.LabelRanges[0]) {
 			r.scenario.Nodes = append(r.scenario.Nodes, n.spec(n.name, 0, r.scenario.Rules.Levels))
 		}
 		return
 	}
-	if !r.claimEach("node", n.name, n.count, b.LabelRanges[0]) {
+	if !r.declareNumbered("node", n.name, n.count, b.LabelRanges[0]) {
 		return
 	}
 	for i := range n.count {
@@ -97,31 +97,31 @@ func (r *scenarioReader) node(b *hcl.Block) {
 	}
 }
 
-func (r *scenarioReader) checkNode(n nodeBlock, found places) {
+func (r *scenarioReader) checkNode(n nodeBlock, found attrRanges) {
 	for _, level := range slices.Sorted(maps.Keys(n.at)) {
 		r.checkLevel("at", level, found.at["at"])
 	}
 	for _, level := range slices.Sorted(maps.Keys(n.fanout)) {
 		r.checkLevel("fanout", level, found.at["fanout"])
 		if _, both := n.at[level]; both {
-			r.fault("fanout", found.at["fanout"], "The domain of level %q is already set by the at attribute.", level)
+			r.errorf("fanout", found.at["fanout"], "The domain of level %q is already set by the at attribute.", level)
 		}
 	}
 	var seen cluster.Mask
 	for _, gpu := range slices.Concat(n.islands...) {
 		switch {
 		case gpu >= n.gpus:
-			r.fault("nvlink", found.at["nvlink"], "GPU %d is out of range: the node has %d, numbered from 0.", gpu, n.gpus)
+			r.errorf("nvlink", found.at["nvlink"], "GPU %d is out of range: the node has %d, numbered from 0.", gpu, n.gpus)
 			return
 		case seen.Has(1 << gpu):
-			r.fault("nvlink", found.at["nvlink"], "GPU %d is listed twice.", gpu)
+			r.errorf("nvlink", found.at["nvlink"], "GPU %d is listed twice.", gpu)
 			return
 		}
 		seen |= 1 << gpu
 	}
 }
 
-// spec makes the ith node of the block.
+// spec returns the ith node of the block.
 func (n nodeBlock) spec(id string, i int, levels []string) cluster.Spec {
 	s := cluster.Spec{
 		ID: id, Name: id, Schedulable: true, Spot: n.spot, Warm: n.warm, Capacity: n.capacity,
@@ -136,11 +136,12 @@ func (n nodeBlock) spec(id string, i int, levels []string) cluster.Spec {
 	return s
 }
 
-// domains counts upward: so many nodes a leaf, so many leaves a spine.
+// domains returns the ith node's domain at each level. It applies the fanout from the narrowest level up: nodes per
+// leaf, then leaves per spine.
 func (n nodeBlock) domains(i int, levels []string) []string {
 	out := make([]string, len(levels))
 	for l := len(levels) - 1; l >= 0; l-- {
-		out[l] = nowhere
+		out[l] = defaultDomain
 		if parts := n.fanout[levels[l]]; parts > 0 {
 			i /= parts
 			out[l] = fmt.Sprintf("%s-%s%d", n.name, levels[l][:1], i)
@@ -152,8 +153,8 @@ func (n nodeBlock) domains(i int, levels []string) []string {
 	return out
 }
 
-// island numbers the island of a GPU. All are in one where none is given; a
-// GPU that none of them has is alone.
+// island returns a GPU's island number. If the block lists no islands, all GPUs are in one. Otherwise each unlisted
+// GPU forms its own island.
 func (n nodeBlock) island(gpu int) int {
 	for i, island := range n.islands {
 		if slices.Contains(island, gpu) {

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// eventKinds says of each kind what it needs beside its time.
+// eventKinds lists the attributes that each kind of event requires, in addition to its time.
 var eventKinds = []struct {
 	kind  EventKind
 	needs []string
@@ -45,21 +45,21 @@ func (r *scenarioReader) event(b *hcl.Block) {
 	})
 	e.Kind = EventKind(kind)
 	e.Gang = gang.ID(id)
-	r.checkNeeds(e.Kind, found, b.DefRange)
+	r.checkEventAttributes(e.Kind, found, b.DefRange)
 	if e.Node != "" {
 		r.refer("node", e.Node, found.at["node"])
 	}
 	if id != "" {
 		r.refer("gang", id, found.at["gang"])
 	}
-	if at, given := found.at["gpu"]; given && !found.faulty["gpu"] {
-		r.later = append(r.later, func() { r.checkGPU(e, at) })
+	if at, given := found.at["gpu"]; given && !found.invalid["gpu"] {
+		r.deferred = append(r.deferred, func() { r.checkGPU(e, at) })
 	}
 	r.scenario.Events = append(r.scenario.Events, e)
 }
 
-// checkNeeds notes what a kind of event lacks, and what it has no use for.
-func (r *scenarioReader) checkNeeds(kind EventKind, found places, whole hcl.Range) {
+// checkEventAttributes reports an event's missing attributes, and those that do not apply to its kind.
+func (r *scenarioReader) checkEventAttributes(kind EventKind, found attrRanges, whole hcl.Range) {
 	for _, k := range eventKinds {
 		if k.kind != kind {
 			continue
@@ -68,10 +68,10 @@ func (r *scenarioReader) checkNeeds(kind EventKind, found places, whole hcl.Rang
 			at, given := found.at[name]
 			switch needed := slices.Contains(k.needs, name); {
 			case needed && !given:
-				r.diags = append(r.diags, fault(name, whole, "Missing "+name,
+				r.diags = append(r.diags, newDiagnostic(name, whole, "Missing "+name,
 					fmt.Sprintf("An event of kind %q needs %s.", kind, strings.Join(k.needs, " and "))))
 			case !needed && given:
-				r.fault(name, at, "%s does not apply to an event of kind %q.", name, kind)
+				r.errorf(name, at, "%s does not apply to an event of kind %q.", name, kind)
 			}
 		}
 	}
@@ -80,7 +80,7 @@ func (r *scenarioReader) checkNeeds(kind EventKind, found places, whole hcl.Rang
 func (r *scenarioReader) checkGPU(e ScenarioEvent, at hcl.Range) {
 	for _, n := range r.scenario.Nodes {
 		if n.ID == e.Node && e.GPU >= len(n.GPUs) {
-			r.fault("gpu", at, "GPU %d is out of range: node %s has %d, numbered from 0.", e.GPU, n.ID, len(n.GPUs))
+			r.errorf("gpu", at, "GPU %d is out of range: node %s has %d, numbered from 0.", e.GPU, n.ID, len(n.GPUs))
 		}
 	}
 }

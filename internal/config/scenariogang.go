@@ -12,14 +12,14 @@ import (
 	"github.com/gangd/gangd/internal/gang/attrs"
 )
 
-// arrival reads a gang, or count of them that arrive one after the other.
+// arrival reads a gang block, which submits one gang or a series of them.
 func (r *scenarioReader) arrival(b *hcl.Block) {
 	spec := newSpec(DefaultTenant)
 	spec.Name = b.Labels[0]
 	g := ScenarioGang{ID: gang.ID(spec.Name), Spec: &spec, Line: b.DefRange.Start.Line}
 	count := 1
 	every := time.Duration(0)
-	var exits places
+	var exits attrRanges
 	draft := attrs.Draft{Spec: &spec}
 	rows := slices.DeleteFunc(draft.Attributes(), func(a attrs.Attribute) bool { return !a.Scenario })
 	unestimated := false
@@ -56,42 +56,42 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 				"template with the nodes' `warm` models."},
 		{name: "params", set: ignored, doc: "Ignored, so that a block can be copied from a gang file."},
 		{name: "reuse", set: ignored, doc: "Ignored, so that a block can be copied from a gang file."},
-	}, nested{kind: "exit", read: func(b *hcl.Block) { g.Exit, exits = r.exit(b) }, doc: "Makes the gang's program fail once."})
+	}, blockSchema{kind: "exit", read: func(b *hcl.Block) { g.Exit, exits = r.exit(b) }, doc: "Makes the gang's program fail once."})
 	r.check(spec.ValidateDemand(), found, b.DefRange)
 	if !unestimated {
 		spec.Estimate = cmp.Or(spec.Estimate, g.Duration)
 	}
 	if checkpointMiB > 0 && spec.Checkpoint == nil {
-		r.fault("checkpoint_size", found.at["checkpoint_size"], "checkpoint_size requires a checkpoint block.")
+		r.errorf("checkpoint_size", found.at["checkpoint_size"], "checkpoint_size requires a checkpoint block.")
 	} else if checkpointMiB > 0 {
 		r.checkpointMiB[g.Line] = checkpointMiB
 	}
-	r.checkPlaces(&spec, found)
-	r.later = append(r.later, func() { r.checkMembers(g, found, exits) })
+	r.checkReferences(&spec, found)
+	r.deferred = append(r.deferred, func() { r.checkMembers(g, found, exits) })
 	if len(r.scenario.Gangs)+count > maxGangs {
-		r.fault("count", b.DefRange, "The scenario has more than %d gangs.", maxGangs)
+		r.errorf("count", b.DefRange, "The scenario has more than %d gangs.", maxGangs)
 		return
 	}
 	if every > 0 && time.Duration(count-1) > (maxDuration-g.At)/every {
-		r.fault("every", found.at["every"], "The last of the %d gangs arrives more than 10 years, 3650d, after the start.", count)
+		r.errorf("every", found.at["every"], "The last of the %d gangs arrives more than 10 years, 3650d, after the start.", count)
 		return
 	}
 	r.add(g, count, every, b.LabelRanges[0])
 }
 
-// ignored is what a gang that is submitted has, and one of a scenario needs
-// not: the same block can be both.
+// ignored is the setter for attributes that a submitted gang has but a scenario does not need, so that one block is
+// valid in both.
 func ignored(any) error { return nil }
 
 func (r *scenarioReader) add(g ScenarioGang, count int, every time.Duration, name hcl.Range) {
 	if count == 1 {
-		if r.claim("gang", g.Spec.Name, name) {
+		if r.declareName("gang", g.Spec.Name, name) {
 			g.SetDeadline(g.Deadline)
 			r.scenario.Gangs = append(r.scenario.Gangs, g)
 		}
 		return
 	}
-	if !r.claimEach("gang", g.Spec.Name, count, name) {
+	if !r.declareNumbered("gang", g.Spec.Name, count, name) {
 		return
 	}
 	for i := range count {
@@ -102,7 +102,7 @@ func (r *scenarioReader) add(g ScenarioGang, count int, every time.Duration, nam
 	}
 }
 
-func (r *scenarioReader) exit(b *hcl.Block) (*Exit, places) {
+func (r *scenarioReader) exit(b *hcl.Block) (*Exit, attrRanges) {
 	e := new(Exit)
 	return e, r.read(b.Body, []attribute{
 		{name: "member", set: numberBetween(&e.Member, 0, maxCount), def: "0", doc: "The index of the member that fails."},
@@ -111,9 +111,9 @@ func (r *scenarioReader) exit(b *hcl.Block) (*Exit, places) {
 	})
 }
 
-// checkPlaces checks what the gang refers to.
-func (r *scenarioReader) checkPlaces(spec *gang.Spec, found places) {
-	if at, given := found.at["tier"]; given && !found.faulty["tier"] {
+// checkReferences checks that the gang's tier and topology levels exist.
+func (r *scenarioReader) checkReferences(spec *gang.Spec, found attrRanges) {
+	if at, given := found.at["tier"]; given && !found.invalid["tier"] {
 		r.referTier("tier", spec.Tier, at)
 	}
 	for _, level := range []struct{ field, name string }{{"require", spec.Topology.Require}, {"prefer", spec.Topology.Prefer}} {
@@ -123,9 +123,8 @@ func (r *scenarioReader) checkPlaces(spec *gang.Spec, found places) {
 	}
 }
 
-// checkMembers checks what depends on the number of members, which may follow
-// from the nodes.
-func (r *scenarioReader) checkMembers(g ScenarioGang, found, exits places) {
+// checkMembers runs the checks that depend on the number of members, which may depend on the nodes.
+func (r *scenarioReader) checkMembers(g ScenarioGang, found, exits attrRanges) {
 	largest := 0
 	for _, n := range r.scenario.Nodes {
 		if gang.GPUMatches(g.Spec.GPU, n.GPUs[0].Model) {
@@ -134,18 +133,18 @@ func (r *scenarioReader) checkMembers(g ScenarioGang, found, exits places) {
 	}
 	perNode := g.Spec.PerNode(largest)
 	if perNode == 0 {
-		return // no node has such GPUs: it will be rejected
+		return // no node has such GPUs, so the scheduler will reject the gang
 	}
 	for _, size := range g.Spec.Elastic {
 		if g.Spec.GPUsPerNode == 0 && size.GPUs > perNode && size.GPUs%perNode != 0 {
-			r.fault("elastic", found.at["elastic"], "elastic: %d is not a multiple of gpus_per_node, which defaults to %d.", size.GPUs, perNode)
+			r.errorf("elastic", found.at["elastic"], "elastic: %d is not a multiple of gpus_per_node, which defaults to %d.", size.GPUs, perNode)
 		}
 	}
 	members := g.Spec.GPUs / perNode
 	if s := g.Spec.Topology.Segment; g.Spec.GPUsPerNode == 0 && s > 0 && members%s != 0 {
-		r.fault("segment", found.at["segment"], "segment: %d nodes do not divide the %d members.", s, members)
+		r.errorf("segment", found.at["segment"], "segment: %d nodes do not divide the %d members.", s, members)
 	}
 	if at, given := exits.at["member"]; given && members > 0 && g.Exit.Member >= members {
-		r.fault("member", at, "Member %d is out of range: the gang has %d, numbered from 0.", g.Exit.Member, members)
+		r.errorf("member", at, "Member %d is out of range: the gang has %d, numbered from 0.", g.Exit.Member, members)
 	}
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// DefaultTemplate is that of simulated gangs that name none, so that lanes can switch between their models.
+// DefaultTemplate is the template of simulated gangs that name none, so that lanes can switch between their models.
 const DefaultTemplate = "default"
 
-// TemplateFor returns the template of a simulated gang that names one, or none. Templates only
-// matter with parking.
+// TemplateFor returns the effective template of a simulated gang, given the possibly empty name in its block. It
+// returns "" without parking, because templates matter only there.
 func (s *Scenario) TemplateFor(name string) string {
 	if s.ParkedModels == 0 {
 		return ""
@@ -26,7 +26,8 @@ func (r *scenarioReader) parking(b *hcl.Block) {
 		doc: "The number of models that each lane parks beside its active one. 0 disables parking."}})
 }
 
-// templateAt notes the template of the gang block on a line. It accepts any value, as it does without parking.
+// templateAt returns a setter that records the template of the gang block on a line. The setter accepts any value,
+// with or without parking.
 func (r *scenarioReader) templateAt(line int) decode.Setter {
 	return func(v any) error {
 		if r.templates == nil {
@@ -39,7 +40,7 @@ func (r *scenarioReader) templateAt(line int) decode.Setter {
 	}
 }
 
-// applyParking gives gangs their templates.
+// applyParking sets each gang's template.
 func (r *scenarioReader) applyParking() {
 	s := r.scenario
 	for _, g := range s.Gangs {

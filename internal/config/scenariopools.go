@@ -9,11 +9,11 @@ import (
 // ScenarioCapacity is a scenario's pools, and how their provider behaves.
 type ScenarioCapacity struct {
 	capacity.Config
-	// Markets are by pool name.
+	// Markets is keyed by pool name.
 	Markets map[string]*Market
 }
 
-// Market is what the planner does not know about a simulated pool.
+// Market holds the true behavior of a simulated pool, which the planner does not know.
 type Market struct {
 	// Boot is the true mean boot time. Zero means the configured one.
 	Boot time.Duration
@@ -22,11 +22,11 @@ type Market struct {
 	ReclaimMean, StockoutMean time.Duration
 	// Notice is the time from a spot notice to termination.
 	Notice time.Duration
-	// Stockout is how long orders go unfilled after either.
+	// Stockout is how long orders go unfilled after a reclaim or a stock-out.
 	Stockout time.Duration
 }
 
-func (r *scenarioReader) poolBlocks() []nested {
+func (r *scenarioReader) poolBlocks() []blockSchema {
 	c := &r.scenario.Capacity
 	pools := newPoolsReader(&r.rulesReader, &c.Config, &r.scenario.Rules.Levels, maxNodes)
 	c.Markets = make(map[string]*Market)

@@ -16,28 +16,28 @@ type ScenarioWeights struct {
 	Models   []StoredModel
 }
 
-// Hardware is what limits simulated downloads. Rates are in Mbit/s for each direction.
+// Hardware holds the limits on simulated downloads. Rates are in Mbit/s for each direction.
 type Hardware struct {
 	// UplinkMbit is shared by the nodes of one domain of the narrowest level.
 	LinkMbit, UplinkMbit, DiskMbit, OriginMbit int
 	CacheMiB                                   int
 }
 
-// DefaultHardware has 25 Gbit/s links, a disk of 2 GB/s, and a cache of 1 TiB.
+// DefaultHardware returns 25 Gbit/s links, a disk of 2 GB/s, and a cache of 1 TiB.
 func DefaultHardware() Hardware {
 	return Hardware{LinkMbit: 25_000, UplinkMbit: 100_000, DiskMbit: 16_000, OriginMbit: 100_000, CacheMiB: 1 << 20}
 }
 
-// CacheBytes is the size of each node's cache.
+// CacheBytes returns the size of each node's cache.
 func (h Hardware) CacheBytes() int64 { return int64(h.CacheMiB) << 20 }
 
 // StoredModel is a model in the simulated registry.
 type StoredModel struct {
 	Name    string
 	SizeMiB int
-	// Cached puts it on the disks of the initial nodes.
+	// Cached puts the model on the disks of the initial nodes.
 	Cached bool
-	// PrefetchAt, unless nil, is when all nodes start to download it.
+	// PrefetchAt, if set, is when all nodes start to download the model.
 	PrefetchAt *time.Duration
 }
 
@@ -54,14 +54,14 @@ func (r *scenarioReader) weights(b *hcl.Block) {
 		attribute{name: "disk_mbit", set: rate(&h.DiskMbit), def: "16000", doc: "The bandwidth of each node's disk, in Mbit/s."},
 		attribute{name: "origin_mbit", set: rate(&h.OriginMbit), def: "100000", doc: "The bandwidth of the blob store, in Mbit/s."},
 		attribute{name: "cache", set: size(&h.CacheMiB), def: `"1024GiB"`, doc: "The size of each node's weights cache."},
-	), nested{kind: "model", label: "name", read: r.storedModel,
+	), blockSchema{kind: "model", label: "name", read: r.storedModel,
 		doc: "Registers a model that nodes must have on disk. Unless it is cached or prefetched, they download it on demand."})
 }
 
 func (r *scenarioReader) storedModel(b *hcl.Block) {
 	w := r.scenario.Weights
 	m := StoredModel{Name: b.Labels[0]}
-	if !r.claim("stored model", m.Name, b.LabelRanges[0]) {
+	if !r.declareName("stored model", m.Name, b.LabelRanges[0]) {
 		return
 	}
 	var at time.Duration
@@ -73,14 +73,14 @@ func (r *scenarioReader) storedModel(b *hcl.Block) {
 	if _, given := found.at["prefetch_at"]; given {
 		m.PrefetchAt = &at
 	}
-	room := w.Hardware.CacheMiB
+	freeMiB := w.Hardware.CacheMiB
 	for _, other := range w.Models {
 		if m.Cached && other.Cached {
-			room -= other.SizeMiB
+			freeMiB -= other.SizeMiB
 		}
 	}
-	if where, given := found.at["size"]; given && !found.faulty["size"] && (m.SizeMiB < 1 || m.SizeMiB > room) {
-		r.fault("size", where, "size must be between 1MiB and the %dMiB that the cache has room for.", room)
+	if where, given := found.at["size"]; given && !found.invalid["size"] && (m.SizeMiB < 1 || m.SizeMiB > freeMiB) {
+		r.errorf("size", where, "size must be between 1MiB and the %dMiB that the cache has room for.", freeMiB)
 	}
 	w.Models = append(w.Models, m)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-type schemaObserver = func(hcl.Body, []attribute, []nested)
+type schemaObserver = func(hcl.Body, []attribute, []blockSchema)
 
 // fileFormat is a kind of HCL file. Its example has every block once, with as few attributes as is valid.
 type fileFormat struct {
@@ -42,12 +42,12 @@ var (
 	}}
 )
 
-// schemaBlock is a block as the parser declares it, without what it only refuses.
+// schemaBlock is a block as the parser declares it, without the refused attributes and blocks.
 type schemaBlock struct {
-	nested
+	blockSchema
 	page, path string
 	attributes []attribute
-	// body is the block's in the example.
+	// body is the block's body in the example file.
 	body *hclsyntax.Body
 }
 
@@ -62,20 +62,20 @@ func (f fileFormat) schema(t *testing.T) []schemaBlock {
 		t.Fatal(err)
 	}
 	attributes := make(map[hcl.Body][]attribute)
-	children := make(map[hcl.Body][]nested)
+	children := make(map[hcl.Body][]blockSchema)
 	file, diags := parse(name, src)
 	if !diags.HasErrors() {
-		_, diags = f.read(file.Body, func(body hcl.Body, a []attribute, n []nested) {
+		_, diags = f.read(file.Body, func(body hcl.Body, a []attribute, n []blockSchema) {
 			attributes[body] = slices.DeleteFunc(slices.Clone(a), func(a attribute) bool { return a.refused })
-			children[body] = slices.DeleteFunc(slices.Clone(n), func(n nested) bool { return n.refused })
+			children[body] = slices.DeleteFunc(slices.Clone(n), func(n blockSchema) bool { return n.refused })
 		})
 	}
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
 	var all []schemaBlock
-	var walk func(n nested, path string, body *hclsyntax.Body)
-	walk = func(n nested, path string, body *hclsyntax.Body) {
+	var walk func(n blockSchema, path string, body *hclsyntax.Body)
+	walk = func(n blockSchema, path string, body *hclsyntax.Body) {
 		all = append(all, schemaBlock{n, f.page, path, attributes[body], body})
 		for _, child := range children[body] {
 			if !slices.ContainsFunc(body.Blocks, func(b *hclsyntax.Block) bool { return b.Type == child.kind }) {
@@ -83,11 +83,11 @@ func (f fileFormat) schema(t *testing.T) []schemaBlock {
 			}
 		}
 		for _, b := range body.Blocks { // the example sets the order of the page
-			i := slices.IndexFunc(children[body], func(n nested) bool { return n.kind == b.Type })
+			i := slices.IndexFunc(children[body], func(n blockSchema) bool { return n.kind == b.Type })
 			walk(children[body][i], joinPath(path, b.Type), b.Body)
 		}
 	}
-	walk(nested{}, "", file.Body.(*hclsyntax.Body))
+	walk(blockSchema{}, "", file.Body.(*hclsyntax.Body))
 	return all
 }
 
@@ -124,21 +124,21 @@ func TestSchema_WritingADefaultChangesNothing(t *testing.T) {
 	}
 }
 
-// complaint is the attribute's error for a value, or empty.
-func complaint(a attribute, v cty.Value) string {
+// errorFor returns the attribute's error message for a value, or "" if the value is valid.
+func errorFor(a attribute, v cty.Value) string {
 	if err := a.set(native(v)); err != nil {
 		return err.Error()
 	}
 	return ""
 }
 
-// valueType learns an attribute's type and range from its errors, so that the manual cannot differ from them.
+// valueType infers an attribute's type and range from its errors, so that the manual cannot differ from them.
 func valueType(t *testing.T, a attribute) string {
-	notBool := complaint(a, cty.True)
-	notText := complaint(a, cty.StringVal("?"))
-	says := func(pattern string) bool { return regexp.MustCompile(pattern).MatchString(notBool) }
+	notBool := errorFor(a, cty.True)
+	notText := errorFor(a, cty.StringVal("?"))
+	errorMatches := func(pattern string) bool { return regexp.MustCompile(pattern).MatchString(notBool) }
 	orList := func(element cty.Value) string {
-		if complaint(a, cty.TupleVal([]cty.Value{element})) == "" {
+		if errorFor(a, cty.TupleVal([]cty.Value{element})) == "" {
 			return " or list"
 		}
 		return ""
@@ -150,19 +150,19 @@ func valueType(t *testing.T, a attribute) string {
 		return "bool"
 	case enumerated:
 		return "one of " + strings.ReplaceAll(choices, `"`, "`")
-	case says("a duration"):
+	case errorMatches("a duration"):
 		return "duration" + valueRange(a, cty.StringVal("0s"), cty.StringVal("3650d"))
-	case says("a size"):
+	case errorMatches("a size"):
 		return "size" + valueRange(a, cty.StringVal("999999TiB"))
-	case says("a number") && strings.Contains(complaint(a, cty.NumberFloatVal(0.5)), "whole"):
+	case errorMatches("a number") && strings.Contains(errorFor(a, cty.NumberFloatVal(0.5)), "whole"):
 		return "integer" + orList(cty.NumberIntVal(1)) + valueRange(a, cty.NumberIntVal(-1))
-	case says("a number"):
+	case errorMatches("a number"):
 		return "number" + valueRange(a, cty.NumberIntVal(-1))
-	case says(`an object|the form [^\[]`):
+	case errorMatches(`an object|the form [^\[]`):
 		return "object" + orList(cty.StringVal("sha256:"+strings.Repeat("0", 64))) // an upload's ID
-	case says(`a list|the form \[`):
+	case errorMatches(`a list|the form \[`):
 		return "list"
-	case says("in quotes|a URL"):
+	case errorMatches("in quotes|a URL"):
 		return "string"
 	}
 	t.Errorf("%s: cannot tell the type from the error %q", a.name, notBool)
@@ -175,13 +175,13 @@ var boundsInError = regexp.MustCompile(`must be (?:between (\S+) and (\S+)|at le
 func valueRange(a attribute, extremes ...cty.Value) string {
 	var low, high string
 	for _, v := range extremes {
-		if m := boundsInError.FindStringSubmatch(complaint(a, v)); m != nil {
+		if m := boundsInError.FindStringSubmatch(errorFor(a, v)); m != nil {
 			low = max(low, readable(m[1]+m[3]))
 			high = max(high, readable(m[2]+m[4]))
 		}
 	}
 	switch {
-	case low != "" && high != "" && high != readable(maxDuration.String()): // that limit is stated once
+	case low != "" && high != "" && high != readable(maxDuration.String()): // the manual states the maximum duration only once
 		return ", " + low + " to " + high
 	case low != "":
 		return ", at least " + low

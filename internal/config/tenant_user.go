@@ -17,12 +17,12 @@ func tenantUser(into *gang.UnixUser) attribute {
 		set: decode.Into((*string)(into), decode.Check(decode.Text, func(s string) error { return gang.UnixUser(s).Validate() }))}
 }
 
-// checkOwnUser refuses a user that an earlier tenant has.
-func (r *agentReader) checkOwnUser(user gang.UnixUser, found places) {
+// checkUniqueUser rejects a Unix user that an earlier tenant already has.
+func (r *agentReader) checkUniqueUser(user gang.UnixUser, found attrRanges) {
 	tenants := r.agent.Policy.Tenants
 	for _, other := range slices.Sorted(maps.Keys(tenants)) {
 		if user != "" && user.Same(tenants[other].User) {
-			r.fault("user", found.at["user"], "Tenant %q already has this user. Tenants that share a user can read each other's files.", other)
+			r.errorf("user", found.at["user"], "Tenant %q already has this user. Tenants that share a user can read each other's files.", other)
 			return
 		}
 	}

@@ -17,7 +17,7 @@ type Topology struct {
 	MetaPrefix string
 }
 
-// AllLevels is Levels below the datacenter, unless Levels already has that level.
+// AllLevels returns Levels with the datacenter level prepended, unless Levels already has it.
 func (t Topology) AllLevels() []string {
 	if slices.Contains(t.Levels, gang.LevelDatacenter) {
 		return t.Levels
@@ -37,13 +37,13 @@ func (r *agentReader) topology(b *hcl.Block) {
 		{name: "require", set: nameOf(&a.Rules.Require), def: `"datacenter"`,
 			doc: "The `topology.require` of gangs that set none. `none` lets them span datacenters."},
 	})
-	if a.Rules.Require != "" && !found.faulty["levels"] {
+	if a.Rules.Require != "" && !found.invalid["levels"] {
 		r.checkRequired(a.Rules.Require, found.at["require"])
 	}
 }
 
 func (r *agentReader) checkRequired(level string, at hcl.Range) {
 	if levels := r.agent.Topology.AllLevels(); level != gang.RequireNone && !slices.Contains(levels, level) {
-		r.fault("require", at, "Unknown level %q: the topology has %s, widest first.", level, strings.Join(levels, ", "))
+		r.errorf("require", at, "Unknown level %q: the topology has %s, widest first.", level, strings.Join(levels, ", "))
 	}
 }

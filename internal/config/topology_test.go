@@ -7,7 +7,7 @@ import (
 )
 
 func TestTopology_LevelsAndDefault(t *testing.T) {
-	for body, want := range map[string][]string{ // the default, then the levels
+	for body, want := range map[string][]string{ // the default require level, followed by all levels
 		``:                                  {"datacenter", "datacenter", "spine", "leaf"},
 		`require = "none"`:                  {"none", "datacenter", "spine", "leaf"},
 		`require = "spine"`:                 {"spine", "datacenter", "spine", "leaf"},

@@ -13,7 +13,7 @@ import (
 const (
 	maxCount    = decode.MaxCount
 	maxDuration = gang.MaxDuration
-	// maxTimeout is longer than any wait that an operator could mean.
+	// maxTimeout is longer than any timeout that an operator could intend.
 	maxTimeout = 24 * time.Hour
 )
 

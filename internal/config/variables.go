@@ -60,16 +60,16 @@ func (x *evaluator) declareBlock(block *hcl.Block) {
 	x.declare(block.Labels[0], v, content.Attributes["default"])
 }
 
-func (x *evaluator) declare(name string, v *variable, byDefault *hcl.Attribute) {
+func (x *evaluator) declare(name string, v *variable, defaultAttr *hcl.Attribute) {
 	if x.variables[name] != nil {
 		x.fail(v.declared, "Duplicate variable", "Variable %q is already declared.", name)
 		return
 	}
 	x.variables[name] = v
-	if byDefault == nil {
+	if defaultAttr == nil {
 		return
 	}
-	x.assignExpression(name, byDefault.Expr, x.scope)
+	x.assignExpression(name, defaultAttr.Expr, x.scope)
 	if v.kind != cty.DynamicPseudoType || v.structured || v.value == nil || v.value.IsNull() {
 		return
 	}
@@ -96,7 +96,7 @@ func (x *evaluator) assignAll(in VariableInputs) error {
 	for _, assignment := range in.Assignments {
 		name, value, ok := strings.Cut(assignment, "=")
 		if !ok {
-			return unreadableFile("Invalid -var", "expected NAME=VALUE, got %q", assignment)
+			return fileError("Invalid -var", "expected NAME=VALUE, got %q", assignment)
 		}
 		x.assignText("-var "+name, name, value)
 	}

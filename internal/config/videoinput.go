@@ -25,7 +25,7 @@ const (
 	maxImageInputs = gang.MaxInputs - 1
 )
 
-var inputNameRule = regexp.MustCompile(`^[a-z][a-z0-9_]{0,62}$`)
+var inputNamePattern = regexp.MustCompile(`^[a-z][a-z0-9_]{0,62}$`)
 
 const inputNameHint = `up to 63 lowercase letters, digits and "_", starting with a letter`
 
@@ -36,8 +36,8 @@ type inputBlock struct {
 	at    map[string]hcl.Range
 }
 
-// place returns the position of an attribute, or of the label if the attribute is omitted.
-func (in *inputBlock) place(attribute string) hcl.Range {
+// rangeOf returns the position of an attribute, or of the label if the attribute is omitted.
+func (in *inputBlock) rangeOf(attribute string) hcl.Range {
 	if at, given := in.at[attribute]; given {
 		return at
 	}
@@ -47,7 +47,7 @@ func (in *inputBlock) place(attribute string) hcl.Range {
 // videoInput reads an input block. The model's attributes must have been read.
 func (r *agentReader) videoInput(m *video.Model, b *hcl.Block) {
 	in := inputBlock{ModelInput: video.ModelInput{Name: b.Labels[0], Param: b.Labels[0]}, block: b}
-	if !r.claim(fmt.Sprintf("input of %q", m.Name), in.Name, b.LabelRanges[0]) {
+	if !r.declareName(fmt.Sprintf("input of %q", m.Name), in.Name, b.LabelRanges[0]) {
 		return
 	}
 	before := len(r.diags)
@@ -75,7 +75,7 @@ func (r *agentReader) videoInput(m *video.Model, b *hcl.Block) {
 			return
 		}
 		if attribute, err := check(m); err != nil {
-			r.fault("input", in.place(attribute), "Input %q: %v.", in.Name, err)
+			r.errorf("input", in.rangeOf(attribute), "Input %q: %v.", in.Name, err)
 		}
 	}
 	m.Inputs = append(m.Inputs, in.ModelInput)
@@ -124,7 +124,7 @@ func (in *inputBlock) numeric() bool {
 	return in.Type == video.InputNumber || in.Type == video.InputInteger
 }
 
-// checkNames, like the other checks, returns the attribute at fault with the error.
+// checkNames, like the other checks, returns the name of the invalid attribute along with the error.
 func (in *inputBlock) checkNames(m *video.Model) (string, error) {
 	images := 0
 	for _, other := range m.Inputs {
@@ -136,13 +136,13 @@ func (in *inputBlock) checkNames(m *video.Model) (string, error) {
 		}
 	}
 	switch {
-	case !inputNameRule.MatchString(in.Name):
+	case !inputNamePattern.MatchString(in.Name):
 		return "", errors.New("the name must have " + inputNameHint)
 	case slices.Contains(video.RequestFields, in.Name):
 		return "", errors.New("the name is a built-in request field: choose another")
-	case !inputNameRule.MatchString(in.Param):
+	case !inputNamePattern.MatchString(in.Param):
 		return "param", errors.New("param must have " + inputNameHint)
-	case in.Param != video.StepsParam && slices.Contains(ownParams, in.Param), in.Param == "negative_prompt", in.Param == "image":
+	case in.Param != video.StepsParam && slices.Contains(reservedParams, in.Param), in.Param == "negative_prompt", in.Param == "image":
 		return "param", fmt.Errorf("the param %q is reserved, because gangd sets it: choose another with param", in.Param)
 	case m.Params[in.Param] != nil:
 		return "param", fmt.Errorf("the model's params also set %q: move that value to default", in.Param)
@@ -175,7 +175,7 @@ func (in *inputBlock) adoptSteps(m *video.Model) (string, error) {
 	if in.Param != video.StepsParam {
 		return "", nil
 	}
-	steps := gang.Encode(max(1, m.Steps)) // invalid steps have been reported
+	steps := gang.Encode(max(1, m.Steps)) // an invalid steps value has already been reported
 	if in.Min == nil {
 		in.Min = new(1.0)
 	}
@@ -233,7 +233,7 @@ func (in *inputBlock) checkWork(*video.Model) (string, error) {
 	return "", nil
 }
 
-// frameRates takes one frame rate, or a list whose first entry is the default.
+// frameRates decodes one frame rate, or a list whose first entry is the default.
 func frameRates(m *video.Model) decode.Setter {
 	rate := decode.Between(decode.Int, 1, 240)
 	return func(v any) error {

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// loadModel adds lines, from line 3 of user.hcl on, to a minimal model with 8 steps.
+// loadModel loads a minimal model with 8 steps, plus the given lines, which start at line 3 of user.hcl.
 func loadModel(t *testing.T, lines string) (*Agent, error) {
 	return LoadDevAgent(devFiles(t, videosBlock(strings.Replace(modelBlock("m"), "\n", "\n"+lines+"\n", 1)))...)
 }

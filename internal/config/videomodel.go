@@ -16,47 +16,47 @@ import (
 )
 
 const (
-	// maxVideoSeconds bounds the length of a video.
+	// maxVideoSeconds is the maximum length of a video.
 	maxVideoSeconds = 3600
-	// maxDeadline is a month, as it is for requests.
+	// maxDeadline is one month, the same limit as for requests.
 	maxDeadline = 31 * 24 * time.Hour
 )
 
-// videoModel reads a model, and checks it as a whole where each part of it is sound.
+// videoModel reads a model block. If all of its parts are valid, it also validates the model as a whole.
 func (r *agentReader) videoModel(b *hcl.Block) {
 	m := video.Model{Name: b.Labels[0], MaxPromptBytes: 4096, Reuse: gang.ReuseAny}
-	if !r.claim("video model", m.Name, b.LabelRanges[0]) {
+	if !r.declareName("video model", m.Name, b.LabelRanges[0]) {
 		return
 	}
 	before := len(r.diags)
 	found := r.read(b.Body, modelAttributes(&m),
-		nested{kind: "checkpoint",
+		blockSchema{kind: "checkpoint",
 			doc: "Lets an interrupted video resume from its last checkpoint, and lets it run on spot nodes. Its checkpoints are deleted " +
 				"when it ends.",
 			read: func(b *hcl.Block) {
 				m.Checkpoint = new(gang.Checkpoint)
 				r.read(b.Body, appendRows(nil, attrs.CheckpointTiming(m.Checkpoint)...))
 			}},
-		nested{kind: "measured", label: "size", read: func(b *hcl.Block) { r.measured(&m, b) },
+		blockSchema{kind: "measured", label: "size", read: func(b *hcl.Block) { r.measured(&m, b) },
 			doc: "Gives the run times of videos of one size and length, measured with the model's `steps` and with inputs whose `work` " +
 				"is 1. With one block, the time of other videos scales with their pixels and seconds. With several, it is interpolated " +
 				"or extrapolated from the nearest two."},
-		nested{kind: "tier", label: "name", read: func(b *hcl.Block) { r.videoTier(&m, b) },
+		blockSchema{kind: "tier", label: "name", read: func(b *hcl.Block) { r.videoTier(&m, b) },
 			doc: "Offers the model in a scheduling tier. The first block is the default."},
-		nested{kind: "input", label: "name", read: func(b *hcl.Block) { r.videoInput(&m, b) },
+		blockSchema{kind: "input", label: "name", read: func(b *hcl.Block) { r.videoInput(&m, b) },
 			doc: "Declares an additional request field. Its name has up to 63 lowercase letters, digits and `_`, starts with a letter, " +
 				"and cannot be a built-in field. A model has up to 64 inputs, of which 7 may be images."},
 	)
 	if at, given := found.at["takes_image"]; given && m.RequiresImage && !m.TakesImage {
-		r.fault("takes_image", at, "A model with requires_image takes an image: remove takes_image.")
+		r.errorf("takes_image", at, "A model with requires_image takes an image: remove takes_image.")
 	}
 	m.TakesImage = m.TakesImage || m.RequiresImage
 	if at, given := found.at["require"]; given {
-		r.later = append(r.later, func() { r.checkRequired(m.Require, at) })
+		r.deferred = append(r.deferred, func() { r.checkRequired(m.Require, at) })
 	}
 	if len(r.diags) == before {
 		alone := video.Catalog{Models: []video.Model{m}, Default: m.Name}
-		r.findings("model", b.DefRange, alone.Check())
+		r.catalogErrors("model", b.DefRange, alone.Check())
 	}
 	r.agent.Videos.Catalog.Models = append(r.agent.Videos.Catalog.Models, m)
 }
@@ -101,14 +101,14 @@ func modelAttributes(m *video.Model) []attribute {
 	}, attrs.StartTimeout(&m.Timeouts.Start), attrs.StepTimeout(&m.Timeouts.Step), attrs.FinishTimeout(&m.Timeouts.Finish))
 }
 
-// measured reads how long videos of one size and length took.
+// measured reads a measured block, which gives the run times of videos of one size and length.
 func (r *agentReader) measured(m *video.Model, b *hcl.Block) {
 	var one video.Measured
 	var took []gang.Size
 	var err error
 	one.Size, err = video.ParseSize(b.Labels[0])
 	if err != nil {
-		r.fault("measured", b.LabelRanges[0], `Invalid size %q: use width and height in pixels, such as "1280x720".`, b.Labels[0])
+		r.errorf("measured", b.LabelRanges[0], `Invalid size %q: use width and height in pixels, such as "1280x720".`, b.Labels[0])
 	}
 	r.read(b.Body, []attribute{
 		{name: "seconds", required: true, set: fraction(&one.Seconds, 0.1, maxVideoSeconds),
@@ -118,7 +118,7 @@ func (r *agentReader) measured(m *video.Model, b *hcl.Block) {
 				"counts. It is neither quoted nor run at a count that its template, its tier, its tenant's quota or the cluster's size rules out."},
 	})
 	if slices.ContainsFunc(m.Measured, func(o video.Measured) bool { return o.Size == one.Size && o.Seconds == one.Seconds }) {
-		r.fault("measured", b.DefRange, "Run times for %s at %g s are already declared: put all GPU counts in one block.", one.Size, one.Seconds)
+		r.errorf("measured", b.DefRange, "Run times for %s at %g s are already declared: put all GPU counts in one block.", one.Size, one.Seconds)
 		return
 	}
 	one.Took = make(map[int]time.Duration)
@@ -128,10 +128,10 @@ func (r *agentReader) measured(m *video.Model, b *hcl.Block) {
 	m.Measured = append(m.Measured, one)
 }
 
-// videoTier reads what videos of a model are like in one tier.
+// videoTier reads a model's settings for one tier.
 func (r *agentReader) videoTier(m *video.Model, b *hcl.Block) {
 	t := video.Tier{Name: b.Labels[0]}
-	if !r.claim(fmt.Sprintf("tier of %q", m.Name), t.Name, b.LabelRanges[0]) {
+	if !r.declareName(fmt.Sprintf("tier of %q", m.Name), t.Name, b.LabelRanges[0]) {
 		return
 	}
 	r.referTier("tier", t.Name, b.LabelRanges[0])
@@ -147,7 +147,7 @@ func (r *agentReader) videoTier(m *video.Model, b *hcl.Block) {
 				"and cannot be shorter than `within`."},
 	})
 	if t.Deadline > 0 && t.Deadline < t.Within {
-		r.fault("deadline", found.at["deadline"], "Videos could expire before they finish, because within allows %s.", t.Within)
+		r.errorf("deadline", found.at["deadline"], "Videos could expire before they finish, because within allows %s.", t.Within)
 	}
 	m.Tiers = append(m.Tiers, t)
 }
@@ -175,13 +175,13 @@ func listOf[T comparable](element decode.Func[T], example string) decode.Func[[]
 
 var pictureSize = decode.Parsed(decode.Text, video.ParseSize, `is %q, but must be width and height in pixels, such as "1280x720"`)
 
-// ownParams follow from the request and from the model.
-var ownParams = []string{"fps", "frames", "height", "prompt", "seed", "steps", "width"}
+// reservedParams are the params that gangd sets for each video, from the request and the model.
+var reservedParams = []string{"fps", "frames", "height", "prompt", "seed", "steps", "width"}
 
-// runnerParams takes what a runner is told beside what gangd tells it.
+// runnerParams decodes a model's fixed runner params, and rejects the reserved ones.
 var runnerParams = decode.Then(decode.Object, func(raw json.RawMessage) (params map[string]json.RawMessage, err error) {
 	err = json.Unmarshal(raw, &params)
-	for _, own := range ownParams {
+	for _, own := range reservedParams {
 		if _, given := params[own]; given {
 			return nil, fmt.Errorf("contains %q, which is reserved: gangd sets it for each video", own)
 		}

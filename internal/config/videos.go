@@ -18,37 +18,36 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// Videos is what may be asked for at /v1/videos, by whom, and what becomes of it.
+// Videos configures the video API: its models, tenant limits, moderation and retention.
 type Videos struct {
 	Catalog video.Catalog
-	// Limits are those of tenants; that of "" is for all that are not named.
+	// Limits is keyed by tenant. The entry for "" applies to all tenants without their own.
 	Limits map[string]video.Limits
-	// Currency is that of all prices, by ISO 4217.
+	// Currency is the ISO 4217 code of all prices.
 	Currency string
-	// Moderation is the path of a policy; empty where there is none.
+	// Moderation is the path of the moderation policy, or empty.
 	Moderation string
-	// Classifier is nil where none is asked.
+	// Classifier is nil if no classifier is configured.
 	Classifier *Classifier
-	// ModerationWait is how long a video waits for moderation that does not answer.
+	// ModerationWait is how long a video waits while moderation is unavailable.
 	ModerationWait time.Duration
 	// SampleInterval is the longest gap between moderated frames.
 	SampleInterval time.Duration
-	// Keep is for how long files are there after a video's end; 0 for good.
+	// Keep is how long a video's files are kept after it has ended. Zero means forever.
 	Keep time.Duration
-	// ChargeCancelled: who cancels pays for the part that was done.
+	// ChargeCancelled bills a cancelled video for its completed part.
 	ChargeCancelled bool
-	// MaxLive bounds the videos that have not ended, MaxEnded those that stay in Consul when they
-	// have.
+	// MaxLive limits the unfinished videos. MaxEnded limits the ended videos that stay in Consul.
 	MaxLive, MaxEnded int
 	MaxValidating     int
 	Serving           video.Serving
 }
 
-// Classifier is a service that moderates, as OpenAI's POST /v1/moderations does.
+// Classifier configures a moderation service that is compatible with OpenAI's POST /v1/moderations.
 type Classifier struct {
 	// Exactly one of URL and Service, the name of a Consul service, is set.
 	URL, Service string
-	// TokenFile holds what proves who asks; empty where nothing has to.
+	// TokenFile holds the bearer token. It is empty if the service needs none.
 	TokenFile string
 	Model     string
 	Timeout   time.Duration
@@ -71,11 +70,11 @@ func defaultVideos() *Videos {
 	}
 }
 
-// Limits of a catalog: each video that it offers is planned once when it is read.
+// Limits on a catalog's size. Every video that the catalog offers is planned once when the catalog is loaded.
 const (
 	maxVideoModels = 100
 	maxAliases     = 1000
-	maxOffered     = 32 // sizes of a model, and lengths
+	maxOffered     = 32 // sizes per model, and lengths per model
 )
 
 func (r *agentReader) videos(b *hcl.Block) {
@@ -113,13 +112,13 @@ func (r *agentReader) videos(b *hcl.Block) {
 				"credentials, whose endpoint clients can reach. Such downloads bypass the agents' limits, and only deleting the video " +
 				"revokes a URL."}, // S3's maximum
 	},
-		nested{kind: "cors", read: r.cors, doc: "Lets web pages on other origins use the video API."},
-		nested{kind: "classifier", read: func(b *hcl.Block) { v.Classifier = r.classifier(b) },
+		blockSchema{kind: "cors", read: r.cors, doc: "Lets web pages on other origins use the video API."},
+		blockSchema{kind: "classifier", read: func(b *hcl.Block) { v.Classifier = r.classifier(b) },
 			doc: "Sends prompts, input images and frames to a moderation service that is compatible with OpenAI's `/v1/moderations`."},
-		nested{kind: "limits", read: func(b *hcl.Block) { r.read(b.Body, limitsOf(&limits)) },
+		blockSchema{kind: "limits", read: func(b *hcl.Block) { r.read(b.Body, limitsOf(&limits)) },
 			doc: "Limits each tenant's use of the video API. A limit of 0 is unlimited. The expected cost of unfinished videos counts " +
 				"toward the daily quotas."},
-		nested{kind: "model", label: "name", read: r.videoModel,
+		blockSchema{kind: "model", label: "name", read: r.videoModel,
 			doc: "Offers a [video model](../guides/video-model.md) to clients. There must be 1 to 100 models, each with at least one " +
 				"`measured` and one `tier` block."},
 	)
@@ -148,7 +147,7 @@ func (r *agentReader) classifier(b *hcl.Block) *Classifier {
 				"decision for those categories."},
 	})
 	if found.at["url"].Empty() == found.at["service"].Empty() {
-		r.fault("classifier", b.DefRange, "Set exactly one of url and service.")
+		r.errorf("classifier", b.DefRange, "Set exactly one of url and service.")
 	}
 	if c.Service != "" {
 		c.Batch = cmp.Or(c.Batch, 8)
@@ -162,44 +161,44 @@ func (r *agentReader) classifier(b *hcl.Block) *Classifier {
 	return c
 }
 
-// checkCatalog checks how the models, each of which is sound, go with their other names. One
-// thing is checked after the other, so that each finding has its place.
-func (r *agentReader) checkCatalog(c *video.Catalog, found places, whole hcl.Range) {
+// checkCatalog validates the aliases and the default against the models, which are already valid. It checks them
+// separately, so that each error points to the right attribute.
+func (r *agentReader) checkCatalog(c *video.Catalog, found attrRanges, whole hcl.Range) {
 	if len(c.Models) == 0 {
-		r.fault("model", whole, `At least one model is required, such as model "wan-2.2" { ... }.`)
+		r.errorf("model", whole, `At least one model is required, such as model "wan-2.2" { ... }.`)
 		return
 	}
 	if len(c.Models) > maxVideoModels {
-		r.fault("model", whole, "%d models exceed the limit of %d.", len(c.Models), maxVideoModels)
+		r.errorf("model", whole, "%d models exceed the limit of %d.", len(c.Models), maxVideoModels)
 		return
 	}
 	if c.Default == "" {
 		c.Default = c.Models[0].Name
 	}
 	aliased := video.Catalog{Models: c.Models, Aliases: c.Aliases, Default: c.Models[0].Name}
-	r.findings("aliases", found.at["aliases"], aliased.Check())
+	r.catalogErrors("aliases", found.at["aliases"], aliased.Check())
 	if _, alias := c.Aliases[c.Default]; !alias {
 		named := video.Catalog{Models: c.Models, Default: c.Default}
-		r.findings("default", found.at["default"], named.Check())
+		r.catalogErrors("default", found.at["default"], named.Check())
 	}
 }
 
-// findings notes what a catalog has against itself, in the same order each time.
-func (r *agentReader) findings(field string, at hcl.Range, err error) {
-	all := each(err)
+// catalogErrors records the errors from a catalog's Check, in a stable order.
+func (r *agentReader) catalogErrors(field string, at hcl.Range, err error) {
+	all := flattenErrors(err)
 	slices.SortFunc(all, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
 	for _, one := range all {
-		r.fault(field, at, "%v.", one)
+		r.errorf(field, at, "%v.", one)
 	}
 }
 
-// videosOf reads what a tenant may have of videos. What it does not say is as it is for all.
-func (r *agentReader) videosOf(tenant string) nested {
-	return nested{kind: "videos",
+// videosOf returns the schema of a tenant's videos block. Limits that the block omits are inherited from videos.limits.
+func (r *agentReader) videosOf(tenant string) blockSchema {
+	return blockSchema{kind: "videos",
 		doc: "Overrides `videos.limits` for this tenant, which inherits the limits that the block omits.",
 		read: func(b *hcl.Block) {
 			if r.agent.Videos == nil {
-				r.fault("videos", b.DefRange, "The video service is disabled: add a top-level videos { } block.")
+				r.errorf("videos", b.DefRange, "The video service is disabled: add a top-level videos { } block.")
 				return
 			}
 			limits := r.agent.Videos.Limits[""]
@@ -241,14 +240,14 @@ func aliases(v any) (map[string]string, error) {
 	return models, err
 }
 
-var currencyRule = regexp.MustCompile(`^[A-Z]{3}$`)
+var currencyPattern = regexp.MustCompile(`^[A-Z]{3}$`)
 
-var currency = decode.Where(decode.Text, currencyRule.MatchString, `is %q, but must be a three-letter currency code, such as "USD"`)
+var currency = decode.Where(decode.Text, currencyPattern.MatchString, `is %q, but must be a three-letter currency code, such as "USD"`)
 
 var serviceName = decode.Where(decode.Text, regexp.MustCompile(`^\w[\w.-]*$`).MatchString,
 	`is %q, but must be the name of a Consul service, such as "gangd-moderation"`)
 
-// endpoint takes the URL of a service that is asked as it stands.
+// endpoint decodes a service's full URL, which is used unchanged.
 var endpoint = decode.Check(decode.Text, func(s string) error {
 	u, err := url.Parse(s)
 	if err != nil || u.Host == "" || u.User != nil || u.Scheme != "http" && u.Scheme != "https" {

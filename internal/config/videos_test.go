@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func TestVideosAreReadAsTheyAreWritten(t *testing.T) {
+func TestVideos_ReadsAllSettings(t *testing.T) {
 	a, err := LoadAgent("testdata/agent.hcl", "testdata/videos.hcl")
 	if err != nil {
 		t.Fatal(err)
@@ -50,8 +50,7 @@ func TestVideosAreReadAsTheyAreWritten(t *testing.T) {
 	}
 }
 
-// checkOffered holds for any catalog that was read: each of its names stands for a model that makes
-// videos, and a gang can be made of a request for one.
+// checkOffered checks that every name in a loaded catalog resolves to a model, and that a request for that model yields a gang.
 func checkOffered(t *testing.T, c *video.Catalog) {
 	t.Helper()
 	if err := c.Check(); err != nil {
@@ -66,7 +65,7 @@ func checkOffered(t *testing.T, c *video.Catalog) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		request, _ := m.ExampleRequest() // Check has reported its error
+		request, _ := m.ExampleRequest() // Check has already reported any error
 		plan, err := c.Plan(&request)
 		if err != nil {
 			t.Fatalf("%q is offered, and refused: %v", name, err)
@@ -77,8 +76,8 @@ func checkOffered(t *testing.T, c *video.Catalog) {
 	}
 }
 
-// What a tenant's block does not say is as it is for all, wherever the two stand, and 0 lifts a limit.
-func TestATenantsLimitsAreThoseOfAllButForWhatItsBlockSays(t *testing.T) {
+// A tenant inherits the limits that its block omits, whatever the order of the blocks. A value of 0 removes a limit.
+func TestVideos_TenantInheritsOmittedLimits(t *testing.T) {
 	model, err := os.ReadFile("testdata/videos.hcl")
 	if err != nil {
 		t.Fatal(err)
@@ -98,8 +97,8 @@ func TestATenantsLimitsAreThoseOfAllButForWhatItsBlockSays(t *testing.T) {
 	}
 }
 
-// The names that an operator's params may not have are those that each video's gang has anyway.
-func TestOwnParamsAreThoseOfAGangWithoutOthers(t *testing.T) {
+// The reserved param names are exactly those that gangd sets for every video's gang.
+func TestReservedParams_MatchAVideoGangsParams(t *testing.T) {
 	a, err := LoadAgent("testdata/agent.hcl", "testdata/videos.hcl")
 	if err != nil {
 		t.Fatal(err)
@@ -118,8 +117,8 @@ func TestOwnParamsAreThoseOfAGangWithoutOthers(t *testing.T) {
 	if err := json.Unmarshal(spec.Params, &params); err != nil {
 		t.Fatal(err)
 	}
-	if got := slices.Sorted(maps.Keys(params)); !slices.Equal(got, ownParams) {
-		t.Errorf("a gang has %q, and the configuration refuses %q", got, ownParams)
+	if got := slices.Sorted(maps.Keys(params)); !slices.Equal(got, reservedParams) {
+		t.Errorf("a gang has %q, and the configuration refuses %q", got, reservedParams)
 	}
 }
 

@@ -48,7 +48,7 @@ func normalizeOrigin(text string) (origin string, valid bool) {
 	return strings.TrimSuffix(origin, ":"+map[string]string{"http": "80", "https": "443"}[u.Scheme]), true
 }
 
-// baseURL takes an absolute URL to which paths can be appended.
+// baseURL decodes an absolute URL to which paths can be appended.
 func baseURL(v any) (string, error) {
 	s, err := endpoint(v)
 	if err != nil || strings.ContainsAny(s, "?#") {

@@ -19,23 +19,23 @@ const (
 func (r *agentReader) weights(b *hcl.Block) {
 	s := &r.agent.Weights
 	found := r.read(b.Body, append(treeAttributes(s),
-		attribute{name: "proxy", set: decode.Into(&s.Proxy, server),
+		attribute{name: "proxy", set: decode.Into(&s.Proxy, serverURL),
 			doc: "The URL of a forward proxy through which every node requests presigned blob store URLs, instead of reading from peers. " +
 				"It can cache an HTTPS store only by intercepting TLS. It excludes `mirror` and a `file://` store."},
-		attribute{name: "mirror", set: decode.Into(&s.Mirror, server),
+		attribute{name: "mirror", set: decode.Into(&s.Mirror, serverURL),
 			doc: "The URL of a caching reverse proxy that every node reads instead of its peers. It must pass on the `Host` header. For " +
 				"a `file://` store, it is a web server for that directory, which must serve only `weights/`."},
 	))
 	switch {
 	case s.Proxy != "" && s.Mirror != "":
-		r.diags = append(r.diags, fault("mirror", found.at["mirror"], "Conflicting attributes", "Set either proxy or mirror."))
+		r.diags = append(r.diags, newDiagnostic("mirror", found.at["mirror"], "Conflicting attributes", "Set either proxy or mirror."))
 	case s.Proxy != "" && strings.HasPrefix(r.agent.Blob.URL, "file:"):
-		r.diags = append(r.diags, fault("proxy", found.at["proxy"], "Invalid proxy",
+		r.diags = append(r.diags, newDiagnostic("proxy", found.at["proxy"], "Invalid proxy",
 			"A file:// blob store has no URLs to proxy: serve its directory over HTTP and set mirror."))
 	}
 }
 
-// treeAttributes are common to agents and scenarios.
+// treeAttributes returns the attributes of the weights block that agents and scenarios share.
 func treeAttributes(s *weights.Settings) []attribute {
 	return []attribute{
 		{name: "origin_readers", set: numberBetween(&s.OriginReaders, 1, 65_536), def: "4",

@@ -8,34 +8,35 @@ import (
 // Agent is a gangd agent that is in Consul's catalog, or has left a status in Consul.
 type Agent struct {
 	Name string
-	// Silent: its Consul health check fails. Expected: the check passes, and it is another agent of this installation.
+	// Silent means that the agent's Consul health check fails. Expected means that the check passes and that this is
+	// another agent of this installation, so it should respond.
 	Silent, Expected bool
 	Health
 }
 
-// Health is an agent's own answer. Err is set if there was none.
+// Health is an agent's own health report. Err is set if the agent did not respond.
 type Health struct {
 	Err error
 	// ClockAhead is relative to the host that runs the checks.
 	ClockAhead time.Duration
 	Leading    bool
-	// Unready is why it could not take over, or empty.
+	// Unready is the reason why the agent could not take over as leader, or empty.
 	Unready string
 	Failing Failing
 }
 
-// Failing are the background tasks that fail although the agent is ready.
+// Failing marks the background tasks that are failing although the agent is ready.
 type Failing struct{ Election, Mirror, Nomad bool }
 
-const checkConsul = "on its host, check that the Consul agent runs and reaches the servers (`consul catalog services`), and read gangd's log"
+const consulRemedy = "on its host, check that the Consul agent runs and reaches the servers (`consul catalog services`), and read gangd's log"
 
 func (f Facts) agents() (out []Finding) {
 	for _, a := range f.Consul.Agents {
-		add := func(problem, do string) { out = append(out, Finding{Where: a.Name, Problem: problem, Do: do}) }
+		add := func(problem, remedy string) { out = append(out, Finding{Where: a.Name, Problem: problem, Do: remedy}) }
 		switch {
-		case a.Unready != "" && f.Consul.Leader != "" && !f.Consul.Idle: // without a leader, none is ready
+		case a.Unready != "" && f.Consul.Leader != "" && !f.Consul.Idle: // without a leader, no agent is ready
 			add(fmt.Sprintf("the agent could not take over from %s, and answers %q", f.Consul.Leader, a.Unready),
-				"wait a minute if it has just started; if it finds no leader, it is cut off from Consul: "+checkConsul)
+				"wait a minute if it has just started; if it finds no leader, it is cut off from Consul: "+consulRemedy)
 		case a.Silent:
 			add("the agent's Consul health check is failing", fmt.Sprintf("read the agent's log for the cause, or start it if it is not running; "+
 				"if it was decommissioned, run `consul services deregister -id gangd:%s` on its host, and again with gangd-link:%[1]s", a.Name))
@@ -51,8 +52,8 @@ func (f Facts) agents() (out []Finding) {
 		if a.Failing.Nomad && f.Nomad.Err == nil {
 			add("the agent cannot watch Nomad", `check its nomad block and its network, and search its log for "Nomad watch failed"`)
 		}
-		if problem := clock(a.ClockAhead); problem != "" {
-			add(problem, setClocks)
+		if problem := clockProblem(a.ClockAhead); problem != "" {
+			add(problem, clockRemedy)
 		}
 	}
 	return out

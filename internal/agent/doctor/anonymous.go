@@ -4,11 +4,12 @@ import "fmt"
 
 const aclGuide = "see docs/operate/install.md#consul-and-nomad-acls"
 
-// Anonymous is what a client without credentials can do. That includes tenants' jobs, which share the nodes' network.
+// Anonymous describes what a client without credentials can do. Such clients include tenants' jobs, which share the
+// nodes' network.
 type Anonymous struct {
-	// ReadsConsul is true if it can read gangd's state.
+	// ReadsConsul is true if such a client can read gangd's state.
 	ReadsConsul bool
-	// NomadNamespace is one in which it can run a job, or empty.
+	// NomadNamespace is a namespace in which such a client can run a job, or empty.
 	NomadNamespace string
 }
 

@@ -12,19 +12,19 @@ import (
 // ConfigStatus is what an agent reports about its configuration.
 type ConfigStatus struct {
 	Version string `json:"version"`
-	// Digests are those of the settings in force on which agents should agree, by name.
+	// Digests holds a hash of each current setting on which agents should agree, keyed by the setting's name.
 	Digests map[string]string `json:"digests"`
 	// ReloadError is set if the last reload failed.
 	ReloadError string `json:"reload_error,omitempty"`
-	// NeedRestart names the changed settings that are not in force.
+	// NeedRestart names the changed settings that are not yet in effect.
 	NeedRestart []string `json:"need_restart,omitempty"`
 	// Credentials are the agent's own certificates and ACL tokens that expire.
 	Credentials []auth.Credential `json:"credentials,omitempty"`
-	// StoreID identifies the directory of its file:// blob store. It is empty if that is unknown.
+	// StoreID identifies the directory of the agent's file:// blob store. It is empty if that is unknown.
 	StoreID string `json:"store_id,omitempty"`
-	// StoreError says why it cannot use the blob store.
+	// StoreError is the reason why the agent cannot use the blob store.
 	StoreError string `json:"store_error,omitempty"`
-	// NomadUnreachable is true while it cannot watch Nomad.
+	// NomadUnreachable is true while the agent cannot watch Nomad.
 	NomadUnreachable bool `json:"nomad_unreachable,omitempty"`
 }
 
@@ -33,7 +33,7 @@ const mountRemedy = "restore the store's server or this host's access to it, mou
 func (f Facts) configuration() (out []Finding) {
 	leader := f.Consul.Configs[f.Consul.Leader]
 	for _, name := range slices.Sorted(maps.Keys(f.Consul.Configs)) {
-		add := func(problem, do string) { out = append(out, Finding{Where: name, Problem: problem, Do: do}) }
+		add := func(problem, remedy string) { out = append(out, Finding{Where: name, Problem: problem, Do: remedy}) }
 		status := f.Consul.Configs[name]
 		if status.ReloadError != "" {
 			add("the last reload failed: "+status.ReloadError, "run `gangd validate` on the agent's files, correct them and send SIGHUP; the previous configuration is in force")

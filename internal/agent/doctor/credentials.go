@@ -30,7 +30,7 @@ var credentialTexts = map[auth.CredentialKind]struct{ noun, do string }{
 func (f Facts) credentials() []Finding {
 	out := expiring(f.Now, "gangd", f.Credentials)
 	for _, name := range slices.Sorted(maps.Keys(f.Consul.Configs)) {
-		if name != f.Agent { // its own are fresh in f.Credentials
+		if name != f.Agent { // f.Credentials has more recent data for this agent
 			out = append(out, expiring(f.Now, name, f.Consul.Configs[name].Credentials)...)
 		}
 	}

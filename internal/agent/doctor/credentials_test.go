@@ -10,7 +10,7 @@ import (
 )
 
 func TestExamine_ExpiringCredentials(t *testing.T) {
-	f := well()
+	f := healthyFacts()
 	f.Now = time.Date(2027, 1, 10, 12, 0, 0, 0, time.UTC)
 	f.Agent = "gangd-0"
 	in := func(kind auth.CredentialKind, name string, days int) auth.Credential {

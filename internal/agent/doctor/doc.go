@@ -1,6 +1,5 @@
-// Package doctor diagnoses misconfiguration and inconsistencies between Consul, Nomad,
-// the nodes and the blob store, and suggests remedies. It does no I/O. Who gathers the
-// facts, and mends, is the agent.
+// Package doctor diagnoses misconfiguration and inconsistencies between Consul, Nomad, the nodes and the blob store,
+// and suggests remedies. It does no I/O. Package agent gathers the facts and makes the repairs.
 package doctor
 
 import (
@@ -11,50 +10,49 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Finding is one thing that is wrong.
+// Finding describes one problem and its remedy.
 type Finding struct {
 	// Where is consul, nomad, blob, gangd, or the name of a node.
 	Where   string `json:"where"`
 	Problem string `json:"problem"`
-	// Do says what to do. Mended says what was done already.
+	// Remedy tells the operator what to do. Repaired describes the repair that was already made, if any.
 	Do     string `json:"do"`
 	Mended string `json:"mended,omitempty"`
-	// Job belongs to a lane that does not exist, and can be removed without harm. Lane is one
-	// whose job is gone, which the leader has not heard of.
+	// Job, if set, is the job of a lane that does not exist, and is safe to purge. Lane, if set, is a lane whose job
+	// is gone without the leader having noticed.
 	Job  string      `json:"job,omitempty"`
 	Lane gang.LaneID `json:"lane,omitempty"`
 }
 
-// Report is the answer to all questions.
+// Report is the result of all checks.
 type Report struct {
-	// By is the agent that looked; empty where a command did.
+	// By is the agent that ran the checks. It is empty if the CLI ran them.
 	By       string    `json:"by,omitempty"`
 	Findings []Finding `json:"findings"`
 	// Warnings are risks that the operator may have accepted. They do not affect the exit code.
 	Warnings []Finding `json:"warnings,omitempty"`
 }
 
-// Facts are what was found. A part that could not be looked at has its error, and
-// nothing else.
+// Facts holds everything that the checks observed. For a service that could not be checked, only the error is set.
 type Facts struct {
-	// Version is gangd's own.
+	// Version is gangd's version.
 	Version string
-	// Now is the time of the checkup. Agent is the name in the configuration that it uses.
+	// Now is the time of the checkup. Agent is the agent name in the configuration that the checkup uses.
 	Now   time.Time
 	Agent string
-	// Credentials are those of that configuration and, on the leader, of users and nodes.
+	// Credentials are the credentials in that configuration and, on the leader, those of users and nodes.
 	Credentials []auth.Credential
 	// Autoscaled clusters may have no nodes.
 	Autoscaled bool
-	// Keys are those of the metadata in which a node says where it stands.
+	// TopologyKeys are the node metadata keys that give a node's position in the topology.
 	Keys   []string
 	Consul Consul
 	Nomad  Nomad
 	Blob   Blob
-	// Leads says whether the agent that looks leads, and knows what follows.
+	// IsLeader is true if the agent that runs the checks is the leader. Only then are Lanes, Known, Nodes and Ownership set.
 	Leads bool
-	// Lanes were there before and after Nomad's jobs were listed; Known are all that
-	// there were after that.
+	// Lanes are the lanes that existed, in the same state, before and after Nomad's jobs were listed. Known is the
+	// set of all lanes that existed afterwards.
 	Lanes     []gang.Lane
 	Known     map[gang.LaneID]bool
 	Nodes     []cluster.NodeStatus
@@ -63,57 +61,57 @@ type Facts struct {
 	Conditions []gang.Condition
 }
 
-// Consul is what was seen of it.
+// Consul holds the facts about Consul.
 type Consul struct {
 	Err error
-	// Leading says why nobody could lead with gangd's token.
+	// ElectionErr is the reason why no agent could be elected with gangd's token, or nil.
 	Leading error
-	// Leader is the agent that holds the lock; empty for none. Idle: it does not lead.
+	// Leader is the agent that holds the lock, or empty. Idle means that this agent is not acting as the leader.
 	Leader string
 	Idle   bool
 	Agents []Agent
-	// Configs are those of the live agents, by name.
+	// Configs holds the configuration status of each live agent, by name.
 	Configs map[string]ConfigStatus
-	// Damaged are records that the next leader will set aside: by key, with what to do.
+	// Damaged lists the corrupt records that the next leader will set aside.
 	Damaged []Damage
-	// Gangs have a record, be it damaged.
+	// Gangs is the set of gangs that have a record, even a corrupt one.
 	Gangs map[gang.ID]bool
 }
 
-// Damage is a record that makes no sense.
+// Damage describes a corrupt record and its remedy.
 type Damage struct{ Key, Problem, Do string }
 
-// Nomad is what was seen of it.
+// Nomad holds the facts about Nomad.
 type Nomad struct {
 	Err error
-	// Warnings are sentences about its scheduler that say what to change.
+	// Warnings describe problems in Nomad's scheduler configuration, and how to fix them.
 	Warnings []string
 	Nodes    []Node
-	// Jobs are the pinned parents, by lane.
+	// Jobs maps each lane to the ID of its pinned parent job.
 	Jobs map[gang.LaneID]string
-	// Templates are those of gangs that wait, and Models those that users may ask for, with why
-	// their templates will not do.
+	// Templates holds the error of each unusable template for which gangs are waiting. Models holds the error of each
+	// video model whose template is unusable.
 	Templates, Models map[string]error
 }
 
-// Node is one of Nomad's that gangd is to use.
+// Node is a Nomad node in gangd's pool.
 type Node struct {
 	Name  string
 	Ready bool
-	// Driver says why the task driver runs no lanes there; empty where it does.
+	// Driver is the reason why the task driver cannot run lanes on the node, or empty.
 	Driver string
 	GPUs   int
 	Meta   map[string]string
-	// Attributes are those of Nomad's fingerprint.
+	// Attributes are the node attributes from Nomad's fingerprint.
 	Attributes map[string]string
 	// DuplicateGroups are device groups of other plugins that offer the same GPUs.
 	DuplicateGroups []string
 }
 
-// Blob is what was seen of the store.
+// Blob holds the facts about the blob store.
 type Blob struct {
 	URL string
 	Err error
-	// Missing are the newest results that are not there, by gang.
+	// Missing holds the keys of recent results that are missing from the store, by gang.
 	Missing map[gang.ID]string
 }

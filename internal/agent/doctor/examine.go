@@ -12,14 +12,14 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// maxClockAhead is how far clocks may differ. Object stores refuse requests whose time
-// is 15 min off; well before that logs and the times of gangs mislead.
+// maxClockAhead is the largest tolerated clock offset. Object stores reject requests whose time is 15 minutes off,
+// and logs and gang timestamps become misleading well before that.
 const maxClockAhead = 5 * time.Second
 
-const setClocks = "synchronize both hosts' clocks with NTP"
+const clockRemedy = "synchronize both hosts' clocks with NTP"
 
-// clock is empty where it is near enough.
-func clock(ahead time.Duration) string {
+// clockProblem describes a clock offset, or returns "" if the offset is tolerable.
+func clockProblem(ahead time.Duration) string {
 	switch {
 	case ahead > maxClockAhead:
 		return fmt.Sprintf("its clock is %s ahead of gangd's", ahead.Round(time.Second))
@@ -29,10 +29,10 @@ func clock(ahead time.Duration) string {
 	return ""
 }
 
-// Examine tells all that is wrong: first what keeps gangd from working at all.
+// Examine returns all problems in the facts, starting with those that keep gangd from working at all.
 func Examine(f Facts) []Finding {
-	found := []Finding{} // in JSON none is a list, too
-	return append(found, slices.Concat(f.consul(), f.nomad(), f.blob(), f.nodes(), f.configuration(), f.credentials(), f.conditions(), f.agreement())...)
+	found := []Finding{} // not nil, so that JSON has an empty list
+	return append(found, slices.Concat(f.consul(), f.nomad(), f.blob(), f.nodes(), f.configuration(), f.credentials(), f.conditions(), f.inconsistencies())...)
 }
 
 func (f Facts) conditions() (out []Finding) {
@@ -43,9 +43,11 @@ func (f Facts) conditions() (out []Finding) {
 }
 
 func (f Facts) consul() (out []Finding) {
-	add := func(problem, do string) { out = append(out, Finding{Where: "consul", Problem: problem, Do: do}) }
+	add := func(problem, remedy string) {
+		out = append(out, Finding{Where: "consul", Problem: problem, Do: remedy})
+	}
 	if err := f.Consul.Err; err != nil {
-		add(fmt.Sprintf("%s cannot use Consul: %v", f.Agent, err), checkConsul+"; or correct address and token in its consul block")
+		add(fmt.Sprintf("%s cannot use Consul: %v", f.Agent, err), consulRemedy+"; or correct address and token in its consul block")
 		return out
 	}
 	if err := f.Consul.Leading; err != nil {
@@ -67,16 +69,16 @@ func (f Facts) consul() (out []Finding) {
 }
 
 func (f Facts) nomad() (out []Finding) {
-	add := func(where, problem, do string) {
-		out = append(out, Finding{Where: where, Problem: problem, Do: do})
+	add := func(where, problem, remedy string) {
+		out = append(out, Finding{Where: where, Problem: problem, Do: remedy})
 	}
 	if err := f.Nomad.Err; err != nil {
 		add("nomad", err.Error(), "start Nomad, or correct address, namespace and token in the nomad block of gangd's configuration")
 		return out
 	}
 	for _, w := range f.Nomad.Warnings {
-		problem, do, _ := strings.Cut(w, ": run ")
-		add("nomad", problem, "run "+do)
+		problem, remedy, _ := strings.Cut(w, ": run ")
+		add("nomad", problem, "run "+remedy)
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Nomad.Templates)) {
 		add("nomad", fmt.Sprintf("gangs are waiting for template %s: %v", name, f.Nomad.Templates[name]), "register it with `nomad job run`; its gangs wait until then")
@@ -89,7 +91,7 @@ func (f Facts) nomad() (out []Finding) {
 	}
 	for _, n := range f.Nomad.Nodes {
 		if !n.Ready {
-			continue // gangd says so of those that matter
+			continue // Facts.nodes reports the unready nodes that matter
 		}
 		if n.Driver != "" {
 			add(n.Name, "the gang task driver is unavailable: "+n.Driver, "install gangd-driver in the client's plugin_dir, add a plugin block and restart Nomad; see the Nomad log for details")
@@ -129,11 +131,11 @@ var remedies = map[cluster.HealthCheck]string{
 	cluster.CheckGangFailures: "read the logs of the failed attempts; to keep the node out of service, run `nomad node eligibility -disable`",
 }
 
-// nodes are those as gangd's leader sees them.
+// nodes reports the node problems that the leader sees.
 func (f Facts) nodes() (out []Finding) {
 	for _, n := range f.Nodes {
-		add := func(problem, do string) {
-			out = append(out, Finding{Where: cmp.Or(n.Name, n.ID), Problem: problem, Do: do})
+		add := func(problem, remedy string) {
+			out = append(out, Finding{Where: cmp.Or(n.Name, n.ID), Problem: problem, Do: remedy})
 		}
 		switch n.State {
 		case cluster.NodeUnhealthy:
@@ -144,8 +146,8 @@ func (f Facts) nodes() (out []Finding) {
 		if n.Plugin != "" && n.Plugin != f.Version && n.FailedCheck != cluster.CheckVersion {
 			add(fmt.Sprintf("plugin version %s differs from gangd version %s", n.Plugin, f.Version), "install the plugins that match gangd's version and restart Nomad; running gangs are not affected")
 		}
-		if problem := clock(time.Duration(n.ClockAheadMillis) * time.Millisecond); problem != "" {
-			add(problem, setClocks)
+		if problem := clockProblem(time.Duration(n.ClockAheadMillis) * time.Millisecond); problem != "" {
+			add(problem, clockRemedy)
 		}
 		for _, g := range n.GPUs {
 			if !g.Healthy && g.Job == "" && !g.AwaitsCheck && n.State == cluster.NodeReady {
@@ -156,9 +158,9 @@ func (f Facts) nodes() (out []Finding) {
 	return out
 }
 
-// agreement compares what the leader knows with what there is. It mends most of that
-// itself as it hears of it; what is found here it has not heard of.
-func (f Facts) agreement() (out []Finding) {
+// inconsistencies compares the leader's lanes with Nomad's jobs. The leader repairs most differences itself when it
+// is notified of them, so this finds only those that it has missed.
+func (f Facts) inconsistencies() (out []Finding) {
 	if !f.Leads {
 		return nil
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// well is a cluster in which all agrees.
-func well() Facts {
+// healthyFacts returns the facts of a healthy, consistent cluster.
+func healthyFacts() Facts {
 	return Facts{
 		Version: "1.2", Agent: "gangd-0", Keys: []string{"gangd_leaf"}, Leads: true,
 		Consul: Consul{Leader: "gangd-0"},
@@ -26,9 +26,9 @@ func well() Facts {
 	}
 }
 
-func TestWhatIsFound(t *testing.T) {
+func TestExamine_ReportsEachProblem(t *testing.T) {
 	broken := errors.New("connection refused")
-	for want, spoil := range map[string]func(f *Facts){
+	for want, mutate := range map[string]func(f *Facts){
 		"": func(*Facts) {},
 		"consul: gangd-0 cannot use Consul: connection refused": func(f *Facts) { f.Consul.Err = broken },
 		"consul: leader election is unavailable: 403":           func(f *Facts) { f.Consul.Leading = errors.New("403") },
@@ -66,8 +66,8 @@ func TestWhatIsFound(t *testing.T) {
 		"n: its clock is 1m0s behind": func(f *Facts) { f.Nodes[0].ClockAheadMillis = -60_000 },
 		"n: GPU 0 is unhealthy: ECC":  func(f *Facts) { f.Nodes[0].GPUs[0] = cluster.GPUStatus{Reason: "ECC"} },
 	} {
-		f := well()
-		spoil(&f)
+		f := healthyFacts()
+		mutate(&f)
 		got := Examine(f)
 		is := func(one Finding) bool { return strings.HasPrefix(one.Where+": "+one.Problem, want) && one.Do != "" }
 		if want == "" && len(got) == 0 || want != "" && len(got) == 1 && is(got[0]) {
@@ -77,9 +77,9 @@ func TestWhatIsFound(t *testing.T) {
 	}
 }
 
-// Without a leader nobody knows what is stray.
-func TestNothingIsCalledStrayWithoutALeader(t *testing.T) {
-	f := well()
+// Only the leader knows which jobs are strays.
+func TestExamine_ReportsNoStraysWithoutALeader(t *testing.T) {
+	f := healthyFacts()
 	f.Leads = false
 	f.Known = nil
 	f.Lanes = nil

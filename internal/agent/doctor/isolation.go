@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Isolation is what decides whether tenants can reach each other on a node.
+// Isolation holds the facts that determine whether tenants can reach each other on a node.
 type Isolation struct {
 	// Templates are the valid templates, by name.
 	Templates map[string]TemplateAccess
@@ -18,13 +18,13 @@ type Isolation struct {
 	PublicBlobDir string
 }
 
-// TemplateAccess says as which user a template runs, and whose code.
+// TemplateAccess describes which user a template runs as, and whose code it runs.
 type TemplateAccess struct {
-	// User is empty for root, and with run_as.
+	// User is empty if the template runs as root, or uses run_as.
 	User      string
 	Overrides *gang.OverridePolicy
 	Needs     gang.Isolation
-	// InputAsRoot is true if tenants can use it, and it names no user.
+	// InputAsRoot is true if tenants can use the template, and it names no user.
 	InputAsRoot bool
 }
 

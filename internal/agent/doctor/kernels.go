@@ -19,7 +19,7 @@ func (i Isolation) Findings() []Finding {
 	return i.describeNodes("cannot run", gang.Isolation.ErrorAttributes)
 }
 
-// weakNodes names the nodes that run such a template all the same.
+// weakNodes names the nodes that run such a template anyway, because of allow_weak_isolation.
 func (i Isolation) weakNodes() []Finding {
 	return i.describeNodes("allow_weak_isolation applies to", gang.Isolation.RiskAttributes)
 }

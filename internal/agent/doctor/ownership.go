@@ -8,14 +8,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Ownership is what the leader knows of lanes that have no record.
+// Ownership is the leader's view of lanes that have no record.
 type Ownership struct {
 	Installation gang.Installation
-	// Orphans are this installation's live ones, each with its gang if that is known.
+	// Orphans maps this installation's live lanes without a record to their gangs, if those are known.
 	Orphans map[gang.LaneID]gang.ID
 }
 
-// UnrecordedLanes lists this installation's lanes that have a job but no record. Those of others are never purged.
+// UnrecordedLanes lists this installation's lanes that have a job but no record. Lanes of other installations are never purged.
 func (f Facts) UnrecordedLanes() []gang.LaneID {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.Nomad.Jobs)), func(lane gang.LaneID) bool {
 		_, orphan := f.Ownership.Orphans[lane]

@@ -13,7 +13,7 @@ import (
 type Access struct {
 	Authenticated bool
 	Policy        policy.Rules
-	// Tiers says of each tier whether it preempts others.
+	// Tiers maps each tier to whether it preempts other tiers.
 	Tiers map[string]bool
 	// VideoTemplates are the templates of the video service's models.
 	VideoTemplates []string
@@ -25,9 +25,9 @@ func (a Access) Warnings() (out []Finding) {
 		return []Finding{{Where: "gangd", Problem: "authentication is disabled, so any client can act as any tenant, or as an operator",
 			Do: "enable it before tenants share the cluster; see docs/operate/security.md#secure-a-running-cluster"}}
 	}
-	warn := func(open func(policy.Tenant) bool, problem, do string) {
+	warn := func(open func(policy.Tenant) bool, problem, remedy string) {
 		if who := a.tenantsWhere(open); who != "" {
-			out = append(out, Finding{Where: "policy", Problem: who + " " + problem, Do: do})
+			out = append(out, Finding{Where: "policy", Problem: who + " " + problem, Do: remedy})
 		}
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(a.VideoTemplates))) {

@@ -29,20 +29,21 @@ func (o Outages) String() string {
 	return "Nomad and the blob store"
 }
 
-// worseThan is a strict order, so two agents with different outages do not take turns.
+// worseThan reports whether o is a strict superset of other. The order is strict, so two agents with different
+// outages do not hand over to each other in turn.
 func (o Outages) worseThan(other Outages) bool {
 	return o != other && (o.BlobStore || !other.BlobStore) && (o.Nomad || !other.Nomad)
 }
 
-// Timer times one agent's handovers. The wait doubles after each handover of an outage, so that
-// leadership does not flap if the better agent cannot lead. The zero value is ready to use.
+// Timer schedules one agent's handovers. The wait doubles after each handover during an outage, so that leadership
+// does not flap if the healthier agent cannot lead. The zero value is ready to use.
 type Timer struct {
 	since time.Time
 	count int
 }
 
-// Due reports whether the agent should step down now. Successors are the outages of the agents
-// that could replace it, and are empty unless it leads.
+// Due reports whether the agent should step down now. successors holds the outages of the agents that could replace
+// it, and is empty unless this agent is the leader.
 func (t *Timer) Due(now time.Time, own Outages, successors []Outages) bool {
 	switch {
 	case own == Outages{}:

@@ -1,6 +1,5 @@
-// Package linkadapter converts link messages to coordinator inputs, and coordinator
-// actions to link messages. The agent and the simulation of the control plane both speak
-// through it.
+// Package linkadapter converts link messages to coordinator inputs, and coordinator actions to link messages. Both
+// the agent and the control plane simulation use it.
 package linkadapter
 
 import (
@@ -24,8 +23,7 @@ import (
 	"github.com/gangd/gangd/internal/store/ranklog"
 )
 
-// Input translates what nodes say into the coordinator's words; nil for what it
-// need not know.
+// Input converts a link event to a coordinator input. It returns nil for events that the coordinator does not need.
 func Input(e link.Event) msg.Input {
 	switch e := e.(type) {
 	case link.DriverHello:
@@ -52,22 +50,21 @@ func Input(e link.Event) msg.Input {
 	return nil
 }
 
-// maxMillis is a year: no time that a node tells of is longer.
+// maxMillis is one year. Durations reported by a node are capped at it.
 const maxMillis = 365 * 24 * 3600 * 1000
 
-// took is a time in milliseconds that can be reckoned with, and shown as JSON, whatever a node
-// says.
-func took(millis float64) float64 {
-	if !(millis >= 0) { // NaN, too
+// clampMillis limits a node's duration to the range 0 to maxMillis, so that it is safe for arithmetic and JSON.
+func clampMillis(millis float64) float64 {
+	if !(millis >= 0) { // also true for NaN
 		return 0
 	}
 	return min(millis, maxMillis)
 }
 
-// maxHostName is the limit of a DNS name.
+// maxHostName is the maximum length of a DNS name.
 const maxHostName = 253
 
-// Check translates an order to a driver plugin.
+// Check converts a node check to the message for a driver plugin.
 func Check(c msg.CheckNode, blobURL, storeID string) *linkpb.Check {
 	if len(c.Peers) > 0 {
 		return &linkpb.Check{Id: c.ID, Peers: c.Peers}
@@ -181,7 +178,7 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 	}
 }
 
-// keeperEnd translates what leads to the end of a run or a lane.
+// keeperEnd converts the reports that lead to the end of a run or a lane.
 func keeperEnd(from msg.Keeper, report any) msg.Input {
 	switch r := report.(type) {
 	case *linkpb.KeeperReport_StoreWait:
@@ -228,7 +225,7 @@ func runOf(id string, attempt uint32) msg.Run {
 	return msg.Run{Gang: gang.ID(id), Attempt: int(attempt)}
 }
 
-// rankStep is that of the rank that a report is of, or of another one.
+// rankStep converts one rank's step, from either a Step report or an entry of its Others.
 func rankStep(m interface {
 	GetRank() uint32
 	GetI() uint32
@@ -237,10 +234,10 @@ func rankStep(m interface {
 	GetFinite() bool
 	GetPast() []*linkpb.PastStep
 }) msg.RankStep {
-	return msg.RankStep{Rank: int(m.GetRank()), I: int(m.GetI()), Millis: took(m.GetMillis()), CRC: m.GetCrc(), NotFinite: !m.GetFinite(), Past: pastSteps(m.GetPast())}
+	return msg.RankStep{Rank: int(m.GetRank()), I: int(m.GetI()), Millis: clampMillis(m.GetMillis()), CRC: m.GetCrc(), NotFinite: !m.GetFinite(), Past: pastSteps(m.GetPast())}
 }
 
-// otherRanks are those of a lane, which has no more than a node has GPUs.
+// otherRanks converts the steps of a lane's other ranks. It keeps at most as many as a node can have GPUs.
 func otherRanks(all []*linkpb.RankStep) []msg.RankStep {
 	if len(all) == 0 {
 		return nil
@@ -258,12 +255,12 @@ func pastSteps(past []*linkpb.PastStep) []rankhealth.Step {
 	}
 	out := make([]rankhealth.Step, len(past))
 	for i, s := range past {
-		out[i] = rankhealth.Step{I: int(s.I), Millis: took(s.Millis), CRC: s.Crc, NotFinite: !s.Finite}
+		out[i] = rankhealth.Step{I: int(s.I), Millis: clampMillis(s.Millis), CRC: s.Crc, NotFinite: !s.Finite}
 	}
 	return out
 }
 
-// culprit is the rank that a runner blames; nil where it names none.
+// culprit returns the rank that a runner blames, or nil if it names none.
 func culprit(m *linkpb.RunnerError) *int {
 	if m.Culprit == nil {
 		return nil
@@ -272,18 +269,18 @@ func culprit(m *linkpb.RunnerError) *int {
 	return &rank
 }
 
-// maxContentType bounds that of a result, which becomes a part of its gang's record: keepers
-// cut it off well before.
+// maxContentType limits the length of a result's content type, which is stored in the gang's record. Keepers truncate
+// it to far less.
 const maxContentType = 1 << 10
 
-// artifact is a result that a keeper stored for a gang; nil where it names anything else that
-// lies in the blob store: the gang's user is given what is there.
-func artifact(of string, a *linkpb.Artifact) *gang.Artifact {
+// artifact converts a result that a keeper stored for a gang. It returns nil if the key names any other object in the
+// blob store, because the gang's user can download that object.
+func artifact(gangID string, a *linkpb.Artifact) *gang.Artifact {
 	if a == nil {
 		return nil
 	}
 	out := &gang.Artifact{Key: a.Key, SHA256: a.Sha256, Bytes: a.Bytes, ContentType: a.ContentType}
-	if !out.IsResultOf(gang.ID(of)) || out.Bytes < 0 || len(out.ContentType) > maxContentType {
+	if !out.IsResultOf(gang.ID(gangID)) || out.Bytes < 0 || len(out.ContentType) > maxContentType {
 		return nil
 	}
 	return out
@@ -312,7 +309,7 @@ func exitSentence(m *linkpb.RankExit) string {
 	}
 }
 
-// exitCode is the status that a shell would report.
+// exitCode returns the exit status that a shell would report.
 func exitCode(code, signal int32) int {
 	if signal != 0 {
 		code = 128 + signal
@@ -354,7 +351,7 @@ func outcome(o linkpb.Outcome) msg.Outcome {
 	return msg.OutcomeError
 }
 
-// inputs are what a run is to find as files, by their names.
+// inputs converts a run's input files, keyed by name.
 func inputs(all map[string]gang.Artifact) map[string]*linkpb.Artifact {
 	out := make(map[string]*linkpb.Artifact, len(all))
 	for name, a := range all {
@@ -363,7 +360,7 @@ func inputs(all map[string]gang.Artifact) map[string]*linkpb.Artifact {
 	return out
 }
 
-// resumeKey is that of the manifest of the checkpoint that a run goes on from.
+// resumeKey returns the manifest key of the checkpoint from which a run resumes, or "".
 func resumeKey(a msg.StartRun) string {
 	if a.Resume == nil {
 		return ""
@@ -383,8 +380,8 @@ func commit(a msg.CommitRun) *linkpb.Commit {
 	return out
 }
 
-// Order translates an order of the coordinator into what its keeper is told; nil
-// for an action that is none. Results and checkpoints go to the store at blobURL.
+// Order converts a coordinator action to a keeper order. The order is nil if the action is not addressed to a keeper.
+// Results and checkpoints go to the store at blobURL.
 func Order(a msg.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOrder) {
 	switch a := a.(type) {
 	case msg.AdmitLane:
@@ -427,7 +424,7 @@ func Order(a msg.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOr
 	return link.Keeper{}, nil
 }
 
-// maxTicketBytes bounds what member 0 can have sent to every other member.
+// maxTicketBytes limits the ticket from member 0, which is forwarded to every other member.
 const maxTicketBytes = 256
 
 func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
@@ -476,7 +473,7 @@ func saveStatus(from msg.Keeper, m *linkpb.SaveStatus) msg.KeeperSaveStatus {
 	}
 }
 
-// programWait bounds a wait that a keeper requests for its program.
+// programWait converts and caps a wait that a keeper requests for its program.
 func programWait(millis uint32) time.Duration {
 	return min(time.Duration(millis)*time.Millisecond, taskconfig.MaxGrace)
 }

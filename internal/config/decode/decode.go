@@ -44,7 +44,7 @@ func Check[T any](f Func[T], check func(T) error) Func[T] {
 	return Then(f, func(result T) (T, error) { return result, check(result) })
 }
 
-// Where requires a condition of the result of f. The format of the error has one verb, for the result.
+// Where requires the result of f to satisfy valid. The error's format has one verb, for the result.
 func Where[T any](f Func[T], valid func(T) bool, format string) Func[T] {
 	return Check(f, func(result T) error {
 		if !valid(result) {

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// MaxCount bounds the counts that have no limit of their own.
+// MaxCount is the limit for counts that have no more specific one.
 const MaxCount = 1_000_000
 
 // Decoders of the basic types. They never convert: "1" is not a number.

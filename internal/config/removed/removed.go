@@ -53,7 +53,7 @@ func In(parent string) []Setting {
 	return found
 }
 
-// Message is the error for a configuration that still has the setting.
+// Message returns the error message for a configuration that still has the setting.
 func (s Setting) Message() string {
 	path := s.Name
 	if s.Parent != "" {

@@ -211,7 +211,7 @@ func TestRunDevice_ReportsItsInventoryAndDisconnects(t *testing.T) {
 
 // An agent that knows no leader keeps a device plugin's stream open until it does. If it becomes the leader itself,
 // it makes the plugin resend its report, whether or not it had already read it.
-func TestDevicesWaitForALeader(t *testing.T) {
+func TestRunDevice_WaitsForALeader(t *testing.T) {
 	for range 20 {
 		a := startAgent(t, "", nil)
 		inventory := make(chan []*linkpb.Gpu, 1)

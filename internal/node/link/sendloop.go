@@ -101,8 +101,11 @@ func sendLoop[O any](s *Server, w writer[O]) error {
 		case <-renewal.C:
 			if w.received == nil || w.received.Swap(false) {
 				missed = 0
-			} else if missed++; missed-w.renewalsBeforeProbe >= s.maxMissed {
-				return errFrozen
+			} else {
+				missed++
+				if missed-w.renewalsBeforeProbe >= s.maxMissed {
+					return errFrozen
+				}
 			}
 			if w.timer.postponed.Swap(false) {
 				missed = w.renewalsBeforeProbe // the requests have stopped, so the client may be frozen

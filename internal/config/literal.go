@@ -14,22 +14,21 @@ import (
 )
 
 const (
-	// MaxFileBytes bounds a file, and the body of a request with gangs.
+	// MaxFileBytes limits the size of a file, and of a request body that contains gangs.
 	MaxFileBytes = 1 << 20
-	// maxOperators bounds the tokens that can make a parser call itself.
+	// maxOperators limits the number of tokens in a file that can make the parser recurse.
 	maxOperators = 50_000
-	// maxOperatorsTogether bounds those of one expression: what it takes to read one grows
-	// with their square.
-	maxOperatorsTogether = 500
+	// maxOperatorsPerExpr limits such tokens in one expression, because the cost of parsing it is quadratic in their number.
+	maxOperatorsPerExpr = 500
 )
 
-// parse reads HCL that holds plain values only.
+// parse parses HCL that may contain only literal values.
 func parse(filename string, src []byte) (*hcl.File, hcl.Diagnostics) {
 	file, diags := parseExpressions(filename, src)
 	if diags.HasErrors() {
 		return file, diags
 	}
-	return file, outermost(hclsyntax.VisitAll(file.Body.(*hclsyntax.Body), plainValue))
+	return file, outermost(hclsyntax.VisitAll(file.Body.(*hclsyntax.Body), requireLiteral))
 }
 
 // parseExpressions reads HCL of limited size and depth. Ranges refer to the normalized file.Bytes.
@@ -37,7 +36,7 @@ func parseExpressions(filename string, src []byte) (*hcl.File, hcl.Diagnostics) 
 	file := &hcl.File{Bytes: src, Body: hcl.EmptyBody()}
 	start := hcl.InitialPos
 	if len(src) > MaxFileBytes {
-		return file, hcl.Diagnostics{fault("", hcl.Range{Filename: filename, Start: start, End: start}, "File too large",
+		return file, hcl.Diagnostics{newDiagnostic("", hcl.Range{Filename: filename, Start: start, End: start}, "File too large",
 			fmt.Sprintf("The input has %d bytes; the limit is %d.", len(src), MaxFileBytes))}
 	}
 	src = textfile.Normalize(src)
@@ -45,7 +44,7 @@ func parseExpressions(filename string, src []byte) (*hcl.File, hcl.Diagnostics) 
 	if at := bytes.IndexByte(src, 0); at >= 0 { // the parser reports other invalid bytes, and allows them in comments
 		return file, hcl.Diagnostics{document{filename, src}.notUTF8(at)}
 	}
-	if d := boundNesting(filename, src); d != nil {
+	if d := checkNesting(filename, src); d != nil {
 		return file, hcl.Diagnostics{d}
 	}
 	parsed, diags := hclsyntax.ParseConfig(src, filename, start)
@@ -53,19 +52,18 @@ func parseExpressions(filename string, src []byte) (*hcl.File, hcl.Diagnostics) 
 		if parsed != nil {
 			file = parsed
 		}
-		return file, first(diags)
+		return file, earliest(diags)
 	}
 	return parsed, nil
 }
 
-// first keeps the fault that comes first in the text: after a string that is not
-// closed, say, most of what the parser finds follows from it.
-func first(diags hcl.Diagnostics) hcl.Diagnostics {
+// earliest keeps only the first diagnostic in source order. After an error such as an unclosed string, most other
+// errors are its consequences.
+func earliest(diags hcl.Diagnostics) hcl.Diagnostics {
 	return hcl.Diagnostics{slices.MinFunc(diags, func(a, b *hcl.Diagnostic) int { return cmp.Compare(a.Subject.Start.Byte, b.Subject.Start.Byte) })}
 }
 
-// outermost drops what lies within an expression that was refused already.
-// Diagnostics come parents first.
+// outermost drops the diagnostics within an expression that was already rejected. Its input must list parents first.
 func outermost(diags hcl.Diagnostics) hcl.Diagnostics {
 	var kept hcl.Diagnostics
 	for _, d := range diags {
@@ -76,9 +74,9 @@ func outermost(diags hcl.Diagnostics) hcl.Diagnostics {
 	return kept
 }
 
-// signs counts what is neither a letter nor a digit nor a blank: a text has no more brackets
-// and operators than that.
-func signs(src []byte) int {
+// countSymbols counts the bytes other than letters, digits and blanks. That is an upper bound on the number of
+// brackets and operators.
+func countSymbols(src []byte) int {
 	n := 0
 	for _, c := range src {
 		switch {
@@ -90,17 +88,16 @@ func signs(src []byte) int {
 	return n
 }
 
-// boundNesting refuses, before any recursive parsing, what would recurse so
-// deeply that the stack of the process could not hold it.
-func boundNesting(filename string, src []byte) *hcl.Diagnostic {
-	if signs(src) <= decode.MaxNesting {
+// checkNesting rejects input that would overflow the recursive parser's stack. It runs before parsing.
+func checkNesting(filename string, src []byte) *hcl.Diagnostic {
+	if countSymbols(src) <= decode.MaxNesting {
 		return nil
 	}
-	tokens, _ := hclsyntax.LexConfig(src, filename, hcl.InitialPos) // a fault is told again by the parser
+	tokens, _ := hclsyntax.LexConfig(src, filename, hcl.InitialPos) // the parser reports any lexical error again
 	depth := 0
 	operators := 0
-	began := 0
-	open := 0 // the operators before this expression; brackets in which it may have several lines
+	exprStart := 0 // number of operators before the current expression
+	open := 0      // open brackets and parentheses, within which an expression may span lines
 	for _, t := range tokens {
 		switch t.Type {
 		case hclsyntax.TokenOBrack, hclsyntax.TokenOParen:
@@ -108,10 +105,10 @@ func boundNesting(filename string, src []byte) *hcl.Diagnostic {
 		case hclsyntax.TokenCBrack, hclsyntax.TokenCParen:
 			open--
 		case hclsyntax.TokenComma, hclsyntax.TokenEqual:
-			began = operators
+			exprStart = operators
 		case hclsyntax.TokenNewline:
 			if open <= 0 {
-				began = operators
+				exprStart = operators
 			}
 		}
 		switch t.Type {
@@ -129,22 +126,22 @@ func boundNesting(filename string, src []byte) *hcl.Diagnostic {
 			operators++
 		}
 		if depth > decode.MaxNesting {
-			return fault("", t.Range, "Nested too deeply", fmt.Sprintf("Blocks and values can be nested at most %d levels deep.", decode.MaxNesting))
+			return newDiagnostic("", t.Range, "Nested too deeply", fmt.Sprintf("Blocks and values can be nested at most %d levels deep.", decode.MaxNesting))
 		}
-		if operators-began > maxOperatorsTogether {
-			return fault("", t.Range, "Too many brackets and operators", fmt.Sprintf("The limit is %d consecutive ones per value.", maxOperatorsTogether))
+		if operators-exprStart > maxOperatorsPerExpr {
+			return newDiagnostic("", t.Range, "Too many brackets and operators", fmt.Sprintf("The limit is %d consecutive ones per value.", maxOperatorsPerExpr))
 		}
 		if operators > maxOperators {
-			return fault("", t.Range, "Too many brackets and operators", fmt.Sprintf("The limit is %d per file.", maxOperators))
+			return newDiagnostic("", t.Range, "Too many brackets and operators", fmt.Sprintf("The limit is %d per file.", maxOperators))
 		}
 	}
 	return nil
 }
 
-// plainValue refuses every expression that would have to be computed.
-func plainValue(node hclsyntax.Node) hcl.Diagnostics {
+// requireLiteral rejects every expression that would have to be evaluated.
+func requireLiteral(node hclsyntax.Node) hcl.Diagnostics {
 	refuse := func(detail string) hcl.Diagnostics {
-		return hcl.Diagnostics{fault("", node.Range(), "Literal value required", detail)}
+		return hcl.Diagnostics{newDiagnostic("", node.Range(), "Literal value required", detail)}
 	}
 	switch n := node.(type) {
 	case *hclsyntax.ScopeTraversalExpr:
@@ -169,7 +166,7 @@ func plainValue(node hclsyntax.Node) hcl.Diagnostics {
 			}
 		}
 	case *hclsyntax.ObjectConsExpr:
-		return plainKeys(n)
+		return requireLiteralKeys(n)
 	case *hclsyntax.Attribute, hclsyntax.Attributes, *hclsyntax.Block, hclsyntax.Blocks, *hclsyntax.Body,
 		hclsyntax.ChildScope, *hclsyntax.TupleConsExpr, *hclsyntax.ObjectConsKeyExpr:
 	default:
@@ -180,9 +177,8 @@ func plainValue(node hclsyntax.Node) hcl.Diagnostics {
 
 const duplicateKey = "Duplicate key"
 
-// plainKeys also refuses a key that occurs twice, of which the syntax would
-// silently keep the last.
-func plainKeys(n *hclsyntax.ObjectConsExpr) hcl.Diagnostics {
+// requireLiteralKeys rejects computed keys. It also rejects duplicate keys, of which HCL would silently keep the last.
+func requireLiteralKeys(n *hclsyntax.ObjectConsExpr) hcl.Diagnostics {
 	seen := map[string]bool{}
 	for _, item := range n.Items {
 		name := hcl.ExprAsKeyword(item.KeyExpr)
@@ -190,10 +186,10 @@ func plainKeys(n *hclsyntax.ObjectConsExpr) hcl.Diagnostics {
 			value, _ := quoted.Value(nil)
 			name = value.AsString()
 		} else if name == "" {
-			return hcl.Diagnostics{fault("", item.KeyExpr.Range(), "Literal value required", "A key must be an identifier or a quoted string.")}
+			return hcl.Diagnostics{newDiagnostic("", item.KeyExpr.Range(), "Literal value required", "A key must be an identifier or a quoted string.")}
 		}
 		if seen[name] {
-			return hcl.Diagnostics{fault("", item.KeyExpr.Range(), duplicateKey, fmt.Sprintf("%q is already set in this object.", name))}
+			return hcl.Diagnostics{newDiagnostic("", item.KeyExpr.Range(), duplicateKey, fmt.Sprintf("%q is already set in this object.", name))}
 		}
 		seen[name] = true
 	}

@@ -13,21 +13,21 @@ import (
 )
 
 const (
-	// maxShown bounds how many faults of one input are printed.
+	// maxShown is the maximum number of errors printed for one input.
 	maxShown = 20
-	// maxShownLine bounds how many bytes of a source line are printed.
+	// maxShownLine is the maximum number of bytes printed from a source line.
 	maxShownLine = 160
 )
 
-// UnreadableError is input that could not be read as what it should be: the
-// caller exits with 2, or answers 400. Its text is made for people, with
-// several lines to a fault.
+// ParseError reports malformed or invalid input. The CLI exits with 2 for it, and the API responds with 400. Its
+// message is meant for people, and has several lines per diagnostic.
 type UnreadableError struct {
 	Diagnostics hcl.Diagnostics
 	sources     map[string]*hcl.File
 }
 
-// Error shows each fault with file, line and, unless the input has secrets, the offending text.
+// Error formats each diagnostic with its file and line. It also quotes the offending text, unless the input may
+// contain secrets.
 func (e *UnreadableError) Error() string {
 	var b strings.Builder
 	quote := !e.mayHoldSecrets()
@@ -47,7 +47,7 @@ func (e *UnreadableError) Error() string {
 // secretAttribute also matches misspellings, which are errors themselves.
 var secretAttribute = regexp.MustCompile(`(?i)secrets?[_-]?env|image[_-]?auth|password"?\s*[=:]`)
 
-// mayHoldSecrets goes by the text, because input with syntax errors has no attributes to inspect.
+// mayHoldSecrets searches the raw text, because input with syntax errors has no attributes to inspect.
 func (e *UnreadableError) mayHoldSecrets() bool {
 	for _, file := range e.sources {
 		if file != nil && secretAttribute.Match(file.Bytes) {
@@ -57,8 +57,7 @@ func (e *UnreadableError) mayHoldSecrets() bool {
 	return false
 }
 
-// Field names the attribute of the first fault that concerns one; empty where
-// none does.
+// Field returns the attribute name of the first diagnostic that has one, or "".
 func (e *UnreadableError) Field() string { return fieldOf(e.Diagnostics) }
 
 func fieldOf(diags hcl.Diagnostics) string {
@@ -70,7 +69,7 @@ func fieldOf(diags hcl.Diagnostics) string {
 	return ""
 }
 
-// attributeName is put into a diagnostic's Extra.
+// attributeName is stored in a diagnostic's Extra field, to identify the attribute that it concerns.
 type attributeName string
 
 func (e *UnreadableError) write(b *strings.Builder, d *hcl.Diagnostic, quote bool) {
@@ -79,7 +78,7 @@ func (e *UnreadableError) write(b *strings.Builder, d *hcl.Diagnostic, quote boo
 		return
 	}
 	at := *d.Subject
-	fmt.Fprintf(b, "%s:%d: %s%s\n", at.Filename, at.Start.Line, d.Summary, e.place(at))
+	fmt.Fprintf(b, "%s:%d: %s%s\n", at.Filename, at.Start.Line, d.Summary, e.blockContext(at))
 	if file := e.sources[at.Filename]; file != nil && quote {
 		writeLine(b, file.Bytes, at)
 	}
@@ -88,8 +87,8 @@ func (e *UnreadableError) write(b *strings.Builder, d *hcl.Diagnostic, quote boo
 	}
 }
 
-// place says in which block a range lies, where the syntax knows it.
-func (e *UnreadableError) place(at hcl.Range) string {
+// blockContext returns " (in BLOCK)" for the block that contains a range, or "" if that is unknown.
+func (e *UnreadableError) blockContext(at hcl.Range) string {
 	file := e.sources[at.Filename]
 	if file == nil {
 		return ""
@@ -130,7 +129,7 @@ func writeLine(b *strings.Builder, src []byte, at hcl.Range) {
 	fmt.Fprintf(b, "%s| %s%s\n", strings.Repeat(" ", len(gutter)-2), strings.Repeat(" ", indent), strings.Repeat("^", marks))
 }
 
-// printable keeps source from steering a terminal, one rune for one.
+// printable replaces control characters, so that source text cannot control a terminal. It keeps the number of runes.
 func printable(src []byte) string {
 	return strings.Map(func(r rune) rune {
 		switch {
@@ -143,8 +142,8 @@ func printable(src []byte) string {
 	}, string(src))
 }
 
-// fault makes a diagnostic; field may be empty.
-func fault(field string, at hcl.Range, summary, detail string) *hcl.Diagnostic {
+// newDiagnostic returns an error diagnostic. field may be empty.
+func newDiagnostic(field string, at hcl.Range, summary, detail string) *hcl.Diagnostic {
 	d := &hcl.Diagnostic{Severity: hcl.DiagError, Summary: summary, Detail: detail, Subject: &at}
 	if field != "" {
 		d.Extra = attributeName(field)
@@ -152,9 +151,8 @@ func fault(field string, at hcl.Range, summary, detail string) *hcl.Diagnostic {
 	return d
 }
 
-// unreadable makes an error of what was found wrong, in the order of the
-// text; nil if nothing was.
-func unreadable(diags hcl.Diagnostics, sources map[string]*hcl.File) error {
+// newParseError returns a *ParseError with the diagnostics in source order, or nil if none is an error.
+func newParseError(diags hcl.Diagnostics, sources map[string]*hcl.File) error {
 	if !diags.HasErrors() {
 		return nil
 	}
@@ -164,8 +162,8 @@ func unreadable(diags hcl.Diagnostics, sources map[string]*hcl.File) error {
 	return &UnreadableError{Diagnostics: diags, sources: sources}
 }
 
-// unreadableFile is a file of which no part could be read.
-func unreadableFile(summary, format string, args ...any) error {
+// fileError returns a *ParseError without a source position, such as for a file that cannot be read.
+func fileError(summary, format string, args ...any) error {
 	return &UnreadableError{Diagnostics: hcl.Diagnostics{{
 		Severity: hcl.DiagError, Summary: summary, Detail: fmt.Sprintf(format, args...),
 	}}}
