@@ -16,7 +16,7 @@ type nodesPort struct {
 }
 
 // Lead implements leader.Nodes.
-func (p nodesPort) Lead(leads bool, term gang.Sealed) { p.agent.setLeading(leads, term) }
+func (p nodesPort) Lead(leading bool, term gang.Sealed) { p.agent.setLeading(leading, term) }
 
 // Heard implements leader.Nodes.
 func (p nodesPort) Heard(uuid string) (time.Duration, bool) {

@@ -138,7 +138,7 @@ func (sim *simCluster) open(o msg.OpenLane) {
 }
 
 // lanes returns the number of lanes that were opened, and how many of them had been open before.
-func (sim *simCluster) lanes() (opened, again int) {
+func (sim *simCluster) lanes() (opened, reopened int) {
 	sim.mu.Lock()
 	defer sim.mu.Unlock()
 	return sim.opened, sim.reopened

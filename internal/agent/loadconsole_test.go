@@ -58,7 +58,7 @@ func (b *loadBench) openConsoles() (closeAll func()) {
 func (b *loadBench) openConsole(browser context.Context, i int) (refreshes func() int) {
 	tab, closeTab := chromedp.NewContext(browser, chromedp.WithNewBrowserContext()) // a separate window, with an empty cache
 	b.t.Cleanup(closeTab)
-	faults, err := uitest.Watch(tab)
+	pageErrors, err := uitest.Watch(tab)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func (b *loadBench) openConsole(browser context.Context, i int) (refreshes func(
 		if i < len(consolePages) {
 			steps = append(steps, uitest.Shot(*loadShots, page.name))
 		}
-		if err := faults.Err(); err != nil {
+		if err := pageErrors.Err(); err != nil {
 			b.t.Error(err)
 		}
 		return b.evaluateAfter(tab, `performance.getEntriesByName(origin + "/v1/console/summary").length`, steps...)

@@ -61,25 +61,25 @@ func TestResync_ReplaysMissedLaneEvents(t *testing.T) {
 
 func TestAllocation_ConvertsItsStatus(t *testing.T) {
 	const evict = "evict"
-	type stands struct{ ended, failed, ending, stopped, lost, preempted bool }
+	type flags struct{ ended, failed, ending, stopped, lost, preempted bool }
 	for _, c := range []struct {
 		client, desired string
 		failed          bool
-		want            stands
+		want            flags
 	}{
-		{"pending", "run", false, stands{}},
-		{"running", "run", false, stands{}},
-		{"running", nomad.DesiredStop, false, stands{ending: true}},
-		{"unknown", "run", false, stands{}},
-		{nomad.ClientComplete, "run", false, stands{ended: true}},
-		{nomad.ClientComplete, nomad.DesiredStop, false, stands{ended: true, ending: true, stopped: true}},
-		{nomad.ClientFailed, "run", true, stands{ended: true, failed: true}},
-		{nomad.ClientFailed, nomad.DesiredStop, true, stands{ended: true, failed: true, ending: true}},
-		{nomad.ClientLost, nomad.DesiredStop, false, stands{ended: true, ending: true, lost: true}},
-		{"running", evict, false, stands{preempted: true}},
-		{nomad.ClientComplete, evict, false, stands{ended: true, preempted: true}},
-		{nomad.ClientFailed, evict, true, stands{ended: true, failed: true, preempted: true}},
-		{nomad.ClientLost, evict, false, stands{ended: true, lost: true, preempted: true}},
+		{"pending", "run", false, flags{}},
+		{"running", "run", false, flags{}},
+		{"running", nomad.DesiredStop, false, flags{ending: true}},
+		{"unknown", "run", false, flags{}},
+		{nomad.ClientComplete, "run", false, flags{ended: true}},
+		{nomad.ClientComplete, nomad.DesiredStop, false, flags{ended: true, ending: true, stopped: true}},
+		{nomad.ClientFailed, "run", true, flags{ended: true, failed: true}},
+		{nomad.ClientFailed, nomad.DesiredStop, true, flags{ended: true, failed: true, ending: true}},
+		{nomad.ClientLost, nomad.DesiredStop, false, flags{ended: true, ending: true, lost: true}},
+		{"running", evict, false, flags{preempted: true}},
+		{nomad.ClientComplete, evict, false, flags{ended: true, preempted: true}},
+		{nomad.ClientFailed, evict, true, flags{ended: true, failed: true, preempted: true}},
+		{nomad.ClientLost, evict, false, flags{ended: true, lost: true, preempted: true}},
 	} {
 		a := nomad.Allocation{ID: "a", Job: "j", Lane: "0l", ClientStatus: c.client, DesiredStatus: c.desired, Failed: c.failed, Message: "m"}
 		if c.desired == evict {

@@ -25,14 +25,14 @@ func TestOutage_GangsSurviveConsul(t *testing.T) {
 	b.submitMany(2, longGang)
 	b.await("two gangs run", func() bool { return b.running() == 2 })
 	for _, way := range []struct {
-		name        string
-		leave, back func()
+		name         string
+		stop, resume func()
 	}{
 		{"killed", b.consul.Kill, func() { b.must(b.consul.Again()) }},
 		{"stopped", func() { b.must(b.consul.Suspend()) }, func() { b.must(b.consul.Resume()) }},
 	} {
 		accepted := b.running()
-		way.leave()
+		way.stop()
 		b.await("submissions are refused", func() bool { return b.submitStatus(t) == http.StatusServiceUnavailable })
 		orders := b.cluster.orders.Load()
 		opened, _ := b.cluster.lanes()
@@ -45,7 +45,7 @@ func TestOutage_GangsSurviveConsul(t *testing.T) {
 		if now, _ := b.cluster.lanes(); now != opened || b.cluster.orders.Load() != orders {
 			t.Errorf("%s: without Consul %d lanes were opened, and %d orders given", way.name, now-opened, b.cluster.orders.Load()-orders)
 		}
-		way.back()
+		way.resume()
 		b.submitMany(1, longGang)
 		// The first refused submission may have been committed when Consul came back.
 		b.await("the next gang runs too", func() bool { n := b.running(); return n > accepted && n == len(b.list()) })
@@ -78,8 +78,8 @@ func TestOutage_GangsSurviveNomad(t *testing.T) {
 			t.Errorf("gang %s has failed %d times: %s", g.ID, g.Failures, g.Why)
 		}
 	}
-	if opened, again := b.cluster.lanes(); opened != 4 || again > 0 {
-		t.Errorf("%d lanes were opened for 4 gangs, %d of them again", opened, again)
+	if opened, reopened := b.cluster.lanes(); opened != 4 || reopened > 0 {
+		t.Errorf("%d lanes were opened for 4 gangs, %d of them again", opened, reopened)
 	}
 }
 
@@ -117,7 +117,7 @@ func (b *loadBench) checkRanOnce(t *testing.T, when string) {
 			t.Errorf("%s: gang %s is %s at attempt %d: %s", when, g.ID, g.State, g.Attempt, g.Why)
 		}
 	}
-	if opened, again := b.cluster.lanes(); opened != len(all) || again > 0 {
-		t.Errorf("%s: %d lanes were opened for %d gangs, %d of them again", when, opened, len(all), again)
+	if opened, reopened := b.cluster.lanes(); opened != len(all) || reopened > 0 {
+		t.Errorf("%s: %d lanes were opened for %d gangs, %d of them again", when, opened, len(all), reopened)
 	}
 }

@@ -118,11 +118,11 @@ func TestDoctor_FaultsOfAFollower(t *testing.T) {
 	leader := startPeer(t, "first", server.Addr, blobs)
 	follower := startPeer(t, "second", server.Addr, blobs)
 	// reports waits until the findings that name the follower contain each text; without texts, until there are none.
-	reports := func(asked *peer, want ...string) {
+	reports := func(queried *peer, want ...string) {
 		t.Helper()
 		var got string
-		b.await(fmt.Sprintf("%s reports %q", asked.cfg.Name, want), func() bool {
-			report, err := asked.Diagnose(t.Context())
+		b.await(fmt.Sprintf("%s reports %q", queried.cfg.Name, want), func() bool {
+			report, err := queried.Diagnose(t.Context())
 			got = ""
 			for _, f := range report.Findings {
 				if line := fmt.Sprintf("%s: %s. %s\n", f.Where, f.Problem, f.Advice); strings.Contains(line, "second") {

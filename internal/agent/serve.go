@@ -329,10 +329,10 @@ func (a *agent) setConsulLeader(leader consul.Leadership) {
 
 // setLeading records that this agent has started or stopped leading. Consul may have reported the next leader before
 // this agent noticed that it was deposed.
-func (a *agent) setLeading(leads bool, term gang.Sealed) {
+func (a *agent) setLeading(leading bool, term gang.Sealed) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.leading = leads
+	a.leading = leading
 	a.term = term
 	a.announceLeader()
 }

@@ -28,7 +28,7 @@ func TestCheck_AcceptsOnlyTheExactSecret(t *testing.T) {
 	if got, err := table.Check(secret, before); err != nil || got != acme.Token {
 		t.Fatalf("its own secret gives %+v, %v", got, err)
 	}
-	words := secret[strings.LastIndex(secret, "_")+1:]
+	randomPart := secret[strings.LastIndex(secret, "_")+1:]
 	for name, c := range map[string]struct {
 		secret string
 		at     time.Time
@@ -42,8 +42,8 @@ func TestCheck_AcceptsOnlyTheExactSecret(t *testing.T) {
 		"another last letter":              {secret[:len(secret)-1] + "v", before},
 		"in capitals":                      {strings.ToUpper(secret), before},
 		"with a line's end":                {secret + "\n", before},
-		"the other's words":                {secretPrefix + acme.ID + "_" + otherSecret[len(otherSecret)-len(words):], before},
-		"an ID that there is not":          {secretPrefix + "00000000_" + words, before},
+		"the other's words":                {secretPrefix + acme.ID + "_" + otherSecret[len(otherSecret)-len(randomPart):], before},
+		"an ID that there is not":          {secretPrefix + "00000000_" + randomPart, before},
 		"once it has expired":              {secret, noon},
 	} {
 		if got, err := table.Check(c.secret, c.at); !errors.Is(err, ErrUnknown) || got != (Token{}) {
@@ -55,13 +55,13 @@ func TestCheck_AcceptsOnlyTheExactSecret(t *testing.T) {
 func TestRecord_OmitsTheSecret(t *testing.T) {
 	r, secret := newTestToken(3, Token{Role: Node, Node: "dgx-07"})
 	encoded := gang.Encode(r)
-	words := strings.TrimPrefix(secret, secretPrefix+r.ID+"_")
-	if bytes.Contains(encoded, []byte(words)) || bytes.Contains(encoded, bytes.Repeat([]byte{3}, secretBytes)) {
-		t.Errorf("%s holds %s", encoded, words)
+	randomPart := strings.TrimPrefix(secret, secretPrefix+r.ID+"_")
+	if bytes.Contains(encoded, []byte(randomPart)) || bytes.Contains(encoded, bytes.Repeat([]byte{3}, secretBytes)) {
+		t.Errorf("%s holds %s", encoded, randomPart)
 	}
-	back, err := Decode(Key(r.ID), encoded)
-	if err != nil || !bytes.Equal(back.Hash, r.Hash) || back.Token != r.Token {
-		t.Errorf("%+v, %v", back, err)
+	decoded, err := Decode(Key(r.ID), encoded)
+	if err != nil || !bytes.Equal(decoded.Hash, r.Hash) || decoded.Token != r.Token {
+		t.Errorf("%+v, %v", decoded, err)
 	}
 	if again, _ := newTestToken(4, Token{Role: Node, Node: "dgx-07"}); bytes.Equal(again.Salt, r.Salt) {
 		t.Error("two records have one salt")

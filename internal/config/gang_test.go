@@ -181,19 +181,19 @@ func FuzzParseGangsJSON(f *testing.F) {
 // A well-formed but impossible gang is refused, like one that is larger than the cluster, and the error points to the
 // attribute. If the file also has parse errors, the refusal is listed among them.
 func TestParseGangs_RefusesImpossibleGangs(t *testing.T) {
-	for _, c := range []struct{ attributes, words string }{
+	for _, c := range []struct{ attributes, wantErr string }{
 		{"gpus = 12\n gpus_per_node = 8", "g.hcl:3: Invalid gpus (in gang \"a\")\n  3 |  gpus = 12\n    |         ^^\n  gpus: 12 "},
 		{"gpus = 5000", "gpus: 5000 is not between 1 and 1024."},
 		{"gpus = 5000\n infra_retries = -1", ""},
 	} {
 		_, err := ParseGangs("g.hcl", []byte("gang \"a\" {\n template = \"t\"\n "+c.attributes+"\n}\n"))
 		var refused *gang.RefusedError
-		if c.words == "" {
+		if c.wantErr == "" {
 			if !isParseError(err) || !strings.Contains(err.Error(), "5000") {
 				t.Errorf("%q: got %v, want an UnreadableError with both", c.attributes, err)
 			}
-		} else if !errors.As(err, &refused) || !strings.Contains(err.Error(), c.words) {
-			t.Errorf("%q: got %v, want a refusal with %q", c.attributes, err, c.words)
+		} else if !errors.As(err, &refused) || !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("%q: got %v, want a refusal with %q", c.attributes, err, c.wantErr)
 		}
 	}
 }

@@ -35,9 +35,9 @@ func TestPipelineAttributes(t *testing.T) {
 
 func TestInvalidPipelinesAreLocated(t *testing.T) {
 	for _, c := range []struct {
-		src  string
-		line int
-		says string
+		src     string
+		line    int
+		wantErr string
 	}{
 		{stageBlock("a", `after = ["a"]`), 4, "cycle: a -> a"},
 		{stageBlock("a", `after = ["b"]`) + stageBlock("b", `after_any = ["c"]`) + stageBlock("c", `inputs = { x = "b" }`), 14, "cycle: c -> b -> c"},
@@ -58,8 +58,8 @@ func TestInvalidPipelinesAreLocated(t *testing.T) {
 			parse = ParseGangsJSON
 		}
 		_, err := parse("p", []byte(c.src))
-		if text := fmt.Sprint(err); !strings.HasPrefix(text, fmt.Sprintf("p:%d:", c.line)) || !strings.Contains(text, c.says) {
-			t.Errorf("want %q at line %d, got %v", c.says, c.line, err)
+		if text := fmt.Sprint(err); !strings.HasPrefix(text, fmt.Sprintf("p:%d:", c.line)) || !strings.Contains(text, c.wantErr) {
+			t.Errorf("want %q at line %d, got %v", c.wantErr, c.line, err)
 		}
 	}
 }

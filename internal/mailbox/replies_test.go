@@ -7,14 +7,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestReplies_CloseAnswersConcurrentRequests(t *testing.T) {
+func TestReplies_CloseAnswersPendingRequests(t *testing.T) {
 	r := NewReplies(2)
-	_, waits, err := r.Expect()
+	_, pending, err := r.Expect()
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.Abandon(gang.ErrNotLeading)
-	if err, _ := (<-waits).(error); !errors.Is(err, gang.ErrNotLeading) {
+	if err, _ := (<-pending).(error); !errors.Is(err, gang.ErrNotLeading) {
 		t.Errorf("who waited is answered with %v", err)
 	}
 	if _, _, err := r.Expect(); !errors.Is(err, gang.ErrNotLeading) {

@@ -26,8 +26,8 @@ func (a Access) Warnings() (out []Finding) {
 			Do: "enable it before tenants share the cluster; see docs/operate/security.md#secure-a-running-cluster"}}
 	}
 	warn := func(open func(policy.Tenant) bool, problem, remedy string) {
-		if who := a.tenantsWhere(open); who != "" {
-			out = append(out, Finding{Where: "policy", Problem: who + " " + problem, Do: remedy})
+		if tenants := a.tenantsWhere(open); tenants != "" {
+			out = append(out, Finding{Where: "policy", Problem: tenants + " " + problem, Do: remedy})
 		}
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(a.VideoTemplates))) {

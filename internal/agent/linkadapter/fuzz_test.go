@@ -50,48 +50,48 @@ type testCluster struct {
 var inputImage = gang.Artifact{Key: "inputs/" + strings.Repeat("ab", 32), SHA256: strings.Repeat("ab", 32), Bytes: 7}
 
 func newTestCluster(t testing.TB) *testCluster {
-	w := &testCluster{t: t, now: time.Unix(1_800_000_000, 0), kv: make(map[string][]byte)}
-	w.lead(msg.Restored{}, 1)
-	w.step(msg.SubmitRequest{
+	tc := &testCluster{t: t, now: time.Unix(1_800_000_000, 0), kv: make(map[string][]byte)}
+	tc.lead(msg.Restored{}, 1)
+	tc.step(msg.SubmitRequest{
 		Specs: []gang.Spec{{Name: "sea", Template: "ddim", Tenant: "default", Tier: "production", GPUs: 4, GPUsPerNode: 2, InfraRetries: 3,
 			Checkpoint: &gang.Checkpoint{Every: time.Second}, Inputs: map[string]gang.Artifact{"image": inputImage}}},
 		Templates: map[string]msg.Template{"ddim": {Version: 1}},
 	})
-	if w.answer.Err != nil || len(w.keepers) != 2 {
-		t.Fatalf("the gang is not placed on two nodes: %v, %v", w.answer.Err, w.keepers)
+	if tc.answer.Err != nil || len(tc.keepers) != 2 {
+		t.Fatalf("the gang is not placed on two nodes: %v, %v", tc.answer.Err, tc.keepers)
 	}
-	w.id = w.answer.Statuses[0].ID
-	for _, k := range w.keepers {
-		w.step(msg.LaneOpened{Lane: k.Lane, Version: 1})
-		w.report(k, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: &linkpb.Admit{
+	tc.id = tc.answer.Statuses[0].ID
+	for _, k := range tc.keepers {
+		tc.step(msg.LaneOpened{Lane: k.Lane, Version: 1})
+		tc.report(k, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: &linkpb.Admit{
 			Lane: string(k.Lane), Allocation: k.Allocation, Address: "10.0.0.1", State: linkpb.LaneState_LANE_STATE_NEW}}})
-		w.report(k, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: &linkpb.LaneReady{}}})
+		tc.report(k, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: &linkpb.LaneReady{}}})
 	}
-	for _, k := range w.keepers {
-		w.report(k, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Accepted{Accepted: &linkpb.RunAccepted{Gang: string(w.id), Attempt: 1, MasterPort: 20000}}})
+	for _, k := range tc.keepers {
+		tc.report(k, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Accepted{Accepted: &linkpb.RunAccepted{Gang: string(tc.id), Attempt: 1, MasterPort: 20000}}})
 	}
-	if s := w.state(); s != gang.Running {
+	if s := tc.state(); s != gang.Running {
 		t.Fatalf("the gang is %s", s)
 	}
-	return w
+	return tc
 }
 
-func (w *testCluster) state() gang.State {
-	r, err := gang.DecodeRecord(gang.RecordKey(w.id), w.kv[gang.RecordKey(w.id)])
+func (tc *testCluster) state() gang.State {
+	r, err := gang.DecodeRecord(gang.RecordKey(tc.id), tc.kv[gang.RecordKey(tc.id)])
 	if err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	return r.State
 }
 
 // lead starts a term, in which all hosts report their GPUs.
-func (w *testCluster) lead(found msg.Restored, index uint64) {
-	w.core = coordinator.NewCore(coordinator.Config{
+func (tc *testCluster) lead(found msg.Restored, index uint64) {
+	tc.core = coordinator.NewCore(coordinator.Config{
 		Rules: scheduler.Config{Levels: []string{"leaf"}, Tiers: []scheduler.Tier{{Name: "production", Priority: 200}}, HalfLife: time.Hour},
 		Fence: gang.Fence{Epoch: 1, Index: index}, ReadyTimeout: time.Minute, Lease: 15 * time.Second, MaxQueue: 10, MaxFinished: 10, LaneIdle: time.Minute,
 	})
-	w.step(found)
-	w.step(msg.TemplateSeen{Name: "ddim", Version: 1})
+	tc.step(found)
+	tc.step(msg.TemplateSeen{Name: "ddim", Version: 1})
 	var nodes []msg.NodeView
 	for n := range hosts {
 		devices := make(map[string]msg.GPUView)
@@ -100,10 +100,10 @@ func (w *testCluster) lead(found msg.Restored, index uint64) {
 		}
 		nodes = append(nodes, msg.NodeView{ID: fmt.Sprintf("node-%d", n), Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: devices})
 	}
-	w.step(msg.NodesListed{Nodes: nodes})
+	tc.step(msg.NodesListed{Nodes: nodes})
 	for n := range hosts {
-		w.observe(link.Inventory{GPUs: gpusOf(n)})
-		w.observe(link.DriverHello{Hello: helloOf(n), At: w.now})
+		tc.observe(link.Inventory{GPUs: gpusOf(n)})
+		tc.observe(link.DriverHello{Hello: helloOf(n), At: tc.now})
 	}
 }
 
@@ -123,56 +123,56 @@ func helloOf(host int) *linkpb.NodeHello {
 	return hello
 }
 
-func (w *testCluster) observe(e link.Event) {
+func (tc *testCluster) observe(e link.Event) {
 	if in := Input(e); in != nil {
-		w.step(in)
+		tc.step(in)
 	}
 }
 
-func (w *testCluster) report(from link.Keeper, r *linkpb.KeeperReport) {
-	w.observe(link.KeeperReported{Keeper: from, Report: r})
+func (tc *testCluster) report(from link.Keeper, r *linkpb.KeeperReport) {
+	tc.observe(link.KeeperReported{Keeper: from, Report: r})
 }
 
 // step passes an input to the core, and checks the resulting writes and actions.
-func (w *testCluster) step(in msg.Input) {
-	w.now = w.now.Add(time.Millisecond)
-	out := w.core.Step(w.now, in)
+func (tc *testCluster) step(in msg.Input) {
+	tc.now = tc.now.Add(time.Millisecond)
+	out := tc.core.Step(tc.now, in)
 	for _, batch := range out.Batches {
 		for _, c := range batch {
 			if len(c.Value) > maxRecord {
-				w.t.Fatalf("after a %T the record %s has %d bytes", in, c.Key, len(c.Value))
+				tc.t.Fatalf("after a %T the record %s has %d bytes", in, c.Key, len(c.Value))
 			}
-			w.kv[c.Key] = c.Value
+			tc.kv[c.Key] = c.Value
 			if c.Value == nil {
-				delete(w.kv, c.Key)
+				delete(tc.kv, c.Key)
 			}
 		}
 	}
 	for _, a := range out.Actions {
 		switch a := a.(type) {
 		case msg.OpenLane:
-			w.keepers = append(w.keepers, link.Keeper{Lane: a.Lane, Allocation: "alloc-" + string(a.Lane)})
+			tc.keepers = append(tc.keepers, link.Keeper{Lane: a.Lane, Allocation: "alloc-" + string(a.Lane)})
 		case msg.Answer:
-			w.answer = a
+			tc.answer = a
 		case msg.Fault:
-			if !w.allowFaults {
-				w.t.Fatalf("after a %T: %v", in, a.Err)
+			if !tc.allowFaults {
+				tc.t.Fatalf("after a %T: %v", in, a.Err)
 			}
 		}
 		if to, order := Order(a, "file:///blobs"); order != nil && to.Lane == "" {
-			w.t.Fatalf("%T is for nobody", a)
+			tc.t.Fatalf("%T is for nobody", a)
 		} else if run := order.GetRun(); run != nil {
-			w.runs = append(w.runs, run)
+			tc.runs = append(tc.runs, run)
 		}
 	}
 }
 
 // records returns the records as a new leader would read them.
-func (w *testCluster) records() []recovery.KV {
+func (tc *testCluster) records() []recovery.KV {
 	var all []recovery.KV
-	for _, key := range slices.Sorted(maps.Keys(w.kv)) {
+	for _, key := range slices.Sorted(maps.Keys(tc.kv)) {
 		if key != gang.EpochKey {
-			all = append(all, recovery.KV{Key: key, Value: w.kv[key]})
+			all = append(all, recovery.KV{Key: key, Value: tc.kv[key]})
 		}
 	}
 	return all
@@ -212,12 +212,12 @@ var oversized = strings.Repeat("x", 2*maxRecord)
 
 // sampleReports returns named sequences of reports from a keeper that runs the gang. They cover the kinds of report,
 // and out-of-range values.
-func sampleReports(w *testCluster) map[string][]*linkpb.KeeperReport {
-	id := string(w.id)
+func sampleReports(tc *testCluster) map[string][]*linkpb.KeeperReport {
+	id := string(tc.id)
 	sum := strings.Repeat("ab", 32)
-	video := &linkpb.Artifact{Key: gang.ResultPrefix(w.id) + sum + ".mp4", Sha256: sum, Bytes: 7, ContentType: "video/mp4"}
+	video := &linkpb.Artifact{Key: gang.ResultPrefix(tc.id) + sum + ".mp4", Sha256: sum, Bytes: 7, ContentType: "video/mp4"}
 	if artifact(id, video) == nil {
-		w.t.Fatalf("%s is no result of gang %s", video.Key, id)
+		tc.t.Fatalf("%s is no result of gang %s", video.Key, id)
 	}
 	step := func(rank, i uint32) *linkpb.KeeperReport {
 		return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{Gang: id, Attempt: 1, Rank: rank, I: i, N: 20, Millis: 100, Crc: i, Finite: true,
@@ -296,52 +296,52 @@ func FuzzLink(f *testing.F) {
 	}
 	f.Add([]byte(nil), driver, device)
 	f.Fuzz(func(t *testing.T, keeper, driver, device []byte) {
-		w := newTestCluster(t)
+		tc := newTestCluster(t)
 		splitStream(keeper, func(one []byte) {
 			r := new(linkpb.KeeperReport)
 			if proto.Unmarshal(one, r) == nil && r.GetBeat() == nil {
-				w.report(w.keepers[0], r)
+				tc.report(tc.keepers[0], r)
 			}
 		})
 		splitStream(driver, func(one []byte) {
 			r := new(linkpb.NodeReport)
 			if proto.Unmarshal(one, r) == nil && r.GetHello() != nil {
-				w.observe(link.DriverHello{Hello: r.GetHello(), At: w.now})
+				tc.observe(link.DriverHello{Hello: r.GetHello(), At: tc.now})
 			}
 		})
 		var gpus linkpb.DeviceReport
 		if proto.Unmarshal(device, &gpus) == nil && len(device) > 0 {
-			w.allowFaults = true
-			w.observe(link.Inventory{GPUs: gpus.Gpus})
+			tc.allowFaults = true
+			tc.observe(link.Inventory{GPUs: gpus.Gpus})
 		}
-		w.checkInvariants()
+		tc.checkInvariants()
 	})
 }
 
 // checkInvariants checks the core's state, and that another leader can take over.
-func (w *testCluster) checkInvariants() {
+func (tc *testCluster) checkInvariants() {
 	for range 3 {
-		w.now = w.now.Add(time.Second)
-		w.step(msg.Tick{})
+		tc.now = tc.now.Add(time.Second)
+		tc.step(msg.Tick{})
 	}
-	if err := w.core.Cluster().Check(); err != nil {
-		w.t.Fatal(err)
+	if err := tc.core.Cluster().Check(); err != nil {
+		tc.t.Fatal(err)
 	}
-	records := w.records()
-	w.step(msg.CancelRequest{ID: w.id})
-	if _, err := json.Marshal(w.answer.Statuses); err != nil || len(w.answer.Statuses) != 1 {
-		w.t.Fatalf("the gang cannot be shown: %v", err)
+	records := tc.records()
+	tc.step(msg.CancelRequest{ID: tc.id})
+	if _, err := json.Marshal(tc.answer.Statuses); err != nil || len(tc.answer.Statuses) != 1 {
+		tc.t.Fatalf("the gang cannot be shown: %v", err)
 	}
 	damages, err := recovery.Damages(records)
 	if err != nil || len(damages) > 0 {
-		w.t.Fatalf("the next leader finds the records damaged: %v, %v", damages, err)
+		tc.t.Fatalf("the next leader finds the records damaged: %v, %v", damages, err)
 	}
 	found, _, err := recovery.Inherit(records, time.Now())
 	if err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	w.lead(found, 2)
-	if err := w.core.Cluster().Check(); err != nil {
-		w.t.Fatal(err)
+	tc.lead(found, 2)
+	if err := tc.core.Cluster().Check(); err != nil {
+		tc.t.Fatal(err)
 	}
 }

@@ -11,11 +11,11 @@ import (
 
 // A node's oversized strings and extreme numbers reach neither a record nor a response.
 func TestInput_LimitsOversizedValues(t *testing.T) {
-	w := newTestCluster(t)
-	for _, r := range sampleReports(w)["has no measure"] {
-		w.report(w.keepers[0], r)
+	tc := newTestCluster(t)
+	for _, r := range sampleReports(tc)["has no measure"] {
+		tc.report(tc.keepers[0], r)
 	}
-	w.checkInvariants()
+	tc.checkInvariants()
 }
 
 // A keeper can name only its gang's own result, and no other object in the blob store.
@@ -34,11 +34,11 @@ func TestArtifact_RejectsOtherObjects(t *testing.T) {
 }
 
 func TestOrder_SendsInputsToEachMember(t *testing.T) {
-	w := newTestCluster(t)
-	if len(w.runs) != 2 {
-		t.Fatalf("%d orders to run, want 2", len(w.runs))
+	tc := newTestCluster(t)
+	if len(tc.runs) != 2 {
+		t.Fatalf("%d orders to run, want 2", len(tc.runs))
 	}
-	for member, run := range w.runs {
+	for member, run := range tc.runs {
 		if a := run.Inputs["image"]; a.GetKey() != inputImage.Key || a.GetSha256() != inputImage.SHA256 || a.GetBytes() != inputImage.Bytes {
 			t.Errorf("member %d is told of %v", member, run.Inputs)
 		}

@@ -43,16 +43,16 @@ func (t *Tally) Give(client string) {
 // Listen limits a listener's open connections. Connections beyond the total limit wait in the kernel's accept queue.
 // Connections beyond the perHost limit of their remote address are closed.
 func Listen(l net.Listener, total, perHost int) net.Listener {
-	return fairListener{netutil.LimitListener(l, total), New(perHost)}
+	return perHostListener{netutil.LimitListener(l, total), New(perHost)}
 }
 
-type fairListener struct {
+type perHostListener struct {
 	net.Listener
 	open *Tally
 }
 
 // Accept implements net.Listener.
-func (l fairListener) Accept() (net.Conn, error) {
+func (l perHostListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {

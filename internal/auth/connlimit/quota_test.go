@@ -13,12 +13,12 @@ func TestListen_LimitsConnectionsPerHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fair := Listen(l, 8, 2)
-	defer fair.Close()
+	limited := Listen(l, 8, 2)
+	defer limited.Close()
 	accepted := make(chan net.Conn, 8)
 	go func() {
 		for {
-			conn, err := fair.Accept()
+			conn, err := limited.Accept()
 			if err != nil {
 				return
 			}

@@ -57,11 +57,11 @@ func TestHandshake_VerifiesBothPeers(t *testing.T) {
 	cert, key := trustedCA.Issue("gangd")
 	nodeCert, nodeKey := trustedCA.Issue("dgx-07")
 	otherCert, otherKey := otherCA.Issue("dgx-07")
-	open, err := Files{Cert: cert, Key: key}.Server("h2", "", hclog.NewNullLogger())
+	serverOnlyTLS, err := Files{Cert: cert, Key: key}.Server("h2", "", hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
-	closed, err := Files{Cert: cert, Key: key}.Server("h2", trustedCA.File, hclog.NewNullLogger())
+	mutualTLS, err := Files{Cert: cert, Key: key}.Server("h2", trustedCA.File, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,19 +71,19 @@ func TestHandshake_VerifiesBothPeers(t *testing.T) {
 		change func(*tls.Config)
 		ok     bool
 	}{
-		"the same CA":        {open, Files{CA: trustedCA.File}, nil, true},
-		"another CA":         {open, Files{CA: otherCA.File}, nil, false},
-		"the system's CAs":   {open, Files{}, nil, false},
-		"under its name":     {open, Files{CA: trustedCA.File, ServerName: "gangd"}, nil, true},
-		"under another name": {open, Files{CA: trustedCA.File, ServerName: "consul"}, nil, false},
-		"TLS 1.1": {open, Files{CA: trustedCA.File}, func(c *tls.Config) {
+		"the same CA":        {serverOnlyTLS, Files{CA: trustedCA.File}, nil, true},
+		"another CA":         {serverOnlyTLS, Files{CA: otherCA.File}, nil, false},
+		"the system's CAs":   {serverOnlyTLS, Files{}, nil, false},
+		"under its name":     {serverOnlyTLS, Files{CA: trustedCA.File, ServerName: "gangd"}, nil, true},
+		"under another name": {serverOnlyTLS, Files{CA: trustedCA.File, ServerName: "consul"}, nil, false},
+		"TLS 1.1": {serverOnlyTLS, Files{CA: trustedCA.File}, func(c *tls.Config) {
 			c.MinVersion = tls.VersionTLS10
 			c.MaxVersion = tls.VersionTLS11
 		}, false},
-		"a node without a certificate":        {closed, Files{CA: trustedCA.File}, nil, false},
-		"a node with one of another CA":       {closed, Files{CA: trustedCA.File, Cert: otherCert, Key: otherKey}, nil, false},
-		"a node with a certificate":           {closed, Files{CA: trustedCA.File, Cert: nodeCert, Key: nodeKey}, nil, true},
-		"a node with one where none is asked": {open, Files{CA: trustedCA.File, Cert: nodeCert, Key: nodeKey}, nil, true},
+		"a node without a certificate":        {mutualTLS, Files{CA: trustedCA.File}, nil, false},
+		"a node with one of another CA":       {mutualTLS, Files{CA: trustedCA.File, Cert: otherCert, Key: otherKey}, nil, false},
+		"a node with a certificate":           {mutualTLS, Files{CA: trustedCA.File, Cert: nodeCert, Key: nodeKey}, nil, true},
+		"a node with one where none is asked": {serverOnlyTLS, Files{CA: trustedCA.File, Cert: nodeCert, Key: nodeKey}, nil, true},
 	} {
 		cfg, err := c.client.Client("127.0.0.1")
 		if err != nil {
@@ -92,8 +92,8 @@ func TestHandshake_VerifiesBothPeers(t *testing.T) {
 		if c.change != nil {
 			c.change(cfg)
 		}
-		if who, err := handshake(serve(t, c.server), cfg); (err == nil) != c.ok || c.ok && who != "gangd" {
-			t.Errorf("%s: %q, %v", name, who, err)
+		if commonName, err := handshake(serve(t, c.server), cfg); (err == nil) != c.ok || c.ok && commonName != "gangd" {
+			t.Errorf("%s: %q, %v", name, commonName, err)
 		}
 	}
 }
@@ -109,19 +109,19 @@ func (l *lineCounter) Write(p []byte) (int, error) {
 // A certificate is renewed by overwriting its files. While the certificate and the key do not match, the previous
 // pair stays in use, and the error is logged once, however many clients connect.
 func TestServer_ReloadsCertificates(t *testing.T) {
-	house := tlstest.New(t)
-	cert, key := house.Issue("old")
+	ca := tlstest.New(t)
+	cert, key := ca.Issue("old")
 	var logged lineCounter
 	cfg, err := Files{Cert: cert, Key: key}.Server("http/1.1", "", hclog.New(&hclog.LoggerOptions{Output: &logged}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	address := serve(t, cfg)
-	client, err := Files{CA: house.File}.Client("127.0.0.1")
+	client, err := Files{CA: ca.File}.Client("127.0.0.1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	newCert, newKey := house.Issue("new")
+	newCert, newKey := ca.Issue("new")
 	move := func(from, to string) {
 		later := time.Now().Add(time.Minute) // differs even if the file system's timestamps are coarse
 		if err := os.Chtimes(from, later, later); err != nil {
@@ -133,8 +133,8 @@ func TestServer_ReloadsCertificates(t *testing.T) {
 	}
 	check := func(want string) {
 		t.Helper()
-		if who, err := handshake(address, client); who != want {
-			t.Errorf("it is %q, %v, want %q", who, err, want)
+		if commonName, err := handshake(address, client); commonName != want {
+			t.Errorf("it is %q, %v, want %q", commonName, err, want)
 		}
 	}
 	check("old")

@@ -97,14 +97,14 @@ func TestGate_WaitsForANewToken(t *testing.T) {
 	g := newGate(t)
 	g.Set(nil)
 	record, secret := newTestToken(auth.Token{Role: auth.Operator})
-	entered := make(chan error, 1)
+	authenticated := make(chan error, 1)
 	go func() {
 		_, err := g.Enter(t.Context(), secret)
-		entered <- err
+		authenticated <- err
 	}()
 	g.Set([]auth.Record{record})
 	select {
-	case err := <-entered:
+	case err := <-authenticated:
 		if err != nil {
 			t.Error(err)
 		}
@@ -163,14 +163,14 @@ func TestGate_CancelsSessionsOfInvalidTokens(t *testing.T) {
 
 	g.Set([]auth.Record{record})
 	expired, _ := g.Stay(t.Context(), identity)
-	left, release := g.Stay(t.Context(), identity)
+	released, release := g.Stay(t.Context(), identity)
 	release()
 	g.now = func() time.Time { return noon.Add(time.Second) }
 	g.cancelInvalidSessions()
 	if err := awaitCause(t, expired); !errors.Is(err, ErrRevoked) {
 		t.Errorf("after it has expired: %v", err)
 	}
-	if errors.Is(awaitCause(t, left), ErrRevoked) || len(g.sessions) > 0 {
+	if errors.Is(awaitCause(t, released), ErrRevoked) || len(g.sessions) > 0 {
 		t.Errorf("%d stays are left", len(g.sessions))
 	}
 }

@@ -41,7 +41,7 @@ func (s *Server) OrderCheck(uuid string, c *linkpb.Check) bool {
 
 func (s *Server) checked(uuids []string, m *linkpb.CheckResult) {
 	if m != nil && len(m.Reached) <= maxCheckPeers {
-		m.BlobError = strings.Clone(truncate(m.BlobError, maxFaultBytes))
+		m.BlobError = strings.Clone(truncate(m.BlobError, maxErrorBytes))
 		s.observe(Checked{uuids, m})
 	}
 }
@@ -84,7 +84,7 @@ func (c *checker) runCheck(ctx context.Context, check *linkpb.Check) {
 		return
 	}
 	result.Id = check.Id
-	result.BlobError = truncate(result.BlobError, maxFaultBytes)
+	result.BlobError = truncate(result.BlobError, maxErrorBytes)
 	select {
 	case c.results <- result:
 	case <-ctx.Done():

@@ -86,17 +86,17 @@ func run[R, O any](ctx context.Context, cfg ClientConfig, e endpoint[R, O]) erro
 		if err != nil {
 			return err
 		}
-		v := runStream(ctx, address, s, d, e)
+		result := runStream(ctx, address, s, d, e)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if errors.Is(v.err, errClosed) {
+		if errors.Is(result.err, errClosed) {
 			if e.lastAgent != nil {
 				*e.lastAgent = address
 			}
 			return nil
 		}
-		s.ended(address, v)
+		s.ended(address, result)
 	}
 }
 
@@ -156,13 +156,13 @@ func markUnreachable(err error) error {
 
 // runStream runs one stream until it ends. It gives up if nothing arrives within the agent's timeout, either before
 // or after the connection is established.
-func runStream[R, O any](ctx context.Context, address string, s *search, d *dialer, e endpoint[R, O]) (v streamResult) {
+func runStream[R, O any](ctx context.Context, address string, s *search, d *dialer, e endpoint[R, O]) (result streamResult) {
 	started := time.Now()
 	ctx, conn, err := d.connect(context.WithValue(ctx, agentAddressKey{}, address), address)
 	if err != nil {
 		return streamResult{err: err}
 	}
-	defer func() { d.release(address, conn, v.err) }()
+	defer func() { d.release(address, conn, result.err) }()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watch := watchAgent(cancel, s, address)

@@ -143,26 +143,26 @@ func TestRunKeeper_ReplaysReportsAfterReconnecting(t *testing.T) {
 	a.stop()
 	await[KeeperGone](t, a.recorder, 1)
 	queue.Put(stepOf(7))
-	again := startAgent(t, a.address, lead)
+	restarted := startAgent(t, a.address, lead)
 	// The step may have been sent on the old stream, so only the replayed reports are guaranteed.
-	checkReports(t, await[KeeperReported](t, again.recorder, 2)[:2], "admit BUSY", "ready again")
+	checkReports(t, await[KeeperReported](t, restarted.recorder, 2)[:2], "admit BUSY", "ready again")
 }
 
 func checkReports(t *testing.T, got []KeeperReported, want ...string) {
 	t.Helper()
-	var words []string
+	var summaries []string
 	for _, r := range got {
 		switch {
 		case r.Report.GetAdmit() != nil:
-			words = append(words, "admit "+strings.TrimPrefix(r.Report.GetAdmit().State.String(), "LANE_STATE_"))
+			summaries = append(summaries, "admit "+strings.TrimPrefix(r.Report.GetAdmit().State.String(), "LANE_STATE_"))
 		case r.Report.GetReady() != nil:
-			words = append(words, "ready "+r.Report.GetReady().ModelDigest)
+			summaries = append(summaries, "ready "+r.Report.GetReady().ModelDigest)
 		case r.Report.GetStep() != nil:
-			words = append(words, "step "+string(rune('0'+r.Report.GetStep().I)))
+			summaries = append(summaries, "step "+string(rune('0'+r.Report.GetStep().I)))
 		}
 	}
-	if !slices.Equal(words, want) {
-		t.Errorf("gangd heard %q, want %q", words, want)
+	if !slices.Equal(summaries, want) {
+		t.Errorf("gangd heard %q, want %q", summaries, want)
 	}
 }
 
@@ -230,11 +230,11 @@ func TestRunDevice_WaitsForALeader(t *testing.T) {
 func TestClient_LeavesALeaderlessAgent(t *testing.T) {
 	lost := startAgent(t, "", nil)
 	leader := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
-	asked := new(atomic.Int32)
+	lookups := new(atomic.Int32)
 	cfg := clientOf()
 	cfg.leaderless = 10 * time.Millisecond
 	cfg.Resolver = resolverFunc(func() []string {
-		switch asked.Add(1) {
+		switch lookups.Add(1) {
 		case 1:
 			return []string{lost.address}
 		case 2:
@@ -254,18 +254,18 @@ func (f resolverFunc) Addresses(context.Context) ([]string, error) { return f(),
 
 // A node quickly leaves an address that accepts connections but never responds, as a frozen process does.
 func TestClient_LeavesAnUnresponsiveAddress(t *testing.T) {
-	mute, err := net.Listen("tcp", "127.0.0.1:0")
+	unresponsive, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer mute.Close()
+	defer unresponsive.Close()
 	a := startAgent(t, "", nil)
-	asked := new(atomic.Int32)
+	lookups := new(atomic.Int32)
 	cfg := clientOf()
 	cfg.deadAfter = 50 * time.Millisecond
 	cfg.Resolver = resolverFunc(func() []string {
-		if asked.Add(1) == 1 {
-			return []string{mute.Addr().String()}
+		if lookups.Add(1) == 1 {
+			return []string{unresponsive.Addr().String()}
 		}
 		return []string{a.address}
 	})
@@ -281,12 +281,12 @@ func TestClient_LeavesAnUnresponsiveAddress(t *testing.T) {
 func TestClient_LogsAnUnreachableAgentOnce(t *testing.T) {
 	ca := tlstest.New(t)
 	cert, key := ca.Issue("gangd")
-	over, err := tlsconfig.Files{Cert: cert, Key: key}.Server("h2", "", hclog.NewNullLogger())
+	tlsConfig, err := tlsconfig.Files{Cert: cert, Key: key}.Server("h2", "", hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := newRecorder()
-	a := serveAgent(t, NewServer(hclog.NewNullLogger(), r.observe, Guard{TLS: over}), r)
+	a := serveAgent(t, NewServer(hclog.NewNullLogger(), r.observe, Guard{TLS: tlsConfig}), r)
 	lines := make(chan string, 100)
 	cfg := clientOf(a.address) // without TLS
 	cfg.deadAfter = 20 * time.Millisecond
@@ -343,17 +343,17 @@ func TestClient_DelaysRedirectsToAFailedAgent(t *testing.T) {
 			cfg := clientOf(a.address)
 			cfg.deadAfter = 600 * time.Millisecond
 			runNode(t, cfg, "u0")
-			var left time.Time
-			for visit := range 2 {
+			var leftAt time.Time
+			for attempt := range 2 {
 				conn, err := gone.Accept()
 				if err != nil {
 					t.Fatal(err)
 				}
-				if away := time.Since(left); visit > 0 && away < cfg.deadAfter/2 {
-					t.Errorf("it was back at the agent after %s", away)
+				if elapsed := time.Since(leftAt); attempt > 0 && elapsed < cfg.deadAfter/2 {
+					t.Errorf("it was back at the agent after %s", elapsed)
 				}
 				serveConn(conn)
-				left = time.Now()
+				leftAt = time.Now()
 			}
 			await[DriverHello](t, a.recorder, 2)
 		})
@@ -381,11 +381,11 @@ func TestQueueLimits(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var told []KeeperReported
+		var reported []KeeperReported
 		for _, r := range got {
-			told = append(told, KeeperReported{keeperNamed("lane"), r})
+			reported = append(reported, KeeperReported{keeperNamed("lane"), r})
 		}
-		t.Run(c.name, func(t *testing.T) { checkReports(t, told, c.want...) })
+		t.Run(c.name, func(t *testing.T) { checkReports(t, reported, c.want...) })
 		if q.Dropped() != c.dropped {
 			t.Errorf("%s: %d were dropped, want %d", c.name, q.Dropped(), c.dropped)
 		}

@@ -72,7 +72,7 @@ func (s *Server) Decode(ctx context.Context, uuid string, job []byte) ([]byte, e
 		case size > maxDecodeBytes:
 			return nil, fmt.Errorf("the result exceeds %d MiB", maxDecodeBytes>>20)
 		case m.Error != "":
-			return nil, errors.New(truncate(m.Error, maxFaultBytes))
+			return nil, errors.New(truncate(m.Error, maxErrorBytes))
 		case m.ExitCode != nil:
 			return bytes.Join(chunks, nil), nil
 		case len(m.Stdout) > 0:
@@ -102,7 +102,7 @@ func deliverDecodes(cfg ClientConfig, decode DecodeFunc, next func(context.Conte
 			}
 			last := &linkpb.ExecOutput{ExitCode: new(int32)}
 			if err := decode(ctx, d.Job, sessionWriter{stream}); err != nil {
-				last = &linkpb.ExecOutput{Error: truncate(err.Error(), maxFaultBytes)}
+				last = &linkpb.ExecOutput{Error: truncate(err.Error(), maxErrorBytes)}
 			}
 			if stream.Send(last) == nil {
 				<-ctx.Done()

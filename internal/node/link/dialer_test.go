@@ -34,7 +34,7 @@ func TestDialer_ElectionNeedsOneConnection(t *testing.T) {
 	cfg := clientOf(l.Addr().String())
 	cfg.leaderless = 20 * time.Millisecond
 	runNode(t, cfg, "u0")
-	await[DriverHello](t, r, 3) // it keeps returning to the leaderless agent
+	await[DriverHello](t, r, 3) // the node keeps returning to the leaderless agent
 	for range 3 {
 		hellos := len(await[DriverHello](t, r, 0))
 		s.SetLeader(true, "", gang.Sealed{})

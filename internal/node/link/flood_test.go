@@ -56,11 +56,11 @@ func TestServer_LimitsStreamsPerNode(t *testing.T) {
 // Invented GPUs use the agent's memory, so a host's GPUs are limited both per report and over time.
 func TestServer_LimitsGPUsPerHost(t *testing.T) {
 	a := startAgent(t, "", nil)
-	made := 0
+	invented := 0
 	invent := func(n int) []string {
 		out := []string{"u0"}
-		for ; len(out) < n; made++ {
-			out = append(out, fmt.Sprint("made-up-", made))
+		for ; len(out) < n; invented++ {
+			out = append(out, fmt.Sprint("made-up-", invented))
 		}
 		return out
 	}
@@ -112,11 +112,11 @@ func TestHostIndex_ReportsAnEvictedHostThatReturns(t *testing.T) {
 		t.Fatal("it is not forgotten")
 	}
 	s.join([]string{"u0", "u1"})
-	if heard := await[HostHeard](t, r, 1); !slices.Equal(heard[0].UUIDs, []string{"u0", "u1"}) {
-		t.Errorf("heard again is %v", heard)
+	if events := await[HostHeard](t, r, 1); !slices.Equal(events[0].UUIDs, []string{"u0", "u1"}) {
+		t.Errorf("heard again is %v", events)
 	}
 	s.join([]string{"u0", "u1"})
-	if heard := await[HostHeard](t, r, 1); len(heard) != 1 {
-		t.Errorf("it is told %d times", len(heard))
+	if events := await[HostHeard](t, r, 1); len(events) != 1 {
+		t.Errorf("it is told %d times", len(events))
 	}
 }

@@ -26,7 +26,7 @@ func TestFollowLogs_ReachesOnlyKeepersThatDeferTheirLogs(t *testing.T) {
 		defer close(followed)
 		a.FollowLogs(t.Context(), []Keeper{keeperNamed("earlier"), keeperNamed("gone"), keeperNamed("current")})
 	}()
-	for k.next().GetFollowLog() == nil { // leases may precede it
+	for k.next().GetFollowLog() == nil { // leases may precede the order
 	}
 	k.sendReport(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_LogStored{LogStored: new(linkpb.LogStored)}})
 	k.sendReport(stepOf(1))

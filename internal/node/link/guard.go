@@ -42,7 +42,7 @@ type Guard struct {
 type Gate interface {
 	Enter(ctx context.Context, secret string) (auth.Token, error)
 	// WatchToken returns a context that ends once the token is no longer valid.
-	Stay(ctx context.Context, token auth.Token) (staying context.Context, leave func())
+	Stay(ctx context.Context, token auth.Token) (staying context.Context, release func())
 }
 
 // maxClaims limits concurrent ownership checks, because all nodes reconnect at the same time after a failover.

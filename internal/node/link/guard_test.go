@@ -89,15 +89,15 @@ func open(t *testing.T, a *agent, secret, lane string, uuids ...string) (linkpb.
 func TestOnlyNodesOpenStreams(t *testing.T) {
 	all := newTokens(t)
 	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate}))
-	for who, want := range map[string]codes.Code{
+	for client, want := range map[string]codes.Code{
 		"nobody": codes.Unauthenticated, "tenant": codes.PermissionDenied, "operator": codes.PermissionDenied, "node": codes.OK, "noden1": codes.OK,
 	} {
-		if _, err := open(t, a, all.secrets[who], "lane-"+who); status.Code(err) != want {
-			t.Errorf("%s: %v, want %s", who, err, want)
+		if _, err := open(t, a, all.secrets[client], "lane-"+client); status.Code(err) != want {
+			t.Errorf("%s: %v, want %s", client, err, want)
 		}
 	}
-	if heard := await[KeeperReported](t, a.recorder, 2); len(heard) != 2 {
-		t.Errorf("%d keepers were heard", len(heard))
+	if reports := await[KeeperReported](t, a.recorder, 2); len(reports) != 2 {
+		t.Errorf("%d keepers were heard", len(reports))
 	}
 }
 
@@ -143,16 +143,16 @@ func TestGuard_NodeTokenCannotClaimAnotherNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	thief := all.secrets["noden1"]
-	if _, err := open(t, a, thief, "lane-1", "u1"); err != nil {
+	stolenToken := all.secrets["noden1"]
+	if _, err := open(t, a, stolenToken, "lane-1", "u1"); err != nil {
 		t.Errorf("for its own lane: %v", err)
 	}
 	for what, claim := range map[string][2]string{"another's lane": {"lane-2", "u1"}, "another's GPU": {"lane-1", "u2"}} {
-		if _, err := open(t, a, thief, claim[0], claim[1]); status.Code(err) != codes.PermissionDenied {
+		if _, err := open(t, a, stolenToken, claim[0], claim[1]); status.Code(err) != codes.PermissionDenied {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	ctx, err := (Credentials{TokenFile: writeToken(t, thief)}).withToken(testContext(t))
+	ctx, err := (Credentials{TokenFile: writeToken(t, stolenToken)}).withToken(testContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,10 +191,10 @@ func TestGuard_NodeTokenCannotClaimAnotherNode(t *testing.T) {
 
 // A node that disconnects before the ownership check has finished is not reported as refused.
 func TestGuard_DisconnectIsNotReportedAsARefusal(t *testing.T) {
-	ctx, leave := context.WithCancel(context.WithValue(t.Context(), principalKey{}, principal{node: "n1"}))
+	ctx, disconnect := context.WithCancel(context.WithValue(t.Context(), principalKey{}, principal{node: "n1"}))
 	s := NewServer(hclog.NewNullLogger(), func(Event) {}, Guard{
 		Owns: func(ctx context.Context, _ string, _ gang.LaneID, _ []string) error {
-			leave()
+			disconnect()
 			return ctx.Err()
 		},
 		Refused: func(_ auth.Token, _ string, err error) { t.Errorf("it was refused: %v", err) },
@@ -207,33 +207,33 @@ func TestGuard_DisconnectIsNotReportedAsARefusal(t *testing.T) {
 // The ownership check can be slow. A plugin that disconnects and reconnects during it must not be registered twice.
 func TestGuard_DetectsADisconnectDuringTheOwnershipCheck(t *testing.T) {
 	all := newTokens(t)
-	asked, left := make(chan struct{}, 1), make(chan struct{}, 1)
+	checkStarted, checkEnded := make(chan struct{}, 1), make(chan struct{}, 1)
 	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate, Owns: func(ctx context.Context, _ string, _ gang.LaneID, _ []string) error {
-		asked <- struct{}{}
+		checkStarted <- struct{}{}
 		<-ctx.Done()
-		left <- struct{}{}
+		checkEnded <- struct{}{}
 		return ctx.Err()
 	}}))
 	ctx, err := (Credentials{TokenFile: writeToken(t, all.secrets["noden1"])}).withToken(testContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, leave := context.WithCancel(ctx)
+	ctx, disconnect := context.WithCancel(ctx)
 	node, err := dial(t, a.address).Node(ctx)
 	if err := errors.Join(err, node.Send(helloOf("u1")), node.Send(new(linkpb.NodeReport))); err != nil {
 		t.Fatal(err)
 	}
-	<-asked
-	leave()
+	<-checkStarted
+	disconnect()
 	select {
-	case <-left:
+	case <-checkEnded:
 	case <-time.After(testTimeout):
 		t.Error("the agent still asks")
 	}
 }
 
 // Nodes connect over TLS, and present a certificate if the agent requires one. The certificate's name identifies the node.
-func TestTheLinkOverTLS(t *testing.T) {
+func TestServer_TLS(t *testing.T) {
 	ca := tlstest.New(t)
 	cert, key := ca.Issue("gangd")
 	nodeCert, nodeKey := ca.Issue("n1")

@@ -30,9 +30,9 @@ func TestSilence(t *testing.T) {
 		if got := silent[i].UUIDs; !slices.Equal(got, []string{"u0", "u1"}) {
 			t.Fatalf("%v is silent, want [u0 u1]", got)
 		}
-		heard, ok := a.LastHeard("u1")
-		if !ok || time.Since(heard) < a.silentAfter {
-			t.Errorf("it was heard %s ago, %t; want at least %s", time.Since(heard), ok, a.silentAfter)
+		lastContact, ok := a.LastHeard("u1")
+		if !ok || time.Since(lastContact) < a.silentAfter {
+			t.Errorf("it was heard %s ago, %t; want at least %s", time.Since(lastContact), ok, a.silentAfter)
 		}
 		if err := node.Send(new(linkpb.NodeReport)); err != nil {
 			t.Fatal(err)
@@ -92,7 +92,7 @@ func ageHosts(s *Server, by time.Duration) {
 	}
 }
 
-func TestAHostIsSilentAfterNineTenthsOfASecond(t *testing.T) {
+func TestSilentSince_ReportsAHostOnce(t *testing.T) {
 	s, _ := newIdleServer()
 	s.join([]string{"u0"})
 	now := time.Now()
@@ -160,14 +160,14 @@ func TestWatchHosts_HostsWithOnlyKeepersAreNotSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, r := newIdleServer()
 		ctx, end := context.WithCancel(t.Context())
-		const all, alone = 100, 60
+		const all, keeperOnly = 100, 60
 		started := time.Now()
 		for i := range all {
 			uuids := []string{fmt.Sprint("u", i)}
 			s.join(uuids)
 			k := &keeperStream{uuids: uuids, probe: make(chan struct{}, 1)}
 			every := BeatInterval // the driver plugin's heartbeats, or else the keeper's responses to renewals
-			if i < alone {
+			if i < keeperOnly {
 				every = renewInterval
 				s.keepers[Keeper{Lane: gang.LaneID(uuids[0])}] = k
 			}
@@ -210,8 +210,8 @@ func TestHostIndex_AnyProcessKeepsItsHostAlive(t *testing.T) {
 	if len(silent) != 1 || !slices.Equal(silent[0], []string{"u9"}) {
 		t.Errorf("%v are silent, want [u9] alone", silent)
 	}
-	if heard, ok := s.LastHeard("u2"); !ok || time.Since(heard) > time.Minute/2 {
-		t.Errorf("the GPU u2 was heard of %s ago, %t", time.Since(heard), ok)
+	if lastContact, ok := s.LastHeard("u2"); !ok || time.Since(lastContact) > time.Minute/2 {
+		t.Errorf("the GPU u2 was heard of %s ago, %t", time.Since(lastContact), ok)
 	}
 	if _, ok := s.LastHeard("u8"); ok {
 		t.Error("a GPU was heard of that nobody told of")
@@ -249,14 +249,14 @@ func TestProbeKeepers_WhileTheDriverIsDown(t *testing.T) {
 	ageHosts(a.Server, 50*time.Minute)
 	a.probeKeepers(time.Now())
 	for deadline := time.Now().Add(testTimeout); ; <-time.After(time.Millisecond) {
-		if heard, _ := a.LastHeard("u0"); time.Since(heard) < time.Minute {
+		if lastContact, _ := a.LastHeard("u0"); time.Since(lastContact) < time.Minute {
 			break
 		}
 		if time.Now().After(deadline) {
 			t.Fatal("the keeper says nothing")
 		}
 	}
-	if heard, _ := a.LastHeard("u1"); time.Since(heard) < time.Minute {
+	if lastContact, _ := a.LastHeard("u1"); time.Since(lastContact) < time.Minute {
 		t.Error("a host was heard on which nothing runs")
 	}
 }
@@ -284,7 +284,7 @@ func TestProbeKeepers_DuringTheGracePeriod(t *testing.T) {
 		}()
 		synctest.Wait()
 		s.SetLeader(true, "", gang.Sealed{})
-		time.Sleep(10 * time.Second) // virtual
+		time.Sleep(10 * time.Second) // virtual time
 		end()
 		synctest.Wait()
 		if events, _ := r.all(); len(events) > 0 {

@@ -44,7 +44,7 @@ func (r *recorder) all() ([]Event, <-chan struct{}) {
 // await waits until n events of type E have been observed, and returns them.
 func await[E Event](t *testing.T, r *recorder, n int) []E {
 	t.Helper()
-	late := time.After(testTimeout)
+	timeout := time.After(testTimeout)
 	for {
 		events, changed := r.all()
 		var out []E
@@ -58,7 +58,7 @@ func await[E Event](t *testing.T, r *recorder, n int) []E {
 		}
 		select {
 		case <-changed:
-		case <-late:
+		case <-timeout:
 			t.Fatalf("%d events %T were observed, want %d; all: %v", len(out), *new(E), n, events)
 		}
 	}

@@ -62,7 +62,7 @@ func TestOverload_OnlyDeadHostsBecomeSilent(t *testing.T) {
 		s, r := newIdleServer()
 		overload(s)
 		go s.watchHosts(t.Context())
-		beat := func(hosts int, interval, total time.Duration, wantSilent int) {
+		heartbeat := func(hosts int, interval, total time.Duration, wantSilent int) {
 			t.Helper()
 			for end := time.Now().Add(total); time.Now().Before(end); time.Sleep(interval) {
 				joinHosts(s, hosts)
@@ -72,13 +72,13 @@ func TestOverload_OnlyDeadHostsBecomeSilent(t *testing.T) {
 			}
 		}
 		const slow = heartbeatSlowdown * BeatInterval
-		beat(99, slow, 3*time.Second, 1)
+		heartbeat(99, slow, 3*time.Second, 1)
 		for s.Overloaded() {
-			beat(99, slow, slow, 1)
+			heartbeat(99, slow, slow, 1)
 		}
-		beat(99, slow, renewalSlowdown*renewInterval, 1) // the nodes do not know yet
-		beat(99, BeatInterval, 10*time.Second, 1)
-		beat(98, BeatInterval, 2*BeatInterval, 2)
+		heartbeat(99, slow, renewalSlowdown*renewInterval, 1) // the nodes have not yet learned that the overload has ended
+		heartbeat(99, BeatInterval, 10*time.Second, 1)
+		heartbeat(98, BeatInterval, 2*BeatInterval, 2)
 	})
 }
 
@@ -92,8 +92,8 @@ func TestOverload_ProbesOnlyHostsWithoutADriver(t *testing.T) {
 	ageHosts(s, 2*time.Second)
 	s.probeKeepers(time.Now())
 	for id, k := range s.keepers {
-		if asked := len(k.probe) > 0; asked != (id.Allocation != "u0") {
-			t.Errorf("host %s: asked is %t", id.Allocation, asked)
+		if probed := len(k.probe) > 0; probed != (id.Allocation != "u0") {
+			t.Errorf("host %s: asked is %t", id.Allocation, probed)
 		}
 	}
 }
@@ -166,7 +166,7 @@ func TestOverload_SuccessorOfAKilledLeaderGetsTheLongTimeout(t *testing.T) {
 		s.timeouts.overloadedAt = time.Now()
 		s.ended("a", streamResult{err: errDead, wasLeader: true})
 		for try := range 2 {
-			if _, waited := visitLeader(t, s, "b", 0, time.Second); waited != 6750*time.Millisecond {
+			if _, waited := streamToLeader(t, s, "b", 0, time.Second); waited != 6750*time.Millisecond {
 				t.Errorf("try %d timed out after %s", try, waited)
 			}
 		}
@@ -265,7 +265,7 @@ func TestOverload_ClientsSendLessAndWaitLonger(t *testing.T) {
 	}
 }
 
-func TestStall_DelaysVerdictsOnlyUntilTheAgentHasCaughtUp(t *testing.T) {
+func TestStall_ExtendsTheSilenceLimitUntilTheAgentHasCaughtUp(t *testing.T) {
 	s, _ := newIdleServer()
 	now := time.Now()
 	s.recordLag(now, 300*time.Millisecond)

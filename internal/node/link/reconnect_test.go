@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// reconnections lets a leader exit, and returns when each driver plugin and keeper reaches its successor.
+// reconnections makes a leader exit, and returns how long each driver plugin and keeper takes to reach its successor.
 func reconnections(t *testing.T, hosts int) (drivers, keepers map[string]time.Duration) {
 	drivers = make(map[string]time.Duration)
 	keepers = make(map[string]time.Duration)
@@ -63,7 +63,7 @@ func reconnections(t *testing.T, hosts int) (drivers, keepers map[string]time.Du
 	return drivers, keepers
 }
 
-func TestReconnect_HostsTakeTurnsWithTheirKeepers(t *testing.T) {
+func TestReconnect_StaggersHostsTogetherWithTheirKeepers(t *testing.T) {
 	for _, hosts := range []int{4, 100} {
 		inVirtualTime(t, func(t *testing.T) {
 			drivers, keepers := reconnections(t, hosts)

@@ -94,7 +94,7 @@ func (n *relayNode) client(f *faults) ClientConfig {
 	return cfg
 }
 
-// startDriver returns a function that ends the plugin's process.
+// startDriver starts a driver plugin, and returns a function that stops it.
 func (n *relayNode) startDriver(f *faults) (stop func()) {
 	ctx, cancel := context.WithCancel(n.t.Context())
 	relay := NewRelay()
@@ -318,7 +318,7 @@ func TestRelay_AnUndeliveredOrderEndsTheRenewals(t *testing.T) {
 	})
 }
 
-func TestRelay_AStalledAgentStillAsksKeepersWithoutADriver(t *testing.T) {
+func TestRelay_StalledAgentStillProbesKeepersWithoutADriver(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		n := newRelayNode(t)
 		n.startKeeper("lane", "u0")

@@ -27,9 +27,9 @@ func (f fakeKeeperStream) Send(o *linkpb.KeeperOrder) error {
 
 func TestRenewals_ForAMinute(t *testing.T) {
 	for name, c := range map[string]struct {
-		answers  func(*linkpb.Lease) bool
-		maxAsked int
-		want     error
+		answers   func(*linkpb.Lease) bool
+		maxProbes int
+		want      error
 	}{
 		"released keeper": {func(*linkpb.Lease) bool { return true }, 0, nil},
 		"current keeper":  {func(l *linkpb.Lease) bool { return !l.NoAnswer }, 10, nil},
@@ -42,31 +42,31 @@ func TestRenewals_ForAMinute(t *testing.T) {
 			k := &keeperStream{lifetime: newLifetime(ctx)}
 			k.admitted.Store(true)
 			last := time.Now()
-			asked := 0
+			probes := 0
 			err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
 				if gap := time.Since(last); gap > 1200*time.Millisecond || l.LeaseMillis != 15000 { // as in all releases
 					t.Errorf("%s: got %v after %s", name, l, gap)
 				}
 				last = time.Now()
 				if !l.NoAnswer {
-					asked++
+					probes++
 				}
 				k.received.Store(c.answers(l))
 			}})
-			if !errors.Is(err, c.want) || asked > c.maxAsked {
-				t.Errorf("%s: ended with %v after %d requests for an answer, want %v after at most %d", name, err, asked, c.want, c.maxAsked)
+			if !errors.Is(err, c.want) || probes > c.maxProbes {
+				t.Errorf("%s: ended with %v after %d requests for an answer, want %v after at most %d", name, err, probes, c.want, c.maxProbes)
 			}
 		})
 	}
 }
 
-// Released agents never set no_answer, and disconnect a keeper that does not answer.
+// Agents of earlier releases never set no_answer, and disconnect a keeper that does not answer.
 func TestRunKeeper_AnswersUnlessNoAnswerIsSet(t *testing.T) {
-	for _, excused := range []bool{false, true} {
+	for _, noAnswer := range []bool{false, true} {
 		out := NewQueue(1)
-		out.answerProbe(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: 15000, NoAnswer: excused}}})
-		if answered := slices.ContainsFunc(out.reports, func(r *linkpb.KeeperReport) bool { return r.GetBeat() != nil }); answered == excused {
-			t.Errorf("no_answer is %t, and answered is %t", excused, answered)
+		out.answerProbe(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: 15000, NoAnswer: noAnswer}}})
+		if answered := slices.ContainsFunc(out.reports, func(r *linkpb.KeeperReport) bool { return r.GetBeat() != nil }); answered == noAnswer {
+			t.Errorf("no_answer is %t, and answered is %t", noAnswer, answered)
 		}
 	}
 }
@@ -83,7 +83,8 @@ func TestUntilSlot_EndsOnTheGridAndNeverLate(t *testing.T) {
 	})
 }
 
-// A keeper may write for 3 s after a lease with its leader's fence, and lost_after is at least 5 s.
+// A silent host must get no fence, because a keeper may write for 3 s after a lease with its leader's fence, and
+// lost_after can be as short as 5 s.
 func TestRenewals_SilentHostGetsNoFence(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
 		s.silentAfter = time.Hour

@@ -112,27 +112,27 @@ func (s *search) distrust(address string) time.Duration {
 }
 
 // ended records the outcome of a stream.
-func (s *search) ended(address string, v streamResult) {
-	s.problems.streamEnded(address, v.err)
-	if errors.Is(v.err, errTimeout) {
+func (s *search) ended(address string, result streamResult) {
+	s.problems.streamEnded(address, result.err)
+	if errors.Is(result.err, errTimeout) {
 		s.timeouts.expired(address)
 	}
-	if v.wasLeader && v.lasted > backoffMax { // a shorter stream may be one of many that an agent keeps ending
+	if result.wasLeader && result.lasted > backoffMax { // a shorter stream may be one of many that an agent keeps ending
 		clear(s.disconnects)
 		s.delays.Reset()
 	}
 	// Stagger the reconnect only if the leader may have exited. Timeouts expire at different times anyway, and an
 	// agent that ends a stream with a status is still running.
-	if status.Code(v.err) == codes.Unavailable || errors.Is(v.err, errMoved) {
-		s.notBefore = time.Now().Add(v.reconnectDelay)
+	if status.Code(result.err) == codes.Unavailable || errors.Is(result.err, errMoved) {
+		s.notBefore = time.Now().Add(result.reconnectDelay)
 	}
 	last := disconnect{at: time.Now()}
 	switch {
-	case status.Code(v.err) == codeReconnect:
-		v.redirect = address
-	case !errors.Is(v.err, errLeaderless): // a leaderless agent may be about to become the leader
+	case status.Code(result.err) == codeReconnect:
+		result.redirect = address
+	case !errors.Is(result.err, errLeaderless): // a leaderless agent may be about to become the leader
 		last.distrustedUntil = last.at.Add(distrustFor)
 	}
 	s.disconnects[address] = last
-	s.redirect = v.redirect
+	s.redirect = result.redirect
 }

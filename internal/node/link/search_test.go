@@ -32,16 +32,16 @@ func runSearch(t *testing.T, s *search, agents map[string]scriptedAgent, limit t
 			t.Fatal(err)
 		}
 		visited = append(visited, address)
-		told, end := agents[address]()
-		if told.GetSelf() && end == nil {
+		announced, end := agents[address]()
+		if announced.GetSelf() && end == nil {
 			return visited
 		}
-		s.ended(address, scriptedVisit(t, s, address, told, end))
+		s.ended(address, scriptedStream(t, s, address, announced, end))
 	}
 	return visited
 }
 
-func scriptedVisit(t *testing.T, s *search, address string, announced *linkpb.Leader, end error) streamResult {
+func scriptedStream(t *testing.T, s *search, address string, announced *linkpb.Leader, end error) streamResult {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	w := watchAgent(cancel, s, address)
 	defer w.stop()
@@ -116,7 +116,7 @@ func TestSearch_FindsTheLeaderSoonAfterALongOutage(t *testing.T) {
 					t.Errorf("outage of %s: %d connections", name, n)
 				}
 				agents["a"] = leading
-				started := time.Now() // virtual
+				started := time.Now() // virtual time
 				runSearch(t, s, agents, time.Minute)
 				if took := time.Since(started); took > 5*time.Second {
 					t.Errorf("outage of %s: the leader was found %s after it", name, took)

@@ -132,10 +132,10 @@ func TestServer_RestartsStreamsWhenItBecomesLeader(t *testing.T) {
 func TestLeases(t *testing.T) {
 	lease := func(o *linkpb.KeeperOrder) bool { return o.GetLease() != nil }
 	for _, c := range []struct {
-		name         string
-		announcement bool
-		state        linkpb.LaneState
-		renewed      bool
+		name     string
+		isLeader bool
+		state    linkpb.LaneState
+		renewed  bool
 	}{
 		{"the leader, a new lane", true, linkpb.LaneState_LANE_STATE_NEW, false},
 		{"a follower, a new lane", false, linkpb.LaneState_LANE_STATE_NEW, false},
@@ -147,7 +147,7 @@ func TestLeases(t *testing.T) {
 			a := startAgent(t, "", func(s *Server) {
 				s.renewEvery = 20 * time.Millisecond
 				s.maxMissed = math.MaxInt
-				s.SetLeader(c.announcement, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
+				s.SetLeader(c.isLeader, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
 			})
 			k := openKeeper(t, a, "lane", c.state)
 			for range 5 { // five renewals; the first message names the leader
@@ -268,22 +268,22 @@ func TestAStuckKeeperIsDisconnected(t *testing.T) {
 	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	k := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_IDLE)
 	run := &linkpb.Run{Gang: "g", Params: make([]byte, 256<<10)}
-	taken := 0
+	accepted := 0
 	for a.Send(keeperNamed("lane"), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}}) {
-		taken++
-		if taken > 100*maxQueuedOrders {
+		accepted++
+		if accepted > 100*maxQueuedOrders {
 			t.Fatal("orders pile up without a limit")
 		}
 	}
-	if taken < maxQueuedOrders {
-		t.Errorf("%d orders were taken, want at least %d", taken, maxQueuedOrders)
+	if accepted < maxQueuedOrders {
+		t.Errorf("%d orders were taken, want at least %d", accepted, maxQueuedOrders)
 	}
 	await[KeeperGone](t, a.recorder, 1)
 	for i := 0; ; i++ {
 		if _, err := k.Recv(); err != nil {
 			return
 		}
-		if i > taken {
+		if i > accepted {
 			t.Fatal("the stream goes on")
 		}
 	}
@@ -299,9 +299,9 @@ func TestKeeper_AllocationsOfOneLaneAreIndependent(t *testing.T) {
 		t.Fatal(err)
 	}
 	second := &keeper{t, stream}
-	asks := admitOf("lane", linkpb.LaneState_LANE_STATE_NEW)
-	asks.GetAdmit().Allocation = "another"
-	second.sendReport(asks)
+	admit := admitOf("lane", linkpb.LaneState_LANE_STATE_NEW)
+	admit.GetAdmit().Allocation = "another"
+	second.sendReport(admit)
 	await[KeeperReported](t, a.recorder, 2)
 	refused := &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_NotAdmitted{NotAdmitted: &linkpb.Refused{Reason: "one is enough"}}}
 	if !a.Send(Keeper{"lane", "another"}, refused) {

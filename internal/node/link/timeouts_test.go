@@ -9,21 +9,21 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// visitLeader runs a stream to a leader that sends some messages, each after a delay, and then freezes.
+// streamToLeader runs a stream to a leader that sends some messages, each after a delay, and then freezes.
 // It returns how many arrived, and how long the node waited after the last.
-func visitLeader(t *testing.T, s *search, address string, messages int, delay time.Duration) (int, time.Duration) {
+func streamToLeader(t *testing.T, s *search, address string, messages int, delay time.Duration) (int, time.Duration) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	w := watchAgent(cancel, s, address)
 	defer w.stop()
-	for heard, last := 0, time.Now(); ; {
+	for received, last := 0, time.Now(); ; {
 		select {
 		case <-ctx.Done():
 			s.ended(address, streamResult{err: context.Cause(ctx), wasLeader: w.wasLeader})
-			return heard, time.Since(last)
+			return received, time.Since(last)
 		case <-time.After(delay):
-			if heard < messages {
+			if received < messages {
 				w.onMessage(&linkpb.Leader{Self: true})
-				heard = heard + 1
+				received = received + 1
 				last = time.Now()
 			}
 		}
@@ -35,7 +35,7 @@ func TestTimeouts_NodeStaysWithSlowLeader(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := searchAmong("a")
 			for range 4 {
-				if heard, _ := visitLeader(t, s, "a", 5, delay); heard == 5 {
+				if received, _ := streamToLeader(t, s, "a", 5, delay); received == 5 {
 					return
 				}
 			}
@@ -57,7 +57,7 @@ func TestTimeouts_NodeLeavesAFrozenLeaderPromptly(t *testing.T) {
 			{"its second term", "a", 1},
 			{"long after it recovered", "a", 100},
 		} {
-			if _, waited := visitLeader(t, s, c.address, c.messages, renewInterval); waited != deadAfter {
+			if _, waited := streamToLeader(t, s, c.address, c.messages, renewInterval); waited != deadAfter {
 				t.Errorf("%s: left after %s, want %s", c.name, waited, deadAfter)
 			}
 		}
@@ -68,7 +68,7 @@ func TestTimeouts_FrozenAgentDoesNotSlowTheSearch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := searchAmong("frozen", "live")
 		runSearch(t, s, map[string]scriptedAgent{"frozen": scripted(nil, nil), "live": scripted(&linkpb.Leader{}, nil)}, 5*time.Minute)
-		if _, waited := visitLeader(t, s, "frozen", 0, renewInterval); waited != deadAfter {
+		if _, waited := streamToLeader(t, s, "frozen", 0, renewInterval); waited != deadAfter {
 			t.Errorf("left after %s, want %s", waited, deadAfter)
 		}
 	})

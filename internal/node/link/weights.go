@@ -11,7 +11,7 @@ import (
 // Limits on a cache report, which the leader keeps in memory and uses in calculations.
 const (
 	maxCopies     = 2 * weights.MaxVersions
-	maxFaultBytes = 512
+	maxErrorBytes = 512
 	maxCacheBytes = 1 << 50
 )
 
@@ -76,7 +76,7 @@ func encodeReport(r *weights.Report) *linkpb.CacheReport {
 		m.Copies = append(m.Copies, &linkpb.CachedCopy{
 			Digest: c.Digest, State: string(c.State), Bytes: c.Bytes, Total: c.Total, Received: c.Received, UnpackBytes: c.UnpackBytes, UnpackTotal: c.UnpackTotal,
 			Source: c.Source, Assignment: c.Assignment, Verified: c.Verified,
-			FaultCode: string(c.Fault.Code), FaultMessage: truncate(c.Fault.Message, maxFaultBytes),
+			FaultCode: string(c.Fault.Code), FaultMessage: truncate(c.Fault.Message, maxErrorBytes),
 		})
 	}
 	return m
@@ -94,7 +94,7 @@ func decodeReport(m *linkpb.CacheReport) weights.Report {
 			Bytes: boundedSize(c.Bytes), Total: boundedSize(c.Total), Received: boundedSize(c.Received),
 			UnpackBytes: boundedSize(c.UnpackBytes), UnpackTotal: boundedSize(c.UnpackTotal),
 			Source: id(c.Source), Assignment: c.Assignment, Verified: c.Verified,
-			Fault: weights.Fault{Code: weights.FaultCode(id(c.FaultCode)), Message: truncate(c.FaultMessage, maxFaultBytes)},
+			Fault: weights.Fault{Code: weights.FaultCode(id(c.FaultCode)), Message: truncate(c.FaultMessage, maxErrorBytes)},
 		})
 	}
 	return r

@@ -88,8 +88,8 @@ func TestWireForm(t *testing.T) {
 func TestDecodeRefuses(t *testing.T) {
 	const run = `{"type":"run","gang":"a","attempt":1,"rank":0,"world":1,"peers":["h"]`
 	for _, c := range []struct {
-		to         Receiver
-		line, says string
+		to            Receiver
+		line, wantErr string
 	}{
 		{ToRunner, `{"type":"explode"}`, `unknown type "explode"`},
 		{ToRunner, `{"type":"hello","protocol":1}`, `unknown type "hello"`}, // right type, wrong direction
@@ -127,8 +127,8 @@ func TestDecodeRefuses(t *testing.T) {
 		{ToKeeper, `{"type":"ready","model_digest":"` + strings.Repeat("x", MaxLine) + `"}`, `at most 1048576 are allowed`},
 	} {
 		m, err := Decode(c.to, []byte(c.line))
-		if !errors.Is(err, ErrProtocol) || !strings.Contains(err.Error(), c.says) || m != nil {
-			t.Errorf("%.80s gave %v, %v; want an error with %q", c.line, m, err, c.says)
+		if !errors.Is(err, ErrProtocol) || !strings.Contains(err.Error(), c.wantErr) || m != nil {
+			t.Errorf("%.80s gave %v, %v; want an error with %q", c.line, m, err, c.wantErr)
 		}
 	}
 }

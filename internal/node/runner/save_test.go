@@ -20,18 +20,18 @@ type steppedRun struct {
 
 func newSteppedRun() steppedRun { return steppedRun{make(chan int), make(chan error, 1)} }
 
-func (w steppedRun) run(ctx context.Context, _ Order, progress Progress) (Result, error) {
+func (r steppedRun) run(ctx context.Context, _ Order, progress Progress) (Result, error) {
 	progress.Stage(StageDenoise)
 	for {
 		select {
-		case step, more := <-w.steps:
+		case step, more := <-r.steps:
 			if !more {
 				return Result{}, nil
 			}
 			state := []byte{byte(step)}
 			err := progress.Save(ctx, step, func() []byte { return append([]byte(nil), state...) })
 			state[0] = 255 // simulates the next step modifying the state
-			w.saved <- err
+			r.saved <- err
 			if err != nil {
 				return Result{}, err
 			}
@@ -41,16 +41,16 @@ func (w steppedRun) run(ctx context.Context, _ Order, progress Progress) (Result
 	}
 }
 
-func (w steppedRun) step(t *testing.T, step int) {
+func (r steppedRun) step(t *testing.T, step int) {
 	t.Helper()
-	w.steps <- step
-	w.expectSaveReturns(t)
+	r.steps <- step
+	r.expectSaveReturns(t)
 }
 
-func (w steppedRun) expectSaveReturns(t *testing.T) {
+func (r steppedRun) expectSaveReturns(t *testing.T) {
 	t.Helper()
 	select {
-	case err := <-w.saved:
+	case err := <-r.saved:
 		if err != nil {
 			t.Fatalf("Save returned %v", err)
 		}
@@ -60,9 +60,9 @@ func (w steppedRun) expectSaveReturns(t *testing.T) {
 }
 
 // begin starts the run as attempt 1 of the gang "sea".
-func (w steppedRun) begin(t *testing.T, dir string) *lane {
+func (r steppedRun) begin(t *testing.T, dir string) *lane {
 	t.Helper()
-	l := openLane(t, program{run: w.run})
+	l := openLane(t, program{run: r.run})
 	l.expect(Ready{ModelDigest: "sha256:bank"})
 	o := order("sea", 1)
 	o.CheckpointDir = dir
@@ -104,67 +104,67 @@ func (l *lane) expectShard(step int) {
 }
 
 func TestAShardIsWrittenAtTheOrderedStep(t *testing.T) {
-	w := newSteppedRun()
-	l := w.begin(t, t.TempDir())
+	r := newSteppedRun()
+	l := r.begin(t, t.TempDir())
 	l.order(2, false)
 	l.send(CheckpointOrder{Attempt: Attempt{"sea", 2}, AtStep: 1}) // for another attempt
 	l.sync()
-	w.step(t, 1)
-	w.step(t, 2)
+	r.step(t, 1)
+	r.step(t, 2)
 	l.expectShard(2)
-	w.step(t, 3)
+	r.step(t, 3)
 	l.order(5, false)
 	l.order(4, false) // replaces the previous order
-	w.step(t, 4)
-	w.step(t, 5)
-	close(w.steps)
+	r.step(t, 4)
+	r.step(t, 5)
+	close(r.steps)
 	l.expectShard(4) // even if the run ends immediately
 	l.expect(Result{Attempt: seaOne})
 }
 
 func TestSave_LateOrderReportsTheCompletedSteps(t *testing.T) {
-	w := newSteppedRun()
-	l := w.begin(t, t.TempDir())
-	w.step(t, 1)
-	w.step(t, 2)
+	r := newSteppedRun()
+	l := r.begin(t, t.TempDir())
+	r.step(t, 1)
+	r.step(t, 2)
 	for _, at := range []int{1, 2} {
 		l.send(CheckpointOrder{Attempt: seaOne, AtStep: at, Hold: true})
 		l.expect(Checkpoint{Attempt: seaOne, I: 2})
 	}
-	w.step(t, 3) // the rank does not hold
+	r.step(t, 3) // the rank does not hold
 	l.order(4, false)
-	w.step(t, 4)
+	r.step(t, 4)
 	l.expectShard(4)
 	l.order(4, false) // a duplicate, which was already answered
-	w.step(t, 5)
-	close(w.steps)
+	r.step(t, 5)
+	close(r.steps)
 	l.expect(Result{Attempt: seaOne})
 }
 
 func TestARankHoldsUntilANewerOrder(t *testing.T) {
-	w := newSteppedRun()
-	l := w.begin(t, t.TempDir())
+	r := newSteppedRun()
+	l := r.begin(t, t.TempDir())
 	l.order(1, true)
-	w.steps <- 1
+	r.steps <- 1
 	l.expectShard(1)
 	l.order(1, true) // a duplicate, so the rank keeps holding
 	select {
-	case err := <-w.saved:
+	case err := <-r.saved:
 		t.Fatalf("the rank does not hold: %v", err)
 	default:
 	}
 	l.order(1, false)
-	w.expectSaveReturns(t)
+	r.expectSaveReturns(t)
 	l.order(2, true)
-	w.steps <- 2
+	r.steps <- 2
 	l.expectShard(2)
 	l.order(3, true)
-	w.expectSaveReturns(t)
-	w.steps <- 3
+	r.expectSaveReturns(t)
+	r.steps <- 3
 	l.expectShard(3)
 	l.send(Cancel{seaOne})
 	l.expect(Failure{Attempt: seaOne, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
-	if err := <-w.saved; !errors.Is(err, ErrCancelled) {
+	if err := <-r.saved; !errors.Is(err, ErrCancelled) {
 		t.Errorf("Save returned %v", err)
 	}
 }
@@ -175,14 +175,14 @@ func TestSave_FailedWriteDoesNotFailTheRun(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w := newSteppedRun()
-	l := w.begin(t, filepath.Join(file, "no-directory"))
+	r := newSteppedRun()
+	l := r.begin(t, filepath.Join(file, "no-directory"))
 	l.order(1, false)
-	w.step(t, 1)
+	r.step(t, 1)
 	l.expect(Checkpoint{Attempt: seaOne, I: 1})
 	l.order(2, false)
-	w.step(t, 2)
-	close(w.steps)
+	r.step(t, 2)
+	close(r.steps)
 	l.expect(Checkpoint{Attempt: seaOne, I: 2})
 	l.expect(Result{Attempt: seaOne})
 }
@@ -208,17 +208,17 @@ func stuckDisk(t *testing.T, step int) (dir string, release func()) {
 
 // A cancel does not wait for the disk, and nothing is reported about the run after it has ended.
 func TestSave_CancelAbandonsPendingShards(t *testing.T) {
-	w := newSteppedRun()
+	r := newSteppedRun()
 	dir, release := stuckDisk(t, 1)
-	l := w.begin(t, dir)
+	l := r.begin(t, dir)
 	l.order(1, false)
-	w.step(t, 1)
+	r.step(t, 1)
 	l.send(Cancel{seaOne})
 	l.expect(Failure{Attempt: seaOne, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
 	release()
 	l.expect(Stage{Attempt: Attempt{"announced", 1}, Stage: StageDenoise})
 	l.send(Drain{})
-	close(w.steps)
+	close(r.steps)
 	l.expect(Result{Attempt: Attempt{"announced", 1}})
 	if err := l.end(); err != nil {
 		t.Error(err)

@@ -71,14 +71,14 @@ func openParkingLane(t *testing.T, names ...string) (*lane, *parkingProgram) {
 		t.Fatalf("hello %+v does not accept parking", l.hello)
 	}
 	for i, name := range names {
-		l.ask(Load{ID: i + 1, Model: Model{Name: name}}, Loaded{ID: i + 1, Bytes: 7})
+		l.roundTrip(Load{ID: i + 1, Model: Model{Name: name}}, Loaded{ID: i + 1, Bytes: 7})
 	}
-	l.ask(Wake{ID: 1}, Ready{ID: 1, ModelDigest: names[0]})
+	l.roundTrip(Wake{ID: 1}, Ready{ID: 1, ModelDigest: names[0]})
 	p.expect(t, "wake "+names[0])
 	return l, p
 }
 
-func (l *lane) ask(order, want Message) {
+func (l *lane) roundTrip(order, want Message) {
 	l.t.Helper()
 	l.send(order)
 	l.expect(want)
@@ -98,34 +98,34 @@ func TestServeParking_NeedsBothSides(t *testing.T) {
 
 func TestServeParking_SwitchesModels(t *testing.T) {
 	l, p := openParkingLane(t, "a", "b")
-	l.ask(Wake{ID: 2}, Ready{ID: 2, ModelDigest: "b"})
-	l.ask(Wake{ID: 2}, Ready{ID: 2, ModelDigest: "b"})
-	l.ask(Evict{ID: 2}, Evicted{ID: 2})
-	l.ask(Evict{ID: 2}, Evicted{ID: 2})
-	l.ask(Wake{ID: 1}, Ready{ID: 1, ModelDigest: "a"})
+	l.roundTrip(Wake{ID: 2}, Ready{ID: 2, ModelDigest: "b"})
+	l.roundTrip(Wake{ID: 2}, Ready{ID: 2, ModelDigest: "b"})
+	l.roundTrip(Evict{ID: 2}, Evicted{ID: 2})
+	l.roundTrip(Evict{ID: 2}, Evicted{ID: 2})
+	l.roundTrip(Wake{ID: 1}, Ready{ID: 1, ModelDigest: "a"})
 	p.expect(t, "park a", "wake b", "free b", "wake a")
 }
 
 func TestServeParking_LoadsAndEvictsDuringARun(t *testing.T) {
 	l, p := openParkingLane(t, "a", "b")
-	l.ask(order("sea", 1), Stage{Attempt: seaOne, Stage: StageDenoise})
+	l.roundTrip(order("sea", 1), Stage{Attempt: seaOne, Stage: StageDenoise})
 	l.send(Load{ID: 3, Model: Model{Name: "slow"}, Background: true})
 	l.send(Load{ID: 4, Model: Model{Name: "stubborn"}, Background: true})
-	l.ask(Load{ID: 5, Model: Model{Name: "c"}, Background: true}, Loaded{ID: 5, Bytes: 7})
-	l.ask(Evict{ID: 2}, Evicted{ID: 2})
-	l.ask(Cancel{seaOne}, Failure{Attempt: seaOne, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
-	l.ask(Evict{ID: 3}, Evicted{ID: 3})
-	l.ask(Evict{ID: 4}, Evicted{ID: 4})
+	l.roundTrip(Load{ID: 5, Model: Model{Name: "c"}, Background: true}, Loaded{ID: 5, Bytes: 7})
+	l.roundTrip(Evict{ID: 2}, Evicted{ID: 2})
+	l.roundTrip(Cancel{seaOne}, Failure{Attempt: seaOne, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
+	l.roundTrip(Evict{ID: 3}, Evicted{ID: 3})
+	l.roundTrip(Evict{ID: 4}, Evicted{ID: 4})
 	p.expect(t, "free b", "free stubborn")
 }
 
 func TestServeParking_FailedLoadKeepsTheActiveModel(t *testing.T) {
 	l, p := openParkingLane(t, "a")
-	l.ask(Load{ID: 2, Model: Model{Name: "huge"}},
+	l.roundTrip(Load{ID: 2, Model: Model{Name: "huge"}},
 		ModelError{ID: 2, Class: ClassTooLarge, Message: "measure: the model needs 99 bytes of host RAM", Bytes: 99})
-	l.ask(Load{ID: 3, Model: Model{Name: "missing"}}, ModelError{ID: 3, Class: ClassBadModel, Message: "no such model"})
-	l.ask(Evict{ID: 3}, Evicted{ID: 3})
-	l.ask(order("sea", 1), Stage{Attempt: seaOne, Stage: StageDenoise})
+	l.roundTrip(Load{ID: 3, Model: Model{Name: "missing"}}, ModelError{ID: 3, Class: ClassBadModel, Message: "no such model"})
+	l.roundTrip(Evict{ID: 3}, Evicted{ID: 3})
+	l.roundTrip(order("sea", 1), Stage{Attempt: seaOne, Stage: StageDenoise})
 	p.expect(t)
 }
 
@@ -136,16 +136,16 @@ func TestServeParking_FailedWakeLeavesNoActiveModel(t *testing.T) {
 		"model 2 is not loaded":           {"a"},
 	} {
 		l, _ := openParkingLane(t, names...)
-		l.ask(Wake{ID: 2}, ModelError{ID: 2, Class: ClassWake, Message: message})
-		l.ask(order("sea", 1), Failure{Attempt: seaOne, Error: Error{Class: ClassLoad, Retryable: true, Message: "no model is active"}})
-		l.ask(Wake{ID: 1}, Ready{ID: 1, ModelDigest: names[0]})
+		l.roundTrip(Wake{ID: 2}, ModelError{ID: 2, Class: ClassWake, Message: message})
+		l.roundTrip(order("sea", 1), Failure{Attempt: seaOne, Error: Error{Class: ClassLoad, Retryable: true, Message: "no model is active"}})
+		l.roundTrip(Wake{ID: 1}, Ready{ID: 1, ModelDigest: names[0]})
 	}
 }
 
 func TestServeParking_EndsOnAnIllegalOrder(t *testing.T) {
 	for _, illegal := range []Message{Wake{ID: 2}, Evict{ID: 1}, Load{ID: 2}} {
 		l, p := openParkingLane(t, "a", "b")
-		l.ask(order("sea", 1), Stage{Attempt: seaOne, Stage: StageDenoise})
+		l.roundTrip(order("sea", 1), Stage{Attempt: seaOne, Stage: StageDenoise})
 		l.send(illegal)
 		if err := l.end(); !errors.Is(err, ErrProtocol) {
 			t.Errorf("%s: %v", illegal.Type(), err)

@@ -274,19 +274,19 @@ func TestListen(t *testing.T) {
 	if err := os.WriteFile(file, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for path, says := range map[string]string{
+	for path, wantErr := range map[string]string{
 		stale: "in use",
 		file:  "not a socket",
 		filepath.Join(dir, strings.Repeat("d", 120)): " 107:",
 	} {
-		if l, err := Listen(path); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("Listen(%s) gave %v, %v; want an error with %q", path, l, err, says)
+		if l, err := Listen(path); err == nil || !strings.Contains(err.Error(), wantErr) {
+			t.Errorf("Listen(%s) gave %v, %v; want an error with %q", path, l, err, wantErr)
 		}
 	}
 }
 
 func TestAcceptRefuses(t *testing.T) {
-	for _, c := range []struct{ line, says string }{
+	for _, c := range []struct{ line, wantErr string }{
 		{`{"type":"ready"}`, `the first message is "ready"`},
 		{`{"type":"hello","protocol":2}`, `version 2`},
 		{`GET / HTTP/1.1`, `invalid character`},
@@ -305,7 +305,7 @@ func TestAcceptRefuses(t *testing.T) {
 		if _, err := nc.Write([]byte(c.line + "\n")); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := listener.Accept(t.Context()); !errors.Is(err, ErrProtocol) || !strings.Contains(err.Error(), c.says) {
+		if _, _, err := listener.Accept(t.Context()); !errors.Is(err, ErrProtocol) || !strings.Contains(err.Error(), c.wantErr) {
 			t.Errorf("%s: %v", c.line, err)
 		}
 	}
