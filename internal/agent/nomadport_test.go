@@ -12,9 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// The list that follows a lost stream tells of a lane what the stream would
-// have told, behind the nodes and the jobs.
-func TestTheListTellsWhatTheStreamWouldHaveTold(t *testing.T) {
+// After a lost stream, the full listing produces the same lane inputs as the stream would have, after the nodes and the jobs.
+func TestResync_ReplaysMissedLaneEvents(t *testing.T) {
 	const job, reason = "gangd.wan.4cf8a1b2.0l", "Nomad cannot place it: 1 nodes evaluated"
 	child := nomad.Child{Job: job + "/dispatch-1-2"}
 	placed := child
@@ -26,8 +25,7 @@ func TestTheListTellsWhatTheStreamWouldHaveTold(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		lane nomad.LaneJob
-		// event is the stream's; nil where it would have said nothing more than
-		// how the allocation stands.
+		// event is the equivalent stream event, or nil if the stream would have reported only the allocation's state.
 		event nomad.Event
 	}{
 		"nothing is dispatched yet":            {nomad.LaneJob{}, nil},
@@ -61,27 +59,27 @@ func TestTheListTellsWhatTheStreamWouldHaveTold(t *testing.T) {
 	}
 }
 
-func TestHowALanesAllocationStands(t *testing.T) {
+func TestAllocation_ConvertsItsStatus(t *testing.T) {
 	const evict = "evict"
-	type stands struct{ ended, failed, ending, stopped, lost, preempted bool }
+	type flags struct{ ended, failed, ending, stopped, lost, preempted bool }
 	for _, c := range []struct {
 		client, desired string
 		failed          bool
-		want            stands
+		want            flags
 	}{
-		{"pending", "run", false, stands{}},
-		{"running", "run", false, stands{}},
-		{"running", nomad.DesiredStop, false, stands{ending: true}},
-		{"unknown", "run", false, stands{}},
-		{nomad.ClientComplete, "run", false, stands{ended: true}},
-		{nomad.ClientComplete, nomad.DesiredStop, false, stands{ended: true, ending: true, stopped: true}},
-		{nomad.ClientFailed, "run", true, stands{ended: true, failed: true}},
-		{nomad.ClientFailed, nomad.DesiredStop, true, stands{ended: true, failed: true, ending: true}},
-		{nomad.ClientLost, nomad.DesiredStop, false, stands{ended: true, ending: true, lost: true}},
-		{"running", evict, false, stands{preempted: true}},
-		{nomad.ClientComplete, evict, false, stands{ended: true, preempted: true}},
-		{nomad.ClientFailed, evict, true, stands{ended: true, failed: true, preempted: true}},
-		{nomad.ClientLost, evict, false, stands{ended: true, lost: true, preempted: true}},
+		{"pending", "run", false, flags{}},
+		{"running", "run", false, flags{}},
+		{"running", nomad.DesiredStop, false, flags{ending: true}},
+		{"unknown", "run", false, flags{}},
+		{nomad.ClientComplete, "run", false, flags{ended: true}},
+		{nomad.ClientComplete, nomad.DesiredStop, false, flags{ended: true, ending: true, stopped: true}},
+		{nomad.ClientFailed, "run", true, flags{ended: true, failed: true}},
+		{nomad.ClientFailed, nomad.DesiredStop, true, flags{ended: true, failed: true, ending: true}},
+		{nomad.ClientLost, nomad.DesiredStop, false, flags{ended: true, ending: true, lost: true}},
+		{"running", evict, false, flags{preempted: true}},
+		{nomad.ClientComplete, evict, false, flags{ended: true, preempted: true}},
+		{nomad.ClientFailed, evict, true, flags{ended: true, failed: true, preempted: true}},
+		{nomad.ClientLost, evict, false, flags{ended: true, lost: true, preempted: true}},
 	} {
 		a := nomad.Allocation{ID: "a", Job: "j", Lane: "0l", ClientStatus: c.client, DesiredStatus: c.desired, Failed: c.failed, Message: "m"}
 		if c.desired == evict {
@@ -109,7 +107,7 @@ func TestTemplatesComeBeforeTheNodes(t *testing.T) {
 	}
 }
 
-func TestOnlyATemplateThatWillNotDoIsBlamed(t *testing.T) {
+func TestTemplateError_BlamesOnlyInvalidTemplates(t *testing.T) {
 	for _, c := range []struct{ from, is, isNot error }{
 		{nomad.ErrNoTemplate, msg.ErrTemplate, msg.ErrTemplateVersion},
 		{&nomad.TemplateError{Template: "wan"}, msg.ErrTemplate, msg.ErrTemplateVersion},
@@ -127,7 +125,7 @@ func TestOnlyATemplateThatWillNotDoIsBlamed(t *testing.T) {
 	}
 }
 
-func TestWhatBefellLanesComesInTheirOrder(t *testing.T) {
+func TestResync_KeepsTheOrderOfLanes(t *testing.T) {
 	all := (&nomadPort{}).inputs(nomad.Resync{Lanes: []nomad.LaneJob{
 		{Lane: "a", Gone: true},
 		{Lane: "b", Children: []nomad.Child{{Blocked: "full"}}},
@@ -139,7 +137,7 @@ func TestWhatBefellLanesComesInTheirOrder(t *testing.T) {
 	}
 }
 
-func TestWhatANodeHasBesideGPUsIsHandedOn(t *testing.T) {
+func TestNode_ConvertsCPUAndMemory(t *testing.T) {
 	n := nomad.Node{ID: "n", CPUMHz: 4700, CoreMHz: 2400, MemoryMiB: 24_000, Foreign: nomad.Foreign{CPUMHz: 950, MemoryMiB: 2080, Devices: map[string]string{"GPU-0": "notebook"}}}
 	v := (&nomadPort{}).inputs(nomad.NodeChanged{Node: n})[0].(msg.NodeChanged).Node
 	if v.Capacity != (cluster.Room{CPUMHz: 4700, MemoryMiB: 24_000}) || v.CoreMHz != 2400 || v.Foreign != (cluster.Room{CPUMHz: 950, MemoryMiB: 2080}) || v.HeldBy["GPU-0"] != "notebook" {

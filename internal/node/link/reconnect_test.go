@@ -17,12 +17,12 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// reconnections lets a leader exit, and returns when each driver plugin and keeper reaches its successor.
+// reconnections makes a leader exit, and returns how long each driver plugin and keeper takes to reach its successor.
 func reconnections(t *testing.T, hosts int) (drivers, keepers map[string]time.Duration) {
 	drivers = make(map[string]time.Duration)
 	keepers = make(map[string]time.Duration)
-	first, _ := idle()
-	second, _ := idle()
+	first, _ := newIdleServer()
+	second, _ := newIdleServer()
 	var mu sync.Mutex
 	var exited time.Time
 	second.observe = func(e Event) {
@@ -63,7 +63,7 @@ func reconnections(t *testing.T, hosts int) (drivers, keepers map[string]time.Du
 	return drivers, keepers
 }
 
-func TestReconnect_HostsTakeTurnsWithTheirKeepers(t *testing.T) {
+func TestReconnect_StaggersHostsTogetherWithTheirKeepers(t *testing.T) {
 	for _, hosts := range []int{4, 100} {
 		inVirtualTime(t, func(t *testing.T) {
 			drivers, keepers := reconnections(t, hosts)
@@ -87,7 +87,7 @@ func TestReconnect_HostsTakeTurnsWithTheirKeepers(t *testing.T) {
 }
 
 func TestReconnect_DelaysStayWithinTheWindow(t *testing.T) {
-	s, _ := idle()
+	s, _ := newIdleServer()
 	perSecond := make(map[time.Duration]int)
 	for i := range 5000 {
 		delay := s.join([]string{fmt.Sprint("u", i)}).reconnectDelay

@@ -8,10 +8,10 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// Bounds of a cache report, which the leader keeps in memory and computes with.
+// Limits on a cache report, which the leader keeps in memory and uses in calculations.
 const (
 	maxCopies     = 2 * weights.MaxVersions
-	maxFaultBytes = 512
+	maxErrorBytes = 512
 	maxCacheBytes = 1 << 50
 )
 
@@ -23,7 +23,7 @@ type Cache interface {
 	Order(weights.Order)
 }
 
-// noCache is that of a Node without one.
+// noCache is the Cache of a Node that has none.
 type noCache struct{}
 
 func (noCache) Report() *weights.Report  { return nil }
@@ -62,7 +62,7 @@ func (s *Server) cacheReported(h *host, stream *driverStream, uuids []string, m 
 	}
 }
 
-// truncate also makes the text valid UTF-8, without which a message cannot be encoded.
+// truncate cuts s to a length in bytes. It also makes the text valid UTF-8, without which a message cannot be encoded.
 func truncate(s string, bytes int) string { return strings.ToValidUTF8(s[:min(len(s), bytes)], "") }
 
 func boundedSize(bytes int64) int64 { return min(max(bytes, 0), maxCacheBytes) }
@@ -76,7 +76,7 @@ func encodeReport(r *weights.Report) *linkpb.CacheReport {
 		m.Copies = append(m.Copies, &linkpb.CachedCopy{
 			Digest: c.Digest, State: string(c.State), Bytes: c.Bytes, Total: c.Total, Received: c.Received, UnpackBytes: c.UnpackBytes, UnpackTotal: c.UnpackTotal,
 			Source: c.Source, Assignment: c.Assignment, Verified: c.Verified,
-			FaultCode: string(c.Fault.Code), FaultMessage: truncate(c.Fault.Message, maxFaultBytes),
+			FaultCode: string(c.Fault.Code), FaultMessage: truncate(c.Fault.Message, maxErrorBytes),
 		})
 	}
 	return m
@@ -94,7 +94,7 @@ func decodeReport(m *linkpb.CacheReport) weights.Report {
 			Bytes: boundedSize(c.Bytes), Total: boundedSize(c.Total), Received: boundedSize(c.Received),
 			UnpackBytes: boundedSize(c.UnpackBytes), UnpackTotal: boundedSize(c.UnpackTotal),
 			Source: id(c.Source), Assignment: c.Assignment, Verified: c.Verified,
-			Fault: weights.Fault{Code: weights.FaultCode(id(c.FaultCode)), Message: truncate(c.FaultMessage, maxFaultBytes)},
+			Fault: weights.Fault{Code: weights.FaultCode(id(c.FaultCode)), Message: truncate(c.FaultMessage, maxErrorBytes)},
 		})
 	}
 	return r
@@ -122,8 +122,8 @@ func decodeOrder(m *linkpb.Downloads) weights.Order {
 	return o
 }
 
-// deliverDownloads passes orders to a cache. They carry no fence: one from a deposed leader can
-// only fetch verified data, and the next report makes the current leader replace it.
+// deliverDownloads returns an order handler that passes download orders to a cache. They carry no fence: an order
+// from a deposed leader can only fetch verified data, and the next report makes the current leader replace it.
 func deliverDownloads(cache Cache) func(context.Context, *linkpb.NodeOrder) {
 	return func(_ context.Context, order *linkpb.NodeOrder) {
 		if m := order.GetDownloads(); m != nil {

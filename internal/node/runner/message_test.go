@@ -10,7 +10,7 @@ import (
 
 var seaOne = Attempt{Gang: "sea", Number: 1}
 
-// messages holds one of each type, with every field set.
+// messages holds one message of each type, with every field set.
 var messages = []struct {
 	to Receiver
 	m  Message
@@ -50,7 +50,7 @@ var messages = []struct {
 	{ToKeeper, ModelError{ID: 3, Class: ClassTooLarge, Message: "no room", Bytes: 1 << 41}},
 }
 
-func TestMessagesSurviveTheWire(t *testing.T) {
+func TestMessages_RoundTrip(t *testing.T) {
 	for _, c := range messages {
 		line, err := Encode(c.m)
 		if err != nil {
@@ -88,8 +88,8 @@ func TestWireForm(t *testing.T) {
 func TestDecodeRefuses(t *testing.T) {
 	const run = `{"type":"run","gang":"a","attempt":1,"rank":0,"world":1,"peers":["h"]`
 	for _, c := range []struct {
-		to         Receiver
-		line, says string
+		to            Receiver
+		line, wantErr string
 	}{
 		{ToRunner, `{"type":"explode"}`, `unknown type "explode"`},
 		{ToRunner, `{"type":"hello","protocol":1}`, `unknown type "hello"`}, // right type, wrong direction
@@ -127,8 +127,8 @@ func TestDecodeRefuses(t *testing.T) {
 		{ToKeeper, `{"type":"ready","model_digest":"` + strings.Repeat("x", MaxLine) + `"}`, `at most 1048576 are allowed`},
 	} {
 		m, err := Decode(c.to, []byte(c.line))
-		if !errors.Is(err, ErrProtocol) || !strings.Contains(err.Error(), c.says) || m != nil {
-			t.Errorf("%.80s gave %v, %v; want an error with %q", c.line, m, err, c.says)
+		if !errors.Is(err, ErrProtocol) || !strings.Contains(err.Error(), c.wantErr) || m != nil {
+			t.Errorf("%.80s gave %v, %v; want an error with %q", c.line, m, err, c.wantErr)
 		}
 	}
 }
@@ -140,7 +140,7 @@ func TestDecodeIgnoresUnknownFields(t *testing.T) {
 	}
 }
 
-func TestEncodeRefusesWhatDecodeWould(t *testing.T) {
+func TestEncode_RejectsInvalidMessages(t *testing.T) {
 	for _, m := range []Message{
 		Cancel{},
 		Step{Attempt: seaOne, I: 1},
@@ -152,7 +152,7 @@ func TestEncodeRefusesWhatDecodeWould(t *testing.T) {
 	}
 }
 
-// What decodes must encode, and decode again to the same.
+// Any message that decodes must survive another round trip unchanged.
 func FuzzDecode(f *testing.F) {
 	for _, c := range messages {
 		line, err := Encode(c.m)
