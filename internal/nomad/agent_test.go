@@ -23,16 +23,16 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 )
 
-// patience bounds every wait in these tests.
-const patience = 60 * time.Second
+// testTimeout limits every wait in these tests.
+const testTimeout = 60 * time.Second
 
-// gpus are what the tests' node has.
+// gpus holds the UUIDs of the test node's GPUs.
 var gpus = []string{"GPU-0", "GPU-1", "GPU-2", "GPU-3"}
 
-// pluginEnv makes the test binary the device plugin of the tests' node.
+// pluginEnv makes the test binary act as the test node's device plugin.
 const pluginEnv = "GANGD_TEST_DEVICE_PLUGIN"
 
-// shared is the one Nomad agent, server and client, of a test run.
+// shared holds the Nomad agent that the tests share. It is both a server and a client.
 var shared struct {
 	once  sync.Once
 	agent *agent
@@ -51,7 +51,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// fakeGPUs lists gpus as the device plugin lists real ones.
+// fakeGPUs is a device plugin that reports gpus in the same form as the real plugin.
 type fakeGPUs struct{}
 
 func (fakeGPUs) Info() plugin.Info {
@@ -81,11 +81,11 @@ func (fakeGPUs) Reserve(_ context.Context, ids []string) (plugin.Reservation, er
 	return plugin.Reservation{Env: env}, nil
 }
 
-// agent is a real Nomad.
+// agent is a real Nomad agent process.
 type agent struct {
 	dir  string
 	addr string
-	// token is empty where the agent asks for none. ready says whether it does its work.
+	// token is empty if ACLs are disabled. ready returns nil once the agent is usable.
 	token string
 	ready func(*api.Client) error
 	args  []string
@@ -158,7 +158,7 @@ plugin "raw_exec" {
 plugin "gangd-test-device" {}
 `
 
-// newAgent starts a server, and a client beside it if asked.
+// newAgent starts a Nomad server, which is also a client if client is true.
 func newAgent(client bool) (*agent, error) {
 	return startAgent(client, "", "", func(client *api.Client) error {
 		config, _, err := client.Operator().SchedulerGetConfiguration(nil)
@@ -241,7 +241,7 @@ func (a *agent) start() error {
 	return a.await("a leader", a.ready)
 }
 
-// awaitGPUs waits until the agent's own node is ready and shows its devices.
+// awaitGPUs waits until the agent's node is ready and reports its devices.
 func (a *agent) awaitGPUs() error {
 	return a.await("a node with its GPUs", func(client *api.Client) error {
 		nodes, _, err := client.Nodes().List(nil)
@@ -261,7 +261,7 @@ func (a *agent) await(what string, ready func(*api.Client) error) error {
 	if err != nil {
 		return err
 	}
-	for deadline := time.After(patience); ; {
+	for deadline := time.After(testTimeout); ; {
 		err := ready(client)
 		if err == nil {
 			return nil
@@ -270,7 +270,7 @@ func (a *agent) await(what string, ready func(*api.Client) error) error {
 		case <-a.done:
 			return fmt.Errorf("the agent exited:\n%s", a.log.String())
 		case <-deadline:
-			return fmt.Errorf("the agent has not %s after %s: %w", what, patience, err)
+			return fmt.Errorf("the agent has not %s after %s: %w", what, testTimeout, err)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
@@ -283,7 +283,7 @@ func (a *agent) kill() {
 
 func (a *agent) remove() {
 	if a.cmd != nil && a.done != nil {
-		a.cmd.Process.Signal(os.Interrupt) // ends its plugins too
+		a.cmd.Process.Signal(os.Interrupt) // also stops its plugins
 		select {
 		case <-a.done:
 		case <-time.After(10 * time.Second):
@@ -294,7 +294,7 @@ func (a *agent) remove() {
 	os.RemoveAll(a.dir)
 }
 
-// unmountBelow removes the mounts of allocations, which a client leaves.
+// unmountBelow removes the allocation mounts that a Nomad client leaves behind in dir.
 func unmountBelow(dir string) {
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
@@ -307,7 +307,7 @@ func unmountBelow(dir string) {
 	}
 }
 
-// open connects to an agent; its templates' tasks run with raw_exec.
+// open returns a Client for an agent. The Client expects templates to use raw_exec.
 func open(t *testing.T, a *agent) *Client {
 	t.Helper()
 	c, err := Open(Config{
@@ -323,7 +323,7 @@ func open(t *testing.T, a *agent) *Client {
 
 type testWriter struct{ t *testing.T }
 
-// Write drops what background work says after the end of a test.
+// Write drops the output of background goroutines after the test has ended.
 func (w testWriter) Write(p []byte) (int, error) {
 	if w.t.Context().Err() == nil {
 		w.t.Log(strings.TrimSpace(string(p)))
@@ -334,16 +334,16 @@ func (w testWriter) Write(p []byte) (int, error) {
 // eventually polls until done returns true.
 func eventually(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for deadline := time.After(patience); !done(); {
+	for deadline := time.After(testTimeout); !done(); {
 		select {
 		case <-deadline:
-			t.Fatalf("not so after %s: %s", patience, what)
+			t.Fatalf("not so after %s: %s", testTimeout, what)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
 
-// template is a job that passes the check; its task is a shell's.
+// template returns a valid template whose task runs a shell script.
 func template(name, script string) *api.Job {
 	task := api.NewTask("member", "raw_exec")
 	task.Config = map[string]any{"command": "/bin/sh", "args": []any{"-c", script}}
@@ -362,7 +362,7 @@ func template(name, script string) *api.Job {
 	return job
 }
 
-// register adds a template for the length of the test.
+// register registers a job, and purges it at the end of the test.
 func register(t *testing.T, c *Client, job *api.Job) {
 	t.Helper()
 	if _, _, err := c.api.Jobs().Register(job, nil); err != nil {
@@ -375,8 +375,8 @@ func register(t *testing.T, c *Client, job *api.Job) {
 	})
 }
 
-// theNode is the agent's own.
-func theNode(t *testing.T, c *Client) Node {
+// onlyNode returns the agent's only node.
+func onlyNode(t *testing.T, c *Client) Node {
 	t.Helper()
 	nodes, _, err := c.nodes(t.Context())
 	if err != nil || len(nodes) != 1 {
@@ -400,7 +400,7 @@ func openLane(t *testing.T, c *Client, o LaneOrder) Opened {
 	return opened
 }
 
-// lane returns what Nomad lists of a lane; the zero value if it has none.
+// lane returns a lane's entry in Nomad's lists, or the zero value if there is none.
 func lane(t *testing.T, c *Client, job string) LaneJob {
 	t.Helper()
 	lanes, _, err := c.lanes(t.Context())

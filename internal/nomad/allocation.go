@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Nomad's words for what an allocation does and should do.
+// Nomad's client and desired statuses of an allocation.
 const (
 	ClientComplete = api.AllocClientStatusComplete
 	ClientFailed   = api.AllocClientStatusFailed
@@ -19,27 +19,25 @@ const (
 	DesiredStop    = api.AllocDesiredStatusStop
 )
 
-// Allocation is a lane's run on its node, as the servers know it.
+// Allocation is the Nomad allocation that runs a lane, as the Nomad servers last saw it.
 type Allocation struct {
 	ID string
-	// Job is the lane's pinned parent, Child the job that it is of.
+	// Job is the ID of the lane's pinned parent job. Child is the ID of the dispatched job that owns the allocation.
 	Job, Child string
 	Lane       gang.LaneID
 	Node       string
-	// ClientStatus and DesiredStatus are Nomad's words, of which the constants
-	// above are some.
+	// ClientStatus and DesiredStatus are Nomad's status strings. The constants above name only some of them.
 	ClientStatus, DesiredStatus string
-	// PreemptedBy is the allocation of a job of higher priority that Nomad ends
-	// this one for; empty where it does not. It is told before it has ended.
+	// PreemptedBy is the ID of the higher-priority allocation for which Nomad preempted this one, or empty. It is set
+	// before this allocation ends.
 	PreemptedBy string
-	// Failed tells that its task failed; Message says in Nomad's words why, or
-	// what happened last.
+	// Failed is true if the task failed. Message is Nomad's explanation, or else the task's latest event.
 	Failed  bool
 	Message string
-	// Invalid is true if the node has refused the task: its config does not fit the driver's schema, a
-	// variable in it has no value there, or it combines an image with Apptainer's variables.
+	// Invalid is true if the node rejected the task: its config does not match the driver's schema, a variable in the
+	// config has no value on that node, or it combines an image with Apptainer's variables.
 	Invalid bool
-	// WrongGPUs: the driver refused the GPUs that Nomad assigned.
+	// WrongGPUs is true if the driver rejected the GPUs that Nomad assigned.
 	WrongGPUs bool
 	// MissingVariable is the path of a Nomad variable that a template block is waiting for.
 	MissingVariable string
@@ -47,7 +45,7 @@ type Allocation struct {
 	createIndex uint64
 }
 
-// Ended tells that nothing of it runs, as far as the servers know.
+// Ended reports whether the Nomad servers consider the allocation terminal.
 func (a Allocation) Ended() bool {
 	switch a.ClientStatus {
 	case ClientComplete, ClientFailed, ClientLost:
@@ -56,7 +54,7 @@ func (a Allocation) Ended() bool {
 	return false
 }
 
-// allocationWire is what lists and events have in common.
+// allocationWire holds the allocation fields that both Nomad's list responses and its events contain.
 type allocationWire struct {
 	foreignWire
 	ClientDescription, DesiredDescription string
@@ -70,7 +68,7 @@ type taskWire struct {
 	Events []taskEvent
 }
 
-// allocation returns false for one that is of no lane.
+// allocation converts w to an Allocation. It returns false if w does not belong to a lane.
 func (w *allocationWire) allocation() (Allocation, bool) {
 	parent, lane, ok := LaneOf(w.JobID)
 	if !ok {
@@ -93,9 +91,8 @@ func (w *allocationWire) allocation() (Allocation, bool) {
 	return a, true
 }
 
-// message says for what it was preempted, else it is the event that says most of
-// why the task ended, else what the servers say of the allocation. A template
-// has one task.
+// message explains the allocation's state. In order of preference, it uses the preemption, the description of a lost
+// allocation, the most informative task event, or the servers' description. A template has only one task.
 func (w *allocationWire) message() string {
 	if w.PreemptedByAllocation != "" {
 		return fmt.Sprintf("preempted by Nomad for allocation %s of a higher-priority job", w.PreemptedByAllocation)
@@ -105,38 +102,36 @@ func (w *allocationWire) message() string {
 	}
 	for _, task := range w.TaskStates {
 		if len(task.Events) > 0 {
-			return telling(task.Events).String()
+			return mostInformative(task.Events).String()
 		}
 	}
 	return cmp.Or(w.ClientDescription, w.DesiredDescription)
 }
 
-// Child is one job that was dispatched from a lane's pinned parent. There is
-// more than one only where two leaders called at once.
+// Child is a job that was dispatched from a lane's pinned parent. A lane has several only if two leaders dispatched
+// it concurrently.
 type Child struct {
 	Job string
-	// Allocation is the newest; nil where Nomad has placed none.
+	// Allocation is the job's newest allocation, or nil if Nomad has placed none.
 	Allocation *Allocation
-	// Blocked says why Nomad cannot place it; empty where it can.
+	// Blocked is the reason why Nomad cannot place the job. It is empty if the job is not blocked.
 	Blocked string
-	// Mismatch is as in LaneBlocked.
+	// Mismatch is true if the cause of Blocked is specific to the template.
 	Mismatch bool
 }
 
-// LaneJob is what Nomad has of one lane.
+// LaneJob holds the Nomad jobs of one lane: the pinned parent and its dispatched children.
 type LaneJob struct {
 	// Job is the pinned parent's ID.
 	Job  string
 	Lane gang.LaneID
-	// Gone tells that the pinned parent or a dispatched job was stopped or
-	// purged, by whomever. A parent from which nothing was dispatched yet is
-	// that of a lane which is being opened, and is not gone.
+	// Gone is true if the pinned parent or a dispatched job was stopped or purged, whether by gangd or by an
+	// operator. It is false for a parent without any dispatch yet, because that lane is still being opened.
 	Gone     bool
 	Children []Child
 }
 
-// Blocked says why Nomad has no place for the lane, and is empty where it has,
-// or may yet have found one.
+// Blocked returns the reason why Nomad cannot place the lane. It returns "" if the lane is placed or not evaluated yet.
 func (l LaneJob) Blocked() string {
 	for _, child := range l.Children {
 		if child.Allocation == nil && child.Blocked != "" {
@@ -146,11 +141,10 @@ func (l LaneJob) Blocked() string {
 	return ""
 }
 
-// indexes says of each list up to where in Nomad's log it is complete.
+// indexes holds, for each list, the Raft index up to which the list is complete.
 type indexes struct{ jobs, allocations, evaluations, nodes, foreign uint64 }
 
-// lanes lists all lanes that Nomad has, in the order of their jobs' IDs, and
-// up to where its lists are complete.
+// lanes lists all lanes in Nomad, sorted by job ID, and returns the Raft indexes of the lists that it read.
 func (c *Client) lanes(ctx context.Context) (lanes []LaneJob, at indexes, err error) {
 	lanes, at.jobs, err = c.laneJobs(ctx)
 	if err != nil {
@@ -161,7 +155,7 @@ func (c *Client) lanes(ctx context.Context) (lanes []LaneJob, at indexes, err er
 		return nil, at, err
 	}
 	at.allocations = index
-	// After the allocations: what was placed meanwhile is not called blocked.
+	// List evaluations after allocations, so that a lane that was placed in between is not reported as blocked.
 	blocked, index, err := c.blockedChildren(ctx)
 	if err != nil {
 		return nil, at, err
@@ -190,7 +184,7 @@ func (c *Client) LaneJobIDs(ctx context.Context) (map[gang.LaneID]string, error)
 
 func (c *Client) laneJobs(ctx context.Context) ([]LaneJob, uint64, error) {
 	var found []laneJobs
-	// IDs come sorted, so that the children of a parent follow it.
+	// Nomad sorts the list by ID, so a parent's children directly follow it.
 	index, err := pages(ctx, api.QueryOptions{Prefix: gang.LanePrefix, Filter: notStopped}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		stubs, meta, err := c.api.Jobs().List(opts)
 		for _, stub := range stubs {
@@ -216,14 +210,14 @@ func (c *Client) laneJobs(ctx context.Context) ([]LaneJob, uint64, error) {
 	return lanes, index, nil
 }
 
-// notStopped leaves out what was stopped, in Nomad's filter language: all lanes of the last hours.
+// notStopped is a Nomad filter expression that excludes stopped jobs, which include all lanes of the last few hours.
 const notStopped = `Stop != true`
 
-// laneJobs is a lane with what the list of jobs says of those that were not stopped.
+// laneJobs accumulates one lane's entries from the list of jobs that are not stopped.
 type laneJobs struct {
 	LaneJob
-	parent     bool // it is there
-	dispatched int  // how many children there have been
+	parent     bool // the list contains the parent
+	dispatched int  // the number of children ever dispatched
 }
 
 func (l *laneJobs) add(stub *api.JobListStub) {
@@ -233,7 +227,7 @@ func (l *laneJobs) add(stub *api.JobListStub) {
 	}
 	l.parent = true
 	if stub.JobSummary != nil {
-		l.dispatched = stub.JobSummary.Children.Sum() // one that ended stays among the dead
+		l.dispatched = stub.JobSummary.Children.Sum() // the sum includes children that have ended
 	}
 }
 
@@ -241,7 +235,7 @@ func (l *laneJobs) gone() bool {
 	return !l.parent || len(l.Children) < l.dispatched
 }
 
-// laneFilter selects what is of a lane's job, in Nomad's filter language.
+// laneFilter is a Nomad filter expression that selects the allocations or evaluations of lane jobs.
 const laneFilter = `JobID matches "^gangd[.]"`
 
 func (c *Client) newestAllocations(ctx context.Context) (map[string]*Allocation, uint64, error) {

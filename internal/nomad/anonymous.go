@@ -7,7 +7,8 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-// probeName names the job that is planned to test a permission, and its driver, which no node has.
+// probeName is the name of the job that is planned to test a permission. It is also the name of the job's driver,
+// which no node has.
 const probeName = "gangd-doctor"
 
 // openAnonymous returns a client for the same Nomad, without a token or client certificate.
@@ -30,7 +31,7 @@ func openAnonymous(conf *api.Config) (*api.Client, error) {
 func (c *Client) AnonymousNamespace(ctx context.Context) string {
 	opts, cancel := query(ctx, requestTimeout)
 	defer cancel()
-	namespaces, _, _ := c.anonymous.Namespaces().List(opts) // those in which it has any permission
+	namespaces, _, _ := c.anonymous.Namespaces().List(opts) // the namespaces in which it has any permission
 	if own := slices.IndexFunc(namespaces, func(n *api.Namespace) bool { return n.Name == c.namespace }); own > 0 {
 		namespaces[0], namespaces[own] = namespaces[own], namespaces[0]
 	}
@@ -44,7 +45,7 @@ func (c *Client) AnonymousNamespace(ctx context.Context) string {
 	return ""
 }
 
-// probeJob must be valid in the namespace, because Nomad validates a job before it checks the permission.
+// probeJob returns a job that is valid in the namespace. Nomad validates a job before it checks the permission.
 func probeJob(namespace *api.Namespace) *api.Job {
 	driver := probeName
 	if allowed := namespace.Capabilities; allowed != nil && len(allowed.EnabledTaskDrivers) > 0 {

@@ -16,16 +16,16 @@ import (
 )
 
 const (
-	// blockedListGap is the least time between two lists of blocked evaluations.
+	// blockedListGap is the minimum time between two requests for the list of blocked evaluations.
 	blockedListGap = 3 * time.Second
-	// maxBlockedJobs bounds the evaluations that are examined, highest priority first.
+	// maxBlockedJobs limits how many blocked evaluations are examined, highest priority first.
 	maxBlockedJobs = 100
 )
 
 // BlockedGroup is a task group of an ordinary job that Nomad cannot place.
 type BlockedGroup struct {
 	Namespace, Job string
-	// Count is the number of allocations that wait. Need and Devices are per allocation.
+	// Count is the number of queued allocations. Need and Devices are per allocation.
 	Count        int
 	Need         gang.Need
 	Devices      []feasibility.Device
@@ -34,7 +34,7 @@ type BlockedGroup struct {
 	Exhausted bool
 }
 
-// JobsBlocked replaces the list of blocked groups. It is empty when a watch begins.
+// JobsBlocked is an event that replaces the list of blocked groups. The list is empty at the start of a watch.
 type JobsBlocked struct{ Groups []BlockedGroup }
 
 func (JobsBlocked) event() {}
@@ -49,15 +49,15 @@ type blockedWatcher struct {
 func (c *Client) watchBlocked(ctx context.Context) *blockedWatcher {
 	w := &blockedWatcher{changed: make(chan struct{}, 1), lists: make(chan JobsBlocked)}
 	go func() {
-		for some := false; retry.Sleep(ctx, blockedListGap) == nil; {
+		for hadBlocked := false; retry.Sleep(ctx, blockedListGap) == nil; {
 			groups, err := c.blockedGroups(ctx)
 			if err != nil && ctx.Err() == nil {
 				c.log.Warn("failed to list blocked jobs; will retry", "error", err)
 			}
-			if err == nil && (some || len(groups) > 0) {
+			if err == nil && (hadBlocked || len(groups) > 0) {
 				select {
 				case w.lists <- JobsBlocked{groups}:
-					some = len(groups) > 0
+					hadBlocked = len(groups) > 0
 				case <-ctx.Done():
 				}
 			}
@@ -72,7 +72,7 @@ func (c *Client) watchBlocked(ctx context.Context) *blockedWatcher {
 }
 
 func (w *blockedWatcher) observe(b batch) {
-	if slices.ContainsFunc(b.Events, func(e rawEvent) bool { return e.Topic == topicEvaluation && !ofLane(e) }) {
+	if slices.ContainsFunc(b.Events, func(e rawEvent) bool { return e.Topic == topicEvaluation && !isLaneEvent(e) }) {
 		mailbox.Notify(w.changed)
 	}
 }
@@ -152,7 +152,7 @@ func (b *BlockedGroup) constrainNode(operator, id string) {
 	b.Requirements.Constraints = append(b.Requirements.Constraints, feasibility.Constraint{Attribute: "${node.unique.id}", Operator: operator, Value: id})
 }
 
-// excludeOwnHosts applies a distinct_hosts constraint.
+// excludeOwnHosts applies a distinct_hosts constraint by excluding the nodes on which the job already runs.
 func (c *Client) excludeOwnHosts(b *BlockedGroup, opts *api.QueryOptions) error {
 	if !slices.ContainsFunc(b.Requirements.Constraints, func(c feasibility.Constraint) bool {
 		return c.Operator == api.ConstraintDistinctHosts && c.Value != "false"

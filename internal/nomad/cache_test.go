@@ -47,7 +47,7 @@ func TestNodes_ReadsOnlyChangedNodes(t *testing.T) {
 	read = nil
 	versions = map[string]uint64{"same": 1, "changed": 2, "streamed": 2, "new": 2}
 	mu.Unlock()
-	tr := &translator{nodes: map[string]uint64{}, withGPUs: map[string]Node{}, others: newCensus("default"), cache: &c.knownNodes}
+	tr := &translator{nodes: map[string]uint64{}, withGPUs: map[string]Node{}, others: newForeignUsage("default"), cache: &c.knownNodes}
 	tr.nodeEvent(rawEvent{}, &nodeWire{ID: "streamed", ModifyIndex: 2})
 
 	nodes, _, err := c.nodes(t.Context())
@@ -64,7 +64,7 @@ func TestNodes_ReadsOnlyChangedNodes(t *testing.T) {
 	}
 }
 
-// readsVersion is a Nomad that answers after a virtual delay.
+// readsVersion returns a fake template read that returns version and err after a delay in virtual time.
 func readsVersion(version uint64, delay time.Duration, err error) func(context.Context, string) (Template, error) {
 	return func(context.Context, string) (Template, error) {
 		time.Sleep(delay)
@@ -84,7 +84,7 @@ func TestTemplateCache_FallsBackOnlyForAnUnchangedTemplate(t *testing.T) {
 		"another job changed": {func(c *templateCache, _ func()) { c.observe(changed("other")) }, time.Second, 1},
 		"changed":             {func(c *templateCache, _ func()) { c.observe(changed("t")) }, time.Second, 2},
 		"changed during the wait": {func(c *templateCache, _ func()) {
-			time.AfterFunc(templatePatience/2, func() { c.observe(changed("t")) })
+			time.AfterFunc(templateReadWait/2, func() { c.observe(changed("t")) })
 		}, time.Second, 2},
 		"changed during an earlier read": {func(c *templateCache, _ func()) {
 			_, _ = c.get(context.Background(), "t", readsVersion(1, time.Second, nil))
@@ -108,7 +108,7 @@ func TestTemplateCache_FallsBackOnlyForAnUnchangedTemplate(t *testing.T) {
 			if got, err := cache.get(t.Context(), "t", readsVersion(2, c.delay, nil)); err != nil || got.Version != c.want {
 				t.Errorf("%s: version %d, want %d: %v", name, got.Version, c.want, err)
 			}
-			time.Sleep(time.Minute) // abandoned reads end
+			time.Sleep(time.Minute) // let abandoned reads finish
 		})
 	}
 }
@@ -138,10 +138,10 @@ func TestTemplateCache_BacksOffFromASlowNomad(t *testing.T) {
 		defer cache.follow()()
 		_, _ = cache.get(t.Context(), "t", readsVersion(1, 0, nil))
 		waited := 0
-		for range 100 { // ten a second
-			began := time.Now()
-			_, _ = cache.get(t.Context(), "t", readsVersion(1, 2*templatePatience, nil))
-			if time.Since(began) > 0 {
+		for range 100 { // ten per second
+			started := time.Now()
+			_, _ = cache.get(t.Context(), "t", readsVersion(1, 2*templateReadWait, nil))
+			if time.Since(started) > 0 {
 				waited++
 			}
 			time.Sleep(100 * time.Millisecond)

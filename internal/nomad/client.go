@@ -15,44 +15,43 @@ import (
 )
 
 const (
-	// requestTimeout bounds one request.
+	// requestTimeout is the timeout of one request.
 	requestTimeout = 10 * time.Second
-	// listTimeout bounds the reading of a whole list, page by page.
+	// listTimeout is the timeout for reading all pages of a list.
 	listTimeout = 60 * time.Second
-	// pageSize is how many entries of a list come with one request.
+	// pageSize is the number of list entries per request.
 	pageSize = 1000
 )
 
-// Config of a Client. Empty fields fall back to what Nomad's own tools take
-// from the environment (NOMAD_ADDR and so on).
+// Config configures a Client. Empty fields default to the environment variables of Nomad's CLI, such as NOMAD_ADDR.
 type Config struct {
 	Address, Namespace, Token string
 	Log                       hclog.Logger
-	// NodePool is the pool in which lanes run; if empty, that of their template.
+	// NodePool is the node pool in which lanes run. If it is empty, each lane uses its template's pool.
 	NodePool string
 	// AgentURL is where browsers reach gangd, for links from Nomad's web UI.
 	AgentURL string
 }
 
-// Client speaks to one Nomad agent. It is safe for use by many goroutines.
-// A process should open only one, because each has its own pool of up to maxConnections.
+// Client is a connection to one Nomad agent, with caches of nodes and templates. It is safe for concurrent use. A
+// process should open only one, because each has its own pool of up to maxConnections.
 type Client struct {
 	api *api.Client
-	// anonymous has no credentials.
+	// anonymous is a client without credentials.
 	anonymous *api.Client
 	log       hclog.Logger
-	// driver runs the templates' tasks; tests have another.
+	// driver is the task driver that templates must use. Tests override it.
 	driver string
-	// namespace is that of templates and lanes.
+	// namespace is the namespace of templates and lanes.
 	namespace string
-	// narrowed: the token may read the allocations of that one alone.
+	// narrowed is true if the token may read allocations only in namespace.
 	narrowed atomic.Bool
-	// watchFails is set from a failure of Watch until its next Resync.
-	watchFails atomic.Bool
+	// watchFailing is true from a failure of Watch until its next Resync.
+	watchFailing atomic.Bool
 	// pool is Config.NodePool.
 	pool     string
 	agentURL string
-	// sharedNodes has the IDs of the nodes with a shared device group, as Watch saw them.
+	// sharedNodes holds the IDs of the nodes on which Watch saw a shared device group.
 	sharedNodes sync.Map
 	knownNodes  nodeCache
 	recent      templateCache
@@ -60,7 +59,7 @@ type Client struct {
 	reconcileEvery time.Duration
 }
 
-// Open prepares a Client; it sends nothing yet.
+// Open returns a Client. It sends no request.
 func Open(cfg Config) (*Client, error) {
 	conf := api.DefaultConfig()
 	override(&conf.Address, cfg.Address)
@@ -103,8 +102,7 @@ func override(field *string, value string) {
 	}
 }
 
-// query makes the options of a read that ends with ctx or after d. Reads are
-// never stale.
+// query returns options for a read that is canceled with ctx or after d. They never allow a stale read.
 func query(ctx context.Context, d time.Duration) (*api.QueryOptions, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	return new(api.QueryOptions).WithContext(ctx), cancel
@@ -133,7 +131,7 @@ func unpaged(ctx context.Context, opts api.QueryOptions, fetch func(*api.QueryOp
 	return meta.LastIndex, nil
 }
 
-// pages calls fetch for one page after the other.
+// pages calls fetch for each page of a list, and returns the Raft index of the first page.
 func pages(ctx context.Context, opts api.QueryOptions, fetch func(*api.QueryOptions) (*api.QueryMeta, error)) (index uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
@@ -143,7 +141,7 @@ func pages(ctx context.Context, opts api.QueryOptions, fetch func(*api.QueryOpti
 		if err != nil {
 			return 0, err
 		}
-		// What changed while later pages were read is told by the stream too.
+		// Keep the first page's index. The event stream reports any change made while later pages were read.
 		if index == 0 {
 			index = meta.LastIndex
 		}

@@ -20,8 +20,8 @@ var (
 	ErrGangVolumeDenied = errors.New("gangd's Nomad token may not mount the gang's volumes: an operator must add a host_volume block for each to its policy")
 )
 
-// blameVolumes explains a refused registration, and removes the gang's volumes from the job.
-// The token has just read the template, so it is valid.
+// blameVolumes reports whether the template's or the gang's volumes made Nomad deny a registration, by wrapping err.
+// It removes the gang's volumes from job. The token is known to be valid, because it has just read the template.
 func (c *Client) blameVolumes(ctx context.Context, job *api.Job, err error) error {
 	group := job.TaskGroups[0]
 	all := len(group.Volumes)

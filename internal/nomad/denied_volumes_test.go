@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-func TestBlameVolumes_NamesTheParty(t *testing.T) {
+func TestBlameVolumes_DistinguishesTemplateFromGang(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var request api.JobRegisterRequest
 		_ = json.NewDecoder(r.Body).Decode(&request)

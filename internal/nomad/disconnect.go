@@ -33,7 +33,7 @@ func (c *Client) registerLane(ctx context.Context, parent *api.Job) error {
 		return err
 	}
 	err := register(new(laneLostAfter))
-	if err != nil && strings.Contains(err.Error(), "host volumes cannot have an a") { // access mode, or attachment mode
+	if err != nil && strings.Contains(err.Error(), "host volumes cannot have an a") { // matches "access mode" and "attachment mode"
 		dropVolumeModes(group)
 		err = register(new(laneLostAfter))
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// serverAndClient starts them as two processes, with short heartbeats.
+// serverAndClient starts a Nomad server and a client as separate processes, with short heartbeats.
 func serverAndClient(t *testing.T) (server, client *agent) {
 	t.Helper()
 	if testing.Short() {
@@ -69,7 +69,7 @@ func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 		})
 	}
 	for i, name := range []string{"kept", "stopped", "collected"} {
-		lanes[name] = openLane(t, c, LaneOrder{Lane: gang.LaneID(name), Template: "away", Node: theNode(t, c).ID, UUIDs: gpus[i : i+1]})
+		lanes[name] = openLane(t, c, LaneOrder{Lane: gang.LaneID(name), Template: "away", Node: onlyNode(t, c).ID, UUIDs: gpus[i : i+1]})
 		reaches(name, api.AllocClientStatusRunning)
 		pids[name], _ = strconv.Atoi(strings.TrimSpace(readFile(t, filepath.Join(dir, name))))
 	}
@@ -79,8 +79,8 @@ func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 	for name := range lanes {
 		reaches(name, api.AllocClientStatusUnknown)
 	}
-	if l := lane(t, c, lanes["kept"].Job); l.Gone || l.Blocked() != "" || l.Children[0].Allocation.Ended() || theNode(t, c).Status != NodeDown {
-		t.Errorf("while disconnected: lane %+v, node %s", l, theNode(t, c).Status)
+	if l := lane(t, c, lanes["kept"].Job); l.Gone || l.Blocked() != "" || l.Children[0].Allocation.Ended() || onlyNode(t, c).Status != NodeDown {
+		t.Errorf("while disconnected: lane %+v, node %s", l, onlyNode(t, c).Status)
 	}
 	for _, name := range []string{"stopped", "collected"} {
 		if err := c.PurgeLane(t.Context(), lanes[name].Job); err != nil {
@@ -109,7 +109,7 @@ func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 	}
 	eventually(t, "the node is ready, and Nomad has evaluated its return", func() bool {
 		pending, _, err := c.api.Evaluations().List(&api.QueryOptions{Filter: `Status == "pending" and TriggeredBy != "max-disconnect-timeout"`})
-		return err == nil && len(pending) == 0 && theNode(t, c).Status == NodeReady
+		return err == nil && len(pending) == 0 && onlyNode(t, c).Status == NodeReady
 	})
 	all, _, err := c.api.Jobs().Allocations(lanes["kept"].Child, true, nil)
 	if err != nil || len(all) != 1 || all[0].DesiredStatus != api.AllocDesiredStatusRun || syscall.Kill(pids["kept"], 0) != nil {

@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// evaluationWire is what lists and events have in common.
+// evaluationWire holds the evaluation fields that both Nomad's list responses and its events contain.
 type evaluationWire struct {
 	JobID, TriggeredBy        string
 	Status, StatusDescription string
 	FailedTGAllocs            map[string]metricWire
 }
 
-// metricWire is Nomad's account of why a group found no place.
+// metricWire holds Nomad's metrics on why a task group could not be placed.
 type metricWire struct {
 	NodesEvaluated, NodesInPool int
 	ConstraintFiltered          map[string]int
@@ -28,12 +28,12 @@ const (
 	evaluationBlocked  = "blocked"
 	evaluationFailed   = "failed"
 	evaluationComplete = "complete"
-	// byDeregister is what triggers the evaluation of a job that was stopped.
-	byDeregister = "job-deregister"
+	// triggerDeregister is the TriggeredBy value of the evaluation of a stopped job.
+	triggerDeregister = "job-deregister"
 )
 
-// unplaced tells that the evaluation left the lane without a place. One that
-// is cancelled keeps its account of an earlier failure, and does not count.
+// unplaced reports whether the evaluation failed to place the lane. A canceled evaluation does not count, although it
+// keeps the metrics of an earlier failure.
 func (e *evaluationWire) unplaced() bool {
 	switch e.Status {
 	case evaluationFailed, evaluationBlocked:
@@ -44,8 +44,8 @@ func (e *evaluationWire) unplaced() bool {
 	return false
 }
 
-// mismatch reports whether the cause is specific to the template, and so says nothing about
-// the node's room for other lanes. Only the pinned node can be exhausted.
+// mismatch reports whether the failure is specific to the template, and so implies nothing about the node's free
+// capacity for other lanes. Only the pinned node can be exhausted.
 func (e *evaluationWire) mismatch() bool {
 	common := func(text string, prefixes ...string) bool {
 		return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(text, p) })
@@ -63,7 +63,7 @@ func (e *evaluationWire) mismatch() bool {
 	return false
 }
 
-// reason is a sentence with Nomad's numbers.
+// reason describes the placement failure in one sentence, with Nomad's node counts.
 func (e *evaluationWire) reason() string {
 	if len(e.FailedTGAllocs) == 0 {
 		return strings.TrimSuffix("Nomad cannot place it: "+cmp.Or(e.StatusDescription, e.Status), ".")

@@ -13,31 +13,30 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-// Foreign is what allocations hold of a node that are of no lane: those of
-// other jobs, in every namespace that gangd's token may read, and stuck ones of closed lanes.
+// Foreign holds the resources of a node that are used by foreign allocations. Those are the allocations of other
+// jobs, in every namespace that gangd's token may read, and the stuck allocations of closed lanes.
 type Foreign struct {
 	CPUMHz, MemoryMiB int
-	// Devices has the job that holds each device, by the device's ID; nil where
-	// none is held.
+	// Devices maps the ID of each used device to the job that uses it. It is nil if no device is used.
 	Devices map[string]string
-	// Occupied is true if any of them, other than a lane's, holds a device or is not of a system job.
-	// Events lack the job type, so a new allocation without a device counts only from the next list.
+	// Occupied is true if a foreign allocation, other than a stuck lane's, uses a device or belongs to a job that is
+	// not a system job. Events lack the job type, so a new allocation without a device counts only from the next
+	// list.
 	Occupied bool
 }
 
 const (
-	// everywhere is Nomad's name for all namespaces together.
-	everywhere = "*"
-	// maxForeign bounds the foreign allocations that are counted.
+	// allNamespaces is Nomad's namespace wildcard.
+	allNamespaces = "*"
+	// maxForeign limits the number of foreign allocations that are tracked.
 	maxForeign = 1 << 20
 	// stuckAfter exceeds the time that Nomad normally takes to report the end of a stopped lane.
 	stuckAfter = time.Minute
-	// foreignFilter leaves out, in Nomad's filter language, what holds nothing
-	// any more.
+	// foreignFilter is a Nomad filter expression that excludes terminal allocations, which hold no resources.
 	foreignFilter = `ClientStatus != "complete" and ClientStatus != "failed" and ClientStatus != "lost"`
 )
 
-// foreignWire is what lists and events say of what an allocation holds.
+// foreignWire holds the fields of Nomad's list responses and events that describe an allocation's resources.
 type foreignWire struct {
 	ID, Namespace, JobID, NodeID string
 	ClientStatus, JobType        string
@@ -58,31 +57,30 @@ type taskUse struct {
 	Devices []struct{ DeviceIDs []string }
 }
 
-// uses is what an allocation has Nomad keep free of others: tasks that never
-// run at the same time share it. (AllocatedResources.Comparable in Nomad's
-// nomad/structs.)
+// uses returns the CPU and memory that Nomad reserves for the allocation. Tasks that never run at the same time share
+// their reservation, as in AllocatedResources.Comparable in Nomad's nomad/structs.
 func (w *foreignWire) uses() (cpuMHz, memoryMiB int) {
 	if w.AllocatedResources == nil {
 		return 0, 0
 	}
-	var before, main, after, beside taskUse
+	var prestart, main, poststop, sidecar taskUse
 	for name, task := range w.AllocatedResources.Tasks {
 		into := &main
-		if when := w.AllocatedResources.TaskLifecycles[name]; when != nil {
+		if lifecycle := w.AllocatedResources.TaskLifecycles[name]; lifecycle != nil {
 			switch {
-			case when.Hook == api.TaskLifecycleHookPrestart && when.Sidecar:
-				into = &beside
-			case when.Hook == api.TaskLifecycleHookPrestart:
-				into = &before
-			case when.Hook == api.TaskLifecycleHookPoststop:
-				into = &after
+			case lifecycle.Hook == api.TaskLifecycleHookPrestart && lifecycle.Sidecar:
+				into = &sidecar
+			case lifecycle.Hook == api.TaskLifecycleHookPrestart:
+				into = &prestart
+			case lifecycle.Hook == api.TaskLifecycleHookPoststop:
+				into = &poststop
 			}
 		}
 		into.Cpu.CpuShares += task.Cpu.CpuShares
 		into.Memory.MemoryMB += task.Memory.MemoryMB
 	}
-	return beside.Cpu.CpuShares + max(before.Cpu.CpuShares, main.Cpu.CpuShares, after.Cpu.CpuShares),
-		beside.Memory.MemoryMB + max(before.Memory.MemoryMB, main.Memory.MemoryMB, after.Memory.MemoryMB)
+	return sidecar.Cpu.CpuShares + max(prestart.Cpu.CpuShares, main.Cpu.CpuShares, poststop.Cpu.CpuShares),
+		sidecar.Memory.MemoryMB + max(prestart.Memory.MemoryMB, main.Memory.MemoryMB, poststop.Memory.MemoryMB)
 }
 
 func (w *foreignWire) devices() (ids []string) {
@@ -97,61 +95,61 @@ func (w *foreignWire) devices() (ids []string) {
 	return ids
 }
 
-// stuck reports whether a stopped allocation has long been running. A Nomad 1.6 client that restarts as a
-// task ends never reports that, and the server keeps its resources reserved (hashicorp/nomad#23684).
+// stuck reports whether the allocation is still running long after it was stopped. A Nomad 1.6 client that restarts
+// just as a task ends never reports the end, and the server keeps the resources reserved (hashicorp/nomad#23684).
 func (w *foreignWire) stuck() bool {
 	return w.DesiredStatus == api.AllocDesiredStatusStop && w.ClientStatus == api.AllocClientStatusRunning &&
 		time.Since(time.Unix(0, w.ModifyTime)) > stuckAfter
 }
 
-// census counts what foreign allocations hold. It keeps a few words of each.
-type census struct {
+// foreignUsage tracks the resources that foreign allocations use, in a few machine words per allocation. Each entry
+// of nodes is the sum of the entries of allocations that point to it.
+type foreignUsage struct {
 	// home is the namespace of the lanes.
 	home string
-	// at says of each allocation where it is, and what it holds there.
-	at    map[allocationID]share
-	nodes map[string]*holding
-	// full tells that there were more than are counted.
+	// allocations holds the node and the resources of each tracked allocation.
+	allocations map[allocationID]allocationUsage
+	nodes       map[string]*nodeUsage
+	// full is true if allocations were ignored because of maxForeign.
 	full bool
 }
 
 // allocationID is the UUID of an allocation.
 type allocationID [16]byte
 
-type share struct {
-	node              *holding
+type allocationUsage struct {
+	node              *nodeUsage
 	cpuMHz, memoryMiB int32
 	occupies          bool
 }
 
-// holding is what is held of one node.
-type holding struct {
+// nodeUsage is the sum of the foreign allocations on one node.
+type nodeUsage struct {
 	node              string
 	allocations       int
 	occupants         int // allocations that make it Occupied
 	cpuMHz, memoryMiB int
-	devices           map[string]tenant
+	devices           map[string]deviceOwner
 }
 
-// tenant is who holds a device.
-type tenant struct {
+// deviceOwner identifies the allocation that uses a device.
+type deviceOwner struct {
 	job        string
 	allocation allocationID
 }
 
-func newCensus(home string) *census {
-	return &census{home: home, at: make(map[allocationID]share), nodes: make(map[string]*holding)}
+func newForeignUsage(home string) *foreignUsage {
+	return &foreignUsage{home: home, allocations: make(map[allocationID]allocationUsage), nodes: make(map[string]*nodeUsage)}
 }
 
-// take counts an allocation as it is now. It returns its node where what is
-// held there has changed, and else nothing. Allocations do not change what they
-// hold, nor where.
-func (c *census) take(w *foreignWire) (node string) {
+// update records the current state of an allocation. It returns the ID of the allocation's node if that node's usage
+// changed, or else "". An allocation never changes its node or its resources.
+func (c *foreignUsage) update(w *foreignWire) (node string) {
 	id, ok := parseID(w.ID)
 	if !ok {
 		return ""
 	}
-	old, known := c.at[id]
+	old, known := c.allocations[id]
 	if c.isLane(w) && !known && !w.stuck() {
 		return ""
 	}
@@ -163,7 +161,7 @@ func (c *census) take(w *foreignWire) (node string) {
 		c.drop(id, old)
 	case known || ended:
 		return ""
-	case len(c.at) >= maxForeign:
+	case len(c.allocations) >= maxForeign:
 		c.full = true
 		return ""
 	}
@@ -171,37 +169,37 @@ func (c *census) take(w *foreignWire) (node string) {
 	return w.NodeID
 }
 
-func (c *census) isLane(w *foreignWire) bool {
+func (c *foreignUsage) isLane(w *foreignWire) bool {
 	_, _, lane := LaneOf(w.JobID)
 	return lane && w.Namespace == c.home
 }
 
-func (c *census) add(id allocationID, w *foreignWire) {
+func (c *foreignUsage) add(id allocationID, w *foreignWire) {
 	h := c.nodes[w.NodeID]
 	if h == nil {
-		h = &holding{node: w.NodeID}
+		h = &nodeUsage{node: w.NodeID}
 		c.nodes[w.NodeID] = h
 	}
 	cpu, memory := w.uses()
 	devices := w.devices()
-	s := share{h, int32(cpu), int32(memory), !c.isLane(w) && !w.isStoppedHold() && (devices != nil || w.JobType != "" && w.JobType != api.JobTypeSystem)}
+	s := allocationUsage{h, int32(cpu), int32(memory), !c.isLane(w) && !w.isStoppedHold() && (devices != nil || w.JobType != "" && w.JobType != api.JobTypeSystem)}
 	if s.occupies {
 		h.occupants++
 	}
-	c.at[id] = s
+	c.allocations[id] = s
 	h.allocations++
 	h.cpuMHz += int(s.cpuMHz)
 	h.memoryMiB += int(s.memoryMiB)
 	for _, device := range devices {
 		if h.devices == nil {
-			h.devices = make(map[string]tenant)
+			h.devices = make(map[string]deviceOwner)
 		}
-		h.devices[device] = tenant{w.JobID, id}
+		h.devices[device] = deviceOwner{w.JobID, id}
 	}
 }
 
-func (c *census) drop(id allocationID, s share) {
-	delete(c.at, id)
+func (c *foreignUsage) drop(id allocationID, s allocationUsage) {
+	delete(c.allocations, id)
 	h := s.node
 	h.allocations--
 	if s.occupies {
@@ -209,29 +207,29 @@ func (c *census) drop(id allocationID, s share) {
 	}
 	h.cpuMHz -= int(s.cpuMHz)
 	h.memoryMiB -= int(s.memoryMiB)
-	maps.DeleteFunc(h.devices, func(_ string, by tenant) bool { return by.allocation == id })
+	maps.DeleteFunc(h.devices, func(_ string, owner deviceOwner) bool { return owner.allocation == id })
 	if h.allocations == 0 {
 		delete(c.nodes, h.node)
 	}
 }
 
-// on is what is held of a node.
-func (c *census) on(node string) Foreign {
+// on returns the foreign usage of a node.
+func (c *foreignUsage) on(node string) Foreign {
 	h := c.nodes[node]
 	if h == nil {
 		return Foreign{}
 	}
 	f := Foreign{CPUMHz: h.cpuMHz, MemoryMiB: h.memoryMiB, Occupied: h.occupants > 0}
-	for device, by := range h.devices {
+	for device, owner := range h.devices {
 		if f.Devices == nil {
 			f.Devices = make(map[string]string, len(h.devices))
 		}
-		f.Devices[device] = by.job
+		f.Devices[device] = owner.job
 	}
 	return f
 }
 
-// parseID reads a UUID as Nomad writes it.
+// parseID parses a UUID in Nomad's format.
 func parseID(text string) (id allocationID, ok bool) {
 	raw, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
 	if err != nil || len(raw) != len(id) {
@@ -240,17 +238,16 @@ func parseID(text string) (id allocationID, ok bool) {
 	return allocationID(raw), true
 }
 
-// foreign lists what foreign allocations hold, and up to where in Nomad's log
-// that is complete.
-func (c *Client) foreign(ctx context.Context) (*census, uint64, error) {
-	found := newCensus(c.namespace)
+// foreign lists the foreign allocations, and returns their usage and the Raft index of the list.
+func (c *Client) foreign(ctx context.Context) (*foreignUsage, uint64, error) {
+	found := newForeignUsage(c.namespace)
 	notLanes := fmt.Sprintf(` and (Namespace != %q or JobID not matches "^gangd[.].*[.][^.]+$" or DesiredStatus == "stop")`, c.namespace)
 	opts := api.QueryOptions{Namespace: c.scope(), Filter: foreignFilter + notLanes, Params: map[string]string{"resources": "true", "task_states": "false"}}
 	index, err := unpaged(ctx, opts, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		var page []foreignWire
 		meta, err := c.api.Raw().Query("/v1/allocations", &page, opts)
 		for i := range page {
-			found.take(&page[i])
+			found.update(&page[i])
 		}
 		return meta, err
 	})
@@ -264,16 +261,15 @@ func (c *Client) foreign(ctx context.Context) (*census, uint64, error) {
 	return found, index, nil
 }
 
-// scope is the namespace, or all, whose allocations are counted.
+// scope returns the namespace whose allocations are tracked, which is normally the wildcard.
 func (c *Client) scope() string {
 	if c.narrowed.Load() {
 		return c.namespace
 	}
-	return everywhere
+	return allNamespaces
 }
 
-// narrow has the client look at its own namespace alone from now on, if its
-// token may not read all, and says so once.
+// narrow permanently restricts the client to its own namespace if err is a permission error. It logs one warning.
 func (c *Client) narrow(err error) {
 	var response api.UnexpectedResponseError
 	if !errors.As(err, &response) || response.StatusCode() != http.StatusForbidden || c.narrowed.Swap(true) {

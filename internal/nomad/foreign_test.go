@@ -14,15 +14,13 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// recordedNode is what Nomad 1.6.1 tells of a node, less what gangd does not
-// read.
+// recordedNode is a node event's payload from Nomad 1.6.1, without the fields that gangd ignores.
 const recordedNode = `{"Node": {"ID": "n1", "Name": "n-1", "Status": "ready", "SchedulingEligibility": "eligible", "ModifyIndex": 7,
 	"NodeResources": {"Cpu": {"CpuShares": 4800, "ReservableCpuCores": [0, 1], "TotalCpuCores": 2}, "Memory": {"MemoryMB": 24039, "MemoryMaxMB": 0},
 		"Devices": [{"Vendor": "gangd", "Type": "gpu", "Name": "GPU-0", "Attributes": null, "Instances": [{"ID": "GPU-0", "Healthy": true}]}]},
 	"ReservedResources": {"Cpu": {"CpuShares": 100, "ReservedCpuCores": null}, "Memory": {"MemoryMB": 39}}}}`
 
-// recordedAllocation is what it tells of an allocation of a service with a task
-// before the main one and a sidecar.
+// recordedAllocation is an allocation event's payload for a service with a prestart task and a sidecar.
 const recordedAllocation = `{"Allocation": {"ID": "6a8f1d9e-1c2b-4d3e-8f90-0123456789ab", "Namespace": "ml", "JobID": "notebook", "NodeID": "n1",
 	"ClientStatus": %q, "DesiredStatus": "run", "CreateIndex": 20,
 	"AllocatedResources": {"Shared": {"DiskMB": 300}, "Tasks": {
@@ -32,11 +30,11 @@ const recordedAllocation = `{"Allocation": {"ID": "6a8f1d9e-1c2b-4d3e-8f90-01234
 			"Devices": [{"Vendor": "gangd", "Type": "gpu", "Name": "GPU-0", "DeviceIDs": ["GPU-0"]}], "Networks": null}},
 		"TaskLifecycles": {"fetch": {"Hook": "prestart", "Sidecar": false}, "proxy": {"Hook": "prestart", "Sidecar": true}, "notebook": null}}}}`
 
-func TestForeignAllocationsAreCountedFromRecordedEvents(t *testing.T) {
-	tr := &translator{nodes: make(map[string]uint64), withGPUs: make(map[string]Node), others: newCensus("default")}
-	tr.told.foreign = 21
+func TestForeignUsage_FollowsRecordedEvents(t *testing.T) {
+	tr := &translator{nodes: make(map[string]uint64), withGPUs: make(map[string]Node), others: newForeignUsage("default")}
+	tr.listed.foreign = 21
 	recorded := func(index uint64, payload string) rawEvent {
-		return streamed(fmt.Appendf(nil, `{"Events":[{"Index":%d,"Payload":%s}]}`, index, inLine(payload)))[0]
+		return parseStream(fmt.Appendf(nil, `{"Events":[{"Index":%d,"Payload":%s}]}`, index, compactJSON(payload)))[0]
 	}
 	node := tr.translate(recorded(7, recordedNode))
 	if n, ok := node.(NodeChanged); !ok || n.CPUMHz != 4700 || n.CoreMHz != 2400 || n.MemoryMiB != 24000 || !reflect.DeepEqual(n.Foreign, Foreign{}) {
@@ -46,7 +44,7 @@ func TestForeignAllocationsAreCountedFromRecordedEvents(t *testing.T) {
 	for _, step := range []struct {
 		what, status string
 		index        uint64
-		tells        bool
+		emits        bool
 		want         Foreign
 	}{
 		{"what the list said already", "running", 21, false, Foreign{}},
@@ -56,36 +54,36 @@ func TestForeignAllocationsAreCountedFromRecordedEvents(t *testing.T) {
 		{"it is told again", "complete", 25, false, Foreign{}},
 	} {
 		event := tr.foreignEvent(recorded(step.index, fmt.Sprintf(recordedAllocation, step.status)))
-		n, told := event.(NodeChanged)
-		if told != step.tells || told && (!reflect.DeepEqual(n.Foreign, step.want) || n.CPUMHz != 4700) {
+		n, emitted := event.(NodeChanged)
+		if emitted != step.emits || emitted && (!reflect.DeepEqual(n.Foreign, step.want) || n.CPUMHz != 4700) {
 			t.Errorf("%s: %+v", step.what, event)
 		}
 		if got := tr.others.on("n1"); !reflect.DeepEqual(got, step.want) {
 			t.Errorf("%s: counted are %+v, want %+v", step.what, got, step.want)
 		}
 	}
-	if len(tr.others.at) != 0 || len(tr.others.nodes) != 0 {
+	if len(tr.others.allocations) != 0 || len(tr.others.nodes) != 0 {
 		t.Errorf("of what has ended is kept: %+v", tr.others)
 	}
 }
 
-// Lanes are not foreign; those of another gangd, in another namespace, are.
-func TestOwnLanesAreNotForeign(t *testing.T) {
-	c := newCensus("default")
+// gangd's own lanes are not foreign. The lanes of another gangd installation, in another namespace, are.
+func TestForeignUsage_ExcludesOwnLanes(t *testing.T) {
+	c := newForeignUsage("default")
 	lane := gang.LaneJobID("wan", "n1", "0l") + "/dispatch-1-2"
 	for i, w := range []struct {
 		namespace string
 		want      int
 	}{{"default", 0}, {"other", 1}} {
-		c.take(&foreignWire{ID: fmt.Sprintf("6a8f1d9e-1c2b-4d3e-8f90-0123456789a%d", i), Namespace: w.namespace, JobID: lane, NodeID: "n1", ClientStatus: "running"})
-		if len(c.at) != w.want {
-			t.Errorf("after a lane in namespace %q %d are counted, want %d", w.namespace, len(c.at), w.want)
+		c.update(&foreignWire{ID: fmt.Sprintf("6a8f1d9e-1c2b-4d3e-8f90-0123456789a%d", i), Namespace: w.namespace, JobID: lane, NodeID: "n1", ClientStatus: "running"})
+		if len(c.allocations) != w.want {
+			t.Errorf("after a lane in namespace %q %d are counted, want %d", w.namespace, len(c.allocations), w.want)
 		}
 	}
 }
 
-func TestCensus_CountsALaneThatNomadNeverSawEnd(t *testing.T) {
-	c := newCensus("default")
+func TestForeignUsage_CountsStuckLanes(t *testing.T) {
+	c := newForeignUsage("default")
 	w := &foreignWire{ID: "6a8f1d9e-1c2b-4d3e-8f90-0123456789a0", Namespace: "default", JobID: gang.LaneJobID("wan", "n1", "0l") + "/dispatch-1-2", NodeID: "n1", JobType: "batch"}
 	for _, step := range []struct {
 		desired, status string
@@ -95,9 +93,9 @@ func TestCensus_CountsALaneThatNomadNeverSawEnd(t *testing.T) {
 		w.DesiredStatus = step.desired
 		w.ClientStatus = step.status
 		w.ModifyTime = time.Now().Add(-step.age).UnixNano()
-		c.take(w)
-		if len(c.at) != step.want {
-			t.Errorf("%+v: %d are counted", step, len(c.at))
+		c.update(w)
+		if len(c.allocations) != step.want {
+			t.Errorf("%+v: %d are counted", step, len(c.allocations))
 		}
 		if c.on("n1").Occupied {
 			t.Errorf("%+v: the autoscaler would keep the node", step)
@@ -105,17 +103,17 @@ func TestCensus_CountsALaneThatNomadNeverSawEnd(t *testing.T) {
 	}
 }
 
-func TestCensus_AStoppedHoldKeepsNoNode(t *testing.T) {
-	c := newCensus("default")
+func TestForeignUsage_StoppedHoldDoesNotOccupyNode(t *testing.T) {
+	c := newForeignUsage("default")
 	w := &foreignWire{ID: "6a8f1d9e-1c2b-4d3e-8f90-0123456789a0", JobID: "gangd-hold.n1", NodeID: "n1", JobType: "sysbatch", ClientStatus: "running"}
 	for _, w.DesiredStatus = range []string{"run", "stop"} {
-		if changed := c.take(w); changed != "n1" || c.on("n1").Occupied != (w.DesiredStatus == "run") {
+		if changed := c.update(w); changed != "n1" || c.on("n1").Occupied != (w.DesiredStatus == "run") {
 			t.Errorf("desired status %s: changed %q, to %+v", w.DesiredStatus, changed, c.on("n1"))
 		}
 	}
 }
 
-func TestForeignAllocationsOfARealNomad(t *testing.T) {
+func TestWatch_ReportsForeignUsage(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	w := watch(t, c)
 	until(w, "resync", func(e Resync) bool { return len(e.Nodes) == 1 && e.Nodes[0].CPUMHz > 0 && e.Nodes[0].MemoryMiB > 0 })
@@ -135,7 +133,7 @@ func TestForeignAllocationsOfARealNomad(t *testing.T) {
 	until(w, "its end", func(e NodeChanged) bool { return reflect.DeepEqual(e.Foreign, Foreign{}) })
 }
 
-func TestNeedOfATemplate(t *testing.T) {
+func TestNeed_CountsReservedResources(t *testing.T) {
 	for _, c := range []struct {
 		resources *api.Resources
 		want      gang.Need
@@ -150,13 +148,13 @@ func TestNeedOfATemplate(t *testing.T) {
 	}
 }
 
-// A token that may read its own namespace alone is enough: that is said once.
-func TestOnlyTheNamespaceThatMayBeReadIsCounted(t *testing.T) {
+// A token that may read only gangd's namespace is sufficient.
+func TestWatch_FallsBackToOwnNamespace(t *testing.T) {
 	var refused atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Nomad-Index", "5")
 		switch {
-		case r.URL.Query().Get("namespace") == everywhere:
+		case r.URL.Query().Get("namespace") == allNamespaces:
 			refused.Add(1)
 			http.Error(w, "Permission denied", http.StatusForbidden)
 		case r.URL.Path == "/v1/event/stream":

@@ -14,12 +14,12 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// laneEvents are what Nomad tells of a lane that is placed, fails and is purged, of another
-// that finds no room, and of a template, one line each.
+// laneEvents returns sample lines of Nomad's event stream: a node registers, a template is registered, a lane fails,
+// is blocked and is stopped, and the node deregisters.
 func laneEvents() string {
 	lane := gang.LaneJobID("wan", "6a8f1d9e", "0lane") + childMark + "1700000000-01234567"
 	event := func(index int, topic, kind, key, payload string) string {
-		return fmt.Sprintf(`{"Index":%d,"Events":[{"Topic":%q,"Type":%q,"Key":"k","FilterKeys":[%q],"Index":%d,"Payload":%s}]}`+"\n", index, topic, kind, key, index, inLine(payload))
+		return fmt.Sprintf(`{"Index":%d,"Events":[{"Topic":%q,"Type":%q,"Key":"k","FilterKeys":[%q],"Index":%d,"Payload":%s}]}`+"\n", index, topic, kind, key, index, compactJSON(payload))
 	}
 	return event(1, topicNode, "NodeRegistration", "", recordedNode) + "{}\n" +
 		event(2, topicJob, "JobRegistered", "wan", `{"Job":{"ID":"wan","ParameterizedJob":{},"JobModifyIndex":2}}`) +
@@ -27,11 +27,11 @@ func laneEvents() string {
 			"TaskStates":{"member":{"Failed":true,"Events":[{"Type":"Driver Failure","DisplayMessage":"rpc error: code = Unknown desc = no","FailsTask":true}]}},"CreateIndex":3}}`, lane)) +
 		event(4, topicEvaluation, "EvaluationUpdated", lane, fmt.Sprintf(`{"Evaluation":{"JobID":%q,"TriggeredBy":"job-register","Status":"blocked",
 			"FailedTGAllocs":{"member":{"NodesEvaluated":2,"NodesInPool":3,"ConstraintFiltered":{"${node.unique.id} = n1":1},"DimensionExhausted":{"devices":1},"QuotaExhausted":["q"]}}}}`, lane)) +
-		event(5, topicEvaluation, "JobDeregistered", lane, fmt.Sprintf(`{"Evaluation":{"JobID":%q,"TriggeredBy":%q,"Status":"complete"}}`, lane, byDeregister)) +
+		event(5, topicEvaluation, "JobDeregistered", lane, fmt.Sprintf(`{"Evaluation":{"JobID":%q,"TriggeredBy":%q,"Status":"complete"}}`, lane, triggerDeregister)) +
 		event(6, topicNode, typeNodeDeregistration, "", recordedNode)
 }
 
-func inLine(payload string) string {
+func compactJSON(payload string) string {
 	var line bytes.Buffer
 	if err := json.Compact(&line, []byte(payload)); err != nil {
 		panic(err)
@@ -39,35 +39,34 @@ func inLine(payload string) string {
 	return line.String()
 }
 
-// Whatever a line of the event stream says, it is an event, of no interest, or an error, and
-// what is counted of other jobs adds up.
+// Any line of the event stream yields a valid event, no event or an error, and the totals of foreign usage stay consistent.
 func FuzzEvents(f *testing.F) {
 	foreign := ""
 	for i, status := range []string{"pending", "running", "complete"} {
-		foreign += fmt.Sprintf(`{"Index":%d,"Events":[{"Topic":"Allocation","Index":%d,"Payload":%s}]}`+"\n", i+7, i+7, inLine(fmt.Sprintf(recordedAllocation, status)))
+		foreign += fmt.Sprintf(`{"Index":%d,"Events":[{"Topic":"Allocation","Index":%d,"Payload":%s}]}`+"\n", i+7, i+7, compactJSON(fmt.Sprintf(recordedAllocation, status)))
 	}
 	f.Add([]byte(laneEvents()), []byte(foreign))
 	f.Add([]byte(strings.NewReplacer(`{"Failed":true`, `null,"x":{"Failed":true`, `{"NodesEvaluated"`, `null,"x":{"NodesEvaluated"`).Replace(laneEvents())),
 		[]byte(strings.ReplaceAll(foreign, `{"Cpu":{"CpuShares":900`, `null,"x":{"Cpu":{"CpuShares":9000000000`)))
 	f.Fuzz(func(t *testing.T, own, foreign []byte) {
-		tr := &translator{nodes: make(map[string]uint64), withGPUs: make(map[string]Node), others: newCensus("default")}
+		tr := &translator{nodes: make(map[string]uint64), withGPUs: make(map[string]Node), others: newForeignUsage("default")}
 		for _, of := range []struct {
 			lines     []byte
 			translate func(rawEvent) Event
 		}{{own, tr.translate}, {foreign, tr.foreignEvent}} {
-			for _, raw := range streamed(of.lines) {
+			for _, raw := range parseStream(of.lines) {
 				checkEvent(t, of.translate(raw))
 			}
 		}
-		checkCensus(t, tr.others)
+		checkForeignUsage(t, tr.others)
 	})
 }
 
-// streamed are the events of a stream up to where it cannot be read.
-func streamed(lines []byte) (all []rawEvent) {
+// parseStream returns the events in lines, up to the first invalid line.
+func parseStream(lines []byte) (all []rawEvent) {
 	for line := range bytes.Lines(lines) {
 		s := &stream{own: make(chan batch, 1), all: make(chan batch, 1)}
-		if s.take(line) != nil {
+		if s.handleLine(line) != nil {
 			return all
 		}
 		select {
@@ -94,9 +93,9 @@ func checkEvent(t *testing.T, e Event) {
 	}
 }
 
-func checkCensus(t *testing.T, c *census) {
-	held := make(map[*holding]holding)
-	for _, s := range c.at {
+func checkForeignUsage(t *testing.T, c *foreignUsage) {
+	held := make(map[*nodeUsage]nodeUsage)
+	for _, s := range c.allocations {
 		sum := held[s.node]
 		sum.allocations = sum.allocations + 1
 		sum.cpuMHz = sum.cpuMHz + int(s.cpuMHz)
@@ -113,8 +112,8 @@ func checkCensus(t *testing.T, c *census) {
 	}
 }
 
-// A job of whatever form is a template, or has faults that say where; what is made of a
-// template for a lane can be sent to Nomad, and is known for that lane's.
+// Any job is either a valid template, or is rejected with errors that name a location. A valid template yields a
+// pinned parent that survives JSON encoding and whose ID identifies the lane.
 func FuzzTemplate(f *testing.F) {
 	plain := gangTemplate()
 	busy := gangTemplate()
@@ -140,8 +139,8 @@ func FuzzTemplate(f *testing.F) {
 			return
 		}
 		if err := checkTemplate(job, Driver); err != nil {
-			var faulty *TemplateError
-			if !errors.As(err, &faulty) || len(faulty.Faults) == 0 || faulty.Faults[0].Where == "" || faulty.Faults[0].Problem == "" {
+			var templateErr *TemplateError
+			if !errors.As(err, &templateErr) || len(templateErr.Faults) == 0 || templateErr.Faults[0].Where == "" || templateErr.Faults[0].Problem == "" {
 				t.Errorf("refused without a reason: %#v", err)
 			}
 			return

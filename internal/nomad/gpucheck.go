@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// checkPrefix begins the IDs of health check jobs. They are not lanes, so their
-	// resources are accounted like those of any other job.
+	// checkPrefix is the prefix of the IDs of health check jobs. They are not lanes, so their resources are counted
+	// like those of any other job.
 	checkPrefix = "gangd-check."
-	// envCheckedGPU tells a health check which GPU to test.
+	// envCheckedGPU is the environment variable that names the GPU for a health check to test.
 	envCheckedGPU = "GANGD_GPU_UUID"
 )
 
@@ -25,11 +25,11 @@ type GPUCheck struct {
 	Passed    bool
 	// Failure is empty while the check is pending or running, and if it passed.
 	Failure string
-	// Rejected is true if the test itself failed, which shows a fault of the GPU. A check can also fail to run.
+	// Rejected is true if the test ran and failed, which indicates a faulty GPU. It is false if the check could not run.
 	Rejected bool
 }
 
-// GPUChecks lists the health checks by the names with which they were started.
+// GPUChecks returns the health checks, keyed by the name that was passed to StartGPUCheck.
 func (c *Client) GPUChecks(ctx context.Context) (map[string]GPUCheck, error) {
 	var jobs []*api.JobListStub
 	_, err := pages(ctx, api.QueryOptions{Prefix: checkPrefix}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
@@ -89,7 +89,7 @@ func (c *Client) checkFailure(ctx context.Context, job string) (failure string, 
 	return fmt.Sprintf("allocation %s was stopped or did not start", a.ID), false, nil
 }
 
-// ValidateGPUCheck reports why a job cannot serve as the health check template.
+// ValidateGPUCheck returns an error if a job cannot serve as the health check template.
 func (c *Client) ValidateGPUCheck(ctx context.Context, template string) error {
 	_, err := c.gpuCheckTemplate(ctx, template)
 	return err

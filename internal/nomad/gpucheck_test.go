@@ -18,9 +18,9 @@ func TestGPUCheckPassesOnlyByExitingWithZero(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			job := template("check-"+name, script)
 			job.TaskGroups[0].RestartPolicy = nil
-			job.TaskGroups[0].ReschedulePolicy = nil // Nomad's defaults retry
+			job.TaskGroups[0].ReschedulePolicy = nil
 			register(t, c, job)
-			if err := c.StartGPUCheck(t.Context(), name, *job.ID, theNode(t, c).ID, gpus[0]); err != nil {
+			if err := c.StartGPUCheck(t.Context(), name, *job.ID, onlyNode(t, c).ID, gpus[0]); err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = c.PurgeGPUCheck(context.Background(), name) })

@@ -94,10 +94,10 @@ func (g handleGroupWire) blocksOf(t handleTaskWire) []string {
 	return slices.Sorted(maps.Keys(present))
 }
 
-// Handles reads the jobs that stand for gangs, in any namespace.
+// Handles reads handle jobs, the Nomad jobs that represent gangs, in any namespace.
 type Handles struct{ client *Client }
 
-// Handles returns the client's view of those jobs.
+// Handles returns a Handles that uses c.
 func (c *Client) Handles() Handles { return Handles{c} }
 
 func (h Handles) get(ctx context.Context, namespace, path string, into any) error {
@@ -114,8 +114,8 @@ func (h Handles) get(ctx context.Context, namespace, path string, into any) erro
 	return nil
 }
 
-// Allocation returns an allocation with its version of the job. Nomad also answers
-// handle.ErrNotFound for one that the token may not read.
+// Allocation returns an allocation with its version of the job. The error wraps handle.ErrNotFound if the allocation
+// does not exist or the token may not read it.
 func (h Handles) Allocation(ctx context.Context, id string) (handle.Allocation, error) {
 	var w struct {
 		ID, NodeID, NodeName, DesiredStatus string
@@ -124,7 +124,7 @@ func (h Handles) Allocation(ctx context.Context, id string) (handle.Allocation, 
 	if _, valid := parseID(id); !valid {
 		return handle.Allocation{}, handle.ErrNotFound
 	}
-	err := h.get(ctx, everywhere, "/v1/allocation/"+id, &w)
+	err := h.get(ctx, allNamespaces, "/v1/allocation/"+id, &w)
 	return handle.Allocation{ID: w.ID, NodeID: w.NodeID, NodeName: w.NodeName, Stopping: w.DesiredStatus != api.AllocDesiredStatusRun, Job: w.Job.job()}, err
 }
 
@@ -161,7 +161,7 @@ func (h Handles) Jobs(ctx context.Context, namespace string) (map[string]handle.
 	return jobs, nil
 }
 
-// Draining returns the IDs of the nodes that Nomad drains.
+// Draining returns the IDs of the draining nodes.
 func (h Handles) Draining(ctx context.Context) (map[string]bool, error) {
 	var nodes []struct {
 		ID    string
@@ -177,7 +177,7 @@ func (h Handles) Draining(ctx context.Context) (map[string]bool, error) {
 	return draining, err
 }
 
-// Replace has Nomad stop an allocation and place another, without using a reschedule attempt.
+// Replace makes Nomad stop an allocation and place another, without using a reschedule attempt.
 func (h Handles) Replace(ctx context.Context, namespace, allocation string) error {
 	opts, cancel := query(ctx, requestTimeout)
 	defer cancel()
@@ -188,7 +188,7 @@ func (h Handles) Replace(ctx context.Context, namespace, allocation string) erro
 	return nil
 }
 
-// Revive has Nomad evaluate a dead job. Stopping its last allocation again does that without the right to submit jobs.
+// Revive makes Nomad evaluate a dead job. It stops the job's last allocation again, which needs no permission to submit jobs.
 func (h Handles) Revive(ctx context.Context, namespace, job string) error {
 	var allocations []struct{ ID string }
 	if err := h.get(ctx, namespace, "/v1/job/"+url.PathEscape(job)+"/allocations", &allocations); err != nil || len(allocations) == 0 {

@@ -27,15 +27,15 @@ func (c *Client) Identify(ctx context.Context, secret string) (auth.NomadIdentit
 	if secret == "" || token.SecretID != secret {
 		return auth.NomadIdentity{}, auth.ErrUnknown
 	}
-	who := auth.NomadIdentity{Accessor: token.AccessorID, Name: token.Name, Management: token.Type == "management"}
+	identity := auth.NomadIdentity{Accessor: token.AccessorID, Name: token.Name, Management: token.Type == "management"}
 	if token.ExpirationTime != nil && !token.ExpirationTime.IsZero() {
-		who.Expires = token.ExpirationTime.UnixMilli()
+		identity.Expires = token.ExpirationTime.UnixMilli()
 	}
-	if who.Management {
-		return who, nil
+	if identity.Management {
+		return identity, nil
 	}
 	for _, role := range token.Roles {
-		who.Roles = append(who.Roles, role.Name)
+		identity.Roles = append(identity.Roles, role.Name)
 	}
 	// A client token lists exactly its own policies. Unlike token.Policies, that includes those of
 	// its roles, and omits deleted ones.
@@ -44,12 +44,12 @@ func (c *Client) Identify(ctx context.Context, secret string) (auth.NomadIdentit
 		return auth.NomadIdentity{}, identityError(err)
 	}
 	for _, policy := range policies {
-		who.Policies = append(who.Policies, policy.Name)
+		identity.Policies = append(identity.Policies, policy.Name)
 	}
-	return who, nil
+	return identity, nil
 }
 
-// identityError tells a rejected token from a failed lookup.
+// identityError returns auth.ErrUnknown if Nomad rejected the token, and otherwise wraps err as a failed lookup.
 func identityError(err error) error {
 	if response, ok := errors.AsType[api.UnexpectedResponseError](err); ok {
 		switch body := response.Body(); {

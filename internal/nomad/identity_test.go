@@ -18,7 +18,8 @@ func TestIdentify_ACLsDisabled(t *testing.T) {
 	}
 }
 
-// identifiesTokens shares the Nomad of TestTheLeastPolicy, which has ACLs and the policy "gangd".
+// identifiesTokens tests Identify. It shares the Nomad agent of TestACLPolicy_GrantsOnlyWhatGangdNeeds, which has
+// ACLs and the policy "gangd".
 func identifiesTokens(t *testing.T, root, c *Client) {
 	if _, _, err := root.api.ACLRoles().Create(&api.ACLRole{Name: "team", Policies: []*api.ACLRolePolicyLink{{Name: "gangd"}}}, nil); err != nil {
 		t.Fatal(err)

@@ -12,22 +12,21 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Opened is a lane that Nomad has.
+// OpenedLane identifies the Nomad jobs of a lane that OpenLane opened.
 type Opened struct {
-	// Job is the pinned parent, Child the job that was dispatched.
+	// Job is the ID of the pinned parent, and Child is the ID of the dispatched job.
 	Job, Child string
-	// TemplateVersion is the template's, as of which the lane was made.
+	// TemplateVersion is the version of the template from which the lane was created.
 	TemplateVersion uint64
-	// Existed tells that an earlier call had opened it.
+	// Existed is true if an earlier call had already registered the parent.
 	Existed bool
 }
 
-// OpenLane makes the lane's pinned parent from the ordered version of the
-// template and dispatches it, once: what an earlier call did, however far it
-// came, is found and completed, whatever became of the template since. The
-// error wraps ErrNoTemplate, or is a *TemplateError, where the template is at
-// fault, and wraps ErrTemplateVersion where only that version of it is gone. A
-// call that fails otherwise may be made again.
+// OpenLane registers the lane's pinned parent from the requested version of the template, and dispatches it once. It
+// is idempotent: it completes the work of an earlier call, even if the template has changed since.
+//
+// The error wraps ErrNoTemplate if the template is missing, ErrTemplateVersion if only the requested version is gone,
+// and a *TemplateError if the template is invalid. After any other error, the call may be retried.
 func (c *Client) OpenLane(ctx context.Context, o LaneOrder) (Opened, error) {
 	if err := o.validate(); err != nil {
 		return Opened{}, err
@@ -41,10 +40,10 @@ func (c *Client) OpenLane(ctx context.Context, o LaneOrder) (Opened, error) {
 
 func (c *Client) openLane(ctx context.Context, o LaneOrder) (opened Opened, err error) {
 	opened.Job = o.job()
-	err = c.create(ctx, o, &opened)
+	err = c.createParent(ctx, o, &opened)
 	if err != nil {
-		// It may exist, or the answer may have been lost on its way.
-		err = c.find(ctx, &opened, err)
+		// The parent may already exist, or Nomad's response may have been lost.
+		err = c.findParent(ctx, &opened, err)
 	}
 	if err == nil && opened.Existed {
 		opened.Child, err = c.adoptChild(ctx, opened.Job)
@@ -55,8 +54,8 @@ func (c *Client) openLane(ctx context.Context, o LaneOrder) (opened Opened, err 
 	return opened, err
 }
 
-// create registers a parent that is not there yet.
-func (c *Client) create(ctx context.Context, o LaneOrder, opened *Opened) error {
+// createParent registers the lane's pinned parent. It fails if the parent exists.
+func (c *Client) createParent(ctx context.Context, o LaneOrder, opened *Opened) error {
 	template, err := c.template(ctx, o.Template, o.TemplateVersion)
 	if err != nil {
 		return err
@@ -76,9 +75,9 @@ func (c *Client) create(ctx context.Context, o LaneOrder, opened *Opened) error 
 	return nil
 }
 
-// find notes the parent that is there although it could not be created, for the
-// cause, which it returns where there is none.
-func (c *Client) find(ctx context.Context, opened *Opened, cause error) error {
+// findParent looks for the parent after createParent failed with cause. It fills in opened if the parent exists, and
+// returns cause if it does not.
+func (c *Client) findParent(ctx context.Context, opened *Opened, cause error) error {
 	found, exists, err := c.info(ctx, opened.Job)
 	if err != nil || !exists {
 		return errors.Join(cause, err)
@@ -104,9 +103,8 @@ func (c *Client) info(ctx context.Context, jobID string) (job *api.Job, exists b
 	return job, err == nil, err
 }
 
-// adoptChild finds the child that an earlier call dispatched and sees to it
-// that it is evaluated: Nomad 1.6 writes the child before its evaluation, and
-// may have died between the two. It returns "" if there is no child.
+// adoptChild returns the child that an earlier call dispatched, or "" if there is none. It ensures that the child has
+// an evaluation: Nomad 1.6 writes the child before its evaluation, and may have crashed between the two writes.
 func (c *Client) adoptChild(ctx context.Context, parentID string) (string, error) {
 	children, err := c.children(ctx, parentID)
 	if err != nil || len(children) == 0 {
@@ -131,8 +129,8 @@ func (c *Client) adoptChild(ctx context.Context, parentID string) (string, error
 	return child, nil
 }
 
-// children lists the IDs of the jobs that were dispatched from a parent, whether
-// or not that is still there, and were not stopped, oldest first.
+// children returns the IDs of the jobs that were dispatched from a parent and are not stopped, oldest first. The
+// parent need not exist anymore.
 func (c *Client) children(ctx context.Context, parentID string) ([]string, error) {
 	var ids []string
 	_, err := pages(ctx, api.QueryOptions{Prefix: parentID + childMark, Filter: notStopped}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
@@ -158,14 +156,15 @@ func (c *Client) dispatch(ctx context.Context, parentID string, o LaneOrder) (st
 		return "", fmt.Errorf("dispatch job %s: %w", parentID, err)
 	}
 	if response.EvalID == "" {
-		return response.DispatchedJobID, c.refuseOver(ctx, parentID, response.DispatchedJobID)
+		return response.DispatchedJobID, c.refuseIfClosed(ctx, parentID, response.DispatchedJobID)
 	}
 	return response.DispatchedJobID, nil
 }
 
-// refuseOver looks at a child that was there already. Where that was stopped the
-// lane is over: who opens it was deposed meanwhile, and has made its parent anew.
-func (c *Client) refuseOver(ctx context.Context, parentID, childID string) error {
+// refuseIfClosed checks a child that existed before the dispatch. If the child was stopped, the lane is closed, and
+// the caller is a deposed leader that has just registered the parent again. It then purges the parent and returns an
+// error.
+func (c *Client) refuseIfClosed(ctx context.Context, parentID, childID string) error {
 	opts, cancel := query(ctx, requestTimeout)
 	defer cancel()
 	child, _, err := c.api.Jobs().Info(childID, opts)
@@ -178,18 +177,16 @@ func (c *Client) refuseOver(ctx context.Context, parentID, childID string) error
 	return errors.Join(fmt.Errorf("job %s was already stopped: the lane is closed", childID), c.deregister(ctx, parentID, true))
 }
 
-// PurgeLane removes the pinned parent, and stops what was dispatched from it.
-// Absence is success.
+// PurgeLane purges the pinned parent and stops its children. It succeeds if they do not exist.
 //
-// What was dispatched stays in Nomad until that collects its garbage, and with it
-// its allocation, which operators read logs of: since 1.6.6 and 1.7.3 Nomad removes
-// both with a job that is purged, and tells nobody that the allocation ended
-// (github.com/hashicorp/nomad/pull/19609).
+// The children and their allocations stay in Nomad until garbage collection, so that operators can read their logs.
+// They are not purged because, since 1.6.6 and 1.7.3, Nomad deletes a purged job's allocations without an event for
+// their end (github.com/hashicorp/nomad/pull/19609).
 func (c *Client) PurgeLane(ctx context.Context, parentID string) error {
 	if !strings.HasPrefix(parentID, gang.LanePrefix) || strings.Contains(parentID, childMark) {
 		return fmt.Errorf("purge job %q: not the parent job of a lane", parentID)
 	}
-	// The parent goes first: then nobody can dispatch it again.
+	// Purge the parent first, so that it cannot be dispatched again.
 	if err := c.deregister(ctx, parentID, true); err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// addNodeVariables has Nomad set the node properties that a translated job may refer to.
+// addNodeVariables makes Nomad set environment variables for the node properties that a translated job may refer to.
 func addNodeVariables(task *api.Task) {
 	if task.Env == nil {
 		task.Env = make(map[string]string)

@@ -17,8 +17,9 @@ import (
 // labelPrefix separates a gang's volumes and ports from its template's.
 const labelPrefix = "gangd_"
 
-// applyOverrides changes a lane's group as its gang requests. gang.Overrides.Profile must cover all that it reads.
-// Nomad interpolates the job with the lane's identity, so no unvalidated text of a tenant may enter it.
+// applyOverrides applies a gang's overrides to a lane's task group. gang.Overrides.Profile must cover every field
+// that it reads. Nomad interpolates the job with the lane's identity, so no unvalidated text from a tenant may enter
+// the job.
 func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 	if o == nil {
 		return
@@ -73,7 +74,7 @@ func overrideResources(r *api.Resources, o *gang.Overrides) {
 		r.Cores = new(n.Cores)
 	}
 	if o.Resources.CPUMHz > 0 {
-		r.NUMA = nil // it requires cores
+		r.NUMA = nil // a numa block requires cores
 	}
 	if o.Resources.MemoryMiB > 0 {
 		r.MemoryMB = new(n.MemoryMiB)
@@ -104,7 +105,8 @@ func addVolumes(group *api.TaskGroup, o *gang.Overrides) {
 	}
 }
 
-// dropVolumeModes suits a lane to Nomad before 1.10. That has only static host volumes, whose modes later versions ignore.
+// dropVolumeModes adapts a lane to Nomad before 1.10, which rejects modes on host volumes. Those versions have only
+// static host volumes, whose modes later versions ignore.
 func dropVolumeModes(group *api.TaskGroup) {
 	for _, m := range group.Tasks[0].VolumeMounts {
 		if v := group.Volumes[value(m.Volume)]; v != nil && strings.HasPrefix(v.Name, labelPrefix) {
@@ -115,7 +117,7 @@ func dropVolumeModes(group *api.TaskGroup) {
 	}
 }
 
-// addPorts has Nomad reserve the ports, and pass their numbers in the task's environment.
+// addPorts makes Nomad reserve the ports and pass their numbers in the task's environment.
 func addPorts(group *api.TaskGroup, ports map[string]int) {
 	if len(ports) == 0 {
 		return

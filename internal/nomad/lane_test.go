@@ -15,17 +15,17 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// sleeper writes its environment where the test finds it and stays.
+// sleeper returns a script that writes its environment to envFile and then sleeps.
 func sleeper(t *testing.T) (script, envFile string) {
 	envFile = filepath.Join(t.TempDir(), "env")
 	return fmt.Sprintf("env > %[1]s.part && mv %[1]s.part %[1]s && exec sleep 600", envFile), envFile
 }
 
-func TestLaneLivesAndIsPurged(t *testing.T) {
+func TestLane_OpenAndPurgeAreIdempotent(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	script, envFile := sleeper(t)
 	register(t, c, template("lives", script))
-	order := LaneOrder{Lane: "lane0lives", Template: "lives", Node: theNode(t, c).ID, UUIDs: []string{gpus[2], gpus[1]}}
+	order := LaneOrder{Lane: "lane0lives", Template: "lives", Node: onlyNode(t, c).ID, UUIDs: []string{gpus[2], gpus[1]}}
 	opened := openLane(t, c, order)
 	if opened.Existed || opened.TemplateVersion == 0 || !strings.HasPrefix(opened.Child, opened.Job+childMark) {
 		t.Errorf("opened %+v", opened)
@@ -43,12 +43,12 @@ func TestLaneLivesAndIsPurged(t *testing.T) {
 		t.Errorf("allocation %+v", a)
 	}
 	env := readFile(t, envFile)
-	for want, there := range map[string]bool{
+	for want, present := range map[string]bool{
 		"GPU_1=reserved": true, "GPU_2=reserved": true, "GPU_0=reserved": false, "GPU_3=reserved": false,
 		"NOMAD_META_gangd_lane=lane0lives": true,
 	} {
-		if strings.Contains(env, want+"\n") != there {
-			t.Errorf("the task's environment: %s should be there: %v", want, there)
+		if strings.Contains(env, want+"\n") != present {
+			t.Errorf("the task's environment: %s should be there: %v", want, present)
 		}
 	}
 
@@ -60,14 +60,14 @@ func TestLaneLivesAndIsPurged(t *testing.T) {
 	if l := lane(t, c, opened.Job); l.Job != "" {
 		t.Errorf("after the purge: %+v", l)
 	}
-	// It stays, for operators read its log.
+	// The allocation remains in Nomad, so that operators can read its log.
 	ended := func() bool {
 		info, _, err := c.api.Allocations().Info(a.ID, nil)
 		return err == nil && info.ClientStatus == ClientComplete
 	}
 	eventually(t, "its allocation has ended", ended)
 
-	// A leader that was deposed may still open it.
+	// A deposed leader may still try to open the lane.
 	if late, err := c.OpenLane(t.Context(), order); err == nil || !strings.Contains(err.Error(), "already stopped") {
 		t.Errorf("it is opened once more: %+v, %v", late, err)
 	}
@@ -87,11 +87,11 @@ func readFile(t *testing.T, path string) string {
 	return string(content)
 }
 
-// Opening stops after each of its steps in turn; the next call completes it.
-func TestOpenCompletesWhatAnEarlierCallBegan(t *testing.T) {
+// Each case interrupts OpenLane after a different step, and the next call must complete the lane.
+func TestOpenLane_CompletesInterruptedCall(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	register(t, c, template("begun", "exec sleep 600"))
-	order := LaneOrder{Lane: "lane0begun", Template: "begun", Node: theNode(t, c).ID, UUIDs: gpus[:1]}
+	order := LaneOrder{Lane: "lane0begun", Template: "begun", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]}
 
 	t.Run("registered", func(t *testing.T) {
 		job, err := c.template(t.Context(), order.Template, 0)
@@ -137,8 +137,8 @@ func TestOpenCompletesWhatAnEarlierCallBegan(t *testing.T) {
 	})
 }
 
-// dispatchWithoutEvaluation leaves what a server leaves that dies between its
-// two writes: the evaluation is deleted before it is worked on.
+// dispatchWithoutEvaluation simulates a server that crashes between writing a child and its evaluation. It deletes
+// the evaluation before Nomad processes it.
 func dispatchWithoutEvaluation(t *testing.T, c *Client, order LaneOrder) (child string) {
 	t.Helper()
 	pauseBroker(t, c, true)
@@ -166,17 +166,17 @@ func pauseBroker(t *testing.T, c *Client, paused bool) {
 	}
 }
 
-func TestManyLanesOpenAtOnce(t *testing.T) {
+func TestOpenLane_Concurrent(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	register(t, c, template("many", "exec sleep 600"))
-	node := theNode(t, c).ID
+	node := onlyNode(t, c).ID
 	const lanes = 24
 	var jobs [lanes]string
 	var wg sync.WaitGroup
 	for i := range lanes {
 		wg.Go(func() {
 			order := LaneOrder{Lane: gang.LaneID(fmt.Sprintf("lane%02dmany", i)), Template: "many", Node: node, UUIDs: gpus[i%len(gpus):][:1]}
-			// Twice, as two leaders might.
+			// Open the lane twice, as two leaders might.
 			for range 2 {
 				opened, err := c.OpenLane(t.Context(), order)
 				if err != nil {
@@ -204,7 +204,7 @@ func TestManyLanesOpenAtOnce(t *testing.T) {
 	}
 }
 
-func TestTemplateIsReadAndRefused(t *testing.T) {
+func TestTemplate_ReadsAndValidates(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	job := template("readable", "true")
 	job.Meta = map[string]string{MetaEstimate: "90s"}
@@ -223,16 +223,16 @@ func TestTemplateIsReadAndRefused(t *testing.T) {
 	}
 
 	bad := template("bad", "true")
-	bad.TaskGroups[0].RestartPolicy = nil // Nomad fills in its own
+	bad.TaskGroups[0].RestartPolicy = nil // Nomad fills in its default
 	register(t, c, bad)
-	var faulty *TemplateError
-	if _, err := c.OpenLane(t.Context(), LaneOrder{Lane: "l", Template: "bad", Node: "n", UUIDs: gpus}); !errors.As(err, &faulty) {
+	var templateErr *TemplateError
+	if _, err := c.OpenLane(t.Context(), LaneOrder{Lane: "l", Template: "bad", Node: "n", UUIDs: gpus}); !errors.As(err, &templateErr) {
 		t.Errorf("a template that restarts: %v", err)
 	}
 	mistyped := template("mistyped", "true")
 	mistyped.TaskGroups[0].Tasks[0].Config["comand"] = "sh"
 	register(t, c, mistyped)
-	if _, err := c.Template(t.Context(), "mistyped"); !errors.As(err, &faulty) || !strings.Contains(err.Error(), "config: comand: ") {
+	if _, err := c.Template(t.Context(), "mistyped"); !errors.As(err, &templateErr) || !strings.Contains(err.Error(), "config: comand: ") {
 		t.Errorf("a template with a typing error: %v", err)
 	}
 	if _, err := c.Template(t.Context(), "absent"); !errors.Is(err, ErrNoTemplate) {
@@ -246,12 +246,11 @@ func TestTemplateIsReadAndRefused(t *testing.T) {
 	}
 }
 
-// A gang's lanes are of one version of its template, whatever the operator does
-// to it between two of them.
-func TestLaneIsOfTheOrderedVersion(t *testing.T) {
+// All lanes of a gang use the same version of its template, even if the operator changes the template between two of them.
+func TestOpenLane_UsesRequestedTemplateVersion(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	job := template("versions", "exec sleep 600")
-	change := func(priority int) uint64 { // of anything
+	change := func(priority int) uint64 { // any change creates a version
 		job.Priority = new(priority)
 		if _, _, err := c.api.Jobs().Register(job, nil); err != nil {
 			t.Fatal(err)
@@ -277,15 +276,15 @@ func TestLaneIsOfTheOrderedVersion(t *testing.T) {
 	}
 
 	job.Meta = map[string]string{"colour": "red"}
-	job.TaskGroups[0].RestartPolicy.Attempts = new(3) // no template any more
+	job.TaskGroups[0].RestartPolicy.Attempts = new(3) // makes the template invalid
 	second := change(52)
 	opened := openLane(t, c, order)
 	parent, _, err := c.info(t.Context(), opened.Job)
 	if err != nil || opened.TemplateVersion != first || parent.Meta["colour"] != "" {
 		t.Errorf("opened %+v, meta %v, %v", opened, parent.Meta, err)
 	}
-	var faulty *TemplateError
-	if err := openAt("lane1versions", second); !errors.As(err, &faulty) {
+	var templateErr *TemplateError
+	if err := openAt("lane1versions", second); !errors.As(err, &templateErr) {
 		t.Errorf("a version that is no template: %v", err)
 	}
 	job.TaskGroups[0].RestartPolicy.Attempts = new(0)
@@ -318,8 +317,7 @@ func TestLaneIsOfTheOrderedVersion(t *testing.T) {
 	}
 }
 
-// configureScheduler returns what sets Nomad's scheduler for the length of the
-// test.
+// configureScheduler returns a function that sets Nomad's scheduler configuration until the end of the test.
 func configureScheduler(t *testing.T, c *Client) func(api.SchedulerConfiguration) {
 	t.Helper()
 	before, _, err := c.api.Operator().SchedulerGetConfiguration(nil)

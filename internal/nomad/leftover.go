@@ -16,12 +16,12 @@ import (
 type Leftover struct {
 	Job  string
 	Lane gang.LaneID
-	// MayRun is true while its node is registered and has not reported the end of its allocation.
-	// A purge would make Nomad count its GPUs as free.
+	// MayRun is true while the job's node is registered and has not reported the end of the allocation. A purge would
+	// make Nomad count the allocation's GPUs as free.
 	MayRun bool
 }
 
-// Leftovers lists those of the wanted lanes. With an error, it returns what it has found so far.
+// Leftovers lists the leftover jobs of the lanes for which wanted returns true. On error, it returns the jobs found so far.
 func (c *Client) Leftovers(ctx context.Context, wanted func(gang.LaneID) bool) (found []Leftover, err error) {
 	_, err = pages(ctx, api.QueryOptions{Prefix: gang.LanePrefix, Filter: `Stop == true and Status == "pending"`}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		stubs, meta, err := c.api.Jobs().List(opts)
@@ -69,7 +69,7 @@ func (c *Client) mayRun(job string, opts *api.QueryOptions) (bool, error) {
 	return false, err
 }
 
-// PurgeLeftover removes the job of a Leftover. Absence is success.
+// PurgeLeftover purges the job of a Leftover. It succeeds if the job does not exist.
 func (c *Client) PurgeLeftover(ctx context.Context, job string) error {
 	return c.deregister(ctx, job, true)
 }

@@ -13,58 +13,57 @@ import (
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 )
 
-// nodeRequests bounds the requests for nodes under way at once: Nomad's lists
-// carry neither metadata nor devices.
+// nodeRequests limits concurrent requests for single nodes. They are needed because Nomad's node list lacks metadata
+// and devices.
 const nodeRequests = 8
 
-// Nomad's words for how a node is.
+// Nomad's node statuses.
 const (
 	NodeReady = api.NodeStatusReady
 	NodeDown  = api.NodeStatusDown
 )
 
-// Node is a node as the servers know it.
+// Node is a Nomad client node, as the Nomad servers last saw it.
 type Node struct {
 	ID, Name, Datacenter, Pool, Class string
-	// Status is one of the constants above, or another of Nomad's.
+	// Status is NodeReady, NodeDown or another Nomad node status.
 	Status   string
 	Eligible bool
 	Draining bool
-	// Driver says why gangd's task driver runs no lanes there; empty where it does.
+	// Driver is the reason why gangd's task driver cannot run lanes on the node. It is empty if the driver is healthy.
 	Driver string
-	// Meta is what the operator wrote.
+	// Meta is the node metadata that the operator configured.
 	Meta    map[string]string
 	Devices []Device
 	// DuplicateGroups are device groups of other plugins that offer any of Devices.
 	DuplicateGroups []string
-	// CPUMHz and MemoryMiB are what it has for tasks, CoreMHz what Nomad counts
-	// for one core of it; 0 where that is not known.
+	// CPUMHz and MemoryMiB are the node's capacity for tasks, and CoreMHz is the speed that Nomad counts for one
+	// core. Each is 0 if unknown.
 	CPUMHz, CoreMHz, MemoryMiB int
-	// Foreign is what allocations of other jobs hold of that.
+	// Foreign is the part of that capacity that other jobs use.
 	Foreign Foreign
-	// Properties are what jobs can select on.
+	// Properties holds the values that job constraints can test.
 	Properties *feasibility.Node
 }
 
-// Device is a GPU that gangd's device plugin listed, so that a lane can be
-// pinned to it. Its health is 5 to 10 s old.
+// Device is a GPU that gangd's device plugin reported, and to which a lane can be pinned. Its health is 5 to 10 s old.
 type Device struct {
-	// ID is its UUID.
+	// ID is the GPU's UUID.
 	ID      string
 	Healthy bool
-	// Description says why it is not healthy.
+	// Description is the reason why the GPU is unhealthy.
 	Description string
-	// Attributes are those of its group, as the plugin gave them.
+	// Attributes are the attributes of the GPU's device group, as the plugin reported them.
 	Attributes map[string]DeviceAttribute
 }
 
-// DeviceAttribute is a text or a whole number.
+// DeviceAttribute holds a string or an integer.
 type DeviceAttribute struct {
 	String string
 	Int    int64
 }
 
-// nodeWire is what Nomad's API and its events have in common.
+// nodeWire holds the node fields that both Nomad's API responses and its events contain.
 type nodeWire struct {
 	ID, Name, NodePool            string
 	Status, SchedulingEligibility string
@@ -92,7 +91,7 @@ type nodeWire struct {
 	ModifyIndex uint64
 }
 
-// capacityWire is what a node has, or keeps for itself.
+// capacityWire holds a node's total or reserved resources.
 type capacityWire struct {
 	Cpu    struct{ CpuShares, TotalCpuCores int }
 	Memory struct{ MemoryMB int }
@@ -103,7 +102,7 @@ func (w *nodeWire) node() Node {
 		ID: w.ID, Name: w.Name, Datacenter: w.Datacenter, Pool: w.NodePool, Class: w.NodeClass, Status: w.Status, Meta: w.Meta,
 		Eligible: w.SchedulingEligibility == api.NodeSchedulingEligible, Draining: w.DrainStrategy != nil,
 	}
-	// Both mean missed heartbeats. Nomad says disconnected if the node has lanes.
+	// Both statuses mean missed heartbeats. Nomad uses "disconnected" if the node has lanes.
 	if n.Status == api.NodeStatusDisconnected {
 		n.Status = NodeDown
 	}
@@ -156,9 +155,8 @@ func (w *nodeWire) duplicateGroups(ours []Device) (names []string) {
 	return names
 }
 
-// nodes reads all nodes with their metadata and devices, one request for each that is not cached, and
-// returns the index before which no change is missing. Nodes that go while it
-// reads are left out.
+// nodes reads all nodes with their metadata and devices, using one request for each node that is not cached. It also
+// returns the Raft index up to which the result is complete. It omits nodes that are deregistered during the call.
 func (c *Client) nodes(ctx context.Context) ([]*nodeWire, uint64, error) {
 	stubs, index, err := c.nodeStubs(ctx)
 	if err != nil {
@@ -190,7 +188,7 @@ func (c *Client) nodes(ctx context.Context) ([]*nodeWire, uint64, error) {
 	return present, index, nil
 }
 
-// nodeStub is what gangd needs of an entry in the list of nodes.
+// nodeStub holds the fields that gangd needs from an entry of Nomad's node list.
 type nodeStub struct {
 	ID          string
 	ModifyIndex uint64

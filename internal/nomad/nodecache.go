@@ -19,7 +19,7 @@ func (c *nodeCache) get(id string, modified uint64) *nodeWire {
 	return nil
 }
 
-// replace makes nodes the whole content.
+// replace replaces the contents of the cache with nodes.
 func (c *nodeCache) replace(nodes []*nodeWire) {
 	all := make(map[string]*nodeWire, len(nodes))
 	for _, n := range nodes {
@@ -30,7 +30,7 @@ func (c *nodeCache) replace(nodes []*nodeWire) {
 	c.nodes = all
 }
 
-// set stores a node after the first replace, or removes it if n is nil. A nil cache ignores it.
+// set stores a node, or removes it if n is nil. It may be called only after replace. On a nil cache, it does nothing.
 func (c *nodeCache) set(id string, n *nodeWire) {
 	if c == nil {
 		return

@@ -14,50 +14,46 @@ import (
 )
 
 const (
-	// childMark is what Nomad puts between the ID of a parameterized job and
-	// the rest of a dispatched child's.
+	// childMark separates the parent's ID from the unique suffix in the ID of a dispatched job.
 	childMark = "/dispatch-"
-	// metaVersion is a pinned parent's own note of its template's version.
+	// metaVersion is the meta key in which a pinned parent records its template's version.
 	metaVersion = "gangd_template_version"
 	// deviceGroup is the vendor and type under which the device plugin lists
 	// each GPU by its UUID.
 	deviceGroup = "gangd/gpu/"
-	// lanePriority is every lane's in Nomad, whatever its template says. Lanes of
-	// one priority never preempt each other: which gang makes room for which is
-	// gangd's to decide, by tiers. It is Nomad's default, so that lanes and jobs
-	// that do not say otherwise leave each other alone too; an operator who must
-	// have a job run before gangs gives that more.
+	// lanePriority is the Nomad job priority of every lane, regardless of its template. Jobs of equal priority never
+	// preempt each other, which leaves preemption among gangs to gangd's tiers. The value is Nomad's default, so
+	// lanes and default-priority jobs do not preempt each other either. Operators can give a job a higher priority to
+	// run it before gangs.
 	lanePriority = 50
 	// preemptionStep is how much lower a priority must be for Nomad to preempt
 	// it (scheduler/preemption.go of Nomad 1.6).
 	preemptionStep = 10
 )
 
-// LaneOrder is a lane to be opened.
+// LaneRequest describes a lane to open.
 type LaneOrder struct {
 	Lane     gang.LaneID
 	Template string
-	// TemplateVersion is which version of the template it is made from: the
-	// newest where it is 0.
+	// TemplateVersion is the version of the template to use. Zero means the latest.
 	TemplateVersion uint64
-	// Node is Nomad's node ID; UUIDs are the GPUs there.
+	// Node is the Nomad node ID, and UUIDs identify GPUs on that node.
 	Node  string
 	UUIDs []string
-	// Overrides are those of the gang that the lane is opened for, or nil.
+	// Overrides holds the overrides of the gang for which the lane is opened, or is nil.
 	Overrides *gang.Overrides
 }
 
-// job is the ID of the lane's pinned parent.
+// job returns the ID of the lane's pinned parent.
 func (o LaneOrder) job() string { return gang.LaneJobID(o.Template, o.Node, o.Lane) }
 
-// LaneOf tells which lane a job is of, from the ID of its pinned parent or of
-// a dispatched child. It undoes gang.LaneJobID.
+// LaneOf returns the parent job ID and the lane for the ID of a pinned parent or a dispatched child. It is the
+// inverse of gang.LaneJobID.
 func LaneOf(jobID string) (parent string, lane gang.LaneID, ok bool) {
 	if !strings.HasPrefix(jobID, gang.LanePrefix) {
 		return "", "", false
 	}
-	// A template's name may hold any character. A lane's ID has no dot, nor has
-	// what Nomad appends for a child.
+	// A template name may contain any character. Neither a lane ID nor Nomad's suffix for a child contains a dot.
 	parent = jobID
 	if i := strings.LastIndex(jobID, childMark); i > strings.LastIndexByte(jobID, '.') {
 		parent = jobID[:i]
@@ -78,7 +74,7 @@ func (o LaneOrder) validate() error {
 	case len(o.UUIDs) == 0:
 		return fmt.Errorf("open lane %s: no GPU specified", o.Lane)
 	}
-	// Requests for devices are a set keyed by name.
+	// Nomad treats device requests as a set keyed by name.
 	sorted := slices.Sorted(slices.Values(o.UUIDs))
 	if len(slices.Compact(sorted)) != len(o.UUIDs) || slices.Contains(o.UUIDs, "") {
 		return fmt.Errorf("open lane %s: duplicate GPUs in %q", o.Lane, o.UUIDs)
@@ -86,13 +82,13 @@ func (o LaneOrder) validate() error {
 	return nil
 }
 
-// pinned makes the parent of one lane of a checked template, which it changes.
+// pinned turns a validated template into the pinned parent of one lane. It modifies and returns job.
 func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 	if len(job.TaskGroups) != 1 || len(job.TaskGroups[0].Tasks) != 1 || job.ParameterizedJob == nil {
 		return nil, errors.New("pin a job: the template was not validated")
 	}
 	version := value(job.JobModifyIndex)
-	forgetServerFields(job)
+	clearServerFields(job)
 	job.ID = new(o.job())
 	job.Name = job.ID
 	job.Priority = new(lanePriority)
@@ -100,8 +96,8 @@ func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 		job.Meta = make(map[string]string)
 	}
 	job.Meta[metaVersion] = strconv.FormatUint(version, 10)
-	// Nomad visits every node, and starts with the job's first constraint. With the pin there, it
-	// checks nothing else on other nodes, and any other reason for a failure is the pinned node's.
+	// Nomad visits every node, and checks the job's first constraint first. With the pin in that position, it checks
+	// nothing else on other nodes, so any other failure reason comes from the pinned node.
 	job.Constraints = slices.Insert(job.Constraints, 0, api.NewConstraint("${node.unique.id}", "=", o.Node))
 
 	group := job.TaskGroups[0]
@@ -118,7 +114,7 @@ func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 	if task.Resources == nil {
 		task.Resources = new(api.Resources)
 	}
-	scaleResources(task.Resources, new(reviewer).needPerGPU(job), o)
+	scaleResources(task.Resources, new(validator).needPerGPU(job), o)
 	applyOverrides(group, o.Overrides)
 	if o.Overrides != nil {
 		markSingleUse(job)
@@ -130,8 +126,8 @@ func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 	return job, nil
 }
 
-// forgetServerFields removes what describes the template's own registration.
-func forgetServerFields(job *api.Job) {
+// clearServerFields clears the fields that Nomad set when the template was registered.
+func clearServerFields(job *api.Job) {
 	job.Stop = nil
 	job.Stable = nil
 	job.Status = nil

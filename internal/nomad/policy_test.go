@@ -7,9 +7,8 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-// With the policy in terraform/policies an agent opens lanes, sees them and the nodes, and
-// closes them; it may no more.
-func TestTheLeastPolicy(t *testing.T) {
+// The policy in terraform/policies lets an agent open, watch and close lanes and read nodes, but grants nothing more.
+func TestACLPolicy_GrantsOnlyWhatGangdNeeds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Nomad")
 	}
@@ -49,14 +48,14 @@ func TestTheLeastPolicy(t *testing.T) {
 	if _, err := c.CheckScheduler(t.Context()); err != nil {
 		t.Errorf("it cannot read the scheduler's configuration: %v", err)
 	}
-	opened := openLane(t, c, LaneOrder{Lane: "lane0policy", Template: "policy", Node: theNode(t, c).ID, UUIDs: gpus[:1]})
+	opened := openLane(t, c, LaneOrder{Lane: "lane0policy", Template: "policy", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 	eventually(t, "the lane runs", func() bool {
 		l := lane(t, c, opened.Job)
 		return len(l.Children) == 1 && l.Children[0].Allocation != nil && l.Children[0].Allocation.ClientStatus == api.AllocClientStatusRunning
 	})
 	for what, try := range map[string]func() error{
 		"it drains a node": func() error {
-			_, err := c.api.Nodes().UpdateDrain(theNode(t, c).ID, &api.DrainSpec{}, false, nil)
+			_, err := c.api.Nodes().UpdateDrain(onlyNode(t, c).ID, &api.DrainSpec{}, false, nil)
 			return err
 		},
 		"it reads ACL tokens": func() error { _, _, err := c.api.ACLTokens().List(nil); return err },

@@ -11,9 +11,9 @@ func assignPool(job *api.Job, pool string) error {
 	case named == "" || named == api.NodePoolDefault:
 		job.NodePool = &pool
 	case named != pool && named != api.NodePoolAll && pool != api.NodePoolAll:
-		var r reviewer
-		r.fault("job", "node_pool is %q, but gangd uses %q (nomad.node_pool); remove the attribute", named, pool)
-		return &TemplateError{Template: value(job.ID), Faults: r.faults}
+		var r validator
+		r.addError("job", "node_pool is %q, but gangd uses %q (nomad.node_pool); remove the attribute", named, pool)
+		return &TemplateError{Template: value(job.ID), Faults: r.errs}
 	}
 	return nil
 }

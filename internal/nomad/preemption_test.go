@@ -7,20 +7,19 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-// preempting lets batch jobs preempt for the length of the test.
-func preempting(t *testing.T, c *Client) {
+// enablePreemption lets batch jobs preempt until the end of the test.
+func enablePreemption(t *testing.T, c *Client) {
 	t.Helper()
 	configureScheduler(t, c)(api.SchedulerConfiguration{PreemptionConfig: api.PreemptionConfig{BatchSchedulerEnabled: true}})
 }
 
-// runningLane opens a lane on one GPU, from a template of that priority, and
-// waits until it runs.
+// runningLane opens a lane on one GPU from a template with the given priority, and waits until it runs.
 func runningLane(t *testing.T, c *Client, name string, priority int) Opened {
 	t.Helper()
 	job := template(name, "exec sleep 600")
 	job.Priority = new(priority)
 	register(t, c, job)
-	opened := openLane(t, c, LaneOrder{Lane: "lane0held", Template: name, Node: theNode(t, c).ID, UUIDs: gpus[:1]})
+	opened := openLane(t, c, LaneOrder{Lane: "lane0held", Template: name, Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 	eventually(t, "the lane runs", func() bool {
 		l := lane(t, c, opened.Job)
 		return len(l.Children) == 1 && l.Children[0].Allocation != nil && l.Children[0].Allocation.ClientStatus == api.AllocClientStatusRunning
@@ -28,10 +27,10 @@ func runningLane(t *testing.T, c *Client, name string, priority int) Opened {
 	return opened
 }
 
-// Who makes room for whom is gangd's to decide.
+// Only gangd decides which gang preempts which.
 func TestLanesDoNotPreemptEachOther(t *testing.T) {
 	c := open(t, nomadAgent(t))
-	preempting(t, c)
+	enablePreemption(t, c)
 	w := watch(t, c)
 	until(w, "resync", func(Resync) bool { return true })
 	held := runningLane(t, c, "low", 10)
@@ -39,17 +38,17 @@ func TestLanesDoNotPreemptEachOther(t *testing.T) {
 	job := template("high", "exec sleep 600")
 	job.Priority = new(90)
 	register(t, c, job)
-	wants := openLane(t, c, LaneOrder{Lane: "lane1wants", Template: "high", Node: theNode(t, c).ID, UUIDs: gpus[:1]})
+	wants := openLane(t, c, LaneOrder{Lane: "lane1wants", Template: "high", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 	until(w, "block", func(e LaneBlocked) bool { return e.Job == wants.Job })
 	if a := lane(t, c, held.Job).Children[0].Allocation; a.DesiredStatus != api.AllocDesiredStatusRun || a.ClientStatus != api.AllocClientStatusRunning {
 		t.Errorf("the lane that ran: %+v", a)
 	}
 }
 
-// An operator's job that must run pushes a lane out, and is named.
-func TestALanePreemptedByAnOrdinaryJobSaysSo(t *testing.T) {
+// An operator's higher-priority job preempts a lane, and the lane's allocation names the preemptor.
+func TestWatch_ReportsPreemptionByOrdinaryJob(t *testing.T) {
 	c := open(t, nomadAgent(t))
-	preempting(t, c)
+	enablePreemption(t, c)
 	w := watch(t, c)
 	until(w, "resync", func(Resync) bool { return true })
 	held := runningLane(t, c, "ordinary", 90)
@@ -60,12 +59,12 @@ func TestALanePreemptedByAnOrdinaryJobSaysSo(t *testing.T) {
 	urgent.TaskGroups[0].Tasks[0].Resources.Devices = []*api.RequestedDevice{{Name: deviceGroup + gpus[0], Count: new(uint64(1))}}
 	register(t, c, urgent)
 
-	told := until(w, "eviction", func(e AllocationChanged) bool { return e.Job == held.Job && e.PreemptedBy != "" })
-	// Nomad publishes what a transaction changed just before others can read it.
+	evicted := until(w, "eviction", func(e AllocationChanged) bool { return e.Job == held.Job && e.PreemptedBy != "" })
+	// Nomad publishes a transaction's events just before its changes become readable.
 	var by *api.Allocation
 	eventually(t, "the allocation that preempts it can be read", func() bool {
 		var err error
-		by, _, err = c.api.Allocations().Info(told.PreemptedBy, nil)
+		by, _, err = c.api.Allocations().Info(evicted.PreemptedBy, nil)
 		return err == nil
 	})
 	if by.JobID != "urgent" {

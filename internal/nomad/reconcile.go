@@ -10,11 +10,12 @@ import (
 )
 
 const (
-	// reconcileInterval bounds how long a missed event keeps resources counted as used.
+	// reconcileInterval limits how long resources stay counted as used after a missed event.
 	reconcileInterval = time.Minute
-	// nodeListsPerInterval makes the list of nodes, which is much smaller, more frequent.
+	// nodeListsPerInterval is how often nodes are listed per reconcileInterval. Their list is much smaller than that
+	// of allocations.
 	nodeListsPerInterval = 4
-	// purgeDelay lets a burst of deregistered jobs share one list.
+	// purgeDelay lets a burst of deregistered jobs share one list request.
 	purgeDelay = 3 * time.Second
 
 	typeJobDeregistered = "JobDeregistered"
@@ -31,7 +32,7 @@ type reconciler struct {
 }
 
 type foreignList struct {
-	others *census
+	others *foreignUsage
 	index  uint64
 	err    error
 }
@@ -54,7 +55,8 @@ func (r *reconciler) observe(b batch) {
 	}
 }
 
-// unlessListing holds events back during a list, which would overwrite their effect.
+// unlessListing returns events, or nil while a list request is in progress. The list would overwrite the effect of
+// events that were applied in the meantime.
 func (r *reconciler) unlessListing(events <-chan batch) <-chan batch {
 	if r.result != nil {
 		return nil
@@ -84,10 +86,10 @@ func (r *reconciler) finish(list foreignList, t *translator, emit func(Event)) {
 	}
 }
 
-// replaceForeign adopts a complete list, and returns the nodes that it changes.
-func (t *translator) replaceForeign(others *census, index uint64) (changed []Node) {
+// replaceForeign replaces the foreign usage with the result of a complete list, and returns the nodes whose usage changed.
+func (t *translator) replaceForeign(others *foreignUsage, index uint64) (changed []Node) {
 	t.others = others
-	t.told.foreign = index
+	t.listed.foreign = index
 	for _, id := range slices.Sorted(maps.Keys(t.withGPUs)) {
 		n := t.withGPUs[id]
 		used := others.on(id)
@@ -128,7 +130,7 @@ func (c *Client) pollNodes(ctx context.Context) <-chan nodeList {
 	return lists
 }
 
-// unlisted returns the known nodes that a list lacks, except those newer than the list.
+// unlisted returns the known nodes that are missing from list, except those that are newer than the list.
 func (t *translator) unlisted(list nodeList) []string {
 	missing := maps.Clone(t.nodes)
 	for _, id := range list.ids {

@@ -51,7 +51,7 @@ func TestMissedAllocationEventsAreReconciled(t *testing.T) {
 	runAndPurge(t, c, watch(t, c))
 }
 
-func TestOnlyOtherJobsBringReconciliationForward(t *testing.T) {
+func TestReconciler_RunsEarlyOnlyForOtherJobs(t *testing.T) {
 	for job, want := range map[string]bool{"notebook": true, "gangd.wan.n1.lane": false} {
 		r := newReconciler(&Client{reconcileEvery: time.Hour})
 		r.observe(batch{Events: []rawEvent{{Topic: topicJob, Type: typeJobDeregistered, Key: job}}})
@@ -90,7 +90,7 @@ func TestANodeThatDisappearsWithoutAnEventIsGone(t *testing.T) {
 	until(w, "removed node", func(e NodeGone) bool { return e.ID == all.Nodes[0].ID })
 }
 
-func TestATemplateEventThatPrecedesItsCommitGetsTheNewPlacement(t *testing.T) {
+func TestAddPlacements_WaitsForCommit(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	register(t, c, template(t.Name(), "true"))
 	old, _, err := c.api.Jobs().Info(t.Name(), nil)
@@ -102,7 +102,7 @@ func TestATemplateEventThatPrecedesItsCommitGetsTheNewPlacement(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		event, err = c.complete(t.Context(), early)
+		event, err = c.addPlacements(t.Context(), early)
 	}()
 	time.Sleep(200 * time.Millisecond) // lets a read that does not wait see the old version
 	register(t, c, template(t.Name(), "false"))

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// TemplatePlacement is where the members of one version of a template can run.
+// TemplatePlacement holds the resource needs and node requirements of one version of a template.
 type TemplatePlacement struct {
 	Name         string
 	Version      uint64
@@ -24,8 +24,8 @@ type TemplatePlacement struct {
 	Requirements feasibility.Requirements
 }
 
-// requirements collects what restricts the nodes of a group. Nomad has already added its
-// implicit constraints, such as those for Vault, to a registered job.
+// requirements returns the node requirements of a task group. Nomad has already added its implicit constraints, such
+// as those for Vault, to a registered job.
 func requirements(job *api.Job, group *api.TaskGroup) feasibility.Requirements {
 	r := feasibility.Requirements{Datacenters: job.Datacenters, Pool: value(job.NodePool)}
 	constraints := slices.Concat(job.Constraints, group.Constraints)
@@ -52,9 +52,9 @@ func requirements(job *api.Job, group *api.TaskGroup) feasibility.Requirements {
 	return r
 }
 
-// isolationConstraints selects the nodes that can isolate a task's lanes as it requests.
+// isolationConstraints returns constraints that select the nodes that support the isolation that a task requests.
 func isolationConstraints(task *api.Task) (constraints []*api.Constraint) {
-	settings, _ := taskconfig.Review(task.Config) // the template's own review reports the faults
+	settings, _ := taskconfig.Review(task.Config) // checkTemplate reports the validation errors
 	for _, attribute := range settings.Isolation.ErrorAttributes() {
 		constraints = append(constraints, api.NewConstraint("${attr."+attribute+"}", "is_not_set", ""))
 	}
@@ -64,7 +64,7 @@ func isolationConstraints(task *api.Task) (constraints []*api.Constraint) {
 	return constraints
 }
 
-// placement returns nil unless the job is a valid template.
+// placement returns the placement of a template, or nil if the job is not a valid template.
 func (c *Client) placement(ctx context.Context, name string) (*TemplatePlacement, error) {
 	t, err := c.Template(ctx, name)
 	var invalid *TemplateError
@@ -89,9 +89,9 @@ func (c *Client) awaitVersion(ctx context.Context, name string, version uint64) 
 	return nil
 }
 
-// complete adds the placement to each template of an event. It is read from the API,
-// because lists lack it and the stream encodes jobs differently.
-func (c *Client) complete(ctx context.Context, event Event) (Event, error) {
+// addPlacements adds the placement to each template in an event. It reads placements from the API, because lists lack
+// them and the stream encodes jobs differently.
+func (c *Client) addPlacements(ctx context.Context, event Event) (Event, error) {
 	var err error
 	switch e := event.(type) {
 	case TemplateChanged:
@@ -114,7 +114,7 @@ func (c *Client) complete(ctx context.Context, event Event) (Event, error) {
 	return event, err
 }
 
-// properties extracts what jobs can select on.
+// properties returns the values that job constraints can test.
 func (w *nodeWire) properties() *feasibility.Node {
 	n := &feasibility.Node{
 		ID: w.ID, Name: w.Name, Datacenter: w.Datacenter, Class: w.NodeClass, Pool: w.NodePool,

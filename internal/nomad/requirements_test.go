@@ -13,7 +13,7 @@ import (
 // TestFeasibilityAgreesWithNomad compares each prediction with the plan of a real scheduler.
 func TestFeasibilityAgreesWithNomad(t *testing.T) {
 	c := open(t, nomadAgent(t))
-	node := theNode(t, c).Properties
+	node := onlyNode(t, c).Properties
 	changes := map[string]func(*api.Job){
 		"datacenter wildcard": func(j *api.Job) { j.Datacenters = []string{"x", "d*1"} },
 		"other datacenter":    func(j *api.Job) { j.Datacenters = []string{"dc?"} },
@@ -61,12 +61,12 @@ func TestFeasibilityAgreesWithNomad(t *testing.T) {
 	}
 }
 
-func TestBlockedLanesAreAttributed(t *testing.T) {
+func TestLaneBlocked_DetectsTemplateMismatch(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	w := watch(t, c)
 	until(w, "resync", func(Resync) bool { return true })
 	eventually(t, "earlier tests have freed the GPUs", func() bool {
-		live, _, err := c.api.Allocations().List(&api.QueryOptions{Namespace: everywhere, Filter: foreignFilter})
+		live, _, err := c.api.Allocations().List(&api.QueryOptions{Namespace: allNamespaces, Filter: foreignFilter})
 		return err == nil && len(live) == 0
 	})
 	disk := template("muchdisk", "true")
@@ -76,7 +76,7 @@ func TestBlockedLanesAreAttributed(t *testing.T) {
 	constrained := template("constrained", "true").Constrain(api.NewConstraint("${meta.leaf}", "=", "another"))
 	for job, mismatch := range map[*api.Job]bool{disk: true, memory: false, constrained: true} {
 		register(t, c, job)
-		opened := openLane(t, c, LaneOrder{Lane: "attributed", Template: *job.ID, Node: theNode(t, c).ID, UUIDs: gpus[:1]})
+		opened := openLane(t, c, LaneOrder{Lane: "attributed", Template: *job.ID, Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 		if e := until(w, "block", func(e LaneBlocked) bool { return e.Job == opened.Job }); e.Mismatch != mismatch {
 			t.Errorf("%s: %+v", *job.ID, e)
 		}

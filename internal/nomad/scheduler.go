@@ -5,10 +5,9 @@ import (
 	"fmt"
 )
 
-// CheckScheduler returns what in Nomad's scheduler configuration works against
-// gangs, each as a sentence that says what to change. Lanes do not preempt each
-// other, but jobs of higher priority may preempt them; lanes are batch jobs, and
-// may themselves preempt what is of lower priority.
+// CheckScheduler returns a warning for each Nomad scheduler setting that can harm gangs, with the command that
+// changes it. Lanes do not preempt each other, but higher-priority jobs may preempt them. Lanes are batch jobs, so
+// they may also preempt lower-priority jobs.
 func (c *Client) CheckScheduler(ctx context.Context) (warnings []string, err error) {
 	opts, cancel := query(ctx, requestTimeout)
 	defer cancel()

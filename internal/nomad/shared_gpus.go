@@ -36,7 +36,7 @@ func attributesOf(group map[string]DeviceAttribute, uuid string) map[string]Devi
 	return own
 }
 
-// trackShared remembers which nodes have a shared group, for the lanes that open there.
+// trackShared records which nodes have a shared device group, because lanes on those nodes are pinned differently.
 func (c *Client) trackShared(event Event) {
 	switch e := event.(type) {
 	case Resync:

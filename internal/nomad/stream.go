@@ -27,17 +27,17 @@ const (
 )
 
 const (
-	// maxBatches bounds what waits for a slow receiver.
+	// maxBatches limits the number of event batches that are buffered for a slow receiver.
 	maxBatches = 4096
-	// maxBatchBytes bounds one line of the stream.
+	// maxBatchBytes limits the length of one line of the stream.
 	maxBatchBytes = 32 << 20
-	// streamSilence is after how long a stream is taken for dead. Nomad sends
-	// a heartbeat every 30 s; one may be lost.
-	streamSilence = 75 * time.Second
+	// streamIdleTimeout is how long a stream may be silent before it is considered dead. Nomad sends a heartbeat
+	// every 30 s, so this tolerates one lost heartbeat.
+	streamIdleTimeout = 75 * time.Second
 )
 
-// rawEvent is one event of the stream. Payloads have only the fields of interest: the types of
-// Nomad's servers are not those of its API.
+// rawEvent is one event of Nomad's event stream. The payload types declare only the fields that gangd needs, because
+// the stream uses the servers' internal types, which differ from the API's.
 type rawEvent struct {
 	Topic, Type, Key, Namespace string
 	FilterKeys                  []string
@@ -55,18 +55,17 @@ type batch struct {
 	Events []rawEvent
 }
 
-// stream is a subscription that reads ahead.
+// stream is a buffered subscription to Nomad's events.
 type stream struct {
-	// own has the events of nodes and of the home namespace. It is closed when the stream ends;
-	// err then says why.
+	// own receives node events and the events of the home namespace. It is closed when the stream ends, after err is set.
 	own  chan batch
 	home string
-	// all has the events of every namespace, so that they can wait without delaying lanes.
+	// all receives the events of every namespace. It is a separate channel so that a backlog does not delay lane events.
 	all chan batch
 	err error
 	// provisional is true if the home namespace did not exist when the stream was opened.
 	provisional bool
-	// observe, if set, sees each batch of own as it arrives.
+	// observe, if set, is called with each batch for own as soon as it arrives.
 	observe func(batch)
 }
 
@@ -103,8 +102,8 @@ func (c *Client) subscribe(ctx context.Context) (*stream, error) {
 	return s, nil
 }
 
-// streamScope names gangd's namespace if that does not exist yet: recent Nomad versions expand
-// the wildcard only once.
+// streamScope returns the namespace to subscribe to. That is gangd's namespace instead of the wildcard if it does not
+// exist yet, because recent Nomad versions expand the wildcard only once.
 func (c *Client) streamScope(ctx context.Context) (string, error) {
 	if c.namespace != api.DefaultNamespace {
 		opts, cancel := query(ctx, requestTimeout)
@@ -118,12 +117,12 @@ func (c *Client) streamScope(ctx context.Context) (string, error) {
 	return c.scope(), nil
 }
 
-// read returns why the stream ended.
+// read receives events until the stream ends, and returns the reason for the end.
 func (s *stream) read(ctx context.Context, client *api.Client, opts api.QueryOptions, opened func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(streamSilence, func() {
-		cancel(fmt.Errorf("no events or heartbeats for %s", streamSilence))
+	silence := time.AfterFunc(streamIdleTimeout, func() {
+		cancel(fmt.Errorf("no events or heartbeats for %s", streamIdleTimeout))
 	})
 	defer silence.Stop()
 	body, err := client.Raw().Response(streamPath, opts.WithContext(ctx))
@@ -134,9 +133,9 @@ func (s *stream) read(ctx context.Context, client *api.Client, opts api.QueryOpt
 	lines := bufio.NewScanner(body)
 	lines.Buffer(make([]byte, 64<<10), maxBatchBytes)
 	for lines.Scan() {
-		silence.Reset(streamSilence)
+		silence.Reset(streamIdleTimeout)
 		opened()
-		if err := s.take(lines.Bytes()); err != nil {
+		if err := s.handleLine(lines.Bytes()); err != nil {
 			return err
 		}
 	}
@@ -146,7 +145,7 @@ func (s *stream) read(ctx context.Context, client *api.Client, opts api.QueryOpt
 	return io.ErrUnexpectedEOF
 }
 
-func (s *stream) take(line []byte) error {
+func (s *stream) handleLine(line []byte) error {
 	line = bytes.TrimSpace(line)
 	if len(line) == 0 {
 		return nil

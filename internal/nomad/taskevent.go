@@ -9,22 +9,22 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// taskEvent is a line of what a client did with a task.
+// taskEvent is an entry in a task's event history.
 type taskEvent struct {
 	Type string
-	// Message is, of an event of the type Terminated, the driver's own word.
+	// Message is the driver's exit message in an event of type Terminated.
 	Message        string
 	DisplayMessage string
 	FailsTask      bool
 }
 
-// maxEventBytes bounds what is told of an event: it is part of a sentence.
+// maxEventBytes limits the length of an event's text, which is embedded in other messages.
 const maxEventBytes = 320
 
-// grpcPrefix begins what a driver's plugin said, as gRPC hands it on.
+// grpcPrefix is the prefix that gRPC adds to a driver plugin's error.
 const grpcPrefix = "rpc error: code = Unknown desc = "
 
-// String is one line, whatever the client wrote.
+// String returns the event as a single line, even if the Nomad client's message has several.
 func (e taskEvent) String() string {
 	s := strings.Join(strings.Fields(e.Type+": "+strings.ReplaceAll(e.DisplayMessage, grpcPrefix, "")), " ")
 	if len(s) > maxEventBytes {
@@ -33,8 +33,8 @@ func (e taskEvent) String() string {
 	return s
 }
 
-// weight is how much an event says of why a task ended. An event fails the task
-// also where it only notes that it is not started again.
+// weight ranks how well an event explains why a task ended. FailsTask alone is not enough, because Nomad also sets it
+// on the event that merely reports that the task is not restarted.
 func (e taskEvent) weight() int {
 	switch e.Type {
 	case api.TaskFailedValidation, api.TaskDriverFailure, api.TaskSetupFailure, api.TaskArtifactDownloadFailed, taskHookFailed:
@@ -42,25 +42,24 @@ func (e taskEvent) weight() int {
 	case api.TaskNotRestarting, api.TaskKilled, api.TaskReceived, api.TaskSetup, api.TaskBuildingTaskDir,
 		api.TaskDownloadingArtifacts, api.TaskStarted, api.TaskRestarting:
 		return 0
-	case api.TaskKilling: // says what a template or Vault failed in, too
+	case api.TaskKilling: // also reports template and Vault failures
 		if e.FailsTask {
 			return 3
 		}
 		return 0
 	case api.TaskTerminated:
 		if e.Message == "" {
-			return 1 // an exit code
+			return 1 // only an exit code
 		}
 	}
 	return 2
 }
 
-// taskHookFailed is the type of an event that a step before the start failed;
-// Nomad's API has no name for it.
+// taskHookFailed is the event type for a failed prestart hook. Nomad's API has no constant for it.
 const taskHookFailed = "Task hook failed"
 
-// telling is the last of those that say most.
-func telling(events []taskEvent) taskEvent {
+// mostInformative returns the event with the highest weight, and the latest one in case of a tie.
+func mostInformative(events []taskEvent) taskEvent {
 	var best taskEvent
 	for i, e := range events {
 		if i == 0 || e.weight() >= best.weight() {
@@ -74,7 +73,7 @@ func (e taskEvent) wrongGPUs() bool {
 	return e.Type == api.TaskDriverFailure && strings.Contains(e.DisplayMessage, taskconfig.WrongGPUs)
 }
 
-// rejectsTemplate reports whether the node has refused the task's config or environment.
+// rejectsTemplate reports whether the node rejected the task's config or environment.
 func (e taskEvent) rejectsTemplate() bool {
 	if e.Type == api.TaskDriverFailure {
 		return strings.Contains(e.DisplayMessage, taskconfig.NoApptainer)
@@ -84,7 +83,7 @@ func (e taskEvent) rejectsTemplate() bool {
 
 var missingVariablePattern = regexp.MustCompile(`^Missing: .*?nomad\.var\.\w+\(([\w/~-]{1,128})`)
 
-// missingVariable returns the variable that the task is waiting for, going by its last event.
+// missingVariable returns the Nomad variable that the task is waiting for according to its last event, or "".
 func missingVariable(events []taskEvent) string {
 	if len(events) > 0 {
 		if m := missingVariablePattern.FindStringSubmatch(events[len(events)-1].DisplayMessage); m != nil {

@@ -26,7 +26,7 @@ func TestCheckTemplate_ApptainerVariables(t *testing.T) {
 		{image, "APPTAINER_OVERLAY", "replace APPTAINER_OVERLAY" + toVolumes},
 		{image, "APPTAINERENV_HF_HOME", "rename APPTAINERENV_HF_HOME to HF_HOME in env"},
 		{image, "SINGULARITYENV_HF_HOME", "rename SINGULARITYENV_HF_HOME to HF_HOME in env"},
-		{gangsImage, "APPTAINER_BIND", ""}, // the driver refuses only the gangs that bring an image
+		{gangsImage, "APPTAINER_BIND", ""}, // the driver rejects only the gangs that set an image
 		{image, "APPTAINER_NO_MOUNT", ""},
 		{launcher, "APPTAINER_BIND", ""},
 		{nil, "APPTAINERENV_HF_HOME", ""},
@@ -49,7 +49,7 @@ func TestCheckTemplate_ApptainerVariables(t *testing.T) {
 	}
 }
 
-// The template is at fault, so the refusal must not count against the node.
+// The template causes the error, so the error must not count against the node.
 func TestTaskEvent_ApptainerVariablesRejectTheTemplate(t *testing.T) {
 	refusal := "env: " + taskconfig.ImageEnvProblem(map[string]string{"APPTAINER_BIND": "/data"})
 	for message, want := range map[string]bool{refusal: true, "no space left on device": false} {

@@ -33,8 +33,8 @@ func TestCheckTemplate(t *testing.T) {
 	group := func(j *api.Job) *api.TaskGroup { return j.TaskGroups[0] }
 	task := func(j *api.Job) *api.Task { return j.TaskGroups[0].Tasks[0] }
 	for name, c := range map[string]struct {
-		spoil func(*api.Job)
-		where string
+		mutate func(*api.Job)
+		where  string
 	}{
 		"a service":            {func(j *api.Job) { j.Type = new("service") }, "job"},
 		"a lane's name":        {func(j *api.Job) { j.ID = new("gangd.x") }, "job"},
@@ -84,36 +84,36 @@ func TestCheckTemplate(t *testing.T) {
 		}, `group "member" > task "member" > template`},
 	} {
 		job := gangTemplate()
-		c.spoil(job)
-		var faulty *TemplateError
-		if err := checkTemplate(job, Driver); !errors.As(err, &faulty) {
+		c.mutate(job)
+		var templateErr *TemplateError
+		if err := checkTemplate(job, Driver); !errors.As(err, &templateErr) {
 			t.Errorf("%s: %v", name, err)
-		} else if len(faulty.Faults) != 1 || faulty.Faults[0].Where != c.where {
-			t.Errorf("%s: %q", name, faulty.Faults)
+		} else if len(templateErr.Faults) != 1 || templateErr.Faults[0].Where != c.where {
+			t.Errorf("%s: %q", name, templateErr.Faults)
 		}
 	}
 
-	// All faults are told at once.
+	// All validation errors are reported together.
 	job := gangTemplate()
 	job.Type = new("system")
 	task(job).Driver = "exec"
 	group(job).Count = new(8)
-	var faulty *TemplateError
-	if err := checkTemplate(job, Driver); !errors.As(err, &faulty) || len(faulty.Faults) != 3 || !strings.Contains(err.Error(), "\"wan\"") {
+	var templateErr *TemplateError
+	if err := checkTemplate(job, Driver); !errors.As(err, &templateErr) || len(templateErr.Faults) != 3 || !strings.Contains(err.Error(), "\"wan\"") {
 		t.Errorf("three faults: %v", err)
 	}
 
-	// What a task has from its group is told once.
+	// An error in a setting that a task inherits from its group is reported only once.
 	job = gangTemplate()
 	group(job).RestartPolicy.Attempts = new(3)
 	policy := *group(job).RestartPolicy
 	task(job).RestartPolicy = &policy
-	if err := checkTemplate(job, Driver); !errors.As(err, &faulty) || len(faulty.Faults) != 1 {
+	if err := checkTemplate(job, Driver); !errors.As(err, &templateErr) || len(templateErr.Faults) != 1 {
 		t.Errorf("inherited restarts: %v", err)
 	}
 }
 
-func TestLaneOfUndoesLaneJobID(t *testing.T) {
+func TestLaneOf_InvertsLaneJobID(t *testing.T) {
 	const id = gang.LaneID("0123456789abcdef")
 	for _, template := range []string{"wan", "video/wan.v2", "a/dispatch-b"} {
 		parent := gang.LaneJobID(template, "4cf8a1b2-77aa", id)
@@ -133,7 +133,7 @@ func TestLaneOfUndoesLaneJobID(t *testing.T) {
 	}
 }
 
-func TestReasonHasNomadsNumbers(t *testing.T) {
+func TestEvaluationReason_IncludesNodeCounts(t *testing.T) {
 	for want, e := range map[string]evaluationWire{
 		`Nomad cannot place it: 4 nodes evaluated, 3 filtered by constraint "${node.unique.id} = x", 1 exhausted (devices: no devices match request)`: {
 			FailedTGAllocs: map[string]metricWire{"member": {
@@ -155,7 +155,7 @@ func TestReasonHasNomadsNumbers(t *testing.T) {
 	}
 }
 
-// Events as Nomad 1.6 and a driver tell them.
+// Task events as Nomad 1.6 and a driver report them.
 var (
 	received      = taskEvent{Type: api.TaskReceived, DisplayMessage: "Task received by client"}
 	setUp         = taskEvent{Type: api.TaskSetup, DisplayMessage: "Building Task Directory"}
@@ -166,7 +166,7 @@ var (
 	killed        = taskEvent{Type: api.TaskKilled, DisplayMessage: "Task successfully killed"}
 )
 
-func TestMessageTellsTheCause(t *testing.T) {
+func TestAllocationMessage_ReportsTheCause(t *testing.T) {
 	for want, events := range map[string][]taskEvent{
 		`Failed Validation: 2 errors occurred: * failed to parse config: * No argument or block type is named "comand". Did you mean "command"?`: {received, setUp,
 			{Type: api.TaskFailedValidation, DisplayMessage: "2 errors occurred:\n\t* failed to parse config:\n\t* No argument or block type is named \"comand\". Did you mean \"command\"?\n\n"}, notRestarting},
@@ -200,9 +200,9 @@ func TestMessageTellsTheCause(t *testing.T) {
 	}
 }
 
-// Where ordinary GPU jobs run too, another plugin lists the same GPUs, which it
-// cannot pin.
-func TestDevicesAreThoseOfGangdsPlugin(t *testing.T) {
+// On nodes that also run ordinary GPU jobs, another plugin lists the same GPUs. Lanes cannot be pinned to that
+// plugin's devices.
+func TestNode_IgnoresDevicesOfOtherPlugins(t *testing.T) {
 	var wire nodeWire
 	if err := json.Unmarshal([]byte(`{"NodeResources": {"Devices": [
 		{"Vendor": "gangd", "Type": "gpu", "Name": "GPU-a", "Instances": [{"ID": "GPU-a", "Healthy": true}]},
@@ -215,12 +215,12 @@ func TestDevicesAreThoseOfGangdsPlugin(t *testing.T) {
 	}
 }
 
-func TestOrderIsChecked(t *testing.T) {
+func TestLaneRequest_Validate(t *testing.T) {
 	good := LaneOrder{Lane: "l", Template: "t", Node: "n", UUIDs: []string{"a", "b"}}
 	if err := good.validate(); err != nil {
 		t.Fatal(err)
 	}
-	for name, spoil := range map[string]func(*LaneOrder){
+	for name, mutate := range map[string]func(*LaneOrder){
 		"no lane":       func(o *LaneOrder) { o.Lane = "" },
 		"lane with dot": func(o *LaneOrder) { o.Lane = "a.b" },
 		"no node":       func(o *LaneOrder) { o.Node = "" },
@@ -229,7 +229,7 @@ func TestOrderIsChecked(t *testing.T) {
 		"empty GPU":     func(o *LaneOrder) { o.UUIDs = []string{"a", ""} },
 	} {
 		o := good
-		spoil(&o)
+		mutate(&o)
 		if o.validate() == nil {
 			t.Errorf("%s: taken", name)
 		}

@@ -7,12 +7,12 @@ import (
 )
 
 const (
-	// templatePatience is how long a caller waits for a fresh read when a cached one would do.
-	templatePatience = 20 * time.Millisecond
-	// templateBackoff is how long callers use the cached read at once, after a fresh one was too slow.
+	// templateReadWait is how long a caller waits for a fresh read before it falls back to the cache.
+	templateReadWait = 20 * time.Millisecond
+	// templateBackoff is how long callers use the cache without waiting, after a fresh read was too slow.
 	templateBackoff = time.Second
-	// templateMaxAge bounds the use of a cached read: a stream can stall unnoticed, and
-	// Nomad 1.6 sends no event for a purge.
+	// templateMaxAge limits the age of a cached template: a stream can stall unnoticed, and Nomad 1.6 sends no event
+	// for a purge.
 	templateMaxAge = 10 * time.Second
 )
 
@@ -27,15 +27,15 @@ type templateCache struct {
 // templateEntry is replaced when its job changes, so a read that began earlier cannot restore it.
 type templateEntry struct {
 	template Template
-	readAt   time.Time // when the read began; zero before the first
-	overdue  int       // reads that their callers no longer wait for
-	slowAt   time.Time // when the last of those became overdue
+	readAt   time.Time // when the read started; zero before the first read
+	overdue  int       // reads in progress whose callers have stopped waiting
+	slowAt   time.Time // when a read last became overdue
 }
 
 func (e *templateEntry) usable() bool { return time.Since(e.readAt) < templateMaxAge }
 
-// RecentTemplate is Template, except that it answers from a read of the last ten seconds if
-// Nomad is slow and Watch has seen no change to the job since.
+// RecentTemplate is like Template. If Nomad is slow, it returns a result that is at most ten seconds old, provided
+// that Watch has seen no change to the job since.
 func (c *Client) RecentTemplate(ctx context.Context, name string) (Template, error) {
 	return c.recent.get(ctx, name, c.Template)
 }
@@ -54,11 +54,11 @@ func (c *templateCache) get(ctx context.Context, name string, read func(context.
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		began := time.Now()
+		started := time.Now()
 		template, err = read(context.WithoutCancel(ctx), name) // it has its own timeout
-		c.store(name, e, template, began, err)
+		c.store(name, e, template, started, err)
 	}()
-	for late := time.After(templatePatience); ; {
+	for late := time.After(templateReadWait); ; {
 		select {
 		case <-done:
 			return template, err
@@ -84,16 +84,16 @@ func (c *templateCache) entry(name string) *templateEntry {
 	return e
 }
 
-func (c *templateCache) store(name string, e *templateEntry, template Template, began time.Time, err error) {
+func (c *templateCache) store(name string, e *templateEntry, template Template, started time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case c.entries[name] != e:
 	case err != nil:
-		c.forget(name)
-	case began.After(e.readAt):
+		c.evict(name)
+	case started.After(e.readAt):
 		e.template = template
-		e.readAt = began
+		e.readAt = started
 	}
 }
 
@@ -115,8 +115,8 @@ func (c *templateCache) fallBack(e *templateEntry, done <-chan struct{}) (Templa
 	return e.template, true
 }
 
-// forget drops a job's entry. The caller holds mu.
-func (c *templateCache) forget(name string) {
+// evict drops a job's entry. The caller holds mu.
+func (c *templateCache) evict(name string) {
 	if e := c.entries[name]; e != nil {
 		e.readAt = time.Time{}
 		delete(c.entries, name)
@@ -130,12 +130,12 @@ func (c *templateCache) observe(b batch) {
 	defer c.mu.Unlock()
 	for _, event := range b.Events {
 		if event.Topic == topicJob {
-			c.forget(event.Key)
+			c.evict(event.Key)
 		}
 	}
 }
 
-// follow enables the cache for as long as a stream is open. The returned function ends that.
+// follow enables the cache while a stream is open. The caller calls stop when the stream ends.
 func (c *templateCache) follow() (stop func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -148,7 +148,7 @@ func (c *templateCache) follow() (stop func()) {
 		defer c.mu.Unlock()
 		c.streams--
 		for name := range c.entries {
-			c.forget(name)
+			c.evict(name)
 		}
 	}
 }

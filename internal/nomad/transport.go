@@ -11,11 +11,12 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-// maxConnections stays below Nomad's default limits.http_max_conns_per_client of 100, beyond which
-// it answers 429, and leaves some for other programs on the host. Further requests wait.
+// maxConnections stays below Nomad's default limits.http_max_conns_per_client of 100, beyond which it responds with
+// 429, and leaves some connections for other programs on the host. Further requests wait.
 const maxConnections = 80
 
-// newHTTPClient adds that limit to the defaults of api.NewClient, which does not expose its transport.
+// newHTTPClient returns a client with the defaults of api.NewClient, limited to maxConnections. api.NewClient does
+// not expose its transport.
 func newHTTPClient(conf *api.Config) (*http.Client, error) {
 	address, err := url.Parse(conf.Address)
 	if err != nil {
@@ -38,8 +39,8 @@ func newHTTPClient(conf *api.Config) (*http.Client, error) {
 	return client, err
 }
 
-// uncompressed withdraws the API client's request for gzip. Nomad would allocate a compressor
-// of about 1 MB for each response, and flush it twice for each batch of events.
+// uncompressed removes the API client's request for gzip. Nomad would allocate a compressor of about 1 MB for each
+// response, and flush it twice for each batch of events.
 type uncompressed struct{ http.RoundTripper }
 
 func (u uncompressed) RoundTrip(r *http.Request) (*http.Response, error) {

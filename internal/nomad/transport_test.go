@@ -19,7 +19,7 @@ func TestClient_ConnectionLimit(t *testing.T) {
 	const requests, nomadLimit = 300, 100
 	for _, scheme := range []string{"http", "https", "unix"} {
 		t.Run(scheme, func(t *testing.T) {
-			// No request is answered until all have asked for a connection.
+			// The server blocks all responses until every request has tried to get a connection.
 			var waiting, done sync.WaitGroup
 			waiting.Add(requests)
 			var opened atomic.Int32

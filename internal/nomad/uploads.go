@@ -13,8 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// HoldNode makes the Autoscaler and a drain wait for a node, with an allocation that ends with the node's uploads.
-// It is a batch job, because Nomad's drainer does not notice the end of a sysbatch job.
+// HoldNode makes the Autoscaler and drains wait for a node, by running an allocation that ends when the node's
+// uploads finish. It is a batch job, because Nomad's drainer does not notice the end of a sysbatch job.
 func (c *Client) HoldNode(ctx context.Context, node string) error {
 	task := api.NewTask("await", Driver).SetConfig(taskconfig.AwaitUploads, true).
 		Require(&api.Resources{CPU: new(1), MemoryMB: new(10)}).
@@ -33,8 +33,8 @@ func (c *Client) HoldNode(ctx context.Context, node string) error {
 	return nil
 }
 
-// PurgeEndedHolds removes the jobs of HoldNode that were submitted before a time and are not running.
-// One whose node has disappeared would stay pending forever.
+// PurgeEndedHolds purges the jobs of HoldNode that were submitted before the given time and are not running. A job
+// whose node has disappeared would otherwise stay pending forever.
 func (c *Client) PurgeEndedHolds(ctx context.Context, before time.Time) error {
 	var ended []string
 	_, err := pages(ctx, api.QueryOptions{Prefix: taskconfig.HoldJobPrefix}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
@@ -52,7 +52,8 @@ func (c *Client) PurgeEndedHolds(ctx context.Context, before time.Time) error {
 	return err
 }
 
-// isStoppedHold reports whether an allocation of HoldNode must be replaced. The Autoscaler ignores it.
+// isStoppedHold reports whether w is an allocation of HoldNode that is being stopped. The Autoscaler ignores such an
+// allocation, so it must be replaced.
 func (w *foreignWire) isStoppedHold() bool {
 	return strings.HasPrefix(w.JobID, taskconfig.HoldJobPrefix) && w.DesiredStatus != api.AllocDesiredStatusRun
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// Event is one of the types below.
+// Event is a change that Watch reports: one of the types below, or JobsBlocked.
 type Event interface{ event() }
 
-// Resync is all there is. It comes first, and whenever events may have been
-// missed: what it does not name is gone.
+// Resync is a snapshot of all nodes, lanes and templates. It is the first event, and is sent again whenever events
+// may have been missed. Anything that it does not list no longer exists.
 type Resync struct {
 	Nodes     []Node
 	Lanes     []LaneJob
@@ -25,20 +25,19 @@ type Resync struct {
 	Began time.Time
 }
 
-// NodeChanged is a node as it is now, or what other jobs hold of it.
+// NodeChanged reports a node's current state, after a change to the node or to its foreign usage.
 type NodeChanged struct{ Node }
 
-// NodeGone is a node that was deregistered.
+// NodeGone reports that a node was deregistered.
 type NodeGone struct{ ID string }
 
-// AllocationChanged is an allocation of a lane as it is now.
+// AllocationChanged reports the current state of a lane's allocation.
 type AllocationChanged struct{ Allocation }
 
-// LaneBlocked is a lane for which Nomad has no place, or no longer has. It
-// may place it later: purge the lane to keep it from that. It is told once or
-// more.
+// LaneBlocked reports that Nomad cannot place a lane. Nomad may still place it later, unless the lane is purged. The
+// event may be repeated.
 type LaneBlocked struct {
-	// Job is the pinned parent.
+	// Job is the ID of the pinned parent.
 	Job    string
 	Lane   gang.LaneID
 	Reason string
@@ -46,16 +45,15 @@ type LaneBlocked struct {
 	Mismatch bool
 }
 
-// LaneGone is a lane whose pinned parent or dispatched job was stopped or
-// purged, by whomever. (Nomad 1.6 does not tell of a purged parent.)
+// LaneGone reports that a lane's pinned parent or dispatched job was stopped or purged, whether by gangd or by an
+// operator. Nomad 1.6 sends no event for a purged parent.
 type LaneGone struct {
 	Job  string
 	Lane gang.LaneID
 }
 
-// TemplateChanged is a parameterized job that was registered, changed, or
-// stopped; it may be no template of ours. (Nomad 1.6 does not tell of a purged
-// one: Template does.)
+// TemplateChanged reports that a parameterized job was registered, changed or stopped. The job need not be a gangd
+// template. Nomad 1.6 sends no event for a purged job, so only a call of Template detects that.
 type TemplateChanged struct {
 	Name string
 	// Version is Nomad's JobModifyIndex, which only grows.
@@ -72,7 +70,7 @@ func (LaneBlocked) event()       {}
 func (LaneGone) event()          {}
 func (TemplateChanged) event()   {}
 
-// All is all that there is now.
+// Snapshot returns the current nodes, lanes and templates.
 func (c *Client) All(ctx context.Context) (Resync, error) {
 	_, all, err := c.resync(ctx)
 	return all, err
@@ -83,10 +81,9 @@ const (
 	reconnectMax = 5 * time.Second
 )
 
-// Watch calls emit with a Resync and then with every change, in order and
-// from one goroutine, until ctx ends, which is the only error. A stream that
-// breaks is opened again, with another Resync. An emit that takes long holds
-// up no one but may cost a Resync.
+// Watch calls emit with a Resync and then with every change, in order and from one goroutine. It returns only when
+// ctx ends. If the stream breaks, Watch reopens it and emits another Resync. A slow emit does not block Nomad, but
+// may overflow the buffer and so cause a Resync.
 func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 	delays := retry.Exponential(reconnectMin, reconnectMax)
 	resubscriptions := retry.Exponential(reconnectMin, reconnectMax)
@@ -94,7 +91,7 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 		synced := false
 		err := c.follow(ctx, func(e Event) {
 			synced = true
-			c.watchFails.Store(false)
+			c.watchFailing.Store(false)
 			c.trackShared(e)
 			emit(e)
 		})
@@ -108,29 +105,29 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 			_ = retry.Sleep(ctx, resubscriptions.NextBackOff())
 			continue
 		}
-		c.watchFails.Store(true)
+		c.watchFailing.Store(true)
 		wait := delays.NextBackOff()
 		c.log.Warn("Nomad watch failed; retrying", "error", err, "wait", wait)
 		_ = retry.Sleep(ctx, wait) // the loop checks ctx
 	}
 }
 
-// WatchFails reports whether Watch has lost Nomad.
-func (c *Client) WatchFails() bool { return c.watchFails.Load() }
+// WatchFailing reports whether Watch has lost its connection to Nomad.
+func (c *Client) WatchFails() bool { return c.watchFailing.Load() }
 
-// follow emits what is there and then what changes, until the stream breaks.
+// follow emits a Resync and then each change, until the stream breaks.
 func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// The stream is opened before the lists are read, so that no change falls
-	// between: Nomad keeps only its last 100 events for those who come late.
+	// Open the stream before reading the lists, so that no change is missed in between. Nomad buffers only its last
+	// 100 events for late subscribers.
 	stream, err := c.subscribe(ctx)
 	if err != nil {
 		return err
 	}
 	t, all, err := c.resync(ctx)
 	if err == nil {
-		_, err = c.complete(ctx, all)
+		_, err = c.addPlacements(ctx, all)
 	}
 	if err != nil {
 		return err
@@ -165,7 +162,7 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 			translate = t.foreignEvent
 		}
 		for _, raw := range batch.Events {
-			event, err := c.complete(ctx, translate(raw))
+			event, err := c.addPlacements(ctx, translate(raw))
 			if err != nil {
 				return err
 			}
@@ -177,7 +174,7 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 }
 
 func (c *Client) resync(ctx context.Context) (*translator, Resync, error) {
-	began := time.Now()
+	started := time.Now()
 	lanes, at, err := c.lanes(ctx)
 	if err != nil {
 		return nil, Resync{}, err
@@ -192,13 +189,14 @@ func (c *Client) resync(ctx context.Context) (*translator, Resync, error) {
 		return nil, Resync{}, err
 	}
 	at.foreign = index
-	// After the other jobs: what changed in between is told by the stream too.
+	// List templates after the lane jobs. The stream is applied from the index of that earlier list, so it also
+	// reports any change in between.
 	templates, err := c.templates(ctx)
 	if err != nil {
 		return nil, Resync{}, err
 	}
-	t := &translator{told: at, nodes: make(map[string]uint64, len(nodes)), withGPUs: make(map[string]Node), others: others, cache: &c.knownNodes}
-	all := Resync{Lanes: lanes, Nodes: make([]Node, len(nodes)), Templates: templates, Began: began}
+	t := &translator{listed: at, nodes: make(map[string]uint64, len(nodes)), withGPUs: make(map[string]Node), others: others, cache: &c.knownNodes}
+	all := Resync{Lanes: lanes, Nodes: make([]Node, len(nodes)), Templates: templates, Began: started}
 	for i, wire := range nodes {
 		t.nodes[wire.ID] = wire.ModifyIndex
 		all.Nodes[i] = t.node(wire)
@@ -206,9 +204,8 @@ func (c *Client) resync(ctx context.Context) (*translator, Resync, error) {
 	return t, all, nil
 }
 
-// templateFilter selects jobs that could be templates, in Nomad's filter
-// language, which cannot ask whether a job is parameterized. What was
-// dispatched, or started by a schedule, has a parent.
+// templateFilter is a Nomad filter expression that selects the jobs that could be templates. A filter cannot test
+// whether a job is parameterized. The ParentID test excludes dispatched jobs and the launches of periodic jobs.
 const templateFilter = `Type == "batch" and ParentID == "" and Stop != true and ID not matches "^gangd[.]"`
 
 // templates lists the versions of all parameterized jobs.
@@ -228,39 +225,37 @@ func (c *Client) templates(ctx context.Context) (found []TemplateChanged, err er
 	return found, nil
 }
 
-// translator makes events of the stream's.
+// translator converts raw stream events to Events. It drops events that are older than the state that was already emitted.
 type translator struct {
-	// told is what the lists said already: older events would go back behind
-	// them.
-	told indexes
-	// nodes has the index of each node's last known state: nodes are read one
-	// by one, after their list.
+	// listed holds the Raft indexes of the lists. Events up to those indexes are stale.
+	listed indexes
+	// nodes holds the ModifyIndex of each node's last known state. It can be newer than listed.nodes, because nodes
+	// are read one by one after the list.
 	nodes map[string]uint64
-	// withGPUs are the nodes that have GPUs, as they were told last, and others
-	// what other jobs hold of all nodes.
+	// withGPUs holds the last emitted state of each node that has GPUs. others holds the foreign usage of all nodes.
 	withGPUs map[string]Node
-	others   *census
+	others   *foreignUsage
 	cache    *nodeCache
 }
 
-// translate returns nil for what is of no interest.
+// translate returns the Event for raw, or nil if raw is irrelevant or stale.
 func (t *translator) translate(raw rawEvent) Event {
 	switch p := raw.Payload; {
-	case p.Node != nil && raw.Index > t.told.nodes:
+	case p.Node != nil && raw.Index > t.listed.nodes:
 		return t.nodeEvent(raw, p.Node)
-	case p.Allocation != nil && raw.Index > t.told.allocations:
+	case p.Allocation != nil && raw.Index > t.listed.allocations:
 		if a, ok := p.Allocation.allocation(); ok {
 			return AllocationChanged{a}
 		}
 	case p.Evaluation != nil:
 		return t.evaluationEvent(raw, p.Evaluation)
-	case p.Job != nil && raw.Index > t.told.jobs:
+	case p.Job != nil && raw.Index > t.listed.jobs:
 		return jobEvent(p.Job)
 	}
 	return nil
 }
 
-func ofLane(raw rawEvent) bool {
+func isLaneEvent(raw rawEvent) bool {
 	for _, key := range raw.FilterKeys {
 		if _, _, ok := LaneOf(key); ok {
 			return true
@@ -288,7 +283,7 @@ func (t *translator) removeNode(id string) NodeGone {
 	return NodeGone{ID: id}
 }
 
-// node is a node with what other jobs hold of it.
+// node converts wire to a Node with its foreign usage, and updates withGPUs.
 func (t *translator) node(wire *nodeWire) Node {
 	n := wire.node()
 	n.Foreign = t.others.on(n.ID)
@@ -300,13 +295,12 @@ func (t *translator) node(wire *nodeWire) Node {
 	return n
 }
 
-// foreignEvent returns nil unless what other jobs hold of a node with GPUs has
-// changed.
+// foreignEvent returns a NodeChanged if raw changes the foreign usage of a node with GPUs, or else nil.
 func (t *translator) foreignEvent(raw rawEvent) Event {
-	if raw.Payload.Allocation == nil || raw.Index <= t.told.foreign {
+	if raw.Payload.Allocation == nil || raw.Index <= t.listed.foreign {
 		return nil
 	}
-	n, has := t.withGPUs[t.others.take(&raw.Payload.Allocation.foreignWire)]
+	n, has := t.withGPUs[t.others.update(&raw.Payload.Allocation.foreignWire)]
 	if !has {
 		return nil
 	}
@@ -320,12 +314,12 @@ func (t *translator) evaluationEvent(raw rawEvent, e *evaluationWire) Event {
 	switch {
 	case !ok:
 		return nil
-	case e.TriggeredBy == byDeregister:
-		// Says of the job that it is gone.
-		if raw.Index > t.told.jobs {
+	case e.TriggeredBy == triggerDeregister:
+		// This evaluation means that the job was stopped, so compare it with the index of the job list.
+		if raw.Index > t.listed.jobs {
 			return LaneGone{Job: job, Lane: lane}
 		}
-	case e.unplaced() && raw.Index > t.told.evaluations:
+	case e.unplaced() && raw.Index > t.listed.evaluations:
 		return LaneBlocked{Job: job, Lane: lane, Reason: e.reason(), Mismatch: e.mismatch()}
 	}
 	return nil

@@ -32,32 +32,32 @@ func watch(t *testing.T, c *Client) *watcher {
 			if !errors.Is(err, context.Canceled) {
 				t.Errorf("Watch ends with %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Error("Watch does not end with its context")
 		}
 	})
 	return w
 }
 
-// until returns the next event of a type for which ok is true.
+// until returns the next event of type E for which ok returns true.
 func until[E Event](w *watcher, what string, ok func(E) bool) E {
 	w.t.Helper()
-	for deadline := time.After(patience); ; {
+	for deadline := time.After(testTimeout); ; {
 		select {
 		case event := <-w.events:
 			if e, is := event.(E); is && ok(e) {
 				return e
 			}
 		case <-deadline:
-			w.t.Fatalf("no %s after %s", what, patience)
+			w.t.Fatalf("no %s after %s", what, testTimeout)
 		}
 	}
 }
 
-func TestWatchBeginsWithAllThereIs(t *testing.T) {
+func TestWatch_StartsWithResync(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	register(t, c, template("before", "exec sleep 600"))
-	node := theNode(t, c)
+	node := onlyNode(t, c)
 	opened := openLane(t, c, LaneOrder{Lane: "lane0before", Template: "before", Node: node.ID, UUIDs: gpus[:2]})
 	eventually(t, "the lane runs", func() bool {
 		l := lane(t, c, opened.Job)
@@ -83,14 +83,14 @@ func TestWatchBeginsWithAllThereIs(t *testing.T) {
 		t.Errorf("lane %+v", l)
 	}
 
-	// What was listed is not told again; what comes is.
+	// Watch reports later changes, but does not repeat states that are older than the list.
 	if err := c.PurgeLane(t.Context(), opened.Job); err != nil {
 		t.Fatal(err)
 	}
-	for told := false; !told; {
+	for gone := false; !gone; {
 		switch e := (<-w.events).(type) {
 		case LaneGone:
-			told = e.Job == opened.Job
+			gone = e.Job == opened.Job
 		case AllocationChanged:
 			if e.DesiredStatus == api.AllocDesiredStatusRun && e.ClientStatus != api.AllocClientStatusRunning {
 				t.Errorf("an old state is told after the list: %+v", e)
@@ -100,21 +100,21 @@ func TestWatchBeginsWithAllThereIs(t *testing.T) {
 	until(w, "end of the allocation", func(e AllocationChanged) bool { return e.Job == opened.Job && e.Ended() })
 }
 
-func TestWatchTellsALanesLife(t *testing.T) {
+func TestWatch_ReportsLaneLifecycle(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	w := watch(t, c)
 	until(w, "resync", func(Resync) bool { return true })
 	register(t, c, template("failing", "sleep 0.1; echo boom >&2; exit 3"))
 	registered := until(w, "template", func(e TemplateChanged) bool { return e.Name == "failing" && e.Version > 0 })
 
-	opened := openLane(t, c, LaneOrder{Lane: "lane0failing", Template: "failing", Node: theNode(t, c).ID, UUIDs: gpus[:1]})
+	opened := openLane(t, c, LaneOrder{Lane: "lane0failing", Template: "failing", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 	a := until(w, "failure", func(e AllocationChanged) bool {
 		return e.Lane == "lane0failing" && e.Failed && e.ClientStatus == ClientFailed
 	})
 	if a.Invalid || !strings.Contains(a.Message, "Exit Code: 3") {
 		t.Errorf("invalid: %v, message %q", a.Invalid, a.Message)
 	}
-	// It is neither restarted nor placed again.
+	// The task is neither restarted nor rescheduled.
 	all, _, err := c.api.Jobs().Allocations(opened.Child, true, nil)
 	if err != nil || len(all) != 1 || all[0].FollowupEvalID != "" {
 		t.Errorf("%d allocations, %v", len(all), err)
@@ -130,14 +130,13 @@ func TestWatchTellsALanesLife(t *testing.T) {
 	until(w, "end of the template", func(e TemplateChanged) bool { return e.Name == "failing" && e.Version > registered.Version })
 }
 
-// What only the node can see is wrong with a template is told in the words of
-// who saw it.
-func TestWatchTellsWhatIsWrongWithATemplate(t *testing.T) {
+// Template errors that only the node can detect are reported with the node's message.
+func TestWatch_ReportsTemplateErrorsFromNode(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	w := watch(t, c)
 	until(w, "resync", func(Resync) bool { return true })
 	for name, test := range map[string]struct {
-		spoil   func(config map[string]any)
+		mutate  func(config map[string]any)
 		invalid bool
 		want    string
 	}{
@@ -145,10 +144,10 @@ func TestWatchTellsWhatIsWrongWithATemplate(t *testing.T) {
 		"novariable": {func(config map[string]any) { config["args"] = []any{"${meta.no_such}"} }, true, "Failed Validation: "},
 	} {
 		job := template(name, "true")
-		test.spoil(job.TaskGroups[0].Tasks[0].Config)
+		test.mutate(job.TaskGroups[0].Tasks[0].Config)
 		register(t, c, job)
 		lane := gang.LaneID("lane0" + name)
-		openLane(t, c, LaneOrder{Lane: lane, Template: name, Node: theNode(t, c).ID, UUIDs: gpus[:1]})
+		openLane(t, c, LaneOrder{Lane: lane, Template: name, Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 		a := until(w, "failure of "+name, func(e AllocationChanged) bool { return e.Lane == lane && e.ClientStatus == ClientFailed })
 		if a.Invalid != test.invalid || !strings.HasPrefix(a.Message, test.want) {
 			t.Errorf("%s: invalid: %v, message %q", name, a.Invalid, a.Message)
@@ -156,12 +155,12 @@ func TestWatchTellsWhatIsWrongWithATemplate(t *testing.T) {
 	}
 }
 
-func TestWatchTellsOfABlockedLane(t *testing.T) {
+func TestWatch_ReportsBlockedLane(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	w := watch(t, c)
 	until(w, "resync", func(Resync) bool { return true })
 	register(t, c, template("blocked", "exec sleep 600"))
-	node := theNode(t, c).ID
+	node := onlyNode(t, c).ID
 	first := openLane(t, c, LaneOrder{Lane: "lane0blocked", Template: "blocked", Node: node, UUIDs: gpus[3:]})
 	until(w, "placement", func(e AllocationChanged) bool { return e.Job == first.Job })
 
@@ -183,15 +182,15 @@ func TestWatchTellsOfABlockedLane(t *testing.T) {
 		t.Errorf("reason %q", e.Reason)
 	}
 
-	// Nomad places it as soon as it can: only a purge prevents that.
+	// Nomad places the blocked lane as soon as its GPU is free. Only a purge would prevent that.
 	if err := c.PurgeLane(t.Context(), first.Job); err != nil {
 		t.Fatal(err)
 	}
 	until(w, "late placement", func(e AllocationChanged) bool { return e.Job == second.Job })
 }
 
-// What was stopped or purged while nobody watched is told by the list.
-func TestListTellsOfLanesThatWereStopped(t *testing.T) {
+// The list reports lanes that were stopped or purged while no watch was running.
+func TestLanes_ListsStoppedLanesAsGone(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	register(t, c, template("stopped", "exec sleep 600"))
 	deregister := func(job string, purge bool) {
@@ -222,9 +221,9 @@ func TestListTellsOfLanesThatWereStopped(t *testing.T) {
 	}
 }
 
-func TestWatchTellsOfNodes(t *testing.T) {
+func TestWatch_ReportsNodeChanges(t *testing.T) {
 	c := open(t, nomadAgent(t))
-	node := theNode(t, c).ID
+	node := onlyNode(t, c).ID
 	w := watch(t, c)
 	until(w, "resync", func(Resync) bool { return true })
 	if _, err := c.api.Nodes().ToggleEligibility(node, false, nil); err != nil {
@@ -240,7 +239,7 @@ func TestWatchTellsOfNodes(t *testing.T) {
 	until(w, "eligibility", func(e NodeChanged) bool { return e.ID == node && e.Eligible })
 }
 
-func TestWatchOutlivesTheServer(t *testing.T) {
+func TestWatch_SurvivesServerRestart(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Nomad")
 	}
@@ -267,7 +266,7 @@ func TestWatchOutlivesTheServer(t *testing.T) {
 		all, _ := e.(Resync)
 		return slices.ContainsFunc(append(all.Templates, changed), func(t TemplateChanged) bool { return t.Name == "two" })
 	})
-	// Lanes are told by the list if they came while nobody looked.
+	// The Resync after a restart lists the lane.
 	order := LaneOrder{Lane: "lane0one", Template: "one", Node: "n", UUIDs: gpus[:1]}
 	openLane(t, c, order)
 	a.kill()

@@ -61,7 +61,8 @@ func (n *Node) resolve(target string) (value string, set bool) {
 	return value, set
 }
 
-// comparison binds the right operand of an operator that needs both. It is nil for others.
+// comparison returns a test of the left operand for a binary operator and its right operand. It returns nil for other
+// operators.
 func comparison(operator, right string) func(left string) bool {
 	switch operator {
 	case "=", "==", "is":
@@ -84,7 +85,7 @@ func comparison(operator, right string) func(left string) bool {
 	return nil
 }
 
-// compare orders integers, or else decimals, or else text.
+// compare compares the operands as integers if possible, then as floats, and otherwise as strings.
 func compare(left, right string) int {
 	i, errI := strconv.ParseInt(left, 10, 64)
 	j, errJ := strconv.ParseInt(right, 10, 64)

@@ -1,6 +1,6 @@
-// Package feasibility predicts on which nodes Nomad would place a task group, ignoring
-// free capacity. Nomad has no API that answers this, so the package follows the rules of
-// its scheduler. Anything that it does not know counts as met, and is left to Nomad.
+// Package feasibility predicts on which nodes Nomad would place a task group, ignoring free capacity. Nomad has no
+// API for this, so the package reimplements the rules of its scheduler. It treats any requirement that it does not
+// know as met, and leaves the decision to Nomad.
 package feasibility
 
 import (
@@ -12,7 +12,7 @@ import (
 	"github.com/ryanuber/go-glob"
 )
 
-// Node has the properties that a job can select on.
+// Node holds the node properties that job constraints can test.
 type Node struct {
 	ID, Name, Datacenter, Class, Pool string
 	Attributes, Meta                  map[string]string
@@ -64,7 +64,8 @@ type Requirements struct {
 	Features    []Feature
 }
 
-// Feature is a node attribute that gangd's driver sets to "true", or else to the reason why not.
+// Feature is a node attribute that gangd's driver sets to "true" if the feature is available, or else to the reason
+// why it is not.
 type Feature struct{ Name, Attribute string }
 
 func (f Feature) unmet(n *Node) string {
@@ -86,7 +87,7 @@ type check struct {
 	met  func(*Node) bool
 }
 
-// Compile prepares the requirements for many nodes.
+// Compile returns a Checker, which tests many nodes efficiently.
 func (r Requirements) Compile() Checker {
 	var c []check
 	if len(r.Datacenters) > 0 {

@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/go-version"
 )
 
-// maxPatternSize limits the instructions of all regular expressions in a list of constraints.
-// Matching takes time in proportion to them, for every node.
+// maxPatternSize limits the total number of instructions in the compiled regular expressions of a list of
+// constraints. The time to match each node is proportional to it.
 const maxPatternSize = 1000
 
 var (

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// fieldError is what is wrong with a configuration, and where.
+// fieldError is an error in a configuration, with the path of the field.
 type fieldError struct {
 	path string
 	err  error
@@ -33,8 +33,7 @@ func assignConfig(into any, value any) error {
 	return assign(target.Elem(), value, "")
 }
 
-// assign sets target, of any type that a configuration struct may contain, to
-// a value of readValue.
+// assign stores a value from configReader.value in target, which may have any type that a configuration struct can contain.
 func assign(target reflect.Value, value any, path string) error {
 	if value == nil {
 		return nil
@@ -121,11 +120,11 @@ func assignScalar(target reflect.Value, value any, path string) error {
 		}
 		target.SetString(text)
 	case reflect.Bool:
-		truth, ok := value.(bool)
+		b, ok := value.(bool)
 		if !ok {
 			return mismatch(path, "true or false", value)
 		}
-		target.SetBool(truth)
+		target.SetBool(b)
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		return assignNumber(target, value, path)
 	default:
@@ -134,8 +133,8 @@ func assignScalar(target reflect.Value, value any, path string) error {
 	return nil
 }
 
-// assignNumber goes through the decimal text of the number: it is exact for
-// every width, and HCL sends a number as text where no binary form is exact.
+// assignNumber converts through the number's decimal text. That is exact for every width, and HCL sends a number as a
+// string if no binary form is exact.
 func assignNumber(target reflect.Value, value any, path string) error {
 	var text string
 	switch number := value.(type) {
@@ -161,7 +160,7 @@ func assignNumber(target reflect.Value, value any, path string) error {
 	return nil
 }
 
-// mismatch says what was found in the place of what was wanted.
+// mismatch returns an error for a value of the wrong type.
 func mismatch(path, wanted string, value any) error {
 	found := fmt.Sprintf("%v", value)
 	switch typed := value.(type) {

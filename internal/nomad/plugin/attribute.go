@@ -11,8 +11,8 @@ import (
 // UnitMiB is the unit of memory attributes.
 const UnitMiB = "MiB"
 
-// knownUnits are Nomad's units of capacity, rate, frequency and power. It compares values across the
-// units of one kind, and refuses a device group that has any other unit.
+// knownUnits are Nomad's units of capacity, rate, frequency and power. Nomad converts between the units of one kind,
+// and rejects a device group that has any other unit.
 var knownUnits = []string{
 	"KiB", "MiB", "GiB", "TiB", "kB", "MB", "GB", "TB",
 	"MiB/s", "GiB/s", "MB/s", "GB/s",
@@ -20,28 +20,27 @@ var knownUnits = []string{
 	"mW", "W", "kW",
 }
 
-// Attribute is a typed value on which jobs can put constraints. The zero
-// Attribute has no value and is refused.
+// Attribute is a typed value that job constraints can test. The zero Attribute has no value and is invalid.
 type Attribute struct {
 	wire *structspb.Attribute
 }
 
-// StringAttribute is a text.
+// StringAttribute returns a string attribute.
 func StringAttribute(value string) Attribute {
 	return Attribute{&structspb.Attribute{Value: &structspb.Attribute_StringVal{StringVal: value}}}
 }
 
-// IntAttribute is a whole number in a unit that Nomad knows, or in none ("").
+// IntAttribute returns an integer attribute. unit must be empty or a unit that Nomad knows.
 func IntAttribute(value int64, unit string) Attribute {
 	return Attribute{&structspb.Attribute{Value: &structspb.Attribute_IntVal{IntVal: value}, Unit: unit}}
 }
 
-// BoolAttribute is a truth value.
+// BoolAttribute returns a boolean attribute.
 func BoolAttribute(value bool) Attribute {
 	return Attribute{&structspb.Attribute{Value: &structspb.Attribute_BoolVal{BoolVal: value}}}
 }
 
-// validate finds what would make Nomad drop the whole plugin.
+// validate returns an error if the attribute would make Nomad drop the whole plugin.
 func (a Attribute) validate() error {
 	if a.wire == nil {
 		return errors.New("has no value")

@@ -15,16 +15,14 @@ const (
 	maxConfigDepth = 32
 )
 
-// Config is a configuration as Nomad sends it: MessagePack, in the shape that
-// the plugin's schema gives to the operator's HCL.
+// Config is a configuration as Nomad sends it: the operator's HCL, decoded with the plugin's schema and encoded as MessagePack.
 type Config []byte
 
-// Decode fills the struct that into points to. A field is found by its codec
-// tag (`codec:"name"`); fields without one are not set. What is absent or null
-// leaves its field as it is, so defaults can be set before. Numbers may come in
-// any width, and as text where HCL's precision needs it; their fields must be
-// signed integers. A name without a field, a value of another
-// type and a number out of range are errors that name the field.
+// Decode fills the struct that into points to. It matches fields by their codec tag (`codec:"name"`), and ignores
+// fields without one. Absent and null values leave a field unchanged, so callers can set defaults first.
+//
+// Numbers may have any width, or be strings if HCL's precision requires it. Their fields must be signed integers. An
+// unknown name, a value of the wrong type and a number out of range are errors that name the field.
 func (c Config) Decode(into any) error {
 	if len(c) == 0 {
 		return nil
@@ -44,15 +42,14 @@ func (c Config) Decode(into any) error {
 	return assignConfig(into, value)
 }
 
-// configReader reads values off a source, which the decoder does not buffer.
+// configReader reads MessagePack values from source. The decoder does not buffer, so source.Len is the number of unread bytes.
 type configReader struct {
 	source  *bytes.Reader
 	decoder *msgpack.Decoder
 }
 
-// value reads one value into nil, bool, int64, uint64, float64, string,
-// []any or map[string]any. Text and binary are one: Nomad's two encoders
-// disagree about which of them a string is.
+// value reads one value as nil, bool, int64, uint64, float64, string, []any or map[string]any. It treats
+// MessagePack's string and binary types alike, because Nomad's two encoders use different ones for strings.
 func (r configReader) value(depth int) (any, error) {
 	if depth > maxConfigDepth {
 		return nil, fmt.Errorf("values are nested more than %d deep", maxConfigDepth)
@@ -63,7 +60,7 @@ func (r configReader) value(depth int) (any, error) {
 	}
 	switch {
 	case msgpcode.IsFixedMap(code), code == msgpcode.Map16, code == msgpcode.Map32:
-		return r.table(depth)
+		return r.mapValue(depth)
 	case msgpcode.IsFixedArray(code), code == msgpcode.Array16, code == msgpcode.Array32:
 		return r.list(depth)
 	case msgpcode.IsString(code), msgpcode.IsBin(code):
@@ -75,7 +72,7 @@ func (r configReader) value(depth int) (any, error) {
 	return value, noEOF(err)
 }
 
-// text trusts no length: one that is longer than the source costs nothing.
+// text reads a string. It checks the declared length against the remaining input before it allocates.
 func (r configReader) text() (any, error) {
 	length, err := r.decoder.DecodeBytesLen()
 	if err != nil {
@@ -89,7 +86,7 @@ func (r configReader) text() (any, error) {
 	return string(text), noEOF(err)
 }
 
-func (r configReader) table(depth int) (any, error) {
+func (r configReader) mapValue(depth int) (any, error) {
 	length, err := r.decoder.DecodeMapLen()
 	if err != nil {
 		return nil, noEOF(err)
@@ -128,7 +125,7 @@ func (r configReader) list(depth int) (any, error) {
 	return values, nil
 }
 
-// noEOF tells an end inside a value from an orderly end.
+// noEOF converts io.EOF to io.ErrUnexpectedEOF, for input that ends inside a value.
 func noEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF

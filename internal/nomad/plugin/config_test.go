@@ -43,7 +43,7 @@ var settingsSchema = schema.Object(schema.Fields{
 	"named":   schema.Attr("named", "map(object({name=string}))", false),
 })
 
-func TestDecodeWhatNomadMakesOfHCL(t *testing.T) {
+func TestDecode_ConfigEncodedByNomad(t *testing.T) {
 	config := plugintest.Config(t, settingsSchema, `
 		command = "render"
 		args    = ["-v", "ä"]
@@ -69,7 +69,7 @@ func TestDecodeWhatNomadMakesOfHCL(t *testing.T) {
 	}
 }
 
-func TestDecodeLeavesDefaults(t *testing.T) {
+func TestDecode_KeepsDefaults(t *testing.T) {
 	for name, config := range map[string]plugin.Config{
 		"no configuration":  nil,
 		"null":              plugin.Config("\xc0"),
@@ -85,8 +85,8 @@ func TestDecodeLeavesDefaults(t *testing.T) {
 	}
 }
 
-// Nomad has two encoders; the older one writes text as raw bytes and numbers
-// in the width of their Go type. Every form must give the same field.
+// Nomad has two encoders. The older one writes strings as raw bytes, and numbers in the width of their Go type. Every
+// form must decode to the same value.
 func TestDecodeEveryEncoding(t *testing.T) {
 	for _, test := range []struct {
 		name, bytes string
@@ -116,7 +116,7 @@ func TestDecodeEveryEncoding(t *testing.T) {
 	}
 }
 
-func TestDecodeNamesTheFieldThatIsWrong(t *testing.T) {
+func TestDecode_ErrorNamesTheField(t *testing.T) {
 	for _, test := range []struct{ name, bytes, want string }{
 		{"unknown field", "\x81\xa5cuont\x07", "configuration: cuont: unknown field; valid fields: args, command, count"},
 		{"text for a number", "\x81\xa5count\xa4many", `configuration: count: expected a whole number`},
@@ -149,8 +149,8 @@ func TestDecodeNamesTheFieldThatIsWrong(t *testing.T) {
 	}
 }
 
-// Bytes that nobody sends must not end the plugin.
-func TestDecodeSurvivesAnything(t *testing.T) {
+// Arbitrary bytes must not crash the plugin.
+func TestDecode_ArbitraryBytesDoNotPanic(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		config := plugin.Config(rapid.SliceOfN(rapid.Byte(), 0, 64).Draw(t, "config"))
 		var got settings

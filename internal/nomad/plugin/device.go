@@ -9,47 +9,46 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/proto/structspb"
 )
 
-// DevicePlugin tells Nomad which devices a node has, and hands them to tasks.
+// DevicePlugin reports a node's devices to Nomad, and reserves them for tasks.
 type DevicePlugin interface {
 	Plugin
 
-	// Fingerprint calls report with the whole inventory: at once, and after
-	// each change, from any goroutine, until ctx ends. A report that equals the
-	// last one is not sent; one that Nomad would refuse is logged and not sent.
-	// If Fingerprint returns early, the last report stands and it is called
-	// again after a pause. It runs once for each stream that Nomad opens.
+	// Fingerprint calls report with the complete inventory, immediately and after each change, until ctx ends. It may
+	// call report from any goroutine. A report that equals the previous one is not sent, and one that Nomad would
+	// reject is logged and not sent.
+	//
+	// If Fingerprint returns early, the last report stays in effect and Fingerprint is called again after a backoff.
+	// It runs once for each stream that Nomad opens.
 	Fingerprint(ctx context.Context, report func([]DeviceGroup)) error
 
-	// Reserve tells what a task needs to use the devices with these IDs, which
-	// are of one group. Nomad calls it once for each group that a task uses,
-	// and merges the environments. An error fails the task.
+	// Reserve returns what a task needs to use the devices with these IDs, which belong to one group. Nomad calls it
+	// once for each group that a task uses, and merges the environments. An error fails the task.
 	Reserve(ctx context.Context, ids []string) (Reservation, error)
 }
 
-// DeviceStatsReporter is a DevicePlugin that measures its devices.
+// DeviceStatsReporter is implemented by a DevicePlugin that reports device statistics.
 type DeviceStatsReporter interface {
 	// Stats calls report every interval until ctx ends.
 	Stats(ctx context.Context, interval time.Duration, report func([]DeviceGroupStats)) error
 }
 
-// DeviceGroup holds devices that are the same to Nomad: a job that asks for
-// "vendor/type/name" gets any of them. All three names must be set.
+// DeviceGroup holds devices that Nomad treats as interchangeable: a job that requests "vendor/type/name" may get any
+// of them. All three names must be set.
 type DeviceGroup struct {
 	Vendor, Type, Name string
 	Devices            []Device
 	Attributes         map[string]Attribute
 }
 
-// Device is one device. Nomad places nothing on an unhealthy one, and leaves
-// a task that has it alone.
+// Device is one device. Nomad places no new task on an unhealthy device, but does not stop a task that already uses it.
 type Device struct {
 	ID                string // unique in its group
 	Healthy           bool
-	HealthDescription string // for people; why it is unhealthy
+	HealthDescription string // a human-readable reason why it is unhealthy
 	PCIBusID          string // as Linux prints it; may be empty
 }
 
-// Reservation is what a task needs to use its devices.
+// Reservation holds the environment and device files that a task needs to use its devices.
 type Reservation struct {
 	Env     map[string]string
 	Devices []DeviceNode
@@ -80,20 +79,20 @@ type Stat struct {
 	wire *structspb.StatValue
 }
 
-// IntStat is a whole number; unit and description are shown as they are.
+// IntStat returns an integer statistic. Nomad displays unit and description verbatim.
 func IntStat(value int64, unit, description string) Stat {
 	return Stat{&structspb.StatValue{IntNumeratorVal: wrapperspb.Int64(value), Unit: unit, Desc: description}}
 }
 
-// IntRatioStat is a whole number out of another.
-func IntRatioStat(value, of int64, unit, description string) Stat {
+// IntRatioStat returns a statistic that is a ratio of two integers.
+func IntRatioStat(value, total int64, unit, description string) Stat {
 	return Stat{&structspb.StatValue{
-		IntNumeratorVal: wrapperspb.Int64(value), IntDenominatorVal: wrapperspb.Int64(of),
+		IntNumeratorVal: wrapperspb.Int64(value), IntDenominatorVal: wrapperspb.Int64(total),
 		Unit: unit, Desc: description,
 	}}
 }
 
-// StringStat is a text.
+// StringStat returns a string statistic.
 func StringStat(value, description string) Stat {
 	return Stat{&structspb.StatValue{StringVal: wrapperspb.String(value), Desc: description}}
 }

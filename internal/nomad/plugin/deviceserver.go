@@ -14,10 +14,10 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/proto/structspb"
 )
 
-// deviceServer answers the device protocol out of a DevicePlugin.
+// deviceServer implements Nomad's device gRPC service on top of a DevicePlugin.
 type deviceServer struct {
 	devicepb.UnimplementedDevicePluginServer
-	holder
+	streamSupervisor
 	plugin DevicePlugin
 }
 
@@ -35,7 +35,7 @@ func (s *deviceServer) Fingerprint(
 		}
 		out.changed(inventory)
 	}
-	return s.hold(stream.Context(), "device fingerprint", func(ctx context.Context) error {
+	return s.supervise(stream.Context(), "device fingerprint", func(ctx context.Context) error {
 		return s.plugin.Fingerprint(ctx, report)
 	})
 }
@@ -59,20 +59,20 @@ func (s *deviceServer) Stats(
 ) error {
 	reporter, ok := s.plugin.(DeviceStatsReporter)
 	if !ok {
-		// An open stream that says nothing: for an ended one Nomad would call again and again.
+		// Keep the stream open without sending anything. If it ended, Nomad would keep calling Stats again.
 		<-stream.Context().Done()
 		return wireError(stream.Context(), stream.Context().Err())
 	}
 	out := &sender[*devicepb.StatsResponse]{send: stream.Send}
 	defer out.close()
 	interval := request.GetCollectionInterval().AsDuration()
-	return s.hold(stream.Context(), "device stats", func(ctx context.Context) error {
+	return s.supervise(stream.Context(), "device stats", func(ctx context.Context) error {
 		return reporter.Stats(ctx, interval, func(groups []DeviceGroupStats) { out.always(statsToWire(groups)) })
 	})
 }
 
-// inventoryToWire sorts groups and devices, so that only a change of substance
-// makes a different message, and refuses what Nomad would refuse.
+// inventoryToWire converts an inventory, and returns an error if Nomad would reject it. It sorts groups and devices,
+// so that a different order does not produce a different message.
 func inventoryToWire(groups []DeviceGroup) (*devicepb.FingerprintResponse, error) {
 	groups = slices.SortedFunc(slices.Values(groups), compareGroups)
 	inventory := &devicepb.FingerprintResponse{}

@@ -7,37 +7,35 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 )
 
-// DriverPlugin runs tasks for Nomad, with the host's file system and network. For a task
-// that it does not know it returns [ErrTaskNotFound].
+// DriverPlugin runs tasks for Nomad, on the host's file system and network. Its methods return [ErrTaskNotFound] for
+// an unknown task.
 type DriverPlugin interface {
 	Plugin
 
-	// TaskConfigSchema tells what a task's config block may contain.
+	// TaskConfigSchema returns the schema of a task's config block.
 	TaskConfigSchema() *schema.Spec
 
-	// Fingerprint calls report with the driver's health, at once and after
-	// each change, until ctx ends; early returns are treated as those of
-	// [DevicePlugin].
+	// Fingerprint calls report with the driver's health, immediately and after each change, until ctx ends. An early
+	// return is handled as for [DevicePlugin].
 	Fingerprint(ctx context.Context, report func(Fingerprint)) error
 
-	// StartTask starts a task and returns when it runs. An error fails the
-	// task, and nothing may be left behind.
+	// StartTask starts a task and returns once it is running. An error fails the task, and StartTask must then leave
+	// nothing behind.
 	StartTask(ctx context.Context, task TaskConfig) (Started, error)
 
-	// RecoverTask takes a running task over that an earlier process of the
-	// driver started. After an error Nomad destroys the task and starts it afresh.
+	// RecoverTask reattaches to a running task that an earlier driver process started. After an error, Nomad destroys
+	// the task and starts it again.
 	RecoverTask(ctx context.Context, handle TaskHandle) error
 
-	// WaitTask returns when the task has ended, at once for one that has, as
-	// often as it is called until the task is destroyed.
+	// WaitTask blocks until the task has exited. It may be called repeatedly until the task is destroyed.
 	WaitTask(ctx context.Context, id string) (ExitResult, error)
 
-	// StopTask sends the signal (by name; empty is the driver's choice), waits
-	// at most timeout, then ends the task by force.
+	// StopTask sends the named signal, or the driver's default if signal is empty. It waits for at most timeout, and
+	// then kills the task.
 	StopTask(ctx context.Context, id string, timeout time.Duration, signal string) error
 
-	// DestroyTask frees what an ended task held and forgets it; a running task
-	// only with force, which ends it first.
+	// DestroyTask releases the resources of an exited task and drops its state. A running task is destroyed only if
+	// force is true, which kills it first.
 	DestroyTask(ctx context.Context, id string, force bool) error
 
 	InspectTask(ctx context.Context, id string) (TaskStatus, error)
@@ -50,28 +48,28 @@ type DriverPlugin interface {
 
 	SignalTask(ctx context.Context, id, signal string) error
 
-	// ExecTask runs a command beside a task, for at most timeout; zero is no limit.
+	// ExecTask runs a command in a task's environment for at most timeout. Zero means no limit.
 	ExecTask(ctx context.Context, id string, command []string, timeout time.Duration) (ExecResult, error)
 }
 
 // Health is a driver's health.
 type Health int
 
-// The healths of a driver.
+// The health states of a driver.
 const (
-	HealthUndetected Health = iota // what it needs is not on this node
-	HealthUnhealthy                // it is there, but does not work
+	HealthUndetected Health = iota // the node lacks the driver's prerequisites
+	HealthUnhealthy                // the driver is detected, but does not work
 	HealthHealthy
 )
 
-// Fingerprint is a driver's health and the attributes that it gives its node.
+// Fingerprint holds a driver's health and the attributes that it adds to its node.
 type Fingerprint struct {
 	Health      Health
 	Description string
 	Attributes  map[string]Attribute
 }
 
-// ExecResult is the output and the end of a command.
+// ExecResult holds the output and exit status of a command.
 type ExecResult struct {
 	Stdout, Stderr []byte
 	Exit           ExitResult

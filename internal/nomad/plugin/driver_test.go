@@ -58,8 +58,8 @@ func sentTask(t *testing.T) (*driverpb.TaskConfig, plugin.TaskConfig) {
 	}
 }
 
-// A task is started, its handle stored by Nomad, and recovered by another process.
-func TestTaskIsRecoveredAsItWasStarted(t *testing.T) {
+// A second driver process recovers a task from the handle that Nomad stored when the first one started it.
+func TestRecoverTask_ReceivesOriginalConfig(t *testing.T) {
 	sent, want := sentTask(t)
 	starting := &fakeDriver{started: plugin.Started{State: []byte("keeper at /run/x")}}
 	client := plugintest.ServeDriver(t, starting)
@@ -88,8 +88,8 @@ func TestTaskIsRecoveredAsItWasStarted(t *testing.T) {
 	}
 }
 
-// Nomad's client takes these apart without looking whether they are there.
-func TestNothingThatNomadReadsBlindlyIsMissing(t *testing.T) {
+// Nomad's client dereferences these fields without checking for nil.
+func TestResponses_SetFieldsThatNomadDereferences(t *testing.T) {
 	client := plugintest.ServeDriver(t, &fakeDriver{})
 	wait, err := client.Driver.WaitTask(deadline(t), &driverpb.WaitTaskRequest{TaskId: "id"})
 	if err != nil || wait.Result == nil {
@@ -299,7 +299,7 @@ func TestExecTaskStreamingEndsWithItsClient(t *testing.T) {
 	disconnect()
 	select {
 	case <-ended:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Error("the command is still running")
 	}
 }

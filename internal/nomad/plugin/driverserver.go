@@ -10,10 +10,10 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/proto/driverpb"
 )
 
-// driverServer answers the driver protocol out of a DriverPlugin.
+// driverServer implements Nomad's driver gRPC service on top of a DriverPlugin.
 type driverServer struct {
 	driverpb.UnimplementedDriverServer
-	holder
+	streamSupervisor
 	plugin DriverPlugin
 }
 
@@ -58,7 +58,7 @@ func (s *driverServer) Fingerprint(
 		}
 		out.changed(fingerprintToWire(fingerprint))
 	}
-	return s.hold(stream.Context(), "driver fingerprint", func(ctx context.Context) error {
+	return s.supervise(stream.Context(), "driver fingerprint", func(ctx context.Context) error {
 		return s.plugin.Fingerprint(ctx, report)
 	})
 }
@@ -71,7 +71,7 @@ func (s *driverServer) StartTask(
 		return nil, wireError(ctx, err)
 	}
 	return &driverpb.StartTaskResponse{
-		// The config goes back as it came, with fields of newer Nomads that this package does not know.
+		// Return the config unchanged, including any fields of newer Nomad versions that this package does not know.
 		Handle: &driverpb.TaskHandle{
 			Version:     int32(max(started.Version, 1)),
 			Config:      request.GetTask(),
@@ -151,7 +151,7 @@ func (s *driverServer) TaskEvents(
 ) error {
 	out := &sender[*driverpb.DriverTaskEvent]{send: stream.Send}
 	defer out.close()
-	return s.hold(stream.Context(), "task events", func(ctx context.Context) error {
+	return s.supervise(stream.Context(), "task events", func(ctx context.Context) error {
 		return s.plugin.TaskEvents(ctx, func(event TaskEvent) { out.always(eventToWire(event)) })
 	})
 }

@@ -45,8 +45,8 @@ func exitToWire(exit ExitResult) *driverpb.ExitResult {
 	return &driverpb.ExitResult{ExitCode: int32(exit.Code), Signal: int32(exit.Signal), OomKilled: exit.OOMKilled}
 }
 
-// statusToWire sets both times and the result in every state: Nomad's client
-// refuses a missing time and crashes over a missing result.
+// statusToWire sets both times and the result in every state, because Nomad's client rejects a missing time and
+// crashes on a missing result.
 func statusToWire(status TaskStatus) *driverpb.InspectTaskResponse {
 	return &driverpb.InspectTaskResponse{
 		Task: &driverpb.TaskStatus{

@@ -8,13 +8,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// ErrTaskNotFound is a driver's answer for a task that it does not know. Its
-// text is Nomad's own, by which newer agents and operators recognise it.
+// ErrTaskNotFound is returned by a driver for an unknown task. Its text is the same as Nomad's, because newer agents
+// and operators recognize it by that text.
 var ErrTaskNotFound = errors.New("task not found for given id")
 
-// wireError is err as Nomad gets it. A status that err may wrap, from a call
-// of the plugin's own, is not passed on: Nomad takes Unavailable and Canceled
-// for the death of the plugin. They are sent only where Nomad itself gave up.
+// wireError converts err to the gRPC status that Nomad receives. It drops any status that err wraps from the plugin's
+// own gRPC calls, because Nomad interprets Unavailable and Canceled as the death of the plugin. Such a code is sent
+// only if Nomad itself has canceled the call.
 func wireError(ctx context.Context, err error) error {
 	switch {
 	case err == nil:

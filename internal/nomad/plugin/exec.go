@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/proto/driverpb"
 )
 
-// execChunkBytes bounds one message of a command's output.
+// execChunkBytes limits the amount of a command's output in one message.
 const execChunkBytes = 32 << 10
 
 func (s *driverServer) ExecTask(
@@ -60,8 +60,8 @@ func (s *driverServer) ExecTaskStreaming(stream execServer) error {
 	return nil
 }
 
-// discardInput drains stdin. The function that it returns reports whether there was any. That waits up to
-// a second for the end of the input, because a command can exit before its input arrives.
+// discardInput drains stdin, and returns a function that reports whether there was any input. That function waits up
+// to a second for the end of the input, because a command can exit before its input arrives.
 func discardInput(stream execServer) func() bool {
 	var seen atomic.Bool
 	ended := make(chan struct{})

@@ -7,12 +7,12 @@ import (
 	"github.com/hashicorp/go-plugin"
 )
 
-// ImpatientDeviceSet is DeviceSet that calls an ended Fingerprint again at once.
-func ImpatientDeviceSet(implementation DevicePlugin, logger hclog.Logger) plugin.PluginSet {
-	return deviceSet(implementation, holder{logger, pauses{time.Millisecond, time.Millisecond}})
+// FastRetryDeviceSet is like DeviceSet, but restarts Fingerprint almost immediately.
+func FastRetryDeviceSet(implementation DevicePlugin, logger hclog.Logger) plugin.PluginSet {
+	return deviceSet(implementation, streamSupervisor{logger, backoff{time.Millisecond, time.Millisecond}})
 }
 
-// ImpatientDriverSet is DriverSet that calls an ended stream again at once.
-func ImpatientDriverSet(implementation DriverPlugin, logger hclog.Logger) plugin.PluginSet {
-	return driverSet(implementation, holder{logger, pauses{time.Millisecond, time.Millisecond}})
+// FastRetryDriverSet is like DriverSet, but restarts streaming methods almost immediately.
+func FastRetryDriverSet(implementation DriverPlugin, logger hclog.Logger) plugin.PluginSet {
+	return driverSet(implementation, streamSupervisor{logger, backoff{time.Millisecond, time.Millisecond}})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 )
 
-// fake answers what is common to both kinds.
+// fake implements plugin.Plugin, for both fakeDevice and fakeDriver.
 type fake struct {
 	on bool
 }
@@ -32,7 +32,7 @@ func (f *fake) SetConfig(config plugin.Config) error {
 	return err
 }
 
-// fakeDevice reports its inventories one after the other and then waits.
+// fakeDevice reports each of its inventories in turn, and then blocks.
 type fakeDevice struct {
 	fake
 	inventory   [][]plugin.DeviceGroup
@@ -65,7 +65,7 @@ func (d *fakeDevice) Stats(
 	return ctx.Err()
 }
 
-// fakeDriver answers with what it holds and notes what it was asked.
+// fakeDriver returns preset results and records its calls.
 type fakeDriver struct {
 	fake
 	started plugin.Started
@@ -75,21 +75,21 @@ type fakeDriver struct {
 	err     error
 
 	mu        sync.Mutex
-	heard     []string
+	recorded  []string
 	task      plugin.TaskConfig
 	recovered plugin.TaskHandle
 }
 
-func (d *fakeDriver) hear(format string, arguments ...any) {
+func (d *fakeDriver) record(format string, arguments ...any) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.heard = append(d.heard, fmt.Sprintf(format, arguments...))
+	d.recorded = append(d.recorded, fmt.Sprintf(format, arguments...))
 }
 
 func (d *fakeDriver) calls() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.heard
+	return d.recorded
 }
 
 func (*fakeDriver) TaskConfigSchema() *schema.Spec {
@@ -106,7 +106,7 @@ func (*fakeDriver) Fingerprint(ctx context.Context, report func(plugin.Fingerpri
 }
 
 func (d *fakeDriver) StartTask(_ context.Context, task plugin.TaskConfig) (plugin.Started, error) {
-	d.hear("start %s %q", task.ID, task.Name)
+	d.record("start %s %q", task.ID, task.Name)
 	d.task = task
 	return d.started, d.err
 }
@@ -117,29 +117,29 @@ func (d *fakeDriver) RecoverTask(_ context.Context, handle plugin.TaskHandle) er
 }
 
 func (d *fakeDriver) WaitTask(_ context.Context, id string) (plugin.ExitResult, error) {
-	d.hear("wait %s", id)
+	d.record("wait %s", id)
 	return d.exit, d.err
 }
 
 func (d *fakeDriver) StopTask(_ context.Context, id string, timeout time.Duration, signal string) error {
-	d.hear("stop %s %v %s", id, timeout, signal)
+	d.record("stop %s %v %s", id, timeout, signal)
 	return d.err
 }
 
 func (d *fakeDriver) DestroyTask(_ context.Context, id string, force bool) error {
-	d.hear("destroy %s %v", id, force)
+	d.record("destroy %s %v", id, force)
 	return d.err
 }
 
 func (d *fakeDriver) InspectTask(_ context.Context, id string) (plugin.TaskStatus, error) {
-	d.hear("inspect %s", id)
+	d.record("inspect %s", id)
 	return d.status, d.err
 }
 
 func (d *fakeDriver) TaskStats(
 	_ context.Context, id string, interval time.Duration, report func(plugin.TaskUsage),
 ) error {
-	d.hear("stats %s %v", id, interval)
+	d.record("stats %s %v", id, interval)
 	report(d.usage)
 	return d.err
 }
@@ -154,14 +154,14 @@ func (d *fakeDriver) TaskEvents(ctx context.Context, report func(plugin.TaskEven
 }
 
 func (d *fakeDriver) SignalTask(_ context.Context, id, signal string) error {
-	d.hear("signal %s %s", id, signal)
+	d.record("signal %s %s", id, signal)
 	return d.err
 }
 
 func (d *fakeDriver) ExecTask(
 	_ context.Context, id string, command []string, timeout time.Duration,
 ) (plugin.ExecResult, error) {
-	d.hear("exec %s %v %v", id, command, timeout)
+	d.record("exec %s %v %v", id, command, timeout)
 	return plugin.ExecResult{
 		Stdout: []byte("echo x"), Stderr: []byte("no error"), Exit: plugin.ExitResult{Code: 4},
 	}, d.err

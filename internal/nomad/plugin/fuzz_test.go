@@ -11,8 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
 )
 
-// What is read of a configuration is the same once it is written again, and what is not read
-// is an error for people.
+// A decoded configuration survives a round trip, and invalid input yields a readable error.
 func FuzzConfig(f *testing.F) {
 	f.Add([]byte(plugintest.Config(f, settingsSchema, `
 		command = "render"
@@ -34,18 +33,18 @@ func FuzzConfig(f *testing.F) {
 			return
 		}
 		var back settings
-		if err := plugin.Config(rewritten(t, got)).Decode(&back); err != nil || !same(got, back) {
+		if err := plugin.Config(reencode(t, got)).Decode(&back); err != nil || !same(got, back) {
 			t.Errorf("%+v comes back as %+v: %v", got, back, err)
 		}
 	})
 }
 
-// rewritten is what another encoder makes of a configuration.
-func rewritten(t *testing.T, s settings) []byte {
+// reencode encodes a configuration with a different MessagePack encoder.
+func reencode(t *testing.T, s settings) []byte {
 	values := make(map[string]any)
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[settings]()) {
 		if name := field.Tag.Get("codec"); name != "" {
-			values[name] = bare(reflect.ValueOf(s).FieldByIndex(field.Index))
+			values[name] = plainValue(reflect.ValueOf(s).FieldByIndex(field.Index))
 		}
 	}
 	text, err := msgpack.Marshal(values)
@@ -55,13 +54,13 @@ func rewritten(t *testing.T, s settings) []byte {
 	return text
 }
 
-// bare is a value as maps, lists and scalars.
-func bare(v reflect.Value) any {
+// plainValue converts v to maps, slices and scalars.
+func plainValue(v reflect.Value) any {
 	switch v.Kind() {
 	case reflect.Struct:
 		out := make(map[string]any)
 		for i := range v.NumField() {
-			out[v.Type().Field(i).Tag.Get("codec")] = bare(v.Field(i))
+			out[v.Type().Field(i).Tag.Get("codec")] = plainValue(v.Field(i))
 		}
 		return out
 	case reflect.Map:
@@ -70,7 +69,7 @@ func bare(v reflect.Value) any {
 		}
 		out := make(map[string]any)
 		for _, key := range v.MapKeys() {
-			out[key.String()] = bare(v.MapIndex(key))
+			out[key.String()] = plainValue(v.MapIndex(key))
 		}
 		return out
 	case reflect.Slice:
@@ -79,7 +78,7 @@ func bare(v reflect.Value) any {
 		}
 		out := make([]any, v.Len())
 		for i := range out {
-			out[i] = bare(v.Index(i))
+			out[i] = plainValue(v.Index(i))
 		}
 		return out
 	}

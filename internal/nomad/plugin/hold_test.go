@@ -12,16 +12,16 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-func TestHoldPausesLongerAndLonger(t *testing.T) {
+func TestSupervise_BacksOffExponentially(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		began := time.Now()
+		started := time.Now()
 		var seconds []int
-		err := holder{hclog.NewNullLogger(), usualPauses}.hold(ctx, "fingerprint", func(ctx context.Context) error {
-			seconds = append(seconds, int(time.Since(began)/time.Second))
+		err := streamSupervisor{hclog.NewNullLogger(), defaultBackoff}.supervise(ctx, "fingerprint", func(ctx context.Context) error {
+			seconds = append(seconds, int(time.Since(started)/time.Second))
 			switch len(seconds) {
 			case 8:
-				<-time.After(time.Minute) // worked for long: the next pause is short again
+				<-time.After(time.Minute) // a long run resets the backoff
 			case 10:
 				cancel()
 			}
@@ -36,7 +36,7 @@ func TestHoldPausesLongerAndLonger(t *testing.T) {
 	})
 }
 
-func TestSenderStopsWithItsCall(t *testing.T) {
+func TestSender_DropsMessagesAfterClose(t *testing.T) {
 	var sent []int32
 	failing := errors.New("transport is closing")
 	out := &sender[*wrapperspb.Int32Value]{send: func(message *wrapperspb.Int32Value) error {

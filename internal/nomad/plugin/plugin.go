@@ -7,29 +7,27 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 )
 
-// apiVersion is the version of the plugin API of both kinds, unchanged from
-// Nomad 0.9 to 2.0.
+// apiVersion is the version of both the device and the driver plugin API, unchanged from Nomad 0.9 to 2.0.
 const apiVersion = "v0.1.0"
 
 // Info names a plugin.
 type Info struct {
-	Name    string // in the agent's plugin block; a driver's name in jobs
+	Name    string // the label of the agent's plugin block, and a driver's name in jobs
 	Version string // semver, without a leading v
 }
 
-// Plugin is what plugins of both kinds answer. Nomad also starts a plugin
-// just to ask for its Info, and once more to try a configuration with
-// SetConfig: work begins with the kind's own calls, not here.
+// Plugin holds the methods that device and driver plugins have in common. They must not start any work: Nomad also
+// launches a plugin only to call Info, and once more to test a configuration with SetConfig.
 type Plugin interface {
 	Info() Info
-	// ConfigSchema tells what the plugin block may contain; nil is nothing.
+	// ConfigSchema returns the schema of the plugin block, or nil if the block must be empty.
 	ConfigSchema() *schema.Spec
-	// SetConfig takes the operator's configuration. Its error ends the start
-	// of the agent and is shown to the operator.
+	// SetConfig applies the operator's configuration. An error aborts the start of the Nomad agent, and is shown to
+	// the operator.
 	SetConfig(Config) error
 }
 
-// baseServer answers the calls common to both kinds.
+// baseServer implements Nomad's base gRPC service, which device and driver plugins share.
 type baseServer struct {
 	basepb.UnimplementedBasePluginServer
 	plugin Plugin

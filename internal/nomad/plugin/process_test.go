@@ -20,14 +20,14 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/proto/devicepb"
 )
 
-// roleEnv makes the test binary a plugin of one kind.
+// roleEnv makes the test binary act as a device or driver plugin.
 const roleEnv = "NOMADPLUGIN_TEST_ROLE"
 
 func TestMain(m *testing.M) {
 	switch os.Getenv(roleEnv) {
 	case "device":
 		logger := plugin.NewLogger()
-		plugin.ServeDevice(&talkative{logger: logger}, logger)
+		plugin.ServeDevice(&loggingDevice{logger: logger}, logger)
 	case "driver":
 		plugin.ServeDriver(&fakeDriver{}, plugin.NewLogger())
 	default:
@@ -35,13 +35,13 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// talkative logs what it is asked, as every plugin does sooner or later.
-type talkative struct {
+// loggingDevice is a device plugin that writes to its log and to stdout, as real plugins do.
+type loggingDevice struct {
 	fakeDevice
 	logger hclog.Logger
 }
 
-func (d *talkative) Reserve(_ context.Context, ids []string) (plugin.Reservation, error) {
+func (d *loggingDevice) Reserve(_ context.Context, ids []string) (plugin.Reservation, error) {
 	d.logger.Info("reserving", "ids", ids)
 	fmt.Println("a stray line on stdout")
 	return plugin.Reservation{Env: map[string]string{"PID": fmt.Sprint(os.Getpid())}}, nil
@@ -54,7 +54,7 @@ func pluginCommand(t *testing.T, role string) *exec.Cmd {
 	return command
 }
 
-// Start, handshake, log and end as go-plugin's client does them for Nomad.
+// The test uses go-plugin's client, as Nomad does, to start a plugin, shake hands, read its log and stop it.
 func TestPluginProcess(t *testing.T) {
 	log := make(lines, 64)
 	client := goplugin.NewClient(&goplugin.ClientConfig{
@@ -91,9 +91,8 @@ func TestPluginProcess(t *testing.T) {
 	}
 }
 
-// An agent that was killed reads neither stdout nor stderr any more. The next
-// one finds the plugin again and goes on with it.
-func TestPluginOutlivesItsReader(t *testing.T) {
+// A killed Nomad agent stops reading the plugin's stdout and stderr. The next agent must be able to reattach to the plugin.
+func TestPlugin_SurvivesClosedPipes(t *testing.T) {
 	command := pluginCommand(t, "device")
 	command.Env = append(command.Env, plugin.Handshake.MagicCookieKey+"="+plugin.Handshake.MagicCookieValue)
 	stdout, err := command.StdoutPipe()
@@ -137,7 +136,7 @@ func TestPluginOutlivesItsReader(t *testing.T) {
 	}
 }
 
-func TestPluginStartedByHandSaysSo(t *testing.T) {
+func TestPlugin_ExitsIfNotStartedByNomad(t *testing.T) {
 	for _, role := range []string{"device", "driver"} {
 		output, err := pluginCommand(t, role).CombinedOutput()
 		if err == nil || !strings.Contains(string(output), "This binary is a plugin") {
@@ -146,13 +145,13 @@ func TestPluginStartedByHandSaysSo(t *testing.T) {
 	}
 }
 
-// lines is a log that a test waits on.
+// lines is a log writer whose lines a test can wait for.
 type lines chan string
 
 func (l lines) Write(line []byte) (int, error) {
 	select {
 	case l <- string(line):
-	default: // nobody waits for that many
+	default: // drop the line; no test reads that many
 	}
 	return len(line), nil
 }
@@ -162,7 +161,7 @@ func (l lines) next(t *testing.T) string {
 	select {
 	case line := <-l:
 		return line
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("no further line in the log")
 		return ""
 	}

@@ -16,11 +16,10 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/proto/driverpb"
 )
 
-// maxRequestBytes bounds one message from Nomad; the largest holds a task's
-// environment and configuration.
+// maxRequestBytes limits the size of a message from Nomad. The largest holds a task's environment and configuration.
 const maxRequestBytes = 16 << 20
 
-// Handshake is how Nomad and a plugin know each other.
+// Handshake is the go-plugin handshake that Nomad expects.
 var Handshake = plugin.HandshakeConfig{
 	ProtocolVersion:  2,
 	MagicCookieKey:   "NOMAD_PLUGIN_MAGIC_COOKIE",
@@ -34,55 +33,54 @@ const (
 	driverService = "driver"
 )
 
-// NewLogger makes a logger whose lines Nomad merges into its own log, at their
-// levels. It must be made before serving, which takes stderr away. An agent
-// that finds the plugin of a killed one again does not read its log: what must
-// be known later belongs into a file.
+// NewLogger returns a logger whose lines Nomad merges into its own log, at their levels. Call it before serving,
+// which redirects stderr. A Nomad agent that reattaches to a plugin after a crash does not read the plugin's log, so
+// write anything that is needed later to a file.
 func NewLogger() hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{Level: hclog.Trace, Output: os.Stderr, JSONFormat: true})
 }
 
-// ServeDevice serves implementation until Nomad ends it. A process that Nomad did not
-// start is told so and exits with code 1.
+// ServeDevice serves implementation until Nomad stops the plugin. If Nomad did not start the process, it prints a
+// notice and exits with code 1.
 func ServeDevice(implementation DevicePlugin, logger hclog.Logger) {
 	serve(DeviceSet(implementation, logger), logger)
 }
 
-// ServeDriver serves implementation until Nomad ends it. A process that Nomad did not
-// start is told so and exits with code 1.
+// ServeDriver serves implementation until Nomad stops the plugin. If Nomad did not start the process, it prints a
+// notice and exits with code 1.
 func ServeDriver(implementation DriverPlugin, logger hclog.Logger) {
 	serve(DriverSet(implementation, logger), logger)
 }
 
-// DeviceSet is the services of a device plugin, for go-plugin.
+// DeviceSet returns the go-plugin services of a device plugin.
 func DeviceSet(implementation DevicePlugin, logger hclog.Logger) plugin.PluginSet {
-	return deviceSet(implementation, holder{logger, usualPauses})
+	return deviceSet(implementation, streamSupervisor{logger, defaultBackoff})
 }
 
-func deviceSet(implementation DevicePlugin, holder holder) plugin.PluginSet {
+func deviceSet(implementation DevicePlugin, supervisor streamSupervisor) plugin.PluginSet {
 	base := &baseServer{plugin: implementation, kind: basepb.PluginType_DEVICE}
-	device := &deviceServer{plugin: implementation, holder: holder}
+	device := &deviceServer{plugin: implementation, streamSupervisor: supervisor}
 	return plugin.PluginSet{
 		baseService:   service{register: func(s *grpc.Server) { basepb.RegisterBasePluginServer(s, base) }},
 		deviceService: service{register: func(s *grpc.Server) { devicepb.RegisterDevicePluginServer(s, device) }},
 	}
 }
 
-// DriverSet is the services of a driver plugin, for go-plugin.
+// DriverSet returns the go-plugin services of a driver plugin.
 func DriverSet(implementation DriverPlugin, logger hclog.Logger) plugin.PluginSet {
-	return driverSet(implementation, holder{logger, usualPauses})
+	return driverSet(implementation, streamSupervisor{logger, defaultBackoff})
 }
 
-func driverSet(implementation DriverPlugin, holder holder) plugin.PluginSet {
+func driverSet(implementation DriverPlugin, supervisor streamSupervisor) plugin.PluginSet {
 	base := &baseServer{plugin: implementation, kind: basepb.PluginType_DRIVER}
-	driver := &driverServer{plugin: implementation, holder: holder}
+	driver := &driverServer{plugin: implementation, streamSupervisor: supervisor}
 	return plugin.PluginSet{
 		baseService:   service{register: func(s *grpc.Server) { basepb.RegisterBasePluginServer(s, base) }},
 		driverService: service{register: func(s *grpc.Server) { driverpb.RegisterDriverServer(s, driver) }},
 	}
 }
 
-// service is one gRPC service in go-plugin's terms.
+// service adapts one gRPC service to go-plugin.
 type service struct {
 	plugin.NetRPCUnsupportedPlugin
 	register func(*grpc.Server)
@@ -109,10 +107,9 @@ func serve(set plugin.PluginSet, logger hclog.Logger) {
 	})
 }
 
-// surviveBrokenPipes lets a write to stderr fail, instead of ending the
-// process, once an agent that was killed no longer reads it; a new agent finds
-// the same process again. A handler, unlike ignoring the signal, is not
-// inherited by the tasks that the plugin starts.
+// surviveBrokenPipes makes a write to stderr fail instead of killing the process when the Nomad agent has died, so
+// that a new agent can reattach to this process. It installs a handler for SIGPIPE, because the plugin's tasks would
+// inherit an ignored signal.
 func surviveBrokenPipes() {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 }

@@ -11,32 +11,31 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// pauses are the waits before a part of a plugin that ended too early is
-// called again: they double from first to longest.
-type pauses struct {
+// backoff holds the delays before a streaming method that returned early is called again. They double from first to longest.
+type backoff struct {
 	first, longest time.Duration
 }
 
-var usualPauses = pauses{first: time.Second, longest: 30 * time.Second}
+var defaultBackoff = backoff{first: time.Second, longest: 30 * time.Second}
 
-// holder keeps the streams open on which Nomad waits for a plugin's word.
-type holder struct {
-	logger hclog.Logger
-	pauses pauses
+// streamSupervisor keeps the streams to Nomad open by restarting the plugin methods that feed them.
+type streamSupervisor struct {
+	logger  hclog.Logger
+	backoff backoff
 }
 
-// hold calls serve until ctx ends, and again after a pause when it returns
-// before. The stream stays open meanwhile, so that Nomad keeps the last state
-// it was told: an ended stream would cost the plugin its devices.
-func (h holder) hold(ctx context.Context, name string, serve func(context.Context) error) error {
-	delays := retry.Exponential(h.pauses.first, h.pauses.longest)
+// supervise calls serve, and calls it again after a backoff whenever it returns before ctx ends. The stream stays
+// open meanwhile, so that Nomad keeps the last reported state. If the stream ended, Nomad would drop the plugin's
+// devices.
+func (h streamSupervisor) supervise(ctx context.Context, name string, serve func(context.Context) error) error {
+	delays := retry.Exponential(h.backoff.first, h.backoff.longest)
 	for {
-		began := time.Now()
+		started := time.Now()
 		err := serve(ctx)
 		if ctx.Err() != nil {
 			return wireError(ctx, ctx.Err())
 		}
-		if time.Since(began) > h.pauses.longest {
+		if time.Since(started) > h.backoff.longest {
 			delays.Reset()
 		}
 		pause := delays.NextBackOff()
@@ -48,8 +47,8 @@ func (h holder) hold(ctx context.Context, name string, serve func(context.Contex
 	}
 }
 
-// sender serialises the messages of one stream, and stops with its call: a
-// plugin may report from any goroutine, at any time.
+// sender serializes the messages of one stream, and drops them after the RPC has ended. A plugin may report from any
+// goroutine, at any time.
 type sender[M proto.Message] struct {
 	mu     sync.Mutex
 	send   func(M) error
@@ -58,16 +57,14 @@ type sender[M proto.Message] struct {
 	closed bool
 }
 
-// always sends message. A failed send is the end of the stream, of which the
-// plugin hears by its context.
+// always sends message. A failed send ends the stream, which the plugin detects through its context.
 func (s *sender[M]) always(message M) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.deliver(message)
 }
 
-// changed sends message unless it says what the last one said: for each
-// message Nomad registers its node anew.
+// changed sends message unless it equals the previous one. Each message makes Nomad register its node again.
 func (s *sender[M]) changed(message M) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

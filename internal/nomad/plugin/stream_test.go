@@ -19,11 +19,11 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/proto/driverpb"
 )
 
-const patience = 10 * time.Second
+const testTimeout = 10 * time.Second
 
 func deadline(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -32,7 +32,7 @@ func gpu(name string, devices ...plugin.Device) plugin.DeviceGroup {
 	return plugin.DeviceGroup{Vendor: "gangd", Type: "gpu", Name: name, Devices: devices}
 }
 
-// names is a snapshot in short: groups and their devices, a ! for an unhealthy one.
+// names summarizes a snapshot as its groups and their devices, with "!" after each unhealthy device.
 func names(snapshot *devicepb.FingerprintResponse) string {
 	var parts []string
 	for _, group := range snapshot.GetDeviceGroup() {
@@ -48,10 +48,10 @@ func names(snapshot *devicepb.FingerprintResponse) string {
 	return strings.Join(parts, ", ")
 }
 
-func TestFingerprintSendsChangesOnlyAndNothingThatNomadRefuses(t *testing.T) {
+func TestFingerprint_SendsOnlyValidChanges(t *testing.T) {
 	one := plugin.Device{ID: "1", Healthy: true}
 	two := plugin.Device{ID: "2", Healthy: true}
-	ill := plugin.Device{ID: "1", HealthDescription: "XID 79"}
+	unhealthy := plugin.Device{ID: "1", HealthDescription: "XID 79"}
 	with := func(attribute plugin.Attribute) plugin.DeviceGroup {
 		group := gpu("refused", one)
 		group.Attributes = map[string]plugin.Attribute{"a": attribute}
@@ -68,7 +68,7 @@ func TestFingerprintSendsChangesOnlyAndNothingThatNomadRefuses(t *testing.T) {
 		{{Vendor: "refused", Type: "gpu"}},
 		{with(plugin.Attribute{})},
 		{with(plugin.IntAttribute(1, "furlong"))},
-		{gpu("a", ill, two), gpu("b")},
+		{gpu("a", unhealthy, two), gpu("b")},
 	}}
 	client := plugintest.ServeDevice(t, device)
 	stream, err := client.Device.Fingerprint(deadline(t), nil)
@@ -83,13 +83,13 @@ func TestFingerprintSendsChangesOnlyAndNothingThatNomadRefuses(t *testing.T) {
 	}
 }
 
-// restless ends its Fingerprint after each report, with an error or without.
-type restless struct {
+// flakyDevice returns early from every call of Fingerprint, with or without an error.
+type flakyDevice struct {
 	fakeDevice
 	calls atomic.Int32
 }
 
-func (r *restless) Fingerprint(_ context.Context, report func([]plugin.DeviceGroup)) error {
+func (r *flakyDevice) Fingerprint(_ context.Context, report func([]plugin.DeviceGroup)) error {
 	switch r.calls.Add(1) {
 	case 1:
 		report([]plugin.DeviceGroup{gpu("first")})
@@ -104,9 +104,9 @@ func (r *restless) Fingerprint(_ context.Context, report func([]plugin.DeviceGro
 	return nil
 }
 
-func TestFingerprintOutlivesItsImplementation(t *testing.T) {
-	device := &restless{}
-	conn := plugintest.Connect(t, plugin.ImpatientDeviceSet(device, hclog.NewNullLogger()))
+func TestFingerprint_RestartsAfterEarlyReturn(t *testing.T) {
+	device := &flakyDevice{}
+	conn := plugintest.Connect(t, plugin.FastRetryDeviceSet(device, hclog.NewNullLogger()))
 	ctx, cancel := context.WithCancel(deadline(t))
 	stream, err := devicepb.NewDevicePluginClient(conn).Fingerprint(ctx, nil)
 	if err != nil {
@@ -118,7 +118,7 @@ func TestFingerprintOutlivesItsImplementation(t *testing.T) {
 			t.Fatalf("received %q, %v, want %q", names(snapshot), err, want)
 		}
 	}
-	for device.calls.Load() < 10 { // it is still called, and the stream still stands
+	for device.calls.Load() < 10 { // Fingerprint is still restarted, and the stream stays open
 		if ctx.Err() != nil {
 			t.Fatal("Fingerprint is not called again")
 		}
@@ -129,7 +129,7 @@ func TestFingerprintOutlivesItsImplementation(t *testing.T) {
 	}
 }
 
-func TestStatsOfAPluginThatHasNoneStaySilent(t *testing.T) {
+func TestStats_StreamStaysOpenWithoutReporter(t *testing.T) {
 	client := plugintest.ServeDevice(t, struct{ plugin.DevicePlugin }{&fakeDevice{}})
 	ctx, cancel := context.WithCancel(deadline(t))
 	stream, err := client.Device.Stats(ctx, &devicepb.StatsRequest{})
@@ -141,7 +141,7 @@ func TestStatsOfAPluginThatHasNoneStaySilent(t *testing.T) {
 		_, err := stream.Recv()
 		ended <- err
 	}()
-	if _, err := client.Device.Reserve(ctx, &devicepb.ReserveRequest{}); err != nil { // the server answers meanwhile
+	if _, err := client.Device.Reserve(ctx, &devicepb.ReserveRequest{}); err != nil { // the server still handles other calls
 		t.Fatal(err)
 	}
 	select {
@@ -155,10 +155,10 @@ func TestStatsOfAPluginThatHasNoneStaySilent(t *testing.T) {
 	}
 }
 
-// moody reports each health twice, and ends its streams early.
-type moody struct{ fakeDriver }
+// flakyDriver reports each health state twice, and returns early from its streaming methods.
+type flakyDriver struct{ fakeDriver }
 
-func (*moody) Fingerprint(_ context.Context, report func(plugin.Fingerprint)) error {
+func (*flakyDriver) Fingerprint(_ context.Context, report func(plugin.Fingerprint)) error {
 	for _, health := range []plugin.Health{plugin.HealthUndetected, plugin.HealthUnhealthy, plugin.HealthHealthy} {
 		report(plugin.Fingerprint{Health: health})
 		report(plugin.Fingerprint{Health: health})
@@ -167,13 +167,13 @@ func (*moody) Fingerprint(_ context.Context, report func(plugin.Fingerprint)) er
 	return errors.New("lost its mind")
 }
 
-func (*moody) TaskEvents(_ context.Context, report func(plugin.TaskEvent)) error {
+func (*flakyDriver) TaskEvents(_ context.Context, report func(plugin.TaskEvent)) error {
 	report(plugin.TaskEvent{Message: "the same"})
 	return nil
 }
 
-func TestDriverStreamsOutliveTheirImplementation(t *testing.T) {
-	conn := plugintest.Connect(t, plugin.ImpatientDriverSet(&moody{}, hclog.NewNullLogger()))
+func TestDriverStreams_RestartAfterEarlyReturn(t *testing.T) {
+	conn := plugintest.Connect(t, plugin.FastRetryDriverSet(&flakyDriver{}, hclog.NewNullLogger()))
 	client := driverpb.NewDriverClient(conn)
 	fingerprints, err := client.Fingerprint(deadline(t), nil)
 	if err != nil {
@@ -194,7 +194,7 @@ func TestDriverStreamsOutliveTheirImplementation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 3 { // equal events are each news
+	for range 3 { // identical events are not deduplicated
 		if event, err := events.Recv(); err != nil || event.GetMessage() != "the same" {
 			t.Fatalf("received %v, %v", event, err)
 		}

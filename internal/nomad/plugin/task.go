@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// TaskConfig is what Nomad tells a driver about a task that it should start.
+// TaskConfig describes a task that Nomad requests a driver to start.
 type TaskConfig struct {
-	ID        string // names the task in all later calls
+	ID        string // identifies the task in all later calls
 	AllocID   string
 	Name      string
 	JobID     string
@@ -15,7 +15,7 @@ type TaskConfig struct {
 	NodeID    string
 
 	Env       map[string]string
-	DeviceEnv map[string]string // the part of Env that device plugins gave
+	DeviceEnv map[string]string // the part of Env that device plugins provided
 	Resources Resources
 	Mounts    []TaskMount
 
@@ -28,53 +28,51 @@ type TaskConfig struct {
 	DriverConfig Config
 }
 
-// TaskDir is the task's own directory; local, secrets and tmp are in it. What
-// the tasks of an allocation share is in AllocDir/alloc.
+// TaskDir returns the task's directory, which contains local, secrets and tmp. The tasks of an allocation share AllocDir/alloc.
 func (c TaskConfig) TaskDir() string { return filepath.Join(c.AllocDir, c.Name) }
 
-// Resources are what a task asked for and got.
+// Resources holds the resources that were allocated to a task.
 type Resources struct {
 	MemoryMiB    int64
-	MemoryMaxMiB int64 // above MemoryMiB or MemoryNoLimit where memory may be oversubscribed, else 0
+	MemoryMaxMiB int64 // 0 without oversubscription; otherwise above MemoryMiB, or MemoryNoLimit
 	Linux        LinuxResources
 }
 
-// LinuxResources are the same in the kernel's terms, as Nomad computed them.
-// Zero and empty are not set.
+// LinuxResources holds a task's resources as the kernel settings that Nomad computed. Zero values mean unset.
 type LinuxResources struct {
 	OOMScoreAdj  int64
 	CPUShares    int64   // MHz
 	CPUSet       string  // cores, as in cpuset.cpus
-	CPUSetCgroup string  // path of the cgroup that Nomad made
-	CPUFraction  float64 // of the node's CPU
+	CPUSetCgroup string  // path of the cgroup that Nomad created
+	CPUFraction  float64 // the task's share of the node's CPU
 }
 
-// TaskMount is a path of the host that the task should see.
+// TaskMount is a host path to mount in the task.
 type TaskMount struct {
 	TaskPath, HostPath string
 	ReadOnly           bool
 	Propagation        string
 }
 
-// Started is what Nomad keeps of a started task: it gives State back to
-// RecoverTask, perhaps to a newer version of the driver.
+// Started is the driver state that Nomad stores for a started task. Nomad passes it to RecoverTask, possibly in a
+// newer version of the driver.
 type Started struct {
-	Version int // of the form of State, from 1; 0 is taken for 1
+	Version int // the format version of State, starting at 1; 0 means 1
 	State   []byte
 }
 
-// TaskHandle is a started task that a driver process does not know yet.
+// TaskHandle describes a running task to a new driver process that must recover it.
 type TaskHandle struct {
 	Version int
 	Config  TaskConfig
 	State   []byte
 }
 
-// ExitResult is how a task ended. With a Message it is a failure to Nomad,
-// which shows it in `nomad alloc status`.
+// ExitResult describes how a task exited. If Message is set, Nomad treats the exit as a failure, and shows the
+// message in `nomad alloc status`.
 type ExitResult struct {
 	Code      int
-	Signal    int // its number, or 0
+	Signal    int // the signal number, or 0
 	OOMKilled bool
 	Message   string
 }
@@ -99,14 +97,14 @@ type TaskStatus struct {
 	Attributes  map[string]string
 }
 
-// TaskUsage is a task's use of resources, whole and by process ID.
+// TaskUsage is a task's resource usage, in total and by process ID.
 type TaskUsage struct {
 	At        time.Time
 	Total     Usage
 	Processes map[int]Usage
 }
 
-// Usage holds measurements; what is absent was not measured.
+// Usage holds measurements. An absent key was not measured.
 type Usage struct {
 	CPU    map[CPUMeasure]float64
 	Memory map[MemoryMeasure]uint64 // bytes
@@ -115,7 +113,7 @@ type Usage struct {
 // CPUMeasure is a kind of CPU measurement.
 type CPUMeasure int
 
-// The CPU measurements. Percents are of one core.
+// The CPU measurements. Percentages are relative to one core.
 const (
 	CPUSystemPercent CPUMeasure = iota
 	CPUUserPercent
@@ -139,7 +137,7 @@ const (
 	MemorySwap
 )
 
-// TaskEvent is news of a task for the people who read `nomad alloc status`.
+// TaskEvent is a message about a task, which `nomad alloc status` displays.
 type TaskEvent struct {
 	TaskID, AllocID, TaskName string
 	At                        time.Time

@@ -19,11 +19,11 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
 )
 
-// What Nomad v1.6.1 sends and expects, written down from its field numbers and
-// not with the generated code, so that a slip in a .proto file shows.
+// These tests encode the messages that Nomad v1.6.1 sends and expects from their field numbers. They avoid the
+// generated code, so that they detect a mistake in a .proto file.
 
-// number is a field of a varint type, text one of a text, bytes or message
-// type; lengths and values stay below 128, where a varint is one byte.
+// number encodes a varint field, and text encodes a string, bytes or message field. Lengths and values must be below
+// 128, so that each varint is one byte.
 func number(field, value byte) string { return string([]byte{field << 3, value}) }
 func text(field byte, content string) string {
 	return string([]byte{field<<3 | 2, byte(len(content))}) + content
@@ -36,8 +36,8 @@ func message(field byte, parts ...string) string {
 	return text(field, content)
 }
 
-// canonical brings the fields of an encoded message, and of all in it that reads
-// as one, into one order: encoders are free in theirs.
+// canonical sorts the fields of an encoded message, and of every field that parses as a nested message. Encoders may
+// write fields in any order.
 func canonical(encoded string) string {
 	var fields []string
 	for rest := []byte(encoded); len(rest) > 0; {
@@ -61,7 +61,7 @@ func canonical(encoded string) string {
 	return strings.Join(fields, "")
 }
 
-// raw is a gRPC codec for messages that are bytes already.
+// raw is a gRPC codec for messages that are already encoded.
 type raw struct{}
 
 func (raw) Name() string { return "proto" }
@@ -95,7 +95,7 @@ func exchange(t *testing.T, conn *grpc.ClientConn, method, request string) (stri
 	return string(in), err
 }
 
-func TestDeviceBytes(t *testing.T) {
+func TestDevice_WireFormat(t *testing.T) {
 	device := &fakeDevice{
 		reservation: plugin.Reservation{
 			Env:     map[string]string{"K": "v"},
@@ -142,7 +142,7 @@ func TestDeviceBytes(t *testing.T) {
 	}
 }
 
-func TestDriverBytes(t *testing.T) {
+func TestDriver_WireFormat(t *testing.T) {
 	driver := &fakeDriver{
 		started: plugin.Started{Version: 2, State: []byte("pid 7")},
 		exit:    plugin.ExitResult{Code: 3, Signal: 9, OOMKilled: true, Message: "out of memory"},
@@ -153,7 +153,7 @@ func TestDriverBytes(t *testing.T) {
 	}
 	conn := plugintest.Connect(t, plugin.DriverSet(driver, plugintest.Logger(t)))
 	const kind = "/hashicorp.nomad.plugins.drivers.proto.Driver/"
-	// Field 50 stands for one of a newer Nomad: it must come back in the handle.
+	// Field 50 represents a field of a newer Nomad version. The handle must preserve it.
 	config := text(1, "id") + text(3, "\x80") + "\x92\x03\x01x"
 	id := text(1, "id")
 	for _, test := range []struct{ method, request, response string }{
@@ -182,12 +182,12 @@ func TestDriverBytes(t *testing.T) {
 		`start id ""`, "wait id", "stop id 5s SIGINT", "destroy id true", "stats id 1s", "signal id SIGHUP",
 		"exec id [echo x] 2s",
 	}
-	if heard := driver.calls(); !slices.Equal(heard, want) {
-		t.Errorf("the driver heard\n%q, want\n%q", heard, want)
+	if calls := driver.calls(); !slices.Equal(calls, want) {
+		t.Errorf("the driver heard\n%q, want\n%q", calls, want)
 	}
 }
 
-// Nomad decides by these errors; a code of the plugin's own calls must not show.
+// Nomad acts on these status codes, so a code from the plugin's own gRPC calls must not leak.
 func TestErrorsOnTheWire(t *testing.T) {
 	unavailable := status.Error(codes.Unavailable, "keeper is gone")
 	for _, test := range []struct {

@@ -1,28 +1,29 @@
 package taskconfig
 
-// Kind is what an attribute of the block holds.
+// Kind is the type of an attribute's value.
 type Kind int
 
 const (
 	Text Kind = iota
-	// List is one of texts.
+	// KindList is a list of strings.
 	List
-	// Variables is a block with attributes of any names, each a text.
+	// KindVariables is a block of string attributes with arbitrary names.
 	Variables
 )
 
-// Attribute is one of the block's.
+// Attribute describes one attribute of the config block.
 type Attribute struct {
 	Name     string
 	Kind     Kind
 	Required bool
-	// Default stands for a text that is not given; "" for none.
+	// Default is the value of a string attribute that is omitted. It is empty if there is no default.
 	Default string
-	// Implied and Doc are for docs/reference, in Markdown. Implied is what applies without a Default; a quoted one is tested.
+	// Implied and Doc are Markdown for docs/reference. Implied describes what applies if the attribute is omitted and
+	// has no Default. A test verifies the Implied values that are in quotes.
 	Implied, Doc string
 }
 
-// Attributes are all that the block may have, by name.
+// Attributes lists all attributes of the config block, sorted by name.
 var Attributes = []Attribute{
 	{Name: "allow_overrides", Kind: List, Implied: "none",
 		Doc: "The [overrides](gang-file.md#gang) that gangs may set. It needs `run_as = \"tenant\"` or a task `user` other than root. `processes` " +

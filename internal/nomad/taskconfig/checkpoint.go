@@ -26,7 +26,7 @@ type Checkpoint struct {
 	StopSignal syscall.Signal `json:"stop_signal"`
 	// StopFallback replaces a default StopSignal that the program does not handle.
 	StopFallback syscall.Signal `json:"stop_fallback"`
-	// Chosen has bit N set if the gang names signal N, or the template does and it is not the default.
+	// Chosen has bit N set if the gang explicitly selects signal N, or if the template does and N is not the default.
 	Chosen uint64 `json:"chosen,omitempty"`
 	// Settle is how long the files must be unchanged to count as complete.
 	Settle time.Duration         `json:"settle_ns"`
@@ -43,7 +43,7 @@ type Checkpoint struct {
 // DefaultCheckpoint returns the settings of a template that sets none.
 func DefaultCheckpoint() Checkpoint { return Config{}.checkpoint(func(string, string) {}) }
 
-// With applies valid options to the settings.
+// With returns s with the options applied. They must be valid.
 func (s Checkpoint) With(o gang.CheckpointOptions) Checkpoint {
 	s.Chosen |= (1<<signals[o.Signal] | 1<<signals[o.StopSignal]) &^ 1
 	if o.Signal != "" {

@@ -32,7 +32,7 @@ func TestCheckpoint_GangOverridesTemplate(t *testing.T) {
 	}
 }
 
-func TestReview_CheckpointDir(t *testing.T) {
+func TestParse_CheckpointDir(t *testing.T) {
 	for _, c := range []struct {
 		block map[string]any
 		valid bool
@@ -49,8 +49,8 @@ func TestReview_CheckpointDir(t *testing.T) {
 		{map[string]any{"protocol": "none", "checkpoint_marker": "done-{step}"}, false},
 	} {
 		c.block["command"] = "train"
-		if _, faults := Review(c.block); (len(faults) == 0) != c.valid {
-			t.Errorf("%v: %v", c.block, faults)
+		if _, errs := Review(c.block); (len(errs) == 0) != c.valid {
+			t.Errorf("%v: %v", c.block, errs)
 		}
 	}
 }

@@ -11,19 +11,19 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// Whom a rank stands for.
+// Values of processes: one rank per GPU, or one per node.
 const (
 	PerGPU  = "gpu"
 	PerNode = "node"
 )
 
-// What a rank speaks.
+// Values of protocol.
 const (
 	ProtocolGangd = "gangd"
 	ProtocolNone  = "none"
 )
 
-// The values of run_as.
+// Values of run_as.
 const (
 	// RunAsTenant runs ranks as their tenant's Unix user.
 	RunAsTenant = "tenant"
@@ -43,7 +43,7 @@ const (
 	NUMAOff  = "off"
 )
 
-// Bounds of the durations.
+// Limits of the duration attributes.
 const (
 	MaxGrace        = 10 * time.Minute
 	MinStopTimeout  = 100 * time.Millisecond
@@ -51,7 +51,7 @@ const (
 	MaxReadyTimeout = 24 * time.Hour
 )
 
-// Config is the block as it is written.
+// Config holds the unvalidated attributes of a config block.
 type Config struct {
 	Command      string            `codec:"command"`
 	Args         []string          `codec:"args"`
@@ -84,19 +84,19 @@ type Config struct {
 	StopSignal       string `codec:"stop_signal"`
 }
 
-// Default is the block with nothing in it.
+// Default returns the Config of an empty block.
 func Default() Config {
 	var c Config
 	for _, a := range Attributes {
-		if text := c.text(a.Name); text != nil {
+		if text := c.stringField(a.Name); text != nil {
 			*text = a.Default
 		}
 	}
 	return c
 }
 
-// text is the field of an attribute that is a text; nil for the others.
-func (c *Config) text(name string) *string {
+// stringField returns a pointer to the field of a string attribute, or nil for any other name.
+func (c *Config) stringField(name string) *string {
 	switch name {
 	case "command":
 		return &c.Command
@@ -142,8 +142,8 @@ func (c *Config) text(name string) *string {
 	return nil
 }
 
-// list is the field of an attribute that is a list; nil for the others.
-func (c *Config) list(name string) *[]string {
+// listField returns a pointer to the field of a list attribute, or nil for any other name.
+func (c *Config) listField(name string) *[]string {
 	switch name {
 	case "args":
 		return &c.Args
@@ -159,18 +159,16 @@ func (c *Config) list(name string) *[]string {
 	return nil
 }
 
-// Argv is what a rank's process is started as: the launcher, whose last
-// arguments are then the command and its own.
+// Argv returns a rank's command line: the launcher, followed by the command and its arguments.
 func (c Config) Argv() []string {
 	return slices.Concat(c.Launcher, []string{c.Command}, c.Args)
 }
 
-// Settings are what follows from a block that has no fault.
+// Settings holds the parsed values of a valid config block.
 type Settings struct {
-	// KillGrace is between SIGTERM and SIGKILL when Nomad stops the task.
+	// KillGrace is the time between SIGTERM and SIGKILL when Nomad stops the task.
 	KillGrace time.Duration
-	// ReadyTimeout is how long a gang may take until all its members are ready;
-	// 0 where the block does not say.
+	// ReadyTimeout is how long a gang may take until all its members are ready, or 0 if it is not set.
 	ReadyTimeout time.Duration
 	Overrides    *gang.OverridePolicy
 	Checkpoint   Checkpoint
@@ -187,19 +185,18 @@ type Settings struct {
 	LoadTogether   bool
 }
 
-// Fault is what is wrong with one attribute, and what to write instead.
+// ValidationError describes what is wrong with one attribute, and how to fix it.
 type Fault struct{ Attribute, Problem string }
 
 func (f Fault) Error() string { return f.Attribute + ": " + f.Problem }
 
-// Settings checks the values of a block, and returns every fault, by the order
-// of Attributes.
+// Settings validates and parses the block. It returns all validation errors, in the order of Attributes.
 func (c Config) Settings() (Settings, []Fault) {
 	var s Settings
-	var faults []Fault
+	var errs []Fault
 	check := func(attribute, problem string) {
 		if problem != "" {
-			faults = append(faults, Fault{attribute, problem})
+			errs = append(errs, Fault{attribute, problem})
 		}
 	}
 	s.Overrides = c.overridePolicy(check)
@@ -207,12 +204,12 @@ func (c Config) Settings() (Settings, []Fault) {
 	if c.Command == "" {
 		check("command", "is required: set it to the runner's path, or to a program in the node's PATH")
 	}
-	check("env", variables(c.Env))
+	check("env", envProblem(c.Env))
 	s.Image = c.Image
 	s.Launcher = len(c.Launcher) > 0
 	s.Isolation = c.Isolation()
 	check("image", c.imageProblem())
-	if c.Image != "" { // for a gang's own image, the driver checks it, so that the template's other gangs still run
+	if c.Image != "" { // the driver checks this for a gang's own image, so that the template's other gangs still run
 		check("env", ImageEnvProblem(c.Env))
 	}
 	var problem string
@@ -260,10 +257,10 @@ func (c Config) Settings() (Settings, []Fault) {
 	if c.VisibleDevices != "" {
 		check("visible_devices", oneOf(c.VisibleDevices, DevicesIndex, DevicesUUID))
 	}
-	return s, faults
+	return s, errs
 }
 
-func variables(env map[string]string) string {
+func envProblem(env map[string]string) string {
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		if name == "" || strings.ContainsAny(name, "=\x00") || strings.Contains(env[name], "\x00") {
 			return fmt.Sprintf("%q is not a valid environment variable", name)
@@ -279,13 +276,13 @@ func oneOf(value, a, b string) string {
 	return fmt.Sprintf("%q is neither %q nor %q", value, a, b)
 }
 
-func duration(text string, least, most time.Duration) (time.Duration, string) {
+func duration(text string, minimum, maximum time.Duration) (time.Duration, string) {
 	d, err := timespan.Parse(text)
 	switch {
 	case err != nil:
 		return 0, fmt.Sprintf(`%q is not a duration such as "5s"`, text)
-	case d < least || d > most:
-		return 0, fmt.Sprintf("%q is not between %v and %v", text, least, most)
+	case d < minimum || d > maximum:
+		return 0, fmt.Sprintf("%q is not between %v and %v", text, minimum, maximum)
 	}
 	return d, ""
 }

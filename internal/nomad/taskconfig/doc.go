@@ -1,5 +1,4 @@
-// Package taskconfig defines the config block of a template's task, which says how to run
-// one member of a gang. Its rules are written once, here: gangd refuses a template that
-// breaks them when a gang is submitted, and the driver plugin when it starts a lane. It
-// does no I/O: whether a command is there, only its node can tell.
+// Package taskconfig defines and validates the config block of a template's task, which describes how to run one
+// member of a gang. The agent applies these rules when a gang is submitted, and the driver plugin applies them again
+// when it starts a lane. The package does no I/O, so only the node can check whether a command exists.
 package taskconfig

@@ -15,7 +15,8 @@ var imageCharacters = regexp.MustCompile(`^[A-Za-z0-9\[][\w.:/@\[\]-]*$`)
 
 const maxImageBytes = 400
 
-// NoApptainer begins the result of ImageEnvProblem. Nomad passes on only the text of a driver's error.
+// NoApptainer is the prefix of the result of ImageEnvProblem. Callers match on it, because Nomad passes on only the
+// text of a driver's error.
 const NoApptainer = "images do not run under Apptainer"
 
 var (
@@ -38,8 +39,9 @@ func (c Config) imageProblem() string {
 	return ""
 }
 
-// ImageEnvProblem says what to write instead of Apptainer's variables in a task that runs an image,
-// or returns "". They would have no effect, and without its mount a program's output ends with its container.
+// ImageEnvProblem describes how to replace any Apptainer variables in a task that runs an image, or returns "" if
+// there are none. The variables would have no effect, and output that a program writes to a missing mount is lost
+// with the container.
 func ImageEnvProblem(env map[string]string) string {
 	var remedies []string
 	for _, name := range slices.Sorted(maps.Keys(env)) {

@@ -21,7 +21,7 @@ func MentionsEngine(arg string) bool {
 	return slices.ContainsFunc(strings.FieldsFunc(arg, separates), IsEngine)
 }
 
-// Isolation returns the template's needs.
+// Isolation returns the isolation that the template needs from its nodes.
 func (c Config) Isolation() gang.Isolation {
 	if c.RunAs != RunAsTenant && len(c.AllowOverrides) == 0 {
 		return gang.Isolation{}

@@ -6,7 +6,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// NodeVariables maps the node properties that a translated job may refer to, to variables of its lanes.
+// NodeVariables maps each node property that a translated job may refer to onto the lane's environment variable for it.
 var NodeVariables = map[string]string{
 	"attr.unique.hostname":           "GANGD_NODE_HOSTNAME",
 	"attr.unique.network.ip-address": "GANGD_NODE_ADDRESS",
@@ -41,8 +41,8 @@ func PortLabel(name string) (label string, ok bool) {
 	return "", false
 }
 
-// JobspecReference returns the text that ExpandRunVariables replaces by a variable or node property
-// of a translated job, if only the node knows its value.
+// JobspecReference returns a placeholder that ExpandRunVariables replaces with a variable or node property of a
+// translated job. It returns false unless name is a value that only the node knows.
 func JobspecReference(name string) (string, bool) {
 	if variable, isProperty := NodeVariables[name]; isProperty {
 		name = variable
@@ -58,7 +58,7 @@ func HasDeferred(text string) bool { return deferred.MatchString(text) || inheri
 
 var inherited = regexp.MustCompile(`\$\{gangd\.node\.(\w+)(:-)?\}`)
 
-// InheritedReference returns the text that ExpandInherited replaces by a variable of the node's environment.
+// InheritedReference returns a placeholder that ExpandInherited replaces with a variable of the node's environment.
 // An unset variable is empty in Nomad's templates, and stays ${NAME} in its env blocks.
 func InheritedReference(name string, emptyIfUnset bool) string {
 	if emptyIfUnset {

@@ -1,6 +1,6 @@
 package taskconfig
 
-// LoadTogether is the attribute with which the runners of all members load one model between them.
+// LoadTogether is the attribute that makes the runners of all members load one model jointly.
 const LoadTogether = "load_together"
 
 func (c Config) loadTogether() (enabled bool, problem string) {

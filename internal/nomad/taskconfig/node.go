@@ -11,13 +11,14 @@ const (
 	SharedAttribute = "gangd_shared"
 	// PinnedVariable lists the UUIDs that a lane must get from a shared group.
 	PinnedVariable = "GANGD_PINNED_GPUS"
-	// MetaDiskMiB is the meta key of a lane's ephemeral_disk size, which Nomad does not tell drivers.
+	// MetaDiskMiB is the meta key of a lane's ephemeral_disk size, which Nomad does not pass to drivers.
 	MetaDiskMiB = "gangd_disk_mib"
-	// WrongGPUs is in the driver's error if it got others. Nomad passes on only text.
+	// WrongGPUs is part of the driver's error if Nomad assigned GPUs other than the pinned ones. Nomad passes on only
+	// the error's text.
 	WrongGPUs = "wrong GPUs assigned"
 )
 
-// PCIVariable names the variable in which the device plugin passes a GPU's PCI address to the driver.
+// PCIVariable returns the name of the variable in which the device plugin passes a GPU's PCI address to the driver.
 func PCIVariable(uuid string) string { return "GANGD_PCI_" + strings.ReplaceAll(uuid, "-", "_") }
 
 // MetaSingleUse is set in the job of a lane that must close after a gang with overrides.

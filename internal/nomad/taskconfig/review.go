@@ -8,38 +8,37 @@ import (
 	"strings"
 )
 
-// Review reads a block as it is in a job that Nomad keeps: values of JSON, in
-// which a block is an object or a list of one. It returns every fault, in the
-// order of the names. A text with a variable of Nomad's, ${...}, has its value
-// on the node alone, and is checked there.
+// Parse parses and validates a config block from a job that Nomad stores. Its values are decoded JSON, in which a
+// nested block is an object or a list of one object. Parse returns all validation errors, sorted by attribute name. A
+// string with a Nomad variable, ${...}, has a value only on the node, and is validated there.
 func Review(block map[string]any) (Settings, []Fault) {
 	c := Default()
-	var faults []Fault
-	fault := func(attribute, format string, args ...any) {
-		faults = append(faults, Fault{attribute, fmt.Sprintf(format, args...)})
+	var errs []Fault
+	addError := func(attribute, format string, args ...any) {
+		errs = append(errs, Fault{attribute, fmt.Sprintf(format, args...)})
 	}
 	for _, name := range slices.Sorted(maps.Keys(block)) {
 		if !slices.ContainsFunc(Attributes, func(a Attribute) bool { return a.Name == name }) {
-			fault(name, "unknown attribute; valid attributes: %s", strings.Join(names(), ", "))
+			addError(name, "unknown attribute; valid attributes: %s", strings.Join(names(), ", "))
 		}
 	}
-	faulty := make(map[string]bool)
+	invalid := make(map[string]bool)
 	for _, a := range Attributes {
 		if value := block[a.Name]; value != nil {
 			if problem := c.read(a, value); problem != "" {
-				faulty[a.Name] = true
-				fault(a.Name, "%s", problem)
+				invalid[a.Name] = true
+				addError(a.Name, "%s", problem)
 			}
 		}
 	}
 	s, more := c.Settings()
 	for _, f := range more {
-		if !faulty[f.Attribute] {
-			faults = append(faults, f)
+		if !invalid[f.Attribute] {
+			errs = append(errs, f)
 		}
 	}
-	slices.SortStableFunc(faults, func(x, y Fault) int { return strings.Compare(x.Attribute, y.Attribute) })
-	return s, faults
+	slices.SortStableFunc(errs, func(x, y Fault) int { return strings.Compare(x.Attribute, y.Attribute) })
+	return s, errs
 }
 
 func names() []string {
@@ -50,32 +49,32 @@ func names() []string {
 	return out
 }
 
-// read takes a value, or says why it cannot.
+// read stores the value of an attribute in c, or returns a description of the problem.
 func (c *Config) read(a Attribute, value any) (problem string) {
 	switch a.Kind {
 	case List:
-		list, is := value.([]any)
-		if !is {
+		list, ok := value.([]any)
+		if !ok {
 			return fmt.Sprintf("expected a list of strings, found %s", kindOf(value))
 		}
 		texts := make([]string, len(list))
 		for i, v := range list {
-			texts[i], is = textOf(v)
-			if !is {
+			texts[i], ok = textOf(v)
+			if !ok {
 				return fmt.Sprintf("expected a list of strings, found %s at index %d", kindOf(v), i)
 			}
 		}
-		*c.list(a.Name) = texts
+		*c.listField(a.Name) = texts
 		return ""
 	case Variables:
 		return c.readVariables(a, value)
 	}
-	text, is := textOf(value)
+	text, ok := textOf(value)
 	switch {
-	case !is:
+	case !ok:
 		return fmt.Sprintf("expected a string, found %s", kindOf(value))
-	case !open(text) || a.Name == "run_as" || a.Name == "private_network" || a.Name == LoadTogether: // which Settings checks
-		*c.text(a.Name) = text
+	case !needsInterpolation(text) || a.Name == "run_as" || a.Name == "private_network" || a.Name == LoadTogether: // Settings validates these
+		*c.stringField(a.Name) = text
 	case a.Name == "ready_timeout":
 		return fmt.Sprintf("%q contains a variable: use a literal duration, because gangd evaluates it rather than the node", text)
 	case a.Name == ParkMemory:
@@ -83,13 +82,13 @@ func (c *Config) read(a Attribute, value any) (problem string) {
 	case a.Name == "image":
 		return fmt.Sprintf("%q contains a variable: use a literal reference, because gangd pulls the image rather than the node", text)
 	case a.Required:
-		*c.text(a.Name) = text // is all that can be asked here
+		*c.stringField(a.Name) = text // only its presence can be checked here
 	}
 	return ""
 }
 
 func (c *Config) readVariables(a Attribute, value any) string {
-	if list, is := value.([]any); is {
+	if list, ok := value.([]any); ok {
 		if len(list) > 1 {
 			return "duplicate block: merge them into one"
 		}
@@ -98,14 +97,14 @@ func (c *Config) readVariables(a Attribute, value any) string {
 		}
 		value = list[0]
 	}
-	block, is := value.(map[string]any)
-	if !is {
+	block, ok := value.(map[string]any)
+	if !ok {
 		return fmt.Sprintf("expected a block of variables, found %s", kindOf(value))
 	}
 	c.Env = make(map[string]string, len(block))
 	for _, name := range slices.Sorted(maps.Keys(block)) {
-		text, is := textOf(block[name])
-		if !is {
+		text, ok := textOf(block[name])
+		if !ok {
 			return fmt.Sprintf("expected a string for %s, found %s", name, kindOf(block[name]))
 		}
 		c.Env[name] = text
@@ -113,10 +112,12 @@ func (c *Config) readVariables(a Attribute, value any) string {
 	return ""
 }
 
-// open reports whether Nomad's client has yet to put values into a text.
-func open(text string) bool { return strings.Contains(text, "${") || strings.Contains(text, "%{") }
+// needsInterpolation reports whether text contains expressions that the Nomad client has yet to evaluate.
+func needsInterpolation(text string) bool {
+	return strings.Contains(text, "${") || strings.Contains(text, "%{")
+}
 
-// textOf is a value as HCL makes a text of it.
+// textOf converts a primitive value to a string, as HCL does.
 func textOf(value any) (string, bool) {
 	switch v := value.(type) {
 	case string:

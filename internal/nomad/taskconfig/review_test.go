@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func review(t *testing.T, block string) (Settings, []Fault) {
+func parseJSON(t *testing.T, block string) (Settings, []Fault) {
 	t.Helper()
 	var values map[string]any
 	if err := json.Unmarshal([]byte(block), &values); err != nil {
@@ -18,7 +18,7 @@ func review(t *testing.T, block string) (Settings, []Fault) {
 	return Review(values)
 }
 
-func TestABlockIsReviewed(t *testing.T) {
+func TestParse_ValidatesAttributes(t *testing.T) {
 	for block, want := range map[string]string{
 		`{"command": "sh"}`: "",
 		`{"command": "sh", "args": ["-c", 5], "env": [{"A": "1", "B": 2}], "processes": "node", "protocol": "none"}`: "",
@@ -45,16 +45,16 @@ func TestABlockIsReviewed(t *testing.T) {
 		`{"command": "sh", "ready_timeout": 90}`:             `ready_timeout: "90" is not a duration such as "5s"`,
 		`{"command": "sh", "ready_timeout": "0s"}`:           `ready_timeout: "0s" is not between 1s and 24h0m0s`,
 	} {
-		_, faults := review(t, block)
-		if got := told(faults); !strings.HasPrefix(got, want) || len(faults) != min(len(want), 1) {
+		_, errs := parseJSON(t, block)
+		if got := joinErrors(errs); !strings.HasPrefix(got, want) || len(errs) != min(len(want), 1) {
 			t.Errorf("%s:\ngot  %s\nwant %s", block, got, want)
 		}
 	}
 }
 
-func told(faults []Fault) string {
+func joinErrors(errs []Fault) string {
 	var all error
-	for _, f := range faults {
+	for _, f := range errs {
 		all = errors.Join(all, f)
 	}
 	if all == nil {
@@ -63,10 +63,10 @@ func told(faults []Fault) string {
 	return all.Error()
 }
 
-func TestAllFaultsAreToldInOneOrder(t *testing.T) {
-	_, faults := review(t, `{"protocol": "mpi", "args": 1, "nice": 1, "kill_grace": "-1s"}`)
+func TestParse_SortsErrorsByAttribute(t *testing.T) {
+	_, errs := parseJSON(t, `{"protocol": "mpi", "args": 1, "nice": 1, "kill_grace": "-1s"}`)
 	var names []string
-	for _, f := range faults {
+	for _, f := range errs {
 		names = append(names, f.Attribute)
 	}
 	if want := []string{"args", "command", "kill_grace", "nice", "protocol"}; !slices.Equal(names, want) {
@@ -74,71 +74,70 @@ func TestAllFaultsAreToldInOneOrder(t *testing.T) {
 	}
 }
 
-// What a variable stands for is known on the node alone; the timeout that gangd
-// keeps is not the node's to say.
-func TestVariablesAreLeftToTheNode(t *testing.T) {
+// Only the node knows a variable's value. ready_timeout must be a literal, because the agent enforces it.
+func TestParse_DefersVariablesToTheNode(t *testing.T) {
 	for _, block := range []string{
 		`{"command": "${NOMAD_TASK_DIR}/run"}`,
 		`{"command": "sh", "kill_grace": "${meta.grace}", "protocol": "%{ if true }none%{ endif }", "args": ["${attr.cpu.arch}"]}`,
 	} {
-		if _, faults := review(t, block); len(faults) != 0 {
-			t.Errorf("%s: %v", block, faults)
+		if _, errs := parseJSON(t, block); len(errs) != 0 {
+			t.Errorf("%s: %v", block, errs)
 		}
 	}
-	_, faults := review(t, `{"command": "sh", "ready_timeout": "${meta.patience}"}`)
-	if want := `ready_timeout: "${meta.patience}" contains a variable`; !strings.HasPrefix(told(faults), want) {
-		t.Errorf("got  %s\nwant %s", told(faults), want)
+	_, errs := parseJSON(t, `{"command": "sh", "ready_timeout": "${meta.patience}"}`)
+	if want := `ready_timeout: "${meta.patience}" contains a variable`; !strings.HasPrefix(joinErrors(errs), want) {
+		t.Errorf("got  %s\nwant %s", joinErrors(errs), want)
 	}
 }
 
-func TestSettingsOfABlock(t *testing.T) {
+func TestParse_ReturnsSettings(t *testing.T) {
 	for block, want := range map[string]Settings{
 		`{"command": "sh"}`: {KillGrace: 5 * time.Second},
 		`{"command": "sh", "kill_grace": "1m", "ready_timeout": "20m"}`: {KillGrace: time.Minute, ReadyTimeout: 20 * time.Minute},
 	} {
 		want.Checkpoint = DefaultCheckpoint()
-		if got, faults := review(t, block); got != want || len(faults) != 0 {
-			t.Errorf("%s: %+v, %v", block, got, faults)
+		if got, errs := parseJSON(t, block); got != want || len(errs) != 0 {
+			t.Errorf("%s: %+v, %v", block, got, errs)
 		}
 	}
 }
 
-// Each attribute has the field of its kind: what the table names can be read.
-func TestTheTableAndTheFieldsAgree(t *testing.T) {
+// Each entry of Attributes has a field of the matching kind in Config.
+func TestAttributes_MatchConfigFields(t *testing.T) {
 	c := Default()
 	for _, a := range Attributes {
-		if is := c.text(a.Name) != nil; is != (a.Kind == Text) {
+		if is := c.stringField(a.Name) != nil; is != (a.Kind == Text) {
 			t.Errorf("attribute %s: a text in the table: %v, in Config: %v", a.Name, a.Kind == Text, is)
 		}
-		if is := c.list(a.Name) != nil; is != (a.Kind == List) {
+		if is := c.listField(a.Name) != nil; is != (a.Kind == List) {
 			t.Errorf("attribute %s: a list in the table: %v, in Config: %v", a.Name, a.Kind == List, is)
 		}
 	}
-	if s, faults := c.Settings(); len(faults) != 1 || s.KillGrace != 5*time.Second || c.Processes != PerGPU || c.Protocol != ProtocolGangd {
-		t.Errorf("the defaults are %+v, with the faults %v", c, faults)
+	if s, errs := c.Settings(); len(errs) != 1 || s.KillGrace != 5*time.Second || c.Processes != PerGPU || c.Protocol != ProtocolGangd {
+		t.Errorf("the defaults are %+v, with the faults %v", c, errs)
 	}
 }
 
-func TestReview_StopTimeoutAndPrivateNetwork(t *testing.T) {
-	s, faults := review(t, `{"command": "sh", "stop_timeout": "30s", "private_network": true, "image": "engine:1"}`)
-	if s.StopTimeout.Seconds() != 30 || !s.PrivateNetwork || len(faults) > 0 {
-		t.Errorf("settings %+v, faults %v", s, faults)
+func TestParse_StopTimeoutAndPrivateNetwork(t *testing.T) {
+	s, errs := parseJSON(t, `{"command": "sh", "stop_timeout": "30s", "private_network": true, "image": "engine:1"}`)
+	if s.StopTimeout.Seconds() != 30 || !s.PrivateNetwork || len(errs) > 0 {
+		t.Errorf("settings %+v, faults %v", s, errs)
 	}
 	for _, attributes := range []string{
 		`"stop_timeout": "0s"`, `"stop_timeout": "11m"`, `"stop_timeout": 30`, `"stop_timeout": "30s", "protocol": "none"`,
 		`"private_network": "yes"`, `"private_network": "${meta.private}"`,
 		`"private_network": true, "launcher": ["docker"]`, `"private_network": true, "allow_overrides": ["ports"]`,
 	} {
-		if _, faults := review(t, `{"command": "sh", `+attributes+`}`); len(faults) != 1 || !strings.HasPrefix(attributes, `"`+faults[0].Attribute) {
-			t.Errorf("%s: faults %v", attributes, faults)
+		if _, errs := parseJSON(t, `{"command": "sh", `+attributes+`}`); len(errs) != 1 || !strings.HasPrefix(attributes, `"`+errs[0].Attribute) {
+			t.Errorf("%s: faults %v", attributes, errs)
 		}
 	}
 }
 
-func TestReview_LoadTogether(t *testing.T) {
-	s, faults := review(t, `{"command": "sh", "load_together": true}`)
-	if !s.LoadTogether || len(faults) > 0 {
-		t.Errorf("settings %+v, faults %v", s, faults)
+func TestParse_LoadTogether(t *testing.T) {
+	s, errs := parseJSON(t, `{"command": "sh", "load_together": true}`)
+	if !s.LoadTogether || len(errs) > 0 {
+		t.Errorf("settings %+v, faults %v", s, errs)
 	}
 	for _, attributes := range []string{
 		`"load_together": "yes"`,
@@ -147,9 +146,9 @@ func TestReview_LoadTogether(t *testing.T) {
 		`"load_together": true, "private_network": true`,
 		`"load_together": true, "park_memory": "1GiB"`,
 	} {
-		_, faults := review(t, `{"command": "sh", `+attributes+`}`)
-		if len(faults) != 1 || faults[0].Attribute != "load_together" {
-			t.Errorf("%s: faults %v", attributes, faults)
+		_, errs := parseJSON(t, `{"command": "sh", `+attributes+`}`)
+		if len(errs) != 1 || errs[0].Attribute != "load_together" {
+			t.Errorf("%s: faults %v", attributes, errs)
 		}
 	}
 }

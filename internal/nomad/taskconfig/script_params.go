@@ -23,9 +23,9 @@ var (
 		`(^|[\s;&|(/])(ssh\s|su\s|` + interpreter + `\s)|\|\s*(\S*/)?` + shell + `(\s|$)`)
 )
 
-// CheckScriptParams refuses params that ExpandRunVariables would turn into code of an inline script in argv.
-// They must be plain words, unless the reference is quoted, they cannot end the quotes or expand, and
-// the script does not parse them again.
+// CheckScriptParams rejects params that ExpandRunVariables would inject as code into an inline script in argv. Such a
+// param must be a plain word, unless all of these hold: the reference is quoted, the value cannot close the quotes or
+// expand, and the script does not parse it again.
 func CheckScriptParams(argv []string, values map[string]string) error {
 	for i, arg := range argv {
 		for _, at := range scriptParam.FindAllStringSubmatchIndex(arg, -1) {

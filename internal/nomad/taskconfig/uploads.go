@@ -1,9 +1,9 @@
 package taskconfig
 
 const (
-	// AwaitUploads is the attribute of a task without a process, which ends with the node's uploads.
+	// AwaitUploads is the attribute of a task that has no process, and that ends when the node's uploads finish.
 	AwaitUploads = "await_uploads"
-	// HoldJobPrefix and a node ID name the job of that task.
+	// HoldJobPrefix, followed by a node ID, is the ID of the job that runs an AwaitUploads task on that node.
 	HoldJobPrefix = "gangd-hold."
 	// UploadingAttribute is true on a node with partial output or logs left to upload. Its prefix keeps it out of the computed class.
 	UploadingAttribute = "unique.driver.gang.uploading"

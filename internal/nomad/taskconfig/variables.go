@@ -9,10 +9,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Run variables such as ${MASTER_PORT} have no value until a gang starts, long
-// after Nomad has interpolated the config block. The agent therefore rewrites
-// them to ${gangd.MASTER_PORT}, which the keeper expands. The distinct form leaves
-// alone what a template has escaped for a shell.
+// Run variables such as ${MASTER_PORT} have no value until a gang starts, long after Nomad has interpolated the
+// config block. The agent therefore rewrites them to ${gangd.MASTER_PORT}, which the keeper expands. Because that
+// form is distinct, the keeper does not touch variables that a template has escaped for a shell.
 
 // ParamPrefix starts the name of the variable that holds one of a gang's params.
 const ParamPrefix = "GANGD_PARAM_"
@@ -48,7 +47,7 @@ func HasRunVariable(text string) bool {
 // quotedDollar expands to "$".
 const quotedDollar = "${gangd.dollar}"
 
-// QuoteRunVariables returns the text that ExpandRunVariables turns into text, even if that contains a mark.
+// QuoteRunVariables escapes text, so that ExpandRunVariables returns it unchanged even if it contains ${gangd.NAME}.
 func QuoteRunVariables(text string) string {
 	return deferred.ReplaceAllStringFunc(text, func(match string) string {
 		return quotedDollar + strings.TrimPrefix(match, "$")

@@ -16,8 +16,8 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 )
 
-// Config is what the agent sends for a block with this HCL in it; HCL that the
-// schema does not allow fails the test.
+// Config returns the configuration that Nomad sends for a block that contains the given HCL. It fails the test if the
+// schema rejects the HCL.
 func Config(t testing.TB, spec *schema.Spec, text string) plugin.Config {
 	t.Helper()
 	config, err := ParseConfig(spec, text)
@@ -27,15 +27,14 @@ func Config(t testing.TB, spec *schema.Spec, text string) plugin.Config {
 	return config
 }
 
-// ParseConfig is Config with the diagnostics that an operator would read as an error.
+// ParseConfig is like Config, but returns the diagnostics that an operator would see as an error.
 func ParseConfig(spec *schema.Spec, text string) (plugin.Config, error) {
 	return encode(spec, func() (*hcl.File, hcl.Diagnostics) {
 		return hclsyntax.ParseConfig([]byte(text), "config.hcl", hcl.InitialPos)
 	})
 }
 
-// ParseBlock is ParseConfig for the config block of a task, which Nomad keeps as JSON, and its
-// client reads as HCL's form of that.
+// ParseBlock is like ParseConfig for a task's config block, which Nomad stores as JSON and parses with HCL's JSON syntax.
 func ParseBlock(spec *schema.Spec, text []byte) (plugin.Config, error) {
 	return encode(spec, func() (*hcl.File, hcl.Diagnostics) { return hcljson.Parse(text, "config.json") })
 }
@@ -56,7 +55,7 @@ func encode(spec *schema.Spec, parse func() (*hcl.File, hcl.Diagnostics)) (plugi
 	return msgpack.Marshal(value, value.Type())
 }
 
-// decoderSpec is the hcldec specification that Nomad makes of a schema.
+// decoderSpec converts a schema to an hcldec specification, as Nomad does.
 func decoderSpec(spec *schema.Spec) (hcldec.Spec, error) {
 	switch block := spec.GetBlock().(type) {
 	case *hclspecpb.Spec_Object:

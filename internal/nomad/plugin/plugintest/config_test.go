@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 )
 
-// Each specification, from HCL text to the Go value that a plugin decodes.
+// Each kind of specification converts HCL text to the expected Go value.
 func TestSpecifications(t *testing.T) {
 	for _, test := range []struct {
 		spec *schema.Spec
@@ -37,7 +37,7 @@ func TestSpecifications(t *testing.T) {
 	}
 }
 
-func TestWhatTheSchemaRefuses(t *testing.T) {
+func TestParseConfig_RejectsInvalidInput(t *testing.T) {
 	one := schema.Attr("a", schema.Number, true)
 	for _, test := range []struct {
 		spec      *schema.Spec

@@ -1,3 +1,3 @@
-// Package plugintest is for the tests of Nomad plugins: it stands in the
-// place of the Nomad agent that starts a plugin, reads its schemas and calls it.
+// Package plugintest helps to test Nomad plugins. It takes the role of the Nomad agent, which starts a plugin, reads
+// its schemas and calls it.
 package plugintest

@@ -15,28 +15,26 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/proto/driverpb"
 )
 
-// Device is the agent's end of a device plugin.
+// Device holds the gRPC clients of a device plugin.
 type Device struct {
 	Base   basepb.BasePluginClient
 	Device devicepb.DevicePluginClient
 }
 
-// Driver is the agent's end of a driver plugin.
+// Driver holds the gRPC clients of a driver plugin.
 type Driver struct {
 	Base   basepb.BasePluginClient
 	Driver driverpb.DriverClient
 }
 
-// ServeDevice serves implementation in this process, over the gRPC that Nomad
-// uses, until the test ends. Its log goes to the test's.
+// ServeDevice serves implementation over gRPC in this process, until the test ends. The plugin logs to the test's log.
 func ServeDevice(t testing.TB, implementation plugin.DevicePlugin) Device {
 	t.Helper()
 	conn := Connect(t, plugin.DeviceSet(implementation, Logger(t)))
 	return Device{Base: basepb.NewBasePluginClient(conn), Device: devicepb.NewDevicePluginClient(conn)}
 }
 
-// ServeDriver serves implementation in this process, over the gRPC that Nomad
-// uses, until the test ends. Its log goes to the test's.
+// ServeDriver serves implementation over gRPC in this process, until the test ends. The plugin logs to the test's log.
 func ServeDriver(t testing.TB, implementation plugin.DriverPlugin) Driver {
 	t.Helper()
 	conn := Connect(t, plugin.DriverSet(implementation, Logger(t)))
@@ -48,21 +46,20 @@ func Connect(t testing.TB, set goplugin.PluginSet) *grpc.ClientConn {
 	t.Helper()
 	client, server := goplugin.TestPluginGRPCConn(t, false, set)
 	t.Cleanup(func() {
-		client.Conn.Close() // and not client.Close, whose call to stop the server would race with Stop
+		client.Conn.Close() // client.Close would also stop the server, and race with Stop
 		server.Stop()
 	})
 	return client.Conn
 }
 
-// Logger writes to the test's log, until the test ends.
+// Logger returns a logger that writes to the test's log until the test ends.
 func Logger(t testing.TB) hclog.Logger {
 	output := &testOutput{writer: t.Output()}
 	t.Cleanup(output.end)
 	return hclog.New(&hclog.LoggerOptions{Level: hclog.Trace, Output: output, DisableTime: true})
 }
 
-// testOutput drops what a call that ends after its test has to say, for which
-// the test's own writer would panic.
+// testOutput discards output after the test has ended, when the test's own writer would panic.
 type testOutput struct {
 	mu     sync.Mutex
 	writer io.Writer
