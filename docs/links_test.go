@@ -15,7 +15,7 @@ var (
 	notInAnchors = regexp.MustCompile(`[^a-z0-9_ -]`)
 )
 
-// document is a page, by the anchors of its headings and the places that it links to.
+// document holds the heading anchors and the link targets of a Markdown page.
 type document struct {
 	anchors map[string]bool
 	links   []string
@@ -46,7 +46,7 @@ func readDocument(t *testing.T, name string) (d document) {
 	return d
 }
 
-// Each link from a page of this repository to another, or to a part of one, leads there.
+// Every link to another page of this repository, or to a heading on one, must resolve.
 func TestLinksOfTheDocuments(t *testing.T) {
 	documents := make(map[string]document)
 	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {

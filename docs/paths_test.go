@@ -15,7 +15,7 @@ import (
 func TestPaths_InSourceFilesExist(t *testing.T) {
 	grep := exec.CommandContext(t.Context(), "git", "grep", "-InoE", `docs/[a-z/-]+\.md(#[a-z0-9_-]+)?`, "--", ":!*.md", ":!e2e/compat/testdata")
 	grep.Dir = ".."
-	found, err := grep.Output() // it fails if nothing matches
+	found, err := grep.Output() // git grep fails if nothing matches
 	if err != nil {
 		t.Fatal(err)
 	}

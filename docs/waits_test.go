@@ -24,7 +24,7 @@ var ambiguousNames = []string{"Error", "Reason", "String"}
 
 var (
 	formatVerb = regexp.MustCompile(`%[-+#.\d\[\]]*[a-z%]`)
-	joints     = regexp.MustCompile(`^(%s|[;, ])+|(%s|[;, ])+$`) // with the other parts of a reason
+	joints     = regexp.MustCompile(`^(%s|[;, ])+|(%s|[;, ])+$`) // where a text joins the other parts of a reason
 	hasWords   = regexp.MustCompile(`[a-z]{2}.* | .*[a-z]{2}`)
 )
 
@@ -44,7 +44,8 @@ func TestTroubleshooting_HasEveryWaitCode(t *testing.T) {
 	}
 }
 
-// A reader searches the page for what gangd printed, so each text must stand on one line, with any values for its format verbs.
+// Readers search the page for the text that gangd printed. Each text must therefore appear on one line, with any
+// values in place of its format verbs.
 func TestTroubleshooting_HasEveryWaitReason(t *testing.T) {
 	page := readText(t, troubleshooting)
 	texts := waitTexts(t)
@@ -107,7 +108,7 @@ func waitTexts(t *testing.T) map[string]token.Position {
 func startsWaitText(n ast.Node) bool {
 	switch n := n.(type) {
 	case *ast.FuncDecl:
-		name := n.Name.Name // Conditions are for the doctor
+		name := n.Name.Name // only gangd doctor uses Conditions
 		return mentions(n, "WaitReason") && name != "Conditions" || name == "DescribeWriterWait" || name == "Unavailable"
 	case *ast.ValueSpec: // protections, the end of a shortage, and a video's causes
 		name := n.Names[0].Name

@@ -20,10 +20,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// disturbances are the parts that run gangs on four nodes in two leaves, while what is around
-// them comes and goes. Each begins and ends with an idle cluster.
+// disturbances returns the parts that run gangs on four nodes in two leaves while agents, plugins, GPUs and nodes
+// fail and recover. Each part starts and ends with an idle cluster.
 func disturbances() []part {
-	var want film // made by the first part that runs
+	var want film // rendered by the first part that runs
 	against := func(name string, run func(*testCluster, *testing.T, film)) part {
 		return part{name, 0, func(t *testing.T, c *testCluster) {
 			t.Cleanup(c.cancelAll)
@@ -43,21 +43,20 @@ func disturbances() []part {
 	}
 }
 
-// film is a video that does not depend on what happens while it is made, nor
-// on how long a step takes.
+// referenceVideo is the result of an undisturbed run. It depends neither on faults nor on the duration of a step.
 type film struct {
 	sha256 string
-	// slow is how many times as long as on an idle machine things take here.
+	// slowdown is how many times slower this machine is than an idle one.
 	slow float64
 }
 
-// filmGang is a gang of 16 in one leaf that makes the film.
+// referenceGang returns a gang file that renders the reference video on 16 GPUs in one leaf.
 func filmGang(name string, step time.Duration, params ...string) string {
 	return gangFile(name, "  gpus = 16\n  gpus_per_node = 8\n  topology {\n    require = \"leaf\"\n  }",
 		fmt.Sprintf("    seed = 11\n    steps = 60\n    step_ms = %d\n    frames = 16\n    width = 64\n    height = 64\n    clips = 2", step.Milliseconds())+strings.Join(params, ""))
 }
 
-// undisturbed makes the film for the first time.
+// renderReference renders the reference video without any fault.
 func (c *testCluster) undisturbed() film {
 	c.t.Helper()
 	s := c.reaches(c.submit(filmGang("undisturbed", 0)), time.Minute, gang.Succeeded)
@@ -68,7 +67,7 @@ func (c *testCluster) undisturbed() film {
 	return f
 }
 
-// gang is one that makes the film at leisure: it lasts 60 steps.
+// gang returns a gang file that renders the video in 60 steps, whose duration is scaled by the slowdown.
 func (f film) gang(name string, step time.Duration, params ...string) string {
 	return filmGang(name, time.Duration(f.slow*float64(step)), params...)
 }
@@ -89,13 +88,13 @@ func (c *testCluster) listed(t *testing.T, _ film) {
 	}
 }
 
-// disturbance is what must not be felt by a gang on the node.
+// disturbance is a fault on a node that must not affect a gang running there.
 type disturbance struct {
 	name    string
 	disturb func(c *testCluster, node string)
 }
 
-// agentsComeAndGo disturbs two gangs at a time, one in each leaf.
+// survivesAgentRestarts disturbs two gangs at a time, one in each leaf.
 func (c *testCluster) agentsComeAndGo(t *testing.T, want film) {
 	stop := disturbance{"agent stopped and started", func(c *testCluster, node string) {
 		c.agent("stop", node)
@@ -120,8 +119,8 @@ func (c *testCluster) agentsComeAndGo(t *testing.T, want film) {
 	}
 }
 
-// goesOnUnder runs a gang, disturbs the node of its member 1, and sees that the
-// gang goes on and that its log and events can be read.
+// requireSurvives runs a gang and disturbs the node of its member 1. It checks that the gang continues, and that its
+// log and events stay readable.
 func (c *testCluster) goesOnUnder(d disturbance, want film) {
 	id := c.submit(want.gang("disturbed", 400*time.Millisecond))
 	before := c.onTheWay(id)
@@ -136,7 +135,7 @@ func (c *testCluster) goesOnUnder(d disturbance, want film) {
 	c.succeedsAs(id, 1, want)
 }
 
-// succeedsAs waits for the film that an undisturbed gang makes.
+// succeedsAs waits for a gang to succeed in the given attempt, with the reference video.
 func (c *testCluster) succeedsAs(id gang.ID, attempt int, want film) {
 	c.t.Helper()
 	if s := c.reaches(id, 2*time.Minute, gang.Succeeded); s.Attempt != attempt || s.Artifact.SHA256 != want.sha256 {
@@ -144,7 +143,7 @@ func (c *testCluster) succeedsAs(id gang.ID, attempt int, want film) {
 	}
 }
 
-// onTheWay waits until a gang has made its first steps.
+// awaitProgress waits until a gang has completed its first few steps.
 func (c *testCluster) onTheWay(id gang.ID) gang.Status {
 	c.t.Helper()
 	c.reaches(id, time.Minute, gang.Running)
@@ -162,7 +161,7 @@ func (c *testCluster) onTheWay(id gang.ID) gang.Status {
 	return s
 }
 
-// sameRanks: the ranks of a placement are the processes that they were.
+// requireSameRanks checks that the ranks of a placement are still the same processes.
 func (c *testCluster) sameRanks(s gang.Status, ranks []process) {
 	c.t.Helper()
 	if was, is := pids(ranks), pids(c.ranks(s)); len(was) != s.GPUs || !slices.Equal(was, is) {
@@ -178,8 +177,7 @@ func pids(ps []process) []int {
 	return out
 }
 
-// absent says what is missing for a node's agent and driver plugin to be there,
-// for Nomad and for gangd.
+// notReadyReason returns why Nomad or gangd considers a node or its driver plugin not ready, or "" if both are ready.
 func (c *testCluster) absent(name string) string {
 	c.t.Helper()
 	n := c.nomadNode(name)
@@ -192,7 +190,7 @@ func (c *testCluster) absent(name string) string {
 	return ""
 }
 
-// node and nomadNode are what gangd and Nomad say of a node.
+// node returns gangd's status of a node. nomadNode returns Nomad's.
 func (c *testCluster) node(name string) cluster.NodeStatus {
 	c.t.Helper()
 	for _, n := range c.nodes() {
@@ -221,8 +219,8 @@ func (c *testCluster) nomadNode(name string) *nomadapi.Node {
 
 var loggedStep = regexp.MustCompile(`(?m)^rank (\d+) \| .* step (\d+) of \d+$`)
 
-// readable: what the ranks of member 1 say from now on comes to Nomad's log,
-// and Nomad tells in words what became of the lane.
+// requireLogsAndEvents checks that new output from the ranks of member 1 reaches Nomad's log, and that the task
+// events describe the lane's history.
 func (c *testCluster) readable(id gang.ID) {
 	c.t.Helper()
 	s := c.status(id)
@@ -259,8 +257,7 @@ func (c *testCluster) readable(id gang.ID) {
 	}
 }
 
-// killDriver kills the process of a node's driver plugin; the agent is to
-// start another.
+// killDriver kills a node's driver plugin, and waits until the Nomad agent has started another.
 func (c *testCluster) killDriver(node string) {
 	c.t.Helper()
 	old := c.drivers(node)
@@ -270,15 +267,14 @@ func (c *testCluster) killDriver(node string) {
 	c.newDriver(node, old)
 }
 
-// replaceDriver puts another program in the driver plugin's place, as an
-// upgrade does, and restarts the agent to take it up.
+// replaceDriver replaces the driver plugin's binary, as an upgrade does, and restarts the Nomad agent to load it.
 func (c *testCluster) replaceDriver(node string) {
 	c.t.Helper()
 	name := filepath.Join(c.dir, "plugins", "gangd-driver")
 	staged := filepath.Join(c.dir, "gangd-driver.new")
 	program, err := os.ReadFile(name)
 	must(c.t, err)
-	program = append(program, "another build"...) // which does the same
+	program = append(program, "another build"...) // changes the file, but not its behavior
 	must(c.t, os.WriteFile(staged, program, 0o755))
 	must(c.t, os.Rename(staged, name))
 	old := c.drivers(node)
@@ -291,7 +287,7 @@ func (c *testCluster) replaceDriver(node string) {
 	}
 }
 
-// newDriver waits for a driver plugin that is none of the old ones.
+// awaitNewDriver waits for a driver plugin process that is not in old.
 func (c *testCluster) newDriver(node string, old []process) (found process) {
 	c.t.Helper()
 	c.eventually(patience, node+" has a new driver plugin", func() string {
@@ -306,16 +302,15 @@ func (c *testCluster) newDriver(node string, old []process) (found process) {
 	return found
 }
 
-// drivers lists the processes of a node's driver plugin: more than one only
-// while that of an agent that was killed still lives.
+// drivers lists the processes of a node's driver plugin. There are several only while the plugin of a killed agent is
+// still running.
 func (c *testCluster) drivers(node string) []process {
 	return slices.DeleteFunc(c.processesOf(node), func(p process) bool {
 		return p.cmdline != filepath.Join(c.dir, "plugins", "gangd-driver")
 	})
 }
 
-// processesOf lists all that runs on a simulated node: the agent, plugins, what
-// Nomad starts beside a task, keepers and ranks.
+// processesOf lists the processes of a simulated node: the agent, plugins, Nomad's task helpers, keepers and ranks.
 func (c *testCluster) processesOf(node string) []process {
 	dir := filepath.Join(c.dir, node) + "/"
 	return slices.DeleteFunc(processes(), func(p process) bool {
@@ -324,8 +319,8 @@ func (c *testCluster) processesOf(node string) []process {
 	})
 }
 
-// nodeDies kills all that runs on a node of a running gang, and brings the node
-// back after Nomad has given it up, or with -everything also before.
+// survivesNodeDeath kills all processes on a node of a running gang. It restarts the node after Nomad has noticed the
+// failure, and with -everything also before.
 func (c *testCluster) nodeDies(t *testing.T, want film) {
 	for _, d := range sample(1, []struct {
 		name  string
@@ -377,7 +372,7 @@ func (c *testCluster) stillDesired(lane gang.MemberStatus) string {
 	return ""
 }
 
-// killNode kills all that runs on a node, the agent first.
+// killNode kills all processes of a node, starting with the agent.
 func (c *testCluster) killNode(node string) {
 	c.t.Helper()
 	c.agent("kill", node)
@@ -395,8 +390,8 @@ func (c *testCluster) killNode(node string) {
 	})
 }
 
-// startsElsewhere waits for attempt 2, which has nothing on the dead node. It must be placed on the
-// evidence of the failed peers, long before lost_after. Its start time is left to the benchmarks.
+// awaitRestartElsewhere waits for attempt 2, which must not use the dead node. The failures of its peers must trigger
+// the placement, long before lost_after. The benchmarks measure its start time.
 func (c *testCluster) startsElsewhere(id gang.ID, dead gang.MemberStatus) gang.Status {
 	c.t.Helper()
 	var s gang.Status
@@ -420,7 +415,7 @@ func (c *testCluster) startsElsewhere(id gang.ID, dead gang.MemberStatus) gang.S
 	return s
 }
 
-// noStray: no rank of the dead member lives.
+// requireNoStrayRank checks that no rank of the dead member is running.
 func (c *testCluster) noStray(dead gang.MemberStatus) {
 	c.t.Helper()
 	for _, p := range c.allRanks() {
@@ -430,8 +425,8 @@ func (c *testCluster) noStray(dead gang.MemberStatus) {
 	}
 }
 
-// noAllocation waits until Nomad thinks of no allocation of the dead member as
-// living: one that it called lost is stopped once its agent is back.
+// awaitNoAllocation waits until all allocations of the dead member are terminal in Nomad. A lost allocation is
+// stopped once its agent returns.
 func (c *testCluster) noAllocation(dead gang.MemberStatus) {
 	c.t.Helper()
 	c.eventually(time.Minute, "no allocation of lane "+string(dead.Lane)+" lives", func() string {

@@ -23,16 +23,16 @@ func (c *testCluster) clientAs(file string) *client.Client {
 	return out
 }
 
-// as runs gangd with the token in a file of the cluster's directory.
+// runWithToken runs gangd with the token in a file of the cluster's directory.
 func (c *testCluster) as(file string, args ...string) (string, error) {
 	other := *c
 	other.env = append(append([]string(nil), c.env...), "GANGD_TOKEN_FILE="+filepath.Join(c.dir, file))
 	return other.tryRun("gangd", args...)
 }
 
-// tokens: where gangd asks for tokens, nodes that have theirs run a tenant's gang to its end;
-// another tenant is told that there is none. Nobody gets in without a token.
-// It counts all tokens, so it must come before the parts that create some.
+// tokenAccess checks access control. Nodes with tokens run a tenant's gang to completion, another tenant gets "not
+// found" for it, and requests without a token are rejected. It counts all tokens, so it must run before the parts
+// that create more.
 func tokens(t *testing.T, c *testCluster) {
 	for _, tenant := range []string{"acme", "other"} {
 		c.run("gangd", "token", "create", "-tenant", tenant, "-out", filepath.Join(c.dir, tenant))
@@ -86,7 +86,7 @@ func tokens(t *testing.T, c *testCluster) {
 	c.secretsAreNowhere("acme", "other", "operator.token", "client-0/gangd.token")
 }
 
-// secretsAreNowhere: no log, record or process has what is in the files.
+// requireNoLeakedSecrets checks that no log, record or process contains the secrets in the files.
 func (c *testCluster) secretsAreNowhere(files ...string) {
 	c.t.Helper()
 	places := map[string]string{"Consul": c.run("consul", "kv", "export", "gangd/")}

@@ -17,7 +17,7 @@ const (
 	spotPool        = "spot"
 	onDemandPool    = "on-demand"
 	scalingBasePort = 21000
-	// scalingPatience covers an order, a boot and a run on a loaded machine.
+	// scalingTimeout covers an order, a boot and a run on a loaded machine.
 	scalingPatience = 4 * time.Minute
 )
 
@@ -129,7 +129,7 @@ func (c *scalingCluster) awaitPool(name, what string, done func(client.PoolStatu
 	})
 }
 
-// awaitState is like reaches, but tolerates an unplanned election.
+// pollState is like awaitState, but tolerates an unplanned election.
 func (c *scalingCluster) awaitState(id gang.ID, want gang.State) (s gang.Status) {
 	c.t.Helper()
 	c.eventually(scalingPatience, fmt.Sprintf("gang %s is %s", id, want), func() string {

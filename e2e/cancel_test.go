@@ -22,17 +22,17 @@ import (
 var races = flag.Int("races", 16, "how many gangs TestLanes submits and cancels at random moments")
 
 const (
-	// racers is how many gangs race at one time, and raceWithin how long each is given
-	// to come to the moment at which it is cancelled.
+	// racers is the number of concurrent cancel races. raceTimeout is how long each waits for its gang to reach the
+	// chosen moment.
 	racers     = 8
 	raceWithin = 20 * time.Second
-	// endsWithin is what the ranks of a cancelled gang may take to stop where the
-	// machine does much else; without that it is a second.
+	// cancelTimeout is how long the ranks of a cancelled gang may take to stop on a busy machine. On an idle one,
+	// they take a second.
 	endsWithin = 5 * time.Second
 )
 
-// cancelled cancels gangs on two nodes, whose lanes outlive gangs: in
-// each part of a run, and at random moments. Nothing may be left of them.
+// cancellations cancels gangs on two nodes with warm lanes, in each phase of a run and at random moments. The gangs
+// must leave nothing behind.
 func cancelled(t *testing.T, c *testCluster) {
 	c.template("slow", []string{"-load", "30s"})
 	seen := new(lanesSeen)
@@ -41,7 +41,7 @@ func cancelled(t *testing.T, c *testCluster) {
 		part string
 		gang string
 		is   func(*testCluster, gang.Status) bool
-		// killed is set if its ranks cannot acknowledge a cancel.
+		// killed is true if the ranks cannot acknowledge a cancel.
 		killed bool
 	}{
 		{"load", ofTemplate("slow", gangFile("load", shape(8, 8), brief)), (*testCluster).allLoad, true},
@@ -63,7 +63,7 @@ func (c *testCluster) allLoad(s gang.Status) bool { return len(c.ranks(s)) == s.
 
 func hasStepped(_ *testCluster, s gang.Status) bool { return s.Progress != nil && s.Progress.Step > 0 }
 
-// writesCheckpoint: something of it lies in the store, and more is on its way.
+// writesCheckpoint reports whether the blob store has any checkpoint file of the gang.
 func (c *testCluster) writesCheckpoint(g gang.Status) bool {
 	return c.blobs("checkpoints/"+string(g.ID)) > 0
 }
@@ -74,8 +74,8 @@ func inStage(stages ...string) func(*testCluster, gang.Status) bool {
 	}
 }
 
-// cancelsIn cancels a gang once it is in some part of its run, and measures from the
-// answer until it has ended. By then its lane is idle, or its last process is reaped.
+// cancelInPhase cancels a gang once it is in the given phase, and measures the time from the response until the gang
+// has ended. By then, its lane must be idle or its last process reaped.
 func (c *testCluster) cancelsIn(file string, is func(*testCluster, gang.Status) bool, killed bool) {
 	id := c.submit(file)
 	var s gang.Status
@@ -105,13 +105,13 @@ func (c *testCluster) cancelsIn(file string, is func(*testCluster, gang.Status) 
 	}
 }
 
-// living are those of some processes that have not ended, or are not reaped.
+// living returns the processes that are still running or not yet reaped.
 func living(ps []process) []process {
 	return slices.DeleteFunc(slices.Clone(ps), func(p process) bool { return errors.Is(syscall.Kill(p.pid, 0), syscall.ESRCH) })
 }
 
-// cancelled cancels a gang, and returns how it ended. What its user hears and sees
-// of it agrees.
+// cancelAndVerify cancels a gang, and returns its final state. It checks that the response, the state and the
+// published result agree.
 func (c *testCluster) cancelled(id gang.ID) gang.State {
 	a := c.post("/v1/gangs/"+string(id)+"/cancel", "")
 	if a.err != nil {
@@ -136,7 +136,7 @@ func (c *testCluster) cancelled(id gang.ID) gang.State {
 		c.t.Errorf("the cancel of %s was answered with %d; it is %s, published %t: %s", id, a.status, s.State, published, s.Why)
 	}
 	if s.State == gang.Cancelled && len(s.Members) > 0 {
-		// A lane that the gang has left stays for others, who may be closing it by now.
+		// Ignore lanes that outlived the gang. Other gangs may be using or closing them by now.
 		s.Members = slices.DeleteFunc(s.Members, func(m gang.Member) bool {
 			return slices.ContainsFunc(s.Lanes, func(l gang.MemberStatus) bool {
 				return l.Lane == m.Lane && l.LaneState != gang.LaneClosed
@@ -149,7 +149,7 @@ func (c *testCluster) cancelled(id gang.ID) gang.State {
 	return s.State
 }
 
-// races submits gangs of all kinds, and cancels each at a random moment.
+// cancelRaces submits gangs of all kinds, and cancels each at a random moment.
 func (c *testCluster) races(seen *lanesSeen) {
 	seed := soak.Seed(c.t)
 	var next atomic.Int64
@@ -173,7 +173,7 @@ func (c *testCluster) races(seen *lanesSeen) {
 	}
 }
 
-// moments are those after which a race has its gang cancelled.
+// moments lists the points in a gang's life after which a race cancels it.
 var moments = []struct {
 	name string
 	come func(gang.Status) bool
@@ -186,7 +186,7 @@ var moments = []struct {
 	{"ended", func(gang.Status) bool { return false }},
 }
 
-// race returns after what, and in which state, a gang was cancelled, and what it became.
+// cancelRace cancels one random gang. It returns the chosen moment, the state at the cancel and the final state.
 func (c *testCluster) race(random *rand.Rand) string {
 	size := [][2]int{{1, 1}, {1, 1}, {2, 2}, {4, 4}, {8, 4}}[random.IntN(5)]
 	more := []string{`estimate = "5s"`, fmt.Sprintf("tier = %q", []string{"interactive", "production", "background"}[random.IntN(3)])}
@@ -203,11 +203,11 @@ func (c *testCluster) race(random *rand.Rand) string {
 	}
 	id := c.accepted(a)
 	was := c.status(id)
-	// Those of a higher tier may keep it waiting for ever.
+	// Gangs of a higher tier may keep this one queued indefinitely.
 	for late := time.Now().Add(raceWithin); !moment.come(was) && !was.State.Terminal() && time.Now().Before(late); was = c.status(id) {
 		time.Sleep(5 * time.Millisecond)
 	}
-	time.Sleep(pause) // the moment is what is drawn
+	time.Sleep(pause) // a random delay, not a wait for a condition
 	was = c.status(id)
 	return fmt.Sprintf("%s/%s>%s", moment.name, was.State, c.cancelled(id))
 }

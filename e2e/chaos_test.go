@@ -33,35 +33,35 @@ var (
 const (
 	chaosAgents  = 3
 	chaosClients = 4
-	// submitEvery is the pace of submissions.
+	// submitEvery is the interval between submissions.
 	submitEvery = 700 * time.Millisecond
-	// endsAfter bounds how long a gang may live once nothing is disturbed any more.
+	// drainTimeout limits how long a gang may take to end after the last fault.
 	endsAfter = 4 * time.Minute
 )
 
-// chaos is a cluster under load, while what it is made of dies, stops and comes back.
+// chaos is a cluster under load whose components are killed, paused and restarted.
 type chaos struct {
 	*testCluster
 	random *rand.Rand
-	wires  []*wire // to the links of the agents
+	wires  []*wire // one for each agent's link
 	films  []chaosFilm
 
 	duration time.Duration
-	servers  int // of Nomad
-	// blows are all faults, and next those left in this round: each comes once before any repeats.
+	servers  int // the number of Nomad servers
+	// faults lists all faults, and next those remaining in this round. Each occurs once before any repeats.
 	blows, next []blow
 
 	live, acknowledged, unanswered, ended atomic.Int64
 	all                                   sync.WaitGroup
 	mu                                    sync.Mutex
-	attempts                              map[int]int // gangs by the attempts that they took
+	attempts                              map[int]int // the number of gangs, by their number of attempts
 	failures                              int         // attempts that were lost to a fault
 }
 
-// chaosFilm is a gang, and what it makes when nothing disturbs it.
+// chaosWorkload is a gang file, with the hash of its undisturbed video.
 type chaosFilm struct{ file, sha256 string }
 
-// newChaos is a cluster before anything befalls it. Each film was made once.
+// newChaos renders each workload once without faults, and returns a chaos that is ready to run.
 func newChaos(c *testCluster, wires []*wire) *chaos {
 	x := &chaos{testCluster: c, wires: wires, random: rand.New(rand.NewPCG(soak.Seed(c.t), 0)), attempts: make(map[int]int)}
 	x.duration = *chaosFor
@@ -71,9 +71,9 @@ func newChaos(c *testCluster, wires []*wire) *chaos {
 	return x
 }
 
-// outlives has gangs come without end while every few seconds something of the cluster
-// is killed, stopped for a while, started again or cut off. Each gang that was accepted
-// ends well, once, with the video of an undisturbed one, and nothing is left of it.
+// gangsSurviveChaos submits gangs continuously while, every few seconds, a component of the cluster is killed,
+// paused, restarted or partitioned. Each accepted gang must succeed exactly once, with the same video as an
+// undisturbed run, and leave nothing behind.
 func outlives(t *testing.T, c *testCluster, wires []*wire) {
 	x := newChaos(c, wires)
 	x.runAndVerify()
@@ -89,7 +89,7 @@ func (x *chaos) runAndVerify() {
 	x.underLoad(func() { befell = x.disturbFor(x.duration) })
 	for _, what := range slices.Sorted(maps.Keys(befell)) {
 		x.t.Logf("%5d times %s", befell[what], what)
-		// Who is killed while it writes leaves something half written, which goes a day later.
+		// A process that is killed during a write leaves a partial object, which is deleted only a day later.
 		before["half written objects"] += befell[what]
 	}
 	x.idle(2 * patience)
@@ -97,7 +97,7 @@ func (x *chaos) runAndVerify() {
 	x.leavesNothing(before, seen, 2*patience)
 }
 
-// underLoad has gangs come while something is done, and waits until all have ended.
+// underLoad submits gangs while do runs, and waits until all have ended.
 func (x *chaos) underLoad(do func()) {
 	x.t.Helper()
 	began := time.Now()
@@ -116,8 +116,8 @@ func (x *chaos) underLoad(do func()) {
 	x.t.Logf("attempts that gangs took, and how many took them: %v; %d attempts were lost to a fault", x.attempts, x.failures)
 }
 
-// undisturbed makes each film once. A frame a rank is little work for the processor: what
-// is tried is the way of many gangs.
+// renderWorkloads renders each workload once. One frame per rank needs little CPU, which suits a test of many gangs'
+// lifecycles.
 func (x *chaos) undisturbed() {
 	for i, size := range scaled([][2]int{{1, 1}, {2, 1}, {4, 2}}, [][2]int{{1, 1}, {2, 2}, {4, 4}, {8, 8}, {8, 4}, {16, 8}}) {
 		tier := fmt.Sprintf("tier = %q", []string{"interactive", "production", "background"}[i%3])
@@ -128,7 +128,7 @@ func (x *chaos) undisturbed() {
 	}
 }
 
-// submitUntil has gangs accepted at a pace, by any agent, and follows each to its end.
+// submitUntil submits gangs at a steady rate to random agents until over is closed, and follows each to its end.
 func (x *chaos) submitUntil(over <-chan struct{}, random *rand.Rand) {
 	pace := time.NewTicker(submitEvery)
 	defer pace.Stop()
@@ -143,7 +143,7 @@ func (x *chaos) submitUntil(over <-chan struct{}, random *rand.Rand) {
 		}
 		n := len(x.films)
 		film := x.films[min(random.IntN(n), random.IntN(n), random.IntN(n))]
-		agent := random.IntN(chaosAgents) // most are small
+		agent := random.IntN(chaosAgents)
 		x.live.Add(1)
 		x.all.Go(func() {
 			defer x.live.Add(-1)
@@ -152,21 +152,20 @@ func (x *chaos) submitUntil(over <-chan struct{}, random *rand.Rand) {
 	}
 }
 
-// tidyUntil has Nomad forget what is over. It would keep that for minutes, and evaluate all
-// of it again for each node that comes back, which are many here.
+// collectGarbageUntil runs Nomad's garbage collection periodically. Nomad would otherwise keep finished jobs for
+// minutes, and evaluate them all again whenever a node returns, which happens often here.
 func (x *chaos) tidyUntil(over <-chan struct{}) {
 	for {
 		select {
 		case <-over:
 			return
 		case <-time.After(30 * time.Second):
-			_ = x.nomad.System().GarbageCollect() // its server may be dead: the next time will do
+			_ = x.nomad.System().GarbageCollect() // the server may be down; the next round retries
 		}
 	}
 }
 
-// lives submits a gang. Once that is acknowledged, the gang must end as it would have
-// without any disturbance.
+// submitAndVerify submits a gang. If the submission is acknowledged, the gang must end as it would have without faults.
 func (x *chaos) lives(f chaosFilm, agent int) {
 	code, body, err := x.ask(agent, http.MethodPost, "/v1/gangs", f.file)
 	if err != nil || code >= 500 || code == http.StatusTooManyRequests {
@@ -191,8 +190,7 @@ func (x *chaos) lives(f chaosFilm, agent int) {
 	x.failures += s.Failures
 }
 
-// follow asks one agent after another for a gang until it has ended. All that is known
-// of it may be late for a moment, and never lost.
+// follow polls the agents in turn until a gang has ended. An agent may be briefly unavailable, but must never lose the gang.
 func (x *chaos) follow(id gang.ID, agent int) (s gang.Status) {
 	for deadline := time.Now().Add(x.duration + endsAfter); time.Now().Before(deadline); agent = (agent + 1) % chaosAgents {
 		time.Sleep(time.Second)
@@ -216,7 +214,7 @@ func (x *chaos) follow(id gang.ID, agent int) (s gang.Status) {
 	return s
 }
 
-// ask sends a request to one agent, which may be dead.
+// request sends a request to one agent, which may be down.
 func (x *chaos) ask(agent int, method, path, body string) (code int, answer []byte, err error) {
 	request, err := http.NewRequest(method, fmt.Sprintf("%s%s", x.addressOf(agent), path), strings.NewReader(body))
 	if err != nil {
@@ -232,7 +230,7 @@ func (x *chaos) ask(agent int, method, path, body string) (code int, answer []by
 	return resp.StatusCode, answer, err
 }
 
-// blow befalls the cluster until it is mended.
+// chaosFault is a fault that lasts from inject until its repair function is called.
 type blow struct {
 	name   string
 	strike func(*chaos) (mend func())
@@ -293,7 +291,7 @@ func (x *chaos) keepersOf(s gang.Status) []process {
 	})
 }
 
-// takenAway gives notice to a spot node, which stays after all.
+// spotNotice sends a termination notice to a spot node, which then keeps running.
 func takenAway(x *chaos) func() {
 	notice := filepath.Join(x.dir, fmt.Sprint("client-", x.random.IntN(chaosClients)), "spot")
 	must(x.t, os.WriteFile(notice, []byte("30s the price rose\n"), 0o644))
@@ -317,17 +315,17 @@ func freezes(kind string, of int) func(*chaos) func() {
 	}
 }
 
-// ends kills one of some processes, if there are any; nothing has to be mended.
+// killOne kills a random one of the processes, if there are any. The returned repair function does nothing.
 func (x *chaos) ends(ps []process) func() {
-	// It draws even without processes, so that the seed alone determines the later faults.
+	// Draw a number even if there are no processes, so that the seed alone determines the later faults.
 	if n := x.random.Int(); len(ps) > 0 {
 		_ = syscall.Kill(ps[n%len(ps)].pid, syscall.SIGKILL) // it may have ended by itself
 	}
 	return func() {}
 }
 
-// disturbFor strikes one blow after another, each for a part of the time to the next,
-// and counts them. It continues for d, and until each has come once.
+// disturbFor injects one fault after another, each for a random part of the interval, and counts them by name. It
+// continues for d, and until each fault has occurred once.
 func (x *chaos) disturbFor(d time.Duration) map[string]int {
 	befell := make(map[string]int)
 	for until := time.Now().Add(d); len(befell) < len(x.blows) || time.Now().Before(until); {
@@ -347,8 +345,7 @@ func (x *chaos) disturbFor(d time.Duration) map[string]int {
 	return befell
 }
 
-// chargedOnce: the accounts hold what the gangs were charged, and no more. Those that
-// ended long since are in the archive.
+// requireChargedOnce checks that the accounts hold exactly what the gangs were charged, including archived gangs.
 func (x *chaos) chargedOnce() {
 	x.t.Helper()
 	charged := make(map[string]int64) // by gang
@@ -381,7 +378,7 @@ func (x *chaos) chargedOnce() {
 	x.t.Logf("%d gangs, %d of them in the archive, were charged %.0f GPU-s", len(charged), len(archived), float64(accounts)/1000)
 }
 
-// gpuMillis is the GPU time in the record of a gang or an account.
+// gpuMillis returns the GPU time in the record of a gang or an account.
 func gpuMillis(t testing.TB, record []byte) int64 {
 	t.Helper()
 	var charged struct {

@@ -14,15 +14,14 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// checkpoints disturbs gangs of 16 GPUs in the midst of a run, on three nodes:
-// whatever happens, the video is that of an undisturbed one, and little is done
-// twice.
+// checkpoints disturbs running gangs of 16 GPUs on three nodes. Each must resume from a checkpoint, and produce the
+// same video as an undisturbed run.
 func checkpoints(t *testing.T, c *testCluster) {
 	want := c.reaches(c.submit(savingGang("undisturbed", 0)), time.Minute, gang.Succeeded).Artifact.SHA256
 	for _, s := range []struct {
 		name    string
 		disturb func(c *testCluster, s gang.Status)
-		// cause is kept of the first attempt; steps are at most done twice.
+		// cause is the expected Cause of the first attempt. steps is the most steps that may be repeated.
 		cause string
 		steps int
 	}{
@@ -58,13 +57,13 @@ func checkpoints(t *testing.T, c *testCluster) {
 	}
 }
 
-// savingGang makes the same film at any pace, on any GPUs.
+// savingGang returns a gang file whose video depends neither on the step time nor on the GPUs.
 func savingGang(name string, step time.Duration, params ...string) string {
 	return gangFile(name, shape(16, 8, `tier = "background"`, "checkpoint {}"),
 		fmt.Sprintf("    seed = 5\n    steps = 20\n    sampler = \"dpmpp_2m_sde\"\n    step_ms = %d\n    frames = 16\n    clips = 2\n    width = 64\n    height = 64", step.Milliseconds())+strings.Join(params, ""))
 }
 
-// savesOnce waits until the state of a gang was saved.
+// awaitFirstCheckpoint waits until a running gang has a checkpoint.
 func (c *testCluster) savesOnce(id gang.ID) gang.Status {
 	c.t.Helper()
 	var s gang.Status
@@ -97,7 +96,7 @@ func (c *testCluster) isDrained(s gang.Status) {
 	c.t.Cleanup(func() { c.run("nomad", "node", "drain", "-disable", "-yes", node) })
 }
 
-// isTakenAway gives notice to a spot node, which the gang leaves in time.
+// sendSpotNotice sends a termination notice to a spot node, and checks that the gang leaves it in time.
 func (c *testCluster) isTakenAway(s gang.Status) {
 	node := s.Lanes[1].NodeName
 	within := 20 * time.Second
@@ -128,7 +127,7 @@ func (c *testCluster) deletesCheckpoints() {
 			names = append(names, e.Name())
 		}
 		if len(names) > 0 {
-			_, _ = c.tryRun("gangd", append([]string{"delete"}, names...)...) // what it refuses is reported below
+			_, _ = c.tryRun("gangd", append([]string{"delete"}, names...)...) // a refused deletion is reported below
 		}
 		return strings.Join(names, ", ")
 	})

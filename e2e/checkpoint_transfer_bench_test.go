@@ -58,7 +58,7 @@ func BenchmarkCheckpointTransfer(b *testing.B) {
 	})
 }
 
-// startThrottledCluster also returns the number of bytes that were uploaded.
+// startThrottledCluster starts a cluster whose S3 server limits each download. It also returns a counter of uploaded bytes.
 func startThrottledCluster(b *testing.B) (*testCluster, *atomic.Int64) {
 	server := blobtest.NewS3(b)
 	uploaded := new(atomic.Int64)

@@ -27,9 +27,9 @@ import (
 
 var everything = flag.Bool("everything", false, "add the long and the exhaustive cases, as make soak does")
 
-// options are those of a test's cluster.
+// options configures a test's cluster.
 type options struct {
-	// base is the first port: clusters that run at one time need 200 each.
+	// base is the first of the cluster's 200 ports. Concurrent clusters need separate ranges.
 	base    int
 	clients int
 	agents  int // gangd agents; 0 means 1
@@ -50,12 +50,12 @@ type testCluster struct {
 	bin    string // directory of the programs
 	// blobURL locates the blob store.
 	blobURL string
-	// closesIdleLanes has idle stop the lanes instead of waiting for lane_idle.
+	// closesIdleLanes makes awaitIdle stop idle lanes instead of waiting for lane_idle.
 	closesIdleLanes bool
 }
 
-// start applies terraform/dev and registers the reference template. The
-// cluster is destroyed when the test ends, and must then have left nothing.
+// start applies terraform/dev and registers the reference template. The cluster is destroyed when the test ends, and
+// must leave nothing behind.
 func start(t testing.TB, o options) *testCluster {
 	t.Helper()
 	root, err := filepath.Abs("..")
@@ -65,7 +65,7 @@ func start(t testing.TB, o options) *testCluster {
 			t.Fatalf("%v: run make tools build", err)
 		}
 	}
-	// Sockets below it allow 107 bytes.
+	// Keep the path short, because the paths of the sockets below it are limited to 107 bytes.
 	dir, err := os.MkdirTemp("", "gangd-e2e-")
 	must(t, err)
 	c := &testCluster{t: t, root: root, dir: filepath.Join(dir, "c"), gangd: fmt.Sprintf("http://127.0.0.1:%d", o.base+150)}
@@ -129,7 +129,7 @@ func start(t testing.TB, o options) *testCluster {
 	return c
 }
 
-// serves: from the beginning all nodes are ready to gangd, and it says who leads.
+// requireServing checks that, right after the start, gangd reports all nodes as ready and names a leader.
 func (c *testCluster) serves() {
 	c.t.Helper()
 	for _, n := range c.nodes() {
@@ -151,7 +151,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// keepLogs prints the end of gangd's log, without the requests in it.
+// printAgentLogs prints the end of each gangd agent's log, without request and audit lines.
 func (c *testCluster) keepLogs() {
 	logs, _ := filepath.Glob(filepath.Join(c.dir, "logs", "gangd-*.log"))
 	for _, name := range logs {
@@ -163,7 +163,7 @@ func (c *testCluster) keepLogs() {
 	}
 }
 
-// replays: what the agents recorded comes out the same again.
+// requireReplay checks that replaying the agents' recordings reproduces their decisions.
 func (c *testCluster) replays() {
 	files, _ := filepath.Glob(filepath.Join(c.dir, "gangd-*", "record.jsonl*"))
 	if len(files) == 0 {
@@ -179,7 +179,7 @@ func (c *testCluster) replays() {
 	}
 }
 
-// nothingLeft: no process and no mount of the cluster outlives it.
+// requireNothingLeft checks that no process or mount outlives the cluster.
 func (c *testCluster) nothingLeft() {
 	if mounts, err := os.ReadFile("/proc/mounts"); err == nil && bytes.Contains(mounts, []byte(c.dir)) {
 		c.t.Errorf("mounts are left below %s", c.dir)
@@ -205,7 +205,7 @@ func (c *testCluster) tryRun(command string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// run is tryRun for what must succeed.
+// run is like tryRun, but fails the test on an error.
 func (c *testCluster) run(command string, args ...string) string {
 	c.t.Helper()
 	out, err := c.tryRun(command, args...)
@@ -223,7 +223,7 @@ func (c *testCluster) agent(verb, name string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// addressOf is where an agent of gangd serves HTTP.
+// addressOf returns the HTTP address of a gangd agent.
 func (c *testCluster) addressOf(agent int) string {
 	port := strings.LastIndexByte(c.gangd, ':') + 1
 	first, _ := strconv.Atoi(c.gangd[port:])
@@ -239,7 +239,7 @@ func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
 	return http.DefaultTransport.RoundTrip(r)
 }
 
-// fault appends a line to the fault file of a simulated node.
+// fault injects a GPU fault by appending a line to the fault file of a simulated node.
 func (c *testCluster) fault(node, line string) {
 	c.t.Helper()
 	f, err := os.OpenFile(filepath.Join(c.dir, node, "faults"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
@@ -248,7 +248,7 @@ func (c *testCluster) fault(node, line string) {
 	must(c.t, errors.Join(err, f.Close()))
 }
 
-// get decodes what the API answers.
+// get sends a GET request to the API, and decodes the response.
 func (c *testCluster) get(path string, into any) error {
 	resp, err := c.client.Get(c.gangd + path)
 	if err != nil {
@@ -284,13 +284,12 @@ func (c *testCluster) getFromLeader(path string, into any) {
 	})
 }
 
-// gangFile writes the HCL of one gang of the reference template. The
-// parameters are lines of HCL.
+// gangFile returns the HCL of one gang of the reference template. attributes and params are lines of HCL.
 func gangFile(name string, attributes, params string) string {
 	return fmt.Sprintf("gang %q {\n  template = \"ddim\"\n%s\n  params = {\n    prompt = \"a red ball bounces over a blue sea\"\n%s\n  }\n}\n", name, attributes, params)
 }
 
-// submit accepts a gang and does not wait for it. For a file with several, it returns one ID on each line.
+// submit submits a gang and does not wait for it. For a file with several gangs, it returns one ID on each line.
 func (c *testCluster) submit(file string) gang.ID {
 	c.t.Helper()
 	name := filepath.Join(c.dir, fmt.Sprintf("submit-%d.hcl", time.Now().UnixNano()))
@@ -304,7 +303,7 @@ func (c *testCluster) submit(file string) gang.ID {
 	return gang.ID(strings.Join(ids, "\n"))
 }
 
-// cancel cancels a gang as users do, which outlasts a failover. The gang may have ended.
+// cancel cancels a gang through the Go client, which retries during a failover. The gang may have ended already.
 func (c *testCluster) cancel(id gang.ID) {
 	c.t.Helper()
 	api, err := client.New(client.Config{Address: c.gangd, HTTPClient: &c.client, RetryTimeout: patience})
@@ -329,8 +328,8 @@ func (c *testCluster) nodes() []cluster.NodeStatus {
 	return answer.Nodes
 }
 
-// eventually polls until done, which returns what is still missing. All clusters share the CPUs,
-// so it polls less often the longer it has waited, and the longer a check takes.
+// eventually polls until done returns "". Any other result describes what is still missing. All clusters share the
+// CPUs, so it polls less often the longer it has waited, and the longer a check takes.
 func (c *testCluster) eventually(within time.Duration, what string, done func() (missing string)) {
 	c.t.Helper()
 	for began := time.Now(); ; {
@@ -346,8 +345,7 @@ func (c *testCluster) eventually(within time.Duration, what string, done func() 
 	}
 }
 
-// reaches waits until a gang is in one of the states, and fails where it ends
-// in another.
+// awaitState waits until a gang is in one of the states. It fails the test if the gang ends in another.
 func (c *testCluster) reaches(id gang.ID, within time.Duration, states ...gang.State) gang.Status {
 	c.t.Helper()
 	var s gang.Status
@@ -366,8 +364,7 @@ func (c *testCluster) reaches(id gang.ID, within time.Duration, states ...gang.S
 	return s
 }
 
-// idle waits until no GPU is held, no lane's job is left in Nomad and no
-// runner lives.
+// awaitIdle waits until no GPU is held, no lane job is left in Nomad and no runner is running.
 func (c *testCluster) idle(within time.Duration) {
 	c.t.Helper()
 	c.eventually(within, "the cluster is idle", func() string {

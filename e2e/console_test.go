@@ -21,7 +21,7 @@ import (
 // markup must appear literally wherever a user supplies it.
 const markup = "<img src=x><u>text</u>"
 
-// consoleTest is one browser tab, and the gangs that it looks at.
+// consoleTest holds one browser tab, and the gangs that it displays.
 type consoleTest struct {
 	*testCluster
 	tab    context.Context

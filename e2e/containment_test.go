@@ -17,7 +17,7 @@ import (
 
 const containmentPort = 9000
 
-// containment has two nodes of 8 GPUs that mount a slow file server, and default settings.
+// containment is a cluster with default settings, whose two nodes of 8 GPUs mount a slow file server.
 type containment struct {
 	*testCluster
 	mount *fileServer
@@ -210,16 +210,16 @@ func (c containment) keepsWarmLanes() {
 	requireWarm("a cancel", preemptor, c.reaches(render("production", brief), patience, gang.Succeeded))
 }
 
-// firstAttemptWaits runs until it is stopped, and succeeds at once when it is restarted.
+// firstAttemptWaits runs until it is stopped, and succeeds immediately when it is restarted.
 const firstAttemptWaits = `[ "$GANGD_ATTEMPT" != 1 ] || sleep 600`
 
 const (
 	doomedNode = "client-0"
-	// soonLost only saves two minutes.
+	// shortLostAfter only serves to shorten the test by two minutes.
 	soonLost = `lost_after = "5s"`
 )
 
-// onDoomedNode calls start while only doomedNode is eligible.
+// onVictimNode calls start while only victimNode is eligible.
 func (c containment) onDoomedNode(start func()) {
 	spare := c.nomadNode("client-1").ID
 	c.run("nomad", "node", "eligibility", "-disable", spare)
@@ -262,7 +262,7 @@ func (c containment) elements(array gang.ID) []gang.Status {
 	return answer.Gangs
 }
 
-// lostWriter has a tier wait without a limit, for a node that returns with another GPU board.
+// lostWriter uses a tier with an unlimited lost_writer_wait. The lost node returns with a different GPU board.
 func (c containment) lostWriter() {
 	c.configOf("gangd-0").reload("tier \"careful\" {\npriority = 250\nlost_writer_wait = \"unlimited\"\n}")
 	var id gang.ID
@@ -296,7 +296,7 @@ func (c containment) divergingPrograms() {
 			c.t.Errorf("want at most %d GPUs in quarantine, got %+v", limit, quarantine.GPUs)
 		}
 	}
-	// A quarantine would leave this gang unable to fit, and so to show that its program is at fault.
+	// After a quarantine this gang would no longer fit, so it could not show that its program causes the failures.
 	c.reaches(diverging("wide", shape(16, 8), 0), 2*patience, gang.Failed)
 	requireQuarantined(0)
 

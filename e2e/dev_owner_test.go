@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// strangerID is a Unix user who has nothing to do with the cluster.
+// otherUserID is a Unix user who is unrelated to the cluster.
 const strangerID = 65533
 
 // TestCoreDevWithSudo follows a user who starts `sudo gangd dev -data-dir` on a shared server.
@@ -28,7 +28,7 @@ func TestCoreDevWithSudo(t *testing.T) {
 	sudo.asRoot = true
 	sudo.env = []string{"HOME=" + t.TempDir(), fmt.Sprint("SUDO_UID=", nobodyID)}
 	dataDir := filepath.Join(t.TempDir(), "my data")
-	sudo.shell = "umask 077" // sudo keeps its caller's
+	sudo.shell = "umask 077" // sudo keeps its caller's umask
 	dev, banner := sudo.startDev("-nodes", "1", "-data-dir", dataDir)
 
 	i.run(i.asUser("gangd", "run", "-project=", "-name", "done", "--", "sh", "-c", "echo weights >model.pt"))
@@ -119,7 +119,7 @@ func (i *installation) asStranger(argv ...string) *exec.Cmd {
 	return cmd
 }
 
-// readAsStranger returns all that another user who knows their paths can read of the files below dir.
+// readAsOtherUser returns the content of every file below dir that another user can read by its path.
 func (i *installation) readAsStranger(dir string) string {
 	argv := []string{"cat"}
 	must(i.t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {

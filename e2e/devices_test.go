@@ -10,15 +10,15 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// gpusBreak: XIDs, and what probes find, put GPUs out of use, and recovery brings
-// them back. That a GPU is slow is shown, and held against none.
+// gpuFaults checks that XIDs and failed probes take GPUs out of service, and that recovery returns them. A throttled
+// GPU is reported, but stays healthy.
 func (c *testCluster) gpusBreak(t *testing.T, _ film) {
 	c = c.with(t)
 	c.breaks("client-0", "xid 119 gpu 3", 3)
 	c.breaks("client-1", "xid 79 gpu 0", 0, 1, 2, 3, 4, 5, 6, 7)
 	const steps = "    steps = 3\n    frames = 32\n    clips = 2\n    width = 64\n    height = 64"
 	all := c.submit(gangFile("all", "  gpus = 32\n  gpus_per_node = 8", steps))
-	// It fits client-0 best: exactly what is left there.
+	// This gang fits client-0 best, because exactly seven GPUs are left there.
 	seven := c.submit(gangFile("seven", "  gpus = 7", steps))
 	two := c.submit(gangFile("two", "  gpus = 16\n  gpus_per_node = 8", steps))
 	if on := c.reaches(seven, time.Minute, gang.Succeeded).Lanes[0]; on.NodeName != "client-0" || !slices.Equal(on.GPUs, []int{0, 1, 2, 4, 5, 6, 7}) {
@@ -68,7 +68,7 @@ func (c *testCluster) gpusBreak(t *testing.T, _ film) {
 	c.fault("client-0", "throttle none gpu 2")
 }
 
-// breaks writes a fault, and waits until gangd sees the GPUs unhealthy. BenchmarkReactions times that.
+// injectGPUFault injects a fault, and waits until gangd reports the given GPUs as unhealthy. BenchmarkReactions times that.
 func (c *testCluster) breaks(node, line string, want ...int) {
 	c.t.Helper()
 	began := time.Now()

@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// diskPressure has one tenant fill a node's disk under another.
+// diskPressure fills a node's disk while another tenant's gang runs there.
 func diskPressure(t *testing.T, c *testCluster) {
 	const node = "client-0"
 	c.idle(patience) // the mount would hide the files of open lanes
@@ -55,7 +55,7 @@ func diskPressure(t *testing.T, c *testCluster) {
 	must(t, os.Remove(filler))
 	wantAttempts(c.reaches(victim, 2*patience, gang.Succeeded, gang.Failed), "disk_full", 2)
 
-	// A gang fills it. Without retries it fails, its output and checkpoint are kept, and the node recovers.
+	// A gang fills the disk. Without retries it fails, its output and checkpoint are kept, and the node recovers.
 	hog := submit("hog", 0, `cd $GANGD_CHECKPOINT_DIR; trap 'echo saved >state' USR1; echo kept >$GANGD_OUTPUT_DIR/result; `+
 		`until [ -e $TMPDIR/go ]; do sleep 0.1; done; head -c 100M /dev/zero >$TMPDIR/x; sleep 900`, `checkpoint { every = "1s" }`)
 	c.reaches(hog, patience, gang.Running)

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// installation is the stamp of the cluster's lanes.
+// installation returns the installation stamp of the cluster's lanes.
 func (c *testCluster) installation() gang.Installation {
 	return gang.SealKey(strings.TrimSpace(c.run("consul", "kv", "get", "gangd/"+gang.SealKeyName))).Installation()
 }
@@ -68,7 +68,7 @@ func (c *testCluster) doctorFindsNoOrphans(churn func()) {
 	churn()
 }
 
-// seesDoctor leaves the job of a lane that never was, and a checkpoint of no gang.
+// checkDoctorRepairs creates a stray lane job and an orphaned checkpoint. Doctor must remove only the job.
 func (c *testCluster) seesDoctor() {
 	if out, err := c.doctor(); err != nil {
 		c.t.Errorf("on a cluster that is well it says, with %v:\n%s", err, out)

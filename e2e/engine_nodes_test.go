@@ -17,7 +17,7 @@ import (
 
 const multiNodeTemplate = "sglang-multi-node"
 
-// enginePatience covers the real engine's start, in which every node imports PyTorch.
+// engineTimeout allows for the real engine's start, during which every node imports PyTorch.
 const enginePatience = 10 * time.Minute
 
 // TestSGLang runs the real engine, with one worker on each node.
@@ -45,7 +45,8 @@ func TestSGLang(t *testing.T) {
 	c.tell(t, part{"on two nodes", 2, spans(2)}, part{"on four nodes", 4, spans(4)})
 }
 
-// standInSpans runs the stand-in on whole nodes. It repeats a step for as long as the test holds it.
+// spansNodesWithFakeEngine returns a test that runs the fake engine on whole nodes. The engine repeats a step for as
+// long as the test holds it.
 func standInSpans(nodes int) func(*testing.T, *testCluster) {
 	return func(t *testing.T, c *testCluster) {
 		release := filepath.Join(c.registerEngine(multiNodeTemplate, c.standInCommand(), ""), "release")
@@ -66,13 +67,14 @@ func standInSpans(nodes int) func(*testing.T, *testCluster) {
 type spanningEngine struct {
 	*testCluster
 	members, gpusPerNode, steps int
-	// hold keeps a lengthy video from ending, unless its steps take long enough anyway.
+	// hold keeps a lengthy video from ending. It does nothing for an engine whose steps are slow enough anyway.
 	hold func(held bool)
 
 	api *client.Client
 }
 
-// serve requires each disturbed video to equal the undisturbed one, and only the loss of a member to reload the engine.
+// serve cancels, preempts and crashes videos. Each resumed video must equal the undisturbed one, and only the loss of
+// a member may reload the engine.
 func (e *spanningEngine) serve() {
 	t := e.t
 	e.offerModel()
@@ -150,7 +152,7 @@ func (e *spanningEngine) offerModel() {
 	must(e.t, err)
 }
 
-// occupyOtherGPUs leaves a second video no room.
+// occupyOtherGPUs fills the GPUs that the engine does not use, so that a second video cannot run beside the first.
 func (e *spanningEngine) occupyOtherGPUs() {
 	perNode := 8 - e.gpusPerNode
 	if perNode == 0 {
@@ -169,7 +171,7 @@ func (e *spanningEngine) create(prompt, tier string) string {
 	return v.ID
 }
 
-// begin returns a video that has completed a step, and is held.
+// begin creates a video that the engine holds, and returns its ID once it has completed a step.
 func (e *spanningEngine) begin() string {
 	e.hold(true)
 	id := e.create("a lengthy voyage", "production")
@@ -206,7 +208,7 @@ func (e *spanningEngine) gangOf(id string) (of gang.ID) {
 	return of
 }
 
-// lanesOf also requires each member to have a node of its own.
+// lanesOf returns the lanes of a video's gang, and requires each member to be on a different node.
 func (e *spanningEngine) lanesOf(id string) (lanes []gang.LaneID) {
 	nodes := make(map[string]bool)
 	for _, m := range e.status(e.gangOf(id)).Members {
@@ -219,7 +221,7 @@ func (e *spanningEngine) lanesOf(id string) (lanes []gang.LaneID) {
 	return lanes
 }
 
-// killLastMember kills the engine's server there, and returns those of all members.
+// killLastMember kills the engine's server on the last member, and returns the server processes of all members.
 func (e *spanningEngine) killLastMember(id string) (servers []process) {
 	for _, member := range e.status(e.gangOf(id)).Lanes {
 		candidates := e.processesOf(member.NodeName)

@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// fakeTrainer is one run of testdata/saves/train.py, in all its attempts.
+// fakeTrainer is one run of testdata/saves/train.py, across all its attempts.
 type fakeTrainer struct {
 	t testing.TB
-	// dir has the program, its journal, and the file that makes it hurry.
+	// dir holds the program, its journal, and the file that hurry creates.
 	dir string
 }
 
@@ -44,13 +44,13 @@ func (f fakeTrainer) command(options string) string {
 // hurry makes the remaining steps take no time.
 func (f fakeTrainer) hurry() { must(f.t, os.WriteFile(filepath.Join(f.dir, "hurry"), nil, 0o644)) }
 
-// events returns those of one kind, of all ranks, oldest first.
+// events returns all ranks' events of one kind, oldest first.
 func (f fakeTrainer) events(kind string) (events []trainerEvent) {
 	journal, err := os.ReadFile(filepath.Join(f.dir, "journal"))
 	must(f.t, err)
 	for line := range strings.Lines(string(journal)) {
 		if !strings.HasSuffix(line, "\n") {
-			break // it is being written
+			break // the line is still being written
 		}
 		var e trainerEvent
 		must(f.t, json.Unmarshal([]byte(line), &e))

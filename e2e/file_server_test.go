@@ -19,7 +19,7 @@ type fileServer struct {
 	bindfs       *os.Process
 }
 
-// startFileServer passes the options to bindfs.
+// startFileServer mounts a new directory, and passes the options to bindfs.
 func startFileServer(t *testing.T, options ...string) *fileServer {
 	dir, err := os.MkdirTemp("/mnt", "gangd-nfs-") // tenants have a /tmp of their own
 	must(t, err)
@@ -35,12 +35,12 @@ func startFileServer(t *testing.T, options ...string) *fileServer {
 	return s
 }
 
-// throttleDirectory limits the reads and the writes in a directory to so many MB a second each, until the test ends.
+// throttleDirectory limits the read rate and the write rate of a directory, in MB per second, until the test ends.
 func throttleDirectory(t testing.TB, dir string, megabytes int) {
 	mountBindfs(t, dir, dir, fmt.Sprint("--read-rate=", megabytes*1_000_000), fmt.Sprint("--write-rate=", megabytes*1_000_000))
 }
 
-// mountBindfs shows export at path until the test ends.
+// mountBindfs mounts export at path until the test ends.
 func mountBindfs(t testing.TB, export, path string, options ...string) *os.Process {
 	cmd := exec.Command("bindfs", append(options, "-f", "-o", "allow_other", export, path)...)
 	cmd.Stderr = t.Output()

@@ -40,7 +40,7 @@ func (c *testCluster) startForward(args ...string) *forwarding {
 	return &forwarding{c.t, cmd, bufio.NewScanner(output)}
 }
 
-// await skips to the next line that has the text.
+// await skips to the next output line that contains the text.
 func (f *forwarding) await(text string) (line string) {
 	f.t.Helper()
 	for f.lines.Scan() {

@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// The examples save every 20 steps, and testdata/frameworks/paced.py pauses them after pauseSteps.
+// The examples save every 20 steps, and testdata/frameworks/paced.py pauses them at each of pauseSteps.
 var (
 	pauseSteps  = []int{45, 65, 85}
 	resumeSteps = []int{0, 40, 60, 80} // by attempt
@@ -26,7 +26,7 @@ const (
 	trainerScript   = "train_transformers.py"
 )
 
-// examples runs the scripts in jobspecs/training on the template there.
+// examples runs the scripts in jobspecs/training on that directory's template.
 type examples struct {
 	perNode int
 	// reference returns the directory that testdata/frameworks/reference.py has written.
@@ -73,7 +73,7 @@ func (e examples) lightning(c trainingCase) {
 
 func (e examples) trainer(c trainingCase) {
 	output, reference := e.train(c, "trainer.gang.hcl", trainerScript)
-	// The best checkpoint is the first, so it has to outlast all preemptions.
+	// The best checkpoint is the first, so it has to survive all preemptions.
 	best := c.readFile(reference, "checkpoints/checkpoint-20/model.safetensors")
 	last := c.readFile(reference, fmt.Sprintf("checkpoints/checkpoint-%d/model.safetensors", finalStep))
 	if best == last || c.readFile(reference, "output/model.safetensors") != best {

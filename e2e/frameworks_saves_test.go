@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// interruptedSaves makes two whole saves below a bash wrapper with an EXIT trap, and then part of a third.
+// interruptedSaves makes two complete saves under a bash wrapper with an EXIT trap, and then part of a third.
 const interruptedSaves = scriptPrelude + `
 [ "$BASH" ] || exec bash "$0"
 if ` + secondAttempt + `; then exec sort -u -o $GANGD_OUTPUT_DIR/steps-$RANK *.pt; fi
@@ -25,7 +25,7 @@ step=3
 touch $SHARED/saved-$RANK
 sleep 3600 & wait`
 
-// interruptsASave returns a case that is preempted after the given part of a save.
+// interruptedSaveCase returns a case that is preempted after the given part of a save.
 func interruptsASave(name, part, marker string, want ...gang.Evidence) func(trainingCase) {
 	return func(c trainingCase) {
 		shared := c.shellTemplate(name, fmt.Sprintf(interruptedSaves, part), fmt.Sprintf("checkpoint_marker = %q", marker))

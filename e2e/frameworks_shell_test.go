@@ -76,7 +76,8 @@ func (c trainingCase) keepsItsDirectory() {
 	}
 }
 
-// mergesDirectories saves as Trainer does: a file per rank, while rank 0 alone writes the model and deletes old saves.
+// mergesDirectories saves as Hugging Face's Trainer does: each rank writes a file, and only rank 0 writes the model
+// and deletes old saves.
 func (c trainingCase) mergesDirectories() {
 	shared := c.shellTemplate("merges", scriptPrelude+`
 		if `+secondAttempt+`; then { pwd; grep -r '' . | sort; } > $GANGD_OUTPUT_DIR/tree-$RANK; exit; fi
@@ -220,7 +221,7 @@ func (c trainingCase) warnsOfNoSaves() {
 		return ""
 	})
 	c.reaches(id, trainingPatience, gang.Running)
-	c.run("gangd", "pause", "-detach", string(id)) // until a save is needed, there is nothing to warn of
+	c.run("gangd", "pause", "-detach", string(id)) // the warning appears only once a save is needed
 	warning := c.await(id, "a checkpoint error", func(s gang.Status) bool { return s.CheckpointError != "" }).CheckpointError
 	c.t.Log(warning)
 	if out := c.run("gangd", "status", string(id)); !strings.Contains(warning, "GANGD_CHECKPOINT_DIR") || !strings.Contains(out, warning) {

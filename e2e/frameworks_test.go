@@ -37,7 +37,7 @@ func TestFrameworks(t *testing.T) {
 	cases.start("default layout", trainingCase.keepsItsDirectory)
 	cases.start("merged layout", trainingCase.mergesDirectories)
 	cases.start("shared file system", trainingCase.usesSharedFileSystem)
-	if !*everything { // whose examples need these GPUs
+	if !*everything { // with -everything, the examples need these GPUs
 		cases.start("between two files", interruptsASave("torn", "put model", "done-{rank}.pt", gang.Declared))
 		cases.start("a node lags", interruptsASave("lags", "[ $RANK = 1 ] || { put model; put optim; put done; }", "", gang.Inferred, gang.Assumed))
 	}
@@ -79,7 +79,7 @@ func (cs *concurrentCases) start(name string, run func(trainingCase)) {
 	})
 }
 
-// preempt waits until every case has requested a preemption or ended. It calls do if any has requested one.
+// preempt waits until every case has requested a preemption or ended. It calls do if any case has requested one.
 func (cs *concurrentCases) preempt(do func()) {
 	var waiting []preemptionChannels
 	for _, p := range cs.cases {
@@ -133,7 +133,7 @@ func (p *nodePairs) preemptAndSwap(c *testCluster) {
 	c.run("gangd", "cancel", string(urgent))
 }
 
-// preemptAll returns a running gang that has all GPUs of two nodes.
+// preemptAll starts a gang that takes all GPUs of two nodes, and waits until it runs.
 func (c *testCluster) preemptAll() gang.ID {
 	urgent := c.submitTraining("urgent", 16, "interactive", "")
 	c.reaches(urgent, trainingPatience, gang.Running)
@@ -156,7 +156,7 @@ func (c *testCluster) setEligible(names []string, eligible bool) {
 	})
 }
 
-// keptNodes is how many of its two nodes a gang has again after a preemption.
+// keptNodes is how many of its two nodes a gang gets back after a preemption.
 type keptNodes int
 
 const (

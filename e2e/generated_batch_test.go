@@ -28,7 +28,7 @@ type batchStep int
 
 const (
 	stepExit   batchStep = iota // programs exit by themselves
-	stepStop                    // stops are ordered
+	stepStop                    // stops are requested
 	stepEnd                     // stopped programs end
 	stepVerify                  // the fault is over, and each case continues alone
 	batchSteps
@@ -38,10 +38,10 @@ const (
 type generatedBatch struct {
 	*generatedSuite
 	fault batchFault
-	// arrived counts the cases that have yet to reach a step, and begun is closed when it begins.
+	// arrived counts the cases that have yet to reach each step, and begun is closed when that step begins.
 	arrived [batchSteps]sync.WaitGroup
 	begun   [batchSteps]chan struct{}
-	// storeReturned is when the outage ended, if there was one.
+	// storeReturned is when the store's outage ended, if there was one.
 	storeReturned time.Time
 }
 
@@ -78,7 +78,7 @@ func (b *generatedBatch) run(c *testCluster, t *testing.T, first int, plans []ru
 		awaitCases()
 	})
 
-	// Stops need a leader, so a second failover overlaps their effect.
+	// Requesting a stop needs a leader, so a second failover covers the time in which the stops take effect.
 	begin()
 	var preemptor string
 	if slices.ContainsFunc(plans, func(p runPlan) bool { return p.stop == stopPreempt }) {
@@ -94,7 +94,7 @@ func (b *generatedBatch) run(c *testCluster, t *testing.T, first int, plans []ru
 		b.storeReturned = time.Now()
 	}
 
-	// No later attempt may exit while it can still be preempted.
+	// Wait for the preemptor, so that no later attempt exits while it can still be preempted.
 	if preemptor != "" {
 		awaitPreemptor(c, preemptor)
 	}
@@ -108,7 +108,7 @@ func awaitPreemptor(c *testCluster, id string) {
 	}
 }
 
-// runCase takes part in every step, also if the case has failed, or -run has left it out.
+// runCase runs one case. It reports its arrival at every step, even if the case has failed or -run has excluded it.
 func (b *generatedBatch) runCase(c *testCluster, t *testing.T, name string, plan runPlan) {
 	next := stepExit
 	arrive := func(step batchStep) {

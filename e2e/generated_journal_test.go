@@ -16,12 +16,12 @@ type journalEvent struct {
 	Kind                 string
 	Attempt, Member, PID int
 	Place, Name          string
-	// SHA256 is that of a file's content. For open, it is that of the content which is about to be replaced.
+	// SHA256 is the digest of a file's content. For open, it is the digest of the content that is about to be replaced.
 	SHA256 string
 	Code   int
 }
 
-// runJournal is what the members of a case have done, in order. gangd has no part in it.
+// runJournal records what the members of a case have done, in order. The programs write it, so it does not depend on gangd.
 type runJournal []journalEvent
 
 func readJournal(t testing.TB, path string) runJournal {
@@ -31,7 +31,7 @@ func readJournal(t testing.TB, path string) runJournal {
 	var journal runJournal
 	for line := range bytes.Lines(content) {
 		if !bytes.HasSuffix(line, []byte("\n")) {
-			break // it is being written
+			break // the line is still being written
 		}
 		var e journalEvent
 		must(t, json.Unmarshal(line, &e))
@@ -59,7 +59,8 @@ func (j runJournal) lastAttempt() (last int) {
 	return last
 }
 
-// ownExit returns the code with which an attempt has ended by itself: all members have exited, or one has failed.
+// ownExit reports whether an attempt has ended by itself, because all members have exited or one has failed, and
+// returns its exit code.
 func (j runJournal) ownExit(attempt, members int) (code int, exited bool) {
 	exits := j.ofAttempt(attempt).ofKind("exit")
 	for _, e := range exits {
@@ -70,7 +71,7 @@ func (j runJournal) ownExit(attempt, members int) (code int, exited bool) {
 	return 0, len(exits) == members
 }
 
-// anyAlive reports whether a process that wrote one of the events has yet to end.
+// anyAlive reports whether a process that wrote one of the events is still running.
 func (j runJournal) anyAlive() bool {
 	return slices.ContainsFunc(j, func(e journalEvent) bool {
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", e.PID))

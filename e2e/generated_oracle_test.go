@@ -18,7 +18,7 @@ import (
 // storeRecovery bounds how long downloads may still fail after an outage of the store.
 const storeRecovery = 20 * time.Second
 
-// checkRunsOnce verifies that only a configured retry follows the program's own exit.
+// checkRunsOnce verifies that the program runs again after its own exit only if a retry is configured.
 func (r *generatedRun) checkRunsOnce(j runJournal) {
 	starts := make(map[[2]int]bool)
 	for _, e := range j.ofKind("start") {
@@ -42,9 +42,9 @@ func (r *generatedRun) checkRunsOnce(j runJournal) {
 	}
 }
 
-// mayAnswerSignal reports whether gangd may have signalled the program before an exit. That exit is then not
-// known to be the program's own: nobody can tell it from a response, and the signal may even have come first.
-// A failure also does not count if one peer's exit has started a restart, and another peer was still there to be stopped.
+// mayBeSignalResponse reports whether gangd may have signaled the program before an exit. Such an exit cannot be
+// distinguished from a response to the signal, so it does not count as the program's own. A failure also does not
+// count if one peer's exit has started a restart while another peer was still running.
 func (r *generatedRun) mayAnswerSignal(j runJournal, attempt, code int) bool {
 	exits := j.ofAttempt(attempt).ofKind("exit")
 	racesStop := r.plan.timing == aroundExit && attempt == r.attempt
@@ -53,7 +53,7 @@ func (r *generatedRun) mayAnswerSignal(j runJournal, attempt, code int) bool {
 	return racesStop || getsSignals && (code == 0 || racesRestart)
 }
 
-// checkEnding verifies that the gang's state and exit code are the program's, unless a stop has ended the gang.
+// checkEnding verifies that the gang's state and exit code match the program's exit, unless a stop has ended the gang.
 func (r *generatedRun) checkEnding(j runJournal, g client.Gang) {
 	code, exited := j.ownExit(j.lastAttempt(), len(r.plan.Members))
 	want := client.Failed
@@ -82,7 +82,7 @@ func (r *generatedRun) checkEnding(j runJournal, g client.Gang) {
 	}
 }
 
-// checkFiles verifies that everything which the program wrote can be fetched.
+// checkFiles verifies that everything the program wrote can be downloaded.
 func (r *generatedRun) checkFiles(j runJournal, g client.Gang) {
 	options := [][]string{{}, {"-checkpoint"}}
 	if g.State != client.Succeeded {
@@ -102,7 +102,7 @@ func (r *generatedRun) checkFiles(j runJournal, g client.Gang) {
 		downloads = append(downloads, d)
 		missing = slices.DeleteFunc(missing, d.has)
 	}
-	// Only a command that has reported an error gets another chance.
+	// Retry only the commands that reported an error.
 	for i := range downloads {
 		for len(missing) > 0 && downloads[i].err != nil && time.Since(r.batch.storeReturned) < storeRecovery {
 			time.Sleep(time.Second)
@@ -131,16 +131,17 @@ func (j runJournal) kept(succeeded bool) runJournal {
 		switch {
 		case e.Place != checkpointPlace:
 			return slices.Contains(keptPlaces, e.Place)
-		case e.Kind == "directory": // it is no save by itself, and survives only in a final checkpoint
+		case e.Kind == "directory": // a directory alone is not a save, and survives only in a final checkpoint
 			besideFile := slices.ContainsFunc(inCheckpoint.ofAttempt(e.Attempt).ofKind("file"), func(f journalEvent) bool { return f.Member == e.Member })
 			return succeeded && e.Attempt == j.lastAttempt() && besideFile
 		}
 		overwritten := slices.ContainsFunc(inCheckpoint.ofKind("open"), func(o journalEvent) bool { return o.Name == e.Name && o.SHA256 == e.SHA256 })
-		return !overwritten // by the program itself, after a restore
+		return !overwritten // the program itself may overwrite a file after a restore
 	})
 }
 
-// checkPlainNames verifies that after a success each name has a version from the newest attempt that wrote it.
+// checkPlainNames verifies that, after a success, each unsuffixed file name holds the version from the newest attempt
+// that wrote it.
 func (r *generatedRun) checkPlainNames(j runJournal, output, checkpoint download) {
 	isOutput := func(e journalEvent) bool { return e.Place != checkpointPlace && slices.Contains(keptPlaces, e.Place) }
 	isFinalCheckpoint := func(e journalEvent) bool { return e.Place == checkpointPlace && e.Attempt == j.lastAttempt() }
@@ -173,9 +174,9 @@ func (r *generatedRun) checkNewest(j runJournal, d download) {
 
 // download is the result of one `gangd download`.
 type download struct {
-	// entries maps each path to the SHA-256 of its content. That is empty for a directory.
+	// entries maps each path to the SHA-256 of its content, or to "" for a directory.
 	entries map[string]string
-	// printed has the command's warnings.
+	// printed is the command's output, including its warnings.
 	printed string
 	err     error
 }

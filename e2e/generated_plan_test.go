@@ -18,7 +18,7 @@ type runPlan struct {
 
 	nomadJob bool
 	project  bool
-	// every is the checkpoint block's attribute. It is empty without the block.
+	// every is the checkpoint block's attribute of that name. It is empty if the gang has no such block.
 	every   string
 	retries int
 	stop    stopKind
@@ -43,7 +43,7 @@ type entryPlan struct {
 	Bytes int    `json:"bytes"`
 	// Late entries are written just before the exit.
 	Late bool `json:"late"`
-	// Target is the place of a link's file.
+	// Target is the place of the file that a link points to.
 	Target   string `json:"target"`
 	Relative bool   `json:"relative"`
 }
@@ -109,7 +109,7 @@ var (
 	failureCodes = []int{1, 7, 128 + int(syscall.SIGABRT), 128 + int(syscall.SIGSEGV), 128 + int(syscall.SIGKILL)}
 )
 
-// planner draws the cases of one batch, so that they all fit on the cluster at once.
+// planner generates the random cases of one batch, so that they all fit on the cluster at once.
 type planner struct {
 	*rand.Rand
 	usedGPUs map[string]int
@@ -132,7 +132,7 @@ func planBatch(seed uint64, batch, size int) []runPlan {
 
 func oneOf[T any](g planner, values ...T) T { return values[g.IntN(len(values))] }
 
-// place gives a case the least used nodes, and reports whether those have free GPUs.
+// place assigns the least used nodes to a case, and reports whether enough nodes have free GPUs.
 func (g planner) place(p *runPlan) bool {
 	nodes := slices.Clone(otherNodes)
 	if p.stop == stopPreempt {
@@ -189,13 +189,13 @@ func (g planner) plan() runPlan {
 	return p
 }
 
-// entries draws what one member writes in one attempt.
+// entries generates what one member writes in one attempt.
 func (g planner) entries(p runPlan) []entryPlan {
 	var entries []entryPlan
 	for count := 1 + g.IntN(8); len(entries) < count; {
 		e := g.entry()
 		isTaken := slices.ContainsFunc(entries, func(other entryPlan) bool { return other.Place == e.Place && other.Name == e.Name })
-		// Such a job starts in its task directory, where secrets/ is Nomad's.
+		// Such a job starts in its task directory, where secrets/ belongs to Nomad.
 		isNomads := p.nomadJob && !p.project && e.Place == "start" && strings.HasPrefix(e.Name, "secrets/")
 		if !isTaken && !isNomads {
 			entries = append(entries, e)

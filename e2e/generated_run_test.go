@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// generatedPatience bounds each wait. The cases of a batch share the CPUs.
+// generatedTimeout bounds each wait. It is long because the cases of a batch share the CPUs.
 const generatedPatience = 2 * patience
 
 // generatedRun drives one case through the steps of its batch.
@@ -20,16 +20,16 @@ type generatedRun struct {
 	*testCluster
 	batch *generatedBatch
 	plan  runPlan
-	// dir has the plan, the journal and the gates.
+	// dir holds the plan, the journal and the gates.
 	dir string
 	id  string
-	// attempt is the one that meets the stop and the fault.
+	// attempt is the number of the attempt that the stop and the fault hit.
 	attempt int
-	// atGate is when all its members had reached the gate.
+	// atGate is when all members of that attempt had reached the gate.
 	atGate time.Time
 }
 
-// execute calls await before each step. That returns once the batch has reached the step.
+// execute runs the case. Before each step it calls await, which returns once the batch has reached that step.
 func (r *generatedRun) execute(await func(batchStep)) {
 	defer r.explainFailure()
 	r.submitPlan()
@@ -57,7 +57,7 @@ func (r *generatedRun) execute(await func(batchStep)) {
 	if r.plan.stop != stopCancel && r.plan.stop != stopMaxRun {
 		r.openGate("gate")
 	}
-	_, _ = r.tryRun("gangd", "wait", "-timeout", patience.String(), r.id) // cheaper than polling; the status decides
+	_, _ = r.tryRun("gangd", "wait", "-timeout", patience.String(), r.id) // cheaper than polling; the status is checked below
 	g := r.awaitStatus("the gang ends", hasEnded)
 
 	j := r.journal()
@@ -109,7 +109,7 @@ func (r *generatedRun) awaitGate() {
 	r.atGate = time.Now()
 }
 
-// awaitOwnExit waits until the attempt has ended by itself, and the processes that decide this are gone.
+// awaitOwnExit waits until the attempt has ended by itself, and the processes that reported an exit are gone.
 func (r *generatedRun) awaitOwnExit() {
 	r.eventually(generatedPatience, "the program exits", func() string {
 		j := r.journal().ofAttempt(r.attempt)
@@ -118,7 +118,7 @@ func (r *generatedRun) awaitOwnExit() {
 	})
 }
 
-// orderStop stops the gang as its owner would. The batch does the preempting.
+// requestStop stops the gang as its owner would. Preemption is left to the batch.
 func (r *generatedRun) orderStop() {
 	switch r.plan.stop {
 	case stopCancel:
@@ -130,8 +130,8 @@ func (r *generatedRun) orderStop() {
 	}
 }
 
-// lowerMaxRun sets a limit that is about to pass. One from the start could pass before a slow batch
-// has reached its fault. gangd refuses a limit that has passed already, so the margin grows.
+// lowerMaxRun sets a max_run that is about to expire. A limit set at submission could expire before a slow batch has
+// reached its fault. gangd refuses a limit that has already expired, so the margin grows with each try.
 func (r *generatedRun) lowerMaxRun() {
 	var margin time.Duration
 	r.eventually(patience, "gangd update", func() string {
@@ -142,7 +142,7 @@ func (r *generatedRun) lowerMaxRun() {
 	})
 }
 
-// order repeats a command until a leader has accepted it, or nothing is left to stop.
+// retryCommand repeats a gangd command until a leader has accepted it, or the gang is finishing or has ended.
 func (r *generatedRun) order(args ...string) {
 	r.eventually(patience, "gangd "+args[0], func() string {
 		_, err := r.tryRun("gangd", append(args, r.id)...)
@@ -154,8 +154,8 @@ func (r *generatedRun) order(args ...string) {
 	})
 }
 
-// awaitProcesses keeps the batch's fault in place until the attempt's processes are gone. The
-// fault may be what prevents that, so it lasts no longer than faultHold.
+// awaitProcesses keeps the batch's fault in place until the attempt's processes are gone. The fault itself may keep
+// them alive, so the wait is limited to faultHold.
 func (r *generatedRun) awaitProcesses() {
 	starts := r.journal().ofAttempt(r.attempt).ofKind("start")
 	began := time.Now()

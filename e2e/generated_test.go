@@ -27,13 +27,13 @@ var batchFaults = []batchFault{{failover: true, outage: true}, {}, {failover: tr
 // generatedSuite is what all batches share.
 type generatedSuite struct {
 	seed uint64
-	// dir has the program, and a directory for each case.
+	// dir holds the program, and a directory for each case.
 	dir     string
 	program string
 }
 
-// TestCoreGeneratedRuns checks that a program runs once, and that nothing it wrote is lost. Each case
-// is a generated program with a generated ending. The program's own journal gives the right answer.
+// TestCoreGeneratedRuns checks that a program runs once, and that nothing it wrote is lost. Each case is a generated
+// program with a generated ending. The expected results are derived from the program's own journal.
 //
 //	go test ./e2e -timeout 30m -run TestCoreGeneratedRuns -generated.cases 500
 func TestCoreGeneratedRuns(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// brokenNode cuts a node from its peers only. It still reaches gangd, Nomad and Consul, and its
-// idle lane makes it the scheduler's first choice.
+// brokenNode cuts a node off from its peers only. It still reaches gangd, Nomad and Consul, and its idle lane makes
+// it the scheduler's first choice.
 func (c hostCluster) brokenNode() {
 	nodes := c.workers[:3]
 	template := c.templateOn("impatient", nodes, []string{"-join-timeout", "4s"})
@@ -30,7 +30,7 @@ func (c hostCluster) brokenNode() {
 	if findings := containing(strings.Split(report, "\n"), "unhealthy"); err == nil || len(findings) != 1 || !strings.Contains(findings[0], broken.name) {
 		c.t.Errorf("doctor should fail, and name only %s as unhealthy:\n%s", broken.name, report)
 	}
-	// Gangs that must succeed at once have the default join timeout.
+	// The remaining gangs must succeed at their first attempt, so they use the default join timeout.
 	template = c.ddimOn(nodes...)
 	if next := c.await(c.submit(hostGang("next", template, size, 2, 0)), "success", hasSucceeded); next.Attempt != 1 {
 		c.t.Errorf("a gang failed after the node was set aside: %s", describe(next))

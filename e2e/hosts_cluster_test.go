@@ -27,8 +27,8 @@ const (
 	nomadRPCPort     = 4647
 )
 
-// The configurations leave all timeouts of gangd, and Nomad's heartbeats, at their defaults.
-// $ADDRESS, $DIR and $NAME are the host's.
+// The configurations leave all gangd timeouts and Nomad's heartbeats at their defaults. $ADDRESS, $DIR and $NAME are
+// replaced for each host.
 const (
 	hostConsulConfig = `
 data_dir             = "$DIR/consul"
@@ -112,13 +112,13 @@ nomad { address = "http://$SERVER:4646" }
 `
 )
 
-// hostCluster is an installation on hosts of its own: a Consul and Nomad server, two agents and
-// four GPU nodes. Every host has a Consul agent, and nodes find gangd through the catalog.
+// hostCluster is an installation on simulated hosts: a Consul and Nomad server, two agents and four GPU nodes. Every
+// host has a Consul agent, and nodes find gangd through the catalog.
 type hostCluster struct {
 	*testCluster
 	server          *host
 	agents, workers []*host
-	// asked is the agent that gets the test's requests.
+	// target is the agent that receives the test's requests.
 	asked *atomic.Pointer[host]
 }
 
@@ -208,7 +208,7 @@ func (c hostCluster) connect() {
 	must(c.t, err)
 }
 
-// restore ends every fault, starts whatever does not run, and waits until all nodes are ready.
+// restore ends every fault, starts every stopped host and service, and waits until all nodes are ready.
 func (c hostCluster) restore() {
 	c.t.Helper()
 	for _, h := range c.hosts() {
@@ -238,7 +238,7 @@ func (c hostCluster) restore() {
 	})
 }
 
-// poll is eventually for the long waits of this cluster, which must leave the CPU to the others.
+// poll is like eventually, but checks less often, so that this cluster's long waits leave the CPU to other tests.
 func (c hostCluster) poll(within time.Duration, what string, done func() (missing string)) {
 	c.t.Helper()
 	c.eventually(within, what, func() string {
@@ -250,14 +250,14 @@ func (c hostCluster) poll(within time.Duration, what string, done func() (missin
 	})
 }
 
-// powerOff stops a node without a last packet. Its state_dir is lost, like the default one in /run.
+// powerOff stops a node without letting it send another packet. Its state_dir is lost, like the default one in /run.
 func (c hostCluster) powerOff(h *host) {
 	h.unplug(c.t)
 	h.halt()
 	must(c.t, os.RemoveAll(filepath.Join(h.dir, "state")))
 }
 
-// roles returns the agent that leads and the other one, which then gets the test's requests.
+// roles returns the leader and the follower, and directs the test's requests to the follower.
 func (c hostCluster) roles() (leader, follower *host) {
 	c.t.Helper()
 	c.poll(patience, "an agent leads", func() string {

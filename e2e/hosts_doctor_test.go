@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// doctorReports asks an agent until its findings contain the text.
+// doctorReports runs gangd doctor against an agent until its findings contain the text.
 func (c hostCluster) doctorReports(agent *host, want string) {
 	c.t.Helper()
 	defer c.asked.Store(c.asked.Swap(agent))
@@ -46,7 +46,7 @@ func (c hostCluster) doctorPurgesLeftover(survivors []survivor, h *host) {
 	})
 }
 
-// requireNoLeftovers requires that the leader purges the other such jobs of nodesCutOff by itself.
+// requireNoLeftovers requires that the leader itself purges the other pending lane jobs that nodesCutOff left.
 func (c hostCluster) requireNoLeftovers() {
 	c.poll(2*patience, "no stopped lane job is pending", func() string {
 		jobs := c.scriptJobs(`Stop == true and Status == "pending"`)

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// templateOn registers a variant of the reference template for some nodes only, and returns its
-// name. The arguments are those of testCluster.template.
+// templateOn registers a variant of the reference template that is constrained to some nodes, and returns its name.
+// The other arguments are as for testCluster.template.
 func (c hostCluster) templateOn(name string, nodes []*host, args []string, replace ...string) string {
 	c.t.Helper()
 	var names []string
@@ -33,7 +33,7 @@ func (c hostCluster) scriptOn(name string, nodes []*host, script string, replace
 		append(replace, "= var.command", `= "/bin/sh"`, "= var.args", "= var.args\nprotocol = \"none\"")...)
 }
 
-// hostGang is a cheap gang of the reference runner. Its result depends only on the steps.
+// hostGang returns the file of a cheap gang of the reference runner. Its result depends only on the number of steps.
 func hostGang(name, template, attributes string, steps int, step time.Duration) string {
 	params := fmt.Sprintf("steps = %d\nstep_ms = %d\nframes = 8\nclips = 2\nwidth = 64\nheight = 64", steps, step.Milliseconds())
 	return strings.Replace(gangFile(name, attributes, params), `template = "ddim"`, fmt.Sprintf("template = %q", template), 1)
@@ -43,7 +43,7 @@ func scriptGang(name, template, attributes string) string {
 	return fmt.Sprintf("gang %q {\ntemplate = %q\n%s\n}\n", name, template, attributes)
 }
 
-// await waits until the gang's status meets a condition. The gang must not end before.
+// await waits until the gang's status meets a condition, and fails the test if the gang ends first.
 func (c hostCluster) await(id gang.ID, what string, holds func(gang.Status) bool) (s gang.Status) {
 	c.t.Helper()
 	c.poll(2*patience, fmt.Sprintf("%s: %s", id, what), func() string {
@@ -109,8 +109,7 @@ func (c hostCluster) watch(s gang.Status) survivor {
 	return survivor{s, ranks}
 }
 
-// startSurvivors runs production gangs: on each pair of nodes one with checkpoints, and on each
-// node a script that knows nothing of gangd.
+// startSurvivors starts production gangs: one with checkpoints on each pair of nodes, and a plain shell script on each node.
 func (c hostCluster) startSurvivors() (all []survivor) {
 	c.t.Helper()
 	var file strings.Builder
@@ -128,16 +127,16 @@ func (c hostCluster) startSurvivors() (all []survivor) {
 	return all
 }
 
-// progress is the step of a pair's newest checkpoint, or the number of a script's ticks.
+// progress returns the step of a two-node gang's newest checkpoint, or the number of ticks that a script has written.
 func (c hostCluster) progress(s gang.Status) int {
 	if len(s.Saved) > 0 {
 		return s.Saved[0].Step
 	}
-	ticks, _ := os.ReadFile(filepath.Join(c.dir, string(s.ID))) // absent before the first
+	ticks, _ := os.ReadFile(filepath.Join(c.dir, string(s.ID))) // the file is absent before the first tick
 	return len(ticks)
 }
 
-// requireUnharmed requires that the gangs make progress, in their first attempt and processes.
+// requireUnharmed requires that the gangs make progress, and are still in their first attempt with their original processes.
 func (c hostCluster) requireUnharmed(survivors []survivor) {
 	c.t.Helper()
 	before := make(map[gang.ID]int)
@@ -146,7 +145,7 @@ func (c hostCluster) requireUnharmed(survivors []survivor) {
 	}
 	for _, was := range survivors {
 		harmed := func(s gang.Status) bool { return !isRunning(s) || s.Attempt != 1 || s.Failures != 0 }
-		// A few steps more outlast the orders that Nomad and the leader give a returning node.
+		// Wait a few more steps, so that a returning node has received any orders from Nomad and the leader.
 		s := c.await(was.ID, "progress", func(s gang.Status) bool { return harmed(s) || c.progress(s) > before[was.ID]+2 })
 		if ranks := rankPIDs(s); harmed(s) || !slices.Equal(ranks, was.ranks) {
 			c.t.Errorf("%s; its ranks were %v and are %v", describe(s), was.ranks, ranks)

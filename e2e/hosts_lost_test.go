@@ -17,12 +17,13 @@ import (
 const (
 	// interactiveLostAfter is the default lost_after of the interactive tier.
 	interactiveLostAfter = 15 * time.Second
-	// lostSteps, of a second each, let a cut-off attempt end after its successor's first saves, and well before its last.
+	// lostSteps is the number of one-second steps. It lets a cut-off attempt end after its successor's first saves,
+	// and well before its last.
 	lostSteps = 30
 )
 
-// lostNodes loses three nodes at once, each under interactive one-node gangs, which only the
-// timeout can move. All resume on the fourth node.
+// lostNodes loses three nodes at once. Each runs interactive one-node gangs, which only lost_after can move. All of
+// them resume on the fourth node.
 func (c hostCluster) lostNodes() {
 	off := c.workers[0]
 	cutOff := c.workers[1]
@@ -71,7 +72,8 @@ func (c hostCluster) lostNodes() {
 	}
 }
 
-// resultFiles omits partial output, which a stale attempt may store: its manifests and archives.
+// resultFiles lists the results in the blob store. It omits the manifests and archives of partial output, which a
+// stale attempt may store.
 func (c hostCluster) resultFiles() []string {
 	return slices.DeleteFunc(c.blobFiles("gangs", "artifacts"), regexp.MustCompile(`/partial/|\.(tar|pieces?)@`).MatchString)
 }
@@ -85,7 +87,7 @@ func (c hostCluster) makeIneligible(h *host) (undo func()) {
 	return undo
 }
 
-// isolate cuts a node from gangd and the servers. It keeps the blob store and its volumes.
+// isolate cuts a node off from gangd and the servers. The node can still use the blob store and its volumes.
 func (c hostCluster) isolate(h *host) {
 	h.cut(c.t, append([]*host{c.server}, c.agents...), exceptGossip)
 }
@@ -120,7 +122,8 @@ func (c hostCluster) requireResult(id gang.ID, attempt int, want string) {
 	}
 }
 
-// outlivesCutOffAttempt lets the first attempt run to its end with access to the blob store.
+// outlivesCutOffAttempt lets the cut-off first attempt run to its end with access to the blob store, and requires
+// that it does not affect its successors.
 func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 	first := c.await(id, "a checkpoint", hasCheckpoint)
 	reaches := func(step int) {
@@ -133,8 +136,8 @@ func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 	}
 	c.isolate(h)
 
-	// The runner logs every third step. Seven steps after the cut, the keeper must have noticed that it is alone.
-	// Until the leader gives the attempt up, nothing else touches its checkpoints.
+	// The runner logs every third step. Seven steps after the cut, the keeper must have noticed that it has lost
+	// contact. Until the leader declares the attempt lost, nothing else touches its checkpoints.
 	noticed := 3*strings.Count(c.rankLog(first), "attempt 1: step ") + 9
 	reaches(noticed)
 	before := c.blobFiles("checkpoints/" + string(id))
@@ -176,7 +179,7 @@ func (c hostCluster) requireFreeGPUs(lost []gang.Status, nodes ...*host) {
 func (c hostCluster) blobFiles(folders ...string) (files []string) {
 	store := os.DirFS(strings.TrimPrefix(c.blobURL, "file://"))
 	for _, folder := range folders {
-		// Folders are created on demand, and files vanish meanwhile.
+		// Ignore errors: folders are created on demand, and files may vanish during the walk.
 		_ = fs.WalkDir(store, folder, func(path string, _ fs.DirEntry, _ error) error {
 			if info, err := fs.Stat(store, path); err == nil && !info.IsDir() {
 				files = append(files, path+"@"+info.ModTime().Format(time.StampMilli))

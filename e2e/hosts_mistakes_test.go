@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// mistakeLasts is how long the operator takes to act on an agent's advice.
+// mistakeDuration is how long the operator takes to act on an agent's advice.
 const mistakeLasts = 5 * time.Second
 
-// mistypedPrefix restarts the follower with another consul.prefix. It finds the lock free there,
-// sees the real leader's lanes in Nomad, and is in the catalog from which nodes choose an agent.
+// mistypedPrefix restarts the follower with another consul.prefix. That agent finds the lock free under its prefix,
+// sees the real leader's lanes in Nomad, and is listed in the catalog from which nodes choose an agent.
 func (c hostCluster) mistypedPrefix() {
 	survivors := c.startSurvivors()
 	leader, follower := c.roles()

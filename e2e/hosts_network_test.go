@@ -21,10 +21,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hostInit is a host's first process. It ends with its standard input, which only the test holds.
-// The kernel then kills the host's other processes, and frees its namespaces with their mounts,
-// links and firewall rules, so even a killed test leaves none of them behind. Cgroups would
-// outlive the host, so it has none.
+// hostInit is a host's init process. It exits when its standard input, which only the test holds, is closed. The
+// kernel then kills the host's other processes, and frees its namespaces with their mounts, links and firewall rules,
+// so even a killed test leaves none of them behind. Cgroups would outlive the host, so it has none.
 const hostInit = `set -e
 mount --make-rprivate /
 mount -t proc proc /proc
@@ -47,7 +46,7 @@ type host struct {
 	dir    string
 	logDir string
 	env    []string
-	// hub is the host whose bridge connects all of them, or nil for that host. None has a default route.
+	// hub is the host whose bridge connects all hosts. It is nil for the hub itself. No host has a default route.
 	hub *host
 
 	boots    int
@@ -69,7 +68,8 @@ func (h *host) address() string { return fmt.Sprint("10.77.0.", h.number) }
 func (h *host) powerOn(t testing.TB) {
 	t.Helper()
 	must(t, os.MkdirAll(h.dir, 0o755))
-	// Nomad kills the PIDs that it stored before a reboot. In a new PID namespace, its new plugins would have them.
+	// Nomad kills the PIDs that it stored before a reboot. In a new PID namespace its new plugins would get the same
+	// PIDs, so each boot uses another range.
 	lastPID := 1 + h.boots%2*16000
 	h.boots++
 	cmd := exec.Command("bash", "-c", hostInit, "init", h.name, fmt.Sprint(lastPID))
@@ -97,7 +97,7 @@ func (h *host) powerOn(t testing.TB) {
 	} else {
 		h.hub.run(t, fmt.Sprintf("link add %[1]s type veth peer name eth0 netns %[2]d\nlink set %[1]s master eth0 up", h.name, cmd.Process.Pid), "ip", "-batch", "-")
 	}
-	// The hardware address survives a reboot, as the neighbours' ARP caches expect.
+	// The hardware address survives a reboot, as the neighbors' ARP caches expect.
 	h.run(t, fmt.Sprintf("link set eth0 address 02:00:00:00:00:%02x up\naddress add %s/24 dev eth0", h.number, h.address()), "ip", "-batch", "-")
 }
 
@@ -113,7 +113,7 @@ func (h *host) halt() {
 		return
 	}
 	h.power.Close()
-	_ = h.init.Wait() // it fails if the boot did, which was reported
+	_ = h.init.Wait() // fails only after a failed boot, which was already reported
 	for _, s := range h.services {
 		<-s.exited
 	}
@@ -164,7 +164,7 @@ func (h *host) logFile(program string) string {
 	return filepath.Join(h.logDir, program+"-on-"+h.name+".log")
 }
 
-// stop signals a service, and waits for its end.
+// stop signals a service, and waits for it to exit.
 func (h *host) stop(t testing.TB, program string, signal syscall.Signal) {
 	t.Helper()
 	s := h.services[program]
@@ -181,8 +181,8 @@ func (h *host) stop(t testing.TB, program string, signal syscall.Signal) {
 	}
 }
 
-// cut silently drops the packets between the host and its peers, in both directions. Each filter
-// is an nftables expression that selects some; without filters, all are dropped.
+// cut silently drops the packets between the host and its peers, in both directions. Each filter is an nftables
+// expression that selects packets to drop. Without filters, all are dropped.
 func (h *host) cut(t testing.TB, peers []*host, filters ...string) {
 	t.Helper()
 	var addresses []string
@@ -218,8 +218,8 @@ func tcpPort(port int) []string {
 	return []string{fmt.Sprint("tcp dport ", port), fmt.Sprint("tcp sport ", port)}
 }
 
-// forward returns a URL on the test's loopback that leads to an HTTP server as seen from the host,
-// which must stay on. If the server is unreachable, the status is 503, as from a load balancer.
+// forward returns a URL on the test's loopback that proxies to an HTTP server from inside the host, which must stay
+// powered on. If the server is unreachable, the status is 503, as from a load balancer.
 func (h *host) forward(t testing.TB, target func() string) string {
 	namespace := fmt.Sprintf("/proc/%d/ns/net", h.init.Process.Pid)
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {

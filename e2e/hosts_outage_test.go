@@ -91,7 +91,8 @@ func (c hostCluster) longOutage() {
 
 var savedStepLine = regexp.MustCompile(`saved step (\d+),`)
 
-// lastSavedStep reads the training's log, because gangd knows no steps of a program with protocol "none".
+// lastSavedStep reads the step from the training's log, because gangd does not know the steps of a program with
+// protocol "none".
 func (c hostCluster) lastSavedStep(s gang.Status) (step int) {
 	for _, line := range savedStepLine.FindAllStringSubmatch(c.rankLog(s), -1) {
 		n, err := strconv.Atoi(line[1])

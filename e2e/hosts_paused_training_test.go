@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// impatientTraining runs train.py with a collective timeout of 30 s. Rank 0 spends its steps waiting in a collective.
+// shortTimeoutTraining runs train.py with a collective timeout of 30 s. Rank 0 spends its steps waiting in a collective.
 const impatientTraining = `import datetime, functools, os, runpy, time
 import torch.distributed as dist
 dist.init_process_group = functools.partial(dist.init_process_group, timeout=datetime.timedelta(seconds=30))
@@ -20,8 +20,8 @@ if os.environ["RANK"] == "0":
 runpy.run_path(%q, run_name="__main__")
 `
 
-// startPausedTraining starts a two-node PyTorch gang with a checkpoint_dir, which an outage pauses after 15 s.
-// The result waits for its end, and compares its model with that of an undisturbed run.
+// startPausedTraining starts a two-node PyTorch gang with a checkpoint_dir, which an outage pauses after 15 s. The
+// returned function waits for the gang to end, and compares its model with that of an undisturbed run.
 func (c hostCluster) startPausedTraining() (finish func()) {
 	template, err := os.ReadFile(filepath.Join(c.root, "jobspecs/finetune/finetune.nomad.hcl"))
 	must(c.t, err)

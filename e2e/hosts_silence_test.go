@@ -11,13 +11,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// faultLasts starts the clock of a fault, and returns a function that sleeps until it has lasted for -hosts.fault.
+// startFaultTimer returns a function that sleeps until -hosts.fault has passed since this call.
 func faultLasts() (wait func()) {
 	end := time.Now().Add(*hostFault)
 	return func() { time.Sleep(time.Until(end)) }
 }
 
-// nodesCutOff gives three nodes a different fault each.
+// nodesCutOff injects a different fault into each of three nodes.
 func (c hostCluster) nodesCutOff() {
 	withoutAgents := c.workers[0]
 	withoutNomad := c.workers[2]
@@ -103,7 +103,8 @@ func (c hostCluster) agentsStopped() {
 	}
 }
 
-// leaderCutFromConsul leaves the leader its Consul client agent, its gossip and its nodes.
+// leaderCutFromConsul blocks the leader's RPCs to the Consul server. Its local Consul agent, gossip and its links to
+// the nodes keep working.
 func (c hostCluster) leaderCutFromConsul() {
 	survivors := c.startSurvivors()
 	leader, follower := c.roles()

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// unmountStore leaves a host with an empty mount point, until the returned function is called.
+// unmountStore hides the blob store from a host behind an empty mount point, until the returned function is called.
 // Nothing may be written there meanwhile.
 func (c hostCluster) unmountStore(h *host) (mount func()) {
 	store := strings.TrimPrefix(c.blobURL, "file://")
@@ -26,7 +26,7 @@ func (c hostCluster) unmountStore(h *host) (mount func()) {
 	})
 }
 
-// unmountedStore takes the store from a node with a gang that has to resume, and from a follower that restarts.
+// unmountedStore unmounts the store on a node whose gang has to resume, and on a follower that restarts.
 func (c hostCluster) unmountedStore() {
 	leader, follower := c.roles()
 	c.asked.Store(leader)

@@ -11,8 +11,8 @@ var (
 	hostOutage = flag.Duration("hosts.outage", 0, "add TestHosts/long_outage, which stops all agents for this long")
 )
 
-// TestHosts breaks the network and the control plane of a cluster whose hosts have their own
-// namespaces, at default settings. Each part begins and ends with a healthy cluster without gangs.
+// TestHosts breaks the network and the control plane of a cluster with default settings, whose hosts have their own
+// namespaces. Each subtest begins and ends with a healthy cluster without gangs.
 func TestHosts(t *testing.T) {
 	waitInQueue(t)
 	c := startHosts(t)

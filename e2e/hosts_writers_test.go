@@ -32,7 +32,7 @@ func (c hostCluster) startWriter(tier string) gang.Status {
 	return c.awaitWrite(c.submit(scriptGang("writer", c.volumeWriterOn(c.workers...), "gpus = 2\ngpus_per_node = 1\ntier = \""+tier+"\"")), "1")
 }
 
-// lockingWriter is a gang whose attempts each wait for an exclusive lock on the volume before they write.
+// lockingWriter returns the file of a gang whose attempts each wait for an exclusive lock on the volume before they write.
 func lockingWriter(template string) string {
 	return scriptGang("locking", template, "gpus = 1\ntier = \"interactive\"\nparams = { lock = true }")
 }
@@ -45,7 +45,7 @@ func (c hostCluster) awaitPause(s gang.Status) {
 	})
 }
 
-// finishWriter requires that a gang of startWriter writes again, and succeeds in its first attempt.
+// finishWriter requires that a gang from startWriter writes again, and succeeds in its first attempt.
 func (c hostCluster) finishWriter(writer gang.Status) {
 	c.t.Helper()
 	before := c.written(writer.ID)

@@ -18,13 +18,13 @@ import (
 // layerChange is a shell command, and the entries that record its effect in a layer, in textLayer's notation.
 type layerChange struct{ command, entries string }
 
-// baseChange alters Debian and PyTorch, and leaves nothing of theirs in the paths of stackListing.
+// baseChange modifies the Debian and PyTorch base image, and removes all its files from the paths that stackListing prints.
 var baseChange = layerChange{
 	"rm -rf etc/issue* usr/share/doc opt/conda/include; mkdir -p etc opt/conda/include stack; echo new >etc/debian_version",
 	"etc/ etc/.wh.issue etc/.wh.issue.net etc/debian_version=new usr/ usr/share/ usr/share/.wh.doc opt/ opt/conda/ opt/conda/include/ opt/conda/include/.wh..wh..opq",
 }
 
-// directoryChanges are made to the directory @ by successive layers.
+// directoryChanges are applied to one directory by successive layers. @ stands for the directory's path.
 var directoryChanges = []layerChange{{
 	"mkdir @; cd @; mkdir gone back opaque merged to-file to-link; ln -s merged from-link; touch kept deleted replaced to-dir; for d in */; do touch $d/old; done",
 	`@/ @/gone/ @/gone/old @/back/ @/back/old @/opaque/ @/opaque/old @/merged/ @/merged/old @/to-file/ @/to-file/old @/to-link/ @/to-link/old
@@ -65,7 +65,7 @@ func stackedLayers(t testing.TB) (layers []v1.Layer) {
 	return layers
 }
 
-// seesStackedLayers has both members compare their files with the result of the layers' commands in a plain directory.
+// checkStackedLayers has both members compare their files with the result of running the layers' commands in a plain directory.
 func (c *testCluster) seesStackedLayers(image string) {
 	script := "umask 022\n"
 	for _, change := range stackChanges() {

@@ -71,7 +71,7 @@ func (r dockerRegistry) push(t testing.TB, tag string, layers ...v1.Layer) strin
 	return ref.String()
 }
 
-// sentBytes adds up the responses to GET in the access log.
+// sentBytes sums the sizes of the GET responses in the access log.
 func (r dockerRegistry) sentBytes(t testing.TB) (total float64) {
 	log, err := os.ReadFile(r.log)
 	must(t, err)

@@ -55,7 +55,8 @@ func BenchmarkImages(b *testing.B) {
 	run("training", func(_ *testing.B, c *testCluster) { c.installsTrainsAndResumes(stacked) })
 }
 
-// reportWithin also logs the value, because a benchmark that fails prints no metrics.
+// reportWithin reports a metric, and fails if it exceeds its limit. It also logs the value, because a failed
+// benchmark prints no metrics.
 func reportWithin(b *testing.B, value, limit float64, unit string) {
 	b.Helper()
 	b.ReportMetric(value, unit)
@@ -75,7 +76,7 @@ func startImageCluster(b *testing.B) *testCluster {
 	return c
 }
 
-// imageJob fills both nodes. It takes the files to upload, further attributes of the task, and the image.
+// imageJob fills both nodes. Its format arguments are the files to upload, further attributes of the task, and the image.
 const imageJob = `
 job "image" {
   type = "batch"
@@ -156,7 +157,7 @@ func (s startCost) report(b *testing.B, name string) {
 	b.ReportMetric(s.agentCPU, name+"-agent-cpu-s")
 }
 
-// measureStart starts a job, whose check must succeed in the image, and cancels it.
+// measureStart measures the start of a job in the image, where the check command must succeed, and then cancels the job.
 func (c *testCluster) measureStart(registry dockerRegistry, image, check string) (cost startCost) {
 	addCounters := func(sign float64) {
 		all := processes()

@@ -23,7 +23,7 @@ Description: training program
 useradd --system --user-group trainer
 chown -R trainer:trainer /usr/share/trainer
 `
-	// installAndTrain takes the seconds of a step.
+	// installAndTrain's format argument is the duration of a step, in seconds.
 	installAndTrain = `apt-get install -y "$GANGD_FILES_DIR/trainer.deb"
 test "$(id -u) $(stat -c %%U:%%G /usr/share/trainer/train.py)" = "0 trainer:trainer"
 OMP_NUM_THREADS=1 exec python -u /usr/share/trainer/train.py --steps=200 --step-seconds=%g --format=rank0 \

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// jobWithoutAuth relies on the credential helper of Nomad's client. It takes the image.
+// jobWithoutAuth relies on the credential helper of Nomad's client. Its format argument is the image.
 const jobWithoutAuth = `
 job "private" {
   type = "batch"
@@ -35,7 +35,7 @@ job "private" {
   }
 }`
 
-// standInHelper answers with the content of the file "token" beside it.
+// fakeCredentialHelper responds with the content of the file "token" in its directory.
 const standInHelper = `#!/bin/sh
 printf '{"Username": "AWS", "Secret": "%s"}' "$(cat "${0%/*}/token")"
 `

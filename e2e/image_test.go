@@ -47,7 +47,7 @@ echo "handlers installed"
 while :; do sleep 0.2; done
 `
 
-// imageVolume returns a client_config that gives the first nodes the host volume of imageScript.
+// imageVolume returns a client_config that gives the first nodes the host volume that imageScript reads.
 func imageVolume(t *testing.T, nodes int) string {
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "data"), []byte("mounted"), 0o644))
@@ -163,7 +163,7 @@ func preemptible(gpus int) string {
 	return shape(gpus, gpus, `tier = "background"`, `estimate = "1h"`, "checkpoint {}")
 }
 
-// startImageScript runs imageScript below a shell that a checkpoint signal would kill.
+// startImageScript runs imageScript under a shell that a checkpoint signal would kill.
 func (c *testCluster) startImageScript(image string) gang.ID {
 	model := c.t.TempDir()
 	must(c.t, os.WriteFile(filepath.Join(model, "weights"), []byte("pushed"), 0o644))

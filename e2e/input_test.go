@@ -22,7 +22,7 @@ var inputStories = []story{
 	{"a template that is changed leaves running gangs alone", (*testCluster).changedTemplate},
 }
 
-// answer is what HTTP said.
+// httpResult is the outcome of an HTTP request.
 type answer struct {
 	status int
 	body   []byte
@@ -40,7 +40,7 @@ func (c *testCluster) post(path, hcl string) answer {
 	return answer{resp.StatusCode, body, err}
 }
 
-// accepted is the ID of the one gang that was accepted.
+// acceptedID requires a successful submission of one gang, and returns its ID.
 func (c *testCluster) accepted(a answer) gang.ID {
 	c.t.Helper()
 	must(c.t, a.err)
@@ -51,7 +51,7 @@ func (c *testCluster) accepted(a answer) gang.ID {
 	return gang.ID(out.Gangs[0].ID)
 }
 
-// said is the code and the message of an answer that is not a success.
+// errorOf returns the code and the message of an error response.
 func (c *testCluster) said(a answer) (code, message string) {
 	c.t.Helper()
 	must(c.t, a.err)
@@ -62,7 +62,7 @@ func (c *testCluster) said(a answer) (code, message string) {
 	return out.Error.Code, out.Error.Message
 }
 
-// exits runs a command that is to fail, and returns what it printed.
+// requireExit runs a command that must exit with the given code, and returns its output.
 func (c *testCluster) exits(code int, command string, args ...string) string {
 	c.t.Helper()
 	out, err := c.tryRun(command, args...)
@@ -82,7 +82,7 @@ func (c *testCluster) contains(out string, words ...string) {
 	}
 }
 
-// write makes a file for a command, and returns its name.
+// write creates a file in the cluster's directory, and returns its path.
 func (c *testCluster) write(name, text string) string {
 	c.t.Helper()
 	path := filepath.Join(c.dir, name)
@@ -90,7 +90,7 @@ func (c *testCluster) write(name, text string) string {
 	return path
 }
 
-// total counts the gangs that gangd knows.
+// gangCount returns the number of gangs that gangd knows.
 func (c *testCluster) total() int {
 	c.t.Helper()
 	var all client.Gangs
@@ -102,7 +102,7 @@ func (c *testCluster) unreadable() {
 	before := c.total()
 	for _, bad := range []struct {
 		text  string
-		words []string // after the file's name
+		words []string // the first follows the file's name
 	}{
 		{"gang \"good\" {\n  template = \"ddim\"\n  gpus = 1\n}\ngang \"sea\" {\n  template = \"ddim\"\n  gpus = \"many\"\n}\n",
 			[]string{`:7: Invalid gpus (in gang "sea")`, `  7 |   gpus = "many"`, "^^^^^^", "number"}},

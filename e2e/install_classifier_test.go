@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// A pretrained ImageNet model, with a harmless label blocked.
+// classifierModels configures a pretrained ImageNet model, with a harmless label blocked.
 const classifierModels = `
 [[model]]
 name = "timm/resnet18.a1_in1k"
@@ -51,7 +51,7 @@ func TestClassifier(t *testing.T) {
 	i.checkClassifier(banner)
 }
 
-// withClassifier returns the flags of a `gangd dev` for checkClassifier.
+// withClassifier prepares the files that checkClassifier needs, and returns the flags for `gangd dev`.
 func (i *installation) withClassifier() []string {
 	runner, err := os.ReadFile("testdata/scene_runner.py")
 	must(i.t, err)
@@ -63,8 +63,8 @@ func (i *installation) withClassifier() []string {
 	return []string{"-classifier-models", "models.toml", "-config", "scenes.hcl"}
 }
 
-// checkClassifier requires that half a second of a 20 s video rejects it, and that nothing is
-// published without the classifier, which it stops. banner is that of `gangd dev`.
+// checkClassifier requires that half a second of blocked content rejects a 20 s video. It then stops the classifier,
+// and requires that nothing is published without it. banner is the output of `gangd dev`.
 func (i *installation) checkClassifier(banner string) {
 	t := i.t
 	shipped := i.dir + "/usr/share/gangd/jobspecs/"

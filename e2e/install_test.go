@@ -71,13 +71,13 @@ type installation struct {
 	t   *testing.T
 	ctx context.Context
 	dir string
-	// port is the first of its cluster.
+	// port is the base port of its cluster.
 	port int
 	// env is added to the user's environment.
 	env []string
 	// asRoot makes the user root, instead of nobody.
 	asRoot bool
-	// shell is run before gangd dev, in the same process.
+	// shell is a script that runs before gangd dev, in the same process.
 	shell string
 }
 
@@ -102,7 +102,7 @@ func newInstallation(t *testing.T, port int) *installation {
 	return i
 }
 
-// make does not rebuild the binaries, which other tests are running.
+// make runs make without rebuilding the binaries, which other tests are running.
 func (i *installation) make(args ...string) {
 	i.t.Helper()
 	i.run(exec.CommandContext(i.ctx, "make", append([]string{"-C", "..", "-o", "build"}, args...)...))
@@ -133,7 +133,7 @@ func (i *installation) api() *client.Client {
 	return api
 }
 
-// withTokens runs a command as the user, after the line that the banner gives for nomad, consul and curl.
+// withTokens returns a command that runs as the user, with the environment that the banner suggests for nomad, consul and curl.
 func (i *installation) withTokens(argv ...string) *exec.Cmd {
 	script := fmt.Sprintf(`eval "$(gangd dev -env -base-port %d)" && exec "$@"`, i.port)
 	return i.asUser(append([]string{"sh", "-c", script, "sh"}, argv...)...)
@@ -169,7 +169,7 @@ func (i *installation) checkFiles() {
 	must(i.t, err)
 }
 
-// startDev returns `gangd dev` when it is ready, and what it printed.
+// startDev starts `gangd dev`, waits until it is ready, and returns the process and its output.
 func (i *installation) startDev(flags ...string) (*exec.Cmd, string) {
 	log, err := os.Create(i.dir + "/dev.log")
 	must(i.t, err)

@@ -28,15 +28,16 @@ type comparedJob struct {
 	driver string // raw_exec by default
 	// script is HCL template text for /bin/sh. It is used unless config is set.
 	script, config string
-	// These are added to their blocks.
+	// These strings are added to the HCL blocks of the same names.
 	job, group, task, resources string
 	count, restarts             int
-	gpus                        int // of each allocation; 1 by default
+	gpus                        int // per allocation; 1 by default
 	// meta is a KEY=VALUE pair with which the job is dispatched.
 	meta string
-	// outcome is Nomad's, "succeeded" by default. A "cancelled" job is stopped once it has printed "ready".
+	// outcome is the outcome under Nomad, "succeeded" by default. A "cancelled" job is stopped once it has printed "ready".
 	outcome gang.State
-	// The results must be equal, unless submit has this refusal, or validate this note. They must then differ.
+	// The results must be equal, unless refusal or note is set. submit must then print the refusal, or validate must
+	// print the note and the results must differ.
 	refusal, note string
 }
 
@@ -104,8 +105,8 @@ func (r jobResult) addFiles(t testing.TB, dir string) {
 	}))
 }
 
-// agreesWithNomad is the differential test: plain Nomad gives the right result of every job in the corpus.
-// Each gang runs in lanes that another has just littered.
+// agreesWithNomad is the differential test: plain Nomad defines the expected result of every job in the corpus. Each
+// gang runs in lanes in which another gang has just left files.
 func agreesWithNomad(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "-var", `volumes=["data"]`, "jobspecs/jobspec/jobspec.nomad.hcl")
@@ -165,7 +166,8 @@ func (c *testCluster) submitJob(j comparedJob) gang.ID {
 	return gang.ID(words[len(words)-1])
 }
 
-// runInUsedLanes runs a job to its end. It holds lanes, because another job could take or close them.
+// runInUsedLanes runs a job to its end, after a job that leaves files behind. It holds the lanes mutex, because
+// another job could take or close the lanes.
 func (c *testCluster) runInUsedLanes(j comparedJob, lanes *sync.Mutex) gang.ID {
 	lanes.Lock()
 	defer lanes.Unlock()
@@ -180,7 +182,7 @@ func (c *testCluster) runInUsedLanes(j comparedJob, lanes *sync.Mutex) gang.ID {
 		c.run("gangd", "cancel", string(id))
 	}
 	s := c.reaches(id, patience, gang.Succeeded, gang.Failed, gang.Cancelled)
-	sharesNodes := j.count > 2 // placement seeks no idle lanes for such members
+	sharesNodes := j.count > 2 // placement does not look for idle lanes for such members
 	if opened, hasPorts := s.Times.Dispatched != 0, strings.Contains(j.group+j.resources, "port "); s.Attempt == 1 && !sharesNodes && opened != hasPorts {
 		c.t.Errorf("the gang opened a lane: %t; it has ports: %t", opened, hasPorts)
 	}
@@ -293,7 +295,7 @@ func withSmallChroot(t *testing.T, clientConfigs string) string {
 	return string(gang.Encode(configs))
 }
 
-// awaitWritableStore outlasts SeaweedFS's warm-up, during which it delays every write but the first.
+// awaitWritableStore waits out SeaweedFS's warm-up, during which it delays every write but the first.
 func (c *testCluster) awaitWritableStore() {
 	bucket := c.bucket()
 	defer bucket.Close()

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// aptLayer completes a system in which this machine's apt-get can install /tmp/hello.deb.
+// aptLayer builds a layer with what this machine's apt-get needs to install /tmp/hello.deb.
 const aptLayer = `
 umask 022
 mkdir -p deb/DEBIAN deb/opt root/etc/apt/apt.conf.d root/var/lib/dpkg root/var/cache/apt/archives root/var/log/apt root/usr/bin root/usr/sbin
@@ -27,7 +27,7 @@ printf 'root:x:0:0::/root:/bin/sh\n_apt:x:42:65534::/:\napp:x:1000:1000::/home/a
 printf 'root:x:0:\napp:x:1000:\n' >etc/group
 tar c .`
 
-// dockerJob takes the user, image, script, volumes, username and password.
+// dockerJob's format arguments are the user, image, script, volumes, username and password.
 const dockerJob = `
 job "habits" {
   type = "batch"
@@ -55,7 +55,7 @@ job "habits" {
   }
 }`
 
-// dockerHabits runs what works under Nomad's Docker driver, for two tenants.
+// dockerIdioms runs, for two tenants, common patterns of jobs that were written for Nomad's Docker driver.
 func dockerHabits(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")

@@ -47,7 +47,8 @@ func (u nomadUser) dispatch(gpus, params string) (job string) {
 	return strings.Fields(u.run("nomad", "job", "dispatch", "-detach", "-meta", "gpus="+gpus, "sweep", u.write("params.json", params)))[4]
 }
 
-// sees waits until the status of one of a job's allocations has all texts, and returns its ID and node.
+// awaitAllocStatus waits until the status of one of a job's allocations contains all the texts, and returns the
+// allocation's ID and node.
 func (u nomadUser) sees(job string, texts ...string) (allocation, node string) {
 	u.t.Helper()
 	u.eventually(patience, job+" shows "+strings.Join(texts, ", "), func() (all string) {

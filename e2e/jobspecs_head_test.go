@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// headJob takes the manual's recipe for Ray. Three allocations share two nodes.
+// headJob runs the manual's recipe for Ray, which is its format argument. Three allocations share two nodes.
 const headJob = `
 job "head" {
   type = "batch"
@@ -33,7 +33,8 @@ job "head" {
   }
 }`
 
-// imitatedRay is both ray and the driver. Worker 1 fails before the head exits, and worker 2 blocks until it is stopped.
+// fakeRay stands in for both the ray command and the driver program. Worker 1 fails before the head exits, and worker
+// 2 blocks until it is stopped.
 const imitatedRay = `
 import os, pathlib, signal, socket, sys, time
 host, port = os.environ["RAY_ADDRESS"].rsplit(":", 1)

@@ -70,7 +70,8 @@ func (r passwordRegistry) push(repository string, config v1.Config, layers ...[]
 	return reference
 }
 
-// ownImageScript is an ENTRYPOINT that reports its container. It saves and exits on SIGUSR1, and ends once it has been resumed.
+// ownImageScript is an ENTRYPOINT that describes its container. It saves and exits on SIGUSR1, and ends once it has
+// been resumed.
 const ownImageScript = `
 mkdir "$HOME/.cache" && touch "$HOME/.cache/x" /bin/x x || exit 1
 trap 'echo saved >"$GANGD_CHECKPOINT_DIR/state"; exit 0' USR1

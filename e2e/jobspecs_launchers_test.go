@@ -10,13 +10,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// startsNomadsWorkers runs each way of using several GPUs as one job under plain Nomad, and as a gang.
+// launchersMatchNomad runs each multi-GPU launcher under plain Nomad and as a gang, and requires the same workers.
 func startsNomadsWorkers(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	user := c.tenant("launchers")
 	c.awaitWritableStore()
 	script := c.readFile("testdata/frameworks", "workers.py")
-	// Only the first has Lightning, and only the second a PyTorch that takes NCCL's device from LOCAL_RANK.
+	// Only the older environment has Lightning, and only the current one has a PyTorch that takes NCCL's device from
+	// LOCAL_RANK.
 	older := filepath.Dir(torchPython(t))
 	current := filepath.Dir(gangrunPython(t))
 
@@ -32,7 +33,7 @@ func startsNomadsWorkers(t *testing.T, c *testCluster) {
 		{"torchrun-defaults", current, "torchrun --master-port=29502 local/workers.py launched", 1},
 	} {
 		t.Run(launcher.name, func(t *testing.T) {
-			// Jobs see only this installation, if it is in a temporary directory.
+			// If the Python installation is in a temporary directory, jobs can see it only if the template names it.
 			c.with(t).run("nomad", "job", "run", "-detach", "-var", "program="+filepath.Join(launcher.bin, "python"), "jobspecs/jobspec/jobspec.nomad.hcl")
 			user := user.with(t)
 			argv := strings.Fields(launcher.line)

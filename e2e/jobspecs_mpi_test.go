@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
 
-// mpiDir provides Open MPI, and returns the directory of its programs.
+// mpiDir installs Open MPI if necessary, and returns the directory of its programs.
 func mpiDir(t *testing.T) string {
 	provide := exec.Command("../.tools/conda", "mpirun")
 	provide.Stderr = os.Stderr
@@ -24,13 +24,13 @@ func mpiDir(t *testing.T) string {
 	return filepath.Dir(strings.TrimSpace(string(mpirun)))
 }
 
-// mpiLayer archives what is needed of the Open MPI whose programs are in $0.
+// mpiLayer archives the required parts of the Open MPI installation whose programs are in $0.
 const mpiLayer = `
 programs=$(ls "$0"/mpirun "$0"/prte{,d,run})
 files=$(realpath -s $programs $(ldd $programs allreduce | grep -o '[[:space:]]/[^ ]*') | sort -u)
 tar ch --hard-dereference $files $(realpath -qse "$0"/../share/{openmpi,pmix,prte})`
 
-// mpiRunsAcrossLanes runs the example of jobspecs/mpi as a tenant, on the host and as root of an image.
+// mpiRunsAcrossLanes runs the example in jobspecs/mpi as a tenant, on the host and as root in an image.
 func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 	bin := mpiDir(t)
 	dir := t.TempDir()

@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// projectJob takes the driver and further config.
+// projectJob's format arguments are the driver and further config attributes.
 const projectJob = `
 job "project" {
   type = "batch"

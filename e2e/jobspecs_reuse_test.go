@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// litter leaves a secret in every writable directory of the lane, in IPC objects, in the log and in a daemon.
+// litterScript leaves a secret in every writable directory of the lane, in IPC objects, in the log and in a daemon.
 const litter = `
 for dir in $(find $NOMAD_ALLOC_DIR/.. /tmp /var/tmp /dev/shm /run/gangd-tmp /run/gangd-rank -type d -writable 2>/dev/null); do
 	mkdir -p $dir/litter-$$; echo $TOKEN >$dir/litter-$$/secret
@@ -20,7 +20,8 @@ ipcmk -M 4096 -S 1 -Q; echo $TOKEN; echo $TOKEN >&2
 setsid sleep 600 >/dev/null 2>&1 &
 `
 
-// survey prints all that a gang can find in its lane. Nomad's logs are only searched, because a reused lane hides them.
+// surveyScript prints everything that a gang can find in its lane. Nomad's logs are searched but not listed, because
+// a reused lane hides them.
 const survey = `
 roots="$NOMAD_ALLOC_DIR/.. /tmp /var/tmp /dev/shm /run/gangd-tmp /run/gangd-rank"
 find $roots -name logs -prune -o -printf '%p %y %m %u\n' 2>/dev/null | sort
@@ -37,7 +38,7 @@ func (c *testCluster) succeedsInUsedLanes(id gang.ID) gang.Status {
 	return s
 }
 
-// reusedLanesAreClean compares what a gang finds after another with what it finds in a new lane.
+// reusedLanesAreClean compares what a gang finds in a used lane with what it finds in a new one.
 func reusedLanesAreClean(t *testing.T, c *testCluster) {
 	c.run("nomad", "job", "run", "-detach", "-var", "memory_per_gpu=0", "jobspecs/custom/custom.nomad.hcl")
 	c.only(1)

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// containerJob takes the image, username and password. Its members save on SIGUSR1, and end once resumed.
+// containerJob's format arguments are the image, username and password. Its members save on SIGUSR1, and end once resumed.
 const containerJob = `
 job "Container_Job" {
   type = "batch"

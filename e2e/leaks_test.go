@@ -20,7 +20,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// poolSlack allows for connection pools that fill. It is for all routes together.
+// poolSlack is the growth that is allowed for connection pools, summed over all routes.
 const poolSlack = 25
 
 // requestsLeakNothing calls every GET route of the agent's OpenAPI document, and abandons the streams.
@@ -33,9 +33,9 @@ func requestsLeakNothing(t *testing.T, c *testCluster) {
 	}
 	owner := c.user("leaks")
 	objects := c.routeObjects(owner)
-	// Tenants get redacted views, by other code.
+	// Tenants get redacted views, which take another code path.
 	callers := []*http.Client{&c.client, {Transport: bearer(owner.token), Timeout: c.client.Timeout}}
-	// One leak in each call of either caller must exceed the slack.
+	// Make enough calls that one leak per call of either caller exceeds the slack.
 	callsPerRoute := len(callers) * scaled(poolSlack+5, 2*poolSlack)
 
 	before := c.openResources()
@@ -83,7 +83,7 @@ func (c *testCluster) openResources() map[string]int {
 	return counts
 }
 
-// getAndLeave returns the status of a GET request. Like a client, it retries 429 and 503.
+// getAndDisconnect returns the status of a GET request, and abandons any stream. Like a client, it retries 429 and 503.
 func (c *testCluster) getAndLeave(caller *http.Client, path string) (status int) {
 	c.eventually(patience, "GET "+path+" is admitted", func() string {
 		if strings.Contains(path, "/exec?") || strings.Contains(path, "/forward?") {
@@ -124,8 +124,8 @@ func (c *testCluster) abandonExec(caller *http.Client, path string) int {
 	return response.StatusCode
 }
 
-// routeObjects creates what the routes refer to, and returns the mapping from a route to its path.
-// The cluster must have one eligible node.
+// routeObjects creates the objects that the routes refer to, and returns a replacer from each route to a concrete
+// path. The cluster must have one eligible node.
 func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 	t := c.t
 	submit := func(file string) client.Gang {
@@ -151,7 +151,7 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 	must(t, c.get("/v1/gangs/"+succeeded.ID, &succeeded))
 	owner.ended(finishedVideo.ID, patience)
 
-	// This gang fills the node, so that neither its events nor those of the next video end.
+	// This gang fills the node, so that its event stream and that of the next video stay open.
 	running := submit("gang \"sleeps\" {\ntemplate = \"custom\"\ngpus = 8\ncheckpoint { every = \"1s\" }\n" +
 		"args = [\"-c\", \"echo saved > $GANGD_CHECKPOINT_DIR/state; exec sleep infinity\"]\n}")
 	t.Cleanup(func() {
@@ -176,7 +176,7 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 		return missingUnless(n == 1, "%d keepers run", n)
 	})
 
-	return strings.NewReplacer( // the first match counts
+	return strings.NewReplacer( // the first match wins
 		"/gangs/{id}/exec", "/gangs/"+running.ID+"/exec?command=sh&command=-c&command=echo%3Bsleep+infinity",
 		"/gangs/{id}/forward", "/gangs/"+running.ID+"/forward?port=6006",
 		"/gangs/{id}/checkpoint/content", "/gangs/"+running.ID+"/checkpoint/content?key="+saved.Files[0].Key,

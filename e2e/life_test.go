@@ -13,10 +13,10 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// shortSteps of a gang that is stopped after each of them.
+// shortSteps is the number of steps of a short gang. The tests interrupt one such gang after each step.
 const shortSteps = 8
 
-// disturbed returns a part that disturbs gangs on four nodes, and then deletes their checkpoints.
+// disturbancePart returns a part that disturbs gangs on four nodes, and then deletes their checkpoints.
 func disturbed(name string, run func(*testCluster)) part {
 	return part{name, 0, func(_ *testing.T, c *testCluster) {
 		c.t.Cleanup(c.cancelAll)
@@ -26,14 +26,14 @@ func disturbed(name string, run func(*testCluster)) part {
 	}}
 }
 
-// shortFilm is made by two ranks.
+// submitShortGang submits a gang of two ranks that runs for shortSteps.
 func (c *testCluster) shortFilm(name, more string) gang.ID {
 	return c.submit(gangFile(name, shape(2, 2, "checkpoint {}"),
 		fmt.Sprintf("%sseed = 6\nsampler = \"dpmpp_2m_sde\"\nsteps = %d\n%s", small, shortSteps, more)))
 }
 
-// endAlike waits until gangs succeeded, each with the video of the first, which nothing
-// disturbed, and counts those that took more than one attempt.
+// requireSameVideos waits until the gangs succeed, and requires each to produce the same video as the first, which is
+// undisturbed. It returns how many took more than one attempt.
 func (c *testCluster) endAlike(ids []gang.ID) (disturbed int) {
 	c.t.Helper()
 	var want string
@@ -64,7 +64,7 @@ func (c *testCluster) diesAfterEachStep() {
 	}
 }
 
-// movesAfterEachStep has gangs wait after one step each, and drains their nodes.
+// movesAfterEachStep starts gangs that each pause after a different step, and drains their nodes.
 func (c *testCluster) movesAfterEachStep() {
 	ids := []gang.ID{c.shortFilm("undisturbed", "")}
 	c.reaches(ids[0], patience, gang.Succeeded)
@@ -95,12 +95,12 @@ func (c *testCluster) movesAfterEachStep() {
 			return ""
 		})
 	}
-	if n := c.endAlike(ids); n < shortSteps/2 { // others may be through where the machine does much else
+	if n := c.endAlike(ids); n < shortSteps/2 { // on a busy machine, the others may finish before the drain
 		c.t.Errorf("%d of %d moved", n, shortSteps-1)
 	}
 }
 
-// losesKeepers kills keepers at moments at which some of what they save is half written.
+// losesKeepers kills keepers while a checkpoint is partly written.
 func (c *testCluster) losesKeepers() {
 	film := func(name, more string) gang.ID {
 		return c.submit(gangFile(name, shape(4, 2, "checkpoint {}"), small+"seed = 8\nsteps = 40\n"+more))
@@ -115,10 +115,10 @@ func (c *testCluster) losesKeepers() {
 			}
 			return ""
 		})
-		keeper := c.ranks(s)[2*(attempt-1)].parent // of member 0, which commits, then of member 1
+		keeper := c.ranks(s)[2*(attempt-1)].parent // first that of member 0, which commits, then that of member 1
 		left := c.blobs(".partial")
 		for deadline := time.Now().Add(5 * time.Second); c.blobs(".partial") <= left && time.Now().Before(deadline); {
-			// As short as it lasts, only those who do not sleep see it.
+			// Busy-wait: a partial object exists too briefly for a sleeping poll to see it.
 		}
 		must(c.t, syscall.Kill(keeper, syscall.SIGKILL))
 		c.t.Logf("attempt %d lost a keeper; %d objects are half written, step %d was the newest that was saved", attempt, c.blobs(".partial"), s.Saved[0].Step)
@@ -128,7 +128,7 @@ func (c *testCluster) losesKeepers() {
 	}
 }
 
-// eventfulLife disturbs one gang of 16 GPUs, again and again, after random steps.
+// survivesDisruptions disrupts one gang of 16 GPUs repeatedly, after random steps.
 func (c *testCluster) eventfulLife() {
 	random := rand.New(rand.NewPCG(soak.Seed(c.t), 0))
 	film := func(name string, step time.Duration) string {
@@ -150,7 +150,7 @@ func (c *testCluster) eventfulLife() {
 		{"a more urgent gang comes", (*testCluster).makesRoomForAll},
 		{"a node is drained", (*testCluster).losesANode},
 	}
-	// Once it has failed somewhere it keeps off these nodes, and may not find 8 GPUs.
+	// The resize stays first: after a failure the gang avoids the affected nodes, and may not find 8 GPUs.
 	others := events[1:]
 	random.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	for _, e := range events {
@@ -207,7 +207,7 @@ func (c *testCluster) drains(node string) (mend func()) {
 	}
 }
 
-// makesRoomForAll stops the gang for one that takes the whole cluster, for a moment.
+// preemptBriefly preempts the gang with a short one that takes the whole cluster.
 func (c *testCluster) makesRoomForAll(s gang.Status) (mend func()) {
 	c.allSound()
 	c.mayBeStopped(s.ID)
@@ -215,7 +215,7 @@ func (c *testCluster) makesRoomForAll(s gang.Status) (mend func()) {
 	return func() {}
 }
 
-// allSound waits until all GPUs can be used again.
+// awaitHealthyGPUs waits until all nodes are ready and all GPUs are healthy.
 func (c *testCluster) allSound() {
 	c.t.Helper()
 	c.eventually(patience, "all GPUs are sound", func() string {

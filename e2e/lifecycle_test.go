@@ -34,7 +34,7 @@ func pidsOf(ps []process) []int {
 	return out
 }
 
-// gone waits until processes have ended and were reaped.
+// awaitReaped waits until the processes have exited and been reaped.
 func (c *testCluster) gone(ps []process, within time.Duration) {
 	c.t.Helper()
 	c.eventually(within, "processes end", func() string {
@@ -46,8 +46,7 @@ func (c *testCluster) gone(ps []process, within time.Duration) {
 	})
 }
 
-// released waits until none of an attempt's allocations runs, as far as
-// Nomad's servers know.
+// awaitAllocationsEnded waits until Nomad's servers show none of an attempt's allocations as pending or running.
 func (c *testCluster) released(lanes []gang.MemberStatus, within time.Duration) {
 	c.t.Helper()
 	c.eventually(within, "allocations end", func() string {
@@ -65,8 +64,7 @@ func (c *testCluster) released(lanes []gang.MemberStatus, within time.Duration) 
 	})
 }
 
-// again waits until a gang runs in its second attempt, in other lanes than in
-// the first.
+// awaitSecondAttempt waits until a gang runs in its second attempt, and requires that it uses new lanes.
 func (c *testCluster) again(first gang.Status) gang.Status {
 	c.t.Helper()
 	var s gang.Status
@@ -102,7 +100,7 @@ func (c *testCluster) killedRank() {
 	if s := c.reaches(id, patience, gang.Succeeded); s.Attempt != 2 || s.Failures != 1 {
 		c.t.Errorf("it succeeded in attempt %d after %d failures", s.Attempt, s.Failures)
 	}
-	// The lanes are gone from Nomad; the way to the logs is kept.
+	// The lanes are gone from Nomad, but the record keeps the allocation IDs that lead to their logs.
 	attempts := c.status(id).Attempts
 	if len(attempts) != 2 || attempts[0].Members[0].Allocation != first.Lanes[1].Allocation {
 		c.t.Fatalf("it keeps the attempts %+v; the rank was killed in allocation %s", attempts, first.Lanes[1].Allocation)
@@ -111,7 +109,7 @@ func (c *testCluster) killedRank() {
 	c.run("nomad", "alloc", "logs", "-stderr", attempts[0].Members[0].Allocation[:8])
 }
 
-// steps waits until a gang has made a step.
+// awaitFirstStep waits until a gang is running and has completed a step.
 func (c *testCluster) steps(id gang.ID) gang.Status {
 	c.t.Helper()
 	var s gang.Status
@@ -144,12 +142,10 @@ func (c *testCluster) runnerError() {
 	c.contains(c.exits(1, "gangd", "cancel", string(id)), string(gang.Failed))
 }
 
-// soon is what Nomad may take to count the GPUs of an allocation as free after
-// its end.
+// gpuReleaseTimeout is how long Nomad may take to count an ended allocation's GPUs as free.
 const soon = 5 * time.Second
 
-// cancelRunning measures from the answer to the order until the last process
-// is reaped.
+// cancelRunning cancels a running gang, and measures the time from the response until the last process is reaped.
 func (c *testCluster) cancelRunning() {
 	id := c.submit(gangFile("endless", shape(32, 8), for32(long)))
 	ranks := c.ranks(c.steps(id))
@@ -185,13 +181,13 @@ func (c *testCluster) cancelAnyTime() {
 		}
 	}
 
-	// Before any keeper can be there; none may start later.
+	// Cancel before any keeper has started. None may start later.
 	early := loading("early")
 	c.contains(c.run("gangd", "cancel", string(early)), string(early)+" is ")
 	neverStarted(early)
 	c.idle(patience)
 
-	// While the ranks load, with a gang that waits behind.
+	// Cancel while the ranks load, with another gang queued behind.
 	id := loading("loading")
 	var ranks []process
 	c.eventually(readyTimeout, "all ranks load", func() string {
@@ -214,7 +210,7 @@ func (c *testCluster) cancelAnyTime() {
 	c.gone(ranks, endsWithin)
 	c.t.Logf("cancel while loading: all 32 ranks were gone %s after the answer", time.Since(ordered).Round(time.Millisecond))
 
-	// Twice, and after the end.
+	// Cancel a second time, and after the gang has ended.
 	if a := c.post(cancel, ""); a.err != nil || a.status != http.StatusOK {
 		c.t.Errorf("cancel again is answered with %d: %s, %v", a.status, a.body, a.err)
 	}
@@ -244,7 +240,7 @@ func (c *testCluster) stopParent() {
 	c.stopLane(func(m gang.MemberStatus) string { return m.Job })
 }
 
-// stopLane has an operator stop a job of member 1's lane.
+// stopLane stops a Nomad job of member 1's lane, as an operator would.
 func (c *testCluster) stopLane(job func(gang.MemberStatus) string) {
 	id := c.submit(gangFile("stopped", shape(16, 8), paced(300*time.Millisecond)+awaitsInterruption(2)))
 	first := c.steps(id)
@@ -261,7 +257,7 @@ func (c *testCluster) stopLane(job func(gang.MemberStatus) string) {
 	c.reaches(id, patience, gang.Succeeded)
 }
 
-// notReady has the first rank that starts never become ready.
+// avoidsStalledNode makes the first rank to start hang before it is ready, and requires that the next attempt avoids its node.
 func (c *testCluster) notReady() {
 	stalled := filepath.Join(c.dir, "stalled")
 	script := fmt.Sprintf("mkdir %s 2>&- && exec sleep 600; exec %s", stalled, filepath.Join(c.root, ".bin/gangd-ddim"))
@@ -293,7 +289,7 @@ func (c *testCluster) notReady() {
 		c.t.Errorf("it avoids %v after %d failures; %s was late", s.Avoid, s.Failures, late.Node)
 	}
 	out := c.run("gangd", "status", string(id))
-	out = strings.Join(strings.Fields(out), " ") // columns are as wide as their names
+	out = strings.Join(strings.Fields(out), " ") // column widths vary with their content
 	c.contains(out, fmt.Sprintf("not all members were ready within %s: member %d on %s", readyTimeout, late.Member, late.NodeName), "= "+late.NodeName)
 	if strings.Contains(out, fmt.Sprintf("member %d on", 1-late.Member)) {
 		c.t.Errorf("a member that was ready is blamed too:\n%s", out)

@@ -14,18 +14,20 @@ import (
 
 const (
 	localSavesPort = 22000
-	// Two gangs, of two members each, save two files of 4 MiB with a pause before each. The store takes 4 MB a second.
+	// Two gangs, of two members each, save two files of 4 MiB with a pause before each. The store is limited to 4 MB
+	// per second.
 	localSavesOptions = "--mib 4 --files model optimizer --file-seconds 0.3 --step-seconds 0.1"
 	localSavesRate    = 4
-	// savingTime is about the time from the signal until a save counts, and uploadingTime a little less than its upload takes.
+	// savingTime is roughly the time from the signal until a save is complete, and uploadingTime is a little less
+	// than its upload takes.
 	savingTime, uploadingTime = 2 * time.Second, 7 * time.Second
-	// recoveryPatience includes the minute for which the leader waits for a silent node's part.
+	// recoveryTimeout includes the minute for which the leader waits for a silent node's part of a checkpoint.
 	recoveryPatience = 3 * time.Minute
 )
 
-// TestLocalSaves preempts two gangs again and again, with a slow store, and injects a fault at a generated moment of each
-// preemption. One gang can resume at home before its upload has ended, and the other cannot. Both must deliver the
-// result of an undisturbed run.
+// TestLocalSaves preempts two gangs repeatedly, with a slow store, and injects a fault at a random moment of each
+// preemption. One gang can resume from its nodes' local files before its upload has ended, and the other cannot. Both
+// must deliver the result of an undisturbed run.
 func TestLocalSaves(t *testing.T) {
 	waitInQueue(t)
 	c := start(t, options{base: localSavesPort, clients: 3, agents: 3, vars: map[string]string{
@@ -45,7 +47,7 @@ func TestLocalSaves(t *testing.T) {
 
 	random := rand.New(rand.NewPCG(soak.Seed(t), 0))
 	for _, round := range saveFaultRounds {
-		// The draws do not depend on which rounds are selected.
+		// Draw outside the subtest, so that the values do not depend on which rounds are selected.
 		moment := random.Float64()
 		member := random.IntN(2)
 		if !t.Run(round.name, func(t *testing.T) { x.with(t).play(round, moment, member) }) {
@@ -66,9 +68,9 @@ func TestLocalSaves(t *testing.T) {
 // saveFaultRound is one preemption, with one fault.
 type saveFaultRound struct {
 	name string
-	// await returns at a moment, from 0 to 1, of a phase of the preemption.
+	// await waits for a phase of the preemption, and then until the given fraction of it has passed.
 	await func(x *saveFaults, moment float64)
-	// inject gets one of the gangs' nodes. It must end the draft.
+	// inject injects the fault into one of the gangs' nodes. It must end the preemptor.
 	inject func(x *saveFaults, node string)
 	// mayLoseSave permits the gangs to resume from their previous checkpoints.
 	mayLoseSave bool
@@ -113,11 +115,11 @@ type trainingNodes struct {
 type saveFaults struct {
 	*testCluster
 	nodes *trainingNodes
-	// home needs only its own files on each node, and sharded needs those of both nodes.
+	// home needs only the local files on each node to resume, and sharded needs the files of both nodes.
 	home, sharded saver
-	// draft is the gang that has last preempted them.
+	// preemptor is the gang that last preempted them.
 	draft gang.ID
-	// attempts are the gangs' attempts before this round's preemption.
+	// attempts holds each gang's attempt number before this round's preemption.
 	attempts map[gang.ID]int
 }
 
@@ -130,7 +132,7 @@ func (x saveFaults) with(t *testing.T) *saveFaults {
 
 func (x *saveFaults) savers() []saver { return []saver{x.home, x.sharded} }
 
-// play preempts both gangs, injects the fault, and checks where they resume.
+// runRound preempts both gangs, injects the fault, and checks from which step they resume.
 func (x *saveFaults) play(round saveFaultRound, moment float64, member int) {
 	x.attempts = make(map[gang.ID]int)
 	previous := make(map[gang.ID]int)
@@ -154,13 +156,13 @@ func (x *saveFaults) play(round saveFaultRound, moment float64, member int) {
 
 func (x *saveFaults) submitDraft() { x.draft = x.submitTraining("urgent", 16, "interactive", "") }
 
-// endDraft lets the draft start first, because its end would call off a preemption that is still in progress.
+// endPreemptor cancels the preemptor once it runs. An earlier cancel would call off a preemption that is still in progress.
 func (x *saveFaults) endDraft() {
 	x.reaches(x.draft, recoveryPatience, gang.Running)
 	x.cancel(x.draft)
 }
 
-// awaitSettled waits until both gangs make steps in a new attempt, and upload nothing.
+// awaitSettled waits until both gangs make progress in a new attempt, and have no upload pending.
 func (x *saveFaults) awaitSettled() {
 	for _, g := range x.savers() {
 		x.awaitResumed(g)

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// resumeUndisturbed checks that the draft starts during the upload, and that only the sharded gang waits for it.
+// resumeUndisturbed checks that the preemptor starts during the upload, and that only the sharded gang waits for the upload.
 func (x *saveFaults) resumeUndisturbed(string) {
 	x.endDraft()
 	x.awaitResumed(x.home)
@@ -29,7 +29,7 @@ func (x *saveFaults) preemptAgain(string) {
 	x.endDraft()
 }
 
-// pauseAndDownload pauses the gang that has resumed, holds the other, and expects each one's last save in a download.
+// pauseAndDownload pauses the gang that has resumed, holds the other, and requires that each one's download has its last save.
 func (x *saveFaults) pauseAndDownload(string) {
 	x.run("gangd", "hold", string(x.sharded.id))
 	x.cancel(x.draft)

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// identifiesItsSave notes the inode and the time of birth of its file, which a download would change.
+// fileIdentityScript records the inode and the birth time of its checkpoint file, which a download would change.
 const identifiesItsSave = scriptPrelude + `
 	identify() { stat -c '%i %w' state; }
 	if ` + secondAttempt + `; then identify > $GANGD_OUTPUT_DIR/restored-$RANK; exit; fi
@@ -17,7 +17,7 @@ const identifiesItsSave = scriptPrelude + `
 	touch $SHARED/up-$RANK
 	while :; do sleep 0.1; done`
 
-// resumesFromLocalSave preempts a program whose checkpoint cannot be committed to the store until the draft has ended.
+// resumesFromLocalSave preempts a program whose checkpoint cannot be committed to the store until the preemptor has ended.
 func (c *testCluster) resumesFromLocalSave() {
 	training := trainingCase{testCluster: c}
 	shared := c.shellTemplate("saves-locally", identifiesItsSave, "")

@@ -27,7 +27,7 @@ var (
 	headingWord = regexp.MustCompile(`[a-z0-9]+`)
 	fileTitle   = regexp.MustCompile(`title="([^"]+)"`)
 	devCommand  = regexp.MustCompile(`^(sudo env "PATH=\$PATH" )?(gangd dev(?: .*)?)\n$`)
-	// varying matches what differs between runs: an elision, the random part of an ID, a number with its unit, or padding.
+	// varying matches what differs between runs: an ellipsis, the random part of an ID, a number with its unit, or padding.
 	varying = regexp.MustCompile(`\s*\.\.\.\s*|[-_][0-9a-z]{8,}\b|\d[\d.,]*(?:ms|s| ?[KMG]?i?B)?|\s+`)
 )
 
@@ -75,7 +75,7 @@ func (b pageBlock) script() string {
 	return ""
 }
 
-// missingLine returns the first line of shown that printed lacks, in order, or "".
+// missingLine returns the first line of shown that printed lacks, or "" if printed has them all in the same order.
 func missingLine(shown, printed string) string {
 	rest := strings.Split(printed, "\n")
 	for line := range strings.Lines(shown) {

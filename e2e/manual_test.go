@@ -13,9 +13,9 @@ import (
 // manualRoot is where the reader's files are mounted. Tenants' programs cannot see /tmp or /var/tmp.
 const manualRoot = "/mnt"
 
-// fixtureDir has prelude.sh, and a fixture PAGE.sh for each page that assumes a cluster instead of starting one.
+// fixtureDir holds prelude.sh, and a fixture PAGE.sh for each page that assumes a cluster instead of starting one.
 // The fixture runs first, in the page's shell. Its function before_NAME runs before the section with that heading,
-// and causes what the section describes, such as a node's death. Fixtures find the directory at /mnt/fixtures.
+// and causes what the section describes, such as a node's failure. Fixtures find the directory at /mnt/fixtures.
 const fixtureDir = "testdata/manual"
 
 var fixtureHook = regexp.MustCompile(`(?m)^before_(\w+)\(\)`)
@@ -72,7 +72,7 @@ func newManualReader(t *testing.T) manualReader {
 	return manualReader{i, h}
 }
 
-// follow runs a page's blocks in one shell, in a new home directory, and checks the output that it shows.
+// follow runs a page's blocks in one shell, in a new home directory, and checks the output that the page shows.
 func (r manualReader) follow(t *testing.T, page, name string) {
 	text, err := os.ReadFile(page)
 	must(t, err)

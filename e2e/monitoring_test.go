@@ -108,7 +108,7 @@ func (c *testCluster) dashboardQueries() (queries []string) {
 		}
 	}
 	variables := strings.NewReplacer("$job", "gangd", "$tier", "background", "$tenant", "watched", "$__rate_interval", "1h", "$__range", "1h",
-		// A gang gets series of its own only after minutes, so its tenant's stand in.
+		// A gang gets its own series only after minutes, so use its tenant's series instead.
 		"gangd_gang_gpu_utilization_ratio", "gangd_busy_gpus", "{{gang}}", "{{tenant}}", "by (gang)", "by (tenant)")
 	must(c.t, json.Unmarshal([]byte(variables.Replace(c.monitoringFile("dashboard.json"))), &dashboard))
 	// Only series without the label match vector(0).
@@ -135,14 +135,14 @@ func (c *testCluster) dashboardQueries() (queries []string) {
 	return queries
 }
 
-// alertSelectors returns the series that the alerts read. A healthy agent has no 5xx responses, so 2xx stands in.
+// alertSelectors returns the series that the alerts read. A healthy agent has no 5xx responses, so 2xx is used instead.
 func (c *testCluster) alertSelectors() []string {
 	rules := strings.ReplaceAll(c.monitoringFile("alerts.yml"), `"5.."`, `"2.."`)
 	return regexp.MustCompile(`\b(gangd_\w+|up\b)(\{.*?\})?`).FindAllString(rules, -1)
 }
 
-// monitoring runs a preemption on one node while Prometheus scrapes, and then checks
-// the dashboard and the alerts against what it scraped.
+// monitoring returns a test that runs a preemption on one node while Prometheus scrapes, and then checks the
+// dashboard and the alerts against the scraped data.
 func monitoring(address string) func(*testing.T, *testCluster) {
 	return func(t *testing.T, c *testCluster) {
 		t.Cleanup(c.cancelAll)

@@ -10,7 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// namesSelectOwnGangs has two people, who share a token, run a script of the same name.
+// namesSelectOwnGangs checks that, when two people share a token and use the same gang name, the name selects each
+// person's own gang.
 func namesSelectOwnGangs(t *testing.T, c *testCluster) {
 	team := c.tenant("names")
 	person := func(login string) *testCluster {

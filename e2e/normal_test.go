@@ -14,8 +14,8 @@ import (
 
 var normalFor = flag.Duration("normal", 15*time.Second, "how long gangs are watched on sound GPUs, on a machine that is short of CPU")
 
-// TestNoFalseAlarm runs gangs one after another on sound GPUs while other work takes
-// the CPU from them, in turns: none is stopped, and no GPU is blamed.
+// TestNoFalseAlarm runs gangs on healthy GPUs, and starves them of CPU in every other round. No gang may be stopped,
+// and no GPU may be blamed.
 func TestNoFalseAlarm(t *testing.T) {
 	if !*everything {
 		t.Skip("it takes minutes: make soak tells it")
@@ -55,7 +55,7 @@ func TestNoFalseAlarm(t *testing.T) {
 	c.idle(5*time.Second + patience)
 }
 
-// burn keeps all processors busy until the function that it returns is called.
+// saturateCPUs keeps all processors busy until the returned function is called.
 func burn() func() {
 	var over atomic.Bool
 	for range 2 * runtime.NumCPU() {

@@ -18,15 +18,15 @@ import (
 
 const switchTenant, switchGPUs = "switching", 16
 
-// switches runs gangs that fill two nodes, so that all must use the same two lanes.
+// modelSwitches runs gangs that fill two nodes, so that all must use the same two lanes.
 type switches struct {
 	*testCluster
 	gangs []gang.ID
-	last  gang.Status // the latest that succeeded
-	video string      // the hash of an undisturbed run
+	last  gang.Status // the latest gang that succeeded
+	video string      // the video hash of an undisturbed run
 }
 
-// switchFault is what happens during a switch, in the order of the fields.
+// switchFault selects the faults to inject during a model switch. They happen in the order of the fields.
 type switchFault struct{ cancel, keeper, failover bool }
 
 // interruptedSwitches injects faults while a lane wakes a parked model, or loads a new one.
@@ -82,7 +82,8 @@ func (s *switches) start(model string) gang.ID {
 	return id
 }
 
-// interrupt holds one lane's switch open by stopping one of its ranks. The other lane completes its own.
+// interrupt keeps one lane in the middle of a switch by stopping one of its ranks, and injects the faults. The other
+// lane completes its switch.
 func (s *switches) interrupt(previous, next string, f switchFault) {
 	before := s.last
 	ranks := s.ranks(s.last)
@@ -133,7 +134,7 @@ func (s *switches) interrupt(previous, next string, f switchFault) {
 	}
 }
 
-// succeeds compares a gang with an undisturbed one, and the leader's view of its lanes with their runners' logs.
+// requireSuccess compares a gang's video with an undisturbed one, and the leader's view of its lanes with their runners' logs.
 func (s *switches) succeeds(id gang.ID, attempt int) {
 	s.t.Helper()
 	got := s.reaches(id, patience, gang.Succeeded)
@@ -178,7 +179,7 @@ func (s *switches) leaderView() map[gang.LaneID]client.LaneParking {
 
 var modelEvent = regexp.MustCompile(`model "(\w+)" (loaded|woken|evicted)|step \d+ of`)
 
-// runnerView returns the model that was active at a lane's latest step, and all that its ranks hold, sorted.
+// runnerView returns the model that was active at a lane's latest step, and the sorted models that its ranks hold.
 func (s *switches) runnerView(allocation string) (active string, loaded []string) {
 	woken := ""
 	copies := make(map[string]int)
@@ -198,7 +199,7 @@ func (s *switches) runnerView(allocation string) (active string, loaded []string
 	return active, slices.Sorted(maps.Keys(copies))
 }
 
-// chargedOnce requires each gang's usage to lie between its time to start and its whole life.
+// requireChargedOnce requires each gang's usage to lie between its startup time and its whole lifetime.
 func (s *switches) chargedOnce() {
 	s.ledgerMatches(switchTenant, s.gangs...)
 	for _, id := range s.gangs {

@@ -18,14 +18,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// wire carries connections to an address. Cut, it keeps them, takes new ones, and
-// passes nothing on: as a network that drops all packets.
+// linkProxy is a TCP proxy that simulates a network partition. While it is cut, it keeps its connections and accepts
+// new ones, but forwards nothing, like a network that drops all packets.
 type wire struct {
 	listener net.Listener
 	to       string
 
 	mu    sync.Mutex
-	whole chan struct{} // closed while it passes on
+	whole chan struct{} // closed while traffic is forwarded
 }
 
 func layWire(t testing.TB, to string) *wire {
@@ -63,7 +63,7 @@ func (w *wire) carry(near net.Conn) {
 		}()
 	}
 	<-ended
-	<-w.passes() // nobody hears of an end either
+	<-w.passes() // a partition also delays the close
 }
 
 func (w *wire) passes() chan struct{} {
@@ -88,7 +88,7 @@ func (w *wire) mend() {
 	}
 }
 
-// heldUp writes while its wire is whole.
+// gatedWriter is a writer that blocks while its proxy is cut.
 type heldUp struct {
 	*wire
 	to io.Writer
@@ -99,8 +99,8 @@ func (h heldUp) Write(b []byte) (int, error) {
 	return h.to.Write(b)
 }
 
-// partitions cuts a node off from gangd and from Nomad while a gang runs there. After lost_after
-// the gang resumes elsewhere. Its old ranks live until the node returns.
+// survivesPartition cuts a node off from gangd and from Nomad while a gang runs there. After lost_after the gang
+// resumes elsewhere. Its old ranks keep running until the node returns.
 func partitions(t *testing.T, c *testCluster, wires map[string]*wire) {
 	t.Cleanup(c.cancelAll)
 	want := c.reaches(c.submit(cutFilm("undisturbed", 0)), patience, gang.Succeeded).Artifact.SHA256
@@ -126,13 +126,13 @@ func partitions(t *testing.T, c *testCluster, wires map[string]*wire) {
 	c.deletesCheckpoints()
 }
 
-// cutFilm makes the same film at any pace.
+// partitionGang returns the file of a gang whose video does not depend on the step time.
 func cutFilm(name string, step time.Duration, params ...string) string {
 	return gangFile(name, shape(8, 8, "checkpoint {}", `lost_after = "5s"`), fmt.Sprintf("%sseed = 3\nsteps = 40\nstep_ms = %d\n", small, step.Milliseconds())+strings.Join(params, ""))
 }
 
-// cutOff lets nothing pass between a node and gangd, and stops its Nomad agent, which
-// has other ways.
+// cutOff cuts the proxy between a node and gangd. It also freezes the node's Nomad agent, whose connections do not
+// use the proxy.
 func (c *testCluster) cutOff(node string, w *wire) (mend func()) {
 	agent, err := strconv.Atoi(c.agent("pid", node))
 	must(c.t, err)
@@ -144,7 +144,8 @@ func (c *testCluster) cutOff(node string, w *wire) (mend func()) {
 	})
 }
 
-// goesOnElsewhere waits for the second attempt, on another node, beside the old ranks.
+// awaitResumeElsewhere waits for the second attempt, and requires that it runs on another node while the old ranks
+// are still alive.
 func (c *testCluster) goesOnElsewhere(first gang.Status, old []process) {
 	c.t.Helper()
 	var s gang.Status
@@ -161,7 +162,7 @@ func (c *testCluster) goesOnElsewhere(first gang.Status, old []process) {
 	}
 }
 
-// alive names the processes that have not ended; it is empty where all have.
+// describeRunning lists the processes that are still running, or returns "" if all have exited.
 func alive(ps []process) string {
 	if left := living(ps); len(left) > 0 {
 		return fmt.Sprintf("%v live", pidsOf(left))
@@ -169,7 +170,7 @@ func alive(ps []process) string {
 	return ""
 }
 
-// publishedBy reads the manifest of a gang's result.
+// publishedBy returns the attempt that published a gang's result, according to its manifest.
 func (c *testCluster) publishedBy(id gang.ID) int {
 	c.t.Helper()
 	text, err := os.ReadFile(filepath.Join(filepath.Dir(c.dir), "blob", "gangs", string(id)+".json"))
@@ -178,7 +179,7 @@ func (c *testCluster) publishedBy(id gang.ID) int {
 	return m.Attempt
 }
 
-// noGPUTwice: no GPU is that of ranks in two lanes.
+// requireNoSharedGPU requires that no GPU is used by the ranks of two lanes.
 func (c *testCluster) noGPUTwice() {
 	c.t.Helper()
 	lanes := make(map[string]string)

@@ -7,16 +7,15 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// part is one test on a shared cluster. It must also pass alone, because a failed part is
-// reproduced on a cluster of its own.
+// part is one subtest on a shared cluster. It must also pass alone, because a failed part is reproduced on a new cluster.
 type part struct {
 	name string
-	// nodes is how many of the cluster's nodes are eligible meanwhile; 0 means all.
+	// nodes is how many of the cluster's nodes are eligible while the part runs; 0 means all.
 	nodes int
 	run   func(t *testing.T, c *testCluster)
 }
 
-// tell runs the parts in order. -run TestLanes/cancelled selects one.
+// runParts runs the parts in order. -run TestLanes/cancelled selects one.
 func (c *testCluster) tell(t *testing.T, parts ...part) {
 	for _, p := range parts {
 		t.Run(p.name, func(t *testing.T) {
@@ -29,7 +28,7 @@ func (c *testCluster) tell(t *testing.T, parts ...part) {
 	}
 }
 
-// scaled returns a test's size: the least that shows its behaviour, or with -everything the full one.
+// scaled returns a test's size: the smallest that shows its behavior, or the full size with -everything.
 func scaled[T any](least, full T) T {
 	if *everything {
 		return full
@@ -37,10 +36,10 @@ func scaled[T any](least, full T) T {
 	return least
 }
 
-// sample returns the first n cases, or with -everything all. Other tests must cover the rest.
+// sample returns the first n cases, or all of them with -everything. Other tests must cover the rest.
 func sample[T any](n int, cases []T) []T { return scaled(cases[:n], cases) }
 
-// only has gangs find no more than the first nodes, until the test ends.
+// limitNodes makes all but the first nodes ineligible until the test ends.
 func (c *testCluster) only(nodes int) {
 	c.t.Helper()
 	all := len(c.nodes())
@@ -53,7 +52,7 @@ func (c *testCluster) only(nodes int) {
 		c.t.Cleanup(func() { c.run("nomad", "node", "eligibility", "-enable", id) })
 	}
 	c.eventually(patience, fmt.Sprintf("gangs find %d nodes", nodes), func() string {
-		// Counting is not enough: the previous part's node may return after this one's have left.
+		// Counting ready nodes is not enough: a node that the previous part excluded may return after this part's have left.
 		for _, n := range c.nodes() {
 			if (n.State == cluster.NodeReady) == excluded[n.Name] {
 				return fmt.Sprintf("%s is %s", n.Name, n.State)

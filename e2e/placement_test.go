@@ -15,8 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// story is what a few gangs live through. It begins and ends with an idle
-// cluster.
+// scenario is a subtest that runs a few gangs. It begins and ends with an idle cluster.
 type story struct {
 	name string
 	tell func(*testCluster)
@@ -25,10 +24,10 @@ type story struct {
 // readyTimeout is long enough for 32 runners to start on a small machine.
 const readyTimeout = 30 * time.Second
 
-// patience bounds what is not promised in seconds.
+// waitTimeout limits the waits for anything that has no guaranteed latency.
 const patience = time.Minute
 
-// stories returns a part for each story, on so many nodes.
+// scenarioParts returns a part for each scenario, limited to the given number of nodes.
 func stories(nodes int, all ...story) (parts []part) {
 	for _, s := range all {
 		parts = append(parts, part{s.name, nodes, func(t *testing.T, c *testCluster) {
@@ -40,14 +39,14 @@ func stories(nodes int, all ...story) (parts []part) {
 	return parts
 }
 
-// with is the same cluster for a subtest.
+// with returns a copy of the cluster that reports to a subtest.
 func (c *testCluster) with(t *testing.T) *testCluster {
 	sub := *c
 	sub.t = t
 	return &sub
 }
 
-// cancelAll keeps a story that failed from spoiling the next.
+// cancelAll cancels all gangs if the test has failed, so that they do not affect the next test.
 func (c *testCluster) cancelAll() {
 	if !c.t.Failed() {
 		return
@@ -71,8 +70,7 @@ var placementStories = []story{
 	{"two gangs that want all GPUs at once run one after the other", (*testCluster).oneAfterTheOther},
 }
 
-// Params of runs that end soon, and of one that has to be ended, for up to 16
-// ranks.
+// Gang params for up to 16 ranks. A brief run ends soon, and a long one has to be cancelled.
 const (
 	small = "width = 64\nheight = 64\nframes = 16\nclips = 2\n"
 	brief = small + "steps = 5\n"
@@ -84,35 +82,35 @@ func hasRun(s gang.Status) bool {
 	return s.State == gang.Running || s.State == gang.Finishing || s.State == gang.Succeeded
 }
 
-// awaitsInterruption is a param that makes each step of attempt 1 after the given one take 3 s
-// longer. A test on a busy machine can then interrupt that attempt before it ends.
+// slowFirstAttempt returns a param that makes each step of attempt 1 after the given one take 3 s longer. A test on a
+// busy machine can then interrupt that attempt before it ends.
 func awaitsInterruption(step int) string {
 	return fmt.Sprintf("\nslow = { all = true, step = %d, attempt = 1, ms = 3000 }\n", step)
 }
 
-// paced is a run of ten steps that lasts at least as long as they do.
+// paced returns the params of a run of ten steps, each of which takes at least the given time.
 func paced(step time.Duration) string {
 	return fmt.Sprintf("%ssteps = 10\nstep_ms = %d\n", small, step.Milliseconds())
 }
 
-// for32 makes params do for 32 ranks.
+// for32Ranks adapts params to 32 ranks.
 func for32(params string) string { return strings.Replace(params, "frames = 16", "frames = 32", 1) }
 
-// shape is the attributes of a gang, with further lines.
+// shape returns a gang's size attributes, followed by any further lines.
 func shape(gpus, perNode int, more ...string) string {
 	return fmt.Sprintf("gpus = %d\ngpus_per_node = %d\n%s", gpus, perNode, strings.Join(more, "\n"))
 }
 
 const inOneLeaf = "topology {\n require = \"leaf\"\n}"
 
-// ofTemplate has a gang file use another template.
+// withTemplate changes the template of a gang file.
 func ofTemplate(name, file string) string {
 	return strings.Replace(file, `template = "ddim"`, fmt.Sprintf("template = %q", name), 1)
 }
 
-// template registers the reference template under another name, with flags of
-// its runner, after replacing parts of it: old, new, old, new...
-// The variant has no run_as, so that it can use the test's files, or name a user of its own.
+// template registers a variant of the reference template under another name. args are its runner's flags, and replace
+// holds pairs of old and new text. The variant has no run_as, so that it can use the test's files, or name its own
+// user.
 func (c *testCluster) template(name string, args []string, replace ...string) {
 	c.t.Helper()
 	src, err := os.ReadFile(filepath.Join(c.root, "jobspecs/ddim/ddim.nomad.hcl"))
@@ -142,7 +140,7 @@ func (c *testCluster) oneLeaf() {
 	c.t.Logf("from accepted to started: %d ms", s.Times.Started-s.Accepted)
 }
 
-// leaves are those that a gang lies in.
+// leaves returns the leaves in which a gang has members.
 func (c *testCluster) leaves(s gang.Status) []string {
 	var out []string
 	for _, m := range s.Members {
@@ -163,7 +161,7 @@ func (c *testCluster) byID(node string) cluster.NodeStatus {
 	return nodes[i]
 }
 
-// onItsGPUs compares what the runners see with the gang's record.
+// requireRecordedGPUs requires that the runners see exactly the GPUs in the gang's record.
 func (c *testCluster) onItsGPUs(s gang.Status) {
 	c.t.Helper()
 	ranks := c.ranks(s)
@@ -233,15 +231,15 @@ func (c *testCluster) rails() {
 	}
 }
 
-// shell registers a template whose ranks run a script and speak no protocol.
+// shell registers a template whose ranks run a script with protocol "none".
 func (c *testCluster) shell(name, script string) {
 	c.t.Helper()
 	c.template(name, []string{"-c", script}, `default     = "gangd-ddim"`, `default     = "sh"`,
 		`processes = "gpu"`, "processes = \"gpu\"\n protocol = \"none\"")
 }
 
-// environment runs ranks that are started with all of torchrun's variables.
-// Each ends once somebody opens the FIFO that it reads.
+// setsTorchrunVariables checks that ranks start with torchrun's variables. Each rank exits once the test opens the
+// FIFO that it reads.
 func (c *testCluster) environment() {
 	fifo := filepath.Join(c.dir, "fifo")
 	must(c.t, syscall.Mkfifo(fifo, 0o600))
@@ -273,11 +271,12 @@ func (c *testCluster) environment() {
 	}
 	w, err := os.OpenFile(fifo, os.O_WRONLY, 0)
 	must(c.t, err)
-	defer w.Close() // not before the last rank has opened the other end
+	defer w.Close() // keep it open until the last rank has opened the other end
 	c.reaches(id, patience, gang.Succeeded)
 }
 
-// wholeOrNot leaves 8 GPUs free in each leaf: 16 in all, but not in one leaf.
+// startsAllOrNothing leaves 8 GPUs free in each of two leaves, and requires that a gang which needs 16 in one leaf
+// starts no member.
 func (c *testCluster) wholeOrNot() {
 	var holders []gang.ID
 	var leaves []string
@@ -365,7 +364,7 @@ func (c *testCluster) oneAfterTheOther() {
 	}
 }
 
-// running lists those gangs of which a rank of the first attempt lives.
+// runningGangs returns those of the gangs that have a live rank in their first attempt.
 func (c *testCluster) running(installation gang.Installation, ids []gang.ID) []gang.ID {
 	owner := map[string]gang.ID{}
 	for _, id := range ids {

@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// powerOff stops all processes of a node before it kills any, so that none can report another's end.
+// powerOff stops all processes of a node before it kills any, so that none can report another's exit.
 func (c *testCluster) powerOff(node string) {
 	all := withDescendants(c.processesOf(node))
 	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
@@ -34,7 +34,7 @@ func withDescendants(family []process) []process {
 	return family
 }
 
-// bootScript takes a node's data directory and name. As after a reboot, the node has a new boot ID, and the
+// bootScript takes the cluster's directory and a node's name. As after a reboot, the node gets a new boot ID, and the
 // driver's state, which is under /run on a real host, is gone.
 const bootScript = `
 terraform/dev/cluster.sh sweep "$1" "$2"
@@ -45,9 +45,9 @@ exec unshare --mount sh -ec '
   exec terraform/dev/agent.sh start "$1" "$2"' boot "$1" "$2"
 `
 
-// forgetPluginPIDs erases the PIDs of plugins and log monitors from a dead Nomad client's state. Nomad 1.6 kills
-// whatever has the PID of one that it cannot reattach to, which after some minutes may be any process of the host.
-// Renaming the field, in JSON and in MessagePack, keeps the size of the records, and so the database, valid.
+// erasePluginPIDs erases the PIDs of plugins and log monitors from a dead Nomad client's state. If Nomad 1.6 cannot
+// reattach to a plugin, it kills the recorded PID, which after some minutes may belong to any process on the host.
+// Renaming the field, in JSON and in MessagePack, keeps the size of the records, so the database stays valid.
 func (c *testCluster) forgetPluginPIDs(node string) {
 	c.t.Helper()
 	path := filepath.Join(c.dir, node, "data/client/state.db")
@@ -60,7 +60,7 @@ func (c *testCluster) forgetPluginPIDs(node string) {
 	must(c.t, os.WriteFile(path, []byte(erased), 0o600))
 }
 
-// forgetDeadPluginPIDs is like forgetPluginPIDs for a client that was only stopped. It keeps the PIDs of running log monitors.
+// eraseDeadPluginPIDs is like erasePluginPIDs for a client that was only stopped. It keeps the PIDs of running log monitors.
 func (c *testCluster) forgetDeadPluginPIDs(node string) {
 	c.t.Helper()
 	var running []string

@@ -11,11 +11,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// protected is how long gangs of startGangsCluster run before they may be stopped.
+// protected is how long the gangs of startGangsCluster run before they may be preempted.
 const protected = 2 * time.Second
 
-// worthPreempting replaces a learned estimate, which may be so short that a gang of a higher tier
-// waits for the victim's warm lanes instead.
+// worthPreempting overrides the learned estimate, which may be so short that a gang of a higher tier waits for the
+// victim's warm lanes instead of preempting it.
 const worthPreempting = `estimate = "1h"`
 
 var preemptionStories = []story{
@@ -27,7 +27,7 @@ var preemptionStories = []story{
 	{"a gang that is held waits, and gangs change their places", (*testCluster).wishes},
 }
 
-// explained is what the CLI says in JSON of a gang.
+// explain returns the output of gangd explain -json.
 func (c *testCluster) explained(id gang.ID) gang.Outlook {
 	c.t.Helper()
 	var o gang.Outlook
@@ -35,7 +35,7 @@ func (c *testCluster) explained(id gang.ID) gang.Outlook {
 	return o
 }
 
-// mayBeStopped waits until gangs have run for so long that others may stop them.
+// awaitPreemptible waits until the gangs have run long enough to be preempted.
 func (c *testCluster) mayBeStopped(ids ...gang.ID) {
 	c.t.Helper()
 	c.eventually(patience, "nobody is protected", func() string {
@@ -57,7 +57,7 @@ func (c *testCluster) shares() gang.Shares {
 	return s
 }
 
-// held is the number of GPUs that gangd nodes shows as held.
+// heldGPUs returns the number of GPUs that gangd nodes shows as held.
 func (c *testCluster) held() int {
 	n := 0
 	for _, node := range c.nodes() {
@@ -98,7 +98,7 @@ func (c *testCluster) makesRoom() {
 	stopped := 0
 	for _, low := range background {
 		o := c.explained(low)
-		if len(o.Attempts) == 0 || o.Attempts[0].Why == "" { // one that nobody stopped may have ended
+		if len(o.Attempts) == 0 || o.Attempts[0].Why == "" { // a gang that was not preempted may have ended
 			continue
 		}
 		stopped++
@@ -147,7 +147,7 @@ func (c *testCluster) maintenance() {
 	c.run("gangd", "maintenance", "now", "-delete")
 }
 
-// isRecorded: the agent's recording tells of one that was stopped for another.
+// requireRecordedPreemption requires that a replay of the agent's recording shows the preemption.
 func (c *testCluster) isRecorded(stopped, preemptor gang.ID) {
 	c.t.Helper()
 	c.eventually(patience, "the recording tells of the stop", func() string {
@@ -160,8 +160,7 @@ func (c *testCluster) isRecorded(stopped, preemptor gang.ID) {
 	})
 }
 
-// chargedRightly: once nothing runs, what tenants were charged is what gangs
-// used.
+// requireChargesMatchUsage waits until the cluster is idle, and requires that each tenant was charged what its gangs used.
 func (c *testCluster) chargedRightly() {
 	c.t.Helper()
 	c.idle(patience)

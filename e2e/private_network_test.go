@@ -12,8 +12,9 @@ import (
 
 const privateNetworkVariable = "GANGD_E2E_PRIVATE_NETWORK"
 
-// inPrivateNetwork runs a top-level test again in a new network namespace, whose interface eth0 leads
-// nowhere. It returns true in that run. Otherwise it reports that run's result, and the caller must return.
+// inPrivateNetwork runs a top-level test again in a new network namespace, whose interface eth0 has no outside
+// connection. It returns true in that run. In the original run it reports the result and returns false, and the
+// caller must return.
 func inPrivateNetwork(t *testing.T) bool {
 	if os.Getenv(privateNetworkVariable) != "" {
 		setup := exec.Command("ip", "-batch", "-")

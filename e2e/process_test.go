@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// process is one that /proc shows.
+// process is a process listed in /proc.
 type process struct {
 	pid     int
 	parent  int
@@ -21,7 +21,7 @@ type process struct {
 	env     []string
 }
 
-// processes lists all but this one; those that end meanwhile are left out.
+// processes lists all other processes. It omits those that exit during the scan.
 func processes() []process {
 	dirs, _ := filepath.Glob("/proc/[0-9]*")
 	var out []process
@@ -37,18 +37,17 @@ func processes() []process {
 		env, _ := os.ReadFile(d + "/environ")
 		parent := parentOf(d)
 		if parent == 0 {
-			continue // it has ended meanwhile, or is init
+			continue // it has just exited, or is init
 		}
 		out = append(out, process{pid, parent, strings.ReplaceAll(strings.TrimRight(string(cmdline), "\x00"), "\x00", " "), strings.Split(string(env), "\x00")})
 	}
 	return out
 }
 
-// parentOf reads the parent of the process with a directory in /proc; 0 where
-// it has ended.
+// parentOf returns the parent's PID for a process directory in /proc, or 0 if the process has exited.
 func parentOf(dir string) int {
 	stat, _ := os.ReadFile(dir + "/stat")
-	// The command, in parentheses, may hold any character.
+	// The command, in parentheses, may contain any character.
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	if len(fields) < 2 {
 		return 0
@@ -57,7 +56,7 @@ func parentOf(dir string) int {
 	return pid
 }
 
-// getenv returns a variable of a process's start.
+// getenv returns a variable from the process's initial environment.
 func (p process) getenv(name string) string {
 	for _, kv := range p.env {
 		if value, has := strings.CutPrefix(kv, name+"="); has {
@@ -72,8 +71,7 @@ func (p process) kill(t testing.TB) {
 	must(t, syscall.Kill(p.pid, syscall.SIGKILL))
 }
 
-// allRanks lists the runner processes of the cluster, without what they started
-// themselves.
+// allRanks lists the runner processes of the cluster, without their children.
 func (c *testCluster) allRanks() []process {
 	ranks := make(map[int]process)
 	for _, p := range processes() {
@@ -90,8 +88,7 @@ func (c *testCluster) allRanks() []process {
 	return out
 }
 
-// ranks lists the runner processes of a gang's present placement, in rank
-// order.
+// ranks lists the runner processes of a gang's current placement, in rank order.
 func (c *testCluster) ranks(s gang.Status) []process {
 	all := c.allRanks()
 	var out []process

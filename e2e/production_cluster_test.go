@@ -63,7 +63,7 @@ func (t tokenTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.next.RoundTrip(r)
 }
 
-// stopS3 kills the S3 server. It is restarted when the test ends, at the latest.
+// stopS3 kills the S3 server. It is restarted when the test ends, unless startS3 was called earlier.
 func (c *testCluster) stopS3() {
 	c.t.Helper()
 	c.t.Cleanup(c.startS3)
@@ -77,7 +77,7 @@ func (c *testCluster) startS3() {
 	bucket := c.bucket()
 	defer bucket.Close()
 	c.eventually(2*patience, "S3 accepts writes", func() string {
-		// Not the test's context, which has ended when cleanups run.
+		// The test's context is already cancelled when cleanups run.
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
 		if err := bucket.WriteAll(ctx, "e2e-probe", []byte("probe"), nil); err != nil {

@@ -49,7 +49,7 @@ func leaderHostFails(t *testing.T, cluster *testCluster) {
 	c.clears()
 }
 
-// failsWithoutQuorum kills the leader while its Consul client agent cannot report that.
+// failsWithoutQuorum kills the leader while Consul has no quorum, so that its Consul client agent cannot report the failure.
 func (c *takeovers) failsWithoutQuorum(t *testing.T) {
 	var quorum time.Time
 	c.fall(t, func(agent string) func() {
@@ -67,12 +67,12 @@ func (c *takeovers) failsWithoutQuorum(t *testing.T) {
 	})
 }
 
-// survivesChaos is TestChaos's load, with the faults that only this profile allows.
+// survivesChaos runs TestChaos's load, with the faults that only this profile allows.
 func survivesChaos(t *testing.T, c *testCluster, wires []*wire) {
 	s3Outage := blow{"S3 was killed", func(x *chaos) func() {
 		x.stopS3()
 		time.Sleep(time.Duration(x.random.Int64N(int64(min(max(x.duration/6, 3*time.Second), 2*time.Minute)))))
-		return func() { x.agent("start", "s3") } // writes fail for some seconds more
+		return func() { x.agent("start", "s3") } // writes keep failing for some seconds
 	}}
 	x := newChaos(c, wires)
 	x.duration = *productionChaos

@@ -35,7 +35,7 @@ func attributesFailures(t *testing.T, c *testCluster) {
 	c.idle(laneIdle + patience)
 }
 
-// withoutRetries describes a gang that fails if it is ever charged a retry.
+// withoutRetries returns the file of a gang that fails if it is ever charged a retry.
 func withoutRetries(name string, gpus int, params string, more ...string) string {
 	return gangFile(name, shape(gpus, gpus, append(more, "infra_retries = 0")...), params)
 }
@@ -154,8 +154,8 @@ func (c *testCluster) waitsForTemplate() {
 	c.awaitFindings(false, "stoppable")
 }
 
-// extraAgentConfig returns a function that restarts all agents with an addition to their
-// present configuration. The test ends without any addition.
+// extraAgentConfig returns a function that restarts all agents with text appended to their current configuration. The
+// original configuration is restored when the test ends.
 func (c *testCluster) extraAgentConfig() func(extra string) {
 	files, err := filepath.Glob(filepath.Join(c.dir, "gangd-*", "agent.hcl"))
 	must(c.t, err)

@@ -20,7 +20,7 @@ const sharedClient = "client-3"
 
 // ordinaryJobs runs jobs of another namespace on gangd's GPUs.
 func ordinaryJobs(t *testing.T, c *testCluster) {
-	c.restartWithLaneIdle(time.Hour) // so that only yielding closes a lane
+	c.restartWithLaneIdle(time.Hour) // so that a lane closes only to yield its GPUs
 	t.Cleanup(func() {
 		c.restartWithLaneIdle(laneIdle)
 		c.cancelAll()
@@ -106,7 +106,7 @@ func (c *testCluster) awaitForeignUse(gpus, memoryMiB int) {
 	c.t.Logf("other jobs hold %d GPUs after %s", gpus, time.Since(began).Round(100*time.Millisecond))
 }
 
-// hasExactlyItsGPUs compares gangd's placement with the allocation of the gang's idle lane.
+// requireAllocatedGPUs compares gangd's placement with the Nomad allocation of the gang's idle lane.
 func (c *testCluster) hasExactlyItsGPUs(s gang.Status) {
 	n := c.node(sharedClient)
 	var want, got []string
@@ -127,7 +127,7 @@ func (c *testCluster) hasExactlyItsGPUs(s gang.Status) {
 	}
 }
 
-// reinstalledInWindow gives a node a new identity during its maintenance window.
+// reinstalledInWindow gives a node a new Nomad ID during its maintenance window.
 func reinstalledInWindow(t *testing.T, c *testCluster) {
 	const name = "client-2"
 	old := c.nomadNode(name).ID

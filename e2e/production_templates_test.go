@@ -15,8 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// templatesInProduction covers the template features that depend on Nomad. The cases
-// mostly wait for Nomad, so they run side by side.
+// templatesInProduction covers the template features that depend on Nomad. The cases mostly wait for Nomad, so they
+// run concurrently.
 func templatesInProduction(t *testing.T, c *testCluster) {
 	t.Cleanup(func() {
 		c.cancelAll()
@@ -50,8 +50,7 @@ func oneGPUOf(template string, more ...string) string {
 	return ofTemplate(template, gangFile(template, shape(1, 1, more...), ""))
 }
 
-// awaitFinding waits until the doctor's report has a text, or no longer has it.
-// succeedsOnNode also requires that the gang was never tried elsewhere.
+// succeedsOnNode requires that the gang succeeds on the node, and was never tried elsewhere.
 func (c *testCluster) succeedsOnNode(id gang.ID, node string) {
 	c.t.Helper()
 	s := c.reaches(id, patience, gang.Succeeded)
@@ -121,7 +120,8 @@ func (c *testCluster) mountsHostVolume() {
 	c.awaitFindings(false, "template mounting")
 }
 
-// readsVariables checks the error for a template's own path, and both alternatives that it names.
+// readsVariables checks the error for a template that reads its own variable path, and both alternatives that the
+// error suggests.
 func (c *testCluster) readsVariables() {
 	for name, path := range map[string]string{"secretive": "nomad/jobs/secretive", "communal": "nomad/jobs"} {
 		_, _, err := c.nomad.Variables().Create(&nomadapi.Variable{Path: path, Items: nomadapi.VariableItems{"key": "sesame"}}, nil)

@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// commandPoll keeps a wait that repeats a command from using a whole core.
+// commandPoll is the interval between repetitions of a command, so that a wait does not use a whole core.
 const commandPoll = 500 * time.Millisecond
 
 var productionPort = flag.Int("production.port", 13000, "first of the 200 ports of TestProduction's cluster")
@@ -47,7 +47,7 @@ func TestProduction(t *testing.T) {
 	)
 }
 
-// requiresCredentials guards the other parts: they prove little if the profile is open.
+// requiresCredentials checks that the profile rejects anonymous clients. The other parts would prove little otherwise.
 func requiresCredentials(t *testing.T, c *testCluster) {
 	anonymous := http.Client{Transport: c.anonymousTransport(), Timeout: patience}
 	for _, name := range []string{"NOMAD_ADDR", "CONSUL_HTTP_ADDR"} {

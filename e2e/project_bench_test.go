@@ -21,9 +21,9 @@ var (
 	projectFiles = flag.Int("project.files", 5000, "number of files in BenchmarkProject's source tree, up to 10000")
 )
 
-// BenchmarkProject times gangd run until its program starts, beside a plain copy that goes the same way.
-// A new project goes to the store and from there to the node. An unchanged one only goes to the node.
-// The daily upload quota allows four iterations at the usual size.
+// BenchmarkProject times gangd run until its program starts, and compares that with a plain copy along the same
+// route. A new project goes to the store and from there to the node. An unchanged one only goes to the node. The
+// daily upload quota allows four iterations at the default size.
 func BenchmarkProject(b *testing.B) {
 	c := start(b, options{base: 5600, clients: 1, vars: map[string]string{"lane_idle": "5m"}})
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
@@ -68,7 +68,7 @@ func compareProject(b *testing.B, c *testCluster, project, plainCopy string, pre
 	b.ReportMetric(float64(peakKiB)/1024, "cli-MiB")
 }
 
-// timeProjectStart also returns the command's peak memory.
+// timeProjectStart returns the time from gangd run until its program starts, and the command's peak memory.
 func timeProjectStart(b *testing.B, c *testCluster, project string) (started time.Duration, peakKiB int64) {
 	cmd := exec.Command(filepath.Join(c.bin, "gangd"), "run", "--", "date", "+%s%N")
 	cmd.Dir = project

@@ -37,7 +37,7 @@ func (f checkFaults) inject(fault, target string) (repair func()) {
 	return func() { must(f.t, os.Remove(path)) }
 }
 
-// check runs `gangd check`, and requires findings of exactly these forms: "TEST NODE... UUID...".
+// check runs `gangd check`, and requires exactly the given findings, each in the form "TEST NODE... UUID...".
 func (c *testCluster) check(want []string, args ...string) (report check.Report, output string) {
 	c.t.Helper()
 	path := filepath.Join(c.t.TempDir(), "report.json")

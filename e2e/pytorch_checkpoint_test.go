@@ -15,7 +15,7 @@ func init() {
 	pytorchParts = append(pytorchParts, part{"pause and retention", 0, pauseAndRetention})
 }
 
-// pauseAndRetention tests retained checkpoints while another gang sits out a 45 s pause.
+// pauseAndRetention tests retained checkpoints, while another gang's runner pauses for 45 s.
 func pauseAndRetention(t *testing.T, c *testCluster) {
 	const timeout = 3 * time.Minute
 	t.Cleanup(c.cancelAll)
@@ -48,7 +48,7 @@ func pauseAndRetention(t *testing.T, c *testCluster) {
 		must(t, os.Truncate(shard, 1))
 	}
 	refused := c.reaches(submit(resume), timeout, gang.Failed)
-	if refused.Attempt != len(failed.Saved)+1 || refused.Failures != 0 { // the last attempt finds none left
+	if refused.Attempt != len(failed.Saved)+1 || refused.Failures != 0 { // the last attempt finds no checkpoint left
 		t.Errorf("%d damaged checkpoints took %d attempts and %d retries", len(failed.Saved), refused.Attempt, refused.Failures)
 	}
 	out, err := c.as("owner", "explain", string(refused.ID))

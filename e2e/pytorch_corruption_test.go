@@ -26,8 +26,8 @@ func (c *testCluster) breakGPU(s gang.Status) string {
 	return uuid
 }
 
-// corruptWan breaks a GPU of a gang that has resumed from a checkpoint, and has saved another since.
-// Cancelling spare frees a replacement.
+// corruptWan breaks a GPU of a gang that has resumed from a checkpoint, and has saved another since. Cancelling the
+// spare gang frees a replacement GPU.
 func (c *testCluster) corruptWan(want wanReference, before gang.Status, spare gang.ID) {
 	uuid := c.breakGPU(before)
 	c.run("gangd", "cancel", string(spare))
@@ -49,7 +49,7 @@ func (c *testCluster) corruptWan(want wanReference, before gang.Status, spare ga
 	c.run("gangd", "quarantine", "-end", uuid)
 }
 
-// reportedWan is what happens by default on CUDA: the fault is reported, and nothing else.
+// reportsCorruptWan checks the default behavior on CUDA: the fault is only reported.
 func (c *testCluster) reportedWan(model string, steps int) {
 	c.registerFaultyWan(model, `GANGRUN_VERIFY="report"`)
 	before := c.wanCheckpointed(steps)

@@ -49,7 +49,7 @@ func (l *sharedLanes) finish(id gang.ID, attempt int) gang.Status {
 	return s
 }
 
-// hold waits until both lanes have these models in RAM, within their budgets.
+// awaitModels waits until both lanes have these models in RAM, within their budgets.
 func (l *sharedLanes) hold(active string, parked ...string) {
 	l.t.Helper()
 	l.eventually(patience, fmt.Sprintf("%v are parked beside %s", parked, active), func() string {
@@ -135,14 +135,14 @@ func (c *testCluster) alternatesWanModels() {
 		c.t.Errorf("the models were read %v times, want once in each of two lanes", reads)
 	}
 
-	// A process that does not park is the reference. Each costs the time to import PyTorch.
+	// The reference is a new process that parks nothing. Each one has to import PyTorch, which is slow.
 	for _, model := range models[scaled(2, 0):] {
 		fresh := &sharedLanes{testCluster: c, templateName: "diffusers"}
 		check(model, fresh.finish(fresh.start(model, params(2), `reuse = "never"`), 1))
 	}
 }
 
-// pushWanModels pushes a tiny Wan model with other weights under each name.
+// pushWanModels pushes a tiny Wan model with different weights under each name.
 func (c *testCluster) pushWanModels(names ...string) []string {
 	dir := tinyWanModel(c.t.(*testing.T))
 	retrainWan(c.t.(*testing.T), dir) // wanRollout needs this version to be new to the registry

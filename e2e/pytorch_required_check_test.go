@@ -10,7 +10,8 @@ import (
 
 func init() { pytorchParts = append(pytorchParts, part{"check required", 0, requiresCheck}) }
 
-// awaitGPU waits until a GPU is out of service for a reason with this phrase, or healthy if it is "".
+// awaitGPU waits until a GPU is out of service for a reason that contains the phrase, or until it is healthy if the
+// phrase is "".
 func (c *testCluster) awaitGPU(node string, index int, phrase string) {
 	c.t.Helper()
 	c.eventually(2*patience, fmt.Sprintf("GPU %d of %s has the reason %q", index, node, phrase), func() string {

@@ -15,7 +15,7 @@ import (
 
 func init() { pytorchParts = append(pytorchParts, part{"wan rollout", 0, wanRollout}) }
 
-// wanTraffic requests the same video again and again, and checks that each version has its own result.
+// wanTraffic requests the same video repeatedly, and checks that each model version has its own result.
 type wanTraffic struct {
 	user
 	results map[string]string // version by artifact hash
@@ -48,7 +48,7 @@ func (w *wanTraffic) expect(v client.Video, want string) {
 	}
 }
 
-// wanModelName is the model that the videos of tiny.videos.hcl request: by default, that is their template's name.
+// wanModelName is the model that the videos of tiny.videos.hcl request. It defaults to their template's name.
 const wanModelName = "diffusers"
 
 // wanRollout pushes two versions of the tiny Wan model, and rolls the second out and back on one template.

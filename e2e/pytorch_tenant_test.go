@@ -26,7 +26,7 @@ func init() {
 
 const allowAllOverrides = `allow_overrides = ["command", "args", "env", "files"]`
 
-// tenantUser has a tenant token and nothing else.
+// tenantUser is a user who has only a tenant token.
 type tenantUser struct {
 	c    *testCluster
 	name string
@@ -120,7 +120,8 @@ func tenantProgram(t *testing.T, c *testCluster) {
 	}
 }
 
-// tenantSharedLane runs the gangs of two tenants back to back in the same runner processes.
+// tenantSharedLane runs the gangs of two tenants back to back in the same runner processes, and requires that each
+// sees only its own logs.
 func tenantSharedLane(t *testing.T, c *testCluster) {
 	c.tenantTemplate("echo", "", fmt.Sprintf("env {\nPYTHONPATH = %q\n}", c.gangrunSources()), "-B", c.root+"/e2e/testdata/tenant/echo.py")
 	users := []tenantUser{c.tenantUser("apple"), c.tenantUser("banana")}
@@ -148,7 +149,7 @@ func tenantSharedLane(t *testing.T, c *testCluster) {
 	}
 }
 
-// follow returns the output of gangd logs -f, and calls then when the marker appears.
+// follow returns the output of gangd logs -f, and calls the function when the marker appears.
 func (u tenantUser) follow(id, marker string, then func()) string {
 	ctx, cancel := context.WithTimeout(u.c.t.Context(), 3*patience)
 	defer cancel()

@@ -42,7 +42,8 @@ func (c *testCluster) shellTemplate(name, script, config string, args ...string)
 	return shared
 }
 
-// countingScript counts until the condition holds, and outputs where its last attempt started.
+// countingScript returns a script that counts until the condition holds, and outputs the count at which its last
+// attempt started.
 func countingScript(traps, condition string) string {
 	return `
 		cd "$GANGD_CHECKPOINT_DIR" && n=$(cat state 2>/dev/null || echo 0) && from=$n
@@ -54,7 +55,7 @@ func countingScript(traps, condition string) string {
 }
 
 const (
-	// survivesSIGTERM needs a second of its grace period, and then keeps running.
+	// survivesSIGTERM is a trap that needs one second of the grace period, after which the script keeps running.
 	survivesSIGTERM = `trap 'sleep 1; touch $SHARED/term-$RANK' TERM`
 	secondAttempt   = `[ $GANGD_ATTEMPT -gt 1 ]`
 )
@@ -108,7 +109,7 @@ func (c trainingCase) terminatesOnCancel() {
 }
 
 func (c trainingCase) runsToItsEnd() {
-	// The program works on for longer than an exit could be taken for its answer to the signal.
+	// The program keeps working long enough that its exit cannot be mistaken for a response to the signal.
 	shared := c.shellTemplate("train-default", countingScript("trap save USR1", "[ -e $SHARED/finish ] && sleep 11"), "")
 	id := c.submitTraining("train-default", 2, "background", "checkpoint {}")
 	c.await(id, "a checkpoint", hasCheckpoint)

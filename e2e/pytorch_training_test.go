@@ -15,18 +15,18 @@ import (
 
 func init() { pytorchParts = append(pytorchParts, part{"training", 0, training}) }
 
-// trainingPatience allows for many PyTorch processes starting on few cores.
+// trainingTimeout allows for many PyTorch processes starting on few cores.
 const trainingPatience = 8 * time.Minute
 
 // trainingCase is one of the concurrent subtests of training.
 type trainingCase struct {
 	*testCluster
-	// preempt blocks until one gang has displaced those of all cases.
+	// preempt blocks until a single gang has preempted the gangs of all cases.
 	preempt func()
 }
 
-// training runs programs with protocol "none". They mostly sleep, so all run at once: first
-// those that are preempted, which fit into the cluster together, and after that the others.
+// training runs programs with protocol "none". They mostly sleep, so they run concurrently: first the cases that are
+// preempted, which fit into the cluster together, and then the others.
 func training(t *testing.T, c *testCluster) {
 	c.shellTemplate("train-urgent", "true", "")
 	var ready, done sync.WaitGroup
@@ -86,7 +86,7 @@ func (c *testCluster) logFailedAttempts(id gang.ID) {
 	}
 }
 
-// await polls slowly, to leave the CPU to the programs.
+// await waits until the gang's status meets a condition. It polls slowly, to leave the CPU to the programs.
 func (c trainingCase) await(id gang.ID, what string, holds func(gang.Status) bool) gang.Status {
 	c.t.Helper()
 	for deadline := time.Now().Add(trainingPatience); ; time.Sleep(250 * time.Millisecond) {

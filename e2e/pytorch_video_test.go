@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// wanPatience covers four ranks that import PyTorch at once on a busy machine.
+	// wanTimeout allows for four ranks that import PyTorch concurrently on a busy machine.
 	wanPatience = 5 * time.Minute
 	// minWanRun is how long a render must last for a test to disturb it.
 	minWanRun = 5 * time.Second
@@ -86,7 +86,8 @@ func (c *testCluster) registerWan(model string) {
 	c.registerWanRunner(model, `["-m", "gangrun.diffusers"]`)
 }
 
-// registerWanRunner takes Python's arguments and more environment variables, both in HCL.
+// registerWanRunner registers the diffusers template with the given Python arguments and extra environment variables,
+// both in HCL.
 func (c *testCluster) registerWanRunner(model, args string, env ...string) {
 	env = append(env, fmt.Sprintf("PYTHONPATH=%q", c.gangrunSources()))
 	env = append(env, `GANGRUN_DEVICE="cpu", HF_HUB_OFFLINE="1", GLOO_SOCKET_IFNAME="lo", OMP_NUM_THREADS="1"`)
@@ -165,7 +166,7 @@ type wanReference struct {
 	steps int
 }
 
-// undisturbedWan renders with as many steps as this machine needs for minWanRun.
+// undisturbedWan renders a video with enough steps to take minWanRun on this machine.
 func (c *testCluster) undisturbedWan() wanReference {
 	for steps := 75; ; steps *= 2 {
 		s := c.reaches(c.submitWan("background", steps), wanPatience, gang.Succeeded)
@@ -181,7 +182,7 @@ func (c *testCluster) wanCheckpointed(steps int, attributes ...string) gang.Stat
 	return c.wanSavedIn(c.submitWan("background", steps, attributes...), 1)
 }
 
-// wanSavedIn waits until a gang runs with a checkpoint of that attempt.
+// wanSavedIn waits until a gang runs and has a checkpoint from the given attempt.
 func (c *testCluster) wanSavedIn(id gang.ID, attempt int) (s gang.Status) {
 	c.eventually(wanPatience, "the gang has a checkpoint", func() string {
 		s = c.reaches(id, wanPatience, gang.Running)
@@ -212,7 +213,7 @@ func (c *testCluster) wanResumed(before, s gang.Status, wantWarm int) gang.Statu
 	return s
 }
 
-// preemptWan returns a gang that has resumed on its warm lanes, and is still running.
+// preemptWan preempts a gang, and returns it once it has resumed on its warm lanes.
 func (c *testCluster) preemptWan(want wanReference) gang.Status {
 	before := c.wanCheckpointed(want.steps)
 	c.reaches(c.submitWan("interactive", 2), wanPatience, gang.Succeeded)

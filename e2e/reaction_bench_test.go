@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// reactions are what BenchmarkReactions measures, with what each may take.
+// reactions lists the latencies that BenchmarkReactions measures, with their budgets.
 var reactions = []struct {
 	metric, what string
 	budget       time.Duration
@@ -22,17 +22,17 @@ var reactions = []struct {
 	{"silence", "a host that falls silent, to gangd's suspicion", time.Second},
 }
 
-// BenchmarkReactions measures how soon gangd and its nodes do what cannot wait, once
-// each a round, and prints a table: -benchtime=100x for 100 rounds. What is measured
-// includes the request that asks for it.
+// BenchmarkReactions measures the latency of the urgent reactions of gangd and its nodes, once each per iteration,
+// and prints a table. Use -benchtime=100x for 100 iterations. Each measurement includes the request that observes or
+// triggers the reaction.
 func BenchmarkReactions(b *testing.B) {
 	c := start(b, options{base: 7200, clients: 2})
-	c.silenceIsNoticed("client-0") // an agent that has just begun to lead gives everybody more time
+	c.silenceIsNoticed("client-0") // warm-up: a new leader allows nodes a longer silence
 	took := make(map[string][]time.Duration)
 	for b.Loop() {
 		id := c.submit(gangFile("bench", shape(4, 4), long))
 		busy := c.reaches(id, patience, gang.Launching, gang.Running).Lanes[0].NodeName
-		other := "client-0" // which is free for what follows, while the gang starts
+		other := "client-0" // the node that the starting gang does not use
 		if busy == other {
 			other = "client-1"
 		}
@@ -57,7 +57,7 @@ func BenchmarkReactions(b *testing.B) {
 	b.Logf("\n%s", table.String())
 }
 
-// passes returns how long after a moment something is so.
+// timeUntil waits until a condition holds, and returns the time elapsed since the given moment.
 func (c *testCluster) passes(since time.Time, what string, is func() bool) time.Duration {
 	c.t.Helper()
 	for !is() {
@@ -69,7 +69,7 @@ func (c *testCluster) passes(since time.Time, what string, is func() bool) time.
 	return time.Since(since)
 }
 
-// faultIsKnown breaks a GPU, and mends it.
+// timeFaultDetection breaks a GPU, returns how long gangd takes to notice, and repairs the GPU.
 func (c *testCluster) faultIsKnown(node string) time.Duration {
 	ill := func() bool { return strings.Contains(c.node(node).GPUs[7].Reason, "XID") }
 	broken := time.Now()
@@ -80,7 +80,7 @@ func (c *testCluster) faultIsKnown(node string) time.Duration {
 	return took
 }
 
-// silenceIsNoticed stops all of gangd's processes on a node, and lets them go on.
+// timeSilenceDetection freezes all of gangd's processes on a node, returns how long gangd takes to notice, and resumes them.
 func (c *testCluster) silenceIsNoticed(node string) time.Duration {
 	var stopped []process
 	for _, p := range c.processesOf(node) {

@@ -18,8 +18,8 @@ import (
 	"github.com/gangd/gangd/internal/node/gpu/nvmltest"
 )
 
-// TestCoreRealGPUs follows a user without privileges who tries gangd on a workstation. The C stand-in for NVML gives it
-// three GPUs, and a desktop holds the first.
+// TestCoreRealGPUs follows an unprivileged user who tries gangd on a workstation. The fake NVML library reports three
+// GPUs, and a desktop uses the first.
 func TestCoreRealGPUs(t *testing.T) {
 	waitInQueue(t)
 	i := newInstallation(t, installPort)

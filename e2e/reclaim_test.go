@@ -6,11 +6,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// movesAndReclaims starts with a small gang on each of two nodes. One is moved for a wide gang of
-// their tenant, and the other is reclaimed for a second tenant, which makes the same video undisturbed.
+// movesAndReclaims starts with a small gang on each of two nodes. One is moved for a wide gang of the same tenant.
+// The other is preempted for a second tenant, whose gang renders the same video undisturbed.
 func (c *testCluster) movesAndReclaims() {
 	c.configOf("gangd-0").reload(`fairness { min_run = "1s" }`)
-	// A first attempt takes 900 ms a step, and so outlasts the wait for the moved gang.
+	// A first attempt takes 900 ms per step, so it outlasts the wait for the moved gang.
 	const film = small + "seed = 6\nsampler = \"dpmpp_2m_sde\"\nsteps = 140\n"
 	victim := func(name, nodes string) gang.ID {
 		return c.submit(gangFile(name, shape(2, 2, `tenant = "first"`, worthPreempting, `checkpoint { every = "1h" }`, nodes),

@@ -10,7 +10,7 @@ import (
 	ociregistry "github.com/google/go-containerregistry/pkg/registry"
 )
 
-// releasedImageTemplate takes the image.
+// releasedImageTemplate's format argument is the image.
 const releasedImageTemplate = `job "in-image" {
   type = "batch"
   parameterized {
@@ -45,8 +45,8 @@ const releasedImageTemplate = `job "in-image" {
   }
 }`
 
-// storeReleasedImage has the released agent import a template's image. The result runs it on a
-// released and a current node, which must give it the same surroundings.
+// storeReleasedImage has the released agent import a template's image. The returned function runs it on a released
+// and a current node, which must give it the same environment.
 func (c *testCluster) storeReleasedImage() (runsOnBoth func()) {
 	origin := httptest.NewServer(ociregistry.New(ociregistry.Logger(log.New(io.Discard, "", 0))))
 	defer origin.Close()

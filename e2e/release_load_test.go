@@ -10,24 +10,24 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// upgradeSteps is the length of every ddim gang whose video TestRelease compares.
+// upgradeSteps is the number of steps of every ddim gang whose video TestRelease compares.
 const upgradeSteps = 20
 
 // onePerNode is the shape of most gangs in TestRelease, whose two nodes have four GPUs each.
 const onePerNode = "gpus = 2\ngpus_per_node = 1"
 
-// upgradeGang is a ddim gang. Its video depends neither on its attributes nor on the step time.
+// upgradeGang returns the file of a ddim gang. Its video depends neither on its attributes nor on the step time.
 func upgradeGang(name, attributes string, step time.Duration) string {
 	return gangFile(name, attributes+"\ncheckpoint { every = \"1s\" }",
 		fmt.Sprintf("steps = %d\nstep_ms = %d\nframes = 4\nclips = 2\nwidth = 64\nheight = 64", upgradeSteps, step.Milliseconds()))
 }
 
-// scriptOnEachNode is a gang of the fixtures' script template.
+// scriptOnEachNode returns the file of a gang that runs on both nodes with the fixtures' script template.
 func scriptOnEachNode(name, attributes, script string) string {
 	return fmt.Sprintf("gang %q {\ntemplate = \"script\"\n%s\n%s\nargs = [\"-c\", %q]\n}", name, onePerNode, attributes, script)
 }
 
-// survivorJob is a runner under a Nomad handle, which outlasts the test.
+// survivorJob is a Nomad handle whose gang runs for longer than the test.
 const survivorJob = `job "survivor" {
   type      = "batch"
   namespace = "gangs"
@@ -58,7 +58,7 @@ func (c *testCluster) survivorGang() gang.ID {
 	return gang.ID(gangs[0])
 }
 
-// pacedTrainer is a plain program that saves when it is asked to. If paced is set, each step takes a second until SIGUSR2.
+// pacedTrainer is a plain program that saves on SIGUSR1. If paced is set, each step takes a second until SIGUSR2.
 const pacedTrainer = `
 trap 'echo $step $sum >$GANGD_CHECKPOINT_DIR/state' USR1
 trap 'paced=' USR2
@@ -69,17 +69,17 @@ while [ $step -lt 5000 ]; do
 done
 echo $step $sum >$GANGD_OUTPUT_DIR/rank-$RANK`
 
-// releasedLoad is the work of the cluster when its upgrade begins. On each node, three GPUs are busy and one has a warm lane.
+// releasedLoad is the cluster's workload when its upgrade begins. On each node, three GPUs are busy and one has a warm lane.
 type releasedLoad struct {
-	// survivor and trainer run through the whole upgrade. survivorRanks are the processes of the first.
+	// survivor and trainer run through the whole upgrade. survivorRanks are the processes of survivor.
 	survivor      gang.Status
 	survivorRanks []process
 	trainer       gang.ID
-	// queue waits for the GPUs of blocker, and holds the gangs in the order of their submission.
+	// queue lists the gangs that wait for blocker's GPUs, in the order of their submission.
 	blocker   gang.ID
 	queue     []gang.ID
 	warmLanes []gang.LaneID
-	// film and trained are the results of undisturbed runs of upgradeGang and pacedTrainer.
+	// video and trained are the results of undisturbed runs of upgradeGang and pacedTrainer.
 	film    film
 	trained map[string]string
 }
@@ -140,7 +140,7 @@ func (c *testCluster) reusesWarmLanes(load releasedLoad) {
 	}
 }
 
-// runsQueueInOrder checks that the queued gangs still wait, and start one after the other once there is room.
+// runsQueueInOrder checks that the queued gangs still wait, and start in order once GPUs are free.
 func (c *testCluster) runsQueueInOrder(load releasedLoad) {
 	for _, id := range load.queue {
 		if s := c.status(id); s.State != gang.Queued {

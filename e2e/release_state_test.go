@@ -55,7 +55,8 @@ type restoreCluster struct {
 	baseConfig string
 }
 
-// recorderPorts is held by the cluster that has the recorder's ports, to which stored addresses lead.
+// recorderPorts is held by the cluster that uses the ports on which the fixtures were recorded. Stored addresses
+// refer to those ports.
 var recorderPorts sync.Mutex
 
 func startForRestores(t *testing.T) restoreCluster {
@@ -69,7 +70,7 @@ func startForRestores(t *testing.T) restoreCluster {
 	return restoreCluster{c, strings.TrimSuffix(config, clusterConfig)}
 }
 
-// upgradedConfig returns a release's configuration file after the upgrade steps.
+// upgradedConfig returns the text of a release's configuration file after the documented upgrade steps.
 func upgradedConfig(t testing.TB, path string) string {
 	text, err := os.ReadFile(path)
 	must(t, err)
@@ -112,7 +113,7 @@ func (c *testCluster) recordedExchanges(release, name string) (all []recordedExc
 	return all
 }
 
-// resend sends a request with its own token, or else as the operator.
+// resend sends a recorded request, with its own token if it has one, and otherwise as the operator.
 func (c *testCluster) resend(e recordedExchange) (status int, body []byte) {
 	method, target, _ := strings.Cut(e.Request, " ")
 	request, err := http.NewRequest(method, c.gangd+target, strings.NewReader(e.Body))
@@ -133,8 +134,8 @@ func (c *testCluster) resend(e recordedExchange) (status int, body []byte) {
 	return response.StatusCode, body
 }
 
-// respondsAsReleased allows new fields, other sentences and newly signed links.
-// Node names come from Nomad, which no longer knows the recorded node.
+// respondsAsReleased compares the current response with the recorded one. It allows new fields, reworded messages and
+// newly signed links. It ignores node names, because they come from Nomad, which does not know the recorded node.
 func (c *testCluster) respondsAsReleased(e recordedExchange) {
 	status, body := c.resend(e)
 	var response any
@@ -209,7 +210,8 @@ type recordedNode struct {
 	Healthy []bool // by GPU index
 }
 
-// restoreConsul also moves the record of the node's passed check to nodeID, whose GPUs would otherwise count as new.
+// restoreConsul imports a release's Consul export. It also copies the record of the node's passed check to nodeID,
+// whose GPUs would otherwise count as new.
 func (c *testCluster) restoreConsul(release, nodeID string) {
 	c.run("consul", "kv", "delete", "-recurse", "gangd/")
 	c.run("consul", "kv", "import", "@"+filepath.Join(release, "consul.json"))
@@ -221,7 +223,8 @@ func (c *testCluster) restoreConsul(release, nodeID string) {
 	}
 }
 
-// restoreBlobs returns the store's directory. Index entries that last only a day are moved to today.
+// restoreBlobs replaces the blob store with a release's, and returns its directory. Index entries that last only a
+// day are moved to today.
 func (c *testCluster) restoreBlobs(release string) string {
 	blobs := filepath.Join(c.dir, "../blob")
 	must(c.t, os.RemoveAll(blobs))
@@ -248,8 +251,8 @@ func (c *testCluster) requireReleasedHealth(release string) {
 	}
 }
 
-// requireUsageSince checks that each tenant's reported usage equals its account, which includes
-// the restored one. How much of it is itemized depends on the age of the fixtures.
+// requireUsageSince checks that each tenant's reported usage equals its account, which includes the restored usage.
+// How much of it is itemized depends on the age of the fixtures.
 func (c *testCluster) requireUsageSince(restored map[string]int64) {
 	c.eventually(patience, "usage equals the accounts", func() string {
 		var report client.GPUUsage
@@ -293,7 +296,8 @@ func (c *testCluster) finishReleasedWork(release string) {
 	}
 	c.compareExitCodes(release)
 	c.run("gangd", "cancel", "-name", "occupant") // it kept the others waiting
-	// This Nomad has no job of the release. That cancels the gangs of handles, except the detached one, which is held until then.
+	// This Nomad has none of the release's jobs, so the gangs of handles are cancelled. The exception is the detached
+	// one, which stays held until it is released below.
 	var attached []gang.ID
 	c.optionalFixture(release, "handles.json", &attached)
 	for _, id := range attached {
@@ -326,9 +330,9 @@ func (c *testCluster) finishReleasedWork(release string) {
 // startHeldWriters continues the gangs that the release held for a lost node's unflushed writes.
 func (c *testCluster) startHeldWriters(release string) {
 	var gangs struct {
-		// Waiting were held by release 0.4 in a tier without lost_writer_wait, so they now start without an operator.
+		// Waiting lists the gangs that release 0.4 held in a tier without lost_writer_wait. They start without an operator.
 		Waiting []gang.ID
-		// Held are in a tier whose lost_writer_wait is unlimited.
+		// Held lists the gangs in a tier whose lost_writer_wait is unlimited.
 		Held []gang.ID
 	}
 	c.optionalFixture(release, "unfenced.json", &gangs)
@@ -341,7 +345,7 @@ func (c *testCluster) startHeldWriters(release string) {
 	}
 }
 
-// optionalFile returns nil for a fixture that an older release lacks.
+// optionalFile reads a fixture, or returns nil if an older release lacks it.
 func (c *testCluster) optionalFile(release, name string) []byte {
 	text, err := os.ReadFile(filepath.Join(release, name))
 	if !errors.Is(err, fs.ErrNotExist) || filepath.Base(release) == compat.PreviousRelease {
@@ -372,9 +376,10 @@ func (c *testCluster) compareExitCodes(release string) {
 	}
 }
 
-// releasedResult is an entry of results.json: the output files that the release itself made from the same state.
+// releasedResult is an entry of results.json: the output files that the release itself produced from the same state.
 type releasedResult struct {
-	// Gang is a live gang. Otherwise Submit is the specification of a new one, or Rerun an ended one with an image.
+	// One of three fields is set: Gang is a live gang, Rerun is an ended gang with an image, and Submit is the
+	// specification of a new gang.
 	Gang, Rerun gang.ID
 	Submit      json.RawMessage
 	Files       map[string]string
@@ -385,7 +390,7 @@ func (c *testCluster) releasedResults(release string) (results []releasedResult)
 	return results
 }
 
-// compareReleasedResults leaves the reruns to rerunStoredImage.
+// compareReleasedResults compares the output of live and new gangs with the release's. Reruns are left to rerunStoredImage.
 func (c *testCluster) compareReleasedResults(release string) {
 	results := slices.DeleteFunc(c.releasedResults(release), func(r releasedResult) bool { return r.Rerun != "" })
 	for i, r := range results {

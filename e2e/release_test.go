@@ -90,13 +90,13 @@ func (c releaseCluster) upgradeUnderRunningGangs() {
 	c.succeedsAs(across, 1, load.film)
 	c.keepsSaving(load)
 	c.runPipelineWithReleasedCLI()
-	report, _ := c.tryRun("gangd", "doctor") // it fails because of what it finds
+	report, _ := c.tryRun("gangd", "doctor") // it exits with an error because it has findings
 	c.contains(report, "client-0: plugin version", "client-1: plugin version")
 
 	c.t.Log("upgrading the nodes")
-	// Released keepers save this gang, and one of each version resumes it.
+	// Released keepers save this gang, and one keeper of each version resumes it.
 	victim := c.onTheWay(c.submit(upgradeGang("victim", onePerNode, 500*time.Millisecond))).ID
-	members := c.status(victim).Lanes // this leader orders the nodes of all its gangs alike
+	members := c.status(victim).Lanes // this leader uses the same node order for all its gangs
 	c.preemptUntil(func() { c.upgradeNode(members[1].NodeName) })
 	c.succeedsAs(victim, 2, load.film)
 	if first := c.status(victim).Attempts[0]; first.SavedStep == 0 {
@@ -117,8 +117,8 @@ func (c *testCluster) runsReleasedPlugins(node string) bool {
 	return strings.Contains(c.node(node).Plugin, compat.PreviousRelease)
 }
 
-// resumesMixedCheckpoint runs a script on a released and a current keeper. The released one commits
-// and prunes checkpoints that refer to a file which the current one has uploaded only once.
+// resumesMixedCheckpoint runs a script on a released and a current keeper. The released keeper commits and prunes
+// checkpoints that share a file which the current keeper has uploaded only once.
 func (c *testCluster) resumesMixedCheckpoint(upgrade func()) {
 	const script = `cd $GANGD_CHECKPOINT_DIR
 		[ $GANGD_ATTEMPT = 1 ] || exec test "$(cat fixed/rank)" = $RANK -a -s saves/state
@@ -137,8 +137,7 @@ func (c *testCluster) resumesMixedCheckpoint(upgrade func()) {
 	}
 }
 
-// preemptUntil occupies the two GPUs of each node that releasedLoad leaves
-// with an interactive gang, while it calls meanwhile.
+// whilePreempted calls a function while an interactive gang occupies the two GPUs per node that releasedLoad leaves free.
 func (c *testCluster) preemptUntil(meanwhile func()) {
 	id := c.submit(`gang "urgent" {
   template      = "script"
@@ -221,10 +220,10 @@ func (c *testCluster) awaitNodes(names ...string) {
 	})
 }
 
-// servedNames is what an agent shows of its interface.
+// servedNames holds the names in an agent's API and metrics.
 type servedNames struct {
 	api []string
-	// metricTypes and metricLabels are by metric name.
+	// metricTypes and metricLabels are keyed by metric name.
 	metricTypes  map[string]string
 	metricLabels map[string][]string
 }
@@ -254,8 +253,9 @@ func (c *testCluster) servedInterface() servedNames {
 	return served
 }
 
-// stillServes compares routes, fields, and the types and labels of metrics. A metric with labels is absent while
-// it has no series, such as gangd_warm_lanes without an idle lane. Package compat checks that its name remains.
+// stillServes requires that the release's routes, fields, metric types and metric labels still exist. A metric with
+// labels is absent while it has no series, such as gangd_warm_lanes without an idle lane. Package compat checks that
+// its name remains.
 func (c *testCluster) stillServes(released servedNames) {
 	current := c.servedInterface()
 	for _, item := range released.api {

@@ -33,8 +33,8 @@ func (c *testCluster) configOf(agent string) agentFile {
 	return f
 }
 
-// reload writes the original file with more blocks and with pairs of replacements. It sends
-// SIGHUP, and waits until the agent has logged the outcome.
+// reload rewrites the file from the original, with extra blocks and with pairs of old and new text replaced. It then
+// sends SIGHUP, and waits until the agent has logged the outcome.
 func (f agentFile) reload(blocks string, replacements ...string) {
 	t := f.c.t
 	t.Helper()
@@ -58,7 +58,7 @@ func missingUnless(done bool, format string, args ...any) string {
 	return fmt.Sprintf(format, args...)
 }
 
-// doctorReports waits until so many of doctor's findings contain the text.
+// doctorReports waits until exactly count of doctor's findings contain the text.
 func (c *testCluster) doctorReports(count int, text string) {
 	c.t.Helper()
 	c.eventually(patience, fmt.Sprintf("doctor reports %q %d times", text, count), func() string {
@@ -79,7 +79,7 @@ func (c *testCluster) tenantShare(name string) (share gang.TenantShare, err erro
 
 func quotaBlock(gpus int) string { return fmt.Sprintf(`tenant "capped" { max_gpus = %d }`, gpus) }
 
-// submitSteadily keeps a few short gangs in flight until stop, which returns all of them.
+// submitSteadily keeps a few short gangs in flight until stop is called. stop returns all submitted gangs.
 func (c *testCluster) submitSteadily(tenant string) (stop func() []gang.ID) {
 	api := c.clientAs("operator.token")
 	done := make(chan struct{})
@@ -156,7 +156,7 @@ func reloadUnderLoad(t *testing.T, c *testCluster) {
 	third := capped(brief)
 	overQuota(third)
 	for _, id := range []gang.ID{first, second} {
-		c.reaches(id, patience, gang.Running) // above the lowered quota
+		c.reaches(id, patience, gang.Running) // they keep running above the lowered quota
 	}
 	c.run("gangd", "cancel", string(first))
 	c.run("gangd", "cancel", string(second))
@@ -171,7 +171,7 @@ func reloadUnderLoad(t *testing.T, c *testCluster) {
 	c.ledgerMatches("capped", first, second, third)
 }
 
-// ledgerMatches checks that the scheduler stopped none of a tenant's gangs, and that the ledger has their GPU time.
+// requireLedgerMatches checks that the scheduler stopped none of a tenant's gangs, and that the ledger has their GPU time.
 func (c *testCluster) ledgerMatches(tenant string, all ...gang.ID) {
 	c.eventually(patience, "the ledger matches the gangs of "+tenant, func() string {
 		var used int64

@@ -14,8 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// loadingTemplate is the reference template under the name "loading", with a
-// runner that takes its time to load: its gangs are launching for a while.
+// loadingTemplate writes the reference template under the name "loading", and returns its path. Its runner loads
+// slowly, so its gangs stay in the launching state for a while.
 func (c *testCluster) loadingTemplate() string {
 	c.t.Helper()
 	template, err := os.ReadFile(filepath.Join(c.root, "jobspecs/ddim/ddim.nomad.hcl"))
@@ -26,14 +26,13 @@ func (c *testCluster) loadingTemplate() string {
 	return name
 }
 
-// gangdComesBack ends and restarts gangd while one gang runs, another one is
-// launching and two wait.
+// survivesGangdRestart stops and restarts gangd while one gang runs, another is launching and two wait.
 func (c *testCluster) gangdComesBack(t *testing.T, want film) {
 	random := rand.New(rand.NewPCG(soak.Seed(t), 0))
 	within := func(limit time.Duration) time.Duration { return time.Duration(random.Int64N(int64(limit))) }
 	for _, end := range sample(1, []struct {
 		verb  string
-		after time.Duration // the launching gang was accepted
+		after time.Duration // counted from the launching gang's acceptance
 	}{
 		{"kill", within(500 * time.Millisecond)},
 		{"kill", within(2500 * time.Millisecond)},
@@ -45,7 +44,7 @@ func (c *testCluster) gangdComesBack(t *testing.T, want film) {
 			before := c.onTheWay(running)
 			ranks := c.ranks(before)
 			waiting := c.submitTogether("launching", "second", "third")
-			<-time.After(end.after) // no condition: the moment is what is tried out
+			<-time.After(end.after) // a fixed delay, because the test varies the moment of the restart
 			states := c.states(waiting)
 			began := time.Now()
 			c.agent(end.verb, "gangd-0")
@@ -74,7 +73,7 @@ func (c *testCluster) states(ids []gang.ID) []gang.State {
 	return out
 }
 
-// submitTogether has gangs of 16 accepted at once, in this order.
+// submitTogether submits gangs of 16 GPUs in one request, in the given order.
 func (c *testCluster) submitTogether(names ...string) []gang.ID {
 	c.t.Helper()
 	var file strings.Builder
@@ -92,8 +91,8 @@ func (c *testCluster) submitTogether(names ...string) []gang.ID {
 	return ids
 }
 
-// succeedOnce: each gang runs once, in lanes that were opened once, and their
-// turns come in their order.
+// requireRunOnceInOrder requires that each gang succeeds in its first attempt, in lanes that were opened once, and
+// that the gangs are placed in order.
 func (c *testCluster) succeedOnce(ids []gang.ID) {
 	c.t.Helper()
 	var decided []int64
@@ -120,7 +119,7 @@ func (c *testCluster) succeedOnce(ids []gang.ID) {
 	}
 }
 
-// openedOnce: no lane has more than its parent and one child in Nomad.
+// requireLanesOpenedOnce requires that no lane's parent job has more than one dispatched child.
 func (c *testCluster) openedOnce() {
 	c.t.Helper()
 	children := make(map[string][]string)
@@ -136,7 +135,7 @@ func (c *testCluster) openedOnce() {
 	}
 }
 
-// allocatedOnce: Nomad has made one allocation for a lane, ever.
+// requireAllocatedOnce requires that Nomad has created exactly one allocation for a lane.
 func (c *testCluster) allocatedOnce(lane gang.LaneID) {
 	c.t.Helper()
 	stubs, _, err := c.nomad.Allocations().List(nil)

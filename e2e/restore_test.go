@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// TestRestore loses the records of running gangs, in part and then entirely. Their ranks run
-// until the operator does what gangd doctor advises.
+// TestRestore loses the records of running gangs, first in part and then entirely. Their ranks keep running until the
+// operator follows gangd doctor's advice.
 func TestRestore(t *testing.T) {
 	waitInQueue(t)
 	c := start(t, options{base: 9600, clients: 2, agents: 2})
@@ -21,7 +21,7 @@ func TestRestore(t *testing.T) {
 	submitNewer := func() gang.ID { // with the same idempotency key each time, as a handle does
 		var accepted struct{ Gangs []gang.Status }
 		request := `{"name": "newer", "template": "ddim", "gpus": 8, "gpus_per_node": 8, "params": {"frames": 8, "clips": 2, "width": 64, "height": 64, "prompt": "a boat", "steps": 1000, "step_ms": 300}}`
-		c.eventually(patience, "the leader accepts the gang", func() string { // a new one first reconciles
+		c.eventually(patience, "the leader accepts the gang", func() string { // a new leader reconciles first
 			err := user{testCluster: c}.once("POST", "/v1/gangs", "newer", []byte(request), &accepted)
 			return missingUnless(err == nil, "%v", err)
 		})

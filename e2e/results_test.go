@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// resultsScript writes where its argument says, just before it exits.
+// resultsScript writes files to the places that its argument selects.
 const resultsScript = `
 case $1 in
 checkpoint) echo "weights $RANK" >>"$GANGD_CHECKPOINT_DIR/model-$RANK" ;;

@@ -21,7 +21,7 @@ func TestRunFrameworks(t *testing.T) {
 	waitInQueue(t)
 	i := newInstallation(t, runFrameworksPort)
 	python := torchPython(t)
-	i.asRoot = true // only then does the checkpoint directory keep its path
+	i.asRoot = true // the checkpoint directory keeps its path only under root
 	i.env = []string{
 		fmt.Sprintf("PATH=%[1]s/usr/bin:%[1]s/tools:%[2]s:%[3]s", i.dir, filepath.Dir(python), os.Getenv("PATH")),
 		"OMP_NUM_THREADS=1",

@@ -21,7 +21,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// engineer runs `gangd run` in a project's directory.
+// engineer is a user who runs `gangd run` in a project's directory.
 type engineer struct {
 	*testCluster
 	t       *testing.T
@@ -43,7 +43,7 @@ func (e engineer) command(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// runs requires an exit code, and returns the standard output and error.
+// requireRun runs `gangd run`, requires an exit code, and returns the standard output and error.
 func (e engineer) runs(code int, args ...string) (stdout, stderr string) {
 	e.t.Helper()
 	var out, errOut strings.Builder
@@ -155,7 +155,7 @@ func (e engineer) choosesProcesses() {
 	}
 }
 
-// exitsLikeTheProgram takes its codes from the shell.
+// exitsLikeTheProgram expects the exit codes that a shell would report.
 func (e engineer) exitsLikeTheProgram() {
 	for code, args := range map[int][]string{
 		7:   {"-nodes", "2", "--", "sh", "-c", `[ "$NODE_RANK" = 0 ] && exec sleep 600; exit 7`},

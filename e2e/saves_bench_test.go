@@ -18,7 +18,7 @@ var (
 
 const savesStepSeconds = 0.5
 
-// BenchmarkSaves preempts training with a short draft, while the blob store is slower than the nodes' disks.
+// BenchmarkSaves preempts training with a short, urgent job (a draft), while the blob store is slower than the nodes' disks.
 func BenchmarkSaves(b *testing.B) {
 	if *savesTrials == 0 {
 		b.Skip("run make bench-saves")
@@ -50,11 +50,12 @@ func BenchmarkSaves(b *testing.B) {
 	}
 }
 
-// preemptedTraining is a job that has yielded to a draft.
+// preemptedTraining is a training job that a draft has preempted.
 type preemptedTraining struct {
 	id      string
 	trainer fakeTrainer
-	// submitted is the draft's arrival in Unix seconds, and draftWait the seconds until all its ranks had run.
+	// submitted is the draft's submission time in Unix seconds, and draftWait is the number of seconds until all its
+	// ranks had run.
 	submitted, draftWait float64
 }
 

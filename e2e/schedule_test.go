@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// Two clusters saturate two cores. More finish no sooner, and their ranks, which share one CPU weight
-// for each node, miss deadlines. So the tests with a cluster form two queues of about equal length. The
-// order is fixed, so that the same tests overlap in every run, and those that start PyTorch do not.
-// Tests that use the same ports must be in the same queue.
+// queues lists the tests that start a cluster, in two queues of about equal duration. Two clusters saturate two
+// cores. More would finish no sooner, and their ranks, which share one CPU weight per node, would miss deadlines. The
+// order is fixed, so that the same tests overlap in every run, and those that start PyTorch never do. Tests that use
+// the same ports must be in the same queue.
 var queues = [][]string{
 	{
 		"TestCoreLanes", "TestCoreInstall", "TestCoreDevWithSudo", "TestCoreRealGPUs", "TestCoreFailover",
@@ -25,13 +25,16 @@ var queues = [][]string{
 	},
 }
 
-// alone lists the tests that share the machine with no other cluster, because they assert on times, or hang a mount that it would see.
+// exclusiveTests lists the tests that must not overlap with another cluster, because they assert on timing, or hang a
+// mount that the other cluster would see.
 var alone = []string{"TestContainment", "TestUnattended"}
 
-// testEnded has a channel for each selected test. All are added before any test returns from t.Parallel.
+// testEnded has a channel for each selected test, which is closed when that test ends. All are added before any test
+// returns from t.Parallel.
 var testEnded = make(map[string]chan struct{})
 
-// minParallel leaves room for parallel subtests, because a queued test counts toward -parallel.
+// minParallel is the lowest -parallel that is used. It allows for parallel subtests, because a queued test also
+// counts toward the limit.
 const minParallel = 32
 
 func TestMain(m *testing.M) {
@@ -43,8 +46,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// waitInQueue makes a top-level test parallel, and returns when those before it in its queue have
-// ended. It comes first in the test, so that the next one starts after the cluster is destroyed.
+// waitInQueue makes a top-level test parallel, and returns when the earlier tests in its queue have ended. Call it
+// first in the test, so that the next test starts after this one's cluster is destroyed.
 func waitInQueue(t *testing.T) {
 	if slices.Contains(alone, t.Name()) {
 		return // parallel tests continue only after all others have ended

@@ -24,7 +24,8 @@ printf "\n\r10%% $TOKEN\r20%% $TOKEN" >&2
 while :; do sleep 0.1; done
 `
 
-// secretsAreMasked fails a gang that prints its secret, and looks for the value wherever output or reasons go.
+// secretsAreMasked makes a gang print its secret and fail, and searches for the value wherever output or failure
+// reasons appear.
 func secretsAreMasked(t *testing.T, c *testCluster) {
 	custom, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	must(t, err)

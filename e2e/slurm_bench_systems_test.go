@@ -22,14 +22,15 @@ type batchSystem struct {
 	daemons *exec.Cmd
 	nodes   int
 
-	// wide submits a job with a rank for each GPU, and returns its ID. With fresh, it can reuse nothing of an earlier job.
+	// wide submits a job with a rank for each GPU, and returns its ID. With fresh, the job cannot reuse anything from
+	// an earlier one.
 	wide  func(script, tier string, fresh bool) string
 	sweep func(script string, jobs int)
 	// train submits a fakeTrainer as a background job on all GPUs, and returns its ID.
 	train func(trainer fakeTrainer, options string) string
 	// store returns the directory in which saves become durable.
 	store func() string
-	// These are command lines. active lists the unfinished jobs.
+	// cancel and active are command lines. active lists the unfinished jobs.
 	cancel, active string
 }
 
@@ -57,7 +58,7 @@ func (s *batchSystem) shell(line, input string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// start runs the daemons below tini, which adopts their orphans and so collects their CPU time.
+// start runs the daemons under tini, which adopts their orphans and so collects their CPU time.
 func (s *batchSystem) start(daemons, ready string) {
 	s.daemons = exec.Command("tini", "-s", "-g", "--", "sh", "-c", "exec >log 2>&1; "+daemons)
 	s.daemons.Dir = s.dir
@@ -103,8 +104,8 @@ func startGangd(b *testing.B, nodes int) *batchSystem {
 	return s
 }
 
-// slurmConfig schedules without delays, and has neither cgroups nor accounting. A preempted job of the partition
-// "training" gets SIGTERM, and has time for its save. The wait ends when the job exits.
+// slurmConfig schedules without delays, and has neither cgroups nor accounting. A preempted job in the partition
+// "training" gets SIGTERM and a grace period for its save, which ends when the job exits.
 const slurmConfig = `
 ClusterName=bench
 SlurmUser=root
@@ -131,7 +132,7 @@ PartitionName=background Nodes=ALL PriorityTier=1
 PartitionName=training Nodes=ALL PriorityTier=1 GraceTime=3600
 `
 
-// slurmTraining runs a command once on each node, with a directory for each in the store.
+// slurmTraining runs a command once on each node, with a directory in the store for each node.
 const slurmTraining = `#!/bin/sh
 export GROUP_WORLD_SIZE=2 MASTER_ADDR=127.0.0.1 MASTER_PORT=29500
 srun sh -c '

@@ -38,7 +38,7 @@ func BenchmarkSlurm(b *testing.B) {
 	})
 }
 
-// slurmTrainingTime can be short, because Slurm requests no periodic saves, and protects no job that has just started.
+// slurmTrainingTime can be short, because Slurm requests no periodic saves, and does not protect a job that has just started.
 const slurmTrainingTime = 5 * time.Second
 
 func printRatios(slurm, gangd map[string]float64) {
@@ -107,7 +107,7 @@ func (s *batchSystem) drain() {
 	s.await("all jobs have ended", func() bool { return s.shell(s.active, "") == "" })
 }
 
-// timeStamps passes submit a command that records the time. It returns the seconds until that has run count times.
+// timeStamps calls submit with a command that records the time. It returns the seconds until that command has run count times.
 func (s *batchSystem) timeStamps(count int, submit func(stamp string)) float64 {
 	file, err := os.CreateTemp(s.dir, "stamps")
 	must(s.b, err)

@@ -25,8 +25,8 @@ const (
 type partUsage struct {
 	processes  int
 	cpuSeconds float64
-	// memoryMiB is the proportional set size. anonymousMiB is its share that no file backs: the
-	// rest is mostly program text, which the kernel can drop.
+	// memoryMiB is the proportional set size. anonymousMiB is the share that no file backs. The rest is mostly
+	// program text, which the kernel can drop.
 	memoryMiB, anonymousMiB float64
 }
 
@@ -36,7 +36,7 @@ func (u partUsage) plus(o partUsage) partUsage {
 
 type usageByPart map[string]partUsage
 
-// usage returns the CPU time of the daemons and all their descendants, ended ones included, and their memory.
+// usage returns the memory and CPU time of the daemons and all their descendants. The CPU time includes exited processes.
 func (s *batchSystem) usage() usageByPart {
 	const ticksPerSecond, mib = 100, 1 << 20
 	parts := make(usageByPart)
@@ -68,7 +68,7 @@ func (s *batchSystem) processes() map[procfs.Proc]procfs.ProcStat {
 	return found
 }
 
-// partOf returns the part that a process belongs to, and that of its ended children.
+// partOf returns the part that a process belongs to, and the part that its exited children belong to.
 func partOf(p procfs.Proc) (own, children string) {
 	args, _ := p.CmdLine()      // empty if it has ended
 	args = append(args, "", "") // so that both indexes exist

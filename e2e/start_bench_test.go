@@ -14,16 +14,17 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// ranksPerNode of the gang that is started, on each of two nodes.
+// ranksPerNode is the number of ranks on each of the benchmark's two nodes.
 const ranksPerNode = 8
 
-// BenchmarkStart compares, in one run and turn by turn, what Nomad alone takes
-// to start the same 16 runners as two pinned raw_exec jobs, and what gangd
-// takes to start them as a gang of two members on the same nodes. The metrics
-// are medians in milliseconds, from the dispatch or the submission: raw-ms until
-// both tasks of Nomad started, raw-ready-ms until all their runners were ready;
-// admitted-ms until the last keeper was admitted, ready-ms until all its
-// runners were ready, started-ms until every member had its order to run.
+// BenchmarkStart alternates between starting 16 runners as two pinned raw_exec jobs under plain Nomad, and as a gang
+// of two members on the same nodes. The metrics are medians in milliseconds, from the dispatch or the submission:
+//
+//   - raw-ms: until both Nomad tasks have started
+//   - raw-ready-ms: until all their runners are ready
+//   - admitted-ms: until the gang's last keeper is admitted
+//   - ready-ms: until all its runners are ready
+//   - started-ms: until every member has been told to run
 func BenchmarkStart(b *testing.B) {
 	c := start(b, options{base: 5600, clients: 2})
 	nodes := c.nodes()
@@ -50,8 +51,8 @@ func BenchmarkStart(b *testing.B) {
 	}
 }
 
-// registerRaw registers a parameterized job that is pinned to a node, and
-// starts one runner a rank; they find the benchmark at sockets named prefix.RANK.
+// registerRaw registers a parameterized job that is pinned to a node, and starts one runner per rank. The runners
+// connect to the benchmark at sockets named prefix.RANK.
 func (c *testCluster) registerRaw(id, node, prefix string) {
 	c.t.Helper()
 	script := fmt.Sprintf("for r in $(seq 0 %d); do LOCAL_RANK=$r %s=%s.$r %s & done; wait",
@@ -72,9 +73,8 @@ func (c *testCluster) registerRaw(id, node, prefix string) {
 	must(c.t, err)
 }
 
-// dispatchRaw dispatches all raw jobs at once, and returns the milliseconds
-// until the last one's task had started, and until the last runner was ready.
-// It ends when all of them have.
+// dispatchRaw dispatches all raw jobs, and returns the milliseconds until the last task had started, and until the
+// last runner was ready. It returns once all tasks have ended.
 func (c *testCluster) dispatchRaw(n int, dir string) (started, ready float64) {
 	c.t.Helper()
 	readyAt := c.awaitRunners(n, dir)
@@ -105,9 +105,8 @@ func (c *testCluster) dispatchRaw(n int, dir string) (started, ready float64) {
 	return millis(last.Sub(began)), millis(lastReady.Sub(began))
 }
 
-// awaitRunners listens for the runners of n raw jobs, and returns a function
-// that waits until all were ready and says when the last one was. A runner ends
-// when its connection does.
+// awaitRunners listens for the runners of n raw jobs. The returned function waits until all are ready, and returns
+// the time at which the last one was. A runner exits when its connection closes.
 func (c *testCluster) awaitRunners(n int, dir string) func() time.Time {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)

@@ -79,8 +79,8 @@ func TestBrowser(t *testing.T) {
 		part{"other origins", 0, func(t *testing.T, c *testCluster) { c.fromOtherOrigins(t) }})
 }
 
-// TestDisturbances is about what is around gangs, and comes and goes. Between two
-// heartbeats Nomad gives an agent the grace alone.
+// TestDisturbances disrupts the agents, nodes and links around running gangs. Its heartbeat_grace is long, because a
+// restarting Nomad client may have no more time than that before Nomad marks it down.
 func TestDisturbances(t *testing.T) {
 	waitInQueue(t)
 	const base = 5200
@@ -99,7 +99,8 @@ func TestDisturbances(t *testing.T) {
 	c.tell(t, part{"a hold ends with the uploads", 0, holdEndsWithUploads}, part{"the guard keeps uploads", 0, guardKeepsUploads})
 }
 
-// startChaosCluster starts three agents, three Nomad servers and four spot nodes. Nodes reach the agents through the wires.
+// startChaosCluster starts three agents, three Nomad servers and four spot nodes. Nodes reach the agents through the
+// returned proxies.
 func startChaosCluster(t *testing.T) (*testCluster, []*wire) {
 	const base = 8400
 	wires, links := proxyAgentLinks(t, base)

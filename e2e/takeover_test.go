@@ -22,19 +22,17 @@ var (
 	pausedFor  = flag.Duration("paused", 4*time.Second, "for how long a leader stays stopped after another one leads")
 )
 
-// slowTakeOver is one of which the agents' logs are to tell more.
+// slowFailover is the failover time above which the test prints the agents' logs.
 const slowTakeOver = 5 * time.Second
 
-// takeovers is a cluster of three agents in which many gangs wait, one runs, and
-// there is room for small ones.
+// failoverCluster is a cluster of three agents with one running gang, many queued gangs, and free GPUs for small ones.
 type takeovers struct {
 	*testCluster
 	running gang.Status
 	ranks   []process
 }
 
-// takeOver has one leader after another fail, and measures how long it takes
-// until the next one has written a decision.
+// leadersFail makes one leader after another fail, and measures how long the next one takes to write a decision.
 func takeOver(t *testing.T, cluster *testCluster) {
 	c := takeovers{testCluster: cluster}
 	defer c.clears()
@@ -44,7 +42,7 @@ func takeOver(t *testing.T, cluster *testCluster) {
 	c.fillQueue(*queuedFlag)
 	ways := []struct {
 		name string
-		// fall takes a leader away; what it returns brings the agent back.
+		// fail takes a leader down. The returned function brings the agent back.
 		fall func(agent string) (back func())
 	}{
 		{"killed", func(agent string) func() {
@@ -54,19 +52,19 @@ func takeOver(t *testing.T, cluster *testCluster) {
 		{"stopped", func(agent string) func() {
 			c.signal(agent, syscall.SIGSTOP)
 			return func() {
-				<-time.After(*pausedFor) // no condition: it is to sleep while others decide
+				<-time.After(*pausedFor) // a fixed delay, so that it stays frozen while the new leader decides
 				c.signal(agent, syscall.SIGCONT)
 			}
 		}},
 		{"ended", func(agent string) func() {
 			c.signal(agent, syscall.SIGTERM)
 			return func() {
-				c.agent("stop", agent) // which waits for its end
+				c.agent("stop", agent) // waits for it to exit
 				c.agent("start", agent)
 			}
 		}},
 	}
-	// In rotation, so that each kind of failure meets what the previous kind left behind.
+	// Rotate through the kinds of failure, so that each meets the state that the previous kind left behind.
 	durations := make(map[string][]time.Duration)
 	for range *falls {
 		for _, way := range ways {
@@ -85,12 +83,12 @@ func takeOver(t *testing.T, cluster *testCluster) {
 	c.nothingLost(*queuedFlag)
 }
 
-// clears cancels all gangs.
+// cancelEverything cancels all gangs, and waits until the cluster is idle.
 func (c *takeovers) clears() {
 	c.t.Helper()
 	for {
 		var all struct{ Gangs []gang.Status }
-		must(c.t, c.get("/v1/gangs", &all)) // those that live come first
+		must(c.t, c.get("/v1/gangs", &all)) // live gangs are listed first
 		if len(all.Gangs) == 0 || all.Gangs[0].State.Terminal() {
 			break
 		}
@@ -110,7 +108,7 @@ func (c *takeovers) signal(agent string, s syscall.Signal) {
 	must(c.t, syscall.Kill(pid, s))
 }
 
-// fillQueue has gangs wait for the node that the running one holds.
+// fillQueue submits gangs that must wait for the running gang's node.
 func (c *takeovers) fillQueue(n int) {
 	c.t.Helper()
 	began := time.Now()
@@ -144,7 +142,7 @@ func (c *takeovers) post(ctx context.Context, address, file string) ([]gang.Stat
 	return answer.Gangs, nil
 }
 
-// leader names the agent that holds the lock; it is empty where none does.
+// leader returns the name of the agent that holds the lock, or "" if none does.
 func (c *takeovers) leader() string {
 	var holder struct{ Name string }
 	if pair, _, err := c.consul().KV().Get("gangd/leader", nil); err == nil && pair != nil && pair.Session != "" {
@@ -153,8 +151,7 @@ func (c *takeovers) leader() string {
 	return holder.Name
 }
 
-// fall takes the leader away and returns how long it was until the next one had
-// written a decision.
+// timeFailover takes the leader down, and returns how long the next one took to write a decision.
 func (c *takeovers) fall(t *testing.T, take func(string) func()) time.Duration {
 	t.Helper()
 	var old string
@@ -187,8 +184,8 @@ func (c *takeovers) fall(t *testing.T, take func(string) func()) time.Duration {
 	return took
 }
 
-// probe submits a small gang to each of the agents until one of these has it accepted:
-// the answer comes after the next leader has decided on it and written that.
+// probe submits a small gang to each agent repeatedly, until one accepts it. The response comes after the next leader
+// has written its decision on the gang.
 func (c *takeovers) probe(t *testing.T, agents []string) gang.Status {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -204,7 +201,7 @@ func (c *takeovers) probe(t *testing.T, agents []string) gang.Status {
 					accepted <- found[0]
 					return
 				}
-				<-time.After(20 * time.Millisecond) // no condition: nobody leads
+				<-time.After(20 * time.Millisecond) // a fixed delay, because there is no leader to wait on
 			}
 		}()
 	}
@@ -217,8 +214,8 @@ func (c *takeovers) probe(t *testing.T, agents []string) gang.Status {
 	}
 }
 
-// nothingLost: who waited waits still, who ran runs in its first attempt, and
-// each gang that was placed since has run once.
+// requireNothingLost requires that the queued gangs are still queued, the running gang is still in its first attempt,
+// and each probe gang has run once.
 func (c *takeovers) nothingLost(queued int) {
 	c.t.Helper()
 	c.eventually(5*patience, "the small gangs end", func() string {

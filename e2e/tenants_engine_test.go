@@ -43,10 +43,10 @@ const engineModel = `videos {
   }
 `
 
-// engineStart is what the stand-in engine records when it starts.
+// engineStart is what the fake engine records when it starts.
 type engineStart struct{ PID, Worker, Port, GPUs int }
 
-// engineServesVideos runs SGLang's shipped template with its stand-in, whose faults are selected by the prompt.
+// engineServesVideos runs SGLang's shipped template with a fake engine, whose faults are selected by the prompt.
 func engineServesVideos(t *testing.T, c *testCluster) {
 	starts := c.registerStandInEngine()
 	c.configOf("gangd-0").reload("", "\nvideos {\n", "\n"+engineModel)
@@ -121,7 +121,7 @@ func engineServesVideos(t *testing.T, c *testCluster) {
 	}
 }
 
-// registerStandInEngine registers the template "sglang", and returns a function that lists its engines' starts.
+// registerFakeEngine registers the template "sglang", and returns a function that lists its engines' starts.
 func (c *testCluster) registerStandInEngine() func() []engineStart {
 	t := c.t
 	dir := c.registerEngine("sglang", c.standInCommand(), "")
@@ -136,14 +136,14 @@ func (c *testCluster) registerStandInEngine() func() []engineStart {
 	}
 }
 
-// standInCommand returns the words that replace SGLang's program in a configuration.
+// fakeEngineCommand returns the command that replaces SGLang's program in a configuration.
 func (c *testCluster) standInCommand() string {
 	program := filepath.Join(c.root, "jobspecs/gangrun/tests/engine/standins/videos.py")
 	return fmt.Sprintf(`%q, "-B", %q, "sglang", "serve"`, gangrunPython(c.t), program)
 }
 
-// registerEngine registers one of SGLang's shipped templates with another command. If weights is empty, they do not
-// exist. It returns the directory in which a stand-in keeps its records.
+// registerEngine registers one of SGLang's shipped templates with another command. If weights is empty, the model's
+// path does not exist. It returns the directory in which a fake engine keeps its records.
 func (c *testCluster) registerEngine(template, command, weights string) string {
 	t := c.t
 	dir := c.t.TempDir()

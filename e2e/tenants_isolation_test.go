@@ -15,7 +15,7 @@ import (
 const (
 	isolatedVictim = `for d in $GANGD_CHECKPOINT_DIR $GANGD_OUTPUT_DIR /tmp /dev/shm; do echo confidential > $d/victim-file || exit; done
 echo "saved as $USER"; sleep 600`
-	// The arguments are the victim's process and files.
+	// The arguments are the victim's PID and files.
 	isolatedNeighbor = `test -e /proc/$1 && echo visible; shift; cat "$@" /tmp/victim-file /dev/shm/victim-file
 grep NoNewPrivs /proc/self/status; echo "users: $(stat -c %U /proc/[0-9]* 2>/dev/null | sort -u)."`
 )
@@ -89,7 +89,8 @@ func tenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
 	wantOutput(t, c.run("nomad", "alloc", "logs", filepath.Base(allocDir)), "saved as gangd-victim")
 }
 
-// A starting Nomad client makes alloc/data world-writable.
+// nomadFollowsNoLinks replaces alloc/data with a symbolic link, and restarts Nomad. A starting Nomad client makes
+// alloc/data world-writable, and must not do that to the link's target.
 func nomadFollowsNoLinks(t *testing.T, c *testCluster) {
 	c.run("nomad", "job", "run", "-detach", filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	private := t.TempDir()

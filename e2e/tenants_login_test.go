@@ -124,7 +124,7 @@ func (c *testCluster) nomadLogin(role string) (token nomadapi.ACLToken) {
 	return token
 }
 
-// answers waits until every agent answers a Nomad token with a status.
+// awaitHTTPStatus waits until every agent responds to a Nomad token with the given status.
 func (c *testCluster) answers(who, secret, path string, status int) {
 	c.t.Helper()
 	for i := range c.agentNames() {

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// oneGPU writes a gang file for one GPU.
+// oneGPU writes a gang file for one GPU, and returns its path.
 func (c *testCluster) oneGPU(name, params string, attributes ...string) string {
 	return c.write(name+".hcl", gangFile(name, shape(1, 1, attributes...), params))
 }

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestTenants runs tenants against each other on the production profile, with ACLs and tokens.
-// Each part creates its own tenants, and sets policy through a reload.
+// TestTenants checks policy and the isolation between tenants on the production profile, with ACLs and tokens. Each
+// part creates its own tenants, and sets policy through a reload.
 func TestTenants(t *testing.T) {
 	waitInQueue(t)
 	c := startTenantsCluster(t)
@@ -37,7 +37,7 @@ func startTenantsClusterOf(t *testing.T, clients int) *testCluster {
 	}})
 }
 
-// tenant returns the cluster as a tenant uses it: commands and requests carry a new token, made with the given flags.
+// tenant returns the cluster as a tenant uses it: commands and requests carry a new token, created with the given flags.
 func (c *testCluster) tenant(name string, flags ...string) *testCluster {
 	c.t.Helper()
 	file := filepath.Join(c.t.TempDir(), "token")
@@ -50,7 +50,7 @@ func (c *testCluster) tenant(name string, flags ...string) *testCluster {
 	return &as
 }
 
-// refuses runs a gangd command that must fail, and say all of the given facts.
+// refuses runs a gangd command that must fail, and print all of the given facts.
 func (c *testCluster) refuses(args []string, facts ...string) {
 	c.t.Helper()
 	out, err := c.tryRun("gangd", args...)

@@ -18,7 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// traces counts what gangs leave on a cluster, by its kind.
+// leftovers counts the resources that gangs leave on a cluster, by kind.
 type traces map[string]int
 
 func (t traces) String() string {
@@ -29,8 +29,7 @@ func (t traces) String() string {
 	return out.String()
 }
 
-// lanesSeen remembers the directories of lanes, by whose names their control groups
-// are known.
+// lanesSeen remembers the names of lane directories, which are also the names of their cgroups.
 type lanesSeen struct {
 	mu    sync.Mutex
 	names map[string]bool
@@ -52,7 +51,7 @@ func (l *lanesSeen) look(c *testCluster) (present int) {
 func (l *lanesSeen) groups() (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// What ends while it is walked over is none.
+	// Ignore cgroups that are removed during the walk.
 	_ = filepath.WalkDir("/sys/fs/cgroup", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && l.names[d.Name()] {
 			n++
@@ -62,7 +61,7 @@ func (l *lanesSeen) groups() (n int) {
 	return n
 }
 
-// traces counts what there is now.
+// leftovers counts the resources that exist now.
 func (c *testCluster) traces(seen *lanesSeen) traces {
 	c.t.Helper()
 	out := traces{"GPUs held": c.held(), "runners": len(c.allRanks()), "keepers": len(c.keepers()), "directories of lanes": seen.look(c)}
@@ -83,7 +82,7 @@ func (c *testCluster) traces(seen *lanesSeen) traces {
 	out["specifications of no gang"] = len(c.records("specs/")) - len(c.records("gangs/"))
 	out["objects of checkpoints"] = c.blobs("checkpoints")
 	for _, g := range all.Gangs {
-		if _, isVideo := video.OfGang(g.ID); g.State.Terminal() && !isVideo { // they are kept with the run
+		if _, isVideo := video.OfGang(g.ID); g.State.Terminal() && !isVideo { // an ended gang keeps its checkpoints
 			out["objects of checkpoints"] -= c.blobs("checkpoints/" + string(g.ID))
 		}
 	}
@@ -91,7 +90,7 @@ func (c *testCluster) traces(seen *lanesSeen) traces {
 	return out
 }
 
-// records lists what gangd keeps in Consul below a prefix.
+// records lists gangd's Consul keys below a prefix.
 func (c *testCluster) records(prefix string) []string {
 	c.t.Helper()
 	keys, _, err := c.consul().KV().Keys("gangd/"+prefix, "", nil)
@@ -101,7 +100,7 @@ func (c *testCluster) records(prefix string) []string {
 
 func (c *testCluster) consul() *consulapi.Client {
 	c.t.Helper()
-	cfg := consulapi.DefaultNonPooledConfig() // one for each question
+	cfg := consulapi.DefaultNonPooledConfig() // each query gets a new client
 	cfg.Address = c.getenv("CONSUL_HTTP_ADDR")
 	cfg.Token = c.getenv("CONSUL_HTTP_TOKEN")
 	cfg.TLSConfig = consulapi.TLSConfig{CAFile: c.getenv("CONSUL_CACERT"), CertFile: c.getenv("CONSUL_CLIENT_CERT"), KeyFile: c.getenv("CONSUL_CLIENT_KEY")}
@@ -136,13 +135,13 @@ func (c *testCluster) mounts() (n int) {
 	return n
 }
 
-// leavesNothing waits until there is no more than before, and prints both.
+// awaitNoLeftovers waits until no count exceeds its earlier value, and logs both sets.
 func (c *testCluster) leavesNothing(before traces, seen *lanesSeen, within time.Duration) {
 	c.t.Helper()
 	var after traces
 	defer func() { c.t.Logf("before\n%safter\n%s", before, after) }()
 	c.eventually(within, "no more is left than there was", func() string {
-		must(c.t, c.nomad.System().GarbageCollect()) // which has the clients forget allocations, with their mounts
+		must(c.t, c.nomad.System().GarbageCollect()) // makes the clients remove ended allocations and their mounts
 		after = c.traces(seen)
 		for kind, n := range after {
 			if n > before[kind] {

@@ -25,16 +25,16 @@ const (
 )
 
 const (
-	// faultOffset is when in its minute a fault strikes, so that gangs are running by the first.
+	// faultOffset is the time within its minute at which a fault is injected, so that gangs are running before the first.
 	faultOffset = 20 * time.Second
-	// mountHangs lets the next fault strike while the mount is still hung.
+	// mountHangDuration is long enough for the next fault to occur while the mount is still hung.
 	mountHangs = 90 * time.Second
-	// agentRestartsAfter is how long a dead agent stays away.
+	// agentRestartsAfter is how long a killed agent stays down.
 	agentRestartsAfter = 30 * time.Second
 )
 
-// faultSchedule returns one fault for each minute. Every six minutes bring each kind once. A node stays
-// dead for at least three minutes, which exceeds the production tier's lost_after.
+// faultSchedule returns one fault for each minute. Each kind occurs once in every six minutes. A node stays dead for
+// at least three minutes, which exceeds the production tier's lost_after.
 func faultSchedule(minutes int, random *rand.Rand) (schedule []faultKind) {
 	for len(schedule) < minutes {
 		round := []faultKind{userCancel, hungMount, divergingSweep, leaderDeath}
@@ -48,14 +48,14 @@ func faultSchedule(minutes int, random *rand.Rand) (schedule []faultKind) {
 	return schedule[:minutes]
 }
 
-// faultFacts is what the test has done to the cluster so far.
+// faultFacts records what the test has done to the cluster so far.
 type faultFacts struct {
 	// deadNode is a node's name, from its power cut until it has returned and Nomad has ended its old allocations.
 	deadNode string
 	// hangs counts the hung mount faults in progress.
 	hangs        int
 	leaderKilled time.Time
-	// cancelled lists gangs, and diverged the tenants whose sweeps have diverged.
+	// cancelled lists the cancelled gangs, and diverged lists the tenants whose sweeps have diverged.
 	cancelled, diverged []string
 }
 
@@ -71,7 +71,7 @@ func (s *faultState) update(change func(*faultFacts)) {
 	change(&s.facts)
 }
 
-// get may share its slices, because they are only appended to.
+// get returns a copy of the facts. Sharing their slices is safe, because they are only appended to.
 func (s *faultState) get() faultFacts {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,7 +102,7 @@ func (u *unattended) injectFaults(minutes int, random *rand.Rand) map[faultKind]
 	return injected
 }
 
-// stepsOf makes its random choices at once, so that they do not depend on the course of the run.
+// stepsOf returns the steps of a fault. It makes its random choices up front, so that they do not depend on how the run goes.
 func (u *unattended) stepsOf(kind faultKind, at time.Duration, random *rand.Rand) []timedStep {
 	choice := random.IntN(1 << 16)
 	switch kind {
@@ -129,7 +129,7 @@ func (u *unattended) logFault(format string, args ...any) {
 	u.t.Logf("%s %s", time.Now().UTC().Format(time.TimeOnly), fmt.Sprintf(format, args...))
 }
 
-// runningTraining returns one of the trainings that run on live nodes, so that a fault has a victim.
+// runningTraining returns a training gang that runs on live nodes, so that a fault has a victim.
 func (u *unattended) runningTraining(choice int) client.Gang {
 	var running []client.Gang
 	u.eventually(patience, "a training runs", func() string {
@@ -142,7 +142,7 @@ func (u *unattended) runningTraining(choice int) client.Gang {
 	return running[choice%len(running)]
 }
 
-// isKind goes by the gang's name, so trainingWork includes mountTrainingWork.
+// isKind matches by the prefix of the gang's name, so trainingWork includes mountTrainingWork.
 func isKind(g client.Gang, kind workKind) bool { return strings.HasPrefix(g.ID, string(kind)+"-") }
 
 func hasMemberOn(g client.Gang, node string) bool {
@@ -217,7 +217,7 @@ func (u *unattended) submitDivergingSweep(choice int) {
 	u.submitGangs(work, ddimTrial("", "nan = { rank = 1, step = 2 }"))
 }
 
-// killLeader returns the name of the agent that it killed.
+// killLeader kills the leader, and returns its name.
 func (u *unattended) killLeader() string {
 	leader := -1
 	u.eventually(patience, "an agent leads", func() string {

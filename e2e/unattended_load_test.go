@@ -85,7 +85,7 @@ func (u *unattended) submitUntil(ctx context.Context, random *rand.Rand) {
 
 func pickOne[T any](random *rand.Rand, all []T) T { return all[random.IntN(len(all))] }
 
-// gangFileOf is empty for a video.
+// gangFileOf returns the gang file for a submission, or "" for a video.
 func (u *unattended) gangFileOf(work submission, random *rand.Rand) string {
 	switch work.kind {
 	case sweepWork:
@@ -108,8 +108,8 @@ func shellGang(kind workKind, script, attributes string) string {
 	return fmt.Sprintf("gang %q {\ntemplate = \"custom\"\nargs = [\"-c\", %q]\n%s\n}\n", kind, script, attributes)
 }
 
-// trainingScript takes a seed, the number of steps and a log file. Its result depends on every step, so a
-// wrong resume shows. It saves when it is signalled.
+// trainingScript's format arguments are a seed, the number of steps and a log file. Its result depends on every step,
+// so a wrong resume changes it. It saves when it is signaled.
 const trainingScript = `
 state=$GANGD_CHECKPOINT_DIR/state-$RANK
 step=0
@@ -141,12 +141,12 @@ func trainingResult(seed, rank int) int {
 
 func trainingLog(seed int, rank string) string { return fmt.Sprintf("training-%d-%s.log", seed, rank) }
 
-// ddimTrial is a small run of the reference template on two GPUs.
+// ddimTrial returns the file of a small gang of the reference template on two GPUs.
 func ddimTrial(attributes, params string) string {
 	return gangFile(string(divergingWork), shape(2, 2, attributes), "steps = 6\nstep_ms = 200\nwidth = 64\nheight = 64\nframes = 8\nclips = 1\n"+params)
 }
 
-// submitGangs records a gang, or each element of an array with its index added to the seed.
+// submitGangs submits a file and records its gang, or each element of an array with its index added to the seed.
 func (u *unattended) submitGangs(work submission, file string) {
 	accepted, err := u.tenants[work.tenant].SubmitFile(u.t.Context(), []byte(file))
 	if err != nil {
@@ -163,12 +163,12 @@ func (u *unattended) submitGangs(work submission, file string) {
 	}
 }
 
-// sameVideo always gives the same file.
+// sameVideo returns a request that always produces the same file.
 func sameVideo() client.VideoRequest {
 	return client.VideoRequest{Prompt: "a red ball bounces over a blue sea", Seed: new(int64(7))}
 }
 
-// submitVideo repeats its request during a failover, as the idempotency key allows.
+// submitVideo requests a video. It retries during a failover, which the idempotency key makes safe.
 func (u *unattended) submitVideo(work submission) {
 	for deadline := time.Now().Add(patience); ; time.Sleep(time.Second) {
 		video, err := u.tenants[work.tenant].CreateVideo(u.t.Context(), sameVideo(), fmt.Sprint("video-", work.seed))

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// referenceResults are the files that the reference runner makes before any fault.
+// referenceResults are the files that the reference runner produces before any fault.
 type referenceResults struct{ video, trial []byte }
 
 func (u *unattended) undisturbedResults() referenceResults {
@@ -39,7 +39,7 @@ func (u *unattended) undisturbedResults() referenceResults {
 	return referenceResults{video: videoFile.Bytes(), trial: trialFile.Bytes()}
 }
 
-// verifyResults fetches each result as its tenant. It runs last, so that a result must have outlived all later faults.
+// verifyResults fetches each result as its tenant. It runs last, so that each result must have survived all later faults.
 func (u *unattended) verifyResults(want referenceResults) {
 	outcomes := make(map[workKind]map[client.State]int)
 	restarted := 0
@@ -70,7 +70,8 @@ func (u *unattended) verifyResults(want referenceResults) {
 	u.t.Logf("%d gangs restarted, %d of them from a checkpoint", restarted, resumed)
 }
 
-// gangOf first waits for a video's end, because moderation precedes its gang and validation follows it.
+// gangOf returns a submission's gang. For a video it first waits for the end, because moderation precedes its gang
+// and validation follows it.
 func (u *unattended) gangOf(work submission) (client.Gang, error) {
 	ctx, cancel := context.WithTimeout(u.t.Context(), patience)
 	defer cancel()

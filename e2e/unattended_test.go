@@ -31,7 +31,7 @@ const (
 
 var unattendedTenants = []string{"alice", "bob", "carol"}
 
-// unattended is a cluster that tenants use while faults strike and no operator is on call.
+// unattended is a cluster that tenants use while faults occur and no operator intervenes.
 type unattended struct {
 	*testCluster
 	mount   *fileServer
@@ -73,7 +73,7 @@ func startUnattended(t *testing.T) *unattended {
 	videos := filepath.Join(t.TempDir(), "videos.hcl")
 	must(t, os.WriteFile(videos, []byte(videoConfig(moderation.address, "ddim-1", "ddim-1")), 0o644))
 	u.testCluster = start(t, options{base: unattendedPort, clients: 4, agents: unattendedAgents, vars: map[string]string{
-		"auth": "true", "videos": videos, "lane_idle": "5m", "log_level": "INFO", // the agent's defaults, which start would change
+		"auth": "true", "videos": videos, "lane_idle": "5m", "log_level": "INFO", // the agent's defaults, which start would otherwise override
 	}})
 	t.Cleanup(u.mount.resume) // a hung mount would block the cluster's removal
 	u.unprivilegedUser()

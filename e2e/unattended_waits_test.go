@@ -14,8 +14,8 @@ import (
 const (
 	// maxWaitBesideFreeGPUs covers an unaffected gang's time in the queue and its launch together.
 	maxWaitBesideFreeGPUs = 5 * time.Second
-	// failoverExcuses is how long after a leader's death no wait counts: the budget for a failover, and
-	// the longest that a node takes to find the new leader.
+	// failoverGrace is how long after a leader's death waits are ignored: the budget for a failover, plus the longest
+	// that a node takes to find the new leader.
 	failoverExcuses = 15 * time.Second
 	// quarantinedPerTenant is how many GPUs one tenant's results may take out of service.
 	quarantinedPerTenant = 2
@@ -23,13 +23,13 @@ const (
 	reportedWaits        = 5
 )
 
-// observedWait is a time for which a gang has waited beside free GPUs without interruption.
+// observedWait is an uninterrupted period in which a gang has waited beside free GPUs.
 type observedWait struct {
 	since  time.Time
 	lasted time.Duration
-	// gang is as it was last seen in this wait.
+	// gang is the gang as it was last seen in this wait.
 	gang client.Gang
-	// reason is the last that gangd gave for the gang's time in the queue.
+	// reason is the last reason that gangd gave for keeping the gang queued.
 	reason string
 }
 
@@ -49,12 +49,12 @@ func (w observedWait) String() string {
 // test has injected. It does not trust a gang's wait code, a node's state or the metrics.
 type waitWatch struct {
 	*unattended
-	// waitingSince and longest are by gang.
+	// waitingSince and longest are keyed by gang ID.
 	waitingSince map[string]time.Time
 	longest      map[string]observedWait
-	// queuedFor has each gang's latest wait code and reason. They are only reported.
+	// queuedFor holds each gang's latest wait code and reason. They are used only in reports.
 	queuedFor map[string]string
-	// lostMember has the gangs that have had a member on a dead or booting node.
+	// lostMember is the set of gangs that have had a member on a dead or booting node.
 	lostMember map[string]bool
 
 	// longestOutage is the longest time without a listing, apart from a failover.
@@ -101,7 +101,7 @@ func (w *waitWatch) observe(now time.Time, gangs []client.Gang, nodes []client.N
 	spare := free.total()
 	for _, g := range gangs {
 		if g.State == client.Queued && !free.fit(g) {
-			spare -= g.GPUs // it may rightly have reserved them
+			spare -= g.GPUs // it may legitimately have reserved them
 		}
 	}
 	waitingSince := make(map[string]time.Time)
@@ -128,12 +128,12 @@ func (w *waitWatch) observe(now time.Time, gangs []client.Gang, nodes []client.N
 	w.waitingSince = waitingSince
 }
 
-// affected reports whether a fault has struck the gang itself.
+// affected reports whether a fault has hit the gang itself.
 func (w *waitWatch) affected(g client.Gang, facts faultFacts) bool {
 	return w.lostMember[g.ID] || isKind(g, divergingWork) || isKind(g, mountTrainingWork) && facts.hangs > 0
 }
 
-// checkHealth keeps gangd from passing the test by calling the free GPUs unhealthy. No fault breaks a GPU.
+// checkHealth keeps gangd from passing the test by marking the free GPUs unhealthy. None of the faults breaks a GPU.
 func (w *waitWatch) checkHealth(nodes []client.NodeStatus, facts faultFacts) {
 	var unhealthy []string
 	for _, n := range nodes {
@@ -152,7 +152,7 @@ func (w *waitWatch) checkHealth(nodes []client.NodeStatus, facts faultFacts) {
 	}
 }
 
-// report may be called once run has returned.
+// report logs the longest waits, and fails the test if one is too long. Call it after run has returned.
 func (w *waitWatch) report() {
 	waits := slices.SortedFunc(maps.Values(w.longest), func(a, b observedWait) int { return cmp.Compare(b.lasted, a.lasted) })
 	if len(waits) == 0 {
@@ -171,7 +171,7 @@ func (w *waitWatch) report() {
 	w.t.Logf("%d gangs were on a dead or booting node; at most %d GPUs of live nodes were out of service", len(w.lostMember), w.mostUnhealthy)
 }
 
-// freeGPUs has, for each live node, the number of healthy GPUs that no gang holds.
+// freeGPUs holds, for each live node, the number of healthy GPUs that no gang uses.
 type freeGPUs []int
 
 func freeGPUsOf(nodes []client.NodeStatus, deadNode string) (free freeGPUs) {
@@ -194,7 +194,7 @@ func (f freeGPUs) total() (sum int) {
 	return sum
 }
 
-// fit reports whether each of a gang's members finds a node of its own.
+// fit reports whether there is a separate node with enough free GPUs for each of a gang's members.
 func (f freeGPUs) fit(g client.Gang) bool {
 	placed := 0
 	for _, count := range f {

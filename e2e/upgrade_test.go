@@ -9,11 +9,11 @@ import (
 	"testing"
 )
 
-// nextVersion is that of the build that takes the place of the one under test.
+// nextVersion is the version of the build that replaces the one under test.
 const nextVersion = "99.0.0"
 
-// upgraded has each process of the cluster end and start again, those of gangd as another
-// build, one after another and while gangs come without end. None of these is lost to it.
+// rollingUpgrade restarts each process of the cluster in turn, gangd's with a new build, while gangs keep arriving.
+// No attempt may fail.
 func upgraded(t *testing.T, c *testCluster) {
 	next := c.nextBuild()
 	x := newChaos(c, nil)
@@ -46,8 +46,7 @@ func upgraded(t *testing.T, c *testCluster) {
 	x.chargedOnce()
 }
 
-// startAnew ends an agent and starts it again, and lets a few gangs come to their end
-// before the next one.
+// restartAndSettle restarts an agent, and waits until a few more gangs have ended.
 func (x *chaos) startAnew(name string) {
 	x.agent("stop", name)
 	x.agent("start", name)
@@ -60,7 +59,7 @@ func (x *chaos) startAnew(name string) {
 	})
 }
 
-// nextBuild builds what an upgrade of gangd brings, into a directory that it returns.
+// nextBuild builds gangd and its plugins as nextVersion, and returns their directory.
 func (c *testCluster) nextBuild() string {
 	c.t.Helper()
 	dir := filepath.Join(c.dir, "next")
@@ -74,10 +73,10 @@ func (c *testCluster) nextBuild() string {
 	return dir
 }
 
-// upgradeAgent has an agent of gangd run from another directory from now on.
+// upgradeAgent restarts a gangd agent from the binary in another directory.
 func (x *chaos) upgradeAgent(name, dir string) {
 	x.t.Helper()
-	launch := filepath.Join(x.dir, name, "launch") // of agent.sh: kind, directory, address
+	launch := filepath.Join(x.dir, name, "launch") // agent.sh's file, with the lines kind, directory and address
 	text, err := os.ReadFile(launch)
 	must(x.t, err)
 	lines := strings.Split(string(text), "\n")

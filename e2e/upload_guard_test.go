@@ -33,11 +33,13 @@ func holdEndsWithUploads(t *testing.T, c *testCluster) {
 	c.awaitAllocation(node, taskconfig.HoldJobPrefix+node, "run/complete")
 }
 
-// guardKeepsUploads runs the Autoscaler's own selection and drain through the guard. It removes a node whose drain succeeds.
+// guardKeepsUploads runs the Autoscaler's own node selection and drain through the guard. The Autoscaler would remove
+// a node whose drain succeeds.
 func guardKeepsUploads(t *testing.T, c *testCluster) {
 	const name = "client-0"
 	node := c.nomadNode(name).ID
-	// The Autoscaler would keep the node for an idle lane's allocation, which stays while there are uploads.
+	// Drain first: an idle lane's allocation stays while there are uploads, and the Autoscaler would keep the node
+	// because of it.
 	c.run("nomad", "node", "drain", "-enable", "-yes", node)
 	defer c.run("nomad", "node", "drain", "-disable", "-yes", node)
 	upload := c.failingUpload(name)

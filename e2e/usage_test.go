@@ -97,7 +97,7 @@ func (c *testCluster) restartAgentWith(moreConfig string) {
 	})
 }
 
-// tracesArchived waits for gangs to leave Consul, and then finds them in a readable trace.
+// tracesArchived waits until the gangs have left Consul, and then requires them in a usage trace that gangd trace can read.
 func (c *testCluster) tracesArchived(ids ...string) {
 	for _, id := range ids {
 		c.eventually(2*time.Minute, id+" is archived", func() string {
@@ -126,7 +126,7 @@ func (c *testCluster) accounts() (byTenant map[string]int64, total int64) {
 	return byTenant, total
 }
 
-// usageMatchesLedger returns each tenant's usage, all of which must be itemized.
+// usageMatchesLedger waits until the usage report equals the ledger and is fully itemized, and returns each tenant's usage.
 func (c *testCluster) usageMatchesLedger() map[string]int64 {
 	c.t.Helper()
 	reported := make(map[string]int64)

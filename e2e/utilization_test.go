@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// idleTimeout runs two sleeping gangs on one node. The GPU of one reports a load.
+// idleTimeout runs two sleeping gangs on one node. Only one gang's GPU reports a load.
 func idleTimeout(t *testing.T, c *testCluster) {
 	t.Cleanup(c.cancelAll)
 	c.run("nomad", "job", "run", "-detach", filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))

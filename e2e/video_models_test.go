@@ -88,7 +88,7 @@ func TestVideoModels(t *testing.T) {
 	t.Run("SkyReels in chunks", func(t *testing.T) { m.with(t).checkPreemption(node, python, request("skyreels")) })
 }
 
-// checkLongPrompt requires a warning for a prompt that LTX reads only in part, and that no log has the rest.
+// checkLongPrompt requires a warning for a prompt that LTX truncates, and that no log contains the prompt's words.
 func (m modelServer) checkLongPrompt() {
 	// The tiny tokenizer has a token for each letter and each space.
 	prompt := strings.Repeat("boat ", 60) + "zebra"
@@ -97,7 +97,7 @@ func (m modelServer) checkLongPrompt() {
 	if !slices.Equal(got.warnings, want) {
 		m.t.Errorf("the warnings are %+v, want %+v", got.warnings, want)
 	}
-	// The runner logs its warning after diffusers has logged the cut.
+	// The runner logs its warning after diffusers has logged the truncation.
 	(&testCluster{t: m.t}).eventually(wanPatience, "the warning reaches a log", func() string {
 		if len(m.logsWith("gangrun: warning: prompt_truncated")) == 0 {
 			return "no log has it"
@@ -140,7 +140,7 @@ func ignoreRemoved(err error) error {
 type modelServer struct {
 	*installation
 	api     *client.Client
-	dataDir string // has the logs of the agents and of the jobs
+	dataDir string // holds the logs of the agents and of the jobs
 }
 
 func (m modelServer) with(t *testing.T) modelServer {
@@ -204,8 +204,8 @@ func (m modelServer) await(id, what string, done func(client.Gang) bool) {
 	})
 }
 
-// checkPreemption lets a draft of the same model preempt request halfway, and compares the result
-// with an undisturbed video.
+// checkPreemption has an interactive video of the same model (a draft) preempt the request halfway, and compares the
+// result with an undisturbed video.
 func (m modelServer) checkPreemption(first, second sdk, request videoRequest) (got, draft rendered) {
 	request = request.with("num_inference_steps", 30)
 	want := m.render(first, request).wait()
@@ -289,7 +289,7 @@ func (m modelServer) render(with sdk, request videoRequest) rendering {
 	}}
 }
 
-// create uses the Go client, because an SDK takes seconds to start.
+// create requests a video with the Go client, because an SDK takes seconds to start.
 func (m modelServer) create(request videoRequest) rendering {
 	v, err := m.api.CreateVideo(m.ctx, client.VideoRequest{Model: request["model"].(string), Prompt: request["prompt"].(string), Tier: request["tier"].(string), Seed: new(longSeed)}, "")
 	must(m.t, err)

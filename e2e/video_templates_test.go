@@ -12,10 +12,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// slowToStop makes a gang run for long, and answer a stop as late as Wan 14B does on one H100.
+// slowToStop is the params of a long gang that responds to a stop as slowly as Wan 14B does on one H100.
 const slowToStop = "steps = 100000\nqueued_seconds = 4\n"
 
-// ownUser is the variable with which a shipped template can use the checkout and the test's private directories.
+// ownUser returns the variable that runs a shipped template as the current user, so that it can use the checkout and
+// the test's private directories.
 func ownUser(t testing.TB) string {
 	current, err := osuser.Current()
 	must(t, err)
@@ -33,7 +34,7 @@ func (c *testCluster) registerGPULikeRunner(flags ...string) {
 		"-var", "command=" + python, "-var", fmt.Sprintf("args=[%q]", script), "jobspecs/diffusers/diffusers.nomad.hcl"})...)
 }
 
-// ncclErrors checks what becomes of a gang on two nodes after each kind of error.
+// ncclErrors checks the outcome of a gang on two nodes after each kind of error.
 func ncclErrors(t *testing.T, c *testCluster) {
 	c.registerGPULikeRunner()
 	for _, want := range []struct {

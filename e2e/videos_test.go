@@ -34,14 +34,14 @@ var (
 	shots   = flag.String("shots", "", "the folder for screenshots of the page")
 )
 
-// classifier moderates as OpenAI's endpoint does: what has the word "forbidden" is flagged. It can be
-// slow, or answer nothing that makes sense.
+// classifier imitates OpenAI's moderation endpoint, and flags input that contains the word "forbidden". It can delay
+// its responses or fail.
 type classifier struct {
 	http.Server
 	address string
 	asked   atomic.Int64
 	broken  atomic.Bool
-	// hold keeps answers back while it is locked.
+	// hold delays responses while it is locked.
 	hold sync.RWMutex
 }
 
@@ -68,8 +68,7 @@ func (c *classifier) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, `{"results": [{"flagged": %t, "categories": {"violence": %t}, "category_scores": {"violence": 0.5}}]}`, flagged, flagged)
 }
 
-// videoConfig is what a cluster's agents are told of videos. Each model is the one before it under
-// another name.
+// videoConfig returns the agents' video configuration. The models differ only in their names.
 func videoConfig(classifier, alias string, models ...string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, `
@@ -115,7 +114,7 @@ videos {
 	return b.String()
 }
 
-// user is a tenant with a token, in front of the API.
+// user is a tenant that calls the API with its token.
 type user struct {
 	*testCluster
 	tenant, token string
@@ -129,7 +128,7 @@ func (c *testCluster) user(tenant string) user {
 	return user{c, tenant, strings.TrimSpace(string(token))}
 }
 
-// call sends a request, again while there is nobody who can do it; other refusals are errors.
+// call sends a request, and retries after connection errors and 5xx responses. Other failures are returned immediately.
 func (u user) call(method, path, key string, body, into any) error {
 	encoded, err := json.Marshal(body)
 	must(u.t, err)
@@ -178,7 +177,7 @@ func (u user) video(id string) (v client.Video) {
 	return v
 }
 
-// ended waits for the end of a video.
+// awaitEnd waits until a video has ended.
 func (u user) ended(id string, within time.Duration) (v client.Video) {
 	u.t.Helper()
 	u.eventually(within, fmt.Sprintf("%s ends", id), func() string {
@@ -191,7 +190,7 @@ func (u user) ended(id string, within time.Duration) (v client.Video) {
 	return v
 }
 
-// script runs one of e2e/client's programs.
+// clientScript returns a command that runs one of e2e/client's programs.
 func (c *testCluster) script(env []string, args ...string) *exec.Cmd {
 	here := filepath.Join(c.root, ".bin/client")
 	if _, err := os.Stat(filepath.Join(here, "node")); err != nil {
@@ -217,7 +216,7 @@ func (c *testCluster) openAI(t *testing.T) {
 	}
 }
 
-// onThePage has a person go through it, who has a token.
+// tourVideoPage goes through the video page in a browser, as a user with a token.
 func (c *testCluster) onThePage(t *testing.T) {
 	if *shots != "" {
 		must(t, os.MkdirAll(*shots, 0o755))
@@ -227,7 +226,7 @@ func (c *testCluster) onThePage(t *testing.T) {
 	must(t, uitest.Tour(ctx, c.gangd, c.user("visitor").token, *shots))
 }
 
-// wishes are the prompts of a burst.
+// burstPrompts returns the prompts of a burst.
 func wishes(t testing.TB) []string {
 	var lines []string
 	if *prompts != "" {
@@ -245,15 +244,14 @@ func wishes(t testing.TB) []string {
 	return out
 }
 
-// a wish that was granted, or is to be.
+// requestedVideo is a video with the user who requested it.
 type wish struct {
 	user  user
 	video client.Video
 }
 
-// bursts: many videos are asked for at 15 a second by several tenants, while a rank, gangd, the
-// receiver of webhooks and moderation fail. Each ends, is there once, is told of once, and paid for
-// once.
+// survivesBurst has several tenants request many videos, at 15 per second, while a rank, gangd, the webhook receiver
+// and moderation fail. Each video must succeed, and be stored, announced and charged exactly once.
 func (c *testCluster) bursts(moderation *classifier) {
 	const perSecond = 15
 	users := []user{c.user("one"), c.user("two"), c.user("three")}
@@ -302,7 +300,7 @@ func (c *testCluster) bursts(moderation *classifier) {
 	c.paidFor(users, made)
 }
 
-// killSomeRank kills the first rank that there is.
+// killSomeRank waits for any rank to run, and kills it.
 func (c *testCluster) killSomeRank() {
 	c.eventually(patience, "a rank runs", func() string {
 		ranks := c.allRanks() // an idle lane may close after the scan
@@ -310,7 +308,7 @@ func (c *testCluster) killSomeRank() {
 	})
 }
 
-// onceEach: each video succeeded, has a manifest, and what that names is what a client is given.
+// requirePublishedOnce requires that each video succeeded with exactly one file, which its manifest names and its link serves.
 func (c *testCluster) onceEach(made []wish) {
 	c.t.Helper()
 	store, err := blob.Open(c.t.Context(), "file://"+filepath.Join(filepath.Dir(c.dir), "blob"))
@@ -340,7 +338,7 @@ func (c *testCluster) onceEach(made []wish) {
 	}
 }
 
-// paidFor: what tenants are charged is what their videos cost.
+// requireCharges requires that each tenant is charged what its videos cost.
 func (c *testCluster) paidFor(users []user, made []wish) {
 	c.t.Helper()
 	cost := make(map[string]video.Money)
@@ -356,7 +354,7 @@ func (c *testCluster) paidFor(users []user, made []wish) {
 		must(c.t, u.call("GET", "/v1/usage", "", nil, &usage))
 		var sum video.Money
 		videos := 0
-		for _, day := range usage.Days { // it may be midnight
+		for _, day := range usage.Days { // the test may span midnight
 			amount, err := video.ParseMoney(day.Cost.Amount)
 			must(c.t, err)
 			sum = sum + amount
@@ -369,7 +367,7 @@ func (c *testCluster) paidFor(users []user, made []wish) {
 	}
 }
 
-// receiver takes the webhooks of some tenants, in a process that can be killed.
+// receiver receives the webhooks of some tenants, in a process that can be killed.
 type receiver struct {
 	*testCluster
 	args    []string
@@ -407,7 +405,8 @@ func (r *receiver) stop() {
 	}
 }
 
-// told lists what the receiver was told of each video, each delivery once, and what it refused.
+// deliveries returns the event types received for each video, without repeated deliveries, and the errors of rejected
+// deliveries.
 func (r *receiver) told() (events map[string][]string, refused []string) {
 	text, err := os.ReadFile(r.log)
 	if err != nil {
@@ -452,8 +451,8 @@ func (r *receiver) toldOnceEach(made []wish) {
 	})
 }
 
-// changesModels: with videos in every state, gangd starts anew with a version more, for which the
-// alias stands from then on. What was accepted is made as it was asked for.
+// changesModels restarts gangd while videos are in every stage, and points the alias to a new model version. Videos
+// that were already accepted must keep the old version.
 func (c *testCluster) changesModels(moderation *classifier) {
 	u := c.user("narrow")
 	before := map[string]bool{u.ask("", "a star").ID: true}
@@ -465,7 +464,7 @@ func (c *testCluster) changesModels(moderation *classifier) {
 	moderation.hold.Lock()
 	held := sync.OnceFunc(moderation.hold.Unlock)
 	defer held()
-	for i := range 8 { // the tenant may have four in the works
+	for i := range 8 { // the tenant may have four active videos
 		before[u.ask("", fmt.Sprintf("a boat, number %d", i)).ID] = true
 	}
 	c.eventually(patience, "some wait for moderation, some for others", func() string {
@@ -485,7 +484,7 @@ func (c *testCluster) changesModels(moderation *classifier) {
 	}
 }
 
-// stages says which of the stages none of the videos is in.
+// missingStage returns "" if each wanted stage has one of the videos in it, and otherwise describes their stages.
 func (c *testCluster) stages(u user, of map[string]bool, want ...client.VideoStage) string {
 	found := make(map[client.VideoStage]int)
 	for id := range of {
@@ -499,7 +498,7 @@ func (c *testCluster) stages(u user, of map[string]bool, want ...client.VideoSta
 	return ""
 }
 
-// offer puts other videos into the configuration of the agent.
+// setVideoConfig replaces the video settings in the agent's configuration.
 func (c *testCluster) offer(videos string) {
 	file := filepath.Join(c.dir, "gangd-0", "agent.hcl")
 	text, err := os.ReadFile(file)

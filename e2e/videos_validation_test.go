@@ -58,7 +58,7 @@ func (g decoderGate) held() []process {
 	})
 }
 
-// validatedOnNodes renders six videos on the only eligible node, and holds their decoders. A draft
+// validatedOnNodes renders six videos on the only eligible node, and blocks their decoders. An interactive video
 // overtakes them, and then a node is killed. A late heartbeat may move any decode to another host.
 func (g decoderGate) validatedOnNodes(t *testing.T, c *testCluster) {
 	const finals, admitted = 6, 4
@@ -136,14 +136,14 @@ func (g decoderGate) validatedOnNodes(t *testing.T, c *testCluster) {
 	}
 }
 
-// countDecodes counts the successful decodes in a place from now on.
+// countDecodes returns a function that counts the successful decodes in a place since this call.
 func (c *testCluster) countDecodes(place string) func() float64 {
 	series := fmt.Sprintf(`gangd_video_decodes_total{place=%q,result="ok"}`, place)
 	before := c.metric(0, series)
 	return func() float64 { return c.metric(0, series) - before }
 }
 
-// decodersOf returns the ffmpeg processes of a node with its driver plugin's PID, and checks their user.
+// decodersOf returns a node's driver plugin PID and its ffmpeg processes, and checks their user.
 func (c *testCluster) decodersOf(node string, all []process) (driver int, own []process) {
 	nomad, err := strconv.Atoi(c.agent("pid", node))
 	must(c.t, err)

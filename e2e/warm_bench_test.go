@@ -72,7 +72,7 @@ func BenchmarkWarmStarts(b *testing.B) {
 	}
 }
 
-// overloadTrace draws Poisson arrivals of many short drafts and a few long renders.
+// overloadTrace generates Poisson arrivals of many short drafts and a few long renders.
 func overloadTrace() []arrival {
 	const drafts, draftSeconds, renderSeconds = 0.85, 10, 70
 	const meanGap = (drafts*draftSeconds + (1-drafts)*renderSeconds) / (overloadDemand * overloadNodes * overloadGPUs)

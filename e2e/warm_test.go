@@ -19,15 +19,14 @@ var (
 // laneIdle is how long lanes of startLanesCluster wait for another gang.
 const laneIdle = 5 * time.Second
 
-// warmLanes runs gangs one after another on one node: all but the first find a
-// runner that is up.
+// warmLanes runs gangs one after another on one node. All but the first must reuse a running runner.
 func warmLanes(t *testing.T, c *testCluster) {
 	c.template("warm", []string{"-load", loads.String()})
 	cold := c.reaches(c.submit(warmGang("cold")), time.Minute, gang.Succeeded)
 	t.Logf("in a new lane the first step came %d ms after the submission", cold.Times.Stepped-cold.Accepted)
 
 	var ids []string
-	for first := 0; first < *warmGangs; first += 50 { // as many as a submission has
+	for first := 0; first < *warmGangs; first += 50 { // the most gangs in one submission
 		var file strings.Builder
 		for i := first; i < min(first+50, *warmGangs); i++ {
 			file.WriteString(warmGang(fmt.Sprint("warm", i)))
@@ -66,7 +65,7 @@ func warmLanes(t *testing.T, c *testCluster) {
 	c.idle(laneIdle + patience)
 }
 
-// staysWarm checks that no refusal or cancel ends the processes in which the first gang ran.
+// staysWarm checks that neither a rejected input nor a cancel ends the processes in which the first gang ran.
 func (c *testCluster) staysWarm(first gang.Status) {
 	submit := func(name, params string) gang.ID {
 		return c.submit(ofTemplate("warm", gangFile(name, shape(8, 8), params)))

@@ -10,17 +10,17 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// maxStepsLate is how many steps a GPU may compute wrongly before that is found.
+// maxStepsLate is how many steps a GPU may compute wrongly before the fault is detected.
 const maxStepsLate = 5
 
-// watched has ranks of gangs compute wrongly, slowly, or not at all: each is found, and
-// the gang goes on without what is to blame, to the video of an undisturbed one.
+// detectsFaultyRanks makes a rank compute wrongly, run slowly or hang. Each fault must be detected, and the gang must
+// resume and produce the video of an undisturbed run.
 func watched(t *testing.T, c *testCluster) {
 	c.template("patient", []string{"-peer-timeout", "5m"})
 	want := c.reaches(c.submit(faultyGang("undisturbed", 0, "")), time.Minute, gang.Succeeded).Artifact.SHA256
 	for _, s := range sample(2, []struct {
 		name, fault string
-		// why is said of the attempt; wrong: its results are, and its GPU is to blame.
+		// why is part of the attempt's failure reason. wrong is set if its results are wrong, so that its GPU is quarantined.
 		why   string
 		wrong bool
 	}{
@@ -51,14 +51,14 @@ func watched(t *testing.T, c *testCluster) {
 	}
 }
 
-// faultyGang makes the same film whatever breaks in it.
+// faultyGang returns the file of a gang whose video does not depend on the injected fault.
 func faultyGang(name string, step time.Duration, fault string) string {
 	return ofTemplate("patient", gangFile(name, shape(8, 8, `step_timeout = "10s"`, "checkpoint {}"),
 		fmt.Sprintf("    seed = 5\n    steps = %d\n    step_ms = %d\n    frames = 16\n    clips = 2\n    width = 64\n    height = 64\n    %s", scaled(20, 50), step.Milliseconds(), fault)))
 }
 
-// isInQuarantine: a GPU was found in time, is out of use, and is free again once an
-// operator says so.
+// requireQuarantined requires that a faulty GPU was detected in time, is out of service, and returns to service when
+// an operator ends its quarantine.
 func (c *testCluster) isInQuarantine(uuid string, a gang.Attempt) {
 	c.t.Helper()
 	var found int

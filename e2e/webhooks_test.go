@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// endingReceiver is a webhook for the ends of gangs and arrays. It answers no request until it is opened.
+// endingReceiver is a webhook endpoint for the ends of gangs and arrays. It responds to no request until open is called.
 type endingReceiver struct {
 	cluster *testCluster
 	open    func()
@@ -30,7 +30,7 @@ func (c *testCluster) receiveEndings(t *testing.T) *endingReceiver {
 	opened := make(chan struct{})
 	r := &endingReceiver{cluster: c, open: sync.OnceFunc(func() { close(opened) }), events: make(map[string]string)}
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, request *http.Request) {
-		body, _ := io.ReadAll(request.Body) // a short one fails the verification
+		body, _ := io.ReadAll(request.Body) // a truncated body fails the verification
 		<-opened
 		if request.Context().Err() != nil { // the leader that sent it is gone
 			return

@@ -40,7 +40,7 @@ func TestWeights(t *testing.T) {
 	)
 }
 
-// weightsOrigin is an S3 server that counts the weights it sends, and can withhold them.
+// weightsOrigin is an S3 server that counts the bytes of weights that it sends, and can withhold them.
 type weightsOrigin struct {
 	url      string
 	s3       *blobtest.S3
@@ -143,7 +143,7 @@ func (m pushedModel) waitsWith(id gang.ID, text string) {
 	})
 }
 
-// copiesWith waits until so many nodes have a source and at least so many bytes, or are ready.
+// awaitCopies waits until the given number of nodes each have at least the given bytes, and either have a source or are ready.
 func (m pushedModel) copiesWith(nodes int, bytes int64) (copies []client.VersionCopy) {
 	m.t.Helper()
 	m.eventually(weightsPatience, fmt.Sprintf("%d nodes have %d bytes", nodes, bytes), func() string {

@@ -21,7 +21,7 @@ import (
 // The recorder compiles this file alone against a release, so it must not use the
 // package's other files. After a refactoring, adapt the expressions and keep the keys.
 
-// settings are values by their HCL names, which outlast those of Go fields.
+// settings holds values by their HCL names, which are more stable than Go field names.
 type settings map[string]any
 
 // configValues parses the agent configurations and gang files in a directory.
@@ -51,7 +51,7 @@ func configValues(t *testing.T, dir string) map[string]any {
 	return values
 }
 
-// gangSpecs needs no mapping, because the JSON of a specification is a stored format.
+// gangSpecs parses a gang file. It needs no mapping to HCL names, because the JSON of a specification is a stored format.
 func gangSpecs(path string) (any, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -45,7 +45,7 @@ func copyStore(t *testing.T, release string) *blob.Store {
 	return openStore(t, dir)
 }
 
-// This covers what a resume does not show, such as the numbers of saves and the evidence that a save is whole.
+// This covers what a resume does not show, such as the numbers of saves and the evidence that a save is complete.
 func TestCheckpoints_KeepEveryValue(t *testing.T) {
 	eachRelease(t, "blob", func(t *testing.T, dir string) {
 		store := copyStore(t, dir)
@@ -81,7 +81,7 @@ func (noRecords) EndedGangs(context.Context) (gang.EndedGangs, error) { return g
 
 func (noRecords) Inherited(context.Context, gang.ID) (bool, error) { return false, nil }
 
-// An entry of the index that is not understood lets its checkpoint expire early, or never.
+// If an index entry were misread, its checkpoint would expire early, or never.
 func TestFinalCheckpoints_KeepTheirExpiry(t *testing.T) {
 	eachRelease(t, "blob/final-checkpoints", func(t *testing.T, blobs string) {
 		store := copyStore(t, filepath.Dir(blobs))
@@ -134,7 +134,7 @@ func TestLogs_KeepUnfinishedLines(t *testing.T) {
 // spooledGang is the content of a spool*.json: what the release itself uploaded from its spool.
 type spooledGang struct {
 	Gang gang.ID
-	// Files are by their path in the output, and Logs by their key below logs/.
+	// Files is keyed by the path in the output, and Logs by the key below logs/.
 	Files, Logs map[string]string
 }
 
@@ -179,11 +179,13 @@ func TestPartialOutput_HasEveryFile(t *testing.T) {
 
 var (
 	storeDirectory = regexp.MustCompile(`file://[^#"]*`)
-	// baselineOwner is the user whose files are output. Git does not keep the files' owner.
+	// baselineOwner matches the recorded user whose files count as output. It is replaced, because Git does not keep
+	// the files' owner.
 	baselineOwner = regexp.MustCompile(`"o":\d+`)
 )
 
-// restoreSpool recreates a rebooted node, whose weights cache links to a spool for the store in blobs. It returns the cache.
+// restoreSpool recreates the state of a rebooted node, whose weights cache links to a spool for the store in blobs.
+// It returns the cache's directory.
 func restoreSpool(t *testing.T, fixture, blobs string) string {
 	t.Helper()
 	cacheDir := extractWeightsCache(t, filepath.Dir(fixture))

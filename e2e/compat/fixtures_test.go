@@ -66,7 +66,7 @@ func requireValues(t *testing.T, what, released string, current any) {
 	}
 }
 
-// requireRecordValues is like requireValues, for a record whose kind starts the paths in droppedFields.
+// requireRecordValues is like requireValues, but starts each path with the record's kind, as droppedFields does.
 func requireRecordValues(t *testing.T, key, kind, released string, current any) {
 	t.Helper()
 	requireValues(t, key, fmt.Sprintf("{%q: %s}", kind, released), map[string]any{kind: current})

@@ -92,7 +92,7 @@ func TestCLI_KeepsCommandsAndFlags(t *testing.T) {
 	}
 }
 
-// The output may gain lines and fields, and its sentences may change.
+// The output may gain lines and fields, and its messages may be reworded.
 func TestCLI_KeepsExitCodesAndJSONOutput(t *testing.T) {
 	type invocation struct {
 		Args   []string
@@ -187,8 +187,7 @@ func isRemovedSetting(path string) bool {
 	})
 }
 
-// HCL rejects a misspelling of each attribute, which shows that its block is
-// read, and does not reject the attribute itself.
+// HCL must accept each attribute, and reject a misspelling of it, which shows that its block is parsed.
 func TestConfig_KeepsAttributes(t *testing.T) {
 	names := releasedInterface(t)
 	rejected := func(kind, path string) bool {

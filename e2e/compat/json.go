@@ -9,9 +9,8 @@ import (
 	"strings"
 )
 
-// Missing lists what a decoded JSON value of the release has and the current
-// one lacks or has changed. Objects may gain fields, and lose those in droppedFields.
-// Of the fields named in volatile, only the type is compared.
+// Missing compares two decoded JSON values, and lists what the current one has lost or changed. Objects may gain
+// fields, and lose those in droppedFields. For the fields named in volatile, only the type is compared.
 func Missing(released, current any, volatile ...string) []string {
 	return missing("", released, current, volatile)
 }

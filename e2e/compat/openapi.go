@@ -7,11 +7,11 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 )
 
-// maxSchemaDepth ends the walk of a recursive schema.
+// maxSchemaDepth limits the walk of a recursive schema.
 const maxSchemaDepth = 12
 
-// API lists the routes, parameters, JSON fields, types and enumeration values of
-// an OpenAPI document, sorted. Names of schemas and descriptions do not count.
+// API lists the routes, parameters, JSON fields, types and enumeration values of an OpenAPI document, sorted. It
+// ignores schema names and descriptions.
 func API(document []byte) ([]string, error) {
 	doc, err := openapi3.NewLoader().LoadFromData(document)
 	if err != nil {

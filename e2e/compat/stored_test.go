@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// decodeRecord reads a record as its owner does. It returns nil for the keys of
-// the election and the change log, which hold no lasting state.
+// decodeRecord decodes a record as the package that owns it does. It returns nil for the keys of the election and the
+// change log, which hold no lasting state.
 func decodeRecord(key string, value []byte) (any, error) {
 	switch kind, _, _ := strings.Cut(key, "/"); kind {
 	case "leader", "epoch", "seal", "heartbeat", "agents", "log":
@@ -50,7 +50,7 @@ type consulPair struct {
 	Value []byte
 }
 
-// This covers what the API does not show or the calendar changes, such as pool orders and learned times.
+// This covers what the API does not show, or what changes with the date, such as pool orders and learned times.
 func TestConsulRecords_KeepEveryValue(t *testing.T) {
 	eachFixture(t, "consul*.json", func(t *testing.T, path string) {
 		for _, p := range decode[[]consulPair](t, read(t, path)) {

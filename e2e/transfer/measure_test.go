@@ -70,7 +70,7 @@ func run(b *testing.B, command ...string) {
 type cost struct {
 	runs         int
 	elapsed, cpu time.Duration
-	// peakKiB is the most memory that this process has used.
+	// peakKiB is this process's peak memory.
 	peakKiB int
 }
 
@@ -90,7 +90,7 @@ func (c *cost) add(b *testing.B, transfer func()) {
 	c.peakKiB = max(c.peakKiB, peakKiB(b))
 }
 
-// cpuTime includes the commands that have exited, and so excludes the S3 server.
+// cpuTime returns the CPU time of this process and its exited children, which excludes the S3 server.
 func cpuTime(b *testing.B) (total time.Duration) {
 	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
 		var usage syscall.Rusage

@@ -45,7 +45,7 @@ func benchmarkOutput(b *testing.B, count, size int) {
 	down.report(b, "download")
 }
 
-// plainUpload also uses tar for S3, where a request for each small file would be far slower.
+// plainUpload uploads a directory with tar. It uses tar for S3 too, where a request for each small file would be far slower.
 func plainUpload(b *testing.B, s store, dir string) {
 	if *withS3 {
 		run(b, "bash", "-c", `set -o pipefail; tar -C "$0" -c . | rclone rcat "$1"`, dir, s.plain+"/output.tar")

@@ -20,10 +20,10 @@ var (
 	s3Port = flag.Int("s3.port", 6790, "first of the eight ports of SeaweedFS")
 )
 
-// store is a blob store, with a place beside it for the plain copy.
+// store is a blob store, with a separate location for the plain copy.
 type store struct {
 	*blob.Store
-	// plain is a directory, or a bucket of rclone.
+	// plain is a directory, or an rclone bucket.
 	plain string
 }
 
@@ -104,7 +104,7 @@ func startSeaweedFS(b *testing.B) string {
 	b.Cleanup(func() {
 		_ = server.Process.Kill()
 		_ = server.Wait()
-		for part, offset := range map[string]int{"s3": 1, "master": 3, "volume": 5, "filer": 7} { // it never removes these
+		for part, offset := range map[string]int{"s3": 1, "master": 3, "volume": 5, "filer": 7} { // SeaweedFS never removes these sockets
 			os.Remove(fmt.Sprintf("/tmp/seaweedfs-%s-grpc-%d.sock", part, *s3Port+offset))
 		}
 	})

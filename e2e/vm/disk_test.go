@@ -28,7 +28,7 @@ head -c 200M /dev/zero >"$TMPDIR/data"`, "tenant = \"victim\"\ninfra_retries = 0
 	m.wantText("the reason", failed.Why, "disk", "ephemeral_disk")
 	m.awaitHealthy()
 
-	// Pressure that gangd cannot relieve lasts, so everything else can be checked without a race.
+	// gangd cannot relieve this pressure, so it lasts, and everything else can be checked without a race.
 	m.Log("something else fills the disk")
 	m.run(`fallocate -l $(($(df --output=avail -k /srv/alloc | tail -n 1) - 20000))K /srv/alloc/foreign`)
 	m.Cleanup(func() { m.run("rm -f /srv/alloc/foreign") })

@@ -24,8 +24,8 @@ var (
 		"--retry 30", "--retry 600", "{ prompt =", "{ steps = 2, frames = 2, clips = 1, width = 64, height = 64, prompt =")
 )
 
-// inProse has commands for what the page asks for in words. Each follows the blocks of its section.
-// The previous release's example has the node's credentials in comments.
+// inProse holds commands for the steps that the page describes only in prose. Each runs after the blocks of its
+// section. The previous release's example has the node's credentials in comments.
 var inProse = map[string]string{
 	"Connect the GPU nodes": `sed -i -e '/# meta {/,/# }/s/# //' -e '/^  config {/a nvml = "mock:dgxh100"\nmock_node = "vm"' /etc/nomad.d/gangd.hcl
 sed -i -E 's/# (gangd_token_file|gangd_ca_file)/\1/' /etc/nomad.d/gangd.hcl
@@ -33,7 +33,7 @@ chmod 711 /opt/nomad`,
 	"Load the plugins": `until gangd nodes -json 2>&1 | tr -d ' \n' | grep -q '"state":"ready".*"free":8'; do sleep 2; done`,
 }
 
-// installScript turns the installation page into a script, which ends before the section until, if that is set.
+// installScript turns the installation page into a script. If until is set, the script ends before that section.
 func installScript(t *testing.T, until string) string {
 	page, err := os.ReadFile(installPage)
 	if err != nil {
@@ -58,7 +58,7 @@ func installScript(t *testing.T, until string) string {
 				script += fmt.Sprintf("cat >%s <<'END_OF_BLOCK'\n%sEND_OF_BLOCK\n", file, text)
 			case language == "hcl":
 				t.Fatalf("%s: this block has no title that names its file:\n%s", installPage, text)
-			case language == "sh" && !strings.Contains(text, "systemd-sysusers"): // which is for hosts without the .deb
+			case language == "sh" && !strings.Contains(text, "systemd-sysusers"): // that step is for hosts without the .deb
 				script += text
 			}
 		}

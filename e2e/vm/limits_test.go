@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// rankPID is a shell expression for the first process of a gang.
+// rankPID returns a shell expression for the PID of a gang's first process.
 func rankPID(id string) string {
 	return fmt.Sprintf(`$(pgrep --oldest --full "^(/[a-z/]*)?bash %s.sh")`, id[:strings.LastIndex(id, "-")])
 }
@@ -52,7 +52,7 @@ rm /run/spin`, rankPID(light), rankPID(heavy))), &lightTicks, &heavyTicks)
 
 	m.subtest("cores and processes", func(m machine) {
 		id := m.startCounter("cores", "jobspec", "cores = 1")
-		// The VM has one CPU, so only the setting shows a difference. It is empty if nobody has set it.
+		// The VM has one CPU, so only the setting shows a difference. It is empty by default.
 		if cpus := m.cgroupFile(id, "cpuset.cpus"); cpus != "0" {
 			m.Errorf("cpuset.cpus is %q, want the reserved core 0", cpus)
 		}
@@ -83,7 +83,7 @@ for started in range(200):
 	})
 }
 
-// parking switches between models of 100 MiB, of which the lane's memory holds three only while its rank is small.
+// parking switches between models of 100 MiB. The lane's memory holds three of them only while its rank uses little.
 func parking(m machine) {
 	m.run(`sed -e 's/^job "ddim"/job "parking"/' -e 's/memory = 2048 + var.park_mib/memory = 420/' \
 	/usr/share/gangd/jobspecs/ddim/ddim.nomad.hcl | nomad job run -var park_mib=320 -var 'args=["-model-mib", "100"]' -`)

@@ -23,12 +23,12 @@ import (
 const (
 	// guestIP is the VM's address in QEMU's user network.
 	guestIP = "10.0.2.15"
-	// patience only ends a test that hangs. Durations that matter are measured by the VM's clock.
+	// waitTimeout only ends a test that hangs. Durations that matter are measured by the VM's clock.
 	patience = 15 * time.Minute
 )
 
-// machine is a running VM, as one test uses it. Its directory has the disks, the console's
-// output, QEMU's pid, and the script ssh.
+// machine is a running VM, bound to one test. Its directory holds the disks, the console's output, QEMU's pid, and an
+// ssh script.
 type machine struct {
 	*testing.T
 	dir string
@@ -38,7 +38,7 @@ type machine struct {
 // connection is shared by all tests of a machine, because an installation replaces the credentials.
 type connection struct{ *client.Client }
 
-// startMachine boots a VM in dir, unless one runs there. Without keep, it ends with the test.
+// startMachine boots a VM in dir, unless one is running there. Without keep, the VM is killed when the test ends.
 func startMachine(t *testing.T, image, dir string, keep bool) machine {
 	m := machine{T: t, dir: dir, api: new(connection)}
 	if exec.Command(m.path("ssh"), "true").Run() != nil {
@@ -153,7 +153,7 @@ func (m machine) onHost(argv ...string) {
 
 // try runs a bash script as root in the VM, and returns its output.
 func (m machine) try(script string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience) // also in cleanups
+	ctx, cancel := context.WithTimeout(context.Background(), patience) // not the test's context, so that it works in cleanups
 	defer cancel()
 	cmd := exec.CommandContext(ctx, m.path("ssh"), "bash")
 	cmd.Stdin = strings.NewReader("set -a; . /etc/environment; set +a -euo pipefail\n{\n" + script + "\n} </dev/null")

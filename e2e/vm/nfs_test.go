@@ -12,7 +12,7 @@ func nfsOutage(m machine) {
 	const (
 		saving  = `checkpoint { every = "3s" }`
 		storeUp = `curl -fsS -H "Authorization: Bearer $(<$GANGD_TOKEN_FILE)" $GANGD_ADDR/metrics | grep -x 'gangd_blob_store_up `
-		// promptly allows for the start of the CLI on an emulated CPU.
+		// promptly is the time limit of a command. It allows for the start of the CLI on an emulated CPU.
 		promptly = 15 * time.Second
 	)
 	cancelled := m.startCounter("cancelled", "jobspec", saving)
@@ -31,7 +31,7 @@ func nfsOutage(m machine) {
 	}
 	checkCommands()
 
-	lane := m.awaitState(cancelled, client.Running).Lanes[0].Lane // earlier subtests leave idle ones
+	lane := m.awaitState(cancelled, client.Running).Lanes[0].Lane // earlier subtests leave idle lanes
 	m.within(30*time.Second, "the cancel", func() {
 		m.run("gangd cancel " + cancelled)
 		m.awaitState(cancelled, client.Cancelled)
@@ -85,7 +85,7 @@ exec sleep 4321`, attributes)
 
 const printServerCopy = `echo "the server has $(cat /srv/export/late)"`
 
-// startMappedWriter returns a gang that dirties a page of a file on NFS once /run/write exists, and then sleeps.
+// startMappedWriter starts a gang that dirties a mapped page of a file on NFS once /run/write exists, and then sleeps.
 func (m machine) startMappedWriter(template string) string {
 	m.run("install -m 666 /dev/null /mnt/shared/late; rm -f /run/write")
 	// The mapping has no descriptor, whose close would flush it.
@@ -116,7 +116,7 @@ func cancelWithoutServer(m machine) {
 		m.awaitState(id, client.Cancelled)
 	})
 
-	// It has no files, because the blob store is on the stopped server.
+	// This gang uploads no files, because the blob store is on the stopped server.
 	foreign := m.submit("foreign", `template = "jobspec"
 command = "bash"
 args = ["-c", "sleep 4322"]
@@ -130,7 +130,8 @@ tenant = "second"`)
 	m.awaitSuccess("sync; grep old /srv/export/late")
 }
 
-// cutOff separates the node from the leader and the file server, with a write in its page cache. It returns a function that restores the link.
+// cutOff disconnects the node from the leader and the file server, with a write in its page cache. It returns a
+// function that restores the link.
 func (m machine) cutOff() (reconnect func()) {
 	const linkRule = "pref 1 ipproto tcp dport 4751 unreachable"
 	m.Cleanup(func() { m.run("systemctl start nfs-server; ip rule del " + linkRule + " || true") })

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// restartNomad returns when the new driver plugin has reached the agent. It first lets Nomad record the
-// end of closed lanes: version 1.6 would reserve their cores forever, and the VM has only one.
+// restartNomad restarts Nomad, and returns when the new driver plugin has reached the agent. It first lets Nomad
+// record the end of closed lanes: version 1.6 would otherwise reserve their cores forever, and the VM has only one.
 func (m machine) restartNomad() {
 	m.await("Nomad has recorded the end of all closed lanes", func() error {
 		cluster, err := call(func(ctx context.Context) (client.Cluster, error) { return m.api.Cluster(ctx) })
@@ -38,7 +38,7 @@ func (m machine) restartNomad() {
 	m.awaitHealthy()
 }
 
-// reboot requires a shutdown within limit, which unmounts everything and leaves no lane to systemd.
+// reboot reboots the VM. The shutdown must finish within limit, unmount everything, and leave no lane for systemd to kill.
 func (m machine) reboot(limit time.Duration) {
 	const bootID = "cat /proc/sys/kernel/random/boot_id"
 	previous := m.run(bootID)
@@ -113,7 +113,7 @@ func reboot(m machine) {
 	}
 }
 
-// rebootWithoutAgent has nobody to order a save, so the lane is stopped at the configured limit.
+// rebootWithoutAgent reboots while no agent can request a save, so the lane is stopped at the configured limit.
 func rebootWithoutAgent(m machine) {
 	m.registerOnNFS()
 	id := m.startCounter("alone", "on-nfs", "checkpoint {}")

@@ -28,7 +28,7 @@ func (m machine) upgradePackage() {
 	m.run("systemctl is-active gangd-shutdown")
 }
 
-// upgradeBusyHost keeps a gang running.
+// upgradeBusyHost upgrades, removes and reinstalls the package, and requires that a gang keeps running.
 func upgradeBusyHost(m machine) {
 	id := m.startCounter("upgraded", "jobspec", upgradedGang)
 	rank := m.run("echo " + rankPID(id))

@@ -32,7 +32,7 @@ func TestVM(t *testing.T) {
 	if dir == "" {
 		var err error
 		dir, err = os.MkdirTemp("/var/tmp", "gangd-vm-")
-		if err != nil { // the disks are too large for a tmpfs
+		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { os.RemoveAll(dir) })
@@ -72,7 +72,7 @@ func (m machine) subtest(name string, test func(machine)) {
 	m.Run(name, func(t *testing.T) { test(machine{t, m.dir, m.api}) })
 }
 
-// lastNumber returns the group in the last match of a pattern.
+// lastNumber returns the number that a pattern's group captures in its last match.
 func (m machine) lastNumber(text, pattern string) int {
 	m.Helper()
 	matches := regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1)
@@ -101,7 +101,7 @@ func (m machine) wantText(what, text string, parts ...string) {
 	}
 }
 
-// call makes an API request. QEMU accepts connections even if the VM does not answer.
+// call makes an API request with a timeout, because QEMU accepts connections even if the VM does not respond.
 func call[T any](request func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -139,7 +139,7 @@ func (m machine) submit(name, attributes string) string {
 	m.write("/root/"+name+".hcl", fmt.Sprintf("gang %q {\ngpus = 1\n%s\n}", name, attributes))
 	id := m.run("gangd submit -detach " + name + ".hcl 2>/tmp/stderr || { cat /tmp/stderr; false; }")
 	m.Cleanup(func() {
-		_, _ = call(func(ctx context.Context) (client.Gang, error) { return m.api.Cancel(ctx, id) }) // most have ended
+		_, _ = call(func(ctx context.Context) (client.Gang, error) { return m.api.Cancel(ctx, id) }) // most gangs have ended already
 	})
 	return id
 }
@@ -151,7 +151,7 @@ func (m machine) submitScript(name, template, script, attributes string) string 
 	return m.submit(name, fmt.Sprintf("template = %q\ncommand = \"bash\"\nargs = [\"%s.sh\"]\nfiles = [\"%[2]s.sh\"]\n%s", template, name, attributes))
 }
 
-// startCounter returns a gang of testdata/count.sh once its program runs.
+// startCounter submits a gang that runs testdata/count.sh, and returns its ID once the program has started.
 func (m machine) startCounter(name, template, attributes string) string {
 	m.Helper()
 	script, err := os.ReadFile("testdata/count.sh")
@@ -161,14 +161,14 @@ func (m machine) startCounter(name, template, attributes string) string {
 	return id
 }
 
-// finishCounter has a gang of startCounter succeed.
+// finishCounter tells a gang from startCounter to finish, and waits for its success.
 func (m machine) finishCounter(id string) client.Gang {
 	m.Helper()
 	m.run("touch /run/finish-" + id)
 	return m.awaitState(id, client.Succeeded)
 }
 
-// awaitGang fails the test if the gang ends without meeting the condition.
+// awaitGang waits until the gang meets a condition, and fails the test if it ends first.
 func (m machine) awaitGang(id, what string, is func(client.Gang) bool) (g client.Gang) {
 	m.Helper()
 	m.await(id+" "+what, func() (err error) {
@@ -190,7 +190,7 @@ func (m machine) awaitState(id string, state client.State) client.Gang {
 	return m.awaitGang(id, "is "+string(state), func(g client.Gang) bool { return g.State == state })
 }
 
-// awaitLog returns the output of the latest attempt once that contains text.
+// awaitLog waits until the latest attempt's output contains text, and returns the output.
 func (m machine) awaitLog(id, text string) (log string) {
 	m.Helper()
 	m.awaitGang(id, "prints "+text, func(client.Gang) bool {

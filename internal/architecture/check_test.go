@@ -27,7 +27,7 @@ type violation struct {
 	subject string
 }
 
-// goFiles lists the module's Go files, whatever their build constraints.
+// goFiles lists the module's Go files, regardless of their build constraints.
 func goFiles(t *testing.T, root fs.FS) (files []string) {
 	t.Helper()
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// Type checking takes seconds, where a cross-compilation takes minutes.
+// This test only type-checks, which takes seconds. A cross-compilation would take minutes.
 func TestGangdTypeChecksWithoutCgo(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	if err != nil {

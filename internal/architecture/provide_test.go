@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// aptWithConsul runs a copy of .tools/provide in $1, where apt's only source has a package consul of version $2.
-// The copy lacks build-program, so a build fails.
+// aptWithConsul runs a copy of .tools/provide in the directory $1, where apt's only source has a consul package of
+// version $2. The copy lacks build-program, so any build fails.
 const aptWithConsul = `
 mkdir -p "$1"/{.tools/consul,package/DEBIAN,package/usr/bin,repository,lists/partial,empty}
 cp ../../.tools/{provide,cache} "$1/.tools"

@@ -32,7 +32,7 @@ func withStub(t *testing.T, script string) (*workdir, agent) {
 	return dir, agent{name: stubName, kind: "nomad", address: listener.Addr().String(), config: "unused"}
 }
 
-// startStub starts an agent that sleeps, answers its readiness check, and returns its process ID.
+// startStub starts an agent that only sleeps, serves its readiness check, and returns its process ID.
 func startStub(t *testing.T) (*workdir, int) {
 	dir, stub := withStub(t, "echo last words; exec sleep 600")
 	started := make(chan error, 1)
@@ -74,7 +74,7 @@ func TestWatch_ReportsOnlyUnexpectedExits(t *testing.T) {
 	dir, pid := startStub(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	// A second agent, which the watcher looks at first, is killed through agent.sh.
+	// A second agent, which the watcher checks first, is killed through agent.sh.
 	other, _ := startStub(t)
 	must(t, os.Symlink(filepath.Join(other.path, stubName), filepath.Join(dir.path, "earlier")))
 	output(t, dir.script(ctx, "agent.sh", "kill", "earlier"))

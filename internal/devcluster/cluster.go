@@ -1,5 +1,5 @@
-// Package devcluster runs a cluster of Consul, Nomad, GPU nodes and gangd on loopback, from installed
-// binaries and without root. The nodes are simulated, or one has the host's own GPUs.
+// Package devcluster runs the cluster of `gangd dev`: Consul, Nomad, GPU nodes and gangd on loopback, from installed
+// binaries and without root. The nodes are simulated, unless a single node uses the host's own GPUs.
 //
 // All three servers require tokens, which only the cluster's owner can get: see FindCredentials.
 package devcluster
@@ -52,7 +52,7 @@ type Options struct {
 // maxParkMiB lets a simulated node hold one parking lane for each GPU.
 const maxParkMiB = 64 << 10
 
-// Validate reports an option that is out of range.
+// Validate returns an error if an option is out of range.
 func (o Options) Validate() error {
 	if o.Nodes < 1 || o.Nodes > maxNodes {
 		return fmt.Errorf("invalid -nodes %d: must be between 1 and %d", o.Nodes, maxNodes)
@@ -69,7 +69,7 @@ func (o Options) Validate() error {
 	return nil
 }
 
-// Cluster is a cluster that is ready to run.
+// Cluster holds the options and program paths of a cluster that has passed the checks of New, and is ready to run.
 type Cluster struct {
 	options  Options
 	programs programs

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/terraform/dev"
 )
 
-// Each agent has a directory of its name, with its configuration file.
+// Agent names. Each agent has a directory with the same name, which holds its configuration file.
 const (
 	consulName = "consul"
 	serverName = "server-0"
@@ -31,8 +31,8 @@ const (
 	heartbeatGrace = "20s"
 )
 
-// template is a file in terraform/dev/templates, with the variables that main.tf gives it by
-// default. TestConfigsEqualTerraforms keeps the two equal.
+// template is a file in terraform/dev/templates, with the variables that main.tf passes to it by default.
+// TestConfigs_MatchTerraform checks that the two agree.
 type template struct {
 	file      string
 	variables map[string]any
@@ -83,7 +83,7 @@ func clientTemplate(dir string, p Ports, i int) template {
 	}}
 }
 
-// jobsNamespace is that of jobspecs/ddim/sea.nomad.hcl.
+// jobsNamespace is the namespace that jobspecs/ddim/sea.nomad.hcl uses.
 const jobsNamespace = "gangs"
 
 func gangdTemplate(dir string, o Options) template {
@@ -94,11 +94,11 @@ func gangdTemplate(dir string, o Options) template {
 		"consul_address": p.ConsulURL(), "nomad_address": p.NomadURL(), "namespace": "default", "node_pool": "default",
 		"ready_timeout": "60s", "lane_idle": "5m", "protected": "",
 		"operator_token": filepath.Join(dir, "operator.token"), "jobs_namespace": jobsNamespace, "production": false,
-		"tenant_images": len(o.Configs) == 0, // those may have the one tenant_defaults block
+		"tenant_images": len(o.Configs) == 0, // only one tenant_defaults block is allowed, and o.Configs may have it
 	}}
 }
 
-// render does what Terraform's templatefile does.
+// render evaluates the template like Terraform's templatefile function.
 func (t template) render() (string, error) {
 	source, err := dev.Files.ReadFile("templates/" + t.file)
 	if err != nil {
@@ -136,7 +136,7 @@ func renderConfigs(dir string, o Options) (map[string]string, error) {
 		t.variables["real_gpus"] = o.RealGPUs
 		t.variables["weak_isolation"] = o.WeakIsolation
 		if o.Classifier && i > 0 {
-			// Nomad clients that share a Consul agent deregister each other's services, so only the first has one.
+			// Nomad clients that share a Consul agent deregister each other's services, so only the first client uses Consul.
 			t.variables["consul_address"] = "unix://" + dir + "/no-consul"
 			t.variables["link_address"] = o.Ports.address(gangdLink)
 		}

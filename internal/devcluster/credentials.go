@@ -41,10 +41,10 @@ func (w *workdir) createSecrets(ctx context.Context) error {
 	return w.access(ctx, "certificate", w.bin())
 }
 
-// ownerCredentials returns tokens that end with this run of the cluster. Consul and Nomad must be running.
+// ownerCredentials returns tokens that are valid only for this run of the cluster. Consul and Nomad must be running.
 func (w *workdir) ownerCredentials(ctx context.Context) (Credentials, error) {
 	holder := "operator"
-	if w.data != nil { // which keeps the operator's secrets
+	if w.data != nil { // the operator's secrets persist in the data directory
 		holder = "owner"
 		if err := w.access(ctx, "issue", w.bin()); err != nil {
 			return Credentials{}, err

@@ -16,10 +16,10 @@ import (
 // dataDirMarker identifies a data directory, and is locked while a cluster uses it.
 const dataDirMarker = ".gangd-dev-data"
 
-// workdirLink leads to the last run's workdir, until nothing there is left to upload.
+// workdirLink is a symbolic link to the last run's workdir. It exists until that has nothing left to upload.
 const workdirLink = "workdir"
 
-// keptDirs maps the parts of a data directory to their places in the workdir.
+// keptDirs maps the subdirectories of a data directory to their paths in the workdir.
 var keptDirs = map[string]string{
 	"blob":    "blob",
 	"consul":  consulName + "/data",
@@ -29,8 +29,8 @@ var keptDirs = map[string]string{
 	"service-home": clientName(0) + "/weights/service-home",
 }
 
-// dataDir keeps the servers' state, the blob store and the tokens across restarts. Only its user can
-// enter it. The nodes are new at each start, so their tasks need no access, and its path can be of any length.
+// dataDir keeps the servers' state, the blob store and the tokens across restarts. Only its owner can enter it. The
+// nodes are new at each start, so their tasks need no access to it, and its path can be of any length.
 type dataDir struct {
 	path string
 	lock *os.File
@@ -88,7 +88,8 @@ func (d *dataDir) open() error {
 	return nil
 }
 
-// claim closes the directory to other users, unless it is theirs or holds something else.
+// claim makes the directory private. It fails if the directory belongs to another user, or is not empty and is not a
+// data directory.
 func (d *dataDir) claim() error {
 	info, err := os.Stat(d.path)
 	if err != nil {
@@ -118,7 +119,7 @@ func (d *dataDir) lastWorkdir() string {
 	if err != nil {
 		return ""
 	}
-	// If it was deleted, anyone may have taken its name.
+	// If the workdir was deleted, another user may have created a directory with its name.
 	info, err := os.Lstat(path)
 	if err != nil || !info.IsDir() || ownerOf(info) != os.Geteuid() {
 		return ""
@@ -144,7 +145,7 @@ func (d *dataDir) linkInto(workdir string) error {
 			return err
 		}
 	}
-	// Neither git nor gangd run may take the cluster's secrets, if the directory is inside a project.
+	// If the directory is inside a project, this keeps git and gangd run from including the cluster's secrets.
 	if err := os.WriteFile(filepath.Join(d.path, ".gitignore"), []byte("*\n"), 0o600); err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ func TestDataDir_OutlastsItsWorkdir(t *testing.T) {
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(first.path, "blob", "result"), []byte("weights"), 0o644))
 
-	// The lock lasts as long as the servers may, even if gangd dev is killed.
+	// The lock is held for as long as the servers may run, even if gangd dev is killed.
 	data.close()
 	_, err = openDataDir(path)
 	requireMentions(t, err, "another cluster is using it")

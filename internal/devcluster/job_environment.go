@@ -13,12 +13,13 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// systemPath ends the PATH of every job.
+// systemPath is appended to the PATH of every job.
 var systemPath = []string{"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"}
 
-// jobEnvironment makes `gangd run -- python` find the python of the shell that started the cluster.
+// jobEnvironment holds the user and PATH of jobs, so that `gangd run -- python` finds the same python as the shell
+// that started the cluster.
 type jobEnvironment struct {
-	// user is empty if the cluster runs as root, and each tenant has its own.
+	// user is empty if the cluster runs as root, in which case each tenant has its own Unix user.
 	user string
 	path []string
 	// python is the interpreter that jobs find, if any.
@@ -49,7 +50,7 @@ func tenantEnvironment(searchPath, python string) jobEnvironment {
 	}
 	for _, dir := range filepath.SplitList(searchPath) {
 		dir = filepath.Clean(dir)
-		// Jobs have their own temporary directories, with only the installation of the template's program.
+		// Jobs have private temporary directories, which contain only the installation of the template's program.
 		hidden := strings.HasPrefix(dir+"/", "/tmp/") || strings.HasPrefix(dir+"/", "/var/tmp/")
 		switch {
 		case dir == filepath.Dir(e.privatePython):
@@ -60,7 +61,7 @@ func tenantEnvironment(searchPath, python string) jobEnvironment {
 	return e
 }
 
-// isPublicProgram also follows links, as from a virtual environment to its base interpreter.
+// isPublicProgram is like isPublic, but also checks a link's target, such as a virtual environment's base interpreter.
 func isPublicProgram(path string) bool {
 	target, err := filepath.EvalSymlinks(path)
 	return err == nil && isPublic(path) && isPublic(target)
@@ -94,6 +95,6 @@ func (e jobEnvironment) variables() string {
 
 // PrivatePython returns the python3 on PATH if jobs cannot run it, because only its owner can reach it.
 func PrivatePython() string {
-	e, _ := currentJobEnvironment() // the start of the cluster reports the error
+	e, _ := currentJobEnvironment() // starting the cluster reports the error
 	return e.privatePython
 }

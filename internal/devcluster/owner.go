@@ -41,17 +41,17 @@ func userName(uid int) string {
 	return found.Username
 }
 
-// ownerSocket gives a cluster's credentials to its owner and to root, whom the kernel identifies.
+// ownerSocket serves a cluster's credentials to its owner and to root, as identified by the kernel.
 //
-// It is an abstract Unix socket. Like the cluster's ports, it belongs to one network namespace and
-// disappears with the cluster. A token file would outlive a crash, and its token would then go to whoever
-// listens on the port next. Under sudo, the owner's home directory may also be closed to root.
+// It is an abstract Unix socket. Like the cluster's ports, it belongs to one network namespace and disappears with
+// the cluster. A token file would outlive a crash, and clients would then send its token to the next process that
+// listens on the port. Under sudo, root may also be unable to access the owner's home directory.
 type ownerSocket struct {
 	listener *net.UnixListener
 	owner    int
 }
 
-// ownerReply is all that the socket sends. Other users get no credentials.
+// ownerReply is the only message that the socket sends. Credentials is nil for other users.
 type ownerReply struct {
 	OwnerUID    int
 	Credentials *Credentials
@@ -70,7 +70,7 @@ func listenForOwner(p Ports) (*ownerSocket, error) {
 	return &ownerSocket{listener: listener, owner: ownerUID()}, nil
 }
 
-// serve answers connections in the background, until close.
+// serve accepts connections in the background, until close is called.
 func (s *ownerSocket) serve(credentials Credentials) {
 	go func() {
 		for {
@@ -87,7 +87,7 @@ func (s *ownerSocket) serve(credentials Credentials) {
 	}()
 }
 
-// answer cannot block, because the reply fits the buffer of a new connection.
+// respond sends the reply. It cannot block, because the reply fits in the buffer of a new connection.
 func (s *ownerSocket) answer(conn *net.UnixConn, credentials Credentials) {
 	defer conn.Close()
 	reply := ownerReply{OwnerUID: s.owner}
@@ -95,20 +95,20 @@ func (s *ownerSocket) answer(conn *net.UnixConn, credentials Credentials) {
 	if err == nil && (uid == s.owner || uid == 0) {
 		reply.Credentials = &credentials
 	}
-	_ = json.NewEncoder(conn).Encode(reply) // the caller may have left
+	_ = json.NewEncoder(conn).Encode(reply) // the caller may have disconnected
 }
 
 func (s *ownerSocket) close() { s.listener.Close() }
 
-// FindCredentials asks the cluster on the ports for its credentials. It returns ErrNoCluster if
-// there is none, and an error that names the owner if the cluster is another user's.
+// FindCredentials requests the credentials of the cluster on the given ports. It returns ErrNoCluster if there is
+// none, and an error that names the owner if the cluster belongs to another user.
 func FindCredentials(ctx context.Context, p Ports) (Credentials, error) {
 	conn, err := net.DialUnix("unix", nil, p.ownerSocketAddress())
 	if err != nil {
 		return Credentials{}, fmt.Errorf("%w: %w", ErrNoCluster, err)
 	}
 	defer conn.Close()
-	// Any user can listen on the socket, so only root waits for another user's answer.
+	// Any user can listen on the socket, so only root waits for a reply from another user.
 	listener, err := peerUID(conn)
 	if err != nil {
 		return Credentials{}, err

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// unusedPorts differ between test processes, and no cluster can have them.
+// unusedPorts returns ports that differ between test processes, and that no real cluster can have.
 func unusedPorts() Ports { return Ports{Base: 100_000 + os.Getpid()} }
 
 func serveCredentials(t *testing.T, gangdToken string) Credentials {

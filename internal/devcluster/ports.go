@@ -24,7 +24,8 @@ const (
 // loopbackAgent matches the ways to write the address of a cluster's gangd agent.
 var loopbackAgent = regexp.MustCompile(`^(?:http://)?(?:127\.0\.0\.1|localhost):(\d{1,5})/?$`)
 
-// PortsOf returns the ports of the cluster whose gangd agent would have the address, if any can.
+// PortsOf returns the ports of the cluster whose gangd agent would have the given address. It returns false if the
+// address cannot be that of a dev cluster.
 func PortsOf(address string) (Ports, bool) {
 	match := loopbackAgent.FindStringSubmatch(address)
 	if match == nil {
@@ -34,13 +35,13 @@ func PortsOf(address string) (Ports, bool) {
 	return Ports{Base: port - gangdHTTP}, true
 }
 
-// ConsulURL is the address of Consul's API.
+// ConsulURL returns the address of Consul's API.
 func (p Ports) ConsulURL() string { return "http://" + p.address(consulHTTP) }
 
-// NomadURL is the address of the Nomad server's API.
+// NomadURL returns the address of the Nomad server's API.
 func (p Ports) NomadURL() string { return "http://" + p.address(nomadHTTP) }
 
-// GangdURL is the address of the gangd agent's API.
+// GangdURL returns the address of the gangd agent's API.
 func (p Ports) GangdURL() string { return "http://" + p.address(gangdHTTP) }
 
 func (p Ports) address(offset int) string { return fmt.Sprint("127.0.0.1:", p.Base+offset) }
@@ -60,7 +61,7 @@ func (p Ports) checkFree(nodes int) error {
 	return nil
 }
 
-// inUse explains a failure to listen.
+// inUse adds advice to an error from listening on a port.
 func (p Ports) inUse(err error) error {
 	return fmt.Errorf("%w\nAnother cluster may be running. Stop it, or choose other ports: gangd dev -base-port %d", err, p.nextBase())
 }

@@ -30,7 +30,8 @@ var (
 
 var versionLine = regexp.MustCompile(`(?m)^\w+ v(\d+\.\d+\.\d+)`)
 
-// findPrograms reports all missing programs at once. self is the path of the gangd binary.
+// findPrograms locates the programs that a cluster needs. Its error lists all missing ones. self is the path of the
+// gangd binary.
 func findPrograms(ctx context.Context, self string) (programs, error) {
 	found := programs{"gangd": self}
 	bin := filepath.Dir(self)
@@ -52,7 +53,7 @@ func findPrograms(ctx context.Context, self string) (programs, error) {
 	return found, errors.Join(errs...)
 }
 
-// findDependency looks on PATH, and then in bin, where `make tools` puts it.
+// findDependency searches PATH and then bin, where `make tools` installs programs. It also checks the version.
 func findDependency(ctx context.Context, name, minimum, bin string) (string, error) {
 	path := firstExecutable(name, filepath.Join(bin, name))
 	if path == "" {
@@ -83,7 +84,7 @@ func firstExecutable(candidates ...string) string {
 	return ""
 }
 
-// link puts the programs in the cluster's bin. The plugins get a directory of their own, because
+// link creates links to the programs in the cluster's bin directory. The plugins get a separate directory, because
 // Nomad runs everything in plugin_dir.
 func (p programs) link(dir string) error {
 	for name, path := range p {

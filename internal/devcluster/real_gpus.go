@@ -21,7 +21,7 @@ const listTimeout = 2 * time.Minute
 // gangsPercent is how much of the host's CPU and memory the gangs get. The agents and the desktop need the rest.
 const gangsPercent = 75
 
-// findRealGPUs asks the device plugin for the host's GPUs. It fails unless one is healthy.
+// findRealGPUs runs the device plugin to list the host's GPUs. It fails unless at least one is healthy.
 func findRealGPUs(ctx context.Context, devicePlugin string) (gpulist.List, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
@@ -44,7 +44,7 @@ func findRealGPUs(ctx context.Context, devicePlugin string) (gpulist.List, error
 	return list, nil
 }
 
-// Unavailable has one sentence for each GPU that takes no gangs.
+// Unavailable returns one sentence for each GPU that cannot run gangs.
 func Unavailable(list gpulist.List) (sentences []string) {
 	for _, g := range list.GPUs {
 		switch {
@@ -57,7 +57,7 @@ func Unavailable(list gpulist.List) (sentences []string) {
 	return sentences
 }
 
-// WidestGang returns the most GPUs that one gang can get now. A gang's GPUs are of one model.
+// WidestGang returns the maximum number of GPUs that one gang can get now. All GPUs of a gang must be the same model.
 func WidestGang(list gpulist.List) (widest int) {
 	free := make(map[string]int)
 	for _, g := range list.GPUs {
@@ -69,15 +69,15 @@ func WidestGang(list gpulist.List) (widest int) {
 	return widest
 }
 
-// share is the CPU and memory that go with each real GPU. The templates' defaults are made for GPU servers: a
-// workstation would fit no gang, and a large host's gangs would be OOM-killed beside free memory. Simulated nodes
-// have the zero share, which keeps those defaults.
+// share is the CPU and memory allotted to each real GPU. The templates' defaults suit GPU servers: with them, no gang
+// would fit on a workstation, and gangs on a large host would be OOM-killed despite free memory. Simulated nodes use
+// the zero share, which keeps those defaults.
 type share struct {
 	gpus              int
 	cpuMHz, memoryMiB int
 }
 
-// measureShare waits for the node, and divides what Nomad has found there among the GPUs.
+// measureShare waits for the node, and divides the CPU and memory that Nomad has detected among the GPUs.
 func (c *Cluster) measureShare(ctx context.Context, dir *workdir, nomad *nomadapi.Client) (share, error) {
 	if err := c.awaitNomadNodes(ctx, dir); err != nil {
 		return share{}, err
@@ -99,7 +99,7 @@ func (c *Cluster) measureShare(ctx context.Context, dir *workdir, nomad *nomadap
 	}, nil
 }
 
-// perGPUVariables are for the templates "jobspec" and "custom", in HCL.
+// perGPUVariables returns HCL variables for the templates "jobspec" and "custom".
 func (s share) perGPUVariables() string {
 	if s == (share{}) {
 		return ""
@@ -107,7 +107,7 @@ func (s share) perGPUVariables() string {
 	return fmt.Sprintf("cpu_per_gpu = %d\nmemory_per_gpu = %d\n", s.cpuMHz, s.memoryMiB)
 }
 
-// checkVariables are for the template of `gangd check`, in HCL. Its default is 0.
+// checkVariables returns HCL variables for the template of `gangd check`, whose memory defaults to 0.
 func (s share) checkVariables() string {
 	return fmt.Sprintf("memory = %d\n", s.gpus*s.memoryMiB)
 }

@@ -15,8 +15,8 @@ const logPollInterval = 250 * time.Millisecond
 // reloadMessage matches what the agent logs about a reload.
 var reloadMessage = regexp.MustCompile(`reloaded the configuration|reload failed|changed settings need a restart`)
 
-// followReloads copies the reload entries of the agent's log to out, and returns why ctx ended.
-// It polls the file: with a pipe, a paused terminal would block the agent.
+// followReloads copies the reload entries of the agent's log to out until ctx ends, and returns the cause. It polls
+// the file because, with a pipe, a paused terminal would block the agent.
 func followReloads(ctx context.Context, path string, out io.Writer) error {
 	log, err := os.Open(path)
 	if err != nil {
@@ -37,7 +37,7 @@ func followReloads(ctx context.Context, path string, out io.Writer) error {
 // reloadFilter selects the reload entries of a growing log.
 type reloadFilter struct {
 	log      *bufio.Reader
-	line     string // read so far
+	line     string // the part of the current line that was read so far
 	selected bool
 }
 

@@ -25,13 +25,13 @@ func (w *workdir) installScripts() error {
 	return errors.Join(errs...)
 }
 
-// environment is shell code that withholds the addresses and credentials of the user's other clusters.
+// environment returns shell code that unsets the addresses and credentials of the user's other clusters.
 func (w *workdir) environment() string {
 	return `unset "${!CONSUL_@}" "${!GANGD_@}" "${!HCP_@}" "${!NOMAD_@}" "${!VAULT_@}"` + "\nexport TMPDIR=" + w.path + "/tmp\n"
 }
 
-// ownerEnvironment adds the servers' addresses and management tokens to environment. Nomad's agents must not
-// get it, because tasks inherit theirs.
+// ownerEnvironment adds the servers' addresses and management tokens to environment. Nomad agents must not get it,
+// because tasks inherit their agent's environment.
 func (w *workdir) ownerEnvironment() string {
 	return w.environment() +
 		fmt.Sprintf("export CONSUL_HTTP_ADDR=%s NOMAD_ADDR=%s\n", w.ports.ConsulURL(), w.ports.NomadURL()) +
@@ -64,13 +64,13 @@ func run(script *exec.Cmd) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// agent is what agent.sh needs to start a daemon.
+// agent holds the arguments with which agent.sh starts a daemon.
 type agent struct {
 	name, kind, address, config string
 	arguments                   []string
 }
 
-// start starts an agent, and waits until it answers.
+// start starts an agent, and waits until it responds.
 func (w *workdir) start(ctx context.Context, a agent) error {
 	const sameUser = ""
 	cmd := w.script(ctx, "agent.sh", "create", append([]string{a.name, a.kind, w.bin(), a.address, sameUser}, a.arguments...)...)

@@ -17,12 +17,12 @@ import (
 	"github.com/gangd/gangd/jobspecs"
 )
 
-// parallelStarts limits the agents that start at once, as Terraform does.
+// parallelStarts limits how many agents start concurrently, as in Terraform.
 const parallelStarts = 10
 
 const requestTimeout = time.Minute
 
-// start returns when gangd accepts gangs for every node.
+// start starts all agents, and returns when gangd can place gangs on every node.
 func (c *Cluster) start(ctx context.Context, dir *workdir, socket *ownerSocket, progress io.Writer) (Info, error) {
 	info := Info{Logs: filepath.Join(dir.path, "logs"), ExampleGang: filepath.Join(dir.path, "sea.gang.hcl")}
 	configs, err := renderConfigs(dir.path, c.options)
@@ -59,7 +59,7 @@ func (c *Cluster) start(ctx context.Context, dir *workdir, socket *ownerSocket, 
 	return info, err
 }
 
-// startNodes returns when gangd has every node.
+// startNodes starts the nodes and gangd, and returns when gangd knows every node.
 func (c *Cluster) startNodes(ctx context.Context, dir *workdir, configs map[string]string, token string) error {
 	nomad, err := nomadapi.NewClient(&nomadapi.Config{
 		Address:    c.options.Ports.NomadURL(),
@@ -126,7 +126,7 @@ func (c *Cluster) startNodesAndGangd(ctx context.Context, dir *workdir, configs 
 	return group.Wait()
 }
 
-// awaitNodes waits until Nomad has every node's GPUs, and gangd has every node.
+// awaitNodes waits until Nomad knows every node's GPUs, and gangd knows every node.
 func (c *Cluster) awaitNodes(ctx context.Context, dir *workdir) error {
 	ports := c.options.Ports
 	nodes := strconv.Itoa(c.options.Nodes)
@@ -139,7 +139,7 @@ func (c *Cluster) awaitNodes(ctx context.Context, dir *workdir) error {
 func (c *Cluster) awaitNomadNodes(ctx context.Context, dir *workdir) error {
 	gpus := GPUsPerNode
 	if c.options.RealGPUs {
-		gpus = 1 // Nomad gets all at once, and the others may be unhealthy
+		gpus = 1 // Nomad learns of all GPUs together, and the others may be unhealthy
 	}
 	return dir.await(ctx, "nodes", dir.bin(), c.options.Ports.address(nomadHTTP), strconv.Itoa(c.options.Nodes), strconv.Itoa(gpus))
 }

@@ -48,7 +48,7 @@ func (c *Cluster) registerTemplates(ctx context.Context, dir *workdir, nomad *no
 // shippedMeta marks the templates that gangd dev has registered.
 const shippedMeta = "registered_by_gangd_dev"
 
-// registerUnlessReplaced keeps a template that the owner has registered under the same name in an earlier run.
+// registerUnlessReplaced registers a shipped template, unless the owner has replaced it in an earlier run.
 func registerUnlessReplaced(ctx context.Context, nomad *nomadapi.Client, job *nomadapi.Job) error {
 	kept, _, err := nomad.Jobs().Info(*job.ID, new(nomadapi.QueryOptions).WithContext(ctx))
 	answer, _ := errors.AsType[nomadapi.UnexpectedResponseError](err)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// ownerTransport asks for the cluster's token before each request. So a command outlasts a restart,
-// which changes the token, and sends nothing to the port while the cluster is stopped.
+// ownerTransport fetches the cluster's token before each request. A command therefore survives a restart, which
+// changes the token, and sends nothing to the port while the cluster is stopped.
 type ownerTransport struct {
 	ports Ports
 	next  http.RoundTripper

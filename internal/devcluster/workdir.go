@@ -20,7 +20,7 @@ const cleanupTimeout = 8 * time.Minute
 //go:embed cleanup.sh
 var cleanupScript string
 
-// usableTempDir leaves room for Unix socket paths, and needs no quoting in HCL, URLs or PATH.
+// usableTempDir matches paths that are short enough for Unix sockets, and need no quoting in HCL, URLs or PATH.
 var usableTempDir = regexp.MustCompile(`^/[\w./-]{1,39}$`)
 
 // workdir is a cluster's temporary directory. A separate process removes it, with everything
@@ -120,8 +120,8 @@ func (w *workdir) startCleaner() (err error) {
 	return w.cleaner.Start()
 }
 
-// remove ends the agents, plugins, keepers and ranks, and deletes mounts, cgroups and files.
-// It fails if it had to keep uploads for the next run.
+// remove stops the agents, plugins, keepers and ranks, and deletes mounts, cgroups and files. It returns an error if
+// it had to keep unfinished uploads for the next run.
 func (w *workdir) remove(keepLogs bool) error {
 	if err := w.runCleaner(keepLogs); err != nil || w.data.lastWorkdir() == "" {
 		return err
@@ -131,7 +131,7 @@ func (w *workdir) remove(keepLogs bool) error {
 }
 
 func (w *workdir) runCleaner(keepLogs bool) error {
-	fmt.Fprintln(w.pipe, keepLogs) // Wait reports a cleaner that has gone
+	fmt.Fprintln(w.pipe, keepLogs) // Wait reports the error if the cleaner has exited
 	limit := time.AfterFunc(cleanupTimeout, func() { w.cleaner.Process.Kill() })
 	defer limit.Stop()
 	if err := w.cleaner.Wait(); err != nil {
