@@ -47,7 +47,7 @@ func readDocument(t *testing.T, name string) (d document) {
 }
 
 // Every link to another page of this repository, or to a heading on one, must resolve.
-func TestLinksOfTheDocuments(t *testing.T) {
+func TestLinks_Resolve(t *testing.T) {
 	documents := make(map[string]document)
 	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && path != ".." && strings.HasPrefix(d.Name(), ".") {

@@ -23,56 +23,56 @@ import (
 // disturbances returns the parts that run gangs on four nodes in two leaves while agents, plugins, GPUs and nodes
 // fail and recover. Each part starts and ends with an idle cluster.
 func disturbances() []part {
-	var want film // rendered by the first part that runs
-	against := func(name string, run func(*testCluster, *testing.T, film)) part {
+	var want referenceVideo // rendered by the first part that runs
+	against := func(name string, run func(*testCluster, *testing.T, referenceVideo)) part {
 		return part{name, 0, func(t *testing.T, c *testCluster) {
 			t.Cleanup(c.cancelAll)
 			if want.sha256 == "" {
 				c.run("nomad", "job", "run", c.loadingTemplate())
-				want = c.undisturbed()
+				want = c.renderReference()
 			}
 			run(c, t, want)
 		}}
 	}
 	return []part{
-		against("nomad lists the driver and the GPUs", (*testCluster).listed),
-		against("a gang outlives Nomad's agent and the driver plugin", (*testCluster).agentsComeAndGo),
-		against("gangd comes back and goes on", (*testCluster).gangdComesBack),
-		against("GPUs break and recover", (*testCluster).gpusBreak),
-		against("a node dies and comes back", (*testCluster).nodeDies),
+		against("nomad lists the driver and the GPUs", (*testCluster).nomadListsDriverAndGPUs),
+		against("a gang outlives Nomad's agent and the driver plugin", (*testCluster).survivesAgentRestarts),
+		against("gangd comes back and goes on", (*testCluster).survivesGangdRestart),
+		against("GPUs break and recover", (*testCluster).gpuFaults),
+		against("a node dies and comes back", (*testCluster).survivesNodeDeath),
 	}
 }
 
 // referenceVideo is the result of an undisturbed run. It depends neither on faults nor on the duration of a step.
-type film struct {
+type referenceVideo struct {
 	sha256 string
 	// slowdown is how many times slower this machine is than an idle one.
-	slow float64
+	slowdown float64
 }
 
 // referenceGang returns a gang file that renders the reference video on 16 GPUs in one leaf.
-func filmGang(name string, step time.Duration, params ...string) string {
+func referenceGang(name string, step time.Duration, params ...string) string {
 	return gangFile(name, "  gpus = 16\n  gpus_per_node = 8\n  topology {\n    require = \"leaf\"\n  }",
 		fmt.Sprintf("    seed = 11\n    steps = 60\n    step_ms = %d\n    frames = 16\n    width = 64\n    height = 64\n    clips = 2", step.Milliseconds())+strings.Join(params, ""))
 }
 
 // renderReference renders the reference video without any fault.
-func (c *testCluster) undisturbed() film {
+func (c *testCluster) renderReference() referenceVideo {
 	c.t.Helper()
-	s := c.reaches(c.submit(filmGang("undisturbed", 0)), time.Minute, gang.Succeeded)
-	c.idle(time.Minute)
+	s := c.awaitState(c.submit(referenceGang("undisturbed", 0)), time.Minute, gang.Succeeded)
+	c.awaitIdle(time.Minute)
 	launch := time.Duration(s.Times.Started-s.Accepted) * time.Millisecond
-	f := film{s.Artifact.SHA256, min(max(1, launch.Seconds()/1.5), 4)}
-	c.t.Logf("the undisturbed gang started within %s: films last %.1f times as long as planned", launch.Round(10*time.Millisecond), f.slow)
+	f := referenceVideo{s.Artifact.SHA256, min(max(1, launch.Seconds()/1.5), 4)}
+	c.t.Logf("the undisturbed gang started within %s: films last %.1f times as long as planned", launch.Round(10*time.Millisecond), f.slowdown)
 	return f
 }
 
 // gang returns a gang file that renders the video in 60 steps, whose duration is scaled by the slowdown.
-func (f film) gang(name string, step time.Duration, params ...string) string {
-	return filmGang(name, time.Duration(f.slow*float64(step)), params...)
+func (f referenceVideo) gang(name string, step time.Duration, params ...string) string {
+	return referenceGang(name, time.Duration(f.slowdown*float64(step)), params...)
 }
 
-func (c *testCluster) listed(t *testing.T, _ film) {
+func (c *testCluster) nomadListsDriverAndGPUs(t *testing.T, _ referenceVideo) {
 	c = c.with(t)
 	out := c.run("nomad", "node", "status", "-verbose", c.nomadNode("client-0").ID)
 	if !regexp.MustCompile(`(?m)^gang +true +true +Healthy `).MatchString(out) {
@@ -95,7 +95,7 @@ type disturbance struct {
 }
 
 // survivesAgentRestarts disturbs two gangs at a time, one in each leaf.
-func (c *testCluster) agentsComeAndGo(t *testing.T, want film) {
+func (c *testCluster) survivesAgentRestarts(t *testing.T, want referenceVideo) {
 	stop := disturbance{"agent stopped and started", func(c *testCluster, node string) {
 		c.agent("stop", node)
 		c.agent("start", node)
@@ -111,42 +111,42 @@ func (c *testCluster) agentsComeAndGo(t *testing.T, want film) {
 			for _, d := range pair {
 				t.Run(d.name, func(t *testing.T) {
 					t.Parallel()
-					c.with(t).goesOnUnder(d, want)
+					c.with(t).requireSurvives(d, want)
 				})
 			}
 		})
-		c.with(t).idle(15 * time.Second)
+		c.with(t).awaitIdle(15 * time.Second)
 	}
 }
 
 // requireSurvives runs a gang and disturbs the node of its member 1. It checks that the gang continues, and that its
 // log and events stay readable.
-func (c *testCluster) goesOnUnder(d disturbance, want film) {
+func (c *testCluster) requireSurvives(d disturbance, want referenceVideo) {
 	id := c.submit(want.gang("disturbed", 400*time.Millisecond))
-	before := c.onTheWay(id)
+	before := c.awaitProgress(id)
 	ranks := c.ranks(before)
 	node := before.Lanes[1].NodeName
 	began := time.Now()
 	d.disturb(c, node)
-	c.eventually(patience, node+" is ready again", func() string { return c.absent(node) })
+	c.eventually(waitTimeout, node+" is ready again", func() string { return c.notReadyReason(node) })
 	c.t.Logf("agent and driver of %s were back after %s", node, time.Since(began).Round(10*time.Millisecond))
-	c.sameRanks(before, ranks)
-	c.readable(id)
+	c.requireSameRanks(before, ranks)
+	c.requireLogsAndEvents(id)
 	c.succeedsAs(id, 1, want)
 }
 
 // succeedsAs waits for a gang to succeed in the given attempt, with the reference video.
-func (c *testCluster) succeedsAs(id gang.ID, attempt int, want film) {
+func (c *testCluster) succeedsAs(id gang.ID, attempt int, want referenceVideo) {
 	c.t.Helper()
-	if s := c.reaches(id, 2*time.Minute, gang.Succeeded); s.Attempt != attempt || s.Artifact.SHA256 != want.sha256 {
+	if s := c.awaitState(id, 2*time.Minute, gang.Succeeded); s.Attempt != attempt || s.Artifact.SHA256 != want.sha256 {
 		c.t.Errorf("attempt %d made the video %s, undisturbed it is %s (%s)", s.Attempt, s.Artifact.SHA256, want.sha256, s.Why)
 	}
 }
 
 // awaitProgress waits until a gang has completed its first few steps.
-func (c *testCluster) onTheWay(id gang.ID) gang.Status {
+func (c *testCluster) awaitProgress(id gang.ID) gang.Status {
 	c.t.Helper()
-	c.reaches(id, time.Minute, gang.Running)
+	c.awaitState(id, time.Minute, gang.Running)
 	var s gang.Status
 	c.eventually(time.Minute, fmt.Sprintf("gang %s makes steps", id), func() string {
 		s = c.status(id)
@@ -162,7 +162,7 @@ func (c *testCluster) onTheWay(id gang.ID) gang.Status {
 }
 
 // requireSameRanks checks that the ranks of a placement are still the same processes.
-func (c *testCluster) sameRanks(s gang.Status, ranks []process) {
+func (c *testCluster) requireSameRanks(s gang.Status, ranks []process) {
 	c.t.Helper()
 	if was, is := pids(ranks), pids(c.ranks(s)); len(was) != s.GPUs || !slices.Equal(was, is) {
 		c.t.Errorf("the ranks of gang %s were processes %v and are %v", s.ID, was, is)
@@ -178,7 +178,7 @@ func pids(ps []process) []int {
 }
 
 // notReadyReason returns why Nomad or gangd considers a node or its driver plugin not ready, or "" if both are ready.
-func (c *testCluster) absent(name string) string {
+func (c *testCluster) notReadyReason(name string) string {
 	c.t.Helper()
 	n := c.nomadNode(name)
 	if driver := n.Drivers["gang"]; n.Status != nomadapi.NodeStatusReady || driver == nil || !driver.Healthy {
@@ -221,7 +221,7 @@ var loggedStep = regexp.MustCompile(`(?m)^rank (\d+) \| .* step (\d+) of \d+$`)
 
 // requireLogsAndEvents checks that new output from the ranks of member 1 reaches Nomad's log, and that the task
 // events describe the lane's history.
-func (c *testCluster) readable(id gang.ID) {
+func (c *testCluster) requireLogsAndEvents(id gang.ID) {
 	c.t.Helper()
 	s := c.status(id)
 	if s.State != gang.Running {
@@ -229,19 +229,19 @@ func (c *testCluster) readable(id gang.ID) {
 	}
 	member := s.Lanes[1]
 	now := s.Progress.Step
-	c.eventually(patience, fmt.Sprintf("the log has what each rank of member 1 says after step %d", now), func() string {
+	c.eventually(waitTimeout, fmt.Sprintf("the log has what each rank of member 1 says after step %d", now), func() string {
 		out, err := c.tryRun("nomad", "alloc", "logs", "-stderr", member.Allocation)
 		if err != nil {
 			return err.Error()
 		}
-		said := make(map[string]bool)
+		output := make(map[string]bool)
 		for _, m := range loggedStep.FindAllStringSubmatch(out, -1) {
 			if step, _ := strconv.Atoi(m[2]); step > now {
-				said[m[1]] = true
+				output[m[1]] = true
 			}
 		}
-		if len(said) < len(member.GPUs) {
-			return fmt.Sprintf("of the ranks %v of %d; it reads\n%s", said, len(member.GPUs), out)
+		if len(output) < len(member.GPUs) {
+			return fmt.Sprintf("of the ranks %v of %d; it reads\n%s", output, len(member.GPUs), out)
 		}
 		return ""
 	})
@@ -264,7 +264,7 @@ func (c *testCluster) killDriver(node string) {
 	for _, p := range old {
 		p.kill(c.t)
 	}
-	c.newDriver(node, old)
+	c.awaitNewDriver(node, old)
 }
 
 // replaceDriver replaces the driver plugin's binary, as an upgrade does, and restarts the Nomad agent to load it.
@@ -280,7 +280,7 @@ func (c *testCluster) replaceDriver(node string) {
 	old := c.drivers(node)
 	c.agent("stop", node)
 	c.agent("start", node)
-	runs, err := os.ReadFile(fmt.Sprintf("/proc/%d/exe", c.newDriver(node, old).pid))
+	runs, err := os.ReadFile(fmt.Sprintf("/proc/%d/exe", c.awaitNewDriver(node, old).pid))
 	must(c.t, err)
 	if !bytes.Equal(runs, program) {
 		c.t.Error("the driver plugin that runs is not the new one")
@@ -288,9 +288,9 @@ func (c *testCluster) replaceDriver(node string) {
 }
 
 // awaitNewDriver waits for a driver plugin process that is not in old.
-func (c *testCluster) newDriver(node string, old []process) (found process) {
+func (c *testCluster) awaitNewDriver(node string, old []process) (found process) {
 	c.t.Helper()
-	c.eventually(patience, node+" has a new driver plugin", func() string {
+	c.eventually(waitTimeout, node+" has a new driver plugin", func() string {
 		for _, p := range c.drivers(node) {
 			if !slices.Contains(pids(old), p.pid) {
 				found = p
@@ -321,40 +321,40 @@ func (c *testCluster) processesOf(node string) []process {
 
 // survivesNodeDeath kills all processes on a node of a running gang. It restarts the node after Nomad has noticed the
 // failure, and with -everything also before.
-func (c *testCluster) nodeDies(t *testing.T, want film) {
+func (c *testCluster) survivesNodeDeath(t *testing.T, want referenceVideo) {
 	for _, d := range sample(1, []struct {
 		name  string
 		until []string // the node's status in Nomad
 	}{
-		// Nomad says disconnected while any lane on the node has the desired status run, even a finished one.
+		// Nomad reports disconnected while any lane on the node has the desired status run, even a finished one.
 		{"and is back after Nomad has noticed", []string{nomadapi.NodeStatusDown, nomadapi.NodeStatusDisconnected}},
 		{"and is back before Nomad has noticed", []string{nomadapi.NodeStatusReady}},
 	}) {
 		t.Run(d.name, func(t *testing.T) {
 			c := c.with(t)
-			id := c.submit(want.gang("bereft", 100*time.Millisecond, awaitsInterruption(30)))
-			before := c.onTheWay(id)
+			id := c.submit(want.gang("bereft", 100*time.Millisecond, slowFirstAttempt(30)))
+			before := c.awaitProgress(id)
 			dead := before.Lanes[1]
 			began := time.Now()
 			c.killNode(dead.NodeName)
-			again := c.startsElsewhere(id, dead)
+			again := c.awaitRestartElsewhere(id, dead)
 			t.Logf("%s died; attempt 2 was decided %s and had started %s later", dead.NodeName,
 				time.UnixMilli(again.Times.Decided).Sub(began).Round(10*time.Millisecond), time.UnixMilli(again.Times.Started).Sub(began).Round(10*time.Millisecond))
-			c.eventually(patience, dead.NodeName+" is "+strings.Join(d.until, " or "), func() string {
-				c.noStray(dead)
+			c.eventually(waitTimeout, dead.NodeName+" is "+strings.Join(d.until, " or "), func() string {
+				c.requireNoStrayRank(dead)
 				if status := c.nomadNode(dead.NodeName).Status; !slices.Contains(d.until, status) {
 					return "Nomad calls it " + status
 				}
 				return c.stillDesired(dead)
 			})
 			c.agent("start", dead.NodeName)
-			c.eventually(patience, dead.NodeName+" is back", func() string {
-				c.noStray(dead)
-				return c.absent(dead.NodeName)
+			c.eventually(waitTimeout, dead.NodeName+" is back", func() string {
+				c.requireNoStrayRank(dead)
+				return c.notReadyReason(dead.NodeName)
 			})
 			c.succeedsAs(id, 2, want)
-			c.idle(time.Minute)
-			c.noAllocation(dead)
+			c.awaitIdle(time.Minute)
+			c.awaitNoAllocation(dead)
 		})
 	}
 }
@@ -376,7 +376,7 @@ func (c *testCluster) stillDesired(lane gang.MemberStatus) string {
 func (c *testCluster) killNode(node string) {
 	c.t.Helper()
 	c.agent("kill", node)
-	c.eventually(patience, "all of "+node+" is dead", func() string {
+	c.eventually(waitTimeout, "all of "+node+" is dead", func() string {
 		left := c.processesOf(node)
 		for _, p := range left {
 			if err := syscall.Kill(p.pid, syscall.SIGKILL); !errors.Is(err, syscall.ESRCH) {
@@ -392,12 +392,12 @@ func (c *testCluster) killNode(node string) {
 
 // awaitRestartElsewhere waits for attempt 2, which must not use the dead node. The failures of its peers must trigger
 // the placement, long before lost_after. The benchmarks measure its start time.
-func (c *testCluster) startsElsewhere(id gang.ID, dead gang.MemberStatus) gang.Status {
+func (c *testCluster) awaitRestartElsewhere(id gang.ID, dead gang.MemberStatus) gang.Status {
 	c.t.Helper()
 	var s gang.Status
 	died := time.Now()
-	c.eventually(patience, fmt.Sprintf("gang %s starts elsewhere", id), func() string {
-		c.noStray(dead)
+	c.eventually(waitTimeout, fmt.Sprintf("gang %s starts elsewhere", id), func() string {
+		c.requireNoStrayRank(dead)
 		s = c.status(id)
 		if !hasRun(s) || s.Attempt == 1 {
 			return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
@@ -416,7 +416,7 @@ func (c *testCluster) startsElsewhere(id gang.ID, dead gang.MemberStatus) gang.S
 }
 
 // requireNoStrayRank checks that no rank of the dead member is running.
-func (c *testCluster) noStray(dead gang.MemberStatus) {
+func (c *testCluster) requireNoStrayRank(dead gang.MemberStatus) {
 	c.t.Helper()
 	for _, p := range c.allRanks() {
 		if p.getenv("GANGD_LANE") == string(dead.Lane) {
@@ -427,10 +427,10 @@ func (c *testCluster) noStray(dead gang.MemberStatus) {
 
 // awaitNoAllocation waits until all allocations of the dead member are terminal in Nomad. A lost allocation is
 // stopped once its agent returns.
-func (c *testCluster) noAllocation(dead gang.MemberStatus) {
+func (c *testCluster) awaitNoAllocation(dead gang.MemberStatus) {
 	c.t.Helper()
 	c.eventually(time.Minute, "no allocation of lane "+string(dead.Lane)+" lives", func() string {
-		c.noStray(dead)
+		c.requireNoStrayRank(dead)
 		allocations, _, err := c.nomad.Nodes().Allocations(dead.Node, nil)
 		must(c.t, err)
 		for _, a := range allocations {

@@ -24,7 +24,7 @@ func (c *testCluster) clientAs(file string) *client.Client {
 }
 
 // runWithToken runs gangd with the token in a file of the cluster's directory.
-func (c *testCluster) as(file string, args ...string) (string, error) {
+func (c *testCluster) runWithToken(file string, args ...string) (string, error) {
 	other := *c
 	other.env = append(append([]string(nil), c.env...), "GANGD_TOKEN_FILE="+filepath.Join(c.dir, file))
 	return other.tryRun("gangd", args...)
@@ -33,19 +33,19 @@ func (c *testCluster) as(file string, args ...string) (string, error) {
 // tokenAccess checks access control. Nodes with tokens run a tenant's gang to completion, another tenant gets "not
 // found" for it, and requests without a token are rejected. It counts all tokens, so it must run before the parts
 // that create more.
-func tokens(t *testing.T, c *testCluster) {
+func tokenAccess(t *testing.T, c *testCluster) {
 	for _, tenant := range []string{"acme", "other"} {
 		c.run("gangd", "token", "create", "-tenant", tenant, "-out", filepath.Join(c.dir, tenant))
 	}
 	file := c.write("sea.hcl", gangFile("sea", "  gpus = 16\n  gpus_per_node = 8", paced(300*time.Millisecond)))
-	out, err := c.as("acme", "submit", "-detach", file)
+	out, err := c.runWithToken("acme", "submit", "-detach", file)
 	must(t, err)
 	id := gang.ID(strings.TrimSpace(out))
 
-	c.reaches(id, patience, gang.Running)
-	c.secretsAreNowhere("operator.token", "client-0/gangd.token", "client-1/gangd.token")
+	c.awaitState(id, waitTimeout, gang.Running)
+	c.requireNoLeakedSecrets("operator.token", "client-0/gangd.token", "client-1/gangd.token")
 	for _, verb := range []string{"status", "explain", "cancel", "hold"} {
-		if out, err := c.as("other", verb, string(id)); err == nil || !strings.Contains(out, gang.ErrNotFound.Error()) {
+		if out, err := c.runWithToken("other", verb, string(id)); err == nil || !strings.Contains(out, gang.ErrNotFound.Error()) {
 			t.Errorf("another tenant: gangd %s: %v\n%s", verb, err, out)
 		}
 	}
@@ -60,11 +60,11 @@ func tokens(t *testing.T, c *testCluster) {
 	basePort, err := strconv.Atoi(consul.Port())
 	must(t, err)
 	requireTokens(t, basePort)
-	if s := c.reaches(id, patience, gang.Succeeded); s.Tenant != "acme" || s.Artifact == nil {
+	if s := c.awaitState(id, waitTimeout, gang.Succeeded); s.Tenant != "acme" || s.Artifact == nil {
 		t.Errorf("it ends as %+v", s)
 	}
 	saved := filepath.Join(c.dir, "sea.mp4")
-	_, err = c.as("acme", "submit", "-o", saved, file)
+	_, err = c.runWithToken("acme", "submit", "-o", saved, file)
 	must(t, err)
 
 	var list client.Tokens
@@ -77,17 +77,17 @@ func tokens(t *testing.T, c *testCluster) {
 			c.run("gangd", "token", "revoke", token.ID)
 		}
 	}
-	c.eventually(patience, "the revoked token is refused", func() string {
-		if out, err := c.as("acme", "status"); err == nil {
+	c.eventually(waitTimeout, "the revoked token is refused", func() string {
+		if out, err := c.runWithToken("acme", "status"); err == nil {
 			return out
 		}
 		return ""
 	})
-	c.secretsAreNowhere("acme", "other", "operator.token", "client-0/gangd.token")
+	c.requireNoLeakedSecrets("acme", "other", "operator.token", "client-0/gangd.token")
 }
 
 // requireNoLeakedSecrets checks that no log, record or process contains the secrets in the files.
-func (c *testCluster) secretsAreNowhere(files ...string) {
+func (c *testCluster) requireNoLeakedSecrets(files ...string) {
 	c.t.Helper()
 	places := map[string]string{"Consul": c.run("consul", "kv", "export", "gangd/")}
 	logs, err := filepath.Glob(filepath.Join(c.dir, "logs", "*.log"))

@@ -18,7 +18,7 @@ const (
 	onDemandPool    = "on-demand"
 	scalingBasePort = 21000
 	// scalingTimeout covers an order, a boot and a run on a loaded machine.
-	scalingPatience = 4 * time.Minute
+	scalingTimeout = 4 * time.Minute
 )
 
 // TestAutoscaling runs the Nomad Autoscaler against the dev cluster's simulated cloud.
@@ -34,9 +34,9 @@ func TestAutoscaling(t *testing.T) {
 	c.awaitEmptyFleet()
 
 	c.stage("a gang runs from zero nodes")
-	id := c.submit(savingGang("film", time.Second, awaitsInterruption(8)))
-	c.runsIn(c.awaitState(id, gang.Running), spotPool)
-	c.savesOnce(id)
+	id := c.submit(savingGang("film", time.Second, slowFirstAttempt(8)))
+	c.runsIn(c.pollState(id, gang.Running), spotPool)
+	c.awaitFirstCheckpoint(id)
 
 	c.stage("both spot nodes are reclaimed")
 	c.control(onDemandPool, "boot_delay", "1h")
@@ -50,13 +50,13 @@ func TestAutoscaling(t *testing.T) {
 	c.control(onDemandPool, "boot_delay", "0s")
 
 	c.stage("the gang resumes")
-	c.runsIn(c.awaitState(id, gang.Running), onDemandPool)
-	resumed := c.awaitState(id, gang.Succeeded)
+	c.runsIn(c.pollState(id, gang.Running), onDemandPool)
+	resumed := c.pollState(id, gang.Succeeded)
 	if first := resumed.Attempts[0]; first.Cause != "spot" || first.SavedStep == 0 || resumed.Failures != 0 {
 		t.Errorf("want a resume from a checkpoint without a retry, got %d failures and attempts %+v", resumed.Failures, resumed.Attempts)
 	}
 	c.checkOrdered(onDemandPool, 2)
-	undisturbed := c.awaitState(c.submit(savingGang("undisturbed", 0)), gang.Succeeded)
+	undisturbed := c.pollState(c.submit(savingGang("undisturbed", 0)), gang.Succeeded)
 	if got, want := resumed.Artifact.SHA256, undisturbed.Artifact.SHA256; got != want {
 		t.Errorf("the resumed gang made video %s, want %s", got, want)
 	}
@@ -92,7 +92,7 @@ func (c *scalingCluster) control(pool, name, value string) {
 
 func (c *scalingCluster) group(pool string) (g cloudGroup) {
 	c.t.Helper()
-	c.eventually(patience, "the Autoscaler opens pool "+pool, func() string {
+	c.eventually(waitTimeout, "the Autoscaler opens pool "+pool, func() string {
 		content, err := os.ReadFile(filepath.Join(c.dir, "cloud", pool, "state.json"))
 		if err != nil {
 			return err.Error()
@@ -113,7 +113,7 @@ func (c *scalingCluster) checkOrdered(pool string, want int) {
 // awaitPool waits until gangd's and the cloud's views of a pool meet a condition.
 func (c *scalingCluster) awaitPool(name, what string, done func(client.PoolStatus, cloudGroup) bool) {
 	c.t.Helper()
-	c.eventually(scalingPatience, "pool "+name+" "+what, func() string {
+	c.eventually(scalingTimeout, "pool "+name+" "+what, func() string {
 		var response client.Pools
 		if err := c.get("/v1/pools", &response); err != nil {
 			return err.Error()
@@ -130,9 +130,9 @@ func (c *scalingCluster) awaitPool(name, what string, done func(client.PoolStatu
 }
 
 // pollState is like awaitState, but tolerates an unplanned election.
-func (c *scalingCluster) awaitState(id gang.ID, want gang.State) (s gang.Status) {
+func (c *scalingCluster) pollState(id gang.ID, want gang.State) (s gang.Status) {
 	c.t.Helper()
-	c.eventually(scalingPatience, fmt.Sprintf("gang %s is %s", id, want), func() string {
+	c.eventually(scalingTimeout, fmt.Sprintf("gang %s is %s", id, want), func() string {
 		s = gang.Status{}
 		err := c.get("/v1/gangs/"+string(id), &s)
 		if s.State == want {
@@ -186,7 +186,7 @@ func (c *scalingCluster) failOver() {
 	}
 	evaluations := func() int { return strings.Count(c.autoscalerLog(), "calculating scaling target") }
 	want := evaluations() + 4 // two for each pool, so that the first has taken effect
-	c.eventually(scalingPatience, "the Autoscaler queries the new leader", func() string {
+	c.eventually(scalingTimeout, "the Autoscaler queries the new leader", func() string {
 		if missing := want - evaluations(); missing > 0 {
 			return fmt.Sprintf("%d evaluations are missing", missing)
 		}
@@ -196,8 +196,8 @@ func (c *scalingCluster) failOver() {
 
 func (c *scalingCluster) awaitLeaderOtherThan(old string) (name string) {
 	c.t.Helper()
-	agents := takeovers{testCluster: c.testCluster}
-	c.eventually(scalingPatience, "a leader is elected", func() string {
+	agents := failoverCluster{testCluster: c.testCluster}
+	c.eventually(scalingTimeout, "a leader is elected", func() string {
 		name = agents.leader()
 		if name == "" || name == old {
 			return fmt.Sprintf("the leader is %q", name)

@@ -19,24 +19,24 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-var races = flag.Int("races", 16, "how many gangs TestLanes submits and cancels at random moments")
+var raceCount = flag.Int("races", 16, "how many gangs TestLanes submits and cancels at random moments")
 
 const (
 	// racers is the number of concurrent cancel races. raceTimeout is how long each waits for its gang to reach the
 	// chosen moment.
-	racers     = 8
-	raceWithin = 20 * time.Second
+	racers      = 8
+	raceTimeout = 20 * time.Second
 	// cancelTimeout is how long the ranks of a cancelled gang may take to stop on a busy machine. On an idle one,
 	// they take a second.
-	endsWithin = 5 * time.Second
+	cancelTimeout = 5 * time.Second
 )
 
 // cancellations cancels gangs on two nodes with warm lanes, in each phase of a run and at random moments. The gangs
 // must leave nothing behind.
-func cancelled(t *testing.T, c *testCluster) {
+func cancellations(t *testing.T, c *testCluster) {
 	c.template("slow", []string{"-load", "30s"})
 	seen := new(lanesSeen)
-	before := c.traces(seen)
+	before := c.leftovers(seen)
 	for _, s := range []struct {
 		part string
 		gang string
@@ -44,22 +44,22 @@ func cancelled(t *testing.T, c *testCluster) {
 		// killed is true if the ranks cannot acknowledge a cancel.
 		killed bool
 	}{
-		{"load", ofTemplate("slow", gangFile("load", shape(8, 8), brief)), (*testCluster).allLoad, true},
+		{"load", withTemplate("slow", gangFile("load", shape(8, 8), brief)), (*testCluster).allRanksStarted, true},
 		{"step", gangFile("step", shape(8, 8), long), hasStepped, false},
 		{"a hang", gangFile("hang", shape(8, 8), long+"hang = { all = true, step = 1 }\n"), hasStepped, true},
 		{"checkpoint", gangFile("save", shape(8, 8, "checkpoint {}"), small+"steps = 1000\nstep_ms = 20\n"), (*testCluster).writesCheckpoint, false},
 		{"decode", gangFile("decode", shape(8, 8), "width = 1920\nheight = 1080\nframes = 64\nsteps = 1\n"), inStage(runner.StageDecode, runner.StageWrite), false},
 	} {
-		t.Run("in "+s.part, func(t *testing.T) { c.with(t).cancelsIn(s.gang, s.is, s.killed) })
+		t.Run("in "+s.part, func(t *testing.T) { c.with(t).cancelInPhase(s.gang, s.is, s.killed) })
 	}
 	t.Run("at random moments", func(t *testing.T) {
-		c.with(t).doctorFindsNoOrphans(func() { c.with(t).races(seen) })
+		c.with(t).doctorFindsNoOrphans(func() { c.with(t).cancelRaces(seen) })
 	})
-	c.leavesNothing(before, seen, laneIdle+patience)
-	t.Run("the doctor finds nothing, and mends what somebody left", func(t *testing.T) { c.with(t).seesDoctor() })
+	c.awaitNoLeftovers(before, seen, laneIdle+waitTimeout)
+	t.Run("the doctor finds nothing, and mends what somebody left", func(t *testing.T) { c.with(t).checkDoctorRepairs() })
 }
 
-func (c *testCluster) allLoad(s gang.Status) bool { return len(c.ranks(s)) == s.GPUs }
+func (c *testCluster) allRanksStarted(s gang.Status) bool { return len(c.ranks(s)) == s.GPUs }
 
 func hasStepped(_ *testCluster, s gang.Status) bool { return s.Progress != nil && s.Progress.Step > 0 }
 
@@ -76,10 +76,10 @@ func inStage(stages ...string) func(*testCluster, gang.Status) bool {
 
 // cancelInPhase cancels a gang once it is in the given phase, and measures the time from the response until the gang
 // has ended. By then, its lane must be idle or its last process reaped.
-func (c *testCluster) cancelsIn(file string, is func(*testCluster, gang.Status) bool, killed bool) {
+func (c *testCluster) cancelInPhase(file string, is func(*testCluster, gang.Status) bool, killed bool) {
 	id := c.submit(file)
 	var s gang.Status
-	c.eventually(patience, "it is there", func() string {
+	c.eventually(waitTimeout, "it is there", func() string {
 		s = c.status(id)
 		if is(c, s) {
 			return ""
@@ -96,7 +96,7 @@ func (c *testCluster) cancelsIn(file string, is func(*testCluster, gang.Status) 
 	if a.status != http.StatusAccepted || len(ranks) != s.GPUs {
 		c.t.Fatalf("with %d ranks the cancel is answered with %d: %s", len(ranks), a.status, a.body)
 	}
-	s = c.reaches(id, endsWithin, gang.Cancelled)
+	s = c.awaitState(id, cancelTimeout, gang.Cancelled)
 	left := living(ranks)
 	state := s.Lanes[0].LaneState
 	c.t.Logf("it was cancelled %s after the answer; its lane is %s", time.Since(ordered).Round(time.Millisecond), state)
@@ -112,17 +112,17 @@ func living(ps []process) []process {
 
 // cancelAndVerify cancels a gang, and returns its final state. It checks that the response, the state and the
 // published result agree.
-func (c *testCluster) cancelled(id gang.ID) gang.State {
+func (c *testCluster) cancelAndVerify(id gang.ID) gang.State {
 	a := c.post("/v1/gangs/"+string(id)+"/cancel", "")
 	if a.err != nil {
 		c.t.Errorf("cancel %s: %v", id, a.err)
 		return ""
 	}
 	var s gang.Status
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for s = c.status(id); !s.State.Terminal(); s = c.status(id) {
 		if time.Now().After(deadline) {
-			c.t.Errorf("%s is %s %s after it was cancelled (answer %d): %s%s", id, s.State, patience, a.status, s.Why, s.Reason)
+			c.t.Errorf("%s is %s %s after it was cancelled (answer %d): %s%s", id, s.State, waitTimeout, a.status, s.Why, s.Reason)
 			return s.State
 		}
 		time.Sleep(20 * time.Millisecond)
@@ -150,17 +150,17 @@ func (c *testCluster) cancelled(id gang.ID) gang.State {
 }
 
 // cancelRaces submits gangs of all kinds, and cancels each at a random moment.
-func (c *testCluster) races(seen *lanesSeen) {
+func (c *testCluster) cancelRaces(seen *lanesSeen) {
 	seed := soak.Seed(c.t)
 	var next atomic.Int64
 	var mu sync.Mutex
 	outcomes := make(map[string]int)
 	var all sync.WaitGroup
-	for range min(racers, *races) {
+	for range min(racers, *raceCount) {
 		all.Go(func() {
-			for n := next.Add(1); n <= int64(*races) && !c.t.Failed(); n = next.Add(1) {
-				found := c.race(rand.New(rand.NewPCG(seed, uint64(n))))
-				seen.look(c)
+			for n := next.Add(1); n <= int64(*raceCount) && !c.t.Failed(); n = next.Add(1) {
+				found := c.cancelRace(rand.New(rand.NewPCG(seed, uint64(n))))
+				seen.scan(c)
 				mu.Lock()
 				outcomes[found]++
 				mu.Unlock()
@@ -175,8 +175,8 @@ func (c *testCluster) races(seen *lanesSeen) {
 
 // moments lists the points in a gang's life after which a race cancels it.
 var moments = []struct {
-	name string
-	come func(gang.Status) bool
+	name    string
+	reached func(gang.Status) bool
 }{
 	{"submitted", func(gang.Status) bool { return true }},
 	{"launched", func(s gang.Status) bool { return s.State == gang.Launching }},
@@ -187,7 +187,7 @@ var moments = []struct {
 }
 
 // cancelRace cancels one random gang. It returns the chosen moment, the state at the cancel and the final state.
-func (c *testCluster) race(random *rand.Rand) string {
+func (c *testCluster) cancelRace(random *rand.Rand) string {
 	size := [][2]int{{1, 1}, {1, 1}, {2, 2}, {4, 4}, {8, 4}}[random.IntN(5)]
 	more := []string{`estimate = "5s"`, fmt.Sprintf("tier = %q", []string{"interactive", "production", "background"}[random.IntN(3)])}
 	if random.IntN(2) == 0 {
@@ -201,13 +201,13 @@ func (c *testCluster) race(random *rand.Rand) string {
 		c.t.Errorf("submit: %d, %s, %v", a.status, a.body, a.err)
 		return ""
 	}
-	id := c.accepted(a)
+	id := c.acceptedID(a)
 	was := c.status(id)
 	// Gangs of a higher tier may keep this one queued indefinitely.
-	for late := time.Now().Add(raceWithin); !moment.come(was) && !was.State.Terminal() && time.Now().Before(late); was = c.status(id) {
+	for late := time.Now().Add(raceTimeout); !moment.reached(was) && !was.State.Terminal() && time.Now().Before(late); was = c.status(id) {
 		time.Sleep(5 * time.Millisecond)
 	}
 	time.Sleep(pause) // a random delay, not a wait for a condition
 	was = c.status(id)
-	return fmt.Sprintf("%s/%s>%s", moment.name, was.State, c.cancelled(id))
+	return fmt.Sprintf("%s/%s>%s", moment.name, was.State, c.cancelAndVerify(id))
 }

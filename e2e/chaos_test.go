@@ -36,20 +36,20 @@ const (
 	// submitEvery is the interval between submissions.
 	submitEvery = 700 * time.Millisecond
 	// drainTimeout limits how long a gang may take to end after the last fault.
-	endsAfter = 4 * time.Minute
+	drainTimeout = 4 * time.Minute
 )
 
 // chaos is a cluster under load whose components are killed, paused and restarted.
 type chaos struct {
 	*testCluster
-	random *rand.Rand
-	wires  []*wire // one for each agent's link
-	films  []chaosFilm
+	random    *rand.Rand
+	proxies   []*linkProxy // one for each agent's link
+	workloads []chaosWorkload
 
 	duration time.Duration
 	servers  int // the number of Nomad servers
 	// faults lists all faults, and next those remaining in this round. Each occurs once before any repeats.
-	blows, next []blow
+	faults, next []chaosFault
 
 	live, acknowledged, unanswered, ended atomic.Int64
 	all                                   sync.WaitGroup
@@ -59,23 +59,23 @@ type chaos struct {
 }
 
 // chaosWorkload is a gang file, with the hash of its undisturbed video.
-type chaosFilm struct{ file, sha256 string }
+type chaosWorkload struct{ file, sha256 string }
 
 // newChaos renders each workload once without faults, and returns a chaos that is ready to run.
-func newChaos(c *testCluster, wires []*wire) *chaos {
-	x := &chaos{testCluster: c, wires: wires, random: rand.New(rand.NewPCG(soak.Seed(c.t), 0)), attempts: make(map[int]int)}
+func newChaos(c *testCluster, proxies []*linkProxy) *chaos {
+	x := &chaos{testCluster: c, proxies: proxies, random: rand.New(rand.NewPCG(soak.Seed(c.t), 0)), attempts: make(map[int]int)}
 	x.duration = *chaosFor
 	x.servers = *chaosServers
-	x.blows = append(slices.Clone(blows), blow{"a spot node was to be taken away", takenAway})
-	x.undisturbed()
+	x.faults = append(slices.Clone(chaosFaults), chaosFault{"a spot node was to be taken away", spotNotice})
+	x.renderWorkloads()
 	return x
 }
 
 // gangsSurviveChaos submits gangs continuously while, every few seconds, a component of the cluster is killed,
 // paused, restarted or partitioned. Each accepted gang must succeed exactly once, with the same video as an
 // undisturbed run, and leave nothing behind.
-func outlives(t *testing.T, c *testCluster, wires []*wire) {
-	x := newChaos(c, wires)
+func gangsSurviveChaos(t *testing.T, c *testCluster, proxies []*linkProxy) {
+	x := newChaos(c, proxies)
 	x.runAndVerify()
 	if x.failures == 0 {
 		t.Error("no fault hit a running gang")
@@ -84,30 +84,30 @@ func outlives(t *testing.T, c *testCluster, wires []*wire) {
 
 func (x *chaos) runAndVerify() {
 	seen := new(lanesSeen)
-	before := x.traces(seen)
-	var befell map[string]int
-	x.underLoad(func() { befell = x.disturbFor(x.duration) })
-	for _, what := range slices.Sorted(maps.Keys(befell)) {
-		x.t.Logf("%5d times %s", befell[what], what)
+	before := x.leftovers(seen)
+	var injected map[string]int
+	x.underLoad(func() { injected = x.disturbFor(x.duration) })
+	for _, what := range slices.Sorted(maps.Keys(injected)) {
+		x.t.Logf("%5d times %s", injected[what], what)
 		// A process that is killed during a write leaves a partial object, which is deleted only a day later.
-		before["half written objects"] += befell[what]
+		before["half written objects"] += injected[what]
 	}
-	x.idle(2 * patience)
-	x.chargedOnce()
-	x.leavesNothing(before, seen, 2*patience)
+	x.awaitIdle(2 * waitTimeout)
+	x.requireChargedOnce()
+	x.awaitNoLeftovers(before, seen, 2*waitTimeout)
 }
 
 // underLoad submits gangs while do runs, and waits until all have ended.
 func (x *chaos) underLoad(do func()) {
 	x.t.Helper()
 	began := time.Now()
-	over := make(chan struct{})
+	stop := make(chan struct{})
 	random := rand.New(rand.NewPCG(x.random.Uint64(), 1)) // x.random belongs to this goroutine
-	x.all.Go(func() { x.submitUntil(over, random) })
-	x.all.Go(func() { x.tidyUntil(over) })
+	x.all.Go(func() { x.submitUntil(stop, random) })
+	x.all.Go(func() { x.collectGarbageUntil(stop) })
 	func() {
 		defer x.all.Wait() // also after a fatal error, because they report to the test
-		defer close(over)
+		defer close(stop)
 		do()
 	}()
 	lasted := time.Since(began)
@@ -118,46 +118,47 @@ func (x *chaos) underLoad(do func()) {
 
 // renderWorkloads renders each workload once. One frame per rank needs little CPU, which suits a test of many gangs'
 // lifecycles.
-func (x *chaos) undisturbed() {
+func (x *chaos) renderWorkloads() {
 	for i, size := range scaled([][2]int{{1, 1}, {2, 1}, {4, 2}}, [][2]int{{1, 1}, {2, 2}, {4, 4}, {8, 8}, {8, 4}, {16, 8}}) {
 		tier := fmt.Sprintf("tier = %q", []string{"interactive", "production", "background"}[i%3])
 		file := gangFile("chaos", shape(size[0], size[1], tier, `estimate = "5s"`, "infra_retries = 100", "checkpoint {}"),
 			fmt.Sprintf("width = 64\nheight = 64\nclips = 2\nframes = %d\nseed = %d\nsteps = %d\nstep_ms = %d\n", max(2, size[0]), i, 4+4*i, scaled(300, 20*i)))
-		s := x.reaches(x.accepted(x.post("/v1/gangs", file)), patience, gang.Succeeded)
-		x.films = append(x.films, chaosFilm{file, s.Artifact.SHA256})
+		s := x.awaitState(x.acceptedID(x.post("/v1/gangs", file)), waitTimeout, gang.Succeeded)
+		x.workloads = append(x.workloads, chaosWorkload{file, s.Artifact.SHA256})
 	}
 }
 
 // submitUntil submits gangs at a steady rate to random agents until over is closed, and follows each to its end.
-func (x *chaos) submitUntil(over <-chan struct{}, random *rand.Rand) {
+func (x *chaos) submitUntil(stop <-chan struct{}, random *rand.Rand) {
 	pace := time.NewTicker(submitEvery)
 	defer pace.Stop()
 	for {
 		select {
-		case <-over:
+		case <-stop:
 			return
 		case <-pace.C:
 		}
 		if x.live.Load() >= scaled[int64](4, 40) {
 			continue
 		}
-		n := len(x.films)
-		film := x.films[min(random.IntN(n), random.IntN(n), random.IntN(n))]
+		n := len(x.workloads)
+		// The minimum of three draws favors small gangs.
+		workload := x.workloads[min(random.IntN(n), random.IntN(n), random.IntN(n))]
 		agent := random.IntN(chaosAgents)
 		x.live.Add(1)
 		x.all.Go(func() {
 			defer x.live.Add(-1)
-			x.lives(film, agent)
+			x.submitAndVerify(workload, agent)
 		})
 	}
 }
 
 // collectGarbageUntil runs Nomad's garbage collection periodically. Nomad would otherwise keep finished jobs for
 // minutes, and evaluate them all again whenever a node returns, which happens often here.
-func (x *chaos) tidyUntil(over <-chan struct{}) {
+func (x *chaos) collectGarbageUntil(stop <-chan struct{}) {
 	for {
 		select {
-		case <-over:
+		case <-stop:
 			return
 		case <-time.After(30 * time.Second):
 			_ = x.nomad.System().GarbageCollect() // the server may be down; the next round retries
@@ -166,8 +167,8 @@ func (x *chaos) tidyUntil(over <-chan struct{}) {
 }
 
 // submitAndVerify submits a gang. If the submission is acknowledged, the gang must end as it would have without faults.
-func (x *chaos) lives(f chaosFilm, agent int) {
-	code, body, err := x.ask(agent, http.MethodPost, "/v1/gangs", f.file)
+func (x *chaos) submitAndVerify(f chaosWorkload, agent int) {
+	code, body, err := x.request(agent, http.MethodPost, "/v1/gangs", f.file)
 	if err != nil || code >= 500 || code == http.StatusTooManyRequests {
 		x.unanswered.Add(1)
 		return
@@ -192,9 +193,9 @@ func (x *chaos) lives(f chaosFilm, agent int) {
 
 // follow polls the agents in turn until a gang has ended. An agent may be briefly unavailable, but must never lose the gang.
 func (x *chaos) follow(id gang.ID, agent int) (s gang.Status) {
-	for deadline := time.Now().Add(x.duration + endsAfter); time.Now().Before(deadline); agent = (agent + 1) % chaosAgents {
+	for deadline := time.Now().Add(x.duration + drainTimeout); time.Now().Before(deadline); agent = (agent + 1) % chaosAgents {
 		time.Sleep(time.Second)
-		code, body, err := x.ask(agent, http.MethodGet, "/v1/gangs/"+string(id), "")
+		code, body, err := x.request(agent, http.MethodGet, "/v1/gangs/"+string(id), "")
 		if err != nil || code >= 500 {
 			continue
 		}
@@ -215,7 +216,7 @@ func (x *chaos) follow(id gang.ID, agent int) (s gang.Status) {
 }
 
 // request sends a request to one agent, which may be down.
-func (x *chaos) ask(agent int, method, path, body string) (code int, answer []byte, err error) {
+func (x *chaos) request(agent int, method, path, body string) (code int, response []byte, err error) {
 	request, err := http.NewRequest(method, fmt.Sprintf("%s%s", x.addressOf(agent), path), strings.NewReader(body))
 	if err != nil {
 		return 0, nil, err
@@ -226,17 +227,17 @@ func (x *chaos) ask(agent int, method, path, body string) (code int, answer []by
 		return 0, nil, err
 	}
 	defer resp.Body.Close()
-	answer, err = io.ReadAll(io.LimitReader(resp.Body, 16<<20))
-	return resp.StatusCode, answer, err
+	response, err = io.ReadAll(io.LimitReader(resp.Body, 16<<20))
+	return resp.StatusCode, response, err
 }
 
 // chaosFault is a fault that lasts from inject until its repair function is called.
-type blow struct {
+type chaosFault struct {
 	name   string
-	strike func(*chaos) (mend func())
+	inject func(*chaos) (repair func())
 }
 
-var blows = []blow{
+var chaosFaults = []chaosFault{
 	{"an agent of gangd was killed", kills("gangd", chaosAgents)},
 	{"an agent of gangd was stopped for a while", freezes("gangd", chaosAgents)},
 	{"an agent of gangd was started anew", func(x *chaos) func() {
@@ -245,9 +246,9 @@ var blows = []blow{
 		return func() { x.agent("start", name) }
 	}},
 	{"an agent of gangd was cut off from all nodes", func(x *chaos) func() {
-		w := x.wires[x.random.IntN(chaosAgents)]
+		w := x.proxies[x.random.IntN(chaosAgents)]
 		w.cut()
-		return w.mend
+		return w.heal
 	}},
 	{"a Nomad server was killed", func(x *chaos) func() { return kills("server", x.servers)(x) }},
 	{"a Nomad server was stopped for a while", func(x *chaos) func() { return freezes("server", x.servers)(x) }},
@@ -261,9 +262,9 @@ var blows = []blow{
 		x.killNode(name)
 		return func() { x.agent("start", name) }
 	}},
-	{"a driver plugin was killed", func(x *chaos) func() { return x.ends(x.drivers(fmt.Sprint("client-", x.random.IntN(chaosClients)))) }},
-	{"a keeper was killed", func(x *chaos) func() { return x.ends(x.keepersOf(x.runningGang())) }},
-	{"a rank was killed", func(x *chaos) func() { return x.ends(x.ranks(x.runningGang())) }},
+	{"a driver plugin was killed", func(x *chaos) func() { return x.killOne(x.drivers(fmt.Sprint("client-", x.random.IntN(chaosClients)))) }},
+	{"a keeper was killed", func(x *chaos) func() { return x.killOne(x.keepersOf(x.runningGang())) }},
+	{"a rank was killed", func(x *chaos) func() { return x.killOne(x.ranks(x.runningGang())) }},
 	{"a GPU failed", func(x *chaos) func() {
 		node := x.runningGang().Lanes[0].NodeName
 		x.fault(node, fmt.Sprint("xid 79 gpu ", x.random.IntN(8)))
@@ -273,7 +274,7 @@ var blows = []blow{
 
 // runningGang waits for a gang to run, so that a fault has a victim.
 func (x *chaos) runningGang() (s gang.Status) {
-	x.eventually(2*patience, "a gang runs", func() string {
+	x.eventually(2*waitTimeout, "a gang runs", func() string {
 		var running struct{ Gangs []gang.Status }
 		if err := x.get("/v1/gangs?state=running", &running); len(running.Gangs) == 0 {
 			return fmt.Sprint("none does: ", err)
@@ -292,7 +293,7 @@ func (x *chaos) keepersOf(s gang.Status) []process {
 }
 
 // spotNotice sends a termination notice to a spot node, which then keeps running.
-func takenAway(x *chaos) func() {
+func spotNotice(x *chaos) func() {
 	notice := filepath.Join(x.dir, fmt.Sprint("client-", x.random.IntN(chaosClients)), "spot")
 	must(x.t, os.WriteFile(notice, []byte("30s the price rose\n"), 0o644))
 	return func() { must(x.t, os.Remove(notice)) }
@@ -316,7 +317,7 @@ func freezes(kind string, of int) func(*chaos) func() {
 }
 
 // killOne kills a random one of the processes, if there are any. The returned repair function does nothing.
-func (x *chaos) ends(ps []process) func() {
+func (x *chaos) killOne(ps []process) func() {
 	// Draw a number even if there are no processes, so that the seed alone determines the later faults.
 	if n := x.random.Int(); len(ps) > 0 {
 		_ = syscall.Kill(ps[n%len(ps)].pid, syscall.SIGKILL) // it may have ended by itself
@@ -327,26 +328,26 @@ func (x *chaos) ends(ps []process) func() {
 // disturbFor injects one fault after another, each for a random part of the interval, and counts them by name. It
 // continues for d, and until each fault has occurred once.
 func (x *chaos) disturbFor(d time.Duration) map[string]int {
-	befell := make(map[string]int)
-	for until := time.Now().Add(d); len(befell) < len(x.blows) || time.Now().Before(until); {
+	injected := make(map[string]int)
+	for until := time.Now().Add(d); len(injected) < len(x.faults) || time.Now().Before(until); {
 		if len(x.next) == 0 {
-			x.next = slices.Clone(x.blows)
+			x.next = slices.Clone(x.faults)
 			x.random.Shuffle(len(x.next), func(i, j int) { x.next[i], x.next[j] = x.next[j], x.next[i] })
 		}
 		b := x.next[0]
 		next := time.Now().Add(*chaosEvery)
 		x.next = x.next[1:]
-		befell[b.name]++
-		mend := b.strike(x)
+		injected[b.name]++
+		repair := b.inject(x)
 		time.Sleep(time.Duration(x.random.Int64N(int64(*chaosEvery) * 2 / 3)))
-		mend()
+		repair()
 		time.Sleep(time.Until(next))
 	}
-	return befell
+	return injected
 }
 
 // requireChargedOnce checks that the accounts hold exactly what the gangs were charged, including archived gangs.
-func (x *chaos) chargedOnce() {
+func (x *chaos) requireChargedOnce() {
 	x.t.Helper()
 	charged := make(map[string]int64) // by gang
 	pairs, _, err := x.consul().KV().List("gangd/gangs/", nil)
@@ -389,14 +390,14 @@ func gpuMillis(t testing.TB, record []byte) int64 {
 }
 
 // proxyAgentLinks starts a proxy for each agent's link, and returns them with the value of agent_link_addresses.
-func proxyAgentLinks(t *testing.T, base int) ([]*wire, string) {
-	var wires []*wire
+func proxyAgentLinks(t *testing.T, base int) ([]*linkProxy, string) {
+	var proxies []*linkProxy
 	links := make(map[string]string)
 	for i := range chaosAgents {
-		wires = append(wires, layWire(t, fmt.Sprint("127.0.0.1:", base+151+2*i)))
-		links[fmt.Sprint("gangd-", i)] = wires[i].listener.Addr().String()
+		proxies = append(proxies, startLinkProxy(t, fmt.Sprint("127.0.0.1:", base+151+2*i)))
+		links[fmt.Sprint("gangd-", i)] = proxies[i].listener.Addr().String()
 	}
 	text, err := json.Marshal(links)
 	must(t, err)
-	return wires, string(text)
+	return proxies, string(text)
 }

@@ -17,7 +17,7 @@ import (
 // checkpoints disturbs running gangs of 16 GPUs on three nodes. Each must resume from a checkpoint, and produce the
 // same video as an undisturbed run.
 func checkpoints(t *testing.T, c *testCluster) {
-	want := c.reaches(c.submit(savingGang("undisturbed", 0)), time.Minute, gang.Succeeded).Artifact.SHA256
+	want := c.awaitState(c.submit(savingGang("undisturbed", 0)), time.Minute, gang.Succeeded).Artifact.SHA256
 	for _, s := range []struct {
 		name    string
 		disturb func(c *testCluster, s gang.Status)
@@ -25,24 +25,24 @@ func checkpoints(t *testing.T, c *testCluster) {
 		cause string
 		steps int
 	}{
-		{"a rank is killed", (*testCluster).killsARank, "", 8},
-		{"a more urgent gang comes", (*testCluster).isPreempted, "preempted", 0},
-		{"a node is drained through Nomad", (*testCluster).isDrained, "drained", 0},
-		{"a spot node is taken away", (*testCluster).isTakenAway, "spot", 0},
+		{"a rank is killed", (*testCluster).killOneRank, "", 8},
+		{"a more urgent gang comes", (*testCluster).preemptGang, "preempted", 0},
+		{"a node is drained through Nomad", (*testCluster).drainGangNode, "drained", 0},
+		{"a spot node is taken away", (*testCluster).sendSpotNotice, "spot", 0},
 	} {
 		t.Run(s.name, func(t *testing.T) {
 			c := c.with(t)
 			t.Cleanup(c.cancelAll)
-			id := c.submit(savingGang("film", 250*time.Millisecond, awaitsInterruption(8)))
-			first := c.savesOnce(id)
+			id := c.submit(savingGang("film", 250*time.Millisecond, slowFirstAttempt(8)))
+			first := c.awaitFirstCheckpoint(id)
 			s.disturb(c, first)
-			c.eventually(patience, "it runs again", func() string {
+			c.eventually(waitTimeout, "it runs again", func() string {
 				if now := c.status(id); now.Attempt < 2 || now.State != gang.Running && !now.State.Terminal() {
 					return fmt.Sprintf("it is %s at attempt %d: %s%s", now.State, now.Attempt, now.Why, now.Reason)
 				}
 				return ""
 			})
-			done := c.reaches(id, time.Minute, gang.Succeeded)
+			done := c.awaitState(id, time.Minute, gang.Succeeded)
 			if done.Artifact.SHA256 != want {
 				c.t.Errorf("attempt %d made the video %s, undisturbed it is %s", done.Attempt, done.Artifact.SHA256, want)
 			}
@@ -51,7 +51,7 @@ func checkpoints(t *testing.T, c *testCluster) {
 			if a.Cause != s.cause || a.SavedStep == 0 {
 				t.Errorf("it is kept as %+v", a)
 			}
-			c.idle(patience)
+			c.awaitIdle(waitTimeout)
 			c.deletesCheckpoints()
 		})
 	}
@@ -64,10 +64,10 @@ func savingGang(name string, step time.Duration, params ...string) string {
 }
 
 // awaitFirstCheckpoint waits until a running gang has a checkpoint.
-func (c *testCluster) savesOnce(id gang.ID) gang.Status {
+func (c *testCluster) awaitFirstCheckpoint(id gang.ID) gang.Status {
 	c.t.Helper()
 	var s gang.Status
-	c.eventually(patience, "it has saved its state", func() string {
+	c.eventually(waitTimeout, "it has saved its state", func() string {
 		s = c.status(id)
 		if s.State == gang.Running && len(s.Saved) > 0 {
 			return ""
@@ -77,19 +77,19 @@ func (c *testCluster) savesOnce(id gang.ID) gang.Status {
 	return s
 }
 
-func (c *testCluster) killsARank(s gang.Status) {
+func (c *testCluster) killOneRank(s gang.Status) {
 	must(c.t, syscall.Kill(c.ranks(s)[11].pid, syscall.SIGKILL))
 }
 
-func (c *testCluster) isPreempted(s gang.Status) {
-	c.mayBeStopped(s.ID)
-	asked := time.Now()
+func (c *testCluster) preemptGang(s gang.Status) {
+	c.awaitPreemptible(s.ID)
+	requested := time.Now()
 	id := c.submit(gangFile("urgent", shape(16, 8, `tier = "interactive"`, "checkpoint {}"), brief))
-	c.reaches(id, patience, gang.Running, gang.Finishing, gang.Succeeded)
-	c.t.Logf("the urgent gang ran %s after it was asked for", time.Since(asked).Round(time.Millisecond))
+	c.awaitState(id, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
+	c.t.Logf("the urgent gang ran %s after it was asked for", time.Since(requested).Round(time.Millisecond))
 }
 
-func (c *testCluster) isDrained(s gang.Status) {
+func (c *testCluster) drainGangNode(s gang.Status) {
 	node := s.Members[1].Node
 	c.run("nomad", "node", "drain", "-enable", "-detach", "-deadline", "1m", "-yes", node)
 	c.t.Cleanup(func() { c.run("nomad", "node", "eligibility", "-enable", node) })
@@ -97,7 +97,7 @@ func (c *testCluster) isDrained(s gang.Status) {
 }
 
 // sendSpotNotice sends a termination notice to a spot node, and checks that the gang leaves it in time.
-func (c *testCluster) isTakenAway(s gang.Status) {
+func (c *testCluster) sendSpotNotice(s gang.Status) {
 	node := s.Lanes[1].NodeName
 	within := 20 * time.Second
 	notice := filepath.Join(c.dir, node, "spot")
@@ -117,7 +117,7 @@ func (c *testCluster) isTakenAway(s gang.Status) {
 // deletesCheckpoints deletes the ended gangs that have checkpoints, and expects nothing of those to remain.
 func (c *testCluster) deletesCheckpoints() {
 	c.t.Helper()
-	c.eventually(patience, "checkpoints are removed", func() string {
+	c.eventually(waitTimeout, "checkpoints are removed", func() string {
 		left, err := os.ReadDir(filepath.Join(filepath.Dir(c.dir), "blob", "checkpoints"))
 		if err != nil && !os.IsNotExist(err) {
 			return err.Error()

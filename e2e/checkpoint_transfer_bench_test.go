@@ -44,7 +44,7 @@ func BenchmarkCheckpointTransfer(b *testing.B) {
 	b.Run("save", func(b *testing.B) {
 		c, uploaded := startThrottledCluster(b)
 		shared := c.shellTemplate("growing", growingDirectory, "")
-		id := c.submit(ofTemplate("growing", gangFile("growing", shape(1, 1, "checkpoint {}"), "")))
+		id := c.submit(withTemplate("growing", gangFile("growing", shape(1, 1, "checkpoint {}"), "")))
 		for n, step := 1, 0; n <= 11; n++ {
 			uploaded.Store(0)
 			must(b, os.WriteFile(filepath.Join(shared, fmt.Sprint("save-", n)), nil, 0o644))
@@ -91,9 +91,9 @@ func (c *testCluster) awaitCheckpointAfter(id gang.ID, after int) (step int) {
 // timeRestore returns the time from ready lanes to the start of a resumed program.
 func (c *testCluster) timeRestore() time.Duration {
 	c.template("large", []string{c.write("large.sh", oneLargeFile)}, "var.command", "\"/bin/sh\"\nprotocol = \"none\"\ncheckpoint_signal = \"none\"")
-	id := c.submit(ofTemplate("large", gangFile("large", shape(1, 1, `checkpoint { every = "5s" }`), "")))
+	id := c.submit(withTemplate("large", gangFile("large", shape(1, 1, `checkpoint { every = "5s" }`), "")))
 	c.awaitCheckpointAfter(id, 0)
 	c.run("nomad", "job", "stop", "-detach", c.dispatchedJob(id))
-	times := c.reaches(id, 5*time.Minute, gang.Succeeded).Times
+	times := c.awaitState(id, 5*time.Minute, gang.Succeeded).Times
 	return time.Duration(times.Started-times.Ready) * time.Millisecond
 }

@@ -42,7 +42,7 @@ func BenchmarkCheckpointUpload(b *testing.B) {
 	vars := map[string]string{"blob_url": server.URL + "&anonymous=true"}
 	c := start(b, options{base: *largeCheckpointPort, clients: 1, vars: vars})
 	c.shellTemplate("eight", eightLargeFiles, "")
-	id := c.submit(ofTemplate("eight", gangFile("eight", shape(1, 1, "checkpoint {}"), "")))
+	id := c.submit(withTemplate("eight", gangFile("eight", shape(1, 1, "checkpoint {}"), "")))
 	c.awaitCheckpointAfter(id, 0)
 
 	// Only an upload that sends several files at once, each in several parts, uses this many connections.

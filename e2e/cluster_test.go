@@ -100,13 +100,13 @@ func start(t testing.TB, o options) *testCluster {
 	must(t, terraform("init", "-input=false", "-no-color", "-backend-config=path="+filepath.Join(dir, "state")))
 	t.Cleanup(func() {
 		if t.Failed() {
-			c.keepLogs()
+			c.printAgentLogs()
 		}
-		c.replays()
+		c.requireReplay()
 		if err := terraform("destroy", args...); err != nil {
 			t.Errorf("destroy the cluster: %v", err)
 		}
-		c.nothingLeft()
+		c.requireNothingLeft()
 		os.RemoveAll(dir)
 	})
 	began := time.Now()
@@ -124,13 +124,13 @@ func start(t testing.TB, o options) *testCluster {
 	}
 	c.nomad, err = nomadapi.NewClient(c.nomadConfig(c.getenv("NOMAD_ADDR")))
 	must(t, err)
-	c.serves()
+	c.requireServing()
 	c.run("nomad", "job", "run", "jobspecs/ddim/ddim.nomad.hcl")
 	return c
 }
 
 // requireServing checks that, right after the start, gangd reports all nodes as ready and names a leader.
-func (c *testCluster) serves() {
+func (c *testCluster) requireServing() {
 	c.t.Helper()
 	for _, n := range c.nodes() {
 		if n.State != cluster.NodeReady && n.State != cluster.NodeSilent { // a busy machine delays heartbeats
@@ -152,7 +152,7 @@ func must(t testing.TB, err error) {
 }
 
 // printAgentLogs prints the end of each gangd agent's log, without request and audit lines.
-func (c *testCluster) keepLogs() {
+func (c *testCluster) printAgentLogs() {
 	logs, _ := filepath.Glob(filepath.Join(c.dir, "logs", "gangd-*.log"))
 	for _, name := range logs {
 		b, _ := os.ReadFile(name)
@@ -164,7 +164,7 @@ func (c *testCluster) keepLogs() {
 }
 
 // requireReplay checks that replaying the agents' recordings reproduces their decisions.
-func (c *testCluster) replays() {
+func (c *testCluster) requireReplay() {
 	files, _ := filepath.Glob(filepath.Join(c.dir, "gangd-*", "record.jsonl*"))
 	if len(files) == 0 {
 		c.t.Error("no agent recorded anything")
@@ -180,7 +180,7 @@ func (c *testCluster) replays() {
 }
 
 // requireNothingLeft checks that no process or mount outlives the cluster.
-func (c *testCluster) nothingLeft() {
+func (c *testCluster) requireNothingLeft() {
 	if mounts, err := os.ReadFile("/proc/mounts"); err == nil && bytes.Contains(mounts, []byte(c.dir)) {
 		c.t.Errorf("mounts are left below %s", c.dir)
 	}
@@ -274,7 +274,7 @@ var errUnavailable = errors.New("503 Service Unavailable")
 // the nodes, whose writes can stall it for long enough to depose the leader.
 func (c *testCluster) getFromLeader(path string, into any) {
 	c.t.Helper()
-	c.eventually(patience, "a leader answers", func() string {
+	c.eventually(waitTimeout, "a leader answers", func() string {
 		err := c.get(path, into)
 		if errors.Is(err, errUnavailable) {
 			return err.Error()
@@ -306,7 +306,7 @@ func (c *testCluster) submit(file string) gang.ID {
 // cancel cancels a gang through the Go client, which retries during a failover. The gang may have ended already.
 func (c *testCluster) cancel(id gang.ID) {
 	c.t.Helper()
-	api, err := client.New(client.Config{Address: c.gangd, HTTPClient: &c.client, RetryTimeout: patience})
+	api, err := client.New(client.Config{Address: c.gangd, HTTPClient: &c.client, RetryTimeout: waitTimeout})
 	must(c.t, err)
 	// Cleanups call this after the test's context has ended.
 	if _, err := api.Cancel(context.Background(), string(id)); err != nil && client.ErrorCode(err) != client.CodeEnded {
@@ -323,9 +323,9 @@ func (c *testCluster) status(id gang.ID) gang.Status {
 
 func (c *testCluster) nodes() []cluster.NodeStatus {
 	c.t.Helper()
-	var answer struct{ Nodes []cluster.NodeStatus }
-	c.getFromLeader("/v1/cluster", &answer)
-	return answer.Nodes
+	var response struct{ Nodes []cluster.NodeStatus }
+	c.getFromLeader("/v1/cluster", &response)
+	return response.Nodes
 }
 
 // eventually polls until done returns "". Any other result describes what is still missing. All clusters share the
@@ -346,7 +346,7 @@ func (c *testCluster) eventually(within time.Duration, what string, done func() 
 }
 
 // awaitState waits until a gang is in one of the states. It fails the test if the gang ends in another.
-func (c *testCluster) reaches(id gang.ID, within time.Duration, states ...gang.State) gang.Status {
+func (c *testCluster) awaitState(id gang.ID, within time.Duration, states ...gang.State) gang.Status {
 	c.t.Helper()
 	var s gang.Status
 	c.eventually(within, fmt.Sprintf("gang %s becomes %v", id, states), func() string {
@@ -365,10 +365,10 @@ func (c *testCluster) reaches(id gang.ID, within time.Duration, states ...gang.S
 }
 
 // awaitIdle waits until no GPU is held, no lane job is left in Nomad and no runner is running.
-func (c *testCluster) idle(within time.Duration) {
+func (c *testCluster) awaitIdle(within time.Duration) {
 	c.t.Helper()
 	c.eventually(within, "the cluster is idle", func() string {
-		if held := c.heldGPU(); held != "" {
+		if held := c.describeHeldGPU(); held != "" {
 			return held
 		}
 		if jobs := c.laneJobs(); len(jobs) > 0 {
@@ -386,8 +386,8 @@ func (c *testCluster) idle(within time.Duration) {
 	})
 }
 
-// heldGPU describes a GPU that a gang holds, if there is one.
-func (c *testCluster) heldGPU() string {
+// describeHeldGPU describes a GPU that a gang holds, if there is one.
+func (c *testCluster) describeHeldGPU() string {
 	for _, n := range c.nodes() {
 		for _, g := range n.GPUs {
 			if g.Gang != "" {

@@ -33,7 +33,7 @@ type consoleTest struct {
 // console uses the operator console in Chromium, with two nodes and with tokens.
 func console(t *testing.T, cluster *testCluster) {
 	c := &consoleTest{testCluster: cluster}
-	t.Cleanup(func() { c.idle(patience) }) // after its gangs are cancelled
+	t.Cleanup(func() { c.awaitIdle(waitTimeout) }) // after its gangs are cancelled
 	c.submitGangs()
 	tab, closeBrowser := uitest.Browser(t.Context())
 	defer closeBrowser()
@@ -57,11 +57,11 @@ func console(t *testing.T, cluster *testCluster) {
 
 func (c *consoleTest) submitGangs() {
 	c.succeeded = c.submitFor("studio", "draft", shape(2, 2), brief)
-	c.reaches(c.succeeded, patience, gang.Succeeded)
+	c.awaitState(c.succeeded, waitTimeout, gang.Succeeded)
 	c.failed = c.submitFor("studio", "typo", shape(2, 2), brief+fmt.Sprintf("%q = 1", markup))
-	c.reaches(c.failed, patience, gang.Failed)
+	c.awaitState(c.failed, waitTimeout, gang.Failed)
 	c.running = c.submitFor("studio", "render", shape(2, 2, `estimate = "15m"`, `checkpoint { every = "2s" }`), small+"steps = 1000\nstep_ms = 900")
-	c.reaches(c.running, patience, gang.Running)
+	c.awaitState(c.running, waitTimeout, gang.Running)
 	c.queued = c.submitFor("research", "train", shape(16, 8, `tier = "background"`), long)
 }
 
@@ -74,9 +74,9 @@ func (c *consoleTest) submitFor(tenant, name, attributes, params string) gang.ID
 // do runs steps, checks that no markup became an element, and takes a screenshot if -shots is set.
 func (c *consoleTest) do(name string, steps ...uitest.Action) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.tab, 2*patience)
+	ctx, cancel := context.WithTimeout(c.tab, 2*waitTimeout)
 	defer cancel()
-	steps = append(steps, uitest.Absent("u, img[src=x]"), uitest.Shot(*shots, "console-"+name))
+	steps = append(steps, uitest.Absent("u, img[src=x]"), uitest.Shot(*screenshotDir, "console-"+name))
 	if err := errors.Join(chromedp.Do(ctx, chromedp.Steps(steps...)), c.faults.Err()); err != nil {
 		c.t.Fatalf("%s: %v", name, err)
 	}
@@ -97,7 +97,7 @@ func (c *consoleTest) signIn(tokenFile string) uitest.Action {
 func tableRow[Key ~string](key Key) string { return fmt.Sprintf("tr[data-key=%q]", key) }
 
 func (c *consoleTest) exploreMap() {
-	member := c.reaches(c.running, patience, gang.Running).Lanes[0]
+	member := c.awaitState(c.running, waitTimeout, gang.Running).Lanes[0]
 	keys := kb.PageUp + strings.Repeat(kb.ArrowRight, member.GPUs[0])
 	if member.NodeName == "client-1" {
 		keys += kb.ArrowDown
@@ -126,7 +126,7 @@ func (c *consoleTest) inspectFinishedGangs() {
 	dir := c.t.TempDir()
 	c.do("download", uitest.DownloadTo(dir), uitest.Click("[data-key=Result]", "Download"))
 	want := c.status(c.succeeded).Artifact.SHA256
-	c.eventually(patience, "the result is downloaded", func() string {
+	c.eventually(waitTimeout, "the result is downloaded", func() string {
 		if file, err := os.ReadFile(filepath.Join(dir, string(c.succeeded)+".mp4")); fmt.Sprintf("%x", sha256.Sum256(file)) != want {
 			return fmt.Sprintf("%d bytes: %v", len(file), err)
 		}
@@ -192,5 +192,5 @@ func (c *consoleTest) actAsTenant() {
 	c.do("tenant", uitest.Click("nav", "Overview"), uitest.Shows("main", "None of your gangs has GPUs"), private)
 	c.do("tenant-cost", uitest.Click("nav", "Cost"), uitest.Shows("main", "Total"), private)
 	c.do("cancel", uitest.Click("nav", "Gangs"), uitest.Click(tableRow(c.queued), "Cancel"), private, uitest.Confirm(), uitest.Shows(tableRow(c.queued), "cancelled"))
-	c.reaches(c.queued, patience, gang.Cancelled)
+	c.awaitState(c.queued, waitTimeout, gang.Cancelled)
 }

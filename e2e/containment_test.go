@@ -60,7 +60,7 @@ func (c containment) script(tenant, command string, attributes ...string) gang.I
 
 func (c containment) runningScript(tenant, command string, attributes ...string) gang.Status {
 	c.t.Helper()
-	return c.reaches(c.script(tenant, command, attributes...), patience, gang.Running)
+	return c.awaitState(c.script(tenant, command, attributes...), waitTimeout, gang.Running)
 }
 
 // otherTenantRuns requires that another tenant's gang is placed as soon as it is submitted, and succeeds.
@@ -71,7 +71,7 @@ func (c containment) otherTenantRuns(gpus int) {
 	if s := c.status(id); s.State == gang.Queued {
 		c.t.Errorf("another tenant's gang waits beside free GPUs: %s", s.Reason)
 	}
-	if s := c.reaches(id, patience, gang.Succeeded); s.OutputWarning != "" {
+	if s := c.awaitState(id, waitTimeout, gang.Succeeded); s.OutputWarning != "" {
 		c.t.Errorf("another tenant's gang has the warning %q", s.OutputWarning)
 	}
 }
@@ -104,7 +104,7 @@ func (c containment) slowCancel() {
 	c.env = append(slices.Clip(c.env), "PATH="+c.bin+":"+os.Getenv("PATH")) // the CLI has nomad parse the job
 	printed := strings.Fields(c.run("gangd", "submit", "-detach", job))
 	id := gang.ID(printed[len(printed)-1])
-	c.eventually(patience, "the job has set its trap", func() string {
+	c.eventually(waitTimeout, "the job has set its trap", func() string {
 		log, _ := c.tryRun("gangd", "logs", string(id)) // it fails until the job starts
 		return missingUnless(strings.Contains(log, "ready"), "its log is %q", log)
 	})
@@ -113,14 +113,14 @@ func (c containment) slowCancel() {
 	c.otherTenantRuns(8)
 	c.requireState(id, gang.Stopping)
 	must(c.t, os.WriteFile(done, nil, 0o644))
-	c.reaches(id, patience, gang.Cancelled)
+	c.awaitState(id, waitTimeout, gang.Cancelled)
 }
 
 // stuckProcess cancels a gang during a write that the file server has accepted, and which no signal can interrupt.
 func (c containment) stuckProcess() {
 	dd := fmt.Sprintf("dd if=/dev/zero of=%s/stuck bs=1000", c.mount.path)
 	id := c.runningScript("writer", dd).ID
-	c.eventually(patience, "the write has begun", func() string {
+	c.eventually(waitTimeout, "the write has begun", func() string {
 		for _, p := range processes() {
 			if p.cmdline == dd && inSystemCall(p, unix.SYS_WRITE) {
 				return ""
@@ -136,7 +136,7 @@ func (c containment) stuckProcess() {
 		c.t.Errorf("the stuck gang holds %d GPUs, want 1", held)
 	}
 	c.mount.resume()
-	c.reaches(id, patience, gang.Cancelled)
+	c.awaitState(id, waitTimeout, gang.Cancelled)
 }
 
 func inSystemCall(p process, number int) bool {
@@ -167,22 +167,22 @@ func (c containment) hungMount() {
 	for _, id := range trials {
 		c.cancel(id)
 		c.otherTenantRuns(1)
-		c.reaches(id, patience, gang.Cancelled)
+		c.awaitState(id, waitTimeout, gang.Cancelled)
 	}
-	c.eventually(patience, "doctor names the mount", func() string {
+	c.eventually(waitTimeout, "doctor names the mount", func() string {
 		out, _ := c.doctor() // it fails if it finds a problem
 		return missingUnless(strings.Contains(out, "mount "+c.mount.path+": it does not respond on client-0, client-1"), "it prints %s", out)
 	})
 	c.requireState(user, gang.Running)
-	c.eventually(patience, "a start in the mount is retried", func() string {
+	c.eventually(waitTimeout, "a start in the mount is retried", func() string {
 		s := c.status(starter)
 		return missingUnless(s.Attempt > 1, "%s", describe(s))
 	})
 
 	c.mount.resume()
-	c.reaches(user, patience, gang.Succeeded)
-	c.reaches(starter, patience, gang.Succeeded)
-	c.eventually(patience, "doctor forgets the mount", func() string {
+	c.awaitState(user, waitTimeout, gang.Succeeded)
+	c.awaitState(starter, waitTimeout, gang.Succeeded)
+	c.eventually(waitTimeout, "doctor forgets the mount", func() string {
 		out, _ := c.doctor()
 		return missingUnless(!strings.Contains(out, c.mount.path), "it prints %s", out)
 	})
@@ -199,57 +199,57 @@ func (c containment) keepsWarmLanes() {
 			}
 		}
 	}
-	background := c.steps(render("background", long))
-	c.mayBeStopped(background.ID)
-	preemptor := c.steps(render("interactive", long))
+	background := c.awaitFirstStep(render("background", long))
+	c.awaitPreemptible(background.ID)
+	preemptor := c.awaitFirstStep(render("interactive", long))
 	requireWarm("a preemption", background, preemptor)
 
 	c.cancel(background.ID)
 	c.cancel(preemptor.ID)
-	c.reaches(preemptor.ID, patience, gang.Cancelled)
-	requireWarm("a cancel", preemptor, c.reaches(render("production", brief), patience, gang.Succeeded))
+	c.awaitState(preemptor.ID, waitTimeout, gang.Cancelled)
+	requireWarm("a cancel", preemptor, c.awaitState(render("production", brief), waitTimeout, gang.Succeeded))
 }
 
 // firstAttemptWaits runs until it is stopped, and succeeds immediately when it is restarted.
 const firstAttemptWaits = `[ "$GANGD_ATTEMPT" != 1 ] || sleep 600`
 
 const (
-	doomedNode = "client-0"
+	victimNode = "client-0"
 	// shortLostAfter only serves to shorten the test by two minutes.
-	soonLost = `lost_after = "5s"`
+	shortLostAfter = `lost_after = "5s"`
 )
 
 // onVictimNode calls start while only victimNode is eligible.
-func (c containment) onDoomedNode(start func()) {
+func (c containment) onVictimNode(start func()) {
 	spare := c.nomadNode("client-1").ID
 	c.run("nomad", "node", "eligibility", "-disable", spare)
-	c.eventually(patience, "client-1 is ineligible", func() string { return missingUnless(c.absent("client-1") != "", "it is ready") })
+	c.eventually(waitTimeout, "client-1 is ineligible", func() string { return missingUnless(c.notReadyReason("client-1") != "", "it is ready") })
 	start()
 	c.run("nomad", "node", "eligibility", "-enable", spare)
-	c.eventually(patience, "client-1 is ready", func() string { return c.absent("client-1") })
+	c.eventually(waitTimeout, "client-1 is ready", func() string { return c.notReadyReason("client-1") })
 }
 
 func (c containment) deadNode() {
 	var training, cancelled, sweep gang.ID
-	c.onDoomedNode(func() {
-		training = c.runningScript("train", firstAttemptWaits, soonLost, "checkpoint {}").ID
+	c.onVictimNode(func() {
+		training = c.runningScript("train", firstAttemptWaits, shortLostAfter, "checkpoint {}").ID
 		cancelled = c.runningScript("alice", "sleep 600").ID
-		sweep = c.script("sweep", `[ "$GANGD_ARRAY_INDEX" -ge 2 ] || `+firstAttemptWaits, soonLost, `array = "0-3%2"`)
+		sweep = c.script("sweep", `[ "$GANGD_ARRAY_INDEX" -ge 2 ] || `+firstAttemptWaits, shortLostAfter, `array = "0-3%2"`)
 		for _, element := range c.elements(sweep)[:2] {
-			c.reaches(element.ID, patience, gang.Running)
+			c.awaitState(element.ID, waitTimeout, gang.Running)
 		}
 	})
-	c.powerOff(doomedNode)
-	defer c.powerOn(doomedNode)
+	c.powerOff(victimNode)
+	defer c.powerOn(victimNode)
 
 	c.cancel(cancelled)
-	c.reaches(cancelled, patience, gang.Cancelled)
+	c.awaitState(cancelled, waitTimeout, gang.Cancelled)
 	c.otherTenantRuns(1)
-	if s := c.reaches(training, patience, gang.Succeeded); s.Attempt != 2 || s.OutputWarning != "" {
+	if s := c.awaitState(training, waitTimeout, gang.Succeeded); s.Attempt != 2 || s.OutputWarning != "" {
 		c.t.Errorf("want a second attempt without a warning, got %q: %s", s.OutputWarning, describe(s))
 	}
 	for _, element := range c.elements(sweep) {
-		c.reaches(element.ID, patience, gang.Succeeded)
+		c.awaitState(element.ID, waitTimeout, gang.Succeeded)
 	}
 	// An operator's script for release 0.4 may still do this.
 	c.run("gangd", "release", "-force", string(cancelled))
@@ -257,29 +257,29 @@ func (c containment) deadNode() {
 }
 
 func (c containment) elements(array gang.ID) []gang.Status {
-	var answer struct{ Gangs []gang.Status }
-	c.getFromLeader("/v1/arrays/"+string(array), &answer)
-	return answer.Gangs
+	var response struct{ Gangs []gang.Status }
+	c.getFromLeader("/v1/arrays/"+string(array), &response)
+	return response.Gangs
 }
 
 // lostWriter uses a tier with an unlimited lost_writer_wait. The lost node returns with a different GPU board.
 func (c containment) lostWriter() {
 	c.configOf("gangd-0").reload("tier \"careful\" {\npriority = 250\nlost_writer_wait = \"unlimited\"\n}")
 	var id gang.ID
-	c.onDoomedNode(func() { id = c.runningScript("writer", firstAttemptWaits, soonLost, `tier = "careful"`).ID })
-	c.powerOff(doomedNode)
-	c.eventually(patience, "the gang waits for its node", func() string {
+	c.onVictimNode(func() { id = c.runningScript("writer", firstAttemptWaits, shortLostAfter, `tier = "careful"`).ID })
+	c.powerOff(victimNode)
+	c.eventually(waitTimeout, "the gang waits for its node", func() string {
 		s := c.status(id)
-		return missingUnless(s.Code == gang.CodeHeld && strings.Contains(s.Reason, doomedNode), "%s", describe(s))
+		return missingUnless(s.Code == gang.CodeHeld && strings.Contains(s.Reason, victimNode), "%s", describe(s))
 	})
 	c.otherTenantRuns(8)
 	c.requireState(id, gang.Queued)
 
-	config := filepath.Join(c.dir, doomedNode, "agent.hcl")
+	config := filepath.Join(c.dir, victimNode, "agent.hcl")
 	newBoard := mockNodeSetting.ReplaceAllString(c.readFile(config), "${0}new-")
 	must(c.t, os.WriteFile(config, []byte(newBoard), 0o600))
-	c.powerOn(doomedNode)
-	c.reaches(id, patience, gang.Succeeded)
+	c.powerOn(victimNode)
+	c.awaitState(id, waitTimeout, gang.Succeeded)
 }
 
 var mockNodeSetting = regexp.MustCompile(`mock_node *= "`)
@@ -297,11 +297,11 @@ func (c containment) divergingPrograms() {
 		}
 	}
 	// After a quarantine this gang would no longer fit, so it could not show that its program causes the failures.
-	c.reaches(diverging("wide", shape(16, 8), 0), 2*patience, gang.Failed)
+	c.awaitState(diverging("wide", shape(16, 8), 0), 2*waitTimeout, gang.Failed)
 	requireQuarantined(0)
 
 	for _, trial := range c.elements(diverging("sweep", shape(2, 2, `array = "0-7"`), 1)) {
-		c.reaches(trial.ID, 2*patience, gang.Succeeded)
+		c.awaitState(trial.ID, 2*waitTimeout, gang.Succeeded)
 	}
 	requireQuarantined(2)
 	c.otherTenantRuns(2)

@@ -13,11 +13,11 @@ import (
 func TestCoreGangs(t *testing.T) {
 	waitInQueue(t)
 	c := startGangsCluster(t)
-	c.tell(t, stories(0, slices.Concat(placementStories, lifecycleStories, inputStories)...)...)
-	c.tell(t, stories(2, preemptionStories...)...)
-	c.tell(t,
+	c.runParts(t, scenarioParts(0, slices.Concat(placementScenarios, lifecycleScenarios, inputScenarios)...)...)
+	c.runParts(t, scenarioParts(2, preemptionScenarios...)...)
+	c.runParts(t,
 		part{"run in images", 1, containerImages},
-		part{"are watched", 2, watched},
+		part{"are watched", 2, detectsFaultyRanks},
 		part{"are accounted", 1, accounting})
 }
 
@@ -25,9 +25,9 @@ func TestCoreGangs(t *testing.T) {
 func TestCoreLanes(t *testing.T) {
 	waitInQueue(t)
 	c := startLanesCluster(t)
-	c.tell(t,
+	c.runParts(t,
 		part{"are warm", 1, warmLanes},
-		part{"of gangs of tenants", 0, tokens},
+		part{"of gangs of tenants", 0, tokenAccess},
 		part{"are preempted across tenants", 1, preemptionAcrossTenants},
 		part{"are monitored", 1, monitoring(fmt.Sprint("127.0.0.1:", lanesPort+195))},
 		part{"a cancelled jobspec keeps its output", 0, cancelledJobKeepsItsOutput},
@@ -40,7 +40,7 @@ func TestCoreLanes(t *testing.T) {
 		part{"forward", 0, forwardsOwnPorts},
 		part{"run", 0, runCommands},
 		part{"names select own gangs", 0, namesSelectOwnGangs},
-		part{"videos through the Node SDK", 0, func(t *testing.T, c *testCluster) { c.openAI(t) }},
+		part{"videos through the Node SDK", 0, func(t *testing.T, c *testCluster) { c.nodeSDK(t) }},
 		part{"videos through the Python SDK", 0, func(t *testing.T, c *testCluster) { c.pythonSDK(t) }},
 		part{"videos are deleted everywhere", 0, func(t *testing.T, c *testCluster) { c.deletionRemovesThePrompt(t) }},
 		part{"videos are validated on the nodes", 1, c.decoder.validatedOnNodes})
@@ -50,9 +50,9 @@ func TestCoreLanes(t *testing.T) {
 func TestCoreFailover(t *testing.T) {
 	waitInQueue(t)
 	c, _ := startChaosCluster(t)
-	c.tell(t,
+	c.runParts(t,
 		part{"gangs save their state", 3, checkpoints},
-		part{"leaders fail", 2, takeOver},
+		part{"leaders fail", 2, leadersFail},
 		part{"pipelines continue", 0, pipelineAcrossFailover},
 		part{"followers reload", 0, reloadFollowers})
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // otherUserID is a Unix user who is unrelated to the cluster.
-const strangerID = 65533
+const otherUserID = 65533
 
 // TestCoreDevWithSudo follows a user who starts `sudo gangd dev -data-dir` on a shared server.
 func TestCoreDevWithSudo(t *testing.T) {
@@ -44,7 +44,7 @@ func TestCoreDevWithSudo(t *testing.T) {
 		t.Errorf("doctor warns the owner of a private cluster:\n%s", report)
 	}
 	i.run(i.asUser("gangd", "token", "create", "-tenant", "colleague"))
-	(&testCluster{t: t}).eventually(patience, "doctor asks for limits", func() string {
+	(&testCluster{t: t}).eventually(waitTimeout, "doctor asks for limits", func() string {
 		report := i.run(i.asUser("gangd", "doctor"))
 		return missingUnless(strings.Contains(report, "every tenant may"), "it says %s", report)
 	})
@@ -71,7 +71,7 @@ func TestCoreDevWithSudo(t *testing.T) {
 
 func (i *installation) awaitLog(gang, text string) {
 	i.t.Helper()
-	(&testCluster{t: i.t}).eventually(patience, gang+" prints "+text, func() string {
+	(&testCluster{t: i.t}).eventually(waitTimeout, gang+" prints "+text, func() string {
 		log, _ := i.asUser("gangd", "logs", gang).CombinedOutput() // it has no log until it starts
 		return missingUnless(strings.Contains(string(log), text), "its log is %s", log)
 	})
@@ -86,7 +86,7 @@ func (i *installation) checkOnlyTheOwnerIsAdmitted(banner string) {
 	requireTokens(t, i.port)
 
 	for _, command := range [][]string{{"gangd", "nodes"}, {"gangd", "dev", "-env", "-base-port", fmt.Sprint(i.port)}} {
-		out, err := i.asStranger(command...).CombinedOutput()
+		out, err := i.asOtherUser(command...).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "belongs to nobody") {
 			t.Errorf("another user ran %v: %v\n%s", command, err, out)
 		}
@@ -104,7 +104,7 @@ func (i *installation) checkOnlyTheOwnerIsAdmitted(banner string) {
 	}
 
 	logs := regexp.MustCompile(`Logs: +(\S+)`).FindStringSubmatch(banner)[1]
-	printed += i.readAsStranger(filepath.Dir(logs))
+	printed += i.readAsOtherUser(filepath.Dir(logs))
 	for _, secret := range []string{credentials.GangdToken, credentials.NomadToken, credentials.ConsulToken, "PRIVATE KEY"} {
 		if strings.Contains(printed, secret) {
 			t.Errorf("%s is in a job's environment, or in a file that another user can read", secret)
@@ -112,15 +112,15 @@ func (i *installation) checkOnlyTheOwnerIsAdmitted(banner string) {
 	}
 }
 
-func (i *installation) asStranger(argv ...string) *exec.Cmd {
+func (i *installation) asOtherUser(argv ...string) *exec.Cmd {
 	cmd := i.asUser(argv...)
 	cmd.Dir = "/"
-	cmd.SysProcAttr.Credential = &syscall.Credential{Uid: strangerID, Gid: nobodyID} // users often share a group
+	cmd.SysProcAttr.Credential = &syscall.Credential{Uid: otherUserID, Gid: nobodyID} // users often share a group
 	return cmd
 }
 
 // readAsOtherUser returns the content of every file below dir that another user can read by its path.
-func (i *installation) readAsStranger(dir string) string {
+func (i *installation) readAsOtherUser(dir string) string {
 	argv := []string{"cat"}
 	must(i.t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type().IsRegular() {
@@ -128,7 +128,7 @@ func (i *installation) readAsStranger(dir string) string {
 		}
 		return nil // files of running lanes come and go
 	}))
-	text, err := i.asStranger(argv...).Output()
+	text, err := i.asOtherUser(argv...).Output()
 	if _, denied := errors.AsType[*exec.ExitError](err); !denied {
 		i.t.Errorf("another user can read every file: %v", err)
 	}
@@ -177,7 +177,7 @@ func requireClientCertificate(t testing.TB, port int, tlsByte byte) {
 	conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
 	must(t, err)
 	defer conn.Close()
-	must(t, conn.SetDeadline(time.Now().Add(patience)))
+	must(t, conn.SetDeadline(time.Now().Add(waitTimeout)))
 	_, err = conn.Write([]byte{tlsByte})
 	must(t, err)
 	_, err = tls.Client(conn, &tls.Config{InsecureSkipVerify: true}).Read(make([]byte, 1))

@@ -12,25 +12,25 @@ import (
 
 // gpuFaults checks that XIDs and failed probes take GPUs out of service, and that recovery returns them. A throttled
 // GPU is reported, but stays healthy.
-func (c *testCluster) gpusBreak(t *testing.T, _ film) {
+func (c *testCluster) gpuFaults(t *testing.T, _ referenceVideo) {
 	c = c.with(t)
-	c.breaks("client-0", "xid 119 gpu 3", 3)
-	c.breaks("client-1", "xid 79 gpu 0", 0, 1, 2, 3, 4, 5, 6, 7)
+	c.injectGPUFault("client-0", "xid 119 gpu 3", 3)
+	c.injectGPUFault("client-1", "xid 79 gpu 0", 0, 1, 2, 3, 4, 5, 6, 7)
 	const steps = "    steps = 3\n    frames = 32\n    clips = 2\n    width = 64\n    height = 64"
 	all := c.submit(gangFile("all", "  gpus = 32\n  gpus_per_node = 8", steps))
 	// This gang fits client-0 best, because exactly seven GPUs are left there.
 	seven := c.submit(gangFile("seven", "  gpus = 7", steps))
 	two := c.submit(gangFile("two", "  gpus = 16\n  gpus_per_node = 8", steps))
-	if on := c.reaches(seven, time.Minute, gang.Succeeded).Lanes[0]; on.NodeName != "client-0" || !slices.Equal(on.GPUs, []int{0, 1, 2, 4, 5, 6, 7}) {
+	if on := c.awaitState(seven, time.Minute, gang.Succeeded).Lanes[0]; on.NodeName != "client-0" || !slices.Equal(on.GPUs, []int{0, 1, 2, 4, 5, 6, 7}) {
 		t.Errorf("the gang of 7 ran on GPUs %v of %s", on.GPUs, on.NodeName)
 	}
-	for _, m := range c.reaches(two, time.Minute, gang.Succeeded).Lanes {
+	for _, m := range c.awaitState(two, time.Minute, gang.Succeeded).Lanes {
 		if m.NodeName == "client-0" || m.NodeName == "client-1" {
 			t.Errorf("the gang of 2 x 8 ran on %s", m.NodeName)
 		}
 	}
 	want := "needs 32 GPUs (4 nodes x 8); 23 of 23 usable H100-80GB are free; it cannot start until unavailable nodes or GPUs recover"
-	c.eventually(patience, "the gang of 32 says why it waits", func() string {
+	c.eventually(waitTimeout, "the gang of 32 says why it waits", func() string {
 		if s := c.status(all); s.State != gang.Queued || s.Code != gang.CodeCapacity || s.Reason != want {
 			return fmt.Sprintf("it is %s with code %s and the reason %q", s.State, s.Code, s.Reason)
 		}
@@ -42,18 +42,18 @@ func (c *testCluster) gpusBreak(t *testing.T, _ film) {
 	began := time.Now()
 	c.fault("client-0", "recover gpu 3")
 	c.fault("client-1", "recover all")
-	s := c.reaches(all, patience, gang.Running, gang.Finishing, gang.Succeeded)
+	s := c.awaitState(all, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
 	t.Logf("the gang of 32 started %s after the recovery", time.UnixMilli(s.Times.Started).Sub(began).Round(10*time.Millisecond))
 	if s.Members.GPUs() != 32 {
 		t.Errorf("the gang of 32 has %d GPUs", s.Members.GPUs())
 	}
-	c.reaches(all, time.Minute, gang.Succeeded)
-	c.idle(time.Minute)
+	c.awaitState(all, time.Minute, gang.Succeeded)
+	c.awaitIdle(time.Minute)
 
-	c.breaks("client-0", "remap pending gpu 5", 5)
+	c.injectGPUFault("client-0", "remap pending gpu 5", 5)
 	c.fault("client-0", "recover gpu 5")
 	c.fault("client-0", "throttle heat gpu 2")
-	c.eventually(patience, "Nomad shows the slow GPU", func() string {
+	c.eventually(waitTimeout, "Nomad shows the slow GPU", func() string {
 		out := c.run("nomad", "node", "status", "-stats", c.nomadNode("client-0").ID)
 		if n := strings.Count(out, "hardware thermal slowdown"); n != 1 || !strings.Contains(out, "Power usage") {
 			return fmt.Sprintf("%d GPUs are hot:\n%s", n, out)
@@ -69,11 +69,11 @@ func (c *testCluster) gpusBreak(t *testing.T, _ film) {
 }
 
 // injectGPUFault injects a fault, and waits until gangd reports the given GPUs as unhealthy. BenchmarkReactions times that.
-func (c *testCluster) breaks(node, line string, want ...int) {
+func (c *testCluster) injectGPUFault(node, line string, want ...int) {
 	c.t.Helper()
 	began := time.Now()
 	c.fault(node, line)
-	c.eventually(patience, fmt.Sprintf("gangd knows of %q on %s", line, node), func() string {
+	c.eventually(waitTimeout, fmt.Sprintf("gangd knows of %q on %s", line, node), func() string {
 		var bad []int
 		for _, g := range c.node(node).GPUs {
 			if !g.Healthy {
@@ -96,7 +96,7 @@ func (c *testCluster) unhealthyInNomad(node string, want ...int) {
 	for _, g := range c.node(node).GPUs {
 		index[g.UUID] = g.Index
 	}
-	c.eventually(patience, fmt.Sprintf("Nomad knows which GPUs of %s are unhealthy", node), func() string {
+	c.eventually(waitTimeout, fmt.Sprintf("Nomad knows which GPUs of %s are unhealthy", node), func() string {
 		var bad []int
 		for _, group := range c.nomadNode(node).NodeResources.Devices {
 			for _, instance := range group.Instances {

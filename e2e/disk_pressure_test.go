@@ -17,7 +17,7 @@ import (
 // diskPressure fills a node's disk while another tenant's gang runs there.
 func diskPressure(t *testing.T, c *testCluster) {
 	const node = "client-0"
-	c.idle(patience) // the mount would hide the files of open lanes
+	c.awaitIdle(waitTimeout) // the mount would hide the files of open lanes
 	allocs := filepath.Join(c.dir, node, "data", "alloc")
 	must(t, unix.Mount("tmpfs", allocs, "tmpfs", 0, "size=64m,mode=711"))
 	t.Cleanup(func() { must(t, unix.Unmount(allocs, unix.MNT_DETACH)) })
@@ -40,8 +40,8 @@ func diskPressure(t *testing.T, c *testCluster) {
 	// Something else fills the disk. That stops no gang, and the one that fails spends no retry.
 	victim := submit("victim", 0, `[ $GANGD_ATTEMPT = 1 ] || exit 0; until [ -e $TMPDIR/go ]; do sleep 0.1; done; head -c 1M /dev/zero >$TMPDIR/x`)
 	bystander := submit("bystander", 0, `exec sleep 900`)
-	c.reaches(victim, patience, gang.Running)
-	c.reaches(bystander, patience, gang.Running)
+	c.awaitState(victim, waitTimeout, gang.Running)
+	c.awaitState(bystander, waitTimeout, gang.Running)
 	filler := filepath.Join(allocs, "filler")
 	if err := os.WriteFile(filler, make([]byte, 64<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
 		t.Fatalf("filling the disk: %v", err)
@@ -53,15 +53,15 @@ func diskPressure(t *testing.T, c *testCluster) {
 		t.Errorf("the node is %s: %s", n.State, n.Why)
 	}
 	must(t, os.Remove(filler))
-	wantAttempts(c.reaches(victim, 2*patience, gang.Succeeded, gang.Failed), "disk_full", 2)
+	wantAttempts(c.awaitState(victim, 2*waitTimeout, gang.Succeeded, gang.Failed), "disk_full", 2)
 
 	// A gang fills the disk. Without retries it fails, its output and checkpoint are kept, and the node recovers.
 	hog := submit("hog", 0, `cd $GANGD_CHECKPOINT_DIR; trap 'echo saved >state' USR1; echo kept >$GANGD_OUTPUT_DIR/result; `+
 		`until [ -e $TMPDIR/go ]; do sleep 0.1; done; head -c 100M /dev/zero >$TMPDIR/x; sleep 900`, `checkpoint { every = "1s" }`)
-	c.reaches(hog, patience, gang.Running)
-	c.eventually(patience, "a checkpoint", func() string { return missingUnless(len(c.status(hog).Saved) > 0, "none is committed") })
+	c.awaitState(hog, waitTimeout, gang.Running)
+	c.eventually(waitTimeout, "a checkpoint", func() string { return missingUnless(len(c.status(hog).Saved) > 0, "none is committed") })
 	proceed(hog)
-	wantAttempts(c.reaches(hog, patience, gang.Failed), "disk_exceeded", 1)
+	wantAttempts(c.awaitState(hog, waitTimeout, gang.Failed), "disk_exceeded", 1)
 	c.contains(c.run("gangd", "status", string(hog)), "filled the node's disk", "ephemeral_disk")
 	output := filepath.Join(t.TempDir(), "output")
 	c.run("gangd", "download", "-partial", string(hog), output)
@@ -69,11 +69,11 @@ func diskPressure(t *testing.T, c *testCluster) {
 		t.Errorf("its output is %q, %v", kept, err)
 	}
 	resumed := submit("hog", 0, `grep saved $GANGD_CHECKPOINT_DIR/state`, fmt.Sprintf("checkpoint { resume_from = %q }", hog))
-	c.reaches(resumed, 2*patience, gang.Succeeded)
+	c.awaitState(resumed, 2*waitTimeout, gang.Succeeded)
 	c.awaitFindings(false, "disk pressure")
 	if s := c.status(bystander); s.State != gang.Running || s.Attempt != 1 {
 		t.Errorf("the bystander is %s: %+v", s.State, s.Attempts)
 	}
 	c.cancel(bystander)
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 }

@@ -24,7 +24,7 @@ func (c *testCluster) installation() gang.Installation {
 // any node's heartbeat may be late for a moment.
 func (c *testCluster) doctor(args ...string) (out string, err error) {
 	c.t.Helper()
-	c.eventually(patience, "doctor reports no silent node", func() string {
+	c.eventually(waitTimeout, "doctor reports no silent node", func() string {
 		out, err = c.tryRun("gangd", append([]string{"doctor"}, args...)...)
 		out = withoutWarnings(out)
 		return missingUnless(!strings.Contains(out, "node is silent"), "it prints %s", out)
@@ -69,7 +69,7 @@ func (c *testCluster) doctorFindsNoOrphans(churn func()) {
 }
 
 // checkDoctorRepairs creates a stray lane job and an orphaned checkpoint. Doctor must remove only the job.
-func (c *testCluster) seesDoctor() {
+func (c *testCluster) checkDoctorRepairs() {
 	if out, err := c.doctor(); err != nil {
 		c.t.Errorf("on a cluster that is well it says, with %v:\n%s", err, out)
 	}

@@ -50,7 +50,7 @@ func drainsWaitForUploads(t *testing.T, c *testCluster) {
 }
 
 func (c *testCluster) awaitUploadHold(nodeID string) {
-	c.eventually(patience, "a job holds the node", func() string {
+	c.eventually(waitTimeout, "a job holds the node", func() string {
 		allocs, _, err := c.nomad.Jobs().Allocations(taskconfig.HoldJobPrefix+nodeID, false, nil)
 		running := slices.ContainsFunc(allocs, func(a *nomadapi.AllocationListStub) bool { return a.ClientStatus == "running" })
 		return missingUnless(running, "none of its %d allocations is running (%v)", len(allocs), err)
@@ -77,12 +77,12 @@ func (c *testCluster) drainWithoutStore(t *testing.T, act func(cancel, drain fun
 	}
 
 	restoreStore()
-	c.eventually(patience, "the drain completes", func() string {
+	c.eventually(waitTimeout, "the drain completes", func() string {
 		return missingUnless(c.nomadNode(node).DrainStrategy == nil, "%s is still draining", node)
 	})
-	c.reaches(id, patience, gang.Cancelled)
+	c.awaitState(id, waitTimeout, gang.Cancelled)
 	dir := t.TempDir()
 	c.run("gangd", "download", "-partial", string(id), dir)
 	wantOutput(t, c.readFile(dir, "model.pt"), "weights")
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 }

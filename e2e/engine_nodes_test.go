@@ -18,7 +18,7 @@ import (
 const multiNodeTemplate = "sglang-multi-node"
 
 // engineTimeout allows for the real engine's start, during which every node imports PyTorch.
-const enginePatience = 10 * time.Minute
+const engineTimeout = 10 * time.Minute
 
 // TestSGLang runs the real engine, with one worker on each node.
 func TestSGLang(t *testing.T) {
@@ -42,14 +42,14 @@ func TestSGLang(t *testing.T) {
 		}
 	}
 	c := start(t, options{base: 16400, clients: 4, vars: map[string]string{"lane_idle": "10m", "heartbeat_grace": "20s"}})
-	c.tell(t, part{"on two nodes", 2, spans(2)}, part{"on four nodes", 4, spans(4)})
+	c.runParts(t, part{"on two nodes", 2, spans(2)}, part{"on four nodes", 4, spans(4)})
 }
 
 // spansNodesWithFakeEngine returns a test that runs the fake engine on whole nodes. The engine repeats a step for as
 // long as the test holds it.
-func standInSpans(nodes int) func(*testing.T, *testCluster) {
+func spansNodesWithFakeEngine(nodes int) func(*testing.T, *testCluster) {
 	return func(t *testing.T, c *testCluster) {
-		release := filepath.Join(c.registerEngine(multiNodeTemplate, c.standInCommand(), ""), "release")
+		release := filepath.Join(c.registerEngine(multiNodeTemplate, c.fakeEngineCommand(), ""), "release")
 		hold := func(held bool) {
 			if held {
 				must(t, os.Remove(release))
@@ -77,7 +77,7 @@ type spanningEngine struct {
 // a member may reload the engine.
 func (e *spanningEngine) serve() {
 	t := e.t
-	e.offerModel()
+	e.configureModel()
 	e.occupyOtherGPUs()
 
 	first := e.create("a lengthy voyage", "production")
@@ -90,7 +90,7 @@ func (e *spanningEngine) serve() {
 	cancelled := e.begin()
 	_, err := e.api.CancelVideo(t.Context(), cancelled)
 	must(t, err)
-	e.reaches(e.gangOf(cancelled), patience, gang.Cancelled)
+	e.awaitState(e.gangOf(cancelled), waitTimeout, gang.Cancelled)
 	e.hold(false)
 
 	preempted := e.begin()
@@ -106,14 +106,14 @@ func (e *spanningEngine) serve() {
 		}
 	}
 
-	bereft := e.begin()
-	engines := e.killLastMember(bereft)
-	e.gone(engines, patience)
+	crashed := e.begin()
+	engines := e.killLastMember(crashed)
+	e.awaitReaped(engines, waitTimeout)
 	e.hold(false)
-	if got := e.await(bereft, 2); !bytes.Equal(got, want) {
+	if got := e.await(crashed, 2); !bytes.Equal(got, want) {
 		t.Error("the restarted video differs from the undisturbed one")
 	}
-	if logs := e.run("gangd", "logs", string(e.gangOf(bereft))); strings.Contains(logs, "voyage") {
+	if logs := e.run("gangd", "logs", string(e.gangOf(crashed))); strings.Contains(logs, "voyage") {
 		t.Errorf("the prompt is in the log:\n%s", logs)
 	}
 }
@@ -128,7 +128,7 @@ func (e *spanningEngine) reportsCutPrompt() {
 	}
 }
 
-func (e *spanningEngine) offerModel() {
+func (e *spanningEngine) configureModel() {
 	model := fmt.Sprintf(`videos {
   model "wide" {
     template      = %q
@@ -162,7 +162,7 @@ func (e *spanningEngine) occupyOtherGPUs() {
 	id := e.submit(fmt.Sprintf("gang \"filler\" {\ntemplate = \"filler\"\ntier = \"interactive\"\ngpus = %d\ngpus_per_node = %d\n}",
 		e.members*perNode, perNode))
 	e.t.Cleanup(func() { e.cancel(id) })
-	e.reaches(id, patience, gang.Running)
+	e.awaitState(id, waitTimeout, gang.Running)
 }
 
 func (e *spanningEngine) create(prompt, tier string) string {
@@ -176,7 +176,7 @@ func (e *spanningEngine) begin() string {
 	e.hold(true)
 	id := e.create("a lengthy voyage", "production")
 	of := e.gangOf(id)
-	e.eventually(enginePatience, "the first step", func() string {
+	e.eventually(engineTimeout, "the first step", func() string {
 		s := e.status(of)
 		return missingUnless(s.Progress != nil && s.Progress.Step > 0, "the gang is %s: %s", s.State, s.Why)
 	})
@@ -186,7 +186,7 @@ func (e *spanningEngine) begin() string {
 // await returns the content of a video that must succeed in the given attempt.
 func (e *spanningEngine) await(id string, attempt int) []byte {
 	e.t.Helper()
-	s := e.reaches(e.gangOf(id), enginePatience, gang.Succeeded)
+	s := e.awaitState(e.gangOf(id), engineTimeout, gang.Succeeded)
 	if s.Attempt != attempt {
 		e.t.Fatalf("video %s took %d attempts, want %d: %+v", id, s.Attempt, attempt, s.Attempts)
 	}
@@ -198,7 +198,7 @@ func (e *spanningEngine) await(id string, attempt int) []byte {
 }
 
 func (e *spanningEngine) gangOf(id string) (of gang.ID) {
-	e.eventually(patience, "the video has a gang", func() string {
+	e.eventually(waitTimeout, "the video has a gang", func() string {
 		v, err := e.api.Video(e.t.Context(), id)
 		must(e.t, err)
 		of = gang.ID(v.Gang)

@@ -55,9 +55,9 @@ func mountBindfs(t testing.TB, export, path string, options ...string) *os.Proce
 		_ = cmd.Process.Kill() // it may have exited with the mount
 		_ = cmd.Wait()
 	})
-	for deadline := time.Now().Add(patience); !isMounted(t, path); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); !isMounted(t, path); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("bindfs did not mount %s within %s", path, patience)
+			t.Fatalf("bindfs did not mount %s within %s", path, waitTimeout)
 		}
 	}
 	return cmd.Process

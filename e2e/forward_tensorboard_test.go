@@ -35,7 +35,7 @@ func tensorBoardThroughForward(t *testing.T, c *testCluster) {
 	url := "http://" + f.awaitAddress()
 
 	show := func(run string) {
-		c.eventually(2*patience, "TensorBoard has loaded "+run, func() string {
+		c.eventually(2*waitTimeout, "TensorBoard has loaded "+run, func() string {
 			response, err := http.Get(url + "/data/plugin/scalars/scalars?tag=loss&run=" + run)
 			if err != nil {
 				return err.Error()
@@ -43,13 +43,13 @@ func tensorBoardThroughForward(t *testing.T, c *testCluster) {
 			defer response.Body.Close()
 			return missingUnless(response.StatusCode == http.StatusOK, "status %s", response.Status)
 		})
-		ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 		defer cancel()
 		tab, closeBrowser := uitest.Browser(ctx)
 		defer closeBrowser()
 		must(t, chromedp.Do(tab, chromedp.Navigate(url),
 			uitest.Until(fmt.Sprintf(`document.querySelector("scalar-card")?.innerText.includes(%q)`, run)),
-			uitest.Shot(*shots, "tensorboard")))
+			uitest.Shot(*screenshotDir, "tensorboard")))
 	}
 	show("attempt-1")
 	owner.run("gangd", "pause", "-force", id)

@@ -75,7 +75,7 @@ func (c *testCluster) submitToTemplate(template, name, attributes string) string
 	return id
 }
 
-// rankServer answers once its client has half-closed the connection.
+// rankServer replies once its client has half-closed the connection.
 const rankServer = `
 import os, socket, sys
 server = socket.create_server((sys.argv[1], int(sys.argv[2])))
@@ -85,13 +85,13 @@ while True:
         peer.sendall(peer.makefile("rb").read() + b" from rank " + os.environ["RANK"].encode())
 `
 
-func askAndHalfClose(address, question string) (answer string, _ error) {
+func askAndHalfClose(address, question string) (reply string, _ error) {
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(patience))
+	_ = conn.SetDeadline(time.Now().Add(waitTimeout))
 	_, _ = io.WriteString(conn, question) // the read fails too
 	_ = conn.(*net.TCPConn).CloseWrite()
 	data, err := io.ReadAll(conn)
@@ -122,8 +122,8 @@ func forwardsOwnPorts(t *testing.T, c *testCluster) {
 	address := f.awaitAddress()
 	f.await("outside the gang")
 	serve("0", "127.0.0.2") // a neighbor lane of the same Unix user
-	if answer, _ := askAndHalfClose(address, "hello"); answer != "" {
-		t.Errorf("another process answered %q", answer)
+	if reply, _ := askAndHalfClose(address, "hello"); reply != "" {
+		t.Errorf("another process answered %q", reply)
 	}
 	f.await("connection refused: a process outside the gang")
 	_, err = c.tenantUser("onlooker").api.Forward(t.Context(), id, client.ForwardRequest{Port: foreign.Addr().(*net.TCPAddr).Port})
@@ -135,18 +135,18 @@ func forwardsOwnPorts(t *testing.T, c *testCluster) {
 	var page errgroup.Group
 	for i := range 50 {
 		page.Go(func() error {
-			answer, err := askAndHalfClose(address, fmt.Sprint(i))
-			if answer != fmt.Sprint(i, " from rank 1") {
-				return fmt.Errorf("connection %d got %q: %v", i, answer, err)
+			reply, err := askAndHalfClose(address, fmt.Sprint(i))
+			if reply != fmt.Sprint(i, " from rank 1") {
+				return fmt.Errorf("connection %d got %q: %v", i, reply, err)
 			}
 			return nil
 		})
 	}
 	must(t, page.Wait())
-	stranger := exec.Command("bash", "-c", `cat <"/dev/tcp/${0/://}"`, address)
-	stranger.Dir = "/"
-	stranger.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: strangerID, Gid: strangerID}}
-	must(t, stranger.Run())
+	otherUser := exec.Command("bash", "-c", `cat <"/dev/tcp/${0/://}"`, address)
+	otherUser.Dir = "/"
+	otherUser.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: otherUserID, Gid: otherUserID}}
+	must(t, otherUser.Run())
 	f.await("Refused a connection: it comes from another user")
 	wantOutput(t, c.agentOutput(),
 		fmt.Sprintf(`"event":"started","gang":%q,"attempt":1,"member":1,"port":%s`, id, port),
@@ -155,6 +155,6 @@ func forwardsOwnPorts(t *testing.T, c *testCluster) {
 	owner.run("gangd", "cancel", id)
 	f.await("has ended")
 	must(t, f.cmd.Wait())
-	c.reaches(gang.ID(id), patience, gang.Cancelled)
+	c.awaitState(gang.ID(id), waitTimeout, gang.Cancelled)
 	owner.refuses([]string{"forward", id, port}, "requires a running gang")
 }

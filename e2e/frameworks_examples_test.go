@@ -43,7 +43,7 @@ func (c *testCluster) trainingExamples(python string) examples {
 	perNode := scaled(1, 2)
 	dir := c.t.TempDir()
 	return examples{perNode, sync.OnceValues(func() (string, error) {
-		ctx, cancel := context.WithTimeout(c.t.Context(), trainingPatience)
+		ctx, cancel := context.WithTimeout(c.t.Context(), trainingTimeout)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, python, "-B", "../../e2e/testdata/frameworks/reference.py", dir, fmt.Sprint(perNode), lightningScript, trainerScript)
 		cmd.Dir = filepath.Join(c.root, "jobspecs/training")

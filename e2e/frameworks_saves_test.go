@@ -26,7 +26,7 @@ touch $SHARED/saved-$RANK
 sleep 3600 & wait`
 
 // interruptedSaveCase returns a case that is preempted after the given part of a save.
-func interruptsASave(name, part, marker string, want ...gang.Evidence) func(trainingCase) {
+func interruptedSaveCase(name, part, marker string, want ...gang.Evidence) func(trainingCase) {
 	return func(c trainingCase) {
 		shared := c.shellTemplate(name, fmt.Sprintf(interruptedSaves, part), fmt.Sprintf("checkpoint_marker = %q", marker))
 		id := c.submitTraining(name, 2, "background", "checkpoint {\nlayout = \"merged\"\nevery = \"2s\"\n}")

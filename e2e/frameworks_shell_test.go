@@ -124,7 +124,7 @@ func (c trainingCase) usesSharedFileSystem() {
 	c.preempt()
 	c.awaitMarks(id, shared, "attempt-2")
 	must(c.t, os.WriteFile(filepath.Join(shared, "crash"), nil, 0o644))
-	c.wantResumes(c.ends(id, gang.Failed), onOtherNodes)
+	c.wantResumes(c.awaitOutcome(id, gang.Failed), onOtherNodes)
 
 	var stored int64
 	for _, f := range c.listFiles(filepath.Join(c.dir, "../blob/checkpoints", string(id))) {
@@ -187,14 +187,14 @@ func (c trainingCase) stopsWhenSilent() {
 	printing := c.submitTraining("prints", 2, "background", limits+"params = { printer = 1 }")
 	c.awaitMarks(printing, shared, string(printing))
 	// This gang starts later, so the first has outlived the timeout when this one fails.
-	silent := c.ends(c.submitTraining("prints", 2, "background", limits), gang.Failed)
+	silent := c.awaitOutcome(c.submitTraining("prints", 2, "background", limits), gang.Failed)
 	for _, want := range []string{"step_timeout", "is waiting for a lock"} {
 		if !strings.Contains(silent.Why, want) {
 			c.t.Errorf("the failure lacks %q: %s", want, silent.Why)
 		}
 	}
 	must(c.t, os.WriteFile(filepath.Join(shared, "finish"), nil, 0o644))
-	c.ends(printing, gang.Succeeded)
+	c.awaitOutcome(printing, gang.Succeeded)
 }
 
 func (c trainingCase) warnsOfNoSaves() {
@@ -202,7 +202,7 @@ func (c trainingCase) warnsOfNoSaves() {
 		echo $GANGD_GANG_ID > $SHARED/id
 		await $SHARED/finish`, "")
 	file := c.write("forgets.hcl", "gang \"forgets\" {\ntemplate = \"forgets\"\ngpus = 1\ncheckpoint {}\n}\n")
-	ctx, cancel := context.WithTimeout(c.t.Context(), trainingPatience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), trainingTimeout)
 	defer cancel()
 	submit := exec.CommandContext(ctx, filepath.Join(c.bin, "gangd"), "submit", file)
 	pipe, err := submit.StdoutPipe()
@@ -212,7 +212,7 @@ func (c trainingCase) warnsOfNoSaves() {
 	must(c.t, submit.Start())
 
 	var id gang.ID
-	c.eventually(trainingPatience, "the script starts", func() string {
+	c.eventually(trainingTimeout, "the script starts", func() string {
 		content, _ := os.ReadFile(filepath.Join(shared, "id"))
 		id = gang.ID(strings.TrimSpace(string(content)))
 		if id == "" {
@@ -220,7 +220,7 @@ func (c trainingCase) warnsOfNoSaves() {
 		}
 		return ""
 	})
-	c.reaches(id, trainingPatience, gang.Running)
+	c.awaitState(id, trainingTimeout, gang.Running)
 	c.run("gangd", "pause", "-detach", string(id)) // the warning appears only once a save is needed
 	warning := c.await(id, "a checkpoint error", func(s gang.Status) bool { return s.CheckpointError != "" }).CheckpointError
 	c.t.Log(warning)

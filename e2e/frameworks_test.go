@@ -38,8 +38,8 @@ func TestFrameworks(t *testing.T) {
 	cases.start("merged layout", trainingCase.mergesDirectories)
 	cases.start("shared file system", trainingCase.usesSharedFileSystem)
 	if !*everything { // with -everything, the examples need these GPUs
-		cases.start("between two files", interruptsASave("torn", "put model", "done-{rank}.pt", gang.Declared))
-		cases.start("a node lags", interruptsASave("lags", "[ $RANK = 1 ] || { put model; put optim; put done; }", "", gang.Inferred, gang.Assumed))
+		cases.start("between two files", interruptedSaveCase("torn", "put model", "done-{rank}.pt", gang.Declared))
+		cases.start("a node lags", interruptedSaveCase("lags", "[ $RANK = 1 ] || { put model; put optim; put done; }", "", gang.Inferred, gang.Assumed))
 	}
 	cases.preempt(func() { nodes.preemptAndSwap(c) })
 	cases.start("distributed checkpoint", func(c trainingCase) { // TestPyTorch resumes it on the same nodes
@@ -118,7 +118,7 @@ func (p *nodePairs) preemptAndSwap(c *testCluster) {
 		directories = append(directories, found...)
 	}
 	urgent := c.preemptAll()
-	c.eventually(trainingPatience, "the lanes' directories are removed", func() string {
+	c.eventually(trainingTimeout, "the lanes' directories are removed", func() string {
 		must(c.t, c.nomad.System().GarbageCollect())
 		for _, dir := range directories {
 			if _, err := os.Stat(dir); err == nil {
@@ -136,7 +136,7 @@ func (p *nodePairs) preemptAndSwap(c *testCluster) {
 // preemptAll starts a gang that takes all GPUs of two nodes, and waits until it runs.
 func (c *testCluster) preemptAll() gang.ID {
 	urgent := c.submitTraining("urgent", 16, "interactive", "")
-	c.reaches(urgent, trainingPatience, gang.Running)
+	c.awaitState(urgent, trainingTimeout, gang.Running)
 	return urgent
 }
 
@@ -146,7 +146,7 @@ func (c *testCluster) setEligible(names []string, eligible bool) {
 		_, err := c.nomad.Nodes().ToggleEligibility(c.nomadNode(name).ID, eligible, nil)
 		must(c.t, err)
 	}
-	c.eventually(patience, "gangd sees the nodes' eligibility", func() string {
+	c.eventually(waitTimeout, "gangd sees the nodes' eligibility", func() string {
 		for _, n := range c.nodes() {
 			if slices.Contains(names, n.Name) && (n.State == cluster.NodeIneligible) == eligible {
 				return fmt.Sprintf("%s is %s", n.Name, n.State)

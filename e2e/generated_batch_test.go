@@ -102,7 +102,7 @@ func (b *generatedBatch) run(c *testCluster, t *testing.T, first int, plans []ru
 }
 
 func awaitPreemptor(c *testCluster, id string) {
-	if _, err := c.tryRun("gangd", "wait", "-timeout", patience.String(), id); err != nil {
+	if _, err := c.tryRun("gangd", "wait", "-timeout", waitTimeout.String(), id); err != nil {
 		c.t.Errorf("%v\n%s\n%s", err, c.run("gangd", "explain", id), c.run("gangd", "status"))
 		c.run("gangd", "cancel", id) // it would disturb later batches
 	}

@@ -32,7 +32,7 @@ func (r *generatedRun) checkRunsOnce(j runJournal) {
 	failures := 0
 	for attempt := 1; attempt < j.lastAttempt(); attempt++ {
 		code, exited := j.ownExit(attempt, len(r.plan.Members))
-		if !exited || r.mayAnswerSignal(j, attempt, code) {
+		if !exited || r.mayBeSignalResponse(j, attempt, code) {
 			continue
 		}
 		failures++
@@ -45,7 +45,7 @@ func (r *generatedRun) checkRunsOnce(j runJournal) {
 // mayBeSignalResponse reports whether gangd may have signaled the program before an exit. Such an exit cannot be
 // distinguished from a response to the signal, so it does not count as the program's own. A failure also does not
 // count if one peer's exit has started a restart while another peer was still running.
-func (r *generatedRun) mayAnswerSignal(j runJournal, attempt, code int) bool {
+func (r *generatedRun) mayBeSignalResponse(j runJournal, attempt, code int) bool {
 	exits := j.ofAttempt(attempt).ofKind("exit")
 	racesStop := r.plan.timing == aroundExit && attempt == r.attempt
 	racesRestart := len(exits) < len(r.plan.Members) && slices.ContainsFunc(exits, func(e journalEvent) bool { return e.Code == 0 })

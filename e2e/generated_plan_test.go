@@ -48,7 +48,7 @@ type entryPlan struct {
 	Relative bool   `json:"relative"`
 }
 
-// memberRole says when a member exits. The test opens a gate to let an attempt end.
+// memberRole determines when a member exits. The test opens a gate to let an attempt end.
 type memberRole string
 
 const (

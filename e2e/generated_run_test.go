@@ -13,7 +13,7 @@ import (
 )
 
 // generatedTimeout bounds each wait. It is long because the cases of a batch share the CPUs.
-const generatedPatience = 2 * patience
+const generatedTimeout = 2 * waitTimeout
 
 // generatedRun drives one case through the steps of its batch.
 type generatedRun struct {
@@ -45,7 +45,7 @@ func (r *generatedRun) execute(await func(batchStep)) {
 	if r.plan.timing == aroundExit {
 		r.openGate(fmt.Sprint("gate-", r.attempt))
 	}
-	r.orderStop()
+	r.requestStop()
 
 	await(stepEnd)
 	r.awaitProcesses()
@@ -57,7 +57,7 @@ func (r *generatedRun) execute(await func(batchStep)) {
 	if r.plan.stop != stopCancel && r.plan.stop != stopMaxRun {
 		r.openGate("gate")
 	}
-	_, _ = r.tryRun("gangd", "wait", "-timeout", patience.String(), r.id) // cheaper than polling; the status is checked below
+	_, _ = r.tryRun("gangd", "wait", "-timeout", waitTimeout.String(), r.id) // cheaper than polling; the status is checked below
 	g := r.awaitStatus("the gang ends", hasEnded)
 
 	j := r.journal()
@@ -100,7 +100,7 @@ func (r *generatedRun) openGate(name string) {
 
 // awaitGate waits until each member has written its first files, and is at the gate or has exited.
 func (r *generatedRun) awaitGate() {
-	r.eventually(generatedPatience, "all members reach the gate", func() string {
+	r.eventually(generatedTimeout, "all members reach the gate", func() string {
 		j := r.journal()
 		r.attempt = j.lastAttempt()
 		arrived := j.ofAttempt(r.attempt).ofKind("waiting", "exit")
@@ -111,7 +111,7 @@ func (r *generatedRun) awaitGate() {
 
 // awaitOwnExit waits until the attempt has ended by itself, and the processes that reported an exit are gone.
 func (r *generatedRun) awaitOwnExit() {
-	r.eventually(generatedPatience, "the program exits", func() string {
+	r.eventually(generatedTimeout, "the program exits", func() string {
 		j := r.journal().ofAttempt(r.attempt)
 		_, exited := j.ownExit(r.attempt, len(r.plan.Members))
 		return missingUnless(exited && !j.ofKind("exit").anyAlive(), "the journal has %v", j.ofKind("exit"))
@@ -119,12 +119,12 @@ func (r *generatedRun) awaitOwnExit() {
 }
 
 // requestStop stops the gang as its owner would. Preemption is left to the batch.
-func (r *generatedRun) orderStop() {
+func (r *generatedRun) requestStop() {
 	switch r.plan.stop {
 	case stopCancel:
-		r.order("cancel")
+		r.retryCommand("cancel")
 	case stopPause:
-		r.order("pause", "-detach", "-force", "-timeout", "3s")
+		r.retryCommand("pause", "-detach", "-force", "-timeout", "3s")
 	case stopMaxRun:
 		r.lowerMaxRun()
 	}
@@ -134,7 +134,7 @@ func (r *generatedRun) orderStop() {
 // reached its fault. gangd refuses a limit that has already expired, so the margin grows with each try.
 func (r *generatedRun) lowerMaxRun() {
 	var margin time.Duration
-	r.eventually(patience, "gangd update", func() string {
+	r.eventually(waitTimeout, "gangd update", func() string {
 		margin += time.Second
 		limit := time.Since(r.atGate) + margin
 		_, err := r.tryRun("gangd", "update", "-max-run", limit.Round(time.Second).String(), r.id)
@@ -143,8 +143,8 @@ func (r *generatedRun) lowerMaxRun() {
 }
 
 // retryCommand repeats a gangd command until a leader has accepted it, or the gang is finishing or has ended.
-func (r *generatedRun) order(args ...string) {
-	r.eventually(patience, "gangd "+args[0], func() string {
+func (r *generatedRun) retryCommand(args ...string) {
+	r.eventually(waitTimeout, "gangd "+args[0], func() string {
 		_, err := r.tryRun("gangd", append(args, r.id)...)
 		if err == nil {
 			return ""
@@ -159,7 +159,7 @@ func (r *generatedRun) order(args ...string) {
 func (r *generatedRun) awaitProcesses() {
 	starts := r.journal().ofAttempt(r.attempt).ofKind("start")
 	began := time.Now()
-	r.eventually(generatedPatience, "the processes end", func() string {
+	r.eventually(generatedTimeout, "the processes end", func() string {
 		return missingUnless(!starts.anyAlive() || time.Since(began) > faultHold, "some are alive")
 	})
 }
@@ -167,7 +167,7 @@ func (r *generatedRun) awaitProcesses() {
 func (r *generatedRun) releaseAfterPause() {
 	g := r.awaitStatus("the gang is paused", func(g client.Gang) bool { return hasEnded(g) || g.Held && g.State == client.Queued })
 	if !hasEnded(g) {
-		r.order("release")
+		r.retryCommand("release")
 	}
 }
 
@@ -183,7 +183,7 @@ func (r *generatedRun) tryStatus() (g client.Gang, err error) {
 }
 
 func (r *generatedRun) awaitStatus(what string, done func(client.Gang) bool) (g client.Gang) {
-	r.eventually(patience, what, func() string {
+	r.eventually(waitTimeout, what, func() string {
 		var err error
 		g, err = r.tryStatus()
 		return missingUnless(err == nil && done(g), "it is %s, error %v", g.State, err)

@@ -119,7 +119,7 @@ type hostCluster struct {
 	server          *host
 	agents, workers []*host
 	// target is the agent that receives the test's requests.
-	asked *atomic.Pointer[host]
+	target *atomic.Pointer[host]
 }
 
 func (c hostCluster) with(t *testing.T) hostCluster {
@@ -158,7 +158,7 @@ func newHostCluster(t *testing.T) hostCluster {
 	dir, err := os.MkdirTemp("", "gangd-e2e-") // short, because socket paths are limited to 107 bytes
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	c := hostCluster{asked: new(atomic.Pointer[host]), testCluster: &testCluster{
+	c := hostCluster{target: new(atomic.Pointer[host]), testCluster: &testCluster{
 		t: t, root: root, dir: filepath.Join(dir, "c"), bin: filepath.Join(root, ".bin"), blobURL: "file://" + filepath.Join(dir, "blob"),
 	}}
 	for _, sub := range []string{"../blob", "logs", "plugins", "volume"} {
@@ -197,8 +197,8 @@ func (c hostCluster) configure(h *host, program, config string) {
 
 // connect points the test's clients and commands at the cluster, as seen from the server's host.
 func (c hostCluster) connect() {
-	c.asked.Store(c.agents[0])
-	c.gangd = c.server.forward(c.t, func() string { return c.asked.Load().address() + ":4750" })
+	c.target.Store(c.agents[0])
+	c.gangd = c.server.forward(c.t, func() string { return c.target.Load().address() + ":4750" })
 	nomad := c.server.forward(c.t, func() string { return c.server.address() + ":4646" })
 	consul := c.server.forward(c.t, func() string { return "127.0.0.1:8500" })
 	c.env = slices.Concat(c.server.env, []string{"GANGD_ADDR=" + c.gangd, "NOMAD_ADDR=" + nomad, "CONSUL_HTTP_ADDR=" + consul})
@@ -223,14 +223,14 @@ func (c hostCluster) restore() {
 		}
 	}
 	// TCP backs off for about as long as a cut has lasted.
-	c.poll(2*patience+*hostFault, "all nodes are ready", func() string {
+	c.poll(2*waitTimeout+*hostFault, "all nodes are ready", func() string {
 		var known struct{ Nodes []struct{ Name string } }
 		err := c.get("/v1/cluster", &known)
 		for _, h := range c.workers {
 			if !slices.Contains(known.Nodes, struct{ Name string }{h.name}) {
 				return fmt.Sprintf("nodes %v, error %v", known.Nodes, err)
 			}
-			if missing := c.absent(h.name); missing != "" {
+			if missing := c.notReadyReason(h.name); missing != "" {
 				return h.name + ": " + missing
 			}
 		}
@@ -260,7 +260,7 @@ func (c hostCluster) powerOff(h *host) {
 // roles returns the leader and the follower, and directs the test's requests to the follower.
 func (c hostCluster) roles() (leader, follower *host) {
 	c.t.Helper()
-	c.poll(patience, "an agent leads", func() string {
+	c.poll(waitTimeout, "an agent leads", func() string {
 		name := c.leaderName()
 		for i, h := range c.agents {
 			if h.name == name {
@@ -270,7 +270,7 @@ func (c hostCluster) roles() (leader, follower *host) {
 		}
 		return missingUnless(leader != nil, "the lock is free")
 	})
-	c.asked.Store(follower)
+	c.target.Store(follower)
 	return leader, follower
 }
 
@@ -298,7 +298,7 @@ func (c hostCluster) cancelGangs() {
 		}
 		c.cancel(s.ID)
 	}
-	c.poll(patience, "all GPUs are free", func() string { return missingUnless(c.held() == 0, "some are held") })
+	c.poll(waitTimeout, "all GPUs are free", func() string { return missingUnless(c.heldGPUs() == 0, "some are held") })
 }
 
 func (c hostCluster) destroy() {
@@ -306,13 +306,13 @@ func (c hostCluster) destroy() {
 		h.halt()
 	}
 	if c.t.Failed() {
-		c.keepLogs()
+		c.printAgentLogs()
 	}
 	if *hostLogs != "" {
 		if err := os.CopyFS(*hostLogs, os.DirFS(filepath.Join(c.dir, "logs"))); err != nil {
 			c.t.Errorf("keep the logs: %v", err)
 		}
 	}
-	c.replays()
-	c.nothingLeft()
+	c.requireReplay()
+	c.requireNothingLeft()
 }

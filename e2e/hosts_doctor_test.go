@@ -13,8 +13,8 @@ import (
 // doctorReports runs gangd doctor against an agent until its findings contain the text.
 func (c hostCluster) doctorReports(agent *host, want string) {
 	c.t.Helper()
-	defer c.asked.Store(c.asked.Swap(agent))
-	c.poll(patience, fmt.Sprintf("doctor on %s reports %q", agent.name, want), func() string {
+	defer c.target.Store(c.target.Swap(agent))
+	c.poll(waitTimeout, fmt.Sprintf("doctor on %s reports %q", agent.name, want), func() string {
 		report, err := c.tryRun("gangd", "doctor")
 		return missingUnless(err != nil && strings.Contains(withoutWarnings(report), want), "it prints %s", report)
 	})
@@ -40,7 +40,7 @@ func (c hostCluster) doctorPurgesLeftover(survivors []survivor, h *host) {
 		c.t.Fatalf("the lane of %s has the jobs %v", s.ID, jobs)
 	}
 	c.cancel(s.ID)
-	c.poll(patience, "the lane's job is dead or purged", func() string {
+	c.poll(waitTimeout, "the lane's job is dead or purged", func() string {
 		report, _ := c.tryRun("gangd", "doctor", "-fix")
 		return missingUnless(len(c.scriptJobs(alive)) == 0, "doctor prints %s", report)
 	})
@@ -48,7 +48,7 @@ func (c hostCluster) doctorPurgesLeftover(survivors []survivor, h *host) {
 
 // requireNoLeftovers requires that the leader itself purges the other pending lane jobs that nodesCutOff left.
 func (c hostCluster) requireNoLeftovers() {
-	c.poll(2*patience, "no stopped lane job is pending", func() string {
+	c.poll(2*waitTimeout, "no stopped lane job is pending", func() string {
 		jobs := c.scriptJobs(`Stop == true and Status == "pending"`)
 		return missingUnless(len(jobs) == 0, "found %v", jobs)
 	})

@@ -46,7 +46,7 @@ func scriptGang(name, template, attributes string) string {
 // await waits until the gang's status meets a condition, and fails the test if the gang ends first.
 func (c hostCluster) await(id gang.ID, what string, holds func(gang.Status) bool) (s gang.Status) {
 	c.t.Helper()
-	c.poll(2*patience, fmt.Sprintf("%s: %s", id, what), func() string {
+	c.poll(2*waitTimeout, fmt.Sprintf("%s: %s", id, what), func() string {
 		s = c.status(id)
 		if holds(s) {
 			return ""
@@ -102,7 +102,7 @@ type survivor struct {
 func (c hostCluster) watch(s gang.Status) survivor {
 	c.t.Helper()
 	var ranks []int
-	c.poll(patience, fmt.Sprintf("the ranks of %s run", s.ID), func() string {
+	c.poll(waitTimeout, fmt.Sprintf("the ranks of %s run", s.ID), func() string {
 		ranks = rankPIDs(s)
 		return missingUnless(len(ranks) == s.GPUs, "found the processes %v", ranks)
 	})

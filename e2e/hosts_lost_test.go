@@ -58,7 +58,7 @@ func (c hostCluster) lostNodes() {
 
 	published := c.resultFiles()
 	c.restore()
-	c.poll(patience, "the paused attempt is killed", func() string {
+	c.poll(waitTimeout, "the paused attempt is killed", func() string {
 		return missingUnless(len(rankPIDs(first[2])) == 0, "it has the processes %v", rankPIDs(first[2]))
 	})
 	c.requireOneWriterAtATime(first[2].ID)
@@ -129,7 +129,7 @@ func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 	reaches := func(step int) {
 		c.t.Helper()
 		line := fmt.Sprintf("attempt 1: step %d of", step)
-		c.poll(patience, "the cut-off attempt runs on", func() string {
+		c.poll(waitTimeout, "the cut-off attempt runs on", func() string {
 			log := c.rankLog(first)
 			return missingUnless(strings.Contains(log, line), "its log lacks %q:\n%s", line, log)
 		})

@@ -9,14 +9,14 @@ import (
 )
 
 // mistakeDuration is how long the operator takes to act on an agent's advice.
-const mistakeLasts = 5 * time.Second
+const mistakeDuration = 5 * time.Second
 
 // mistypedPrefix restarts the follower with another consul.prefix. That agent finds the lock free under its prefix,
 // sees the real leader's lanes in Nomad, and is listed in the catalog from which nodes choose an agent.
 func (c hostCluster) mistypedPrefix() {
 	survivors := c.startSurvivors()
 	leader, follower := c.roles()
-	c.asked.Store(leader)
+	c.target.Store(leader)
 	config := filepath.Join(follower.dir, "gangd.hcl")
 	correct := c.readText(config)
 	reconfigure := func(text string) {
@@ -31,7 +31,7 @@ func (c hostCluster) mistypedPrefix() {
 
 	// Without its leader, a node tries every agent in the catalog.
 	c.workers[0].cut(c.t, []*host{leader})
-	time.Sleep(2 * mistakeLasts)
+	time.Sleep(2 * mistakeDuration)
 	c.restore()
 	c.requireUnharmed(survivors)
 }
@@ -46,7 +46,7 @@ func (c hostCluster) emptyConsul() {
 	must(c.t, os.RemoveAll(filepath.Join(c.server.dir, "consul")))
 	c.server.start(c.t, "consul")
 	advised()
-	time.Sleep(mistakeLasts)
+	time.Sleep(mistakeDuration)
 	c.run("consul", "snapshot", "restore", snapshot)
 	c.restore()
 	c.requireUnharmed(survivors)
@@ -60,7 +60,7 @@ func (c hostCluster) expectAdvice(text string, agents ...*host) (wait func()) {
 	}
 	return func() {
 		c.t.Helper()
-		c.poll(patience, "the waiting agent says what to do", func() string {
+		c.poll(waitTimeout, "the waiting agent says what to do", func() string {
 			for _, h := range agents {
 				for line := range strings.Lines(c.readText(h.logFile("gangd"))[read[h]:]) {
 					if strings.Contains(line, text) && (strings.Contains(line, "[WARN]") || strings.Contains(line, "[ERROR]")) {

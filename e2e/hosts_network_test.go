@@ -176,8 +176,8 @@ func (h *host) stop(t testing.TB, program string, signal syscall.Signal) {
 	select {
 	case <-s.exited:
 		delete(h.services, program)
-	case <-time.After(patience):
-		t.Fatalf("%s on %s still runs %s after the signal %q", program, h.name, patience, signal)
+	case <-time.After(waitTimeout):
+		t.Fatalf("%s on %s still runs %s after the signal %q", program, h.name, waitTimeout, signal)
 	}
 }
 

@@ -46,9 +46,9 @@ func (c hostCluster) longOutage() {
 	writer := c.startWriter("production")
 	c.template("video", []string{})
 	viewer := user{testCluster: c.testCluster}
-	video := viewer.ask("", "a red ball bounces over a blue sea")
+	video := viewer.requestVideo("", "a red ball bounces over a blue sea")
 	var rendering gang.Status
-	c.poll(patience, "the video renders", func() string {
+	c.poll(waitTimeout, "the video renders", func() string {
 		var all struct{ Gangs []gang.Status }
 		c.getFromLeader("/v1/gangs", &all)
 		for _, s := range all.Gangs {
@@ -66,7 +66,7 @@ func (c hostCluster) longOutage() {
 		c.t.Fatal("the video was rendered before the outage")
 	}
 	time.Sleep(*hostOutage)
-	c.poll(patience, "the video is rendered without an agent", func() string {
+	c.poll(waitTimeout, "the video is rendered without an agent", func() string {
 		log := c.rankLog(rendering)
 		return missingUnless(strings.Contains(log, lastStep), "its log is:\n%s", log)
 	})
@@ -83,7 +83,7 @@ func (c hostCluster) longOutage() {
 	if trained < *hostOutage*3/4 {
 		c.t.Error("the training paused")
 	}
-	if s := c.reaches(training.ID, trainingPatience, gang.Succeeded); s.Attempt != 1 || s.Failures != 0 {
+	if s := c.awaitState(training.ID, trainingTimeout, gang.Succeeded); s.Attempt != 1 || s.Failures != 0 {
 		c.t.Error(describe(s))
 	}
 	finishPausedTraining()
@@ -116,7 +116,7 @@ func (c hostCluster) submitOutageTraining() gang.ID {
 }
 
 func (c hostCluster) requireDelivered(viewer user, id string) {
-	if v := viewer.ended(id, patience); v.Status != "completed" {
+	if v := viewer.awaitEnd(id, waitTimeout); v.Status != "completed" {
 		c.t.Fatalf("the video is %s: %+v", v.Status, v.Outcome)
 	}
 	response, err := c.client.Get(c.gangd + "/v1/videos/" + id + "/content")

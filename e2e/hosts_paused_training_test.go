@@ -12,7 +12,7 @@ import (
 )
 
 // shortTimeoutTraining runs train.py with a collective timeout of 30 s. Rank 0 spends its steps waiting in a collective.
-const impatientTraining = `import datetime, functools, os, runpy, time
+const shortTimeoutTraining = `import datetime, functools, os, runpy, time
 import torch.distributed as dist
 dist.init_process_group = functools.partial(dist.init_process_group, timeout=datetime.timedelta(seconds=30))
 if os.environ["RANK"] == "0":
@@ -28,7 +28,7 @@ func (c hostCluster) startPausedTraining() (finish func()) {
 	checkpoints := filepath.Join(c.dir, "volume", "checkpoints")
 	must(c.t, os.Mkdir(checkpoints, 0o755))
 	onVolume := strings.NewReplacer(`job "finetune"`, `job "paused"`, `checkpoint_layout = "merged"`, fmt.Sprintf("checkpoint_dir = %q", checkpoints))
-	script := c.write("impatient.py", fmt.Sprintf(impatientTraining, filepath.Join(c.root, "jobspecs/finetune/train.py")))
+	script := c.write("impatient.py", fmt.Sprintf(shortTimeoutTraining, filepath.Join(c.root, "jobspecs/finetune/train.py")))
 	c.run("nomad", "job", "run", "-var", "python="+torchPython(c.t), "-var", "script="+script, "-var", "memory=2048", "-var", "run_as=",
 		c.write("paused.nomad.hcl", onVolume.Replace(string(template))))
 	submit := func(step time.Duration) gang.ID {
@@ -39,7 +39,7 @@ params = { steps = 60, step_seconds = %v }
 checkpoint { every = "10s" }`, step.Seconds())))
 	}
 	model := func(id gang.ID) ([]byte, gang.Status) {
-		s := c.reaches(id, trainingPatience, gang.Succeeded)
+		s := c.awaitState(id, trainingTimeout, gang.Succeeded)
 		dir := filepath.Join(c.t.TempDir(), "output")
 		c.run("gangd", "download", string(id), dir)
 		weights, err := os.ReadFile(filepath.Join(dir, "model.pt"))

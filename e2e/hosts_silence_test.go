@@ -12,7 +12,7 @@ import (
 )
 
 // startFaultTimer returns a function that sleeps until -hosts.fault has passed since this call.
-func faultLasts() (wait func()) {
+func startFaultTimer() (wait func()) {
 	end := time.Now().Add(*hostFault)
 	return func() { time.Sleep(time.Until(end)) }
 }
@@ -31,7 +31,7 @@ func (c hostCluster) nodesCutOff() {
 	withoutAgents.cut(c.t, c.agents)
 	withoutNomad.cut(c.t, []*host{c.server}, tcpPort(nomadRPCPort)...)
 	stopped.stop(c.t, "nomad", syscall.SIGTERM)
-	wait := faultLasts()
+	wait := startFaultTimer()
 	c.awaitNodeState(withoutAgents, cluster.NodeSilent)
 	waiting := c.submit(newGang)
 	wait()
@@ -41,7 +41,7 @@ func (c hostCluster) nodesCutOff() {
 	withoutAgents.heal(c.t)
 	// Nomad takes up to 30 s to give up on a client, and only then would end its allocations.
 	for _, h := range []*host{withoutNomad, stopped} {
-		c.poll(patience, "Nomad marks "+h.name+" disconnected", func() string {
+		c.poll(waitTimeout, "Nomad marks "+h.name+" disconnected", func() string {
 			status := c.nomadNode(h.name).Status
 			if status == nomadapi.NodeStatusDown {
 				c.t.Errorf("%s is down, so Nomad has given up its lanes", h.name)
@@ -60,10 +60,10 @@ func (c hostCluster) nodesCutOff() {
 }
 
 // awaitReportedAllocations waits until Nomad's servers know that all allocations have started. A short gang can
-// end before that, and Nomad gives up a disconnected client's pending allocations at once.
+// end before that, and Nomad gives up a disconnected client's pending allocations immediately.
 func (c hostCluster) awaitReportedAllocations() {
 	c.t.Helper()
-	c.poll(patience, "no allocation is pending", func() string {
+	c.poll(waitTimeout, "no allocation is pending", func() string {
 		pending, _, err := c.nomad.Allocations().List(&nomadapi.QueryOptions{Filter: `ClientStatus == "pending" and DesiredStatus == "run"`})
 		must(c.t, err)
 		return missingUnless(len(pending) == 0, "%d are", len(pending))
@@ -72,7 +72,7 @@ func (c hostCluster) awaitReportedAllocations() {
 
 func (c hostCluster) awaitNodeState(h *host, want cluster.NodeState) {
 	c.t.Helper()
-	c.poll(patience, fmt.Sprintf("%s is %s", h.name, want), func() string {
+	c.poll(waitTimeout, fmt.Sprintf("%s is %s", h.name, want), func() string {
 		n := c.node(h.name)
 		return missingUnless(n.State == want, "it is %s: %s", n.State, n.Why)
 	})
@@ -89,9 +89,9 @@ func (c hostCluster) agentsStopped() {
 	writer := c.startWriter("interactive")
 	locking := c.awaitWrite(c.submit(lockingWriter(writer.Template)), "1")
 	c.stopAgents()
-	wait := faultLasts()
+	wait := startFaultTimer()
 	c.awaitPause(writer)
-	c.poll(patience, "the lock's holder is killed", func() string {
+	c.poll(waitTimeout, "the lock's holder is killed", func() string {
 		return missingUnless(len(rankPIDs(locking)) == 0, "its log is:\n%s", c.rankLog(locking))
 	})
 	wait()
@@ -109,8 +109,8 @@ func (c hostCluster) leaderCutFromConsul() {
 	survivors := c.startSurvivors()
 	leader, follower := c.roles()
 	leader.cut(c.t, []*host{c.server}, tcpPort(consulRPCPort)...)
-	wait := faultLasts()
-	c.poll(patience, follower.name+" leads", func() string {
+	wait := startFaultTimer()
+	c.poll(waitTimeout, follower.name+" leads", func() string {
 		name := c.leaderName()
 		return missingUnless(name == follower.name, "the lock's holder is %q", name)
 	})

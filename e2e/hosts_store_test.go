@@ -29,7 +29,7 @@ func (c hostCluster) unmountStore(h *host) (mount func()) {
 // unmountedStore unmounts the store on a node whose gang has to resume, and on a follower that restarts.
 func (c hostCluster) unmountedStore() {
 	leader, follower := c.roles()
-	c.asked.Store(leader)
+	c.target.Store(leader)
 	node := c.workers[3]
 	id := c.submit(hostGang("resumes", c.ddimOn(node), "gpus = 1\ncheckpoint { every = \"1s\" }", 1000, 500*time.Millisecond))
 	running := c.watch(c.await(id, "a checkpoint", func(s gang.Status) bool { return len(s.Saved) > 0 }))
@@ -49,7 +49,7 @@ func (c hostCluster) unmountedStore() {
 	follower.stop(c.t, "gangd", syscall.SIGTERM)
 	follower.start(c.t, "gangd")
 	c.awaitNodeState(node, cluster.NodeUnhealthy)
-	c.poll(patience, "doctor names both hosts, and no other", func() string {
+	c.poll(waitTimeout, "doctor names both hosts, and no other", func() string {
 		report, _ := c.doctor()
 		found := strings.Join(containing(strings.Split(report, "\n"), "not mounted"), "\n")
 		for _, h := range c.hosts() {

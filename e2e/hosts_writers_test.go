@@ -39,7 +39,7 @@ func lockingWriter(template string) string {
 
 func (c hostCluster) awaitPause(s gang.Status) {
 	c.t.Helper()
-	c.poll(patience, "the writer is paused", func() string {
+	c.poll(waitTimeout, "the writer is paused", func() string {
 		log := c.rankLog(s)
 		return missingUnless(strings.Contains(log, "Paused: no contact"), "its log is:\n%s", log)
 	})

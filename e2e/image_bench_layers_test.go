@@ -66,7 +66,7 @@ func stackedLayers(t testing.TB) (layers []v1.Layer) {
 }
 
 // checkStackedLayers has both members compare their files with the result of running the layers' commands in a plain directory.
-func (c *testCluster) seesStackedLayers(image string) {
+func (c *testCluster) checkStackedLayers(image string) {
 	script := "umask 022\n"
 	for _, change := range stackChanges() {
 		script += change.command
@@ -79,7 +79,7 @@ func (c *testCluster) seesStackedLayers(image string) {
 	}
 	c.write("listing", string(want))
 	id := c.submitImageJob(image, "", "cd /; "+stackListing+` | diff "$GANGD_FILES_DIR/listing" -`, "listing")
-	c.reaches(id, importPatience, gang.Succeeded)
+	c.awaitState(id, importTimeout, gang.Succeeded)
 	c.t.Logf("both members match a listing of %d lines", bytes.Count(want, []byte("\n")))
 }
 

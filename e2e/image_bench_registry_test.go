@@ -40,7 +40,7 @@ func startDockerRegistry(t testing.TB, port int, layerDir string) dockerRegistry
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
-	c.eventually(patience, "the registry listens", func() string {
+	c.eventually(waitTimeout, "the registry listens", func() string {
 		text := c.readText(r.log)
 		return missingUnless(strings.Contains(text, "listening on"), "its log is: %s", text)
 	})

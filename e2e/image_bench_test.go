@@ -23,7 +23,7 @@ var (
 	imagesPort   = flag.Int("images.port", 18600, "first of the 200 ports of BenchmarkImages' cluster")
 )
 
-const importPatience = 30 * time.Minute
+const importTimeout = 30 * time.Minute
 
 // BenchmarkImages runs a tenant's image of real size on two nodes.
 func BenchmarkImages(b *testing.B) {
@@ -51,7 +51,7 @@ func BenchmarkImages(b *testing.B) {
 		reportWithin(b, next.receivedMB, 50, "new-tag-both-nodes-received-MB")
 	})
 	stacked := registry.push(b, "stacked", stackedLayers(b)...)
-	run("layers", func(_ *testing.B, c *testCluster) { c.seesStackedLayers(stacked) })
+	run("layers", func(_ *testing.B, c *testCluster) { c.checkStackedLayers(stacked) })
 	run("training", func(_ *testing.B, c *testCluster) { c.installsTrainsAndResumes(stacked) })
 }
 
@@ -110,7 +110,7 @@ job "image" {
 func (c *testCluster) submitImageJob(image, attributes, script string, files ...string) gang.ID {
 	c.write("job.sh", script)
 	job := c.write("job.nomad.hcl", fmt.Sprintf(imageJob, strings.Join(append(files, "job.sh"), ","), attributes, image))
-	ctx, cancel := context.WithTimeout(c.t.Context(), importPatience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), importTimeout)
 	defer cancel()
 	var notes bytes.Buffer
 	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, "gangd"), "submit", "-detach", job)
@@ -131,8 +131,8 @@ func (c *testCluster) submitImageJob(image, attributes, script string, files ...
 
 // awaitBothMembers returns the matches of a pattern that each member logs once.
 func (c *testCluster) awaitBothMembers(id gang.ID, pattern string) (matches [][]string) {
-	c.eventually(importPatience, "both members log "+pattern, func() string {
-		c.reaches(id, importPatience, gang.Running)
+	c.eventually(importTimeout, "both members log "+pattern, func() string {
+		c.awaitState(id, importTimeout, gang.Running)
 		out, _ := c.tryRun("gangd", "logs", string(id))
 		matches = regexp.MustCompile(pattern).FindAllStringSubmatch(out, -1)
 		return missingUnless(len(matches) == 2, "the log is: %s", out)
@@ -189,7 +189,7 @@ func (c *testCluster) measureStart(registry dockerRegistry, image, check string)
 	}
 	addCounters(1)
 	c.cancel(id)
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 	return cost
 }
 

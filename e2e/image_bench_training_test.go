@@ -45,7 +45,7 @@ func (c *testCluster) installsTrainsAndResumes(image string) {
 		return c.submitImageJob(image, `user = "root"`, fmt.Sprintf(installAndTrain, stepSeconds), "trainer.deb")
 	}
 	result := func(id gang.ID, attempts int) (model, resumedFrom string) {
-		if s := c.reaches(id, importPatience, gang.Succeeded); s.Attempt != attempts || len(s.EndedAttempt().Members) != 2 {
+		if s := c.awaitState(id, importTimeout, gang.Succeeded); s.Attempt != attempts || len(s.EndedAttempt().Members) != 2 {
 			c.t.Errorf("the attempts of %s are %+v, want %d on two nodes", id, s.Attempts, attempts)
 		}
 		output := c.t.TempDir()
@@ -56,7 +56,7 @@ func (c *testCluster) installsTrainsAndResumes(image string) {
 
 	id := submit(0.15)
 	c.awaitBothMembers(id, "starting after step 0")
-	c.reaches(c.submit(gangFile("urgent", shape(1, 1, `tier = "interactive"`), small+"steps = 2")), patience, gang.Succeeded)
+	c.awaitState(c.submit(gangFile("urgent", shape(1, 1, `tier = "interactive"`), small+"steps = 2")), waitTimeout, gang.Succeeded)
 	model, step := result(id, 2)
 	c.t.Logf("resumed after step %s", step)
 	if step == "0" {

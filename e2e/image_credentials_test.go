@@ -36,7 +36,7 @@ job "private" {
 }`
 
 // fakeCredentialHelper responds with the content of the file "token" in its directory.
-const standInHelper = `#!/bin/sh
+const fakeCredentialHelper = `#!/bin/sh
 printf '{"Username": "AWS", "Secret": "%s"}' "$(cat "${0%/*}/token")"
 `
 
@@ -55,7 +55,7 @@ func startTokenRegistry(t *testing.T, c *testCluster) *tokenRegistry {
 	r.host = server.Listener.Addr().String()
 	must(t, os.Mkdir(r.dir, 0o755))
 	must(t, os.Chmod(r.dir, 0o755))
-	r.write("docker-credential-standin", standInHelper)
+	r.write("docker-credential-standin", fakeCredentialHelper)
 	r.write("config.json", fmt.Sprintf(`{"credHelpers": {%q: "standin"}}`, r.host))
 
 	envFile := filepath.Join(c.dir, "gangd-0", "env")
@@ -100,7 +100,7 @@ func grantedCredentials(t *testing.T, c *testCluster) {
 	succeeds := func(args ...string) gang.ID {
 		words := strings.Fields(granted.run("gangd", args...))
 		id := gang.ID(words[len(words)-1]) // after any notes
-		c.reaches(id, 2*patience, gang.Succeeded)
+		c.awaitState(id, 2*waitTimeout, gang.Succeeded)
 		wantOutput(t, granted.run("gangd", "logs", string(id)), "running 1")
 		return id
 	}
@@ -113,7 +113,7 @@ func grantedCredentials(t *testing.T, c *testCluster) {
 	origin.write("token", "token-of-tuesday")
 	succeeds("rerun", "-detach", string(first))
 	engineer := newEngineer(t, granted, fstest.MapFS{"train.sh": {Data: []byte("echo running $VERSION")}})
-	stdout, _ := engineer.runs(0, "-image", origin.push("vision/train", "2"), "--", "sh", "train.sh")
+	stdout, _ := engineer.requireRun(0, "-image", origin.push("vision/train", "2"), "--", "sh", "train.sh")
 	wantOutput(t, stdout, "running 2")
 	if strings.Contains(c.run("consul", "kv", "get", "-recurse", "gangd/")+c.agentOutput(), "token-of-") {
 		t.Error("a token is stored or logged")
@@ -122,6 +122,6 @@ func grantedCredentials(t *testing.T, c *testCluster) {
 	config.reload("")
 	granted.refuses([]string{"submit", "-detach", job}, "denied", "image_credentials")
 	granted.refuses([]string{"rerun", "-detach", string(first)}, "denied", "image_credentials")
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 	c.run("gangd", "model", "remove", "-all", "tenant-image:granted:"+origin.host+"/vision/train")
 }

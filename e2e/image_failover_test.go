@@ -59,7 +59,7 @@ func importAcrossFailover(t *testing.T, c *testCluster) {
 	progress, err := os.Create(filepath.Join(t.TempDir(), "progress"))
 	must(t, err)
 	defer progress.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 	defer cancel()
 	var out strings.Builder
 	submit := exec.CommandContext(ctx, filepath.Join(c.bin, "gangd"), "submit", "-detach", file)
@@ -67,7 +67,7 @@ func importAcrossFailover(t *testing.T, c *testCluster) {
 	submit.Stdout = &out
 	submit.Stderr = progress
 	must(t, submit.Start())
-	c.eventually(patience, "submit reports the stalled import", func() string {
+	c.eventually(waitTimeout, "submit reports the stalled import", func() string {
 		if text := c.readFile(progress.Name()); !stalled.Load() || !strings.Contains(text, "team/app") {
 			return fmt.Sprintf("it printed %q", text)
 		}
@@ -79,12 +79,12 @@ func importAcrossFailover(t *testing.T, c *testCluster) {
 	}
 
 	id := strings.TrimSpace(out.String())
-	c.reaches(gang.ID(id), patience, gang.Succeeded)
+	c.awaitState(gang.ID(id), waitTimeout, gang.Succeeded)
 	logs := c.run("gangd", "logs", id)
 	for member := range chaosClients {
 		wantOutput(t, logs, fmt.Sprintf("member %d is 0", member))
 	}
-	c.idle(laneIdle + patience)
+	c.awaitIdle(laneIdle + waitTimeout)
 	mu.Lock()
 	defer mu.Unlock()
 	if later := blobs[3:]; slices.Contains(later, blobs[1]) || !slices.Contains(later, blobs[2]) {

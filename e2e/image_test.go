@@ -134,17 +134,17 @@ func containerImages(t *testing.T, c *testCluster) {
 	c.registerImageTemplate("boxed", image, `command = "/bin/gangd-ddim"
 		private_network = true`)
 	const params = small + "steps = 75\n"
-	runner := c.submitForTest(ofTemplate("boxed", gangFile("boxed", preemptible(2), params+"step_ms = 200"+awaitsInterruption(55))))
-	c.steps(runner)
+	runner := c.submitForTest(withTemplate("boxed", gangFile("boxed", preemptible(2), params+"step_ms = 200"+slowFirstAttempt(55))))
+	c.awaitFirstStep(runner)
 	containers := c.confinedContainers(3)
 	if out, _ := c.tryRun("gangd", "model", "remove", "-all", "image:"+image); !strings.Contains(out, "in use") {
 		t.Errorf("removal of an image in use: %s", out)
 	}
 
-	c.reaches(c.submitForTest(gangFile("urgent", shape(8, 8, `tier = "interactive"`), small+"steps = 2")), patience, gang.Succeeded)
-	undisturbed := c.reaches(c.submitForTest(ofTemplate("boxed", gangFile("reference", shape(2, 2), params))), patience, gang.Succeeded)
+	c.awaitState(c.submitForTest(gangFile("urgent", shape(8, 8, `tier = "interactive"`), small+"steps = 2")), waitTimeout, gang.Succeeded)
+	undisturbed := c.awaitState(c.submitForTest(withTemplate("boxed", gangFile("reference", shape(2, 2), params))), waitTimeout, gang.Succeeded)
 	for _, id := range []gang.ID{script, runner} {
-		if s := c.reaches(id, 2*patience, gang.Succeeded); s.Attempt != 2 || s.Attempts[0].SavedStep == 0 {
+		if s := c.awaitState(id, 2*waitTimeout, gang.Succeeded); s.Attempt != 2 || s.Attempts[0].SavedStep == 0 {
 			t.Errorf("the attempts of %s are %+v, want one resume from a checkpoint", id, s.Attempts)
 		}
 	}
@@ -152,8 +152,8 @@ func containerImages(t *testing.T, c *testCluster) {
 		t.Error("the resumed result differs from that of an undisturbed run")
 	}
 	c.awaitFirstAttemptLog(script, "got SIGTERM")
-	c.gone(containers, patience)
-	c.idle(patience)
+	c.awaitReaped(containers, waitTimeout)
+	c.awaitIdle(waitTimeout)
 	c.run("gangd", "model", "remove", "-all", "image:"+image)
 	c.run("gangd", "model", "remove", "-all", "script")
 	c.imageIsGone()
@@ -171,14 +171,14 @@ func (c *testCluster) startImageScript(image string) gang.ID {
 	c.registerImageTemplate("script", image, `command = "sh"
 		args = ["-c", "trap : TERM; sh /app/train.sh; exit $?"]
 		protocol = "none"`)
-	id := c.submitForTest(ofTemplate("script", gangFile("script", preemptible(1), `text = "it's \"$(echo)\",\nok"`)))
-	c.reaches(id, 2*patience, gang.Running)
+	id := c.submitForTest(withTemplate("script", gangFile("script", preemptible(1), `text = "it's \"$(echo)\",\nok"`)))
+	c.awaitState(id, 2*waitTimeout, gang.Running)
 	c.awaitFirstAttemptLog(id, "handlers installed")
 	return id
 }
 
 func (c *testCluster) awaitFirstAttemptLog(id gang.ID, text string) {
-	c.eventually(patience, "the log has "+text, func() string {
+	c.eventually(waitTimeout, "the log has "+text, func() string {
 		if out, _ := c.tryRun("gangd", "logs", "-attempt", "1", string(id)); !strings.Contains(out, text) {
 			return "it is: " + out
 		}
@@ -212,7 +212,7 @@ func (c *testCluster) confinedContainers(atLeast int) []process {
 }
 
 func (c *testCluster) imageIsGone() {
-	c.eventually(patience, "nothing is left of the image", func() string {
+	c.eventually(waitTimeout, "nothing is left of the image", func() string {
 		left, _ := filepath.Glob(filepath.Join(filepath.Dir(c.dir), "blob/weights/*/*"))
 		for _, p := range c.containerProcesses() {
 			left = append(left, p.cmdline)

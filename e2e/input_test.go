@@ -15,33 +15,33 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-var inputStories = []story{
-	{"what cannot be read is told with its place, and changes nothing", (*testCluster).unreadable},
-	{"what cannot be is refused, by the CLI and by HTTP in the same words", (*testCluster).refused},
-	{"a job that is no template is refused with what to change", (*testCluster).unfitTemplate},
+var inputScenarios = []scenario{
+	{"what cannot be read is told with its place, and changes nothing", (*testCluster).rejectsInvalidHCL},
+	{"what cannot be is refused, by the CLI and by HTTP in the same words", (*testCluster).refusesImpossibleGangs},
+	{"a job that is no template is refused with what to change", (*testCluster).refusesInvalidTemplate},
 	{"a template that is changed leaves running gangs alone", (*testCluster).changedTemplate},
 }
 
 // httpResult is the outcome of an HTTP request.
-type answer struct {
+type httpResult struct {
 	status int
 	body   []byte
 	err    error
 }
 
 // post sends HCL, as curl would.
-func (c *testCluster) post(path, hcl string) answer {
+func (c *testCluster) post(path, hcl string) httpResult {
 	resp, err := c.client.Post(c.gangd+path, "application/hcl", strings.NewReader(hcl))
 	if err != nil {
-		return answer{err: err}
+		return httpResult{err: err}
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, 16<<20))
-	return answer{resp.StatusCode, body, err}
+	return httpResult{resp.StatusCode, body, err}
 }
 
 // acceptedID requires a successful submission of one gang, and returns its ID.
-func (c *testCluster) accepted(a answer) gang.ID {
+func (c *testCluster) acceptedID(a httpResult) gang.ID {
 	c.t.Helper()
 	must(c.t, a.err)
 	var out client.Gangs
@@ -52,7 +52,7 @@ func (c *testCluster) accepted(a answer) gang.ID {
 }
 
 // errorOf returns the code and the message of an error response.
-func (c *testCluster) said(a answer) (code, message string) {
+func (c *testCluster) errorOf(a httpResult) (code, message string) {
 	c.t.Helper()
 	must(c.t, a.err)
 	var out client.ErrorBody
@@ -63,7 +63,7 @@ func (c *testCluster) said(a answer) (code, message string) {
 }
 
 // requireExit runs a command that must exit with the given code, and returns its output.
-func (c *testCluster) exits(code int, command string, args ...string) string {
+func (c *testCluster) requireExit(code int, command string, args ...string) string {
 	c.t.Helper()
 	out, err := c.tryRun(command, args...)
 	exit := new(exec.ExitError)
@@ -91,15 +91,15 @@ func (c *testCluster) write(name, text string) string {
 }
 
 // gangCount returns the number of gangs that gangd knows.
-func (c *testCluster) total() int {
+func (c *testCluster) gangCount() int {
 	c.t.Helper()
 	var all client.Gangs
 	must(c.t, c.get("/v1/gangs?limit=1", &all))
 	return all.Total
 }
 
-func (c *testCluster) unreadable() {
-	before := c.total()
+func (c *testCluster) rejectsInvalidHCL() {
+	before := c.gangCount()
 	for _, bad := range []struct {
 		text  string
 		words []string // the first follows the file's name
@@ -111,9 +111,9 @@ func (c *testCluster) unreadable() {
 	} {
 		file := c.write("unreadable.hcl", bad.text)
 		bad.words[0] = file + bad.words[0]
-		c.contains(c.exits(2, "gangd", "submit", file), bad.words...)
+		c.contains(c.requireExit(2, "gangd", "submit", file), bad.words...)
 		a := c.post("/v1/gangs", bad.text)
-		code, message := c.said(a)
+		code, message := c.errorOf(a)
 		if a.status != http.StatusBadRequest || code != client.CodeUnreadable {
 			c.t.Errorf("HTTP answers %d, %s", a.status, code)
 		}
@@ -121,14 +121,14 @@ func (c *testCluster) unreadable() {
 		c.contains(message, bad.words[1:]...)
 	}
 	file := c.write("unreadable-agent.hcl", "http {\n  address = 4750\n}\n")
-	c.contains(c.exits(2, "gangd", "agent", "-config", file), file+":2: ", "  2 |   address = 4750", "^^^^")
-	if after := c.total(); after != before {
+	c.contains(c.requireExit(2, "gangd", "agent", "-config", file), file+":2: ", "  2 |   address = 4750", "^^^^")
+	if after := c.gangCount(); after != before {
 		c.t.Errorf("gangd knows %d gangs, and knew %d", after, before)
 	}
 }
 
-func (c *testCluster) refused() {
-	before := c.total()
+func (c *testCluster) refusesImpossibleGangs() {
+	before := c.gangCount()
 	for _, bad := range []struct{ text, words string }{
 		{gangFile("large", shape(40, 8), brief), "gpus: 40 requested, but the cluster has 32 on 4 nodes"},
 		{gangFile("huge", shape(4096, 8), brief), "gpus: 4096 is not between 1 and 1024"},
@@ -137,11 +137,11 @@ func (c *testCluster) refused() {
 		{gangFile("wide", shape(32, 8, inOneLeaf), brief), "gpus: 32 as 4 x 8 need 4 nodes with 8 GPUs each in one leaf, and no leaf has more than 2"},
 		{gangFile("level", shape(8, 8, "topology {\n require = \"rack\"\n}"), brief), `the cluster has no level "rack"`},
 		{gangFile("tier", shape(8, 8, `tier = "gold"`), brief), `tier: "gold" is not configured; valid tiers are interactive, production, background`},
-		{ofTemplate("wan", gangFile("template", shape(8, 8), brief)), `Nomad has no job "wan": register it with ` + "`nomad job run`"},
+		{withTemplate("wan", gangFile("template", shape(8, 8), brief)), `Nomad has no job "wan": register it with ` + "`nomad job run`"},
 	} {
-		c.contains(c.exits(1, "gangd", "submit", "-detach", c.write("refused.hcl", bad.text)), bad.words)
+		c.contains(c.requireExit(1, "gangd", "submit", "-detach", c.write("refused.hcl", bad.text)), bad.words)
 		a := c.post("/v1/gangs", bad.text)
-		code, message := c.said(a)
+		code, message := c.errorOf(a)
 		if a.status != http.StatusUnprocessableEntity || code != client.CodeRefused {
 			c.t.Errorf("HTTP answers %d, %s", a.status, code)
 		}
@@ -149,28 +149,28 @@ func (c *testCluster) refused() {
 	}
 	// All gangs of a file are accepted, or none.
 	both := gangFile("good", shape(8, 8), brief) + gangFile("large", shape(40, 8), brief)
-	c.exits(1, "gangd", "submit", "-detach", c.write("both.hcl", both))
-	if after := c.total(); after != before {
+	c.requireExit(1, "gangd", "submit", "-detach", c.write("both.hcl", both))
+	if after := c.gangCount(); after != before {
 		c.t.Errorf("gangd knows %d gangs, and knew %d", after, before)
 	}
 }
 
-func (c *testCluster) unfitTemplate() {
-	before := c.total()
+func (c *testCluster) refusesInvalidTemplate() {
+	before := c.gangCount()
 	c.template("restarts", nil, "attempts = 0\n      mode     = \"fail\"", "attempts = 2\n      mode     = \"delay\"", `meta_required = ["gangd_lane"]`, "")
-	file := ofTemplate("restarts", gangFile("restarts", shape(8, 8), brief))
+	file := withTemplate("restarts", gangFile("restarts", shape(8, 8), brief))
 	words := []string{
 		`job "restarts"`, `group "member" > restart: `, `set attempts = 0 and mode = "fail"`,
 		`meta_required lacks "gangd_lane": add it`,
 	}
-	c.contains(c.exits(1, "gangd", "submit", "-detach", c.write("restarts.hcl", file)), words...)
+	c.contains(c.requireExit(1, "gangd", "submit", "-detach", c.write("restarts.hcl", file)), words...)
 	a := c.post("/v1/gangs", file)
-	_, message := c.said(a)
+	_, message := c.errorOf(a)
 	if a.status != http.StatusUnprocessableEntity {
 		c.t.Errorf("HTTP answers %d", a.status)
 	}
 	c.contains(message, words...)
-	if after := c.total(); after != before {
+	if after := c.gangCount(); after != before {
 		c.t.Errorf("gangd knows %d gangs, and knew %d", after, before)
 	}
 }
@@ -178,22 +178,22 @@ func (c *testCluster) unfitTemplate() {
 func (c *testCluster) changedTemplate() {
 	c.template("changing", []string{"-peer-timeout", "31s"})
 	file := func(name, params string) string {
-		return ofTemplate("changing", gangFile(name, shape(8, 8), params))
+		return withTemplate("changing", gangFile(name, shape(8, 8), params))
 	}
 	old := c.submit(file("old", long))
-	before := c.steps(old)
+	before := c.awaitFirstStep(old)
 	ranks := c.ranks(before)
 	c.template("changing", []string{"-peer-timeout", "32s"})
 	changed := c.submit(file("new", long))
 	for id, flag := range map[gang.ID]string{old: "-peer-timeout 31s", changed: "-peer-timeout 32s"} {
-		for _, p := range c.ranks(c.reaches(id, patience, gang.Running)) {
+		for _, p := range c.ranks(c.awaitState(id, waitTimeout, gang.Running)) {
 			c.contains(p.cmdline, flag)
 		}
 	}
 	c.run("gangd", "cancel", string(changed))
 	var after gang.Status
-	c.eventually(patience, "the old gang makes another step", func() string {
-		after = c.steps(old)
+	c.eventually(waitTimeout, "the old gang makes another step", func() string {
+		after = c.awaitFirstStep(old)
 		return missingUnless(after.Progress.Step > before.Progress.Step, "it is at step %d", after.Progress.Step)
 	})
 	if still := c.ranks(after); fmt.Sprint(pidsOf(still)) != fmt.Sprint(pidsOf(ranks)) || after.Attempt != 1 {

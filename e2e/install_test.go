@@ -59,7 +59,7 @@ func TestCoreInstall(t *testing.T) {
 	must(t, syscall.Kill(-dev.Process.Pid, syscall.SIGINT))
 	must(t, dev.Wait())
 	data := filepath.Dir(example[1])
-	(&testCluster{t: t, dir: data}).nothingLeft()
+	(&testCluster{t: t, dir: data}).requireNothingLeft()
 	if _, err := os.Stat(data); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("%s remains: %v", data, err)
 	}

@@ -125,7 +125,7 @@ func agreesWithNomad(t *testing.T, c *testCluster) {
 		})
 	}
 	all.Wait()
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 }
 
 func (c *testCluster) compareJob(j comparedJob, lanes *sync.Mutex) {
@@ -175,13 +175,13 @@ func (c *testCluster) runInUsedLanes(j comparedJob, lanes *sync.Mutex) gang.ID {
 	before.config = ""
 	before.script = "for dir in . $NOMAD_TASK_DIR $NOMAD_SECRETS_DIR $NOMAD_ALLOC_DIR/data /tmp; do echo litter >$dir/litter; done"
 	id := c.submitJob(before)
-	c.reaches(id, patience, gang.Succeeded)
+	c.awaitState(id, waitTimeout, gang.Succeeded)
 	id = c.submitJob(j)
 	if j.outcome == gang.Cancelled {
 		c.awaitFirstAttemptLog(id, "ready")
 		c.run("gangd", "cancel", string(id))
 	}
-	s := c.reaches(id, patience, gang.Succeeded, gang.Failed, gang.Cancelled)
+	s := c.awaitState(id, waitTimeout, gang.Succeeded, gang.Failed, gang.Cancelled)
 	sharesNodes := j.count > 2 // placement does not look for idle lanes for such members
 	if opened, hasPorts := s.Times.Dispatched != 0, strings.Contains(j.group+j.resources, "port "); s.Attempt == 1 && !sharesNodes && opened != hasPorts {
 		c.t.Errorf("the gang opened a lane: %t; it has ports: %t", opened, hasPorts)
@@ -216,7 +216,7 @@ func (c *testCluster) runUnderNomad(j comparedJob) jobResult {
 		return string(text)
 	}
 	awaitAll := func(what string, pending func(*nomadapi.AllocationListStub) bool) {
-		c.eventually(patience, "Nomad's allocations "+what, func() string {
+		c.eventually(waitTimeout, "Nomad's allocations "+what, func() string {
 			allocs, _, err = jobs.Allocations(id, false, nil)
 			return missingUnless(len(allocs) == max(j.count, 1) && !slices.ContainsFunc(allocs, pending), "%s (%v)", gang.Encode(allocs), err)
 		})

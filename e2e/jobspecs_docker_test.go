@@ -56,7 +56,7 @@ job "habits" {
 }`
 
 // dockerIdioms runs, for two tenants, common patterns of jobs that were written for Nomad's Docker driver.
-func dockerHabits(t *testing.T, c *testCluster) {
+func dockerIdioms(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
 	shared, err := os.MkdirTemp("/tmp", "gangd-bind-")
@@ -89,25 +89,25 @@ func dockerHabits(t *testing.T, c *testCluster) {
 	wantOutput(t, first.run("gangd", "exec", string(root), "--", "sh", "-c", "echo $(id -un; cat /opt/hello; stat -c %U /opt/hello)"), "root installed app")
 
 	app := submit(first, "", `echo "$(id -un) in $HOME reads $(cat result)"; [ ! -e /opt/hello ]`)
-	stranger := submit(second, "root", `for f in of-root result of-app; do [ -e $f ]; cat $f && exit 1; done; [ ! -e $NOMAD_TASK_DIR/../../.gangd ]`)
+	otherTenant := submit(second, "root", `for f in of-root result of-app; do [ -e $f ]; cat $f && exit 1; done; [ ! -e $NOMAD_TASK_DIR/../../.gangd ]`)
 	unknown := submit(first, "nosuch", "id")
 	closed := submit(first, "root", "id", shared+"/closed/dir:/x")
-	c.reaches(app, patience, gang.Succeeded)
+	c.awaitState(app, waitTimeout, gang.Succeeded)
 	wantOutput(t, first.run("gangd", "logs", string(app)), "app in /home/app reads weights")
-	c.reaches(stranger, patience, gang.Succeeded)
-	wantOutput(t, c.reaches(unknown, patience, gang.Failed).Why, "nosuch")
-	wantOutput(t, c.reaches(closed, patience, gang.Failed).Why, "closed/dir")
+	c.awaitState(otherTenant, waitTimeout, gang.Succeeded)
+	wantOutput(t, c.awaitState(unknown, waitTimeout, gang.Failed).Why, "nosuch")
+	wantOutput(t, c.awaitState(closed, waitTimeout, gang.Failed).Why, "closed/dir")
 
 	_, _ = first.tryRun("gangd", "exec", string(root), "--", "sh", "-c", ": >/done") // the gang may end first
-	c.reaches(root, patience, gang.Succeeded)
+	c.awaitState(root, waitTimeout, gang.Succeeded)
 	output := t.TempDir()
 	first.run("gangd", "download", string(root), output)
 	wantOutput(t, c.readFile(output, "writer"), "app")
 
-	c.idle(patience)
-	c.reaches(submit(first, "root", "for dir in / /etc /tmp /dev/shm /local; do : >$dir/litter; done"), patience, gang.Succeeded)
+	c.awaitIdle(waitTimeout)
+	c.awaitState(submit(first, "root", "for dir in / /etc /tmp /dev/shm /local; do : >$dir/litter; done"), waitTimeout, gang.Succeeded)
 	c.succeedsInUsedLanes(submit(first, "", `[ $(id -un) = app ]; for dir in / /etc /tmp /dev/shm /local; do [ ! -e $dir/litter ]; done`))
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 	for _, tenant := range []string{"docker-first", "docker-second"} {
 		c.run("gangd", "model", "remove", "-all", "tenant-image:"+tenant+":"+strings.TrimSuffix(image, ":1"))
 	}

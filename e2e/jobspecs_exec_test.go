@@ -27,7 +27,7 @@ func (c *testCluster) execCommand(stdin io.Reader, args ...string) *exec.Cmd {
 
 // awaitMarked waits for n processes with EXEC_MARK=mark in their environment.
 func (c *testCluster) awaitMarked(mark string, n int) {
-	c.eventually(patience, fmt.Sprintf("%d processes are marked %s", n, mark), func() string {
+	c.eventually(waitTimeout, fmt.Sprintf("%d processes are marked %s", n, mark), func() string {
 		if found := slices.DeleteFunc(processes(), func(p process) bool { return p.getenv("EXEC_MARK") != mark }); len(found) != n {
 			return fmt.Sprintf("there are %d", len(found))
 		}
@@ -41,7 +41,7 @@ func execInLanes(t *testing.T, c *testCluster) {
 	owner := c.tenant("debugger")
 	id := owner.submitToTemplate("exec", "stuck", "gpus = 2\ngpus_per_node = 1\nreuse = \"never\"")
 	reusable := owner.submitToTemplate("exec", "reusable", "gpus = 1")
-	c.reaches(gang.ID(id), patience, gang.Running)
+	c.awaitState(gang.ID(id), waitTimeout, gang.Running)
 
 	for agent := range c.agentNames() { // the leader and its followers
 		input := strings.Repeat("\x00\xffinput\x1b\n", 50_000)
@@ -61,7 +61,7 @@ func execInLanes(t *testing.T, c *testCluster) {
 
 	c.tenant("bystander").refuses([]string{"exec", id, "--", "id"}, "no such gang")
 	owner.refuses([]string{"exec", id, "-member", "2", "--", "id"}, "from 0 to 1")
-	c.reaches(gang.ID(reusable), patience, gang.Running)
+	c.awaitState(gang.ID(reusable), waitTimeout, gang.Running)
 	owner.refuses([]string{"exec", reusable, "--", "id"}, `reuse = "never"`)
 	owner.refuses([]string{"forward", reusable, "6006"}, `reuse = "never"`)
 	wantOutput(t, c.agentOutput(), `"tenant":"bystander"`,
@@ -89,7 +89,7 @@ func execInLanes(t *testing.T, c *testCluster) {
 		t.Errorf("after a cancel, the session ended with %v", last.ProcessState)
 	}
 	c.awaitMarked(id, 0)
-	c.reaches(gang.ID(id), patience, gang.Cancelled)
-	c.reaches(gang.ID(reusable), patience, gang.Cancelled)
+	c.awaitState(gang.ID(id), waitTimeout, gang.Cancelled)
+	c.awaitState(gang.ID(reusable), waitTimeout, gang.Cancelled)
 	owner.refuses([]string{"exec", id, "--", "id"}, "requires a running gang")
 }

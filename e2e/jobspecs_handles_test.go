@@ -49,9 +49,9 @@ func (u nomadUser) dispatch(gpus, params string) (job string) {
 
 // awaitAllocStatus waits until the status of one of a job's allocations contains all the texts, and returns the
 // allocation's ID and node.
-func (u nomadUser) sees(job string, texts ...string) (allocation, node string) {
+func (u nomadUser) awaitAllocStatus(job string, texts ...string) (allocation, node string) {
 	u.t.Helper()
-	u.eventually(patience, job+" shows "+strings.Join(texts, ", "), func() (all string) {
+	u.eventually(waitTimeout, job+" shows "+strings.Join(texts, ", "), func() (all string) {
 		for line := range strings.Lines(strings.TrimSpace(u.run("nomad", "job", "allocs", "-t", "{{range .}}{{.ID}} {{.NodeID}}\n{{end}}", job))) {
 			allocation, node, _ = strings.Cut(strings.TrimSpace(line), " ")
 			status := u.run("nomad", "alloc", "status", allocation)
@@ -95,34 +95,34 @@ func handlesSubmitGangs(t *testing.T, c *testCluster) {
 	})
 
 	user.run("nomad", "job", "run", "-detach", c.write("false-lane.nomad.hcl", falseLane))
-	user.sees("false-lane", "Driver Failure", `lanes run only in the namespace "ml"`)
+	user.awaitAllocStatus("false-lane", "Driver Failure", `lanes run only in the namespace "ml"`)
 	user.run("nomad", "job", "stop", "-purge", "-detach", "false-lane")
 
 	user.run("nomad", "job", "run", c.write("sweep.nomad.hcl", dispatchedGang))
-	film := user.dispatch("16", `{"steps": 1000, "step_ms": 300}`)
+	longJob := user.dispatch("16", `{"steps": 1000, "step_ms": 300}`)
 	invalid := user.dispatch("many", "{}")
-	first, node := user.sees(film, "is running on 16 GPUs")
-	user.sees(invalid, "gangd refused the job: gpus must be a number")
+	first, node := user.awaitAllocStatus(longJob, "is running on 16 GPUs")
+	user.awaitAllocStatus(invalid, "gangd refused the job: gpus must be a number")
 
 	c.run("nomad", "node", "drain", "-enable", "-no-deadline", "-detach", node)
-	user.sees(film, first[:8], "continues without this task")
+	user.awaitAllocStatus(longJob, first[:8], "continues without this task")
 	c.run("nomad", "node", "drain", "-disable", node)
 
 	// At its default size, the example's video needs more CPU than a cluster gets beside the other tests.
 	example := strings.Replace(c.readFile(c.root, "jobspecs/ddim/sea.nomad.hcl"), "params = {\n", "params = {\n"+small, 1)
 	user.run("nomad", "job", "run", "-detach", c.write("sea.nomad.hcl", example))
-	sea, _ := user.sees("sea", "at position")
+	sea, _ := user.awaitAllocStatus("sea", "at position")
 	followed := user.follow(sea)
-	user.run("nomad", "job", "stop", "-detach", film)
-	user.sees("sea", "succeeded", "= complete")
-	c.eventually(patience, "the followed log has the ranks' output", func() string {
+	user.run("nomad", "job", "stop", "-detach", longJob)
+	user.awaitAllocStatus("sea", "succeeded", "= complete")
+	c.eventually(waitTimeout, "the followed log has the ranks' output", func() string {
 		logs := c.readFile(followed)
 		return missingUnless(strings.Contains(logs, "step 30 of 30"), "it is:\n%s", logs)
 	})
 	if gangs := c.run("gangd", "status", "-tenant", "nomads"); strings.Count(gangs, "sweep-") != 1 || !strings.Contains(gangs, "cancelled") {
 		t.Errorf("want one cancelled gang of the stopped job:\n%s", gangs)
 	}
-	for _, job := range []string{film, invalid, "sweep", "sea"} {
+	for _, job := range []string{longJob, invalid, "sweep", "sea"} {
 		user.run("nomad", "job", "stop", "-purge", "-detach", job)
 	}
 }

@@ -35,7 +35,7 @@ job "head" {
 
 // fakeRay stands in for both the ray command and the driver program. Worker 1 fails before the head exits, and worker
 // 2 blocks until it is stopped.
-const imitatedRay = `
+const fakeRay = `
 import os, pathlib, signal, socket, sys, time
 host, port = os.environ["RAY_ADDRESS"].rsplit(":", 1)
 index = os.environ["NOMAD_ALLOC_INDEX"]
@@ -66,7 +66,7 @@ func headWithWorkers(t *testing.T, c *testCluster) {
 	if len(blocks) != 1 {
 		t.Fatalf("the manual has %d recipes for Ray: %v", len(blocks), err)
 	}
-	c.write("ray", imitatedRay)
+	c.write("ray", fakeRay)
 	imitation := torchPython(t) + " $GANGD_FILES_DIR/ray "
 	script := strings.NewReplacer("ray start ", imitation, "python ", imitation).Replace(blocks[0].text)
 	user := c.tenant("ray-user")

@@ -110,14 +110,14 @@ func gangImages(t *testing.T, c *testCluster) {
 	if strings.Contains(c.run("consul", "kv", "get", "-recurse", "gangd/"), origin.password) {
 		t.Error("the password is stored")
 	}
-	if out, err := c.as(other.name, "submit", c.write("other.hcl", "gang \"other\" {"+attributes+"}")); err == nil || !strings.Contains(out+err.Error(), "set image_auth") {
+	if out, err := c.runWithToken(other.name, "submit", c.write("other.hcl", "gang \"other\" {"+attributes+"}")); err == nil || !strings.Contains(out+err.Error(), "set image_auth") {
 		t.Errorf("another tenant's submission: %s, %v", out, err)
 	}
 	if own, foreign := owner.run("model", "list"), other.run("model", "list"); !strings.Contains(own, "team/app") || strings.Contains(foreign, "team/app") {
 		t.Errorf("the owner lists:\n%s\nanother tenant lists:\n%s", own, foreign)
 	}
-	c.reaches(gang.ID(id), 2*patience, gang.Succeeded)
+	c.awaitState(gang.ID(id), 2*waitTimeout, gang.Succeeded)
 	wantOutput(t, owner.run("logs", id), "args=from cmd dir=/workspace home=/root path=/bin env=$image,gang secret=5 file=uploaded gpu=GPU")
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 	c.run("gangd", "model", "remove", "-all", "tenant-image:image-owner:"+strings.TrimSuffix(image, ":1"))
 }

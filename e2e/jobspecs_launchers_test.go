@@ -11,7 +11,7 @@ import (
 )
 
 // launchersMatchNomad runs each multi-GPU launcher under plain Nomad and as a gang, and requires the same workers.
-func startsNomadsWorkers(t *testing.T, c *testCluster) {
+func launchersMatchNomad(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	user := c.tenant("launchers")
 	c.awaitWritableStore()
@@ -50,12 +50,12 @@ func startsNomadsWorkers(t *testing.T, c *testCluster) {
 				t.Fatalf("want %d workers under Nomad: %q", launcher.workers, want)
 			}
 			id := user.submitJob(j)
-			user.reaches(id, trainingPatience, gang.Succeeded, gang.Failed)
+			user.awaitState(id, trainingTimeout, gang.Succeeded, gang.Failed)
 			got := user.resultOf(id)
 			if got.Outcome != gang.Succeeded || !maps.Equal(got.Files, want.Files) {
 				t.Errorf("the workers differ\nNomad: %q\ngangd: %q", want.Files, got)
 			}
 		})
 	}
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 }

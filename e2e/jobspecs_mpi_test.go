@@ -69,7 +69,7 @@ func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 		work_dir   = %q`, image, origin.username, origin.password, taskdir.Files)
 	for _, where := range []string{"", inImage} {
 		id := submit(`["./allreduce"]` + where)
-		state := c.reaches(id, patience, gang.Succeeded, gang.Failed)
+		state := c.awaitState(id, waitTimeout, gang.Succeeded, gang.Failed)
 		logs := tenant.run("gangd", "logs", string(id))
 		lanes := make(map[string]string)
 		for _, match := range regexp.MustCompile(`rank (\d) of 4: sum 6 on member \d in lane (\S+)`).FindAllStringSubmatch(logs, -1) {
@@ -87,14 +87,14 @@ func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 	// PyTorch would bind all workers to the GPU that an inherited LOCAL_RANK names. Each worker
 	// also joins the others, because mpirun may hang if workers exit before all have started.
 	id := submit(`["sh", "-c", "echo worker $OMPI_COMM_WORLD_RANK has local rank [$LOCAL_RANK]; exec ./allreduce"]`)
-	c.reaches(id, patience, gang.Succeeded)
+	c.awaitState(id, waitTimeout, gang.Succeeded)
 	wantOutput(t, tenant.run("gangd", "logs", string(id)), "worker 1 has local rank []", "worker 3 has local rank []")
 
 	id = submit(`["sh", "-c", "setsid sleep 600 >/dev/null 2>&1 & echo up on $NODE_RANK of $(wc -l < $GANGD_HOSTFILE); exec sleep 600"]`)
 	c.awaitFirstAttemptLog(id, "up on 1 of 2")
 	tenant.run("gangd", "cancel", string(id))
-	c.reaches(id, patience, gang.Cancelled)
-	c.eventually(patience, "no process is left", func() (left string) {
+	c.awaitState(id, waitTimeout, gang.Cancelled)
+	c.eventually(waitTimeout, "no process is left", func() (left string) {
 		for _, p := range processes() {
 			if p.getenv("GANGD_GANG_ID") == string(id) {
 				left += fmt.Sprint(p.pid, " ")

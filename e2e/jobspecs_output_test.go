@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Member 0 of outputJob succeeds, and member 1 runs until it is stopped.
+// outputJob has two members. Member 0 succeeds, and member 1 runs until it is stopped.
 const outputJob = `
 job "output" {
   type = "batch"
@@ -41,7 +41,7 @@ func cancelledJobKeepsItsOutput(t *testing.T, c *testCluster) {
 	words := strings.Fields(user.run("gangd", "submit", "-detach", c.write("output.nomad.hcl", outputJob)))
 	id := gang.ID(words[len(words)-1]) // after any notes
 	c.awaitFirstAttemptLog(id, "member 1 has written")
-	c.eventually(patience, "member 0 has succeeded", func() string {
+	c.eventually(waitTimeout, "member 0 has succeeded", func() string {
 		return missingUnless(c.blobs(gang.ResultPrefix(id)+"partial") > 0, "it has uploaded nothing")
 	})
 
@@ -54,5 +54,5 @@ func cancelledJobKeepsItsOutput(t *testing.T, c *testCluster) {
 	if s := c.status(id); s.Artifact != nil || s.Outputs != nil {
 		t.Errorf("the cancelled gang has a result: %+v", s.Outputs)
 	}
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 }

@@ -91,7 +91,7 @@ func projectsRunAsTenant(t *testing.T, c *testCluster) {
 		if strings.HasPrefix(want, "in alloc") {
 			state = gang.Failed
 		}
-		c.reaches(gang.ID(id), patience, state)
+		c.awaitState(gang.ID(id), waitTimeout, state)
 		wantOutput(t, user.run("gangd", "logs", id), want)
 		user.run("gangd", "download", "-partial", id, output)
 		var names []string
@@ -103,6 +103,6 @@ func projectsRunAsTenant(t *testing.T, c *testCluster) {
 			t.Errorf("%s: the output has %s, want only what the script wrote", want, got)
 		}
 	}
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 	c.run("gangd", "model", "remove", "-all", "tenant-image:project-user:"+strings.TrimSuffix(image, ":1"))
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // litterScript leaves a secret in every writable directory of the lane, in IPC objects, in the log and in a daemon.
-const litter = `
+const litterScript = `
 for dir in $(find $NOMAD_ALLOC_DIR/.. /tmp /var/tmp /dev/shm /run/gangd-tmp /run/gangd-rank -type d -writable 2>/dev/null); do
 	mkdir -p $dir/litter-$$; echo $TOKEN >$dir/litter-$$/secret
 done
@@ -22,7 +22,7 @@ setsid sleep 600 >/dev/null 2>&1 &
 
 // surveyScript prints everything that a gang can find in its lane. Nomad's logs are searched but not listed, because
 // a reused lane hides them.
-const survey = `
+const surveyScript = `
 roots="$NOMAD_ALLOC_DIR/.. /tmp /var/tmp /dev/shm /run/gangd-tmp /run/gangd-rank"
 find $roots -name logs -prune -o -printf '%p %y %m %u\n' 2>/dev/null | sort
 grep -rlsa 'hunter[2]' $roots /proc/[0-9]*/environ || true
@@ -31,7 +31,7 @@ ipcs; cat /proc/[0-9]*/comm; umask; ls /proc/self/fd; env | cut -d= -f1 | sort
 
 func (c *testCluster) succeedsInUsedLanes(id gang.ID) gang.Status {
 	c.t.Helper()
-	s := c.reaches(id, patience, gang.Succeeded)
+	s := c.awaitState(id, waitTimeout, gang.Succeeded)
 	if s.Attempt != 1 || s.Times.Dispatched != 0 {
 		c.t.Errorf("%s did not reuse a lane: %s", id, gang.Encode(s))
 	}
@@ -41,7 +41,7 @@ func (c *testCluster) succeedsInUsedLanes(id gang.ID) gang.Status {
 // reusedLanesAreClean compares what a gang finds in a used lane with what it finds in a new one.
 func reusedLanesAreClean(t *testing.T, c *testCluster) {
 	c.run("nomad", "job", "run", "-detach", "-var", "memory_per_gpu=0", "jobspecs/custom/custom.nomad.hcl")
-	c.only(1)
+	c.limitNodes(1)
 	owner := c.tenant("sweeper")
 	submit := func(as *testCluster, script, more string) gang.ID {
 		file := fmt.Sprintf("gang \"job\" {\ntemplate = \"custom\"\ngpus = 1\ncommand = \"sh\"\nargs = [\"-ec\", %q]\n%s\n}", script, more)
@@ -51,19 +51,19 @@ func reusedLanesAreClean(t *testing.T, c *testCluster) {
 		return strings.ReplaceAll(c.run("gangd", "logs", "-f", string(id)), string(id), "GANG")
 	}
 
-	first := submit(owner, survey, "")
-	c.reaches(first, patience, gang.Succeeded)
+	first := submit(owner, surveyScript, "")
+	c.awaitState(first, waitTimeout, gang.Succeeded)
 	upload := filepath.Base(c.write("upload.txt", "hunter2"))
-	dirty := submit(owner, litter+"echo littered; until [ -e /tmp/done ]; do sleep 0.1; done",
+	dirty := submit(owner, litterScript+"echo littered; until [ -e /tmp/done ]; do sleep 0.1; done",
 		fmt.Sprintf("secret_env = { TOKEN = \"hunter2\" }\nenv = { EXEC_MARK = \"litter\" }\nfiles = [%q]", upload))
 	c.awaitFirstAttemptLog(dirty, "littered")
-	session, err := owner.execCommand(nil, string(dirty), "--", "sh", "-c", litter+"trap '' TERM HUP; touch /tmp/done; sleep 600").CombinedOutput()
+	session, err := owner.execCommand(nil, string(dirty), "--", "sh", "-c", litterScript+"trap '' TERM HUP; touch /tmp/done; sleep 600").CombinedOutput()
 	if err == nil || !strings.Contains(string(session), "hunter2") {
 		t.Errorf("the exec session did not end with its gang: %v: %s", err, session)
 	}
 	c.succeedsInUsedLanes(dirty)
 	c.awaitMarked("litter", 0)
-	second := submit(owner, survey, "")
+	second := submit(owner, surveyScript, "")
 	c.succeedsInUsedLanes(second)
 	if got, want := log(second), log(first); got != want || !strings.Contains(want, "/secrets d") {
 		t.Errorf("a reused lane shows:\n%s\na new one:\n%s", got, want)
@@ -87,10 +87,10 @@ func reusedLanesAreClean(t *testing.T, c *testCluster) {
 		as   *testCluster
 		more string
 	}{{c.tenant("other-sweeper"), ""}, {owner, `memory = "300MiB"`}, {owner, `reuse = "never"`}} {
-		c.reaches(submit(owner, "true", ""), patience, gang.Succeeded)
-		if s := c.reaches(submit(next.as, "true", next.more), patience, gang.Succeeded); s.Times.Dispatched == 0 || s.Attempt != 1 {
+		c.awaitState(submit(owner, "true", ""), waitTimeout, gang.Succeeded)
+		if s := c.awaitState(submit(next.as, "true", next.more), waitTimeout, gang.Succeeded); s.Times.Dispatched == 0 || s.Attempt != 1 {
 			t.Errorf("a gang of %s with %q did not get a new lane at once", s.Tenant, next.more)
 		}
 	}
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 }

@@ -29,7 +29,7 @@ func laneOverrides(t *testing.T, c *testCluster) {
 	id := tenant.submit(shapedGang)
 	shows := func(as *testCluster, fact, program string, args ...string) {
 		t.Helper()
-		c.eventually(patience, program+" shows "+fact, func() string {
+		c.eventually(waitTimeout, program+" shows "+fact, func() string {
 			out, _ := as.tryRun(program, args...)
 			return missingUnless(strings.Contains(out, fact), "it shows:\n%s", out)
 		})
@@ -39,7 +39,7 @@ func laneOverrides(t *testing.T, c *testCluster) {
 	c.run("nomad", "node", "meta", "apply", "-node-id", node, "shape=round")
 	defer c.run("nomad", "node", "meta", "apply", "-node-id", node, "-unset", "shape")
 
-	member := c.reaches(id, patience, gang.Running).Lanes[0]
+	member := c.awaitState(id, waitTimeout, gang.Running).Lanes[0]
 	address := member.Ports["board"]
 	if address == "" || !strings.HasSuffix(member.Ports["fixed"], ":6006") {
 		t.Fatalf("ports: %v", member.Ports)
@@ -53,7 +53,7 @@ func laneOverrides(t *testing.T, c *testCluster) {
 		t.Errorf("the lane has %d MHz and %d MiB", *r.CPU, *r.MemoryMB)
 	}
 	tenant.run("gangd", "cancel", string(id))
-	c.reaches(id, patience, gang.Cancelled)
+	c.awaitState(id, waitTimeout, gang.Cancelled)
 }
 
 func registerShapesTemplate(t *testing.T, c *testCluster) {

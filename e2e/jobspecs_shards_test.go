@@ -62,7 +62,7 @@ func shardsResumeTheirOwnState(t *testing.T, c *testCluster) {
 	wantOutput(t, states, "0", "1", "2")
 
 	user.run("gangd", "release", id)
-	c.reaches(gang.ID(id), patience, gang.Succeeded)
+	c.awaitState(gang.ID(id), waitTimeout, gang.Succeeded)
 	wantOutput(t, user.run("gangd", "status", id), "gangd_checkpoint_layout", "per_rank")
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 }

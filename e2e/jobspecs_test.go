@@ -17,16 +17,16 @@ func TestJobspecs(t *testing.T) {
 	if !inPrivateNetwork(t) { // Open MPI's daemons refuse the loopback interface
 		return
 	}
-	startJobspecsCluster(t).tell(t, jobspecParts...)
+	startJobspecsCluster(t).runParts(t, jobspecParts...)
 }
 
 // TestImages runs tenants' own images from a registry that requires a password, on the production profile.
 func TestImages(t *testing.T) {
 	waitInQueue(t)
-	startJobspecsCluster(t).tell(t,
+	startJobspecsCluster(t).runParts(t,
 		part{name: "image", run: gangImages},
 		part{name: "run", run: runInAnImage},
-		part{name: "docker", run: dockerHabits},
+		part{name: "docker", run: dockerIdioms},
 		part{name: "credentials", run: grantedCredentials})
 }
 
@@ -42,7 +42,7 @@ func startJobspecsCluster(t *testing.T) *testCluster {
 var jobspecParts = []part{
 	{"translation", 0, translatedJobspecs},
 	{"differential", 0, agreesWithNomad},
-	{name: "launchers", run: startsNomadsWorkers},
+	{name: "launchers", run: launchersMatchNomad},
 	{name: "reuse", run: reusedLanesAreClean},
 	{name: "exec", run: execInLanes},
 	{name: "output", run: cancelledJobKeepsItsOutput},

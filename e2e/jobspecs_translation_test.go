@@ -107,7 +107,7 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 		t.Errorf("%s does not wait for %s", waiting, container)
 	}
 	user.run("gangd", "update", "-tier", "production", string(waiting))
-	c.eventually(3*patience, "the training job has saved", func() string {
+	c.eventually(3*waitTimeout, "the training job has saved", func() string {
 		neverHalfEach()
 		s := c.status(waiting)
 		if s.State.Terminal() {
@@ -115,10 +115,10 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 		}
 		return missingUnless(hasCheckpoint(s), "it is %s", s.State)
 	})
-	c.reaches(c.submitForTest(gangFile("urgent", shape(1, 1, `tier = "interactive"`, `reuse = "never"`), small+"steps = 2")), patience, gang.Succeeded)
+	c.awaitState(c.submitForTest(gangFile("urgent", shape(1, 1, `tier = "interactive"`, `reuse = "never"`), small+"steps = 2")), waitTimeout, gang.Succeeded)
 
 	for _, id := range []gang.ID{waiting, container} {
-		if s := c.reaches(id, 3*patience, gang.Succeeded); s.Attempt < 2 || len(s.EndedAttempt().Members) != 2 {
+		if s := c.awaitState(id, 3*waitTimeout, gang.Succeeded); s.Attempt < 2 || len(s.EndedAttempt().Members) != 2 {
 			t.Errorf("the attempts of %s are %+v, want a resume on two nodes", id, s.Attempts)
 		}
 	}
@@ -134,6 +134,6 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 	if from := strings.TrimSpace(c.readFile(model, "resumed_from.txt")); slices.Contains([]string{"", "0"}, from) {
 		t.Errorf("the training job resumed from step %q", from)
 	}
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 	c.run("gangd", "model", "remove", "-all", "tenant-image:nomad-user:"+strings.TrimSuffix(image, ":1"))
 }

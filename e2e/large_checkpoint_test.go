@@ -42,8 +42,8 @@ func BenchmarkLargeCheckpoint(b *testing.B) {
 	server.Plan(http.MethodGet, slow...)
 	c := start(b, options{base: *largeCheckpointPort, clients: 1, vars: map[string]string{"blob_url": server.URL + "&anonymous=true", "lane_idle": "5m"}})
 	c.template("large", []string{c.write("large.sh", largeState)}, "var.command", "\"/bin/sh\"\nprotocol = \"none\"")
-	id := c.submit(ofTemplate("large", gangFile("large", shape(8, 8, `checkpoint { every = "5s" }`), "")))
-	c.reaches(id, patience, gang.Running)
+	id := c.submit(withTemplate("large", gangFile("large", shape(8, 8, `checkpoint { every = "5s" }`), "")))
+	c.awaitState(id, waitTimeout, gang.Running)
 	began := time.Now()
 	for s := c.status(id); len(s.Saved) == 0; s = c.status(id) {
 		if s.CheckpointError != "" || s.State != gang.Running {
@@ -56,7 +56,7 @@ func BenchmarkLargeCheckpoint(b *testing.B) {
 
 	c.run("nomad", "job", "stop", "-detach", c.dispatchedJob(id))
 	began = time.Now()
-	done := c.reaches(id, 10*time.Minute, gang.Succeeded)
+	done := c.awaitState(id, 10*time.Minute, gang.Succeeded)
 	restore := time.Since(began)
 	restoreMiB := c.keeperPeakMiB()
 

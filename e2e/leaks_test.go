@@ -42,15 +42,15 @@ func requestsLeakNothing(t *testing.T, c *testCluster) {
 	for _, route := range slices.Sorted(maps.Keys(document.Paths)) {
 		path := objects.Replace(route)
 		for i := range callsPerRoute {
-			status := c.getAndLeave(callers[i%2], path)
+			status := c.getAndDisconnect(callers[i%2], path)
 			if status == http.StatusForbidden {
-				status = c.getAndLeave(&c.client, path)
+				status = c.getAndDisconnect(&c.client, path)
 			}
 			if status != http.StatusOK && status != http.StatusSwitchingProtocols {
 				t.Fatalf("GET %s: status %d; a route with parameters needs an entry in routeObjects", path, status)
 			}
 		}
-		c.eventually(patience, "GET "+route+" releases its resources", func() (grown string) {
+		c.eventually(waitTimeout, "GET "+route+" releases its resources", func() (grown string) {
 			for name, n := range c.openResources() {
 				grown += missingUnless(n <= before[name]+poolSlack, "%s grew from %d to %d; ", name, before[name], n)
 			}
@@ -84,8 +84,8 @@ func (c *testCluster) openResources() map[string]int {
 }
 
 // getAndDisconnect returns the status of a GET request, and abandons any stream. Like a client, it retries 429 and 503.
-func (c *testCluster) getAndLeave(caller *http.Client, path string) (status int) {
-	c.eventually(patience, "GET "+path+" is admitted", func() string {
+func (c *testCluster) getAndDisconnect(caller *http.Client, path string) (status int) {
+	c.eventually(waitTimeout, "GET "+path+" is admitted", func() string {
 		if strings.Contains(path, "/exec?") || strings.Contains(path, "/forward?") {
 			status = c.abandonExec(caller, path)
 		} else {
@@ -110,7 +110,7 @@ func (c *testCluster) readOrAbandon(caller *http.Client, path string) int {
 
 // abandonExec disconnects after the first message, without a closing handshake.
 func (c *testCluster) abandonExec(caller *http.Client, path string) int {
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
 	conn, response, err := websocket.Dial(ctx, c.gangd+path, &websocket.DialOptions{HTTPClient: caller})
 	if response == nil {
@@ -133,7 +133,7 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 		must(t, err)
 		return accepted.Gangs[0]
 	}
-	finishedVideo := owner.ask("", "a red ball")
+	finishedVideo := owner.requestVideo("", "a red ball")
 	succeeded := submit(gangFile("succeeds", "gpus = 1\narray = \"0\"", paced(0)))
 	failed := submit(gangFile("fails", "gpus = 1", paced(0)+`fail = { class = "planned", message = "planned" }`))
 
@@ -146,32 +146,32 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 	c.run("nomad", "job", "run", "jobspecs/custom/custom.nomad.hcl")
 	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", "custom") })
 
-	c.reaches(gang.ID(succeeded.ID), patience, gang.Succeeded)
-	c.reaches(gang.ID(failed.ID), patience, gang.Failed)
+	c.awaitState(gang.ID(succeeded.ID), waitTimeout, gang.Succeeded)
+	c.awaitState(gang.ID(failed.ID), waitTimeout, gang.Failed)
 	must(t, c.get("/v1/gangs/"+succeeded.ID, &succeeded))
-	owner.ended(finishedVideo.ID, patience)
+	owner.awaitEnd(finishedVideo.ID, waitTimeout)
 
 	// This gang fills the node, so that its event stream and that of the next video stay open.
 	running := submit("gang \"sleeps\" {\ntemplate = \"custom\"\ngpus = 8\ncheckpoint { every = \"1s\" }\n" +
 		"args = [\"-c\", \"echo saved > $GANGD_CHECKPOINT_DIR/state; exec sleep infinity\"]\n}")
 	t.Cleanup(func() {
 		c.run("gangd", "cancel", running.ID)
-		c.idle(patience)
+		c.awaitIdle(waitTimeout)
 	})
-	c.reaches(gang.ID(running.ID), patience, gang.Running)
+	c.awaitState(gang.ID(running.ID), waitTimeout, gang.Running)
 	var saved client.CheckpointFiles
-	c.eventually(patience, "the gang has a checkpoint", func() string {
+	c.eventually(waitTimeout, "the gang has a checkpoint", func() string {
 		err := c.get("/v1/gangs/"+running.ID+"/checkpoint", &saved)
 		return missingUnless(err == nil, "%v", err)
 	})
-	queuedVideo := owner.ask("", "a blue ball")
+	queuedVideo := owner.requestVideo("", "a blue ball")
 	t.Cleanup(func() {
 		if v := owner.video(queuedVideo.ID); v.Outcome != nil {
 			t.Errorf("the queued video has ended, so its streams were not abandoned: %+v", v)
 		}
 		must(t, owner.call("POST", "/v1/videos/"+queuedVideo.ID+"/cancel", "", nil, new(client.Video)))
 	})
-	c.eventually(patience, "the other lanes close", func() string {
+	c.eventually(waitTimeout, "the other lanes close", func() string {
 		n := len(c.keepers())
 		return missingUnless(n == 1, "%d keepers run", n)
 	})

@@ -16,14 +16,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-var lifecycleStories = []story{
+var lifecycleScenarios = []scenario{
 	{"a killed rank ends the whole gang, which runs once more", (*testCluster).killedRank},
 	{"a runner's error that is not retryable fails the gang, in the runner's words", (*testCluster).runnerError},
 	{"a cancelled gang leaves no process, and the next one has its GPUs", (*testCluster).cancelRunning},
 	{"a gang is cancelled while it waits, launches and loads, twice, and not after its end", (*testCluster).cancelAnyTime},
 	{"a lane's child job that is stopped in Nomad puts its gang back", (*testCluster).stopChild},
 	{"a lane's pinned parent that is stopped in Nomad puts its gang back", (*testCluster).stopParent},
-	{"a node whose member is not ready in time is avoided", (*testCluster).notReady},
+	{"a node whose member is not ready in time is avoided", (*testCluster).avoidsStalledNode},
 }
 
 func pidsOf(ps []process) []int {
@@ -35,7 +35,7 @@ func pidsOf(ps []process) []int {
 }
 
 // awaitReaped waits until the processes have exited and been reaped.
-func (c *testCluster) gone(ps []process, within time.Duration) {
+func (c *testCluster) awaitReaped(ps []process, within time.Duration) {
 	c.t.Helper()
 	c.eventually(within, "processes end", func() string {
 		ps = slices.DeleteFunc(ps, func(p process) bool { return errors.Is(syscall.Kill(p.pid, 0), syscall.ESRCH) })
@@ -47,7 +47,7 @@ func (c *testCluster) gone(ps []process, within time.Duration) {
 }
 
 // awaitAllocationsEnded waits until Nomad's servers show none of an attempt's allocations as pending or running.
-func (c *testCluster) released(lanes []gang.MemberStatus, within time.Duration) {
+func (c *testCluster) awaitAllocationsEnded(lanes []gang.MemberStatus, within time.Duration) {
 	c.t.Helper()
 	c.eventually(within, "allocations end", func() string {
 		for _, m := range lanes {
@@ -65,10 +65,10 @@ func (c *testCluster) released(lanes []gang.MemberStatus, within time.Duration) 
 }
 
 // awaitSecondAttempt waits until a gang runs in its second attempt, and requires that it uses new lanes.
-func (c *testCluster) again(first gang.Status) gang.Status {
+func (c *testCluster) awaitSecondAttempt(first gang.Status) gang.Status {
 	c.t.Helper()
 	var s gang.Status
-	c.eventually(patience, "it runs again", func() string {
+	c.eventually(waitTimeout, "it runs again", func() string {
 		s = c.status(first.ID)
 		if hasRun(s) && s.Attempt == 2 {
 			return ""
@@ -84,20 +84,20 @@ func (c *testCluster) again(first gang.Status) gang.Status {
 }
 
 func (c *testCluster) killedRank() {
-	id := c.submit(gangFile("killed", shape(16, 8), paced(300*time.Millisecond)+awaitsInterruption(2)))
-	first := c.steps(id)
+	id := c.submit(gangFile("killed", shape(16, 8), paced(300*time.Millisecond)+slowFirstAttempt(2)))
+	first := c.awaitFirstStep(id)
 	ranks := c.ranks(first)
 	ranks[9].kill(c.t)
 	killed := time.Now()
-	c.gone(ranks, 5*time.Second)
+	c.awaitReaped(ranks, 5*time.Second)
 	c.t.Logf("all ranks were gone %s after one was killed", time.Since(killed).Round(time.Millisecond))
-	c.released(first.Lanes, patience)
-	second := c.again(first)
+	c.awaitAllocationsEnded(first.Lanes, waitTimeout)
+	second := c.awaitSecondAttempt(first)
 	c.contains(c.run("gangd", "status", string(id)), "rank 9 on "+first.Lanes[1].NodeName, "killed by signal 9", "2 (1 of 3 retries used)")
 	if slices.ContainsFunc(second.Members, func(m gang.Member) bool { return m.Node == first.Members[1].Node }) {
 		c.t.Errorf("it runs again on %v, though %s failed it", second.Members, first.Members[1].Node)
 	}
-	if s := c.reaches(id, patience, gang.Succeeded); s.Attempt != 2 || s.Failures != 1 {
+	if s := c.awaitState(id, waitTimeout, gang.Succeeded); s.Attempt != 2 || s.Failures != 1 {
 		c.t.Errorf("it succeeded in attempt %d after %d failures", s.Attempt, s.Failures)
 	}
 	// The lanes are gone from Nomad, but the record keeps the allocation IDs that lead to their logs.
@@ -110,10 +110,10 @@ func (c *testCluster) killedRank() {
 }
 
 // awaitFirstStep waits until a gang is running and has completed a step.
-func (c *testCluster) steps(id gang.ID) gang.Status {
+func (c *testCluster) awaitFirstStep(id gang.ID) gang.Status {
 	c.t.Helper()
 	var s gang.Status
-	c.eventually(patience, fmt.Sprintf("gang %s makes a step", id), func() string {
+	c.eventually(waitTimeout, fmt.Sprintf("gang %s makes a step", id), func() string {
 		s = c.status(id)
 		if s.State == gang.Running && s.Progress != nil && s.Progress.Step > 0 {
 			return ""
@@ -127,7 +127,7 @@ func (c *testCluster) runnerError() {
 	fail := "fail = {\n rank = 3\n step = 2\n class = \"bad_prompt\"\n retryable = false\n message = \"no clip shows a sea without water\"\n}\n"
 	id := c.submit(gangFile("failing", shape(16, 8), brief+fail))
 	var s gang.Status
-	c.eventually(patience, "it fails", func() string {
+	c.eventually(waitTimeout, "it fails", func() string {
 		s = c.status(id)
 		if s.State == gang.Failed {
 			return ""
@@ -139,44 +139,44 @@ func (c *testCluster) runnerError() {
 	}
 	const words = "rank 3: bad_prompt: no clip shows a sea without water"
 	c.contains(strings.Join(strings.Fields(c.run("gangd", "status", string(id))), " "), "State = failed", words)
-	c.contains(c.exits(1, "gangd", "cancel", string(id)), string(gang.Failed))
+	c.contains(c.requireExit(1, "gangd", "cancel", string(id)), string(gang.Failed))
 }
 
 // gpuReleaseTimeout is how long Nomad may take to count an ended allocation's GPUs as free.
-const soon = 5 * time.Second
+const gpuReleaseTimeout = 5 * time.Second
 
 // cancelRunning cancels a running gang, and measures the time from the response until the last process is reaped.
 func (c *testCluster) cancelRunning() {
-	id := c.submit(gangFile("endless", shape(32, 8), for32(long)))
-	ranks := c.ranks(c.steps(id))
+	id := c.submit(gangFile("endless", shape(32, 8), for32Ranks(long)))
+	ranks := c.ranks(c.awaitFirstStep(id))
 	if len(ranks) != 32 {
 		c.t.Fatalf("%d ranks run", len(ranks))
 	}
-	next := c.submit(gangFile("next", shape(32, 8), for32(brief)))
-	c.reaches(next, time.Second, gang.Queued)
-	asked := time.Now()
+	next := c.submit(gangFile("next", shape(32, 8), for32Ranks(brief)))
+	c.awaitState(next, time.Second, gang.Queued)
+	requested := time.Now()
 	a := c.post("/v1/gangs/"+string(id)+"/cancel", "")
 	ordered := time.Now()
 	must(c.t, a.err)
-	c.gone(ranks, endsWithin)
-	c.t.Logf("cancel: answered %d after %s; all 32 ranks were gone %s after the answer", a.status, ordered.Sub(asked).Round(time.Millisecond), time.Since(ordered).Round(time.Millisecond))
-	c.reaches(id, patience, gang.Cancelled)
-	s := c.reaches(next, patience, gang.Running, gang.Finishing, gang.Succeeded)
-	if waited := s.Times.Decided - ordered.UnixMilli(); s.Attempt != 1 || waited > soon.Milliseconds() {
+	c.awaitReaped(ranks, cancelTimeout)
+	c.t.Logf("cancel: answered %d after %s; all 32 ranks were gone %s after the answer", a.status, ordered.Sub(requested).Round(time.Millisecond), time.Since(ordered).Round(time.Millisecond))
+	c.awaitState(id, waitTimeout, gang.Cancelled)
+	s := c.awaitState(next, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
+	if waited := s.Times.Decided - ordered.UnixMilli(); s.Attempt != 1 || waited > gpuReleaseTimeout.Milliseconds() {
 		c.t.Errorf("attempt %d of the next gang was decided %d ms after the order", s.Attempt, waited)
 	}
 	c.t.Logf("the next gang was decided %d ms, and started %d ms after the order", s.Times.Decided-ordered.UnixMilli(), s.Times.Started-ordered.UnixMilli())
-	c.reaches(next, patience, gang.Succeeded)
+	c.awaitState(next, waitTimeout, gang.Succeeded)
 }
 
 func (c *testCluster) cancelAnyTime() {
 	c.template("loading", []string{"-load", "30s"})
 	loading := func(name string) gang.ID {
-		return c.submit(ofTemplate("loading", gangFile(name, shape(32, 8), for32(brief))))
+		return c.submit(withTemplate("loading", gangFile(name, shape(32, 8), for32Ranks(brief))))
 	}
 	neverStarted := func(id gang.ID) {
 		c.t.Helper()
-		if s := c.reaches(id, patience, gang.Cancelled); s.Times.Started != 0 {
+		if s := c.awaitState(id, waitTimeout, gang.Cancelled); s.Times.Started != 0 {
 			c.t.Errorf("%s is cancelled, and was started: %+v", id, s.Times)
 		}
 	}
@@ -185,7 +185,7 @@ func (c *testCluster) cancelAnyTime() {
 	early := loading("early")
 	c.contains(c.run("gangd", "cancel", string(early)), string(early)+" is ")
 	neverStarted(early)
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 
 	// Cancel while the ranks load, with another gang queued behind.
 	id := loading("loading")
@@ -197,7 +197,7 @@ func (c *testCluster) cancelAnyTime() {
 		}
 		return fmt.Sprintf("%d do", len(ranks))
 	})
-	waiting := c.submit(gangFile("waiting", shape(32, 8), for32(brief)))
+	waiting := c.submit(gangFile("waiting", shape(32, 8), for32Ranks(brief)))
 	c.contains(c.run("gangd", "cancel", string(waiting)), string(waiting)+" is cancelled")
 	if s := c.status(waiting); s.State != gang.Cancelled || s.Attempt != 0 {
 		c.t.Errorf("the one that waited is %s after attempt %d", s.State, s.Attempt)
@@ -207,7 +207,7 @@ func (c *testCluster) cancelAnyTime() {
 		c.t.Errorf("cancel is answered with %d: %s, %v", a.status, a.body, a.err)
 	}
 	ordered := time.Now()
-	c.gone(ranks, endsWithin)
+	c.awaitReaped(ranks, cancelTimeout)
 	c.t.Logf("cancel while loading: all 32 ranks were gone %s after the answer", time.Since(ordered).Round(time.Millisecond))
 
 	// Cancel a second time, and after the gang has ended.
@@ -217,10 +217,10 @@ func (c *testCluster) cancelAnyTime() {
 	neverStarted(id)
 	c.contains(c.run("gangd", "cancel", string(id)), string(id)+" is cancelled")
 	done := c.submit(gangFile("done", shape(1, 1), brief))
-	c.reaches(done, patience, gang.Succeeded)
-	c.contains(c.exits(1, "gangd", "cancel", string(done)), string(done), string(gang.Succeeded))
+	c.awaitState(done, waitTimeout, gang.Succeeded)
+	c.contains(c.requireExit(1, "gangd", "cancel", string(done)), string(done), string(gang.Succeeded))
 	a := c.post("/v1/gangs/"+string(done)+"/cancel", "")
-	if code, _ := c.said(a); a.status != http.StatusConflict || code != client.CodeEnded {
+	if code, _ := c.errorOf(a); a.status != http.StatusConflict || code != client.CodeEnded {
 		c.t.Errorf("cancel after the end is answered with %d: %s", a.status, a.body)
 	}
 }
@@ -242,27 +242,27 @@ func (c *testCluster) stopParent() {
 
 // stopLane stops a Nomad job of member 1's lane, as an operator would.
 func (c *testCluster) stopLane(job func(gang.MemberStatus) string) {
-	id := c.submit(gangFile("stopped", shape(16, 8), paced(300*time.Millisecond)+awaitsInterruption(2)))
-	first := c.steps(id)
+	id := c.submit(gangFile("stopped", shape(16, 8), paced(300*time.Millisecond)+slowFirstAttempt(2)))
+	first := c.awaitFirstStep(id)
 	ranks := c.ranks(first)
 	c.run("nomad", "job", "stop", "-detach", job(first.Lanes[1]))
 	stopped := time.Now()
-	second := c.again(first)
-	c.gone(ranks, 0)
+	second := c.awaitSecondAttempt(first)
+	c.awaitReaped(ranks, 0)
 	c.t.Logf("it ran again %d ms after the stop", second.Times.Started-stopped.UnixMilli())
 	if second.Failures != 0 || len(second.Avoid) != 0 {
 		c.t.Errorf("an operator's wish counts as %d failures, and %v are avoided", second.Failures, second.Avoid)
 	}
 	c.contains(c.run("gangd", "status", string(id)), fmt.Sprintf("member 1 on %s was stopped through Nomad", first.Lanes[1].NodeName))
-	c.reaches(id, patience, gang.Succeeded)
+	c.awaitState(id, waitTimeout, gang.Succeeded)
 }
 
 // avoidsStalledNode makes the first rank to start hang before it is ready, and requires that the next attempt avoids its node.
-func (c *testCluster) notReady() {
+func (c *testCluster) avoidsStalledNode() {
 	stalled := filepath.Join(c.dir, "stalled")
 	script := fmt.Sprintf("mkdir %s 2>&- && exec sleep 600; exec %s", stalled, filepath.Join(c.root, ".bin/gangd-ddim"))
 	c.template("stalling", []string{"-c", script}, `default     = "gangd-ddim"`, `default     = "sh"`)
-	id := c.submit(ofTemplate("stalling", gangFile("stalling", shape(16, 8), brief)))
+	id := c.submit(withTemplate("stalling", gangFile("stalling", shape(16, 8), brief)))
 	var bad process
 	var first gang.Status
 	c.eventually(readyTimeout, "a rank stalls", func() string {
@@ -294,7 +294,7 @@ func (c *testCluster) notReady() {
 	if strings.Contains(out, fmt.Sprintf("member %d on", 1-late.Member)) {
 		c.t.Errorf("a member that was ready is blamed too:\n%s", out)
 	}
-	s = c.reaches(id, patience, gang.Succeeded)
+	s = c.awaitState(id, waitTimeout, gang.Succeeded)
 	if s.Attempt != 2 || slices.ContainsFunc(s.Members, func(m gang.Member) bool { return m.Node == late.Node }) {
 		c.t.Errorf("it succeeded in attempt %d on %v", s.Attempt, s.Members)
 	}

@@ -22,7 +22,7 @@ const (
 	// than its upload takes.
 	savingTime, uploadingTime = 2 * time.Second, 7 * time.Second
 	// recoveryTimeout includes the minute for which the leader waits for a silent node's part of a checkpoint.
-	recoveryPatience = 3 * time.Minute
+	recoveryTimeout = 3 * time.Minute
 )
 
 // TestLocalSaves preempts two gangs repeatedly, with a slow store, and injects a fault at a random moment of each
@@ -50,7 +50,7 @@ func TestLocalSaves(t *testing.T) {
 		// Draw outside the subtest, so that the values do not depend on which rounds are selected.
 		moment := random.Float64()
 		member := random.IntN(2)
-		if !t.Run(round.name, func(t *testing.T) { x.with(t).play(round, moment, member) }) {
+		if !t.Run(round.name, func(t *testing.T) { x.with(t).runRound(round, moment, member) }) {
 			return
 		}
 	}
@@ -118,7 +118,7 @@ type saveFaults struct {
 	// home needs only the local files on each node to resume, and sharded needs the files of both nodes.
 	home, sharded saver
 	// preemptor is the gang that last preempted them.
-	draft gang.ID
+	preemptor gang.ID
 	// attempts holds each gang's attempt number before this round's preemption.
 	attempts map[gang.ID]int
 }
@@ -133,14 +133,14 @@ func (x saveFaults) with(t *testing.T) *saveFaults {
 func (x *saveFaults) savers() []saver { return []saver{x.home, x.sharded} }
 
 // runRound preempts both gangs, injects the fault, and checks from which step they resume.
-func (x *saveFaults) play(round saveFaultRound, moment float64, member int) {
+func (x *saveFaults) runRound(round saveFaultRound, moment float64, member int) {
 	x.attempts = make(map[gang.ID]int)
 	previous := make(map[gang.ID]int)
 	for _, g := range x.savers() {
 		x.attempts[g.id] = g.last("start").Attempt
 		previous[g.id] = g.last("start").Step
 	}
-	x.submitDraft()
+	x.submitPreemptor()
 	round.await(x, moment)
 	round.inject(x, x.nodes.active[member])
 	x.awaitSettled()
@@ -154,19 +154,21 @@ func (x *saveFaults) play(round saveFaultRound, moment float64, member int) {
 	}
 }
 
-func (x *saveFaults) submitDraft() { x.draft = x.submitTraining("urgent", 16, "interactive", "") }
+func (x *saveFaults) submitPreemptor() {
+	x.preemptor = x.submitTraining("urgent", 16, "interactive", "")
+}
 
 // endPreemptor cancels the preemptor once it runs. An earlier cancel would call off a preemption that is still in progress.
-func (x *saveFaults) endDraft() {
-	x.reaches(x.draft, recoveryPatience, gang.Running)
-	x.cancel(x.draft)
+func (x *saveFaults) endPreemptor() {
+	x.awaitState(x.preemptor, recoveryTimeout, gang.Running)
+	x.cancel(x.preemptor)
 }
 
 // awaitSettled waits until both gangs make progress in a new attempt, and have no upload pending.
 func (x *saveFaults) awaitSettled() {
 	for _, g := range x.savers() {
 		x.awaitResumed(g)
-		x.eventually(recoveryPatience, fmt.Sprintf("the upload of %s ends", g.id), func() string {
+		x.eventually(recoveryTimeout, fmt.Sprintf("the upload of %s ends", g.id), func() string {
 			return missingUnless(!x.isUploading(g.id), "it has a local save")
 		})
 		x.awaitResumed(g)
@@ -174,7 +176,7 @@ func (x *saveFaults) awaitSettled() {
 }
 
 func (x *saveFaults) awaitResumed(g saver) {
-	x.eventually(recoveryPatience, fmt.Sprintf("%s resumes", g.id), func() string {
+	x.eventually(recoveryTimeout, fmt.Sprintf("%s resumes", g.id), func() string {
 		s := x.status(g.id)
 		if mixtures := g.events("mixture"); len(mixtures) > 0 || s.State.Terminal() {
 			x.t.Fatalf("%s; restores that mixed saves: %+v", describe(s), mixtures)
@@ -185,7 +187,7 @@ func (x *saveFaults) awaitResumed(g saver) {
 }
 
 func (x *saveFaults) duringSave(moment float64) {
-	x.eventually(patience, "the signal arrives", func() string {
+	x.eventually(waitTimeout, "the signal arrives", func() string {
 		return missingUnless(x.home.last("saving").Attempt == x.attempts[x.home.id], "no save has begun")
 	})
 	time.Sleep(time.Duration(moment * float64(savingTime)))
@@ -193,7 +195,7 @@ func (x *saveFaults) duringSave(moment float64) {
 
 func (x *saveFaults) atUploadStart(float64) {
 	for _, g := range x.savers() {
-		x.eventually(patience, fmt.Sprintf("%s has a local save", g.id), func() string {
+		x.eventually(waitTimeout, fmt.Sprintf("%s has a local save", g.id), func() string {
 			return missingUnless(x.isUploading(g.id), "%s", describe(x.status(g.id)))
 		})
 	}

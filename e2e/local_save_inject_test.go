@@ -11,7 +11,7 @@ import (
 
 // resumeUndisturbed checks that the preemptor starts during the upload, and that only the sharded gang waits for the upload.
 func (x *saveFaults) resumeUndisturbed(string) {
-	x.endDraft()
+	x.endPreemptor()
 	x.awaitResumed(x.home)
 	if !x.isUploading(x.home.id) {
 		x.t.Errorf("%s resumed only after its upload", x.home.id)
@@ -22,17 +22,17 @@ func (x *saveFaults) resumeUndisturbed(string) {
 }
 
 func (x *saveFaults) preemptAgain(string) {
-	x.endDraft()
+	x.endPreemptor()
 	x.awaitResumed(x.home)
 	x.attempts[x.home.id] = x.home.last("start").Attempt
-	x.submitDraft()
-	x.endDraft()
+	x.submitPreemptor()
+	x.endPreemptor()
 }
 
 // pauseAndDownload pauses the gang that has resumed, holds the other, and requires that each one's download has its last save.
 func (x *saveFaults) pauseAndDownload(string) {
 	x.run("gangd", "hold", string(x.sharded.id))
-	x.cancel(x.draft)
+	x.cancel(x.preemptor)
 	x.awaitResumed(x.home)
 	x.run("gangd", "pause", string(x.home.id))
 	for _, g := range x.savers() {
@@ -58,8 +58,8 @@ func (x *saveFaults) drainNode(node string) {
 	id := x.nomadNode(node).ID
 	x.awaitUploadHold(id)
 	x.run("nomad", "node", "drain", "-enable", "-detach", "-deadline", "10m", "-yes", id)
-	x.cancel(x.draft)
-	x.eventually(recoveryPatience, "the drain completes", func() string {
+	x.cancel(x.preemptor)
+	x.eventually(recoveryTimeout, "the drain completes", func() string {
 		return missingUnless(x.nomadNode(node).DrainStrategy == nil, "%s is still draining", node)
 	})
 	x.replaceNode(node)
@@ -68,7 +68,7 @@ func (x *saveFaults) drainNode(node string) {
 // replaceNode powers a node off, and lets the gangs use the spare one. Once they have resumed, the node returns as the spare.
 func (x *saveFaults) replaceNode(node string) {
 	x.powerOff(node)
-	x.cancel(x.draft)
+	x.cancel(x.preemptor)
 	x.setEligible([]string{x.nodes.spare}, true)
 	x.awaitSettled()
 
@@ -83,12 +83,12 @@ func (x *saveFaults) replaceNode(node string) {
 func (x *saveFaults) rebootNode(node string) {
 	x.powerOff(node)
 	x.powerOn(node)
-	x.endDraft()
+	x.endPreemptor()
 }
 
 func (x *saveFaults) crashDriver(node string) {
 	x.killDriver(node)
-	x.endDraft()
+	x.endPreemptor()
 }
 
 func (x *saveFaults) crashKeepers(node string) {
@@ -98,10 +98,10 @@ func (x *saveFaults) crashKeepers(node string) {
 			_ = syscall.Kill(keeper.pid, syscall.SIGKILL) // its lane may have just closed
 		}
 	}
-	x.endDraft()
+	x.endPreemptor()
 }
 
 func (x *saveFaults) crashLeader(string) {
 	x.replaceLeader()
-	x.endDraft()
+	x.endPreemptor()
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // fileIdentityScript records the inode and the birth time of its checkpoint file, which a download would change.
-const identifiesItsSave = scriptPrelude + `
+const fileIdentityScript = scriptPrelude + `
 	identify() { stat -c '%i %w' state; }
 	if ` + secondAttempt + `; then identify > $GANGD_OUTPUT_DIR/restored-$RANK; exit; fi
 	trap 'echo $RANK > state; identify > $SHARED/saved-$RANK; exit 0' USR1
@@ -20,13 +20,13 @@ const identifiesItsSave = scriptPrelude + `
 // resumesFromLocalSave preempts a program whose checkpoint cannot be committed to the store until the preemptor has ended.
 func (c *testCluster) resumesFromLocalSave() {
 	training := trainingCase{testCluster: c}
-	shared := c.shellTemplate("saves-locally", identifiesItsSave, "")
+	shared := c.shellTemplate("saves-locally", fileIdentityScript, "")
 	id := c.submitTraining("saves-locally", 16, "background", worthPreempting+"\ncheckpoint {\nlayout = \"per_rank\"\nsettle = \"200ms\"\n}")
 	obstacle := filepath.Join(strings.TrimPrefix(c.blobURL, "file://"), "checkpoints", string(id), "0001-000001/manifest.json")
 	must(c.t, os.MkdirAll(obstacle, 0o755))
 	training.awaitMarks(id, shared, "up")
 
-	c.reaches(c.submit(gangFile("draft", shape(1, 1, `tier = "interactive"`), brief)), patience, gang.Succeeded)
+	c.awaitState(c.submit(gangFile("draft", shape(1, 1, `tier = "interactive"`), brief)), waitTimeout, gang.Succeeded)
 	if s := c.status(id); !c.isUploading(id) || s.Attempts[0].Mode != "graceful" {
 		c.t.Errorf("want a graceful preemption with a local save: %s; attempts: %+v", describe(s), s.Attempts)
 	}

@@ -28,7 +28,7 @@ func unfinishedLinesInLogs(t *testing.T, c *testCluster) {
 	c.run("gangd", "submit", "-detach", file)
 	defer c.run("gangd", "cancel", "halfline")
 
-	c.eventually(patience, "the last line and the bar of each element", func() string {
+	c.eventually(waitTimeout, "the last line and the bar of each element", func() string {
 		out := c.run("gangd", "logs", "-tail", "1", "halfline")
 		var texts []string
 		for line := range strings.Lines(out) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// pageBlock is a fenced code block of the manual. Its info string says what TestManual does with it:
+// pageBlock is a fenced code block of the manual. Its info string selects what TestManual does with it:
 //
 //	sh               runs it. A block that is only `gangd dev` runs in the background, unprivileged unless it has sudo.
 //	hcl title="NAME" writes it to the file NAME, in any language.

@@ -38,7 +38,7 @@ func (c *testCluster) currentMetric(series string) float64 {
 	// The first change may belong to an update that is still in progress.
 	for range 2 {
 		before := c.metric(0, clock)
-		c.eventually(patience, "the leader updates its metrics", func() string {
+		c.eventually(waitTimeout, "the leader updates its metrics", func() string {
 			return missingUnless(c.metric(0, clock) != before, "%s is still %g", clock, before)
 		})
 	}
@@ -76,12 +76,12 @@ func (c *testCluster) startPrometheus(address string) promServer {
 func (p promServer) await(queries ...string) {
 	p.c.t.Helper()
 	for _, query := range queries {
-		p.c.eventually(patience, query, func() string { return p.lacksNumber(query) })
+		p.c.eventually(waitTimeout, query, func() string { return p.lacksNumber(query) })
 	}
 }
 
 func (p promServer) lacksNumber(query string) string {
-	response, err := (&http.Client{Timeout: patience}).PostForm("http://"+p.address+"/api/v1/query", url.Values{"query": {query}})
+	response, err := (&http.Client{Timeout: waitTimeout}).PostForm("http://"+p.address+"/api/v1/query", url.Values{"query": {query}})
 	if err != nil {
 		return err.Error()
 	}
@@ -153,7 +153,7 @@ func monitoring(address string) func(*testing.T, *testCluster) {
 			return c.submit(gangFile("watched", shape(8, 8, `tenant = "watched"`, `tier = "`+tier+`"`, worthPreempting), params))
 		}
 		const of = `{tenant="watched", tier="background"}`
-		victim := c.onTheWay(submit("background", long)).ID
+		victim := c.awaitProgress(submit("background", long)).ID
 		queued := submit("background", paced(200*time.Millisecond))
 		p.await("gangd_queued_gangs"+of+" == 1", "gangd_queued_gpus"+of+" == 8", "gangd_allocated_gpus"+of+" == 8",
 			`gangd_waiting_gangs{tenant="watched", reason="capacity"} == 1`, "sum(gangd_startable_gangs"+of+") == 0",
@@ -161,9 +161,9 @@ func monitoring(address string) func(*testing.T, *testCluster) {
 			`gangd_gpu_states{state="allocated"} == 8`, `gangd_gpu_states{state="unavailable"} >= 16`, `gangd_nodes{state="ready"} == 1`,
 			`gangd_pool_max_nodes{pool="spare"} == 3`, "gangd_measured_gpus"+of+" == 8")
 
-		c.reaches(submit("interactive", brief), patience, gang.Succeeded)
+		c.awaitState(submit("interactive", brief), waitTimeout, gang.Succeeded)
 		c.run("gangd", "cancel", string(victim))
-		c.reaches(queued, patience, gang.Succeeded)
+		c.awaitState(queued, waitTimeout, gang.Succeeded)
 		p.await("gangd_preemptions_total"+of+" >= 1", "gangd_tenant_lost_gpu_seconds_total"+of+" > 0", "gangd_queued_gangs"+of+" == 0",
 			"sum(gangd_gangs_finished_total"+of+") == 2", "gangd_wait_seconds_count"+of+" >= 2", "gangd_first_step_seconds_count"+of+" == 2")
 

@@ -29,8 +29,8 @@ func namesSelectOwnGangs(t *testing.T, c *testCluster) {
 	second := person("second")
 	own := start(first, "echo first >model.pt")
 	foreign := start(second, "echo second >model.pt")
-	c.reaches(own, patience, gang.Succeeded)
-	c.reaches(foreign, patience, gang.Succeeded)
+	c.awaitState(own, waitTimeout, gang.Succeeded)
+	c.awaitState(foreign, waitTimeout, gang.Succeeded)
 
 	results := filepath.Join(t.TempDir(), "results")
 	c.contains(first.run("gangd", "download", "train", results), string(own))
@@ -48,5 +48,5 @@ func namesSelectOwnGangs(t *testing.T, c *testCluster) {
 		t.Errorf("someone else stopped %s by its name", active)
 	}
 	c.contains(second.run("gangd", "cancel", "train"), string(active))
-	c.reaches(active, patience, gang.Cancelled)
+	c.awaitState(active, waitTimeout, gang.Cancelled)
 }

@@ -19,7 +19,7 @@ import (
 const switchTenant, switchGPUs = "switching", 16
 
 // modelSwitches runs gangs that fill two nodes, so that all must use the same two lanes.
-type switches struct {
+type modelSwitches struct {
 	*testCluster
 	gangs []gang.ID
 	last  gang.Status // the latest gang that succeeded
@@ -34,12 +34,12 @@ func interruptedSwitches(t *testing.T, c *testCluster) {
 	c.restartWithLaneIdle(time.Hour)
 	t.Cleanup(func() {
 		c.restartWithLaneIdle(laneIdle)
-		c.idle(laneIdle + patience)
+		c.awaitIdle(laneIdle + waitTimeout)
 	})
-	c.only(2)
+	c.limitNodes(2)
 	c.template("switching", []string{}, `default     = 0`, `default = 512`)
-	s := &switches{testCluster: c}
-	s.succeeds(s.start(s.newModel()), 1)
+	s := &modelSwitches{testCluster: c}
+	s.requireSuccess(s.start(s.newModel()), 1)
 	for _, f := range sample(3, []struct {
 		name string
 		switchFault
@@ -56,7 +56,7 @@ func interruptedSwitches(t *testing.T, c *testCluster) {
 				previous := gang.ModelName(s.last.Spec.Model)
 				next := s.newModel()
 				if phase == "wake" {
-					s.succeeds(s.start(next), 1)
+					s.requireSuccess(s.start(next), 1)
 					previous, next = next, previous
 				}
 				s.interrupt(previous, next, f.switchFault)
@@ -64,10 +64,10 @@ func interruptedSwitches(t *testing.T, c *testCluster) {
 		}
 	}
 	s.testCluster = c
-	s.chargedOnce()
+	s.requireChargedOnce()
 }
 
-func (s *switches) newModel() string {
+func (s *modelSwitches) newModel() string {
 	name := fmt.Sprint("switched", len(s.gangs))
 	dir := s.t.TempDir()
 	must(s.t, os.WriteFile(filepath.Join(dir, "weights"), []byte(name), 0o644))
@@ -75,16 +75,16 @@ func (s *switches) newModel() string {
 	return name
 }
 
-func (s *switches) start(model string) gang.ID {
+func (s *modelSwitches) start(model string) gang.ID {
 	attributes := shape(switchGPUs, 8, fmt.Sprintf("model = %q\ntenant = %q", model, switchTenant), "infra_retries = 0", "checkpoint {}")
-	id := s.submitForTest(ofTemplate("switching", gangFile("switch", attributes, brief)))
+	id := s.submitForTest(withTemplate("switching", gangFile("switch", attributes, brief)))
 	s.gangs = append(s.gangs, id)
 	return id
 }
 
 // interrupt keeps one lane in the middle of a switch by stopping one of its ranks, and injects the faults. The other
 // lane completes its switch.
-func (s *switches) interrupt(previous, next string, f switchFault) {
+func (s *modelSwitches) interrupt(previous, next string, f switchFault) {
 	before := s.last
 	ranks := s.ranks(s.last)
 	held := ranks[0]
@@ -96,14 +96,14 @@ func (s *switches) interrupt(previous, next string, f switchFault) {
 		a, b := view[before.Members[0].Lane], view[before.Members[1].Lane]
 		return missingUnless(a.Switching && !b.Switching && gang.ModelName(a.Active) == next && b.Active == a.Active, "%+v", view)
 	}
-	s.eventually(patience, "one lane is switching", midSwitch)
+	s.eventually(waitTimeout, "one lane is switching", midSwitch)
 
 	if f.cancel {
 		s.cancel(id)
-		s.reaches(id, patience, gang.Cancelled)
+		s.awaitState(id, waitTimeout, gang.Cancelled)
 	}
 	if f.keeper {
-		if agents := (takeovers{testCluster: s.testCluster}); f.failover {
+		if agents := (failoverCluster{testCluster: s.testCluster}); f.failover {
 			agents.signal(agents.leader(), syscall.SIGSTOP) // so that only its successor learns of the loss
 		}
 		must(s.t, syscall.Kill(held.parent, syscall.SIGKILL))
@@ -111,21 +111,21 @@ func (s *switches) interrupt(previous, next string, f switchFault) {
 	}
 	if f.failover {
 		s.replaceLeader()
-		s.eventually(patience, "the new leader accepts gangs", func() string {
+		s.eventually(waitTimeout, "the new leader accepts gangs", func() string {
 			a := s.post("/v1/gangs/plan", gangFile("probe", shape(1, 1, "checkpoint {}"), brief))
 			return missingUnless(a.status == http.StatusOK, "%d %s, %v", a.status, a.body, a.err)
 		})
 	}
 	if !f.keeper {
-		s.eventually(patience, "the lane is still switching", midSwitch)
+		s.eventually(waitTimeout, "the lane is still switching", midSwitch)
 		if f.cancel { // the next switch overtakes the abandoned one
-			id = s.reaches(s.start(previous), patience, gang.Launching).ID
+			id = s.awaitState(s.start(previous), waitTimeout, gang.Launching).ID
 		}
 		must(s.t, syscall.Kill(held.pid, syscall.SIGCONT))
 	}
-	s.succeeds(id, attempt)
+	s.requireSuccess(id, attempt)
 	if !f.keeper {
-		s.sameRanks(s.last, ranks)
+		s.requireSameRanks(s.last, ranks)
 		for _, lane := range s.leaderView() {
 			if !f.cancel && !slices.ContainsFunc(lane.Parked, func(p client.ParkedModel) bool { return gang.ModelName(p.Model) == previous }) {
 				s.t.Errorf("%s is not parked: %+v", previous, lane)
@@ -135,9 +135,9 @@ func (s *switches) interrupt(previous, next string, f switchFault) {
 }
 
 // requireSuccess compares a gang's video with an undisturbed one, and the leader's view of its lanes with their runners' logs.
-func (s *switches) succeeds(id gang.ID, attempt int) {
+func (s *modelSwitches) requireSuccess(id gang.ID, attempt int) {
 	s.t.Helper()
-	got := s.reaches(id, patience, gang.Succeeded)
+	got := s.awaitState(id, waitTimeout, gang.Succeeded)
 	s.last = got
 	if s.video == "" {
 		s.video = got.Artifact.SHA256
@@ -146,7 +146,7 @@ func (s *switches) succeeds(id gang.ID, attempt int) {
 		s.t.Fatalf("attempt %d made %s, want attempt %d and %s: %+v", got.Attempt, got.Artifact.SHA256, attempt, s.video, got.Attempts)
 	}
 	model := gang.ModelName(got.Spec.Model)
-	s.eventually(patience, "the leader and the lanes agree", func() string {
+	s.eventually(waitTimeout, "the leader and the lanes agree", func() string {
 		view := s.leaderView()
 		for i, m := range got.Members {
 			lane := view[m.Lane]
@@ -165,11 +165,11 @@ func (s *switches) succeeds(id gang.ID, attempt int) {
 	})
 }
 
-func (s *switches) leaderView() map[gang.LaneID]client.LaneParking {
-	var answer struct{ Nodes []client.NodeStatus }
-	s.getFromLeader("/v1/cluster", &answer)
+func (s *modelSwitches) leaderView() map[gang.LaneID]client.LaneParking {
+	var response struct{ Nodes []client.NodeStatus }
+	s.getFromLeader("/v1/cluster", &response)
 	view := make(map[gang.LaneID]client.LaneParking)
-	for _, n := range answer.Nodes {
+	for _, n := range response.Nodes {
 		for _, lane := range n.Parking {
 			view[gang.LaneID(lane.Lane)] = lane
 		}
@@ -180,7 +180,7 @@ func (s *switches) leaderView() map[gang.LaneID]client.LaneParking {
 var modelEvent = regexp.MustCompile(`model "(\w+)" (loaded|woken|evicted)|step \d+ of`)
 
 // runnerView returns the model that was active at a lane's latest step, and the sorted models that its ranks hold.
-func (s *switches) runnerView(allocation string) (active string, loaded []string) {
+func (s *modelSwitches) runnerView(allocation string) (active string, loaded []string) {
 	woken := ""
 	copies := make(map[string]int)
 	for _, e := range modelEvent.FindAllStringSubmatch(s.run("nomad", "alloc", "logs", "-stderr", allocation), -1) {
@@ -200,8 +200,8 @@ func (s *switches) runnerView(allocation string) (active string, loaded []string
 }
 
 // requireChargedOnce requires each gang's usage to lie between its startup time and its whole lifetime.
-func (s *switches) chargedOnce() {
-	s.ledgerMatches(switchTenant, s.gangs...)
+func (s *modelSwitches) requireChargedOnce() {
+	s.requireLedgerMatches(switchTenant, s.gangs...)
 	for _, id := range s.gangs {
 		g := s.status(id)
 		least := max(1, g.Times.Started-g.Times.Decided)

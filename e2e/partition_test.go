@@ -20,37 +20,37 @@ import (
 
 // linkProxy is a TCP proxy that simulates a network partition. While it is cut, it keeps its connections and accepts
 // new ones, but forwards nothing, like a network that drops all packets.
-type wire struct {
+type linkProxy struct {
 	listener net.Listener
-	to       string
+	target   string
 
-	mu    sync.Mutex
-	whole chan struct{} // closed while traffic is forwarded
+	mu   sync.Mutex
+	open chan struct{} // closed while traffic is forwarded
 }
 
-func layWire(t testing.TB, to string) *wire {
+func startLinkProxy(t testing.TB, to string) *linkProxy {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	w := &wire{listener: l, to: to, whole: make(chan struct{})}
-	close(w.whole)
-	t.Cleanup(func() { l.Close(); w.mend() })
+	w := &linkProxy{listener: l, target: to, open: make(chan struct{})}
+	close(w.open)
+	t.Cleanup(func() { l.Close(); w.heal() })
 	go func() {
 		for {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
-			go w.carry(conn)
+			go w.forward(conn)
 		}
 	}()
 	return w
 }
 
-func (w *wire) carry(near net.Conn) {
+func (w *linkProxy) forward(near net.Conn) {
 	defer near.Close()
-	<-w.passes()
-	far, err := net.Dial("tcp", w.to)
+	<-w.gate()
+	far, err := net.Dial("tcp", w.target)
 	if err != nil {
 		return
 	}
@@ -58,99 +58,99 @@ func (w *wire) carry(near net.Conn) {
 	ended := make(chan struct{}, 2)
 	for _, way := range [][2]net.Conn{{near, far}, {far, near}} {
 		go func() {
-			io.Copy(heldUp{w, way[1]}, way[0])
+			io.Copy(gatedWriter{w, way[1]}, way[0])
 			ended <- struct{}{}
 		}()
 	}
 	<-ended
-	<-w.passes() // a partition also delays the close
+	<-w.gate() // a partition also delays the close
 }
 
-func (w *wire) passes() chan struct{} {
+func (w *linkProxy) gate() chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.whole
+	return w.open
 }
 
-func (w *wire) cut() {
+func (w *linkProxy) cut() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.whole = make(chan struct{})
+	w.open = make(chan struct{})
 }
 
-func (w *wire) mend() {
+func (w *linkProxy) heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	select {
-	case <-w.whole:
+	case <-w.open:
 	default:
-		close(w.whole)
+		close(w.open)
 	}
 }
 
 // gatedWriter is a writer that blocks while its proxy is cut.
-type heldUp struct {
-	*wire
+type gatedWriter struct {
+	*linkProxy
 	to io.Writer
 }
 
-func (h heldUp) Write(b []byte) (int, error) {
-	<-h.passes()
+func (h gatedWriter) Write(b []byte) (int, error) {
+	<-h.gate()
 	return h.to.Write(b)
 }
 
 // survivesPartition cuts a node off from gangd and from Nomad while a gang runs there. After lost_after the gang
 // resumes elsewhere. Its old ranks keep running until the node returns.
-func partitions(t *testing.T, c *testCluster, wires map[string]*wire) {
+func survivesPartition(t *testing.T, c *testCluster, proxies map[string]*linkProxy) {
 	t.Cleanup(c.cancelAll)
-	want := c.reaches(c.submit(cutFilm("undisturbed", 0)), patience, gang.Succeeded).Artifact.SHA256
-	c.idle(patience)
-	id := c.submit(cutFilm("cut-off", 300*time.Millisecond, awaitsInterruption(20)))
-	first := c.savesOnce(id)
+	want := c.awaitState(c.submit(partitionGang("undisturbed", 0)), waitTimeout, gang.Succeeded).Artifact.SHA256
+	c.awaitIdle(waitTimeout)
+	id := c.submit(partitionGang("cut-off", 300*time.Millisecond, slowFirstAttempt(20)))
+	first := c.awaitFirstCheckpoint(id)
 	node := first.Lanes[0].NodeName
 	old := c.ranks(first)
-	mend := c.cutOff(node, wires[node])
-	defer mend()
-	c.goesOnElsewhere(first, old)
-	mend()
-	c.eventually(patience, "the old ranks end", func() string {
-		c.noGPUTwice()
-		return alive(old)
+	heal := c.cutOff(node, proxies[node])
+	defer heal()
+	c.awaitResumeElsewhere(first, old)
+	heal()
+	c.eventually(waitTimeout, "the old ranks end", func() string {
+		c.requireNoSharedGPU()
+		return describeRunning(old)
 	})
-	done := c.reaches(id, patience, gang.Succeeded)
+	done := c.awaitState(id, waitTimeout, gang.Succeeded)
 	if by := c.publishedBy(id); done.Attempt != 2 || by != 2 || done.Artifact.SHA256 != want {
 		t.Errorf("attempt %d made the video %s, undisturbed it is %s; attempt %d published it", done.Attempt, done.Artifact.SHA256, want, by)
 	}
-	c.eventually(patience, "the node is back", func() string { return c.absent(node) })
-	c.idle(patience)
+	c.eventually(waitTimeout, "the node is back", func() string { return c.notReadyReason(node) })
+	c.awaitIdle(waitTimeout)
 	c.deletesCheckpoints()
 }
 
 // partitionGang returns the file of a gang whose video does not depend on the step time.
-func cutFilm(name string, step time.Duration, params ...string) string {
+func partitionGang(name string, step time.Duration, params ...string) string {
 	return gangFile(name, shape(8, 8, "checkpoint {}", `lost_after = "5s"`), fmt.Sprintf("%sseed = 3\nsteps = 40\nstep_ms = %d\n", small, step.Milliseconds())+strings.Join(params, ""))
 }
 
 // cutOff cuts the proxy between a node and gangd. It also freezes the node's Nomad agent, whose connections do not
 // use the proxy.
-func (c *testCluster) cutOff(node string, w *wire) (mend func()) {
+func (c *testCluster) cutOff(node string, w *linkProxy) (heal func()) {
 	agent, err := strconv.Atoi(c.agent("pid", node))
 	must(c.t, err)
 	must(c.t, syscall.Kill(agent, syscall.SIGSTOP))
 	w.cut()
 	return sync.OnceFunc(func() {
-		w.mend()
+		w.heal()
 		must(c.t, syscall.Kill(agent, syscall.SIGCONT))
 	})
 }
 
 // awaitResumeElsewhere waits for the second attempt, and requires that it runs on another node while the old ranks
 // are still alive.
-func (c *testCluster) goesOnElsewhere(first gang.Status, old []process) {
+func (c *testCluster) awaitResumeElsewhere(first gang.Status, old []process) {
 	c.t.Helper()
 	var s gang.Status
-	c.eventually(patience, "it goes on elsewhere", func() string {
-		c.noGPUTwice()
+	c.eventually(waitTimeout, "it goes on elsewhere", func() string {
+		c.requireNoSharedGPU()
 		s = c.status(first.ID)
 		if s.Attempt != 2 || !hasRun(s) {
 			return fmt.Sprintf("it is %s at attempt %d: %s%s", s.State, s.Attempt, s.Why, s.Reason)
@@ -163,7 +163,7 @@ func (c *testCluster) goesOnElsewhere(first gang.Status, old []process) {
 }
 
 // describeRunning lists the processes that are still running, or returns "" if all have exited.
-func alive(ps []process) string {
+func describeRunning(ps []process) string {
 	if left := living(ps); len(left) > 0 {
 		return fmt.Sprintf("%v live", pidsOf(left))
 	}
@@ -180,7 +180,7 @@ func (c *testCluster) publishedBy(id gang.ID) int {
 }
 
 // requireNoSharedGPU requires that no GPU is used by the ranks of two lanes.
-func (c *testCluster) noGPUTwice() {
+func (c *testCluster) requireNoSharedGPU() {
 	c.t.Helper()
 	lanes := make(map[string]string)
 	for _, p := range c.allRanks() {

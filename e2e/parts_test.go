@@ -16,12 +16,12 @@ type part struct {
 }
 
 // runParts runs the parts in order. -run TestLanes/cancelled selects one.
-func (c *testCluster) tell(t *testing.T, parts ...part) {
+func (c *testCluster) runParts(t *testing.T, parts ...part) {
 	for _, p := range parts {
 		t.Run(p.name, func(t *testing.T) {
 			c := c.with(t)
 			if p.nodes > 0 {
-				c.only(p.nodes)
+				c.limitNodes(p.nodes)
 			}
 			p.run(t, c)
 		})
@@ -40,7 +40,7 @@ func scaled[T any](least, full T) T {
 func sample[T any](n int, cases []T) []T { return scaled(cases[:n], cases) }
 
 // limitNodes makes all but the first nodes ineligible until the test ends.
-func (c *testCluster) only(nodes int) {
+func (c *testCluster) limitNodes(nodes int) {
 	c.t.Helper()
 	all := len(c.nodes())
 	excluded := make(map[string]bool)
@@ -51,7 +51,7 @@ func (c *testCluster) only(nodes int) {
 		c.run("nomad", "node", "eligibility", "-disable", id)
 		c.t.Cleanup(func() { c.run("nomad", "node", "eligibility", "-enable", id) })
 	}
-	c.eventually(patience, fmt.Sprintf("gangs find %d nodes", nodes), func() string {
+	c.eventually(waitTimeout, fmt.Sprintf("gangs find %d nodes", nodes), func() string {
 		// Counting ready nodes is not enough: a node that the previous part excluded may return after this part's have left.
 		for _, n := range c.nodes() {
 			if (n.State == cluster.NodeReady) == excluded[n.Name] {

@@ -31,14 +31,14 @@ func pipelineAcrossFailover(t *testing.T, c *testCluster) {
 	draft := ids[0]
 	upscale := ids[1]
 	gate := ids[2]
-	doomed := gang.ID(ids[3])
+	dependent := gang.ID(ids[3])
 	remix := gang.ID(ids[4])
 	control := gang.ID(ids[5])
 	c.run("gangd", "wait", draft, string(control))
 
 	c.replaceLeader()
 	receiver.open()
-	c.eventually(patience, "the new leader explains the wait", func() string {
+	c.eventually(waitTimeout, "the new leader explains the wait", func() string {
 		if out, err := c.tryRun("gangd", "explain", upscale); !strings.Contains(out, "waiting for "+gate+" (0 of 120 done)\n") {
 			return fmt.Sprint(out, err)
 		}
@@ -47,15 +47,15 @@ func pipelineAcrossFailover(t *testing.T, c *testCluster) {
 	c.run("gangd", "cancel", gate)
 	c.run("gangd", "wait", upscale, string(remix))
 	receiver.await(map[string]string{
-		"evt_" + draft:           "array.ended succeeded 3/3",
-		"evt_" + string(control): "gang.ended succeeded",
-		"evt_" + gate:            "array.ended cancelled 0/120",
-		"evt_" + string(doomed):  "gang.ended cancelled",
-		"evt_" + upscale:         "gang.ended succeeded",
-		"evt_" + string(remix):   "gang.ended succeeded",
+		"evt_" + draft:             "array.ended succeeded 3/3",
+		"evt_" + string(control):   "gang.ended succeeded",
+		"evt_" + gate:              "array.ended cancelled 0/120",
+		"evt_" + string(dependent): "gang.ended cancelled",
+		"evt_" + upscale:           "gang.ended succeeded",
+		"evt_" + string(remix):     "gang.ended succeeded",
 	})
 
-	if s := c.status(doomed); s.State != gang.Cancelled || !strings.Contains(s.Why, "dependency gate-") {
+	if s := c.status(dependent); s.State != gang.Cancelled || !strings.Contains(s.Why, "dependency gate-") {
 		t.Errorf("the dependant of a cancelled array is %s: %s", s.State, s.Why)
 	}
 	if c.status(remix).Artifact.SHA256 == c.status(control).Artifact.SHA256 {
@@ -70,14 +70,14 @@ func pipelineAcrossFailover(t *testing.T, c *testCluster) {
 			t.Errorf("width, height and frames of %s: %s, %v; want %s", name, out, err, want)
 		}
 	}
-	c.idle(laneIdle + patience)
+	c.awaitIdle(laneIdle + waitTimeout)
 }
 
 // replaceLeader kills the leader, and restarts it once another agent leads.
 func (c *testCluster) replaceLeader() {
-	agents := takeovers{testCluster: c}
+	agents := failoverCluster{testCluster: c}
 	otherThan := func(old string) (name string) {
-		c.eventually(patience, "an agent leads", func() string {
+		c.eventually(waitTimeout, "an agent leads", func() string {
 			name = agents.leader()
 			if name == "" || name == old {
 				return fmt.Sprintf("%q leads", name)

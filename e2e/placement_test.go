@@ -16,24 +16,24 @@ import (
 )
 
 // scenario is a subtest that runs a few gangs. It begins and ends with an idle cluster.
-type story struct {
+type scenario struct {
 	name string
-	tell func(*testCluster)
+	run  func(*testCluster)
 }
 
 // readyTimeout is long enough for 32 runners to start on a small machine.
 const readyTimeout = 30 * time.Second
 
 // waitTimeout limits the waits for anything that has no guaranteed latency.
-const patience = time.Minute
+const waitTimeout = time.Minute
 
 // scenarioParts returns a part for each scenario, limited to the given number of nodes.
-func stories(nodes int, all ...story) (parts []part) {
+func scenarioParts(nodes int, all ...scenario) (parts []part) {
 	for _, s := range all {
 		parts = append(parts, part{s.name, nodes, func(t *testing.T, c *testCluster) {
 			t.Cleanup(c.cancelAll)
-			s.tell(c)
-			c.idle(patience)
+			s.run(c)
+			c.awaitIdle(waitTimeout)
 		}})
 	}
 	return parts
@@ -59,15 +59,15 @@ func (c *testCluster) cancelAll() {
 			c.cancel(g.ID)
 		}
 	}
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 }
 
-var placementStories = []story{
-	{"a gang of 16 lands inside one leaf, on exactly the GPUs of its record", (*testCluster).oneLeaf},
-	{"a gang of 2 x 4 has the same GPU indexes on both nodes, beside single GPUs", (*testCluster).rails},
-	{"every rank is told its place, as torchrun tells it", (*testCluster).environment},
-	{"a gang that does not fit whole starts no member", (*testCluster).wholeOrNot},
-	{"two gangs that want all GPUs at once run one after the other", (*testCluster).oneAfterTheOther},
+var placementScenarios = []scenario{
+	{"a gang of 16 lands inside one leaf, on exactly the GPUs of its record", (*testCluster).placesInOneLeaf},
+	{"a gang of 2 x 4 has the same GPU indexes on both nodes, beside single GPUs", (*testCluster).alignsGPUIndexes},
+	{"every rank is told its place, as torchrun tells it", (*testCluster).setsTorchrunVariables},
+	{"a gang that does not fit whole starts no member", (*testCluster).startsAllOrNothing},
+	{"two gangs that want all GPUs at once run one after the other", (*testCluster).serializesFullClusterGangs},
 }
 
 // Gang params for up to 16 ranks. A brief run ends soon, and a long one has to be cancelled.
@@ -84,7 +84,7 @@ func hasRun(s gang.Status) bool {
 
 // slowFirstAttempt returns a param that makes each step of attempt 1 after the given one take 3 s longer. A test on a
 // busy machine can then interrupt that attempt before it ends.
-func awaitsInterruption(step int) string {
+func slowFirstAttempt(step int) string {
 	return fmt.Sprintf("\nslow = { all = true, step = %d, attempt = 1, ms = 3000 }\n", step)
 }
 
@@ -94,7 +94,9 @@ func paced(step time.Duration) string {
 }
 
 // for32Ranks adapts params to 32 ranks.
-func for32(params string) string { return strings.Replace(params, "frames = 16", "frames = 32", 1) }
+func for32Ranks(params string) string {
+	return strings.Replace(params, "frames = 16", "frames = 32", 1)
+}
 
 // shape returns a gang's size attributes, followed by any further lines.
 func shape(gpus, perNode int, more ...string) string {
@@ -104,7 +106,7 @@ func shape(gpus, perNode int, more ...string) string {
 const inOneLeaf = "topology {\n require = \"leaf\"\n}"
 
 // withTemplate changes the template of a gang file.
-func ofTemplate(name, file string) string {
+func withTemplate(name, file string) string {
 	return strings.Replace(file, `template = "ddim"`, fmt.Sprintf("template = %q", name), 1)
 }
 
@@ -129,13 +131,13 @@ func (c *testCluster) template(name string, args []string, replace ...string) {
 	c.run("nomad", "job", "run", "-var", "args="+string(flags), file)
 }
 
-func (c *testCluster) oneLeaf() {
+func (c *testCluster) placesInOneLeaf() {
 	id := c.submit(gangFile("leaf", shape(16, 8), long))
-	s := c.reaches(id, patience, gang.Running)
+	s := c.awaitState(id, waitTimeout, gang.Running)
 	if len(s.Members) != 2 || len(c.leaves(s)) != 1 {
 		c.t.Errorf("%d members in the leaves %v", len(s.Members), c.leaves(s))
 	}
-	c.onItsGPUs(s)
+	c.requireRecordedGPUs(s)
 	c.run("gangd", "cancel", string(id))
 	c.t.Logf("from accepted to started: %d ms", s.Times.Started-s.Accepted)
 }
@@ -144,14 +146,14 @@ func (c *testCluster) oneLeaf() {
 func (c *testCluster) leaves(s gang.Status) []string {
 	var out []string
 	for _, m := range s.Members {
-		if leaf := strings.Join(c.byID(m.Node).Domains, "/"); !slices.Contains(out, leaf) {
+		if leaf := strings.Join(c.nodeByID(m.Node).Domains, "/"); !slices.Contains(out, leaf) {
 			out = append(out, leaf)
 		}
 	}
 	return out
 }
 
-func (c *testCluster) byID(node string) cluster.NodeStatus {
+func (c *testCluster) nodeByID(node string) cluster.NodeStatus {
 	c.t.Helper()
 	nodes := c.nodes()
 	i := slices.IndexFunc(nodes, func(n cluster.NodeStatus) bool { return n.ID == node })
@@ -162,7 +164,7 @@ func (c *testCluster) byID(node string) cluster.NodeStatus {
 }
 
 // requireRecordedGPUs requires that the runners see exactly the GPUs in the gang's record.
-func (c *testCluster) onItsGPUs(s gang.Status) {
+func (c *testCluster) requireRecordedGPUs(s gang.Status) {
 	c.t.Helper()
 	ranks := c.ranks(s)
 	if len(ranks) != s.Members.GPUs() {
@@ -170,7 +172,7 @@ func (c *testCluster) onItsGPUs(s gang.Status) {
 	}
 	for i, m := range s.Lanes {
 		var uuids []string
-		for _, g := range c.byID(m.Node).GPUs {
+		for _, g := range c.nodeByID(m.Node).GPUs {
 			if slices.Contains(m.GPUs, g.Index) {
 				uuids = append(uuids, g.UUID)
 			}
@@ -179,7 +181,7 @@ func (c *testCluster) onItsGPUs(s gang.Status) {
 			c.t.Errorf("GPUs %v of %s are %v, the record of lane %s has %v", m.GPUs, m.NodeName, uuids, m.Lane, m.UUIDs)
 		}
 		for local, p := range ranks[s.Members[:i].GPUs():s.Members[:i+1].GPUs()] {
-			c.hasEnv(p, map[string]string{
+			c.requireEnv(p, map[string]string{
 				"GANGD_LANE": string(m.Lane), "NVIDIA_VISIBLE_DEVICES": strings.Join(m.UUIDs, ","),
 				"LOCAL_RANK": fmt.Sprint(local), "LOCAL_WORLD_SIZE": fmt.Sprint(len(m.GPUs)),
 			})
@@ -187,7 +189,7 @@ func (c *testCluster) onItsGPUs(s gang.Status) {
 	}
 }
 
-func (c *testCluster) hasEnv(p process, want map[string]string) {
+func (c *testCluster) requireEnv(p process, want map[string]string) {
 	c.t.Helper()
 	for name, value := range want {
 		if got := p.getenv(name); got != value {
@@ -196,23 +198,23 @@ func (c *testCluster) hasEnv(p process, want map[string]string) {
 	}
 }
 
-func (c *testCluster) rails() {
+func (c *testCluster) alignsGPUIndexes() {
 	var singles []gang.ID
 	for i := range 3 {
 		singles = append(singles, c.submit(gangFile(fmt.Sprintf("single-%d", i), shape(1, 1), long)))
 	}
 	for _, id := range singles {
-		c.reaches(id, patience, gang.Running)
+		c.awaitState(id, waitTimeout, gang.Running)
 	}
 	id := c.submit(gangFile("rails", shape(8, 4), long))
-	s := c.reaches(id, patience, gang.Running)
+	s := c.awaitState(id, waitTimeout, gang.Running)
 	if len(s.Members) != 2 || len(c.leaves(s)) != 1 || !slices.Equal(s.Members[0].GPUs, s.Members[1].GPUs) {
 		c.t.Errorf("members %v in the leaves %v", s.Members, c.leaves(s))
 	}
 	disturbed := false
 	for _, m := range s.Members {
 		islands := map[int]bool{}
-		for _, g := range c.byID(m.Node).GPUs {
+		for _, g := range c.nodeByID(m.Node).GPUs {
 			if slices.Contains(m.GPUs, g.Index) {
 				islands[g.Island] = true
 			}
@@ -225,7 +227,7 @@ func (c *testCluster) rails() {
 	if !disturbed {
 		c.t.Error("the single GPUs lie on other nodes: the story shows nothing")
 	}
-	c.onItsGPUs(s)
+	c.requireRecordedGPUs(s)
 	for _, id := range append(singles, id) {
 		c.run("gangd", "cancel", string(id))
 	}
@@ -240,14 +242,14 @@ func (c *testCluster) shell(name, script string) {
 
 // setsTorchrunVariables checks that ranks start with torchrun's variables. Each rank exits once the test opens the
 // FIFO that it reads.
-func (c *testCluster) environment() {
+func (c *testCluster) setsTorchrunVariables() {
 	fifo := filepath.Join(c.dir, "fifo")
 	must(c.t, syscall.Mkfifo(fifo, 0o600))
 	c.shell("plain", ": < "+fifo)
-	id := c.submit(ofTemplate("plain", gangFile("plain", shape(8, 4), "")))
-	s := c.reaches(id, patience, gang.Running)
+	id := c.submit(withTemplate("plain", gangFile("plain", shape(8, 4), "")))
+	s := c.awaitState(id, waitTimeout, gang.Running)
 	var ranks []process
-	c.eventually(patience, "all ranks run", func() string {
+	c.eventually(waitTimeout, "all ranks run", func() string {
 		ranks = slices.DeleteFunc(processes(), func(p process) bool { return !strings.HasSuffix(p.cmdline, fifo) || p.getenv("RANK") == "" })
 		if len(ranks) != 8 {
 			return fmt.Sprintf("%d do", len(ranks))
@@ -260,7 +262,7 @@ func (c *testCluster) environment() {
 		if i < 0 {
 			c.t.Fatalf("process %d runs in lane %q, which the record does not have", p.pid, p.getenv("GANGD_LANE"))
 		}
-		c.hasEnv(p, map[string]string{
+		c.requireEnv(p, map[string]string{
 			"RANK": fmt.Sprint(4*i + localRank(p)), "WORLD_SIZE": "8", "GROUP_RANK": fmt.Sprint(i), "LOCAL_WORLD_SIZE": "4",
 			"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": ranks[0].getenv("MASTER_PORT"), "NVIDIA_VISIBLE_DEVICES": strings.Join(s.Lanes[i].UUIDs, ","),
 		})
@@ -272,24 +274,24 @@ func (c *testCluster) environment() {
 	w, err := os.OpenFile(fifo, os.O_WRONLY, 0)
 	must(c.t, err)
 	defer w.Close() // keep it open until the last rank has opened the other end
-	c.reaches(id, patience, gang.Succeeded)
+	c.awaitState(id, waitTimeout, gang.Succeeded)
 }
 
 // startsAllOrNothing leaves 8 GPUs free in each of two leaves, and requires that a gang which needs 16 in one leaf
 // starts no member.
-func (c *testCluster) wholeOrNot() {
+func (c *testCluster) startsAllOrNothing() {
 	var holders []gang.ID
 	var leaves []string
 	for i := range 3 {
 		id := c.submit(gangFile(fmt.Sprintf("holder-%d", i), shape(8, 8), long))
 		holders = append(holders, id)
-		leaves = append(leaves, c.leaves(c.reaches(id, patience, gang.Running))...)
+		leaves = append(leaves, c.leaves(c.awaitState(id, waitTimeout, gang.Running))...)
 	}
 	if leaves[0] != leaves[1] || leaves[0] == leaves[2] {
 		c.t.Fatalf("the holders lie in %v: the first two should share a leaf", leaves)
 	}
 	c.run("gangd", "cancel", string(holders[0]))
-	c.eventually(patience, "its GPUs are free", func() string {
+	c.eventually(waitTimeout, "its GPUs are free", func() string {
 		free := 0
 		for _, n := range c.nodes() {
 			free += n.Free
@@ -301,9 +303,9 @@ func (c *testCluster) wholeOrNot() {
 	})
 
 	wide := c.submit(gangFile("wide", shape(16, 8, inOneLeaf), brief))
-	nothing := func() {
+	requireNotStarted := func() {
 		c.t.Helper()
-		c.eventually(patience, "only the holders are in Nomad", func() string {
+		c.eventually(waitTimeout, "only the holders are in Nomad", func() string {
 			if jobs, keepers := c.laneJobs(), c.keepers(); len(jobs) != 4 || len(keepers) != 2 {
 				return fmt.Sprintf("jobs %v and %d keepers", jobs, len(keepers))
 			}
@@ -313,37 +315,37 @@ func (c *testCluster) wholeOrNot() {
 			c.t.Errorf("it is %s with attempt %d, members %v, code %s", s.State, s.Attempt, s.Members, s.Code)
 		}
 	}
-	nothing()
+	requireNotStarted()
 	out := c.run("gangd", "status", string(wide))
 	for _, want := range []string{"Code     = topology", "needs 2 nodes with 8 free GPUs each in one leaf", "is the best match, with 1", "16 of 32 usable H100-80GB are free"} {
 		if !strings.Contains(out, want) {
 			c.t.Errorf("gangd status does not say %q:\n%s", want, out)
 		}
 	}
-	nothing()
+	requireNotStarted()
 	freed := time.Now()
 	c.run("gangd", "cancel", string(holders[1]))
-	s := c.reaches(wide, patience, gang.Running, gang.Finishing, gang.Succeeded)
+	s := c.awaitState(wide, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
 	if s.Attempt != 1 || s.Times.Decided < freed.UnixMilli() || len(s.Members) != 2 || c.leaves(s)[0] != leaves[0] {
 		c.t.Errorf("attempt %d was decided %d ms after GPUs were freed in %s, on %v", s.Attempt, s.Times.Decided-freed.UnixMilli(), leaves[0], s.Members)
 	}
 	c.run("gangd", "cancel", string(holders[2]))
-	c.reaches(wide, patience, gang.Succeeded)
+	c.awaitState(wide, waitTimeout, gang.Succeeded)
 }
 
-func (c *testCluster) oneAfterTheOther() {
+func (c *testCluster) serializesFullClusterGangs() {
 	c.shell("sleeping", "sleep 0.5")
 	installation := c.installation()
 	for round := range scaled(1, 3) {
-		answers := make(chan answer, 2)
+		responses := make(chan httpResult, 2)
 		for i := range 2 {
 			go func() {
-				answers <- c.post("/v1/gangs", ofTemplate("sleeping", gangFile(fmt.Sprintf("whole-%d-%d", round, i), shape(32, 8), "")))
+				responses <- c.post("/v1/gangs", withTemplate("sleeping", gangFile(fmt.Sprintf("whole-%d-%d", round, i), shape(32, 8), "")))
 			}()
 		}
-		ids := []gang.ID{c.accepted(<-answers), c.accepted(<-answers)}
-		c.eventually(patience, "both succeed", func() string {
-			if running := c.running(installation, ids); len(running) > 1 {
+		ids := []gang.ID{c.acceptedID(<-responses), c.acceptedID(<-responses)}
+		c.eventually(waitTimeout, "both succeed", func() string {
+			if running := c.runningGangs(installation, ids); len(running) > 1 {
 				c.t.Fatalf("ranks of both live at once")
 			}
 			for _, id := range ids {
@@ -365,7 +367,7 @@ func (c *testCluster) oneAfterTheOther() {
 }
 
 // runningGangs returns those of the gangs that have a live rank in their first attempt.
-func (c *testCluster) running(installation gang.Installation, ids []gang.ID) []gang.ID {
+func (c *testCluster) runningGangs(installation gang.Installation, ids []gang.ID) []gang.ID {
 	owner := map[string]gang.ID{}
 	for _, id := range ids {
 		fence := c.status(id).Fence

@@ -48,7 +48,7 @@ exec unshare --mount sh -ec '
 // erasePluginPIDs erases the PIDs of plugins and log monitors from a dead Nomad client's state. If Nomad 1.6 cannot
 // reattach to a plugin, it kills the recorded PID, which after some minutes may belong to any process on the host.
 // Renaming the field, in JSON and in MessagePack, keeps the size of the records, so the database stays valid.
-func (c *testCluster) forgetPluginPIDs(node string) {
+func (c *testCluster) erasePluginPIDs(node string) {
 	c.t.Helper()
 	path := filepath.Join(c.dir, node, "data/client/state.db")
 	state, err := os.ReadFile(path)
@@ -61,7 +61,7 @@ func (c *testCluster) forgetPluginPIDs(node string) {
 }
 
 // eraseDeadPluginPIDs is like erasePluginPIDs for a client that was only stopped. It keeps the PIDs of running log monitors.
-func (c *testCluster) forgetDeadPluginPIDs(node string) {
+func (c *testCluster) eraseDeadPluginPIDs(node string) {
 	c.t.Helper()
 	var running []string
 	for _, p := range processes() {
@@ -82,11 +82,11 @@ func (c *testCluster) forgetDeadPluginPIDs(node string) {
 // powerOn boots a node after powerOff, and returns when it is ready.
 func (c *testCluster) powerOn(node string) {
 	c.t.Helper()
-	c.forgetPluginPIDs(node)
+	c.erasePluginPIDs(node)
 	cmd := exec.Command("sh", "-ec", bootScript, "boot", c.dir, node)
 	cmd.Dir = c.root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		c.t.Fatalf("boot %s: %v\n%s", node, err, out)
 	}
-	c.eventually(patience, node+" is ready", func() string { return c.absent(node) })
+	c.eventually(waitTimeout, node+" is ready", func() string { return c.notReadyReason(node) })
 }

@@ -18,17 +18,17 @@ const protected = 2 * time.Second
 // victim's warm lanes instead of preempting it.
 const worthPreempting = `estimate = "1h"`
 
-var preemptionStories = []story{
-	{"an interactive gang starts on a cluster full of background work", (*testCluster).makesRoom},
+var preemptionScenarios = []scenario{
+	{"an interactive gang starts on a cluster full of background work", (*testCluster).preemptsBackgroundWork},
 	{"a plain program yields before its upload, and resumes from local files", (*testCluster).resumesFromLocalSave},
 	{"an elastic gang shrinks to make room, and both run", (*testCluster).shrinks},
 	{"gangs are moved and reclaimed, and resume", (*testCluster).movesAndReclaims},
 	{"a gang that would run into maintenance waits", (*testCluster).maintenance},
-	{"a gang that is held waits, and gangs change their places", (*testCluster).wishes},
+	{"a gang that is held waits, and gangs change their places", (*testCluster).holdsAndReorders},
 }
 
 // explain returns the output of gangd explain -json.
-func (c *testCluster) explained(id gang.ID) gang.Outlook {
+func (c *testCluster) explain(id gang.ID) gang.Outlook {
 	c.t.Helper()
 	var o gang.Outlook
 	must(c.t, json.Unmarshal([]byte(c.run("gangd", "explain", "-json", string(id))), &o))
@@ -36,9 +36,9 @@ func (c *testCluster) explained(id gang.ID) gang.Outlook {
 }
 
 // awaitPreemptible waits until the gangs have run long enough to be preempted.
-func (c *testCluster) mayBeStopped(ids ...gang.ID) {
+func (c *testCluster) awaitPreemptible(ids ...gang.ID) {
 	c.t.Helper()
-	c.eventually(patience, "nobody is protected", func() string {
+	c.eventually(waitTimeout, "nobody is protected", func() string {
 		for _, id := range ids {
 			var o gang.Outlook
 			must(c.t, c.get("/v1/gangs/"+string(id)+"/explain", &o))
@@ -58,7 +58,7 @@ func (c *testCluster) shares() gang.Shares {
 }
 
 // heldGPUs returns the number of GPUs that gangd nodes shows as held.
-func (c *testCluster) held() int {
+func (c *testCluster) heldGPUs() int {
 	n := 0
 	for _, node := range c.nodes() {
 		for _, g := range node.GPUs {
@@ -70,24 +70,24 @@ func (c *testCluster) held() int {
 	return n
 }
 
-func (c *testCluster) makesRoom() {
+func (c *testCluster) preemptsBackgroundWork() {
 	background := make([]gang.ID, 4)
 	for i := range background {
-		file := gangFile(fmt.Sprint("bulk", i), shape(4, 4, `tier = "background"`, `tenant = "bulk"`), paced(1500*time.Millisecond)+awaitsInterruption(8))
-		background[i] = c.accepted(c.post("/v1/gangs", file))
+		file := gangFile(fmt.Sprint("bulk", i), shape(4, 4, `tier = "background"`, `tenant = "bulk"`), paced(1500*time.Millisecond)+slowFirstAttempt(8))
+		background[i] = c.acceptedID(c.post("/v1/gangs", file))
 	}
 	for _, id := range background {
-		c.reaches(id, patience, gang.Running)
+		c.awaitState(id, waitTimeout, gang.Running)
 	}
-	c.mayBeStopped(background...)
-	asked := time.Now()
+	c.awaitPreemptible(background...)
+	submitted := time.Now()
 	id := c.submit(gangFile("draft", shape(8, 8, `tier = "interactive"`, `tenant = "people"`), paced(100*time.Millisecond)))
-	s := c.reaches(id, patience, gang.Running, gang.Finishing, gang.Succeeded)
-	c.t.Logf("the interactive gang runs %s after it was asked for; decided after %d ms", time.Since(asked).Round(time.Millisecond), s.Times.Decided-s.Accepted)
+	s := c.awaitState(id, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
+	c.t.Logf("the interactive gang runs %s after it was asked for; decided after %d ms", time.Since(submitted).Round(time.Millisecond), s.Times.Decided-s.Accepted)
 
-	c.eventually(patience, "shares and nodes agree", func() string { // a gang may start between the two requests
+	c.eventually(waitTimeout, "shares and nodes agree", func() string { // a gang may start between the two requests
 		sum := c.shares()
-		held := c.held()
+		held := c.heldGPUs()
 		running := 0
 		for _, r := range sum.Tenants {
 			running += r.Running
@@ -97,7 +97,7 @@ func (c *testCluster) makesRoom() {
 	})
 	stopped := 0
 	for _, low := range background {
-		o := c.explained(low)
+		o := c.explain(low)
 		if len(o.Attempts) == 0 || o.Attempts[0].Why == "" { // a gang that was not preempted may have ended
 			continue
 		}
@@ -109,22 +109,22 @@ func (c *testCluster) makesRoom() {
 		text := c.run("gangd", "explain", string(low))
 		c.contains(text, "preempted, hard", string(id), "GPU-s")
 		c.t.Logf("gangd explain %s\n%s", low, text)
-		c.isRecorded(low, id)
+		c.requireRecordedPreemption(low, id)
 	}
 	if stopped != 2 {
 		c.t.Errorf("%d gangs of 4 GPUs were stopped for one of 8", stopped)
 	}
 	for _, each := range append(background, id) {
-		c.reaches(each, 2*patience, gang.Succeeded)
+		c.awaitState(each, 2*waitTimeout, gang.Succeeded)
 	}
-	c.chargedRightly()
+	c.requireChargesMatchUsage()
 }
 
 func (c *testCluster) maintenance() {
 	c.contains(c.run("gangd", "maintenance", "power", "-all", "-from", "1m", "-until", "1h"), "power")
 	id := c.submit(gangFile("long", shape(8, 8, `estimate = "10m"`), paced(50*time.Millisecond)))
-	c.eventually(patience, "it waits for the window", func() string {
-		if o := c.explained(id); o.Code != gang.CodeMaintenance {
+	c.eventually(waitTimeout, "it waits for the window", func() string {
+		if o := c.explain(id); o.Code != gang.CodeMaintenance {
 			return fmt.Sprintf("%s, %s: %s", o.State, o.Code, o.Reason)
 		}
 		return ""
@@ -133,9 +133,9 @@ func (c *testCluster) maintenance() {
 	c.contains(text, string(gang.CodeMaintenance), "power")
 	c.t.Logf("gangd explain %s\n%s", id, text)
 	c.contains(c.run("gangd", "maintenance", "power", "-delete", "-json"), `"windows": []`)
-	c.reaches(id, patience, gang.Succeeded)
+	c.awaitState(id, waitTimeout, gang.Succeeded)
 	c.run("gangd", "maintenance", "now", "-node", "client-0", "-until", "1h")
-	c.eventually(patience, "the node is under maintenance", func() string {
+	c.eventually(waitTimeout, "the node is under maintenance", func() string {
 		for _, n := range c.nodes() {
 			if n.Name == "client-0" && n.State != cluster.NodeMaintenance {
 				return fmt.Sprintf("%s: %s", n.State, n.Why)
@@ -148,9 +148,9 @@ func (c *testCluster) maintenance() {
 }
 
 // requireRecordedPreemption requires that a replay of the agent's recording shows the preemption.
-func (c *testCluster) isRecorded(stopped, preemptor gang.ID) {
+func (c *testCluster) requireRecordedPreemption(stopped, preemptor gang.ID) {
 	c.t.Helper()
-	c.eventually(patience, "the recording tells of the stop", func() string {
+	c.eventually(waitTimeout, "the recording tells of the stop", func() string {
 		text := c.run("gangd", "sim", "-replay", filepath.Join(c.dir, "gangd-0", "record.jsonl"), "-explain", string(stopped))
 		if !strings.Contains(text, "preempted, hard, for "+string(preemptor)) {
 			return text
@@ -161,9 +161,9 @@ func (c *testCluster) isRecorded(stopped, preemptor gang.ID) {
 }
 
 // requireChargesMatchUsage waits until the cluster is idle, and requires that each tenant was charged what its gangs used.
-func (c *testCluster) chargedRightly() {
+func (c *testCluster) requireChargesMatchUsage() {
 	c.t.Helper()
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 	used := make(map[string]int64)
 	var all struct{ Gangs []gang.Status }
 	must(c.t, c.get("/v1/gangs?limit=1000", &all))
@@ -179,23 +179,23 @@ func (c *testCluster) chargedRightly() {
 }
 
 func (c *testCluster) shrinks() {
-	low := c.submit(gangFile("wide", shape(16, 8, `tier = "background"`, `estimate = "10m"`, `elastic = { "8" = "20m", "16" = "10m" }`), paced(1500*time.Millisecond)+awaitsInterruption(4)))
-	c.reaches(low, patience, gang.Running)
-	c.mayBeStopped(low)
+	low := c.submit(gangFile("wide", shape(16, 8, `tier = "background"`, `estimate = "10m"`, `elastic = { "8" = "20m", "16" = "10m" }`), paced(1500*time.Millisecond)+slowFirstAttempt(4)))
+	c.awaitState(low, waitTimeout, gang.Running)
+	c.awaitPreemptible(low)
 	high := c.submit(gangFile("quick", shape(8, 8, `tier = "interactive"`), paced(1500*time.Millisecond)))
-	c.reaches(high, patience, gang.Running)
-	s := c.reaches(low, patience, gang.Running)
+	c.awaitState(high, waitTimeout, gang.Running)
+	s := c.awaitState(low, waitTimeout, gang.Running)
 	if a := s.Attempts[0]; a.Cause != "resized" || a.For != high || s.Members.GPUs() != 8 {
 		c.t.Errorf("it runs on %v; its first attempt is kept as %+v", s.Members, a)
 	}
 	c.contains(c.run("gangd", "explain", string(low)), "resized, hard", string(high))
-	c.onItsGPUs(s)
+	c.requireRecordedGPUs(s)
 	for _, id := range []gang.ID{high, low} {
-		c.reaches(id, 2*patience, gang.Succeeded)
+		c.awaitState(id, 2*waitTimeout, gang.Succeeded)
 	}
 }
 
-func (c *testCluster) wishes() {
+func (c *testCluster) holdsAndReorders() {
 	busy := c.submit(gangFile("busy", shape(16, 8), long))
 	one := c.submit(gangFile("one", shape(16, 8), brief))
 	two := c.submit(gangFile("two", shape(16, 8), brief))
@@ -205,7 +205,7 @@ func (c *testCluster) wishes() {
 	c.contains(c.run("gangd", "explain", string(one)), "= "+string(gang.CodeHeld))
 	c.run("gangd", "cancel", string(busy))
 	for _, id := range []gang.ID{three, two} {
-		c.reaches(id, 2*patience, gang.Succeeded)
+		c.awaitState(id, 2*waitTimeout, gang.Succeeded)
 	}
 	a, b := c.status(three), c.status(two)
 	if a.Times.Decided >= b.Times.Decided {
@@ -214,9 +214,9 @@ func (c *testCluster) wishes() {
 	if s := c.status(one); s.State != gang.Queued {
 		c.t.Errorf("it is held, and %s", s.State)
 	}
-	if out := c.exits(1, "gangd", "hold", string(two)); !strings.Contains(out, gang.ErrNotWaiting.Error()) {
+	if out := c.requireExit(1, "gangd", "hold", string(two)); !strings.Contains(out, gang.ErrNotWaiting.Error()) {
 		c.t.Errorf("hold of one that has ended says %q", out)
 	}
 	c.run("gangd", "release", string(one))
-	c.reaches(one, patience, gang.Succeeded)
+	c.awaitState(one, waitTimeout, gang.Succeeded)
 }

@@ -76,9 +76,9 @@ func (c *testCluster) startS3() {
 	c.agent("start", "s3")
 	bucket := c.bucket()
 	defer bucket.Close()
-	c.eventually(2*patience, "S3 accepts writes", func() string {
+	c.eventually(2*waitTimeout, "S3 accepts writes", func() string {
 		// The test's context is already cancelled when cleanups run.
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		if err := bucket.WriteAll(ctx, "e2e-probe", []byte("probe"), nil); err != nil {
 			return err.Error()

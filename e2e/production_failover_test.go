@@ -20,8 +20,8 @@ var (
 func leaderHostFails(t *testing.T, cluster *testCluster) {
 	const queued = 50
 	t.Cleanup(cluster.cancelAll)
-	c := takeovers{testCluster: cluster}
-	c.running = c.onTheWay(c.submit(gangFile("running", shape(8, 8, `estimate = "10h"`, "checkpoint {}"), small+"steps = 1000\nstep_ms = 1000\n")))
+	c := failoverCluster{testCluster: cluster}
+	c.running = c.awaitProgress(c.submit(gangFile("running", shape(8, 8, `estimate = "10h"`, "checkpoint {}"), small+"steps = 1000\nstep_ms = 1000\n")))
 	c.ranks = cluster.ranks(c.running)
 	c.fillQueue(queued)
 	killHost := func(agent string) (restart func()) {
@@ -36,7 +36,7 @@ func leaderHostFails(t *testing.T, cluster *testCluster) {
 	}
 	var took []time.Duration
 	for range max(1, *hostFailures) {
-		took = append(took, c.fall(t, killHost).Round(time.Millisecond))
+		took = append(took, c.timeFailover(t, killHost).Round(time.Millisecond))
 	}
 	t.Logf("from the kill to the next decision: %v", took)
 	if *failoverLimit > 0 && slices.Max(took) > *failoverLimit {
@@ -45,14 +45,14 @@ func leaderHostFails(t *testing.T, cluster *testCluster) {
 	if *everything {
 		c.failsWithoutQuorum(t)
 	}
-	c.nothingLost(queued)
-	c.clears()
+	c.requireNothingLost(queued)
+	c.cancelEverything()
 }
 
 // failsWithoutQuorum kills the leader while Consul has no quorum, so that its Consul client agent cannot report the failure.
-func (c *takeovers) failsWithoutQuorum(t *testing.T) {
+func (c *failoverCluster) failsWithoutQuorum(t *testing.T) {
 	var quorum time.Time
-	c.fall(t, func(agent string) func() {
+	c.timeFailover(t, func(agent string) func() {
 		c.agent("kill", "consul-server-0")
 		c.agent("kill", "consul-server-1")
 		c.agent("kill", agent)
@@ -68,24 +68,24 @@ func (c *takeovers) failsWithoutQuorum(t *testing.T) {
 }
 
 // survivesChaos runs TestChaos's load, with the faults that only this profile allows.
-func survivesChaos(t *testing.T, c *testCluster, wires []*wire) {
-	s3Outage := blow{"S3 was killed", func(x *chaos) func() {
+func survivesChaos(t *testing.T, c *testCluster, proxies []*linkProxy) {
+	s3Outage := chaosFault{"S3 was killed", func(x *chaos) func() {
 		x.stopS3()
 		time.Sleep(time.Duration(x.random.Int64N(int64(min(max(x.duration/6, 3*time.Second), 2*time.Minute)))))
 		return func() { x.agent("start", "s3") } // writes keep failing for some seconds
 	}}
-	x := newChaos(c, wires)
+	x := newChaos(c, proxies)
 	x.duration = *productionChaos
 	x.servers = 1
-	x.blows = nil
+	x.faults = nil
 	if x.duration > 0 {
-		x.blows = slices.Clone(blows)
+		x.faults = slices.Clone(chaosFaults)
 	}
-	x.blows = append(x.blows, s3Outage,
-		blow{"a Consul server was killed", kills("consul-server", 3)},
-		blow{"a Consul server was paused", freezes("consul-server", 3)},
-		blow{"the Consul client agent of a gangd agent was killed", kills("consul-gangd", chaosAgents)},
-		blow{"the host of a gangd agent died", func(x *chaos) func() {
+	x.faults = append(x.faults, s3Outage,
+		chaosFault{"a Consul server was killed", kills("consul-server", 3)},
+		chaosFault{"a Consul server was paused", freezes("consul-server", 3)},
+		chaosFault{"the Consul client agent of a gangd agent was killed", kills("consul-gangd", chaosAgents)},
+		chaosFault{"the host of a gangd agent died", func(x *chaos) func() {
 			name := fmt.Sprint("gangd-", x.random.IntN(chaosAgents))
 			x.agent("kill", "consul-"+name)
 			x.agent("kill", name)

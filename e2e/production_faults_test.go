@@ -32,7 +32,7 @@ func attributesFailures(t *testing.T, c *testCluster) {
 			s.run(c)
 		})
 	}
-	c.idle(laneIdle + patience)
+	c.awaitIdle(laneIdle + waitTimeout)
 }
 
 // withoutRetries returns the file of a gang that fails if it is ever charged a retry.
@@ -43,7 +43,7 @@ func withoutRetries(name string, gpus int, params string, more ...string) string
 // awaitFindings waits until doctor's report has all the phrases or, if present is false, none.
 func (c *testCluster) awaitFindings(present bool, phrases ...string) {
 	c.t.Helper()
-	c.eventually(2*patience, fmt.Sprintf("doctor reports %q: %t", phrases, present), func() string {
+	c.eventually(2*waitTimeout, fmt.Sprintf("doctor reports %q: %t", phrases, present), func() string {
 		out, _ := c.tryRun("gangd", "doctor", "-json")
 		out = withoutWarnings(out)
 		if !strings.Contains(out, `"findings"`) || slices.ContainsFunc(phrases, func(p string) bool { return strings.Contains(out, p) != present }) {
@@ -59,7 +59,7 @@ func (c *testCluster) awaitFindings(present bool, phrases ...string) {
 
 func (c *testCluster) awaitWaitCode(id gang.ID, code gang.Code, phrase string) {
 	c.t.Helper()
-	c.eventually(2*patience, fmt.Sprintf("%s waits with %s and %q", id, code, phrase), func() string {
+	c.eventually(2*waitTimeout, fmt.Sprintf("%s waits with %s and %q", id, code, phrase), func() string {
 		var s gang.Status
 		if err := c.get("/v1/gangs/"+string(id), &s); err != nil || s.Code != code || !strings.Contains(s.Reason, phrase) {
 			return fmt.Sprintf("it is %s with %q: %s (%s, %v)", s.State, s.Code, s.Reason, s.Why, err)
@@ -71,7 +71,7 @@ func (c *testCluster) awaitWaitCode(id gang.ID, code gang.Code, phrase string) {
 
 func (c *testCluster) uploadsAfterOutage() {
 	resumed := c.submit(withoutRetries("resumed", 1, long, "checkpoint {}"))
-	c.eventually(patience, "a checkpoint", func() string {
+	c.eventually(waitTimeout, "a checkpoint", func() string {
 		if len(c.status(resumed).Saved) == 0 {
 			return "none is committed"
 		}
@@ -86,16 +86,16 @@ func (c *testCluster) uploadsAfterOutage() {
 	c.awaitFindings(true, string(resumed), "the blob store")
 	c.awaitWaitCode(cancelled, gang.CodeBlobStore, "connection refused")
 	c.run("gangd", "cancel", string(cancelled))
-	c.reaches(cancelled, patience, gang.Cancelled)
+	c.awaitState(cancelled, waitTimeout, gang.Cancelled)
 	if *everything {
 		time.Sleep(2 * time.Minute) // longer than ready_timeout
 	}
 	c.startS3()
-	s := c.reaches(id, 2*patience, gang.Succeeded)
+	s := c.awaitState(id, 2*waitTimeout, gang.Succeeded)
 	if s.Attempt != 1 || s.Artifact == nil || !slices.Contains(c.objects("artifacts/"+string(id)), s.Artifact.Key) {
 		c.t.Errorf("attempt %d stored %+v, want the result of the first", s.Attempt, s.Artifact)
 	}
-	c.reaches(resumed, 2*patience, gang.Running)
+	c.awaitState(resumed, 2*waitTimeout, gang.Running)
 	c.run("gangd", "cancel", string(resumed))
 	c.awaitFindings(false, "the blob store")
 }
@@ -116,7 +116,7 @@ func (c *testCluster) fillStateDir(node string) (free func()) {
 	}
 	free = func() { _ = unix.Unmount(dir, unix.MNT_DETACH) }
 	c.t.Cleanup(free)
-	c.eventually(patience, "the file system is filled", func() string { // the self-check may hold its only page
+	c.eventually(waitTimeout, "the file system is filled", func() string { // the self-check may hold its only page
 		if err := os.WriteFile(filepath.Join(dir, "filler"), make([]byte, 4096), 0o600); err != nil {
 			return err.Error()
 		}
@@ -127,30 +127,30 @@ func (c *testCluster) fillStateDir(node string) (free func()) {
 
 func (c *testCluster) excludesFullNode() {
 	const node = "client-0"
-	c.idle(laneIdle + patience) // the mount would hide the files of open lanes
+	c.awaitIdle(laneIdle + waitTimeout) // the mount would hide the files of open lanes
 	free := c.fillStateDir(node)
 	id := c.submit(withoutRetries("full", 1, brief))
 	c.awaitFindings(true, node, "cannot write to state_dir")
-	c.t.Logf("attempts: %+v", c.reaches(id, patience, gang.Queued).Attempts)
+	c.t.Logf("attempts: %+v", c.awaitState(id, waitTimeout, gang.Queued).Attempts)
 	if n := c.node(node); n.State != cluster.NodeUnhealthy {
 		c.t.Errorf("the node is %s: %s", n.State, n.Why)
 	}
 	free()
-	c.reaches(id, patience, gang.Succeeded)
+	c.awaitState(id, waitTimeout, gang.Succeeded)
 	c.awaitFindings(false, "state_dir")
 }
 
 func (c *testCluster) waitsForTemplate() {
 	c.template("stoppable", []string{})
 	blocker := c.submit(withoutRetries("blocker", 1, long))
-	id := c.submit(ofTemplate("stoppable", withoutRetries("waits", 8, brief)))
+	id := c.submit(withTemplate("stoppable", withoutRetries("waits", 8, brief)))
 	c.run("nomad", "job", "stop", "-detach", "stoppable")
 	c.run("gangd", "cancel", string(blocker))
 	c.awaitWaitCode(id, gang.CodeTemplateUnavailable, "stopped")
-	c.reaches(c.submit(withoutRetries("unaffected", 1, brief)), patience, gang.Succeeded)
+	c.awaitState(c.submit(withoutRetries("unaffected", 1, brief)), waitTimeout, gang.Succeeded)
 	c.awaitFindings(true, "template stoppable")
 	c.template("stoppable", []string{})
-	c.reaches(id, patience, gang.Succeeded)
+	c.awaitState(id, waitTimeout, gang.Succeeded)
 	c.awaitFindings(false, "stoppable")
 }
 
@@ -173,10 +173,10 @@ func (c *testCluster) extraAgentConfig() func(extra string) {
 		for _, file := range files {
 			c.agent("start", filepath.Base(filepath.Dir(file)))
 		}
-		c.eventually(patience, "a new leader schedules", func() string {
-			var answer struct{ Nodes []cluster.NodeStatus }
-			err := c.get("/v1/cluster", &answer)
-			if err != nil || !slices.ContainsFunc(answer.Nodes, func(n cluster.NodeStatus) bool { return n.State == cluster.NodeReady }) {
+		c.eventually(waitTimeout, "a new leader schedules", func() string {
+			var response struct{ Nodes []cluster.NodeStatus }
+			err := c.get("/v1/cluster", &response)
+			if err != nil || !slices.ContainsFunc(response.Nodes, func(n cluster.NodeStatus) bool { return n.State == cluster.NodeReady }) {
 				return fmt.Sprint("no node is ready: ", err)
 			}
 			return ""

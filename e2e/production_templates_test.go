@@ -20,7 +20,7 @@ import (
 func templatesInProduction(t *testing.T, c *testCluster) {
 	t.Cleanup(func() {
 		c.cancelAll()
-		c.idle(laneIdle + patience)
+		c.awaitIdle(laneIdle + waitTimeout)
 	})
 	var cases sync.WaitGroup
 	for name, run := range map[string]func(*testCluster){
@@ -47,13 +47,13 @@ func constraintBlock(attribute, operator, value string) string {
 }
 
 func oneGPUOf(template string, more ...string) string {
-	return ofTemplate(template, gangFile(template, shape(1, 1, more...), ""))
+	return withTemplate(template, gangFile(template, shape(1, 1, more...), ""))
 }
 
 // succeedsOnNode requires that the gang succeeds on the node, and was never tried elsewhere.
 func (c *testCluster) succeedsOnNode(id gang.ID, node string) {
 	c.t.Helper()
-	s := c.reaches(id, patience, gang.Succeeded)
+	s := c.awaitState(id, waitTimeout, gang.Succeeded)
 	want := c.nomadNode(node).ID
 	if s.Members[0].Node != want || slices.ContainsFunc(s.Avoid, func(id string) bool { return id != want }) {
 		c.t.Errorf("gang %s ran on %s, want %s; attempts: %+v", id, s.Members[0].Node, want, s.Attempts)
@@ -66,7 +66,7 @@ func (c *testCluster) unmetConstraint() {
 	for range 10 {
 		ids = append(ids, c.submit(oneGPUOf("picky", `tier = "background"`)))
 	}
-	c.reaches(c.submit(gangFile("bystander", shape(1, 1, `tier = "interactive"`, `tenant = "other"`), brief)), patience, gang.Succeeded)
+	c.awaitState(c.submit(gangFile("bystander", shape(1, 1, `tier = "interactive"`, `tenant = "other"`), brief)), waitTimeout, gang.Succeeded)
 	c.awaitFindings(true, "template picky's constraint ${meta.disk} = nvme")
 	for _, id := range ids {
 		if s := c.status(id); s.Attempt != 0 || s.Code != gang.CodeConstraint || !strings.Contains(s.Reason, "${meta.disk} = nvme") {
@@ -130,8 +130,8 @@ func (c *testCluster) readsVariables() {
 			fmt.Sprintf("template {\ndestination = \"secrets/key\"\ndata = %q\n}", `{{ with nomadVar "`+path+`" }}{{ .key }}{{ end }}`))
 	}
 	denied := c.submit(oneGPUOf("secretive"))
-	c.reaches(c.submit(oneGPUOf("communal")), patience, gang.Succeeded)
-	s := c.reaches(denied, patience, gang.Failed)
+	c.awaitState(c.submit(oneGPUOf("communal")), waitTimeout, gang.Succeeded)
+	s := c.awaitState(denied, waitTimeout, gang.Failed)
 	if !strings.Contains(s.Why, "nomad/jobs/secretive") || !strings.Contains(s.Why, "-namespace") || strings.Contains(s.Why, "ready_timeout") {
 		c.t.Errorf("the error does not name the path and the alternative")
 	}
@@ -140,6 +140,6 @@ func (c *testCluster) readsVariables() {
 
 	c.run("nomad", "acl", "policy", "apply", "-namespace", "ml", "secretive",
 		c.write("secretive.policy.hcl", "namespace \"ml\" {\nvariables {\npath \"nomad/jobs/secretive\" { capabilities = [\"read\"] }\n}\n}\n"))
-	c.reaches(c.submit(oneGPUOf("secretive")), patience, gang.Succeeded)
+	c.awaitState(c.submit(oneGPUOf("secretive")), waitTimeout, gang.Succeeded)
 	c.awaitFindings(false, "nomad/jobs/secretive")
 }

@@ -29,13 +29,13 @@ func TestProduction(t *testing.T) {
 	waitInQueue(t)
 	volume, err := json.Marshal(map[string]string{"client-0": fmt.Sprintf("host_volume \"data\" {\n  path = %q\n}", t.TempDir())})
 	must(t, err)
-	wires, links := proxyAgentLinks(t, *productionPort)
+	proxies, links := proxyAgentLinks(t, *productionPort)
 	c := start(t, options{base: *productionPort, clients: chaosClients, agents: chaosAgents, vars: map[string]string{
 		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "agent_link_addresses": links,
 		"nodes_per_leaf": "2", "protected": "1s", "lane_idle": laneIdle.String(), "client_config": string(volume),
 		"gpu_grouping": fmt.Sprintf(`{%q: "shared"}`, sharedClient),
 	}})
-	c.tell(t,
+	c.runParts(t,
 		part{"requires credentials", 0, requiresCredentials},
 		part{"runs a gang", 0, runsInProduction},
 		part{"attributes failures", 1, attributesFailures},
@@ -43,13 +43,13 @@ func TestProduction(t *testing.T) {
 		part{"templates", 0, templatesInProduction},
 		part{"ordinary jobs", 0, ordinaryJobs},
 		part{"leader host fails", 2, leaderHostFails},
-		part{"chaos", 0, func(t *testing.T, c *testCluster) { survivesChaos(t, c, wires) }},
+		part{"chaos", 0, func(t *testing.T, c *testCluster) { survivesChaos(t, c, proxies) }},
 	)
 }
 
 // requiresCredentials checks that the profile rejects anonymous clients. The other parts would prove little otherwise.
 func requiresCredentials(t *testing.T, c *testCluster) {
-	anonymous := http.Client{Transport: c.anonymousTransport(), Timeout: patience}
+	anonymous := http.Client{Transport: c.anonymousTransport(), Timeout: waitTimeout}
 	for _, name := range []string{"NOMAD_ADDR", "CONSUL_HTTP_ADDR"} {
 		if resp, err := anonymous.Get(c.getenv(name) + "/v1/status/leader"); err == nil {
 			resp.Body.Close()
@@ -86,7 +86,7 @@ func runsInProduction(t *testing.T, c *testCluster) {
 	var all struct{ Gangs []gang.Status }
 	must(t, c.get("/v1/gangs", &all))
 	s := all.Gangs[slices.IndexFunc(all.Gangs, func(s gang.Status) bool { return strings.HasPrefix(string(s.ID), "sea-") })]
-	s = c.reaches(s.ID, patience, gang.Succeeded)
+	s = c.awaitState(s.ID, waitTimeout, gang.Succeeded)
 
 	bucket := c.bucket()
 	defer bucket.Close()
@@ -103,8 +103,8 @@ func runsInProduction(t *testing.T, c *testCluster) {
 	if len(s.Members) != 2 || *template.Namespace != "ml" || c.nomadNode("client-0").NodePool != "gpu" {
 		t.Errorf("want two members in namespace ml and pool gpu, got %+v in %s", s.Members, *template.Namespace)
 	}
-	c.idle(laneIdle + patience)
-	c.eventually(patience, "doctor finds no problem", func() string {
+	c.awaitIdle(laneIdle + waitTimeout)
+	c.eventually(waitTimeout, "doctor finds no problem", func() string {
 		if _, err := c.tryRun("gangd", "doctor"); err != nil {
 			return err.Error()
 		}

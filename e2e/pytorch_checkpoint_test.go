@@ -25,39 +25,39 @@ func pauseAndRetention(t *testing.T, c *testCluster) {
 		c.run("gangd", "token", "create", "-tenant", tenant, "-out", filepath.Join(c.dir, tenant))
 	}
 	submit := func(file string) gang.ID {
-		out, err := c.as("owner", "submit", "-detach", file)
+		out, err := c.runWithToken("owner", "submit", "-detach", file)
 		must(t, err)
 		return gang.ID(strings.TrimSpace(out))
 	}
 	paused := submit(c.pausingGang("paused", 1, 45*time.Second, "checkpoint {}"))
 
 	// These gangs can finish only by resuming, which skips the pause.
-	failed := c.reaches(submit(c.pausingGang("limited", 2, time.Hour, "max_run = \"20s\"\ncheckpoint {}")), timeout, gang.Failed)
+	failed := c.awaitState(submit(c.pausingGang("limited", 2, time.Hour, "max_run = \"20s\"\ncheckpoint {}")), timeout, gang.Failed)
 	if len(failed.Saved) == 0 || failed.RetainedUntil != 0 {
 		t.Fatalf("after max_run: checkpoints %v retained until %d (%s)", failed.Saved, failed.RetainedUntil, failed.Why)
 	}
 	resume := c.pausingGang("resumed", 2, time.Hour, fmt.Sprintf("checkpoint { resume_from = %q }", failed.ID))
-	if out, err := c.as("stranger", "submit", "-detach", resume); err == nil || !strings.Contains(out, "resume_from") {
+	if out, err := c.runWithToken("stranger", "submit", "-detach", resume); err == nil || !strings.Contains(out, "resume_from") {
 		t.Errorf("resume by another tenant: %v\n%s", err, out)
 	}
-	resumed := c.reaches(submit(resume), timeout, gang.Succeeded)
+	resumed := c.awaitState(submit(resume), timeout, gang.Succeeded)
 
 	shards, err := filepath.Glob(filepath.Join(c.dir, "../blob/checkpoints", string(failed.ID), "*/*.state"))
 	must(t, err)
 	for _, shard := range shards {
 		must(t, os.Truncate(shard, 1))
 	}
-	refused := c.reaches(submit(resume), timeout, gang.Failed)
+	refused := c.awaitState(submit(resume), timeout, gang.Failed)
 	if refused.Attempt != len(failed.Saved)+1 || refused.Failures != 0 { // the last attempt finds no checkpoint left
 		t.Errorf("%d damaged checkpoints took %d attempts and %d retries", len(failed.Saved), refused.Attempt, refused.Failures)
 	}
-	out, err := c.as("owner", "explain", string(refused.ID))
+	out, err := c.runWithToken("owner", "explain", string(refused.ID))
 	if err != nil || refused.CheckpointError == "" || !strings.Contains(out, refused.CheckpointError) {
 		t.Errorf("explain lacks the checkpoint error %q: %v", refused.CheckpointError, err)
 	}
 	t.Log(out)
 
-	undisturbed := c.reaches(paused, timeout, gang.Succeeded)
+	undisturbed := c.awaitState(paused, timeout, gang.Succeeded)
 	if undisturbed.Attempt != 1 {
 		t.Errorf("a 45 s pause ended an attempt: %+v", undisturbed.Attempts)
 	}
@@ -68,5 +68,5 @@ func pauseAndRetention(t *testing.T, c *testCluster) {
 
 // pausingGang writes a gang file for testdata/pausing_runner.py and returns its path.
 func (c *testCluster) pausingGang(name string, nodes int, pause time.Duration, attributes string) string {
-	return c.write(name+".hcl", ofTemplate("pausing", gangFile(name, shape(nodes, 1, attributes), fmt.Sprint("pause = ", pause.Seconds()))))
+	return c.write(name+".hcl", withTemplate("pausing", gangFile(name, shape(nodes, 1, attributes), fmt.Sprint("pause = ", pause.Seconds()))))
 }

@@ -31,7 +31,7 @@ func (c *testCluster) breakGPU(s gang.Status) string {
 func (c *testCluster) corruptWan(want wanReference, before gang.Status, spare gang.ID) {
 	uuid := c.breakGPU(before)
 	c.run("gangd", "cancel", string(spare))
-	s := c.reaches(before.ID, wanPatience, gang.Succeeded)
+	s := c.awaitState(before.ID, wanTimeout, gang.Succeeded)
 	quarantined := c.run("gangd", "quarantine")
 	c.t.Logf("attempts: %+v\n%s", s.Attempts, quarantined)
 	if s.Artifact.SHA256 != want.Artifact.SHA256 {
@@ -50,15 +50,15 @@ func (c *testCluster) corruptWan(want wanReference, before gang.Status, spare ga
 }
 
 // reportsCorruptWan checks the default behavior on CUDA: the fault is only reported.
-func (c *testCluster) reportedWan(model string, steps int) {
+func (c *testCluster) reportsCorruptWan(model string, steps int) {
 	c.registerFaultyWan(model, `GANGRUN_VERIFY="report"`)
 	before := c.wanCheckpointed(steps)
 	c.breakGPU(before)
-	s := c.reaches(before.ID, wanPatience, gang.Succeeded)
+	s := c.awaitState(before.ID, wanTimeout, gang.Succeeded)
 	if out := c.run("gangd", "quarantine", "-json"); s.Attempt != 1 || !strings.Contains(out, `"gpus": []`) {
 		c.t.Errorf("the gang needed %d attempts; quarantine: %s", s.Attempt, out)
 	}
-	c.eventually(patience, "the gang's log names the rank", func() string {
+	c.eventually(waitTimeout, "the gang's log names the rank", func() string {
 		if log := c.run("gangd", "logs", string(s.ID)); !strings.Contains(log, "rank 2 is wrong") {
 			return log
 		}

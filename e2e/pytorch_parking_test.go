@@ -30,14 +30,14 @@ type sharedLanes struct {
 
 func (l *sharedLanes) start(model, params string, attributes ...string) gang.ID {
 	attributes = append(attributes, fmt.Sprintf("model = %q", model))
-	id := l.submitForTest(ofTemplate(l.templateName, gangFile("parked", shape(2, 1, attributes...), params)))
+	id := l.submitForTest(withTemplate(l.templateName, gangFile("parked", shape(2, 1, attributes...), params)))
 	l.gangs = append(l.gangs, id)
 	return id
 }
 
 func (l *sharedLanes) finish(id gang.ID, attempt int) gang.Status {
 	l.t.Helper()
-	s := l.reaches(id, wanPatience, gang.Succeeded)
+	s := l.awaitState(id, wanTimeout, gang.Succeeded)
 	lanes := []gang.LaneID{s.Members[0].Lane, s.Members[1].Lane}
 	slices.Sort(lanes)
 	if l.first == nil {
@@ -50,12 +50,12 @@ func (l *sharedLanes) finish(id gang.ID, attempt int) gang.Status {
 }
 
 // awaitModels waits until both lanes have these models in RAM, within their budgets.
-func (l *sharedLanes) hold(active string, parked ...string) {
+func (l *sharedLanes) awaitModels(active string, parked ...string) {
 	l.t.Helper()
-	l.eventually(patience, fmt.Sprintf("%v are parked beside %s", parked, active), func() string {
-		var answer struct{ Nodes []client.NodeStatus }
-		l.getFromLeader("/v1/cluster", &answer)
-		for _, n := range answer.Nodes {
+	l.eventually(waitTimeout, fmt.Sprintf("%v are parked beside %s", parked, active), func() string {
+		var response struct{ Nodes []client.NodeStatus }
+		l.getFromLeader("/v1/cluster", &response)
+		for _, n := range response.Nodes {
 			var names []string
 			for _, lane := range n.Parking {
 				if lane.UsedBytes > lane.BudgetBytes {
@@ -82,7 +82,7 @@ func (c *testCluster) evictsByValue() {
 	for _, model := range []string{"popular", "popular", "popular", "popular", "rare", "new"} {
 		l.finish(l.start(model, brief), 1)
 	}
-	l.hold("new", "popular") // although "rare" was used more recently
+	l.awaitModels("new", "popular") // although "rare" was used more recently
 	for _, model := range []string{"unwakeable", "popular", "unwakeable"} {
 		l.finish(l.start(model, brief, "infra_retries = 0"), 1)
 	}
@@ -113,7 +113,7 @@ func (c *testCluster) alternatesWanModels() {
 	if distinct := slices.Compact(slices.Sorted(maps.Values(videos))); len(distinct) != 3 {
 		c.t.Errorf("the models made the videos %v, want three different ones", videos)
 	}
-	l.hold("cat", "ant", "bee")
+	l.awaitModels("cat", "ant", "bee")
 	c.t.Log(c.run("gangd", "status"))
 
 	victim := l.start("ant", params(5000), `reuse = "any"`, `tier = "background"`, `estimate = "1h"`, "checkpoint {}")
@@ -123,7 +123,7 @@ func (c *testCluster) alternatesWanModels() {
 		c.t.Errorf("the victim did not resume: %+v", s.Attempts)
 	}
 	c.run("gangd", "cancel", string(victim))
-	c.reaches(victim, patience, gang.Cancelled)
+	c.awaitState(victim, waitTimeout, gang.Cancelled)
 
 	reads := make(map[string]int) // by version
 	for _, id := range l.gangs {

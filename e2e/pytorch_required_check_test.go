@@ -14,7 +14,7 @@ func init() { pytorchParts = append(pytorchParts, part{"check required", 0, requ
 // phrase is "".
 func (c *testCluster) awaitGPU(node string, index int, phrase string) {
 	c.t.Helper()
-	c.eventually(2*patience, fmt.Sprintf("GPU %d of %s has the reason %q", index, node, phrase), func() string {
+	c.eventually(2*waitTimeout, fmt.Sprintf("GPU %d of %s has the reason %q", index, node, phrase), func() string {
 		if g := c.node(node).GPUs[index]; g.Healthy != (phrase == "") || !strings.Contains(g.Reason, phrase) {
 			return fmt.Sprintf("it is %+v", g)
 		}
@@ -31,7 +31,7 @@ func requiresCheck(t *testing.T, c *testCluster) {
 	uuid := c.node(node).GPUs[index].UUID
 
 	repair := faults.inject("wrong", uuid)
-	c.breaks(node, "xid 119 gpu 3", index)
+	c.injectGPUFault(node, "xid 119 gpu 3", index)
 	id := c.submit(gangFile("whole-node", shape(8, 8, fmt.Sprintf("nodes = [%q]", node)), brief))
 	c.fault(node, "recover gpu 3")
 	c.awaitFindings(true, "GPUs [3] have not passed the required check", uuid+": bfloat16 matmul")
@@ -39,7 +39,7 @@ func requiresCheck(t *testing.T, c *testCluster) {
 		t.Fatalf("before the GPU has passed, the gang is %s in attempt %d", s.State, s.Attempt)
 	}
 	repair()
-	c.reaches(id, 2*patience, gang.Succeeded)
+	c.awaitState(id, 2*waitTimeout, gang.Succeeded)
 	c.awaitFindings(false, "required check")
 
 	if scaled(false, true) {

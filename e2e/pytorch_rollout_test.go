@@ -28,7 +28,7 @@ func (w *wanTraffic) request() (v client.Video) {
 }
 
 func (w *wanTraffic) finish(v client.Video) (version string, s gang.Status) {
-	v = w.ended(v.ID, wanPatience)
+	v = w.awaitEnd(v.ID, wanTimeout)
 	if *v.Outcome != client.StageSucceeded {
 		w.t.Fatalf("video %s of %s is %s: %+v", v.ID, v.Weights, *v.Outcome, v.Error)
 	}
@@ -93,7 +93,7 @@ func (w *wanTraffic) rollOut(candidate string) {
 	w.run("gangd", "model", "rollout", "-detach", "-percent", "50", "-warm", "1", candidate)
 	w.agent("stop", "gangd-0")
 	w.agent("start", "gangd-0")
-	w.eventually(wanPatience, "a video gets the candidate", func() string {
+	w.eventually(wanTimeout, "a video gets the candidate", func() string {
 		time.Sleep(time.Second) // paces the traffic
 		v := w.request()
 		ranks := w.allRanks()

@@ -45,7 +45,7 @@ func (c *testCluster) tenantUser(name string) tenantUser {
 
 func (u tenantUser) run(args ...string) string {
 	u.c.t.Helper()
-	out, err := u.c.as(u.name, args...)
+	out, err := u.c.runWithToken(u.name, args...)
 	must(u.c.t, err)
 	return out
 }
@@ -96,14 +96,14 @@ func tenantProgram(t *testing.T, c *testCluster) {
 		args          = ["main.py", "a b; $(id) *", "$${RANK}"]
 		env           = { FAILING_RANK = 1, GLOO_SOCKET_IFNAME = "lo" }
 		files         = { "main.py" = "%s/e2e/testdata/tenant/allreduce.py", "data/value.txt" = "value.txt" }`, c.root))
-	ended := c.reaches(gang.ID(id), 3*patience, gang.Failed)
+	ended := c.awaitState(gang.ID(id), 3*waitTimeout, gang.Failed)
 	wantOutput(t, u.run("status", id), "ValueError: empty batch", `main.py", line`)
 	if f, err := u.api.Failure(t.Context(), id, 0); err != nil || f.Rank != 1 {
 		t.Errorf("first failure: %+v, %v; want rank 1", f, err)
 	}
 
 	for _, m := range ended.EndedAttempt().Members {
-		c.eventually(patience, "Nomad has collected the allocation", func() string {
+		c.eventually(waitTimeout, "Nomad has collected the allocation", func() string {
 			must(t, c.nomad.System().GarbageCollect())
 			if _, _, err := c.nomad.Allocations().Info(m.Allocation, nil); err == nil {
 				return m.Allocation + " still exists"
@@ -132,7 +132,7 @@ func tenantSharedLane(t *testing.T, c *testCluster) {
 	followed := users[0].follow(ids[0], "rank 7 | begin apple", func() { c.write("go-on", "") })
 	var lanes []gang.LaneID
 	for i, u := range users {
-		lanes = append(lanes, c.reaches(gang.ID(ids[i]), patience, gang.Succeeded).Members[0].Lane)
+		lanes = append(lanes, c.awaitState(gang.ID(ids[i]), waitTimeout, gang.Succeeded).Members[0].Lane)
 		logs := u.run("logs", ids[i])
 		if own, other := strings.Count(logs, u.name), strings.Count(logs, users[1-i].name); own != 8*2002 || other != 0 {
 			t.Errorf("%s sees %d of its own lines and %d of the other tenant's", u.name, own, other)
@@ -151,7 +151,7 @@ func tenantSharedLane(t *testing.T, c *testCluster) {
 
 // follow returns the output of gangd logs -f, and calls the function when the marker appears.
 func (u tenantUser) follow(id, marker string, then func()) string {
-	ctx, cancel := context.WithTimeout(u.c.t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(u.c.t.Context(), 3*waitTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(u.c.root, ".bin/gangd"), "logs", "-f", id)
 	cmd.Env = []string{"GANGD_ADDR=" + u.c.gangd, "GANGD_TOKEN_FILE=" + filepath.Join(u.c.dir, u.name)}
@@ -182,11 +182,11 @@ func tenantRunner(t *testing.T, c *testCluster) {
 		args   = ["echo.py"]
 		files  = { "echo.py" = "%s/e2e/testdata/tenant/echo.py", "gangrun.py" = %q }
 		params = { words = "uploaded", until = "." }`, c.root, bundle))
-	lane := c.reaches(gang.ID(good), patience, gang.Succeeded).Members[0].Lane
+	lane := c.awaitState(gang.ID(good), waitTimeout, gang.Succeeded).Members[0].Lane
 	wantOutput(t, u.run("logs", good), "rank 0 | end uploaded")
 
 	bad := u.submit(common + `args = ["-c", "import no_such_module"]`)
-	if c.reaches(gang.ID(bad), patience, gang.Failed).Members[0].Lane == lane {
+	if c.awaitState(gang.ID(bad), waitTimeout, gang.Failed).Members[0].Lane == lane {
 		t.Error("a lane that ran a tenant's code was reused")
 	}
 	wantOutput(t, u.run("logs", "-failure", bad), "Traceback", "ModuleNotFoundError")
@@ -214,7 +214,7 @@ func tenantBadOverrides(t *testing.T, c *testCluster) {
 	c.write("no-shebang", "echo only a shell would run this\n")
 	for _, command := range []string{"no-such-program", "./no-shebang"} {
 		id := u.submit(fmt.Sprintf("template = \"open\"\ngpus = 1\nfiles = [\"no-shebang\"]\ncommand = %q", command))
-		if g := c.reaches(gang.ID(id), patience, gang.Failed); g.Attempt != 1 || !strings.Contains(g.Why, "bad_input") {
+		if g := c.awaitState(gang.ID(id), waitTimeout, gang.Failed); g.Attempt != 1 || !strings.Contains(g.Why, "bad_input") {
 			t.Errorf("%s: failed in attempt %d: %s", command, g.Attempt, g.Why)
 		}
 	}

@@ -29,7 +29,7 @@ func TestPyTorch(t *testing.T) {
 		"auth": "true", "lane_idle": "5m", "protected": "1s", "videos": videos,
 	}})
 	slices.SortFunc(pytorchParts, func(a, b part) int { return cmp.Compare(a.name, b.name) })
-	c.tell(t, pytorchParts...)
+	c.runParts(t, pytorchParts...)
 }
 
 // torchPython returns the path of an interpreter with PyTorch, Lightning and diffusers.

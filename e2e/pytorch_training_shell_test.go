@@ -15,7 +15,7 @@ import (
 var shellCases = map[string]func(trainingCase){
 	"default checkpoints do not disturb": trainingCase.runsToItsEnd,
 	"handler saves and exits 0":          trainingCase.resumesAfterExit,
-	"program saves on its own":           trainingCase.savesUnasked,
+	"program saves on its own":           trainingCase.savesWithoutSignal,
 	"SIGTERM on cancel":                  trainingCase.terminatesOnCancel,
 	"max_run retains a checkpoint":       trainingCase.resumesAfterMaxRun,
 	"environment and output directory":   trainingCase.getsItsEnvironment,
@@ -95,7 +95,7 @@ func (c trainingCase) terminatesOnPreemption() {
 	id := c.submitTraining("train-preempt", 2, "background", "")
 	c.awaitMarks(id, shared, "up")
 	c.preempt()
-	c.ends(id, gang.Succeeded)
+	c.awaitOutcome(id, gang.Succeeded)
 	c.awaitMarks(id, shared, "term")
 }
 
@@ -104,7 +104,7 @@ func (c trainingCase) terminatesOnCancel() {
 	id := c.submitTraining("train-cancel", 2, "background", "")
 	c.awaitMarks(id, shared, "up")
 	c.run("gangd", "cancel", string(id))
-	c.ends(id, gang.Cancelled)
+	c.awaitOutcome(id, gang.Cancelled)
 	c.awaitMarks(id, shared, "term")
 }
 
@@ -114,7 +114,7 @@ func (c trainingCase) runsToItsEnd() {
 	id := c.submitTraining("train-default", 2, "background", "checkpoint {}")
 	c.await(id, "a checkpoint", hasCheckpoint)
 	must(c.t, os.WriteFile(filepath.Join(shared, "finish"), nil, 0o644))
-	if s := c.ends(id, gang.Succeeded); s.Attempt != 1 {
+	if s := c.awaitOutcome(id, gang.Succeeded); s.Attempt != 1 {
 		c.t.Errorf("attempts: %+v", s.Attempts)
 	}
 }
@@ -134,7 +134,7 @@ func (c trainingCase) resumesAfterExit() {
 	}
 }
 
-func (c trainingCase) savesUnasked() {
+func (c trainingCase) savesWithoutSignal() {
 	shared := c.shellTemplate("train-unasked", `
 		cd $GANGD_CHECKPOINT_DIR
 		[ $GANGD_ATTEMPT = 1 ] || exec cp latest/model $GANGD_OUTPUT_DIR/model-$RANK
@@ -155,7 +155,7 @@ func (c trainingCase) savesUnasked() {
 func (c trainingCase) resumesAfterMaxRun() {
 	shared := c.shellTemplate("train-limit", countingScript("trap save USR1\n"+survivesSIGTERM, `[ "$GANGD_PARAM_finish" ]`), "")
 	id := c.submitTraining("train-limit", 2, "background", "max_run = \"5s\"\ncheckpoint {}")
-	c.ends(id, gang.Failed)
+	c.awaitOutcome(id, gang.Failed)
 	c.awaitMarks(id, shared, "term")
 	downloaded := c.t.TempDir()
 	c.run("gangd", "download", "-checkpoint", string(id), downloaded)
@@ -188,7 +188,7 @@ func (c trainingCase) getsItsEnvironment() {
 
 func (c trainingCase) failsOnce() {
 	c.shellTemplate("train-param", `echo $1`, "", "${GANGD_PARAM_name}")
-	s := c.ends(c.submitTraining("train-param", 2, "background", ""), gang.Failed)
+	s := c.awaitOutcome(c.submitTraining("train-param", 2, "background", ""), gang.Failed)
 	c.t.Log(s.Why)
 	if s.Attempt != 1 || !strings.Contains(s.Why, "bad_input") {
 		c.t.Errorf("failed in attempt %d, want bad_input in the first", s.Attempt)
@@ -198,12 +198,12 @@ func (c trainingCase) failsOnce() {
 func (c trainingCase) explainsMissingHandler() {
 	shared := c.shellTemplate("train-unhandled", countingScript("", "[ -e $SHARED/finish ]"), "")
 	id := c.submitTraining("train-unhandled", 2, "background", `checkpoint { every = "2s" }`)
-	c.reaches(id, trainingPatience, gang.Running)
+	c.awaitState(id, trainingTimeout, gang.Running)
 	c.run("gangd", "pause", "-detach", string(id))
 	c.await(id, "a checkpoint error", func(s gang.Status) bool { return s.CheckpointError != "" })
 	if out := c.run("gangd", "explain", string(id)); !strings.Contains(out, "checkpoint_signal") {
 		c.t.Errorf("explain does not name the setting:\n%s", out)
 	}
 	must(c.t, os.WriteFile(filepath.Join(shared, "finish"), nil, 0o644))
-	c.ends(id, gang.Succeeded)
+	c.awaitOutcome(id, gang.Succeeded)
 }

@@ -16,7 +16,7 @@ import (
 func init() { pytorchParts = append(pytorchParts, part{"training", 0, training}) }
 
 // trainingTimeout allows for many PyTorch processes starting on few cores.
-const trainingPatience = 8 * time.Minute
+const trainingTimeout = 8 * time.Minute
 
 // trainingCase is one of the concurrent subtests of training.
 type trainingCase struct {
@@ -54,7 +54,7 @@ func training(t *testing.T, c *testCluster) {
 		begin(name, run, sync.OnceFunc(ready.Done))
 	}
 	ready.Wait()
-	c.reaches(c.submitTraining("train-urgent", 16, "interactive", ""), trainingPatience, gang.Succeeded)
+	c.awaitState(c.submitTraining("train-urgent", 16, "interactive", ""), trainingTimeout, gang.Succeeded)
 	release()
 	for name, run := range shellCases {
 		begin(name, run, func() {})
@@ -89,7 +89,7 @@ func (c *testCluster) logFailedAttempts(id gang.ID) {
 // await waits until the gang's status meets a condition. It polls slowly, to leave the CPU to the programs.
 func (c trainingCase) await(id gang.ID, what string, holds func(gang.Status) bool) gang.Status {
 	c.t.Helper()
-	for deadline := time.Now().Add(trainingPatience); ; time.Sleep(250 * time.Millisecond) {
+	for deadline := time.Now().Add(trainingTimeout); ; time.Sleep(250 * time.Millisecond) {
 		s := c.status(id)
 		if holds(s) {
 			return s
@@ -100,7 +100,7 @@ func (c trainingCase) await(id gang.ID, what string, holds func(gang.Status) boo
 	}
 }
 
-func (c trainingCase) ends(id gang.ID, state gang.State) gang.Status {
+func (c trainingCase) awaitOutcome(id gang.ID, state gang.State) gang.Status {
 	c.t.Helper()
 	return c.await(id, string(state), func(s gang.Status) bool { return s.State == state })
 }
@@ -110,7 +110,7 @@ func hasCheckpoint(s gang.Status) bool { return len(s.Saved) > 0 }
 // output waits for success, downloads the output directory and returns a reader of its files.
 func (c trainingCase) output(id gang.ID) func(name string) string {
 	c.t.Helper()
-	c.ends(id, gang.Succeeded)
+	c.awaitOutcome(id, gang.Succeeded)
 	dir := c.t.TempDir()
 	c.run("gangd", "download", string(id), dir)
 	return func(name string) string {

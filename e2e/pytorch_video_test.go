@@ -21,7 +21,7 @@ import (
 
 const (
 	// wanTimeout allows for four ranks that import PyTorch concurrently on a busy machine.
-	wanPatience = 5 * time.Minute
+	wanTimeout = 5 * time.Minute
 	// minWanRun is how long a render must last for a test to disturb it.
 	minWanRun = 5 * time.Second
 	// minWanPSNR is the tolerance across world sizes, in dB. Matrix products of other shapes
@@ -52,7 +52,7 @@ func wanVideos(t *testing.T, c *testCluster) {
 		}
 		t.Run("shrunk", func(t *testing.T) { c.with(t).shrinkWan(want) })
 		if *everything {
-			t.Run("corruption only reported", func(t *testing.T) { c.with(t).reportedWan(model, want.steps) })
+			t.Run("corruption only reported", func(t *testing.T) { c.with(t).reportsCorruptWan(model, want.steps) })
 		}
 	})
 	if *everything {
@@ -102,7 +102,7 @@ func (c *testCluster) submitForTest(file string) gang.ID {
 	c.t.Cleanup(func() {
 		if !c.status(id).State.Terminal() {
 			c.run("gangd", "cancel", string(id))
-			c.reaches(id, patience, gang.Cancelled)
+			c.awaitState(id, waitTimeout, gang.Cancelled)
 		}
 	})
 	return id
@@ -111,13 +111,13 @@ func (c *testCluster) submitForTest(file string) gang.ID {
 // occupyGPUs holds GPUs until the test ends, with an interactive gang that mostly sleeps.
 func (c *testCluster) occupyGPUs(gpus, perNode int) gang.ID {
 	file := gangFile("occupant", shape(gpus, perNode, `tier = "interactive"`, `estimate = "1h"`), small+"steps = 1000\nstep_ms = 5000")
-	return c.reaches(c.submitForTest(file), wanPatience, gang.Running).ID
+	return c.awaitState(c.submitForTest(file), wanTimeout, gang.Running).ID
 }
 
 func (c *testCluster) submitWan(tier string, steps int, attributes ...string) gang.ID {
 	attributes = append(attributes, fmt.Sprintf("tier = %q", tier), `estimate = "10m"`, `reuse = "any"`, "checkpoint {}")
 	params := fmt.Sprintf("width = 48\nheight = 48\nframes = 9\nsteps = %d", steps)
-	return c.submitForTest(ofTemplate("diffusers", gangFile("wan", shape(4, 2, attributes...), params)))
+	return c.submitForTest(withTemplate("diffusers", gangFile("wan", shape(4, 2, attributes...), params)))
 }
 
 func (c *testCluster) sixWanVideos(model string) {
@@ -131,13 +131,13 @@ func (c *testCluster) sixWanVideos(model string) {
 		{"interactive", "48x48", 2}, {"production", "48x48", 1}, {"interactive", "48x48", 2},
 		{"interactive", "160x90", 2}, {"production", "160x90", 1}, {"interactive", "48x48", 2},
 	} {
-		var made client.Video
-		must(c.t, u.call("POST", "/v1/videos", "", map[string]any{"prompt": "a cat", "seed": i, "tier": v.tier, "size": v.size}, &made))
-		made = u.ended(made.ID, wanPatience)
-		if *made.Outcome != client.StageSucceeded {
-			c.t.Fatalf("video %d is %s: %+v", i, *made.Outcome, made.Error)
+		var created client.Video
+		must(c.t, u.call("POST", "/v1/videos", "", map[string]any{"prompt": "a cat", "seed": i, "tier": v.tier, "size": v.size}, &created))
+		created = u.awaitEnd(created.ID, wanTimeout)
+		if *created.Outcome != client.StageSucceeded {
+			c.t.Fatalf("video %d is %s: %+v", i, *created.Outcome, created.Error)
 		}
-		s := c.status(video.ID(made.ID).GangID())
+		s := c.status(video.ID(created.ID).GangID())
 		nodes := make(map[string]bool)
 		for _, m := range s.Members {
 			lanes[m.Lane] = true
@@ -169,7 +169,7 @@ type wanReference struct {
 // undisturbedWan renders a video with enough steps to take minWanRun on this machine.
 func (c *testCluster) undisturbedWan() wanReference {
 	for steps := 75; ; steps *= 2 {
-		s := c.reaches(c.submitWan("background", steps), wanPatience, gang.Succeeded)
+		s := c.awaitState(c.submitWan("background", steps), wanTimeout, gang.Succeeded)
 		if s.RunMillis >= minWanRun.Milliseconds() || steps >= 600 {
 			c.t.Logf("%d steps took %d ms", steps, s.RunMillis)
 			return wanReference{s, steps}
@@ -184,8 +184,8 @@ func (c *testCluster) wanCheckpointed(steps int, attributes ...string) gang.Stat
 
 // wanSavedIn waits until a gang runs and has a checkpoint from the given attempt.
 func (c *testCluster) wanSavedIn(id gang.ID, attempt int) (s gang.Status) {
-	c.eventually(wanPatience, "the gang has a checkpoint", func() string {
-		s = c.reaches(id, wanPatience, gang.Running)
+	c.eventually(wanTimeout, "the gang has a checkpoint", func() string {
+		s = c.awaitState(id, wanTimeout, gang.Running)
 		if len(s.Saved) == 0 || s.Saved[0].Attempt != attempt {
 			return fmt.Sprintf("it is at %+v", s.Progress)
 		}
@@ -216,14 +216,14 @@ func (c *testCluster) wanResumed(before, s gang.Status, wantWarm int) gang.Statu
 // preemptWan preempts a gang, and returns it once it has resumed on its warm lanes.
 func (c *testCluster) preemptWan(want wanReference) gang.Status {
 	before := c.wanCheckpointed(want.steps)
-	c.reaches(c.submitWan("interactive", 2), wanPatience, gang.Succeeded)
+	c.awaitState(c.submitWan("interactive", 2), wanTimeout, gang.Succeeded)
 	return c.wanResumed(before, c.wanSavedIn(before.ID, 2), 2)
 }
 
 func (c *testCluster) killWanRank(want wanReference) {
 	before := c.wanCheckpointed(want.steps)
 	c.ranks(before)[3].kill(c.t)
-	if s := c.wanResumed(before, c.reaches(before.ID, wanPatience, gang.Succeeded), 1); s.Artifact.SHA256 != want.Artifact.SHA256 {
+	if s := c.wanResumed(before, c.awaitState(before.ID, wanTimeout, gang.Succeeded), 1); s.Artifact.SHA256 != want.Artifact.SHA256 {
 		c.t.Errorf("the video differs from the undisturbed one: PSNR %.1f dB", c.psnr(s, want.Status))
 	}
 }
@@ -231,7 +231,7 @@ func (c *testCluster) killWanRank(want wanReference) {
 func (c *testCluster) shrinkWan(want wanReference) {
 	before := c.wanCheckpointed(want.steps, `elastic = { "2" = "20m", "4" = "10m" }`)
 	c.occupyGPUs(2, 2)
-	s := c.wanResumed(before, c.reaches(before.ID, wanPatience, gang.Succeeded), 1)
+	s := c.wanResumed(before, c.awaitState(before.ID, wanTimeout, gang.Succeeded), 1)
 	if before.Members.GPUs() != 4 || s.Members.GPUs() != 2 {
 		c.t.Errorf("the gang went from %d to %d GPUs, want 4 to 2", before.Members.GPUs(), s.Members.GPUs())
 	}
@@ -266,7 +266,7 @@ func (c *testCluster) psnr(a, b gang.Status) float64 {
 func (c *testCluster) missingWanModel() {
 	model := filepath.Join(c.dir, "no-such-model")
 	c.registerWan(model)
-	s := c.reaches(c.submitForTest(ofTemplate("diffusers", gangFile("missing", shape(1, 1), ""))), wanPatience, gang.Failed)
+	s := c.awaitState(c.submitForTest(withTemplate("diffusers", gangFile("missing", shape(1, 1), ""))), wanTimeout, gang.Failed)
 	c.t.Log(s.Why)
 	if s.Attempt != 2 || !strings.Contains(s.Why, runner.ClassBadModel) || strings.Contains(s.Why, model) {
 		c.t.Errorf("the gang failed in attempt %d, want attempt 2 with %s and without the node's path", s.Attempt, runner.ClassBadModel)

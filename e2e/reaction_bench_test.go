@@ -27,22 +27,22 @@ var reactions = []struct {
 // triggers the reaction.
 func BenchmarkReactions(b *testing.B) {
 	c := start(b, options{base: 7200, clients: 2})
-	c.silenceIsNoticed("client-0") // warm-up: a new leader allows nodes a longer silence
+	c.timeSilenceDetection("client-0") // warm-up: a new leader allows nodes a longer silence
 	took := make(map[string][]time.Duration)
 	for b.Loop() {
 		id := c.submit(gangFile("bench", shape(4, 4), long))
-		busy := c.reaches(id, patience, gang.Launching, gang.Running).Lanes[0].NodeName
+		busy := c.awaitState(id, waitTimeout, gang.Launching, gang.Running).Lanes[0].NodeName
 		other := "client-0" // the node that the starting gang does not use
 		if busy == other {
 			other = "client-1"
 		}
-		took["fault"] = append(took["fault"], c.faultIsKnown(other))
-		took["silence"] = append(took["silence"], c.silenceIsNoticed(other))
-		ranks := c.ranks(c.steps(id))
+		took["fault"] = append(took["fault"], c.timeFaultDetection(other))
+		took["silence"] = append(took["silence"], c.timeSilenceDetection(other))
+		ranks := c.ranks(c.awaitFirstStep(id))
 		ordered := time.Now()
 		must(b, c.post("/v1/gangs/"+string(id)+"/cancel", "").err)
-		took["cancel"] = append(took["cancel"], c.passes(ordered, "its processes end", func() bool { return len(living(ranks)) == 0 }))
-		c.reaches(id, patience, gang.Cancelled)
+		took["cancel"] = append(took["cancel"], c.timeUntil(ordered, "its processes end", func() bool { return len(living(ranks)) == 0 }))
+		c.awaitState(id, waitTimeout, gang.Cancelled)
 	}
 	var table strings.Builder
 	fmt.Fprintf(&table, "%-62s %8s %8s %8s %6s\n", "from .. to", "budget", "p50", "max", "times")
@@ -58,11 +58,11 @@ func BenchmarkReactions(b *testing.B) {
 }
 
 // timeUntil waits until a condition holds, and returns the time elapsed since the given moment.
-func (c *testCluster) passes(since time.Time, what string, is func() bool) time.Duration {
+func (c *testCluster) timeUntil(since time.Time, what string, is func() bool) time.Duration {
 	c.t.Helper()
 	for !is() {
-		if time.Since(since) > patience {
-			c.t.Fatalf("%s: not within %s", what, patience)
+		if time.Since(since) > waitTimeout {
+			c.t.Fatalf("%s: not within %s", what, waitTimeout)
 		}
 		time.Sleep(time.Millisecond)
 	}
@@ -70,18 +70,18 @@ func (c *testCluster) passes(since time.Time, what string, is func() bool) time.
 }
 
 // timeFaultDetection breaks a GPU, returns how long gangd takes to notice, and repairs the GPU.
-func (c *testCluster) faultIsKnown(node string) time.Duration {
-	ill := func() bool { return strings.Contains(c.node(node).GPUs[7].Reason, "XID") }
+func (c *testCluster) timeFaultDetection(node string) time.Duration {
+	unhealthy := func() bool { return strings.Contains(c.node(node).GPUs[7].Reason, "XID") }
 	broken := time.Now()
 	c.fault(node, "xid 119 gpu 7")
-	took := c.passes(broken, "gangd knows of the fault", ill)
+	took := c.timeUntil(broken, "gangd knows of the fault", unhealthy)
 	c.fault(node, "recover gpu 7")
-	c.passes(time.Now(), "gangd knows that it is mended", func() bool { return !ill() })
+	c.timeUntil(time.Now(), "gangd knows that it is mended", func() bool { return !unhealthy() })
 	return took
 }
 
 // timeSilenceDetection freezes all of gangd's processes on a node, returns how long gangd takes to notice, and resumes them.
-func (c *testCluster) silenceIsNoticed(node string) time.Duration {
+func (c *testCluster) timeSilenceDetection(node string) time.Duration {
 	var stopped []process
 	for _, p := range c.processesOf(node) {
 		if strings.Contains(p.cmdline, "gangd-") {
@@ -95,8 +95,8 @@ func (c *testCluster) silenceIsNoticed(node string) time.Duration {
 	}
 	signal(syscall.SIGSTOP)
 	silent := time.Now()
-	took := c.passes(silent, "the silence is noticed", func() bool { return c.node(node).State == cluster.NodeSilent })
+	took := c.timeUntil(silent, "the silence is noticed", func() bool { return c.node(node).State == cluster.NodeSilent })
 	signal(syscall.SIGCONT)
-	c.passes(time.Now(), "the node is back", func() bool { return c.node(node).State == cluster.NodeReady })
+	c.timeUntil(time.Now(), "the node is back", func() bool { return c.node(node).State == cluster.NodeReady })
 	return took
 }

@@ -11,19 +11,19 @@ import (
 func (c *testCluster) movesAndReclaims() {
 	c.configOf("gangd-0").reload(`fairness { min_run = "1s" }`)
 	// A first attempt takes 900 ms per step, so it outlasts the wait for the moved gang.
-	const film = small + "seed = 6\nsampler = \"dpmpp_2m_sde\"\nsteps = 140\n"
+	const params = small + "seed = 6\nsampler = \"dpmpp_2m_sde\"\nsteps = 140\n"
 	victim := func(name, nodes string) gang.ID {
 		return c.submit(gangFile(name, shape(2, 2, `tenant = "first"`, worthPreempting, `checkpoint { every = "1h" }`, nodes),
-			film+"slow = { all = true, step = 1, attempt = 1, ms = 900 }"))
+			params+"slow = { all = true, step = 1, attempt = 1, ms = 900 }"))
 	}
 	moved := victim("moved", "")
-	otherNode := map[string]string{"client-0": "client-1", "client-1": "client-0"}[c.reaches(moved, patience, gang.Launching, gang.Running).Lanes[0].NodeName]
+	otherNode := map[string]string{"client-0": "client-1", "client-1": "client-0"}[c.awaitState(moved, waitTimeout, gang.Launching, gang.Running).Lanes[0].NodeName]
 	reclaimed := victim("reclaimed", fmt.Sprintf("nodes = [%q]", otherNode))
 	wide := c.submit(gangFile("wide", shape(8, 8, `tenant = "first"`, worthPreempting), long))
-	c.reaches(moved, 2*patience, gang.Succeeded)
+	c.awaitState(moved, 2*waitTimeout, gang.Succeeded)
 
-	newcomer := c.submit(gangFile("newcomer", shape(8, 8, `tenant = "second"`), film))
-	c.endAlike([]gang.ID{newcomer, moved, reclaimed})
+	newcomer := c.submit(gangFile("newcomer", shape(8, 8, `tenant = "second"`), params))
+	c.requireSameVideos([]gang.ID{newcomer, moved, reclaimed})
 	for id, want := range map[gang.ID]gang.Attempt{moved: {Cause: "moved", For: wide}, reclaimed: {Cause: "preempted", For: newcomer}} {
 		if s := c.status(id); s.Attempt != 2 || s.Attempts[0].Cause != want.Cause || s.Attempts[0].For != want.For || s.Attempts[0].SavedStep == 0 {
 			c.t.Errorf("the attempts of %s are %+v, want it %s for %s, and resumed", id, s.Attempts, want.Cause, want.For)

@@ -28,8 +28,8 @@ func preemptionAcrossTenants(t *testing.T, c *testCluster) {
 	}
 
 	batch, victim := submit("batchco", "background", paced(20*time.Second))
-	c.reaches(gang.ID(victim.ID), patience, gang.Running)
-	c.mayBeStopped(gang.ID(victim.ID))
+	c.awaitState(gang.ID(victim.ID), waitTimeout, gang.Running)
+	c.awaitPreemptible(gang.ID(victim.ID))
 	chat, preemptor := submit("chatco", "interactive", brief)
 	if preemptor.Wait == nil || preemptor.Wait.Code != client.WaitVictims {
 		t.Errorf("the preemptor was accepted with wait reason %+v", preemptor.Wait)
@@ -43,7 +43,7 @@ func preemptionAcrossTenants(t *testing.T, c *testCluster) {
 	victim, err = batch.Cancel(ctx, victim.ID)
 	must(t, err)
 	hides(victim, "chatco")
-	if s := c.reaches(gang.ID(victim.ID), patience, gang.Cancelled); string(s.Attempts[0].For) != preemptor.ID {
+	if s := c.awaitState(gang.ID(victim.ID), waitTimeout, gang.Cancelled); string(s.Attempts[0].For) != preemptor.ID {
 		t.Errorf("an operator sees the attempt as %+v", s.Attempts[0])
 	}
 }

@@ -49,7 +49,7 @@ const survivorJob = `job "survivor" {
 // survivorGang waits until survivorJob has one gang, and one handle that runs and has never restarted.
 func (c *testCluster) survivorGang() gang.ID {
 	var gangs []string
-	c.eventually(patience, "the job has its first handle and gang", func() string {
+	c.eventually(waitTimeout, "the job has its first handle and gang", func() string {
 		const states = "{{range .}}{{range .TaskStates}}{{.State}} after {{.Restarts}} restarts;{{end}}{{end}}"
 		handles := strings.TrimSpace(c.run("nomad", "job", "allocs", "-namespace=gangs", "-t", states, "survivor"))
 		gangs = strings.Fields(c.run("gangd", "status", "-quiet", "-name", "survivor"))
@@ -80,7 +80,7 @@ type releasedLoad struct {
 	queue     []gang.ID
 	warmLanes []gang.LaneID
 	// video and trained are the results of undisturbed runs of upgradeGang and pacedTrainer.
-	film    film
+	video   referenceVideo
 	trained map[string]string
 }
 
@@ -88,15 +88,15 @@ func (c *testCluster) startLoad() (load releasedLoad) {
 	load.trained = c.outputFiles("release/gangd", c.submit(scriptOnEachNode("undisturbed-trainer", "", pacedTrainer)))
 
 	c.run("nomad", "job", "run", "-detach", c.write("survivor.nomad.hcl", survivorJob))
-	load.survivor = c.onTheWay(c.survivorGang())
+	load.survivor = c.awaitProgress(c.survivorGang())
 	load.survivorRanks = c.ranks(load.survivor)
 	load.trainer = c.submit(scriptOnEachNode("trainer", "preemptible = false\ncheckpoint { every = \"2s\" }", "paced=1"+pacedTrainer))
 	load.blocker = c.submit(scriptOnEachNode("blocker", "", "exec sleep 3600"))
 	c.awaitCheckpointAfter(load.trainer, 0)
-	c.reaches(load.blocker, patience, gang.Running)
+	c.awaitState(load.blocker, waitTimeout, gang.Running)
 
-	undisturbed := c.reaches(c.submit(upgradeGang("undisturbed", onePerNode, 0)), patience, gang.Succeeded)
-	load.film = film{sha256: undisturbed.Artifact.SHA256}
+	undisturbed := c.awaitState(c.submit(upgradeGang("undisturbed", onePerNode, 0)), waitTimeout, gang.Succeeded)
+	load.video = referenceVideo{sha256: undisturbed.Artifact.SHA256}
 	load.warmLanes = sortedLanes(undisturbed)
 
 	for _, name := range []string{"first", "second"} {
@@ -127,13 +127,13 @@ func (c *testCluster) keepsSaving(load releasedLoad) {
 			c.t.Fatalf("gang %s is %s in attempt %d: %s", id, s.State, s.Attempt, s.Why)
 		}
 	}
-	c.sameRanks(load.survivor, load.survivorRanks)
+	c.requireSameRanks(load.survivor, load.survivorRanks)
 }
 
 // reusesWarmLanes checks that a new gang runs in the lanes that the release left warm.
 func (c *testCluster) reusesWarmLanes(load releasedLoad) {
 	id := c.submit(upgradeGang("warm", onePerNode, 0))
-	c.succeedsAs(id, 1, load.film)
+	c.succeedsAs(id, 1, load.video)
 	lanes := sortedLanes(c.status(id))
 	if len(lanes) != 2 || lanes[0] == "" || !slices.Equal(lanes, load.warmLanes) {
 		c.t.Errorf("the gang ran in lanes %q, want the warm lanes %q", lanes, load.warmLanes)
@@ -150,7 +150,7 @@ func (c *testCluster) runsQueueInOrder(load releasedLoad) {
 	c.cancel(load.blocker)
 	var previousStart int64
 	for _, id := range load.queue {
-		c.succeedsAs(id, 1, load.film)
+		c.succeedsAs(id, 1, load.video)
 		started := c.status(id).Times.Started
 		if started <= previousStart {
 			c.t.Errorf("gang %s started before the gang that was submitted first", id)
@@ -173,5 +173,5 @@ func (c *testCluster) finishLoad(load releasedLoad) {
 
 	c.survivorGang()
 	c.run("nomad", "job", "stop", "-namespace=gangs", "-detach", "survivor")
-	c.reaches(load.survivor.ID, patience, gang.Cancelled)
+	c.awaitState(load.survivor.ID, waitTimeout, gang.Cancelled)
 }

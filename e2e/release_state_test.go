@@ -172,7 +172,7 @@ func (c restoreCluster) restoreReleasedState(release string) {
 	blobs := c.restoreBlobs(release)
 	restored, _ := c.accounts()
 	c.agent("start", "gangd-0")
-	c.eventually(patience, "the agent has read the records", func() string {
+	c.eventually(waitTimeout, "the agent has read the records", func() string {
 		err := c.get("/v1/videos", new(any))
 		return missingUnless(err == nil, "%v", err)
 	})
@@ -194,7 +194,7 @@ func (c restoreCluster) restoreReleasedState(release string) {
 			c.respondsAsReleased(e)
 		}
 	}
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 	c.requireUsageSince(restored)
 	c.requireReleasedHealth(release)
 	if id := c.optionalFile(release, "blob/store-id"); id != nil && string(id) != c.readText(blobs, "store-id") {
@@ -254,7 +254,7 @@ func (c *testCluster) requireReleasedHealth(release string) {
 // requireUsageSince checks that each tenant's reported usage equals its account, which includes the restored usage.
 // How much of it is itemized depends on the age of the fixtures.
 func (c *testCluster) requireUsageSince(restored map[string]int64) {
-	c.eventually(patience, "usage equals the accounts", func() string {
+	c.eventually(waitTimeout, "usage equals the accounts", func() string {
 		var report client.GPUUsage
 		c.getFromLeader("/v1/usage/gpu?period=day", &report)
 		reported := make(map[string]int64)
@@ -301,7 +301,7 @@ func (c *testCluster) finishReleasedWork(release string) {
 	var attached []gang.ID
 	c.optionalFixture(release, "handles.json", &attached)
 	for _, id := range attached {
-		c.reaches(id, patience, gang.Cancelled)
+		c.awaitState(id, waitTimeout, gang.Cancelled)
 	}
 	for _, g := range gangs {
 		if g.Held {
@@ -312,14 +312,14 @@ func (c *testCluster) finishReleasedWork(release string) {
 	c.compareReleasedResults(release)
 
 	// A video depends on the build of ffmpeg, so these three, which have the same prompt, are compared with each other.
-	want := film{sha256: c.reaches(gangs["queued"].ID, patience, gang.Succeeded).Artifact.SHA256}
+	want := referenceVideo{sha256: c.awaitState(gangs["queued"].ID, waitTimeout, gang.Succeeded).Artifact.SHA256}
 	c.succeedsAs(gangs["held"].ID, 1, want)
 	c.succeedsAs(gangs["running"].ID, 2, want)
 	if log := c.run("gangd", "logs", "-f", string(gangs["running"].ID)); strings.Contains(log, "step 12 of 30") || !strings.Contains(log, "step 27 of 30") {
 		c.t.Errorf("the second attempt did not start from the release's checkpoint:\n%s", log)
 	}
 	for _, id := range videos {
-		c.eventually(patience, "the live video completes", func() string {
+		c.eventually(waitTimeout, "the live video completes", func() string {
 			var video struct{ Stage string }
 			c.getFromLeader("/v1/videos/"+id, &video)
 			return missingUnless(video.Stage == "succeeded", "it is %s", video.Stage)
@@ -337,7 +337,7 @@ func (c *testCluster) startHeldWriters(release string) {
 	}
 	c.optionalFixture(release, "unfenced.json", &gangs)
 	for _, id := range gangs.Waiting {
-		c.reaches(id, patience, gang.Succeeded)
+		c.awaitState(id, waitTimeout, gang.Succeeded)
 	}
 	for _, id := range gangs.Held {
 		c.awaitWaitCode(id, gang.CodeHeld, "release -force")
@@ -409,7 +409,7 @@ func (c *testCluster) rerunStoredImage(release string) {
 		if r.Rerun != "" {
 			id := strings.TrimSpace(c.run("gangd", "rerun", "-detach", string(r.Rerun)))
 			c.requireOutput(gang.ID(id), r.Files)
-			c.idle(patience)
+			c.awaitIdle(waitTimeout)
 		}
 	}
 }
@@ -423,7 +423,7 @@ func (c *testCluster) requireOutput(id gang.ID, want map[string]string) {
 
 // outputFiles waits for a gang to succeed, and returns the content of its output by path.
 func (c *testCluster) outputFiles(cli string, id gang.ID) map[string]string {
-	c.reaches(id, patience, gang.Succeeded)
+	c.awaitState(id, waitTimeout, gang.Succeeded)
 	dir := c.t.TempDir()
 	c.run(cli, "download", string(id), dir)
 	files := make(map[string]string)

@@ -83,11 +83,11 @@ func (c releaseCluster) upgradeUnderRunningGangs() {
 	c.runsQueueInOrder(load)
 
 	c.t.Log("released nodes run gangs through a failover between current agents")
-	across := c.onTheWay(c.submit(upgradeGang("across", onePerNode, 200*time.Millisecond))).ID
+	across := c.awaitProgress(c.submit(upgradeGang("across", onePerNode, 200*time.Millisecond))).ID
 	c.agent("kill", "gangd-1")
 	c.awaitLeader(0)
 	c.agent("start", "gangd-1")
-	c.succeedsAs(across, 1, load.film)
+	c.succeedsAs(across, 1, load.video)
 	c.keepsSaving(load)
 	c.runPipelineWithReleasedCLI()
 	report, _ := c.tryRun("gangd", "doctor") // it exits with an error because it has findings
@@ -95,10 +95,10 @@ func (c releaseCluster) upgradeUnderRunningGangs() {
 
 	c.t.Log("upgrading the nodes")
 	// Released keepers save this gang, and one keeper of each version resumes it.
-	victim := c.onTheWay(c.submit(upgradeGang("victim", onePerNode, 500*time.Millisecond))).ID
+	victim := c.awaitProgress(c.submit(upgradeGang("victim", onePerNode, 500*time.Millisecond))).ID
 	members := c.status(victim).Lanes // this leader uses the same node order for all its gangs
-	c.preemptUntil(func() { c.upgradeNode(members[1].NodeName) })
-	c.succeedsAs(victim, 2, load.film)
+	c.whilePreempted(func() { c.upgradeNode(members[1].NodeName) })
+	c.succeedsAs(victim, 2, load.video)
 	if first := c.status(victim).Attempts[0]; first.SavedStep == 0 {
 		c.t.Errorf("the preempted attempt left no checkpoint: %+v", first)
 	}
@@ -109,7 +109,7 @@ func (c releaseCluster) upgradeUnderRunningGangs() {
 	c.contains(c.run("gangd", "doctor"), "No problems found.")
 	c.keepsSaving(load)
 	c.finishLoad(load)
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 	c.stillServes(released)
 }
 
@@ -131,14 +131,14 @@ func (c *testCluster) resumesMixedCheckpoint(upgrade func()) {
 	if first := c.status(id).Lanes[0].NodeName; !c.runsReleasedPlugins(first) {
 		c.t.Errorf("member 0 is on %s, which runs the current driver", first)
 	}
-	c.preemptUntil(upgrade)
-	if s := c.reaches(id, patience, gang.Succeeded); s.Attempt != 2 {
+	c.whilePreempted(upgrade)
+	if s := c.awaitState(id, waitTimeout, gang.Succeeded); s.Attempt != 2 {
 		c.t.Errorf("attempts: %+v", s.Attempts)
 	}
 }
 
 // whilePreempted calls a function while an interactive gang occupies the two GPUs per node that releasedLoad leaves free.
-func (c *testCluster) preemptUntil(meanwhile func()) {
+func (c *testCluster) whilePreempted(meanwhile func()) {
 	id := c.submit(`gang "urgent" {
   template      = "script"
   tier          = "interactive"
@@ -146,7 +146,7 @@ func (c *testCluster) preemptUntil(meanwhile func()) {
   gpus_per_node = 2
   args          = ["-c", "exec sleep 3600"]
 }`)
-	c.reaches(id, patience, gang.Running)
+	c.awaitState(id, waitTimeout, gang.Running)
 	meanwhile()
 	if s := c.status(id); s.State != gang.Running || s.Attempt != 1 {
 		c.t.Errorf("the plain command is %s in attempt %d: %s", s.State, s.Attempt, s.Why)
@@ -155,7 +155,7 @@ func (c *testCluster) preemptUntil(meanwhile func()) {
 }
 
 func (c releaseCluster) awaitLeader(agent int) {
-	c.eventually(patience, fmt.Sprint("agent ", agent, " leads"), func() string {
+	c.eventually(waitTimeout, fmt.Sprint("agent ", agent, " leads"), func() string {
 		response, err := http.Get(c.addressOf(agent) + "/readyz")
 		if err != nil {
 			return err.Error()
@@ -192,18 +192,18 @@ func (c *testCluster) upgradeNode(name string) {
 		must(c.t, os.WriteFile(installed, []byte(c.readText(c.root, ".bin", plugin)), 0o755))
 	}
 	c.agent("stop", name)
-	c.forgetDeadPluginPIDs(name)
+	c.eraseDeadPluginPIDs(name)
 	c.agent("start", name)
-	c.eventually(patience, name+" runs the new driver", func() string {
+	c.eventually(waitTimeout, name+" runs the new driver", func() string {
 		if c.runsReleasedPlugins(name) {
 			return "it runs the released one"
 		}
-		return c.absent(name)
+		return c.notReadyReason(name)
 	})
 }
 
 func (c *testCluster) awaitNodes(names ...string) {
-	c.eventually(patience, "the agent leads and knows its nodes", func() string {
+	c.eventually(waitTimeout, "the agent leads and knows its nodes", func() string {
 		// Until the agent has listed Nomad's nodes, it knows them by ID only.
 		type node struct{ Name string }
 		var known struct{ Nodes []node }
@@ -212,7 +212,7 @@ func (c *testCluster) awaitNodes(names ...string) {
 			if !slices.Contains(known.Nodes, node{name}) {
 				return fmt.Sprintf("nodes %v, error %v", known.Nodes, err)
 			}
-			if missing := c.absent(name); missing != "" {
+			if missing := c.notReadyReason(name); missing != "" {
 				return missing
 			}
 		}

@@ -48,7 +48,7 @@ func (f agentFile) reload(blocks string, replacements ...string) {
 	pid, err := strconv.Atoi(f.c.agent("pid", f.agent))
 	must(t, err)
 	must(t, syscall.Kill(pid, syscall.SIGHUP))
-	f.c.eventually(patience, f.agent+" reloads", func() string { return missingUnless(reloads() > before, "nothing is logged") })
+	f.c.eventually(waitTimeout, f.agent+" reloads", func() string { return missingUnless(reloads() > before, "nothing is logged") })
 }
 
 func missingUnless(done bool, format string, args ...any) string {
@@ -61,7 +61,7 @@ func missingUnless(done bool, format string, args ...any) string {
 // doctorReports waits until exactly count of doctor's findings contain the text.
 func (c *testCluster) doctorReports(count int, text string) {
 	c.t.Helper()
-	c.eventually(patience, fmt.Sprintf("doctor reports %q %d times", text, count), func() string {
+	c.eventually(waitTimeout, fmt.Sprintf("doctor reports %q %d times", text, count), func() string {
 		var report client.Report
 		err := c.get("/v1/doctor", &report)
 		return missingUnless(err == nil && strings.Count(fmt.Sprint(report.Findings), text) == count, "%+v, %v", report, err)
@@ -114,7 +114,7 @@ func (c *testCluster) submitSteadily(tenant string) (stop func() []gang.ID) {
 }
 
 func awaitGang(t testing.TB, api *client.Client, id string) error {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*waitTimeout)
 	defer cancel()
 	_, err := api.Wait(ctx, id)
 	return err
@@ -132,7 +132,7 @@ func reloadUnderLoad(t *testing.T, c *testCluster) {
 	}
 	overQuota := func(id gang.ID) {
 		t.Helper()
-		c.eventually(patience, "the gang waits for its quota", func() string {
+		c.eventually(waitTimeout, "the gang waits for its quota", func() string {
 			s := c.status(id)
 			return missingUnless(s.Code == gang.CodeQuota, "it is %s: %s", s.State, s.Reason)
 		})
@@ -147,8 +147,8 @@ func reloadUnderLoad(t *testing.T, c *testCluster) {
 	overQuota(second)
 
 	file.reload(quotaBlock(2) + "\nlog_json = true")
-	c.reaches(first, patience, gang.Running)
-	c.reaches(second, patience, gang.Running)
+	c.awaitState(first, waitTimeout, gang.Running)
+	c.awaitState(second, waitTimeout, gang.Running)
 	c.doctorReports(1, "need a restart: log_json")
 	c.doctorReports(0, "reload failed")
 
@@ -156,24 +156,24 @@ func reloadUnderLoad(t *testing.T, c *testCluster) {
 	third := capped(brief)
 	overQuota(third)
 	for _, id := range []gang.ID{first, second} {
-		c.reaches(id, patience, gang.Running) // they keep running above the lowered quota
+		c.awaitState(id, waitTimeout, gang.Running) // they keep running above the lowered quota
 	}
 	c.run("gangd", "cancel", string(first))
 	c.run("gangd", "cancel", string(second))
-	c.reaches(third, patience, gang.Succeeded)
+	c.awaitState(third, waitTimeout, gang.Succeeded)
 
 	steady := stop()
 	for _, id := range steady {
-		c.reaches(id, patience, gang.Succeeded)
+		c.awaitState(id, waitTimeout, gang.Succeeded)
 	}
 	t.Logf("%d other gangs ran during the reloads", len(steady))
-	c.ledgerMatches("steady", steady...)
-	c.ledgerMatches("capped", first, second, third)
+	c.requireLedgerMatches("steady", steady...)
+	c.requireLedgerMatches("capped", first, second, third)
 }
 
 // requireLedgerMatches checks that the scheduler stopped none of a tenant's gangs, and that the ledger has their GPU time.
-func (c *testCluster) ledgerMatches(tenant string, all ...gang.ID) {
-	c.eventually(patience, "the ledger matches the gangs of "+tenant, func() string {
+func (c *testCluster) requireLedgerMatches(tenant string, all ...gang.ID) {
+	c.eventually(waitTimeout, "the ledger matches the gangs of "+tenant, func() string {
 		var used int64
 		for _, id := range all {
 			s := c.status(id)
@@ -189,7 +189,7 @@ func (c *testCluster) ledgerMatches(tenant string, all ...gang.ID) {
 
 // reloadVideos changes prices, moderation and a budget while a video is in progress.
 func reloadVideos(t *testing.T, c *testCluster) {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 	defer cancel()
 	api := c.clientAs("operator.token")
 	request := client.VideoRequest{Prompt: "a red ball", Tenant: "repriced"}
@@ -220,9 +220,9 @@ func reloadVideos(t *testing.T, c *testCluster) {
 
 // reloadMinWarm checks that a new min_warm opens lanes.
 func reloadMinWarm(_ *testing.T, c *testCluster) {
-	c.reaches(c.submit(gangFile("first", shape(1, 1, `model = "prewarmed"`), brief)), patience, gang.Succeeded)
+	c.awaitState(c.submit(gangFile("first", shape(1, 1, `model = "prewarmed"`), brief)), waitTimeout, gang.Succeeded)
 	c.configOf("gangd-0").reload(`model "prewarmed" { min_warm = 2 }`)
-	c.eventually(2*patience, "two lanes are warm", func() string {
+	c.eventually(2*waitTimeout, "two lanes are warm", func() string {
 		lanes := c.metric(0, `gangd_warm_lanes{model="prewarmed"}`)
 		return missingUnless(lanes >= 2, "%v are", lanes)
 	})
@@ -242,7 +242,7 @@ func reloadFollowers(t *testing.T, c *testCluster) {
 	c.doctorReports(0, "differs from that of the leader")
 
 	var report client.Report
-	c.eventually(patience, "the leader answers", func() string {
+	c.eventually(waitTimeout, "the leader answers", func() string {
 		err := c.get("/v1/doctor", &report)
 		return missingUnless(err == nil, "%v", err)
 	})
@@ -251,7 +251,7 @@ func reloadFollowers(t *testing.T, c *testCluster) {
 	survivor.gangd = c.addressOf((leader + 1) % chaosAgents)
 	c.agent("stop", report.By)
 	defer c.agent("start", report.By)
-	c.eventually(patience, "the next leader has the quota", func() string {
+	c.eventually(waitTimeout, "the next leader has the quota", func() string {
 		share, err := survivor.tenantShare("capped")
 		return missingUnless(share.MaxGPUs == 5, "%+v, %v", share, err)
 	})

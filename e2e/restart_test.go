@@ -27,7 +27,7 @@ func (c *testCluster) loadingTemplate() string {
 }
 
 // survivesGangdRestart stops and restarts gangd while one gang runs, another is launching and two wait.
-func (c *testCluster) gangdComesBack(t *testing.T, want film) {
+func (c *testCluster) survivesGangdRestart(t *testing.T, want referenceVideo) {
 	random := rand.New(rand.NewPCG(soak.Seed(t), 0))
 	within := func(limit time.Duration) time.Duration { return time.Duration(random.Int64N(int64(limit))) }
 	for _, end := range sample(1, []struct {
@@ -41,7 +41,7 @@ func (c *testCluster) gangdComesBack(t *testing.T, want film) {
 		t.Run(fmt.Sprintf("%s after %s", end.verb, end.after.Round(time.Millisecond)), func(t *testing.T) {
 			c := c.with(t)
 			running := c.submit(want.gang("running", 150*time.Millisecond))
-			before := c.onTheWay(running)
+			before := c.awaitProgress(running)
 			ranks := c.ranks(before)
 			waiting := c.submitTogether("launching", "second", "third")
 			<-time.After(end.after) // a fixed delay, because the test varies the moment of the restart
@@ -57,9 +57,9 @@ func (c *testCluster) gangdComesBack(t *testing.T, want film) {
 					t.Errorf("the ranks were processes %v, and now include %d", pids(ranks), pid)
 				}
 			}
-			c.succeedOnce(waiting)
+			c.requireRunOnceInOrder(waiting)
 			c.succeedsAs(running, 1, want)
-			c.idle(time.Minute)
+			c.awaitIdle(time.Minute)
 		})
 	}
 }
@@ -93,13 +93,13 @@ func (c *testCluster) submitTogether(names ...string) []gang.ID {
 
 // requireRunOnceInOrder requires that each gang succeeds in its first attempt, in lanes that were opened once, and
 // that the gangs are placed in order.
-func (c *testCluster) succeedOnce(ids []gang.ID) {
+func (c *testCluster) requireRunOnceInOrder(ids []gang.ID) {
 	c.t.Helper()
 	var decided []int64
 	for _, id := range ids {
 		var s gang.Status
 		c.eventually(time.Minute, fmt.Sprintf("gang %s succeeds", id), func() string {
-			c.openedOnce()
+			c.requireLanesOpenedOnce()
 			s = c.status(id)
 			if !s.State.Terminal() {
 				return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
@@ -110,7 +110,7 @@ func (c *testCluster) succeedOnce(ids []gang.ID) {
 			c.t.Fatalf("gang %s is %s at attempt %d: %s", id, s.State, s.Attempt, s.Why)
 		}
 		for _, m := range s.Members {
-			c.allocatedOnce(m.Lane)
+			c.requireAllocatedOnce(m.Lane)
 		}
 		decided = append(decided, s.Times.Decided)
 	}
@@ -120,7 +120,7 @@ func (c *testCluster) succeedOnce(ids []gang.ID) {
 }
 
 // requireLanesOpenedOnce requires that no lane's parent job has more than one dispatched child.
-func (c *testCluster) openedOnce() {
+func (c *testCluster) requireLanesOpenedOnce() {
 	c.t.Helper()
 	children := make(map[string][]string)
 	for _, job := range c.laneJobs() {
@@ -136,7 +136,7 @@ func (c *testCluster) openedOnce() {
 }
 
 // requireAllocatedOnce requires that Nomad has created exactly one allocation for a lane.
-func (c *testCluster) allocatedOnce(lane gang.LaneID) {
+func (c *testCluster) requireAllocatedOnce(lane gang.LaneID) {
 	c.t.Helper()
 	stubs, _, err := c.nomad.Allocations().List(nil)
 	must(c.t, err)

@@ -16,21 +16,21 @@ func TestRestore(t *testing.T) {
 	waitInQueue(t)
 	c := start(t, options{base: 9600, clients: 2, agents: 2})
 	snapshot := filepath.Join(c.t.TempDir(), "backup.snap")
-	old := c.reaches(c.submit(gangFile("old", shape(8, 8), long)), patience, gang.Running)
+	old := c.awaitState(c.submit(gangFile("old", shape(8, 8), long)), waitTimeout, gang.Running)
 	c.run("consul", "snapshot", "save", snapshot)
 	submitNewer := func() gang.ID { // with the same idempotency key each time, as a handle does
 		var accepted struct{ Gangs []gang.Status }
 		request := `{"name": "newer", "template": "ddim", "gpus": 8, "gpus_per_node": 8, "params": {"frames": 8, "clips": 2, "width": 64, "height": 64, "prompt": "a boat", "steps": 1000, "step_ms": 300}}`
-		c.eventually(patience, "the leader accepts the gang", func() string { // a new leader reconciles first
-			err := user{testCluster: c}.once("POST", "/v1/gangs", "newer", []byte(request), &accepted)
+		c.eventually(waitTimeout, "the leader accepts the gang", func() string { // a new leader reconciles first
+			err := user{testCluster: c}.callOnce("POST", "/v1/gangs", "newer", []byte(request), &accepted)
 			return missingUnless(err == nil, "%v", err)
 		})
 		return accepted.Gangs[0].ID
 	}
-	newer := c.reaches(submitNewer(), patience, gang.Running)
+	newer := c.awaitState(submitNewer(), waitTimeout, gang.Running)
 	requireRanks := func(s gang.Status, want int) {
 		c.t.Helper()
-		c.eventually(patience, "the ranks of "+string(s.ID), func() string {
+		c.eventually(waitTimeout, "the ranks of "+string(s.ID), func() string {
 			return missingUnless(len(c.ranks(s)) == want, "%d run, want %d", len(c.ranks(s)), want)
 		})
 	}
@@ -42,23 +42,23 @@ func TestRestore(t *testing.T) {
 	c.awaitFindings(true, "runs gang "+string(newer.ID))
 	requireRanks(newer, 8)
 	again := submitNewer()
-	c.eventually(patience, "the resubmitted gang waits for the unrecorded attempt", func() string {
+	c.eventually(waitTimeout, "the resubmitted gang waits for the unrecorded attempt", func() string {
 		s := c.status(again)
 		return missingUnless(strings.Contains(s.Reason, "no record"), "%s", describe(s))
 	})
 	c.doctorFixes(1)
 	requireRanks(newer, 0)
-	c.reaches(again, patience, gang.Running)
+	c.awaitState(again, waitTimeout, gang.Running)
 	c.cancel(again)
 	requireRanks(old, 8)
-	c.reaches(c.submit(gangFile("next", shape(8, 8), brief)), patience, gang.Succeeded)
+	c.awaitState(c.submit(gangFile("next", shape(8, 8), brief)), waitTimeout, gang.Succeeded)
 	if s := c.status(old.ID); s.State != gang.Running || s.Attempt != 1 {
 		c.t.Errorf("the recorded gang is %s in attempt %d: %s", s.State, s.Attempt, s.Why)
 	}
 
 	c.run("consul", "kv", "delete", "-recurse", "gangd/")
 	var command []string
-	c.eventually(2*patience, "doctor advises a command", func() string {
+	c.eventually(2*waitTimeout, "doctor advises a command", func() string {
 		advice, _ := c.tryRun("gangd", "doctor")
 		command = regexp.MustCompile(waiting + ".*`(nomad job status[^`]*)`").FindStringSubmatch(advice)
 		return missingUnless(command != nil, "it prints %s", advice)
@@ -70,9 +70,9 @@ func TestRestore(t *testing.T) {
 		c.t.Fatalf("%s: %v\n%s", command[1], err, out)
 	}
 	requireRanks(old, 0)
-	c.eventually(patience, "the agent leads", func() string {
+	c.eventually(waitTimeout, "the agent leads", func() string {
 		out, err := c.tryRun("gangd", "nodes")
 		return missingUnless(err == nil && strings.Count(out, "ready") == 2, "%s", out)
 	})
-	c.reaches(c.submit(gangFile("fresh", shape(16, 8), brief)), patience, gang.Succeeded)
+	c.awaitState(c.submit(gangFile("fresh", shape(16, 8), brief)), waitTimeout, gang.Succeeded)
 }

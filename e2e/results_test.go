@@ -79,7 +79,7 @@ func noResultIsLost(t *testing.T, c *testCluster) {
 	}
 
 	first := submit("first.gang.hcl", fmt.Sprintf(resultsGang, "checkpoint", ""))
-	c.reaches(gang.ID(first), patience, gang.Succeeded)
+	c.awaitState(gang.ID(first), waitTimeout, gang.Succeeded)
 	wantOutput(t, user.run("gangd", "status", first), "gangd download -checkpoint "+first)
 	wantFiles(download("-checkpoint", first), "model-0", "model-1")
 
@@ -89,23 +89,23 @@ func noResultIsLost(t *testing.T, c *testCluster) {
 	wantOutput(t, c.readFile(dir, "model-1"), "weights 1\nweights 1")
 
 	dir = t.TempDir()
-	said := user.run("gangd", "submit", "-o", dir, c.write("both.gang.hcl", fmt.Sprintf(resultsGang, "both", "")))
-	wantOutput(t, said, "with the final checkpoint")
+	output := user.run("gangd", "submit", "-o", dir, c.write("both.gang.hcl", fmt.Sprintf(resultsGang, "both", "")))
+	wantOutput(t, output, "with the final checkpoint")
 	wantFiles(dir, "checkpoint", "model.pt")
 
 	job := submit("both.nomad.hcl", fmt.Sprintf(resultsJob, "both"))
-	c.reaches(gang.ID(job), patience, gang.Succeeded)
+	c.awaitState(gang.ID(job), waitTimeout, gang.Succeeded)
 	wantFiles(download(job), "model.pt")
 	wantFiles(download("-checkpoint", job), "state")
 
 	withoutFiles := strings.NewReplacer(`meta { gangd_files = "results.sh" }`, "", "sh $GANGD_FILES_DIR/results.sh %s", "touch result").Replace(resultsJob)
 	plain := submit("plain.nomad.hcl", withoutFiles)
-	c.reaches(gang.ID(plain), patience, gang.Succeeded)
+	c.awaitState(gang.ID(plain), waitTimeout, gang.Succeeded)
 	wantFiles(download(plain), "result")
 
 	cancelled := submit("cancelled.nomad.hcl", fmt.Sprintf(resultsJob, "forever"))
 	c.awaitFirstAttemptLog(gang.ID(cancelled), "written")
 	user.run("gangd", "cancel", cancelled)
 	wantFiles(download("-partial", cancelled), "model.pt", "state")
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 }

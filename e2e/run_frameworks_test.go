@@ -57,7 +57,7 @@ print(json.load(open("transformers/checkpoint/checkpoint-300/trainer_state.json"
 	i.run(i.asUser("gangd", "run", "-gpus", "16", "-project=", "true"))
 
 	resumed := regexp.MustCompile(`worker 1 of 2 starts after step [1-9]`)
-	lecture := regexp.MustCompile(`(?m)(s  warning:|^Warning:|gangd  \|).*`)
+	warning := regexp.MustCompile(`(?m)(s  warning:|^Warning:|gangd  \|).*`)
 	for n, s := range scripts {
 		err := waits[n]()
 		output := outputs[n].String()
@@ -65,7 +65,7 @@ print(json.load(open("transformers/checkpoint/checkpoint-300/trainer_state.json"
 			t.Errorf("%s did not resume after a preemption: %v\n%s", s.name, err, output)
 			continue
 		}
-		if line := lecture.FindString(output); line != "" {
+		if line := warning.FindString(output); line != "" {
 			t.Errorf("%s is correct, but got: %s", s.name, line)
 		}
 		if step := i.run(i.asUser("python", "-c", s.lastStep)); strings.TrimSpace(step) != "300" {

@@ -25,14 +25,14 @@ func runInAnImage(t *testing.T, c *testCluster) {
 	}
 
 	results := filepath.Join(t.TempDir(), "results")
-	stdout, _ := e.runs(0, inImage("-volume", "data:/data", "-o", results, "--", "sh", "train.sh", "${RANK}")...)
+	stdout, _ := e.requireRun(0, inImage("-volume", "data:/data", "-o", results, "--", "sh", "train.sh", "${RANK}")...)
 	wantOutput(t, stdout, "mounted", " ${RANK}\n")
 	wantOutput(t, c.readFile(results, "model.pt"), "weights")
 
 	const variables = `echo "${LOCAL_RANK-omitted} ${GROUP_RANK-removed} $MASTER_PORT"`
-	stdout, _ = e.runs(0, inImage("-gpus", "2", "-env", "GROUP_RANK=", "-env", "MASTER_PORT=1", "--", "sh", "-c", variables)...)
+	stdout, _ = e.requireRun(0, inImage("-gpus", "2", "-env", "GROUP_RANK=", "-env", "MASTER_PORT=1", "--", "sh", "-c", variables)...)
 	wantOutput(t, stdout, "omitted removed 1\n")
-	e.runs(127, inImage("python")...)
+	e.requireRun(127, inImage("python")...)
 
 	cmd, keyboard, screen := e.startOnTerminal(inImage("-t", "-env", "PS1=ready>", "--", "sh")...)
 	readUntil(t, screen, "ready>")
@@ -40,6 +40,6 @@ func runInAnImage(t *testing.T, c *testCluster) {
 	readUntil(t, screen, "succeeded")
 	must(t, cmd.Wait())
 
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 	c.run("gangd", "model", "remove", "-all", "tenant-image:image-run-user:"+strings.TrimSuffix(image, ":1"))
 }

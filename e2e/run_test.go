@@ -44,7 +44,7 @@ func (e engineer) command(args ...string) *exec.Cmd {
 }
 
 // requireRun runs `gangd run`, requires an exit code, and returns the standard output and error.
-func (e engineer) runs(code int, args ...string) (stdout, stderr string) {
+func (e engineer) requireRun(code int, args ...string) (stdout, stderr string) {
 	e.t.Helper()
 	var out, errOut strings.Builder
 	cmd := e.command(args...)
@@ -99,7 +99,7 @@ func runCommands(t *testing.T, c *testCluster) {
 	files := fstest.MapFS{
 		"show.sh": {Data: []byte(`printf '<%s>\n' "$@" "$PLAIN"; echo "$TOKEN" >secret.out; echo remark >&2; echo weights >model.pt; echo state >"${GANGD_CHECKPOINT_DIR:-.}/last.ckpt"`)},
 	}
-	for _, story := range []struct {
+	for _, tc := range []struct {
 		name string
 		run  func(engineer)
 	}{
@@ -113,16 +113,16 @@ func runCommands(t *testing.T, c *testCluster) {
 		{"a shell", engineer.opensAShell},
 		{"a shell ends with its connection", engineer.losesTheConnection},
 	} {
-		t.Run(story.name, func(t *testing.T) { story.run(newEngineer(t, user, files)) })
+		t.Run(tc.name, func(t *testing.T) { tc.run(newEngineer(t, user, files)) })
 	}
-	c.idle(patience)
+	c.awaitIdle(waitTimeout)
 }
 
 func (e engineer) passesArguments() {
 	args := []string{"a b", `"it's"`, "$HOME", "${RANK}", "$${RANK}", "${gangd.RANK}", "${NOMAD_TASK_DIR}", "%{if}", `\n`, "", "-h", "é\tz"}
 	results := filepath.Join(e.t.TempDir(), "results")
 	options := []string{"-gpus", "2", "-env", "PLAIN=${RANK}", "-secret-env", "TOKEN", "-o", results, "--", "sh", "show.sh"}
-	stdout, stderr := e.runs(0, append(options, args...)...)
+	stdout, stderr := e.requireRun(0, append(options, args...)...)
 
 	local := exec.Command("sh", append([]string{"show.sh"}, args...)...)
 	local.Dir = e.project
@@ -147,7 +147,7 @@ func (e engineer) choosesProcesses() {
 		"node": {"0: / local=none torchrun=2x2", "1: / local=none torchrun=2x2"},
 		"gpu":  {"0: 0/4 local=0 torchrun=x", "0: 1/4 local=1 torchrun=x", "1: 2/4 local=0 torchrun=x", "1: 3/4 local=1 torchrun=x"},
 	} {
-		stdout, _ := e.runs(0, "-gpus", "4", "-nodes", "2", "-processes", processes, "--", "sh", "-c", script)
+		stdout, _ := e.requireRun(0, "-gpus", "4", "-nodes", "2", "-processes", processes, "--", "sh", "-c", script)
 		wantOutput(e.t, stdout, want...)
 		if strings.Count(stdout, "\n") != len(want) {
 			e.t.Errorf("-processes %s printed:\n%s", processes, stdout)
@@ -162,7 +162,7 @@ func (e engineer) exitsLikeTheProgram() {
 		127: {"no-such-program"},
 		139: {"sh", "-c", "kill -SEGV $$"},
 	} {
-		_, stderr := e.runs(code, args...)
+		_, stderr := e.requireRun(code, args...)
 		if s := e.status(acceptedID(e.t, stderr)); s.State != gang.Failed || s.Attempt != 1 {
 			e.t.Errorf("%q is %s in attempt %d", args, s.State, s.Attempt)
 		}
@@ -172,12 +172,12 @@ func (e engineer) exitsLikeTheProgram() {
 func (e engineer) runsAnArray() {
 	results := filepath.Join(e.t.TempDir(), "new/results")
 	const script = `echo "$GANGD_ARRAY_INDEX" >index; exit $((GANGD_ARRAY_INDEX * 7))`
-	e.runs(7, "-array", "0-2", "-o", results, "--", "sh", "-c", script)
+	e.requireRun(7, "-array", "0-2", "-o", results, "--", "sh", "-c", script)
 	wantOutput(e.t, e.readFile(results, "0/index"), "0")
 }
 
 func (e engineer) keepsTheLastSave() {
-	_, stderr := e.runs(1, "-checkpoint", "--", "sh", "-c", `echo weights >"$GANGD_CHECKPOINT_DIR/model"; exit 1`)
+	_, stderr := e.requireRun(1, "-checkpoint", "--", "sh", "-c", `echo weights >"$GANGD_CHECKPOINT_DIR/model"; exit 1`)
 	dir := e.t.TempDir()
 	e.run("gangd", "download", "-partial", string(acceptedID(e.t, stderr)), dir)
 	wantOutput(e.t, e.readFile(dir, "model"), "weights")
@@ -206,7 +206,7 @@ func (e engineer) interrupts() {
 	if cmd.ProcessState.ExitCode() != 130 {
 		e.t.Errorf("after Ctrl-C: %v", cmd.ProcessState)
 	}
-	e.reaches(id, patience, gang.Cancelled)
+	e.awaitState(id, waitTimeout, gang.Cancelled)
 }
 
 func (e engineer) opensAShell() {
@@ -231,7 +231,7 @@ func (e engineer) losesTheConnection() {
 	id := acceptedID(e.t, readUntil(e.t, screen, "ready>"))
 	must(e.t, cmd.Process.Kill())
 	_ = cmd.Wait()
-	if s := e.reaches(id, patience, gang.Failed); s.Attempt != 1 {
+	if s := e.awaitState(id, waitTimeout, gang.Failed); s.Attempt != 1 {
 		e.t.Errorf("the gang ended in attempt %d", s.Attempt)
 	}
 }

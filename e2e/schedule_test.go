@@ -27,7 +27,7 @@ var queues = [][]string{
 
 // exclusiveTests lists the tests that must not overlap with another cluster, because they assert on timing, or hang a
 // mount that the other cluster would see.
-var alone = []string{"TestContainment", "TestUnattended"}
+var exclusiveTests = []string{"TestContainment", "TestUnattended"}
 
 // testEnded has a channel for each selected test, which is closed when that test ends. All are added before any test
 // returns from t.Parallel.
@@ -49,7 +49,7 @@ func TestMain(m *testing.M) {
 // waitInQueue makes a top-level test parallel, and returns when the earlier tests in its queue have ended. Call it
 // first in the test, so that the next test starts after this one's cluster is destroyed.
 func waitInQueue(t *testing.T) {
-	if slices.Contains(alone, t.Name()) {
+	if slices.Contains(exclusiveTests, t.Name()) {
 		return // parallel tests continue only after all others have ended
 	}
 	i := slices.IndexFunc(queues, func(queue []string) bool { return slices.Contains(queue, t.Name()) })

@@ -51,26 +51,26 @@ gang "leaky" {
 	owner.awaitFirstAttemptLog(id, "20% ***")
 	allocation := c.status(id).Lanes[0].Allocation
 	nomadShows := func(text string, args ...string) {
-		c.eventually(patience, "Nomad shows "+text, func() string {
+		c.eventually(waitTimeout, "Nomad shows "+text, func() string {
 			out := c.run("nomad", append([]string{"alloc"}, args...)...)
 			return missingUnless(strings.Contains(out, text), "it shows: %s", out)
 		})
 	}
 	nomadShows("pieces ***", "logs", "-stderr", allocation)
 	c.run("nomad", "alloc", "signal", "-s", "SIGHUP", allocation)
-	c.reaches(id, patience, gang.Failed)
+	c.awaitState(id, waitTimeout, gang.Failed)
 	owner.awaitFirstAttemptLog(id, "KeyError: ***")
 	nomadShows("KeyError: ***", "logs", "-stderr", allocation)
 	nomadShows("exited with code 1", "status", allocation)
-	c.eventually(patience, "the webhook has the ending", func() string {
+	c.eventually(waitTimeout, "the webhook has the ending", func() string {
 		return missingUnless(strings.Contains(receiver.received(), "exited with code 1"), "it has not")
 	})
 
 	status := owner.run("gangd", "status", "-json", string(id))
 	wantOutput(t, status, "(its last line: KeyError: ***)")
-	viewerStatus, err := c.as("viewer", "status", "-json", string(id))
+	viewerStatus, err := c.runWithToken("viewer", "status", "-json", string(id))
 	must(t, err)
-	viewerList, err := c.as("viewer", "status", "-json")
+	viewerList, err := c.runWithToken("viewer", "status", "-json")
 	must(t, err)
 	withoutLogs := map[string]string{
 		"the viewer's status": viewerStatus,

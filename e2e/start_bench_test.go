@@ -35,13 +35,14 @@ func BenchmarkStart(b *testing.B) {
 	took := make(map[string][]float64)
 	for b.Loop() {
 		raw, rawReady := c.dispatchRaw(len(nodes), dir)
-		took["raw-ms"], took["raw-ready-ms"] = append(took["raw-ms"], raw), append(took["raw-ready-ms"], rawReady)
+		took["raw-ms"] = append(took["raw-ms"], raw)
+		took["raw-ready-ms"] = append(took["raw-ready-ms"], rawReady)
 		id := c.submit(gangFile("bench", "gpus = 16\ngpus_per_node = 8", "steps = 1\nwidth = 64\nheight = 64\nframes = 16"))
-		s := c.reaches(id, time.Minute, gang.Succeeded)
+		s := c.awaitState(id, time.Minute, gang.Succeeded)
 		for name, at := range map[string]int64{"admitted-ms": s.Times.Admitted, "ready-ms": s.Times.Ready, "started-ms": s.Times.Started} {
 			took[name] = append(took[name], float64(at-s.Accepted))
 		}
-		c.idle(time.Minute)
+		c.awaitIdle(time.Minute)
 	}
 	for _, name := range []string{"raw-ms", "raw-ready-ms", "admitted-ms", "ready-ms", "started-ms"} {
 		values := took[name]
@@ -81,9 +82,9 @@ func (c *testCluster) dispatchRaw(n int, dir string) (started, ready float64) {
 	began := time.Now()
 	children := make([]string, n)
 	for i := range n {
-		answer, _, err := c.nomad.Jobs().Dispatch(fmt.Sprint("raw-", i), nil, nil, "", nil)
+		response, _, err := c.nomad.Jobs().Dispatch(fmt.Sprint("raw-", i), nil, nil, "", nil)
 		must(c.t, err)
-		children[i] = answer.DispatchedJobID
+		children[i] = response.DispatchedJobID
 	}
 	lastReady := readyAt()
 	var last time.Time

@@ -19,7 +19,7 @@ func startGangsCluster(t *testing.T) *testCluster {
 // TestGangs has the slow cases that TestCoreGangs omits.
 func TestGangs(t *testing.T) {
 	waitInQueue(t)
-	startGangsCluster(t).tell(t,
+	startGangsCluster(t).runParts(t,
 		part{"leave GPUs idle", 1, idleTimeout},
 		part{"fill the disk", 1, diskPressure})
 }
@@ -35,11 +35,11 @@ type lanesCluster struct {
 
 func startLanesCluster(t *testing.T) lanesCluster {
 	moderation := newClassifier(t, fmt.Sprint("127.0.0.1:", lanesPort+190))
-	offer := filepath.Join(t.TempDir(), "videos.hcl")
-	must(t, os.WriteFile(offer, []byte(videoConfig(moderation.address, "ddim-1", "ddim-1")), 0o644))
+	videosFile := filepath.Join(t.TempDir(), "videos.hcl")
+	must(t, os.WriteFile(videosFile, []byte(videoConfig(moderation.address, "ddim-1", "ddim-1")), 0o644))
 	gate := newDecoderGate(t)
 	c := start(t, options{base: lanesPort, clients: 4, env: []string{"PATH=" + string(gate) + ":" + os.Getenv("PATH")}, vars: map[string]string{
-		"nodes_per_leaf": "4", "ready_timeout": readyTimeout.String(), "protected": "500ms", "lane_idle": laneIdle.String(), "auth": "true", "videos": offer,
+		"nodes_per_leaf": "4", "ready_timeout": readyTimeout.String(), "protected": "500ms", "lane_idle": laneIdle.String(), "auth": "true", "videos": videosFile,
 	}})
 	return lanesCluster{c, moderation, gate}
 }
@@ -48,21 +48,21 @@ func startLanesCluster(t *testing.T) lanesCluster {
 func TestLanes(t *testing.T) {
 	waitInQueue(t)
 	c := startLanesCluster(t)
-	c.tell(t,
-		part{"of gangs that are cancelled", 2, cancelled},
+	c.runParts(t,
+		part{"of gangs that are cancelled", 2, cancellations},
 		part{"of videos that are slow to stop", 1, slowStops},
 		part{"of videos with NCCL errors", 2, ncclErrors},
-		disturbed("keepers are killed during a save", (*testCluster).losesKeepers),
+		disturbancePart("keepers are killed during a save", (*testCluster).losesKeepers),
 		part{"reload under load", 0, reloadUnderLoad})
 	if *everything {
-		c.tell(t,
-			disturbed("a rank exits after each step", (*testCluster).diesAfterEachStep),
-			disturbed("a node is drained after each step", (*testCluster).movesAfterEachStep),
-			disturbed("one gang meets every fault", (*testCluster).eventfulLife))
+		c.runParts(t,
+			disturbancePart("a rank exits after each step", (*testCluster).diesAfterEachStep),
+			disturbancePart("a node is drained after each step", (*testCluster).movesAfterEachStep),
+			disturbancePart("one gang meets every fault", (*testCluster).survivesDisruptions))
 	}
 	moderation := c.moderation
-	c.tell(t,
-		part{"in a burst with faults", 0, func(_ *testing.T, c *testCluster) { c.bursts(moderation) }},
+	c.runParts(t,
+		part{"in a burst with faults", 0, func(_ *testing.T, c *testCluster) { c.survivesBurst(moderation) }},
 		part{"over a change of models", 0, func(_ *testing.T, c *testCluster) { c.changesModels(moderation) }},
 		part{"requests leak nothing", 1, requestsLeakNothing},
 		part{"reload videos", 0, reloadVideos},
@@ -72,10 +72,10 @@ func TestLanes(t *testing.T) {
 // TestBrowser uses the console, the video page and a forwarded TensorBoard in Chromium.
 func TestBrowser(t *testing.T) {
 	waitInQueue(t)
-	startLanesCluster(t).tell(t,
+	startLanesCluster(t).runParts(t,
 		part{"console", 2, console},
 		part{"TensorBoard", 0, tensorBoardThroughForward},
-		part{"video page", 0, func(t *testing.T, c *testCluster) { c.onThePage(t) }},
+		part{"video page", 0, func(t *testing.T, c *testCluster) { c.tourVideoPage(t) }},
 		part{"other origins", 0, func(t *testing.T, c *testCluster) { c.fromOtherOrigins(t) }})
 }
 
@@ -84,42 +84,42 @@ func TestBrowser(t *testing.T) {
 func TestDisturbances(t *testing.T) {
 	waitInQueue(t)
 	const base = 5200
-	wires := make(map[string]*wire)
+	proxies := make(map[string]*linkProxy)
 	addresses := make(map[string]string)
 	for i := range 2 {
 		name := fmt.Sprint("client-", i)
-		wires[name] = layWire(t, fmt.Sprint("127.0.0.1:", base+151))
-		addresses[name] = wires[name].listener.Addr().String()
+		proxies[name] = startLinkProxy(t, fmt.Sprint("127.0.0.1:", base+151))
+		addresses[name] = proxies[name].listener.Addr().String()
 	}
 	text, err := json.Marshal(addresses)
 	must(t, err)
 	c := start(t, options{base: base, clients: 4, vars: map[string]string{"nodes_per_leaf": "2", "heartbeat_grace": "20s", "link_addresses": string(text)}})
-	c.tell(t, disturbances()...)
-	c.tell(t, part{"between nodes and gangd", 2, func(t *testing.T, c *testCluster) { partitions(t, c, wires) }})
-	c.tell(t, part{"a hold ends with the uploads", 0, holdEndsWithUploads}, part{"the guard keeps uploads", 0, guardKeepsUploads})
+	c.runParts(t, disturbances()...)
+	c.runParts(t, part{"between nodes and gangd", 2, func(t *testing.T, c *testCluster) { survivesPartition(t, c, proxies) }})
+	c.runParts(t, part{"a hold ends with the uploads", 0, holdEndsWithUploads}, part{"the guard keeps uploads", 0, guardKeepsUploads})
 }
 
 // startChaosCluster starts three agents, three Nomad servers and four spot nodes. Nodes reach the agents through the
 // returned proxies.
-func startChaosCluster(t *testing.T) (*testCluster, []*wire) {
+func startChaosCluster(t *testing.T) (*testCluster, []*linkProxy) {
 	const base = 8400
-	wires, links := proxyAgentLinks(t, base)
+	proxies, links := proxyAgentLinks(t, base)
 	c := start(t, options{base: base, clients: chaosClients, agents: chaosAgents, vars: map[string]string{
 		"servers": fmt.Sprint(*chaosServers), "agent_link_addresses": links, "nodes_per_leaf": "2", "spot": "true", "tenant_images": "true",
 		"ready_timeout": readyTimeout.String(), "protected": "1s", "lane_idle": laneIdle.String(),
 	}})
-	return c, wires
+	return c, proxies
 }
 
 // TestChaos kills and restarts agents, Nomad servers and nodes while gangs keep arriving.
 func TestChaos(t *testing.T) {
 	waitInQueue(t)
-	c, wires := startChaosCluster(t)
-	c.tell(t,
+	c, proxies := startChaosCluster(t)
+	c.runParts(t,
 		part{"image imports continue", 0, importAcrossFailover},
-		part{"gangs outlive it", 0, func(t *testing.T, c *testCluster) { outlives(t, c, wires) }},
+		part{"gangs outlive it", 0, func(t *testing.T, c *testCluster) { gangsSurviveChaos(t, c, proxies) }},
 		part{"model switches", 0, interruptedSwitches})
 	if *everything {
-		c.tell(t, part{"all is upgraded", 0, upgraded})
+		c.runParts(t, part{"all is upgraded", 0, rollingUpgrade})
 	}
 }

@@ -20,10 +20,10 @@ import (
 // TestEngines runs an inference engine's template on the production profile.
 func TestEngines(t *testing.T) {
 	waitInQueue(t)
-	startTenantsClusterOf(t, 4).tell(t,
+	startTenantsClusterOf(t, 4).runParts(t,
 		part{"an engine serves videos", 1, engineServesVideos},
-		part{"on two nodes", 2, standInSpans(2)},
-		part{"on four nodes", 4, standInSpans(4)},
+		part{"on two nodes", 2, spansNodesWithFakeEngine(2)},
+		part{"on four nodes", 4, spansNodesWithFakeEngine(4)},
 	)
 }
 
@@ -48,7 +48,7 @@ type engineStart struct{ PID, Worker, Port, GPUs int }
 
 // engineServesVideos runs SGLang's shipped template with a fake engine, whose faults are selected by the prompt.
 func engineServesVideos(t *testing.T, c *testCluster) {
-	starts := c.registerStandInEngine()
+	starts := c.registerFakeEngine()
 	c.configOf("gangd-0").reload("", "\nvideos {\n", "\n"+engineModel)
 	c.run("nomad", "job", "run", "-detach", filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	director := c.tenant("director")
@@ -56,17 +56,17 @@ func engineServesVideos(t *testing.T, c *testCluster) {
 		request, err := http.NewRequest(method, c.gangd+"/v1/videos"+path, strings.NewReader(body))
 		must(t, err)
 		request.Header.Set("Content-Type", "application/json")
-		answer, err := director.client.Do(request)
+		response, err := director.client.Do(request)
 		must(t, err)
-		defer answer.Body.Close()
-		if err := json.NewDecoder(answer.Body).Decode(&v); err != nil || answer.StatusCode != http.StatusOK {
-			t.Fatalf("%s %s: %s, %+v, %v", method, request.URL, answer.Status, v.Error, err)
+		defer response.Body.Close()
+		if err := json.NewDecoder(response.Body).Decode(&v); err != nil || response.StatusCode != http.StatusOK {
+			t.Fatalf("%s %s: %s, %+v, %v", method, request.URL, response.Status, v.Error, err)
 		}
 		return v
 	}
 	runUntil := func(prompt string, done func(client.Video) bool) client.Video {
 		v := call("POST", "", fmt.Sprintf(`{"model": "engine", "prompt": %q}`, prompt))
-		c.eventually(2*patience, prompt, func() string {
+		c.eventually(2*waitTimeout, prompt, func() string {
 			v = call("GET", "/"+v.ID, "")
 			return missingUnless(done(v), "the video is %s at %d%%", v.Stage, v.Progress)
 		})
@@ -78,7 +78,7 @@ func engineServesVideos(t *testing.T, c *testCluster) {
 		if v.Status != want || len(starts()) != wantStarts {
 			t.Fatalf("%q is %s (%+v) after %d engine starts, want %s after %d", prompt, v.Status, v.Error, len(starts()), want, wantStarts)
 		}
-		c.eventually(patience, "the GPUs are free", c.heldGPU)
+		c.eventually(waitTimeout, "the GPUs are free", c.describeHeldGPU)
 	}
 	hasStepped := func(client.Video) bool { // the video's own progress omits a step within its first seconds
 		for _, n := range c.nodes() {
@@ -93,7 +93,7 @@ func engineServesVideos(t *testing.T, c *testCluster) {
 	}
 	cancel := func(prompt string) {
 		call("DELETE", "/"+runUntil(prompt, hasStepped).ID, "")
-		c.eventually(patience, "the GPUs are free", c.heldGPU)
+		c.eventually(waitTimeout, "the GPUs are free", c.describeHeldGPU)
 	}
 
 	ends("a crash", client.VideoCompleted, 2)
@@ -109,7 +109,7 @@ func engineServesVideos(t *testing.T, c *testCluster) {
 	must(t, exec.Command("nsenter", "--net", "--target", fmt.Sprint(warm.PID), "bash", "-c", connect).Run())
 	other := c.tenant("bystander")
 	job := other.submitCustom("bystander", fmt.Sprintf("LC_ALL=C bash -c '%s' 2>&1 || true", connect))
-	c.reaches(job, patience, gang.Succeeded)
+	c.awaitState(job, waitTimeout, gang.Succeeded)
 	wantOutput(t, other.run("gangd", "logs", string(job)), "Connection refused")
 	ends("a fox", client.VideoCompleted, 2)
 
@@ -122,9 +122,9 @@ func engineServesVideos(t *testing.T, c *testCluster) {
 }
 
 // registerFakeEngine registers the template "sglang", and returns a function that lists its engines' starts.
-func (c *testCluster) registerStandInEngine() func() []engineStart {
+func (c *testCluster) registerFakeEngine() func() []engineStart {
 	t := c.t
-	dir := c.registerEngine("sglang", c.standInCommand(), "")
+	dir := c.registerEngine("sglang", c.fakeEngineCommand(), "")
 	return func() (starts []engineStart) {
 		lines, _ := os.ReadFile(dir + "/starts.jsonl") // missing until the first start
 		for line := range bytes.Lines(lines) {
@@ -137,7 +137,7 @@ func (c *testCluster) registerStandInEngine() func() []engineStart {
 }
 
 // fakeEngineCommand returns the command that replaces SGLang's program in a configuration.
-func (c *testCluster) standInCommand() string {
+func (c *testCluster) fakeEngineCommand() string {
 	program := filepath.Join(c.root, "jobspecs/gangrun/tests/engine/standins/videos.py")
 	return fmt.Sprintf(`%q, "-B", %q, "sglang", "serve"`, gangrunPython(c.t), program)
 }

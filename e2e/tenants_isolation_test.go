@@ -54,9 +54,9 @@ func tenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
 		t.Fatalf("want the script, checkpoint, output and temporary file in %q, found %q", allocDir, live)
 	}
 
-	look := neighbor.submitCustom("neighbor", isolatedNeighbor, append([]string{fmt.Sprint(pid)}, live...)...)
-	c.reaches(look, patience, gang.Succeeded)
-	seen := neighbor.run("gangd", "logs", string(look))
+	snooper := neighbor.submitCustom("neighbor", isolatedNeighbor, append([]string{fmt.Sprint(pid)}, live...)...)
+	c.awaitState(snooper, waitTimeout, gang.Succeeded)
+	seen := neighbor.run("gangd", "logs", string(snooper))
 	wantOutput(t, seen, "users: gangd-neighbor.", "NoNewPrivs:")
 	if strings.Contains(seen, "confidential") || strings.Contains(seen, "visible") {
 		t.Errorf("the other tenant saw:\n%s", seen)
@@ -85,7 +85,7 @@ func tenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
 	}
 
 	victim.run("gangd", "cancel", string(id))
-	c.eventually(patience, "the closed lane's files are gone", func() string { return strings.Join(files(), " ") })
+	c.eventually(waitTimeout, "the closed lane's files are gone", func() string { return strings.Join(files(), " ") })
 	wantOutput(t, c.run("nomad", "alloc", "logs", filepath.Base(allocDir)), "saved as gangd-victim")
 }
 
@@ -112,7 +112,7 @@ func nomadFollowsNoLinks(t *testing.T, c *testCluster) {
 	c.agent("kill", node)
 	must(t, syscall.Unmount(filepath.Dir(shared), syscall.MNT_DETACH)) // as a crash of the host does
 	c.agent("start", node)
-	c.eventually(patience, "Nomad fails the allocation", func() string {
+	c.eventually(waitTimeout, "Nomad fails the allocation", func() string {
 		return strings.TrimSuffix(strings.TrimSpace(c.run("nomad", "alloc", "status", "-t", "{{.ClientStatus}}", filepath.Base(filepath.Dir(shared)))), "failed")
 	})
 	info, err := os.Stat(private)

@@ -57,16 +57,16 @@ func nomadTokensLogIn(t *testing.T, c *testCluster) {
 	unmapped := create(nomadapi.ACLToken{Policies: []string{"unmapped"}})
 	loggedIn := c.nomadLogin("researchers")
 
-	c.answers("without mappings", byPolicy.SecretID, "/v1/gangs", http.StatusUnauthorized)
+	c.awaitHTTPStatus("without mappings", byPolicy.SecretID, "/v1/gangs", http.StatusUnauthorized)
 	for _, agent := range c.agentNames() {
 		c.configOf(agent).reload(loginMappings)
 	}
-	c.answers("a tenant by policy", byPolicy.SecretID, "/v1/gangs", http.StatusOK)
-	c.answers("a tenant lists nodes", byPolicy.SecretID, "/v1/cluster", http.StatusForbidden)
-	c.answers("a viewer by role", byRole.SecretID, "/v1/cluster", http.StatusOK)
-	c.answers("an unmapped token", unmapped.SecretID, "/v1/gangs", http.StatusForbidden)
-	c.answers("a management token", c.getenv("NOMAD_TOKEN"), "/v1/gangs", http.StatusForbidden)
-	c.answers("an accessor ID", byPolicy.AccessorID, "/v1/gangs", http.StatusUnauthorized)
+	c.awaitHTTPStatus("a tenant by policy", byPolicy.SecretID, "/v1/gangs", http.StatusOK)
+	c.awaitHTTPStatus("a tenant lists nodes", byPolicy.SecretID, "/v1/cluster", http.StatusForbidden)
+	c.awaitHTTPStatus("a viewer by role", byRole.SecretID, "/v1/cluster", http.StatusOK)
+	c.awaitHTTPStatus("an unmapped token", unmapped.SecretID, "/v1/gangs", http.StatusForbidden)
+	c.awaitHTTPStatus("a management token", c.getenv("NOMAD_TOKEN"), "/v1/gangs", http.StatusForbidden)
+	c.awaitHTTPStatus("an accessor ID", byPolicy.AccessorID, "/v1/gangs", http.StatusUnauthorized)
 
 	user := *c
 	user.env = append(slices.Clone(c.env), "GANGD_TOKEN_FILE=", "GANGD_NOMAD_LOGIN=1", "NOMAD_TOKEN="+loggedIn.SecretID)
@@ -83,10 +83,10 @@ func nomadTokensLogIn(t *testing.T, c *testCluster) {
 	if _, err := io.Copy(io.Discard, events.Body); os.IsTimeout(err) || events.StatusCode != http.StatusOK || c.status(gang.ID(id)).State.Terminal() {
 		t.Errorf("revocation did not end the stream: status %d, %v", events.StatusCode, err)
 	}
-	c.answers("a deleted token", loggedIn.SecretID, "/v1/gangs", http.StatusUnauthorized)
+	c.awaitHTTPStatus("a deleted token", loggedIn.SecretID, "/v1/gangs", http.StatusUnauthorized)
 	_, err = c.nomad.ACLPolicies().Delete("research", nil)
 	must(t, err)
-	c.answers("a token whose policy was deleted", byPolicy.SecretID, "/v1/gangs", http.StatusForbidden)
+	c.awaitHTTPStatus("a token whose policy was deleted", byPolicy.SecretID, "/v1/gangs", http.StatusForbidden)
 
 	audited := c.agentOutput()
 	if !strings.Contains(audited, fmt.Sprintf(`"token":"nomad:%s","name":%q`, loggedIn.AccessorID, loggedIn.Name)) {
@@ -125,10 +125,10 @@ func (c *testCluster) nomadLogin(role string) (token nomadapi.ACLToken) {
 }
 
 // awaitHTTPStatus waits until every agent responds to a Nomad token with the given status.
-func (c *testCluster) answers(who, secret, path string, status int) {
+func (c *testCluster) awaitHTTPStatus(who, secret, path string, status int) {
 	c.t.Helper()
 	for i := range c.agentNames() {
-		c.eventually(patience, fmt.Sprintf("%s gets %d", who, status), func() string {
+		c.eventually(waitTimeout, fmt.Sprintf("%s gets %d", who, status), func() string {
 			resp := c.getWithNomadToken(c.addressOf(i), secret, path)
 			defer resp.Body.Close()
 			body, _ := io.ReadAll(resp.Body)
@@ -141,7 +141,7 @@ func (c *testCluster) getWithNomadToken(address, secret, path string) *http.Resp
 	req, err := http.NewRequest(http.MethodGet, address+path, nil)
 	must(c.t, err)
 	req.Header.Set("X-Nomad-Token", secret)
-	resp, err := (&http.Client{Timeout: patience, Transport: c.anonymousTransport()}).Do(req)
+	resp, err := (&http.Client{Timeout: waitTimeout, Transport: c.anonymousTransport()}).Do(req)
 	must(c.t, err)
 	return resp
 }

@@ -34,7 +34,7 @@ func (c *testCluster) createVideo() (status int, idOrCode string) {
 
 func videosAreNotGangs(t *testing.T, c *testCluster) {
 	shop := c.tenant("shop")
-	c.eventually(patience, "doctor warns of the video template", func() string {
+	c.eventually(waitTimeout, "doctor warns of the video template", func() string {
 		out := c.run("gangd", "doctor")
 		return missingUnless(strings.Contains(out, `video template "ddim"`), "it says %s", out)
 	})
@@ -49,7 +49,7 @@ func videosAreNotGangs(t *testing.T, c *testCluster) {
 	if status != http.StatusOK {
 		t.Fatalf("the video API: %d %s", status, id)
 	}
-	c.eventually(2*patience, "the video completes", func() string {
+	c.eventually(2*waitTimeout, "the video completes", func() string {
 		var v struct{ Status string }
 		must(t, shop.get("/v1/videos/"+id, &v))
 		return missingUnless(v.Status == "completed", "it is %s", v.Status)
@@ -69,12 +69,12 @@ func greedyTenant(t *testing.T, c *testCluster) {
 	}
 	id := greedy.submit(gangFile("train", shape(1, 1, `max_run = "4s"`, "checkpoint {}"), long))
 	greedy.refuses([]string{"update", "-max-run", "8d", "train"}, "change max_run")
-	c.reaches(id, patience, gang.Failed)
+	c.awaitState(id, waitTimeout, gang.Failed)
 
 	greedy.refuses([]string{"rerun", "-detach", "-tier", "interactive", "train"}, "change tiers")
 	again := gang.ID(strings.TrimSpace(greedy.run("gangd", "rerun", "-detach", "-resume", "-max-run", "0s", "train")))
 	first := c.status(id).Saved[0].Step
-	c.eventually(patience, "the rerun continues", func() string {
+	c.eventually(waitTimeout, "the rerun continues", func() string {
 		s := c.status(again)
 		return missingUnless(s.Progress != nil && s.Progress.Step > 0, "it is %s", s.State)
 	})
@@ -97,7 +97,7 @@ func budgetsAndHolds(t *testing.T, c *testCluster) {
 	budget(3.0 / 3600)
 	a, b := c.tenant("lab-a"), c.tenant("lab-b")
 	id := a.submit(gangFile("spend", shape(1, 1, "checkpoint {}"), long))
-	c.eventually(patience, "the gang waits for its budget", func() string {
+	c.eventually(waitTimeout, "the gang waits for its budget", func() string {
 		s := a.status(id)
 		return missingUnless(s.Code == gang.CodeBudget, "it is %s: %s", s.State, s.Reason)
 	})
@@ -110,7 +110,7 @@ func budgetsAndHolds(t *testing.T, c *testCluster) {
 	a.refuses([]string{"release", string(id)}, "only an operator can release")
 	budget(100)
 	c.run("gangd", "release", string(id))
-	if s := c.reaches(id, patience, gang.Running); s.Attempt != 2 || s.Failures != 0 {
+	if s := c.awaitState(id, waitTimeout, gang.Running); s.Attempt != 2 || s.Failures != 0 {
 		t.Errorf("it continues as %+v", s.Record)
 	}
 	a.run("gangd", "cancel", string(id))
@@ -122,7 +122,7 @@ func privateLanesAndLoadTimes(t *testing.T, c *testCluster) {
 	c.run("nomad", "job", "run", "-var", `args=["-load", "2s"]`, c.write("slow.nomad.hcl", strings.Replace(string(jobspec), `job "ddim"`, `job "slow"`, 1)))
 	run := func(as *testCluster, template, reuse string) gang.LaneID {
 		file := gangFile("load", shape(1, 1, `model = "large"`, fmt.Sprintf("reuse = %q", reuse)), brief)
-		return c.reaches(as.submit(strings.Replace(file, `"ddim"`, `"`+template+`"`, 1)), patience, gang.Succeeded).Members[0].Lane
+		return c.awaitState(as.submit(strings.Replace(file, `"ddim"`, `"`+template+`"`, 1)), waitTimeout, gang.Succeeded).Members[0].Lane
 	}
 	owner, other := c.tenant("owner"), c.tenant("other")
 	private := run(owner, "slow", "tenant")
@@ -141,10 +141,10 @@ func historyAndNames(t *testing.T, c *testCluster) {
 	alice, bob := c.tenant("alice"), c.tenant("bob")
 	big := bob.submit(gangFile("mine-big", shape(1, 1), long))
 	mine := alice.submit(gangFile("mine", shape(1, 1), brief))
-	c.reaches(mine, patience, gang.Succeeded)
+	c.awaitState(mine, waitTimeout, gang.Succeeded)
 	sweep := bob.submit(gangFile("sweep", shape(1, 1, `array = "0-1023%1"`, fmt.Sprintf("after = [%q]", big)), brief))
 	bob.run("gangd", "cancel", string(sweep))
-	c.eventually(2*patience, "the gang leaves Consul", func() string {
+	c.eventually(2*waitTimeout, "the gang leaves Consul", func() string {
 		_, err := c.tryRun("consul", "kv", "get", "gangd/"+gang.RecordKey(mine))
 		return missingUnless(err != nil, "it is still there")
 	})

@@ -37,11 +37,11 @@ func readmeJobWithPackagedPolicy(t *testing.T, c *testCluster) {
 	job := c.write("hello.nomad.hcl", extract("README.md", "title=\"hello.nomad.hcl\"\n(.*?)```"))
 	words := strings.Fields(tenant.run("gangd", "submit", "-detach", job))
 	id := gang.ID(words[len(words)-1]) // notes precede it
-	c.reaches(id, patience, gang.Succeeded)
+	c.awaitState(id, waitTimeout, gang.Succeeded)
 	if status := tenant.run("gangd", "status", "-json", string(id)); !strings.Contains(status, strconv.Itoa(8*14<<10)) {
 		t.Errorf("a member does not have 14 GiB for each of its GPUs:\n%s", status)
 	}
-	c.eventually(patience, "both members have logged", func() string {
+	c.eventually(waitTimeout, "both members have logged", func() string {
 		logs, _ := tenant.tryRun("gangd", "logs", string(id))
 		return missingUnless(strings.Contains(logs, "member 0 on client-") && strings.Contains(logs, "member 1 on client-"), "%s", logs)
 	})

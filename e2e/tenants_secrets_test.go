@@ -57,8 +57,8 @@ gang "secret" {
 		"the Nomad job": c.run("nomad", "job", "inspect", c.status(id).Lanes[0].Job),
 	}
 	c.run("gangd", "cancel", string(id))
-	c.reaches(id, patience, gang.Cancelled)
-	c.eventually(patience, "the value leaves Consul", func() string {
+	c.awaitState(id, waitTimeout, gang.Cancelled)
+	c.eventually(waitTimeout, "the value leaves Consul", func() string {
 		return missingUnless(!strings.Contains(c.run("consul", "kv", "get", "-recurse", "gangd/"), secret), "it is stored")
 	})
 	places["the agents' output"] = c.agentOutput()

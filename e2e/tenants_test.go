@@ -14,7 +14,7 @@ import (
 func TestTenants(t *testing.T) {
 	waitInQueue(t)
 	c := startTenantsCluster(t)
-	c.tell(t,
+	c.runParts(t,
 		part{"videos are not available as gangs", 0, videosAreNotGangs},
 		part{"policy bounds a greedy tenant", 0, greedyTenant},
 		part{"the packaged policy runs the README job", 0, readmeJobWithPackagedPolicy},

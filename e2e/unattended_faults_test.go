@@ -28,7 +28,7 @@ const (
 	// faultOffset is the time within its minute at which a fault is injected, so that gangs are running before the first.
 	faultOffset = 20 * time.Second
 	// mountHangDuration is long enough for the next fault to occur while the mount is still hung.
-	mountHangs = 90 * time.Second
+	mountHangDuration = 90 * time.Second
 	// agentRestartsAfter is how long a killed agent stays down.
 	agentRestartsAfter = 30 * time.Second
 )
@@ -113,7 +113,7 @@ func (u *unattended) stepsOf(kind faultKind, at time.Duration, random *rand.Rand
 	case userCancel:
 		return []timedStep{{at, func() { u.cancelTraining(choice) }}}
 	case hungMount:
-		return []timedStep{{at, u.hangMount}, {at + mountHangs, u.resumeMount}}
+		return []timedStep{{at, u.hangMount}, {at + mountHangDuration, u.resumeMount}}
 	case divergingSweep:
 		return []timedStep{{at, func() { u.submitDivergingSweep(choice) }}}
 	}
@@ -132,7 +132,7 @@ func (u *unattended) logFault(format string, args ...any) {
 // runningTraining returns a training gang that runs on live nodes, so that a fault has a victim.
 func (u *unattended) runningTraining(choice int) client.Gang {
 	var running []client.Gang
-	u.eventually(patience, "a training runs", func() string {
+	u.eventually(waitTimeout, "a training runs", func() string {
 		active, err := u.activeGangs(u.t.Context())
 		running = slices.DeleteFunc(active, func(g client.Gang) bool {
 			return g.State != client.Running || !isKind(g, trainingWork) || hasMemberOn(g, u.faults.get().deadNode)
@@ -161,7 +161,7 @@ func (u *unattended) bootDeadNode() {
 	u.logFault("%s boots", node)
 	booted := time.Now()
 	u.powerOn(node)
-	u.eventually(patience, "Nomad ends the old allocations of "+node, func() string { return u.allocationFromBefore(node, booted) })
+	u.eventually(waitTimeout, "Nomad ends the old allocations of "+node, func() string { return u.allocationFromBefore(node, booted) })
 	u.logFault("%s has returned", node)
 	u.faults.update(func(f *faultFacts) { f.deadNode = "" })
 }
@@ -220,7 +220,7 @@ func (u *unattended) submitDivergingSweep(choice int) {
 // killLeader kills the leader, and returns its name.
 func (u *unattended) killLeader() string {
 	leader := -1
-	u.eventually(patience, "an agent leads", func() string {
+	u.eventually(waitTimeout, "an agent leads", func() string {
 		ready, err := u.viewer.Ready(u.t.Context())
 		for i := range unattendedAgents {
 			if ready.Leader != "" && strings.HasSuffix(u.addressOf(i), ready.Leader) {

@@ -170,7 +170,7 @@ func sameVideo() client.VideoRequest {
 
 // submitVideo requests a video. It retries during a failover, which the idempotency key makes safe.
 func (u *unattended) submitVideo(work submission) {
-	for deadline := time.Now().Add(patience); ; time.Sleep(time.Second) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(time.Second) {
 		video, err := u.tenants[work.tenant].CreateVideo(u.t.Context(), sameVideo(), fmt.Sprint("video-", work.seed))
 		if err == nil {
 			work.id = video.ID

@@ -19,7 +19,7 @@ import (
 type referenceResults struct{ video, trial []byte }
 
 func (u *unattended) undisturbedResults() referenceResults {
-	ctx, cancel := context.WithTimeout(u.t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(u.t.Context(), 2*waitTimeout)
 	defer cancel()
 	api := u.tenants[unattendedTenants[0]]
 
@@ -73,7 +73,7 @@ func (u *unattended) verifyResults(want referenceResults) {
 // gangOf returns a submission's gang. For a video it first waits for the end, because moderation precedes its gang
 // and validation follows it.
 func (u *unattended) gangOf(work submission) (client.Gang, error) {
-	ctx, cancel := context.WithTimeout(u.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(u.t.Context(), waitTimeout)
 	defer cancel()
 	api := u.tenants[work.tenant]
 	if work.kind != videoWork {

@@ -93,8 +93,8 @@ func (u *unattended) clientWith(name string, flags ...string) *client.Client {
 	token, err := os.ReadFile(u.tokenFile(name))
 	must(u.t, err)
 	api, err := client.New(client.Config{
-		Address: u.gangd, Token: string(bytes.TrimSpace(token)), RetryTimeout: patience,
-		HTTPClient: &http.Client{Transport: u.entry, Timeout: patience},
+		Address: u.gangd, Token: string(bytes.TrimSpace(token)), RetryTimeout: waitTimeout,
+		HTTPClient: &http.Client{Transport: u.entry, Timeout: waitTimeout},
 	})
 	must(u.t, err)
 	return api

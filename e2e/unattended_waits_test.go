@@ -16,7 +16,7 @@ const (
 	maxWaitBesideFreeGPUs = 5 * time.Second
 	// failoverGrace is how long after a leader's death waits are ignored: the budget for a failover, plus the longest
 	// that a node takes to find the new leader.
-	failoverExcuses = 15 * time.Second
+	failoverGrace = 15 * time.Second
 	// quarantinedPerTenant is how many GPUs one tenant's results may take out of service.
 	quarantinedPerTenant = 2
 	watchInterval        = 250 * time.Millisecond
@@ -85,7 +85,7 @@ func (w *waitWatch) run(ctx context.Context) {
 			continue
 		}
 		facts := w.faults.get()
-		if failoverEnds := facts.leaderKilled.Add(failoverExcuses); lastSeen.Before(failoverEnds) {
+		if failoverEnds := facts.leaderKilled.Add(failoverGrace); lastSeen.Before(failoverEnds) {
 			lastSeen = failoverEnds
 			clear(w.waitingSince)
 		}

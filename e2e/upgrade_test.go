@@ -14,25 +14,25 @@ const nextVersion = "99.0.0"
 
 // rollingUpgrade restarts each process of the cluster in turn, gangd's with a new build, while gangs keep arriving.
 // No attempt may fail.
-func upgraded(t *testing.T, c *testCluster) {
+func rollingUpgrade(t *testing.T, c *testCluster) {
 	next := c.nextBuild()
 	x := newChaos(c, nil)
 	x.underLoad(func() {
-		x.startAnew("consul")
+		x.restartAndSettle("consul")
 		for i := range *chaosServers {
-			x.startAnew(fmt.Sprint("server-", i))
+			x.restartAndSettle(fmt.Sprint("server-", i))
 		}
 		for _, plugin := range []string{"gangd-device", "gangd-driver"} {
 			must(t, os.Rename(filepath.Join(next, plugin), filepath.Join(c.dir, "plugins", plugin)))
 		}
 		for i := range chaosClients {
 			name := fmt.Sprint("client-", i)
-			x.startAnew(name)
-			x.eventually(patience, name+" has the new driver plugin", func() string {
+			x.restartAndSettle(name)
+			x.eventually(waitTimeout, name+" has the new driver plugin", func() string {
 				if n := x.node(name); n.Plugin != nextVersion {
 					return fmt.Sprintf("it has %s, and is %s: %s", n.Plugin, n.State, n.Why)
 				}
-				return x.absent(name)
+				return x.notReadyReason(name)
 			})
 		}
 		for i := range chaosAgents {
@@ -42,16 +42,16 @@ func upgraded(t *testing.T, c *testCluster) {
 	if x.failures > 0 {
 		t.Errorf("%d attempts failed, though nothing did", x.failures)
 	}
-	x.idle(2 * patience)
-	x.chargedOnce()
+	x.awaitIdle(2 * waitTimeout)
+	x.requireChargedOnce()
 }
 
 // restartAndSettle restarts an agent, and waits until a few more gangs have ended.
-func (x *chaos) startAnew(name string) {
+func (x *chaos) restartAndSettle(name string) {
 	x.agent("stop", name)
 	x.agent("start", name)
 	before := x.ended.Load()
-	x.eventually(patience, "gangs go on after "+name+" was started anew", func() string {
+	x.eventually(waitTimeout, "gangs go on after "+name+" was started anew", func() string {
 		if n := x.ended.Load() - before; n < 3 {
 			return fmt.Sprintf("%d have ended since", n)
 		}
@@ -82,7 +82,7 @@ func (x *chaos) upgradeAgent(name, dir string) {
 	lines := strings.Split(string(text), "\n")
 	lines[1] = dir
 	must(x.t, os.WriteFile(launch, []byte(strings.Join(lines, "\n")), 0o644))
-	x.startAnew(name)
+	x.restartAndSettle(name)
 	runs, err := os.Readlink(fmt.Sprintf("/proc/%s/exe", x.agent("pid", name)))
 	must(x.t, err)
 	if runs != filepath.Join(dir, "gangd") {

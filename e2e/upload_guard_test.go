@@ -55,7 +55,7 @@ func guardKeepsUploads(t *testing.T, c *testCluster) {
 	autoscaler, err := scaleutils.NewClusterScaleUtils(guarded, hclog.NewNullLogger())
 	must(t, err)
 	awaitRefusal := func(why string) {
-		c.eventually(scalingPatience, "the guard says: "+why, func() string {
+		c.eventually(scalingTimeout, "the guard says: "+why, func() string {
 			_, _, err := client.Nodes().Allocations(node, nil)
 			return missingUnless(err != nil && strings.Contains(err.Error(), why), "its answer is %v", err)
 		})
@@ -90,7 +90,7 @@ func (c *testCluster) failingUpload(node string) string {
 // awaitAllocation waits for a job's allocation on a node to be in DESIRED/CLIENT status, and returns its ID.
 func (c *testCluster) awaitAllocation(node, job, want string) (id string) {
 	c.t.Helper()
-	c.eventually(patience, job+" is "+want, func() string {
+	c.eventually(waitTimeout, job+" is "+want, func() string {
 		allocations, _, err := c.nomad.Jobs().Allocations(job, false, nil)
 		must(c.t, err)
 		got := "missing"

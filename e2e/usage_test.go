@@ -37,14 +37,14 @@ gang "accounted" {
 // retention. It shortens the retention, so it must be its cluster's last part.
 func accounting(t *testing.T, c *testCluster) {
 	t.Cleanup(c.cancelAll)
-	c.idle(time.Minute)
+	c.awaitIdle(time.Minute)
 	file := filepath.Join(c.dir, "accounted.hcl")
 	must(t, os.WriteFile(file, []byte(accountedGang), 0o644))
 	gangd := func(line string) string {
 		return strings.TrimSpace(c.run("gangd", append(strings.Fields(line), file)...))
 	}
 	victim := gang.ID(gangd("submit -detach"))
-	c.reaches(victim, 2*time.Minute, gang.Running)
+	c.awaitState(victim, 2*time.Minute, gang.Running)
 
 	const urgent = " -var tenant=guest -var tier=interactive -var steps=2"
 	c.eventually(time.Minute, "the plan names the node and the victim", func() string {
@@ -55,11 +55,11 @@ func accounting(t *testing.T, c *testCluster) {
 	})
 	preemptor := gangd("submit -detach" + urgent)
 	c.contains(c.run("gangd", "wait", "-tenant", "guest"), preemptor+" succeeded")
-	c.reaches(victim, 2*time.Minute, gang.Running)
+	c.awaitState(victim, 2*time.Minute, gang.Running)
 	c.restartAgentWith("")
 	c.run("gangd", "cancel", "-tenant", "billed")
-	c.reaches(victim, patience, gang.Cancelled)
-	c.idle(time.Minute)
+	c.awaitState(victim, waitTimeout, gang.Cancelled)
+	c.awaitIdle(time.Minute)
 	charged := c.status(victim).GPUMillis
 	if itemized := c.usageMatchesLedger(); itemized["billed"] != charged || itemized["guest"] == 0 || charged == 0 {
 		t.Errorf("usage is %v, and the victim was charged %d", itemized, charged)
@@ -67,7 +67,7 @@ func accounting(t *testing.T, c *testCluster) {
 
 	gangd("submit -detach -var tenant=filler -var array=0-1023%1")
 	c.run("gangd", "cancel", "-tenant", "filler")
-	c.idle(time.Minute)
+	c.awaitIdle(time.Minute)
 	c.tracesArchived(string(victim), preemptor)
 	c.usageMatchesLedger()
 

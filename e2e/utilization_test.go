@@ -19,7 +19,7 @@ func idleTimeout(t *testing.T, c *testCluster) {
 		return c.submit(fmt.Sprintf("gang %q {\ntemplate = \"custom\"\ntenant = %[1]q\ngpus = 1\ncommand = \"sleep\"\nargs = [\"900\"]\nidle_timeout = \"30s\"\n}", name))
 	}
 	busy, idle := sleeper("busy"), sleeper("idle")
-	gpu := c.reaches(busy, patience, gang.Running).Lanes[0].GPUs[0]
+	gpu := c.awaitState(busy, waitTimeout, gang.Running).Lanes[0].GPUs[0]
 	faults, err := os.OpenFile(filepath.Join(c.dir, "client-0", "faults"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	must(t, err)
 	defer faults.Close()
@@ -31,12 +31,12 @@ func idleTimeout(t *testing.T, c *testCluster) {
 		s := c.status(idle)
 		return missingUnless(s.IdleWarning != "", "%s: %s", s.State, s.Why)
 	})
-	if a := c.reaches(idle, 2*time.Minute, gang.Failed).Attempts; len(a) != 1 || a[0].Failure != "gpus_idle" {
+	if a := c.awaitState(idle, 2*time.Minute, gang.Failed).Attempts; len(a) != 1 || a[0].Failure != "gpus_idle" {
 		t.Errorf("attempts: %+v", a)
 	}
 	c.contains(c.run("gangd", "status", string(busy)), "running", "80% utilization")
 	c.contains(c.run("gangd", "nodes", "client-0"), "80%", "574 W")
-	c.eventually(patience, "usage has the idle gang's mean", func() string {
+	c.eventually(waitTimeout, "usage has the idle gang's mean", func() string {
 		out := c.run("gangd", "usage", "-tenant", "idle")
 		return missingUnless(strings.Contains(out, " 0% "), "%s", out)
 	})

@@ -45,7 +45,7 @@ func (c *testCluster) deletionRemovesThePrompt(t *testing.T) {
 	u := c.user("discreet")
 	var v client.Video
 	must(t, u.call("POST", "/v1/videos", "deleted", client.VideoRequest{Prompt: prompt, InputReference: client.NewImageReference(photo)}, &v))
-	v = u.ended(v.ID, 2*time.Minute)
+	v = u.awaitEnd(v.ID, 2*time.Minute)
 	if v.Status != client.VideoCompleted {
 		t.Fatalf("the video failed: %+v", v.Error)
 	}
@@ -67,7 +67,7 @@ func (c *testCluster) deletionRemovesThePrompt(t *testing.T) {
 		t.Fatalf("before deletion, the search finds only %v", before)
 	}
 	must(t, u.call("DELETE", "/v1/videos/"+v.ID, "", nil, new(any)))
-	c.eventually(patience, "the prompt and image are gone", func() string {
+	c.eventually(waitTimeout, "the prompt and image are gone", func() string {
 		if left := copies(); len(left) > 0 {
 			return fmt.Sprint("found in ", left)
 		}

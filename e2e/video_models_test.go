@@ -98,7 +98,7 @@ func (m modelServer) checkLongPrompt() {
 		m.t.Errorf("the warnings are %+v, want %+v", got.warnings, want)
 	}
 	// The runner logs its warning after diffusers has logged the truncation.
-	(&testCluster{t: m.t}).eventually(wanPatience, "the warning reaches a log", func() string {
+	(&testCluster{t: m.t}).eventually(wanTimeout, "the warning reaches a log", func() string {
 		if len(m.logsWith("gangrun: warning: prompt_truncated")) == 0 {
 			return "no log has it"
 		}
@@ -183,14 +183,14 @@ func startModelServer(t *testing.T, kinds []string) modelServer {
 // occupy holds GPUs until the cluster stops.
 func (m modelServer) occupy(gpus int) {
 	occupant := gangFile("occupant", shape(gpus, gpus, `tier = "interactive"`, `estimate = "2h"`), small+"steps = 1000\nstep_ms = 5000")
-	made, err := m.api.SubmitFile(m.ctx, []byte(occupant))
+	created, err := m.api.SubmitFile(m.ctx, []byte(occupant))
 	must(m.t, err)
-	m.await(made.Gangs[0].ID, "the occupant runs", func(g client.Gang) bool { return g.Progress != nil })
+	m.await(created.Gangs[0].ID, "the occupant runs", func(g client.Gang) bool { return g.Progress != nil })
 }
 
 func (m modelServer) await(id, what string, done func(client.Gang) bool) {
 	m.t.Helper()
-	(&testCluster{t: m.t}).eventually(wanPatience, what, func() string {
+	(&testCluster{t: m.t}).eventually(wanTimeout, what, func() string {
 		g, err := m.api.Gang(m.ctx, id)
 		switch {
 		case err != nil: // a video's gang is submitted after moderation

@@ -49,31 +49,31 @@ func ncclErrors(t *testing.T, c *testCluster) {
 	} {
 		t.Run(want.name, func(t *testing.T) {
 			c := c.with(t)
-			id := c.submitForTest(ofTemplate("diffusers", gangFile("nccl", shape(16, 8, "infra_retries = 1"), want.params)))
-			got := c.reaches(id, patience, gang.Succeeded, gang.Failed)
+			id := c.submitForTest(withTemplate("diffusers", gangFile("nccl", shape(16, 8, "infra_retries = 1"), want.params)))
+			got := c.awaitState(id, waitTimeout, gang.Succeeded, gang.Failed)
 			if got.State != want.state || got.Attempt != want.attempts || !strings.Contains(got.Attempts[0].Why, want.class) {
 				t.Errorf("it is %s after the attempts %+v; want %s in attempt %d, after %s", got.State, got.Attempts, want.state, want.attempts, want.class)
 			}
 		})
 	}
-	c.idle(laneIdle + patience)
+	c.awaitIdle(laneIdle + waitTimeout)
 }
 
 // slowStops checks that the shipped diffusers template keeps the processes of ranks that take seconds to stop.
 func slowStops(t *testing.T, c *testCluster) {
 	submit := func(c *testCluster, tier, params string) gang.ID {
 		attributes := shape(8, 8, fmt.Sprintf("tier = %q", tier), worthPreempting)
-		return c.submitForTest(ofTemplate("diffusers", gangFile("video", attributes, params)))
+		return c.submitForTest(withTemplate("diffusers", gangFile("video", attributes, params)))
 	}
 	requireSameLane := func(c *testCluster, first gang.Status, next gang.ID) {
-		got := c.reaches(next, patience, gang.Succeeded)
+		got := c.awaitState(next, waitTimeout, gang.Succeeded)
 		if got.Members[0].Lane != first.Members[0].Lane {
 			c.t.Errorf("the next gang ran in lane %s, want %s", got.Members[0].Lane, first.Members[0].Lane)
 		}
 	}
 	cancelKeepsLane := func(c *testCluster, params string) {
-		first := c.steps(submit(c, "production", params))
-		if state := c.cancelled(first.ID); state != gang.Cancelled {
+		first := c.awaitFirstStep(submit(c, "production", params))
+		if state := c.cancelAndVerify(first.ID); state != gang.Cancelled {
 			c.t.Fatalf("the cancelled gang is %s", state)
 		}
 		requireSameLane(c, first, submit(c, "production", ""))
@@ -83,8 +83,8 @@ func slowStops(t *testing.T, c *testCluster) {
 	t.Run("a cancel", func(t *testing.T) { cancelKeepsLane(c.with(t), slowToStop) })
 	t.Run("a preemption", func(t *testing.T) {
 		c := c.with(t)
-		victim := c.steps(submit(c, "background", slowToStop))
-		c.mayBeStopped(victim.ID)
+		victim := c.awaitFirstStep(submit(c, "background", slowToStop))
+		c.awaitPreemptible(victim.ID)
 		requireSameLane(c, victim, submit(c, "interactive", ""))
 	})
 	t.Run("a prompt answer does not wait for stop_timeout", func(t *testing.T) {
@@ -92,5 +92,5 @@ func slowStops(t *testing.T, c *testCluster) {
 		c.registerGPULikeRunner("-var", "stop_timeout=10m") // longer than the test waits
 		cancelKeepsLane(c, "steps = 100000")
 	})
-	c.idle(laneIdle + patience)
+	c.awaitIdle(laneIdle + waitTimeout)
 }

@@ -29,18 +29,18 @@ import (
 )
 
 var (
-	burst   = flag.Int("videos", 12, "how many videos are asked for in a burst")
-	prompts = flag.String("prompts", "", "a file with a prompt a line for them")
-	shots   = flag.String("shots", "", "the folder for screenshots of the page")
+	burstSize     = flag.Int("videos", 12, "how many videos are asked for in a burst")
+	promptsFile   = flag.String("prompts", "", "a file with a prompt a line for them")
+	screenshotDir = flag.String("shots", "", "the folder for screenshots of the page")
 )
 
 // classifier imitates OpenAI's moderation endpoint, and flags input that contains the word "forbidden". It can delay
 // its responses or fail.
 type classifier struct {
 	http.Server
-	address string
-	asked   atomic.Int64
-	broken  atomic.Bool
+	address  string
+	requests atomic.Int64
+	broken   atomic.Bool
 	// hold delays responses while it is locked.
 	hold sync.RWMutex
 }
@@ -56,7 +56,7 @@ func newClassifier(t *testing.T, address string) *classifier {
 }
 
 func (c *classifier) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c.asked.Add(1)
+	c.requests.Add(1)
 	body, err := io.ReadAll(io.LimitReader(r.Body, 32<<20))
 	c.hold.RLock()
 	defer c.hold.RUnlock()
@@ -132,17 +132,17 @@ func (c *testCluster) user(tenant string) user {
 func (u user) call(method, path, key string, body, into any) error {
 	encoded, err := json.Marshal(body)
 	must(u.t, err)
-	for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
-		err := u.once(method, path, key, encoded, into)
-		if err == nil || !errors.Is(err, errAgain) || time.Now().After(end) {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
+		err := u.callOnce(method, path, key, encoded, into)
+		if err == nil || !errors.Is(err, errRetry) || time.Now().After(end) {
 			return err
 		}
 	}
 }
 
-var errAgain = errors.New("nobody answers now")
+var errRetry = errors.New("nobody answers now")
 
-func (u user) once(method, path, key string, body []byte, into any) error {
+func (u user) callOnce(method, path, key string, body []byte, into any) error {
 	r, err := http.NewRequest(method, u.gangd+path, bytes.NewReader(body))
 	must(u.t, err)
 	r.Header.Set("Content-Type", "application/json")
@@ -150,22 +150,22 @@ func (u user) once(method, path, key string, body []byte, into any) error {
 		r.Header.Set("Idempotency-Key", key)
 	}
 	client := http.Client{Transport: bearer(u.token), Timeout: 30 * time.Second}
-	answer, err := client.Do(r)
+	response, err := client.Do(r)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errAgain, err)
+		return fmt.Errorf("%w: %w", errRetry, err)
 	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(answer.Body)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
 	switch {
-	case err != nil || answer.StatusCode >= 500:
-		return fmt.Errorf("%w: %s %w", errAgain, text, err)
-	case answer.StatusCode/100 != 2:
-		return fmt.Errorf("%s %s: %s: %s", method, path, answer.Status, text)
+	case err != nil || response.StatusCode >= 500:
+		return fmt.Errorf("%w: %s %w", errRetry, text, err)
+	case response.StatusCode/100 != 2:
+		return fmt.Errorf("%s %s: %s: %s", method, path, response.Status, text)
 	}
 	return json.Unmarshal(text, into)
 }
 
-func (u user) ask(key, prompt string) (v client.Video) {
+func (u user) requestVideo(key, prompt string) (v client.Video) {
 	u.t.Helper()
 	must(u.t, u.call("POST", "/v1/videos", key, map[string]string{"prompt": prompt}, &v))
 	return v
@@ -178,7 +178,7 @@ func (u user) video(id string) (v client.Video) {
 }
 
 // awaitEnd waits until a video has ended.
-func (u user) ended(id string, within time.Duration) (v client.Video) {
+func (u user) awaitEnd(id string, within time.Duration) (v client.Video) {
 	u.t.Helper()
 	u.eventually(within, fmt.Sprintf("%s ends", id), func() string {
 		v = u.video(id)
@@ -191,7 +191,7 @@ func (u user) ended(id string, within time.Duration) (v client.Video) {
 }
 
 // clientScript returns a command that runs one of e2e/client's programs.
-func (c *testCluster) script(env []string, args ...string) *exec.Cmd {
+func (c *testCluster) clientScript(env []string, args ...string) *exec.Cmd {
 	here := filepath.Join(c.root, ".bin/client")
 	if _, err := os.Stat(filepath.Join(here, "node")); err != nil {
 		c.t.Fatalf("%v: run .tools/clients", err)
@@ -202,13 +202,13 @@ func (c *testCluster) script(env []string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-func (c *testCluster) openAI(t *testing.T) {
+func (c *testCluster) nodeSDK(t *testing.T) {
 	picture := filepath.Join(t.TempDir(), "picture.png")
 	out, err := exec.Command("ffmpeg", "-v", "error", "-f", "lavfi", "-i", "testsrc=size=320x180", "-frames:v", "1", picture).CombinedOutput()
 	if err != nil {
 		t.Fatalf("make a picture: %v\n%s", err, out)
 	}
-	cmd := c.script([]string{"OPENAI_BASE_URL=" + c.gangd + "/v1", "OPENAI_API_KEY=" + c.user("maker").token, "OTHER_API_KEY=" + c.user("small").token}, "videos.mjs", picture)
+	cmd := c.clientScript([]string{"OPENAI_BASE_URL=" + c.gangd + "/v1", "OPENAI_API_KEY=" + c.user("maker").token, "OTHER_API_KEY=" + c.user("small").token}, "videos.mjs", picture)
 	out, err = cmd.CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {
@@ -217,24 +217,24 @@ func (c *testCluster) openAI(t *testing.T) {
 }
 
 // tourVideoPage goes through the video page in a browser, as a user with a token.
-func (c *testCluster) onThePage(t *testing.T) {
-	if *shots != "" {
-		must(t, os.MkdirAll(*shots, 0o755))
+func (c *testCluster) tourVideoPage(t *testing.T) {
+	if *screenshotDir != "" {
+		must(t, os.MkdirAll(*screenshotDir, 0o755))
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
-	must(t, uitest.Tour(ctx, c.gangd, c.user("visitor").token, *shots))
+	must(t, uitest.Tour(ctx, c.gangd, c.user("visitor").token, *screenshotDir))
 }
 
 // burstPrompts returns the prompts of a burst.
-func wishes(t testing.TB) []string {
+func burstPrompts(t testing.TB) []string {
 	var lines []string
-	if *prompts != "" {
-		text, err := os.ReadFile(*prompts)
+	if *promptsFile != "" {
+		text, err := os.ReadFile(*promptsFile)
 		must(t, err)
 		lines = strings.Split(strings.TrimSpace(string(text)), "\n")
 	}
-	out := make([]string, *burst)
+	out := make([]string, *burstSize)
 	for i := range out {
 		out[i] = fmt.Sprintf("a %s %s, number %d", []string{"red", "green", "blue", "white"}[i%4], []string{"ball", "boat", "star"}[i%3], i)
 		if len(lines) > 0 {
@@ -245,77 +245,77 @@ func wishes(t testing.TB) []string {
 }
 
 // requestedVideo is a video with the user who requested it.
-type wish struct {
+type requestedVideo struct {
 	user  user
 	video client.Video
 }
 
 // survivesBurst has several tenants request many videos, at 15 per second, while a rank, gangd, the webhook receiver
 // and moderation fail. Each video must succeed, and be stored, announced and charged exactly once.
-func (c *testCluster) bursts(moderation *classifier) {
+func (c *testCluster) survivesBurst(moderation *classifier) {
 	const perSecond = 15
 	users := []user{c.user("one"), c.user("two"), c.user("three")}
-	mail := c.receive(users)
-	made := make([]wish, *burst)
+	webhooks := c.startReceiver(users)
+	created := make([]requestedVideo, *burstSize)
 	began := time.Now()
-	var asked sync.WaitGroup
+	var requests sync.WaitGroup
 	var count atomic.Int64
-	asked.Go(func() {
+	requests.Go(func() {
 		tick := time.NewTicker(time.Second / perSecond)
 		defer tick.Stop()
-		for i, prompt := range wishes(c.t) {
+		for i, prompt := range burstPrompts(c.t) {
 			u := users[i%len(users)]
-			asked.Go(func() { made[i] = wish{u, u.ask(fmt.Sprint("wish ", i), prompt)} })
+			requests.Go(func() { created[i] = requestedVideo{u, u.requestVideo(fmt.Sprint("wish ", i), prompt)} })
 			count.Add(1)
 			<-tick.C
 		}
-		c.t.Logf("%d videos were asked for within %s", *burst, time.Since(began).Round(time.Millisecond))
+		c.t.Logf("%d videos were asked for within %s", *burstSize, time.Since(began).Round(time.Millisecond))
 	})
 	after := func(n int) {
-		c.eventually(patience, fmt.Sprintf("%d are asked for", n), func() string {
+		c.eventually(waitTimeout, fmt.Sprintf("%d are asked for", n), func() string {
 			if count.Load() < int64(n) {
 				return "not yet"
 			}
 			return ""
 		})
 	}
-	after(*burst / 6)
+	after(*burstSize / 6)
 	moderation.broken.Store(true)
-	after(*burst / 3)
+	after(*burstSize / 3)
 	c.killSomeRank()
-	mail.stop()
-	after(*burst / 2)
+	webhooks.stop()
+	after(*burstSize / 2)
 	c.agent("kill", "gangd-0")
 	c.agent("start", "gangd-0")
 	moderation.broken.Store(false)
-	after(*burst * 2 / 3)
-	mail.start()
-	asked.Wait()
-	for i, w := range made {
-		made[i].video = w.user.ended(w.video.ID, 10*time.Minute)
+	after(*burstSize * 2 / 3)
+	webhooks.start()
+	requests.Wait()
+	for i, w := range created {
+		created[i].video = w.user.awaitEnd(w.video.ID, 10*time.Minute)
 	}
 	c.t.Logf("all ended within %s", time.Since(began).Round(time.Millisecond))
-	c.onceEach(made)
-	mail.toldOnceEach(made)
-	c.paidFor(users, made)
+	c.requirePublishedOnce(created)
+	webhooks.requireEventsOnce(created)
+	c.requireCharges(users, created)
 }
 
 // killSomeRank waits for any rank to run, and kills it.
 func (c *testCluster) killSomeRank() {
-	c.eventually(patience, "a rank runs", func() string {
+	c.eventually(waitTimeout, "a rank runs", func() string {
 		ranks := c.allRanks() // an idle lane may close after the scan
 		return missingUnless(len(ranks) > 0 && syscall.Kill(ranks[0].pid, syscall.SIGKILL) == nil, "none does")
 	})
 }
 
 // requirePublishedOnce requires that each video succeeded with exactly one file, which its manifest names and its link serves.
-func (c *testCluster) onceEach(made []wish) {
+func (c *testCluster) requirePublishedOnce(created []requestedVideo) {
 	c.t.Helper()
 	store, err := blob.Open(c.t.Context(), "file://"+filepath.Join(filepath.Dir(c.dir), "blob"))
 	must(c.t, err)
 	defer store.Close()
 	seen := make(map[string]bool)
-	for _, w := range made {
+	for _, w := range created {
 		v := w.video
 		if *v.Outcome != client.StageSucceeded || seen[v.ID] {
 			c.t.Errorf("%s is %s (%+v), twice: %t", v.ID, *v.Outcome, v.Error, seen[v.ID])
@@ -326,24 +326,24 @@ func (c *testCluster) onceEach(made []wish) {
 		must(c.t, store.ReadManifest(c.t.Context(), video.ManifestKey(video.ID(v.ID)), &manifest))
 		results, err := store.Keys(c.t.Context(), "artifacts/"+v.Gang+"/")
 		must(c.t, err)
-		if films := slices.DeleteFunc(results, func(key string) bool { return !strings.HasSuffix(key, ".mp4") }); len(films) != 1 || films[0] != manifest.Files.Video.Key {
-			c.t.Errorf("%s has the films %v, and %s is published", v.ID, films, manifest.Files.Video.Key)
+		if files := slices.DeleteFunc(results, func(key string) bool { return !strings.HasSuffix(key, ".mp4") }); len(files) != 1 || files[0] != manifest.Files.Video.Key {
+			c.t.Errorf("%s has the films %v, and %s is published", v.ID, files, manifest.Files.Video.Key)
 		}
-		answer, err := http.Get(c.gangd + v.Links["video"])
+		response, err := http.Get(c.gangd + v.Links["video"])
 		must(c.t, err)
-		answer.Body.Close()
-		if answer.StatusCode != http.StatusOK || answer.ContentLength != manifest.Files.Video.Bytes {
-			c.t.Errorf("%s: its link answers with %s and %d bytes", v.ID, answer.Status, answer.ContentLength)
+		response.Body.Close()
+		if response.StatusCode != http.StatusOK || response.ContentLength != manifest.Files.Video.Bytes {
+			c.t.Errorf("%s: its link answers with %s and %d bytes", v.ID, response.Status, response.ContentLength)
 		}
 	}
 }
 
 // requireCharges requires that each tenant is charged what its videos cost.
-func (c *testCluster) paidFor(users []user, made []wish) {
+func (c *testCluster) requireCharges(users []user, created []requestedVideo) {
 	c.t.Helper()
 	cost := make(map[string]video.Money)
 	count := make(map[string]int)
-	for _, w := range made {
+	for _, w := range created {
 		amount, err := video.ParseMoney(w.video.Cost.Amount)
 		must(c.t, err)
 		cost[w.user.tenant] += amount
@@ -375,7 +375,7 @@ type receiver struct {
 	process *exec.Cmd
 }
 
-func (c *testCluster) receive(users []user) *receiver {
+func (c *testCluster) startReceiver(users []user) *receiver {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(c.t, err)
 	port := l.Addr().(*net.TCPAddr).Port
@@ -383,9 +383,9 @@ func (c *testCluster) receive(users []user) *receiver {
 	r := &receiver{testCluster: c, log: filepath.Join(c.dir, "webhooks.jsonl")}
 	r.args = []string{"receiver.mjs", fmt.Sprint(port), r.log}
 	for _, u := range users {
-		var made client.Webhook
-		must(c.t, u.call("POST", "/v1/webhooks", "", map[string]any{"url": fmt.Sprintf("http://127.0.0.1:%d/%s", port, u.tenant), "events": video.Events}, &made))
-		r.args = append(r.args, u.tenant+"="+made.Secret)
+		var created client.Webhook
+		must(c.t, u.call("POST", "/v1/webhooks", "", map[string]any{"url": fmt.Sprintf("http://127.0.0.1:%d/%s", port, u.tenant), "events": video.Events}, &created))
+		r.args = append(r.args, u.tenant+"="+created.Secret)
 	}
 	c.t.Cleanup(r.stop)
 	r.start()
@@ -393,7 +393,7 @@ func (c *testCluster) receive(users []user) *receiver {
 }
 
 func (r *receiver) start() {
-	r.process = r.script(nil, r.args...)
+	r.process = r.clientScript(nil, r.args...)
 	must(r.t, r.process.Start())
 }
 
@@ -407,7 +407,7 @@ func (r *receiver) stop() {
 
 // deliveries returns the event types received for each video, without repeated deliveries, and the errors of rejected
 // deliveries.
-func (r *receiver) told() (events map[string][]string, refused []string) {
+func (r *receiver) deliveries() (events map[string][]string, refused []string) {
 	text, err := os.ReadFile(r.log)
 	if err != nil {
 		return nil, nil // nothing yet
@@ -431,21 +431,21 @@ func (r *receiver) told() (events map[string][]string, refused []string) {
 	return events, refused
 }
 
-func (r *receiver) toldOnceEach(made []wish) {
+func (r *receiver) requireEventsOnce(created []requestedVideo) {
 	r.t.Helper()
 	want := []string{video.EventInProgress, video.EventCompleted}
 	r.eventually(5*time.Minute, "each video is told of", func() string {
-		events, refused := r.told()
+		events, refused := r.deliveries()
 		if len(refused) > 0 {
 			r.t.Fatalf("signatures are refused: %v", refused)
 		}
-		for _, w := range made {
+		for _, w := range created {
 			if got := events[w.video.ID]; !slices.Equal(got, want) {
 				return fmt.Sprintf("of %s it was told %v", w.video.ID, got)
 			}
 		}
-		if len(events) != len(made) {
-			r.t.Fatalf("it was told of %d videos, there are %d", len(events), len(made))
+		if len(events) != len(created) {
+			r.t.Fatalf("it was told of %d videos, there are %d", len(events), len(created))
 		}
 		return ""
 	})
@@ -455,37 +455,37 @@ func (r *receiver) toldOnceEach(made []wish) {
 // that were already accepted must keep the old version.
 func (c *testCluster) changesModels(moderation *classifier) {
 	u := c.user("narrow")
-	before := map[string]bool{u.ask("", "a star").ID: true}
-	c.eventually(patience, "one is done", func() string { return c.stages(u, before, client.StageSucceeded) })
+	before := map[string]bool{u.requestVideo("", "a star").ID: true}
+	c.eventually(waitTimeout, "one is done", func() string { return c.missingStage(u, before, client.StageSucceeded) })
 	for i := range 3 {
-		before[u.ask("", fmt.Sprintf("a ball, number %d", i)).ID] = true
+		before[u.requestVideo("", fmt.Sprintf("a ball, number %d", i)).ID] = true
 	}
-	c.eventually(patience, "another one runs", func() string { return c.stages(u, before, client.StageRunning) })
+	c.eventually(waitTimeout, "another one runs", func() string { return c.missingStage(u, before, client.StageRunning) })
 	moderation.hold.Lock()
 	held := sync.OnceFunc(moderation.hold.Unlock)
 	defer held()
 	for i := range 8 { // the tenant may have four active videos
-		before[u.ask("", fmt.Sprintf("a boat, number %d", i)).ID] = true
+		before[u.requestVideo("", fmt.Sprintf("a boat, number %d", i)).ID] = true
 	}
-	c.eventually(patience, "some wait for moderation, some for others", func() string {
-		return c.stages(u, before, client.StageModerating, client.StageQueued)
+	c.eventually(waitTimeout, "some wait for moderation, some for others", func() string {
+		return c.missingStage(u, before, client.StageModerating, client.StageQueued)
 	})
 	c.agent("stop", "gangd-0")
-	c.offer(videoConfig(moderation.address, "ddim-2", "ddim-1", "ddim-2"))
+	c.setVideoConfig(videoConfig(moderation.address, "ddim-2", "ddim-1", "ddim-2"))
 	c.agent("start", "gangd-0")
 	held()
-	if v := u.ended(u.ask("", "a star").ID, patience); *v.Outcome != client.StageSucceeded || v.ModelVersion != "ddim-2" {
+	if v := u.awaitEnd(u.requestVideo("", "a star").ID, waitTimeout); *v.Outcome != client.StageSucceeded || v.ModelVersion != "ddim-2" {
 		c.t.Errorf("after the change a video is %s, of %s", *v.Outcome, v.ModelVersion)
 	}
 	for _, id := range slices.Sorted(maps.Keys(before)) {
-		if v := u.ended(id, 2*time.Minute); *v.Outcome != client.StageSucceeded || v.ModelVersion != "ddim-1" {
+		if v := u.awaitEnd(id, 2*time.Minute); *v.Outcome != client.StageSucceeded || v.ModelVersion != "ddim-1" {
 			c.t.Errorf("%s is %s, of %s: %+v", id, *v.Outcome, v.ModelVersion, v.Error)
 		}
 	}
 }
 
 // missingStage returns "" if each wanted stage has one of the videos in it, and otherwise describes their stages.
-func (c *testCluster) stages(u user, of map[string]bool, want ...client.VideoStage) string {
+func (c *testCluster) missingStage(u user, of map[string]bool, want ...client.VideoStage) string {
 	found := make(map[client.VideoStage]int)
 	for id := range of {
 		found[u.video(id).Stage]++
@@ -499,7 +499,7 @@ func (c *testCluster) stages(u user, of map[string]bool, want ...client.VideoSta
 }
 
 // setVideoConfig replaces the video settings in the agent's configuration.
-func (c *testCluster) offer(videos string) {
+func (c *testCluster) setVideoConfig(videos string) {
 	file := filepath.Join(c.dir, "gangd-0", "agent.hcl")
 	text, err := os.ReadFile(file)
 	must(c.t, err)

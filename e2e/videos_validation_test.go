@@ -64,7 +64,7 @@ func (g decoderGate) validatedOnNodes(t *testing.T, c *testCluster) {
 	const finals, admitted = 6, 4
 	c.configOf("gangd-0").reload("", `default = "ddim"`, fmt.Sprint("default = \"ddim\"\nmax_validating = ", admitted), "step_ms = 250", "step_ms = 1",
 		"checkpoint {}", `tier "interactive" { within = "10s" }`)
-	c.eventually(2*patience, "all nodes have tested their ffmpeg", func() string {
+	c.eventually(2*waitTimeout, "all nodes have tested their ffmpeg", func() string {
 		out, _ := c.tryRun("gangd", "doctor")
 		return missingUnless(!strings.Contains(out, "do not validate"), "%s", out)
 	})
@@ -75,12 +75,12 @@ func (g decoderGate) validatedOnNodes(t *testing.T, c *testCluster) {
 		return v.ID
 	}
 	draft := func() {
-		if v := u.ended(create("interactive", "160x90"), patience); v.Status != client.VideoCompleted {
+		if v := u.awaitEnd(create("interactive", "160x90"), waitTimeout); v.Status != client.VideoCompleted {
 			t.Fatalf("the draft is %s (%+v)", v.Stage, v.Error)
 		}
 	}
 	onOrigin := c.countDecodes("origin")
-	c.eventually(patience, "a draft is decoded on its node", func() string {
+	c.eventually(waitTimeout, "a draft is decoded on its node", func() string {
 		draft()
 		return missingUnless(onOrigin() == 1, "%v were", onOrigin())
 	})
@@ -99,15 +99,15 @@ func (g decoderGate) validatedOnNodes(t *testing.T, c *testCluster) {
 		return missingUnless(reasons["validating: validating the video"] == admitted && len(g.held()) == admitted &&
 			reasons["validating: rendered; waiting for validation"] == finals-admitted, "they are %v", reasons)
 	}
-	c.eventually(patience, "the final renders are validating", allValidating)
-	c.eventually(patience, "their GPUs are free", c.heldGPU)
+	c.eventually(waitTimeout, "the final renders are validating", allValidating)
+	c.eventually(waitTimeout, "their GPUs are free", c.describeHeldGPU)
 	draft()
-	c.eventually(patience, "the final renders are still validating", allValidating)
+	c.eventually(waitTimeout, "the final renders are still validating", allValidating)
 
 	var node string
 	var driver int
 	var decoders []process
-	c.eventually(patience, "a node decodes", func() string {
+	c.eventually(waitTimeout, "a node decodes", func() string {
 		for i := 0; i < len(c.nodes()) && len(decoders) == 0; i++ {
 			node = fmt.Sprint("client-", i)
 			driver, decoders = c.decodersOf(node, g.held())
@@ -119,18 +119,18 @@ func (g decoderGate) validatedOnNodes(t *testing.T, c *testCluster) {
 	c.agent("kill", node)
 	defer c.agent("start", node)
 	_ = syscall.Kill(driver, syscall.SIGKILL) // it may have exited with Nomad
-	c.eventually(patience, "the node's decoders die with it", func() string {
+	c.eventually(waitTimeout, "the node's decoders die with it", func() string {
 		left := slices.DeleteFunc(processes(), func(p process) bool {
 			return !slices.ContainsFunc(decoders, func(d process) bool { return p.pid == d.pid || p.pid == d.parent })
 		})
 		return missingUnless(len(left) == 0, "these are left: %v", left)
 	})
 	release()
-	var made []wish
+	var created []requestedVideo
 	for _, id := range ids {
-		made = append(made, wish{u, u.ended(id, patience)})
+		created = append(created, requestedVideo{u, u.awaitEnd(id, waitTimeout)})
 	}
-	c.onceEach(made)
+	c.requirePublishedOnce(created)
 	if onOrigin()+onOthers() == 0 {
 		t.Error("the agent decoded all videos, although nodes were left")
 	}

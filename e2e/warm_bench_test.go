@@ -98,8 +98,8 @@ func (c *testCluster) submitArrival(a arrival) {
 	resp, err := c.client.Post(c.gangd+"/v1/gangs", "application/json", strings.NewReader(body))
 	must(c.t, err)
 	defer resp.Body.Close()
-	if answer, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode/100 != 2 {
-		c.t.Fatalf("submit: %s: %s (%v)", resp.Status, answer, err)
+	if reply, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode/100 != 2 {
+		c.t.Fatalf("submit: %s: %s (%v)", resp.Status, reply, err)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	loads     = flag.Duration("loads", time.Second, "how long the runner of the test of warm lanes loads its weights")
+	loadTime  = flag.Duration("loads", time.Second, "how long the runner of the test of warm lanes loads its weights")
 	warmGangs = flag.Int("warm", 5, "how many gangs follow each other in a warm lane")
 )
 
@@ -21,8 +21,8 @@ const laneIdle = 5 * time.Second
 
 // warmLanes runs gangs one after another on one node. All but the first must reuse a running runner.
 func warmLanes(t *testing.T, c *testCluster) {
-	c.template("warm", []string{"-load", loads.String()})
-	cold := c.reaches(c.submit(warmGang("cold")), time.Minute, gang.Succeeded)
+	c.template("warm", []string{"-load", loadTime.String()})
+	cold := c.awaitState(c.submit(warmGang("cold")), time.Minute, gang.Succeeded)
 	t.Logf("in a new lane the first step came %d ms after the submission", cold.Times.Stepped-cold.Accepted)
 
 	var ids []string
@@ -35,7 +35,7 @@ func warmLanes(t *testing.T, c *testCluster) {
 	}
 	var runs []gang.Status
 	for _, id := range ids {
-		runs = append(runs, c.reaches(gang.ID(id), time.Minute, gang.Succeeded))
+		runs = append(runs, c.awaitState(gang.ID(id), time.Minute, gang.Succeeded))
 	}
 	slices.SortFunc(runs, func(a, b gang.Status) int { return int(a.Times.Started - b.Times.Started) })
 	t.Logf("in an idle lane it came %d ms after the submission", runs[0].Times.Stepped-runs[0].Accepted)
@@ -61,18 +61,18 @@ func warmLanes(t *testing.T, c *testCluster) {
 		}
 	}
 	c.staysWarm(cold)
-	c.chargedRightly()
-	c.idle(laneIdle + patience)
+	c.requireChargesMatchUsage()
+	c.awaitIdle(laneIdle + waitTimeout)
 }
 
 // staysWarm checks that neither a rejected input nor a cancel ends the processes in which the first gang ran.
 func (c *testCluster) staysWarm(first gang.Status) {
 	submit := func(name, params string) gang.ID {
-		return c.submit(ofTemplate("warm", gangFile(name, shape(8, 8), params)))
+		return c.submit(withTemplate("warm", gangFile(name, shape(8, 8), params)))
 	}
 	pids := pidsOf(c.ranks(first))
 	nextIsWarm := func(after string) {
-		s := c.reaches(c.submit(warmGang("next")), patience, gang.Succeeded)
+		s := c.awaitState(c.submit(warmGang("next")), waitTimeout, gang.Succeeded)
 		if now := pidsOf(c.ranks(s)); len(pids) != 8 || !slices.Equal(now, pids) || s.Attempt != 1 || s.Artifact.SHA256 != first.Artifact.SHA256 {
 			c.t.Fatalf("after %s, attempt %d made %s in the processes %v; want %s in %v", after, s.Attempt, s.Artifact.SHA256, now, first.Artifact.SHA256, pids)
 		}
@@ -81,17 +81,17 @@ func (c *testCluster) staysWarm(first gang.Status) {
 		"bad_params": small + "steps = 0\n",
 		"bad_prompt": brief + "fail = { rank = 3, step = 2, class = \"bad_prompt\" }\n", // the others wait in a collective
 	} {
-		if s := c.reaches(submit("refused", params), patience, gang.Failed); s.Attempt != 1 || !strings.Contains(s.Why, class) {
+		if s := c.awaitState(submit("refused", params), waitTimeout, gang.Failed); s.Attempt != 1 || !strings.Contains(s.Why, class) {
 			c.t.Errorf("attempt %d failed with %q, want %s", s.Attempt, s.Why, class)
 		}
 		nextIsWarm(class)
 	}
-	if state := c.cancelled(c.steps(submit("cancelled", long)).ID); state != gang.Cancelled {
+	if state := c.cancelAndVerify(c.awaitFirstStep(submit("cancelled", long)).ID); state != gang.Cancelled {
 		c.t.Errorf("the cancelled gang is %s", state)
 	}
 	nextIsWarm("a cancel")
 }
 
 func warmGang(name string) string {
-	return ofTemplate("warm", gangFile(name, shape(8, 8), brief))
+	return withTemplate("warm", gangFile(name, shape(8, 8), brief))
 }

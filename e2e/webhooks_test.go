@@ -44,12 +44,12 @@ func (c *testCluster) receiveEndings(t *testing.T) *endingReceiver {
 
 	out, err := c.tryRun("gangd", "webhooks", "-json", "-events", "gang.ended,array.ended", "add", server.URL)
 	must(t, err)
-	var made client.Webhook
-	must(t, json.Unmarshal([]byte(out), &made))
-	t.Cleanup(func() { c.run("gangd", "webhooks", "remove", made.ID) })
+	var created client.Webhook
+	must(t, json.Unmarshal([]byte(out), &created))
+	t.Cleanup(func() { c.run("gangd", "webhooks", "remove", created.ID) })
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.verifier, err = standardwebhooks.NewWebhook(made.Secret)
+	r.verifier, err = standardwebhooks.NewWebhook(created.Secret)
 	must(t, err)
 	return r
 }
@@ -82,7 +82,7 @@ func (r *endingReceiver) received() string {
 
 // await waits for exactly these summaries, by event ID.
 func (r *endingReceiver) await(want map[string]string) {
-	r.cluster.eventually(patience, "the webhook has received each ending", func() string {
+	r.cluster.eventually(waitTimeout, "the webhook has received each ending", func() string {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if !maps.Equal(r.events, want) {

@@ -23,7 +23,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
-const weightsPatience = 4 * time.Minute
+const weightsTimeout = 4 * time.Minute
 
 func weightsBytes() int64 { return scaled[int64](64, 256) << 20 }
 
@@ -33,7 +33,7 @@ func TestWeights(t *testing.T) {
 	origin := newWeightsOrigin(t)
 	c := start(t, options{base: 16000, clients: 8, agents: 2, env: blobtest.Credentials, vars: map[string]string{"blob_url": origin.url, "gpus_per_node": "1", "ready_timeout": "4m"}})
 	c.run("nomad", "job", "run", "e2e/testdata/compare-weights.nomad.hcl")
-	c.tell(t,
+	c.runParts(t,
 		part{"one origin copy", 0, origin.oneCopy},
 		part{"origin outage and modified cache", 0, origin.outageAndDamage},
 		part{"corrupt peer, dead peer and failover", 0, origin.faults},
@@ -126,7 +126,7 @@ func (m pushedModel) use(nodes int) gang.ID {
 
 func (m pushedModel) succeeds(id gang.ID) gang.Status {
 	m.t.Helper()
-	s := m.reaches(id, weightsPatience, gang.Succeeded)
+	s := m.awaitState(id, weightsTimeout, gang.Succeeded)
 	if s.Failures > 0 {
 		m.t.Errorf("gang %s spent %d retries: %+v", id, s.Failures, s.Attempts)
 	}
@@ -135,7 +135,7 @@ func (m pushedModel) succeeds(id gang.ID) gang.Status {
 
 func (m pushedModel) waitsWith(id gang.ID, text string) {
 	m.t.Helper()
-	m.eventually(weightsPatience, "the gang waits with "+text, func() string {
+	m.eventually(weightsTimeout, "the gang waits with "+text, func() string {
 		if s := m.status(id); s.Code != gang.CodeWeights || !strings.Contains(s.Reason, text) {
 			return fmt.Sprintf("it is %s: %s: %s", s.State, s.Code, s.Reason)
 		}
@@ -144,9 +144,9 @@ func (m pushedModel) waitsWith(id gang.ID, text string) {
 }
 
 // awaitCopies waits until the given number of nodes each have at least the given bytes, and either have a source or are ready.
-func (m pushedModel) copiesWith(nodes int, bytes int64) (copies []client.VersionCopy) {
+func (m pushedModel) awaitCopies(nodes int, bytes int64) (copies []client.VersionCopy) {
 	m.t.Helper()
-	m.eventually(weightsPatience, fmt.Sprintf("%d nodes have %d bytes", nodes, bytes), func() string {
+	m.eventually(weightsTimeout, fmt.Sprintf("%d nodes have %d bytes", nodes, bytes), func() string {
 		var model client.RegistryModel
 		if err := m.get("/v1/registry/models/"+m.name, &model); err != nil {
 			return err.Error()
@@ -214,24 +214,24 @@ func (o *weightsOrigin) faults(t *testing.T, c *testCluster) {
 	}
 	// One node gets a head start, so that its copy can be damaged before the others read it.
 	c.run("gangd", "model", "prefetch", "-detach", "-node", "client-0", m.name)
-	m.copiesWith(1, available)
+	m.awaitCopies(1, available)
 	m.overwrite("client-0", "partial")
 	c.run("gangd", "model", "prefetch", "-detach", m.name)
 	id := m.use(7)
-	copies := m.copiesWith(8, available)
+	copies := m.awaitCopies(8, available)
 	m.waitsWith(id, "25%")
 	t.Log(c.run("gangd", "status", string(id)), c.run("gangd", "model", "status", m.name))
 
 	reader := slices.IndexFunc(copies, func(c client.VersionCopy) bool { return c.Source == weights.Origin })
 	c.killNode(copies[max(0, reader)].Name)
-	agents := &takeovers{testCluster: c}
+	agents := &failoverCluster{testCluster: c}
 	leader := agents.leader()
 	c.agent("kill", leader)
 	if leader == "gangd-0" {
 		c.gangd = c.addressOf(1)
 	}
 	close(released)
-	m.copiesWith(7, weightsBytes())
+	m.awaitCopies(7, weightsBytes())
 	m.succeeds(id)
 	o.sentAtMost(t, 3)
 	if now := agents.leader(); now == leader {

@@ -1,9 +1,8 @@
-// Command proto regenerates the Go code of every .proto file below internal/,
-// next to its source, with protocompile in the place of protoc. File names are
-// relative to the repository root, both in imports and in the registry of the
+// Command proto regenerates the Go code of every .proto file below internal/, next to its source, using protocompile
+// instead of protoc. File names are relative to the repository root, both in imports and in the registry of the
 // running program, so that they cannot collide with those of a dependency.
 //
-// Usage: proto ROOT (see the script generate beside this file)
+// Usage: proto ROOT (see the script "generate" in this directory)
 package main
 
 import (
@@ -27,7 +26,7 @@ import (
 	"google.golang.org/protobuf/types/pluginpb"
 )
 
-// plugins are the code generators, as the module's tool directives pin them.
+// plugins are the code generators. The module's tool directives pin their versions.
 var plugins = []string{"protoc-gen-go", "protoc-gen-go-grpc"}
 
 func main() {
@@ -85,8 +84,8 @@ func find(root string) ([]string, error) {
 	return sources, err
 }
 
-// withImports gives the descriptors of files and of all that they import, each
-// after its own imports, as the plugin protocol asks.
+// withImports returns the descriptors of the files and of their transitive imports, each after its own imports, as
+// the plugin protocol requires.
 func withImports(files linker.Files) []*descriptorpb.FileDescriptorProto {
 	var ordered []*descriptorpb.FileDescriptorProto
 	seen := make(map[string]bool)
@@ -108,7 +107,7 @@ func withImports(files linker.Files) []*descriptorpb.FileDescriptorProto {
 	return ordered
 }
 
-// run hands the request to one plugin and writes the files it answers with.
+// run sends the request to one plugin, and writes the files in its response.
 func run(plugin string, request *pluginpb.CodeGeneratorRequest, root string) error {
 	input, err := proto.Marshal(request)
 	if err != nil {

@@ -74,7 +74,7 @@ func goTest(out io.Writer, args []string) (*testjson.Execution, error) {
 	}
 	summary := testjson.SummarizeAll
 	if slices.Contains(args, "-short") {
-		summary &^= testjson.SummarizeSkipped // skipping is what -short asks for
+		summary &^= testjson.SummarizeSkipped // skipped tests are expected with -short
 	}
 	testjson.PrintSummary(out, result, summary)
 	return result, cmd.Wait()

@@ -28,7 +28,7 @@ func (p part) directory() string { return path.Clean(testjson.RelativePackagePat
 
 func (p part) String() string { return strings.TrimSpace(p.directory() + " " + p.name) }
 
-// arguments selects the part for `go test`.
+// arguments returns the `go test` arguments that select the part.
 func (p part) arguments() []string {
 	if p.name == "" {
 		return []string{"./" + p.directory()}
@@ -40,7 +40,7 @@ func (p part) arguments() []string {
 	return []string{"./" + p.directory(), "-run", strings.Join(levels, "/")}
 }
 
-// parts returns the parts that the tests belong to, without those that contain others of the result.
+// parts returns the parts that the tests belong to. It omits a top-level test if one of its subtests is listed.
 func parts(tests []testjson.TestCase) (all []part) {
 	parents := make(map[part]bool)
 	for _, test := range tests {

@@ -1,11 +1,11 @@
-// Command vulndb judges what govulncheck found: it reads the output of
-// govulncheck -format json from standard input, lists each vulnerability whose
-// code is reached, and fails if a newer version of a dependency would mend one.
+// Command vulndb decides whether govulncheck's findings should fail the build. It reads the output of govulncheck
+// -format json from standard input, lists each vulnerability whose code is reachable, and fails if a newer version of
+// a dependency would fix one.
 //
-// What the standard library or a dependency without a mended version brings is
-// listed and does not fail: a change of this repository could not mend it.
+// Vulnerabilities in the standard library, or in a dependency without a fixed version, are listed but do not fail,
+// because no change to this repository could fix them.
 //
-// The format: https://pkg.go.dev/golang.org/x/vuln/internal/govulncheck
+// The format is described at https://pkg.go.dev/golang.org/x/vuln/internal/govulncheck
 package main
 
 import (
@@ -36,9 +36,8 @@ type entry struct {
 	Summary string `json:"summary"`
 }
 
-// finding is one way to one vulnerable symbol, from the symbol outwards. A
-// finding about a module or package that is only required or imported has no
-// function in its first frame.
+// finding is one call path to a vulnerable symbol. Its trace starts at the symbol. A finding about a module or
+// package that is only required or imported has no function in its first frame.
 type finding struct {
 	OSV          string  `json:"osv"`
 	FixedVersion string  `json:"fixed_version"`
@@ -62,16 +61,16 @@ func (f frame) String() string {
 
 func (f finding) reached() bool { return len(f.Trace) > 0 && f.Trace[0].Function != "" }
 
-// mendable tells whether a newer version of a dependency would mend it.
-func (f finding) mendable() bool {
+// fixable reports whether a newer version of a dependency would fix the vulnerability.
+func (f finding) fixable() bool {
 	return f.FixedVersion != "" && f.Trace[0].Module != standardLibrary
 }
 
-// report is what a whole run of govulncheck said.
+// report is the result of one run of govulncheck.
 type report struct {
 	config    config
 	summaries map[string]string
-	// reached holds one finding, the first, a vulnerability and module.
+	// reached holds the first reachable finding for each vulnerability and module.
 	reached []finding
 }
 
@@ -106,14 +105,14 @@ func read(r io.Reader) (report, error) {
 	return out, nil
 }
 
-// write lists the findings and returns how many are to be mended.
+// write lists the findings, and returns how many are fixable.
 func (r report) write(w io.Writer) int {
 	fail := 0
 	for _, f := range r.reached {
-		symbol, entered := f.Trace[0], f.Trace[len(f.Trace)-1]
-		fmt.Fprintf(w, "%s %s\n  %s, reached from %s\n", f.OSV, r.summaries[f.OSV], symbol, entered)
+		symbol, entryPoint := f.Trace[0], f.Trace[len(f.Trace)-1]
+		fmt.Fprintf(w, "%s %s\n  %s, reached from %s\n", f.OSV, r.summaries[f.OSV], symbol, entryPoint)
 		switch {
-		case f.mendable():
+		case f.fixable():
 			fail++
 			fmt.Fprintf(w, "  to be mended: go get %s@%s (now %s)\n", symbol.Module, f.FixedVersion, symbol.Version)
 		case symbol.Module == standardLibrary && f.FixedVersion != "":

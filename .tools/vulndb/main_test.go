@@ -7,11 +7,11 @@ import (
 
 const configLine = `{"config":{"go_version":"go1.26.0"}}`
 
-func TestOnlyReachedFindingsWithAMendedDependencyFail(t *testing.T) {
+func TestReport_FailsOnlyForReachableFixableFindings(t *testing.T) {
 	tests := map[string]struct {
 		findings string
 		fail     int
-		says     string
+		wantText string
 	}{
 		"nothing found": {"", 0, "0 known vulnerabilities reached, 0 of them"},
 		"required, not reached": {
@@ -44,18 +44,18 @@ func TestOnlyReachedFindingsWithAMendedDependencyFail(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var said strings.Builder
-			if fail := found.write(&said); fail != tc.fail {
+			var output strings.Builder
+			if fail := found.write(&output); fail != tc.fail {
 				t.Errorf("%d to be mended, want %d", fail, tc.fail)
 			}
-			if !strings.Contains(said.String(), tc.says) {
-				t.Errorf("it says\n%s\nwithout\n%s", said.String(), tc.says)
+			if !strings.Contains(output.String(), tc.wantText) {
+				t.Errorf("it says\n%s\nwithout\n%s", output.String(), tc.wantText)
 			}
 		})
 	}
 }
 
-func TestAScanThatDidNotHappenIsAnError(t *testing.T) {
+func TestRead_RejectsMissingOrTruncatedScan(t *testing.T) {
 	for _, output := range []string{"", `{"finding":`} {
 		if _, err := read(strings.NewReader(output)); err == nil {
 			t.Errorf("output %q is accepted as a scan", output)

@@ -224,7 +224,7 @@ func drainSpool(t *testing.T, stateDir string) {
 	}
 }
 
-func TestSpool_UploadsWhatTheReleaseLeft(t *testing.T) {
+func TestSpool_UploadsReleasedEntries(t *testing.T) {
 	eachFixture(t, "spool*.json", func(t *testing.T, path string) {
 		dir := filepath.Dir(path)
 		blobs, stateDir := t.TempDir(), t.TempDir()

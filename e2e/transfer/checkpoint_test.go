@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// parallelUploads is how many files of a save a node uploads at once.
+// parallelUploads is how many files of a save a node uploads concurrently.
 const parallelUploads = 32
 
 // BenchmarkCheckpoint stores and restores 2 GB.

@@ -24,7 +24,7 @@ const (
 	// guestIP is the VM's address in QEMU's user network.
 	guestIP = "10.0.2.15"
 	// waitTimeout only ends a test that hangs. Durations that matter are measured by the VM's clock.
-	patience = 15 * time.Minute
+	waitTimeout = 15 * time.Minute
 )
 
 // machine is a running VM, bound to one test. Its directory holds the disks, the console's output, QEMU's pid, and an
@@ -153,7 +153,7 @@ func (m machine) onHost(argv ...string) {
 
 // try runs a bash script as root in the VM, and returns its output.
 func (m machine) try(script string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience) // not the test's context, so that it works in cleanups
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout) // not the test's context, so that it works in cleanups
 	defer cancel()
 	cmd := exec.CommandContext(ctx, m.path("ssh"), "bash")
 	cmd.Stdin = strings.NewReader("set -a; . /etc/environment; set +a -euo pipefail\n{\n" + script + "\n} </dev/null")
@@ -193,7 +193,7 @@ func (m machine) upload(from, to string) {
 // await polls until check returns nil.
 func (m machine) await(what string, check func() error) {
 	m.Helper()
-	for deadline := time.Now().Add(patience); ; {
+	for deadline := time.Now().Add(waitTimeout); ; {
 		began := time.Now()
 		err := check()
 		if err == nil {

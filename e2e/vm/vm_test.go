@@ -31,7 +31,7 @@ func TestVM(t *testing.T) {
 	dir := *keepDir
 	if dir == "" {
 		var err error
-		dir, err = os.MkdirTemp("/var/tmp", "gangd-vm-")
+		dir, err = os.MkdirTemp("/var/tmp", "gangd-vm-") // the disks are too large for a tmpfs
 		if err != nil {
 			t.Fatal(err)
 		}

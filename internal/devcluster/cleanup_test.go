@@ -55,7 +55,7 @@ func startStub(t *testing.T) (*workdir, int) {
 	return dir, pid
 }
 
-func TestAFailedAgentLeavesOnlyItsLog(t *testing.T) {
+func TestFailedAgent_LeavesOnlyItsLog(t *testing.T) {
 	t.Setenv("NOMAD_REGION", "other")
 	t.Setenv("VAULT_TOKEN", "secret")
 	dir, stub := withStub(t, `echo "inherited=$NOMAD_REGION$VAULT_TOKEN$AGENT_CONFIG, last=$3."; exit 3`)
@@ -83,7 +83,7 @@ func TestWatch_ReportsOnlyUnexpectedExits(t *testing.T) {
 	requireMentions(t, dir.watch(ctx), "stub exited", "last words")
 }
 
-func TestTheClusterIsRemovedWhenItsOwnerDies(t *testing.T) {
+func TestCluster_IsRemovedWhenItsOwnerDies(t *testing.T) {
 	dir, pid := startStub(t)
 	must(t, dir.pipe.Close()) // as the kernel does after SIGKILL
 	must(t, dir.cleaner.Wait())
@@ -95,7 +95,7 @@ func TestTheClusterIsRemovedWhenItsOwnerDies(t *testing.T) {
 	}
 }
 
-func TestAnUnusableTempDirIsReplaced(t *testing.T) {
+func TestWorkdir_ReplacesUnusableTempDir(t *testing.T) {
 	for _, parent := range []string{"/tmp/" + strings.Repeat("long", 20), `/tmp/my "files"`, "relative"} {
 		t.Setenv("TMPDIR", parent)
 		dir, err := newWorkdir(Ports{}, nil)

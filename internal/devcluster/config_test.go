@@ -50,7 +50,7 @@ func moduleConfigs(t *testing.T, program string, variables ...string) map[string
 	return configs
 }
 
-func TestConfigsEqualTerraforms(t *testing.T) {
+func TestConfigs_MatchTerraform(t *testing.T) {
 	checkConfigsEqual(t, "../../.bin/terraform")
 }
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestDataDir_OutlastsItsWorkdir(t *testing.T) {
+func TestDataDir_SurvivesWorkdirRemoval(t *testing.T) {
 	path := filepath.Join(t.TempDir(), `my "data"`)
 	data, err := openDataDir(path)
 	must(t, err)

@@ -82,13 +82,13 @@ func (s *ownerSocket) serve(credentials Credentials) {
 				time.Sleep(acceptRetryDelay)
 				continue
 			}
-			s.answer(conn, credentials)
+			s.respond(conn, credentials)
 		}
 	}()
 }
 
 // respond sends the reply. It cannot block, because the reply fits in the buffer of a new connection.
-func (s *ownerSocket) answer(conn *net.UnixConn, credentials Credentials) {
+func (s *ownerSocket) respond(conn *net.UnixConn, credentials Credentials) {
 	defer conn.Close()
 	reply := ownerReply{OwnerUID: s.owner}
 	uid, err := peerUID(conn)

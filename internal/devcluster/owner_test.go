@@ -25,7 +25,7 @@ func serveCredentials(t *testing.T, gangdToken string) Credentials {
 	return credentials
 }
 
-func TestFindCredentials_ReturnsThoseOfTheRunningCluster(t *testing.T) {
+func TestFindCredentials_ReturnsRunningClusterCredentials(t *testing.T) {
 	if _, err := FindCredentials(t.Context(), unusedPorts()); !errors.Is(err, ErrNoCluster) {
 		t.Errorf("without a cluster: %v", err)
 	}

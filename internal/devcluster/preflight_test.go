@@ -25,7 +25,7 @@ func requireMentions(t *testing.T, err error, parts ...string) {
 	}
 }
 
-func TestAllMissingProgramsAreReportedAtOnce(t *testing.T) {
+func TestMissingPrograms_AreReportedTogether(t *testing.T) {
 	path := t.TempDir()
 	t.Setenv("PATH", path)
 	writeProgram(t, path+"/consul", "echo Consul v1.7.3")
@@ -33,7 +33,7 @@ func TestAllMissingProgramsAreReportedAtOnce(t *testing.T) {
 	requireMentions(t, err, "nomad is not on PATH", "/nomad/install", "consul is version 1.7.3", "1.14 or newer", "gangd-driver", "gangd-ddim")
 }
 
-func TestOwnPluginsWinOverThoseOnPath(t *testing.T) {
+func TestPrograms_PreferOwnPluginsToPath(t *testing.T) {
 	path, prefix := t.TempDir(), t.TempDir()
 	t.Setenv("PATH", path)
 	want := programs{
@@ -53,7 +53,7 @@ func TestOwnPluginsWinOverThoseOnPath(t *testing.T) {
 	}
 }
 
-func TestABusyPortIsNamed(t *testing.T) {
+func TestBusyPort_IsNamedInTheError(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer listener.Close()

@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/node/gpulist"
 )
 
-func TestFindRealGPUs_SaysWhyThereAreNone(t *testing.T) {
+func TestFindRealGPUs_ExplainsMissingGPUs(t *testing.T) {
 	for script, want := range map[string]string{
 		"echo the kernel module is not loaded >&2; exit 1":       "the kernel module is not loaded",
 		`echo '{"gpus":[{"index":0,"fault":"MIG is enabled"}]}'`: "GPU 0 is unhealthy: MIG is enabled",

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestOnlyWholeReloadEntriesAreShown(t *testing.T) {
+func TestReloads_ShowOnlyCompleteEntries(t *testing.T) {
 	const (
 		other   = "[WARN]  gangd: attempt failed:\n  error=\n  | killed\n"
 		failed  = "[ERROR] gangd: reload failed; keeping the previous configuration:\n  error=\n  | a.hcl:1\n"

@@ -17,6 +17,7 @@ func TestGPUCheckPassesOnlyByExitingWithZero(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			job := template("check-"+name, script)
+			// Nomad's default policies retry.
 			job.TaskGroups[0].RestartPolicy = nil
 			job.TaskGroups[0].ReschedulePolicy = nil
 			register(t, c, job)

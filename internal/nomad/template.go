@@ -336,7 +336,9 @@ func (r *validator) task(group string, t *api.Task) {
 		if (settings.RunAsTenant || settings.Overrides != nil) && slices.ContainsFunc(t.Templates, readsTaskFile) {
 			r.addError(where+" > template", "tenants' code could replace the source, which Nomad evaluates as root: put its text in data")
 		}
-		if park, memory := settings.ParkBytes>>20, need(t.Resources).MemoryMiB; park > 0 && park >= int64(memory) {
+		park := settings.ParkBytes >> 20
+		memory := need(t.Resources).MemoryMiB
+		if park > 0 && park >= int64(memory) {
 			r.addError(where+" > config", "park_memory: %dMiB must be less than the task's memory of %dMiB, which includes it: raise resources.memory", park, memory)
 		}
 		if problem := taskconfig.ImageEnvProblem(t.Env); problem != "" && settings.Image != "" {

@@ -92,7 +92,7 @@ class Release:
     def forget_dead_pids(self, client: str) -> None:
         """Erases the PIDs of dead plugins and log monitors from the state of a Nomad client, unless the client is running.
 
-        Nomad 1.6 kills whatever has the PID of one that it cannot reattach to. See forgetPluginPIDs in e2e/power_test.go.
+        Nomad 1.6 kills whatever has the PID of one that it cannot reattach to. See erasePluginPIDs in e2e/power_test.go.
         """
         database = self.data / client / "data/client/state.db"
         is_running = self.run("terraform/dev/agent.sh", "pid", str(self.data), client, check=False).strip().isdigit()

@@ -17,33 +17,33 @@ import (
 )
 
 var (
-	queuedFlag = flag.Int("queued", 100, "how many gangs wait while leaders fail")
-	falls      = flag.Int("falls", 1, "how many times a leader is killed, how many times it is stopped, and how many times it ends as it should")
-	pausedFor  = flag.Duration("paused", 4*time.Second, "for how long a leader stays stopped after another one leads")
+	queuedFlag     = flag.Int("queued", 100, "how many gangs wait while leaders fail")
+	failoverRounds = flag.Int("falls", 1, "how many times a leader is killed, how many times it is stopped, and how many times it ends as it should")
+	pausedFor      = flag.Duration("paused", 4*time.Second, "for how long a leader stays stopped after another one leads")
 )
 
 // slowFailover is the failover time above which the test prints the agents' logs.
-const slowTakeOver = 5 * time.Second
+const slowFailover = 5 * time.Second
 
 // failoverCluster is a cluster of three agents with one running gang, many queued gangs, and free GPUs for small ones.
-type takeovers struct {
+type failoverCluster struct {
 	*testCluster
 	running gang.Status
 	ranks   []process
 }
 
 // leadersFail makes one leader after another fail, and measures how long the next one takes to write a decision.
-func takeOver(t *testing.T, cluster *testCluster) {
-	c := takeovers{testCluster: cluster}
-	defer c.clears()
+func leadersFail(t *testing.T, cluster *testCluster) {
+	c := failoverCluster{testCluster: cluster}
+	defer c.cancelEverything()
 	id := c.submit(gangFile("running", shape(8, 8, `estimate = "10h"`, "checkpoint {}"), small+"steps = 1000\nstep_ms = 5000\n"))
-	c.running = c.onTheWay(id)
+	c.running = c.awaitProgress(id)
 	c.ranks = c.testCluster.ranks(c.running)
 	c.fillQueue(*queuedFlag)
-	ways := []struct {
+	kinds := []struct {
 		name string
 		// fail takes a leader down. The returned function brings the agent back.
-		fall func(agent string) (back func())
+		fail func(agent string) (restore func())
 	}{
 		{"killed", func(agent string) func() {
 			c.signal(agent, syscall.SIGKILL)
@@ -66,25 +66,25 @@ func takeOver(t *testing.T, cluster *testCluster) {
 	}
 	// Rotate through the kinds of failure, so that each meets the state that the previous kind left behind.
 	durations := make(map[string][]time.Duration)
-	for range *falls {
-		for _, way := range ways {
-			durations[way.name] = append(durations[way.name], c.fall(t, way.fall))
+	for range *failoverRounds {
+		for _, kind := range kinds {
+			durations[kind.name] = append(durations[kind.name], c.timeFailover(t, kind.fail))
 		}
 	}
-	for _, way := range ways {
-		took := durations[way.name]
+	for _, kind := range kinds {
+		took := durations[kind.name]
 		slices.Sort(took)
-		t.Logf("leader %s %d times with %d gangs queued: the next decision was written after p50 %s, max %s", way.name, len(took), *queuedFlag,
+		t.Logf("leader %s %d times with %d gangs queued: the next decision was written after p50 %s, max %s", kind.name, len(took), *queuedFlag,
 			took[(len(took)-1)/2].Round(time.Millisecond), took[len(took)-1].Round(time.Millisecond))
-		if took[len(took)-1] > slowTakeOver {
-			c.keepLogs()
+		if took[len(took)-1] > slowFailover {
+			c.printAgentLogs()
 		}
 	}
-	c.nothingLost(*queuedFlag)
+	c.requireNothingLost(*queuedFlag)
 }
 
 // cancelEverything cancels all gangs, and waits until the cluster is idle.
-func (c *takeovers) clears() {
+func (c *failoverCluster) cancelEverything() {
 	c.t.Helper()
 	for {
 		var all struct{ Gangs []gang.Status }
@@ -98,10 +98,10 @@ func (c *takeovers) clears() {
 			}
 		}
 	}
-	c.idle(laneIdle + patience)
+	c.awaitIdle(laneIdle + waitTimeout)
 }
 
-func (c *takeovers) signal(agent string, s syscall.Signal) {
+func (c *failoverCluster) signal(agent string, s syscall.Signal) {
 	c.t.Helper()
 	pid, err := strconv.Atoi(c.agent("pid", agent))
 	must(c.t, err)
@@ -109,7 +109,7 @@ func (c *takeovers) signal(agent string, s syscall.Signal) {
 }
 
 // fillQueue submits gangs that must wait for the running gang's node.
-func (c *takeovers) fillQueue(n int) {
+func (c *failoverCluster) fillQueue(n int) {
 	c.t.Helper()
 	began := time.Now()
 	for left := n; left > 0; {
@@ -124,7 +124,7 @@ func (c *takeovers) fillQueue(n int) {
 	c.t.Logf("%d gangs were accepted in %s", n, time.Since(began).Round(time.Millisecond))
 }
 
-func (c *takeovers) post(ctx context.Context, address, file string) ([]gang.Status, error) {
+func (c *failoverCluster) post(ctx context.Context, address, file string) ([]gang.Status, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address+"/v1/gangs", strings.NewReader(file))
 	if err != nil {
 		return nil, err
@@ -135,15 +135,15 @@ func (c *takeovers) post(ctx context.Context, address, file string) ([]gang.Stat
 		return nil, err
 	}
 	defer resp.Body.Close()
-	var answer struct{ Gangs []gang.Status }
-	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil || resp.StatusCode != http.StatusCreated {
+	var body struct{ Gangs []gang.Status }
+	if err := json.NewDecoder(resp.Body).Decode(&body); err != nil || resp.StatusCode != http.StatusCreated {
 		return nil, fmt.Errorf("%s: %v", resp.Status, err)
 	}
-	return answer.Gangs, nil
+	return body.Gangs, nil
 }
 
 // leader returns the name of the agent that holds the lock, or "" if none does.
-func (c *takeovers) leader() string {
+func (c *failoverCluster) leader() string {
 	var holder struct{ Name string }
 	if pair, _, err := c.consul().KV().Get("gangd/leader", nil); err == nil && pair != nil && pair.Session != "" {
 		must(c.t, json.Unmarshal(pair.Value, &holder))
@@ -152,10 +152,10 @@ func (c *takeovers) leader() string {
 }
 
 // timeFailover takes the leader down, and returns how long the next one took to write a decision.
-func (c *takeovers) fall(t *testing.T, take func(string) func()) time.Duration {
+func (c *failoverCluster) timeFailover(t *testing.T, fail func(string) func()) time.Duration {
 	t.Helper()
 	var old string
-	c.eventually(patience, "an agent leads", func() string {
+	c.eventually(waitTimeout, "an agent leads", func() string {
 		old = c.leader()
 		if old == "" {
 			return "none does"
@@ -169,34 +169,34 @@ func (c *takeovers) fall(t *testing.T, take func(string) func()) time.Duration {
 		}
 	}
 	began := time.Now()
-	back := take(old)
+	restore := fail(old)
 	decided := c.probe(t, others)
 	took := time.Since(began)
 	t.Logf("%s fell, %s has decided on %s after %s: it is %s", old, c.leader(), decided.ID, took.Round(time.Millisecond), decided.State)
-	back()
-	c.eventually(patience, "the old leader follows", func() string {
+	restore()
+	c.eventually(waitTimeout, "the old leader follows", func() string {
 		if now := c.leader(); now == old || now == "" {
 			return fmt.Sprintf("%q leads", now)
 		}
 		return ""
 	})
-	c.sameRanks(c.running, c.ranks)
+	c.requireSameRanks(c.running, c.ranks)
 	return took
 }
 
 // probe submits a small gang to each agent repeatedly, until one accepts it. The response comes after the next leader
 // has written its decision on the gang.
-func (c *takeovers) probe(t *testing.T, agents []string) gang.Status {
+func (c *failoverCluster) probe(t *testing.T, agents []string) gang.Status {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	accepted := make(chan gang.Status, len(agents))
 	for _, agent := range agents {
 		go func() {
 			for ctx.Err() == nil {
-				try, giveUp := context.WithTimeout(ctx, time.Second)
-				found, err := c.post(try, agent, gangFile("probe", "gpus = 1\nestimate = \"10s\"\ncheckpoint {}", brief))
-				giveUp()
+				tryCtx, cancelTry := context.WithTimeout(ctx, time.Second)
+				found, err := c.post(tryCtx, agent, gangFile("probe", "gpus = 1\nestimate = \"10s\"\ncheckpoint {}", brief))
+				cancelTry()
 				if err == nil {
 					accepted <- found[0]
 					return
@@ -209,16 +209,16 @@ func (c *takeovers) probe(t *testing.T, agents []string) gang.Status {
 	case s := <-accepted:
 		return s
 	case <-ctx.Done():
-		t.Fatalf("no gang was accepted within %s", patience)
+		t.Fatalf("no gang was accepted within %s", waitTimeout)
 		panic("unreachable")
 	}
 }
 
 // requireNothingLost requires that the queued gangs are still queued, the running gang is still in its first attempt,
 // and each probe gang has run once.
-func (c *takeovers) nothingLost(queued int) {
+func (c *failoverCluster) requireNothingLost(queued int) {
 	c.t.Helper()
-	c.eventually(5*patience, "the small gangs end", func() string {
+	c.eventually(5*waitTimeout, "the small gangs end", func() string {
 		waiting := 0
 		others := 0
 		pairs, _, err := c.consul().KV().List("gangd/gangs/", nil)
@@ -245,6 +245,6 @@ func (c *takeovers) nothingLost(queued int) {
 		}
 		return ""
 	})
-	c.openedOnce()
-	c.sameRanks(c.running, c.ranks)
+	c.requireLanesOpenedOnce()
+	c.requireSameRanks(c.running, c.ranks)
 }

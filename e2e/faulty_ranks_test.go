@@ -15,9 +15,9 @@ const maxStepsLate = 5
 
 // detectsFaultyRanks makes a rank compute wrongly, run slowly or hang. Each fault must be detected, and the gang must
 // resume and produce the video of an undisturbed run.
-func watched(t *testing.T, c *testCluster) {
+func detectsFaultyRanks(t *testing.T, c *testCluster) {
 	c.template("patient", []string{"-peer-timeout", "5m"})
-	want := c.reaches(c.submit(faultyGang("undisturbed", 0, "")), time.Minute, gang.Succeeded).Artifact.SHA256
+	want := c.awaitState(c.submit(faultyGang("undisturbed", 0, "")), time.Minute, gang.Succeeded).Artifact.SHA256
 	for _, s := range sample(2, []struct {
 		name, fault string
 		// why is part of the attempt's failure reason. wrong is set if its results are wrong, so that its GPU is quarantined.
@@ -34,16 +34,16 @@ func watched(t *testing.T, c *testCluster) {
 			c := c.with(t)
 			t.Cleanup(c.cancelAll)
 			id := c.submit(faultyGang("film", 200*time.Millisecond, s.fault))
-			first := c.reaches(id, patience, gang.Running)
-			done := c.reaches(id, 2*time.Minute, gang.Succeeded)
+			first := c.awaitState(id, waitTimeout, gang.Running)
+			done := c.awaitState(id, 2*time.Minute, gang.Succeeded)
 			a := c.status(id).Attempts[0]
 			t.Logf("%d attempts; the first ended %.1f s after its start, by %q: %s", done.Attempt, float64(a.Ended-a.Started)/1000, a.Cause, a.Why)
 			if done.Artifact.SHA256 != want || done.Attempt != 2 || !strings.Contains(a.Why, s.why) {
 				t.Errorf("attempt %d made the video %s, undisturbed it is %s; the first one is kept as %+v", done.Attempt, done.Artifact.SHA256, want, a)
 			}
-			ill := first.Lanes[0].UUIDs[3]
+			faulty := first.Lanes[0].UUIDs[3]
 			if s.wrong {
-				c.isInQuarantine(ill, a)
+				c.requireQuarantined(faulty, a)
 			} else if out := c.run("gangd", "quarantine", "-json"); !strings.Contains(out, `"gpus": []`) {
 				t.Errorf("gangd quarantine prints:\n%s", out)
 			}
@@ -53,13 +53,13 @@ func watched(t *testing.T, c *testCluster) {
 
 // faultyGang returns the file of a gang whose video does not depend on the injected fault.
 func faultyGang(name string, step time.Duration, fault string) string {
-	return ofTemplate("patient", gangFile(name, shape(8, 8, `step_timeout = "10s"`, "checkpoint {}"),
+	return withTemplate("patient", gangFile(name, shape(8, 8, `step_timeout = "10s"`, "checkpoint {}"),
 		fmt.Sprintf("    seed = 5\n    steps = %d\n    step_ms = %d\n    frames = 16\n    clips = 2\n    width = 64\n    height = 64\n    %s", scaled(20, 50), step.Milliseconds(), fault)))
 }
 
 // requireQuarantined requires that a faulty GPU was detected in time, is out of service, and returns to service when
 // an operator ends its quarantine.
-func (c *testCluster) isInQuarantine(uuid string, a gang.Attempt) {
+func (c *testCluster) requireQuarantined(uuid string, a gang.Attempt) {
 	c.t.Helper()
 	var found int
 	if _, err := fmt.Sscanf(a.Why[strings.LastIndex(a.Why, "step"):], "step %d", &found); err != nil || found-9 >= maxStepsLate {

@@ -32,12 +32,12 @@ func TestNoFalseAlarm(t *testing.T) {
 				"gpus = 16", fmt.Sprint("gpus = ", gpus), 1))
 		}
 		text := strings.NewReplacer("gpus = 4\ngpus_per_node = 8", "gpus = 4", "gpus = 2\ngpus_per_node = 8", "gpus = 2").Replace(file.String())
-		rest := func() {}
+		stopLoad := func() {}
 		if round%2 == 0 {
-			rest = burn()
+			stopLoad = saturateCPUs()
 		}
 		for _, id := range strings.Fields(string(c.submit(text))) {
-			s := c.reaches(gang.ID(id), 10*time.Minute, gang.Succeeded)
+			s := c.awaitState(gang.ID(id), 10*time.Minute, gang.Succeeded)
 			if sha == "" {
 				sha = s.Artifact.SHA256
 			}
@@ -46,23 +46,23 @@ func TestNoFalseAlarm(t *testing.T) {
 			}
 			gangs++
 		}
-		rest()
+		stopLoad()
 	}
 	if out := c.run("gangd", "quarantine", "-json"); !strings.Contains(out, `"gpus": []`) {
 		t.Errorf("GPUs were blamed:\n%s", out)
 	}
 	t.Logf("%d gangs in %s, all in their first attempt", gangs, normalFor)
-	c.idle(5*time.Second + patience)
+	c.awaitIdle(5*time.Second + waitTimeout)
 }
 
 // saturateCPUs keeps all processors busy until the returned function is called.
-func burn() func() {
-	var over atomic.Bool
+func saturateCPUs() func() {
+	var stop atomic.Bool
 	for range 2 * runtime.NumCPU() {
 		go func() {
-			for !over.Load() {
+			for !stop.Load() {
 			}
 		}()
 	}
-	return func() { over.Store(true) }
+	return func() { stop.Store(true) }
 }

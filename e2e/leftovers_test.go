@@ -19,9 +19,9 @@ import (
 )
 
 // leftovers counts the resources that gangs leave on a cluster, by kind.
-type traces map[string]int
+type leftovers map[string]int
 
-func (t traces) String() string {
+func (t leftovers) String() string {
 	var out strings.Builder
 	for _, kind := range slices.Sorted(maps.Keys(t)) {
 		fmt.Fprintf(&out, "  %5d %s\n", t[kind], kind)
@@ -35,7 +35,7 @@ type lanesSeen struct {
 	names map[string]bool
 }
 
-func (l *lanesSeen) look(c *testCluster) (present int) {
+func (l *lanesSeen) scan(c *testCluster) (present int) {
 	found, _ := filepath.Glob(filepath.Join(c.dir, "client-*/state/[0-9a-f]*"))
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -48,7 +48,7 @@ func (l *lanesSeen) look(c *testCluster) (present int) {
 	return len(found)
 }
 
-func (l *lanesSeen) groups() (n int) {
+func (l *lanesSeen) countCgroups() (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	// Ignore cgroups that are removed during the walk.
@@ -62,13 +62,13 @@ func (l *lanesSeen) groups() (n int) {
 }
 
 // leftovers counts the resources that exist now.
-func (c *testCluster) traces(seen *lanesSeen) traces {
+func (c *testCluster) leftovers(seen *lanesSeen) leftovers {
 	c.t.Helper()
-	out := traces{"GPUs held": c.held(), "runners": len(c.allRanks()), "keepers": len(c.keepers()), "directories of lanes": seen.look(c)}
+	out := leftovers{"GPUs held": c.heldGPUs(), "runners": len(c.allRanks()), "keepers": len(c.keepers()), "directories of lanes": seen.scan(c)}
 	for i := range c.nodes() {
 		out["processes on nodes"] += len(c.processesOf(fmt.Sprint("client-", i)))
 	}
-	out["control groups"] = seen.groups()
+	out["control groups"] = seen.countCgroups()
 	out["mounts"] = c.mounts()
 	out["jobs of lanes in Nomad"] = len(c.laneJobs())
 	out["lanes in Consul"] = len(c.records("lanes/"))
@@ -136,13 +136,13 @@ func (c *testCluster) mounts() (n int) {
 }
 
 // awaitNoLeftovers waits until no count exceeds its earlier value, and logs both sets.
-func (c *testCluster) leavesNothing(before traces, seen *lanesSeen, within time.Duration) {
+func (c *testCluster) awaitNoLeftovers(before leftovers, seen *lanesSeen, within time.Duration) {
 	c.t.Helper()
-	var after traces
+	var after leftovers
 	defer func() { c.t.Logf("before\n%safter\n%s", before, after) }()
 	c.eventually(within, "no more is left than there was", func() string {
 		must(c.t, c.nomad.System().GarbageCollect()) // makes the clients remove ended allocations and their mounts
-		after = c.traces(seen)
+		after = c.leftovers(seen)
 		for kind, n := range after {
 			if n > before[kind] {
 				return fmt.Sprintf("%d %s, before there were %d", n, kind, before[kind])

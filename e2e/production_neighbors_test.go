@@ -24,12 +24,12 @@ func ordinaryJobs(t *testing.T, c *testCluster) {
 	t.Cleanup(func() {
 		c.restartWithLaneIdle(laneIdle)
 		c.cancelAll()
-		c.idle(laneIdle + patience)
+		c.awaitIdle(laneIdle + waitTimeout)
 	})
 	purgeUngrouped := c.ordinaryGPUJob("ungrouped", "client-0")
 	c.template("neighbour", []string{}, `group "member" {`, constraintBlock("${node.unique.name}", "=", sharedClient)+`group "member" {`)
 	runGang := func(gpus int) gang.Status {
-		return c.reaches(c.submit(ofTemplate("neighbour", gangFile("neighbour", shape(gpus, gpus), brief))), patience, gang.Succeeded)
+		return c.awaitState(c.submit(withTemplate("neighbour", gangFile("neighbour", shape(gpus, gpus), brief))), waitTimeout, gang.Succeeded)
 	}
 	runGang(8)
 	if c.node(sharedClient).GPUs[0].Lane == "" {
@@ -38,7 +38,7 @@ func ordinaryJobs(t *testing.T, c *testCluster) {
 
 	purge := c.ordinaryGPUJob("ordinary", sharedClient)
 	c.awaitForeignUse(2, 64)
-	c.hasExactlyItsGPUs(runGang(4))
+	c.requireAllocatedGPUs(runGang(4))
 	purge()
 	c.awaitForeignUse(0, 0)
 
@@ -64,7 +64,7 @@ func (c *testCluster) restartWithLaneIdle(idle time.Duration) {
 
 func (c *testCluster) awaitAllReady() {
 	c.t.Helper()
-	c.eventually(patience, "all nodes are ready", func() string {
+	c.eventually(waitTimeout, "all nodes are ready", func() string {
 		var view struct{ Nodes []cluster.NodeStatus }
 		err := c.get("/v1/cluster", &view)
 		if len(view.Nodes) != chaosClients || slices.ContainsFunc(view.Nodes, func(n cluster.NodeStatus) bool { return n.State != cluster.NodeReady || n.Free != 8 }) {
@@ -95,7 +95,7 @@ func (c *testCluster) ordinaryGPUJob(name, node string) (purge func()) {
 func (c *testCluster) awaitForeignUse(gpus, memoryMiB int) {
 	c.t.Helper()
 	began := time.Now()
-	c.eventually(2*patience, fmt.Sprintf("other jobs hold %d GPUs and %d MiB", gpus, memoryMiB), func() string {
+	c.eventually(2*waitTimeout, fmt.Sprintf("other jobs hold %d GPUs and %d MiB", gpus, memoryMiB), func() string {
 		n := c.node(sharedClient)
 		held := slices.DeleteFunc(n.GPUs, func(g cluster.GPUStatus) bool { return g.Job == "" })
 		if len(held) != gpus || n.Room.Foreign.MemoryMiB != memoryMiB {
@@ -107,7 +107,7 @@ func (c *testCluster) awaitForeignUse(gpus, memoryMiB int) {
 }
 
 // requireAllocatedGPUs compares gangd's placement with the Nomad allocation of the gang's idle lane.
-func (c *testCluster) hasExactlyItsGPUs(s gang.Status) {
+func (c *testCluster) requireAllocatedGPUs(s gang.Status) {
 	n := c.node(sharedClient)
 	var want, got []string
 	for _, index := range s.Members[0].GPUs {
@@ -136,7 +136,7 @@ func reinstalledInWindow(t *testing.T, c *testCluster) {
 		_, _ = c.tryRun("gangd", "maintenance", "reinstall", "-delete") // it is gone unless the test failed
 		c.agent("start", name)
 		c.cancelAll()
-		c.idle(laneIdle + patience)
+		c.awaitIdle(laneIdle + waitTimeout)
 		c.awaitAllReady()
 	})
 	c.agent("stop", name)
@@ -144,7 +144,7 @@ func reinstalledInWindow(t *testing.T, c *testCluster) {
 	_, _, err := c.nomad.Nodes().Purge(old, nil)
 	must(t, err)
 	c.agent("start", name)
-	c.eventually(patience, "the new node is in the window", func() string {
+	c.eventually(waitTimeout, "the new node is in the window", func() string {
 		if !slices.ContainsFunc(c.nodes(), func(n cluster.NodeStatus) bool {
 			return n.Name == name && n.ID != old && n.Plugin != "" && n.State == cluster.NodeMaintenance
 		}) {
@@ -153,7 +153,7 @@ func reinstalledInWindow(t *testing.T, c *testCluster) {
 		}
 		return ""
 	})
-	c.eventually(patience, "the purged node is gone", func() string {
+	c.eventually(waitTimeout, "the purged node is gone", func() string {
 		if slices.ContainsFunc(c.nodes(), func(n cluster.NodeStatus) bool { return n.ID == old }) {
 			return "it is still listed"
 		}

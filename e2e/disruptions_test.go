@@ -17,28 +17,28 @@ import (
 const shortSteps = 8
 
 // disturbancePart returns a part that disturbs gangs on four nodes, and then deletes their checkpoints.
-func disturbed(name string, run func(*testCluster)) part {
+func disturbancePart(name string, run func(*testCluster)) part {
 	return part{name, 0, func(_ *testing.T, c *testCluster) {
 		c.t.Cleanup(c.cancelAll)
 		run(c)
-		c.idle(patience)
+		c.awaitIdle(waitTimeout)
 		c.deletesCheckpoints()
 	}}
 }
 
 // submitShortGang submits a gang of two ranks that runs for shortSteps.
-func (c *testCluster) shortFilm(name, more string) gang.ID {
+func (c *testCluster) submitShortGang(name, more string) gang.ID {
 	return c.submit(gangFile(name, shape(2, 2, "checkpoint {}"),
 		fmt.Sprintf("%sseed = 6\nsampler = \"dpmpp_2m_sde\"\nsteps = %d\n%s", small, shortSteps, more)))
 }
 
 // requireSameVideos waits until the gangs succeed, and requires each to produce the same video as the first, which is
 // undisturbed. It returns how many took more than one attempt.
-func (c *testCluster) endAlike(ids []gang.ID) (disturbed int) {
+func (c *testCluster) requireSameVideos(ids []gang.ID) (disturbed int) {
 	c.t.Helper()
 	var want string
 	for i, id := range ids {
-		s := c.reaches(id, 2*patience, gang.Succeeded)
+		s := c.awaitState(id, 2*waitTimeout, gang.Succeeded)
 		if i == 0 {
 			want = s.Artifact.SHA256
 			continue
@@ -55,25 +55,25 @@ func (c *testCluster) endAlike(ids []gang.ID) (disturbed int) {
 }
 
 func (c *testCluster) diesAfterEachStep() {
-	ids := []gang.ID{c.shortFilm("undisturbed", "")}
+	ids := []gang.ID{c.submitShortGang("undisturbed", "")}
 	for step := range shortSteps {
-		ids = append(ids, c.shortFilm(fmt.Sprint("dies", step), fmt.Sprintf("step_ms = 200\nexit = {\n rank = %d\n step = %d\n attempt = 1\n code = 1\n}\n", step%2, step)))
+		ids = append(ids, c.submitShortGang(fmt.Sprint("dies", step), fmt.Sprintf("step_ms = 200\nexit = {\n rank = %d\n step = %d\n attempt = 1\n code = 1\n}\n", step%2, step)))
 	}
-	if n := c.endAlike(ids); n != shortSteps {
+	if n := c.requireSameVideos(ids); n != shortSteps {
 		c.t.Errorf("%d of %d lost a rank", n, shortSteps)
 	}
 }
 
 // movesAfterEachStep starts gangs that each pause after a different step, and drains their nodes.
 func (c *testCluster) movesAfterEachStep() {
-	ids := []gang.ID{c.shortFilm("undisturbed", "")}
-	c.reaches(ids[0], patience, gang.Succeeded)
+	ids := []gang.ID{c.submitShortGang("undisturbed", "")}
+	c.awaitState(ids[0], waitTimeout, gang.Succeeded)
 	for step := 1; step < shortSteps; step++ {
-		ids = append(ids, c.shortFilm(fmt.Sprint("moves", step), fmt.Sprintf("step_ms = 300\nslow = {\n rank = 0\n step = %d\n attempt = 1\n ms = 4000\n}\n", step)))
+		ids = append(ids, c.submitShortGang(fmt.Sprint("moves", step), fmt.Sprintf("step_ms = 300\nslow = {\n rank = 0\n step = %d\n attempt = 1\n ms = 4000\n}\n", step)))
 	}
 	var nodes []string
 	for i, id := range ids[1:] {
-		c.eventually(patience, "it waits after its step", func() string {
+		c.eventually(waitTimeout, "it waits after its step", func() string {
 			s := c.status(id)
 			if s.Progress == nil || s.Progress.Step <= i {
 				return fmt.Sprintf("it is %s, at %+v: %s%s", s.State, s.Progress, s.Why, s.Reason)
@@ -85,30 +85,30 @@ func (c *testCluster) movesAfterEachStep() {
 		})
 	}
 	for _, node := range nodes {
-		defer c.drains(node)()
+		defer c.startDrain(node)()
 	}
 	for _, id := range ids[1:] {
-		c.eventually(patience, "it is stopped, or at its end", func() string {
+		c.eventually(waitTimeout, "it is stopped, or at its end", func() string {
 			if s := c.status(id); s.Attempt == 1 && s.State != gang.Queued && !s.State.Terminal() {
 				return fmt.Sprintf("it is %s, at %+v", s.State, s.Progress)
 			}
 			return ""
 		})
 	}
-	if n := c.endAlike(ids); n < shortSteps/2 { // on a busy machine, the others may finish before the drain
+	if n := c.requireSameVideos(ids); n < shortSteps/2 { // on a busy machine, the others may finish before the drain
 		c.t.Errorf("%d of %d moved", n, shortSteps-1)
 	}
 }
 
 // losesKeepers kills keepers while a checkpoint is partly written.
 func (c *testCluster) losesKeepers() {
-	film := func(name, more string) gang.ID {
+	gangOfVideo := func(name, more string) gang.ID {
 		return c.submit(gangFile(name, shape(4, 2, "checkpoint {}"), small+"seed = 8\nsteps = 40\n"+more))
 	}
-	ids := []gang.ID{film("undisturbed", ""), film("bereft", "step_ms = 100"+awaitsInterruption(20))}
+	ids := []gang.ID{gangOfVideo("undisturbed", ""), gangOfVideo("bereft", "step_ms = 100"+slowFirstAttempt(20))}
 	for attempt := 1; attempt <= 2; attempt++ {
 		var s gang.Status
-		c.eventually(patience, "it saves its state", func() string {
+		c.eventually(waitTimeout, "it saves its state", func() string {
 			s = c.status(ids[1])
 			if s.Attempt < attempt || s.State != gang.Running || len(s.Saved) == 0 || s.Saved[0].Attempt < attempt {
 				return fmt.Sprintf("it is %s at attempt %d, %+v: %s%s", s.State, s.Attempt, s.Progress, s.Why, s.Reason)
@@ -123,32 +123,32 @@ func (c *testCluster) losesKeepers() {
 		must(c.t, syscall.Kill(keeper, syscall.SIGKILL))
 		c.t.Logf("attempt %d lost a keeper; %d objects are half written, step %d was the newest that was saved", attempt, c.blobs(".partial"), s.Saved[0].Step)
 	}
-	if n := c.endAlike(ids); n != 1 {
+	if n := c.requireSameVideos(ids); n != 1 {
 		c.t.Errorf("it took one attempt")
 	}
 }
 
 // survivesDisruptions disrupts one gang of 16 GPUs repeatedly, after random steps.
-func (c *testCluster) eventfulLife() {
+func (c *testCluster) survivesDisruptions() {
 	random := rand.New(rand.NewPCG(soak.Seed(c.t), 0))
-	film := func(name string, step time.Duration) string {
+	gangOfVideo := func(name string, step time.Duration) string {
 		return gangFile(name, shape(16, 8, `tier = "background"`, `estimate = "10m"`, `elastic = { "8" = "20m", "16" = "10m" }`, "checkpoint {}"),
 			fmt.Sprintf("%sseed = 7\nsampler = \"dpmpp_2m_sde\"\nsteps = 160\nstep_ms = %d\n", small, step.Milliseconds()))
 	}
-	want := c.reaches(c.submit(film("undisturbed", 0)), patience, gang.Succeeded).Artifact.SHA256
-	id := c.submit(film("eventful", 150*time.Millisecond))
+	want := c.awaitState(c.submit(gangOfVideo("undisturbed", 0)), waitTimeout, gang.Succeeded).Artifact.SHA256
+	id := c.submit(gangOfVideo("eventful", 150*time.Millisecond))
 	events := []struct {
 		name   string
-		befall func(*testCluster, gang.Status) (mend func())
+		inject func(*testCluster, gang.Status) (repair func())
 	}{
-		{"it shrinks to 8 GPUs, and grows to 16 again", (*testCluster).isResized},
+		{"it shrinks to 8 GPUs, and grows to 16 again", (*testCluster).shrinkAndGrow},
 		{"a rank is killed", func(c *testCluster, s gang.Status) func() {
 			c.ranks(s)[random.IntN(s.Members.GPUs())].kill(c.t)
 			return func() {}
 		}},
-		{"a GPU fails", (*testCluster).losesAGPU},
-		{"a more urgent gang comes", (*testCluster).makesRoomForAll},
-		{"a node is drained", (*testCluster).losesANode},
+		{"a GPU fails", (*testCluster).failGPU},
+		{"a more urgent gang comes", (*testCluster).preemptBriefly},
+		{"a node is drained", (*testCluster).drainFirstMember},
 	}
 	// The resize stays first: after a failure the gang avoids the affected nodes, and may not find 8 GPUs.
 	others := events[1:]
@@ -156,7 +156,7 @@ func (c *testCluster) eventfulLife() {
 	for _, e := range events {
 		var s gang.Status
 		after := 1 + random.IntN(4)
-		c.eventually(patience, "it goes on", func() string {
+		c.eventually(waitTimeout, "it goes on", func() string {
 			s = c.status(id)
 			if s.State.Terminal() {
 				c.t.Fatalf("it is %s before all had befallen it: %s", s.State, s.Why)
@@ -171,16 +171,16 @@ func (c *testCluster) eventfulLife() {
 			return ""
 		})
 		c.t.Logf("attempt %d, step %d of %d: %s", s.Attempt, s.Progress.Step, s.Progress.Steps, e.name)
-		mend := e.befall(c, s)
-		c.eventually(patience, "it runs again after: "+e.name, func() string {
+		repair := e.inject(c, s)
+		c.eventually(waitTimeout, "it runs again after: "+e.name, func() string {
 			if now := c.status(id); now.Attempt == s.Attempt || now.State != gang.Running {
 				return fmt.Sprintf("it is %s at attempt %d, %+v: %s%s", now.State, now.Attempt, now.Progress, now.Why, now.Reason)
 			}
 			return ""
 		})
-		mend()
+		repair()
 	}
-	s := c.reaches(id, 2*patience, gang.Succeeded)
+	s := c.awaitState(id, 2*waitTimeout, gang.Succeeded)
 	for i, a := range s.Attempts {
 		c.t.Logf("attempt %d: %q, %s; step %d was saved, %.1f GPU-s were lost: %s", i+1, a.Cause, a.Mode, a.SavedStep, float64(a.LostGPUMillis)/1000, a.Why)
 	}
@@ -189,17 +189,17 @@ func (c *testCluster) eventfulLife() {
 	}
 }
 
-func (c *testCluster) losesAGPU(s gang.Status) (mend func()) {
+func (c *testCluster) failGPU(s gang.Status) (repair func()) {
 	node := s.Lanes[1].NodeName
 	c.fault(node, "xid 79 gpu 3")
 	return func() { c.fault(node, "recover all") }
 }
 
-func (c *testCluster) losesANode(s gang.Status) (mend func()) {
-	return c.drains(s.Members[0].Node)
+func (c *testCluster) drainFirstMember(s gang.Status) (repair func()) {
+	return c.startDrain(s.Members[0].Node)
 }
 
-func (c *testCluster) drains(node string) (mend func()) {
+func (c *testCluster) startDrain(node string) (repair func()) {
 	c.run("nomad", "node", "drain", "-enable", "-detach", "-deadline", "1m", "-yes", node)
 	return func() {
 		c.run("nomad", "node", "drain", "-disable", "-yes", node)
@@ -208,17 +208,17 @@ func (c *testCluster) drains(node string) (mend func()) {
 }
 
 // preemptBriefly preempts the gang with a short one that takes the whole cluster.
-func (c *testCluster) makesRoomForAll(s gang.Status) (mend func()) {
-	c.allSound()
-	c.mayBeStopped(s.ID)
-	c.reaches(c.submit(gangFile("urgent", shape(32, 8, `tier = "interactive"`), for32(brief))), patience, gang.Succeeded)
+func (c *testCluster) preemptBriefly(s gang.Status) (repair func()) {
+	c.awaitHealthyGPUs()
+	c.awaitPreemptible(s.ID)
+	c.awaitState(c.submit(gangFile("urgent", shape(32, 8, `tier = "interactive"`), for32Ranks(brief))), waitTimeout, gang.Succeeded)
 	return func() {}
 }
 
 // awaitHealthyGPUs waits until all nodes are ready and all GPUs are healthy.
-func (c *testCluster) allSound() {
+func (c *testCluster) awaitHealthyGPUs() {
 	c.t.Helper()
-	c.eventually(patience, "all GPUs are sound", func() string {
+	c.eventually(waitTimeout, "all GPUs are sound", func() string {
 		for _, n := range c.nodes() {
 			if n.State != cluster.NodeReady {
 				return fmt.Sprintf("%s is %s: %s", n.Name, n.State, n.Why)
@@ -233,18 +233,18 @@ func (c *testCluster) allSound() {
 	})
 }
 
-func (c *testCluster) isResized(s gang.Status) (mend func()) {
-	c.allSound()
-	c.mayBeStopped(s.ID)
-	id := c.submit(gangFile("beside", shape(24, 8, `tier = "interactive"`), for32(long)))
-	c.eventually(patience, "it runs on 8 GPUs", func() string {
+func (c *testCluster) shrinkAndGrow(s gang.Status) (repair func()) {
+	c.awaitHealthyGPUs()
+	c.awaitPreemptible(s.ID)
+	id := c.submit(gangFile("beside", shape(24, 8, `tier = "interactive"`), for32Ranks(long)))
+	c.eventually(waitTimeout, "it runs on 8 GPUs", func() string {
 		if now := c.status(s.ID); now.State != gang.Running || now.Members.GPUs() != 8 {
 			return fmt.Sprintf("it is %s on %d GPUs: %s%s", now.State, now.Members.GPUs(), now.Why, now.Reason)
 		}
 		return ""
 	})
 	c.cancel(id)
-	c.eventually(patience, "it runs on 16 GPUs again", func() string {
+	c.eventually(waitTimeout, "it runs on 16 GPUs again", func() string {
 		if now := c.status(s.ID); now.State != gang.Running || now.Members.GPUs() != 16 {
 			return fmt.Sprintf("it is %s on %d GPUs, at %+v: %s%s", now.State, now.Members.GPUs(), now.Progress, now.Why, now.Reason)
 		}
