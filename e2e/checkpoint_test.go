@@ -14,36 +14,35 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// checkpoints disturbs gangs of 16 GPUs in the midst of a run, on three nodes:
-// whatever happens, the video is that of an undisturbed one, and little is done
-// twice.
+// checkpoints disturbs running gangs of 16 GPUs on three nodes. Each must resume from a checkpoint, and produce the
+// same video as an undisturbed run.
 func checkpoints(t *testing.T, c *testCluster) {
-	want := c.reaches(c.submit(savingGang("undisturbed", 0)), time.Minute, gang.Succeeded).Artifact.SHA256
+	want := c.awaitState(c.submit(savingGang("undisturbed", 0)), time.Minute, gang.Succeeded).Artifact.SHA256
 	for _, s := range []struct {
 		name    string
 		disturb func(c *testCluster, s gang.Status)
-		// cause is kept of the first attempt; steps are at most done twice.
+		// cause is the expected Cause of the first attempt. steps is the most steps that may be repeated.
 		cause string
 		steps int
 	}{
-		{"a rank is killed", (*testCluster).killsARank, "", 8},
-		{"a more urgent gang comes", (*testCluster).isPreempted, "preempted", 0},
-		{"a node is drained through Nomad", (*testCluster).isDrained, "drained", 0},
-		{"a spot node is taken away", (*testCluster).isTakenAway, "spot", 0},
+		{"a rank is killed", (*testCluster).killOneRank, "", 8},
+		{"a more urgent gang comes", (*testCluster).preemptGang, "preempted", 0},
+		{"a node is drained through Nomad", (*testCluster).drainGangNode, "drained", 0},
+		{"a spot node is taken away", (*testCluster).sendSpotNotice, "spot", 0},
 	} {
 		t.Run(s.name, func(t *testing.T) {
 			c := c.with(t)
 			t.Cleanup(c.cancelAll)
-			id := c.submit(savingGang("film", 250*time.Millisecond, awaitsInterruption(8)))
-			first := c.savesOnce(id)
+			id := c.submit(savingGang("film", 250*time.Millisecond, slowFirstAttempt(8)))
+			first := c.awaitFirstCheckpoint(id)
 			s.disturb(c, first)
-			c.eventually(patience, "it runs again", func() string {
+			c.eventually(waitTimeout, "it runs again", func() string {
 				if now := c.status(id); now.Attempt < 2 || now.State != gang.Running && !now.State.Terminal() {
 					return fmt.Sprintf("it is %s at attempt %d: %s%s", now.State, now.Attempt, now.Why, now.Reason)
 				}
 				return ""
 			})
-			done := c.reaches(id, time.Minute, gang.Succeeded)
+			done := c.awaitState(id, time.Minute, gang.Succeeded)
 			if done.Artifact.SHA256 != want {
 				c.t.Errorf("attempt %d made the video %s, undisturbed it is %s", done.Attempt, done.Artifact.SHA256, want)
 			}
@@ -52,23 +51,23 @@ func checkpoints(t *testing.T, c *testCluster) {
 			if a.Cause != s.cause || a.SavedStep == 0 {
 				t.Errorf("it is kept as %+v", a)
 			}
-			c.idle(patience)
+			c.awaitIdle(waitTimeout)
 			c.deletesCheckpoints()
 		})
 	}
 }
 
-// savingGang makes the same film at any pace, on any GPUs.
+// savingGang returns a gang file whose video depends neither on the step time nor on the GPUs.
 func savingGang(name string, step time.Duration, params ...string) string {
 	return gangFile(name, shape(16, 8, `tier = "background"`, "checkpoint {}"),
 		fmt.Sprintf("    seed = 5\n    steps = 20\n    sampler = \"dpmpp_2m_sde\"\n    step_ms = %d\n    frames = 16\n    clips = 2\n    width = 64\n    height = 64", step.Milliseconds())+strings.Join(params, ""))
 }
 
-// savesOnce waits until the state of a gang was saved.
-func (c *testCluster) savesOnce(id gang.ID) gang.Status {
+// awaitFirstCheckpoint waits until a running gang has a checkpoint.
+func (c *testCluster) awaitFirstCheckpoint(id gang.ID) gang.Status {
 	c.t.Helper()
 	var s gang.Status
-	c.eventually(patience, "it has saved its state", func() string {
+	c.eventually(waitTimeout, "it has saved its state", func() string {
 		s = c.status(id)
 		if s.State == gang.Running && len(s.Saved) > 0 {
 			return ""
@@ -78,27 +77,27 @@ func (c *testCluster) savesOnce(id gang.ID) gang.Status {
 	return s
 }
 
-func (c *testCluster) killsARank(s gang.Status) {
+func (c *testCluster) killOneRank(s gang.Status) {
 	must(c.t, syscall.Kill(c.ranks(s)[11].pid, syscall.SIGKILL))
 }
 
-func (c *testCluster) isPreempted(s gang.Status) {
-	c.mayBeStopped(s.ID)
-	asked := time.Now()
+func (c *testCluster) preemptGang(s gang.Status) {
+	c.awaitPreemptible(s.ID)
+	requested := time.Now()
 	id := c.submit(gangFile("urgent", shape(16, 8, `tier = "interactive"`, "checkpoint {}"), brief))
-	c.reaches(id, patience, gang.Running, gang.Finishing, gang.Succeeded)
-	c.t.Logf("the urgent gang ran %s after it was asked for", time.Since(asked).Round(time.Millisecond))
+	c.awaitState(id, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
+	c.t.Logf("the urgent gang ran %s after it was asked for", time.Since(requested).Round(time.Millisecond))
 }
 
-func (c *testCluster) isDrained(s gang.Status) {
+func (c *testCluster) drainGangNode(s gang.Status) {
 	node := s.Members[1].Node
 	c.run("nomad", "node", "drain", "-enable", "-detach", "-deadline", "1m", "-yes", node)
 	c.t.Cleanup(func() { c.run("nomad", "node", "eligibility", "-enable", node) })
 	c.t.Cleanup(func() { c.run("nomad", "node", "drain", "-disable", "-yes", node) })
 }
 
-// isTakenAway gives notice to a spot node, which the gang leaves in time.
-func (c *testCluster) isTakenAway(s gang.Status) {
+// sendSpotNotice sends a termination notice to a spot node, and checks that the gang leaves it in time.
+func (c *testCluster) sendSpotNotice(s gang.Status) {
 	node := s.Lanes[1].NodeName
 	within := 20 * time.Second
 	notice := filepath.Join(c.dir, node, "spot")
@@ -118,7 +117,7 @@ func (c *testCluster) isTakenAway(s gang.Status) {
 // deletesCheckpoints deletes the ended gangs that have checkpoints, and expects nothing of those to remain.
 func (c *testCluster) deletesCheckpoints() {
 	c.t.Helper()
-	c.eventually(patience, "checkpoints are removed", func() string {
+	c.eventually(waitTimeout, "checkpoints are removed", func() string {
 		left, err := os.ReadDir(filepath.Join(filepath.Dir(c.dir), "blob", "checkpoints"))
 		if err != nil && !os.IsNotExist(err) {
 			return err.Error()
@@ -128,7 +127,7 @@ func (c *testCluster) deletesCheckpoints() {
 			names = append(names, e.Name())
 		}
 		if len(names) > 0 {
-			_, _ = c.tryRun("gangd", append([]string{"delete"}, names...)...) // what it refuses is reported below
+			_, _ = c.tryRun("gangd", append([]string{"delete"}, names...)...) // a refused deletion is reported below
 		}
 		return strings.Join(names, ", ")
 	})

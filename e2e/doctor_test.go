@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// installation is the stamp of the cluster's lanes.
+// installation returns the installation stamp of the cluster's lanes.
 func (c *testCluster) installation() gang.Installation {
 	return gang.SealKey(strings.TrimSpace(c.run("consul", "kv", "get", "gangd/"+gang.SealKeyName))).Installation()
 }
@@ -24,7 +24,7 @@ func (c *testCluster) installation() gang.Installation {
 // any node's heartbeat may be late for a moment.
 func (c *testCluster) doctor(args ...string) (out string, err error) {
 	c.t.Helper()
-	c.eventually(patience, "doctor reports no silent node", func() string {
+	c.eventually(waitTimeout, "doctor reports no silent node", func() string {
 		out, err = c.tryRun("gangd", append([]string{"doctor"}, args...)...)
 		out = withoutWarnings(out)
 		return missingUnless(!strings.Contains(out, "node is silent"), "it prints %s", out)
@@ -68,8 +68,8 @@ func (c *testCluster) doctorFindsNoOrphans(churn func()) {
 	churn()
 }
 
-// seesDoctor leaves the job of a lane that never was, and a checkpoint of no gang.
-func (c *testCluster) seesDoctor() {
+// checkDoctorRepairs creates a stray lane job and an orphaned checkpoint. Doctor must remove only the job.
+func (c *testCluster) checkDoctorRepairs() {
 	if out, err := c.doctor(); err != nil {
 		c.t.Errorf("on a cluster that is well it says, with %v:\n%s", err, out)
 	}

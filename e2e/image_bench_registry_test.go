@@ -40,7 +40,7 @@ func startDockerRegistry(t testing.TB, port int, layerDir string) dockerRegistry
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
-	c.eventually(patience, "the registry listens", func() string {
+	c.eventually(waitTimeout, "the registry listens", func() string {
 		text := c.readText(r.log)
 		return missingUnless(strings.Contains(text, "listening on"), "its log is: %s", text)
 	})
@@ -71,7 +71,7 @@ func (r dockerRegistry) push(t testing.TB, tag string, layers ...v1.Layer) strin
 	return ref.String()
 }
 
-// sentBytes adds up the responses to GET in the access log.
+// sentBytes sums the sizes of the GET responses in the access log.
 func (r dockerRegistry) sentBytes(t testing.TB) (total float64) {
 	log, err := os.ReadFile(r.log)
 	must(t, err)

@@ -23,7 +23,7 @@ Description: training program
 useradd --system --user-group trainer
 chown -R trainer:trainer /usr/share/trainer
 `
-	// installAndTrain takes the seconds of a step.
+	// installAndTrain's format argument is the duration of a step, in seconds.
 	installAndTrain = `apt-get install -y "$GANGD_FILES_DIR/trainer.deb"
 test "$(id -u) $(stat -c %%U:%%G /usr/share/trainer/train.py)" = "0 trainer:trainer"
 OMP_NUM_THREADS=1 exec python -u /usr/share/trainer/train.py --steps=200 --step-seconds=%g --format=rank0 \
@@ -45,7 +45,7 @@ func (c *testCluster) installsTrainsAndResumes(image string) {
 		return c.submitImageJob(image, `user = "root"`, fmt.Sprintf(installAndTrain, stepSeconds), "trainer.deb")
 	}
 	result := func(id gang.ID, attempts int) (model, resumedFrom string) {
-		if s := c.reaches(id, importPatience, gang.Succeeded); s.Attempt != attempts || len(s.EndedAttempt().Members) != 2 {
+		if s := c.awaitState(id, importTimeout, gang.Succeeded); s.Attempt != attempts || len(s.EndedAttempt().Members) != 2 {
 			c.t.Errorf("the attempts of %s are %+v, want %d on two nodes", id, s.Attempts, attempts)
 		}
 		output := c.t.TempDir()
@@ -56,7 +56,7 @@ func (c *testCluster) installsTrainsAndResumes(image string) {
 
 	id := submit(0.15)
 	c.awaitBothMembers(id, "starting after step 0")
-	c.reaches(c.submit(gangFile("urgent", shape(1, 1, `tier = "interactive"`), small+"steps = 2")), patience, gang.Succeeded)
+	c.awaitState(c.submit(gangFile("urgent", shape(1, 1, `tier = "interactive"`), small+"steps = 2")), waitTimeout, gang.Succeeded)
 	model, step := result(id, 2)
 	c.t.Logf("resumed after step %s", step)
 	if step == "0" {

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
 
-// mpiDir provides Open MPI, and returns the directory of its programs.
+// mpiDir installs Open MPI if necessary, and returns the directory of its programs.
 func mpiDir(t *testing.T) string {
 	provide := exec.Command("../.tools/conda", "mpirun")
 	provide.Stderr = os.Stderr
@@ -24,13 +24,13 @@ func mpiDir(t *testing.T) string {
 	return filepath.Dir(strings.TrimSpace(string(mpirun)))
 }
 
-// mpiLayer archives what is needed of the Open MPI whose programs are in $0.
+// mpiLayer archives the required parts of the Open MPI installation whose programs are in $0.
 const mpiLayer = `
 programs=$(ls "$0"/mpirun "$0"/prte{,d,run})
 files=$(realpath -s $programs $(ldd $programs allreduce | grep -o '[[:space:]]/[^ ]*') | sort -u)
 tar ch --hard-dereference $files $(realpath -qse "$0"/../share/{openmpi,pmix,prte})`
 
-// mpiRunsAcrossLanes runs the example of jobspecs/mpi as a tenant, on the host and as root of an image.
+// mpiRunsAcrossLanes runs the example in jobspecs/mpi as a tenant, on the host and as root in an image.
 func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 	bin := mpiDir(t)
 	dir := t.TempDir()
@@ -69,7 +69,7 @@ func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 		work_dir   = %q`, image, origin.username, origin.password, taskdir.Files)
 	for _, where := range []string{"", inImage} {
 		id := submit(`["./allreduce"]` + where)
-		state := c.reaches(id, patience, gang.Succeeded, gang.Failed)
+		state := c.awaitState(id, waitTimeout, gang.Succeeded, gang.Failed)
 		logs := tenant.run("gangd", "logs", string(id))
 		lanes := make(map[string]string)
 		for _, match := range regexp.MustCompile(`rank (\d) of 4: sum 6 on member \d in lane (\S+)`).FindAllStringSubmatch(logs, -1) {
@@ -87,14 +87,14 @@ func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 	// PyTorch would bind all workers to the GPU that an inherited LOCAL_RANK names. Each worker
 	// also joins the others, because mpirun may hang if workers exit before all have started.
 	id := submit(`["sh", "-c", "echo worker $OMPI_COMM_WORLD_RANK has local rank [$LOCAL_RANK]; exec ./allreduce"]`)
-	c.reaches(id, patience, gang.Succeeded)
+	c.awaitState(id, waitTimeout, gang.Succeeded)
 	wantOutput(t, tenant.run("gangd", "logs", string(id)), "worker 1 has local rank []", "worker 3 has local rank []")
 
 	id = submit(`["sh", "-c", "setsid sleep 600 >/dev/null 2>&1 & echo up on $NODE_RANK of $(wc -l < $GANGD_HOSTFILE); exec sleep 600"]`)
 	c.awaitFirstAttemptLog(id, "up on 1 of 2")
 	tenant.run("gangd", "cancel", string(id))
-	c.reaches(id, patience, gang.Cancelled)
-	c.eventually(patience, "no process is left", func() (left string) {
+	c.awaitState(id, waitTimeout, gang.Cancelled)
+	c.eventually(waitTimeout, "no process is left", func() (left string) {
 		for _, p := range processes() {
 			if p.getenv("GANGD_GANG_ID") == string(id) {
 				left += fmt.Sprint(p.pid, " ")

@@ -20,7 +20,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// poolSlack allows for connection pools that fill. It is for all routes together.
+// poolSlack is the growth that is allowed for connection pools, summed over all routes.
 const poolSlack = 25
 
 // requestsLeakNothing calls every GET route of the agent's OpenAPI document, and abandons the streams.
@@ -33,24 +33,24 @@ func requestsLeakNothing(t *testing.T, c *testCluster) {
 	}
 	owner := c.user("leaks")
 	objects := c.routeObjects(owner)
-	// Tenants get redacted views, by other code.
+	// Tenants get redacted views, which take another code path.
 	callers := []*http.Client{&c.client, {Transport: bearer(owner.token), Timeout: c.client.Timeout}}
-	// One leak in each call of either caller must exceed the slack.
+	// Make enough calls that one leak per call of either caller exceeds the slack.
 	callsPerRoute := len(callers) * scaled(poolSlack+5, 2*poolSlack)
 
 	before := c.openResources()
 	for _, route := range slices.Sorted(maps.Keys(document.Paths)) {
 		path := objects.Replace(route)
 		for i := range callsPerRoute {
-			status := c.getAndLeave(callers[i%2], path)
+			status := c.getAndDisconnect(callers[i%2], path)
 			if status == http.StatusForbidden {
-				status = c.getAndLeave(&c.client, path)
+				status = c.getAndDisconnect(&c.client, path)
 			}
 			if status != http.StatusOK && status != http.StatusSwitchingProtocols {
 				t.Fatalf("GET %s: status %d; a route with parameters needs an entry in routeObjects", path, status)
 			}
 		}
-		c.eventually(patience, "GET "+route+" releases its resources", func() (grown string) {
+		c.eventually(waitTimeout, "GET "+route+" releases its resources", func() (grown string) {
 			for name, n := range c.openResources() {
 				grown += missingUnless(n <= before[name]+poolSlack, "%s grew from %d to %d; ", name, before[name], n)
 			}
@@ -83,9 +83,9 @@ func (c *testCluster) openResources() map[string]int {
 	return counts
 }
 
-// getAndLeave returns the status of a GET request. Like a client, it retries 429 and 503.
-func (c *testCluster) getAndLeave(caller *http.Client, path string) (status int) {
-	c.eventually(patience, "GET "+path+" is admitted", func() string {
+// getAndDisconnect returns the status of a GET request, and abandons any stream. Like a client, it retries 429 and 503.
+func (c *testCluster) getAndDisconnect(caller *http.Client, path string) (status int) {
+	c.eventually(waitTimeout, "GET "+path+" is admitted", func() string {
 		if strings.Contains(path, "/exec?") || strings.Contains(path, "/forward?") {
 			status = c.abandonExec(caller, path)
 		} else {
@@ -110,7 +110,7 @@ func (c *testCluster) readOrAbandon(caller *http.Client, path string) int {
 
 // abandonExec disconnects after the first message, without a closing handshake.
 func (c *testCluster) abandonExec(caller *http.Client, path string) int {
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
 	conn, response, err := websocket.Dial(ctx, c.gangd+path, &websocket.DialOptions{HTTPClient: caller})
 	if response == nil {
@@ -124,8 +124,8 @@ func (c *testCluster) abandonExec(caller *http.Client, path string) int {
 	return response.StatusCode
 }
 
-// routeObjects creates what the routes refer to, and returns the mapping from a route to its path.
-// The cluster must have one eligible node.
+// routeObjects creates the objects that the routes refer to, and returns a replacer from each route to a concrete
+// path. The cluster must have one eligible node.
 func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 	t := c.t
 	submit := func(file string) client.Gang {
@@ -133,7 +133,7 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 		must(t, err)
 		return accepted.Gangs[0]
 	}
-	finishedVideo := owner.ask("", "a red ball")
+	finishedVideo := owner.requestVideo("", "a red ball")
 	succeeded := submit(gangFile("succeeds", "gpus = 1\narray = \"0\"", paced(0)))
 	failed := submit(gangFile("fails", "gpus = 1", paced(0)+`fail = { class = "planned", message = "planned" }`))
 
@@ -146,37 +146,37 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 	c.run("nomad", "job", "run", "jobspecs/custom/custom.nomad.hcl")
 	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", "custom") })
 
-	c.reaches(gang.ID(succeeded.ID), patience, gang.Succeeded)
-	c.reaches(gang.ID(failed.ID), patience, gang.Failed)
+	c.awaitState(gang.ID(succeeded.ID), waitTimeout, gang.Succeeded)
+	c.awaitState(gang.ID(failed.ID), waitTimeout, gang.Failed)
 	must(t, c.get("/v1/gangs/"+succeeded.ID, &succeeded))
-	owner.ended(finishedVideo.ID, patience)
+	owner.awaitEnd(finishedVideo.ID, waitTimeout)
 
-	// This gang fills the node, so that neither its events nor those of the next video end.
+	// This gang fills the node, so that its event stream and that of the next video stay open.
 	running := submit("gang \"sleeps\" {\ntemplate = \"custom\"\ngpus = 8\ncheckpoint { every = \"1s\" }\n" +
 		"args = [\"-c\", \"echo saved > $GANGD_CHECKPOINT_DIR/state; exec sleep infinity\"]\n}")
 	t.Cleanup(func() {
 		c.run("gangd", "cancel", running.ID)
-		c.idle(patience)
+		c.awaitIdle(waitTimeout)
 	})
-	c.reaches(gang.ID(running.ID), patience, gang.Running)
+	c.awaitState(gang.ID(running.ID), waitTimeout, gang.Running)
 	var saved client.CheckpointFiles
-	c.eventually(patience, "the gang has a checkpoint", func() string {
+	c.eventually(waitTimeout, "the gang has a checkpoint", func() string {
 		err := c.get("/v1/gangs/"+running.ID+"/checkpoint", &saved)
 		return missingUnless(err == nil, "%v", err)
 	})
-	queuedVideo := owner.ask("", "a blue ball")
+	queuedVideo := owner.requestVideo("", "a blue ball")
 	t.Cleanup(func() {
 		if v := owner.video(queuedVideo.ID); v.Outcome != nil {
 			t.Errorf("the queued video has ended, so its streams were not abandoned: %+v", v)
 		}
 		must(t, owner.call("POST", "/v1/videos/"+queuedVideo.ID+"/cancel", "", nil, new(client.Video)))
 	})
-	c.eventually(patience, "the other lanes close", func() string {
+	c.eventually(waitTimeout, "the other lanes close", func() string {
 		n := len(c.keepers())
 		return missingUnless(n == 1, "%d keepers run", n)
 	})
 
-	return strings.NewReplacer( // the first match counts
+	return strings.NewReplacer( // the first match wins
 		"/gangs/{id}/exec", "/gangs/"+running.ID+"/exec?command=sh&command=-c&command=echo%3Bsleep+infinity",
 		"/gangs/{id}/forward", "/gangs/"+running.ID+"/forward?port=6006",
 		"/gangs/{id}/checkpoint/content", "/gangs/"+running.ID+"/checkpoint/content?key="+saved.Files[0].Key,

@@ -15,7 +15,7 @@ import (
 
 func init() { pytorchParts = append(pytorchParts, part{"wan rollout", 0, wanRollout}) }
 
-// wanTraffic requests the same video again and again, and checks that each version has its own result.
+// wanTraffic requests the same video repeatedly, and checks that each model version has its own result.
 type wanTraffic struct {
 	user
 	results map[string]string // version by artifact hash
@@ -28,7 +28,7 @@ func (w *wanTraffic) request() (v client.Video) {
 }
 
 func (w *wanTraffic) finish(v client.Video) (version string, s gang.Status) {
-	v = w.ended(v.ID, wanPatience)
+	v = w.awaitEnd(v.ID, wanTimeout)
 	if *v.Outcome != client.StageSucceeded {
 		w.t.Fatalf("video %s of %s is %s: %+v", v.ID, v.Weights, *v.Outcome, v.Error)
 	}
@@ -48,7 +48,7 @@ func (w *wanTraffic) expect(v client.Video, want string) {
 	}
 }
 
-// wanModelName is the model that the videos of tiny.videos.hcl request: by default, that is their template's name.
+// wanModelName is the model that the videos of tiny.videos.hcl request. It defaults to their template's name.
 const wanModelName = "diffusers"
 
 // wanRollout pushes two versions of the tiny Wan model, and rolls the second out and back on one template.
@@ -93,7 +93,7 @@ func (w *wanTraffic) rollOut(candidate string) {
 	w.run("gangd", "model", "rollout", "-detach", "-percent", "50", "-warm", "1", candidate)
 	w.agent("stop", "gangd-0")
 	w.agent("start", "gangd-0")
-	w.eventually(wanPatience, "a video gets the candidate", func() string {
+	w.eventually(wanTimeout, "a video gets the candidate", func() string {
 		time.Sleep(time.Second) // paces the traffic
 		v := w.request()
 		ranks := w.allRanks()

@@ -15,7 +15,7 @@ import (
 var shellCases = map[string]func(trainingCase){
 	"default checkpoints do not disturb": trainingCase.runsToItsEnd,
 	"handler saves and exits 0":          trainingCase.resumesAfterExit,
-	"program saves on its own":           trainingCase.savesUnasked,
+	"program saves on its own":           trainingCase.savesWithoutSignal,
 	"SIGTERM on cancel":                  trainingCase.terminatesOnCancel,
 	"max_run retains a checkpoint":       trainingCase.resumesAfterMaxRun,
 	"environment and output directory":   trainingCase.getsItsEnvironment,
@@ -42,7 +42,8 @@ func (c *testCluster) shellTemplate(name, script, config string, args ...string)
 	return shared
 }
 
-// countingScript counts until the condition holds, and outputs where its last attempt started.
+// countingScript returns a script that counts until the condition holds, and outputs the count at which its last
+// attempt started.
 func countingScript(traps, condition string) string {
 	return `
 		cd "$GANGD_CHECKPOINT_DIR" && n=$(cat state 2>/dev/null || echo 0) && from=$n
@@ -54,7 +55,7 @@ func countingScript(traps, condition string) string {
 }
 
 const (
-	// survivesSIGTERM needs a second of its grace period, and then keeps running.
+	// survivesSIGTERM is a trap that needs one second of the grace period, after which the script keeps running.
 	survivesSIGTERM = `trap 'sleep 1; touch $SHARED/term-$RANK' TERM`
 	secondAttempt   = `[ $GANGD_ATTEMPT -gt 1 ]`
 )
@@ -94,7 +95,7 @@ func (c trainingCase) terminatesOnPreemption() {
 	id := c.submitTraining("train-preempt", 2, "background", "")
 	c.awaitMarks(id, shared, "up")
 	c.preempt()
-	c.ends(id, gang.Succeeded)
+	c.awaitOutcome(id, gang.Succeeded)
 	c.awaitMarks(id, shared, "term")
 }
 
@@ -103,17 +104,17 @@ func (c trainingCase) terminatesOnCancel() {
 	id := c.submitTraining("train-cancel", 2, "background", "")
 	c.awaitMarks(id, shared, "up")
 	c.run("gangd", "cancel", string(id))
-	c.ends(id, gang.Cancelled)
+	c.awaitOutcome(id, gang.Cancelled)
 	c.awaitMarks(id, shared, "term")
 }
 
 func (c trainingCase) runsToItsEnd() {
-	// The program works on for longer than an exit could be taken for its answer to the signal.
+	// The program keeps working long enough that its exit cannot be mistaken for a response to the signal.
 	shared := c.shellTemplate("train-default", countingScript("trap save USR1", "[ -e $SHARED/finish ] && sleep 11"), "")
 	id := c.submitTraining("train-default", 2, "background", "checkpoint {}")
 	c.await(id, "a checkpoint", hasCheckpoint)
 	must(c.t, os.WriteFile(filepath.Join(shared, "finish"), nil, 0o644))
-	if s := c.ends(id, gang.Succeeded); s.Attempt != 1 {
+	if s := c.awaitOutcome(id, gang.Succeeded); s.Attempt != 1 {
 		c.t.Errorf("attempts: %+v", s.Attempts)
 	}
 }
@@ -133,7 +134,7 @@ func (c trainingCase) resumesAfterExit() {
 	}
 }
 
-func (c trainingCase) savesUnasked() {
+func (c trainingCase) savesWithoutSignal() {
 	shared := c.shellTemplate("train-unasked", `
 		cd $GANGD_CHECKPOINT_DIR
 		[ $GANGD_ATTEMPT = 1 ] || exec cp latest/model $GANGD_OUTPUT_DIR/model-$RANK
@@ -154,7 +155,7 @@ func (c trainingCase) savesUnasked() {
 func (c trainingCase) resumesAfterMaxRun() {
 	shared := c.shellTemplate("train-limit", countingScript("trap save USR1\n"+survivesSIGTERM, `[ "$GANGD_PARAM_finish" ]`), "")
 	id := c.submitTraining("train-limit", 2, "background", "max_run = \"5s\"\ncheckpoint {}")
-	c.ends(id, gang.Failed)
+	c.awaitOutcome(id, gang.Failed)
 	c.awaitMarks(id, shared, "term")
 	downloaded := c.t.TempDir()
 	c.run("gangd", "download", "-checkpoint", string(id), downloaded)
@@ -187,7 +188,7 @@ func (c trainingCase) getsItsEnvironment() {
 
 func (c trainingCase) failsOnce() {
 	c.shellTemplate("train-param", `echo $1`, "", "${GANGD_PARAM_name}")
-	s := c.ends(c.submitTraining("train-param", 2, "background", ""), gang.Failed)
+	s := c.awaitOutcome(c.submitTraining("train-param", 2, "background", ""), gang.Failed)
 	c.t.Log(s.Why)
 	if s.Attempt != 1 || !strings.Contains(s.Why, "bad_input") {
 		c.t.Errorf("failed in attempt %d, want bad_input in the first", s.Attempt)
@@ -197,12 +198,12 @@ func (c trainingCase) failsOnce() {
 func (c trainingCase) explainsMissingHandler() {
 	shared := c.shellTemplate("train-unhandled", countingScript("", "[ -e $SHARED/finish ]"), "")
 	id := c.submitTraining("train-unhandled", 2, "background", `checkpoint { every = "2s" }`)
-	c.reaches(id, trainingPatience, gang.Running)
+	c.awaitState(id, trainingTimeout, gang.Running)
 	c.run("gangd", "pause", "-detach", string(id))
 	c.await(id, "a checkpoint error", func(s gang.Status) bool { return s.CheckpointError != "" })
 	if out := c.run("gangd", "explain", string(id)); !strings.Contains(out, "checkpoint_signal") {
 		c.t.Errorf("explain does not name the setting:\n%s", out)
 	}
 	must(c.t, os.WriteFile(filepath.Join(shared, "finish"), nil, 0o644))
-	c.ends(id, gang.Succeeded)
+	c.awaitOutcome(id, gang.Succeeded)
 }

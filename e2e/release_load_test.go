@@ -10,24 +10,24 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// upgradeSteps is the length of every ddim gang whose video TestRelease compares.
+// upgradeSteps is the number of steps of every ddim gang whose video TestRelease compares.
 const upgradeSteps = 20
 
 // onePerNode is the shape of most gangs in TestRelease, whose two nodes have four GPUs each.
 const onePerNode = "gpus = 2\ngpus_per_node = 1"
 
-// upgradeGang is a ddim gang. Its video depends neither on its attributes nor on the step time.
+// upgradeGang returns the file of a ddim gang. Its video depends neither on its attributes nor on the step time.
 func upgradeGang(name, attributes string, step time.Duration) string {
 	return gangFile(name, attributes+"\ncheckpoint { every = \"1s\" }",
 		fmt.Sprintf("steps = %d\nstep_ms = %d\nframes = 4\nclips = 2\nwidth = 64\nheight = 64", upgradeSteps, step.Milliseconds()))
 }
 
-// scriptOnEachNode is a gang of the fixtures' script template.
+// scriptOnEachNode returns the file of a gang that runs on both nodes with the fixtures' script template.
 func scriptOnEachNode(name, attributes, script string) string {
 	return fmt.Sprintf("gang %q {\ntemplate = \"script\"\n%s\n%s\nargs = [\"-c\", %q]\n}", name, onePerNode, attributes, script)
 }
 
-// survivorJob is a runner under a Nomad handle, which outlasts the test.
+// survivorJob is a Nomad handle whose gang runs for longer than the test.
 const survivorJob = `job "survivor" {
   type      = "batch"
   namespace = "gangs"
@@ -49,7 +49,7 @@ const survivorJob = `job "survivor" {
 // survivorGang waits until survivorJob has one gang, and one handle that runs and has never restarted.
 func (c *testCluster) survivorGang() gang.ID {
 	var gangs []string
-	c.eventually(patience, "the job has its first handle and gang", func() string {
+	c.eventually(waitTimeout, "the job has its first handle and gang", func() string {
 		const states = "{{range .}}{{range .TaskStates}}{{.State}} after {{.Restarts}} restarts;{{end}}{{end}}"
 		handles := strings.TrimSpace(c.run("nomad", "job", "allocs", "-namespace=gangs", "-t", states, "survivor"))
 		gangs = strings.Fields(c.run("gangd", "status", "-quiet", "-name", "survivor"))
@@ -58,7 +58,7 @@ func (c *testCluster) survivorGang() gang.ID {
 	return gang.ID(gangs[0])
 }
 
-// pacedTrainer is a plain program that saves when it is asked to. If paced is set, each step takes a second until SIGUSR2.
+// pacedTrainer is a plain program that saves on SIGUSR1. If paced is set, each step takes a second until SIGUSR2.
 const pacedTrainer = `
 trap 'echo $step $sum >$GANGD_CHECKPOINT_DIR/state' USR1
 trap 'paced=' USR2
@@ -69,18 +69,18 @@ while [ $step -lt 5000 ]; do
 done
 echo $step $sum >$GANGD_OUTPUT_DIR/rank-$RANK`
 
-// releasedLoad is the work of the cluster when its upgrade begins. On each node, three GPUs are busy and one has a warm lane.
+// releasedLoad is the cluster's workload when its upgrade begins. On each node, three GPUs are busy and one has a warm lane.
 type releasedLoad struct {
-	// survivor and trainer run through the whole upgrade. survivorRanks are the processes of the first.
+	// survivor and trainer run through the whole upgrade. survivorRanks are the processes of survivor.
 	survivor      gang.Status
 	survivorRanks []process
 	trainer       gang.ID
-	// queue waits for the GPUs of blocker, and holds the gangs in the order of their submission.
+	// queue lists the gangs that wait for blocker's GPUs, in the order of their submission.
 	blocker   gang.ID
 	queue     []gang.ID
 	warmLanes []gang.LaneID
-	// film and trained are the results of undisturbed runs of upgradeGang and pacedTrainer.
-	film    film
+	// video and trained are the results of undisturbed runs of upgradeGang and pacedTrainer.
+	video   referenceVideo
 	trained map[string]string
 }
 
@@ -88,15 +88,15 @@ func (c *testCluster) startLoad() (load releasedLoad) {
 	load.trained = c.outputFiles("release/gangd", c.submit(scriptOnEachNode("undisturbed-trainer", "", pacedTrainer)))
 
 	c.run("nomad", "job", "run", "-detach", c.write("survivor.nomad.hcl", survivorJob))
-	load.survivor = c.onTheWay(c.survivorGang())
+	load.survivor = c.awaitProgress(c.survivorGang())
 	load.survivorRanks = c.ranks(load.survivor)
 	load.trainer = c.submit(scriptOnEachNode("trainer", "preemptible = false\ncheckpoint { every = \"2s\" }", "paced=1"+pacedTrainer))
 	load.blocker = c.submit(scriptOnEachNode("blocker", "", "exec sleep 3600"))
 	c.awaitCheckpointAfter(load.trainer, 0)
-	c.reaches(load.blocker, patience, gang.Running)
+	c.awaitState(load.blocker, waitTimeout, gang.Running)
 
-	undisturbed := c.reaches(c.submit(upgradeGang("undisturbed", onePerNode, 0)), patience, gang.Succeeded)
-	load.film = film{sha256: undisturbed.Artifact.SHA256}
+	undisturbed := c.awaitState(c.submit(upgradeGang("undisturbed", onePerNode, 0)), waitTimeout, gang.Succeeded)
+	load.video = referenceVideo{sha256: undisturbed.Artifact.SHA256}
 	load.warmLanes = sortedLanes(undisturbed)
 
 	for _, name := range []string{"first", "second"} {
@@ -127,20 +127,20 @@ func (c *testCluster) keepsSaving(load releasedLoad) {
 			c.t.Fatalf("gang %s is %s in attempt %d: %s", id, s.State, s.Attempt, s.Why)
 		}
 	}
-	c.sameRanks(load.survivor, load.survivorRanks)
+	c.requireSameRanks(load.survivor, load.survivorRanks)
 }
 
 // reusesWarmLanes checks that a new gang runs in the lanes that the release left warm.
 func (c *testCluster) reusesWarmLanes(load releasedLoad) {
 	id := c.submit(upgradeGang("warm", onePerNode, 0))
-	c.succeedsAs(id, 1, load.film)
+	c.succeedsAs(id, 1, load.video)
 	lanes := sortedLanes(c.status(id))
 	if len(lanes) != 2 || lanes[0] == "" || !slices.Equal(lanes, load.warmLanes) {
 		c.t.Errorf("the gang ran in lanes %q, want the warm lanes %q", lanes, load.warmLanes)
 	}
 }
 
-// runsQueueInOrder checks that the queued gangs still wait, and start one after the other once there is room.
+// runsQueueInOrder checks that the queued gangs still wait, and start in order once GPUs are free.
 func (c *testCluster) runsQueueInOrder(load releasedLoad) {
 	for _, id := range load.queue {
 		if s := c.status(id); s.State != gang.Queued {
@@ -150,7 +150,7 @@ func (c *testCluster) runsQueueInOrder(load releasedLoad) {
 	c.cancel(load.blocker)
 	var previousStart int64
 	for _, id := range load.queue {
-		c.succeedsAs(id, 1, load.film)
+		c.succeedsAs(id, 1, load.video)
 		started := c.status(id).Times.Started
 		if started <= previousStart {
 			c.t.Errorf("gang %s started before the gang that was submitted first", id)
@@ -173,5 +173,5 @@ func (c *testCluster) finishLoad(load releasedLoad) {
 
 	c.survivorGang()
 	c.run("nomad", "job", "stop", "-namespace=gangs", "-detach", "survivor")
-	c.reaches(load.survivor.ID, patience, gang.Cancelled)
+	c.awaitState(load.survivor.ID, waitTimeout, gang.Cancelled)
 }

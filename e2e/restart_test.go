@@ -14,8 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-// loadingTemplate is the reference template under the name "loading", with a
-// runner that takes its time to load: its gangs are launching for a while.
+// loadingTemplate writes the reference template under the name "loading", and returns its path. Its runner loads
+// slowly, so its gangs stay in the launching state for a while.
 func (c *testCluster) loadingTemplate() string {
 	c.t.Helper()
 	template, err := os.ReadFile(filepath.Join(c.root, "jobspecs/ddim/ddim.nomad.hcl"))
@@ -26,14 +26,13 @@ func (c *testCluster) loadingTemplate() string {
 	return name
 }
 
-// gangdComesBack ends and restarts gangd while one gang runs, another one is
-// launching and two wait.
-func (c *testCluster) gangdComesBack(t *testing.T, want film) {
+// survivesGangdRestart stops and restarts gangd while one gang runs, another is launching and two wait.
+func (c *testCluster) survivesGangdRestart(t *testing.T, want referenceVideo) {
 	random := rand.New(rand.NewPCG(soak.Seed(t), 0))
 	within := func(limit time.Duration) time.Duration { return time.Duration(random.Int64N(int64(limit))) }
 	for _, end := range sample(1, []struct {
 		verb  string
-		after time.Duration // the launching gang was accepted
+		after time.Duration // counted from the launching gang's acceptance
 	}{
 		{"kill", within(500 * time.Millisecond)},
 		{"kill", within(2500 * time.Millisecond)},
@@ -42,10 +41,10 @@ func (c *testCluster) gangdComesBack(t *testing.T, want film) {
 		t.Run(fmt.Sprintf("%s after %s", end.verb, end.after.Round(time.Millisecond)), func(t *testing.T) {
 			c := c.with(t)
 			running := c.submit(want.gang("running", 150*time.Millisecond))
-			before := c.onTheWay(running)
+			before := c.awaitProgress(running)
 			ranks := c.ranks(before)
 			waiting := c.submitTogether("launching", "second", "third")
-			<-time.After(end.after) // no condition: the moment is what is tried out
+			<-time.After(end.after) // a fixed delay, because the test varies the moment of the restart
 			states := c.states(waiting)
 			began := time.Now()
 			c.agent(end.verb, "gangd-0")
@@ -58,9 +57,9 @@ func (c *testCluster) gangdComesBack(t *testing.T, want film) {
 					t.Errorf("the ranks were processes %v, and now include %d", pids(ranks), pid)
 				}
 			}
-			c.succeedOnce(waiting)
+			c.requireRunOnceInOrder(waiting)
 			c.succeedsAs(running, 1, want)
-			c.idle(time.Minute)
+			c.awaitIdle(time.Minute)
 		})
 	}
 }
@@ -74,7 +73,7 @@ func (c *testCluster) states(ids []gang.ID) []gang.State {
 	return out
 }
 
-// submitTogether has gangs of 16 accepted at once, in this order.
+// submitTogether submits gangs of 16 GPUs in one request, in the given order.
 func (c *testCluster) submitTogether(names ...string) []gang.ID {
 	c.t.Helper()
 	var file strings.Builder
@@ -92,15 +91,15 @@ func (c *testCluster) submitTogether(names ...string) []gang.ID {
 	return ids
 }
 
-// succeedOnce: each gang runs once, in lanes that were opened once, and their
-// turns come in their order.
-func (c *testCluster) succeedOnce(ids []gang.ID) {
+// requireRunOnceInOrder requires that each gang succeeds in its first attempt, in lanes that were opened once, and
+// that the gangs are placed in order.
+func (c *testCluster) requireRunOnceInOrder(ids []gang.ID) {
 	c.t.Helper()
 	var decided []int64
 	for _, id := range ids {
 		var s gang.Status
 		c.eventually(time.Minute, fmt.Sprintf("gang %s succeeds", id), func() string {
-			c.openedOnce()
+			c.requireLanesOpenedOnce()
 			s = c.status(id)
 			if !s.State.Terminal() {
 				return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
@@ -111,7 +110,7 @@ func (c *testCluster) succeedOnce(ids []gang.ID) {
 			c.t.Fatalf("gang %s is %s at attempt %d: %s", id, s.State, s.Attempt, s.Why)
 		}
 		for _, m := range s.Members {
-			c.allocatedOnce(m.Lane)
+			c.requireAllocatedOnce(m.Lane)
 		}
 		decided = append(decided, s.Times.Decided)
 	}
@@ -120,8 +119,8 @@ func (c *testCluster) succeedOnce(ids []gang.ID) {
 	}
 }
 
-// openedOnce: no lane has more than its parent and one child in Nomad.
-func (c *testCluster) openedOnce() {
+// requireLanesOpenedOnce requires that no lane's parent job has more than one dispatched child.
+func (c *testCluster) requireLanesOpenedOnce() {
 	c.t.Helper()
 	children := make(map[string][]string)
 	for _, job := range c.laneJobs() {
@@ -136,8 +135,8 @@ func (c *testCluster) openedOnce() {
 	}
 }
 
-// allocatedOnce: Nomad has made one allocation for a lane, ever.
-func (c *testCluster) allocatedOnce(lane gang.LaneID) {
+// requireAllocatedOnce requires that Nomad has created exactly one allocation for a lane.
+func (c *testCluster) requireAllocatedOnce(lane gang.LaneID) {
 	c.t.Helper()
 	stubs, _, err := c.nomad.Allocations().List(nil)
 	must(c.t, err)

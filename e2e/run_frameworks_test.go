@@ -21,7 +21,7 @@ func TestRunFrameworks(t *testing.T) {
 	waitInQueue(t)
 	i := newInstallation(t, runFrameworksPort)
 	python := torchPython(t)
-	i.asRoot = true // only then does the checkpoint directory keep its path
+	i.asRoot = true // the checkpoint directory keeps its path only under root
 	i.env = []string{
 		fmt.Sprintf("PATH=%[1]s/usr/bin:%[1]s/tools:%[2]s:%[3]s", i.dir, filepath.Dir(python), os.Getenv("PATH")),
 		"OMP_NUM_THREADS=1",
@@ -57,7 +57,7 @@ print(json.load(open("transformers/checkpoint/checkpoint-300/trainer_state.json"
 	i.run(i.asUser("gangd", "run", "-gpus", "16", "-project=", "true"))
 
 	resumed := regexp.MustCompile(`worker 1 of 2 starts after step [1-9]`)
-	lecture := regexp.MustCompile(`(?m)(s  warning:|^Warning:|gangd  \|).*`)
+	warning := regexp.MustCompile(`(?m)(s  warning:|^Warning:|gangd  \|).*`)
 	for n, s := range scripts {
 		err := waits[n]()
 		output := outputs[n].String()
@@ -65,7 +65,7 @@ print(json.load(open("transformers/checkpoint/checkpoint-300/trainer_state.json"
 			t.Errorf("%s did not resume after a preemption: %v\n%s", s.name, err, output)
 			continue
 		}
-		if line := lecture.FindString(output); line != "" {
+		if line := warning.FindString(output); line != "" {
 			t.Errorf("%s is correct, but got: %s", s.name, line)
 		}
 		if step := i.run(i.asUser("python", "-c", s.lastStep)); strings.TrimSpace(step) != "300" {

@@ -9,30 +9,30 @@ import (
 	"testing"
 )
 
-// nextVersion is that of the build that takes the place of the one under test.
+// nextVersion is the version of the build that replaces the one under test.
 const nextVersion = "99.0.0"
 
-// upgraded has each process of the cluster end and start again, those of gangd as another
-// build, one after another and while gangs come without end. None of these is lost to it.
-func upgraded(t *testing.T, c *testCluster) {
+// rollingUpgrade restarts each process of the cluster in turn, gangd's with a new build, while gangs keep arriving.
+// No attempt may fail.
+func rollingUpgrade(t *testing.T, c *testCluster) {
 	next := c.nextBuild()
 	x := newChaos(c, nil)
 	x.underLoad(func() {
-		x.startAnew("consul")
+		x.restartAndSettle("consul")
 		for i := range *chaosServers {
-			x.startAnew(fmt.Sprint("server-", i))
+			x.restartAndSettle(fmt.Sprint("server-", i))
 		}
 		for _, plugin := range []string{"gangd-device", "gangd-driver"} {
 			must(t, os.Rename(filepath.Join(next, plugin), filepath.Join(c.dir, "plugins", plugin)))
 		}
 		for i := range chaosClients {
 			name := fmt.Sprint("client-", i)
-			x.startAnew(name)
-			x.eventually(patience, name+" has the new driver plugin", func() string {
+			x.restartAndSettle(name)
+			x.eventually(waitTimeout, name+" has the new driver plugin", func() string {
 				if n := x.node(name); n.Plugin != nextVersion {
 					return fmt.Sprintf("it has %s, and is %s: %s", n.Plugin, n.State, n.Why)
 				}
-				return x.absent(name)
+				return x.notReadyReason(name)
 			})
 		}
 		for i := range chaosAgents {
@@ -42,17 +42,16 @@ func upgraded(t *testing.T, c *testCluster) {
 	if x.failures > 0 {
 		t.Errorf("%d attempts failed, though nothing did", x.failures)
 	}
-	x.idle(2 * patience)
-	x.chargedOnce()
+	x.awaitIdle(2 * waitTimeout)
+	x.requireChargedOnce()
 }
 
-// startAnew ends an agent and starts it again, and lets a few gangs come to their end
-// before the next one.
-func (x *chaos) startAnew(name string) {
+// restartAndSettle restarts an agent, and waits until a few more gangs have ended.
+func (x *chaos) restartAndSettle(name string) {
 	x.agent("stop", name)
 	x.agent("start", name)
 	before := x.ended.Load()
-	x.eventually(patience, "gangs go on after "+name+" was started anew", func() string {
+	x.eventually(waitTimeout, "gangs go on after "+name+" was started anew", func() string {
 		if n := x.ended.Load() - before; n < 3 {
 			return fmt.Sprintf("%d have ended since", n)
 		}
@@ -60,7 +59,7 @@ func (x *chaos) startAnew(name string) {
 	})
 }
 
-// nextBuild builds what an upgrade of gangd brings, into a directory that it returns.
+// nextBuild builds gangd and its plugins as nextVersion, and returns their directory.
 func (c *testCluster) nextBuild() string {
 	c.t.Helper()
 	dir := filepath.Join(c.dir, "next")
@@ -74,16 +73,16 @@ func (c *testCluster) nextBuild() string {
 	return dir
 }
 
-// upgradeAgent has an agent of gangd run from another directory from now on.
+// upgradeAgent restarts a gangd agent from the binary in another directory.
 func (x *chaos) upgradeAgent(name, dir string) {
 	x.t.Helper()
-	launch := filepath.Join(x.dir, name, "launch") // of agent.sh: kind, directory, address
+	launch := filepath.Join(x.dir, name, "launch") // agent.sh's file, with the lines kind, directory and address
 	text, err := os.ReadFile(launch)
 	must(x.t, err)
 	lines := strings.Split(string(text), "\n")
 	lines[1] = dir
 	must(x.t, os.WriteFile(launch, []byte(strings.Join(lines, "\n")), 0o644))
-	x.startAnew(name)
+	x.restartAndSettle(name)
 	runs, err := os.Readlink(fmt.Sprintf("/proc/%s/exe", x.agent("pid", name)))
 	must(x.t, err)
 	if runs != filepath.Join(dir, "gangd") {

@@ -33,11 +33,13 @@ func holdEndsWithUploads(t *testing.T, c *testCluster) {
 	c.awaitAllocation(node, taskconfig.HoldJobPrefix+node, "run/complete")
 }
 
-// guardKeepsUploads runs the Autoscaler's own selection and drain through the guard. It removes a node whose drain succeeds.
+// guardKeepsUploads runs the Autoscaler's own node selection and drain through the guard. The Autoscaler would remove
+// a node whose drain succeeds.
 func guardKeepsUploads(t *testing.T, c *testCluster) {
 	const name = "client-0"
 	node := c.nomadNode(name).ID
-	// The Autoscaler would keep the node for an idle lane's allocation, which stays while there are uploads.
+	// Drain first: an idle lane's allocation stays while there are uploads, and the Autoscaler would keep the node
+	// because of it.
 	c.run("nomad", "node", "drain", "-enable", "-yes", node)
 	defer c.run("nomad", "node", "drain", "-disable", "-yes", node)
 	upload := c.failingUpload(name)
@@ -53,7 +55,7 @@ func guardKeepsUploads(t *testing.T, c *testCluster) {
 	autoscaler, err := scaleutils.NewClusterScaleUtils(guarded, hclog.NewNullLogger())
 	must(t, err)
 	awaitRefusal := func(why string) {
-		c.eventually(scalingPatience, "the guard says: "+why, func() string {
+		c.eventually(scalingTimeout, "the guard says: "+why, func() string {
 			_, _, err := client.Nodes().Allocations(node, nil)
 			return missingUnless(err != nil && strings.Contains(err.Error(), why), "its answer is %v", err)
 		})
@@ -88,7 +90,7 @@ func (c *testCluster) failingUpload(node string) string {
 // awaitAllocation waits for a job's allocation on a node to be in DESIRED/CLIENT status, and returns its ID.
 func (c *testCluster) awaitAllocation(node, job, want string) (id string) {
 	c.t.Helper()
-	c.eventually(patience, job+" is "+want, func() string {
+	c.eventually(waitTimeout, job+" is "+want, func() string {
 		allocations, _, err := c.nomad.Jobs().Allocations(job, false, nil)
 		must(c.t, err)
 		got := "missing"

@@ -88,7 +88,7 @@ func TestVideoModels(t *testing.T) {
 	t.Run("SkyReels in chunks", func(t *testing.T) { m.with(t).checkPreemption(node, python, request("skyreels")) })
 }
 
-// checkLongPrompt requires a warning for a prompt that LTX reads only in part, and that no log has the rest.
+// checkLongPrompt requires a warning for a prompt that LTX truncates, and that no log contains the prompt's words.
 func (m modelServer) checkLongPrompt() {
 	// The tiny tokenizer has a token for each letter and each space.
 	prompt := strings.Repeat("boat ", 60) + "zebra"
@@ -97,8 +97,8 @@ func (m modelServer) checkLongPrompt() {
 	if !slices.Equal(got.warnings, want) {
 		m.t.Errorf("the warnings are %+v, want %+v", got.warnings, want)
 	}
-	// The runner logs its warning after diffusers has logged the cut.
-	(&testCluster{t: m.t}).eventually(wanPatience, "the warning reaches a log", func() string {
+	// The runner logs its warning after diffusers has logged the truncation.
+	(&testCluster{t: m.t}).eventually(wanTimeout, "the warning reaches a log", func() string {
 		if len(m.logsWith("gangrun: warning: prompt_truncated")) == 0 {
 			return "no log has it"
 		}
@@ -140,7 +140,7 @@ func ignoreRemoved(err error) error {
 type modelServer struct {
 	*installation
 	api     *client.Client
-	dataDir string // has the logs of the agents and of the jobs
+	dataDir string // holds the logs of the agents and of the jobs
 }
 
 func (m modelServer) with(t *testing.T) modelServer {
@@ -183,14 +183,14 @@ func startModelServer(t *testing.T, kinds []string) modelServer {
 // occupy holds GPUs until the cluster stops.
 func (m modelServer) occupy(gpus int) {
 	occupant := gangFile("occupant", shape(gpus, gpus, `tier = "interactive"`, `estimate = "2h"`), small+"steps = 1000\nstep_ms = 5000")
-	made, err := m.api.SubmitFile(m.ctx, []byte(occupant))
+	created, err := m.api.SubmitFile(m.ctx, []byte(occupant))
 	must(m.t, err)
-	m.await(made.Gangs[0].ID, "the occupant runs", func(g client.Gang) bool { return g.Progress != nil })
+	m.await(created.Gangs[0].ID, "the occupant runs", func(g client.Gang) bool { return g.Progress != nil })
 }
 
 func (m modelServer) await(id, what string, done func(client.Gang) bool) {
 	m.t.Helper()
-	(&testCluster{t: m.t}).eventually(wanPatience, what, func() string {
+	(&testCluster{t: m.t}).eventually(wanTimeout, what, func() string {
 		g, err := m.api.Gang(m.ctx, id)
 		switch {
 		case err != nil: // a video's gang is submitted after moderation
@@ -204,8 +204,8 @@ func (m modelServer) await(id, what string, done func(client.Gang) bool) {
 	})
 }
 
-// checkPreemption lets a draft of the same model preempt request halfway, and compares the result
-// with an undisturbed video.
+// checkPreemption has an interactive video of the same model (a draft) preempt the request halfway, and compares the
+// result with an undisturbed video.
 func (m modelServer) checkPreemption(first, second sdk, request videoRequest) (got, draft rendered) {
 	request = request.with("num_inference_steps", 30)
 	want := m.render(first, request).wait()
@@ -289,7 +289,7 @@ func (m modelServer) render(with sdk, request videoRequest) rendering {
 	}}
 }
 
-// create uses the Go client, because an SDK takes seconds to start.
+// create requests a video with the Go client, because an SDK takes seconds to start.
 func (m modelServer) create(request videoRequest) rendering {
 	v, err := m.api.CreateVideo(m.ctx, client.VideoRequest{Model: request["model"].(string), Prompt: request["prompt"].(string), Tier: request["tier"].(string), Seed: new(longSeed)}, "")
 	must(m.t, err)

@@ -72,7 +72,7 @@ func BenchmarkWarmStarts(b *testing.B) {
 	}
 }
 
-// overloadTrace draws Poisson arrivals of many short drafts and a few long renders.
+// overloadTrace generates Poisson arrivals of many short drafts and a few long renders.
 func overloadTrace() []arrival {
 	const drafts, draftSeconds, renderSeconds = 0.85, 10, 70
 	const meanGap = (drafts*draftSeconds + (1-drafts)*renderSeconds) / (overloadDemand * overloadNodes * overloadGPUs)
@@ -98,8 +98,8 @@ func (c *testCluster) submitArrival(a arrival) {
 	resp, err := c.client.Post(c.gangd+"/v1/gangs", "application/json", strings.NewReader(body))
 	must(c.t, err)
 	defer resp.Body.Close()
-	if answer, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode/100 != 2 {
-		c.t.Fatalf("submit: %s: %s (%v)", resp.Status, answer, err)
+	if reply, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode/100 != 2 {
+		c.t.Fatalf("submit: %s: %s (%v)", resp.Status, reply, err)
 	}
 }
 

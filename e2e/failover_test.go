@@ -17,35 +17,33 @@ import (
 )
 
 var (
-	queuedFlag = flag.Int("queued", 100, "how many gangs wait while leaders fail")
-	falls      = flag.Int("falls", 1, "how many times a leader is killed, how many times it is stopped, and how many times it ends as it should")
-	pausedFor  = flag.Duration("paused", 4*time.Second, "for how long a leader stays stopped after another one leads")
+	queuedFlag     = flag.Int("queued", 100, "how many gangs wait while leaders fail")
+	failoverRounds = flag.Int("falls", 1, "how many times a leader is killed, how many times it is stopped, and how many times it ends as it should")
+	pausedFor      = flag.Duration("paused", 4*time.Second, "for how long a leader stays stopped after another one leads")
 )
 
-// slowTakeOver is one of which the agents' logs are to tell more.
-const slowTakeOver = 5 * time.Second
+// slowFailover is the failover time above which the test prints the agents' logs.
+const slowFailover = 5 * time.Second
 
-// takeovers is a cluster of three agents in which many gangs wait, one runs, and
-// there is room for small ones.
-type takeovers struct {
+// failoverCluster is a cluster of three agents with one running gang, many queued gangs, and free GPUs for small ones.
+type failoverCluster struct {
 	*testCluster
 	running gang.Status
 	ranks   []process
 }
 
-// takeOver has one leader after another fail, and measures how long it takes
-// until the next one has written a decision.
-func takeOver(t *testing.T, cluster *testCluster) {
-	c := takeovers{testCluster: cluster}
-	defer c.clears()
+// leadersFail makes one leader after another fail, and measures how long the next one takes to write a decision.
+func leadersFail(t *testing.T, cluster *testCluster) {
+	c := failoverCluster{testCluster: cluster}
+	defer c.cancelEverything()
 	id := c.submit(gangFile("running", shape(8, 8, `estimate = "10h"`, "checkpoint {}"), small+"steps = 1000\nstep_ms = 5000\n"))
-	c.running = c.onTheWay(id)
+	c.running = c.awaitProgress(id)
 	c.ranks = c.testCluster.ranks(c.running)
 	c.fillQueue(*queuedFlag)
-	ways := []struct {
+	kinds := []struct {
 		name string
-		// fall takes a leader away; what it returns brings the agent back.
-		fall func(agent string) (back func())
+		// fail takes a leader down. The returned function brings the agent back.
+		fail func(agent string) (restore func())
 	}{
 		{"killed", func(agent string) func() {
 			c.signal(agent, syscall.SIGKILL)
@@ -54,43 +52,43 @@ func takeOver(t *testing.T, cluster *testCluster) {
 		{"stopped", func(agent string) func() {
 			c.signal(agent, syscall.SIGSTOP)
 			return func() {
-				<-time.After(*pausedFor) // no condition: it is to sleep while others decide
+				<-time.After(*pausedFor) // a fixed delay, so that it stays frozen while the new leader decides
 				c.signal(agent, syscall.SIGCONT)
 			}
 		}},
 		{"ended", func(agent string) func() {
 			c.signal(agent, syscall.SIGTERM)
 			return func() {
-				c.agent("stop", agent) // which waits for its end
+				c.agent("stop", agent) // waits for it to exit
 				c.agent("start", agent)
 			}
 		}},
 	}
-	// In rotation, so that each kind of failure meets what the previous kind left behind.
+	// Rotate through the kinds of failure, so that each meets the state that the previous kind left behind.
 	durations := make(map[string][]time.Duration)
-	for range *falls {
-		for _, way := range ways {
-			durations[way.name] = append(durations[way.name], c.fall(t, way.fall))
+	for range *failoverRounds {
+		for _, kind := range kinds {
+			durations[kind.name] = append(durations[kind.name], c.timeFailover(t, kind.fail))
 		}
 	}
-	for _, way := range ways {
-		took := durations[way.name]
+	for _, kind := range kinds {
+		took := durations[kind.name]
 		slices.Sort(took)
-		t.Logf("leader %s %d times with %d gangs queued: the next decision was written after p50 %s, max %s", way.name, len(took), *queuedFlag,
+		t.Logf("leader %s %d times with %d gangs queued: the next decision was written after p50 %s, max %s", kind.name, len(took), *queuedFlag,
 			took[(len(took)-1)/2].Round(time.Millisecond), took[len(took)-1].Round(time.Millisecond))
-		if took[len(took)-1] > slowTakeOver {
-			c.keepLogs()
+		if took[len(took)-1] > slowFailover {
+			c.printAgentLogs()
 		}
 	}
-	c.nothingLost(*queuedFlag)
+	c.requireNothingLost(*queuedFlag)
 }
 
-// clears cancels all gangs.
-func (c *takeovers) clears() {
+// cancelEverything cancels all gangs, and waits until the cluster is idle.
+func (c *failoverCluster) cancelEverything() {
 	c.t.Helper()
 	for {
 		var all struct{ Gangs []gang.Status }
-		must(c.t, c.get("/v1/gangs", &all)) // those that live come first
+		must(c.t, c.get("/v1/gangs", &all)) // live gangs are listed first
 		if len(all.Gangs) == 0 || all.Gangs[0].State.Terminal() {
 			break
 		}
@@ -100,18 +98,18 @@ func (c *takeovers) clears() {
 			}
 		}
 	}
-	c.idle(laneIdle + patience)
+	c.awaitIdle(laneIdle + waitTimeout)
 }
 
-func (c *takeovers) signal(agent string, s syscall.Signal) {
+func (c *failoverCluster) signal(agent string, s syscall.Signal) {
 	c.t.Helper()
 	pid, err := strconv.Atoi(c.agent("pid", agent))
 	must(c.t, err)
 	must(c.t, syscall.Kill(pid, s))
 }
 
-// fillQueue has gangs wait for the node that the running one holds.
-func (c *takeovers) fillQueue(n int) {
+// fillQueue submits gangs that must wait for the running gang's node.
+func (c *failoverCluster) fillQueue(n int) {
 	c.t.Helper()
 	began := time.Now()
 	for left := n; left > 0; {
@@ -126,7 +124,7 @@ func (c *takeovers) fillQueue(n int) {
 	c.t.Logf("%d gangs were accepted in %s", n, time.Since(began).Round(time.Millisecond))
 }
 
-func (c *takeovers) post(ctx context.Context, address, file string) ([]gang.Status, error) {
+func (c *failoverCluster) post(ctx context.Context, address, file string) ([]gang.Status, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address+"/v1/gangs", strings.NewReader(file))
 	if err != nil {
 		return nil, err
@@ -137,15 +135,15 @@ func (c *takeovers) post(ctx context.Context, address, file string) ([]gang.Stat
 		return nil, err
 	}
 	defer resp.Body.Close()
-	var answer struct{ Gangs []gang.Status }
-	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil || resp.StatusCode != http.StatusCreated {
+	var body struct{ Gangs []gang.Status }
+	if err := json.NewDecoder(resp.Body).Decode(&body); err != nil || resp.StatusCode != http.StatusCreated {
 		return nil, fmt.Errorf("%s: %v", resp.Status, err)
 	}
-	return answer.Gangs, nil
+	return body.Gangs, nil
 }
 
-// leader names the agent that holds the lock; it is empty where none does.
-func (c *takeovers) leader() string {
+// leader returns the name of the agent that holds the lock, or "" if none does.
+func (c *failoverCluster) leader() string {
 	var holder struct{ Name string }
 	if pair, _, err := c.consul().KV().Get("gangd/leader", nil); err == nil && pair != nil && pair.Session != "" {
 		must(c.t, json.Unmarshal(pair.Value, &holder))
@@ -153,12 +151,11 @@ func (c *takeovers) leader() string {
 	return holder.Name
 }
 
-// fall takes the leader away and returns how long it was until the next one had
-// written a decision.
-func (c *takeovers) fall(t *testing.T, take func(string) func()) time.Duration {
+// timeFailover takes the leader down, and returns how long the next one took to write a decision.
+func (c *failoverCluster) timeFailover(t *testing.T, fail func(string) func()) time.Duration {
 	t.Helper()
 	var old string
-	c.eventually(patience, "an agent leads", func() string {
+	c.eventually(waitTimeout, "an agent leads", func() string {
 		old = c.leader()
 		if old == "" {
 			return "none does"
@@ -172,39 +169,39 @@ func (c *takeovers) fall(t *testing.T, take func(string) func()) time.Duration {
 		}
 	}
 	began := time.Now()
-	back := take(old)
+	restore := fail(old)
 	decided := c.probe(t, others)
 	took := time.Since(began)
 	t.Logf("%s fell, %s has decided on %s after %s: it is %s", old, c.leader(), decided.ID, took.Round(time.Millisecond), decided.State)
-	back()
-	c.eventually(patience, "the old leader follows", func() string {
+	restore()
+	c.eventually(waitTimeout, "the old leader follows", func() string {
 		if now := c.leader(); now == old || now == "" {
 			return fmt.Sprintf("%q leads", now)
 		}
 		return ""
 	})
-	c.sameRanks(c.running, c.ranks)
+	c.requireSameRanks(c.running, c.ranks)
 	return took
 }
 
-// probe submits a small gang to each of the agents until one of these has it accepted:
-// the answer comes after the next leader has decided on it and written that.
-func (c *takeovers) probe(t *testing.T, agents []string) gang.Status {
+// probe submits a small gang to each agent repeatedly, until one accepts it. The response comes after the next leader
+// has written its decision on the gang.
+func (c *failoverCluster) probe(t *testing.T, agents []string) gang.Status {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	accepted := make(chan gang.Status, len(agents))
 	for _, agent := range agents {
 		go func() {
 			for ctx.Err() == nil {
-				try, giveUp := context.WithTimeout(ctx, time.Second)
-				found, err := c.post(try, agent, gangFile("probe", "gpus = 1\nestimate = \"10s\"\ncheckpoint {}", brief))
-				giveUp()
+				tryCtx, cancelTry := context.WithTimeout(ctx, time.Second)
+				found, err := c.post(tryCtx, agent, gangFile("probe", "gpus = 1\nestimate = \"10s\"\ncheckpoint {}", brief))
+				cancelTry()
 				if err == nil {
 					accepted <- found[0]
 					return
 				}
-				<-time.After(20 * time.Millisecond) // no condition: nobody leads
+				<-time.After(20 * time.Millisecond) // a fixed delay, because there is no leader to wait on
 			}
 		}()
 	}
@@ -212,16 +209,16 @@ func (c *takeovers) probe(t *testing.T, agents []string) gang.Status {
 	case s := <-accepted:
 		return s
 	case <-ctx.Done():
-		t.Fatalf("no gang was accepted within %s", patience)
+		t.Fatalf("no gang was accepted within %s", waitTimeout)
 		panic("unreachable")
 	}
 }
 
-// nothingLost: who waited waits still, who ran runs in its first attempt, and
-// each gang that was placed since has run once.
-func (c *takeovers) nothingLost(queued int) {
+// requireNothingLost requires that the queued gangs are still queued, the running gang is still in its first attempt,
+// and each probe gang has run once.
+func (c *failoverCluster) requireNothingLost(queued int) {
 	c.t.Helper()
-	c.eventually(5*patience, "the small gangs end", func() string {
+	c.eventually(5*waitTimeout, "the small gangs end", func() string {
 		waiting := 0
 		others := 0
 		pairs, _, err := c.consul().KV().List("gangd/gangs/", nil)
@@ -248,6 +245,6 @@ func (c *takeovers) nothingLost(queued int) {
 		}
 		return ""
 	})
-	c.openedOnce()
-	c.sameRanks(c.running, c.ranks)
+	c.requireLanesOpenedOnce()
+	c.requireSameRanks(c.running, c.ranks)
 }
