@@ -27,7 +27,7 @@ type agents struct {
 	addresses        []string
 	token, tokenFile string
 	http             *http.Client
-	// preferred indexes the address that responded last.
+	// preferred is the index in addresses of the agent that responded last.
 	preferred atomic.Int64
 }
 
@@ -85,8 +85,8 @@ func newHTTPClient(config map[string]string) (*http.Client, error) {
 	return &http.Client{Transport: transport, Timeout: timeout}, nil
 }
 
-// client reads the token file each time, so that rotation needs no reload. It does not
-// retry, because the Autoscaler does at its next evaluation.
+// client returns an API client for one agent. It reads the token file on each call, so that rotating the token needs
+// no reload. The client does not retry, because the Autoscaler does so at its next evaluation.
 func (a *agents) client(address string) (*client.Client, error) {
 	token := a.token
 	if a.tokenFile != "" {
@@ -99,7 +99,7 @@ func (a *agents) client(address string) (*client.Client, error) {
 	return client.New(client.Config{Address: address, Token: token, HTTPClient: a.http, RetryTimeout: -1, UserAgent: pluginName + "/" + version})
 }
 
-// pools tries each agent once.
+// pools returns the status of the capacity pools from the first agent that responds. It tries each agent once.
 func (a *agents) pools() ([]client.PoolStatus, error) {
 	var failures []error
 	first := int(a.preferred.Load())

@@ -12,7 +12,7 @@ var version = "dev"
 
 func main() {
 	plugins.Serve(func(log hclog.Logger) any {
-		hclog.SetDefault(log) // for package guard
+		hclog.SetDefault(log) // package guard logs to the default logger
 		return new(apmPlugin)
 	})
 }

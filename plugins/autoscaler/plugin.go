@@ -21,12 +21,12 @@ const pluginName = "gangd-autoscaler"
 var errNoGuard = errors.New("guard_socket is required, because a node could otherwise be removed before it has uploaded its files: " +
 	`set guard_socket = "PATH", and nomad_address = "unix://PATH" in the config of each target block`)
 
-// recoverable rewords the two phrases for which Autoscaler 0.5.0 stops every policy for
-// ten seconds and forgets the actions in progress (isUnrecoverableError in its policy manager).
+// recoverable rewords two phrases in error messages. On either of them, Autoscaler 0.5.0 stops every policy for ten
+// seconds and drops the actions in progress (see isUnrecoverableError in its policy manager).
 var recoverable = strings.NewReplacer("connection refused", "connection was refused", "EOF", "end of stream")
 
-// apmPlugin never caches or guesses a count: an error leaves a pool as it is, whereas a
-// wrong count removes nodes.
+// apmPlugin implements the Autoscaler's APM interface. It never caches or guesses a node count: an error leaves a
+// pool unchanged, whereas a wrong count removes nodes.
 type apmPlugin struct {
 	agents atomic.Pointer[agents]
 	proxy  atomic.Pointer[guard.Proxy]
@@ -61,7 +61,7 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 	return nil
 }
 
-// Query returns the current wanted count of the named pool, whatever the time range.
+// Query returns the node count that gangd currently wants in the named pool. It ignores the time range.
 func (p *apmPlugin) Query(pool string, _ sdk.TimeRange) (sdk.TimestampedMetrics, error) {
 	count, err := p.wanted(strings.TrimSpace(pool))
 	if err != nil {

@@ -44,7 +44,7 @@ func serve(t *testing.T, handler http.HandlerFunc) *httptest.Server {
 	return s
 }
 
-// configured returns a plugin with a guard that a target has used.
+// configured returns a configured plugin whose guard has already received a request from a target.
 func configured(t *testing.T, config map[string]string) *apmPlugin {
 	t.Helper()
 	p := withUnusedGuard(t, config)
@@ -63,7 +63,7 @@ func withUnusedGuard(t *testing.T, config map[string]string) *apmPlugin {
 	return p
 }
 
-// listNodes does what the Autoscaler's targets do before each query.
+// listNodes lists Nomad's nodes, as the Autoscaler's targets do before each query.
 func listNodes(t *testing.T, nomadAddress string) {
 	t.Helper()
 	target, err := scaleutils.NewClusterScaleUtils(&api.Config{Address: nomadAddress}, hclog.NewNullLogger())
@@ -72,7 +72,7 @@ func listNodes(t *testing.T, nomadAddress string) {
 	must(t, err)
 }
 
-// socketPath avoids t.TempDir, whose paths can be too long for a socket.
+// socketPath returns a temporary path for a Unix socket. It avoids t.TempDir, whose paths can be too long for a socket.
 func socketPath(t *testing.T) string {
 	dir, err := os.MkdirTemp("", "guard")
 	must(t, err)

@@ -64,7 +64,7 @@ func findPlugin(t *testing.T, all []*config.Plugin, name, driver string) *config
 	return all[i]
 }
 
-// A zero cooldown would select the default of five minutes.
+// checkDurations checks the durations of a policy. A zero cooldown would select the default of five minutes.
 func checkDurations(t *testing.T, doc *sdk.FileDecodePolicyDoc) {
 	t.Helper()
 	for _, text := range []string{doc.CooldownHCL, doc.EvaluationIntervalHCL} {

@@ -16,37 +16,36 @@ import (
 	"github.com/gangd/gangd/plugins/settings"
 )
 
-// How GPUs are grouped for Nomad.
+// The values of the grouping setting, which selects how GPUs are grouped for Nomad.
 const (
-	// groupingGPU makes every GPU its own group, "gangd/gpu/UUID", so that a
-	// job can ask for an exact one. A request for "gpu" matches any of them.
+	// groupingGPU puts each GPU in a separate group, "gangd/gpu/UUID", so that a job can request a specific GPU. A
+	// request for "gpu" matches any of them.
 	groupingGPU = "gpu"
-	// groupingModel makes a group of the GPUs of a model, "nvidia/gpu/MODEL", as
-	// ordinary GPU jobs expect.
+	// groupingModel puts all GPUs of one model in a group, "nvidia/gpu/MODEL", as ordinary GPU jobs expect.
 	groupingModel = "model"
 	// groupingShared is groupingModel on a node that also runs gangs.
 	groupingShared = "shared"
 )
 
-// defaultConsulAddress is where a node's own Consul agent listens.
+// defaultConsulAddress is the address of the node's local Consul agent.
 const defaultConsulAddress = "127.0.0.1:8500"
 
-// config is the plugin block.
+// config is the plugin's block in the Nomad agent configuration.
 type config struct {
-	// NVML and the Mock fields are those of gpu.Config.
+	// NVML and the Mock fields correspond to the fields of gpu.Config.
 	NVML           string `codec:"nvml"`
 	MockNode       string `codec:"mock_node"`
 	MockGPUs       int    `codec:"mock_gpus"`
 	MockIslandGPUs int    `codec:"mock_island_gpus"`
 	FaultFile      string `codec:"fault_file"`
 	Grouping       string `codec:"grouping"`
-	// GangdAddresses are host:port of gangd's link. ConsulAddress is of a
-	// Consul agent to look them up; it is the node's own agent where neither is
-	// given. ConsulToken is for that agent; CONSUL_HTTP_TOKEN where it is empty.
+	// GangdAddresses are the host:port addresses of gangd's link. ConsulAddress is a Consul agent in which to look
+	// them up. If neither is set, the node's local Consul agent is used. ConsulToken is the token for that agent, and
+	// defaults to CONSUL_HTTP_TOKEN.
 	GangdAddresses []string `codec:"gangd_addrs"`
 	ConsulAddress  string   `codec:"consul_addr"`
 	ConsulToken    string   `codec:"consul_token"`
-	// The files are those of link.Credentials.
+	// These fields correspond to the fields of link.Credentials.
 	TokenFile  string `codec:"gangd_token_file"`
 	CAFile     string `codec:"gangd_ca_file"`
 	ServerName string `codec:"gangd_server_name"`
@@ -56,7 +55,7 @@ type config struct {
 
 func configSchema() *schema.Spec { return settings.Schema(settings.Device) }
 
-// decodeConfig reads the plugin block. Its errors name the field.
+// decodeConfig decodes and validates the plugin block. Its errors name the invalid field.
 func decodeConfig(encoded plugin.Config) (config, error) {
 	c := config{NVML: gpu.NVMLReal, Grouping: settings.Grouping}
 	if err := encoded.Decode(&c); err != nil {
@@ -115,7 +114,7 @@ func checkConsul(address string) error {
 	return err
 }
 
-// gpu is the part that selects the NVML.
+// gpu returns the settings that select the NVML implementation.
 func (c config) gpu(log hclog.Logger) gpu.Config {
 	return gpu.Config{
 		NVML: c.NVML,

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// groupOf names the group of a GPU.
+// groupOf returns the vendor, type and name of a GPU's device group.
 func groupOf(g gpu.GPU, grouping string) (vendor, kind, name string) {
 	if grouping != groupingGPU {
 		return "nvidia", "gpu", g.Model
@@ -18,7 +18,7 @@ func groupOf(g gpu.GPU, grouping string) (vendor, kind, name string) {
 	return "gangd", "gpu", g.UUID
 }
 
-// groups is the inventory as Nomad sees it, in the order of the GPUs.
+// groups converts the inventory to Nomad's device groups, in the order of the GPUs.
 func groups(inventory gpu.Inventory, grouping string) []plugin.DeviceGroup {
 	all := []plugin.DeviceGroup{}
 	for _, s := range inventory.GPUs {
@@ -41,8 +41,8 @@ func groups(inventory gpu.Inventory, grouping string) []plugin.DeviceGroup {
 	return all
 }
 
-// describeMember adds a GPU's topology to a shared group, since Nomad has no attributes
-// for single devices. A new leader reads it there.
+// describeMember adds a GPU's topology to the attributes of a shared group, since Nomad has no attributes for
+// individual devices. A new leader reads the topology from there.
 func describeMember(group map[string]plugin.Attribute, g gpu.GPU) {
 	group[taskconfig.SharedAttribute] = plugin.BoolAttribute(true)
 	own := attributes(g, "", groupingGPU)
@@ -53,8 +53,8 @@ func describeMember(group map[string]plugin.Attribute, g gpu.GPU) {
 	}
 }
 
-// attributes are those of a group: of the model alone where it has several
-// GPUs, and of the GPU too where it is one.
+// attributes returns the attributes of a GPU's device group. They describe the model and, if the group has only this
+// GPU, the GPU itself.
 func attributes(g gpu.GPU, driverVersion, grouping string) map[string]plugin.Attribute {
 	a := map[string]plugin.Attribute{
 		"model":           plugin.StringAttribute(g.Model),
@@ -76,9 +76,8 @@ func attributes(g gpu.GPU, driverVersion, grouping string) map[string]plugin.Att
 	return a
 }
 
-// reserve checks that GPUs may be used now, and says how a task gets at them.
-// Every GPU has an environment variable of its own, because Nomad merges those
-// of several groups by their names.
+// reserve checks that the GPUs are usable now, and returns the reservation that gives a task access to them. Each GPU
+// has a separate environment variable, because Nomad merges the variables of several groups by name.
 func reserve(v view, ids []string, grouping string) (plugin.Reservation, error) {
 	r := plugin.Reservation{Env: map[string]string{}}
 	var chosen []gpu.GPU
@@ -111,12 +110,12 @@ func reserve(v view, ids []string, grouping string) (plugin.Reservation, error) 
 	return r, nil
 }
 
-// reservationVariable is set in each task that has reserved the GPU.
+// reservationVariable returns the name of the variable that is set in each task that has reserved the GPU.
 func reservationVariable(uuid string) string {
 	return "GANGD_GPU_" + strings.ReplaceAll(uuid, "-", "_")
 }
 
-// deviceNodes are the files through which CUDA reaches the GPUs.
+// deviceNodes returns the device files through which CUDA accesses the GPUs.
 func deviceNodes(gpus []gpu.GPU) []plugin.DeviceNode {
 	paths := []string{"/dev/nvidiactl", "/dev/nvidia-uvm"}
 	for _, g := range gpus {

@@ -11,33 +11,33 @@ import (
 )
 
 const (
-	// keeperCommand is how a keeper's command line begins.
+	// keeperCommand is the prefix of a keeper's command line.
 	keeperCommand = "gangd-driver\x00"
-	// maxAncestors bounds the walk up the process tree.
+	// maxAncestors limits how far inspect walks up the process tree.
 	maxAncestors = 64
 )
 
-// inspector finds out who started a process that NVML lists.
+// inspector determines the origin of a process that NVML lists.
 type inspector struct {
-	proc string // where procfs is mounted
-	// simulated GPUs may list processes that do not exist.
+	proc string // the mount point of procfs
+	// simulated is true for simulated GPUs, which may list processes that do not exist.
 	simulated bool
 }
 
-// inspect is a gpu.Inspector. A process is Nomad's if it or an ancestor is a keeper, carries a
-// lane's variable, or carries the one with which this plugin handed out the GPU. Ancestors count
-// because programs that set their process title overwrite their environment.
+// inspect is a gpu.Inspector. A process belongs to Nomad if it or an ancestor is a keeper, has a lane's environment
+// variable, or has this plugin's reservation variable for the GPU. Ancestors count because programs that set their
+// process title overwrite their environment.
 func (in inspector) inspect(pid int, uuid string) (gpu.Origin, string) {
 	comm, err := in.read(pid, "comm")
 	switch {
 	case err != nil && in.simulated:
 		return gpu.OriginForeign, ""
-	case err != nil: // it has exited, or Nomad runs in another PID namespace
+	case err != nil: // the process has exited, or Nomad runs in another PID namespace
 		return gpu.OriginUnknown, ""
 	}
 	origin := gpu.OriginForeign
 	name := strings.TrimSpace(comm)
-	// A container's ancestors are its runtime's, whoever asked for it.
+	// A container's processes descend from the container runtime, not from the process that requested the container.
 	if in.mountNamespace(strconv.Itoa(pid)) != in.mountNamespace("self") {
 		origin = gpu.OriginUnknown
 	}
@@ -73,7 +73,7 @@ func (in inspector) parent(pid int) (parent int, known bool) {
 	return parent, err == nil
 }
 
-// mountNamespace returns "" for a process that is exiting or may not be inspected.
+// mountNamespace identifies a process's mount namespace. It returns "" if the process is exiting or may not be inspected.
 func (in inspector) mountNamespace(pid string) string {
 	name, _ := os.Readlink(filepath.Join(in.proc, pid, "ns", "mnt"))
 	return name

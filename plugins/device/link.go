@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// linkReporter hands the newest inventory to who tells gangd.
+// linkReporter passes the newest inventory to the goroutine that sends it to gangd.
 type linkReporter struct{ newest chan []*linkpb.Gpu }
 
 func newLinkReporter(ctx context.Context, c config, log hclog.Logger) reporter {
@@ -21,11 +21,11 @@ func newLinkReporter(ctx context.Context, c config, log hclog.Logger) reporter {
 	}
 	resolver := link.Chain(resolvers...)
 	cfg := link.ClientConfig{Resolver: resolver, Credentials: c.credentials(), Log: log.Named("link")}
-	go func() { _ = link.RunDevice(ctx, cfg, r.newest) }() // it ends with ctx
+	go func() { _ = link.RunDevice(ctx, cfg, r.newest) }() // returns when ctx ends
 	return r
 }
 
-// Report replaces an inventory that was not sent yet. It has one caller.
+// Report queues an inventory, replacing any that has not been sent yet. It must be called from only one goroutine.
 func (r linkReporter) Report(inventory gpu.Inventory) {
 	select {
 	case <-r.newest:

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
 )
 
-// inventories is a gangd that takes device streams.
+// fakeLinkServer is a fake gangd that accepts device streams.
 type inventories struct {
 	linkpb.UnimplementedLinkServer
 	received chan []*linkpb.Gpu
@@ -29,7 +29,7 @@ func (s *inventories) Device(stream grpc.BidiStreamingServer[linkpb.DeviceReport
 	for {
 		report, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			return nil // all was said
+			return nil // the stream has ended
 		}
 		if err != nil {
 			return err
@@ -38,8 +38,7 @@ func (s *inventories) Device(stream grpc.BidiStreamingServer[linkpb.DeviceReport
 	}
 }
 
-// The inventory goes over the link, and the newest one takes the place of one
-// that was not sent.
+// The inventory is sent over the link, and a newer inventory replaces one that has not been sent yet.
 func TestLinkReporter(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -76,7 +75,7 @@ func TestLinkReporter(t *testing.T) {
 	}
 }
 
-// Whatever bytes NVML gives, gangd and Nomad can be told.
+// The inventory can be reported to gangd and Nomad even if NVML returns invalid UTF-8.
 func TestAnInventoryIsText(t *testing.T) {
 	told := readable(gpu.Inventory{DriverVersion: "550\xff", GPUs: []gpu.Status{{
 		GPU: gpu.GPU{UUID: "GPU-a", Name: "H\xe9", Model: "H\xe9"}, Reason: "lost: \xff\xfe",

@@ -1,7 +1,6 @@
-// Gangd-device is a Nomad device plugin for NVIDIA GPUs. It offers each GPU by
-// its own name, so that gangd can have exactly the ones that it chose; takes
-// GPUs out of use for the errors that they report, and back when they are sound
-// again; and tells gangd of both at once.
+// Gangd-device is a Nomad device plugin for NVIDIA GPUs. It offers each GPU under its own name, so that gangd can
+// request exactly the GPUs that it chose. It marks a GPU unhealthy when the GPU reports errors, and healthy again
+// when it recovers, and reports both changes to gangd immediately.
 package main
 
 import (

@@ -14,25 +14,23 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// The wait before NVML is tried again where it cannot be opened, as while a
-// node boots and its driver is not loaded yet.
+// The backoff between attempts to open NVML. Opening fails, for example, while a node boots and its driver is not loaded yet.
 const (
 	reopenFirst = time.Second
 	reopenMax   = time.Minute
 )
 
-// view is what is known of the node's GPUs at one moment.
+// view is a snapshot of the node's GPUs.
 type view struct {
-	// known is set once there is an answer, even if it is that NVML cannot be
-	// opened and so no GPU can be offered.
+	// known is true once the first attempt to list the GPUs has finished, even if NVML could not be opened and no GPU
+	// can be offered.
 	known     bool
 	inventory gpu.Inventory
 	// library is nil while NVML is not open.
 	library *gpu.Library
 }
 
-// node follows the GPUs of this node, and keeps the newest view of them for
-// Nomad's calls.
+// node monitors the GPUs of this node, and holds the latest view of them for Nomad's calls.
 type node struct {
 	config   gpu.Config
 	reporter reporter
@@ -47,7 +45,7 @@ func newNode(c gpu.Config, r reporter, log hclog.Logger) *node {
 	return &node{config: c, reporter: r, log: log, changed: make(chan struct{})}
 }
 
-// latest is the newest view, and a channel that is closed by the next one.
+// latest returns the latest view, and a channel that is closed when a newer view replaces it.
 func (n *node) latest() (view, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -62,8 +60,7 @@ func (n *node) show(v view) {
 	n.changed = make(chan struct{})
 }
 
-// run opens NVML, however long that takes, and follows the GPUs until the
-// context ends.
+// run opens NVML, retrying until that succeeds, and monitors the GPUs until ctx ends.
 func (n *node) run(ctx context.Context) {
 	for delays := retry.Exponential(reopenFirst, reopenMax); ; {
 		err := n.follow(ctx)
@@ -81,8 +78,7 @@ func (n *node) run(ctx context.Context) {
 	}
 }
 
-// follow returns when the context ends, or when NVML cannot be opened or the
-// GPUs not listed.
+// watch opens NVML and monitors the GPUs. It returns when ctx ends, or if it cannot open NVML or list the GPUs.
 func (n *node) follow(ctx context.Context) error {
 	library, err := gpu.Open(n.config)
 	if err != nil {
@@ -106,9 +102,8 @@ func (n *node) follow(ctx context.Context) error {
 	return nil
 }
 
-// readable makes texts of what a driver or the system put into words, whatever
-// bytes they are: neither Nomad nor gangd could be told of a GPU otherwise. IDs
-// have their fixed forms.
+// toValidUTF8 replaces invalid UTF-8 in the strings that come from the driver or the system. Otherwise the GPU could
+// be reported to neither Nomad nor gangd. IDs need no change, because they have fixed formats.
 func readable(inventory gpu.Inventory) gpu.Inventory {
 	text := func(s string) string { return strings.ToValidUTF8(s, "?") }
 	inventory.DriverVersion = text(inventory.DriverVersion)

@@ -19,16 +19,15 @@ const (
 	pluginName = "gangd-device"
 )
 
-// reporter tells gangd of the node's GPUs. Report is called with the whole
-// inventory at the start and after each change, and must not block.
+// reporter reports the node's GPUs to gangd. Report is called with the whole inventory at startup and after each
+// change, and must not block.
 type reporter interface{ Report(gpu.Inventory) }
 
-// devicePlugin answers Nomad. Until Nomad asks for the GPUs, it only remembers
-// its configuration: agents also start it to ask its name or to try a
-// configuration.
+// devicePlugin implements Nomad's device plugin API. It only stores its configuration until Nomad first requests the
+// GPUs, because agents also start the plugin just to read its name or to validate a configuration.
 type devicePlugin struct {
-	// life ends the work that goes on between Nomad's calls. In a plugin that
-	// is the process's own.
+	// lifetime limits the background work that continues between Nomad's calls. In a real plugin, it lasts as long as
+	// the process.
 	life        context.Context
 	log         hclog.Logger
 	newReporter func(context.Context, config, hclog.Logger) reporter
@@ -62,7 +61,7 @@ func (p *devicePlugin) SetConfig(encoded plugin.Config) error {
 	return nil
 }
 
-// begin starts the watch of the GPUs with the first call that needs it.
+// start starts monitoring the GPUs, unless an earlier call has done so.
 func (p *devicePlugin) begin() (*node, config, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,8 +94,7 @@ func (p *devicePlugin) Fingerprint(ctx context.Context, report func([]plugin.Dev
 	}
 }
 
-// Reserve hands GPUs to a task, or refuses where one has turned bad since Nomad
-// placed the task.
+// Reserve assigns GPUs to a task. It fails if one of them has become unhealthy since Nomad placed the task.
 func (p *devicePlugin) Reserve(ctx context.Context, ids []string) (plugin.Reservation, error) {
 	n, c, err := p.begin()
 	if err != nil {
@@ -111,8 +109,8 @@ func (p *devicePlugin) Reserve(ctx context.Context, ids []string) (plugin.Reserv
 	return reserve(view, ids, c.Grouping)
 }
 
-// Stats measures the GPUs, at most once per gpu.MeasureInterval; Nomad shows the last report
-// meanwhile. A GPU that hangs delays the others once, by a second.
+// Stats measures the GPUs, at most once per gpu.MeasureInterval. Nomad shows the previous report in between. A hung
+// GPU delays the measurements of the others once, by a second.
 func (p *devicePlugin) Stats(ctx context.Context, interval time.Duration, report func([]plugin.DeviceGroupStats)) error {
 	n, c, err := p.begin()
 	if err != nil {

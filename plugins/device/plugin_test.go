@@ -24,7 +24,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/proto/structspb"
 )
 
-// reports is a gangd that remembers what it is told.
+// fakeReporter records the inventories that would be reported to gangd.
 type reports struct {
 	mu  sync.Mutex
 	all []gpu.Inventory
@@ -71,7 +71,7 @@ func eventually(t *testing.T, what string, condition func() bool) {
 	}
 }
 
-// agent is a Nomad agent's side of a plugin, with a fault file and a gangd.
+// agent is the Nomad agent's side of a plugin under test, with a fault file and a fake gangd.
 type agent struct {
 	plugintest.Device
 	t      *testing.T
@@ -79,7 +79,7 @@ type agent struct {
 	gangd  *reports
 }
 
-// serve starts a plugin with a simulated node and more lines of configuration.
+// serve starts a plugin on a simulated node. lines is appended to its configuration.
 func serve(t *testing.T, lines string) *agent {
 	t.Helper()
 	a := &agent{t: t, faults: filepath.Join(t.TempDir(), "faults"), gangd: &reports{}}
@@ -105,7 +105,7 @@ func (a *agent) fault(line string) {
 	}
 }
 
-// fingerprint opens the stream and passes on what it says.
+// fingerprint opens the fingerprint stream, and returns a channel of its responses.
 func (a *agent) fingerprint() <-chan []*devicepb.DeviceGroup {
 	a.t.Helper()
 	stream, err := a.Device.Device.Fingerprint(a.t.Context(), &devicepb.FingerprintRequest{})
@@ -140,7 +140,7 @@ func next(t *testing.T, stream <-chan []*devicepb.DeviceGroup) []*devicepb.Devic
 	}
 }
 
-// unhealthy gives the descriptions of unhealthy devices by ID.
+// unhealthy returns the health descriptions of the unhealthy devices, by ID.
 func unhealthy(groups []*devicepb.DeviceGroup) map[string]string {
 	found := map[string]string{}
 	for _, g := range groups {
@@ -153,7 +153,7 @@ func unhealthy(groups []*devicepb.DeviceGroup) map[string]string {
 	return found
 }
 
-// mockUUIDs are those of the simulated node n1.
+// mockUUIDs returns the GPU UUIDs of the simulated node n1.
 func mockUUIDs(t *testing.T) []string {
 	t.Helper()
 	l, err := gpu.Open(gpu.Config{NVML: gpu.NVMLMockDGXH100, Mock: gpu.Mock{Node: "n1"}})
@@ -290,8 +290,7 @@ func TestGroupingByModel(t *testing.T) {
 	}
 }
 
-// From the fault file to Nomad and to gangd, and back again; and nothing is sent
-// that changes nothing.
+// A fault in the fault file reaches Nomad and gangd, and so does the recovery. Nothing is sent unless the health changes.
 func TestHealthReachesNomadAndGangd(t *testing.T) {
 	a := serve(t, "")
 	stream := a.fingerprint()
@@ -299,7 +298,7 @@ func TestHealthReachesNomadAndGangd(t *testing.T) {
 	if got := unhealthy(next(t, stream)); len(got) != 0 {
 		t.Fatalf("unhealthy at first: %v", got)
 	}
-	// On another GPU, because they cause a probe, which could find the next fault before its XID arrives.
+	// These faults use another GPU, because they cause a probe, which could find the next fault before its XID arrives.
 	a.fault("xid 31 gpu 3")
 	a.fault("xid 63 gpu 3")
 	a.fault("xid 119 gpu 2")
@@ -376,7 +375,7 @@ func TestDeviceFilesOfRealGPUs(t *testing.T) {
 	}
 }
 
-// measured reads the newest measurements of a GPU as the nomad CLI prints them.
+// measured returns the latest measurements of a GPU, formatted as the nomad CLI prints them.
 func measured(t *testing.T, a *agent, uuid string) (summary string, values map[string]string) {
 	t.Helper()
 	stream, err := a.Device.Device.Stats(t.Context(), &devicepb.StatsRequest{})
@@ -438,7 +437,7 @@ func TestStats(t *testing.T) {
 	}
 }
 
-// What a driver cannot tell is left out, and not shown as a number.
+// A value that the driver does not report is omitted, rather than shown as a number.
 func TestStatsLeaveOutWhatIsNotTold(t *testing.T) {
 	m := gpu.Measurement{
 		TotalMiB: 10, BusyPercent: gpu.Unread, Celsius: gpu.Unread, Watts: 5, LimitWatts: gpu.Unread,
@@ -450,8 +449,7 @@ func TestStatsLeaveOutWhatIsNotTold(t *testing.T) {
 	}
 }
 
-// A node without a driver offers nothing and says why, while the stream stays
-// open for the driver to come.
+// A node without a driver offers no GPUs and logs the reason. The stream stays open in case the driver is loaded later.
 func TestNoDriver(t *testing.T) {
 	if _, err := gpu.Open(gpu.Config{}); err == nil {
 		t.Skip("this machine has an NVIDIA driver")

@@ -47,7 +47,7 @@ func idleProcess(t *testing.T, env ...string) int {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
+	t.Cleanup(func() { _ = cmd.Wait() }) // the process is killed, so Wait fails
 	return cmd.Process.Pid
 }
 
@@ -109,7 +109,7 @@ func BenchmarkIdleNVMLCalls(b *testing.B) {
 		gangd := &reports{}
 		p := newPlugin(b.Context(), hclog.NewNullLogger(), func(context.Context, config, hclog.Logger) reporter { return gangd })
 		p.config = &config{NVML: gpu.NVMLReal, Grouping: groupingGPU}
-		go func() { _ = p.Stats(b.Context(), time.Second, func([]plugin.DeviceGroupStats) {}) }() // it ends with the benchmark
+		go func() { _ = p.Stats(b.Context(), time.Second, func([]plugin.DeviceGroupStats) {}) }() // returns when the benchmark ends
 		time.Sleep(time.Second)
 		before := d.Calls()
 		time.Sleep(time.Minute)

@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin"
 )
 
-// stats is what Nomad is told of the GPUs that were measured. Names and units
-// are those of other GPU plugins, so that dashboards find them.
+// stats converts the GPUs' measurements to Nomad's statistics. The names and units match those of other GPU plugins,
+// so that existing dashboards work.
 func stats(inventory gpu.Inventory, measured map[string]gpu.Measurement, grouping string, now time.Time) []plugin.DeviceGroupStats {
 	all := []plugin.DeviceGroupStats{}
 	for _, s := range inventory.GPUs {
@@ -30,10 +30,10 @@ func stats(inventory gpu.Inventory, measured map[string]gpu.Measurement, groupin
 	return all
 }
 
-// memoryState is the one value that Nomad's tables have room for.
+// memoryState is the summary statistic, the only one that Nomad's tables show.
 const memoryState = "Memory state"
 
-// statsOf leaves out what the driver does not tell.
+// statsOf returns the statistics of one GPU. It omits the values that the driver does not report.
 func statsOf(g gpu.GPU, m gpu.Measurement) map[string]plugin.Stat {
 	values := map[string]plugin.Stat{
 		memoryState: plugin.IntRatioStat(int64(m.UsedMiB), int64(m.TotalMiB), "MiB", "Used and total GPU memory"),

@@ -17,10 +17,10 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin"
 )
 
-// referenceDir has the reference runner, until all tests are through.
+// referenceDir holds the binary of the reference runner until all tests have finished.
 var referenceDir string
 
-// reference builds the reference runner, whose params make it misbehave.
+// reference builds the reference runner. Its params can make it misbehave.
 var reference = sync.OnceValues(func() (path string, err error) {
 	// Listing the source makes go test's cache depend on it. The cache cannot see what go build reads.
 	if err := filepath.WalkDir("../../jobspecs/ddim", func(_ string, _ fs.DirEntry, err error) error { return err }); err != nil {
@@ -37,7 +37,7 @@ var reference = sync.OnceValues(func() (path string, err error) {
 	return path, nil
 })
 
-// reference makes the task run the reference runner.
+// reference returns a task that runs the reference runner.
 func (l *lab) reference(name, flags, more string) plugin.TaskConfig {
 	l.t.Helper()
 	path, err := reference()
@@ -58,7 +58,8 @@ func (l *lab) runWith(attempt uint32, params, resume string) {
 	}}})
 }
 
-// closes expects that the lane closes for a reason, which the task's events name too, apart from the runner's own words.
+// expectClose waits for the lane to close with the given reason. The task's events must contain the reason too,
+// without any text quoted from the runner.
 func (l *lab) closes(events func() string, reason string) {
 	l.t.Helper()
 	closed := l.await("that the lane is closed", isClosed).GetClosed()
@@ -71,7 +72,7 @@ func (l *lab) closes(events func() string, reason string) {
 func TestRunnersThatNeverBecomeReady(t *testing.T) {
 	for name, c := range map[string]struct {
 		task   func(l *lab) plugin.TaskConfig
-		before func(l *lab, id string) // the admission
+		before func(l *lab, id string) // runs before the admission
 		reason string
 	}{
 		"another protocol": {
@@ -106,7 +107,7 @@ func TestRunnersThatNeverBecomeReady(t *testing.T) {
 	}
 }
 
-// What a runner sends or writes without end holds nobody up.
+// A runner that sends messages or writes output endlessly does not delay a cancel.
 func TestAFloodDelaysNoCancel(t *testing.T) {
 	// The messages begin after step 10, because a flood during the dispatch is a protocol violation.
 	for _, fault := range []string{`"babble": {"rank": 1, "step": 10}`, `"flood": {"rank": 1, "mb": 100}`} {
@@ -128,7 +129,7 @@ func TestAFloodDelaysNoCancel(t *testing.T) {
 	}
 }
 
-// A runner that reports steps which it has not done is found out once it has none left.
+// A runner that reports steps that it has not done is detected once it has no steps left to report.
 func TestARunnerLiesAboutItsStep(t *testing.T) {
 	l := newLab(t)
 	events := l.events()
@@ -139,11 +140,11 @@ func TestARunnerLiesAboutItsStep(t *testing.T) {
 	l.closes(events, "after step 5")
 }
 
-// Checkpoints that are damaged, or of another model, are told from other errors.
+// A damaged checkpoint, or a checkpoint of another model, is distinguished from other errors.
 func TestACheckpointThatCannotBeUsed(t *testing.T) {
 	const params = `{"steps": 200, "step_ms": 20, "frames": 4, "width": 64, "height": 64}`
 	for name, c := range map[string]struct {
-		model  string // in the place of the right one
+		model  string // replaces the correct model digest
 		damage func(path string) error
 		reason string
 	}{

@@ -190,7 +190,7 @@ func TestCheckpointDir_FullDiskFailsTheSave(t *testing.T) {
 	}
 }
 
-// Its peers have uploaded the save that the leader chose, while this node's order was delayed.
+// The node's peers have already uploaded the save that the leader chose, while this node's order was delayed.
 func TestCheckpointDir_LateOrderDoesNotUploadANewerSave(t *testing.T) {
 	l := newLab(t)
 	again := filepath.Join(t.TempDir(), "again")

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The Go runtime ends a process on SIGABRT as it does on a panic: with the cause and a stack trace.
+// The Go runtime handles SIGABRT like a panic: it prints the cause and a stack trace, and exits.
 func TestKeeperCrash_IsReportedAndItsTraceOutlivesTheLane(t *testing.T) {
 	l := newLab(t)
 	c := l.task("parent", "")

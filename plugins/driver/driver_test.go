@@ -238,7 +238,7 @@ func TestRanksDieWithTheirKeeper(t *testing.T) {
 	}
 }
 
-// TestATaskIsStartedTwice: Nomad repeats a start over which the plugin died.
+// Nomad repeats StartTask if the plugin died during the call.
 func TestATaskIsStartedTwice(t *testing.T) {
 	l := newLab(t)
 	c := l.task("serve", "")
@@ -265,8 +265,7 @@ func TestOutOfMemoryIsTold(t *testing.T) {
 	}
 }
 
-// TestAPluginIsKilled: the keeper and its gang go on, and another process of
-// the plugin takes the task over.
+// The keeper and its gang keep running, and a new plugin process recovers the task.
 func TestAPluginIsKilled(t *testing.T) {
 	l := newLab(t)
 	c := l.task("serve", "")
@@ -365,12 +364,12 @@ func TestLogsReachNomadBeforeAndAfterItsDeath(t *testing.T) {
 	if err := unix.Mkfifo(c.StdoutPath, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l.running(c, "chatter") // while nobody reads
+	l.running(c, "chatter") // nothing reads the FIFO yet
 	first := openReader(t, c.StdoutPath)
 	eventually(t, "the lines from before anyone read are there", func() bool {
 		return strings.Contains(first.String(), "rank 0 | runner up") && strings.Contains(first.String(), "rank 1 | line 9\n")
 	})
-	first.file.Close() // the agent is killed
+	first.file.Close() // simulates killing the Nomad agent
 	kept := func() string { content, _ := os.ReadFile(l.dir(c.ID).Output("stdout")); return string(content) }
 	lines := strings.Count(kept(), "\n")
 	eventually(t, "the ranks go on while nobody reads", func() bool { return strings.Count(kept(), "\n") > lines+50 })
@@ -402,7 +401,7 @@ func TestCodeWithoutProtocol(t *testing.T) {
 	}
 }
 
-// TestOneProcessANode: the second member of a gang of two, with two GPUs each.
+// The lane is the second member of a gang of two, and each member has two GPUs.
 func TestOneProcessANode(t *testing.T) {
 	l := newLab(t)
 	told := l.events()
@@ -490,7 +489,7 @@ func TestRanksRunAsTheTasksUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	ranks := l.allPIDs(c.ID)
-	k.Signal(syscall.SIGKILL) // the bond to the keeper must have survived the change of user
+	k.Signal(syscall.SIGKILL) // the parent-death signal must have survived the change of user
 	eventually(t, "the ranks are dead", func() bool { return !ranks[0].Alive() && !ranks[1].Alive() })
 }
 

@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// serveEngine is a rank whose child has a session of its own and ignores SIGTERM. It reacts to a cancel
-// as ON_CANCEL says: with "exit", with the fields of a message, or not at all.
+// serveEngine acts as a rank whose child runs in a separate session and ignores SIGTERM. ON_CANCEL selects its
+// reaction to a cancel: "exit", the fields of a message to send, or empty for none.
 func serveEngine() error {
 	engine := exec.Command("/bin/sh", "-c", "trap '' TERM HUP; echo; exec sleep 600")
 	engine.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

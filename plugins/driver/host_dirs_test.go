@@ -55,7 +55,7 @@ func TestRunAs_WritesToNoSystemDirectoryOfTheHost(t *testing.T) {
 			l.worldWritableDir("/var", "spool", "queue")
 			crashes := l.worldWritableDir("/var")
 			l.must(os.WriteFile(filepath.Join(crashes, "report"), nil, 0o644))
-			mounted := filepath.Join(crashes, "mounted") // stands for NFS, which the search does not enter either
+			mounted := filepath.Join(crashes, "mounted") // stands in for NFS, which the search does not enter either
 			l.must(os.Mkdir(mounted, 0o755))
 			l.must(unix.Mount("tmpfs", mounted, "tmpfs", 0, "mode=777"))
 			t.Cleanup(func() { l.must(unix.Unmount(mounted, unix.MNT_DETACH)) })
@@ -67,7 +67,7 @@ func TestRunAs_WritesToNoSystemDirectoryOfTheHost(t *testing.T) {
 			l.awaitOutput(c.ID, "waiting", 2)
 			l.requireInLane(c, "test -r "+crashes+"/report", "touch "+scratch+"/result", "touch "+mounted+"/result", "touch "+gang.VolumePath("data")+"/result")
 
-			// The manual's promise ends at the third level. Directories that other tests create meanwhile are left out.
+			// The manual promises this only down to the third level. Directories that other tests create meanwhile are ignored.
 			const walk = `find /dev /run /tmp /var -maxdepth 3 -type d -writable -prune -printf '%D %i %p\n' 2>/dev/null`
 			writable := l.inLane(c, walk)
 			if !strings.Contains(writable, " /run/lock") {

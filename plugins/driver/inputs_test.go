@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// A gang's files are there before its ranks are told to run; where one is gone, they are not told.
+// A gang's input files are downloaded before its ranks get the order to run. If a file is missing, they do not get the order.
 func TestAGangIsGivenAPicture(t *testing.T) {
 	isError := func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }
 	isResult := func(r *linkpb.KeeperReport) bool { return r.GetResult() != nil }

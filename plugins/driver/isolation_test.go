@@ -19,8 +19,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// TestALaneOpensOnlyItsOwnGPUs, 2 and 4. There is no driver: the kernel says of
-// a GPU that may be opened that there is no such device.
+// The lane has GPUs 2 and 4. No NVIDIA driver is loaded, so opening a permitted GPU fails with "no such device".
 func TestALaneOpensOnlyItsOwnGPUs(t *testing.T) {
 	files := t.TempDir()
 	for minor := range 8 {
@@ -60,8 +59,7 @@ func TestALaneOpensOnlyItsOwnGPUs(t *testing.T) {
 	}
 }
 
-// TestWithOneVersionOfControlGroups: where this machine has both, the other one
-// is unmounted, in a mount namespace of its own.
+// If this machine has both cgroup versions, the test unmounts the other one in a separate mount namespace.
 func TestWithOneVersionOfControlGroups(t *testing.T) {
 	for name, other := range map[string]string{"version 1": "cgroup2", "version 2": "cgroup"} {
 		t.Run(name, func(t *testing.T) {
@@ -83,8 +81,8 @@ func TestWithOneVersionOfControlGroups(t *testing.T) {
 	}
 }
 
-// TestLaunchers: the runner reaches its socket and its directory through them,
-// and their processes, in sessions and namespaces of their own, end with the lane.
+// Behind a launcher, the runner can still reach its socket and its directory. The launcher's processes end with the
+// lane, even if they are in separate sessions and namespaces.
 func TestLaunchers(t *testing.T) {
 	for name, launcher := range map[string]string{
 		"setsid": `["setsid", "--wait"]`,
@@ -98,7 +96,7 @@ func TestLaunchers(t *testing.T) {
 			c := l.task("parent", "launcher = "+launcher)
 			l.running(c, "wait")
 			ranks := l.allPIDs(c.ID)
-			if len(ranks) < 6 { // two launchers, their ranks, whose orphans
+			if len(ranks) < 6 { // two launchers, their ranks, and the ranks' orphans
 				t.Errorf("the lane has processes %v", ranks)
 			}
 			l.cancel()
@@ -112,8 +110,7 @@ func TestLaunchers(t *testing.T) {
 	}
 }
 
-// detached starts a process that a lane's keeper neither started nor reaps, as
-// the daemon of a launcher does.
+// detached starts a process that the lane's keeper neither started nor reaps, like one started by a launcher's daemon.
 func detached(t *testing.T, dir lane.Dir) process.Ref {
 	t.Helper()
 	cmd := exec.Command("sleep", "600")
@@ -143,8 +140,8 @@ func TestWhatADaemonStartedEndsWithTheLane(t *testing.T) {
 	t.Logf("gone %v after the order", time.Since(began).Round(time.Millisecond))
 }
 
-// TestNothingStartsBesideTheRestOfAnotherLane: of a lane whose keeper was killed
-// a process is left, which does not use the GPUs, or not yet.
+// A killed keeper has left a process behind. The process does not use the GPUs, at least not yet, but it still blocks
+// the next lane.
 func TestNothingStartsBesideTheRestOfAnotherLane(t *testing.T) {
 	l := newLab(t)
 	first := l.task("parent", "")

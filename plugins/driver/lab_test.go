@@ -28,7 +28,7 @@ import (
 
 const patience = 15 * time.Second
 
-// eventually polls a condition.
+// eventually polls condition until it is true, and fails the test on a timeout.
 func eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(patience); !condition(); time.Sleep(2 * time.Millisecond) {
@@ -38,7 +38,7 @@ func eventually(t *testing.T, what string, condition func() bool) {
 	}
 }
 
-// lab is a node with a driver, and a gangd whose orders the test gives.
+// lab is a test node with a driver, and a fake gangd through which the test sends orders.
 type lab struct {
 	t        *testing.T
 	driver   *task.Driver
@@ -139,7 +139,7 @@ func isRankExit(r *linkpb.KeeperReport) bool { return r.GetRankExit() != nil }
 func isEnded(r *linkpb.KeeperReport) bool    { return r.GetEnded() != nil }
 func isClosed(r *linkpb.KeeperReport) bool   { return r.GetClosed() != nil }
 
-// order gives an order to the lane.
+// order sends an order to the lane.
 func (l *lab) order(o *linkpb.KeeperOrder) {
 	l.t.Helper()
 	eventually(l.t, "the keeper's stream takes an order", func() bool { return l.server.Send(link.Keeper{Lane: "lane-1", Allocation: "alloc-1"}, o) })
@@ -164,7 +164,7 @@ func (l *lab) cancel() {
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Cancel{Cancel: &linkpb.Cancel{Gang: "sea-1", Attempt: 1, Reason: "by its user"}}})
 }
 
-// task describes a task of two GPUs whose runner has a character.
+// task returns a task with two GPUs, whose runner has the given behavior (see runTestRunner).
 func (l *lab) task(character, more string) plugin.TaskConfig {
 	l.t.Helper()
 	allocDir := l.t.TempDir()
@@ -182,8 +182,7 @@ func (l *lab) task(character, more string) plugin.TaskConfig {
 		%s
 	`, self, character, more))
 	t := plugin.TaskConfig{
-		// Control groups are named after the task, and are the machine's: another
-		// run of these tests must not meet ours.
+		// Cgroups are named after the task, and are global to the machine. The PID keeps concurrent test runs apart.
 		ID: fmt.Sprintf("%d/member/%s", os.Getpid(), character), AllocID: "alloc-1", Name: "member", JobID: "job-1", NodeID: "node-1",
 		AllocDir: allocDir, DriverConfig: config,
 		Env:       map[string]string{"NOMAD_META_gangd_lane": "lane-1", "PATH": os.Getenv("PATH")},
@@ -196,7 +195,7 @@ func (l *lab) task(character, more string) plugin.TaskConfig {
 	return t
 }
 
-// start starts a task, and sees to it that nothing of it stays.
+// start starts a task, and destroys it at the end of the test.
 func (l *lab) start(t plugin.TaskConfig) plugin.Started {
 	l.t.Helper()
 	l.t.Cleanup(func() { l.destroy(t.ID) })
@@ -207,7 +206,7 @@ func (l *lab) start(t plugin.TaskConfig) plugin.Started {
 	return started
 }
 
-// destroy must leave no process, no directory and no control group.
+// destroy destroys a task, and checks that it leaves no process, directory or cgroup.
 func (l *lab) destroy(id string) {
 	l.t.Helper()
 	dir := l.dir(id)
@@ -253,8 +252,7 @@ func (l *lab) pids(id string) []int {
 	return reply.Status.PIDs
 }
 
-// allPIDs are the processes that carry the lane in their environment: ranks
-// and all that they started.
+// allPIDs returns the processes that have the lane's variable in their environment: the ranks and their descendants.
 func (l *lab) allPIDs(id string) []process.Ref {
 	found, err := process.WithEnv(lane.EnvDir + "=" + string(l.dir(id)))
 	if err != nil {
@@ -274,7 +272,7 @@ func (l *lab) wait(id string) plugin.ExitResult {
 	return exit
 }
 
-// running brings a lane to where its gang runs.
+// running starts a lane, admits it, and starts its gang.
 func (l *lab) running(t plugin.TaskConfig, do string) plugin.Started {
 	l.t.Helper()
 	started := l.start(t)
@@ -285,7 +283,7 @@ func (l *lab) running(t plugin.TaskConfig, do string) plugin.Started {
 	return started
 }
 
-// events collects what `nomad alloc status` would show.
+// events collects the task events that `nomad alloc status` would show.
 func (l *lab) events() func() string {
 	var mu sync.Mutex
 	var all []string
@@ -323,7 +321,7 @@ type reader struct {
 
 func openReader(t *testing.T, path string) *reader {
 	t.Helper()
-	file, err := os.OpenFile(path, os.O_RDONLY, 0) // waits for a writer
+	file, err := os.OpenFile(path, os.O_RDONLY, 0) // blocks until the FIFO has a writer
 	if err != nil {
 		t.Fatal(err)
 	}

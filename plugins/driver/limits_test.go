@@ -17,12 +17,12 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// nomadCgroups is the tree that Nomad 1.7 and newer create, under a name of the test's own.
+// nomadCgroups is the cgroup tree that Nomad 1.7 and newer create, under a name that is unique to the test.
 type nomadCgroups struct {
 	l              *lab
 	v2             bool
 	share, reserve string
-	// cpu is the parent of the tasks without cores in the hierarchy of that controller.
+	// cpu is the parent cgroup, in the cpu controller's hierarchy, of the tasks without reserved cores.
 	cpu string
 	// first and last are cores of this machine.
 	first, last string
@@ -129,7 +129,7 @@ func TestLimits_SharedCores(t *testing.T) {
 	defer neighbour.Wait()
 	defer neighbour.Process.Kill()
 	pid := neighbour.Process.Pid
-	n.set(n.mkdir(filepath.Join(n.cpu, "exec")), "cgroup.procs", strconv.Itoa(pid)) // whose default is 1024 shares
+	n.set(n.mkdir(filepath.Join(n.cpu, "exec")), "cgroup.procs", strconv.Itoa(pid)) // a new cgroup has 1024 shares by default
 	if !n.v2 {
 		n.set(n.share, "cgroup.procs", strconv.Itoa(pid))
 	}

@@ -1,6 +1,6 @@
-// Gangd-driver is the Nomad task driver "gang". The same program is the keeper
-// of a lane, which the driver starts, the remote shell of mpirun, the decoder of videos,
-// the set-up of containers, and the command that drains a host at shutdown.
+// Gangd-driver is the Nomad task driver "gang". Depending on its first argument, the same binary also acts as a
+// lane's keeper, which the driver starts, as mpirun's remote shell, as the video decoder, as the container setup
+// process, and as the command that drains a host at shutdown.
 package main
 
 import (

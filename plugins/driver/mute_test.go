@@ -15,8 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// script makes the task run a shell script in the place of its runner, below another
-// shell that knows nothing of signals.
+// script returns a task that runs a shell script instead of a runner, as the child of another shell that handles no signals.
 func (l *lab) script(name, text string) plugin.TaskConfig {
 	return l.task(name, fmt.Sprintf(`
 		protocol = "none"
@@ -24,7 +23,7 @@ func (l *lab) script(name, text string) plugin.TaskConfig {
 		env { SCRIPT = %q }`, text))
 }
 
-// counter counts, and saves on SIGUSR1 how far it has come.
+// counter is a script that counts, and saves its count on SIGUSR1.
 const counter = `
 	cd "$GANGD_CHECKPOINT_DIR" && n=$(cat state-* 2>/dev/null || echo 0)
 	trap 'echo $n > .new && mv .new state-$n' USR1
@@ -54,7 +53,7 @@ func (l *lab) output(id string) string {
 func isSaved(r *linkpb.KeeperReport) bool     { return r.GetSaved() != nil }
 func isCommitted(r *linkpb.KeeperReport) bool { return r.GetCommitted() != nil }
 
-// commit makes a checkpoint of what the lane's ranks saved, and returns its key and what it is made of.
+// commit commits the shards that the lane's ranks saved as a checkpoint, and returns its key and its files.
 func (l *lab) commit(saved *linkpb.ShardsSaved, model string) (key string, of []checkpoint.File) {
 	l.t.Helper()
 	m := checkpoint.Manifest{Gang: "sea-1", Model: model, Saved: gang.Saved{Attempt: int(saved.Attempt), Step: int(saved.Step)}}
@@ -78,7 +77,7 @@ func (l *lab) commit(saved *linkpb.ShardsSaved, model string) (key string, of []
 	return m.Point().Key(), checkpoint.Files(trees)
 }
 
-// resume has the lane go on from a checkpoint, in the second attempt.
+// resume starts the second attempt from a checkpoint.
 func (l *lab) resume(key string) {
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{
 		Gang: "sea-1", Attempt: 2, World: 2, Peers: []string{"127.0.0.1", "127.0.0.1"},
@@ -86,8 +85,7 @@ func (l *lab) resume(key string) {
 	}}})
 }
 
-// A program that speaks no protocol saves its state when it is signalled, makes room,
-// and goes on from there.
+// A program with protocol "none" saves its state when it is signalled, is preempted, and resumes from that state.
 func TestAProgramWithoutProtocolSavesAndGoesOn(t *testing.T) {
 	l := newLab(t)
 	c := l.script("counter", counter)
@@ -111,7 +109,7 @@ func TestAProgramWithoutProtocolSavesAndGoesOn(t *testing.T) {
 	}
 }
 
-// The signal would end a program that has no handler for it: it is not sent.
+// The signal is not sent to a program without a handler for it, because it would kill the program.
 func TestAProgramThatCannotSaveLives(t *testing.T) {
 	l := newLab(t)
 	c := l.script("deaf", `echo up; sleep 600`)

@@ -79,7 +79,7 @@ func TestTenantCode_CannotAlterNomadsDirectories(t *testing.T) {
 			"rmdir tmp && touch local/own secrets/own && rm secrets/own",
 			"for d in . tmp data; do ln local/own ../alloc/$d || exit; done", // like rename, this needs one mount
 		)
-		if allocdir.CanShare() { // for `nomad alloc fs`
+		if allocdir.CanShare() { // `nomad alloc fs` must see the file
 			_, err := os.Stat(task.AllocDir + "/alloc/data/own")
 			l.must(err)
 		}
@@ -119,7 +119,7 @@ func TestTenantCode_CannotWriteBelowAReadOnlyVolume(t *testing.T) {
 
 func TestTenantCode_InheritsNoDescriptor(t *testing.T) {
 	withTenantCode(t, func(l *lab, task *plugin.TaskConfig, open func()) {
-		leaked, err := unix.Open(l.hostDir(), unix.O_RDONLY, 0) // as a script that starts Nomad may do
+		leaked, err := unix.Open(l.hostDir(), unix.O_RDONLY, 0) // the script that starts Nomad may leak such a descriptor
 		l.must(err)
 		defer unix.Close(leaked)
 		open()
@@ -146,7 +146,7 @@ func TestTenantCode_NomadFollowsNoLinks(t *testing.T) {
 	}
 	withTenantCode(t, func(l *lab, task *plugin.TaskConfig, open func()) {
 		l.must(unix.Mount("tmpfs", task.TaskDir()+"/secrets", "tmpfs", 0, "mode=777"))
-		l.t.Cleanup(func() { _ = unix.Unmount(task.TaskDir()+"/secrets", unix.MNT_DETACH) }) // unless the driver has
+		l.t.Cleanup(func() { _ = unix.Unmount(task.TaskDir()+"/secrets", unix.MNT_DETACH) }) // the driver may have unmounted it already
 		outside := l.hostDir()
 		open()
 		l.startNomad(*task, "renewed")
@@ -246,7 +246,7 @@ func TestFixedUser_CannotUseItsOtherProcesses(t *testing.T) {
 	l.openFor(task, l.tenantRun(""))
 	l.await("that the lane is ready", isReady)
 
-	want := "/" // only its own
+	want := "/" // only the root of its own process
 	if abi, _, _ := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, 0, 0, unix.LANDLOCK_CREATE_RULESET_VERSION); int(abi) < 4 {
 		want = "/\n/"
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
-// drainSpool uploads what the node's spool has.
+// drainSpool uploads everything in the node's spool.
 func (l *lab) drainSpool() {
 	ctx, stop := context.WithCancel(l.t.Context())
 	stopped := make(chan struct{})
@@ -32,7 +32,7 @@ func (l *lab) drainSpool() {
 	<-stopped
 }
 
-// fetchOutput includes a final checkpoint, because nobody commits that.
+// fetchOutput returns a gang's output. That includes the files of a final checkpoint, because no leader commits it here.
 func (l *lab) fetchOutput(id string) (deliverytest.Files, gang.OutputListing) {
 	l.drainSpool()
 	store, err := blob.Open(l.t.Context(), "file://"+l.blobDir)
@@ -122,7 +122,7 @@ func TestOutput_OfAChrootJobHasNoMountPoints(t *testing.T) {
 	l.wantOutput("sea-1", deliverytest.Files{"a": "1", "b": "1", "c": "2"})
 }
 
-// Root's own program, unlike a tenant's, cannot be told from the keeper by the owner of a file.
+// If the program runs as root, file ownership does not distinguish its files from the keeper's, as it does for a tenant.
 func TestOutput_IsEmptyIfRootWritesNothing(t *testing.T) {
 	l := newLab(t)
 	c := l.shell("root", "cat $GANGD_HOSTFILE", `processes = "node"`)
@@ -198,7 +198,7 @@ func TestOutput_OfAWarmLaneBelongsToTheGangThatWroteIt(t *testing.T) {
 	}
 	l.wantOutput("a", deliverytest.Files{"a": "a", "home": "a"})
 	l.wantOutput("idle", nil)
-	l.wantOutput("b", deliverytest.Files{"b": "b", "home": "b"}) // history is the template's
+	l.wantOutput("b", deliverytest.Files{"b": "b", "home": "b"}) // the file history belongs to the template
 }
 
 func TestExit_IsReportedAfterItsLaneIsGone(t *testing.T) {

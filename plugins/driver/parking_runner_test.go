@@ -15,8 +15,8 @@ import (
 // parkedBytes is the size of each of the parking runner's models.
 const parkedBytes = 64 << 20
 
-// serveParking is a runner that parks. A model's digest is the content of its file. A run allocates
-// as many MiB as its params say, and never ends.
+// serveParking acts as a runner that parks models. A model's digest is the content of its file. A run allocates the
+// number of MiB in its params, and never ends.
 func serveParking() int {
 	nc, err := net.Dial("unix", os.Getenv(runner.EnvSocket))
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 
 const behindLauncher = `launcher = ["/usr/bin/env"]`
 
-// parkingLab has a lane with room for two of the models a, b and c.
+// parkingLab has a lane whose memory budget fits two of the models a, b and c.
 type parkingLab struct {
 	*lab
 	task  plugin.TaskConfig

@@ -19,7 +19,7 @@ func (l *lab) admitWriter(lease time.Duration, resume bool) {
 		LeaseMillis: uint32(lease.Milliseconds()), Resume: resume}}})
 }
 
-// pause lets the lease expire. It repeats that, because the link's own renewal may come first.
+// pause lets the lease expire. It does so repeatedly, because the link may renew the lease first.
 func (l *lab) pause() {
 	l.t.Helper()
 	l.mu.Lock()
@@ -42,7 +42,7 @@ func fileSize(path string) int64 {
 func TestPause_NothingWritesUntilTheLeaderResumes(t *testing.T) {
 	l := newLab(t)
 	shared := t.TempDir()
-	if err := syscall.Mount("tmpfs", shared, "tmpfs", 0, ""); err != nil { // flushing a busy disk takes any time
+	if err := syscall.Mount("tmpfs", shared, "tmpfs", 0, ""); err != nil { // flushing a busy disk could take arbitrarily long
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { syscall.Unmount(shared, syscall.MNT_DETACH) })

@@ -15,7 +15,7 @@ import (
 
 const privateNetwork = "private_network = true"
 
-// useLoopback serves and calls an address that is taken on the host.
+// useLoopback listens on, and connects to, an address that is already in use on the host.
 func useLoopback() error {
 	listener, err := net.Listen("tcp", os.Getenv("TAKEN"))
 	if err != nil {
@@ -31,7 +31,7 @@ func useLoopback() error {
 // rerunAsNobody runs the current test in a process without privileges. wrapper precedes its command.
 func rerunAsNobody(t *testing.T, wrapper ...string) {
 	t.Helper()
-	self, err := os.Open("/proc/self/exe") // its directory is closed to other users
+	self, err := os.Open("/proc/self/exe") // other users cannot enter the binary's directory
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,8 +21,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/task"
 )
 
-// TestMain lets the test's program be all that the driver starts, keeper and
-// runner; and a driver plugin that can be killed.
+// TestMain lets the test binary act as the keeper and the runner that the driver starts, and as a driver plugin that
+// can be killed.
 func TestMain(m *testing.M) {
 	if len(os.Args) < 2 {
 		os.Exit(runTests(m))
@@ -44,8 +44,8 @@ func runTests(m *testing.M) int {
 	return m.Run()
 }
 
-// runTestPlugin starts the task in a file, prints what Nomad would keep, and
-// waits to be killed.
+// runTestPlugin starts the task that the file at path describes, prints the state that Nomad would store, and waits
+// to be killed.
 func runTestPlugin(path string) int {
 	var start struct {
 		Config []byte
@@ -71,13 +71,13 @@ func runTestPlugin(path string) int {
 	select {}
 }
 
-// runTestRunner is a runner with a character.
+// runTestRunner acts as a runner with the named behavior.
 func runTestRunner(character string) int {
 	switch character {
-	case "stubborn": // ends only by force
+	case "stubborn": // exits only on SIGKILL
 		signal.Ignore(syscall.SIGTERM)
 		return serve()
-	case "parent": // its grandchild leaves session and process group, and outlives its parent
+	case "parent": // its grandchild leaves the session and the process group, and outlives its parent
 		child := exec.Command("/bin/sh", "-c", "trap '' TERM HUP; setsid sh -c 'trap \"\" TERM HUP; sleep 600; :' & sleep 0.05")
 		if err := child.Run(); err != nil {
 			return 1
@@ -93,7 +93,7 @@ func runTestRunner(character string) int {
 			held = append(held, block)
 		}
 		return len(held)
-	case "dies": // before it is ready
+	case "dies": // exits before it is ready
 		fmt.Fprintln(os.Stderr, "the weights are on the moon")
 		return 3
 	case "engine":
@@ -113,7 +113,7 @@ func runTestRunner(character string) int {
 	return serve()
 }
 
-// sayHello connects to the keeper, says which protocol it speaks, and waits.
+// sayHello connects to the keeper, announces a protocol version, and waits.
 func sayHello(protocol int) int {
 	nc, err := net.Dial("unix", os.Getenv(runner.EnvSocket))
 	if err == nil {

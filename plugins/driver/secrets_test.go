@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// secretRun is a run of a script with the secret variable TOKEN.
+// secretRun returns a run of a script with the secret variable TOKEN.
 func (l *lab) secretRun(number int, token, script string) *linkpb.Run {
 	run := l.scriptRun(number, script)
 	run.Overrides = gang.Encode(gang.Overrides{Args: []string{"-c", script}, Env: map[string]string{"TOKEN": token}})

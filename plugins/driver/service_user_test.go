@@ -14,7 +14,7 @@ import (
 
 const runAsService = `run_as = "service"`
 
-// openService returns when the lane is ready.
+// openService starts a lane of the service user, and returns when the lane is ready.
 func (l *lab) openService(c plugin.TaskConfig) {
 	l.t.Helper()
 	l.openFor(c, l.tenantRun(""))

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin"
 )
 
-// beginShutdown runs what gangd-shutdown.service runs. The function that it returns waits for success.
+// beginShutdown starts the command that gangd-shutdown.service runs. The returned function waits for it to succeed.
 func (l *lab) beginShutdown(timeout string) (wait func()) {
 	l.t.Helper()
 	self, err := os.Executable()
@@ -48,7 +48,7 @@ func (l *lab) awaitHello(what string, match func(*linkpb.NodeHello) bool) {
 	})
 }
 
-// wantNoProcesses fails if anything of a task could keep a file system busy.
+// wantNoProcesses fails the test if a task has any process left, which could keep a file system busy.
 func (l *lab) wantNoProcesses(id string) {
 	l.t.Helper()
 	if k, err := l.dir(id).Keeper(); err != nil || k.Alive() || len(l.allPIDs(id)) > 0 {
@@ -95,7 +95,7 @@ func TestShutdown_StopsLanesWithoutALeader(t *testing.T) {
 	if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_TASK_STOPPED {
 		t.Errorf("ended with %v, which spends a retry", ended)
 	}
-	if exit := l.wait(c.ID); exit.Code != 0 { // all that an absent leader learns later
+	if exit := l.wait(c.ID); exit.Code != 0 { // a leader that was unreachable later learns only the exit code
 		t.Errorf("Nomad is told %+v", exit)
 	}
 	if closed := l.await("closed", isClosed).GetClosed(); closed.Reason != "the host is shutting down" {

@@ -181,7 +181,7 @@ func TestLauncher_GangEnvIsNotInArguments(t *testing.T) {
 	run.Overrides = gang.Encode(gang.Overrides{Env: map[string]string{"TOKEN": secret, "WHO": "rank-${RANK}"}})
 	l.runFor(c, run)
 	l.awaitOutput(c.ID, "<"+strings.ReplaceAll(secret, "\n", " ")+"> rank-1", 1)
-	public := []string{l.dir(c.ID).KeeperLog(), fmt.Sprintf("/proc/%d/environ", l.pids(c.ID)[0])} // the launcher's
+	public := []string{l.dir(c.ID).KeeperLog(), fmt.Sprintf("/proc/%d/environ", l.pids(c.ID)[0])} // the launcher's environment
 	for _, p := range l.allPIDs(c.ID) {
 		public = append(public, fmt.Sprintf("/proc/%d/cmdline", p.PID))
 	}

@@ -24,7 +24,7 @@ func (l *lab) hostDir() string {
 	return dir
 }
 
-// volumeTask returns a task with the writable host volume "data", and the path of that. It holds the program "wait".
+// volumeTask returns a task with the writable host volume "data", and the volume's path. The volume holds the program "wait".
 func (l *lab) volumeTask(config string) (plugin.TaskConfig, string) {
 	volume := l.hostDir()
 	l.must(os.WriteFile(filepath.Join(volume, "wait"), []byte("#!/bin/sh\necho waiting; sleep 600\n"), 0o755))

@@ -71,7 +71,8 @@ func settingList(t *testing.T, settings []Setting) string {
 	return configtest.List(t, entries)
 }
 
-// autoscalerList compares its entries with the keys that the plugin reads, because the Autoscaler has no schemas.
+// autoscalerList returns the reference entries of the Autoscaler plugin. It compares them with the keys that the
+// plugin reads, because the Autoscaler has no schemas.
 func autoscalerList(t *testing.T) string {
 	entries := []configtest.Entry{
 		{Name: "address", Facts: []string{"required"}, Doc: "The URLs of gangd's agents, separated by commas. If one fails, the plugin tries the next."},

@@ -28,11 +28,12 @@ type Setting struct {
 	Name, Type string
 	// Default is a string or an integer that Nomad fills in, or nil.
 	Default any
-	// Implied and Doc are for docs/reference, in Markdown. Implied is what applies without a Default.
+	// Implied and Doc are Markdown for docs/reference. Implied describes the behavior if the setting is omitted and
+	// has no Default.
 	Implied, Doc string
 }
 
-// Schema describes to Nomad a block with a plugin's own settings and the common ones.
+// Schema returns the Nomad schema of a block with a plugin's own settings and the common ones.
 func Schema(own []Setting) *schema.Spec {
 	fields := make(schema.Fields)
 	for _, s := range slices.Concat(common, own) {
@@ -77,7 +78,7 @@ var common = []Setting{
 		Doc: "A file from which simulated GPUs read [faults](../../internal/node/gpu/doc.go)."},
 }
 
-// Driver has the settings that only gangd-driver takes.
+// Driver lists the settings that only gangd-driver accepts.
 var Driver = []Setting{
 	{Name: "state_dir", Type: schema.String, Default: StateDir,
 		Doc: "The absolute path of the lanes' directories, which hold sockets and logs. It must be short enough for Unix socket paths."},
@@ -123,7 +124,7 @@ var Driver = []Setting{
 		Doc: "The interval of the node's heartbeats, from 50 to 500 ms."},
 }
 
-// Device has the settings that only gangd-device takes.
+// Device lists the settings that only gangd-device accepts.
 var Device = []Setting{
 	{Name: "grouping", Type: schema.String, Default: Grouping,
 		Doc: "How [GPUs are offered to Nomad](../operate/nodes.md#share-nodes). With `gpu`, each is a device group of its own, so an " +

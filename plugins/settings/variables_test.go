@@ -17,7 +17,7 @@ const (
 	onlyRunners  = "only for runners"
 )
 
-// rankVariables are described here because the keeper sets them in many places.
+// rankVariables describes the ranks' environment variables. The list is here because the keeper sets them in many places.
 var rankVariables = []struct{ names, scope, doc string }{
 	{"LOCAL_RANK", "",
 		"The rank's number within its member. With one rank per GPU, it is also the number of its CUDA device."},

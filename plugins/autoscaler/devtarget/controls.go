@@ -21,13 +21,13 @@ const noReclaim time.Duration = -1
 // controls are the files in a group's directory with which a user injects faults.
 type controls struct {
 	bootDelay time.Duration
-	// stock is the number of machines above which no more are launched.
+	// stock is the maximum number of machines that the simulated cloud can supply.
 	stock int
 	// notice is the time until all current machines are reclaimed, or noReclaim.
 	notice time.Duration
 }
 
-// takeControls reads the files, and consumes a reclaim request unless it fails.
+// takeControls reads the control files in dir. If that succeeds, it also consumes any reclaim request.
 func takeControls(dir string) (controls, error) {
 	c := controls{stock: math.MaxInt, notice: noReclaim}
 	err := errors.Join(
@@ -41,8 +41,8 @@ func takeControls(dir string) (controls, error) {
 	return c, err
 }
 
-// readControl leaves the value unchanged if the file is absent. An empty file is an
-// error, because it may be about to be written.
+// readControl parses the file at path into value. It leaves value unchanged if the file is absent. An empty file is
+// an error, because its content may be about to be written.
 func readControl[T int | time.Duration](path string, value *T, parse func(string) (T, error), expected string) error {
 	content, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// host starts and stops machines. Each call can be repeated.
+// host starts and stops machines. Its methods are idempotent.
 type host interface {
 	boot(machine) error
 	notify(machine) error
@@ -67,7 +67,7 @@ func (g *group) inService() (ids []string) {
 	return ids
 }
 
-// update applies change to a copy of the state, which it stores if it differs.
+// update applies change to a copy of the state, and stores the copy if it differs from the current state.
 func (g *group) update(change func(*state)) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -101,7 +101,7 @@ func (g *group) remove(now time.Time, ids []string) error {
 	return g.reconcile(now)
 }
 
-// run never returns. It logs a persistent error once.
+// run reconciles the group at each interval, and never returns. It logs a persistent error only once.
 func (g *group) run(interval time.Duration) {
 	var last error
 	for range time.Tick(interval) {
@@ -113,7 +113,8 @@ func (g *group) run(interval time.Duration) {
 	}
 }
 
-// reconcile stores new machines before it starts them, so that a restart loses none.
+// reconcile applies the controls and advances each machine. It stores new machines before it starts them, so that a
+// restart loses none.
 func (g *group) reconcile(now time.Time) error {
 	c, err := takeControls(g.dir)
 	if err != nil {

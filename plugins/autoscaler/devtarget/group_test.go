@@ -37,7 +37,7 @@ func (h *recordingHost) record(call string) error {
 	return h.failure
 }
 
-// fixture is a group of size 2 with room for the machines a, b and c.
+// fixture is a group of size 2 whose possible machines are a, b and c.
 type fixture struct {
 	*group
 	t        *testing.T

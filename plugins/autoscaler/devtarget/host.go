@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// scriptTimeout exceeds the script's own limit on an agent's start.
+// scriptTimeout is longer than the script's own timeout for starting an agent.
 const scriptTimeout = 3 * time.Minute
 
 // scriptHost runs machines through terraform/dev/cloud.sh.

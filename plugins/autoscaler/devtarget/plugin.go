@@ -25,8 +25,8 @@ const (
 	scaleInTimeout = 20 * time.Minute
 )
 
-// targetPlugin follows the Autoscaler's cloud targets, limits included: it lowers a
-// group's size only by removing registered nodes.
+// targetPlugin behaves like the Autoscaler's cloud targets, including their limitations: it can reduce a group's size
+// only by removing registered nodes.
 type targetPlugin struct {
 	log hclog.Logger
 

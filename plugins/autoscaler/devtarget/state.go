@@ -23,7 +23,7 @@ const (
 )
 
 type machine struct {
-	// ID is also its Nomad node ID. Names are reused, but IDs are not.
+	// ID is also the machine's Nomad node ID. Names are reused, but IDs are not.
 	ID          string    `json:"id"`
 	Name        string    `json:"name"`
 	Phase       phase     `json:"phase"`
@@ -31,7 +31,7 @@ type machine struct {
 	TerminateAt time.Time `json:"terminate_at,omitzero"`
 }
 
-// state is a group's state.json, with which its machines survive a restart of the Autoscaler.
+// state is the content of a group's state.json, which lets its machines survive a restart of the Autoscaler.
 type state struct {
 	// Size is the desired number of machines.
 	Size int `json:"size"`
@@ -75,7 +75,8 @@ func (s *state) launch(now time.Time, names []string, stock int) {
 	}
 }
 
-// reclaim keeps the size, so the machines are replaced when there is stock.
+// reclaim schedules the termination of the current machines. It keeps the group's size, so they are replaced when
+// there is stock.
 func (s *state) reclaim(at time.Time) {
 	for i := range s.Machines {
 		switch m := &s.Machines[i]; m.Phase {

@@ -17,24 +17,25 @@ import (
 )
 
 const (
-	// attributeDelay exceeds the time until Nomad's servers have a driver's new attribute. Clients batch them for up to 10 s,
-	// and retry within 30 s.
+	// attributeDelay is longer than a driver's new attribute takes to reach Nomad's servers. Clients batch attribute
+	// updates for up to 10 s, and retry within 30 s.
 	attributeDelay = 45 * time.Second
-	// reconnectWait also lets a client that has reconnected stop its lost allocations.
+	// reconnectWait is the delay after a client has reconnected. It also gives the client time to stop its lost allocations.
 	reconnectWait = 3 * time.Minute
-	// drainWait bounds how long one request waits for a drained node's uploads, because its pool cannot grow meanwhile.
+	// drainWait limits how long one request waits for a drained node's uploads, because the node's pool cannot grow meanwhile.
 	drainWait    = 2 * time.Minute
 	drainPoll    = 2 * time.Second
 	checkTimeout = 5 * time.Second
 )
 
-// allocationsHandler lists a node's allocations, but fails if that would let the Autoscaler remove it too early.
+// allocationsHandler lists a node's allocations. It fails the request if the list would let the Autoscaler remove the
+// node too early.
 type allocationsHandler struct{ nomad *api.Client }
 
 func (h allocationsHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	query := queryOf(r)
 	blocking := query.WithContext(r.Context())
-	blocking.WaitIndex, _ = strconv.ParseUint(r.FormValue("index"), 10, 64) // absent in the first request
+	blocking.WaitIndex, _ = strconv.ParseUint(r.FormValue("index"), 10, 64) // the first request has no index
 	node := r.PathValue("id")
 	draining := r.Form.Has("stale") // only the drain monitor accepts stale lists
 	allocations, meta, err := h.nomad.Nodes().Allocations(node, blocking)
@@ -56,7 +57,7 @@ func (h allocationsHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("X-Nomad-Index", strconv.FormatUint(meta.LastIndex, 10))
 	w.Header().Set("X-Nomad-LastContact", "0")
-	_ = json.NewEncoder(w).Encode(allocations) // the client notices
+	_ = json.NewEncoder(w).Encode(allocations) // the client detects a truncated response
 }
 
 // keepsNode reports whether the Autoscaler keeps a node for this allocation anyway.
@@ -71,7 +72,7 @@ func mayBeLane(a *api.Allocation) bool {
 	return a.Job != nil && a.Job.Type != nil && *a.Job.Type != api.JobTypeSystem
 }
 
-// checkRemovable requires a current report from the node that it has nothing to upload.
+// checkRemovable returns an error unless the node has a current report that it has nothing to upload.
 func (h allocationsHandler) checkRemovable(ctx context.Context, id string, allocations []*api.Allocation, query *api.QueryOptions) error {
 	for _, a := range allocations {
 		if mayBeLane(a) && (a.ClientStatus == api.AllocClientStatusRunning || time.Since(time.Unix(0, a.ModifyTime)) < attributeDelay) {
@@ -80,7 +81,8 @@ func (h allocationsHandler) checkRemovable(ctx context.Context, id string, alloc
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	// The servers forward this request to the client. They consider a node ready for a while after it is cut off.
+	// The servers forward this request to the client, so it shows that the client is reachable. The node's status
+	// does not, because it stays ready for a while after a disconnect.
 	if _, err := h.nomad.Nodes().Stats(id, query.WithContext(ctx)); err != nil {
 		return fmt.Errorf("it does not respond, and may have files to upload: %w", err)
 	}

@@ -29,10 +29,10 @@ func configOf(h http.Handler) *api.Config {
 	return &api.Config{Address: "http://nomad.invalid", HttpClient: &http.Client{Transport: inProcess{h}}}
 }
 
-// node is a Nomad with one node, whose lane is stopped at the start.
+// node is a fake Nomad API with one node, whose lane is told to stop at start.
 type node struct {
 	start time.Time
-	// The lane ends, and then its uploads do.
+	// laneEnds and uploadEnds are when the lane exits, and when its uploads finish.
 	laneEnds, uploadEnds          time.Duration
 	down, driverDead, reconnected bool
 }

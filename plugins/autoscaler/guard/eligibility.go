@@ -13,12 +13,13 @@ import (
 )
 
 const (
-	// removalWait exceeds the policies' drain deadline, drainWait and a machine's removal.
+	// removalWait is longer than the policies' drain deadline, drainWait and the removal of a machine together.
 	removalWait     = 20 * time.Minute
 	restoreAttempts = 10
 )
 
-// drainHandler makes a drained node eligible again unless it is removed. The Autoscaler does not, although one refusal keeps its whole batch.
+// drainHandler forwards drain requests, and later makes a drained node eligible again if it was not removed. The
+// Autoscaler does not do that itself, although it keeps a whole batch of nodes if the guard refuses one of them.
 type drainHandler struct {
 	nomad   *api.Client
 	forward http.Handler
@@ -53,7 +54,8 @@ func (h drainHandler) restoreLater(id string, query *api.QueryOptions, wait time
 	})
 }
 
-// restore reports whether it is too early, as after another drain.
+// restore makes a node that the Autoscaler drained eligible again. It returns again = true if it is too early for
+// that, for example after another drain.
 func (h drainHandler) restore(id string, query *api.QueryOptions) (again bool, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
 	defer cancel()

@@ -1,7 +1,8 @@
 // Package guard keeps the Nomad Autoscaler from removing a node that has files left to upload.
 //
-// The Autoscaler's targets have no hook for that. But they list a node's allocations before they select it, and last before
-// they remove it, and they keep the node if that request fails. The guard is a proxy for Nomad's API that fails it.
+// The Autoscaler's targets have no hook for that. However, they list a node's allocations before they select it, and
+// again just before they remove it, and they keep the node if that request fails. The guard is a proxy for Nomad's
+// API that fails the request while the node has uploads.
 package guard
 
 import (
@@ -33,7 +34,8 @@ type Proxy struct {
 	used     atomic.Bool
 }
 
-// Listen replaces any socket at path. Its directory must be private, because requests get Nomad's client certificate.
+// Listen starts a Proxy on a Unix socket at path, replacing any existing socket. The socket's directory must be
+// private, because the proxy forwards requests with Nomad's client certificate.
 func Listen(path string, nomad *api.Config) (*Proxy, error) {
 	if nomad.Address == "unix://"+path {
 		return nil, errors.New("the guard cannot forward to its own socket")
@@ -50,26 +52,26 @@ func Listen(path string, nomad *api.Config) (*Proxy, error) {
 		return nil, errors.Join(fmt.Errorf("%s must have mode 0700", dir), err)
 	}
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
-		_ = os.Remove(path) // otherwise Listen fails
+		_ = os.Remove(path) // if this fails, so does the call to listen
 	}
 	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
 	if err != nil {
 		return nil, err
 	}
-	listener.SetUnlinkOnClose(false) // after a reload, the path is its successor's
+	listener.SetUnlinkOnClose(false) // after a reload, the path belongs to the next proxy
 	p := &Proxy{listener: listener}
 	p.server.ReadHeaderTimeout = headerTimeout
 	p.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p.used.Store(true)
 		handler.ServeHTTP(w, r)
 	})
-	go func() { _ = p.server.Serve(listener) }() // until Close
+	go func() { _ = p.server.Serve(listener) }() // returns after Close
 	return p, nil
 }
 
-// CheckUsed fails until the proxy has received a request. A target lists Nomad's nodes before each query of its
-// policy, so a failure at a query means that the target bypasses the guard. Requests do not identify their
-// target, so one target that uses the guard hides another that does not.
+// CheckUsed returns an error until the proxy has received a request. A target lists Nomad's nodes before each query
+// of its policy, so an error at the time of a query means that the target bypasses the guard. Requests do not
+// identify their target, so one target that uses the guard hides another that does not.
 func (p *Proxy) CheckUsed() error {
 	if p.used.Load() {
 		return nil
@@ -78,7 +80,7 @@ func (p *Proxy) CheckUsed() error {
 		`set nomad_address = "unix://%s" in the config of each target block, and restart the Autoscaler`, p.listener.Addr())
 }
 
-// Close accepts no more requests, but lets those in progress finish.
+// Close stops accepting requests, but lets requests in progress finish.
 func (p *Proxy) Close() error {
 	p.server.SetKeepAlivesEnabled(false)
 	return p.listener.Close()
@@ -89,7 +91,7 @@ func newHandler(nomad *api.Config) (http.Handler, error) {
 	config.Address = cmp.Or(config.Address, api.DefaultConfig().Address)
 	socket, isSocket := strings.CutPrefix(config.Address, "unix://")
 	if isSocket {
-		config.Address = "http://127.0.0.1" // as Nomad's client names a socket
+		config.Address = "http://127.0.0.1" // the address that Nomad's API client uses for a Unix socket
 	}
 	target, err := url.Parse(config.Address)
 	if err != nil || target.Scheme != "http" && target.Scheme != "https" {

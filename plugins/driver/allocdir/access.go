@@ -13,14 +13,14 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// Dir is an allocation directory. Restrict and Purge do nothing if it is empty.
+// Dir is the path of an allocation directory. Restrict and Purge do nothing if the path is empty.
 type Dir string
 
-// Restrict lets only the directory's owner and user, which may be nil, reach anything in it.
+// Restrict limits access to the directory to its owner and to user, which may be nil.
 //
-// It changes only the top directory, because Nomad makes the others world-writable again when its client
-// restarts. The user gets an ACL entry rather than ownership: as the owner, it could replace
-// the task directory with a symbolic link. Without POSIX ACLs, the user's group gets access instead.
+// It changes only the top directory, because Nomad makes the others world-writable again when its client restarts.
+// The user gets an ACL entry rather than ownership: as the owner, it could replace the task directory with a symbolic
+// link. Without POSIX ACLs, the user's group gets access instead.
 func (d Dir) Restrict(user *process.Credential) error {
 	if d == "" {
 		return nil

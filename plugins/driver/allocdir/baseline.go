@@ -14,17 +14,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxBaselineEntries bounds the files of a template's artifacts that are compared after each run.
+// maxBaselineEntries limits the number of files, such as a template's artifacts, that are compared after each run.
 const maxBaselineEntries = 10000
 
-// Baseline is an allocation directory as Nomad has prepared it.
+// Baseline records the state of an allocation directory as Nomad prepared it, so that it can be restored between gangs.
 type Baseline struct {
 	dir     Dir
 	opaque  []string // paths whose content is neither compared nor deleted
 	entries map[string]fileState
 }
 
-// fileState changes whenever a file does. For a directory, it ignores the entries.
+// fileState is the metadata that changes whenever a file does. For a directory, it does not reflect the entries.
 type fileState struct {
 	device, inode  uint64
 	mode, uid, gid uint32
@@ -39,7 +39,7 @@ func stateOf(path string) (s fileState, err error) {
 	}
 	s = (fileState{device: stat.Dev, inode: stat.Ino, mode: stat.Mode, uid: stat.Uid, gid: stat.Gid})
 	if s.isDir() {
-		s.attributeBytes, _ = unix.Llistxattr(path, nil) // some file systems have none
+		s.attributeBytes, _ = unix.Llistxattr(path, nil) // some file systems have no extended attributes
 	} else {
 		s.changed = stat.Ctim
 	}
@@ -48,7 +48,8 @@ func stateOf(path string) (s fileState, err error) {
 
 func (s fileState) isDir() bool { return s.mode&unix.S_IFMT == unix.S_IFDIR }
 
-// NewBaseline must precede the lane's first process. volumes are the paths of the task's mounts.
+// NewBaseline records the directory's current state. It must be called before the lane's first process starts.
+// volumes are the paths of the task's mounts.
 func (d Dir) NewBaseline(task string, volumes []string) (*Baseline, error) {
 	if d == "" {
 		return nil, errors.New("the task has no allocation directory")
@@ -65,7 +66,7 @@ func (d Dir) NewBaseline(task string, volumes []string) (*Baseline, error) {
 		case len(b.entries) == maxBaselineEntries:
 			return fmt.Errorf("the template has more than %d files", maxBaselineEntries)
 		case entry.IsDir() && (filepath.Dir(path) != d.join(task) || !slices.Contains(tmpfsNames, entry.Name())):
-			if mounted, err := mountinfo.Mounted(path); mounted || err != nil { // its files are not the lane's to delete
+			if mounted, err := mountinfo.Mounted(path); mounted || err != nil { // the lane must not delete the files of a mount
 				return cmp.Or(err, fmt.Errorf("%s is an unknown mount point", path))
 			}
 		}
@@ -74,7 +75,8 @@ func (d Dir) NewBaseline(task string, volumes []string) (*Baseline, error) {
 	})
 }
 
-// Restore deletes all that was added since, and fails if anything else has changed. The lane must have no process.
+// Restore deletes everything that was added since NewBaseline, and fails if anything else has changed. The lane must
+// have no processes.
 func (b *Baseline) Restore() error {
 	for path, want := range b.entries {
 		if have, _ := stateOf(path); have != want {
@@ -90,7 +92,8 @@ func (b *Baseline) Restore() error {
 	return cmp.Or(b.prune(top, string(b.dir)), RemoveAll(private, tempName), RemoveAll(private, containersName))
 }
 
-// prune follows no link, because the user's processes in other lanes may still reach the directory.
+// prune deletes the entries below dir that are not in the baseline. It follows no symbolic links, because the user's
+// processes in other lanes may still reach the directory.
 func (b *Baseline) prune(dir *os.File, at string) error {
 	for {
 		names, err := dir.Readdirnames(namesPerRead)

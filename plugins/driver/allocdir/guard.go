@@ -27,8 +27,8 @@ func (d Dir) Guard(task string) error {
 // Guarded reports whether a lane's view of the directory differs from this thread's.
 func (d Dir) Guarded() bool { return d.hasNoSymfollow() || d.hasShadow() }
 
-// Enter gives this thread the lane's view of the directory. The thread must have a mount namespace of its own.
-// With an empty task, a shadow has no secrets.
+// Enter gives this thread the lane's view of the directory. The thread must have a private mount namespace. If task
+// is empty, a shadow directory gets no secrets.
 func (d Dir) Enter(task string) error {
 	if d.hasShadow() {
 		return d.mountShadow(task)
@@ -39,7 +39,7 @@ func (d Dir) Enter(task string) error {
 // CanShare reports whether guarded lanes use Nomad's own directory, rather than a shadow.
 func CanShare() bool { return checkNoSymfollow() == nil }
 
-// CheckGuard returns why this node cannot guard directories, or nil.
+// CheckGuard returns an error if this node cannot guard directories.
 func CheckGuard() error {
 	err := process.OnDisposableThread(process.UnshareMounts)
 	if err != nil {

@@ -7,7 +7,8 @@ import (
 	"path/filepath"
 )
 
-// Nomad creates sharedName and logsName. privateName holds the keeper's files, and only its owner can modify it.
+// Nomad creates the directories sharedName and logsName. privateName holds the keeper's files, and only its owner can
+// modify it.
 const (
 	sharedName  = "alloc"
 	logsName    = "logs"
@@ -23,30 +24,30 @@ const tempName, containersName = "tmp", "containers"
 // tmpfsNames are the directories of a task on which Nomad mounts a tmpfs.
 var tmpfsNames = []string{secretsName, "private"}
 
-// Shared is NOMAD_ALLOC_DIR.
+// Shared returns the path of NOMAD_ALLOC_DIR.
 func (d Dir) Shared() string { return filepath.Join(string(d), sharedName) }
 
-// Logs is where Nomad writes the task's logs.
+// Logs returns the directory in which Nomad writes the task's logs.
 func (d Dir) Logs() string { return filepath.Join(d.Shared(), logsName) }
 
-// CurrentRun is a directory for what must outlast the keeper of a run.
+// CurrentRun returns the directory for the state of the current run that must survive its keeper.
 func (d Dir) CurrentRun() string { return filepath.Join(string(d), privateName, "run") }
 
-// LocalSave is a directory in CurrentRun for the run's last save, if that is uploaded after the run.
+// LocalSave returns the directory, in CurrentRun, for a last save that is uploaded after the run has ended.
 func (d Dir) LocalSave() string { return filepath.Join(d.CurrentRun(), "save") }
 
-// StoredFiles is a directory in CurrentRun for links to those checkpoint files that the blob store has.
+// StoredFiles returns the directory, in CurrentRun, for hard links to the checkpoint files that are already in the blob store.
 func (d Dir) StoredFiles() string { return filepath.Join(d.CurrentRun(), "stored") }
 
-// Restoring is a directory for the local files from which a checkpoint is being restored.
+// Restoring returns the directory for the local files from which a checkpoint is being restored.
 func (d Dir) Restoring() string { return d.join(privateName, "restoring") }
 
-// Containers is a directory for the ranks' writable layers.
+// Containers returns the directory for the ranks' writable layers.
 func (d Dir) Containers() string { return filepath.Join(string(d), privateName, containersName) }
 
 func (d Dir) join(names ...string) string { return filepath.Join(string(d), filepath.Join(names...)) }
 
-// Temp is the directory of MakeTemp.
+// Temp returns the directory that MakeTemp creates.
 func (d Dir) Temp() string { return d.join(privateName, tempName) }
 
 // MakeTemp creates a directory with the permissions of /tmp, and returns its path.

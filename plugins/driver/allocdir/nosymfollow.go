@@ -10,13 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// guardedName is a file in privateName. Unlike the guard's mount, it outlasts a reboot.
+// guardedName is a marker file in privateName. Unlike the guard's mount, it survives a reboot.
 const guardedName = "guarded"
 
 // stNoSymfollow is ST_NOSYMFOLLOW of statfs(2).
 const stNoSymfollow = 0x2000
 
-// RecoverGuard mounts a guarded directory over itself with nosymfollow, unless that is done. A reboot removes the mount.
+// RecoverGuard mounts a guarded directory over itself with nosymfollow, unless that mount already exists. A reboot
+// removes the mount.
 func (d Dir) RecoverGuard() error {
 	if _, err := os.Lstat(d.join(privateName, guardedName)); err != nil || d.hasNoSymfollow() {
 		return ignoreMissing(err)
@@ -37,11 +38,11 @@ func checkNoSymfollow() error {
 	return unix.Close(tree)
 }
 
-// newGuard returns the descriptor of a detached mount.
+// newGuard returns the descriptor of a detached nosymfollow mount of path.
 func newGuard(path string) (int, error) {
 	tree, err := unix.OpenTree(unix.AT_FDCWD, path, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_RECURSIVE)
 	if err == nil {
-		// Private, or else unmounting the copy of secrets/ would unmount the original too.
+		// The mount must be private. Otherwise unmounting the copy of secrets/ would unmount the original too.
 		attributes := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_NOSYMFOLLOW, Propagation: unix.MS_PRIVATE}
 		err = unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &attributes)
 		if err == nil {
@@ -52,7 +53,7 @@ func newGuard(path string) (int, error) {
 	return -1, fmt.Errorf("mount %s with nosymfollow, which needs Linux 5.14 and CAP_SYS_ADMIN: %w", path, err)
 }
 
-// hasNoSymfollow reports whether this thread sees the mount. If so, it cannot rename files out of the directory.
+// hasNoSymfollow reports whether this thread sees the nosymfollow mount. If so, it cannot rename files out of the directory.
 func (d Dir) hasNoSymfollow() bool {
 	var stat unix.Statfs_t
 	if unix.Statfs(string(d), &stat) != nil || stat.Flags&stNoSymfollow == 0 {
@@ -70,8 +71,8 @@ func (d Dir) unmountNoSymfollow() error {
 	return os.NewSyscallError("unmount "+string(d), unix.Unmount(string(d), unix.MNT_DETACH))
 }
 
-// release ends the guard for good. It also unmounts Nomad's tmpfs mounts, which Nomad may miss: ranks can
-// rename them, and a garbage collection that has already begun saw only the guard's copies.
+// release removes the guard permanently. It also unmounts Nomad's tmpfs mounts, which Nomad may miss: ranks can
+// rename them, and a garbage collection that has already started saw only the guard's copies.
 func (d Dir) release() error {
 	if !d.hasNoSymfollow() {
 		return nil
@@ -85,7 +86,7 @@ func (d Dir) release() error {
 	}
 	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(path))
 	for _, m := range mounts {
-		_ = unix.Unmount(m.Mountpoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) // Nomad may come first
+		_ = unix.Unmount(m.Mountpoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) // Nomad may have unmounted it first
 	}
 	if err != nil || !d.collected() {
 		return err

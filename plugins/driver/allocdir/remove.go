@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// namesPerRead bounds the memory used for a directory's entries.
+// namesPerRead is how many directory entries are read at a time, which limits memory use.
 const namesPerRead = 4096
 
 // Purge deletes the files of a task whose processes have ended, and then removes the guard. It keeps Nomad's
@@ -27,7 +27,7 @@ func (d Dir) Purge(task string) (err error) {
 		}
 	}
 	err = errors.Join(err, emptyBelow(top, task, ""), emptyBelow(top, sharedName, logsName), d.purgeLogs())
-	if err != nil && !d.collected() { // links may remain
+	if err != nil && !d.collected() { // symbolic links may remain, so the guard must stay
 		return errors.Join(err, emptyBelow(top, privateName, guardedName))
 	}
 	return errors.Join(RemoveAll(top, privateName), d.release())
@@ -101,7 +101,7 @@ func openChild(parent *os.File, name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// empty removes what it can, and returns the first error.
+// empty removes as many entries of dir as it can, other than except, and returns the first error.
 func empty(dir *os.File, except string) (first error) {
 	for {
 		names, err := dir.Readdirnames(namesPerRead)
@@ -138,7 +138,7 @@ func remove(parent *os.File, name string) error {
 		}
 		err = unix.Unlinkat(fd, name, unix.AT_REMOVEDIR)
 	}
-	if err == nil || errors.Is(err, unix.EBUSY) { // EBUSY is a mount point
+	if err == nil || errors.Is(err, unix.EBUSY) { // EBUSY means that it is a mount point
 		return nil
 	}
 	return ignoreMissing(&fs.PathError{Op: "remove", Path: name, Err: err})

@@ -14,17 +14,17 @@ import (
 )
 
 // A shadow is a second allocation directory, which is stored in the first and mounted over it in the lane's mount
-// namespace. Paths are the same for the lane and for Nomad, but no directory is, so Nomad meets no link that a rank
-// has made. The shadow starts with hard links to Nomad's files, which include the pipes of the task's logs.
+// namespace. The lane and Nomad use the same paths but different directories, so Nomad never encounters a link that a
+// rank has created. The shadow starts with hard links to Nomad's files, which include the pipes of the task's logs.
 //
 // Nomad replaces tokens and templates in secrets/ while the task runs. The shadow's secrets/ therefore has symbolic
-// links to a read-only mount of Nomad's, much like a secret volume in Kubernetes.
+// links to a read-only mount of Nomad's secrets/, much like a secret volume in Kubernetes.
 const (
-	// shadowName is in the privateName of Nomad's directory.
+	// shadowName is the shadow's name in the privateName directory of Nomad's allocation directory.
 	shadowName = "shadow"
-	// inShadowName is a file in the privateName of a shadow.
+	// inShadowName is a marker file in the privateName directory of a shadow.
 	inShadowName = "in-shadow"
-	// nomadSecretsName is the read-only mount in the shadow's secretsName.
+	// nomadSecretsName is the read-only mount of Nomad's secrets, in the shadow's secretsName directory.
 	nomadSecretsName = ".nomad"
 )
 
@@ -40,12 +40,12 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// makeShadow also closes Nomad's directory to all users but root.
+// makeShadow creates the shadow, and makes Nomad's directory inaccessible to all users but root.
 func (d Dir) makeShadow(task string) error {
 	if err := d.Restrict(nil); err != nil {
 		return err
 	}
-	// The final rename keeps a driver that dies here from leaving half a shadow.
+	// The shadow is built under another name and then renamed, so that a driver that dies here leaves no partial shadow.
 	draft := d.shadow() + ".new"
 	if err := os.RemoveAll(string(draft)); err != nil {
 		return err
@@ -65,8 +65,8 @@ func (d Dir) makeShadow(task string) error {
 	return os.Rename(string(draft), string(d.shadow()))
 }
 
-// mirror gives to the directories of from, with their owners and modes, and calls link for all other entries.
-// It omits the entries of the directories in leftEmpty.
+// mirror recreates the directory tree of from at to, with the same owners and modes, and calls link for all other
+// entries. It omits the entries of the directories in leftEmpty.
 func mirror(from, to string, leftEmpty []string, link func(source, target string) error) error {
 	return filepath.WalkDir(from, func(source string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -102,7 +102,7 @@ func copyDir(source fs.DirEntry, target string) error {
 	return os.Chmod(target, info.Mode())
 }
 
-// mountShadow covers Nomad's directory in this thread's mount namespace.
+// mountShadow mounts the shadow over Nomad's directory in this thread's mount namespace.
 func (d Dir) mountShadow(task string) error {
 	if task != "" {
 		if err := d.mountSecrets(task); err != nil {
@@ -113,14 +113,14 @@ func (d Dir) mountShadow(task string) error {
 	return os.NewSyscallError("mount over "+string(d), err)
 }
 
-// mountSecrets gives the shadow a tmpfs like Nomad's. Since the host does not see it, neither does `nomad alloc fs`.
+// mountSecrets mounts a secrets tmpfs like Nomad's in the shadow. The host does not see it, so neither does `nomad alloc fs`.
 func (d Dir) mountSecrets(task string) error {
 	nomads := d.join(task, secretsName)
 	var stat unix.Statfs_t
 	if err := unix.Statfs(nomads, &stat); err != nil {
 		return ignoreMissing(err)
 	}
-	point, err := Open(string(d.shadow()), filepath.Join(task, secretsName)) // follows no link of an earlier lane
+	point, err := Open(string(d.shadow()), filepath.Join(task, secretsName)) // follows no symbolic link that an earlier lane has left
 	if err != nil {
 		return err
 	}
@@ -151,13 +151,13 @@ func (d Dir) mountSecrets(task string) error {
 	})
 }
 
-// MoveOut renames a path in the directory to one outside. This thread must have the lane's view.
+// MoveOut renames a path inside the directory to a path outside it. This thread must have the lane's view.
 func (d Dir) MoveOut(path, to string) error {
 	return d.uncovered(path, func(path string) error { return os.Rename(path, to) })
 }
 
-// LinkIn fills a new directory in this one with hard links to the files of a directory outside, which may be
-// renamed meanwhile. It omits the files that vanish. This thread must have the lane's view.
+// LinkIn creates the directory path inside d, and fills it with hard links to the files of from, which is outside d
+// and may be renamed meanwhile. It omits files that disappear. This thread must have the lane's view.
 func (d Dir) LinkIn(from, path string) error {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return err
@@ -182,7 +182,8 @@ func (d Dir) LinkIn(from, path string) error {
 	})
 }
 
-// uncovered calls f with a name for a path in the directory that is on the same mount as the paths outside.
+// uncovered calls f with an alternative name for path that bypasses the guard's mount, and so is on the same mount as
+// paths outside the directory.
 func (d Dir) uncovered(path string, f func(path string) error) error {
 	if !d.inShadow() {
 		return f(path)

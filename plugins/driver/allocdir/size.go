@@ -9,15 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Limits of Size. With them its sum cannot overflow.
+// Limits of Size, which keep its sum from overflowing.
 const (
 	maxSizedEntries = 1 << 16
 	maxSizedDepth   = 32
 	maxSizedFile    = 1 << 42
 )
 
-// Size returns the length of all files below base/name. Like RemoveAll it follows no symbolic
-// links. Sparse files count in full, since they can grow without notice.
+// Size returns the total size in bytes of the files below base/name. Like RemoveAll, it follows no symbolic links.
+// Sparse files count in full, since their holes can be filled at any time.
 func Size(base, name string) (int64, error) {
 	dir, err := Open(base, name)
 	if err != nil {

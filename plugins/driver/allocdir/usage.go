@@ -12,18 +12,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxMeasuredDepth bounds the directories that Measure holds open.
+// maxMeasuredDepth limits the number of directories that Measure holds open.
 const maxMeasuredDepth = 256
 
-// Space is an amount of a file system.
+// Space is an amount of disk space and inodes.
 type Space struct {
 	Bytes  int64 `json:"bytes"`
 	Inodes int64 `json:"inodes"`
 }
 
-// Measure returns the space that the files below dir occupy, plus that of the deleted files on its
-// file system that the processes hold open. It follows no symbolic links, and enters no mount points.
-// The result is a lower bound: it omits what cannot be read, and what remains when ctx ends.
+// Measure returns the space used by the files below dir, and by deleted files on the same file system that the given
+// processes hold open. It follows no symbolic links, and enters no mount points. The result is a lower bound: it
+// omits unreadable files, and files not yet visited when ctx ends.
 func Measure(ctx context.Context, dir string, pids []int) Space {
 	top, err := os.Open(dir)
 	if err != nil {
@@ -45,10 +45,10 @@ func Measure(ctx context.Context, dir string, pids []int) Space {
 type meter struct {
 	devices []uint64
 	total   Space
-	seen    map[[2]uint64]bool // the devices and inodes that may be met twice
+	seen    map[[2]uint64]bool // the device and inode of each file that may be found twice
 }
 
-// statAt uses cached attributes, so that a hung network file system does not block it.
+// statAt calls statx with cached attributes, so that a hung network file system does not block it.
 func statAt(dir *os.File, name string, flags int) (s unix.Statx_t, err error) {
 	err = unix.Statx(int(dir.Fd()), name, flags|unix.AT_STATX_DONT_SYNC|unix.AT_NO_AUTOMOUNT, unix.STATX_TYPE|unix.STATX_NLINK|unix.STATX_INO|unix.STATX_BLOCKS, &s)
 	return s, err
@@ -56,7 +56,8 @@ func statAt(dir *os.File, name string, flags int) (s unix.Statx_t, err error) {
 
 func deviceOf(s unix.Statx_t) uint64 { return unix.Mkdev(s.Dev_major, s.Dev_minor) }
 
-// containerDevices returns the overlays that are the processes' roots. They write to the allocation directory.
+// containerDevices returns the device numbers of the overlays that are the processes' root file systems. Those
+// overlays write to the allocation directory.
 func containerDevices(pids []int) (devices []uint64) {
 	host, _ := statAt(nil, "/", 0)
 	checked := map[uint64]bool{deviceOf(host): true}
@@ -78,7 +79,7 @@ func containerDevices(pids []int) (devices []uint64) {
 
 func isDir(s unix.Statx_t) bool { return s.Mode&unix.S_IFMT == unix.S_IFDIR }
 
-// add reports whether it counted the file.
+// add adds a file to the total, and reports whether it counted the file.
 func (m *meter) add(s unix.Statx_t) bool {
 	id := [2]uint64{deviceOf(s), s.Ino}
 	if !slices.Contains(m.devices, id[0]) || s.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 || m.seen[id] {

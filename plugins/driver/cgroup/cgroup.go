@@ -1,14 +1,12 @@
-// Package cgroup holds the processes of a lane together in Linux control
-// groups, so that none of them gets away, and limits their memory, number, CPU
-// and the devices that they can open.
+// Package cgroup confines the processes of a lane to Linux control groups, so that all of them can be found and
+// killed. It also limits their memory, number and CPU, and the devices that they can open.
 //
-// Version 2 is used where it is mounted, beside version 1 too (hybrid), if the
-// kernel can start processes in its groups; else version 1's pids or freezer
-// hierarchy. Each limit uses whichever version has its controller.
+// It uses cgroup v2 if that is mounted, alone or alongside v1 (hybrid), and the kernel can start processes directly
+// in a v2 group. Otherwise it uses v1's pids or freezer hierarchy. Each limit uses the version that has its
+// controller.
 //
-// It uses parts of opencontainers/cgroups, but not its managers. They move a
-// whole process after its start, use one version for all controllers, and thaw
-// a group that is slow to freeze.
+// It uses parts of opencontainers/cgroups, but not that library's managers. They move a whole process after its
+// start, use one version for all controllers, and thaw a group that is slow to freeze.
 package cgroup
 
 import (
@@ -27,10 +25,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// parent is the directory of all our groups.
+// parent is the name of the parent directory of all cgroups that gangd creates.
 const parent = "gangd"
 
-// Modes of a machine.
+// The cgroup modes of a host.
 const (
 	ModeUnified = "v2"
 	ModeHybrid  = "hybrid"
@@ -38,16 +36,16 @@ const (
 	ModeNone    = "none"
 )
 
-// Hierarchies are the machine's control group file systems.
+// Hierarchies holds the host's mounted cgroup file systems.
 type Hierarchies struct {
-	// v2 is where version 2 is mounted, or "".
+	// v2 is the mount point of cgroup v2, or "".
 	v2 string
-	// v1 has the directory of this process's own group by controller. Groups
-	// are made below it, so that its limits hold for them.
+	// v1 maps each v1 controller to the directory of this process's own cgroup. New groups are created below it, so
+	// that its limits apply to them.
 	v1 map[string]string
 }
 
-// Detect reads what is mounted.
+// Detect returns the cgroup hierarchies that are mounted on this host.
 func Detect() Hierarchies {
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
@@ -60,7 +58,8 @@ func Detect() Hierarchies {
 	return parse(visible(string(mounts)), string(own))
 }
 
-// visible keeps the cgroup mounts that no other file system covers. Groups would be plain directories there, and limit nothing.
+// visible filters out the cgroup mounts that another file system covers. Groups created there would be plain
+// directories, and limit nothing.
 func visible(mounts string) (kept string) {
 	magics := map[string]int64{"cgroup": unix.CGROUP_SUPER_MAGIC, "cgroup2": unix.CGROUP2_SUPER_MAGIC}
 	for line := range strings.Lines(mounts) {
@@ -72,7 +71,7 @@ func visible(mounts string) (kept string) {
 	return kept
 }
 
-// parse takes the forms of proc(5) and cgroups(7).
+// parse parses a mount table and this process's cgroup list, in the formats of proc(5) and cgroups(7).
 func parse(mounts, own string) Hierarchies {
 	paths := make(map[string]string)
 	for line := range strings.Lines(own) {
@@ -103,7 +102,7 @@ func parse(mounts, own string) Hierarchies {
 	return h
 }
 
-// Mode tells which versions there are.
+// Mode returns the Mode constant for the mounted cgroup versions.
 func (h Hierarchies) Mode() string {
 	switch {
 	case h.v2 != "" && len(h.v1) > 0:
@@ -116,29 +115,28 @@ func (h Hierarchies) Mode() string {
 	return ModeNone
 }
 
-// Group is the control groups of one lane, as directories. The zero Group
-// holds nothing together.
+// Group holds the directories of one lane's cgroups. The zero Group confines nothing.
 type Group struct {
-	// V2 holds the ranks, below Nomad's group for the task or else below Base.
-	// Keeper, below Base, holds the keeper outside all of their limits.
+	// V2 is the ranks' v2 group. It is below Nomad's group for the task, or else below Base. Keeper is the keeper's
+	// group below Base, to which none of the ranks' limits apply.
 	V2     string `json:"v2,omitempty"`
 	Keeper string `json:"keeper,omitempty"`
 	Base   string `json:"base,omitempty"`
-	// V1 is version 1's pids group. It holds the ranks where there is no V2.
+	// V1 is the v1 pids group. It holds the ranks if there is no V2.
 	V1 string `json:"v1,omitempty"`
-	// Freezer is version 1's freezer, where there is no V2.
+	// Freezer is the v1 freezer group. It is set only if there is no V2.
 	Freezer string `json:"freezer,omitempty"`
-	// Memory is the group that limits memory; it may be V2.
+	// Memory is the group that limits memory. It may equal V2.
 	Memory string `json:"memory,omitempty"`
-	// Devices is the group of version 1 that limits devices; without it V2 can.
+	// Devices is the v1 group that limits devices. If it is empty, V2 can limit them instead.
 	Devices string `json:"devices,omitempty"`
-	// CPU and CPUSet are of version 1. CPUSet belongs to Nomad, and is only joined.
+	// CPU and CPUSet are v1 groups. CPUSet belongs to Nomad, and is only joined.
 	CPU    string `json:"cpu,omitempty"`
 	CPUSet string `json:"cpuset,omitempty"`
 }
 
-// Create makes the groups of a lane. What this machine does not permit is left
-// out and told of; the group then holds what it can.
+// Create creates the cgroups of a lane. It skips whatever this host does not permit, and describes that in the error.
+// The returned Group is usable even then.
 func (h Hierarchies) Create(name string, l Limits) (Group, error) {
 	var g Group
 	var v2Err, pidsErr, freezerErr error
@@ -154,7 +152,7 @@ func (h Hierarchies) Create(name string, l Limits) (Group, error) {
 	if g.Freezer != "" && g.V1 != "" { // they replace V2, as on a hybrid host before Linux 5.7
 		v2Err = nil
 	}
-	g.Devices, _ = h.makeV1("devices", name) // AllowDevices tells where there is none
+	g.Devices, _ = h.makeV1("devices", name) // AllowDevices reports a missing group
 	err := g.limit(h, name, l)
 	return g, errors.Join(v2Err, pidsErr, freezerErr, err)
 }
@@ -172,7 +170,7 @@ func (g *Group) createV2(mount, name, task string) error {
 	_, err := makeGroup(made.V2)
 	err = cmp.Or(keeperErr, err)
 	if err == nil {
-		// The keeper must not end with the service that its plugin belongs to.
+		// Move the keeper out of the plugin's cgroup, so that it is not killed when the plugin's service stops.
 		err = write(made.Keeper, "cgroup.procs", "0")
 	}
 	if err != nil {
@@ -190,10 +188,10 @@ func (h Hierarchies) makeV1(controller, name string) (string, error) {
 	return makeGroup(filepath.Join(h.v1[controller], parent, name))
 }
 
-// makeGroup returns dir, or "" with an error.
+// makeGroup creates a cgroup and returns dir. On error it returns "".
 func makeGroup(dir string) (string, error) {
 	err := os.MkdirAll(dir, 0o755)
-	if errors.Is(err, fs.ErrNotExist) { // the last lane before it has just removed their parent
+	if errors.Is(err, fs.ErrNotExist) { // the previous lane has just removed the parent directory
 		err = os.MkdirAll(dir, 0o755)
 	}
 	if err != nil {
@@ -202,8 +200,8 @@ func makeGroup(dir string) (string, error) {
 	return dir, nil
 }
 
-// Open opens the group of version 2, in which the kernel can start a process
-// (CLONE_INTO_CGROUP). It returns nil where there is none.
+// Open opens the v2 group, so that the kernel can start a process in it (CLONE_INTO_CGROUP). It returns nil if there
+// is no v2 group.
 func (g Group) Open() (*os.File, error) {
 	if g.V2 == "" {
 		return nil, nil
@@ -215,10 +213,9 @@ func (g Group) Open() (*os.File, error) {
 	return dir, nil
 }
 
-// JoinThread takes the calling thread, without the rest of its process, into
-// the groups of version 1: what it starts from now on is in them. It must
-// belong to its goroutine (runtime.LockOSThread), and not be the first one,
-// which stands for the process.
+// JoinThread moves the calling thread, but not the rest of its process, into the v1 groups. Processes that the thread
+// starts afterwards are in those groups. The thread must be locked to its goroutine (runtime.LockOSThread), and must
+// not be the main thread, which represents the process.
 func (g Group) JoinThread() error {
 	for _, dir := range []string{g.V1, g.Memory, g.Devices, g.CPU, g.CPUSet} {
 		if dir == "" || dir == g.V2 {
@@ -231,8 +228,8 @@ func (g Group) JoinThread() error {
 	return nil
 }
 
-// canStartInV2 asks for a process in a group that cannot be: the kernel says
-// so where it knows what is asked.
+// canStartInV2 returns an error unless the kernel supports CLONE_INTO_CGROUP. It tries to start a process with an
+// invalid cgroup descriptor, which such a kernel rejects with EBADF.
 func canStartInV2() error {
 	attr := &syscall.ProcAttr{Sys: &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: math.MaxInt32}}
 	if _, err := syscall.ForkExec("/", nil, attr); !errors.Is(err, syscall.EBADF) {
@@ -241,12 +238,11 @@ func canStartInV2() error {
 	return nil
 }
 
-// PIDs returns the processes in the group and in those that launchers of
-// containers made below it. The calling one is left out: a thread of it may be
-// there to start them.
+// PIDs returns the processes in the group, and in any subgroups that container launchers have created. It omits the
+// calling process, which may have a thread in the group to start the others.
 func (g Group) PIDs() ([]int, error) {
 	pids, err := cgroups.GetAllPids(cmp.Or(g.V2, g.V1, g.Freezer))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENODEV) { // else it was removed
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENODEV) { // these errors mean that the group was removed
 		return nil, fmt.Errorf("list cgroup: %w", err)
 	}
 	return slices.DeleteFunc(pids, func(pid int) bool { return pid == 0 || pid == os.Getpid() }), nil
@@ -261,8 +257,8 @@ func (g Group) Kill() error {
 	return g.KillEach()
 }
 
-// KillEach is Kill for a group that is used again. Version 1's frozen processes die only when they are thawed,
-// so it thaws once every process has the signal, and none runs its own code again.
+// KillEach is like Kill, but the group can be used again. Processes that v1 has frozen die only when they are thawed.
+// KillEach therefore thaws the group after every process has the signal, so that none runs its own code again.
 func (g Group) KillEach() error {
 	killed := make(map[int]bool)
 	for before := -1; before < len(killed); {
@@ -281,16 +277,16 @@ func (g Group) KillEach() error {
 	return g.Thaw()
 }
 
-// Remove deletes the groups, and waits a second for the kernel to take dead
-// processes out. It fails while a process is in one, or a thread; those of a
-// keeper are therefore removed by whoever comes after it.
+// Remove deletes the groups. It waits up to a second for the kernel to remove dead processes from them. It fails
+// while a group still has a process or a thread, so a keeper's groups must be removed by another process after the
+// keeper has exited.
 func (g Group) Remove() error {
 	for _, dir := range []string{g.V2, g.Base, g.V1, g.Freezer, g.Memory, g.Devices, g.CPU} {
 		if err := cgroups.RemovePath(dir); err != nil {
 			return fmt.Errorf("remove cgroup: %w", err)
 		}
 		if filepath.Base(filepath.Dir(dir)) == parent {
-			_ = os.Remove(filepath.Dir(dir)) // it stays while other lanes are in it
+			_ = os.Remove(filepath.Dir(dir)) // fails while other lanes have groups in it
 		}
 	}
 	return nil

@@ -70,11 +70,10 @@ func TestWithoutControlGroupsNothingIsHeld(t *testing.T) {
 	}
 }
 
-// TestAProcessStartsInTheGroupOfItsThread, of version 1: the process that
-// starts it is no member, and is not killed with it.
+// With cgroup v1, the process that starts the child is not a member of the group, and is not killed with it.
 func TestAProcessStartsInTheGroupOfItsThread(t *testing.T) {
 	h := Detect()
-	h.v2 = "" // as on a machine of version 1 alone
+	h.v2 = "" // as on a host with only cgroup v1
 	g, err := h.Create(fmt.Sprintf("test-%d", os.Getpid()), Limits{})
 	if err != nil {
 		t.Skipf("no group of version 1 can be made here: %v", err)
@@ -101,7 +100,7 @@ func TestAProcessStartsInTheGroupOfItsThread(t *testing.T) {
 	}()
 	err = <-started
 	pids, pidsErr := g.PIDs()
-	killErr := g.Kill() // would end this test
+	killErr := g.Kill() // would kill this test if it were a member
 	started <- nil
 	if err := <-started; err != nil {
 		t.Error(err)
@@ -118,9 +117,8 @@ func TestAProcessStartsInTheGroupOfItsThread(t *testing.T) {
 	removeSoon(t, g)
 }
 
-// TestGroupsOfLaunchers: one that makes control groups of its own below the
-// lane's does not take its processes out of the lane, nor keep it from being
-// removed.
+// A launcher may create cgroups below the lane's. Its processes still belong to the lane, and the lane's group can
+// still be removed.
 func TestGroupsOfLaunchers(t *testing.T) {
 	all := Detect()
 	for name, h := range map[string]Hierarchies{"version 1": {v1: all.v1}, "version 2": {v2: all.v2}} {

@@ -11,19 +11,19 @@ import (
 	"github.com/opencontainers/cgroups/devices/config"
 )
 
-// AnyMinor stands for all devices of a major number.
+// AnyMinor matches all devices of a major number.
 const AnyMinor = math.MaxUint32
 
-// Device is the number of a device file, which is what the kernel goes by: its
-// path says nothing, and a container may have files of its own.
+// Device identifies a device by its type and numbers, as the kernel does. The path of a device file is irrelevant,
+// and a container may have its own device files.
 type Device struct {
-	Block        bool // else a character device
+	Block        bool // false for a character device
 	Major, Minor uint32
 }
 
-// AllowDevices lets the processes of the group open these devices and no
-// others, from now on; what is open stays so. Device files may be made as ever:
-// launchers do that, and making one opens nothing. It is called once.
+// AllowDevices lets the group's processes open only these devices from now on. Files that are already open stay open.
+// Creating device files remains allowed, because launchers do that, and it gives no access. AllowDevices is called
+// once for a group.
 func (g Group) AllowDevices(devices []Device) error {
 	rules := []*config.Rule{
 		{Type: config.CharDevice, Major: config.Wildcard, Minor: config.Wildcard, Permissions: "m", Allow: true},
@@ -41,7 +41,7 @@ func (g Group) AllowDevices(devices []Device) error {
 	}
 	var err error
 	switch {
-	case userns.RunningInUserNS(): // where the library does nothing, and reports success
+	case userns.RunningInUserNS(): // there the library does nothing, but reports success
 		err = errors.New("not possible in a user namespace")
 	case g.Devices != "":
 		err = cgroups.DevicesSetV1(g.Devices, &cgroups.Resources{Devices: rules})

@@ -13,9 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestOnlyAllowedDevicesCanBeOpened: device files are made for the numbers, and
-// a shell in the group tries to open them. Without a driver the kernel says of
-// an allowed one that there is no such device, of another that it is forbidden.
+// The test creates device files, and a shell in the group tries to open them. No driver is loaded, so opening an
+// allowed device fails with "no such device", and opening any other fails as not permitted.
 func TestOnlyAllowedDevicesCanBeOpened(t *testing.T) {
 	all := Detect()
 	for name, h := range map[string]Hierarchies{
@@ -56,7 +55,7 @@ func TestOnlyAllowedDevicesCanBeOpened(t *testing.T) {
 	}
 }
 
-// open lets a shell in the group open files, and make a device file.
+// open runs a shell in the group that opens the files, and creates a device file.
 func open(t *testing.T, g Group, dir string, files ...string) string {
 	t.Helper()
 	cmd := exec.Command("/bin/sh", "-c", `
@@ -103,7 +102,7 @@ func removeSoon(t *testing.T, g Group) {
 	t.Helper()
 	err := g.Remove()
 	for deadline := time.Now().Add(10 * time.Second); err != nil && time.Now().Before(deadline); err = g.Remove() {
-		time.Sleep(time.Millisecond) // the kernel takes the dead out a little later
+		time.Sleep(time.Millisecond) // the kernel removes dead processes from the group with a delay
 	}
 	if err != nil {
 		t.Errorf("the group stays: %v", err)

@@ -20,15 +20,15 @@ var (
 	// ErrFreezing means that a process is still inside a system call, such as a write to a hung NFS server.
 	// That call may yet complete, but the process freezes before it runs its own code again.
 	ErrFreezing = errors.New("some processes are not frozen yet")
-	// ErrFrozen is Fork's refusal.
+	// ErrFrozen is returned by Fork if the group is frozen.
 	ErrFrozen = errors.New("the lane is frozen")
 )
 
-// forking excludes Freeze during a fork. Go's runtime waits for the child's exec, so a child that
-// froze before it would stall this whole process.
+// forking keeps Freeze from running during a fork. Go's runtime waits for the child's exec, so a child that froze
+// before the exec would stall this whole process.
 var forking sync.Mutex
 
-// freezer returns the control file of the group's freezer, and its two values.
+// freezer returns the control file of the group's freezer, and the values that freeze and thaw it.
 func (g Group) freezer() (dir, file, frozen, thawed string) {
 	if g.V2 != "" {
 		return g.V2, "cgroup.freeze", "1", "0"
@@ -37,14 +37,14 @@ func (g Group) freezer() (dir, file, frozen, thawed string) {
 }
 
 // Freeze suspends the group's processes until Thaw or Kill. It returns when they are frozen, or with ErrFreezing
-// after two seconds. After any other error they still run. It does not affect the calling process, nor what a
-// daemon such as Docker's has started for the lane.
+// after two seconds. After any other error, they are still running. It affects neither the calling process, nor
+// processes that a daemon such as Docker's has started for the lane.
 func (g Group) Freeze() error {
 	forking.Lock()
 	defer forking.Unlock()
 	dir, file, frozen, _ := g.freezer()
 	for deadline := time.Now().Add(freezeTimeout); time.Now().Before(deadline); time.Sleep(freezePoll) {
-		if err := write(dir, file, frozen); err != nil { // repeated, because version 1 can miss a new process
+		if err := write(dir, file, frozen); err != nil { // repeated, because cgroup v1 can miss a new process
 			return fmt.Errorf("freeze cgroup: %w", err)
 		}
 		if read(dir, file) == "FROZEN" || strings.Contains(read(dir, "cgroup.events"), "frozen 1") {
@@ -70,8 +70,9 @@ func (g Group) Frozen() bool {
 	return state != "" && state != thawed
 }
 
-// Fork calls fork, which starts a process from the thread that called JoinThread, unless the group is frozen.
-// The thread is in version 1's freezer only meanwhile, so that it never freezes itself.
+// Fork calls fork, which must start a process from the thread that called JoinThread. It returns ErrFrozen if the
+// group is frozen. The thread joins the v1 freezer only for the duration of the call, so that it is never frozen
+// itself.
 func (g Group) Fork(fork func() error) error {
 	forking.Lock()
 	defer forking.Unlock()
@@ -87,7 +88,7 @@ func (g Group) Fork(fork func() error) error {
 	return errors.Join(fork(), write(filepath.Join(g.Freezer, "../.."), "tasks", "0"))
 }
 
-// write sets a control file. An empty dir stands for a group that does not exist.
+// write writes a control file. An empty dir means that the group does not exist.
 func write(dir, file, value string) error {
 	if dir == "" {
 		return fmt.Errorf("%s: %w", file, fs.ErrNotExist)

@@ -13,25 +13,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The kernel's bounds.
+// The ranges that the kernel accepts.
 const (
 	minCPUShares = 2
 	MaxCPUShares = 1 << 18
 	MaxProcesses = 1 << 22
 )
 
-// Limits bound the ranks of a lane. A zero field sets no limit.
+// Limits holds the resource limits for the ranks of a lane. A zero field sets no limit.
 type Limits struct {
 	MemoryBytes int64 // none of it may be swapped out
 	Processes   int   // threads count too
 	CPUShares   int64
 	Cores       string // as in cpuset.cpus
-	// Task is the group that Nomad made for the task, in version 1 its cpuset. Nomad keeps the
-	// cores that other tasks reserve out of it.
+	// Task is the cgroup that Nomad created for the task. With cgroup v1, it is the task's cpuset. Nomad excludes
+	// from it the cores that other tasks reserve.
 	Task string
 }
 
-// limit applies each limit that it can, and reports the others.
+// limit applies each limit that it can, and returns an error for the others.
 func (g *Group) limit(h Hierarchies, name string, l Limits) error {
 	var errs []error
 	apply := func(wanted bool, what string, set func(Hierarchies, string, Limits) error) {
@@ -87,7 +87,8 @@ func (g *Group) limitProcesses(h Hierarchies, _ string, l Limits) error {
 	return write(cmp.Or(g.V1, g.V2), "pids.max", strconv.Itoa(min(l.Processes, MaxProcesses)))
 }
 
-// weighCPU sets the weight on a sibling of Nomad's other tasks, because only siblings' weights are compared.
+// weighCPU sets the CPU weight on a cgroup that is a sibling of Nomad's other tasks, because the kernel compares only
+// the weights of siblings.
 func (g *Group) weighCPU(h Hierarchies, name string, l Limits) (err error) {
 	shares := min(max(l.CPUShares, minCPUShares), MaxCPUShares)
 	if h.v1["cpu"] == "" {
@@ -110,7 +111,8 @@ func (g *Group) weighCPU(h Hierarchies, name string, l Limits) (err error) {
 	return write(g.CPU, "cpu.shares", fmt.Sprint(shares))
 }
 
-// limitCores leaves a lane without cores of its own to Nomad's cpuset, which changes while the lane runs.
+// limitCores restricts the lane to its reserved cores. A lane without reserved cores uses Nomad's cpuset, which
+// changes while the lane runs.
 func (g *Group) limitCores(h Hierarchies, _ string, l Limits) error {
 	if h.v1["cpuset"] == "" {
 		if l.Cores == "" && filepath.Dir(g.V2) == l.Task {
@@ -129,7 +131,7 @@ func (g *Group) limitCores(h Hierarchies, _ string, l Limits) error {
 			return err
 		}
 	}
-	if read(l.Task, "cpuset.cpus") == "" || read(l.Task, "cpuset.mems") == "" { // it could not be joined
+	if read(l.Task, "cpuset.cpus") == "" || read(l.Task, "cpuset.mems") == "" { // joining such a cpuset would fail
 		return fmt.Errorf("the cpuset %q is missing or empty", l.Task)
 	}
 	if err := unix.Access(filepath.Join(l.Task, "tasks"), unix.W_OK); err != nil {
@@ -139,7 +141,7 @@ func (g *Group) limitCores(h Hierarchies, _ string, l Limits) error {
 	return nil
 }
 
-// enable hands a controller of version 2 down to the ranks' group.
+// enable enables a v2 controller in each cgroup down to the ranks' group.
 func (g *Group) enable(h Hierarchies, controller string) error {
 	below, ok := strings.CutPrefix(g.V2, h.v2+"/")
 	if !ok || read(h.v2, "cgroup.controllers") == "" {
@@ -155,12 +157,12 @@ func (g *Group) enable(h Hierarchies, controller string) error {
 	return nil
 }
 
-// OOMKills counts the processes that the kernel killed for the memory limit.
+// OOMKills returns the number of processes that the kernel has killed for exceeding the memory limit.
 func (g Group) OOMKills() int {
 	return counter(g.Memory, "memory.events", "oom_kill") + counter(g.Memory, "memory.oom_control", "oom_kill")
 }
 
-// RefusedForks counts the processes and threads that the process limit kept from starting.
+// RefusedForks returns the number of processes and threads that the process limit kept from starting.
 func (g Group) RefusedForks() int { return counter(cmp.Or(g.V1, g.V2), "pids.events", "max") }
 
 func counter(dir, file, key string) int {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Joining one would fail, and with it the lane.
+// Joining an unusable cpuset would fail, and so would the lane.
 func TestLimitCores_UnusableCpusetIsNotJoined(t *testing.T) {
 	for name, files := range map[string]map[string]string{
 		"missing":      {},

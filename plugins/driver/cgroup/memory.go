@@ -9,11 +9,12 @@ import (
 	"strings"
 )
 
-// unreclaimableFields are the entries of memory.stat that the kernel cannot free without swap. Files in a
-// tmpfs are on the anon lists. Version 1 has the first three, and a prefix for sums that include subgroups.
+// unreclaimableFields are the entries of memory.stat that the kernel cannot free without swap. Files in a tmpfs are
+// on the anon lists. Cgroup v1 has only the first three, with a prefix for totals that include subgroups.
 var unreclaimableFields = []string{"active_anon", "inactive_anon", "unevictable", "slab_unreclaimable", "kernel_stack", "pagetables", "sock"}
 
-// UnreclaimableBytes returns the memory whose growth ends in an OOM kill. The group must limit memory.
+// UnreclaimableBytes returns the group's memory that the kernel cannot reclaim, and that causes an OOM kill at the
+// limit. The group must have a memory limit.
 func (g Group) UnreclaimableBytes() (int64, error) {
 	content, err := os.ReadFile(filepath.Join(g.Memory, "memory.stat"))
 	if err != nil {

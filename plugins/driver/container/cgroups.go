@@ -17,17 +17,17 @@ import (
 
 const cgroupDir = "/sys/fs/cgroup"
 
-// cgroupView shows the lane's own cgroups in place of the host's hierarchies, as Docker does. Programs such
-// as Ray read their limits there. enter.c makes /proc/self/cgroup agree with it.
+// cgroupView shows a container the lane's cgroups in place of the host's hierarchies, as Docker does. Programs such
+// as Ray read their limits there. enter.c makes /proc/self/cgroup consistent with this view.
 type cgroupView struct {
 	groups []mount
 	links  map[string]string // such as cpu to cpu,cpuacct
 }
 
-// detachCgroups removes the host's hierarchies from the calling thread's mount namespace. Merely covered, they
-// would stay in a container's mountinfo, where Java takes the first mount of each. Only root can remove them.
+// detachCgroups unmounts the host's hierarchies from the calling thread's mount namespace. If they were only covered,
+// they would stay in a container's mountinfo, where Java uses the first mount of each. Only root can unmount them.
 func detachCgroups() {
-	for unix.Unmount(cgroupDir, unix.MNT_DETACH) == nil { // several may be stacked
+	for unix.Unmount(cgroupDir, unix.MNT_DETACH) == nil { // several mounts may be stacked
 	}
 }
 
@@ -64,7 +64,7 @@ func openCgroups() (cgroupView, error) {
 	return view, err
 }
 
-// ownGroup returns the directory of this process's group in a hierarchy. paths has the groups by controller.
+// ownGroup returns the directory of this process's group in a hierarchy. paths maps each controller to the process's group.
 func ownGroup(hierarchy *mountinfo.Info, paths map[string]string) (dir string, found bool) {
 	controllers := []string{""}
 	if hierarchy.FSType == "cgroup" {
@@ -80,9 +80,9 @@ func ownGroup(hierarchy *mountinfo.Info, paths map[string]string) (dir string, f
 	return "", false
 }
 
-// install follows the mount of /sys.
+// install mounts the view. It must be called after /sys is mounted.
 func (v cgroupView) install() error {
-	if len(v.groups) == 0 || v.groups[0].Target == cgroupDir { // only version 2
+	if len(v.groups) == 0 || v.groups[0].Target == cgroupDir { // the host has only cgroup v2
 		return attachAll(v.groups)
 	}
 	if err := unix.Mount("tmpfs", cgroupDir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "mode=755"); err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// enterLaneGroups moves this process, and so the containers that it starts, into the cgroups of a lane.
-// They have 3 GiB of memory, and the core that it returns.
+// enterLaneGroups moves this process, and thus the containers that it starts, into the cgroups of a lane. They are
+// limited to 3 GiB of memory, and to the core that it returns.
 func (l lab) enterLaneGroups() (core string) {
 	limits := cgroup.Limits{MemoryBytes: 3 << 30, Cores: strconv.Itoa(process.UsableCPUs().List()[0])}
 	name := fmt.Sprintf("test-%d-container", os.Getpid())
@@ -23,7 +23,7 @@ func (l lab) enterLaneGroups() (core string) {
 	origins := []string{filepath.Join("/sys/fs/cgroup", before[""])}
 	if !cgroups.IsCgroup2UnifiedMode() {
 		origins = []string{"/sys/fs/cgroup/unified" + before[""], "/sys/fs/cgroup/memory" + before["memory"], "/sys/fs/cgroup/cpuset" + before["cpuset"]}
-		limits.Task = filepath.Join(origins[2], name) // Nomad makes this one
+		limits.Task = filepath.Join(origins[2], name) // Nomad normally creates this cgroup
 		l.host(fmt.Sprintf("mkdir %[1]s; cat %[1]s/../cpuset.mems >%[1]s/cpuset.mems", limits.Task))
 		l.Cleanup(func() { l.must(cgroups.RemovePath(limits.Task)) })
 	}
@@ -55,8 +55,9 @@ func TestCgroups_ShowTheLanesLimits(t *testing.T) {
 	l.want(c, ownCgroups, "")
 }
 
-// ownCgroups fails unless the container is at the root of each hierarchy, in every way that programs find out,
-// and cannot write to any. Java and Go combine /proc/self/cgroup with the first mount of a hierarchy.
+// ownCgroups is a script that fails unless the container is at the root of each hierarchy, by every method that
+// programs use to find that out, and cannot write to any hierarchy. Java and Go combine /proc/self/cgroup with the
+// first mount of a hierarchy.
 const ownCgroups = `
 	while IFS=: read -r _ controllers path; do [ $path = / ] || echo "$controllers is at $path"; done </proc/self/cgroup
 	found=
@@ -70,7 +71,7 @@ const ownCgroups = `
 	[ -n "$found" ] || echo "no cgroup is mounted"
 	denied mkdir /sys/fs/cgroup/new`
 
-// The layouts are made of this machine's hierarchy of version 2, whichever controllers it has.
+// The test builds each layout from this machine's v2 hierarchy, whichever controllers that has.
 func TestCgroups_Layouts(t *testing.T) {
 	l := newLab(t)
 	l.enterLaneGroups()

@@ -17,7 +17,8 @@ var suitable = []int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_S
 
 const zfsMagic = 0x2fc12fc1
 
-// Check returns why this node cannot run images, or nil. dirs are to hold layers; they may be missing, or empty if unknown.
+// Check returns an error if this node cannot run images. dirs are the directories that will hold layers. They need
+// not exist, and are "" if unknown.
 func Check(dirs ...string) error {
 	if os.Geteuid() != 0 {
 		return errors.New("images need a Nomad client that runs as root")
@@ -42,7 +43,7 @@ func Check(dirs ...string) error {
 	return users.Close()
 }
 
-// CheckSIF returns what else this node lacks to mount a SIF file, or nil.
+// CheckSIF returns an error if this node lacks the additional features that mounting a SIF file needs.
 func CheckSIF() error {
 	if hasFileSystem("squashfs") != nil || !exists(loopControl) {
 		return errors.New("images of earlier releases need the kernel modules loop and squashfs; gangd model remove has one imported again")
@@ -50,7 +51,7 @@ func CheckSIF() error {
 	return nil
 }
 
-// hasFileSystem loads the kernel module if necessary.
+// hasFileSystem returns an error unless the kernel supports a file system. It loads the kernel module if necessary.
 func hasFileSystem(name string) error {
 	fd, err := unix.Fsopen(name, unix.FSOPEN_CLOEXEC)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/go-version"
 )
 
-// The places of CUDA's forward compatibility libraries in an image.
+// The locations of CUDA's forward compatibility libraries in an image.
 const (
 	compatDir = "/usr/local/cuda/compat"
 	// NGC's images keep them in ngcCompatDir, and have ngcCompatLink in their LD_LIBRARY_PATH.
@@ -25,10 +25,10 @@ const (
 
 var geForce = regexp.MustCompile(`(?m)^Model:.*GeForce`)
 
-// linkNGCCompat does what the start-up script of NGC's images does, which runs only with a shell.
+// linkNGCCompat imitates the startup script of NGC's images, which runs only with a shell.
 //
-// That script deletes the link, and creates it again if the library really works. The linker's cache must
-// therefore not list the library, or it would stay in use after the script has rejected it.
+// That script deletes the link, and creates it again if the library really works. The linker's cache must therefore
+// not list the library, or it would stay in use after the script has rejected it.
 func linkNGCCompat(hostVersion string) error {
 	if !prefersCompat(ngcCompatDir, hostVersion) {
 		return nil
@@ -40,8 +40,9 @@ func linkNGCCompat(hostVersion string) error {
 	return err
 }
 
-// prefersCompat applies the rule of the toolkit's hook enable-cuda-compat. The library in dir must be
-// newer than the host's driver, and list its branch. One without a list must be of a later branch.
+// prefersCompat reports whether to use the compatibility library in dir, by the rule of the NVIDIA Container
+// Toolkit's hook enable-cuda-compat. The library must be newer than the host's driver, and list that driver's branch.
+// A library without such a list must be from a later branch.
 func prefersCompat(dir, hostVersion string) bool {
 	paths, _ := filepath.Glob(dir + "/libcuda.so.*.*")
 	if len(paths) != 1 || hasGeForce() {
@@ -58,7 +59,7 @@ func prefersCompat(dir, hostVersion string) bool {
 	return compat.Segments()[0] > host.Segments()[0]
 }
 
-// hasGeForce reports whether the host has a GPU on which the library always fails, with CUDA's error 804.
+// hasGeForce reports whether the host has a GeForce GPU, on which the compatibility library always fails with CUDA error 804.
 func hasGeForce() bool {
 	paths, _ := filepath.Glob("/proc/driver/nvidia/gpus/*/information")
 	return slices.ContainsFunc(paths, func(path string) bool {
@@ -67,7 +68,7 @@ func hasGeForce() bool {
 	})
 }
 
-// compatibleBranches reads an ELF note whose description is JSON.
+// compatibleBranches returns the driver branches that a compatibility library lists, as JSON in an ELF note.
 func compatibleBranches(path string) (branches []int, listed bool) {
 	library, err := elf.Open(path)
 	if err != nil {

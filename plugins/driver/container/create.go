@@ -19,18 +19,18 @@ import (
 )
 
 const (
-	// createTimeout covers ldconfig on a cold disk, and ends the wait for a hung file server.
+	// createTimeout is long enough for ldconfig on a cold disk, and limits the wait for a hung file server.
 	createTimeout   = 5 * time.Minute
 	maxMessageBytes = 8 << 10
 )
 
 var tempDirs = []string{"/tmp", "/var/tmp"}
 
-// Bind shows the file or directory Source at Target.
+// Bind is a bind mount of the file or directory Source at Target.
 type Bind struct {
 	Source, Target string
 	ReadOnly       bool
-	// OfHost selects the host's /tmp, /var/tmp or /dev/shm for a Source there, instead of the lane's.
+	// OfHost resolves a Source in /tmp, /var/tmp or /dev/shm in the host's directory instead of the lane's.
 	OfHost bool
 	// Create makes a directory for a missing Source, as Docker does.
 	Create bool
@@ -40,9 +40,9 @@ type Bind struct {
 type Spec struct {
 	// Binds are mounted in order, with the rights of the lane's user.
 	Binds []Bind
-	// Keep lists paths that must lead to the same files as outside.
+	// Keep lists paths that must refer to the same files inside the container as outside.
 	Keep []string
-	// Hide lists directories of the host that no bind with OfHost shows.
+	// Hide lists directories of the host that a bind with OfHost must not expose.
 	Hide []string
 	// Share lists directories that all users of the container may write to.
 	Share []string
@@ -50,8 +50,9 @@ type Spec struct {
 	Dir, Program, SearchPath string
 }
 
-// order is the input of Main. Its descriptors from rootFD on are detached mounts: the root, SharedDirs, then HostDirs.
-// SharedDirs appear at their own paths: /sys, and the first container's temporary directories.
+// setupRequest is the input of Main. The descriptors from rootFD on are detached mounts: the root, then SharedDirs,
+// then HostDirs. SharedDirs are mounted at their original paths. They are /sys, and the first container's temporary
+// directories.
 type order struct {
 	Spec
 	SharedDirs, HostDirs []string
@@ -60,8 +61,8 @@ type order struct {
 	HostUser             bool
 }
 
-// Create adds a container with a new writable layer. It shares the first one's /tmp and /var/tmp.
-// No command may run in any container until all are created.
+// Create adds a container with a new writable layer. It shares the first container's /tmp and /var/tmp. No command
+// may run in any container until all are created.
 func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,7 +87,7 @@ func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
 	return c, err
 }
 
-// resolveInRoot returns an absolute path of a container without symbolic links.
+// resolveInRoot resolves the symbolic links in a container's path, and returns an absolute path in the container.
 func resolveInRoot(root, path string) string {
 	resolved, err := securejoin.SecureJoin(root, path)
 	if err != nil {
@@ -95,7 +96,7 @@ func resolveInRoot(root, path string) string {
 	return filepath.Join("/", strings.TrimPrefix(resolved, root))
 }
 
-// mountRoot returns the mounts of an order, and lists them in it.
+// mountRoot creates the detached mounts for a container, and lists their paths in o.
 func (r *Runtime) mountRoot(number int, o *order) (mounts []*os.File, err error) {
 	root := rootName(number)
 	if err := r.image.mount(root, filepath.Join("..", ranksDir, root)); err != nil {
@@ -126,13 +127,13 @@ func (r *Runtime) mountRoot(number int, o *order) (mounts []*os.File, err error)
 	return mounts, err
 }
 
-// runMain returns the mount namespace that Main has built.
+// runMain runs Main in a child process, and returns the mount namespace that it has built.
 func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.File, error) {
 	var sources []string
 	for _, b := range o.Binds {
 		sources = append(sources, b.Source)
 	}
-	if err := r.spawner.ReachPaths(sources); err != nil { // ready_timeout would blame the gang long before createTimeout
+	if err := r.spawner.ReachPaths(sources); err != nil { // otherwise ready_timeout would expire long before createTimeout, and blame the gang
 		return nil, fmt.Errorf("create the container: %w", err)
 	}
 	reached, err := r.spawner.Reach(r.command(Argument, mounts...))
@@ -143,7 +144,7 @@ func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.
 	if err != nil {
 		return nil, err
 	}
-	_ = unix.SetNonblock(pair[0], true) // for the deadline; the descriptor is valid
+	_ = unix.SetNonblock(pair[0], true) // deadlines need nonblocking mode; cannot fail on a valid descriptor
 	near := os.NewFile(uintptr(pair[0]), "container")
 	far := os.NewFile(uintptr(pair[1]), "keeper")
 	defer near.Close()
@@ -156,7 +157,7 @@ func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.
 	ctx, cancel := context.WithTimeoutCause(ctx, createTimeout, fmt.Errorf("%w within %v", process.ErrFileSystemHung, createTimeout))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { near.Close() })()
-	_ = json.NewEncoder(near).Encode(o) // the answer tells why it was not read
+	_ = json.NewEncoder(near).Encode(o) // if the child does not read it, its response has the reason
 	answer, _ := io.ReadAll(io.LimitReader(near, maxMessageBytes))
 	line, _, _ := strings.Cut(string(answer), "\n")
 	switch input := new(InputError); {

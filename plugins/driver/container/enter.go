@@ -16,7 +16,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// The first arguments of this program's child processes. IDs are the host's.
+// The first arguments that select the roles of this program's child processes. All IDs in the arguments are host IDs.
 const (
 	// namespaceArgument OWNER creates a user namespace, closes stderr, and exits at the end of stdin.
 	namespaceArgument = "container-namespace"
@@ -28,13 +28,14 @@ const (
 
 const (
 	ownBinary = "/proc/self/exe"
-	// envShield precedes each variable until the process is in its container. Otherwise LD_PRELOAD would run as root.
+	// envShield is prefixed to each environment variable until the process is in its container. Otherwise a library
+	// in LD_PRELOAD would run as root.
 	envShield = "+"
 )
 
 // Container is the file system of one rank.
 type Container struct {
-	// Layer is the host's directory with all that is written to the image's file system.
+	// Layer is the host directory that receives all writes to the image's file system.
 	Layer string
 	// Dir and Home are the start and home directories in that file system.
 	Dir, Home string
@@ -62,8 +63,8 @@ func (r *Runtime) command(argument string, files ...*os.File) process.Command {
 	}
 }
 
-// newUserNamespace takes the contents of uid_map and gid_map. The kernel charges the namespace's
-// inotify instances and other limited objects to its owner, who must therefore not be root.
+// newUserNamespace creates a user namespace whose uid_map and gid_map are uids and gids. The kernel charges the
+// namespace's inotify instances and other limited objects to its owner, which must therefore not be root.
 func newUserNamespace(owner int, uids, gids string) (*os.File, error) {
 	cmd := exec.Command(ownBinary, namespaceArgument, strconv.Itoa(owner))
 	cmd.Env = []string{}

@@ -27,7 +27,7 @@ const (
 // spawner reaps all children, so it also starts the tests' own commands.
 var spawner *process.Spawner
 
-// TestMain runs the tests in a mount namespace of their own.
+// TestMain runs the tests in a private mount namespace.
 func TestMain(m *testing.M) {
 	switch {
 	case len(os.Args) > 1 && os.Args[1] == Argument:
@@ -60,7 +60,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// lab is a directory with the layer "base", which has programs of this machine.
+// lab is a test directory with the layer "base", which contains programs copied from this machine.
 type lab struct {
 	*testing.T
 	dir string
@@ -93,7 +93,7 @@ func (l lab) must(err error) {
 
 func (l lab) path(name string) string { return filepath.Join(l.dir, name) }
 
-// output returns a command's words, and fails if the command does.
+// output runs a command and returns the words of its output. It fails the test if the command fails.
 func (l lab) output(c process.Command) string {
 	l.Helper()
 	r, w, err := os.Pipe()
@@ -116,7 +116,8 @@ func (l lab) host(script string) string {
 	return l.output(process.Command{Path: "/bin/sh", Argv: []string{"sh", "-ec", script}, Dir: l.dir, Env: []string{"PATH=" + process.UsualPath}})
 }
 
-// want runs a script in a container. Its function "denied" fails unless its command does.
+// want runs a script in a container, and checks its output. The script can call "denied COMMAND", which fails unless
+// COMMAND fails.
 func (l lab) want(c *Container, script, want string, env ...string) {
 	l.Helper()
 	const denied = `denied() { if ("$@") 2>/dev/null; then echo "allowed: $*"; exit 1; fi; }; `

@@ -16,7 +16,7 @@ var manifestPatterns = []string{
 	"/etc/OpenCL/vendors/nvidia*.icd",
 }
 
-// libraryPaths returns the libraries that a manifest names by path. The linker's cache finds the others.
+// libraryPaths returns the libraries that a manifest names by path. Other libraries are found through the linker's cache.
 func libraryPaths(manifest string) (paths []string) {
 	for _, name := range libraryNames(manifest) {
 		if filepath.IsAbs(name) {

@@ -6,23 +6,24 @@ import (
 	"strings"
 )
 
-// The files that NCCL reads without being told to.
+// The files that NCCL reads by default.
 const (
 	NCCLConfigFile   = "/etc/nccl.conf"
 	NCCLTopologyFile = "/var/run/nvidia-topologyd/virtualTopology.xml"
 )
 
-// ncclConfig is the part of the host's configuration of NCCL that also applies to containers.
-// Virtual machines describe their real PCI topology there.
+// ncclConfig is the part of the host's NCCL configuration that also applies to containers. Virtual machines describe
+// their real PCI topology there.
 type ncclConfig struct {
 	settings []string // NAME=VALUE
 	files    []string
 }
 
-// findNCCLConfig follows NCCL's setEnvFile, which knows neither quotes nor spaces around a name.
+// findNCCLConfig reads the host's NCCL configuration. It parses like NCCL's setEnvFile, which supports neither quotes
+// nor spaces around a name.
 func findNCCLConfig() ncclConfig {
 	c := ncclConfig{files: []string{NCCLTopologyFile}}
-	content, _ := os.ReadFile(NCCLConfigFile) // as for NCCL, an unreadable file sets nothing
+	content, _ := os.ReadFile(NCCLConfigFile) // NCCL also ignores an unreadable file
 	for line := range strings.Lines(string(content)) {
 		line = strings.TrimRight(line, "\r\n")
 		name, value, isSetting := strings.Cut(line, "=")
@@ -37,8 +38,8 @@ func findNCCLConfig() ncclConfig {
 	return c
 }
 
-// selectsPlugin is true for the settings that refer to the host's libraries. In an image,
-// they would make NCCL fail, or ignore the image's own plugins.
+// selectsPlugin reports whether a setting refers to the host's libraries. In an image, such a setting would make NCCL
+// fail, or ignore the image's own plugins.
 func selectsPlugin(name string) bool {
 	return name == "NCCL_NET" || strings.HasSuffix(name, "_PLUGIN")
 }
@@ -57,7 +58,8 @@ func (c ncclConfig) binds() (binds []Bind) {
 	return binds
 }
 
-// install appends the settings to the image's own. Those win, because NCCL takes the first value of a variable.
+// install appends the host's settings to the image's. The image's settings take precedence, because NCCL uses the
+// first value of a variable.
 func (c ncclConfig) install() error {
 	if len(c.settings) == 0 {
 		return nil

@@ -19,9 +19,9 @@ import (
 
 // Paths in a container.
 const (
-	// DriverDir has the libraries of the host's NVIDIA driver.
+	// DriverDir holds the libraries of the host's NVIDIA driver.
 	DriverDir = "/run/gangd-driver/lib"
-	// fallbackDir has the host's vendor-neutral libraries, behind the image's own.
+	// fallbackDir holds the host's vendor-neutral libraries. The image's own libraries take precedence.
 	fallbackDir  = "/run/gangd-driver/fallback"
 	hostLdconfig = "/run/gangd-driver/ldconfig"
 )
@@ -29,7 +29,7 @@ const (
 var (
 	// cacheEntry matches the 64-bit libraries in the output of ldconfig -p.
 	cacheEntry = regexp.MustCompile(`(?m)^\s+(\S+) \(libc6,[^)]*64[^)]*\) => (.+)$`)
-	// otherVersion matches the driver's libraries whose file names lack its version.
+	// otherVersion matches the driver's libraries whose file names do not contain the driver's version.
 	otherVersion  = regexp.MustCompile(`^libnvidia-(nvvm70|egl-\w+)\.so\.`)
 	vendorNeutral = regexp.MustCompile(`^lib(EGL|GL|GLdispatch|GLESv1_CM|GLESv2|GLX|OpenCL|OpenGL)\.so\.`)
 
@@ -37,23 +37,24 @@ var (
 	driverFiles    = []string{"/usr/share/nvidia/nvoptix.bin", "/run/nvidia-persistenced/socket", "/run/nvidia-fabricmanager/socket"}
 )
 
-// driver is the part of the host's NVIDIA driver that containers need. As with the NVIDIA Container
-// Toolkit, those are the libraries with its version in their names, and the linker's cache lists them.
+// driver holds the files of the host's NVIDIA driver that containers need. As in the NVIDIA Container Toolkit, those
+// are the libraries in the linker's cache that have the driver's version in their names.
 type driver struct {
 	ldconfig string
 	version  string // empty without a driver
 	cuda     string // the host's path of libcuda.so.1
-	// libraries maps paths in the container to the host's, and links maps further names to the former.
+	// libraries maps paths in the container to paths on the host. links maps additional names to those container paths.
 	libraries, links map[string]string
 }
 
-// findDriver reads the host's linker cache. Images that ran under Apptainer may rely on the fallback.
+// findDriver finds the driver in the host's linker cache. withFallback adds the vendor-neutral libraries, on which
+// images that ran under Apptainer may rely.
 func findDriver(withFallback bool) driver {
 	d := driver{ldconfig: "/sbin/ldconfig", libraries: make(map[string]string), links: make(map[string]string)}
 	if exists(d.ldconfig + ".real") { // Ubuntu wraps the static program in a script
 		d.ldconfig += ".real"
 	}
-	cache, _ := exec.Command(d.ldconfig, "-p").Output() // without it, NVML would not be found either
+	cache, _ := exec.Command(d.ldconfig, "-p").Output() // without the cache, NVML would not be found either
 	paths := make(map[string]string)
 	for _, entry := range slices.Backward(cacheEntry.FindAllStringSubmatch(string(cache), -1)) {
 		paths[entry[1]] = entry[2]
@@ -104,7 +105,7 @@ func (d driver) binds() (binds []Bind) {
 	return binds
 }
 
-// manifestFiles returns the host's manifests, and those of the driver's libraries that they name by path.
+// manifestFiles returns the host's manifests, and the driver's libraries that they name by path.
 func (d driver) manifestFiles() (files []string) {
 	libraries := slices.Collect(maps.Values(d.libraries))
 	for _, pattern := range manifestPatterns {
@@ -112,7 +113,7 @@ func (d driver) manifestFiles() (files []string) {
 		for _, manifest := range manifests {
 			files = append(files, manifest)
 			for _, path := range libraryPaths(manifest) {
-				if file, _ := filepath.EvalSymlinks(path); slices.Contains(libraries, file) { // not a 32-bit one
+				if file, _ := filepath.EvalSymlinks(path); slices.Contains(libraries, file) { // skips 32-bit libraries
 					files = append(files, path)
 				}
 			}

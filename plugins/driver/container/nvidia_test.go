@@ -13,8 +13,9 @@ const library = `library() {
 }
 `
 
-// withDriver gives the host a driver of the branch 570, and the layer "base" the program load, which opens libraries.
-// The script runs before the linker's cache is built. Its files in etc and share appear in /etc and /usr/share.
+// withDriver installs a fake driver of branch 570 on the host, and adds the program load, which opens libraries, to
+// the layer "base". The script runs before the linker's cache is built. The files that it creates in etc and share
+// appear in /etc and /usr/share.
 func (l lab) withDriver(script string) {
 	l.Helper()
 	l.host(library + `

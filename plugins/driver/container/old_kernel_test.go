@@ -7,6 +7,6 @@ import (
 )
 
 func TestOldKernel(t *testing.T) {
-	t.Setenv(envLab, "") // the child makes a mount namespace and a directory of its own
+	t.Setenv(envLab, "") // the child creates its own mount namespace and directory
 	oldkernel.Repeat(t, "^Test(Runtime|Container|Driver)_")
 }

@@ -15,17 +15,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// emptyLayer is the lowest one, because a read-only overlay needs two.
+// emptyLayer is always the lowest layer, because a read-only overlay needs at least two.
 const emptyLayer = "empty"
 
-// stack is an image's layers, topmost first. They are short names in the working directory,
-// because all options of a mount must fit in one page.
+// stack holds an image's layers, topmost first. The layers have short names in the working directory, because all
+// options of a mount must fit in one page.
 type stack struct {
 	layers   []string
 	metacopy bool
 }
 
-// newStack links to directories that are listed lowest first.
+// newStack creates a symbolic link in the working directory for each layer in dirs, which lists the lowest layer first.
 func newStack(dirs []string) (s stack, err error) {
 	for i, dir := range slices.Backward(dirs) {
 		if !slices.Contains(dirs[i+1:], dir) { // overlayfs rejects a repeated layer, which its upper copy hides anyway
@@ -36,9 +36,10 @@ func newStack(dirs []string) (s stack, err error) {
 	return s, cmp.Or(err, os.Mkdir(emptyLayer, 0o755))
 }
 
-// mount creates target. The overlay keeps its changes in the directory writable, or is read-only if that is empty.
+// mount creates target, and mounts the overlay there. The overlay stores its changes in the directory writable. If
+// writable is "", the overlay is read-only.
 func (s stack) mount(target, writable string) error {
-	// With xino, all files have the device of the root.
+	// With xino, all files report the same device number as the root.
 	options := "index=off,xino=on,lowerdir=" + strings.Join(append(slices.Clone(s.layers), emptyLayer), ":")
 	if s.metacopy {
 		options += ",metacopy=on"
@@ -75,7 +76,8 @@ func (s stack) mapOwners(users *os.File) (mapped stack, _ error) {
 	return mapped, mapped.mount("mapped", "")
 }
 
-// changeOwners is mapOwners for any kernel. It adds a layer in dir that has the metadata of every file, but no data.
+// changeOwners is the fallback for mapOwners that works on any kernel. It adds a layer in dir that has the metadata
+// of every file, but no data.
 func (s stack) changeOwners(ctx context.Context, id identity, dir string) (stack, error) {
 	const root = "changed"
 	s.metacopy = true
@@ -88,7 +90,7 @@ func (s stack) changeOwners(ctx context.Context, id identity, dir string) (stack
 			return ignoreMissing(err) // a directory of a single layer lists its whiteouts
 		}
 		err = os.Lchown(path, id.uids.onHost(int(stat.Uid)), id.gids.onHost(int(stat.Gid)))
-		if err == nil && stat.Mode&unix.S_IFMT == unix.S_IFREG && stat.Mode&(unix.S_ISUID|unix.S_ISGID) != 0 { // chown has cleared them
+		if err == nil && stat.Mode&unix.S_IFMT == unix.S_IFREG && stat.Mode&(unix.S_ISUID|unix.S_ISGID) != 0 { // chown has cleared these bits
 			err = unix.Chmod(path, stat.Mode&^unix.S_IFMT)
 		}
 		return err

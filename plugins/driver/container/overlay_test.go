@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// BenchmarkChangeOwners measures what a gang waits for without ID-mapped mounts, for an image of 100,000 files.
+// BenchmarkChangeOwners measures how long a gang waits without ID-mapped mounts, for an image of 100,000 files.
 func BenchmarkChangeOwners(b *testing.B) {
 	if os.Geteuid() != 0 {
 		b.Fatal("containers need root")

@@ -28,7 +28,7 @@ type Config struct {
 	// Layers are directories in the format of overlayfs, lowest first. SIF replaces them.
 	Layers []string
 	SIF    *SIF
-	// Dir is created for the writable layers. Only root may be able to reach it.
+	// Dir is created for the writable layers. It must be reachable only by root.
 	Dir string
 	// Host is the lane's user, or nil for root.
 	Host *process.Credential
@@ -36,29 +36,29 @@ type Config struct {
 	SubordinateIDs int
 	// User is as in a Dockerfile.
 	User string
-	// HostUser replaces User. The ranks keep Host's IDs, and cannot change them. They own root's files in
-	// the image, and can access all others. Name and Home describe them in /etc/passwd.
+	// HostUser overrides User: the ranks keep the IDs of Host, and cannot change them. They own root's files in the
+	// image, and can access all other files. Name and Home are used for their entry in /etc/passwd.
 	HostUser   bool
 	Name, Home string
 	Log        hclog.Logger
 }
 
-// InputError is a fault of the image, the command or a bind, rather than of the node.
+// InputError is an error caused by the image, the command or a bind mount, rather than by the node.
 type InputError struct {
 	Message string
-	Errno   unix.Errno // its cause, or 0
+	Errno   unix.Errno // the underlying cause, or 0
 }
 
 func (e *InputError) Error() string { return e.Message }
 func (e *InputError) Unwrap() error { return e.Errno }
 
-// Runtime creates the containers of one lane. Its mounts end with Close, or with this process.
+// Runtime creates the containers of one lane. Its mounts last until Close is called or this process exits.
 type Runtime struct {
 	cfg     Config
 	spawner *process.Spawner
 	user    identity
 	users   *os.File // the user namespace
-	mounts  *os.File // the namespace of mountsDir, in which nothing of the host is hidden
+	mounts  *os.File // the mount namespace with mountsDir, in which no host path is hidden
 	image   stack
 
 	mu         sync.Mutex
@@ -124,7 +124,7 @@ func (r *Runtime) readImage() (err error) {
 
 func (r *Runtime) inMountsDir(f func() error) error {
 	return process.InMountNamespace(r.mounts, func() error {
-		unix.Umask(0o022) // of this thread only, like the directory
+		unix.Umask(0o022) // affects only this thread, like the working directory
 		if err := unix.Chdir(filepath.Join(r.cfg.Dir, mountsDir)); err != nil {
 			return err
 		}
@@ -135,7 +135,7 @@ func (r *Runtime) inMountsDir(f func() error) error {
 // Home returns the home directory of the containers' user.
 func (r *Runtime) Home() string { return r.user.home }
 
-// ReadFile returns a regular file of the image, or nothing.
+// ReadFile returns the content of a regular file in the image, or "" if there is no such file.
 func (r *Runtime) ReadFile(path string) (content string) {
 	_ = r.inMountsDir(func() error { // if that fails, so does Create
 		content = readInRoot("image", path)
@@ -146,7 +146,7 @@ func (r *Runtime) ReadFile(path string) (content string) {
 
 func rootName(container int) string { return fmt.Sprint("root-", container) }
 
-// Close follows Clear, and unmounts the image.
+// Close unmounts the image. It must be called after Clear.
 func (r *Runtime) Close() {
 	r.mounts.Close()
 	r.users.Close()

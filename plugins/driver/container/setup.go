@@ -19,17 +19,18 @@ import (
 )
 
 const (
-	rootFD = 4 // after the user namespace
-	// Main answers with this, an InputError as JSON, or the text of a fault of the node.
+	rootFD = 4 // the preceding descriptor is the user namespace
+	// responseReady is Main's response on success. Otherwise Main responds with an InputError as JSON, or with the
+	// text of an error of the node.
 	answerReady = "ready"
 )
 
-// inputErrors can be caused by the paths of a job or an image.
+// inputErrors are the errors that a path in a job or an image can cause.
 var inputErrors = []unix.Errno{
 	unix.ENOENT, unix.EACCES, unix.EPERM, unix.EEXIST, unix.ENOTDIR, unix.EISDIR, unix.ELOOP, unix.EROFS, unix.ENAMETOOLONG, unix.EINVAL,
 }
 
-// Main builds a container's mount namespace, and holds it until the keeper hangs up. It runs as the
+// Main builds a container's mount namespace, and holds it open until the keeper closes the connection. It runs as the
 // lane's user, with capabilities only in the lane's user namespace.
 func Main() int {
 	var o order
@@ -65,7 +66,8 @@ type mount struct {
 	source *os.File
 }
 
-// build collects all that it needs from the host, and then changes the root. The image's symbolic links thus cannot lead out.
+// build sets up the container's file system. It opens everything that it needs from the host before it changes the
+// root, so the image's symbolic links cannot lead out of the container.
 func (o order) build() error {
 	var passed []mount
 	for i, target := range slices.Concat([]string{"/"}, o.SharedDirs, o.HostDirs) {
@@ -82,7 +84,7 @@ func (o order) build() error {
 	for _, dir := range o.Share {
 		if f, err := os.OpenFile(dir, unix.O_DIRECTORY|unix.O_NOFOLLOW, 0); err == nil {
 			_ = f.Chmod(0o777)
-			_ = f.Close() // one that is not the user's is open already
+			_ = f.Close()
 		}
 	}
 	copies := make(map[string][]byte)
@@ -156,7 +158,8 @@ func openSources(binds []Bind) (mounts []mount, err error) {
 	return mounts, err
 }
 
-// openBinds opens the lane's sources, puts the host's temporary directories back, and opens the rest.
+// openBinds opens the bind sources in the lane's view, then restores the host's temporary directories, and opens the
+// remaining sources.
 func (o order) openBinds(hostDirs []mount) ([]mount, error) {
 	mounts, err := openSources(o.Binds)
 	for _, dir := range hostDirs {
@@ -189,7 +192,7 @@ func changeRoot(root *os.File) error {
 	return cmp.Or(unix.Unmount(".", unix.MNT_DETACH), unix.Chdir("/"))
 }
 
-// writeFiles adds what programs expect of any system.
+// writeFiles adds the files that programs expect on any system.
 func (o order) writeFiles(files map[string][]byte) error {
 	err := os.MkdirAll("/etc", 0o755)
 	for path, content := range files {
@@ -203,13 +206,13 @@ func (o order) writeFiles(files map[string][]byte) error {
 			err = cmp.Or(err, os.Chmod(dir, fs.ModeSticky|0o777))
 		}
 	}
-	// Most images have these, and most programs need neither.
+	// Errors are ignored: most images already have these, and most programs need neither.
 	_ = os.Symlink("/proc/mounts", "/etc/mtab")
 	_ = os.MkdirAll(o.Home, 0o755)
 	return err
 }
 
-// appendLines replaces a file of the image, which may be missing or a link, with a longer copy.
+// appendLines appends lines to a file of the image by replacing it with a copy. The file may be missing, or a symbolic link.
 func appendLines(path, lines string) error {
 	content := strings.TrimLeft(strings.TrimRight(readInRoot("/", path), "\n")+"\n"+lines+"\n", "\n")
 	return cmp.Or(os.RemoveAll(path), os.WriteFile(path, []byte(content), 0o644))
@@ -244,7 +247,7 @@ func (m mount) attach() error {
 	return err
 }
 
-// check finds the faults that no retry would fix.
+// check detects the errors that no retry would fix.
 func (o order) check(kept map[string]fs.FileInfo) error {
 	for path, outside := range kept {
 		if inside, _ := os.Stat(path); outside != nil && !os.SameFile(outside, inside) {

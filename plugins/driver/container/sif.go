@@ -13,13 +13,13 @@ import (
 
 const loopControl = "/dev/loop-control"
 
-// maxLoopTries bounds the races with other processes for a free loop device.
+// maxLoopTries limits the attempts to claim a free loop device, for which other processes compete.
 const maxLoopTries = 100
 
 // SIF is an image in Apptainer's format, as releases up to 3bb55ab6 stored it. Its squashfs was
 // written by an agent, not by a tenant, so the kernel may mount it.
 type SIF struct {
-	// Env is the image's ENV, if it is a template's.
+	// Env is the image's ENV. It is set only for a template's image.
 	Env []string
 
 	path   string
@@ -45,7 +45,7 @@ func ReadSIF(path string) (*SIF, error) {
 	return s, json.NewDecoder(config.GetReader()).Decode(s)
 }
 
-// mount creates target. Its loop device is freed with the mount.
+// mount creates target, and mounts the image there. The loop device is freed when the image is unmounted.
 func (s *SIF) mount(target string) error {
 	file, err := os.Open(s.path)
 	if err != nil {

@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// nobody owns the files whose ID is beyond the subordinate range.
+	// nobody is the ID that owns the files whose ID is beyond the subordinate range.
 	nobody         = 65534
 	maxPasswdBytes = 16 << 20
-	// maxHostGroups keeps gid_map within a page. Further groups still grant access.
+	// maxHostGroups keeps gid_map within one page. Groups beyond the limit are unmapped, but still grant access.
 	maxHostGroups = 64
 )
 
@@ -52,7 +52,7 @@ func findUser(root string, c Config) (identity, error) {
 	}
 	id.uids = idMap{owner: fileID(owner.Uid), inside: inside.Uid, host: id.host.UID, first: c.SubordinateIDs}
 	id.gids = idMap{owner: fileID(owner.Gid), inside: inside.Gid, host: id.host.GID, first: c.SubordinateIDs}
-	for _, gid := range id.host.Groups { // or chgrp, and chown in a team's setgid directory, would not work
+	for _, gid := range id.host.Groups { // otherwise chgrp, and chown in a team's setgid directory, would fail
 		if gid != id.host.GID && gid < gang.FirstSubordinateID && len(id.gids.same) < maxHostGroups {
 			id.gids.same = append(id.gids.same, gid)
 		}
@@ -79,7 +79,7 @@ func findUser(root string, c Config) (identity, error) {
 	return id, nil
 }
 
-// readInRoot returns nothing unless the path leads to a regular file.
+// readInRoot returns the content of a file below root, or "" unless the path leads to a regular file.
 func readInRoot(root, path string) string {
 	f, err := openInRoot(root, path, unix.O_RDONLY|unix.O_NONBLOCK)
 	if err != nil {
@@ -93,7 +93,8 @@ func readInRoot(root, path string) string {
 	return content.String()
 }
 
-// openInRoot resolves symbolic links as in the container. No process may be running in it.
+// openInRoot opens a file below root, resolving symbolic links as the container would. No process may be running in
+// the container.
 func openInRoot(root, path string, flags int) (*os.File, error) {
 	resolved, err := securejoin.SecureJoin(root, path)
 	if err != nil {
@@ -109,14 +110,15 @@ func fileID(id int) int {
 	return id
 }
 
-// idMap maps either user or group IDs. The lane's ID on the host owns the image's files of owner,
-// and appears as inside. The IDs in same are the host's, and all others are subordinate ones, from first on.
+// idMap maps either user or group IDs. host is the lane's ID on the host. It owns the image's files that belong to
+// owner, and appears in the container as inside. The IDs in same map to themselves. All other IDs map to subordinate
+// IDs, starting at first.
 type idMap struct {
 	owner, inside, host, first int
 	same                       []int
 }
 
-// onHost returns the host's ID for that of a file in the image.
+// onHost returns the host ID for the ID of a file in the image.
 func (m idMap) onHost(id int) int {
 	id = fileID(id)
 	switch {
@@ -128,13 +130,13 @@ func (m idMap) onHost(id int) int {
 	return m.first + id
 }
 
-// forFiles returns the map of the layers' mounts, in the format of user_namespaces(7).
+// forFiles returns the ID map for the layers' mounts, in the format of user_namespaces(7).
 func (m idMap) forFiles() string {
 	m.inside = m.owner
 	return m.forProcesses()
 }
 
-// forProcesses is forFiles with owner and inside exchanged.
+// forProcesses returns the ID map for the container's processes. It equals forFiles with owner and inside exchanged.
 func (m idMap) forProcesses() string {
 	var text strings.Builder
 	next := 0

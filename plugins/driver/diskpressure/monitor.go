@@ -17,14 +17,14 @@ import (
 const (
 	// sampleInterval is short, because a program that fills the disk often deletes its files as it fails.
 	sampleInterval = 100 * time.Millisecond
-	// settleTime is how long a volume must have enough space to end the pressure, and how long
-	// the space of one offender gets to become free before another is named.
+	// settleTime is how long a volume must have enough space before the pressure ends. It is also how long the
+	// monitor waits for an offender's space to be freed before it names another offender.
 	settleTime = 10 * time.Second
-	// measureLimit bounds one measurement of the lanes, and the pause after it.
+	// measureLimit limits the duration of one measurement of the lanes, and the pause after it.
 	measureLimit = time.Minute
 )
 
-// Monitor follows the pressure of a node. The zero value is ready to use.
+// Monitor tracks the disk pressure of a node. The zero value is ready to use.
 type Monitor struct {
 	dir    atomic.Pointer[string]
 	report atomic.Pointer[linkpb.DiskPressure]
@@ -34,7 +34,7 @@ type Monitor struct {
 	offender            string
 }
 
-// Watch sets the directory that holds the allocations. Nomad does not tell it before the first task.
+// Watch sets the directory that holds the allocations. Nomad reveals it only with the first task.
 func (m *Monitor) Watch(dir string) { m.dir.Store(&dir) }
 
 // Report returns the current pressure, or nil. It does not touch the disk.
@@ -42,7 +42,7 @@ func (m *Monitor) Report() *linkpb.DiskPressure { return m.report.Load() }
 
 // Run samples the volume until ctx ends. It calls reclaim to free caches, and changed for each new Report.
 func (m *Monitor) Run(ctx context.Context, stateDir string, minFreeMiB *int64, reclaim, changed func()) {
-	if target, err := os.Readlink(spool.Dir(stateDir)); err == nil { // an earlier process had tasks
+	if target, err := os.Readlink(spool.Dir(stateDir)); err == nil { // an earlier plugin process has run tasks
 		m.dir.CompareAndSwap(nil, new(filepath.Dir(target)))
 	}
 	publish := func(report *linkpb.DiskPressure) {
@@ -58,7 +58,7 @@ func (m *Monitor) Run(ctx context.Context, stateDir string, minFreeMiB *int64, r
 			continue
 		}
 		v := Volume{*dir, minFreeMiB}
-		if began.Before(restUntil) && (v.Low() || !m.Report().GetOffender()) { // an offender is withdrawn at once
+		if began.Before(restUntil) && (v.Low() || !m.Report().GetOffender()) { // the backoff does not delay withdrawing an offender
 			continue
 		}
 		if m.sample(ctx, began, v, stateDir, reclaim, publish) {
@@ -67,7 +67,7 @@ func (m *Monitor) Run(ctx context.Context, stateDir string, minFreeMiB *int64, r
 	}
 }
 
-// sample reports whether it measured the lanes.
+// sample checks the volume once, and publishes the result. It reports whether it measured the lanes.
 func (m *Monitor) sample(ctx context.Context, now time.Time, v Volume, stateDir string, reclaim func(), publish func(*linkpb.DiskPressure)) bool {
 	last := m.Report()
 	isShort := func(l level) bool { return l.low() || last != nil && l.free < l.enough() }
@@ -86,7 +86,7 @@ func (m *Monitor) sample(ctx context.Context, now time.Time, v Volume, stateDir 
 		return false
 	}
 	if last == nil {
-		publish(v.report(l)) // measuring can take long
+		publish(v.report(l)) // publish first, because measuring can take long
 	}
 	ctx, cancel := context.WithTimeout(ctx, measureLimit)
 	defer cancel()

@@ -21,7 +21,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
-// By default, a tenth of a file system must be free, but no more than these amounts.
+// By default, the minimum free space is a tenth of the file system, capped at these amounts.
 const (
 	defaultMinBytes  = 2 << 30
 	defaultMinInodes = 10_000
@@ -34,7 +34,7 @@ type Volume struct {
 	MinFreeMiB *int64
 }
 
-// level is the state of one resource of a Volume.
+// level is the usage of one resource of a Volume: bytes or inodes.
 type level struct {
 	total, free, minimum int64
 	inodes               bool
@@ -54,12 +54,12 @@ func (l level) format(n int64) string {
 	return weights.FormatBytes(n)
 }
 
-// enough is what ends the pressure. The margin keeps a node from flapping.
+// enough returns the free amount at which the pressure ends. The margin above the minimum keeps a node from flapping.
 func (l level) enough() int64 { return l.minimum + l.minimum/4 }
 
 func (l level) low() bool { return l.free < l.minimum }
 
-// levels returns the bytes and the inodes. Neither is low if the file system does not report it.
+// levels returns the levels of bytes and inodes. A level that the file system does not report is never low.
 func (v Volume) levels() [2]level {
 	var fs unix.Statfs_t
 	if unix.Statfs(v.Dir, &fs) != nil || v.MinFreeMiB != nil && *v.MinFreeMiB == 0 {
@@ -88,7 +88,7 @@ func (v Volume) find(is func(level) bool) (level, bool) {
 	return level{}, false
 }
 
-// Free returns what users other than root can still allocate.
+// Free returns the space that users other than root can still allocate.
 func (v Volume) Free() allocdir.Space {
 	l := v.levels()
 	return allocdir.Space{Bytes: l[0].free, Inodes: l[1].free}
@@ -108,7 +108,8 @@ func (v Volume) report(l level) *linkpb.DiskPressure {
 	return &linkpb.DiskPressure{Problem: strings.ToValidUTF8(problem, "?")}
 }
 
-// Examine measures the lanes of stateDir, until ctx ends. It returns nil unless the volume is low.
+// Examine measures the lanes in stateDir, and returns a report. It stops measuring when ctx ends. It returns nil
+// unless the volume is low.
 func (v Volume) Examine(ctx context.Context, stateDir string) *linkpb.DiskPressure {
 	if l, low := v.find(level.low); low {
 		return v.examine(ctx, l, stateDir)
@@ -134,15 +135,15 @@ func (v Volume) examine(ctx context.Context, l level, stateDir string) *linkpb.D
 	return report
 }
 
-// user is a lane or, without a name, the partial output that waits for its first upload.
+// consumer is a user of disk space. It is a lane or, if lane is empty, the partial output that awaits its first upload.
 type user struct {
 	lane string
 	disk lane.Disk
 	used allocdir.Space
 }
 
-// measure walks all lanes at once, so that one with many files does not hide the others. Deferred
-// uploads are no user: they can stay for days, and would shield every smaller lane that fills the disk.
+// measure walks all lanes concurrently, so that a lane with many files does not hide the others. Deferred uploads do
+// not count as a consumer: they can stay for days, and would shield every smaller lane that fills the disk.
 func measure(ctx context.Context, stateDir string) (users []*user, deferred allocdir.Space) {
 	var walks sync.WaitGroup
 	defer walks.Wait()
@@ -166,7 +167,7 @@ func measure(ctx context.Context, stateDir string) (users []*user, deferred allo
 	return users, deferred
 }
 
-// pidsOf includes the keeper, which stages results in deleted files.
+// pidsOf returns the processes of a lane. They include the keeper, which stages results in deleted files.
 func pidsOf(dir lane.Dir) []int {
 	k, err := dir.Keeper()
 	if err != nil || !k.Alive() {
@@ -180,7 +181,7 @@ func pidsOf(dir lane.Dir) []int {
 	return pids
 }
 
-// excess is a user's use beyond its reservation. One that the volume could never honor does not count.
+// excess returns how much a consumer uses beyond its reservation. A reservation that the volume could never honor is ignored.
 func (l level) excess(u *user) int64 {
 	if l.inodes || u.disk.ReservedBytes > l.total-l.minimum {
 		return l.of(u.used)
@@ -188,10 +189,10 @@ func (l level) excess(u *user) int64 {
 	return u.used.Bytes - u.disk.ReservedBytes
 }
 
-// judge returns the offender, or else the largest user. The offender is the lane that exceeds its
-// reservation the most. It must hold at least the minimum of free space, and the lanes that exceed
-// their reservations must hold half of what the volume has lost since they started: otherwise something
-// else has filled the disk. A lane whose reservation is unknown never offends.
+// findOffender returns the offender, or else the largest consumer. The offender is the lane that exceeds its
+// reservation the most, on two conditions. It must use at least as much as the minimum of free space. And the lanes
+// that exceed their reservations must together use half of the space that the volume has lost since they started,
+// because otherwise something else has filled the disk. A lane whose reservation is unknown is never the offender.
 func (l level) judge(users []*user) (u *user, offends bool) {
 	var held, freeBefore int64
 	for _, u := range users {

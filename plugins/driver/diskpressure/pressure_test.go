@@ -58,7 +58,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// node has a small file system of its own.
+// node is a test node with a small private file system.
 type node struct {
 	t        *testing.T
 	volume   Volume

@@ -17,7 +17,7 @@ const (
 	outputPoll   = 10 * time.Millisecond
 )
 
-// output is one of a task's FIFOs. Nomad's collector stops for good when the last writer closes it, as
+// output is one of a task's log FIFOs. Nomad's collector stops permanently when the last writer closes the FIFO, as
 // happens when the plugin crashes. Output is then dropped, so that the job still ends with its gang.
 type output struct {
 	path    string
@@ -27,7 +27,7 @@ type output struct {
 
 func newOutput(path string) *output { return &output{path: path} }
 
-// open reports whether the FIFO is open.
+// open opens the FIFO if necessary, and reports whether it is open.
 func (o *output) open() bool {
 	if o.file != nil {
 		return true
@@ -36,7 +36,7 @@ func (o *output) open() bool {
 	if err != nil {
 		return false
 	}
-	// Another task of the allocation may have replaced it, to have the driver write to a file as root.
+	// Another task of the allocation may have replaced the FIFO, to make the driver write to a file as root.
 	if info, err := file.Stat(); err != nil || info.Mode().Type() != os.ModeNamedPipe {
 		file.Close()
 		return false
@@ -83,7 +83,7 @@ func (o *output) write(ctx context.Context, text []byte) {
 	}
 }
 
-// close opens an unused FIFO first, because Nomad blocks for seconds on a FIFO that never had a writer.
+// close closes the FIFO. It first opens an unused FIFO, because Nomad blocks for seconds on a FIFO that never had a writer.
 func (o *output) close() {
 	if o.open() {
 		o.file.Close()

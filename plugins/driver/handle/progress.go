@@ -11,13 +11,13 @@ import (
 const (
 	// keepProgress is how long an allocation's progress outlives its task, which Nomad may restart.
 	keepProgress = time.Hour
-	// detailInterval spaces events of one topic, such as a changing queue position.
+	// detailInterval is the minimum time between events of one topic, such as a changing queue position.
 	detailInterval = 30 * time.Second
-	// reasonInterval spaces events of one state whose reason changes.
+	// reasonInterval is the minimum time between events of one state whose reason changes.
 	reasonInterval = 5 * time.Second
 )
 
-// progress is what an allocation has passed on to Nomad.
+// progress records how much of a gang's output and events an allocation has passed on to Nomad.
 type progress struct {
 	Gang, Cursor string
 	Event        event
@@ -32,7 +32,7 @@ type event struct {
 	At             time.Time
 }
 
-// due reports whether a message should follow this event now.
+// due reports whether a new message should be emitted now, given that e was the last event.
 func (e event) due(topic, message string, now time.Time) bool {
 	state, _, _ := strings.Cut(topic, "/")
 	lastState, _, _ := strings.Cut(e.Topic, "/")
@@ -47,14 +47,15 @@ func (e event) due(topic, message string, now time.Time) bool {
 	return now.Sub(e.At) >= detailInterval
 }
 
-// progressFile is in the plugin's state directory, because a job's author controls the task's.
+// progressFile is the path of a stored progress. It is in the plugin's state directory, because a job's author
+// controls the task directory.
 type progressFile string
 
 func fileOf(stateDir, allocID string) progressFile {
 	return progressFile(filepath.Join(stateDir, "handle-"+filepath.Base(allocID)+".json"))
 }
 
-// read returns the zero value if the file is missing or damaged: the handle then repeats its output.
+// read returns the stored progress, or the zero value if the file is missing or damaged. The handle then repeats its output.
 func (f progressFile) read() (p progress) {
 	if content, err := os.ReadFile(string(f)); err != nil || json.Unmarshal(content, &p) != nil {
 		return progress{}

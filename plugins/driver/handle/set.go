@@ -1,5 +1,5 @@
-// Package handle runs the tasks that stand for gangs in their users' Nomad jobs. A handle has no
-// process: it relays the gang's state and output from the leader, and exits as the gang does.
+// Package handle runs the tasks that represent gangs in their users' Nomad jobs. A handle has no process: it relays
+// the gang's state and output from the leader, and exits as the gang does.
 package handle
 
 import (
@@ -14,13 +14,13 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin"
 )
 
-// Link carries queries to the leader while Run runs.
+// Link is the connection to the leader. Query works only while Run is running.
 type Link struct {
 	Run func(context.Context)
 	Ask func(context.Context, *linkpb.HandleQuery) (*linkpb.HandleStatus, error)
 }
 
-// Set holds the handles of a node. It runs the link only while it has any.
+// Set holds the handles of a node. It runs the link only while it has at least one handle.
 type Set struct {
 	link Link
 	emit func(plugin.TaskEvent)
@@ -47,7 +47,7 @@ func (s *Set) Start(config plugin.TaskConfig, stateDir string, now time.Time) er
 	return nil
 }
 
-// Recover continues a handle where its last process left off.
+// Recover resumes a handle where the previous plugin process left off.
 func (s *Set) Recover(config plugin.TaskConfig, stateDir string, startedAt time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -65,14 +65,14 @@ func (s *Set) Recover(config plugin.TaskConfig, stateDir string, startedAt time.
 	go t.run(ctx)
 }
 
-// Find returns nil if the task is not a handle.
+// Find returns the handle with a task ID, or nil if the task is not a handle.
 func (s *Set) Find(id string) *Task {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.tasks[id]
 }
 
-// Destroy ends a handle and forgets it.
+// Destroy stops a handle, and removes it from the set.
 func (s *Set) Destroy(t *Task) {
 	t.cancel()
 	<-t.done

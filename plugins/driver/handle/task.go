@@ -16,11 +16,11 @@ const (
 	// A handle polls less often the longer nothing has happened.
 	minPoll = 500 * time.Millisecond
 	maxPoll = 5 * time.Second
-	// askTimeout exceeds the leader's limit for a query.
+	// queryTimeout is longer than the leader's own timeout for a query.
 	askTimeout = 45 * time.Second
 	// stopTimeout is how long a stopping handle waits for the leader, which also notices a stopped job by itself.
 	stopTimeout = 2 * time.Second
-	// eventDelay lets Nomad record a last event, which it drops once the task has exited.
+	// eventDelay gives Nomad time to record the last event. Nomad drops events once the task has exited.
 	eventDelay = 100 * time.Millisecond
 )
 
@@ -57,7 +57,7 @@ func (t *Task) event(message string) {
 	t.set.emit(plugin.TaskEvent{TaskID: t.config.ID, AllocID: t.config.AllocID, TaskName: t.config.Name, At: time.Now(), Message: message})
 }
 
-// Wait returns how the handle ended.
+// Wait waits for the handle to end, and returns its exit result.
 func (t *Task) Wait(ctx context.Context) (plugin.ExitResult, error) {
 	select {
 	case <-t.done:
@@ -125,7 +125,7 @@ func (r *relay) follow(ctx context.Context) plugin.ExitResult {
 	return plugin.ExitResult{Code: 128 + int(syscall.SIGTERM), Signal: int(syscall.SIGTERM)}
 }
 
-// apply passes a status on to Nomad, and reports whether it had news.
+// apply passes a status on to Nomad, and reports whether it contained anything new.
 func (r *relay) apply(ctx context.Context, status *linkpb.HandleStatus) bool {
 	now := time.Now()
 	before := r.progress
@@ -134,7 +134,7 @@ func (r *relay) apply(ctx context.Context, status *linkpb.HandleStatus) bool {
 	if r.Event.due(status.Topic, status.Message, now) {
 		r.Event = event{status.Topic, status.Message, now}
 		r.event(status.Message)
-		// Nomad keeps only ten events.
+		// The message also goes to the log, because Nomad keeps only ten events.
 		r.stderr.write(ctx, fmt.Appendf(nil, "gangd  | %s %s\n", now.UTC().Format(time.RFC3339), status.Message))
 	}
 	if status.Gang != "" {

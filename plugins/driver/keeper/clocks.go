@@ -9,11 +9,11 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// clocksEvery is how often a keeper looks what holds down the clocks of its GPUs.
+// throttlePollInterval is how often a keeper checks why its GPUs' clocks are throttled.
 const clocksEvery = 5 * time.Second
 
-// watchClocks opens NVML, which takes its time, as admission does, and then tells gangd
-// why GPUs that work are slow. NVML hangs with a GPU that does, and this with it.
+// watchThrottling opens NVML, and reports to gangd why busy GPUs are throttled. Opening NVML is slow, and overlaps
+// with the admission. If a GPU hangs, NVML hangs too, and so does this function.
 func (k *keeper) watchClocks(ctx context.Context) {
 	known := clocks{}
 	tick := time.NewTicker(clocksEvery)
@@ -33,10 +33,11 @@ func (k *keeper) watchClocks(ctx context.Context) {
 	}
 }
 
-// clocks are what holds them down, by GPU, as gangd was told.
+// throttleState holds the throttle reasons that were last reported to gangd, by GPU UUID.
 type clocks map[string][]string
 
-// look returns what has changed. A GPU that cannot be asked is as it was.
+// poll queries the GPUs, and returns those whose throttle reasons have changed. If a query fails, that GPU keeps its
+// previous reasons.
 func (c clocks) look(throttle func(uuid string) ([]string, error), of []lane.GPU) []*linkpb.Clocks {
 	var news []*linkpb.Clocks
 	for _, g := range of {

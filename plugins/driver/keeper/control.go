@@ -24,15 +24,15 @@ import (
 )
 
 const (
-	// maxControlConns bounds the connections of driver plugins.
+	// maxControlConns limits the concurrent connections from driver plugins.
 	maxControlConns = 64
 	requestTimeout  = 5 * time.Second
 	maxRequestBytes = 1 << 20
-	// execLimit bounds a command that came without a timeout.
+	// execLimit is the timeout of a command whose request sets none.
 	execLimit = 10 * time.Minute
 )
 
-// listenControl opens the lane's control socket for this user alone.
+// listenControl opens the lane's control socket, which only this user can access.
 func listenControl(dir lane.Dir) (net.Listener, error) {
 	path := dir.ControlSocket()
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -48,10 +48,10 @@ func listenControl(dir lane.Dir) (net.Listener, error) {
 	return l, nil
 }
 
-// serveControl answers driver plugins until the listener is closed.
+// serveControl serves the requests of driver plugins until the listener is closed.
 func (k *keeper) serveControl(ctx context.Context, l net.Listener) {
 	slots := make(chan struct{}, maxControlConns)
-	refused := 0 // since there was last a slot
+	refused := 0 // connections refused since a slot was last free
 	for {
 		conn, err := l.Accept()
 		if err != nil {
@@ -97,7 +97,7 @@ func (k *keeper) answer(ctx context.Context, conn net.Conn) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { // the other side sends no more: the end of input is the end of its interest
+	go func() { // the client sends nothing more, so the end of its input means that it has disconnected
 		io.Copy(io.Discard, conn)
 		cancel()
 	}()
@@ -189,14 +189,14 @@ func signalOf(name string) (syscall.Signal, error) {
 
 func usageOf(pids []int) (usage []lane.Usage) {
 	for _, pid := range pids {
-		if s, err := process.Read(pid); err == nil { // else it has exited
+		if s, err := process.Read(pid); err == nil { // an error means that the process has exited
 			usage = append(usage, lane.Usage{PID: pid, User: s.User, System: s.System, RSSBytes: s.RSSBytes})
 		}
 	}
 	return usage
 }
 
-// exec runs a command beside the ranks.
+// exec runs a command alongside the ranks.
 func (r *ranks) exec(ctx context.Context, command process.Command, timeout time.Duration) (*lane.Exec, error) {
 	if timeout <= 0 || timeout > execLimit {
 		timeout = execLimit

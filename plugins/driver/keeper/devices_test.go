@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// newGPUNode lays out a node that has just booted. Its modprobe only registers a major number that
-// no driver has, so opening a file that the device filter allows fails with "No such device".
+// newGPUNode is a script that creates the files of a node that has just booted. Its modprobe only registers a major
+// number that no driver has, so opening a file that the device filter allows fails with "No such device".
 const newGPUNode = `mkdir -p dev/nvidia-caps-imex-channels proc/driver/nvidia sbin elsewhere
 	echo 'ModifyDeviceFiles: 1' >proc/driver/nvidia/params
 	printf '195 nvidia\n 61 nvidia-caps-imex-channels\n' >proc/devices

@@ -11,11 +11,12 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// examineLimit bounds how long measuring a full disk delays the report of a failure.
+// examineLimit limits how long measuring a full disk delays the report of a failure.
 const examineLimit = 5 * time.Second
 
-// reportDiskPressure tells the leader of a full disk ahead of a failure. It must precede the actions,
-// which delete the run's files: the driver plugin's next sample may find the disk empty.
+// reportDiskPressure reports a full disk to the leader before the actions report a failure. It must be called before
+// the actions are performed, because they delete the run's files, and the driver plugin's next sample might then find
+// the disk empty.
 func (k *keeper) reportDiskPressure(ctx context.Context, now time.Time, actions []machine.Action) {
 	if k.cfg.AllocDir == "" || !slices.ContainsFunc(actions, reportsFailure) {
 		return

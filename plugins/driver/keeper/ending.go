@@ -18,16 +18,16 @@ import (
 )
 
 const (
-	// endPollFirst and endPollLimit are the pauses between looks for what is left.
+	// endPollFirst and endPollLimit are the first and the longest pause between checks for remaining processes.
 	endPollFirst = 2 * time.Millisecond
 	endPollLimit = 50 * time.Millisecond
-	// endComplaint is how often a process that does not die is logged: one in
-	// the kernel's hands, as with a GPU that hangs, may take its time.
+	// stuckLogInterval is how often a process that survives SIGKILL is logged. A process that is blocked in the
+	// kernel, for example on a hung GPU, may take long to die.
 	endComplaint = 10 * time.Second
 )
 
-// end signals the lane's processes, and kills them after grace. A later call can only shorten that.
-// No rank starts from now on. The first caller's gone is called when no process is left.
+// end signals the lane's processes, and kills them after grace. A later call can only shorten the grace period. No
+// rank can start afterwards. The gone function of the first call is called when no process is left.
 func (r *ranks) end(ctx context.Context, signal syscall.Signal, grace time.Duration, gone func()) {
 	var graceful context.Context
 	r.mu.Lock()
@@ -49,7 +49,7 @@ func (r *ranks) end(ctx context.Context, signal syscall.Signal, grace time.Durat
 	}
 }
 
-// deadOf finds the ranks that have ended, though nobody may have heard of it yet.
+// deadOf returns, by local rank, whether each process has exited, even if that has not been reported yet.
 func deadOf(children map[int]*process.Child) map[int]bool {
 	dead := make(map[int]bool)
 	for local, child := range children {
@@ -117,7 +117,8 @@ func killUntilGone(ctx, graceful context.Context, log hclog.Logger, remaining fu
 	}
 }
 
-// started returns the processes in the lane's cgroup or, if there are none, the keeper's descendants, which include orphans.
+// started returns the processes in the lane's cgroup. If there are none, it returns the keeper's descendants, which
+// include orphans.
 func (r *ranks) started() []int {
 	pids, err := r.group.PIDs()
 	if err != nil {
@@ -136,7 +137,8 @@ func (r *ranks) started() []int {
 	return pids
 }
 
-// remaining returns the started processes or, if there are none, those that a daemon has started for the lane.
+// remaining returns the same processes as started. If there are none, it returns the processes that a daemon has
+// started for the lane.
 func (r *ranks) remaining() []int {
 	if pids := r.started(); len(pids) > 0 {
 		return pids
@@ -163,8 +165,8 @@ func (r *ranks) killEach(pids []int) {
 		r.log.Warn("failed to kill a rank", "error", err)
 	}
 	for _, pid := range pids {
-		// They were found just now; those that descend from this process nobody
-		// else reaps, so that at most they are dead already.
+		// The PIDs were listed just now. Only this process reaps its descendants, so their PIDs cannot have been
+		// reused, and at worst they are already dead.
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
 }
@@ -181,8 +183,8 @@ func (r *ranks) stop(ctx context.Context, grace time.Duration) error {
 	return killUntilGone(ctx, graceful, r.log, r.remaining, r.killEach)
 }
 
-// requestStop signals the ranks' process groups. A job's kill_signal works as in Nomad instead: only the main
-// processes get it, and their exit ends the grace period.
+// requestStop signals the ranks' process groups. If the job has a kill_signal, it works as in Nomad instead: only the
+// main processes get the signal, and their exit ends the grace period.
 func (r *ranks) requestStop(signal syscall.Signal, endGrace func()) {
 	own := syscall.Signal(r.killSignal.Load())
 	if own == 0 {

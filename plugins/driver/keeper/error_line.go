@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// errorBurst is the longest pause between the error reports of one failure. An older exception counts as handled.
+// errorBurst is the longest pause between the error messages of one failure. An exception that is older counts as handled.
 const errorBurst = 30 * time.Second
 
 var (
@@ -23,12 +23,12 @@ var (
 // torchrun and accelerate, whose failure report omits the worker's exception and ends with a row of "=".
 type errorLine struct {
 	period    int
-	exception string    // the first of the latest burst; the others come from peers
-	raised    time.Time // the end of that burst
-	cause     string    // of the worker exit that the launcher has logged
+	exception string    // the first exception of the latest burst; the others come from peers
+	raised    time.Time // when the last exception of that burst was seen
+	cause     string    // the cause of the worker exit that the launcher has logged
 }
 
-// scan is like next for any number of lines. It reports false if all are blank.
+// scan is like next for any number of lines. found is false if all lines are blank.
 func (e *errorLine) scan(now time.Time, period int, text []byte) (_ periodLine, found bool) {
 	text = bytes.TrimSpace(text)
 	if len(text) == 0 {
@@ -48,12 +48,12 @@ func (e *errorLine) scan(now time.Time, period int, text []byte) (_ periodLine, 
 	return take(text[last:]), true
 }
 
-// mentionsFailure is false if neither pythonException nor workerExit can match. It is much faster than they are.
+// mentionsFailure is a fast filter. It returns false if neither pythonException nor workerExit can match the text.
 func mentionsFailure(text []byte) bool {
 	return bytes.Contains(text, []byte("Error")) || bytes.Contains(text, []byte("Exception")) || bytes.Contains(text, []byte("(exitcode: "))
 }
 
-// next takes a non-empty line, and returns what to report if the rank writes no other.
+// next processes a non-empty line, and returns the line to report if the rank writes nothing more.
 func (e *errorLine) next(now time.Time, l periodLine) periodLine {
 	if l.period != e.period {
 		*e = errorLine{period: l.period} // earlier lines belong to another gang
@@ -75,5 +75,5 @@ func (e *errorLine) next(now time.Time, l periodLine) periodLine {
 	return l
 }
 
-// maxLastLineBytes bounds the line that explains a rank's exit.
+// maxLastLineBytes limits the length of the line that explains a rank's exit.
 const maxLastLineBytes = 300

@@ -60,7 +60,7 @@ func TestErrorLine(t *testing.T) {
 	}
 }
 
-// The last words of a rank are cut between two letters.
+// A rank's last line is truncated at a character boundary.
 func TestLastLineIsText(t *testing.T) {
 	o := newOutput(lane.Dir(t.TempDir()), lane.Config{}, hclog.NewNullLogger())
 	for written, want := range map[string]string{

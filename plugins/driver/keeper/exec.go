@@ -75,7 +75,7 @@ func (s *execSession) send(out *linkpb.ExecOutput) bool {
 	return s.ctx.Err() == nil
 }
 
-// run returns an error only if the command did not start.
+// run runs a command for the session. It returns an error only if the command did not start.
 func (s *execSession) run(start *linkpb.ExecInput) error {
 	files, err := openExecFiles(start.GetTty())
 	if err != nil {
@@ -113,7 +113,7 @@ func (s *execSession) run(start *linkpb.ExecInput) error {
 	return nil
 }
 
-// input applies the client's messages until the stream ends. Without files, it discards them.
+// input applies the client's messages until the stream ends. If files is nil, it discards them.
 func (s *execSession) input(files *execFiles) {
 	defer s.disconnect()
 	for {
@@ -141,12 +141,12 @@ func (s *execSession) heartbeat(exited <-chan struct{}) {
 	}
 }
 
-// hangUp ends a command with its descendants, which a shell puts into other process groups.
+// hangUp ends a command and its descendants, which a shell may have put into other process groups.
 func hangUp(p *spawned) {
-	if p.Exited() { // its PID may be another's by now
+	if p.Exited() { // its PID may have been reused
 		return
 	}
-	below, _ := process.Descendants(p.PID) // what is missed ends with the attempt
+	below, _ := process.Descendants(p.PID) // any process that this misses is killed when the attempt ends
 	_ = p.Signal(syscall.SIGHUP)
 	select {
 	case <-p.Done():

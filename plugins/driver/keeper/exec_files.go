@@ -21,7 +21,7 @@ const (
 	endOfFile = 4
 )
 
-// execFiles are both ends of a command's pipes or terminal.
+// execFiles holds both ends of a command's pipes or terminal.
 type execFiles struct {
 	child process.Stdio
 	// With a terminal, stdin and stdout are its master, and stderr is nil.
@@ -84,7 +84,8 @@ func (f *execFiles) resize(rows, columns uint32) {
 	}
 }
 
-// write blocks while the command does not read, and discards data once it has closed its input.
+// write writes to the command's input. It blocks while the command does not read, and discards data once the command
+// has closed its input.
 func (f *execFiles) write(data []byte, last bool) {
 	if last && f.child.Terminal {
 		data = append(data, endOfFile)
@@ -103,8 +104,8 @@ func (f *execFiles) finish() {
 	_ = errors.Join(f.stdout.SetReadDeadline(deadline), f.stderr.SetReadDeadline(deadline))
 }
 
-// pump passes on a file's content until its end, or until send fails. After the file's deadline, it still
-// passes on what is buffered, so a slow client loses nothing.
+// pump passes a file's content to send until EOF, or until send fails. After the file's deadline, it still sends the
+// buffered data, so a slow client loses nothing.
 func pump(file *os.File, send func([]byte) bool) {
 	buffer := make([]byte, execChunkBytes)
 	for {

@@ -61,7 +61,8 @@ func (s *execSession) heartbeatWhileRunning(ctx context.Context) {
 	}
 }
 
-// attemptPort keeps a session from reaching the next gang in a lane that is reused.
+// attemptPort is a port that is reachable only during the session's attempt. It keeps a session from reaching the
+// next gang in a reused lane.
 type attemptPort struct {
 	session *execSession
 	port    tunnel.Target
@@ -75,7 +76,8 @@ func (p attemptPort) Check() error {
 	return cmp.Or(p.running(), err)
 }
 
-// Dial implements tunnel.Target. An attempt that runs afterwards has run throughout.
+// Dial implements tunnel.Target. It checks the attempt after connecting: if the attempt is still running then, it has
+// been running throughout.
 func (p attemptPort) Dial(ctx context.Context) (net.Conn, error) {
 	if err := p.running(); err != nil {
 		return nil, err

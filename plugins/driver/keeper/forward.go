@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	// maxForwardBytes bounds what waits for Nomad's log collector.
+	// maxForwardBytes limits the output that is queued for Nomad's log collector.
 	maxForwardBytes = 1 << 20
-	// stalledAfter is how long the collector may take to make room for more lines.
+	// stalledAfter is how long a full queue waits for the collector to read before the collector counts as stalled.
 	stalledAfter = 100 * time.Millisecond
 	reopenFirst  = 20 * time.Millisecond
 	reopenLimit  = time.Second
 )
 
-// forwarder writes lines to a FIFO of Nomad's log collector, which breaks when
-// the agent dies and has a reader again when the agent is back. A burst waits for a
-// collector that reads. Once that has stalled, what does not fit is dropped and counted.
+// forwarder writes lines to a FIFO of Nomad's log collector. The FIFO breaks when the Nomad agent dies, and has a
+// reader again when the agent is back. While the collector reads, a burst of output waits for it. Once the collector
+// has stalled, lines that do not fit in the queue are dropped and counted.
 type forwarder struct {
 	path string
 
@@ -43,7 +43,7 @@ func newForwarder(path string) *forwarder {
 	return &forwarder{path: path, changed: make(chan struct{}, 1), taken: make(chan struct{}, 1)}
 }
 
-// put takes whole lines.
+// put queues whole lines.
 func (f *forwarder) put(lines []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -59,7 +59,8 @@ func (f *forwarder) put(lines []byte) {
 	mailbox.Notify(f.changed)
 }
 
-// awaitTake releases mu, which the caller holds, until lines are taken or the collector has stalled.
+// awaitTake waits until lines are taken from the queue, or the collector has stalled. The caller holds mu, which is
+// released during the wait.
 func (f *forwarder) awaitTake() {
 	f.mu.Unlock()
 	select {
@@ -93,7 +94,7 @@ func (f *forwarder) take() []byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.waiting) == 0 {
-		f.reportDropped() // no further lines may come
+		f.reportDropped() // there may be no further line to trigger the notice
 	}
 	if len(f.waiting) == 0 {
 		if f.drained != nil {
@@ -110,7 +111,7 @@ func (f *forwarder) take() []byte {
 	return lines
 }
 
-// flush waits until all is written, or ctx ends.
+// flush waits until all lines are written, or ctx ends.
 func (f *forwarder) flush(ctx context.Context) {
 	f.mu.Lock()
 	drained := f.drained
@@ -124,9 +125,9 @@ func (f *forwarder) flush(ctx context.Context) {
 	}
 }
 
-// run writes until ctx ends. A line whose writing failed is written again. The
-// FIFO is opened even if no line ever comes: the collector of one that nobody
-// has opened waits for seconds at the task's end, while Nomad holds its GPUs.
+// run writes the queued lines until ctx ends, and retries a failed write. It opens the FIFO even if there is no
+// output: at the end of the task, the collector waits for seconds on a FIFO that never had a writer, while Nomad
+// holds the task's GPUs.
 func (f *forwarder) run(ctx context.Context) {
 	file := f.open(ctx)
 	defer func() { file.Close() }() // (*os.File)(nil).Close only returns an error
@@ -160,13 +161,12 @@ func (f *forwarder) run(ctx context.Context) {
 	}
 }
 
-// open waits until somebody reads the FIFO: without blocking, as an open that
-// blocks could not be given up.
+// open opens the FIFO once it has a reader. It polls, because a blocking open could not be cancelled.
 func (f *forwarder) open(ctx context.Context) *os.File {
 	for delays := retry.Exponential(reopenFirst, reopenLimit); ; {
 		file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND|syscall.O_NONBLOCK|syscall.O_NOFOLLOW, 0)
 		if err == nil {
-			// A rank may have replaced it, to have the keeper write to a file as root.
+			// A rank may have replaced the FIFO, to make the keeper write to a file as root.
 			if info, err := file.Stat(); err == nil && info.Mode().Type() == os.ModeNamedPipe {
 				return file
 			}

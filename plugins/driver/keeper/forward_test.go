@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A log collector opens the FIFO and reads to its end. It must get there when
-// the lane ends, even if its ranks never wrote a line.
+// A log collector opens the FIFO and reads until EOF. It must reach EOF when the lane ends, even if the ranks never
+// wrote a line.
 func TestForwarderOpensFIFOWithoutLines(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "stdout.fifo")
 	if err := unix.Mkfifo(path, 0o600); err != nil {

@@ -32,10 +32,10 @@ const (
 	logFlushTimeout = 2 * time.Second
 )
 
-// gangLog stores the output of a lane's ranks as the log of the gang that has the lane.
+// gangLog stores the output of a lane's ranks as the log of the gang that is using the lane.
 type gangLog struct {
 	log hclog.Logger
-	// alloc holds what the store has not taken yet, until it goes to the spool of laneDir.
+	// alloc holds the log segments that are not uploaded yet, until they are moved to the spool of laneDir.
 	alloc   allocdir.Dir
 	laneDir lane.Dir
 	running sync.WaitGroup
@@ -49,9 +49,9 @@ type gangLog struct {
 	taps   map[*tap]logSource
 	run    *linkpb.Run     // nil between runs
 	writer *ranklog.Writer // nil unless the run is logged
-	// switched is true after a Switch. A rank's ModelError may then be that of a background load.
+	// switched is true after a Switch. A rank's ModelError may then come from a background load.
 	switched bool
-	// followedUntil applies to later runs too, because gangd tracks it by lane.
+	// followedUntil is the end of the period of prompt uploads. It applies to later runs too, because gangd tracks it by lane.
 	followedUntil time.Time
 }
 
@@ -92,7 +92,7 @@ func (g *gangLog) destination(from logSource) io.WriteCloser {
 	return g.writer.Stream(int(g.run.GetFirstRank())+from.local, from.kind)
 }
 
-// note adds a line of the keeper's to the first rank's standard error.
+// writeNotice adds a line from the keeper to the first rank's standard error.
 func (g *gangLog) note(message string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -101,7 +101,7 @@ func (g *gangLog) note(message string) {
 	}
 }
 
-// follow has the log uploaded promptly for a while, and reports when the store has the output so far.
+// follow makes the log upload promptly for a while. It sends a report once the output so far is in the blob store.
 func (g *gangLog) follow(order *linkpb.FollowLog, report func(*linkpb.KeeperReport)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -116,7 +116,7 @@ func (g *gangLog) follow(order *linkpb.FollowLog, report func(*linkpb.KeeperRepo
 	g.writer.Follow(g.followedUntil, confirm)
 }
 
-// observe follows the machine's actions. It must see each one before it is performed.
+// observe updates the log for an action of the machine. It must be called before the action is performed.
 func (g *gangLog) observe(ctx context.Context, a machine.Action) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -166,7 +166,7 @@ func (g *gangLog) observeStartup(e machine.Event) {
 	}
 }
 
-// switchTo completes the current log and starts that of run, which may be nil.
+// switchTo completes the current log, and starts the log of run, which may be nil.
 func (g *gangLog) switchTo(ctx context.Context, run *linkpb.Run) {
 	if machine.AttemptOf(run) == machine.AttemptOf(g.run) {
 		return
@@ -201,7 +201,7 @@ func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.W
 	g.uploads = append(g.uploads, logUpload{ctx, cancel})
 	open := g.store
 	rest := spool.Log{BlobURL: run.GetBlobUrl(), Prefix: run.GetLogPrefix()}
-	if rest.Register(g.alloc) == nil { // otherwise the log waits in memory only
+	if rest.Register(g.alloc) == nil { // otherwise the log is buffered only in memory
 		w.SaveTo(rest.Dir)
 	}
 	g.running.Go(func() {
@@ -265,7 +265,7 @@ func describeExit(exit *linkpb.RankExit) (gang.LogKind, string) {
 	}
 }
 
-// flush ends the uploads of a closed lane.
+// flush finishes the uploads of a closed lane.
 func (g *gangLog) flush() {
 	defer time.AfterFunc(logFlushTimeout, func() {
 		for _, u := range g.uploads {

@@ -89,7 +89,7 @@ func TestGangLog_FollowsASwitch(t *testing.T) {
 		{machine.BeginSwitch{Run: &linkpb.Run{Gang: "a", Attempt: 1}}, "a"},
 		{failed(false), ""},
 		{machine.BeginSwitch{Run: &linkpb.Run{Gang: "b", Attempt: 1}}, "b"},
-		{failed(true), "b"}, // the ranks' last lines are still to come
+		{failed(true), "b"}, // the ranks' last lines have yet to arrive
 	} {
 		g.observe(t.Context(), step.action)
 		if g.run.GetGang() != step.want {
@@ -158,7 +158,7 @@ func TestGangLog_LaneClosesWithMoreThanFitsInMemory(t *testing.T) {
 	}
 }
 
-// uploadSpool does the driver plugin's part. Its watcher would stop the clock of synctest.
+// uploadSpool uploads the spool, as the driver plugin would. It avoids the plugin's watcher, which would stop synctest's clock.
 func uploadSpool(t *testing.T, state string) {
 	changed := make(chan struct{}, 1)
 	uploader := &spool.Uploader{StateDir: state, OutageTimeout: time.Minute, Changed: func() { mailbox.Notify(changed) }, Log: hclog.NewNullLogger()}

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
-// handOverSuccess leaves the files of a program that has succeeded to the node.
+// handOverSuccess moves the files of a program that has succeeded to the node's spool.
 func (k *keeper) handOverSuccess(run *linkpb.Run) (spool.Kept, error) {
 	k.handingOver.Lock()
 	defer k.handingOver.Unlock()
@@ -33,8 +33,8 @@ func (k *keeper) handOverSuccess(run *linkpb.Run) (spool.Kept, error) {
 	return spool.Keep(k.cfg.AllocDir, k.dir, outcome)
 }
 
-// handOver leaves the files of a run that the actions end to the node, and notes that in the report.
-// It must precede the actions, which delete the run's files.
+// handOver moves the files of a run to the node's spool if the actions end that run, and records this in the run's
+// report. It must be called before the actions are performed, because they delete the run's files.
 func (k *keeper) handOver(actions []machine.Action) {
 	ended := endedReport(actions)
 	if ended == nil {
@@ -77,7 +77,7 @@ func restartsAfter(ended *linkpb.Ended, cancel *linkpb.Cancel) bool {
 	return cancel.GetRestarts() && cancel.GetGang() == ended.GetGang() && cancel.GetAttempt() == ended.GetAttempt()
 }
 
-// recordExit writes the end of an ordinary program's run to the node's disk, for a leader that this keeper never reaches.
+// recordExit writes the outcome of an ordinary program's run to the node's disk, in case this keeper never reaches the leader.
 func (k *keeper) recordExit(now time.Time, actions []machine.Action) {
 	if k.cfg.Resident() {
 		return

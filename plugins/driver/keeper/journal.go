@@ -11,31 +11,31 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// statusInterval is the least time between two events that only say what the lane is doing.
-// Nomad keeps ten events of a task, and each costs a Raft write.
+// statusInterval is the minimum time between two events that only describe the lane's status. Nomad keeps ten events
+// of a task, and each costs a Raft write.
 const statusInterval = 2 * time.Second
 
-// journal keeps a lane's events until a driver plugin has read them.
+// journal buffers a lane's task events until a driver plugin has read them.
 type journal struct {
 	log hclog.Logger
 
 	mu        sync.Mutex
-	waiting   []lane.Event // the oldest give way to more than lane.MaxEvents
-	dropped   int          // of them, since that was last logged
+	waiting   []lane.Event // at most lane.MaxEvents; the oldest are dropped
+	dropped   int          // events dropped since that was last logged
 	last      int
 	followers int
 	changed   chan struct{} // closed and replaced when something changes
 
 	held     *lane.Event // the newest status, until it is due
-	statusAt time.Time   // when the last one was released
+	statusAt time.Time   // when the last status was released
 }
 
 func newJournal(log hclog.Logger) *journal {
 	return &journal{log: log, changed: make(chan struct{})}
 }
 
-// tell records an event. A status replaces one that is still held. An idle status is always held,
-// so that a change of gangs makes one event instead of two.
+// record records a task event. A status event replaces any status that is still held. An idle status is always held,
+// so that a change of gangs produces one event instead of two.
 func (j *journal) tell(now time.Time, t machine.Tell) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -83,8 +83,7 @@ func (j *journal) add(at time.Time, message string) {
 	j.wake()
 }
 
-// account logs, once there is somebody to read, what there was no room for. The
-// caller holds mu.
+// logDropped logs how many events were dropped. It is called once the journal has a reader. The caller holds mu.
 func (j *journal) account() {
 	if j.dropped > 0 {
 		j.log.Warn("dropped task events that no driver plugin read", "dropped", j.dropped, "kept", lane.MaxEvents)
@@ -97,7 +96,7 @@ func (j *journal) wake() {
 	j.changed = make(chan struct{})
 }
 
-// follow sends events until ctx ends or a send fails. What was sent is forgotten.
+// follow sends events until ctx ends or a send fails. It removes each event that it has sent.
 func (j *journal) follow(ctx context.Context, send func(lane.Event) error) {
 	j.attach(1)
 	defer j.attach(-1)
@@ -126,7 +125,7 @@ func (j *journal) attach(n int) {
 	j.wake()
 }
 
-// flush waits until a follower, if there is one, has read all, or ctx ends.
+// flush waits until a follower, if there is one, has read all events, or ctx ends.
 func (j *journal) flush(ctx context.Context) {
 	for {
 		j.mu.Lock()
@@ -163,7 +162,7 @@ func (j *journal) forget(sequence int) {
 	}
 }
 
-// unread returns what nobody has read.
+// unread returns the events that no follower has read.
 func (j *journal) unread() []lane.Event {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -35,33 +35,34 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// Argument, as the program's first argument and followed by a lane's
-// directory, calls for Main.
+// Argument, as the program's first argument, selects Main. The second argument is the lane's directory.
 const Argument = "keeper"
 
-// LockFD is the descriptor under which a keeper inherits its lane's lock.
+// LockFD is the file descriptor at which a keeper inherits its lane's lock.
 const LockFD = 3
 
 const (
 	maxQueuedReports = 4096
 	maxQueuedOrders  = 64
 	maxQueuedEvents  = 1024
-	// lastWordsTimeout bounds how long the last words may take to gangd.
+	// finalReportsTimeout limits the wait for the last reports to reach gangd.
 	lastWordsTimeout = time.Second
-	// flushTimeout bounds how long the last lines and events may take to Nomad.
+	// flushTimeout limits the wait for the last output and task events to reach Nomad.
 	flushTimeout = 500 * time.Millisecond
 )
 
 var bootID = sync.OnceValue(link.BootID)
 
-// keeper runs a machine in the world.
+// keeper connects a lane's state machine to the node and to gangd: it feeds events to the machine, and performs the
+// resulting actions. Only the loop uses the machine. Other goroutines post events, and read the state that the loop
+// publishes.
 type keeper struct {
 	dir   lane.Dir
 	cfg   lane.Config
 	log   hclog.Logger
 	self  lane.Keeper
 	ports map[string]uint32
-	// rendezvous is nil without load_together.
+	// rendezvous is the port reserved for load_together. It is nil without that setting.
 	rendezvous *portrange.Reservation
 	// localHost is true if the host has no writable network mount.
 	localHost bool
@@ -73,11 +74,11 @@ type keeper struct {
 	orders    chan *linkpb.KeeperOrder
 	events    chan machine.Event
 	signals   chan os.Signal
-	// unlinked is closed when there is no stream to gangd any more, nor will be.
+	// unlinked is closed when the link to gangd has ended permanently.
 	unlinked chan struct{}
 	ended    chan struct{} // closed when exit is set
 	exit     lane.Exit
-	answers  sync.WaitGroup // requests being answered
+	answers  sync.WaitGroup // control requests in progress
 	// handingOver is held while a run's files are moved to the spool. A lane can close during that.
 	handingOver sync.Mutex
 	clearing    sync.WaitGroup // removals of earlier runs' files
@@ -99,18 +100,18 @@ type keeper struct {
 	// failedMillis is when a rank of the current run failed, or 0.
 	failedMillis int64
 
-	mu          sync.Mutex // what other goroutines see of the machine
+	mu          sync.Mutex // guards the machine's published state, below
 	hello       *linkpb.Admit
 	wasAdmitted bool
 	late        []*linkpb.KeeperReport
-	// dropped is how many reports the log says that the queue had no room for.
+	// dropped is the number of dropped reports that have been logged so far.
 	dropped int
 }
 
-// Main is the life of a keeper's process. It returns the exit code.
+// Main runs a keeper process, and returns its exit code.
 func Main(directory string) int {
 	log := newLogger(os.Stderr)
-	// Nothing that happens to terminals, pipes or parents ends a keeper.
+	// A keeper must survive a closed terminal, a broken pipe and the death of its parent.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGHUP)
 	dir := lane.Dir(filepath.Clean(directory))
 	lock, err := dir.Inherit(LockFD)
@@ -134,7 +135,7 @@ func Main(directory string) int {
 	return 0
 }
 
-// newKeeper returns a keeper that has all it needs to request admission.
+// newKeeper returns a keeper that is ready to request admission.
 func newKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 	cfg, err := dir.Config()
 	if err != nil {
@@ -179,7 +180,7 @@ func (k *keeper) setUp() error {
 		k.journal.tell(time.Now(), machine.Tell{Message: "The lane runs without some of its limits: " + strings.ReplaceAll(err.Error(), "\n", "; ")})
 	}
 	spawner, err := process.NewSpawner(k.self.Group)
-	if err == nil && k.cfg.PrivateNetwork { // not a hook, because Nomad's commands can start before those
+	if err == nil && k.cfg.PrivateNetwork { // not a hook, because Nomad's commands can start before the hooks run
 		err = spawner.IsolateNetwork()
 	}
 	k.hooks = launch.NewChain(k.dir, k.cfg, user, k.log, k.assemble(spawner)...)
@@ -189,13 +190,14 @@ func (k *keeper) setUp() error {
 
 func (k *keeper) post(e machine.Event) { k.events <- e }
 
-// run returns when the lane has ended and its end is recorded.
+// run runs the keeper. It returns when the lane has ended and its exit is recorded.
 func (k *keeper) run() error {
 	ctx, cancel := context.WithCancel(blob.WithWriteGate(context.Background(), k.gate.wait))
 	defer cancel()
 	k.publish()
 	k.queue.Replay(k.replay)
-	// The admission waits for Consul, and joining a cgroup waits for the kernel, so they overlap. Orders wait for the loop.
+	// Admission waits for Consul, and joining a cgroup waits for the kernel, so the two run concurrently. Orders are
+	// queued until the loop starts.
 	go func() {
 		defer close(k.unlinked)
 		cfg := link.ClientConfig{
@@ -223,7 +225,7 @@ func (k *keeper) run() error {
 	return k.part(ctx, func() { control.Close(); cancel() }, exit)
 }
 
-// resolver finds gangd where the operator said, or in Consul.
+// resolver returns a resolver that finds gangd at the configured addresses, or in Consul.
 func resolver(n lane.Node) link.Resolver {
 	resolvers := []link.Resolver{link.Static(n.GangdAddresses)}
 	if n.ConsulAddress != "" {
@@ -232,7 +234,7 @@ func resolver(n lane.Node) link.Resolver {
 	return link.Chain(resolvers...)
 }
 
-// loop feeds the machine until it finishes.
+// loop feeds events to the machine and performs its actions, until the machine finishes.
 func (k *keeper) loop(ctx context.Context) lane.Exit {
 	signal.Notify(k.signals, syscall.SIGTERM, syscall.SIGINT)
 	timer := time.NewTimer(0)
@@ -268,7 +270,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 		k.handOver(actions)
 		actions = k.resetLane(actions)
 		k.recordExit(now, actions)
-		k.publish() // before gangd can hear of it
+		k.publish() // before any report of the change reaches gangd
 		for _, a := range actions {
 			if f, ok := a.(machine.Finish); ok {
 				k.relay.flush(now, true)
@@ -293,8 +295,7 @@ func (k *keeper) nextTick(now time.Time) time.Duration {
 	return max(next.Sub(now), 0)
 }
 
-// perform does what the machine decided. What takes time is done beside the
-// loop, and answered by an event.
+// perform executes one action of the machine. A slow action runs in the background, and posts its result as an event.
 func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	switch a := a.(type) {
 	case machine.Report:
@@ -360,7 +361,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	}
 }
 
-// publish shows others what the machine is at.
+// publish makes the machine's current state visible to other goroutines.
 func (k *keeper) publish() {
 	k.gate.openUntil(k.machine.WritableUntil())
 	hello := k.machine.Hello()
@@ -395,8 +396,8 @@ func (k *keeper) admit() *linkpb.Admit {
 	return proto.CloneOf(k.hello)
 }
 
-// replay gives what gangd may not have heard, at each start of a stream. What is
-// lost for good, since it found no room while there was none, is logged then.
+// replay returns the reports that gangd may have missed. It is called at the start of each stream. It also logs how
+// many reports were lost because the queue overflowed while there was no stream.
 func (k *keeper) replay() []*linkpb.KeeperReport {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -427,9 +428,9 @@ func (k *keeper) status() lane.Status {
 	}
 }
 
-// part says the last words, to gangd first, and leaves the lane.
+// shutDown sends the last reports to gangd, flushes the output and task events, and records the lane's exit.
 func (k *keeper) part(ctx context.Context, stop context.CancelFunc, exit lane.Exit) error {
-	if event := gang.WithoutQuotes(exit.Message); event != exit.Message { // it becomes a task event
+	if event := gang.WithoutQuotes(exit.Message); event != exit.Message { // the message becomes a task event
 		k.output.note(time.Now(), exit.Message)
 		exit.Message = event
 	}
@@ -460,8 +461,8 @@ func (k *keeper) part(ctx context.Context, stop context.CancelFunc, exit lane.Ex
 	return err
 }
 
-// awaitHeard waits until gangd has the last reports, but not for long where it is away. A keeper
-// with a finished run waits until it is stopped, because the work would otherwise be repeated.
+// awaitFinalReports waits until gangd has received the last reports, but only briefly if gangd is unavailable. A
+// keeper with a finished run waits until it is stopped, because the work would otherwise be repeated.
 func (k *keeper) awaitHeard() {
 	k.queue.Close()
 	limit := time.NewTimer(lastWordsTimeout)
@@ -473,7 +474,7 @@ func (k *keeper) awaitHeard() {
 		select {
 		case <-k.unlinked:
 			return
-		case <-k.orders: // which come too late
+		case <-k.orders: // too late to execute
 		case e := <-k.events:
 			if _, stopped := e.(machine.Stopped); stopped {
 				limit.Reset(lastWordsTimeout)

@@ -16,7 +16,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// assemble creates the parts that prepare and run the ranks, and returns the hooks in their order.
+// assemble creates the components that prepare and run the ranks, and returns the hooks in the order in which they run.
 func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 	log := k.log
 	warn := k.output.warn
@@ -70,7 +70,7 @@ func (k *keeper) prepare(ctx context.Context, a machine.Prepare) error {
 	return err
 }
 
-// dispatch prepares a run, and gives it to all ranks.
+// dispatch prepares a run, and sends it to all ranks.
 func (k *keeper) dispatch(ctx context.Context, a machine.Dispatch) machine.Dispatched {
 	k.clearing.Wait() // the run must not see the files of the gang before it
 	c, err := k.hooks.PrepareRun(ctx, a)
@@ -85,7 +85,7 @@ func (k *keeper) dispatch(ctx context.Context, a machine.Dispatch) machine.Dispa
 	return e
 }
 
-// stopRun ends a run's further commands and its hooks' background work. Its files stay.
+// stopRun ends a run's extra commands and its hooks' background work. It does not delete the run's files.
 func (k *keeper) stopRun() {
 	k.spawns.close(syscall.SIGKILL)
 	k.cancelRun()

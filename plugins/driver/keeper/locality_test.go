@@ -18,7 +18,7 @@ import (
 // reportLocality prints a process's CPUs, memory policy and adapters.
 const reportLocality = `echo $(grep Cpus_allowed_list /proc/self/status | cut -f2) $(head -1 /proc/self/numa_maps | cut -d' ' -f2) $GANGD_RDMA_PORTS $NCCL_IB_HCA >report-$LOCAL_RANK`
 
-// TestRanks_Locality starts real processes. The machine needs only NUMA node 0: the tree gives it
+// TestRanks_Locality starts real processes. The machine needs only NUMA node 0: the fake sysfs tree gives that node
 // one CPU and the first GPU, and puts the second GPU on a node without usable CPUs.
 func TestRanks_Locality(t *testing.T) {
 	usable := process.UsableCPUs()

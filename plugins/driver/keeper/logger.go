@@ -7,13 +7,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// newLogger returns the keeper's logger. It indents the further lines of a message, which can quote a
-// program. The driver would otherwise take a quoted "panic: " for the keeper's own crash.
+// newLogger returns the keeper's logger. It indents the continuation lines of a message, which can quote a program.
+// The driver would otherwise mistake a quoted "panic: " for a crash of the keeper.
 func newLogger(out io.Writer) hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{Name: "keeper", Level: hclog.Info, Output: indenter{out}})
 }
 
-// indenter relies on hclog to write each entry at once.
+// indenter indents the continuation lines of log entries. It relies on hclog to write each entry in a single call.
 type indenter struct{ out io.Writer }
 
 func (w indenter) Write(entry []byte) (int, error) {

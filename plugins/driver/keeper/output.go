@@ -21,27 +21,26 @@ import (
 )
 
 const (
-	// maxLineBytes is where a longer line is broken.
+	// maxLineBytes is the length at which a longer line is split.
 	maxLineBytes = 64 << 10
-	// maxKeptBytes is the size of an output file; there is one older than the present one.
+	// maxKeptBytes is the size at which an output file is rotated. One older file is kept.
 	maxKeptBytes = 8 << 20
 )
 
-// output takes the lines of all ranks: into files of the lane, and on to Nomad.
+// output collects the lines of all ranks, writes them to the lane's files, and forwards them to Nomad.
 type output struct {
 	log      hclog.Logger
 	streams  map[string]*stream // stdout and stderr
 	gangLog  *gangLog
 	activity outputActivity
-	// first is the global number of the lane's first rank; before the first
-	// run, ranks are called by their local number.
+	// first is the global number of the lane's first rank. Before the first run, ranks are labeled with their local number.
 	first atomic.Int64
-	// secrets are those of the gang that the lane was last prepared for. Only that gang can use the
-	// lane until it is reset, which no process survives.
+	// secrets holds the secrets of the gang that the lane was last prepared for. Only that gang can use the lane
+	// until it is reset, and no process survives a reset.
 	secrets atomic.Pointer[mask.Secrets]
 }
 
-// stream is one of the two outputs of a lane.
+// stream is a lane's standard output or standard error.
 type stream struct {
 	forward *forwarder
 	log     hclog.Logger
@@ -58,7 +57,8 @@ func newStream(path, fifo string, log hclog.Logger) *stream {
 	return &stream{forward: newForwarder(fifo), log: log, file: logfile.Writer{Path: path, MaxBytes: maxKeptBytes, Backups: 1}}
 }
 
-// write adds whole lines, which the caller must not modify afterwards. A full disk costs the lines, not the lane.
+// write adds whole lines, which the caller must not modify afterwards. If the disk is full, the lines are lost but
+// the lane continues.
 func (s *stream) write(lines []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,7 +95,7 @@ func (o *output) flush(ctx context.Context) {
 	}
 }
 
-// rankOutput is the reading end of one output of a rank.
+// rankOutput is the read end of a rank's standard output or standard error.
 type rankOutput struct {
 	pipe *tap
 	done chan struct{} // closed at the end of the output
@@ -108,7 +108,7 @@ type periodLine struct {
 	text   string
 }
 
-// attach makes a pipe for a rank's output and returns its writing end.
+// attach creates a pipe for a rank's output, and returns its write end.
 func (o *output) attach(local int, name string) (*rankOutput, *os.File, error) {
 	read, write, err := os.Pipe()
 	if err != nil {
@@ -192,7 +192,7 @@ func drainOutputs(outputs []*rankOutput, limit time.Duration) (closed bool) {
 	return true
 }
 
-// lastLine is the line of the current run that errorLine has selected.
+// lastLine returns the line of the current run that errorLine has selected.
 func (r *rankOutput) lastLine() string {
 	if last := r.last.Load(); last != nil && last.period == r.pipe.current() {
 		return last.text
@@ -200,8 +200,7 @@ func (r *rankOutput) lastLine() string {
 	return ""
 }
 
-// note puts a line of the keeper's own between those of the ranks: a lane's log has
-// one gang after another.
+// writeNotice writes a line from the keeper between the ranks' lines. Such lines separate the successive gangs in a lane's log.
 func (o *output) note(now time.Time, message string) {
 	o.streams["stderr"].write(fmt.Appendf(nil, "gangd  | %s %s\n", now.UTC().Format("2006-01-02T15:04:05.000Z"), message))
 }

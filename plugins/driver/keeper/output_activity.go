@@ -31,7 +31,7 @@ type activityReader struct {
 	pipe     *tap
 	local    int
 	activity *outputActivity
-	// line is the start of the unfinished line.
+	// line holds the beginning of the current, unfinished line.
 	line []byte
 }
 

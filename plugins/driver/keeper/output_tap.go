@@ -28,11 +28,11 @@ type tap struct {
 	periods []period
 	closed  bool
 	masker  *mask.Stream
-	// masked is the output of the period reading that is in the log, and that Read has yet to return.
+	// masked holds masked output of the period in reading. It is already in the log, but Read has yet to return it.
 	masked bytes.Buffer
 }
 
-// period is the time between two calls of redirect.
+// period is the interval between two calls of redirect. Its output goes to one destination.
 type period struct {
 	number int
 	to     io.WriteCloser
@@ -141,7 +141,8 @@ func (t *tap) fill(fd int, buffer []byte) error {
 	return nil
 }
 
-// flush delivers what only looked like the beginning of a secret, at the end of the oldest period.
+// flush is called at the end of the oldest period. It delivers the bytes that the masker withheld because they looked
+// like the start of a secret.
 func (t *tap) flush() { t.deliver(t.masker.Flush(nil)) }
 
 // deliver passes masked output to the log of the oldest period, and to the reader.

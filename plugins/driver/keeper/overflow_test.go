@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// TestDroppedReportsAreLogged: once for each overflow, when a stream is there again.
+// Each overflow is logged once, when the next stream starts.
 func TestDroppedReportsAreLogged(t *testing.T) {
 	var log bytes.Buffer
 	k := &keeper{queue: link.NewQueue(2), log: hclog.New(&hclog.LoggerOptions{Output: &log})}
@@ -36,7 +36,7 @@ func TestDroppedReportsAreLogged(t *testing.T) {
 	}
 }
 
-// TestRefusedRequestsAreLogged: the first, and how many they were.
+// The first refused request is logged, and later the number of refused requests.
 func TestRefusedRequestsAreLogged(t *testing.T) {
 	log := make(lines, 10)
 	dir := lane.Dir(t.TempDir())
@@ -62,7 +62,7 @@ func TestRefusedRequestsAreLogged(t *testing.T) {
 	for i := range waiting {
 		waiting[i] = dial()
 	}
-	refused := func() bool { // closed without an answer
+	refused := func() bool { // reports whether the connection is closed without a response
 		conn := dial()
 		defer conn.Close()
 		if _, err := conn.Write([]byte("?\n")); err != nil {
@@ -95,7 +95,7 @@ func TestRefusedRequestsAreLogged(t *testing.T) {
 	}
 }
 
-// lines are what is logged, one by one.
+// lines is a log writer that sends each entry to the channel.
 type lines chan string
 
 func (l lines) Write(p []byte) (int, error) {

@@ -16,7 +16,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// freezeLimit bounds retries, because a successor may start 3 s after the lease has ended.
+// freezeLimit limits how long freezing is retried, because a successor may start 3 s after the lease has ended.
 const freezeLimit = 2 * time.Second
 
 func (k *keeper) pause(a machine.Pause) {
@@ -28,7 +28,7 @@ func (k *keeper) pause(a machine.Pause) {
 	var overrides gang.Overrides
 	_ = json.Unmarshal(a.Run.GetOverrides(), &overrides) // empty if the gang has none
 	k.checkpoints.Pause(k.flushPaths(slices.Concat(k.cfg.SharedPaths(), overrides.SharedPaths())))
-	pids, _ := k.self.Group.PIDs() // without a cgroup, all were stopped
+	pids, _ := k.self.Group.PIDs() // without a cgroup, all processes are in freezer.stopped
 	for _, ref := range k.freezer.stopped {
 		pids = append(pids, ref.PID)
 	}
@@ -47,8 +47,8 @@ func (k *keeper) resume(a machine.Resume) {
 	k.checkpoints.Resume()
 }
 
-// flushPaths writes back the file systems of paths. The kernel would otherwise do so up to 30 s later,
-// over the data of a successor.
+// flushPaths flushes the file systems of paths in the background. The kernel would otherwise flush them up to 30 s
+// later, and overwrite the data of a successor.
 func (k *keeper) flushPaths(paths []string) <-chan struct{} {
 	var flushing sync.WaitGroup
 	for _, path := range paths {
@@ -72,7 +72,8 @@ type freezer struct {
 	stopped []process.Ref
 }
 
-// freeze also looks outside the cgroup if the lane has a launcher, which may have a daemon start the ranks.
+// freeze suspends the lane's processes. If the lane has a launcher, it also searches outside the cgroup, because the
+// launcher may have a daemon start the ranks.
 func (f *freezer) freeze(group cgroup.Group, dir lane.Dir, launcher bool) error {
 	deadline := time.Now().Add(freezeLimit)
 	err := group.Freeze()
@@ -90,7 +91,7 @@ func (f *freezer) freeze(group cgroup.Group, dir lane.Dir, launcher bool) error 
 			seen[pid] = true
 		}
 	}
-	for before := -1; before < len(seen); { // until none has forked meanwhile
+	for before := -1; before < len(seen); { // repeat until a pass finds no new process
 		before = len(seen)
 		roots, err := dir.Strays()
 		for err != nil && time.Now().Before(deadline) { // the search times out on a busy host
@@ -107,7 +108,7 @@ func (f *freezer) freeze(group cgroup.Group, dir lane.Dir, launcher bool) error 
 	return nil
 }
 
-// stopTrees stops the roots, other than this process, and their descendants, unless they were seen before.
+// stopTrees sends SIGSTOP to the roots, other than this process, and to their descendants. It skips the processes in seen.
 func (f *freezer) stopTrees(roots []int, seen map[int]bool) error {
 	for _, root := range roots {
 		if seen[root] {
@@ -140,13 +141,14 @@ func (f *freezer) thaw(group cgroup.Group) error {
 	return group.Thaw()
 }
 
-// killStopped precedes the lane's end, which would miss a descendant outside the cgroup that has changed its environment.
+// killStopped kills the stopped processes. It must be called before the lane ends its processes, because that would
+// miss a descendant outside the cgroup that has changed its environment.
 func (f *freezer) killStopped() { f.signalStopped(syscall.SIGKILL) }
 
-// signalStopped signals children first, so that no parent sees one stopped.
+// signalStopped signals the stopped processes, children first, so that no parent observes a stopped child.
 func (f *freezer) signalStopped(signal syscall.Signal) {
 	for _, ref := range slices.Backward(f.stopped) {
-		_ = ref.Signal(signal) // it was allowed before, so the process is gone
+		_ = ref.Signal(signal) // signalling it was permitted before, so an error means that it is gone
 	}
 	f.stopped = nil
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// watchProgress lets the leader tell a slow save or restore from a stalled one, and a working
-// program from one that hangs.
+// watchProgress reports activity, so that the leader can distinguish a slow save or restore from a stalled one, and a
+// working program from a hung one.
 func (k *keeper) watchProgress(ctx context.Context) {
 	ticker := time.NewTicker(gang.ActivityInterval)
 	defer ticker.Stop()

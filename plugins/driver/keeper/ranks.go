@@ -26,12 +26,11 @@ import (
 )
 
 const (
-	// drainTimeout is how long the rest of a dead rank's output is awaited; a
-	// child of its may hold the pipe open.
+	// drainTimeout is how long to wait for the remaining output of a dead rank. One of its children may hold the pipe open.
 	drainTimeout = 200 * time.Millisecond
-	// drainLimit applies instead while lines still arrive, as from a filter behind `exec > >(...)`.
+	// drainLimit replaces drainTimeout while lines still arrive, as from a filter behind `exec > >(...)`.
 	drainLimit = 2 * time.Second
-	// partingTimeout is how long a rank that closed its socket may take to end.
+	// exitAfterCloseTimeout is how long a rank may take to exit after it has closed its socket.
 	partingTimeout = 2 * time.Second
 )
 
@@ -47,17 +46,17 @@ type ranks struct {
 	output  *output
 	log     hclog.Logger
 	post    func(machine.Event)
-	// postDiscards precedes every event that ends a run, so that a missing file is not blamed on the
-	// gang, and no result comes from damaged weights.
+	// postDiscards is called before every event that ends a run, so that a missing file is not blamed on the gang,
+	// and no result comes from damaged weights.
 	postDiscards func()
-	killSignal   atomic.Int32 // of the current run, or 0
-	refusedForks atomic.Int64 // before the current run
+	killSignal   atomic.Int32 // the current run's kill_signal, or 0
+	refusedForks atomic.Int64 // the cgroup's count before the current run
 
 	mu       sync.Mutex
 	children map[int]*process.Child // by local rank
 	conns    map[int]*runner.Conn
 	endGrace context.CancelFunc // nil until the lane closes
-	dead     map[int]bool       // those that had ended by themselves when the others were told to
+	dead     map[int]bool       // the ranks that had already exited when the lane began to close
 }
 
 // startResident starts a rank that speaks the protocol.
@@ -80,8 +79,8 @@ func (r *ranks) startResident(ctx context.Context, c *launch.Config, local int) 
 	return nil
 }
 
-// start starts a rank for one run or, with a zero attempt, for the lane. It does not wait for a file
-// system while it holds the lock, which end needs too.
+// start starts a rank for one run or, with a zero attempt, for the life of the lane. It does not wait for a file
+// system while it holds mu, because end needs mu too.
 func (r *ranks) start(c *launch.Config, local int, of runner.Attempt) (*process.Child, error) {
 	command, err := c.Rank(local)
 	if err != nil {
@@ -119,7 +118,7 @@ func (r *ranks) start(c *launch.Config, local int, of runner.Attempt) (*process.
 	return child, nil
 }
 
-// watch tells of a rank's end, with its last words.
+// watch waits for a rank to exit, and posts an Exited event with its last line of output.
 func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKills int, outputs ...*rankOutput) {
 	<-child.Done()
 	r.mu.Lock()
@@ -146,7 +145,7 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 	})
 }
 
-// converse passes on what a rank says until it ends.
+// relayMessages posts a rank's messages as events until the rank exits.
 func (r *ranks) converse(ctx context.Context, local int, listener *runner.Listener, child *process.Child) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -156,7 +155,7 @@ func (r *ranks) converse(ctx context.Context, local int, listener *runner.Listen
 	}()
 	err := r.listen(ctx, local, listener)
 	select {
-	case <-child.Done(): // its exit says it all
+	case <-child.Done(): // the Exited event reports the failure
 	case <-time.After(partingTimeout):
 		r.post(machine.Broke{Local: local, Err: err})
 	}
@@ -193,7 +192,7 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 	}
 }
 
-// run sends a run to resident ranks, or starts ranks for it. Then it allows further commands.
+// run sends a run to resident ranks, or starts ranks for it. Then it allows extra commands.
 func (r *ranks) run(c *launch.Config, run *linkpb.Run) error {
 	r.output.first.Store(int64(run.GetFirstRank()))
 	r.output.activity.last.Store(nil)
@@ -228,8 +227,8 @@ func (r *ranks) send(local int, m runner.Message) error {
 	return conn.Send(m)
 }
 
-// tell sends one message to all ranks. One that cannot be told is lost, and that is
-// heard of elsewhere.
+// broadcast sends a message to all ranks. It ignores errors, because a rank that cannot be reached is lost, which is
+// reported separately.
 func (r *ranks) tell(m runner.Message) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -240,7 +239,7 @@ func (r *ranks) tell(m runner.Message) {
 	}
 }
 
-// signal sends a signal to all ranks and what is in their process groups.
+// signal sends a signal to the process groups of all ranks.
 func (r *ranks) signal(s syscall.Signal) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -254,7 +253,7 @@ func (r *ranks) signal(s syscall.Signal) error {
 	return errors.Join(errs...)
 }
 
-// processes returns the ranks that have started, in order.
+// processes returns the ranks that have started, ordered by local rank.
 func (r *ranks) processes() (children []*process.Child) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -264,8 +263,8 @@ func (r *ranks) processes() (children []*process.Child) {
 	return children
 }
 
-// heldBytes is the memory that is resident in all ranks. One that has ended holds none. In a lane
-// that parks, mapped files do not count, because they come and go with its models.
+// heldBytes returns the resident memory of all ranks that are still running. In a lane that parks models, mapped
+// files do not count, because they change with the models.
 func (r *ranks) heldBytes(parks bool) uint64 {
 	sum := uint64(0)
 	for _, child := range r.processes() {

@@ -32,7 +32,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// newSpawner: a process has one.
+// newSpawner returns the shared spawner, because a process can have only one.
 var newSpawner = sync.OnceValues(func() (*process.Spawner, error) { return process.NewSpawner(cgroup.Group{}) })
 
 func theSpawner(t *testing.T) *process.Spawner {
@@ -66,8 +66,7 @@ func awaitGone(t *testing.T, events <-chan machine.Event) {
 	})
 }
 
-// TestEndWithoutControlGroups: where none are permitted, processes that left
-// their session and lost their parent are still found.
+// Without permission to use cgroups, the keeper still finds processes that have left their session and lost their parent.
 func TestEndWithoutControlGroups(t *testing.T) {
 	k := newTestKeeper(t, lane.Config{
 		Command: "/bin/sh",
@@ -99,7 +98,7 @@ func TestEndWithoutControlGroups(t *testing.T) {
 	}
 }
 
-// gangd removes what a gang saved once its lanes have closed: nothing may come after.
+// gangd deletes a gang's checkpoints once its lanes have closed, so nothing may be uploaded after that.
 func TestALaneIsGoneWhenNothingIsSavedAnyMore(t *testing.T) {
 	k := newTestKeeper(t, lane.Config{Command: "/bin/true"})
 	startBlockedSaves(t, k)
@@ -111,8 +110,8 @@ func TestALaneIsGoneWhenNothingIsSavedAnyMore(t *testing.T) {
 	}
 }
 
-// TestWhoEndedByItselfIsKnown: of a rank that was killed before the others were told to
-// end it is said so, also when nobody had noticed.
+// A rank that was killed before the keeper began to stop the others is reported as such, even if its exit had not
+// been noticed yet.
 func TestWhoEndedByItselfIsKnown(t *testing.T) {
 	for _, killed := range []bool{true, false} {
 		k := newTestKeeper(t, lane.Config{Command: "/bin/sleep", Args: []string{"600"}})
@@ -128,7 +127,7 @@ func TestWhoEndedByItselfIsKnown(t *testing.T) {
 		}
 		k.perform(t.Context(), t0, machine.End{})
 		var e machine.Exited
-		for range 2 { // in any order; until all are gone, those of the next lane would be killed too
+		for range 2 { // in any order; wait for both, or the next lane's processes would be killed too
 			if told, is := (<-k.events).(machine.Exited); is {
 				e = told
 			}
@@ -139,9 +138,8 @@ func TestWhoEndedByItselfIsKnown(t *testing.T) {
 	}
 }
 
-// TestAnEndDoesNotWaitForAStart: while the file system of a runner's program
-// hangs, an order to end the lane is obeyed at once. A FIFO that says nothing
-// reads as slowly as a file of a server that is gone.
+// An order to end the lane takes effect immediately, even while the file system of the runner's program hangs. A FIFO
+// without data simulates a file on an unreachable server.
 func TestAnEndDoesNotWaitForAStart(t *testing.T) {
 	fifo := filepath.Join(t.TempDir(), "runner")
 	if err := syscall.Mkfifo(fifo, 0o700); err != nil {
@@ -160,7 +158,7 @@ func TestAnEndDoesNotWaitForAStart(t *testing.T) {
 	var writer *os.File
 	eventually(t, "the start hangs", func() (hangs bool) {
 		var err error
-		writer, err = os.OpenFile(fifo, os.O_WRONLY|syscall.O_NONBLOCK, 0) // only if somebody reads
+		writer, err = os.OpenFile(fifo, os.O_WRONLY|syscall.O_NONBLOCK, 0) // succeeds only if the FIFO has a reader
 		return err == nil
 	})
 	ended := make(chan struct{})
@@ -175,7 +173,7 @@ func TestAnEndDoesNotWaitForAStart(t *testing.T) {
 	}
 	awaitGone(t, k.events)
 	defer writer.Close()
-	if _, err := writer.Write(make([]byte, 4096)); err != nil { // enough for both
+	if _, err := writer.Write(make([]byte, 4096)); err != nil { // enough for both readers
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -185,11 +183,10 @@ func TestAnEndDoesNotWaitForAStart(t *testing.T) {
 	}
 }
 
-// TestWhatDoesNotDieIsLogged: a process may be in the kernel's hands. Whoever
-// waits for it says so every ten seconds, and no longer than it lives itself.
+// A process may be blocked in the kernel. The keeper logs that every ten seconds, and stops waiting when its context ends.
 func TestWhatDoesNotDieIsLogged(t *testing.T) {
 	for name, c := range map[string]struct {
-		killAt time.Duration // from the start
+		killAt time.Duration // relative to the start
 		killed bool
 	}{"due": {0, true}, "not yet due": {time.Minute, false}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -221,7 +218,7 @@ func TestLinesAreDroppedAndCounted(t *testing.T) {
 	f := newForwarder(path)
 	line := []byte(strings.Repeat("x", 1023) + "\n")
 	for range maxForwardBytes/len(line) + 7 {
-		f.put(line) // nobody reads, and it does not wait
+		f.put(line) // must not block, although the FIFO has no reader
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -302,7 +299,7 @@ func TestResultsComeFromTheOutputDirectoryOnly(t *testing.T) {
 			t.Errorf("%s was stored as %v", path, a)
 		}
 	}
-	for range 2 { // a second attempt of the same content succeeds
+	for range 2 { // storing the same content again succeeds
 		fill()
 		a, thumb, err := storeResults(t.Context(), run, []runner.Result{{}, {Path: filepath.Join(output, "v.MP4"), ContentType: "video/\xff", Thumbnail: "t.png"}}, taskDir)
 		if err != nil || a.GetContentType() != "video/\ufffd" || a.GetKey() != "artifacts/sea-1/"+a.GetSha256()+".mp4" || a.GetBytes() != 1 || thumb.GetContentType() != "image/png" {

@@ -9,19 +9,18 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// stepInterval is about how often gangd hears of steps, if they are faster.
+// stepInterval is the approximate minimum time between step reports to gangd.
 const stepInterval = 100 * time.Millisecond
 
-// abreast is how long the step of one rank waits for those of the others, which end it together:
-// what they tell is one report then.
+// stepBatchDelay is how long one rank's step waits for the same step of the other ranks. The ranks finish a step
+// together, so their steps can be sent in one report.
 const abreast = 5 * time.Millisecond
 
-// maxPast bounds the steps that a report has beside the newest: of too many the
-// oldest are left out.
+// maxPastSteps limits the steps in a report besides the newest. Beyond the limit, the oldest are dropped.
 const maxPast = 256
 
-// relay passes reports on to gangd. Steps that come faster than stepInterval are
-// sent together: gangd compares each of them with those of the other ranks.
+// relay passes reports on to gangd. It batches steps that arrive faster than stepInterval instead of dropping them,
+// because gangd compares each step with the same step of the other ranks.
 type relay struct {
 	put   func(*linkpb.KeeperReport)
 	ranks map[uint32]*rankSteps
@@ -32,10 +31,10 @@ type relay struct {
 
 type rankSteps struct {
 	sent    time.Time
-	came    time.Time // the oldest step that was not sent
+	came    time.Time // when the oldest unsent step arrived
 	pending *linkpb.KeeperReport
-	// held: pending waits for a later step. The leader derives the step time from
-	// when reports arrive, so they should leave when a step ends.
+	// held is true if pending waits for a later step. The leader derives the step time from the arrival times of
+	// reports, so a report should be sent when a step ends.
 	held bool
 }
 
@@ -43,20 +42,20 @@ func newRelay(put func(*linkpb.KeeperReport)) *relay {
 	return &relay{put: put, ranks: make(map[uint32]*rankSteps)}
 }
 
-// begin starts a run.
+// startRun sets the reporting intervals for a new run.
 func (r *relay) begin(now time.Time, run *linkpb.Run) {
 	r.steadyAt = now.Add(gang.SteadyAfter)
 	r.steadyInterval = time.Duration(run.GetStepReportMillis()) * time.Millisecond
 }
 
-// send passes a report on, now or when it is due.
+// send passes a report on, either immediately or when it is due.
 func (r *relay) send(now time.Time, report *linkpb.KeeperReport) {
 	step := report.GetStep()
 	if step == nil {
 		r.flush(now, true)
 		r.put(report)
 		if report.GetEnded() != nil {
-			clear(r.ranks) // those of the next gang may have other numbers
+			clear(r.ranks) // the next gang may have other rank numbers
 		}
 		return
 	}
@@ -76,13 +75,13 @@ func (r *relay) send(now time.Time, report *linkpb.KeeperReport) {
 	r.flush(now, false)
 }
 
-// past are the steps of a report that gives way to the next.
+// pastSteps returns all steps of a report that is being merged into the next one.
 func past(s *linkpb.Step) []*linkpb.PastStep {
 	all := append(s.GetPast(), &linkpb.PastStep{I: s.GetI(), Millis: s.GetMillis(), Crc: s.GetCrc(), Finite: s.GetFinite()})
 	return all[max(0, len(all)-maxPast):]
 }
 
-// flush sends the steps of all ranks once those of one are due, or all is asked for.
+// flush sends the pending steps of all ranks if any of them is due, or if all is true.
 func (r *relay) flush(now time.Time, all bool) {
 	if due := r.due(); !all && (due.IsZero() || now.Before(due)) {
 		return
@@ -107,11 +106,11 @@ func (r *relay) flush(now time.Time, all bool) {
 	}
 }
 
-// due is when flush has something to send; zero for never.
+// due returns when flush next has something to send, or the zero time if nothing is pending.
 func (r *relay) due() time.Time {
 	due := r.dueUnheld()
 	for _, rank := range r.ranks {
-		// No further step may come.
+		// A held step needs a deadline, in case no later step arrives.
 		if at := rank.sent.Add(2 * r.steadyInterval); rank.held && (due.IsZero() || at.Before(due)) {
 			due = at
 		}

@@ -40,7 +40,7 @@ func TestStepsAreSentTogetherAndNoneIsLost(t *testing.T) {
 	}
 }
 
-// The ranks of a gang end a step together: they wait for each other, but not for long.
+// The ranks of a gang finish a step together, so their steps wait briefly for each other.
 func TestStepsOfAllRanksAreOneReport(t *testing.T) {
 	var sent []string
 	r := newRelay(func(k *linkpb.KeeperReport) {
@@ -59,7 +59,7 @@ func TestStepsOfAllRanksAreOneReport(t *testing.T) {
 			r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{Rank: rank, I: uint32(now.Sub(t0)/time.Second) + 1}}})
 		}
 	}
-	completes(0, 1, 2) // the first is the only one that is known
+	completes(0, 1, 2) // the relay knows only the first rank at this point
 	if due := r.due(); due != now.Add(abreast) {
 		t.Errorf("the others are due at %s", due.Sub(now))
 	}
@@ -69,13 +69,13 @@ func TestStepsOfAllRanksAreOneReport(t *testing.T) {
 	now = now.Add(time.Second)
 	completes(0, 1)
 	r.flush(now.Add(abreast), false)
-	// Steps are faster than reports: those of all ranks go together all the same.
+	// When steps are faster than reports, the steps of all ranks are still sent together.
 	for range 4 {
 		now = now.Add(50 * time.Millisecond)
 		completes(0, 1, 2)
 		r.flush(now.Add(abreast), false)
 	}
-	// The next gang has other ranks here: nobody waits for those of the last one.
+	// The next gang has other ranks in this lane, so the relay must not wait for the previous gang's ranks.
 	r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ended{Ended: &linkpb.Ended{}}})
 	completes(8)
 	if got := strings.Join(sent, ", "); got != "0, 1 2, 0 1 2, 0 1, 0 1 2, 0 1 2, 0 1 2, 8" {

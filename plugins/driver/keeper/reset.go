@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// resetTimeout bounds how long deleting a gang's files delays its end. A lane that needs longer closes instead.
+// resetTimeout limits how long deleting a gang's files delays the gang's end. A lane that needs longer closes instead.
 const resetTimeout = 3 * time.Second
 
 // memorySlack allows for the kernel's own memory, and for the delay of its statistics.
@@ -25,23 +25,23 @@ const memorySlack = 8 << 20
 type resetter struct {
 	hooks *launch.Chain
 	ranks *ranks
-	// scripts is held for reading by Nomad's commands, which can start at any time.
+	// scripts is read-locked while one of Nomad's commands runs. They can start at any time.
 	scripts sync.RWMutex
-	// vacant refuses them between two gangs.
+	// vacant is true between two gangs, when Nomad's commands are refused.
 	vacant atomic.Bool
 
-	// The machine's states order all access to these.
+	// These fields need no lock, because the machine's states serialize all access to them.
 	baseline *allocdir.Baseline
 	err      error // why the lane can take no further gang
 }
 
-// remember records the lane's files before its first gang.
+// recordBaseline records the lane's files before its first gang.
 func (r *resetter) remember(c lane.Config) {
-	_ = c.AllocDir.ProtectLogs(c.MountTargets()) // it changes permissions; the isolation hook repeats it, and logs a failure
+	_ = c.AllocDir.ProtectLogs(c.MountTargets()) // changes permissions, so it comes first; the isolation hook repeats it, and logs a failure
 	r.baseline, r.err = c.AllocDir.NewBaseline(c.TaskName, c.MountTargets())
 }
 
-// reset follows the end of a run's processes.
+// reset resets the lane. It must be called after the run's processes have ended.
 func (r *resetter) reset() error {
 	done := make(chan error, 1)
 	unusable := r.err
@@ -72,7 +72,7 @@ func (r *resetter) restore() error {
 	return cmp.Or(r.ranks.spawner.Reset(), r.baseline.Restore(), r.checkMemory())
 }
 
-// checkMemory fails if what a gang has left in the host's shared memory would count against the next one's limit.
+// checkMemory fails if data that a gang has left in the host's shared memory would count against the next gang's limit.
 func (r *resetter) checkMemory() error {
 	group := r.ranks.group
 	limit := r.ranks.cfg.MemoryBytes
@@ -86,8 +86,8 @@ func (r *resetter) checkMemory() error {
 	return err
 }
 
-// resetLane performs a Reset among the actions. It precedes the report of the run's end, and notes
-// a failure there, so that the leader gives no gang to a lane that is not clean.
+// resetLane performs the Reset action, if actions has one. It runs before the run's end is reported, and records a
+// failure in that report, so that the leader assigns no gang to a lane that is not clean.
 func (k *keeper) resetLane(actions []machine.Action) []machine.Action {
 	if !slices.Contains(actions, machine.Action(machine.Reset{})) {
 		return actions

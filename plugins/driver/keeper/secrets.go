@@ -13,7 +13,7 @@ import (
 // secretsOf returns the values of a gang's secret_env.
 func secretsOf(run *linkpb.Run) *mask.Secrets {
 	var overrides gang.Overrides
-	_ = json.Unmarshal(run.GetOverrides(), &overrides) // empty if the gang has none; a hook refuses invalid ones
+	_ = json.Unmarshal(run.GetOverrides(), &overrides) // empty if the gang has no overrides; a hook refuses invalid ones
 	var values []string
 	for _, name := range run.GetSecretNames() {
 		values = append(values, overrides.Env[name])

@@ -24,7 +24,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// loggedRank is a rank's standard error with all that consumes it.
+// loggedRank is a rank's standard error, together with everything that consumes it.
 type loggedRank struct {
 	dir     lane.Dir
 	output  *output
@@ -46,7 +46,7 @@ func newLoggedRank(t rapid.TB, dir string, secrets *mask.Secrets) *loggedRank {
 	return r
 }
 
-// print returns once the keeper has read the piece, so that the next one arrives separately.
+// print writes a piece of output, and returns once the keeper has read it, so that the next piece arrives separately.
 func (r *loggedRank) print(t rapid.TB, piece string) {
 	if _, err := r.pipe.WriteString(piece); err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/rsh"
 )
 
-// maxSpawned limits the processes that spawn has running in a lane. Their children do not count.
+// maxSpawned limits the extra commands that run concurrently in a lane. Their children do not count.
 const maxSpawned = 64
 
 var (
@@ -25,12 +25,12 @@ var (
 	errNotRunning = errors.New("the lane is not running this attempt")
 )
 
-// spawnRequest describes a further process in a running lane.
+// spawnRequest describes an extra command to run in a running lane.
 type spawnRequest struct {
 	Attempt runner.Attempt
-	// Argv is used as it is. A program that cannot be found or executed exits with an error of its own.
+	// Argv is used unchanged. If the program cannot be found or executed, the process reports that itself, and exits.
 	Argv []string
-	// Stdio stays open, for the caller to close.
+	// Stdio is not closed by spawn. The caller closes it.
 	Stdio process.Stdio
 	// Term is the value of TERM, if it is not empty.
 	Term string
@@ -42,7 +42,7 @@ type spawned struct {
 	terminal bool
 }
 
-// spawns owns the further processes of the current attempt: those of `gangd exec` and mpirun.
+// spawns owns the extra commands of the current attempt, which `gangd exec` and mpirun start.
 type spawns struct {
 	spawner *process.Spawner
 
@@ -100,13 +100,13 @@ func (s *spawns) command(request spawnRequest) (c process.Command, err error) {
 	return exec(request.Argv, request.Term), nil
 }
 
-// canSpawn returns the error that spawn would have for any command.
+// canSpawn returns the error that spawn would return for any command in this attempt, or nil.
 func (s *spawns) canSpawn(attempt runner.Attempt) error {
 	_, err := s.command(spawnRequest{Attempt: attempt, Argv: []string{"true"}})
 	return err
 }
 
-// open enables spawn for an attempt, or makes it fail with refusal.
+// open enables spawn for an attempt. If refusal is not nil, spawn returns that error instead.
 func (s *spawns) open(attempt runner.Attempt, exec launch.Exec, refusal error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -29,7 +29,7 @@ func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
 	e := machine.Stored{Attempt: machine.AttemptOf(a.Run)}
 	if k.cfg.Resident() {
 		e.Artifact, e.Thumbnail, e.Err = storeResults(k.awaitStore(ctx, a.Run, true), a.Run, a.Results, k.cfg.TaskDir)
-	} else if e.Err = k.ranks.stop(ctx, a.Grace); e.Err == nil { // workers, or children that the ranks left
+	} else if e.Err = k.ranks.stop(ctx, a.Grace); e.Err == nil { // stops workers, and children that the ranks left behind
 		var kept spool.Kept
 		kept, e.Err = k.handOverSuccess(a.Run)
 		e.Uploading = kept.Files
@@ -84,8 +84,7 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 	return artifact, thumbnail, nil
 }
 
-// storeFile stores a file below root, which is the directory at, among the results of a
-// gang.
+// storeFile uploads the file at path as a result of a gang. The file must be below root, whose absolute path is rootPath.
 func storeFile(ctx context.Context, to *blob.Store, of gang.ID, root *os.Root, at, path, contentType string) (gang.Artifact, error) {
 	name, f, err := taskdir.OpenFile(root, at, path)
 	if err != nil {
@@ -100,8 +99,8 @@ func storeFile(ctx context.Context, to *blob.Store, of gang.ID, root *os.Root, a
 	return to.PutContent(ctx, gang.ResultPrefix(of), f, extension, machine.Clip(contentType, machine.MaxNameBytes))
 }
 
-// openSubdirectory opens path if it names a directory in root, whose absolute path
-// is at. It returns the directory and its absolute path, or nil.
+// openSubdirectory opens path if it names a directory in root, whose absolute path is rootPath. It returns the
+// directory and its absolute path, or nil.
 func openSubdirectory(root *os.Root, at, path string) (*os.Root, string) {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(at, path)

@@ -18,7 +18,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// torchrunCase is member 0 of a gang with protocol "none". By default it is the only one, and one process has its four GPUs.
+// torchrunCase describes member 0 of a gang with protocol "none". By default it is the only member, and one process
+// has all four of its GPUs.
 type torchrunCase struct {
 	overrides gang.Overrides
 	change    func(*lane.Config, *linkpb.Run)

@@ -22,8 +22,7 @@ import (
 
 var t0 = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// memberOf is the order to one member of a gang of 2 members with 4 GPUs each,
-// as gangd gives it.
+// memberOf returns gangd's order to one member of a gang that has 2 members with 4 GPUs each.
 func memberOf(member uint32) *linkpb.Run {
 	r := &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: member, FirstRank: 4 * member, World: 8,
 		Peers: []string{"a", "a", "a", "a", "b", "b", "b", "b"}}
@@ -41,9 +40,8 @@ func laneOf4(processes string) lane.Config {
 	}
 }
 
-// TestWhatEachProcessIsTold: with what each is told, in its environment and in
-// the message run, torch.distributed's init_process_group brings exactly the
-// processes that there are together.
+// Each process's environment and run message must let torch.distributed's init_process_group connect exactly the
+// processes that exist.
 func TestWhatEachProcessIsTold(t *testing.T) {
 	for processes, want := range map[string]string{
 		taskconfig.PerGPU: `
@@ -93,7 +91,7 @@ func TestWhatEachProcessIsTold(t *testing.T) {
 	}
 }
 
-// handed returns the order that a ready lane hands to its ranks.
+// dispatchedRun returns the run that a ready lane dispatches to its ranks for an order.
 func handed(t *testing.T, c lane.Config, order *linkpb.Run) *linkpb.Run {
 	t.Helper()
 	m := machine.New(c, t0)

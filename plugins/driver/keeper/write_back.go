@@ -14,8 +14,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// markUnflushed precedes a run whose tier waits for lost writers. The driver then reports the lane as live
-// until it has flushed after the lane's end, even if the keeper is killed.
+// markUnflushed marks the lane before a run whose tier waits for lost writers. The driver then reports the lane as
+// live until it has flushed the file systems after the lane's end, even if the keeper is killed.
 func (k *keeper) markUnflushed(run *linkpb.Run) {
 	if !run.GetFlushAfterClose() || k.localHost {
 		return

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// writeGate holds back changes to the blob store while the keeper is out of contact with the leader.
+// writeGate blocks changes to the blob store while the keeper is out of contact with the leader.
 type writeGate struct {
 	mu       sync.Mutex
 	until    time.Time
-	extended chan struct{} // nil unless somebody waits
+	extended chan struct{} // nil unless a goroutine is waiting
 }
 
 func (g *writeGate) openUntil(t time.Time) {

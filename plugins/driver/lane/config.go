@@ -12,7 +12,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 )
 
-// Config is all that a keeper is told at its start.
+// Config is the complete configuration that a keeper gets at its start. It is stored as JSON in the lane's directory,
+// and later releases must be able to read it.
 type Config struct {
 	Lane     string `json:"lane"`
 	TaskID   string `json:"task_id"`
@@ -20,7 +21,7 @@ type Config struct {
 	AllocID  string `json:"alloc_id"`
 	JobID    string `json:"job_id"`
 	NodeID   string `json:"node_id"`
-	// Namespace is that of the job.
+	// Namespace is the Nomad namespace of the lane's job.
 	Namespace string `json:"namespace,omitempty"`
 
 	// GPUs are in rank order.
@@ -46,7 +47,7 @@ type Config struct {
 	// Container is set if the lane has an image, in which Command is then looked up.
 	Container *Container `json:"container,omitempty"`
 
-	// Processes and Protocol are of the constants of internal/nomad/taskconfig.
+	// Processes and Protocol hold constants of internal/nomad/taskconfig.
 	Processes    string        `json:"processes"`
 	Protocol     string        `json:"protocol"`
 	KillGrace    time.Duration `json:"kill_grace_ns"`
@@ -56,7 +57,7 @@ type Config struct {
 	PrivateNetwork bool          `json:"private_network,omitempty"`
 	LoadTogether   bool          `json:"load_together,omitempty"`
 
-	// VisibleDevices is the template's attribute; empty for its default.
+	// VisibleDevices is the template's visible_devices attribute, or empty for the default.
 	VisibleDevices string `json:"visible_devices,omitempty"`
 
 	// NoNUMA turns off the binding of ranks and the choice of RDMA adapters.
@@ -65,7 +66,7 @@ type Config struct {
 
 	Checkpoint taskconfig.Checkpoint `json:"checkpoint,omitzero"`
 
-	MemoryBytes int64 `json:"memory_bytes,omitempty"` // 0 is no limit
+	MemoryBytes int64 `json:"memory_bytes,omitempty"` // 0 means no limit
 	OOMScoreAdj int64 `json:"oom_score_adj,omitempty"`
 
 	Disk Disk `json:"disk,omitzero"`
@@ -77,9 +78,9 @@ type Config struct {
 	Node Node `json:"node"`
 }
 
-// Disk is what tells whether a lane has filled the file system of its allocation.
+// Disk holds the values that are needed to decide whether a lane has filled the file system of its allocation.
 type Disk struct {
-	// ReservedBytes is the size of its ephemeral_disk, or 0 if that is unknown.
+	// ReservedBytes is the size of the lane's ephemeral_disk, or 0 if that is unknown.
 	ReservedBytes int64          `json:"reserved_bytes"`
 	FreeAtStart   allocdir.Space `json:"free_at_start"`
 }
@@ -89,7 +90,7 @@ type Mount struct {
 	Source   string `json:"source"`
 	Target   string `json:"target"`
 	ReadOnly bool   `json:"read_only,omitempty"`
-	// FollowHost shows what the host mounts below Source later.
+	// FollowHost propagates the mounts that the host later creates below Source.
 	FollowHost bool `json:"follow_host,omitempty"`
 }
 
@@ -107,7 +108,7 @@ type GPU struct {
 	PCIBusID string `json:"pci_bus_id,omitempty"`
 }
 
-// CPU is what Nomad has granted a lane.
+// CPU holds the CPU resources that Nomad has granted a lane.
 type CPU struct {
 	// Cores lists the reserved cores, if the template sets cores.
 	Cores string `json:"cores,omitempty"`
@@ -119,13 +120,13 @@ type CPU struct {
 	Shares int64 `json:"shares,omitempty"`
 }
 
-// Node is what the operator set for all lanes of the node.
+// Node holds the operator's settings for all lanes of the node.
 type Node struct {
 	GangdAddresses []string `json:"gangd_addrs,omitempty"`
 	ConsulAddress  string   `json:"consul_addr,omitempty"`
-	// ConsulToken is for that one alone; empty where CONSUL_HTTP_TOKEN counts.
+	// ConsulToken is used only for ConsulAddress. If it is empty, CONSUL_HTTP_TOKEN applies.
 	ConsulToken string `json:"consul_token,omitempty"`
-	// Credentials are the files with which keepers show who they are.
+	// Credentials are the files with which keepers authenticate to gangd.
 	Credentials link.Credentials `json:"credentials,omitzero"`
 	// AdvertiseAddress is where other nodes reach this one.
 	AdvertiseAddress string `json:"advertise_addr"`
@@ -133,9 +134,9 @@ type Node struct {
 	MockNode         string `json:"mock_node,omitempty"`
 	MockGPUs         int    `json:"mock_gpus,omitempty"`
 	FaultFile        string `json:"fault_file,omitempty"`
-	// Devices are patterns of device files that ranks may open beside the usual.
+	// Devices holds glob patterns of device files that ranks may open in addition to the defaults.
 	Devices []string `json:"devices,omitempty"`
-	// IMEXChannels has the tenants with an IMEX channel of their own.
+	// IMEXChannels maps tenants to their dedicated IMEX channels.
 	IMEXChannels map[string]int `json:"imex_channels,omitempty"`
 	// DiskMinFreeMiB is nil for the default.
 	DiskMinFreeMiB *int64 `json:"disk_min_free_mib,omitempty"`
@@ -151,7 +152,7 @@ type Node struct {
 	Ports portrange.Range `json:"ports,omitzero"`
 }
 
-// Limits returns those of the lane's cgroup.
+// Limits returns the limits of the lane's cgroup.
 func (c Config) Limits() cgroup.Limits {
 	return cgroup.Limits{
 		MemoryBytes: c.MemoryBytes, Processes: c.Node.MaxProcessesPerGPU * len(c.GPUs),
@@ -167,7 +168,7 @@ func (c Config) Ranks() int {
 	return len(c.GPUs)
 }
 
-// GPUsPerRank returns how many GPUs each of them has.
+// GPUsPerRank returns how many GPUs each rank has.
 func (c Config) GPUsPerRank() int {
 	if c.Processes == taskconfig.PerNode {
 		return len(c.GPUs)
@@ -203,5 +204,6 @@ func (c Config) MountTargets() (paths []string) {
 	return paths
 }
 
-// SeesMounts is false behind a launcher, which may have a daemon start the ranks, as Docker does.
+// SeesMounts reports whether the ranks are certain to see the keeper's mounts. They are not behind a launcher, which
+// may have a daemon start them, as Docker does.
 func (c Config) SeesMounts() bool { return c.LauncherLen == 0 }

@@ -12,17 +12,16 @@ import (
 
 // Limits of the control protocol.
 const (
-	// MaxEvents is how many task events a keeper keeps for a plugin that is away.
+	// MaxEvents is how many task events a keeper buffers while no driver plugin is connected.
 	MaxEvents = 100
-	// MaxExecOutput bounds each output of a command, in bytes; the rest is cut.
+	// MaxExecOutput limits each output stream of a command, in bytes. The rest is discarded.
 	MaxExecOutput = 1 << 20
 	maxLineBytes  = 8 << 20
 	dialTimeout   = time.Second
 )
 
-// Operations on a keeper. Each connection carries one request and its answers,
-// one JSON object a line. Wait is answered when the lane has ended; Events with
-// one line for each event, until the keeper ends.
+// Operations on a keeper. Each connection carries one request and its replies, as one JSON object per line. OpWait
+// gets its reply when the lane has ended. OpEvents gets one reply for each event, until the keeper exits.
 const (
 	OpStatus = "status"
 	OpWait   = "wait"
@@ -33,16 +32,16 @@ const (
 	OpExec   = "exec"
 )
 
-// Request asks a keeper for something.
+// Request is a request to a keeper's control socket.
 type Request struct {
 	Op      string        `json:"op"`
-	Timeout time.Duration `json:"timeout_ns,omitempty"` // stop: until KILL; exec
-	Signal  string        `json:"signal,omitempty"`     // stop, signal: as "SIGTERM"
-	Reason  string        `json:"reason,omitempty"`     // stop: why, unless it is Nomad's request
+	Timeout time.Duration `json:"timeout_ns,omitempty"` // OpStop: the time until SIGKILL; OpExec: the command's timeout
+	Signal  string        `json:"signal,omitempty"`     // OpStop and OpSignal: a name such as "SIGTERM"
+	Reason  string        `json:"reason,omitempty"`     // OpStop: the reason, unless Nomad requested the stop
 	Command []string      `json:"command,omitempty"`
 }
 
-// Reply is one line of an answer; which part is set follows from the request.
+// Reply is one line of a keeper's response. The request's operation determines which field is set.
 type Reply struct {
 	Error  string  `json:"error,omitempty"`
 	Status *Status `json:"status,omitempty"`
@@ -58,18 +57,18 @@ const (
 	StateClosing = "closing"
 )
 
-// Status is what a lane is doing.
+// Status describes what a lane is doing.
 type Status struct {
 	Keeper Keeper `json:"keeper"`
 	Lane   string `json:"lane"`
 	State  string `json:"state"`
 	Gang   string `json:"gang,omitempty"`
-	// Attempt is the gang's, where there is one.
+	// Attempt is the attempt number of the gang, if the lane has one.
 	Attempt uint32 `json:"attempt,omitempty"`
 	PIDs    []int  `json:"pids"`
 }
 
-// Event is news for those who read `nomad alloc status`.
+// Event is a task event, which `nomad alloc status` shows.
 type Event struct {
 	// Sequence numbers a lane's events from 1.
 	Sequence int       `json:"sequence"`
@@ -77,16 +76,16 @@ type Event struct {
 	Message  string    `json:"message"`
 }
 
-// Usage is what one process has used.
+// Usage is the resource usage of one process.
 type Usage struct {
 	PID    int           `json:"pid"`
 	User   time.Duration `json:"user_ns"`
 	System time.Duration `json:"system_ns"`
-	// RSSBytes is the memory that is resident.
+	// RSSBytes is the process's resident memory.
 	RSSBytes uint64 `json:"rss_bytes"`
 }
 
-// Exec is the end and the output of a command that was run beside the ranks.
+// Exec holds the exit status and output of a command that ran alongside the ranks.
 type Exec struct {
 	Stdout []byte `json:"stdout"`
 	Stderr []byte `json:"stderr"`
@@ -94,10 +93,10 @@ type Exec struct {
 	Signal int    `json:"signal,omitempty"`
 }
 
-// ErrNoKeeper is wrapped where nobody answers at a lane's control socket.
+// ErrNoKeeper is wrapped if no keeper responds on a lane's control socket.
 var ErrNoKeeper = errors.New("the keeper is not responding")
 
-// Ask sends a request and returns the one answer to it.
+// Call sends a request to the keeper, and returns its single reply.
 func (d Dir) Ask(ctx context.Context, r Request) (Reply, error) {
 	var reply Reply
 	err := d.ask(ctx, r, func(got Reply) bool { reply = got; return false })

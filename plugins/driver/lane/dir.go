@@ -1,6 +1,5 @@
-// Package lane is what a lane leaves on its node's disk, and how its keeper is
-// spoken to: the one thing that the driver plugin and the keeper share, though
-// they may be of different versions.
+// Package lane defines a lane's files on its node, and the protocol of its keeper's control socket. These are the
+// only interface between the driver plugin and the keeper, which may be from different releases.
 package lane
 
 import (
@@ -23,21 +22,20 @@ import (
 
 const lockName = "lock"
 
-// EnvDir is the variable by which every process of a lane, and what descends
-// from it, is known: it holds the lane's directory.
+// EnvDir is the environment variable that identifies every process of a lane, including descendants. Its value is the
+// lane's directory.
 const EnvDir = "GANGD_LANE_DIR"
 
 // Dir is the directory of one lane.
 type Dir string
 
-// DirOf returns the directory of a task's lane. Its name is short, whatever
-// the task is called, so that the sockets' paths are.
+// DirOf returns the directory of a task's lane. The name is short regardless of the task's ID, so that socket paths stay short.
 func DirOf(stateDir, taskID string) Dir {
 	sum := sha256.Sum256([]byte(taskID))
 	return Dir(filepath.Join(stateDir, hex.EncodeToString(sum[:6])))
 }
 
-// CheckStateDir tells whether sockets can lie in lanes below stateDir.
+// CheckStateDir returns an error if stateDir is too long for the paths of the lanes' sockets.
 func CheckStateDir(stateDir string) error {
 	if !filepath.IsAbs(stateDir) {
 		return fmt.Errorf("state_dir: %q is not an absolute path", stateDir)
@@ -49,41 +47,41 @@ func CheckStateDir(stateDir string) error {
 	return nil
 }
 
-// RelaySocket is where the driver plugin relays the leader's renewals to the keepers.
+// RelaySocket returns the socket on which the driver plugin relays the leader's renewals to the keepers.
 func RelaySocket(stateDir string) string { return filepath.Join(stateDir, "relay.sock") }
 
-// CheckpointPaths is the one directory in stateDir that is not a lane's. It holds paths of checkpoint directories.
+// CheckpointPaths returns the directory that holds the named paths of checkpoint directories. It is the only
+// directory in stateDir that is not a lane's.
 func CheckpointPaths(stateDir string) string { return filepath.Join(stateDir, "checkpoints") }
 
 func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
 
-// Name is the lane's name on its node, of 12 hexadecimal digits.
+// Name returns the lane's name on its node, which is 12 hexadecimal digits.
 func (d Dir) Name() string { return filepath.Base(string(d)) }
 
-// ControlSocket is where the keeper answers the driver plugin.
+// ControlSocket returns the socket on which the keeper serves the driver plugin.
 func (d Dir) ControlSocket() string { return d.path("control.sock") }
 
-// RunnerSocket is where the keeper awaits a rank.
+// RunnerSocket returns the socket on which the keeper listens for a rank.
 func (d Dir) RunnerSocket(localRank int) string { return d.path(fmt.Sprintf("r%d.sock", localRank)) }
 
-// KeeperLog is where the keeper logs.
+// KeeperLog returns the path of the keeper's log.
 func (d Dir) KeeperLog() string { return d.path("keeper.log") }
 
-// Output is where the ranks' lines are kept: stdout.log or stderr.log.
+// Output returns the file that stores one output stream of the ranks: stdout.log or stderr.log.
 func (d Dir) Output(stream string) string { return d.path(stream + ".log") }
 
-// ErrKept is wrapped where a lane has a keeper already.
+// ErrLocked is wrapped if a lane already has a keeper.
 var ErrKept = errors.New("the lane already has a keeper")
 
-// Lock makes the directory, if it is not there, and takes the lane. The lock
-// belongs to the open file: a keeper inherits it at its start, and gives it up
-// by its death and not before. Runners, which may be of another user, can pass
-// through the directory to their sockets, and read nothing.
+// Lock creates the directory if necessary, and locks the lane. The lock belongs to the open file: a keeper inherits
+// it at its start, and holds it until it exits. Runners, which may run as another user, can traverse the directory to
+// reach their sockets, but cannot read anything in it.
 func (d Dir) Lock() (*os.File, error) {
 	if err := os.MkdirAll(string(d), 0o711); err != nil {
 		return nil, fmt.Errorf("create the lane directory: %w", err)
 	}
-	if err := os.Chmod(string(d), 0o711); err != nil { // whatever the umask says
+	if err := os.Chmod(string(d), 0o711); err != nil { // regardless of the umask
 		return nil, fmt.Errorf("create the lane directory: %w", err)
 	}
 	f, err := os.OpenFile(d.path(lockName), os.O_CREATE|os.O_RDWR, 0o600)
@@ -104,7 +102,7 @@ func (d Dir) take(f *os.File) error {
 	return nil
 }
 
-// Inherit is Lock for the keeper, whose starter left it the open file.
+// Inherit is like Lock for the keeper, which inherits the open lock file from the process that starts it.
 func (d Dir) Inherit(fd int) (*os.File, error) {
 	unix.CloseOnExec(fd)
 	f := os.NewFile(uintptr(fd), d.path(lockName))
@@ -114,7 +112,7 @@ func (d Dir) Inherit(fd int) (*os.File, error) {
 	return f, d.take(f)
 }
 
-// Prepare makes the directory of a locked lane new, with the configuration in it.
+// Prepare empties the directory of a locked lane, and writes the configuration into it.
 func (d Dir) Prepare(c Config) error {
 	entries, err := os.ReadDir(string(d))
 	if err := errors.Join(err, d.RemoveSharedMemory()); err != nil {
@@ -131,45 +129,43 @@ func (d Dir) Prepare(c Config) error {
 	return d.write("config.json", c)
 }
 
-// Config reads what the keeper was started with.
+// Config reads the configuration that the keeper was started with.
 func (d Dir) Config() (Config, error) {
 	var c Config
 	return c, d.read("config.json", &c)
 }
 
-// Keeper is a keeper's word on itself.
+// Keeper is the record that a keeper writes about itself.
 type Keeper struct {
 	process.Ref
 	StartedAt time.Time    `json:"started_at"`
 	Group     cgroup.Group `json:"group"`
 }
 
-// SetKeeper records the keeper, for those who look for it.
+// SetKeeper records the keeper, so that other processes can find it.
 func (d Dir) SetKeeper(k Keeper) error { return d.write("keeper.json", k) }
 
-// Keeper reads who keeps the lane; the error wraps fs.ErrNotExist before it
-// has said so.
+// Keeper reads the keeper's record. The error wraps fs.ErrNotExist if the keeper has not written it yet.
 func (d Dir) Keeper() (Keeper, error) {
 	var k Keeper
 	return k, d.read("keeper.json", &k)
 }
 
-// Exit is how a lane ended.
+// Exit describes how a lane ended.
 type Exit struct {
 	Code        int       `json:"code"`
 	Signal      int       `json:"signal,omitempty"`
 	OutOfMemory bool      `json:"out_of_memory,omitempty"`
-	Message     string    `json:"message,omitempty"` // set where the end is a failure
+	Message     string    `json:"message,omitempty"` // set if the lane failed
 	At          time.Time `json:"at"`
-	// Events are those that no driver plugin had read when the keeper ended.
+	// Events holds the task events that no driver plugin had read when the keeper exited.
 	Events []Event `json:"events,omitempty"`
 }
 
 // SetExit records the lane's end, durably.
 func (d Dir) SetExit(e Exit) error { return d.write("exit.json", e) }
 
-// Exit reads how the lane ended; the error wraps fs.ErrNotExist where it has
-// not, or where its keeper was lost.
+// Exit reads how the lane ended. The error wraps fs.ErrNotExist if the lane has not ended, or its keeper was lost.
 func (d Dir) Exit() (Exit, error) {
 	var e Exit
 	return e, d.read("exit.json", &e)
@@ -193,13 +189,13 @@ func List(stateDir string) ([]Dir, error) {
 	return dirs, err
 }
 
-// write replaces a file whole, so that a reader sees the old or the new one.
+// write replaces a file atomically, so that a reader sees either the old or the new content.
 func (d Dir) write(name string, value any) error {
 	content, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {
 		return fmt.Errorf("write %s: %w", d.path(name), err)
 	}
-	f, err := os.CreateTemp(string(d), name+".*") // 0600: there may be secrets in it
+	f, err := os.CreateTemp(string(d), name+".*") // mode 0600, because the file may contain secrets
 	if err != nil {
 		return fmt.Errorf("write %s: %w", d.path(name), err)
 	}
@@ -226,13 +222,12 @@ func (d Dir) read(name string, into any) error {
 	return nil
 }
 
-// strayTimeout bounds a look at the environment of all processes. The kernel
-// does not answer for one that hangs with its memory locked.
+// envSearchTimeout limits the search through the environments of all processes. Reading one blocks if that process
+// hangs while it holds its memory lock.
 const strayTimeout = time.Second
 
-// Strays finds the processes that carry a lane in their environment, wherever
-// they are: a launcher such as docker has a daemon start them, which is neither
-// in the lane's control group nor below its keeper.
+// ProcessesByEnv returns all processes on the host that have this lane's EnvDir in their environment. A launcher such
+// as docker has a daemon start them, so they are neither in the lane's cgroup nor descendants of its keeper.
 func (d Dir) Strays() ([]int, error) {
 	type answer struct {
 		found []process.Ref
@@ -247,7 +242,7 @@ func (d Dir) Strays() ([]int, error) {
 	case a := <-answered:
 		var pids []int
 		for _, ref := range a.found {
-			if ref.Alive() { // a zombie is not
+			if ref.Alive() { // excludes zombies
 				pids = append(pids, ref.PID)
 			}
 		}

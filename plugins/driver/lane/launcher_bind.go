@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// bwrapMounts has the number of arguments of bubblewrap's options that can cover an earlier mount.
+// bwrapMounts maps bubblewrap's options that can cover an earlier mount to their number of arguments.
 var bwrapMounts = map[string]int{
 	"--bind": 2, "--bind-try": 2, "--ro-bind": 2, "--ro-bind-try": 2, "--dev-bind": 2, "--dev-bind-try": 2, "--tmpfs": 1,
 }
@@ -23,7 +23,8 @@ type BindOption struct {
 	separate bool
 }
 
-// LauncherBind returns nil for any other launcher, such as a script.
+// LauncherBind returns the option that adds a bind mount to the lane's launcher. It returns nil for an unknown
+// launcher, such as a script.
 func (c Config) LauncherBind() *BindOption {
 	words := slices.Concat([]string{c.Command}, c.Args)[:c.LauncherLen]
 	var runtime string
@@ -51,8 +52,8 @@ func (c Config) LauncherBind() *BindOption {
 // LauncherKeepsUser reports whether the ranks are known to run as the task's user. Another launcher may use sudo or a container engine.
 func (c Config) LauncherKeepsUser() bool { return c.LauncherLen == 0 || isSandbox(c.Command) }
 
-// RanksKeepUser reports whether the ranks cannot leave the task's user. A template's own program may write as
-// root, through sudo or a container engine.
+// RanksKeepUser reports whether the ranks are unable to switch from the task's user. A template's own program may
+// write as root, through sudo or a container engine.
 func (c Config) RanksKeepUser() bool {
 	isTenantCode := c.RunAsTenant || c.Overrides != nil
 	return isTenantCode && c.LauncherKeepsUser()
@@ -62,7 +63,7 @@ func isSandbox(command string) bool {
 	return slices.Contains([]string{"apptainer", "singularity", "bwrap"}, filepath.Base(command))
 }
 
-// Insert returns a command that starts with the launcher, with source mounted at target.
+// Insert adds the option that mounts source at target to argv, which must start with the launcher.
 func (o *BindOption) Insert(argv []string, source, target string) []string {
 	option := []string{o.name, source + ":" + target}
 	if o.separate {

@@ -17,10 +17,10 @@ const (
 	sharedMemoryLink = "shm"
 )
 
-// ParkingMount is where a keeper mounts the tmpfs for its lane's parked models.
+// ParkingMount returns where a keeper mounts the tmpfs for its lane's parked models.
 func (d Dir) ParkingMount() string { return d.path("parking") }
 
-// MakeSharedMemory creates a directory in the host's /dev/shm. Others can pass through it, but not list it.
+// MakeSharedMemory creates a directory in the host's /dev/shm. Other users can traverse it, but not list it.
 func (d Dir) MakeSharedMemory() (string, error) {
 	path := filepath.Join(sharedMemoryDir, "gangd-"+d.Name()+"-"+rand.Text())
 	if err := os.Symlink(path, d.path(sharedMemoryLink)); err != nil {
@@ -29,7 +29,7 @@ func (d Dir) MakeSharedMemory() (string, error) {
 	if err := os.Mkdir(path, 0o711); err != nil {
 		return "", err
 	}
-	return path, os.Chmod(path, 0o711) // whatever the umask says
+	return path, os.Chmod(path, 0o711) // regardless of the umask
 }
 
 // RemoveSharedMemory undoes MakeSharedMemory, if that was called.

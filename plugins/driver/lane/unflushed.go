@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 )
 
-// unflushedDir has an empty file for each lane that may leave writes for a file server in the page cache.
-// A reboot discards those writes, but not every state_dir.
+// unflushedDir returns the directory with an empty file for each lane that may have left writes for a file server in
+// the page cache. Its name has the boot ID, because a reboot discards those writes, but not every state_dir.
 func unflushedDir(stateDir string) string { return filepath.Join(stateDir, "unflushed", link.BootID()) }
 
 // MarkUnflushed makes a lane count as live, even after its end, until ClearUnflushed.

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// What is read on disk or on the wire as a bare number has its unit in its name.
+// A duration that is stored or sent as a bare number must have its unit in its name.
 func TestDurationsHaveTheirUnit(t *testing.T) {
 	found := 0
 	for _, of := range []any{Config{}, Request{}, Usage{}, Status{}, Exit{}} {

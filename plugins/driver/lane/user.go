@@ -2,8 +2,8 @@ package lane
 
 import "github.com/gangd/gangd/plugins/driver/process"
 
-// The service user runs the templates with run_as = "service". It needs no account. Its ID is one that
-// distributions and systemd leave unused, and that exists in a container with only 65,536 IDs.
+// The service user runs the templates with run_as = "service". It needs no account. Distributions and systemd leave
+// its ID unused, and the ID is valid in a container with only 65,536 IDs.
 const (
 	ServiceUser = "gangd-service"
 	ServiceID   = 65530

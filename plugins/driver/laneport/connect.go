@@ -38,7 +38,7 @@ func connect(ctx context.Context, socket SocketFunc, to netip.AddrPort) (net.Con
 	}
 	var outcome error
 	err = raw.Write(func(fd uintptr) (done bool) {
-		outcome = unix.Connect(int(fd), sockaddr(to.Addr(), to.Port())) // a repeated call gives the first one's outcome
+		outcome = unix.Connect(int(fd), sockaddr(to.Addr(), to.Port())) // a repeated call returns the outcome of the first
 		return !errors.Is(outcome, unix.EINPROGRESS) && !errors.Is(outcome, unix.EALREADY)
 	})
 	if err := cmp.Or(err, outcome); err != nil {

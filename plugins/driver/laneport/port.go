@@ -1,7 +1,7 @@
 // Package laneport connects to a TCP port only if a lane's own processes listen on it.
 //
-// A listening socket is the lane's if one of its processes has it open. Its Unix user proves nothing, because
-// other lanes may have the same one.
+// A listening socket belongs to the lane if one of the lane's processes has it open. The socket's Unix user proves
+// nothing, because other lanes may run as the same user.
 package laneport
 
 import (
@@ -41,7 +41,7 @@ type Port struct {
 	Processes func() []int
 
 	mu sync.Mutex
-	// own saves reading every descriptor of every process for each connection.
+	// own caches the lane's listeners, to avoid reading every descriptor of every process for each connection.
 	own map[socktable.Listener]bool
 }
 
@@ -51,7 +51,7 @@ type route struct {
 	listeners []socktable.Listener
 }
 
-// Check returns why Dial would fail now, without connecting.
+// Check returns the error that Dial would return now, without connecting.
 func (p *Port) Check() error {
 	table, err := socktable.Open(p.Socket)
 	if err != nil {
@@ -62,7 +62,7 @@ func (p *Port) Check() error {
 	return err
 }
 
-// Dial connects to the port. It sends no data before it has confirmed who answered.
+// Dial connects to the port. It sends no data before it has confirmed that the lane's listener accepted the connection.
 func (p *Port) Dial(ctx context.Context) (net.Conn, error) {
 	table, err := socktable.Open(p.Socket)
 	if err != nil {
@@ -130,7 +130,8 @@ func (p *Port) accepting(all []socktable.Listener, address netip.Addr) []socktab
 	})
 }
 
-// otherPorts helps with programs that take the next port if theirs is in use, as TensorBoard and Jupyter do.
+// otherPorts describes the other ports on which the lane listens. That helps with programs that take the next port if
+// theirs is in use, as TensorBoard and Jupyter do.
 func (p *Port) otherPorts() string {
 	others := make(map[uint16]bool)
 	for l := range p.own {
@@ -150,9 +151,9 @@ func (p *Port) otherPorts() string {
 	return " (the gang listens on " + strings.Join(names, ", ") + ")"
 }
 
-// confirm closes the gap between find and connect. The route's listeners must be the same afterwards, so they
-// held the address in between. The connection's other end must also be at that address: NAT rules, as for
-// the ports of Nomad's bridge networks, take effect before any listener.
+// confirm guards against a race between find and connect. The route's listeners must be the same afterwards, which
+// shows that they held the address in between. The connection's other end must also be at that address: NAT rules, as
+// for the ports of Nomad's bridge networks, take effect before any listener.
 func (p *Port) confirm(table socktable.Table, r route, conn net.Conn) error {
 	all, err := table.Listeners()
 	if err != nil {
@@ -174,8 +175,8 @@ func (p *Port) confirm(table socktable.Table, r route, conn net.Conn) error {
 	return nil
 }
 
-// heldBy returns the listeners that the processes have open. It leaves out those of this process, which
-// a child also has between fork and exec.
+// heldBy returns the listeners that the processes have open. It omits the listeners of this process, which a child
+// also has open between fork and exec.
 func heldBy(pids []int, all []socktable.Listener) map[socktable.Listener]bool {
 	theirs := socketInodes(pids)
 	ours := socketInodes([]int{os.Getpid()})

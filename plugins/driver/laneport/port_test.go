@@ -52,7 +52,7 @@ var socketOptions = map[string][2]int{
 	"defer":     {unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT},
 }
 
-// listen takes an address, followed by names of socketOptions.
+// listen opens a listening socket. spec is an address, followed by names from socketOptions.
 func (n *node) listen(spec string) *os.File {
 	n.t.Helper()
 	words := strings.Fields(spec)
@@ -93,7 +93,7 @@ func (n *node) port(number uint16) *Port {
 	return &Port{Number: number, Socket: unix.Socket, Processes: func() []int { return n.lane }}
 }
 
-// dial returns the address that was reached.
+// dial connects to the port, and returns the address that it reached.
 func (n *node) dial(p *Port) (string, error) {
 	conn, err := p.Dial(n.t.Context())
 	if err != nil {

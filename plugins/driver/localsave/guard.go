@@ -16,18 +16,20 @@ import (
 )
 
 const (
-	// maxGuarded is how many files of a set, from its first, may share their content with a program's before their upload.
+	// maxGuarded is how many files of a set, counted from the first, may share their content with a program's files
+	// before their upload.
 	maxGuarded = 4096
-	// copyBytes are copied between two checks for cancellation.
+	// copyBytes is how much is copied between two checks for cancellation.
 	copyBytes = 16 << 20
 )
 
-// Guard keeps a program from changing the files that it shares with a set. It holds a lease on each. If the program
-// opens one for writing, the kernel delays that until the Guard has replaced the set's link with a copy.
+// Guard keeps a program from changing the files that it shares with a set. It holds a kernel lease (F_SETLEASE) on
+// each file. If the program opens one for writing, the kernel delays that until the Guard has replaced the set's link
+// with a copy.
 type Guard struct {
 	stop    context.CancelFunc
 	watcher sync.WaitGroup
-	// dir is nil unless the paths of the files lead through it.
+	// dir is nil unless the files are accessed through this open directory.
 	dir *os.File
 
 	mu     sync.Mutex
@@ -59,8 +61,8 @@ func newGuard() *Guard {
 	return g
 }
 
-// GuardSave protects the new files of the local save in a directory from the program that resumes from it, as
-// far as they can be leased. The directory may be renamed meanwhile.
+// GuardSave protects the new files of the local save in dir from the program that resumes from it, as far as they can
+// be leased. The directory may be renamed meanwhile.
 func GuardSave(dir string) *Guard {
 	g := newGuard()
 	var err error
@@ -70,7 +72,7 @@ func GuardSave(dir string) *Guard {
 	}
 	set, err := Open(fmt.Sprint("/proc/self/fd/", g.dir.Fd()))
 	if err != nil {
-		return g // its upload reports that
+		return g // the save's upload reports the error
 	}
 	for i, f := range set.Files[:min(len(set.Files), maxGuarded)] {
 		if f.isNew() {
@@ -80,7 +82,8 @@ func GuardSave(dir string) *Guard {
 	return g
 }
 
-// add reports whether a file is the indexed version, and will stay so. That fails if it is open for writing.
+// add takes a lease on a file, and reports whether the file is the indexed version and will stay so. It fails if the
+// file is open for writing.
 func (g *Guard) add(f linkedFile) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -131,7 +134,7 @@ func (g *Guard) Close() {
 	}
 }
 
-// replaceWithCopy puts the indexed bytes of source at the file's path, unless isValid is false once they are copied.
+// replaceWithCopy replaces the file with a copy of the indexed bytes of source, unless isValid returns false after the copy.
 func (f linkedFile) replaceWithCopy(ctx context.Context, source *os.File, isValid func() bool) error {
 	info, err := source.Stat()
 	if err != nil {

@@ -14,16 +14,17 @@ import (
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
-// indexName exists once a set is complete. Its files are named by their position in Set.Files.
+// indexName is the index file, which exists once a set is complete. The set's other files are named by their position
+// in Set.Files.
 const indexName = "index"
 
-// placeholderPrefix begins what stands for the SHA-256 of a file until its upload.
+// placeholderPrefix is the prefix of the placeholder that replaces a file's SHA-256 until its upload.
 const placeholderPrefix = "local/"
 
 // Set is the index of a directory of checkpoint files.
 type Set struct {
 	Dir string `json:"-"`
-	// BootID is that of the host when the set was made.
+	// BootID is the host's boot ID when the set was created.
 	BootID string `json:"boot_id"`
 	Files  []File `json:"files"`
 	// Save is nil if the set holds only copies.
@@ -37,20 +38,20 @@ type File struct {
 	Bytes int64  `json:"bytes"`
 	// Modified is in Unix nanoseconds.
 	Modified int64 `json:"modified"`
-	// IDs are the values of checkpoint.Content.SHA256 that stand for it: a placeholder, its hash, or both.
+	// IDs are the values of checkpoint.Content.SHA256 that identify the file: a placeholder, its hash, or both.
 	IDs []string `json:"ids"`
 }
 
 // Save is a member's part of a local save.
 type Save struct {
 	Point checkpoint.Point `json:"point"`
-	// At is when it was made, in Unix milliseconds.
+	// At is when the save was made, in Unix milliseconds.
 	At     int64               `json:"at"`
 	Member savedir.Member      `json:"member"`
 	Plan   checkpoint.PartPlan `json:"plan"`
 }
 
-// Members is the number of the gang's members.
+// Members returns the number of the gang's members.
 func (s *Save) Members() int { return s.Member.World / s.Member.Ranks }
 
 // Exists reports whether a directory holds a complete set.
@@ -77,17 +78,18 @@ func (s *Set) writeIndex() error {
 	return os.Rename(next, filepath.Join(s.Dir, indexName))
 }
 
-// Discard makes the directory no set.
+// Discard removes the index, so that the directory is no longer a set.
 func (s *Set) Discard() error { return os.Remove(filepath.Join(s.Dir, indexName)) }
 
-// IsOfThisBoot is false if a crash of the host may have truncated the files, which a restore does not read.
+// IsFromCurrentBoot reports whether the set was created since the host last booted. Otherwise a crash may have
+// truncated the files, and a restore would not notice, because it does not read them.
 func (s *Set) IsOfThisBoot() bool { return s.BootID == link.BootID() }
 
 func (s *Set) linked(i int) linkedFile {
 	return linkedFile{s.Files[i], filepath.Join(s.Dir, strconv.Itoa(i))}
 }
 
-// Bytes is the size of the set's files.
+// Bytes returns the total size of the set's files.
 func (s *Set) Bytes() (total int64) {
 	for _, f := range s.Files {
 		total += f.Bytes

@@ -15,26 +15,27 @@ import (
 	"github.com/gangd/gangd/plugins/driver/allocdir"
 )
 
-// Sources are the files of a gang's sets, for one restore. They are the lane's own links, so the
-// sets may be uploaded or deleted meanwhile. The zero value has no files.
+// Sources holds the files of a gang's sets, for one restore. It uses the lane's own hard links, so the sets may be
+// uploaded or deleted meanwhile. The zero value has no files.
 type Sources struct {
 	dir   string
 	saves []*Save
 	byID  map[string]*source
-	// linked has the inodes that the restore has used. A program may overwrite any file, so no two may share one.
+	// linked holds the inodes that the restore has used. A program may overwrite any file, so no two restored files
+	// may share an inode.
 	linked map[uint64]bool
 }
 
 type source struct {
 	linkedFile
-	// unguarded is true if a program could change it before its upload, and so gets a copy.
+	// unguarded is true if a program could change the file before its upload. The program then gets a copy.
 	unguarded bool
 }
 
-// Gather links the sets in dirs into an allocation. It omits those that it cannot read, or that predate a reboot.
+// Gather links the sets in dirs into an allocation. It omits sets that it cannot read, or that predate a reboot.
 func Gather(alloc allocdir.Dir, dirs []string) *Sources {
 	s := &Sources{dir: alloc.Restoring(), byID: make(map[string]*source), linked: make(map[uint64]bool)}
-	s.Close() // a killed keeper may have left some
+	s.Close() // a killed keeper may have left links behind
 	for n, dir := range dirs {
 		own := filepath.Join(s.dir, strconv.Itoa(n))
 		if alloc.LinkIn(dir, own) != nil {
@@ -74,8 +75,8 @@ func (s *Sources) Save(key string) *Save {
 	return nil
 }
 
-// Link links files that the node has to their paths below into, and returns the others. It links a file only once,
-// and only if it already belongs to owner, who gets all restored files.
+// Link links the files that the node has to their paths in the directory into, and returns the other files. It links
+// a file only once, and only if it already belongs to owner, the owner of all restored files.
 func (s *Sources) Link(files []checkpoint.File, into *os.Root, owner int) (others []checkpoint.File) {
 	for _, f := range files {
 		if file := s.byID[f.SHA256]; file == nil || !s.link(file, into, f.Path, owner) {
@@ -85,7 +86,7 @@ func (s *Sources) Link(files []checkpoint.File, into *os.Root, owner int) (other
 	return others
 }
 
-// link reports whether it has linked a file.
+// link links one file, and reports whether it succeeded.
 func (s *Sources) link(file *source, into *os.Root, name string, owner int) bool {
 	info, err := os.Lstat(file.path)
 	if err != nil || file.unguarded || ownerOf(info) != owner {
@@ -104,7 +105,7 @@ func (s *Sources) link(file *source, into *os.Root, name string, owner int) bool
 	return s.linked[inode]
 }
 
-// Copy copies the files that the node has to their paths below into, and returns those that it lacks.
+// Copy copies the files that the node has to their paths in the directory into, and returns the files that the node lacks.
 func (s *Sources) Copy(ctx context.Context, files []checkpoint.File, into *os.Root) (lacking []checkpoint.File, err error) {
 	for _, f := range files {
 		file := s.byID[f.SHA256]

@@ -54,8 +54,9 @@ func (f linkedFile) open() (*os.File, error) {
 	return open, nil
 }
 
-// IsResumable reports whether every member can restore the save on its own node before the upload has ended.
-// That is so if none needs a new file of another. The error wraps blob.ErrNotFound until all have stored their plans.
+// IsResumable reports whether every member can restore the save on its own node before the upload has ended. That is
+// the case if no member needs a new file of another member. The error wraps blob.ErrNotFound until all members have
+// stored their plans.
 func (s *Save) IsResumable(ctx context.Context, from *blob.Store) (bool, error) {
 	trees, err := checkpoint.PlannedTrees(ctx, from, s.Point, s.Members())
 	if errors.Is(err, checkpoint.ErrUnusable) {

@@ -11,13 +11,13 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// Writer makes a Set. Until it is closed, the program cannot change the files that it has added with Protect.
+// Writer creates a Set. Until the Writer is closed, the program cannot change the files that were added with Protect.
 type Writer struct {
 	set   Set
 	guard *Guard
 }
 
-// Create begins a set in a new directory, which must be on the mount of the files.
+// Create starts a set in a new directory, which must be on the same mount as the files.
 func Create(dir string) (*Writer, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
@@ -28,14 +28,14 @@ func Create(dir string) (*Writer, error) {
 // Link adds a file whose content the blob store has, without protecting it.
 func (w *Writer) Link(f checkpoint.File, open *os.File) error { return w.list(f).link(open) }
 
-// Protect adds a file of the local save at p, and returns the content with which its plan lists it.
-// The caller checks afterwards that the file has not changed meanwhile. A log may have grown.
+// Protect adds a file of the local save at p, and returns the content to list for it in the save's plan. The caller
+// must check afterwards that the file has not changed meanwhile. A log may have grown.
 func (w *Writer) Protect(ctx context.Context, p checkpoint.Point, f checkpoint.File, open *os.File) (checkpoint.Content, error) {
 	if f.SHA256 == "" {
 		f.SHA256 = placeholder(p, f)
 	}
 	file := w.list(f)
-	linked := file.link(open) == nil // that fails if the program has deleted it
+	linked := file.link(open) == nil // fails if the program has deleted the file
 	if linked && (!file.isNew() || len(w.set.Files) <= maxGuarded && w.guard.add(file)) {
 		return f.Content, nil
 	}

@@ -24,7 +24,8 @@ type Watcher struct {
 	probe func(point string)
 
 	mu sync.Mutex
-	// pending has the mounts with a probe in progress. They get no other, so a dead file server blocks only one thread.
+	// pending holds the mounts with a probe in progress. They get no second probe, so a dead file server blocks only
+	// one thread.
 	pending map[string]bool
 	hung    []string
 }
@@ -34,7 +35,8 @@ func New() *Watcher {
 	return &Watcher{list: process.NetworkMounts, probe: statfs, pending: make(map[string]bool)}
 }
 
-// statfs always reaches the file server, whereas stat can be answered from a cache. An error is a response too.
+// statfs probes a mount. statfs(2) always reaches the file server, whereas stat(2) can be served from a cache. An
+// error counts as a response too.
 func statfs(point string) {
 	_ = unix.Statfs(point, new(unix.Statfs_t))
 }
@@ -63,7 +65,7 @@ func (w *Watcher) Run(ctx context.Context, log hclog.Logger, changed func()) {
 	}
 }
 
-// probeAll judges the previous probes, and starts the next. It reports whether Hung has changed.
+// probeAll evaluates the previous probes, and starts the next ones. It reports whether Hung has changed.
 func (w *Watcher) probeAll(points []string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -20,7 +20,8 @@ const (
 	// Meanwhile subshellFlags has the bit staleTraps (SUBSHELL_RESETTRAP in command.h).
 	subshellFlags = "subshell_environment"
 	staleTraps    = 0x80
-	// aboutToExec is the whole of subshellFlags in a child between fork and exec (SUBSHELL_FORK). Its table is stale too.
+	// aboutToExec is the value of subshellFlags in a child between fork and exec (SUBSHELL_FORK). Such a child's
+	// table is stale too.
 	aboutToExec = 0x08
 	// maxELFEntries limits every table walk, because the tenant controls the memory.
 	maxELFEntries = 128
@@ -35,8 +36,8 @@ var (
 	memoryReaders = make(chan struct{}, 4)
 )
 
-// bashTraps reports whether a bash process has a trap for a signal now, which the text of its
-// script cannot tell. It reads the process's memory without stopping it, and opens none of its files.
+// bashTraps reports whether a bash process currently has a trap for a signal, which cannot be determined from the
+// text of its script. It reads the process's memory without stopping it, and opens none of its files.
 func bashTraps(pid int, signal syscall.Signal) (bool, error) {
 	return withinTimeout(memoryReaders, func() (bool, error) {
 		f, err := os.Open(fmt.Sprintf("/proc/%d/mem", pid))

@@ -14,13 +14,13 @@ const maxCPUs = 8192
 // Binding keeps a process and its descendants on some NUMA nodes. The zero value changes nothing.
 type Binding struct {
 	CPUs cpuset.CPUSet
-	// Nodes are those of the CPUs. A single one is preferred for memory, not enforced: MPOL_BIND
-	// would OOM-kill a process while other nodes have room. With several, the kernel's default
-	// already allocates on the node that a thread runs on.
+	// Nodes are the NUMA nodes of the CPUs. A single node is preferred for memory, but not enforced: MPOL_BIND would
+	// OOM-kill a process while other nodes have free memory. With several nodes, the kernel's default policy already
+	// allocates on the node that a thread runs on.
 	Nodes cpuset.CPUSet
 }
 
-// UsableCPUs returns the CPUs that this process may run on; none on error.
+// UsableCPUs returns the CPUs that this process may run on, or the empty set on error.
 func UsableCPUs() cpuset.CPUSet { return cpusOf(unix.Getpid()) }
 
 func cpusOf(pid int) cpuset.CPUSet {

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// OpenTo returns a view in which a user can reach the kept paths, even below a directory such as /root.
-// It hides each such directory, so the user gains nothing else in it. It needs root.
+// OpenTo returns a view in which a user can reach the paths in Keep, even below an inaccessible directory such as
+// /root. It hides each such directory, so the user gains access to nothing else in it. It needs root.
 func (v Isolation) OpenTo(user *Credential) Isolation {
 	opened := v
 	opened.Hide = slices.Clone(v.Hide)
@@ -33,7 +33,7 @@ func (v Isolation) OpenTo(user *Credential) Isolation {
 	return opened
 }
 
-// ancestors omits the root directory.
+// ancestors returns the parent directories of a path, other than the root directory.
 func ancestors(path string) []string {
 	var dirs []string
 	for dir := filepath.Dir(path); dir != "/"; dir = filepath.Dir(dir) {

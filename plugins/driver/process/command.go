@@ -12,18 +12,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxOpenFiles is what every command may have open, where the node lets it.
+// maxOpenFiles is the limit of open files for every command, if the node permits it.
 const maxOpenFiles = 1 << 20
 
-// Command is a program to be started in a session of its own. It dies with
-// the process that starts it, and has nothing of that but its limits.
+// Command is a program to start in a new session. It dies with the process that starts it, and inherits only that
+// process's resource limits.
 type Command struct {
 	Path       string
-	Argv       []string // with the name
+	Argv       []string // including the program name
 	Env        []string
 	Dir        string
-	Credential *Credential // nil: whose this process is
-	// ChangesUser starts the program as root, with Credential's supplementary groups. It assumes the IDs itself.
+	Credential *Credential // nil means this process's user
+	// ChangesUser starts the program as root, with Credential's supplementary groups. The program then switches to
+	// the IDs itself.
 	ChangesUser bool
 	// Files become the descriptors from 3 on.
 	Files []*os.File
@@ -33,21 +34,23 @@ type Command struct {
 	// Tree, if set, holds mounts for this command alone. Path is then looked up in it, as by LookPath.
 	Tree *Tree
 
-	// firstLine is that of the program, if touch found it and Dir. Errors must not quote it: the user may have no right to read it.
+	// firstLine is the first line of the program, if probe found the program and Dir. Errors must not quote it,
+	// because the user may have no right to read it.
 	firstLine string
-	// closedDir is the first directory on the way to Dir that the user may not enter, if touch found one.
+	// closedDir is the first directory on the path to Dir that the user may not enter, if probe found one.
 	closedDir string
 }
 
-// Stdio holds the standard files of a process. A nil file stands for /dev/null.
+// Stdio holds the standard files of a process. A nil file means /dev/null.
 type Stdio struct {
 	In, Out, Err *os.File
 	// Terminal makes In the controlling terminal.
 	Terminal bool
 }
 
-// giveTo makes the user own the pipes or the terminal, because opening /dev/stdout checks their permissions.
-// Pipes can also be opened to all users of a container: only a process that holds one has a path to it.
+// chown makes the user the owner of the pipes or the terminal, because opening /dev/stdout checks their permissions.
+// allUsers also opens pipes to all users of a container. That is safe, because only a process that holds a pipe has a
+// path to it.
 func (s Stdio) giveTo(user *Credential, allUsers bool) (err error) {
 	for _, file := range []*os.File{s.In, s.Out, s.Err} {
 		if file != nil && user != nil {
@@ -60,7 +63,7 @@ func (s Stdio) giveTo(user *Credential, allUsers bool) (err error) {
 	return err
 }
 
-// Credential is whose rights a program has.
+// Credential holds the user and group IDs with which a program runs.
 type Credential struct {
 	UID    int
 	GID    int
@@ -87,8 +90,8 @@ func (u *Credential) firstClosed(dir string) (closed string) {
 	return closed
 }
 
-// String names a command in errors: of a start that fails, the kernel does not
-// say whether the directory or the program is at fault.
+// String describes a command in errors. It includes the directory, because the kernel does not report whether the
+// directory or the program caused a start to fail.
 func (c Command) String() string {
 	if c.Credential == nil {
 		return fmt.Sprintf("%s in %s", c.Path, c.Dir)
@@ -96,7 +99,7 @@ func (c Command) String() string {
 	return fmt.Sprintf("%s in %s as user %d", c.Path, c.Dir, c.Credential.UID)
 }
 
-// touch returns once the command's file systems have answered, whatever they said.
+// probe accesses the command's directory and program. It returns once their file systems have responded, even with an error.
 func (c *Command) touch() {
 	_, dirErr := os.Stat(c.Dir)
 	c.closedDir = c.Credential.firstClosed(c.Dir)
@@ -148,9 +151,8 @@ func (c Command) attr(stdio Stdio) *syscall.ProcAttr {
 	return a
 }
 
-// raiseLimits raises this process's limits, which those that it starts have
-// too, as far as it can. RDMA pins memory, so that the usual limit of locked
-// memory breaks NCCL.
+// raiseLimits raises this process's resource limits as far as it can. Its children inherit them. RDMA pins memory, so
+// the usual limit on locked memory breaks NCCL.
 func raiseLimits() {
 	unlimited := unix.Rlimit{Cur: unix.RLIM_INFINITY, Max: unix.RLIM_INFINITY}
 	if unix.Setrlimit(unix.RLIMIT_MEMLOCK, &unlimited) != nil {

@@ -29,7 +29,7 @@ func TestStart_ExplainsBrokenScripts(t *testing.T) {
 }
 
 func TestStart_NamesTheDirectoryThatKeepsTheUserOut(t *testing.T) {
-	base, err := os.MkdirTemp("/tmp", "closed") // t.TempDir is private, and TMPDIR may be
+	base, err := os.MkdirTemp("/tmp", "closed") // t.TempDir is private, and TMPDIR may be private too
 	if err != nil {
 		t.Fatal(err)
 	}

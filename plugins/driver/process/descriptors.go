@@ -11,7 +11,7 @@ import (
 // firstOtherFD is the first descriptor after the standard ones.
 const firstOtherFD = 3
 
-// hideDescriptors keeps the files that this process has inherited from its children.
+// hideDescriptors marks the descriptors that this process has inherited as close-on-exec, so that its children do not get them.
 func hideDescriptors() {
 	if unix.CloseRange(firstOtherFD, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) == nil { // since Linux 5.11
 		return

@@ -12,7 +12,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 )
 
-// FileLock is a lock taken with flock or fcntl, on a path as its holder sees it. The zero value is none.
+// FileLock is a lock taken with flock or fcntl, on a path as its holder sees it. The zero value means no lock.
 type FileLock struct {
 	Path      string
 	Exclusive bool

@@ -14,8 +14,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 )
 
-// eachVersion runs a test in a process of its own, once for each cgroup version of this machine. The
-// other version is unmounted in that process's mount namespace. The test may create one Spawner.
+// eachVersion runs a test in a separate process, once for each cgroup version of this machine. The other version is
+// unmounted in that process's mount namespace. The test may create one Spawner.
 func eachVersion(t *testing.T, test func(t *testing.T, name string)) {
 	const variable = "GANGD_TEST_CGROUP"
 	if name := os.Getenv(variable); name != "" {
@@ -44,7 +44,7 @@ func eachVersion(t *testing.T, test func(t *testing.T, name string)) {
 	}
 }
 
-// removeGroups removes what a test's process could not, because it was a member.
+// removeGroups removes the cgroups that a test's process could not remove, because it was a member of them.
 func removeGroups(t *testing.T, name string) {
 	var dirs []string
 	_ = filepath.WalkDir("/sys/fs/cgroup", func(path string, d os.DirEntry, err error) error {
@@ -85,7 +85,7 @@ func freeze(t *testing.T, g cgroup.Group) {
 	})
 }
 
-// appender is a shell whose children append to a file as fast as they can.
+// appender returns a shell command whose children append to a file as fast as they can.
 func appender(t *testing.T) (c Command, size func() int64) {
 	path := filepath.Join(t.TempDir(), "log")
 	must(os.Create(path)).Close()
@@ -115,7 +115,7 @@ func TestFreeze_SuspendsRanksButNotTheirParent(t *testing.T) {
 		runtime.GC() // would wait for a frozen thread
 		late := make(chan *Child)
 		go func() { late <- must(start(s, shell("exit 7", nil))) }()
-		time.Sleep(20 * time.Millisecond) // can only expose a fault, not cause a failure
+		time.Sleep(20 * time.Millisecond) // the sleep can only expose a bug, not cause a false failure
 		if got := size(); got != frozenAt {
 			t.Errorf("frozen processes wrote %d bytes", got-frozenAt)
 		}

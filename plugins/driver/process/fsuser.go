@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Do calls f with the user's identity for file access, or with this process's for nil. It needs root.
+// Do calls f with the user's identity for file access, or with this process's identity if c is nil. It needs root.
 // Goroutines that f starts keep this process's identity, and calls must not be nested.
 func (c *Credential) Do(f func() error) error {
 	if c == nil {

@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// confidence is the strength of the evidence that a program's author asked for a signal.
+// confidence is the strength of the evidence that a program handles a signal on purpose.
 type confidence int
 
 const (
@@ -50,11 +50,12 @@ func handlerOf(pid int, signal syscall.Signal) handler {
 	return handler{confidence: deliberate}
 }
 
-// shellNames may stand between a rank and its program.
+// shellNames are the shells that may run between a rank and its program.
 var shellNames = []string{"bash", "dash", "sh", "zsh", "busybox"}
 
-// isRuntimeProgram reports whether the rank's program is written in Go or JavaScript, rather than a wrapper or a
-// helper such as wandb's. Its handlers cannot be seen, but SIGUSR1 does not end it, and SIGTERM comes only at a stop.
+// isRuntimeProgram reports whether p is the rank's own program and is written in Go or JavaScript, as opposed to a
+// wrapper or a helper such as wandb's. The handlers of such a program cannot be detected, but SIGUSR1 does not kill
+// it, and SIGTERM is sent only at a stop.
 func isRuntimeProgram(p Stat, tree []Stat) bool {
 	caught := caughtSignals(p.PID)
 	return (executableName(p.PID) == "node" || caught.has(syscall.SIGURG) && caught.has(syscall.SIGPROF)) &&
@@ -71,8 +72,8 @@ func isMPILauncher(pid int) bool {
 	return slices.Contains([]string{"prte", "prterun", "orterun", "mpiexec.hydra"}, executableName(pid))
 }
 
-// mpiHandler judges an MPI launcher by its local ranks. Open MPI forwards SIGUSR1 and SIGUSR2
-// to each rank's whole process group, and aborts the job on the other checkpoint signals.
+// mpiHandler classifies an MPI launcher by the handlers of its local ranks. Open MPI forwards SIGUSR1 and SIGUSR2 to
+// each rank's whole process group, and aborts the job on the other checkpoint signals.
 func mpiHandler(launcher int, tree []Stat, signal syscall.Signal) handler {
 	if !caughtSignals(launcher).has(signal) {
 		return handler{}
@@ -85,7 +86,7 @@ func mpiHandler(launcher int, tree []Stat, signal syscall.Signal) handler {
 		}
 		if group, _ := syscall.Getpgid(p.PID); ranks[p.PID] {
 			safe = safe && handlerOf(p.PID, signal).confidence == deliberate
-		} else if ranks[group] { // it only has to survive
+		} else if ranks[group] { // another process in a rank's group only has to survive the signal
 			safe = safe && (handlerOf(p.PID, signal).confidence == deliberate || isDataLoader(p.PID) && caughtSignals(p.PID).has(signal))
 		}
 	}
@@ -99,14 +100,14 @@ type signalSet uint64
 
 func (s signalSet) has(signal syscall.Signal) bool { return s&(1<<(signal-1)) != 0 }
 
-// indiscriminate reports whether the set has signals that a training program has no use for.
-// Whatever catches every fatal signal has SIGVTALRM: Go's runtime, and bash or ksh with an
-// EXIT trap. Wrappers that forward signals have both SIGQUIT and SIGALRM.
+// indiscriminate reports whether the set has signals that a training program has no use for. A process that catches
+// every fatal signal catches SIGVTALRM, as Go's runtime does, and bash or ksh with an EXIT trap. Wrappers that
+// forward signals catch both SIGQUIT and SIGALRM.
 func (s signalSet) indiscriminate() bool {
 	return s.has(syscall.SIGVTALRM) || s.has(syscall.SIGQUIT) && s.has(syscall.SIGALRM)
 }
 
-// caughtSignals returns the empty set if the process is gone.
+// caughtSignals returns the signals that a process catches, or the empty set if the process is gone.
 func caughtSignals(pid int) signalSet {
 	_, rest, _ := strings.Cut(procFile(pid, "status"), "\nSigCgt:")
 	mask, _, _ := strings.Cut(rest, "\n")
@@ -114,7 +115,8 @@ func caughtSignals(pid int) signalSet {
 	return signalSet(caught)
 }
 
-// executableName differs from comm in that a script's name or a process title does not change it.
+// executableName returns the name of a process's executable. Unlike comm, it is not affected by a script's name or a
+// process title.
 func executableName(pid int) string {
 	path, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
 	return strings.TrimSuffix(filepath.Base(path), " (deleted)")

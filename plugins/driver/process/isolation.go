@@ -27,7 +27,7 @@ type Isolation struct {
 	AllowSetuid bool
 }
 
-// Bind shows Source at Target.
+// Bind is a bind mount of Source at Target.
 type Bind struct{ Source, Target string }
 
 // messageQueueDir shows the POSIX message queues of the IPC namespace that mounted it.
@@ -49,7 +49,7 @@ func (s *Spawner) Isolate(view Isolation) error {
 			return fmt.Errorf("create an IPC namespace: %w", err)
 		}
 		err := unix.Mount("mqueue", messageQueueDir, "mqueue", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "")
-		if err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ENODEV) { // the host has none
+		if err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ENODEV) { // the host has no POSIX message queues
 			return fmt.Errorf("mount %s: %w", messageQueueDir, err)
 		}
 		unix.Umask(0o027)
@@ -63,11 +63,11 @@ func (s *Spawner) Isolate(view Isolation) error {
 	})
 }
 
-// Cover applies only the paths of a view to all later children. It needs CAP_SYS_ADMIN.
+// Cover applies only the mounts of a view to all later children. It needs CAP_SYS_ADMIN.
 func (s *Spawner) Cover(view Isolation) error { return s.inOwnNamespace(view.mount) }
 
 func (v Isolation) mount() error {
-	defer unix.Umask(unix.Umask(0o022)) // of this thread only, since it has its own mount namespace
+	defer unix.Umask(unix.Umask(0o022)) // affects only this thread, which has its own mount namespace
 	// All sources are opened first, because the mounts hide them.
 	sources := make(map[string]*os.File)
 	paths := slices.Clone(v.Keep)
@@ -101,7 +101,7 @@ func (v Isolation) mount() error {
 	return nil
 }
 
-// cover applies all but Keep.
+// cover applies everything in the view except Keep.
 func (v Isolation) cover(sources map[string]*os.File) error {
 	mount := func(source, target, kind string, flags uintptr, options string) error {
 		if slices.Contains(v.Keep, target) {

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Confine keeps later children from tracing their user's other processes, and from using the mounts and
-// descriptors of those through /proc. It needs CAP_SYS_ADMIN, and Linux 6.7 with Landlock.
+// Confine keeps later children from tracing their user's other processes, and from using those processes' mounts and
+// descriptors through /proc. It needs CAP_SYS_ADMIN, and Linux 6.7 with Landlock.
 func (s *Spawner) Confine() error {
 	rules, err := permissiveRules()
 	if err != nil {

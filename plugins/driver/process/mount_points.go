@@ -11,8 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mountPoints mounts at any path without writing to the host's file systems. It covers a directory that lacks
-// the mount point with a tmpfs that has the same entries. Overlayfs would not show the mounts below the directory.
+// mountPoints creates mounts at arbitrary paths without writing to the host's file systems. If a directory lacks the
+// mount point, it covers the directory with a tmpfs that has the same entries. Overlayfs would not show the mounts
+// below the directory.
 type mountPoints struct {
 	namespace *os.File
 	own       regions // Tree.Own and each tmpfs
@@ -20,7 +21,7 @@ type mountPoints struct {
 	covers    []int // the descriptor of each tmpfs
 }
 
-// regions are directories without the mounts below them.
+// regions is a set of directory trees, each without the mounts below it.
 type regions map[string]os.FileInfo
 
 func (r regions) add(path string) {
@@ -117,7 +118,7 @@ func createEntry(path string, isDir bool) error {
 func (m *mountPoints) cover(path string) error {
 	var stat unix.Statfs_t
 	switch _, err := os.Stat(path + "/."); {
-	case errors.Is(err, unix.EACCES): // the user can reach nothing in it, as in /root
+	case errors.Is(err, unix.EACCES): // the user cannot reach anything in the directory, as with /root
 		return m.mountTmpfs(path)
 	case err != nil:
 		return err
@@ -163,7 +164,8 @@ func copyEntry(dir *os.File, entry fs.DirEntry, path string) error {
 	return cloneMount(dir, entry.Name(), path)
 }
 
-// mountTmpfs keeps the file system's descriptor, so that a user who renames the path cannot redirect seal.
+// mountTmpfs mounts a tmpfs at path. It keeps the file system's descriptor, so that a user who renames the path
+// cannot redirect seal.
 func (m *mountPoints) mountTmpfs(path string) error {
 	tmpfs, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
 	if err != nil {
@@ -178,7 +180,8 @@ func (m *mountPoints) mountTmpfs(path string) error {
 		return err
 	}
 	defer unix.Close(mount)
-	// Entering again makes a mount on / the root. After chroot, the command could not create user namespaces.
+	// Entering the namespace again makes a mount on / the new root. After a chroot, the command could not create user
+	// namespaces.
 	err = errors.Join(unix.MoveMount(mount, "", unix.AT_FDCWD, path, unix.MOVE_MOUNT_F_EMPTY_PATH), enter(m.namespace))
 	m.own.add(path)
 	return err

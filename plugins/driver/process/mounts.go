@@ -31,9 +31,9 @@ func bindReadOnly(dir string) error {
 	return unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|unix.MS_NOSUID|unix.MS_NODEV, "")
 }
 
-// Mount shows later children a directory at target, in place of what an earlier call put there.
-// It needs CAP_SYS_ADMIN. The kernel mounts only what was opened in the same namespace, so Mount
-// calls open itself.
+// Mount mounts a directory at target for later children, replacing the mount of any earlier call. It needs
+// CAP_SYS_ADMIN. The kernel mounts only directories that were opened in the same namespace, so Mount calls open
+// itself.
 func (s *Spawner) Mount(open func() (*os.Root, error), target string) error {
 	return s.MountAs(nil, open, target)
 }
@@ -41,7 +41,7 @@ func (s *Spawner) Mount(open func() (*os.Root, error), target string) error {
 // MountAs is Mount for a directory that only user may open.
 func (s *Spawner) MountAs(user *Credential, open func() (*os.Root, error), target string) error {
 	err := s.inOwnNamespace(func() error {
-		defer unix.Umask(unix.Umask(0o022)) // the children must pass through the target's parents
+		defer unix.Umask(unix.Umask(0o022)) // the children must be able to traverse the target's parents
 		if err := os.MkdirAll(target, 0o755); err != nil {
 			return err
 		}
@@ -70,8 +70,8 @@ func (s *Spawner) MountAs(user *Credential, open func() (*os.Root, error), targe
 	return nil
 }
 
-// inOwnNamespace calls f on the forking thread, in a mount namespace that no earlier child has.
-// A copy costs time for each of the host's mounts, so consecutive calls share one.
+// inOwnNamespace calls f on the forking thread, in a mount namespace that no earlier child shares. Copying a
+// namespace takes time for each of the host's mounts, so consecutive calls share one copy.
 func (s *Spawner) inOwnNamespace(f func() error) error {
 	result := make(chan error)
 	s.forks <- func() {
@@ -102,7 +102,7 @@ func NewMountNamespace(f func() error) (namespace *os.File, err error) {
 	return namespace, err
 }
 
-// InMountNamespace calls f on a thread in the namespace, with a working directory and umask of its own.
+// InMountNamespace calls f on a thread in the namespace. The thread has a private working directory and umask.
 func InMountNamespace(namespace *os.File, f func() error) error {
 	return OnDisposableThread(func() error {
 		if err := enter(namespace); err != nil {
@@ -138,7 +138,7 @@ func remountReadOnly(target string) error {
 	return unix.Mount("", target, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|kept, "")
 }
 
-// MakeMountPoint creates a missing target. It stays, since other lanes may be using it.
+// MakeMountPoint creates target if it is missing. It is never removed, since other lanes may be using it.
 func MakeMountPoint(source *os.File, target string) error {
 	if _, err := os.Stat(target); !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 )
 
-// SetName sets this process's name in ps, top and the journal, where one that was started as
-// /proc/self/exe is called "exe". Linux keeps 15 bytes, for each thread, and new threads inherit them.
+// SetName sets this process's name in ps, top and the journal, where a process that was started as /proc/self/exe is
+// called "exe". Linux keeps 15 bytes of the name for each thread, and new threads inherit it.
 func SetName(name string) {
 	threads, _ := filepath.Glob("/proc/self/task/*/comm") // the pattern is valid
 	for _, comm := range threads {

@@ -22,11 +22,11 @@ func AllowPrivateNetwork(attr *syscall.SysProcAttr) {
 	}
 }
 
-// CheckPrivateNetwork returns why IsolateNetwork would fail on this node, or nil.
+// CheckPrivateNetwork returns an error if IsolateNetwork would fail on this node.
 func CheckPrivateNetwork() error {
 	attr := &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNET, AmbientCaps: []uintptr{unix.CAP_NET_ADMIN}}
 	AllowPrivateNetwork(attr)
-	// The child reaches this impossible path only if all earlier steps succeed.
+	// The child fails on this invalid path only if all earlier steps succeed.
 	if _, err := syscall.ForkExec(os.DevNull+"/probe", nil, &syscall.ProcAttr{Sys: attr}); !errors.Is(err, unix.ENOTDIR) {
 		return fmt.Errorf("%s: %w", networkRequirement, err)
 	}

@@ -29,7 +29,8 @@ func networkMounts(mounts []*mountinfo.Info) []string {
 	return points
 }
 
-// isNetworkMount counts FUSE file systems only if all users can access them, which excludes those of a desktop or an image.
+// isNetworkMount reports whether a mount is a network file system. FUSE file systems count only if all users can
+// access them, which excludes the mounts of a desktop session or an image.
 func isNetworkMount(m *mountinfo.Info) bool {
 	if m.FSType == "fuse" || strings.HasPrefix(m.FSType, "fuse.") {
 		return strings.Contains(m.VFSOptions, "allow_other") && !slices.Contains(pseudoFileSystems, m.FSType)

@@ -10,8 +10,8 @@ import (
 // FileID identifies a file in every mount namespace.
 type FileID struct{ Device, Inode uint64 }
 
-// OpenForWriting returns the files that the processes have open for writing. Processes
-// that have ended or cannot be inspected contribute none.
+// OpenForWriting returns the files that the processes have open for writing. It skips processes that have ended or
+// cannot be inspected.
 func OpenForWriting(pids []int) map[FileID]bool {
 	files := make(map[FileID]bool)
 	for _, pid := range pids {

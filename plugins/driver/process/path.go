@@ -10,12 +10,11 @@ import (
 	"strings"
 )
 
-// UsualPath is searched where no PATH is set.
+// DefaultPath is searched if PATH is not set.
 const UsualPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// LookPath finds the program of a command: an absolute path, a name in the
-// search path, or a path relative to dir. The error wraps fs.ErrNotExist where
-// there is none, and fs.ErrPermission where it may not be executed.
+// LookPath finds the program of a command, which is an absolute path, a name in the search path, or a path relative
+// to dir. The error wraps fs.ErrNotExist if the program is missing, and fs.ErrPermission if it may not be executed.
 func LookPath(command, searchPath, dir string) (path string, err error) {
 	defer func() {
 		if errors.Is(err, fs.ErrNotExist) && strings.Contains(command, " ") {

@@ -1,5 +1,4 @@
-// Package process starts the processes of a lane, finds them and all that
-// descends from them, and reaps them.
+// Package process starts and reaps the processes of a lane, and finds them and their descendants.
 package process
 
 import (
@@ -15,18 +14,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ticksPerSecond is USER_HZ, the unit of times in /proc; it is 100 on every
-// architecture that Linux has GPUs on.
+// ticksPerSecond is USER_HZ, the unit of times in /proc. It is 100 on every architecture on which Linux supports GPUs.
 const ticksPerSecond = 100
 
-// Ref names a process beyond the reuse of its ID.
+// Ref identifies a process, even if its PID is later reused.
 type Ref struct {
 	PID int `json:"pid"`
 	// Started is in clock ticks after boot, field 22 of /proc/PID/stat.
 	Started uint64 `json:"started"`
 }
 
-// Find returns the process that has the ID now.
+// Find returns a Ref to the process that currently has the PID.
 func Find(pid int) (Ref, error) {
 	s, err := Read(pid)
 	if err != nil {
@@ -35,15 +33,15 @@ func Find(pid int) (Ref, error) {
 	return Ref{PID: pid, Started: s.Started}, nil
 }
 
-// Alive reports whether the process runs, or any thread of it. A zombie does not.
+// Alive reports whether any thread of the process is still running. A zombie is not alive.
 func (r Ref) Alive() bool {
 	s, err := Read(r.PID)
 	return err == nil && s.Started == r.Started && !s.ended()
 }
 
-// Signal sends a signal, to this process and no other that got its ID.
+// Signal sends a signal to the process, and never to another process that has reused its PID.
 func (r Ref) Signal(s syscall.Signal) error {
-	p, err := os.FindProcess(r.PID) // holds a pidfd: what is checked below is what is signalled
+	p, err := os.FindProcess(r.PID) // holds a pidfd, so the process that is checked below is the one that gets the signal
 	if err != nil {
 		return err
 	}
@@ -54,7 +52,7 @@ func (r Ref) Signal(s syscall.Signal) error {
 	return p.Signal(s)
 }
 
-// Stat is a part of /proc/PID/stat.
+// Stat holds selected fields of /proc/PID/stat.
 type Stat struct {
 	PID      int
 	State    byte
@@ -64,15 +62,15 @@ type Stat struct {
 	User     time.Duration
 	System   time.Duration
 	RSSBytes uint64
-	// Kernel is true for a thread of the kernel.
+	// Kernel is true for a kernel thread.
 	Kernel bool
 }
 
 // kernelFlag is PF_KTHREAD, in field 9 of /proc/PID/stat.
 const kernelFlag = 0x00200000
 
-// ended reports whether no thread is left. Of a process that is killed the first
-// thread may be a zombie while others still hold its files, ports and GPUs.
+// ended reports whether no thread is left. After a process is killed, its main thread may be a zombie while other
+// threads still hold its files, ports and GPUs.
 func (s Stat) ended() bool { return (s.State == 'Z' || s.State == 'X') && s.Threads <= 1 }
 
 // Read reads a process's state.
@@ -86,8 +84,7 @@ func Read(pid int) (Stat, error) {
 
 var errStat = errors.New("unexpected format of /proc/PID/stat")
 
-// parseStat reads proc(5)'s form. The second field may contain anything, but
-// no field after it contains a parenthesis.
+// parseStat parses the format of proc(5). The second field may contain anything, but no field after it contains a parenthesis.
 func parseStat(pid int, content string) (Stat, error) {
 	end := strings.LastIndexByte(content, ')')
 	fields := strings.Fields(content[end+1:])
@@ -116,12 +113,13 @@ func parseStat(pid int, content string) (Stat, error) {
 
 func ticks(n uint64) time.Duration { return time.Duration(n) * time.Second / ticksPerSecond }
 
-// HasChildren reports whether this process has any, including zombies. Unlike Descendants, it does not read all of /proc.
+// HasChildren reports whether this process has any children, including zombies. Unlike Descendants, it does not read
+// all of /proc.
 func HasChildren() bool {
 	return !errors.Is(unix.Waitid(unix.P_ALL, 0, new(unix.Siginfo), unix.WEXITED|unix.WNOHANG|unix.WNOWAIT|unix.WALL, nil), unix.ECHILD)
 }
 
-// Descendants returns the living processes below a process, zombies excepted.
+// Descendants returns the descendants of a process, excluding zombies.
 func Descendants(root int) ([]Stat, error) {
 	pids, err := list()
 	if err != nil {
@@ -129,7 +127,7 @@ func Descendants(root int) ([]Stat, error) {
 	}
 	children := make(map[int][]Stat)
 	for _, pid := range pids {
-		if s, err := Read(pid); err == nil { // else it is gone
+		if s, err := Read(pid); err == nil { // an error means that the process is gone
 			children[s.Parent] = append(children[s.Parent], s)
 		}
 	}
@@ -145,8 +143,8 @@ func Descendants(root int) ([]Stat, error) {
 	return found, nil
 }
 
-// WithEnv returns the processes that were started with a variable in their
-// environment, as "NAME=value". Those that may not be read are left out.
+// WithEnv returns the processes that were started with a variable, given as "NAME=value", in their environment. It
+// omits processes whose environment cannot be read.
 func WithEnv(variable string) ([]Ref, error) {
 	pids, err := list()
 	if err != nil {
@@ -168,8 +166,8 @@ func WithEnv(variable string) ([]Ref, error) {
 	return found, nil
 }
 
-// readEnviron appends a process's environment to a buffer. A keeper reads every process's after each
-// run, and os.ReadFile would need more than twice the system calls.
+// readEnviron appends a process's environment to a buffer. A keeper reads the environment of every process after each
+// run, and os.ReadFile would need more than twice as many system calls.
 func readEnviron(pid int, to *bytes.Buffer) error {
 	path := "/proc/" + strconv.Itoa(pid) + "/environ"
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
@@ -182,7 +180,7 @@ func readEnviron(pid int, to *bytes.Buffer) error {
 	return err
 }
 
-// list returns the host's processes. It leaves out the kernel's threads, which are thousands on a GPU server.
+// list returns the host's processes. It omits kernel threads, of which a GPU server has thousands.
 func list() ([]int, error) {
 	dir, err := os.Open("/proc")
 	if err != nil {

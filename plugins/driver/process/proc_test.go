@@ -29,8 +29,8 @@ func TestStat(t *testing.T) {
 	}
 }
 
-// Of a process that is killed the first thread is a zombie at once; the others may
-// hold its port for a while, and it is alive for as long.
+// When a process is killed, its main thread becomes a zombie immediately. The other threads may hold its port for a
+// while, and the process is alive until they exit.
 func TestAProcessEndsWithItsLastThread(t *testing.T) {
 	if os.Getenv("GANGD_TEST_THREADS") != "" {
 		holdAPort()
@@ -59,11 +59,11 @@ func TestAProcessEndsWithItsLastThread(t *testing.T) {
 			c.Close()
 			t.Fatal("it holds its port, and is said to have ended")
 		}
-		_ = cmd.Wait() // it was killed
+		_ = cmd.Wait() // the process was killed, so Wait fails
 	}
 }
 
-// holdAPort says at which address it listens, and keeps many threads busy.
+// holdAPort prints the address on which it listens, and keeps many threads busy.
 func holdAPort() {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -76,9 +76,9 @@ func holdAPort() {
 			}
 		}()
 	}
-	memory := bytes.Repeat([]byte{1}, 64<<20) // which takes a while to give back
+	memory := bytes.Repeat([]byte{1}, 64<<20) // freeing this memory delays the exit
 	fmt.Println(l.Addr())
-	time.Sleep(time.Minute) // it is killed before
+	time.Sleep(time.Minute) // the test kills it earlier
 	runtime.KeepAlive(memory)
 	os.Exit(0)
 }

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mountWithoutServer returns a FUSE mount whose requests are never answered. It is private to
-// root, so the drivers of other tests do not take it for a network mount.
+// mountWithoutServer returns a FUSE mount whose requests never get a response. It is private to root, so the drivers
+// of other tests do not mistake it for a network mount.
 func mountWithoutServer(t *testing.T) string {
 	point := t.TempDir()
 	device, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// keptOptions are the flags that a remount clears unless it repeats them.
+// keptOptions are the mount flags that a remount clears unless it repeats them.
 var keptOptions = map[string]uintptr{"nosuid": unix.MS_NOSUID, "nodev": unix.MS_NODEV, "noexec": unix.MS_NOEXEC}
 
 // MakeReadOnly makes a mount of this thread's namespace read-only, with the mounts below it.

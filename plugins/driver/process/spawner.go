@@ -16,16 +16,15 @@ import (
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 )
 
-// reachTimeout bounds how long a command's file systems may take to answer
-// before it is started.
+// probeTimeout is how long a command's file systems may take to respond before the command is started.
 const reachTimeout = 20 * time.Second
 
 const thawPoll = 50 * time.Millisecond
 
-// Exit is how a process ended.
+// Exit describes how a process ended.
 type Exit struct {
 	Code   int
-	Signal syscall.Signal // 0 where it exited
+	Signal syscall.Signal // 0 unless a signal killed it
 }
 
 func (e Exit) String() string {
@@ -38,7 +37,7 @@ func (e Exit) String() string {
 // Child is a process that a Spawner started.
 type Child struct {
 	PID int
-	// BindErr is why the process runs without all of its command's Binding.
+	// BindErr is the reason why the command's Binding was not fully applied.
 	BindErr error
 
 	namespace *os.File // keeps its first mount namespace alive; may be nil
@@ -46,7 +45,7 @@ type Child struct {
 	exit      Exit
 }
 
-// Done is closed when the process has ended and was reaped.
+// Done returns a channel that is closed when the process has exited and been reaped.
 func (c *Child) Done() <-chan struct{} { return c.done }
 
 // Exited reports whether Done is closed.
@@ -59,37 +58,35 @@ func (c *Child) Exited() bool {
 	}
 }
 
-// Exit is how it ended; valid once Done is closed.
+// Exit returns how the process ended. It is valid once Done is closed.
 func (c *Child) Exit() Exit { return c.exit }
 
 // Signal sends a signal to the process group of the child.
 func (c *Child) Signal(s syscall.Signal) error {
-	if c.Exited() { // the ID may be another's by now
+	if c.Exited() { // the PID may have been reused
 		return os.ErrProcessDone
 	}
 	return unix.Kill(-c.PID, s)
 }
 
-// Spawner starts and reaps all children of this process, and those of its
-// children that lost their parent. A process has at most one, and starts
-// nothing by other means.
+// Spawner starts and reaps all children of this process, and reaps their orphans. A process must have at most one
+// Spawner, and must not start children by other means.
 type Spawner struct {
 	cgroup cgroup.Group
-	group  *os.File // of version 2, or nil
+	group  *os.File // the open v2 cgroup, or nil
 	forks  chan func()
-	limit  time.Duration // reachTimeout
+	limit  time.Duration // probeTimeout, except in tests
 	// privateNetwork is true after IsolateNetwork.
 	privateNetwork bool
 	// ownsNamespace is true while nothing else is in the forking thread's mount namespace. Only that thread uses it.
 	ownsNamespace bool
 
-	mu       sync.Mutex // held from fork to the entry in children
+	mu       sync.Mutex // held from the fork until the child is in children
 	children map[int]*Child
 }
 
-// NewSpawner makes this process the parent of all orphans below it, with the
-// limits that its children are to have. What is started is in the group from
-// its first instruction on.
+// NewSpawner makes this process the reaper of all its orphaned descendants, and sets the resource limits that its
+// children inherit. Each child is in group from its first instruction.
 func NewSpawner(group cgroup.Group) (*Spawner, error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return nil, fmt.Errorf("become the reaper of orphaned processes: %w", err)
@@ -126,14 +123,13 @@ func (s *Spawner) Reset() error {
 	return s.IsolateNetwork()
 }
 
-// forkAll forks from one thread, for two reasons. A process starts in the
-// version 1 groups of the thread that forks it; and the signal at a parent's
-// death comes at the death of that thread. This one lives until Reset.
+// forkAll performs all forks on one thread, for two reasons. A process starts in the v1 cgroups of the thread that
+// forks it, and the parent-death signal is sent when that thread exits. The thread lives until Reset.
 func (s *Spawner) forkAll(group cgroup.Group, joined chan<- error) {
 	runtime.LockOSThread()
 	if unix.Gettid() == os.Getpid() {
-		// The first thread stands for its process, which stays outside. While it
-		// is held here, another one has to do it.
+		// The main thread represents the process, which must stay outside the cgroups. Keeping it locked here forces
+		// the next goroutine onto another thread.
 		other := make(chan error)
 		go s.forkAll(group, other)
 		joined <- <-other
@@ -152,7 +148,7 @@ func (s *Spawner) forkAll(group cgroup.Group, joined chan<- error) {
 }
 
 func (s *Spawner) reapAll(ended <-chan os.Signal) {
-	missed := time.NewTicker(time.Second) // one signal may stand for many
+	missed := time.NewTicker(time.Second) // signals can be coalesced
 	for {
 		select {
 		case <-ended:
@@ -193,19 +189,18 @@ func (s *Spawner) reap() bool {
 // ErrFileSystemHung is wrapped if a start times out on the file system of its program, its directory or a mount.
 var ErrFileSystemHung = errors.New("a file system did not respond")
 
-// Reached is a command whose file systems have answered, so that its start will
-// not be held up by them.
+// Prepared is a command whose file systems have responded, so that they will not block its start.
 type Reached struct {
 	spawner *Spawner
 	command Command
-	tree    *os.File // the mount namespace for command.Tree; if it never starts, the finalizer closes it
+	tree    *os.File // the mount namespace for command.Tree; the finalizer closes it if the command never starts
 }
 
-// Reach asks the command's file systems for an answer, for up to 20 s. Nobody
-// who orders the end of a lane is to wait for that: it is done without a lock.
-// From the fork to the exec, Go's runtime stands still with the child, so one
-// that hung on a network file system would take this process with it. For the
-// same reason, it then waits for as long as the group is frozen.
+// Prepare waits up to 20 s for the command's file systems to respond. It holds no lock, so that it does not delay an
+// order to end the lane.
+//
+// Go's runtime is blocked from a child's fork until its exec, so a child that hung on a network file system would
+// hang this process too. For the same reason, Prepare also waits for as long as the group is frozen.
 func (s *Spawner) Reach(c Command) (Reached, error) {
 	r := Reached{spawner: s, command: c}
 	answered := make(chan error, 1)
@@ -229,12 +224,12 @@ func (s *Spawner) Reach(c Command) (Reached, error) {
 	}
 }
 
-// ReachPaths waits for the file systems of some paths, as Reach does for those of a command.
+// ProbePaths waits for the file systems of the paths to respond, as Prepare does for a command.
 func (s *Spawner) ReachPaths(paths []string) error {
 	answered := make(chan struct{})
 	go func() {
 		for _, path := range paths {
-			_, _ = os.Stat(path) // an error is an answer too
+			_, _ = os.Stat(path) // an error is a response too
 		}
 		close(answered)
 	}()
@@ -246,14 +241,13 @@ func (s *Spawner) ReachPaths(paths []string) error {
 	}
 }
 
-// Start starts the command; the files become its standard output and error, and
-// it has no others. It returns when the command runs, or with the reason why it
-// does not.
+// Start starts the command with the given standard output and error, and no other open files. It returns once the
+// command is running, or with the reason why it could not start.
 func (r Reached) Start(stdout, stderr *os.File) (*Child, error) {
 	return r.StartWith(Stdio{Out: stdout, Err: stderr})
 }
 
-// StartWith is Start with a choice of standard input.
+// StartWith is like Start, but can also set the standard input.
 func (r Reached) StartWith(stdio Stdio) (*Child, error) {
 	s := r.spawner
 	c := r.command
@@ -307,8 +301,8 @@ func (s *Spawner) fork(c Command, attr *syscall.ProcAttr, tree *os.File) (*Child
 		return nil, err
 	}
 	child := &Child{PID: pid, BindErr: cmp.Or(bindErr, c.Binding.reapply(pid)), done: make(chan struct{})}
-	// A child that leaves its mount namespace after this thread has would lose the mounts in the
-	// path of its /proc/self/exe, by which Apptainer finds its installation.
+	// Keep the namespace open. Otherwise a child that leaves it after this thread has left would lose the mounts in
+	// the path of its /proc/self/exe, by which Apptainer finds its installation.
 	namespace := threadNamespace
 	if tree != nil {
 		namespace = descriptorPath(tree)

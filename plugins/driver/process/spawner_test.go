@@ -22,8 +22,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 )
 
-// TestMain lets the test's program be a process with a spawner: it may have
-// one only, and reaps whatever ends below it.
+// TestMain lets the test binary act as a process with a spawner. That must be a separate process, because a process
+// can have only one spawner, which reaps all of its descendants.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 3 && os.Args[1] == "spawner" {
 		os.Exit(runSpawner(os.Args[2]))
@@ -31,21 +31,20 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// request is what a spawner's process is to do.
+// request is the input of a spawner process.
 type request struct {
-	Group    string // of the lane; none for ""
+	Group    string // the name of the lane's cgroup; "" for none
 	Commands []Command
 	// Hide lists directories to hide before a command, by its index.
 	Hide map[int][]string
 }
 
-// answer is its first line of output, and nothing else for commands that
-// cannot start.
+// response is the line of JSON that a spawner process prints. It is the only output for commands that cannot start.
 type answer struct {
 	Group  cgroup.Group
 	PIDs   []int
-	OOM    []string // the oom_score_adj of each, right after its start
-	Own    string   // the control groups of the spawner's process
+	OOM    []string // the oom_score_adj of each command, right after its start
+	Own    string   // the cgroups of the spawner process
 	Errors []string
 }
 
@@ -57,14 +56,14 @@ func start(s *Spawner, c Command) (*Child, error) {
 	return reached.Start(os.Stdout, os.Stderr)
 }
 
-// runSpawner starts the commands, answers, and ends after them.
+// runSpawner starts the commands, prints the response, and exits after the commands do.
 func runSpawner(asked string) int {
-	runtime.GOMAXPROCS(1) // so that goroutines come to run on the first thread
+	runtime.GOMAXPROCS(1) // so that goroutines are scheduled on the main thread
 	var r request
 	var a answer
 	err := json.Unmarshal([]byte(asked), &r)
 	if err == nil && r.Group != "" {
-		// Where not all is permitted, the group holds what it can.
+		// The group is usable even if some cgroups are not permitted.
 		a.Group, _ = cgroup.Detect().Create(r.Group, cgroup.Limits{MemoryBytes: 256 << 20})
 	}
 	for resource, soft := range map[int]uint64{unix.RLIMIT_NOFILE: 1 << 10, unix.RLIMIT_MEMLOCK: 1 << 16} {
@@ -73,7 +72,7 @@ func runSpawner(asked string) int {
 			err = unix.Getrlimit(resource, &limit)
 		}
 		limit.Cur = min(limit.Cur, soft)
-		if err == nil { // what services are given
+		if err == nil { // start with the soft limits that services get
 			err = unix.Setrlimit(resource, &limit)
 		}
 	}
@@ -118,7 +117,7 @@ func runSpawner(asked string) int {
 	return 0
 }
 
-// spawn runs a process with a spawner until its answer, and its end with wait.
+// spawn starts a spawner process, and returns when it has printed its response. The caller waits for it to exit.
 func spawn(t *testing.T, r request) (a answer, output func() string, cmd *exec.Cmd) {
 	t.Helper()
 	asked, err := json.Marshal(r)
@@ -138,12 +137,12 @@ func spawn(t *testing.T, r request) (a answer, output func() string, cmd *exec.C
 		cmd.Process.Kill()
 		cmd.Wait()
 		for deadline := time.Now().Add(10 * time.Second); a.Group.Remove() != nil && time.Now().Before(deadline); {
-			time.Sleep(5 * time.Millisecond) // the kernel takes the dead out a little later
+			time.Sleep(5 * time.Millisecond) // the kernel removes dead processes from the group with a delay
 		}
 	})
 	reader := bufio.NewReader(stdout)
 	var said bytes.Buffer
-	for { // the answer comes among the lines of the commands
+	for { // the response is mixed with the commands' output
 		line, err := reader.ReadBytes('\n')
 		if err != nil {
 			t.Fatalf("no answer: %v; it said %s", err, said.Bytes())
@@ -156,7 +155,7 @@ func spawn(t *testing.T, r request) (a answer, output func() string, cmd *exec.C
 	return a, func() string { said.ReadFrom(reader); return said.String() }, cmd
 }
 
-// self is a script that tells what its process is.
+// self is a script that prints the attributes of its own process.
 const self = `
 pid=$$
 echo "cwd $(readlink /proc/$pid/cwd)"
@@ -173,8 +172,7 @@ func shell(script string, user *Credential) Command {
 	return Command{Path: "/bin/sh", Argv: []string{"sh", "-c", script}, Env: []string{"A=b c", "PATH=/usr/bin:/bin"}, Dir: "/usr", Credential: user}
 }
 
-// TestWhatACommandIsBornWith: all that a start promises, for this process's
-// user and for another.
+// The test checks everything that Start guarantees, both for this process's user and for another user.
 func TestWhatACommandIsBornWith(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can raise limits, and start processes of another user")
@@ -223,8 +221,8 @@ func TestWhatACommandIsBornWith(t *testing.T) {
 	}
 }
 
-// limitWanted is the line of /proc/PID/limits for a limit that was raised to
-// what is asked, or as far as this process may.
+// wantLimit returns the line of /proc/PID/limits for a limit that was raised to the requested value, or as far as
+// this process may raise it.
 func limitWanted(t *testing.T, name, unit string, resource int, asked uint64) string {
 	t.Helper()
 	status, err := os.ReadFile("/proc/self/status")
@@ -250,8 +248,8 @@ func limitWanted(t *testing.T, name, unit string, resource int, asked uint64) st
 	return fmt.Sprintf("%s %s %s %s", name, text, text, unit)
 }
 
-// groupsWanted are the lines of /proc/PID/cgroup for a process of the group,
-// whose directories end like the paths there.
+// wantGroups returns the expected lines of /proc/PID/cgroup for a process in the group. The paths in those lines are
+// suffixes of the group's directories.
 func groupsWanted(g cgroup.Group, lines []string) []string {
 	var want []string
 	for controller, dir := range map[string]string{"": g.V2, "memory": g.Memory, "pids": g.V1, "devices": g.Devices} {
@@ -269,8 +267,7 @@ func groupsWanted(g cgroup.Group, lines []string) []string {
 	return want
 }
 
-// TestEveryCommandIsInTheGroup: the group never misses one, and what has no
-// group is in none.
+// Every command starts in the group. Without a group, commands are in none.
 func TestEveryCommandIsInTheGroup(t *testing.T) {
 	name := fmt.Sprintf("test-%d-all", os.Getpid())
 	const starts = 8
@@ -292,7 +289,7 @@ func TestEveryCommandIsInTheGroup(t *testing.T) {
 	}
 }
 
-// TestCommandsDieWithTheirParent, even where a change of user came between.
+// This also holds after a change of user.
 func TestCommandsDieWithTheirParent(t *testing.T) {
 	commands := []Command{shell("exec sleep 600", nil)}
 	if os.Getuid() == 0 {
@@ -345,8 +342,7 @@ func TestAGroupThatCannotBeJoined(t *testing.T) {
 	}
 }
 
-// TestFileSystemsThatDoNotAnswer: a FIFO that nobody writes to opens as slowly
-// as a file of a server that is gone.
+// A FIFO without a writer blocks on open, like a file on an unreachable server.
 func TestFileSystemsThatDoNotAnswer(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fifo")
 	if err := unix.Mkfifo(path, 0o700); err != nil {
@@ -357,15 +353,14 @@ func TestFileSystemsThatDoNotAnswer(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "within 20ms") {
 		t.Errorf("got %v", err)
 	}
-	writer, err := os.OpenFile(path, os.O_RDWR, 0) // lets go of who waits
+	writer, err := os.OpenFile(path, os.O_RDWR, 0) // unblocks the pending open
 	if err != nil {
 		t.Fatal(err)
 	}
 	writer.Close()
 }
 
-// BenchmarkStart tells what a start costs, here and in the command (true), with
-// all that its process does until its end.
+// BenchmarkStart measures the cost of a start, both in this process and in the command (true) until it exits.
 func BenchmarkStart(b *testing.B) {
 	s, err := NewSpawner(cgroup.Group{})
 	if err != nil {
@@ -383,7 +378,7 @@ func BenchmarkStart(b *testing.B) {
 	b.ReportMetric(float64((used(b)-before).Microseconds())/float64(b.N), "cpu-us/op")
 }
 
-// used is the processor time of this process and its children.
+// cpuTime returns the CPU time of this process and its children.
 func used(b *testing.B) time.Duration {
 	var sum time.Duration
 	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {

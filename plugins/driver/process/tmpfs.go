@@ -15,10 +15,10 @@ import (
 type Tmpfs struct {
 	target    string
 	root      *os.File
-	namespace *os.File // in which it is a shared mount, and nothing is hidden
+	namespace *os.File // the namespace in which the tmpfs is a shared mount, and nothing is hidden
 }
 
-// MountTmpfs shows later children a new tmpfs at target. It needs CAP_SYS_ADMIN, and must precede Isolate.
+// MountTmpfs mounts a new tmpfs at target for later children. It needs CAP_SYS_ADMIN, and must be called before Isolate.
 func (s *Spawner) MountTmpfs(target string, sizeBytes int64) (*Tmpfs, error) {
 	t := &Tmpfs{target: target}
 	err := s.inOwnNamespace(func() (err error) {
@@ -46,10 +46,10 @@ func (s *Spawner) MountTmpfs(target string, sizeBytes int64) (*Tmpfs, error) {
 	return t, nil
 }
 
-// Path is where this process reaches the files.
+// Path returns the path at which this process can access the files.
 func (t *Tmpfs) Path() string { return descriptorPath(t.root) }
 
-// MountReadOnly shows all children a directory under a new name in the tmpfs.
+// MountReadOnly mounts a directory read-only under a new name in the tmpfs, where all children see it.
 func (t *Tmpfs) MountReadOnly(dir, name string) error {
 	target := filepath.Join(t.target, name)
 	err := InMountNamespace(t.namespace, func() error {
@@ -74,7 +74,7 @@ func OnDisposableThread(f func() error) error {
 	result := make(chan error)
 	go func() {
 		runtime.LockOSThread()
-		if unix.Gettid() == os.Getpid() { // the first thread cannot end; while it is held, another one is used
+		if unix.Gettid() == os.Getpid() { // the main thread cannot exit; while it is locked here, another thread is used
 			defer runtime.UnlockOSThread()
 			result <- OnDisposableThread(f)
 			return

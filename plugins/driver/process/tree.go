@@ -28,7 +28,7 @@ type Tree struct {
 	Keep []string
 }
 
-// TreeBind shows Source at the absolute path Target.
+// TreeBind is a bind mount of Source at the absolute path Target.
 type TreeBind struct {
 	Source, Target string
 	ReadOnly       bool
@@ -81,7 +81,7 @@ func (s *Spawner) buildTree(c *Command) (namespace *os.File, err error) {
 	return namespace, err
 }
 
-// mountAs leaves this thread with a user's access to files, and the right to mount and to enter namespaces.
+// mountAs reduces this thread's privileges to a user's file access, plus the right to mount and to enter namespaces.
 // setfsuid alone would keep CAP_SYS_PTRACE, with which a path can follow any process's links in /proc.
 func mountAs(user *Credential) error {
 	const kept = 1<<unix.CAP_SYS_ADMIN | 1<<unix.CAP_SYS_CHROOT
@@ -116,7 +116,7 @@ func enterTree(namespace *os.File) (leave func(), err error) {
 	}
 	return func() {
 		defer base.Close()
-		if err := enter(base); err != nil { // going on would resolve root's paths in the user's tree
+		if err := enter(base); err != nil { // continuing would resolve root's paths in the user's tree
 			panic(fmt.Errorf("return to the lane's mount namespace: %w", err))
 		}
 	}, nil
@@ -125,7 +125,7 @@ func enterTree(namespace *os.File) (leave func(), err error) {
 func (t *Tree) mount(namespace *os.File) error {
 	kept := make([]os.FileInfo, len(t.Keep))
 	for i, path := range t.Keep {
-		kept[i], _ = os.Stat(path) // what the user cannot reach needs no protection
+		kept[i], _ = os.Stat(path) // a path that the user cannot reach needs no protection
 	}
 	sources := make([]*os.File, len(t.Binds)) // opened first, because one bind may hide the source of another
 	for i, b := range t.Binds {

@@ -47,7 +47,7 @@ func Lookup(name string) (*Credential, error) {
 	return c, nil
 }
 
-// Privileged reports whether a user, or for nil this process's, is root or in the root group.
+// Privileged reports whether the user is root or in the root group. A nil Credential means this process's user.
 func (c *Credential) Privileged() bool {
 	if c == nil {
 		c = &Credential{UID: os.Geteuid(), GID: os.Getegid()}
@@ -55,7 +55,7 @@ func (c *Credential) Privileged() bool {
 	return c.UID == 0 || c.GID == 0 || slices.Contains(c.Groups, 0)
 }
 
-// Chown gives a file to the user, without following a link. It does nothing for nil.
+// Chown makes the user the owner of a file, without following a symbolic link. It does nothing if c is nil.
 func (c *Credential) Chown(in *os.Root, name string) error {
 	if c == nil {
 		return nil

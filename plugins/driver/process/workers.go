@@ -13,11 +13,10 @@ import (
 // ErrUnhandled is wrapped if a signal might kill a worker, or be ignored by it.
 var ErrUnhandled = errors.New("none of its processes handles")
 
-// identity is what a launcher sets differently for each worker. Shells and
-// subprocesses inherit it.
+// identity holds the variables that a launcher sets differently for each worker. Shells and subprocesses inherit them.
 type identity struct{ localRank, world, errorFile string }
 
-// identityOf returns inherited if the process has overwritten or cleared its environment.
+// identityOf returns a process's identity, or inherited if the process has overwritten or cleared its environment.
 func identityOf(pid int, inherited identity) identity {
 	var id identity
 	for variable := range strings.SplitSeq(procFile(pid, "environ"), "\x00") {
@@ -36,9 +35,9 @@ func identityOf(pid int, inherited identity) identity {
 	return id
 }
 
-// Workers returns the processes, root or below, that should receive a default checkpoint
-// signal: for each worker, the topmost ones that handle it on purpose. Launchers such as
-// torchrun are skipped, because they answer a signal by tearing down their workers.
+// Workers returns the processes, among root and its descendants, that should receive a default checkpoint signal. For
+// each worker, these are the topmost processes that handle it on purpose. Launchers such as torchrun are skipped,
+// because they respond to a signal by tearing down their workers.
 func Workers(root int, signal syscall.Signal) ([]Ref, error) {
 	return findWorkers(root, signal, deliberate)
 }
@@ -63,7 +62,7 @@ func findWorkers(root int, signal syscall.Signal, required confidence) ([]Ref, e
 	}
 	workers, own := workersByIdentity(append([]Stat{top}, below...), signal, required)
 	launcher := false
-	ownRank := cmp.Or(own.localRank, "0") // a command with several GPUs may have none
+	ownRank := cmp.Or(own.localRank, "0") // a command with several GPUs may have no local rank
 	for id := range workers {
 		// Lightning's first process starts the other workers and remains worker 0.
 		launcher = launcher || id != own && (id.errorFile != own.errorFile || id.localRank == ownRank)
@@ -92,7 +91,8 @@ type worker struct {
 	doubt    string // why the first doubtful handler is doubtful
 }
 
-// workersByIdentity groups a tree, listed parents first, and returns the identity of its root.
+// workersByIdentity groups the processes of a tree, which lists parents first, by identity. It also returns the
+// identity of the root.
 func workersByIdentity(tree []Stat, signal syscall.Signal, required confidence) (map[identity]worker, identity) {
 	workers := make(map[identity]worker)
 	ids := make(map[int]identity)

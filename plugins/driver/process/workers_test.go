@@ -49,7 +49,7 @@ func startScript(t *testing.T, shell, text string, s syscall.Signal) runningScri
 		for _, p := range below {
 			_ = Ref{PID: p.PID, Started: p.Started}.Signal(syscall.SIGKILL)
 		}
-		_ = cmd.Wait() // it was killed
+		_ = cmd.Wait() // the process was killed, so Wait fails
 	})
 	if err := out.(*os.File).SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
@@ -81,7 +81,7 @@ func forDefaultSignals(t *testing.T, name string, test func(*testing.T, syscall.
 	}
 }
 
-// The right answer is what the shell does when it gets the signal.
+// The expected result is what the shell actually does when it gets the signal.
 func TestWorkers_ShellTraps(t *testing.T) {
 	const exit, save = `trap 'echo cleanup' EXIT; `, `trap 'echo saved' $SIG; `
 	for name, text := range map[string]string{

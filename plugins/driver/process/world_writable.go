@@ -12,7 +12,7 @@ import (
 const (
 	// searchDepth reaches /var/lib/php/sessions from /var.
 	searchDepth = 3
-	// maxSearchedEntries are read of each directory, so that a full spool does not delay a lane.
+	// maxSearchedEntries limits the entries that are read from each directory, so that a full spool does not delay a lane.
 	maxSearchedEntries = 4096
 )
 
@@ -36,7 +36,7 @@ func WorldWritableDirs(roots, except []string) ([]string, error) {
 
 type dirSearch struct {
 	except []string
-	types  map[string]string // of file systems, by mount point
+	types  map[string]string // the file system type of each mount point
 	found  []string
 }
 
@@ -62,7 +62,8 @@ func (s *dirSearch) visit(dir string, depth int) {
 	}
 }
 
-// subdirectories ignores errors, because the host's directories come and go.
+// subdirectories returns the names of a directory's subdirectories. It ignores errors, because the host's directories
+// come and go.
 func subdirectories(dir string) (names []string) {
 	f, err := os.Open(dir)
 	if err != nil {

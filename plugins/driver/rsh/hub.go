@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// maxStrangers limits the unauthenticated connections, beyond one for each member.
+	// maxUnauthenticated limits the unauthenticated connections, beyond one for each member.
 	maxStrangers = 64
 	// acceptPause is the wait after a failed accept, such as for lack of descriptors.
 	acceptPause = 100 * time.Millisecond
 )
 
-// Hub is member 0's side. It passes commands from the lane's Unix socket to the members.
+// Hub is member 0's side of the remote shell. It passes commands from the lane's Unix socket to the members.
 type Hub struct {
 	ticket  Ticket
 	hosts   []string
@@ -44,12 +44,12 @@ type member struct {
 	client *ssh.Client
 }
 
-// Listen opens a Hub on a free one of ports, until all members have joined or ctx ends. hosts names the members
-// in order. The end of ctx also disconnects them, which tells them that member 0 has ended.
+// Listen opens a Hub on a free port in ports. It listens until all members have joined or ctx ends. hosts names the
+// members in order. The end of ctx also disconnects the members, which signals to them that member 0 has ended.
 func Listen(ctx context.Context, address string, ports portrange.Range, hosts []string, joinTimeout time.Duration) (*Hub, error) {
 	config := net.ListenConfig{KeepAliveConfig: dialer.KeepAliveConfig}
 	listener, err := ports.Listen(ctx, config, address)
-	if err != nil { // the address may be translated
+	if err != nil { // the address may not be local, as with NAT
 		listener, err = ports.Listen(ctx, config, "")
 		if err != nil {
 			return nil, fmt.Errorf("listen for the other members: %w", err)
@@ -72,7 +72,7 @@ func Listen(ctx context.Context, address string, ports portrange.Range, hosts []
 // Ticket returns what the other members need to Join.
 func (h *Hub) Ticket() Ticket { return h.ticket }
 
-// acceptAll closes each connection when handle returns. The end of ctx closes everything.
+// acceptAll calls handle for each connection, and closes the connection when handle returns. The end of ctx closes everything.
 func acceptAll(ctx context.Context, listener net.Listener, handle func(net.Conn)) {
 	defer context.AfterFunc(ctx, func() { listener.Close() })()
 	for {
@@ -125,7 +125,7 @@ func (h *Hub) join(number int, client *ssh.Client) bool {
 	return true
 }
 
-// Serve answers the program on the lane's socket until ctx ends. local runs commands for member 0 itself.
+// Serve serves the remote shell program on the lane's socket until ctx ends. local runs commands for member 0 itself.
 func (h *Hub) Serve(ctx context.Context, socket net.Listener, local Runner) {
 	limit := len(h.hosts) + extraSessions
 	s := server{config: &ssh.ServerConfig{NoClientAuth: true}, sessions: make(chan struct{}, limit)} // the socket's permissions authenticate
@@ -149,7 +149,7 @@ func (h *Hub) Serve(ctx context.Context, socket net.Listener, local Runner) {
 	})
 }
 
-// find returns a host's member, or -1. Open MPI strips the domain from names.
+// find returns the member number of a host, or -1. Open MPI strips the domain from names.
 func (h *Hub) find(host string) int {
 	if number := slices.Index(h.hosts, host); number >= 0 {
 		return number

@@ -22,11 +22,11 @@ const (
 	ownBinary  = "/proc/self/exe"
 )
 
-// Install puts the remote shell into an empty directory, and listens on its socket, for Hub.Serve.
-// Only uid can connect; -1 stands for this process's user.
+// Install puts the remote shell into an empty directory, and listens on its socket, for Hub.Serve. Only uid can
+// connect; -1 means this process's user.
 //
-// An image may have an older C library or another one, so this process's binary is copied together
-// with its loader and libraries. The program then needs only /bin/sh.
+// An image may have an older or a different C library, so this process's binary is copied together with its loader
+// and libraries. The program then needs only /bin/sh.
 func Install(dir *os.Root, uid int) (net.Listener, error) {
 	files, err := linkedFiles()
 	if err != nil {
@@ -75,7 +75,8 @@ func linkedFiles() (map[string]string, error) {
 	return files, nil
 }
 
-// findLibrary looks beside the mapped libraries, whose files may have other names than their links.
+// findLibrary searches the directories of the mapped libraries for a name. The mapped files may have different names
+// than the links by which they were loaded.
 func findLibrary(name, mappings string) string {
 	for line := range strings.Lines(mappings) {
 		if start := strings.IndexByte(line, '/'); start >= 0 && strings.Contains(filepath.Base(line), ".so") {

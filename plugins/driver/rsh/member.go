@@ -13,10 +13,10 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// joinAttempts is the number of tries to join, of up to handshakeTimeout for each step.
+// joinAttempts is the number of attempts to join. Each step of an attempt may take up to handshakeTimeout.
 const joinAttempts = 3
 
-// dialer keeps a connection through ten minutes of packet loss.
+// dialer keeps a connection alive through ten minutes of packet loss.
 var dialer = net.Dialer{
 	Timeout:         handshakeTimeout,
 	KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 30 * time.Second, Count: 19},

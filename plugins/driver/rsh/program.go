@@ -11,11 +11,11 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// Argument, as the driver's first argument, calls for Main.
+// Argument, as the driver's first argument, selects Main.
 const Argument = "rsh"
 
-// Main runs `DIRECTORY HOST COMMAND...` like rsh: the words are joined, and a shell on HOST runs them.
-// DIRECTORY is that of Install. It returns the exit code.
+// Main runs `DIRECTORY HOST COMMAND...` like rsh: the words are joined, and a shell on HOST runs them. DIRECTORY is
+// the directory that was passed to Install. It returns the exit code.
 func Main(args []string) int {
 	if len(args) < 3 {
 		return report(os.Stderr, errors.New("usage: $GANGD_RSH HOST COMMAND [ARGUMENT...]"))

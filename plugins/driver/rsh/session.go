@@ -28,15 +28,15 @@ type Stdio struct {
 // Runner runs a shell command in the local lane, and returns its exit code. ctx ends if the caller hangs up.
 type Runner func(ctx context.Context, command string, stdio Stdio) (int, error)
 
-// server answers "exec" requests, and nothing else.
+// server is an SSH server that serves only "exec" requests.
 type server struct {
 	config *ssh.ServerConfig
-	// runner chooses by the SSH user name.
+	// runner returns the Runner for an SSH user name.
 	runner   func(user string) Runner
 	sessions chan struct{}
 }
 
-// handshake returns a function that serves the connection until it ends.
+// handshake performs the server's handshake, and returns a function that serves the connection until it ends.
 func (s server) handshake(conn net.Conn) (serve func(), err error) {
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	peer, channels, requests, err := ssh.NewServerConn(conn, s.config)

@@ -27,7 +27,7 @@ func (t Ticket) check() error {
 
 func (t Ticket) port() int { return int(binary.BigEndian.Uint16(t)) }
 
-// key derives a member's key, which also tells the Hub who has connected.
+// key derives a member's key, by which the Hub also identifies the member.
 func (t Ticket) key(member int) ssh.Signer {
 	seed := hmac.New(sha256.New, t[portBytes:])
 	fmt.Fprint(seed, "member ", member)

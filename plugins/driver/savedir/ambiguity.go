@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// ambiguity names a path of a directory's view that may not be what the program expects there, or returns "".
+// ambiguity returns a warning about a path in a directory's view whose content may not be what the program expects, or "".
 func (m Member) ambiguity(dir int, view map[string]checkpoint.File, trees []checkpoint.Tree) string {
 	replaced := func(f checkpoint.File) bool {
 		got, restored := view[f.Path]

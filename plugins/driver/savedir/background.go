@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// backgroundAfter is for how many settle times a file must keep changing before the signal.
+	// backgroundAfter is how long a file must keep changing before the signal to count as background activity, in settle times.
 	backgroundAfter = 3
-	// maxLogGrowth is how many bytes a log may gain in that time. A save writes faster.
+	// maxLogGrowth is how many bytes a log may grow in that time. A save is written faster.
 	maxLogGrowth = 256 << 10
 )
 
-// textExtensions are those of logs and metrics, as opposed to saves that are written slowly.
+// textExtensions are the file extensions of logs and metrics. They distinguish those from saves that are written slowly.
 var textExtensions = []string{".csv", ".err", ".jsonl", ".out", ".tsv", ".txt"}
 
 // background tracks files that the program writes continuously, and that would keep
@@ -22,9 +22,10 @@ var textExtensions = []string{".csv", ".err", ".jsonl", ".out", ".tsv", ".txt"}
 type background struct {
 	// streaks is nil until DetectLogs is called.
 	streaks map[string]streak
-	// logs are treated as logs in this save, whatever their names.
+	// logs holds the files that are treated as logs in this save, regardless of their names.
 	logs map[string]bool
-	// state names the rank's only file, if it is continuously replaced. Every version is complete.
+	// state is the name of the rank's only file, if the program continuously replaces it. Every version of that file
+	// is complete.
 	state string
 }
 
@@ -48,8 +49,8 @@ func (b *background) observe(name string, v version, now time.Time, settle time.
 	b.streaks[name] = s
 }
 
-// DetectLogs exempts text files from settling for as long as they are continuously appended to. One that has
-// stopped growing may be a save. It must not be called after a signal.
+// DetectLogs exempts text files from settling for as long as they are continuously appended to. A file that has
+// stopped growing may be a save. DetectLogs must not be called after a signal.
 func (d *Dir) DetectLogs() {
 	for name, s := range d.longStreaks() {
 		switch {
@@ -62,9 +63,9 @@ func (d *Dir) DetectLogs() {
 	}
 }
 
-// DetectBackground is DetectLogs for a program that is about to be signalled. That is not saving, so other
-// continuously written files are exempt too. A state file qualifies only in a gang of one rank, because those
-// of several ranks would be caught at different steps.
+// DetectBackground is like DetectLogs, for a program that is about to be signalled. Such a program is not saving, so
+// other continuously written files are exempt too. A state file qualifies only in a gang of one rank, because the
+// state files of several ranks would be captured at different steps.
 func (d *Dir) DetectBackground(onlyRank bool) {
 	d.DetectLogs()
 	for name, s := range d.longStreaks() {

@@ -78,7 +78,7 @@ func TestDetectLogs_ExemptsOnlyText(t *testing.T) {
 			t.Errorf("%s keeps growing, and the directory has settled: %t", name, settled)
 		}
 
-		g.writes += maxLogGrowth // it ends larger than a log would be after so short a time
+		g.writes += maxLogGrowth // it ends up larger than a log would be after so short a time
 		g.write(0, name)
 		for range 2 {
 			_, err := d.Scan(g.now)

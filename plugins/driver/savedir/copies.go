@@ -7,13 +7,13 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// privateCopyBytes bounds the space that a node spends on giving every rank its own copy of restored files.
+// privateCopyBytes limits the space that a node spends on giving every rank its own copy of restored files.
 const privateCopyBytes = 1 << 30
 
 // restoredFile is one regular file of a checkpoint, with all its paths on a node.
 type restoredFile struct {
 	checkpoint.File
-	// dirs begins with the directory that saves the file, if this node has that.
+	// dirs lists the directories that have the file. The directory that saves it comes first, if it is on this node.
 	dirs       []int
 	placements map[int][]*placement
 }
@@ -50,8 +50,8 @@ func (p *Plan) groupFiles(dirs []int) (files []*restoredFile) {
 	return files
 }
 
-// chooseSources gives every directory its own copy of each file, as far as the budget in bytes
-// allows. Beyond that, the directories that are expected only to read it share a copy.
+// chooseSources gives every directory its own copy of each file, as far as the budget in bytes allows. Beyond that,
+// the directories that are expected only to read a file share one copy.
 func (p *Plan) chooseSources(dirs []int, budget int64) {
 	for _, f := range p.groupFiles(dirs) {
 		first := f.placements[f.dirs[0]][0]

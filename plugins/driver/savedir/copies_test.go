@@ -89,7 +89,7 @@ func (g *testGang) checkShared() (err error) {
 	return err
 }
 
-// Every rank runs each word: a write, a deletion (-) or a rename (@). A comma is a scan.
+// Every rank executes each word of the script: a write, a deletion (-) or a rename (@). A comma is a scan.
 func TestCheckShared_FollowsTheFile(t *testing.T) {
 	for script, want := range map[string]error{
 		"state@next , next":               errSharedChanged,

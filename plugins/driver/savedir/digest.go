@@ -11,7 +11,7 @@ import (
 	"slices"
 )
 
-// These bound the reading in one scan. They are meant to cover configuration files and tokenizers.
+// These limit how much one scan reads for hashing. They are meant to cover configuration files and tokenizers.
 const (
 	maxDigestFiles = 256
 	maxDigestBytes = 32 << 20
@@ -23,18 +23,18 @@ type digestBudget struct {
 	bytes int64
 }
 
-// spend reports whether a file of this size is still within the bounds.
+// spend charges a file of this size to the budget, and reports whether it is within the limits.
 func (b *digestBudget) spend(bytes int64) bool {
 	b.files++
 	b.bytes += bytes
 	return b.files <= maxDigestFiles && b.bytes <= maxDigestBytes
 }
 
-// endsInNumber matches a name that may be that of a shard, even if its content never changes.
+// endsInNumber matches a name that may belong to a shard, even if the file's content never changes.
 var endsInNumber = regexp.MustCompile(`[0-9](\.[A-Za-z][A-Za-z0-9]*)*$`)
 
-// compareContents sets identical for the changes that rewrote a file with the same content. It
-// reads the smallest files, and the others count as different.
+// compareContents sets identical on the changes that rewrote a file with the same content. It reads only the smallest
+// files, and the others count as different.
 func compareContents(changes []change) {
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.entry.bytes, b.entry.bytes) })
 	var budget digestBudget
@@ -60,7 +60,7 @@ func (d *Dir) digest(name string) string {
 	return hashOf(file.open, file.bytes)
 }
 
-// hashOf returns the SHA-256 of so many bytes, or "" if they cannot be read.
+// hashOf returns the SHA-256 of the first bytes of r, or "" if they cannot be read.
 func hashOf(r io.Reader, bytes int64) string {
 	hash := sha256.New()
 	if _, err := io.CopyN(hash, r, bytes); err != nil {
@@ -69,11 +69,12 @@ func hashOf(r io.Reader, bytes int64) string {
 	return hex.EncodeToString(hash.Sum(nil))
 }
 
-// isDigest is false for the placeholder of a file that was restored from a local copy before it was hashed.
+// isDigest reports whether a string is a SHA-256. It is false for the placeholder of a file that was restored from a
+// local copy before it was hashed.
 var isDigest = regexp.MustCompile(`^[0-9a-f]{64}$`).MatchString
 
-// restoredDigests returns the SHA-256 of restored files, by path. It reads the smallest of those that have
-// only a placeholder, and omits the others. The program must not have started.
+// restoredDigests returns the SHA-256 of restored files, by path. Of the files that have only a placeholder, it
+// hashes the smallest, and omits the others. The program must not have started.
 func (d *Dir) restoredDigests(placements []placement) map[string]string {
 	digests := make(map[string]string)
 	var unhashed []placement
@@ -100,7 +101,8 @@ func (d *Dir) restoredDigests(placements []placement) map[string]string {
 	return digests
 }
 
-// replaceDigest reports whether a path had the same known digest before, even if it was deleted in between.
+// replaceDigest records a path's digest, and reports whether the path had the same known digest before, even if it
+// was deleted in between.
 func (d *Dir) replaceDigest(name, digest string) (same bool) {
 	if len(d.digests) > 2*len(d.entries)+maxDigestFiles {
 		maps.DeleteFunc(d.digests, func(name, _ string) bool { return d.entries[name] == nil })

@@ -14,15 +14,14 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// Dir tracks the checkpoint directory of one rank, or of one node, through an attempt.
-// It is not safe for concurrent use.
+// Dir tracks the checkpoint directory of one rank, or of one node, through an attempt. It is not safe for concurrent use.
 //
-// entries always equals the latest listing. The burst numbers are ordered:
-// committed <= baseline <= requested <= burst, and no entry is of a later burst.
+// entries always equals the latest listing. The burst numbers are ordered: committed <= baseline <= requested <=
+// burst, and no entry belongs to a later burst.
 type Dir struct {
 	// Rank is the first rank that uses the directory.
 	Rank int
-	// Parent contains the directory, as Base. Scanning does not need it.
+	// Parent is the directory that contains the checkpoint directory under the name Base. Scanning does not need it.
 	Parent *os.Root
 	// Path is where the program sees the directory.
 	Path string
@@ -32,7 +31,7 @@ type Dir struct {
 
 	// files is Parent as a file system.
 	files fs.FS
-	// ranks is how many share the directory.
+	// ranks is the number of ranks that share the directory.
 	ranks    int
 	settings taskconfig.Checkpoint
 	entries  map[string]*entry
@@ -40,15 +39,17 @@ type Dir struct {
 	final bool
 	// choseMerged is Member.ChoseMerged.
 	choseMerged bool
-	// removed is the Removed of the next tree.
+	// removed holds the deletions to store in the next tree's Removed field.
 	removed checkpoint.Removals
-	// clock is the Seen of the latest scan. It never falls behind that of restored files.
+	// clock is the checkpoint.File.Seen value of the latest scan. It is never less than that of a restored file.
 	clock int64
-	// shared has the restored files that other directories link to. overwritten names one that has changed.
+	// shared holds the restored files that other directories have hard links to. overwritten is the name of such a
+	// file that has changed.
 	shared      map[process.FileID]sharedFile
 	overwritten string
 
-	// burst numbers the periods of writing, which pauses of a settle time separate. Restored files are of burst 0.
+	// burst is the number of the current burst. A burst is a period of writing that ends with a pause of one settle
+	// time. Restored files belong to burst 0.
 	burst int
 	// settled is true once the current burst has ended.
 	settled bool
@@ -62,7 +63,7 @@ type Dir struct {
 	requested int
 
 	history history
-	// pending is the latest snapshot, until the leader says whether it was committed.
+	// pending describes the latest snapshot, until the leader reports whether it was committed.
 	pending *pendingSave
 	// latestContents is the set that LatestContents returns.
 	latestContents map[checkpoint.Content]bool
@@ -70,56 +71,57 @@ type Dir struct {
 
 	// series numbers the saves of each kind of file.
 	series map[string]*series
-	// digests has the SHA-256 with which small files were last recorded or restored.
+	// digests holds the SHA-256 of small files as of when they were last recorded or restored.
 	digests map[string]string
-	// round is used with a marker for each rank.
+	// round is used only if each rank writes its own marker.
 	round round
-	// unrecorded has the paths that were written since the Node was last quiet. It is nil if nothing has changed.
+	// unrecorded holds the paths that were written since the Node was last quiet. It is nil if nothing has changed.
 	unrecorded map[string]saves.Write
 	scannedAt  int64 // Unix milliseconds
 }
 
 // history describes the directory's part in the newest checkpoint.
 type history struct {
-	// files is how many it had written since the one before.
+	// files is how many files the directory had written since the previous checkpoint.
 	files  int
-	series []checkpoint.History // only in a Plan
+	series []checkpoint.History // set only in a Plan
 }
 
-// entry is what is known of one path. born <= burst, and both are 0 for a restored path that has not changed.
+// entry holds the state of one path. born <= burst, and both are 0 for a restored path that has not changed.
 type entry struct {
 	version
-	// born and burst are when the path appeared, and when it last changed.
+	// born is the burst in which the path appeared, and burst is the one in which it last changed.
 	born, burst int
-	// seen is the clock at that change, and wrote the file system's time of it.
+	// seen is Dir.clock at the last change, and wrote is the file system's time of that change.
 	seen, wrote int64
 	// content is zero until this version has been uploaded.
 	content checkpoint.Content
 	origin  origin
-	// copyOf is the SHA-256 of a file that was borrowed, for as long as the program may only have touched it.
+	// copyOf is the SHA-256 of a borrowed file, for as long as the program may have only touched it without changing
+	// its content.
 	copyOf string
 	// superseded is true if keep = "newest" has left this version out of a checkpoint.
 	superseded bool
-	// fullBurst is the last burst in which it was written while the disk was full, or 0.
+	// fullBurst is the last burst in which the file was written while the disk was full, or 0.
 	fullBurst int
 }
 
-// origin says which directory saves an entry.
+// origin determines which directory saves an entry.
 type origin int
 
 const (
 	own origin = iota
-	// inherited is a restored entry that another world size wrote, and that this directory saves.
+	// inherited is a restored entry that was written with another world size, and that this directory saves.
 	inherited
 	// borrowed is a restored entry that another directory saves, unless it changes here.
 	borrowed
-	// replica is a borrowed file that several directories of this node have. New permissions or links are no change.
+	// replica is a borrowed file that several directories of this node have. New permissions or links do not count as a change.
 	replica
 )
 
 func (e *entry) savedHere() bool { return e.origin == own || e.origin == inherited }
 
-// Changes says what a scan found.
+// Changes reports which kinds of file a scan found changed.
 type Changes struct{ Files, Logs bool }
 
 // Scan reads the directory again.
@@ -168,7 +170,8 @@ func (d *Dir) Scan(now time.Time) (Changes, error) {
 // treatsAsLog reports whether a file is a log by its name, or by how it is written.
 func (d *Dir) treatsAsLog(name string) bool { return isLog(name) || d.background.logs[name] }
 
-// noteChange dates a change by the file system's clock, because the scan may be late. The zero version is a deletion.
+// recordChange records a change to a path. It uses the file system's timestamp, because the scan may be late. The
+// zero version means a deletion.
 func (d *Dir) noteChange(name string, v version, now time.Time) {
 	d.changedAt = now
 	d.lastChanged = name
@@ -195,7 +198,7 @@ func (d *Dir) update(name string, v version) bool {
 		return true
 	case e.same(v) || e.origin == replica && e.sameContent(v):
 		e.version = v
-	case v.mode.IsDir(): // the entries within it tell what has changed
+	case v.mode.IsDir(): // a directory's changes are detected from its entries
 		e.version = v
 		e.seen = d.clock
 	default:
@@ -226,14 +229,13 @@ func (d *Dir) written() []string { return slices.DeleteFunc(d.changedSince(d.bas
 // Written reports whether the current save has completed a file.
 func (d *Dir) Written() bool { return len(d.written()) > 0 }
 
-// SettledAt is when the directory settled, or will unless it changes again.
+// SettledAt returns when the directory settled, or when it will settle unless it changes again.
 func (d *Dir) SettledAt() time.Time { return d.changedAt.Add(d.settings.Settle) }
 
-// Version changes whenever the program writes a file other than a log.
+// Version returns a number that changes whenever the program writes a file other than a log.
 func (d *Dir) Version() int64 { return max(1, d.changedAt.UnixMilli()) }
 
-// Busy names a file that is being written, or returns "". isOpen reports whether a
-// process has the file open for writing.
+// Busy describes a file that is being written, or returns "". isOpen reports whether a process has a file open for writing.
 func (d *Dir) Busy(now time.Time, isOpen func(process.FileID) bool) string {
 	if now.Before(d.SettledAt()) {
 		return fmt.Sprintf("%s changed within the last %v; if that never ends, name logs *.log, save less often, or lower settle", d.lastChanged, d.settings.Settle)
@@ -260,7 +262,7 @@ func (d *Dir) Begin(committed int) {
 	d.background = background{}
 }
 
-// Request notes that so many workers are about to be signalled: only later changes answer it.
+// Request records that the given number of workers are about to be signalled. Only later changes count as the response.
 func (d *Dir) Request(workers int) {
 	d.baseline = d.burst
 	d.requested = d.burst
@@ -268,7 +270,7 @@ func (d *Dir) Request(workers int) {
 	d.settled = true
 }
 
-// Answered reports whether a file has changed since Request, or since the newest checkpoint without one.
+// Answered reports whether a file has changed since Request or, without a request, since the newest checkpoint.
 func (d *Dir) Answered() bool { return len(d.changedSince(d.requested)) > 0 }
 
 // WithdrawRequest makes all changes since the newest checkpoint count again.

@@ -18,7 +18,7 @@ const (
 	fullBytes = 1 << 20
 	// blockBytes divides the block size of every file system.
 	blockBytes = 512
-	// inlineBytes may be stored in the inode, without blocks.
+	// inlineBytes is how much data a file may store in its inode, without blocks.
 	inlineBytes = 4096
 )
 
@@ -46,8 +46,8 @@ func freeBytes(dir *os.Root) (int64, error) {
 	return int64(fs.Bavail) * int64(fs.Bsize), nil
 }
 
-// noteFull marks the files of the current burst that a full disk may have truncated: those that end at
-// a block boundary or have holes. A neighbour may free the space before the snapshot.
+// markTruncated marks the files of the current burst that a full disk may have truncated: those that end at a block
+// boundary or have holes. It runs during scans, because another task may free the space before the snapshot.
 func (d *Dir) noteFull() {
 	if d.Parent == nil {
 		return
@@ -73,7 +73,8 @@ func (d *Dir) hasHoles(name string, size int64) bool {
 	defer f.Close()
 	var fs unix.Statfs_t
 	var stat unix.Stat_t
-	// These may lack SEEK_HOLE. Elsewhere, blocks would mistake compression for holes.
+	// NFS and FUSE may lack SEEK_HOLE, so the block count is checked there. On other file systems, that check would
+	// mistake compression for holes.
 	if unix.Fstatfs(int(f.Fd()), &fs) == nil && (fs.Type == unix.NFS_SUPER_MAGIC || fs.Type == unix.FUSE_SUPER_MAGIC) &&
 		unix.Fstat(int(f.Fd()), &stat) == nil && size > stat.Blocks*blockBytes+inlineBytes {
 		return true
@@ -89,7 +90,7 @@ func (d *Dir) checkNotFull() error {
 		return fmt.Errorf("%w, so the new files may be truncated; keep fewer checkpoints", ErrDiskFull)
 	}
 	for _, s := range d.series {
-		for _, name := range s.current { // until it is written again, or has a successor
+		for _, name := range s.current { // a truncated file blocks saves until it is written again, or has a successor
 			if e := d.entries[name]; e != nil && e.fullBurst > 0 && e.fullBurst == e.burst {
 				return fmt.Errorf("%s may be truncated, because it was written while the disk was full; write it again or delete it", name)
 			}

@@ -1,7 +1,7 @@
 // Package savedir makes the checkpoint directory of an unmodified program persist across attempts.
 //
-// A checkpoint is the content of a gang's directories at a moment when they hold one whole save. The
-// program does not announce that moment, so each node collects evidence, and the leader decides.
+// A checkpoint is the content of a gang's directories at a moment when they hold one whole save. The program does not
+// announce that moment, so each node collects evidence, and the leader decides.
 //
 // # Algorithm
 //
@@ -10,22 +10,22 @@
 //  2. Number. Once nothing is changing or open for writing, the Node adds each changed file to the
 //     series of its kind, which is its path without numbers. A series counts the saves that have
 //     written it (node.go, series.go). If each rank writes a marker, a round counts those (round.go).
-//  3. Report. Status describes the series. Package saves compares those of all members, and the leader
-//     orders the snapshot of a Version that it has found whole (status.go, summary.go).
+//  3. Report. Status describes the series. Package saves compares the series of all members, and the
+//     leader orders the snapshot of a Version that it has found complete (status.go, summary.go).
 //  4. Save. A Snapshot seals the directory as a tree, and uploads what has changed (snapshot.go).
 //  5. Restore. A Plan distributes the trees among the directories of the next attempt, and Track
 //     continues the numbering from the histories in them (plan.go, restore.go, track.go).
 //
-// In the merged layout, a checkpoint has the latest version of each path from any node, without what
-// any node has deleted. The other nodes delete their copies after the next checkpoint.
+// In the merged layout, a checkpoint has the latest version of each path from any node, except for the paths that any
+// node has deleted. The other nodes delete their copies after the next checkpoint.
 //
 // # Invariants
 //
-//   - A node reports what it has seen, and never decides alone that a save is whole.
+//   - A node reports what it has seen, and never decides alone that a save is complete.
 //   - Numbering depends on the program's writes and on signals, not on commits. A save that is never
 //     committed still counts, and its files stay new until a snapshot of them is committed.
-//   - Logs never delay a checkpoint. Neither they nor temporary files are numbered.
+//   - Logs never delay a checkpoint. Neither logs nor temporary files are numbered.
 //   - A snapshot has each file other than a log in one complete version, or it fails.
-//   - A restored file is saved by one directory, unless another changes its copy.
-//   - The only deletions from a program's directory repeat what the program deleted on another node.
+//   - A restored file is saved by one directory, unless another directory changes its copy.
+//   - A file is deleted from a program's directory only if the program deleted it on another node.
 package savedir

@@ -12,9 +12,9 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// PlanFinal lists the directory of a program that has succeeded, and whose processes are gone. The
-// directory is a result now, so the list waits for no marker, and omits no file for its name or age.
-// hasFiles is false if it neither adds a file to a checkpoint, nor deletes another directory's.
+// PlanFinal lists the directory of a program that has succeeded, and whose processes are gone. The directory is then
+// a result, so the list waits for no marker, and omits no file because of its name or age. hasFiles is false if the
+// directory neither adds a file to a checkpoint, nor deletes a file of another directory.
 func (d *Dir) PlanFinal(now time.Time) (plan checkpoint.PlannedDir, hasFiles bool, err error) {
 	d.final = true
 	d.settings.KeepNewest = false
@@ -46,13 +46,14 @@ func (d *Dir) PlanFinal(now time.Time) (plan checkpoint.PlannedDir, hasFiles boo
 	return plan, hasFiles, nil
 }
 
-// LatestContents returns what the latest snapshot has in the gang's pool, or else what was restored from there.
+// LatestContents returns the contents that the latest snapshot has in the gang's pool, or else the contents that were
+// restored from that pool.
 func (d *Dir) LatestContents() []checkpoint.Content {
 	return slices.Collect(maps.Keys(d.latestContents))
 }
 
-// KeepStored passes to keep the regular files whose SHA-256 is known, largest first and at most limit of them.
-// They are those that were restored or uploaded, and have not changed since. The program's processes must be gone.
+// KeepStored calls keep for the regular files whose SHA-256 is known, largest first, up to limit files. These are the
+// files that were restored or uploaded, and have not changed since. The program's processes must be gone.
 func (d *Dir) KeepStored(now time.Time, limit int, keep func(checkpoint.File, *os.File) error) error {
 	if _, err := d.Scan(now); err != nil {
 		return err

@@ -24,8 +24,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// testGang has real directories on several members, a blob store and a clock of its own.
-// Lists of files are separated by spaces.
+// testGang has real directories on several members, a blob store and a fake clock. Lists of files are separated by spaces.
 type testGang struct {
 	testing.TB
 	settings taskconfig.Checkpoint
@@ -35,12 +34,12 @@ type testGang struct {
 	// largeFiles restores every file as if it exceeded privateCopyBytes.
 	largeFiles bool
 	preferOwn  bool
-	warning    string // of the last member
+	warning    string // the last member's warning
 
 	attempt, step, world int
 	dirs                 map[int]*Dir // by first rank
 	nodes                []*Node
-	downloads            int // of the last member
+	downloads            int // the last member's downloads
 	newest               checkpoint.Manifest
 }
 
@@ -129,7 +128,7 @@ func (g *testGang) settle() {
 	}
 }
 
-// begin starts a save, and signals so many workers in each directory.
+// begin starts a save, and signals the given number of workers in each directory.
 func (g *testGang) begin(workers int) {
 	g.step++
 	g.settle()

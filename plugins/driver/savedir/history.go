@@ -10,13 +10,13 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// maxHistories bounds the series that a checkpoint stores for one directory.
+// maxHistories limits the series that a checkpoint stores for one directory.
 const maxHistories = 1024
 
-// markerKind is the kind of all markers. No path has it.
+// markerKind is the series kind of all markers. It cannot collide with the kind of any path.
 const markerKind = "/marker"
 
-// hashes matches what is random or derived from the content in a name.
+// hashes matches the parts of a name that are random or derived from the content.
 var hashes = regexp.MustCompile(`[0-9a-f]{8,}`)
 
 // seriesOf returns the series of a path, which ends in a slash for a folder.

@@ -26,7 +26,7 @@ func (d *Dir) linkTarget(name string) (target string, inside bool, err error) {
 	return target, true, err
 }
 
-// Warning names a link whose target is not part of checkpoints, or returns "".
+// Warning returns a warning about a link whose target is not part of checkpoints, or "".
 func (d *Dir) Warning() string {
 	var links []string
 	for name, e := range d.entries {

@@ -32,7 +32,7 @@ type version struct {
 	mode     fs.FileMode
 	bytes    int64
 	modified int64 // Unix nanoseconds
-	// changed reveals a write that preserved the size and modification time.
+	// changed is the ctime. It reveals a write that preserved the size and modification time.
 	changed int64
 	links   uint64
 }
@@ -49,7 +49,7 @@ func versionOf(info fs.FileInfo) version {
 	}
 }
 
-// sameContent ignores the effects of renaming, linking and unlinking.
+// sameContent reports whether two versions have the same content. It ignores the effects of renaming, linking and unlinking.
 func (v version) sameContent(o version) bool {
 	return v.file == o.file && v.bytes == o.bytes && v.modified == o.modified
 }
@@ -61,8 +61,8 @@ func (v version) same(o version) bool {
 // listing maps the paths in a checkpoint directory to their versions.
 type listing map[string]version
 
-// list reads the checkpoint directory in parent. It omits pipes and sockets and, unless
-// it is final, locks. They mean nothing to another attempt.
+// list reads the checkpoint directory in parent. It omits pipes and sockets, and also lock files unless final is
+// true. They mean nothing to another attempt.
 func list(parent fs.FS, final bool) (listing, error) {
 	files := listing{}
 	err := fs.WalkDir(parent, Base, func(name string, entry fs.DirEntry, err error) error {
@@ -115,17 +115,17 @@ func isPartial(name string) bool {
 	return strings.Contains(name+"/", ".tmp/") || strings.Contains(name+"/", ".partial/")
 }
 
-// isTemporary reports whether a program may be about to rename a path.
+// isTemporary reports whether a name looks like a temporary file, which the program may be about to rename.
 func isTemporary(name string) bool {
 	return isPartial(name) || strings.HasPrefix(name, ".") && name != dcpMetadata
 }
 
 var number = regexp.MustCompile(`[0-9]+`)
 
-// pattern is the same for paths that differ only in step or rank numbers.
+// pattern returns a key that is the same for paths that differ only in step or rank numbers.
 func pattern(name string) string { return number.ReplaceAllString(name, "0") }
 
-// siblings is the same for siblings such as step-10 and step-20.
+// siblings returns a key that is the same for siblings such as step-10 and step-20.
 func siblings(name string) string { return path.Join(path.Dir(name), pattern(path.Base(name))) }
 
 // withParents returns the set of the paths and the directories that contain them.

@@ -19,7 +19,7 @@ func (d *Dir) isMarker(name string) bool {
 	return matchesMarker(d.settings.Marker, name)
 }
 
-// markerRank returns the number that stands for saves.EachRank, or "" if the path is no such marker.
+// markerRank returns the number that replaces saves.EachRank in a path, or "" if the path is not a per-rank marker.
 func (d *Dir) markerRank(name string) string {
 	if !d.marksEachRank() {
 		return ""
@@ -52,7 +52,7 @@ func matchesMarker(marker, name string) bool {
 	return matches
 }
 
-// missingMarkers applies saves.EachRank.
+// missingMarkers returns a message if each rank must write a marker (saves.EachRank) and some have not, or "".
 func (d *Dir) missingMarkers() string {
 	if s := d.series[markerKind]; d.marksEachRank() && (s == nil || s.Files < d.ranks) {
 		return "not every rank has written the marker " + d.settings.Marker
@@ -68,8 +68,8 @@ func (n *Node) mayHaveMoreWorkers(d *Dir) bool {
 // temporary reports whether the program may be about to rename a path.
 func (d *Dir) temporary(name string) bool { return isTemporary(name) && !d.isMarker(name) }
 
-// changeAfterMarker says how the directory differs from what its newest marker has declared, or
-// returns "". Older saves may be deleted.
+// changeAfterMarker describes how the directory has changed since its newest marker was written, or returns "".
+// Deleting older saves does not count.
 func (d *Dir) changeAfterMarker() string {
 	marker := d.series[markerKind]
 	if marker.deleted != "" {

@@ -10,9 +10,9 @@ import (
 
 const chooseLayout = `set the checkpoint layout (gangd_checkpoint_layout) to "per_rank" if they are independent, or else to "merged"`
 
-// mergedView returns the member's directory in the merged layout, and a warning if members may get each other's state unawares.
-// Different contents under one name are no error, because replicas of one model rarely serialize to equal bytes, and so
-// cannot be told from independent shards.
+// mergedView returns the member's directory in the merged layout, and a warning if members may unknowingly get each
+// other's state. Different contents under one name are not an error, because replicas of one model rarely serialize
+// to equal bytes, and so are indistinguishable from independent shards.
 func (m Member) mergedView(trees []checkpoint.Tree, files []checkpoint.File) (map[string]checkpoint.File, string) {
 	view := dropShadowed(checkpoint.Merge(trees, files))
 	if m.ChoseMerged {
@@ -28,7 +28,7 @@ func (m Member) mergedView(trees []checkpoint.Tree, files []checkpoint.File) (ma
 		}
 		return view, ""
 	}
-	// A version from an earlier save may have been replaced on purpose, so a member never returns to one.
+	// A version from an earlier save may have been replaced on purpose, so it is never restored in place of the latest.
 	old := slices.IndexFunc(replaced, func(f checkpoint.File) bool { return f.Old })
 	outcome := "all resumed with the latest"
 	if m.PreferOwn && len(trees) == m.World {

@@ -11,9 +11,10 @@ var (
 
 // fileName is a path, split by what its numbers mean.
 type fileName struct {
-	// step has the numbers that count saves: those with a label such as "epoch", or else those of the first numbered folder.
+	// step holds the numbers that count saves: the numbers with a label such as "epoch", or else those in the first
+	// numbered folder.
 	step string
-	// slot is the path without them, and stem is also without the numbers of ranks and shards.
+	// slot is the path without the step numbers. stem is slot without the numbers of ranks and shards.
 	slot, stem string
 }
 

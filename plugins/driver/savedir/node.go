@@ -11,15 +11,15 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// Node follows the checkpoint directories of one member, and numbers their saves. It must be
-// scanned throughout the attempt, and is not safe for concurrent use.
+// Node tracks the checkpoint directories of one member, and numbers their saves. It must be scanned throughout the
+// attempt, and is not safe for concurrent use.
 type Node struct {
 	Member
 	Dirs []*Dir
 	// Started is when the attempt began.
 	Started time.Time
 
-	// signalled is when the program was asked for the current save. requests counts all signals.
+	// signalled is when the program was signalled for the current save. requests counts all signals.
 	signalled time.Time
 	requests  int
 	// wroteAt is when a write was last recorded, in Unix milliseconds.
@@ -47,7 +47,7 @@ func (n *Node) Scan(now time.Time, isOpen func(process.FileID) bool) (all Change
 	}
 	if pending && n.Busy(now, isOpen) == "" {
 		n.record(now.UnixMilli(), func(*Dir, string) bool { return true })
-	} else if n.hasRankMarker(finished) { // its rank may write another before the others are quiet
+	} else if n.hasRankMarker(finished) { // the marker's rank may write another before the other ranks are quiet
 		n.record(now.UnixMilli(), finished)
 	}
 	return all, nil
@@ -64,7 +64,7 @@ func (n *Node) hasRankMarker(finished func(*Dir, string) bool) bool {
 	return false
 }
 
-// Busy names a file that is being written, or returns "".
+// Busy describes a file that is being written, or returns "".
 func (n *Node) Busy(now time.Time, isOpen func(process.FileID) bool) string {
 	for _, d := range n.Dirs {
 		if why := d.Busy(now, isOpen); why != "" {
@@ -74,8 +74,8 @@ func (n *Node) Busy(now time.Time, isOpen func(process.FileID) bool) string {
 	return ""
 }
 
-// Skip accounts for a period without scans in which the program was frozen. That is no sign that a
-// save has ended, so a save in progress continues as if it had begun so much later.
+// Skip accounts for a period without scans in which the program was frozen. Such a pause does not mean that a save
+// has ended, so the times of a save in progress are shifted by its duration.
 func (n *Node) Skip(frozen time.Duration) {
 	for _, d := range n.Dirs {
 		if !d.changedAt.IsZero() {
@@ -96,7 +96,7 @@ func (n *Node) Begin(committed int) {
 	}
 }
 
-// Request notes that the program is about to be signalled. workers counts the recipients in a directory.
+// Request records that the program is about to be signalled. workers returns the number of recipients that use a directory.
 func (n *Node) Request(now time.Time, workers func(*Dir) int) {
 	n.signalled = now
 	n.requests++
@@ -107,10 +107,11 @@ func (n *Node) Request(now time.Time, workers func(*Dir) int) {
 	}
 }
 
-// reportsSeries is false if another member sees the same files and reports them.
+// reportsSeries reports whether this member reports the series. It does not if another member sees the same files and
+// reports them.
 func (n *Node) reportsSeries() bool { return n.Settings.SharedDir == "" || n.First == 0 }
 
-// longPause is saves.LongPause in milliseconds.
+// longPause returns saves.LongPause in milliseconds.
 func (n *Node) longPause() int64 { return saves.LongPause * n.Settings.Settle.Milliseconds() }
 
 // change is a file or folder that the program has written.
@@ -120,11 +121,11 @@ type change struct {
 	name   string
 	parsed fileName
 	entry  *entry
-	// identical is true if the content is known to be as before.
+	// identical is true if the content is known to be unchanged.
 	identical bool
 }
 
-// modified is when the content was made. That precedes the change if an older file was renamed to a backup.
+// modified returns when the content was written. That is before the change if an older file was renamed to a backup.
 func (c change) modified() int64 {
 	return c.End - millis(max(0, c.entry.changed-c.entry.modified))
 }
@@ -190,7 +191,7 @@ func (n *Node) recordBurst(now int64, burst saves.Write, changes []change) {
 	}
 }
 
-// noteDeletions updates the series whose files are gone, and drops them if there are too many.
+// recordDeletions updates the series whose files are gone, and drops those series if there are too many.
 func (d *Dir) noteDeletions(now int64) {
 	for kind, s := range d.series {
 		s.noteDeletion(d, now)

@@ -18,21 +18,21 @@ func ParentName(rank int) string { return fmt.Sprintf("rank-%d", rank) }
 
 func pathOf(rank int, name string) string { return path.Join(ParentName(rank), Base, name) }
 
-// Member describes the ranks of one node: Ranks of World, starting at First.
+// Member describes the ranks of one node. It has Ranks of the gang's World ranks, starting at First.
 type Member struct {
 	First, Ranks, World int
 	GPUs                int
 	Settings            taskconfig.Checkpoint
 	// PreferOwn restores the member's own version of each file that it wrote in the last save, in the merged layout.
 	PreferOwn bool
-	// MaybeIndependent warns of any file from another member, because the allocations of a Nomad job need not be one program.
+	// MaybeIndependent enables a warning about any file from another member, because the allocations of a Nomad job
+	// need not be one program.
 	MaybeIndependent bool
-	// ChoseMerged is true if the gang itself, and not its template, set that layout.
+	// ChoseMerged is true if the gang itself, and not its template, set the merged layout.
 	ChoseMerged bool
 }
 
-// DirOf returns the first of the ranks that share a directory with the given one, or -1 if
-// that is on another node.
+// DirOf returns the first of the ranks that share a directory with the given rank, or -1 if that rank is on another node.
 func (m Member) DirOf(rank int) int {
 	switch {
 	case rank < m.First || rank >= m.First+m.Ranks:
@@ -55,20 +55,20 @@ func (m Member) Dirs() (ranks []int) {
 
 // Plan distributes a checkpoint among a member's directories. The zero value is a fresh start.
 type Plan struct {
-	// Downloads has each needed copy of a regular file, with its path relative to the run's directory.
+	// Downloads lists each needed copy of a regular file, with its path relative to the run's directory.
 	Downloads []checkpoint.File
-	// Warning names a path that may not be restored as the program left it, or is empty.
+	// Warning describes a path that may not be restored as the program left it, or is empty.
 	Warning string
 
 	placements map[int][]placement // by directory, parents first
-	// histories is nil if another number of ranks saved the checkpoint.
+	// histories is nil if a different number of ranks saved the checkpoint.
 	histories map[int]history
 }
 
 // placement is one entry of a directory.
 type placement struct {
 	checkpoint.File
-	// source is the download that a regular file is, or links to.
+	// source is the path of the download for a regular file. The file is either that download or a hard link to it.
 	source string
 	origin origin
 	// shared is true if other directories link to the same source.

@@ -8,7 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// forget drops a deleted path. Other nodes may still hold a restored file, or files below a directory.
+// dropDeleted removes the entry of a deleted path. It records the removal of a restored file or a directory, because
+// other nodes may still hold that file, or files below that directory.
 func (d *Dir) forget(name string, remaining listing) {
 	e := d.entries[name]
 	delete(d.entries, name)
@@ -22,8 +23,8 @@ func (d *Dir) forget(name string, remaining listing) {
 	}
 }
 
-// ApplyRemovals deletes what another node has deleted from the merged directory. Otherwise this
-// node's shards of old checkpoints would fill its disk. It must follow a Scan.
+// ApplyRemovals deletes the paths that another node has deleted from the merged directory. Otherwise this node's
+// shards of old checkpoints would fill its disk. It must be called after a Scan.
 func (d *Dir) ApplyRemovals(removed checkpoint.Removals) {
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(d.entries))) { // children first
 		if removed.Covers(name, d.entries[name].seen) && d.Parent.Remove(path.Join(Base, name)) == nil {

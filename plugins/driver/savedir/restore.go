@@ -52,7 +52,8 @@ func createEntries(root *os.Root, dir int, placements []placement) error {
 	return root.MkdirAll(pathOf(dir, "."), 0o755)
 }
 
-// setAttributes goes from children to parents, which may be read-only.
+// setAttributes restores the attributes of a directory's entries. It handles children before their parents, which may
+// be read-only.
 func setAttributes(root *os.Root, dir int, placements []placement) error {
 	for _, p := range slices.Backward(placements) {
 		name := pathOf(dir, p.Path)

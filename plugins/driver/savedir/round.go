@@ -11,34 +11,37 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// round follows the ranks of a directory that write a marker each. A round ends when all have
-// written equally many. A fast rank may have begun its next save by then. Files have no known
-// writer, so the evidence of that is a file with more writes than the round has saves.
+// round tracks the ranks of a directory in which each rank writes its own marker. A round ends when all ranks have
+// written the same number of markers. A fast rank may have started its next save by then. The writer of a file is
+// unknown, so the only evidence of that is a file with more writes than the round has saves.
 //
 // No count in markers exceeds saves, and ended <= saves. open implies ended < saves.
 type round struct {
-	// markers counts those of each rank in this attempt. saves is the highest count, and ended its value after the last round.
+	// markers counts the markers of each rank in this attempt. saves is the highest count, and ended is the value of
+	// saves after the last round.
 	markers      map[string]int
 	saves, ended int
-	// versions has the newest marker of each rank.
+	// versions holds the version of each rank's newest marker.
 	versions map[string]version
-	// steps has those of recent saves. newStep is true if the latest was not among them, so that it identifies the save.
+	// steps holds the steps of recent saves. newStep is true if the latest step was not already among them, in which
+	// case it identifies the save.
 	steps   []string
 	newStep bool
 	// first is the rank that began the round, and open is true if it did so in an earlier burst.
 	first string
 	open  bool
-	// writes counts those of each path, without its labelled step. All before the round was open count as one.
+	// writes counts the writes of each path, keyed by the path without its labeled step. All writes before the round
+	// was open count as one.
 	writes map[string]pathWrites
-	// keys finds the writes of a file whose folder has been renamed.
+	// keys maps a file to its key in writes, to find its writes after its folder has been renamed.
 	keys map[process.FileID]string
 	// moved is the folder of markers that this burst has renamed, if any.
 	moved *folderMove
-	// overrun says why the last round did not end with a whole save, or is "".
+	// overrun is the reason why the last round did not end with a complete save, or "".
 	overrun string
 }
 
-// pathWrites counts the writes of a path in a round. The other fields describe the latest.
+// pathWrites counts the writes of a path in a round. The other fields describe the latest write.
 type pathWrites struct {
 	name     string
 	count    int
@@ -50,7 +53,7 @@ func (w pathWrites) deletedFrom(d *Dir) bool { return d.entries[path.Clean(w.nam
 
 type folderMove struct {
 	from, to string
-	// ended is the change time of its last marker if their round had ended, and otherwise zero.
+	// ended is the change time of the folder's last marker if that marker's round had ended, and otherwise zero.
 	ended int64
 }
 
@@ -71,7 +74,7 @@ func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 		return
 	}
 	if step != "" {
-		step += pattern(path.Dir(c.name)) // tells tmp-step-1 from step-1
+		step += pattern(path.Dir(c.name)) // distinguishes tmp-step-1 from step-1
 	}
 	r.versions[rank] = c.entry.version
 	r.markers[rank]++
@@ -82,7 +85,7 @@ func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 		r.steps = appendBounded(r.steps, step, maxEarlier)
 		s.begin(w, c.parsed)
 	} else if r.newStep && step == r.steps[len(r.steps)-1] {
-		r.markers[rank] = r.saves // it has skipped a save, or a renamed marker was counted twice
+		r.markers[rank] = r.saves // the rank has skipped a save, or a renamed marker was counted twice
 	}
 	if r.markers[rank] == r.saves {
 		s.current[rank] = c.name
@@ -92,7 +95,7 @@ func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 	}
 }
 
-// noteMove finds the renamed folder from the old and the new path of a marker in it.
+// recordMove derives the renamed folder from the old and the new path of a marker in it.
 func (r *round) noteMove(from, to string) {
 	for path.Base(from) == path.Base(to) {
 		from = path.Dir(from)
@@ -137,8 +140,8 @@ func (r *round) addFile(c change) {
 	r.writes[key] = pathWrites{name: c.name, count: count, modified: c.modified(), version: v}
 }
 
-// followMove forgets the files of an ended round that have only moved. A file that was replaced
-// before the move has a new inode, so its earlier writes are found by name.
+// followMove drops the writes of files that belong to an ended round and have only been moved. A file that was
+// replaced before the move has a new inode, so its earlier writes are found by name.
 func (r *round) followMove(d *Dir, m folderMove) {
 	for key, w := range r.writes {
 		rest, inside := strings.CutPrefix(w.name, m.to+"/")
@@ -154,7 +157,7 @@ func (r *round) followMove(d *Dir, m folderMove) {
 	}
 }
 
-// endBurst ends the round if all ranks are level. The order of writes within a burst is unknown.
+// endBurst ends the round if all ranks have written the same number of markers. The order of writes within a burst is unknown.
 func (r *round) endBurst(d *Dir) {
 	if r.moved != nil {
 		r.followMove(d, *r.moved)
@@ -170,11 +173,11 @@ func (r *round) endBurst(d *Dir) {
 	}
 }
 
-// end looks for files that are ahead of the markers, and carries them into the next round.
+// end ends the round. It looks for files that are ahead of the markers, and carries them into the next round.
 func (r *round) end(d *Dir, markers *series) {
 	declared := d.markerStep(markers.Name)
 	ahead := make(map[string]pathWrites)
-	why := "" // the greatest, so that it does not depend on the map's order
+	why := "" // the greatest message wins, so that the result does not depend on map order
 	for key, w := range r.writes {
 		step := parseName(w.name).step
 		ofLaterStep := pattern(step) == pattern(declared) && checkpoint.NaturalOrder(step, declared) > 0
@@ -186,7 +189,7 @@ func (r *round) end(d *Dir, markers *series) {
 			}
 		case w.count > r.saves-r.ended || ofLaterStep:
 			why = max(why, shorten(w.name)+" was written again before every rank had written its marker")
-			if ofFirst { // any other may be a slow rank's, which would then seem ahead in every round
+			if ofFirst { // any other file may belong to a slow rank, which would then seem ahead in every round
 				w.count = 1
 				ahead[key] = w
 			}
@@ -212,7 +215,8 @@ func (r *round) namesFirstRank(name, step string) bool {
 	return slices.Contains(numbers, r.first) && !slices.ContainsFunc(numbers, isOtherRank)
 }
 
-// isFirstRanksShard reports whether the round has kept a path that differs only in another rank's number for the first's.
+// isFirstRanksShard reports whether a path is a shard of the first rank. That is the case if the round has a written,
+// existing path that is the same except for another rank's number in place of the first rank's.
 func (r *round) isFirstRanksShard(d *Dir, key string) bool {
 	for _, at := range number.FindAllStringIndex(key, -1) {
 		if key[at[0]:at[1]] != r.first {

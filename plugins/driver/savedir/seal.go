@@ -8,13 +8,14 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// pendingSave is what a Dir adopts once a snapshot is committed.
+// pendingSave is the state that a Dir adopts once a snapshot is committed.
 type pendingSave struct {
 	step, burst int
 	history     history
 }
 
-// Seal ends the save of a step with the entries of the last Scan. The tree lacks link targets and new contents.
+// Seal ends the save of a step, and returns a tree with the entries of the last Scan. The tree lacks link targets and
+// new contents.
 func (d *Dir) Seal(step int) checkpoint.Tree {
 	written := d.written()
 	if d.settings.KeepNewest {
@@ -44,7 +45,7 @@ func (d *Dir) Seal(step int) checkpoint.Tree {
 	return tree
 }
 
-// describe returns a path as a tree lists it.
+// describe returns the tree entry for a path.
 func (d *Dir) describe(name string) checkpoint.File {
 	e := d.entries[name]
 	f := checkpoint.File{

@@ -11,20 +11,20 @@ import (
 )
 
 const (
-	// maxBursts is how many files such as state-1 and state-2 may be written with short pauses
-	// before they count as successive saves.
+	// maxBursts is how many files such as state-1 and state-2 may be written with short pauses before they count as
+	// successive saves.
 	maxBursts = 8
-	// maxEarlier bounds the names that a series remembers of earlier saves.
+	// maxEarlier limits the names of earlier saves that a series keeps.
 	maxEarlier = 1024
-	// muchLonger is the ratio at which one pause is between saves and another within one.
+	// muchLonger is how many times longer than a pause within a save another pause must be to count as a pause between saves.
 	muchLonger = 8
 )
 
 // series numbers the saves of the files in one directory whose paths differ only in numbers.
 //
-// A save writes each slot at most once, so a repeated slot or another step begins the next save. An
-// unlabelled number, as in state-1 and state-2, may count either saves or shards. A long pause
-// before it counts as a new save, and that guess is undone if a slot of the earlier save recurs.
+// A save writes each slot (see fileName) at most once, so a repeated slot or another step starts the next save. An
+// unlabeled number, as in state-1 and state-2, may count either saves or shards. After a long pause, such a file is
+// guessed to start a new save. The guess is undone if a slot of the earlier save recurs.
 //
 // Writes has one period for each of the latest saves, so len(Writes) <= Number.
 type series struct {
@@ -32,37 +32,38 @@ type series struct {
 	last fileName
 	// current maps the slots of the latest save to their paths. It is nil until this attempt writes one.
 	current map[string]string
-	// expected is how many files the save before had, and earlier has their slots.
+	// expected is how many files the previous save had, and earlier holds their slots.
 	expected int
 	earlier  map[string]bool
-	// guessed counts the latest saves that only a pause has told apart. earlier covers all of them.
+	// guessed counts the latest saves whose boundaries were only guessed from a pause. earlier covers all of them.
 	guessed int
-	// bursts counts the periods of writing in the latest save; the last had burstFiles files.
+	// bursts counts the periods of writing in the latest save. burstFiles is the number of files in the last burst.
 	bursts, burstFiles int
-	// first is the slot that began the latest save, and reordered is true if another began the one before.
+	// first is the slot that started the latest save. reordered is true if a different slot started the previous save.
 	first     string
 	reordered bool
-	// pause is the longest within the latest save, and afterPause has the slots that were written since.
+	// pause is the longest pause within the latest save, and afterPause holds the slots that were written after it.
 	pause      saves.Write
 	afterPause map[string]string
-	// request counts the signals before its latest write.
+	// request is the number of signals before the series' latest write.
 	request int
-	// deleted names a file of the latest save that is gone. A scan found that by goneAt, and it was recorded at deletedAt.
+	// deleted is the name of a file of the latest save that is gone. goneAt is when a scan found that out, and
+	// deletedAt is when it was recorded.
 	deleted           string
 	goneAt, deletedAt int64
-	// recordedAt is when its latest write was noticed, and modified when that content was made.
+	// recordedAt is when the series' latest write was noticed, and modified is when that content was written.
 	recordedAt, modified int64
-	// wroteAt is when the last file of the latest save was written, and wroteBefore the same for the
-	// save before. Unlike Writes, they order the files within a burst. They are 0 if unknown.
+	// wroteAt is when the last file of the latest save was written, and wroteBefore is the same for the previous
+	// save. Unlike Writes, they order the files within a burst. They are 0 if unknown.
 	wroteAt, wroteBefore int64
-	// saved is true once one of its files has been part of a snapshot.
+	// saved is true once one of the series' files has been part of a snapshot.
 	saved bool
-	// constant is true if the latest save has changed the content of none of its files.
+	// constant is true if the latest save rewrote all of its files with unchanged content.
 	constant bool
 }
 
-// add records a written file. A file that is written again, or with another step, begins the next
-// save. So does one with an unlabelled new number, if a signal or a long pause has preceded it.
+// add records a written file. A file that is written again, or with another step, starts the next save. So does a
+// file with a new unlabeled number, if a signal or a long pause has preceded it.
 func (s *series) add(name string, n fileName, w saves.Write, request int, longPause int64) {
 	_, again := s.current[n.slot]
 	recurs := !again && s.guessed > 0 && s.earlier[n.slot]
@@ -71,7 +72,7 @@ func (s *series) add(name string, n fileName, w saves.Write, request int, longPa
 		gap = max(0, w.Begin-s.latest().End)
 	}
 	switch {
-	case recurs && gap*muchLonger < s.interval(): // the latest save has one more file than the one before
+	case recurs && gap*muchLonger < s.interval(): // the latest save has one more file than the previous one
 		s.guessed = 0
 		s.Stepwise = false
 	case recurs:
@@ -82,7 +83,7 @@ func (s *series) add(name string, n fileName, w saves.Write, request int, longPa
 	case s.current == nil || again || n.step != s.last.step || s.answersAnew(n, request):
 		s.guessed = 0
 		s.begin(w, n)
-	case gap == 0: // it continues the burst
+	case gap == 0: // the file continues the burst
 	case s.succeeds(n, gap) && (s.Stepwise || s.deleted != "" || gap >= longPause || s.bursts >= maxBursts):
 		s.beginGuessed(w, n)
 	default:
@@ -106,13 +107,14 @@ func (s *series) beganAtPause(n fileName, gap, longPause int64) bool {
 	return (s.reordered || gap == 0) && s.pauseLength() >= max(longPause, gap*muchLonger)
 }
 
-// answersAnew reports whether a file with an unlabelled new number is the first after a signal that followed a complete save.
+// respondsToNewSignal reports whether a file with a new unlabeled number is the first write after a signal that
+// followed a complete save.
 func (s *series) answersAnew(n fileName, request int) bool {
 	complete := s.saved && s.Files >= s.expected
 	return request != s.request && complete && n.step == "" && n.stem != s.last.stem
 }
 
-// beginGuessed begins a save that only a pause tells from the one before.
+// beginGuessed starts a save that only a pause separates from the previous one.
 func (s *series) beginGuessed(w saves.Write, n fileName) {
 	if s.bursts >= maxBursts {
 		s.Files = s.burstFiles
@@ -134,7 +136,7 @@ func (s *series) resume(w saves.Write) {
 
 func (s *series) pauseLength() int64 { return s.pause.End - s.pause.Begin }
 
-// lacks says how many files the latest save has if the one before had more, or returns "".
+// lacks returns a message if the latest save has fewer files than the previous one, or "".
 func (s *series) lacks() string {
 	if s.Files >= s.expected {
 		return ""
@@ -142,7 +144,7 @@ func (s *series) lacks() string {
 	return fmt.Sprintf("only %d of %d files like %s have been written", s.Files, s.expected, shorten(s.Name))
 }
 
-// interval is the time between the last two saves, or 0.
+// interval returns the time between the last two saves, or 0.
 func (s *series) interval() int64 {
 	if len(s.Writes) < 2 {
 		return 0
@@ -150,7 +152,7 @@ func (s *series) interval() int64 {
 	return s.latest().Begin - s.previousEnd()
 }
 
-// previousEnd is when the save before the latest ended, or 0.
+// previousEnd returns when the previous save ended, or 0.
 func (s *series) previousEnd() int64 {
 	if len(s.Writes) < 2 {
 		return 0
@@ -158,13 +160,14 @@ func (s *series) previousEnd() int64 {
 	return s.Writes[len(s.Writes)-2].End
 }
 
-// stalled reports whether the latest save has a long pause that the one before did not have.
+// stalled reports whether the latest save has a long pause that the previous save did not have.
 func (s *series) stalled(longPause int64) bool {
 	before := s.Writes[max(0, len(s.Writes)-2)]
 	return s.pauseLength() >= max(longPause, 2*(before.End-before.Begin))
 }
 
-// splitAtPause corrects the count after a save of only some files, which the next had seemed to complete.
+// splitAtPause splits the latest save in two at its longest pause. That corrects the count when a save wrote only
+// some files, and the next save seemed to complete it.
 func (s *series) splitAtPause(n fileName) {
 	files := s.afterPause
 	later := *s.latest()
@@ -178,7 +181,7 @@ func (s *series) splitAtPause(n fileName) {
 
 func (s *series) latest() *saves.Write { return &s.Writes[len(s.Writes)-1] }
 
-// succeeds reports whether a new name may be of the next save, rather than one that the latest still lacks.
+// succeeds reports whether a new name may belong to the next save, rather than being a file that the latest save still lacks.
 func (s *series) succeeds(n fileName, gap int64) bool {
 	if n.stem == s.last.stem || s.earlier[n.slot] {
 		return false
@@ -186,12 +189,14 @@ func (s *series) succeeds(n fileName, gap int64) bool {
 	if s.Files >= s.expected || s.deleted != "" || s.earlier[s.last.slot] {
 		return true
 	}
-	// The latest save has fewer files than the one before. It has ended if the pause is like that between saves.
+	// The latest save has fewer files than the previous one. It has ended if this pause is comparable to the pause
+	// between saves.
 	betweenSaves := s.interval() > 0 && 2*gap > s.interval()
 	return betweenSaves && n.step == "" && s.oneNumberVaries(n.slot)
 }
 
-// oneNumberVaries reports whether a slot and the earlier ones differ in one place, so that they cannot have both a step and a rank.
+// oneNumberVaries reports whether a slot differs from the earlier slots in exactly one number, so that they cannot
+// contain both a step and a rank.
 func (s *series) oneNumberVaries(slot string) bool {
 	numbers := number.FindAllString(slot, -1)
 	varying := make(map[int]bool)
@@ -236,7 +241,7 @@ func appendBounded[T any](values []T, value T, limit int) []T {
 	return values[max(0, len(values)-limit):]
 }
 
-// mergeGuessed corrects the count once a name recurs: the files were parts of one save.
+// mergeGuessed merges the guessed saves once a name recurs, which shows that their files were parts of one save.
 func (s *series) mergeGuessed() {
 	end := s.latest().End
 	s.Number -= s.guessed
@@ -250,7 +255,7 @@ func (s *series) mergeGuessed() {
 	s.Stepwise = false
 }
 
-// noteDeletion looks for a file of the latest save that no longer exists.
+// recordDeletion looks for a file of the latest save that no longer exists.
 func (s *series) noteDeletion(d *Dir, now int64) {
 	if s.deleted != "" {
 		return

@@ -18,11 +18,11 @@ var errSharedChanged = errors.New("was modified in place, but several ranks shar
 // sharedFile is a restored file that is hard-linked into several directories, and must not change under any name.
 type sharedFile struct {
 	version
-	// created tells it from a later file with the same inode number. It is zero if unknown.
+	// created distinguishes the file from a later one with the same inode number. It is zero if unknown.
 	created unix.StatxTimestamp
 }
 
-// checkShared looks for changes to shared files. stable is false if the listing may have missed a renamed one.
+// checkShared looks for changes to shared files. stable is false if the listing may have missed a renamed file.
 func (d *Dir) checkShared(files listing, stable bool) {
 	if len(d.shared) == 0 {
 		return
@@ -74,8 +74,8 @@ func (d *Dir) trackShared(name string) error {
 	return f.Close()
 }
 
-// CheckShared fails once a scan has found a shared file changed. It may hold another rank's
-// state, so the attempt must save no more.
+// CheckShared fails once a scan has found that a shared file changed. The file may hold another rank's state, so the
+// attempt must not save again.
 func (n *Node) CheckShared() error {
 	for _, d := range n.Dirs {
 		if d.overwritten != "" {

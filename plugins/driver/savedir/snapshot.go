@@ -17,7 +17,7 @@ import (
 
 const (
 	parallelUploads = 32
-	// maxOpenFiles bounds the files that a snapshot holds open. The others are opened for their upload.
+	// maxOpenFiles limits the files that a snapshot holds open. The others are opened only for their upload.
 	maxOpenFiles = 1024
 )
 
@@ -28,7 +28,7 @@ type Snapshot struct {
 	tree  checkpoint.Tree
 	files []snapshotFile // by index in tree.Files
 	held  int
-	// folders are those that the save has written to, and kinds the patterns of all paths.
+	// folders holds the folders that the save has written to, and kinds holds the patterns of all paths.
 	folders, kinds map[string]bool
 }
 
@@ -94,7 +94,7 @@ func (s *Snapshot) Upload(ctx context.Context, pool *checkpoint.Pool) (checkpoin
 		return checkpoint.Tree{}, err
 	}
 	for i, f := range s.files {
-		if f.copyOf != "" && f.copyOf == s.tree.Files[i].SHA256 { // it would hide what its owner has saved since
+		if f.copyOf != "" && f.copyOf == s.tree.Files[i].SHA256 { // an unchanged copy would hide what the file's owner has saved since
 			s.tree.Touched = append(s.tree.Touched, s.tree.Files[i])
 			s.tree.Files[i].Path = ""
 		}
@@ -117,8 +117,8 @@ func (s *Snapshot) upload(ctx context.Context, pool *checkpoint.Pool, i int) err
 	return err
 }
 
-// Keep passes the regular files to keep, largest first, and returns the plan for their later upload. keep
-// returns the content with which the plan lists the file. It must not close the file.
+// Keep calls keep for each regular file, largest first, and returns the plan for their later upload. keep returns the
+// content to list for the file in the plan. It must not close the file.
 func (s *Snapshot) Keep(keep func(checkpoint.File, *os.File) (checkpoint.Content, error)) (checkpoint.PlannedDir, error) {
 	plan := checkpoint.PlannedDir{Tree: s.tree, CopyOf: make(map[string]string)}
 	files := slices.Clone(s.tree.Files)
@@ -152,7 +152,8 @@ func (s *Snapshot) Keep(keep func(checkpoint.File, *os.File) (checkpoint.Content
 
 func isOmitted(f checkpoint.File) bool { return f.Path == "" }
 
-// checkLateFiles fails if a file of a new kind has joined the save's folder, so that it had only paused.
+// checkLateFiles fails if a file of a new kind has appeared in one of the save's folders, which means that the save
+// had only paused.
 func (s *Snapshot) checkLateFiles() error {
 	now, err := list(s.dir.files, false)
 	if s.dir.settings.Marker != "" {
@@ -167,7 +168,7 @@ func (s *Snapshot) checkLateFiles() error {
 	return err
 }
 
-// Close releases the files, and tells the directory which contents need no further upload.
+// Close releases the files, and records in the Dir which contents need no further upload.
 func (s *Snapshot) Close() {
 	clear(s.dir.latestContents)
 	for i, f := range s.files {

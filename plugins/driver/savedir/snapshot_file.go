@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// ErrChanged is wrapped if the program wrote on after its save had seemed complete.
+// ErrChanged is wrapped if the program continued writing after its save had seemed complete.
 var ErrChanged = errors.New("changed after the save had settled; save less often, or raise checkpoint_settle")
 
 // snapshotFile is one version of a file. Reading it fails if the program has replaced that version.
@@ -38,7 +38,7 @@ func (f *snapshotFile) use(d *Dir, read func() error) error {
 	return nil
 }
 
-// openIn opens the file, provided that it is as the last scan found it or that any version will do.
+// openIn opens the file. Unless anyVersion is true, it fails if the file has changed since the last scan.
 func (f *snapshotFile) openIn(d *Dir, anyVersion bool) (err error) {
 	f.open, err = d.Parent.OpenFile(path.Join(Base, f.name), os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a pipe
 	if errors.Is(err, os.ErrNotExist) {

@@ -15,7 +15,7 @@ const noNewFile = "no new file in GANGD_CHECKPOINT_DIR"
 
 // Status is the progress of a save on one member.
 type Status struct {
-	// Waiting says why the save is incomplete whatever the other members report.
+	// Waiting is the reason why the save is incomplete, regardless of what the other members report.
 	Waiting string
 	Written bool
 	// Idle is true if no save has begun or is due. Unanswered is true if no file has changed since the signal.
@@ -25,13 +25,13 @@ type Status struct {
 	// SettledAt is when the directories settled. Version changes whenever the program writes.
 	SettledAt time.Time
 	Version   int64
-	// Warning says why a resume may be incomplete.
+	// Warning is the reason why a resume may be incomplete.
 	Warning string
 }
 
-// Query is what Status needs to know of the order and of the processes.
+// Query holds the information about the order and the processes that Status needs.
 type Query struct {
-	// Due is true if the program may still answer the signal.
+	// Due is true if the program may still respond to the signal.
 	Due bool
 	// Exited reports whether the ranks of a directory have exited.
 	Exited func(*Dir) bool
@@ -40,7 +40,7 @@ type Query struct {
 	Finished bool
 }
 
-// Status describes directories that are not Busy.
+// Status returns the progress of the save. The directories must not be Busy.
 func (n *Node) Status(q Query) Status {
 	s := Status{Idle: !q.Due, Unanswered: true}
 	layout := n.Settings.Layout
@@ -50,7 +50,7 @@ func (n *Node) Status(q Query) Status {
 			s.Unanswered = false
 		}
 		if (q.Exited(d) || !q.Due) && !d.Written() {
-			d.WithdrawRequest() // it may have saved on its own, or answered a peer's signal before it got ours
+			d.WithdrawRequest() // the program may have saved on its own, or responded to a peer's signal before it got this member's
 		}
 		written := d.written()
 		changed := d.changedSince(d.baseline)
@@ -103,7 +103,8 @@ func (n *Node) report(q Query, s Status) saves.Report {
 	return r
 }
 
-// missingMetadata applies the marker of torch.distributed.checkpoint.
+// missingMetadata returns a message if torch.distributed.checkpoint has not yet written its metadata file, which acts
+// as a marker. Otherwise it returns "".
 func (d *Dir) missingMetadata(written []string) string {
 	newestData := ""
 	for _, name := range written {
@@ -120,7 +121,7 @@ func (d *Dir) missingMetadata(written []string) string {
 	return ""
 }
 
-// unrenamedFolder recognizes a program that expects rank 0 to see the files of all nodes.
+// unrenamedFolder returns a message if the program seems to expect rank 0 to see and rename the files of all nodes, or "".
 func (d *Dir) unrenamedFolder(changed []string) string {
 	i := slices.IndexFunc(changed, isPartial)
 	if i < 0 || !isPartial(path.Dir(changed[i])) || d.Rank == 0 || d.settings.Layout != gang.LayoutMerged || d.Written() {

@@ -17,7 +17,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// verdict is what the leader makes of the directories: "idle", "whole", "quiet" with a time, or why they are incomplete.
+// verdict returns the leader's evaluation of the directories: "idle", "whole", "quiet" with a time, or the reason why
+// they are incomplete.
 func (g *testGang) verdict() string { return g.verdictFor(saves.Periodic) }
 
 func (g *testGang) verdictFor(occasion saves.Occasion) string {
@@ -41,9 +42,19 @@ func (g *testGang) verdictFor(occasion saves.Occasion) string {
 	return "whole"
 }
 
-// play runs a script of words. A name is written on node 0, or after "1:" on node 1, and "-name" is deleted.
-// "=name" always gets the same content, and "old@new" renames. "~name" holds a file open for half a minute.
-// "," is a pause of 2 s and ";" one of a minute. "|" commits a checkpoint, ">" also resumes from it, and "!" signals.
+// runScript runs a script of words:
+//
+//	name     write the file on node 0
+//	1:name   write the file on node 1
+//	-name    delete the file
+//	=name    write the file, always with the same content
+//	old@new  rename the file
+//	~name    hold the file open for half a minute
+//	,        pause for 2 s
+//	;        pause for a minute
+//	|        commit a checkpoint
+//	>        commit a checkpoint, and resume from it
+//	!        signal the program
 func (g *testGang) play(script string) {
 	for word := range strings.FieldsSeq(script + " ,") {
 		name, second := strings.CutPrefix(word, "1:")
@@ -169,7 +180,7 @@ func TestStatus_InferredSaves(t *testing.T) {
 	}
 }
 
-// The last checkpoint of an attempt takes a quiet directory, unless ranks disagree about its save.
+// The last checkpoint of an attempt accepts a quiet directory, unless the ranks disagree about its save.
 func TestStatus_LastSave(t *testing.T) {
 	for name, c := range map[string]struct{ script, want string }{
 		"a file with another name":          {"model red , model blue", "quiet 10s"},
@@ -204,7 +215,7 @@ func TestStatus_LastSave(t *testing.T) {
 	}
 }
 
-// A configuration file that every save rewrites unchanged is no shard, also if it was restored before it was hashed.
+// A configuration file that every save rewrites unchanged is not a shard, even if it was restored before it was hashed.
 func TestTrack_HashesAFileThatHasAPlaceholder(t *testing.T) {
 	g := newGang(t, layout(gang.LayoutMerged), 1, 1)
 	g.play("=cfg")
@@ -334,7 +345,7 @@ func TestBusy_UntilQuietAndClosed(t *testing.T) {
 	}
 }
 
-// A program that is frozen between two files must be judged like one that was not.
+// A program that is frozen between two files must get the same verdict as one that was not.
 func TestNode_SkipHidesAPauseWithinASave(t *testing.T) {
 	for _, frozen := range []time.Duration{0, time.Hour} {
 		g := newGang(t, gang.CheckpointOptions{}, 1, 1)

@@ -11,7 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/gang/saves"
 )
 
-// backToBack is the fraction of the settle time within which two files are written without any work in between.
+// backToBack divides the settle time. Two files that are written within 1/backToBack of it count as written without
+// any work in between.
 const backToBack = 10
 
 // summarize describes the series of all directories, the most recently written first. Series with
@@ -47,7 +48,7 @@ func (n *Node) summarize() []saves.Series {
 	return n.summary
 }
 
-// reportedKinds returns the sorted kinds of the directory's series. A marker stands for all others.
+// reportedKinds returns the sorted kinds of the directory's series. If there is a marker, only its kind is reported.
 func (d *Dir) reportedKinds() []string {
 	if d.series[markerKind] != nil {
 		return []string{markerKind}
@@ -55,7 +56,7 @@ func (d *Dir) reportedKinds() []string {
 	return slices.Sorted(maps.Keys(d.series))
 }
 
-// rewritten returns the series that the newest save has written again, in the order of the save before.
+// rewritten returns the series that the newest save has written again, in the order in which the previous save wrote them.
 func (n *Node) rewritten(d *Dir) []*series {
 	var newest int64
 	for _, s := range d.series {
@@ -71,7 +72,8 @@ func (n *Node) rewritten(d *Dir) []*series {
 	return all
 }
 
-// hasPassed reports whether the newest save has a file that followed the latest of s in the save before.
+// hasPassed reports whether the newest save has already written a file that, in the previous save, came after the
+// latest file of s.
 func (n *Node) hasPassed(s *series, rewritten []*series) bool {
 	from := s.wroteAt - n.Settings.Settle.Milliseconds()/backToBack
 	i, _ := slices.BinarySearchFunc(rewritten, from, func(o *series, at int64) int { return cmp.Compare(o.wroteBefore, at) })
@@ -114,7 +116,7 @@ func (n *Node) describe(d *Dir, kind string, rewritten []*series) saves.Series {
 	return out
 }
 
-// shorten keeps the end of a long path.
+// shorten truncates a long path, keeping its end.
 func shorten(name string) string {
 	const limit = 80
 	if len(name) <= limit {

@@ -7,8 +7,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// Track starts to track the directory of a rank as Restore has left it. pooled says that the
-// plan's contents are in this gang's pool, rather than that of the gang it resumes from.
+// Track starts to track the directory of a rank as Restore has left it. pooled is true if the plan's contents are in
+// this gang's pool, rather than in the pool of the gang that it resumes from.
 func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error) {
 	files, err := list(parent, false)
 	if err != nil {
@@ -29,10 +29,10 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 		series:         make(map[string]*series),
 		latestContents: make(map[checkpoint.Content]bool),
 	}
-	if m.Settings.SharedDir != "" && m.First == 0 { // it reports the markers of all members
+	if m.Settings.SharedDir != "" && m.First == 0 { // this member reports the markers of all members
 		d.ranks = m.World
 	}
-	// What the plan does not name is the parent of what it names, or is on a shared file system.
+	// A path that is not in the plan is either the parent of a planned path, or on a shared file system.
 	for name, v := range files {
 		d.entries[name] = &entry{version: v, seen: 1, origin: inherited}
 		if v.mode.IsDir() {
@@ -49,7 +49,7 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 	return d, nil
 }
 
-// trackRestored adds what the checkpoint knows of a path to its entry.
+// trackRestored adds the checkpoint's information about a path to its entry.
 func (d *Dir) trackRestored(placed placement, pooled bool) error {
 	e := d.entries[placed.Path]
 	if e == nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// views returns a function that gives the content of a directory, by path, and the plan's Warning.
+// views returns a function that lists a directory's files by path, and the plan's Warning.
 func (m Member) views(trees []checkpoint.Tree, files []checkpoint.File) (func(dir int) map[string]checkpoint.File, string, error) {
 	if m.Settings.Layout == gang.LayoutMerged || checkpoint.IsMerged(trees) {
 		merged, warning := m.mergedView(trees, files)
@@ -42,15 +42,15 @@ func rankView(rank int, files, shared []checkpoint.File) map[string]checkpoint.F
 	return dropShadowed(view)
 }
 
-// dropShadowed removes what lies below a path that another rank has made a file or a link.
+// dropShadowed removes the entries below a path that another rank has saved as a file or a link.
 func dropShadowed(view map[string]checkpoint.File) map[string]checkpoint.File {
 	maps.DeleteFunc(view, func(name string, _ checkpoint.File) bool { return checkpoint.Shadowed(view, name) })
 	return view
 }
 
-// privateFiles returns a test for files that only their owner needs: by default,
-// those of which every rank has a counterpart. torch.distributed.checkpoint is the
-// exception, since any rank may read any of its files.
+// privateFiles returns a predicate for the files that only their owner needs. By default, these are the files of
+// which every rank has a counterpart. torch.distributed.checkpoint is the exception, since any rank may read any of
+// its files.
 func privateFiles(files []checkpoint.File, world int, layout gang.CheckpointLayout) func(checkpoint.File) bool {
 	if layout != gang.LayoutAuto {
 		return func(checkpoint.File) bool { return layout == gang.LayoutPerRank }
@@ -74,7 +74,7 @@ func privateFiles(files []checkpoint.File, world int, layout gang.CheckpointLayo
 		}
 		tallies[f.Rank] = t
 	}
-	oneEach := len(tallies) == world // every save is one file of each rank
+	oneEach := len(tallies) == world // every save consists of one file from each rank
 	for _, t := range tallies {
 		oneEach = oneEach && t == tally{tallies[0].all, 1}
 	}

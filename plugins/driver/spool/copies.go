@@ -31,7 +31,8 @@ const (
 	discardedPrefix = ".discarded-"
 
 	copyLifetime = 24 * time.Hour
-	// copiesFreeShare of the disk must be free. Nomad begins to collect allocations at the same level.
+	// copiesFreeShare is the fraction of the disk that must be free. Nomad starts to garbage-collect allocations at
+	// the same level.
 	copiesFreeShare = 0.2
 )
 
@@ -45,7 +46,7 @@ func keepStored(alloc allocdir.Dir, r run) error {
 	return addCopy(beside(alloc), setName(r, storedSuffix), func(to string) error { return alloc.MoveOut(alloc.StoredFiles(), to) })
 }
 
-// addCopy replaces the set of the given name with the one that move puts there.
+// addCopy replaces the set of the given name. It calls move to put the new set in place.
 func addCopy(spool, name string, move func(to string) error) error {
 	path := filepath.Join(spool, copiesName, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -55,20 +56,20 @@ func addCopy(spool, name string, move func(to string) error) error {
 	return move(path)
 }
 
-// discard leaves the deletion of a copy, if it exists, to the Uploader.
+// discard marks a copy, if it exists, for deletion by the Uploader.
 func discard(path string) {
 	_ = os.Rename(path, filepath.Join(filepath.Dir(path), discardedPrefix+rand.Text()))
 }
 
-// Copies are the checkpoint files on the node of a lane.
+// Copies gives a lane access to the checkpoint files on its node.
 type Copies struct{ Alloc allocdir.Dir }
 
-// Take returns the files that the node has of a gang's checkpoints, for one member. It gives up the copies among
-// them, so that no two programs get the same file. The attempt that restores them leaves new ones.
+// Take returns the files that the node has of a gang's checkpoints, for one member. It discards the copies among
+// them, so that no two programs get the same file. The attempt that restores them leaves new copies.
 func (c Copies) Take(id gang.ID, member int) *localsave.Sources {
 	spool := beside(c.Alloc)
 	lock, err := os.Open(spool)
-	if err != nil { // there is none before the first run
+	if err != nil { // the spool does not exist before the first run
 		return new(localsave.Sources)
 	}
 	defer lock.Close()
@@ -84,7 +85,7 @@ func (c Copies) Take(id gang.ID, member int) *localsave.Sources {
 			saves = append(saves, filepath.Join(spool, entry.Name()))
 		}
 	}
-	// An upload may end at any moment, and its set then becomes the first of these.
+	// An upload may end at any moment, and its set then moves to the first of these paths.
 	copies := []string{filepath.Join(spool, copiesName, setName(own, savedSuffix)), filepath.Join(spool, copiesName, setName(own, storedSuffix))}
 	if saves == nil && !slices.ContainsFunc(copies, localsave.Exists) {
 		copies = copiesOf(spool, id) // another member has run here
@@ -100,7 +101,7 @@ func (c Copies) Take(id gang.ID, member int) *localsave.Sources {
 }
 
 func copiesOf(spool string, id gang.ID) (dirs []string) {
-	entries, _ := os.ReadDir(filepath.Join(spool, copiesName)) // there is none before the first copy
+	entries, _ := os.ReadDir(filepath.Join(spool, copiesName)) // the directory does not exist before the first copy
 	for _, entry := range entries {
 		if strings.HasPrefix(entry.Name(), string(id)+".") {
 			dirs = append(dirs, filepath.Join(spool, copiesName, entry.Name()))
@@ -109,10 +110,10 @@ func copiesOf(spool string, id gang.ID) (dirs []string) {
 	return dirs
 }
 
-// Drop deletes the copies of all gangs at once, to free the disk. What remains is trimmed later.
+// Drop immediately deletes the copies of all gangs, to free disk space. Anything that it fails to delete is trimmed later.
 func (c Copies) Drop() { _ = allocdir.RemoveAll(beside(c.Alloc), copiesName) }
 
-// DropCopies is Drop for the driver plugin.
+// DropCopies is like Copies.Drop, for the driver plugin.
 func DropCopies(stateDir string) {
 	if spool, err := os.Readlink(Dir(stateDir)); err == nil {
 		_ = allocdir.RemoveAll(spool, copiesName)
@@ -131,7 +132,7 @@ func trimCopies(ctx context.Context, stateDir string) {
 
 // copyTrimmer deletes the copies that are discarded or old, and the oldest others while space is short.
 type copyTrimmer struct {
-	// bytes caches the sizes of the sets, by their directory's name and time.
+	// bytes caches the sizes of the sets, by their directory's name and modification time.
 	bytes map[copyKey]int64
 }
 
@@ -143,7 +144,7 @@ type copyKey struct {
 
 func (t *copyTrimmer) trim(spool string, now time.Time) {
 	dir := filepath.Join(spool, copiesName)
-	entries, _ := os.ReadDir(dir) // there is none before the first copy
+	entries, _ := os.ReadDir(dir) // the directory does not exist before the first copy
 	var copies []copyKey
 	for _, entry := range entries {
 		info, err := entry.Info()
@@ -176,7 +177,7 @@ func (t *copyTrimmer) size(dir string, c copyKey) int64 {
 	return set.Bytes()
 }
 
-// hasRoom reports whether a disk has copiesFreeShare free, as df counts it, and space for another save of the given size.
+// hasSpace reports whether a disk has copiesFreeShare free, as df counts it, and space for another save of the given size.
 func hasRoom(dir string, saveBytes int64) bool {
 	var disk unix.Statfs_t
 	if unix.Statfs(dir, &disk) != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/localsave"
 )
 
-// addTestCopy adds a copy of one file, which was made so long ago.
+// addTestCopy adds a copy that has one file, and the given age.
 func addTestCopy(t *testing.T, spool, name string, bytes int, age time.Duration) {
 	path := filepath.Join(spool, "file")
 	must(t, os.WriteFile(path, make([]byte, bytes), 0o600))

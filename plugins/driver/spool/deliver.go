@@ -24,9 +24,10 @@ import (
 )
 
 const (
-	// flushDelay spares the disk a flush for files that are uploaded at once.
+	// flushDelay delays flushing a run to disk, so that files that are uploaded immediately need no flush.
 	flushDelay = time.Second
-	// announceDelay does the same for the store. It applies after a success, whose gang waits for the upload.
+	// announceDelay likewise delays announcing an upload in the blob store. It applies after a success, when the gang
+	// waits for the upload.
 	announceDelay = 20 * time.Second
 )
 
@@ -34,11 +35,11 @@ const (
 func deliver(ctx context.Context, dir string, r run, store *blob.Store) error {
 	var outcome Outcome
 	if content, err := os.ReadFile(filepath.Join(dir, outcomeName)); err == nil && json.Unmarshal(content, &outcome) != nil {
-		outcome = Outcome{} // a crash of the host has cut it short
+		outcome = Outcome{} // a crash of the host has truncated the file
 	}
 	ref := delivery.Ref{Gang: r.Gang, Attempt: r.Attempt, Member: r.Member}
 	unflushed := r.mayBeCutShort(dir)
-	if unflushed { // a crash may have undone the entry's deletion, and its files must not replace whole ones
+	if unflushed { // a crash may have undone the entry's deletion, and its files must not replace complete ones
 		if _, err := delivery.Read(ctx, store, ref); !errors.Is(err, blob.ErrNotFound) {
 			return err
 		}
@@ -87,7 +88,7 @@ func deliver(ctx context.Context, dir string, r run, store *blob.Store) error {
 	return cmp.Or(context.Cause(ctx), u.Put(ctx, store)) // a listing that was interrupted lacks files
 }
 
-// spooledDirs returns the run's directories as they are in its entry of the spool.
+// spooledDirs returns the run's directories at their locations in its spool entry.
 func (r run) spooledDirs(dir string) (output, checkpoints []taskdir.OutputDir) {
 	for i, d := range r.Dirs {
 		d.Base = dir
@@ -123,7 +124,7 @@ func putFinal(ctx context.Context, store *blob.Store, ref delivery.Ref, plan che
 	})
 }
 
-// isAmong returns a test for the files and links that a checkpoint has in the same version.
+// isAmong returns a predicate for the files and links that are in saved with the same version.
 func isAmong(saved []checkpoint.File) func(name string, entry fs.DirEntry) bool {
 	type version struct {
 		path     string
@@ -182,7 +183,7 @@ func flush(ctx context.Context, path string, r run) {
 	}
 }
 
-// mayBeCutShort reports whether the host has restarted before the run's files were flushed.
+// mayBeTruncated reports whether the host has restarted before the run's files were flushed.
 func (r run) mayBeCutShort(dir string) bool {
 	_, err := os.Lstat(filepath.Join(dir, flushedName))
 	return err != nil && r.BootID != "" && r.BootID != link.BootID()

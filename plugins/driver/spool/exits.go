@@ -13,11 +13,12 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// exitsName is a directory in the spool. It has a file for each GPU, with the end of the last run that
-// began on it. A leader gives a GPU to another run only once it has stored the end of the one before.
+// exitsName is a directory in the spool. It has a file for each GPU, with the exit of the last run whose first GPU it
+// was. That is enough, because a leader assigns a GPU to another run only once it has stored the exit of the previous
+// run.
 const exitsName = ".exits"
 
-// RecordExit keeps the end of a run until another has ended on its first GPU.
+// RecordExit stores a run's exit until another run with the same first GPU has ended.
 func RecordExit(alloc allocdir.Dir, laneDir lane.Dir, gpus []string, exit *linkpb.RecordedExit) error {
 	if alloc == "" || len(gpus) == 0 {
 		return nil
@@ -34,19 +35,19 @@ func RecordExit(alloc allocdir.Dir, laneDir lane.Dir, gpus []string, exit *linkp
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return os.WriteFile(path, content, 0o600) // nobody reads it while its keeper lives
+	return os.WriteFile(path, content, 0o600) // need not be atomic, because nothing reads it while its keeper is alive
 }
 
-// Exits returns the recorded ends of the lanes that are not live.
+// Exits returns the recorded exits of the lanes that are not live.
 func Exits(stateDir string, live []string) []*linkpb.RecordedExit {
 	dir := filepath.Join(Dir(stateDir), exitsName)
-	files, _ := os.ReadDir(dir) // there is none before the first run
+	files, _ := os.ReadDir(dir) // the directory does not exist before the first run
 	var exits []*linkpb.RecordedExit
 	for _, file := range files {
 		exit := new(linkpb.RecordedExit)
 		content, err := os.ReadFile(filepath.Join(dir, file.Name()))
 		if err != nil || proto.Unmarshal(content, exit) != nil {
-			continue // a crash of the host has cut it short
+			continue // a crash of the host has truncated the file
 		}
 		if exit.GetLane() != "" && !slices.Contains(live, exit.GetLane()) {
 			exits = append(exits, exit)

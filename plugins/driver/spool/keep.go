@@ -23,25 +23,26 @@ import (
 	"github.com/gangd/gangd/plugins/driver/localsave"
 )
 
-// scanTimeout bounds how long the search for a directory's new files delays its lane. The uploader searches again.
+// scanTimeout limits how long the search for a directory's new files delays its lane. The uploader searches again.
 const scanTimeout = 200 * time.Millisecond
 
-// Outcome is how a run has ended.
+// Outcome describes how a run has ended.
 type Outcome struct {
 	Succeeded bool `json:"succeeded,omitempty"`
-	// Restarts is true if the gang is known to continue from its checkpoint, so that what this has need not be stored again.
+	// Restarts is true if the gang is known to continue from its checkpoint, so that the checkpoint's files need not
+	// be stored again.
 	Restarts bool `json:"restarts,omitempty"`
 	// Final stores the checkpoint directories as the final checkpoint. DiscardCheckpoint leaves them
 	// in the lane. With neither, their new files are stored like output.
 	Final             *checkpoint.PartPlan `json:"final,omitempty"`
 	DiscardCheckpoint bool                 `json:"-"`
-	// Saved are the files of its local save, which need not be stored again either.
+	// Saved lists the files of the run's local save, which need not be stored again either.
 	Saved []localsave.File `json:"saved,omitempty"`
-	// Unmoved says why some of its files have stayed in the lane, or is empty.
+	// Unmoved is the reason why some of the run's files have stayed in the lane, or empty.
 	Unmoved string `json:"unmoved,omitempty"`
 }
 
-// Kept says what the node has to upload.
+// Kept reports what the node has to upload for a run.
 type Kept struct{ Files, FinalPart bool }
 
 // KeepUnfinished is Keep for a run that has not succeeded.
@@ -51,8 +52,8 @@ func KeepUnfinished(alloc allocdir.Dir, laneDir lane.Dir, restarts bool) (Kept, 
 	return kept, errors.Join(err, linksErr)
 }
 
-// Keep moves the files of the registered run, if any, to the spool. It follows ResolveLinks, and needs no free disk space.
-// Files that it cannot move make the delivery incomplete.
+// Keep moves the files of the registered run, if any, to the spool. It must be called after ResolveLinks, and needs
+// no free disk space. Files that it cannot move make the delivery incomplete.
 func Keep(alloc allocdir.Dir, laneDir lane.Dir, outcome Outcome) (Kept, error) {
 	current := alloc.CurrentRun()
 	r, err := readRun(current)
@@ -90,7 +91,7 @@ func keepFiles(alloc allocdir.Dir, laneDir lane.Dir, r run, outcome Outcome) (Ke
 				outcome.noteUnmoved(d, err)
 			}
 			moved = true
-		case err == nil: // its keeper was killed during an earlier call
+		case err == nil: // already moved: the keeper was killed during an earlier call
 			moved = true
 		}
 	}
@@ -102,7 +103,7 @@ func keepFiles(alloc allocdir.Dir, laneDir lane.Dir, r run, outcome Outcome) (Ke
 	outcomePath := filepath.Join(current, outcomeName)
 	if os.WriteFile(outcomePath, gang.Encode(outcome), 0o600) != nil {
 		outcome.Final = nil
-		_ = os.Remove(outcomePath) // the uploader ignores one that is cut short
+		_ = os.Remove(outcomePath) // the uploader ignores a truncated outcome
 	}
 	spool, err := open(alloc, laneDir)
 	if err := errors.Join(err, alloc.MoveOut(current, entryPath(spool, laneDir))); err != nil {
@@ -143,7 +144,7 @@ func unlessDeleted(err error) error {
 	return err
 }
 
-// moveAdditions moves what a program has added to a directory that must stay.
+// moveAdditions moves the entries that a program has added to a directory that must stay in place.
 func moveAdditions(d taskdir.OutputDir, to string) error {
 	root, err := taskdir.Open(d.Base, d.Name)
 	if err != nil {
@@ -183,7 +184,7 @@ func makeParents(base, name string) error {
 	return nil
 }
 
-// moveEntry follows no link.
+// moveEntry moves one entry of a directory, without following symbolic links.
 func moveEntry(d taskdir.OutputDir, name, to string) error {
 	name = filepath.Join(d.Name, name)
 	parent, err := allocdir.Open(d.Base, filepath.Dir(name))
@@ -194,7 +195,7 @@ func moveEntry(d taskdir.OutputDir, name, to string) error {
 	at := int(parent.Fd())
 	base := filepath.Base(name)
 	err = unix.Renameat(at, base, unix.AT_FDCWD, to)
-	if errors.Is(err, unix.EACCES) && os.Geteuid() != 0 { // only root can move a read-only directory, or out of one
+	if errors.Is(err, unix.EACCES) && os.Geteuid() != 0 { // only root can move a read-only directory, or move an entry out of one
 		_ = parent.Chmod(0o700)
 		_ = unix.Fchmodat(at, base, 0o700, 0)
 		err = unix.Renameat(at, base, unix.AT_FDCWD, to)

@@ -78,7 +78,7 @@ func TestKeep_OnAFullDisk(t *testing.T) {
 	if !kept.FinalPart {
 		t.Error("there was no room for the outcome")
 	}
-	l.want(files{"model": "1", "log": "2"}) // the given file is the template's
+	l.want(files{"model": "1", "log": "2"}) // the pre-existing file belongs to the template
 }
 
 func TestKeep_WithoutRoot(t *testing.T) {
@@ -114,7 +114,7 @@ func TestKeep_AnImagesStartAndHomeDirectories(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk := t.TempDir()
-			mount(t, "tmpfs", disk, "") // the directory of tests may itself be an overlay
+			mount(t, "tmpfs", disk, "") // the test directory may itself be on an overlay
 			l := newLab(t, disk)
 			l.run("mkdir ../image; cd ../image; mkdir -p app/src app/lib home/me tmp etc; touch app/src/main; printf 0 >app/config")
 			for rank := range 2 {

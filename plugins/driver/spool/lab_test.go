@@ -40,7 +40,7 @@ type lab struct {
 	storeDir string
 }
 
-// newLab takes Nomad's alloc_dir.
+// newLab returns a lab that uses allocs as Nomad's alloc_dir.
 func newLab(t *testing.T, allocs string) *lab {
 	l := &lab{T: t, alloc: allocdir.Dir(filepath.Join(allocs, "alloc")), storeDir: t.TempDir()}
 	l.uploader = &Uploader{StateDir: t.TempDir(), OutageTimeout: time.Second, Changed: func() {}, Log: hclog.NewNullLogger()}
@@ -75,7 +75,7 @@ func (l *lab) keep() Kept {
 	return kept
 }
 
-// uploadNew is one round of Serve, whose watcher would stop the clock of synctest.
+// uploadNew performs one round of Serve, whose watcher would stop synctest's clock.
 func (l *lab) uploadNew() {
 	for _, name := range l.uploader.scan(l.Context(), beside(l.alloc)) {
 		l.uploader.uploadNew(l.Context(), filepath.Join(beside(l.alloc), name))

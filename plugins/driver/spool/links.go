@@ -17,12 +17,12 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
 
-// maxHops is Linux's limit on the links in one path.
+// maxHops is Linux's limit on the symbolic links in one path.
 const maxHops = 40
 
-// ResolveLinks replaces each symbolic link that would dangle in the registered run's output with hard links to
-// its target, if that is in the lane. A link to a directory that the program was given is not followed.
-// The run's processes must have ended.
+// ResolveLinks replaces each symbolic link that would dangle in the registered run's output with hard links to its
+// target, if the target is in the lane. A link to one of the program's input directories is not followed. The run's
+// processes must have ended.
 func ResolveLinks(alloc allocdir.Dir) error {
 	r, err := readRun(alloc.CurrentRun())
 	if alloc == "" || errors.Is(err, fs.ErrNotExist) {
@@ -84,7 +84,7 @@ func (d *openDir) removeWithheld() error {
 // laneDirs are all the directories that a link may lead to.
 type laneDirs []*openDir
 
-// place is an entry of such a directory.
+// place is an entry in one of the laneDirs.
 type place struct {
 	dir  *openDir
 	name string
@@ -115,7 +115,8 @@ func (dirs laneDirs) isShortcut(link place) bool {
 	return found && target.name == "." && target.dir != link.dir && target.dir.Delivered()
 }
 
-// resolve leaves a link as it is if it cannot or need not be followed. The upload then keeps or reports it.
+// resolve replaces a link with its target. It leaves the link unchanged if it cannot or need not be followed. The
+// upload then keeps or reports the link.
 func (dirs laneDirs) resolve(link place) error {
 	target, left, found := dirs.follow(link)
 	if !found {
@@ -136,7 +137,7 @@ func (dirs laneDirs) resolve(link place) error {
 	return dirs.replaceLink(link, target, owner(linkInfo))
 }
 
-// follow returns where a link leads, and whether the way there leaves the link's directory.
+// follow returns the target of a link, and whether the path to it leaves the link's directory.
 func (dirs laneDirs) follow(link place) (at place, left, found bool) {
 	at = link
 	for range maxHops {
@@ -158,7 +159,8 @@ func (dirs laneDirs) follow(link place) (at place, left, found bool) {
 	return place{}, false, false
 }
 
-// locateFrom finds the target of a link in parent. A relative target may start from any path at which the program saw that.
+// locateFrom finds the target of a link in parent. A relative target may be relative to any path at which the program
+// saw parent.
 func (dirs laneDirs) locateFrom(parent place, target string, own *openDir) (place, bool) {
 	if filepath.IsAbs(target) {
 		return dirs.locate(target, own)
@@ -183,8 +185,8 @@ func firstLink(p place) (link, rest string, found bool) {
 	return "", "", false
 }
 
-// locate finds an absolute path in the innermost directory that has it and does not exclude it. Ranks see
-// directories of their own at the same path, so the link's own directory comes first.
+// locate finds an absolute path in the innermost directory that contains it and does not exclude it. Different ranks
+// see different directories at the same path, so the link's own directory takes precedence.
 func (dirs laneDirs) locate(path string, own *openDir) (best place, found bool) {
 	longest := 0
 	for _, d := range append(laneDirs{own}, dirs...) {
@@ -193,7 +195,7 @@ func (dirs laneDirs) locate(path string, own *openDir) (best place, found bool) 
 			if err != nil || !filepath.IsLocal(name) || len(top) <= longest || d.Baseline.Excludes(name) {
 				continue
 			}
-			if _, err := d.root.Lstat(name); !errors.Is(err, fs.ErrNotExist) { // any other error is a link on the way
+			if _, err := d.root.Lstat(name); !errors.Is(err, fs.ErrNotExist) { // any other error means that the path leads through a link
 				best = place{d, name}
 				longest = len(top)
 			}
@@ -215,8 +217,9 @@ func (dirs laneDirs) replaceLink(link, target place, linkOwner int) error {
 	return errors.Join(err, link.dir.root.RemoveAll(staged.name))
 }
 
-// hardLink links a file, or the entries of a directory. It skips those of root unless the link was root's,
-// because the ranks may be unable to read them, and those of other file systems, such as volumes and secrets.
+// hardLink links a file, or the entries of a directory. It skips root's files unless the symbolic link belonged to
+// root, because the ranks may be unable to read them. It also skips files on other file systems, such as volumes and
+// secrets.
 func (dirs laneDirs) hardLink(from, to place, linkOwner int) (linked bool, err error) {
 	info, err := from.dir.root.Lstat(from.name)
 	if err != nil || owner(info) == 0 && linkOwner != 0 || from.dir.Baseline.Excludes(from.name) {
@@ -228,7 +231,7 @@ func (dirs laneDirs) hardLink(from, to place, linkOwner int) (linked bool, err e
 	if info.IsDir() {
 		return true, dirs.hardLinkDir(from, to, linkOwner)
 	}
-	// A hard link would change the ctime of a file that the program was given, which would then count as written.
+	// A hard link would change the ctime of an input file, which would then count as written.
 	isGiven := from.dir.Kind != taskdir.OfCheckpoint && from.dir.Baseline.Has(from.name) && from.dir.Baseline.Omits(from.dir.root, from.name)
 	if isGiven && copyFile(from.dir.root, from.name, to.dir.root, to.name) == nil {
 		return true, nil
@@ -264,7 +267,7 @@ func (dirs laneDirs) hardLinkDir(from, to place, linkOwner int) error {
 	if err := to.dir.root.Mkdir(to.name, 0o755); err != nil {
 		return err
 	}
-	if err := to.dir.root.Lchown(to.name, linkOwner, -1); err != nil { // a baseline omits what belongs to root
+	if err := to.dir.root.Lchown(to.name, linkOwner, -1); err != nil { // a baseline omits entries that belong to root
 		return err
 	}
 	for _, entry := range entries {

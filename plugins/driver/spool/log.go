@@ -23,7 +23,7 @@ import (
 const (
 	// logName is the file that describes a spooled log.
 	logName = "log.json"
-	// logDirPrefix begins the name of a log's directory while that is in the allocation.
+	// logDirPrefix is the prefix of a log's directory name while the directory is in the allocation.
 	logDirPrefix = "log-"
 )
 
@@ -32,9 +32,9 @@ type Log struct {
 	BlobURL string `json:"blob_url"`
 	// Prefix, followed by the name of a file in Dir, is the key of that segment.
 	Prefix string `json:"prefix,omitempty"`
-	// Segments holds those that have no file, by key.
+	// Segments holds the segments that have no file, by key.
 	Segments map[string][]byte `json:"segments"`
-	// Files names the segments in Dir by key. Only keepers that set no Prefix write it.
+	// Files maps keys to the names of segments in Dir. Only keepers that set no Prefix write it.
 	Files map[string]string `json:"files,omitempty"`
 	Dir   string            `json:"-"`
 }
@@ -53,9 +53,9 @@ func (l *Log) Register(alloc allocdir.Dir) error {
 	return os.WriteFile(filepath.Join(l.Dir, logName), gang.Encode(l), 0o600)
 }
 
-// KeepLog leaves a log to the driver plugin, so that a slow or hung store does not delay its lane.
+// KeepLog hands a log over to the driver plugin, so that a slow or hung store does not delay its lane.
 func KeepLog(alloc allocdir.Dir, laneDir lane.Dir, l Log) error {
-	if len(l.Segments) > 0 { // otherwise its description is complete, and a full disk must not spoil that
+	if len(l.Segments) > 0 { // otherwise the stored description is complete, and a full disk must not corrupt it
 		if err := l.Register(alloc); err != nil {
 			return err
 		}
@@ -121,7 +121,7 @@ func uploadLog(ctx context.Context, dir string, content []byte, timeout time.Dur
 		return err
 	}
 	keys := slices.AppendSeq(slices.Collect(maps.Keys(l.Segments)), maps.Keys(files))
-	slices.Sort(keys) // readers take a segment for final once a later one exists
+	slices.Sort(keys) // readers treat a segment as final once a later one exists
 	for _, key := range keys {
 		if name, onDisk := files[key]; onDisk {
 			err = uploadSegment(ctx, store, key, filepath.Join(dir, name))
@@ -135,7 +135,7 @@ func uploadLog(ctx context.Context, dir string, content []byte, timeout time.Dur
 	return nil
 }
 
-// uploadSegment deletes the file afterwards, so that a repeated upload continues where this one stopped.
+// uploadSegment uploads a segment and then deletes its file, so that a repeated upload continues where this one stopped.
 func uploadSegment(ctx context.Context, store *blob.Store, key, file string) error {
 	content, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {

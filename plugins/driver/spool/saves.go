@@ -19,8 +19,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/localsave"
 )
 
-// A local save is an entry of its own: a localsave.Set with the description of its run. After the upload,
-// the set joins the node's copies.
+// A local save is a separate entry in the spool: a localsave.Set with the description of its run. After the upload,
+// the set becomes one of the node's copies.
 
 var (
 	errUnflushed  = errors.New("its node restarted before the files were on its disk")
@@ -51,7 +51,7 @@ func keepSave(alloc allocdir.Dir, laneDir lane.Dir, r run) ([]localsave.File, er
 
 func isSave(dir string) bool { return strings.HasSuffix(entryName(dir), savedSuffix) }
 
-// saveRetryInterval is short, because the leader gives up a save whose upload keeps failing.
+// saveRetryInterval is short, because the leader abandons a save whose upload keeps failing.
 const saveRetryInterval = 5 * time.Second
 
 // serveSave guards a local save, and tries to upload it until that succeeds. An upload can take an hour, so it
@@ -59,7 +59,7 @@ const saveRetryInterval = 5 * time.Second
 func (u *Uploader) serveSave(ctx context.Context, dir string) {
 	deferred := dir + deferredSuffix
 	current := dir
-	if exists(deferred) { // an earlier driver plugin has failed
+	if exists(deferred) { // an earlier driver plugin has failed to upload it
 		current = deferred
 	}
 	grantAccess(current)
@@ -79,11 +79,11 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// deliverSave uploads a local save, or tells the leader that it is lost.
+// deliverSave uploads a local save, or reports to the leader that it is lost.
 func (u *Uploader) deliverSave(ctx context.Context, dir string, r run, store *blob.Store) error {
 	set, err := localsave.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) || err != nil && r.mayBeCutShort(dir) {
-		return nil // the leader gives up a save that no node reports
+		return nil // the leader abandons a save that no node reports
 	}
 	if err != nil {
 		return err
@@ -134,8 +134,8 @@ func (u *Uploader) checkResumable(ctx context.Context, set *localsave.Set, store
 	}
 }
 
-// awaitTurn uploads a member's saves one at a time, so that a gang that is preempted often still gets durable
-// checkpoints. Only the newest of the waiting saves is worth its upload.
+// awaitTurn makes a member's saves upload one at a time, so that a gang that is preempted often still gets durable
+// checkpoints. Of the waiting saves, only the newest is uploaded.
 func (u *Uploader) awaitTurn(ctx context.Context, dir string) error {
 	for {
 		older, newer := u.otherSaves(entryName(dir))

@@ -1,8 +1,8 @@
-// Package spool keeps what programs wrote, their local saves, how they exited, and the unsent logs of closed
-// lanes on the node, until the blob store or the leader has them.
+// Package spool keeps data on the node until the blob store or the leader has it: the files that programs wrote,
+// their local saves, their exit statuses, and the unsent logs of closed lanes.
 //
-// When a run ends, for any reason, its files are renamed out of the allocation. That takes the same
-// time for any size, so the lane frees its GPUs at once. The driver plugin uploads them.
+// When a run ends, for any reason, its files are renamed out of the allocation. That takes the same time for any
+// size, so the lane frees its GPUs immediately. The driver plugin uploads the files.
 package spool
 
 import (
@@ -25,15 +25,16 @@ import (
 )
 
 const (
-	// spoolName is beside the allocations: on their file system, but beyond Nomad's garbage collection.
+	// spoolName is the spool's directory. It is next to the allocations, so it is on their file system, but Nomad's
+	// garbage collection does not touch it.
 	spoolName = ".gangd-partial-output"
-	// linkName, in state_dir, leads a restarted driver plugin to the spool.
+	// linkName is a symbolic link in state_dir, by which a restarted driver plugin finds the spool.
 	linkName = "partial-output"
 	// runName is the file that describes a run. Its output directories are beside it, named by their index.
 	runName = "run.json"
-	// outcomeName holds its Outcome, and flushedName exists once its files are on the disk.
+	// outcomeName is the file with a run's Outcome. flushedName exists once the run's files are flushed to disk.
 	outcomeName, flushedName = "outcome", "flushed"
-	// reserveName holds disk space during a run, for the directories and the outcome that Keep creates.
+	// reserveName is a file that reserves disk space during a run, for the directories and the outcome that Keep creates.
 	reserveName  = "reserve"
 	reserveBytes = 256 << 10
 )
@@ -44,7 +45,7 @@ type run struct {
 	Member  int                 `json:"member"`
 	BlobURL string              `json:"blob_url"`
 	Dirs    []taskdir.OutputDir `json:"dirs"`
-	// BootID is that of the host when the run began.
+	// BootID is the host's boot ID when the run started.
 	BootID string `json:"boot_id,omitempty"`
 	// Retried is true if the gang continues from its checkpoint after a failure of its program.
 	Retried bool `json:"retried,omitempty"`
@@ -75,7 +76,7 @@ func Register(alloc allocdir.Dir, laneDir lane.Dir, r *linkpb.Run, dirs []taskdi
 	return os.WriteFile(filepath.Join(alloc.CurrentRun(), runName), content, 0o600)
 }
 
-// reserveSpace does nothing if the file system has no space to spare, or cannot reserve any.
+// reserveSpace creates the reserve file. It does nothing if the file system is short of space, or cannot reserve any.
 func reserveSpace(dir string) {
 	if f, err := os.Create(filepath.Join(dir, reserveName)); err == nil {
 		_ = unix.Fallocate(int(f.Fd()), 0, 0, reserveBytes)
@@ -83,7 +84,7 @@ func reserveSpace(dir string) {
 	}
 }
 
-// Unregister forgets a run whose output need not be kept.
+// Unregister undoes Register for a run whose output need not be kept.
 func Unregister(alloc allocdir.Dir) error {
 	if alloc == "" {
 		return nil
@@ -91,7 +92,7 @@ func Unregister(alloc allocdir.Dir) error {
 	return allocdir.RemoveAll(filepath.Split(alloc.CurrentRun()))
 }
 
-// Dir returns a symbolic link to the spool, which is missing before the first run.
+// Dir returns the path of a symbolic link to the spool. The link does not exist before the first run.
 func Dir(stateDir string) string { return filepath.Join(stateDir, linkName) }
 
 // open creates the spool and the link to it, and returns its path.
@@ -110,12 +111,12 @@ func makeLink(from, spool string) error {
 	return cmp.Or(os.MkdirAll(from, 0o711), os.Symlink(spool, next), os.Rename(next, Dir(from)))
 }
 
-// Remember records the place of the spool in a directory that, unlike state_dir, outlasts a reboot.
+// RecordLocation records the location of the spool in a directory that, unlike state_dir, survives a reboot.
 func Remember(durableDir string, alloc allocdir.Dir) error {
 	return makeLink(durableDir, beside(alloc))
 }
 
-// AllocDir returns Nomad's alloc_dir as Remember has recorded it, or "".
+// AllocDir returns Nomad's alloc_dir as RecordLocation has recorded it, or "".
 func AllocDir(durableDir string) string {
 	spool, _ := os.Readlink(Dir(durableDir))
 	if filepath.Base(spool) != spoolName {

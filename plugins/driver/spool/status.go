@@ -16,7 +16,7 @@ import (
 // Deferred returns the directories whose upload has failed, the oldest first.
 func Deferred(stateDir string) (dirs []string) {
 	spool, _ := os.Readlink(Dir(stateDir))
-	entries, _ := os.ReadDir(spool) // there is none before the first run
+	entries, _ := os.ReadDir(spool) // the spool does not exist before the first run
 	for _, entry := range entries {
 		if strings.HasSuffix(entry.Name(), deferredSuffix) {
 			dirs = append(dirs, filepath.Join(spool, entry.Name()))
@@ -32,10 +32,12 @@ func Pending(stateDir string) bool {
 	return len(runs) > 0 && writable(stateDir)
 }
 
-// writable is false on a disk that has become read-only. Its runs cannot be deleted, and must not suspend scale-in.
+// writable reports whether the spool is writable. On a disk that has become read-only, runs cannot be deleted, and
+// they must not suspend scale-in.
 func writable(stateDir string) bool { return unix.Access(Dir(stateDir), unix.W_OK) == nil }
 
-// Failing reports whether a failed upload is younger than gang.UploadRetryPeriod. Call it after Pending, so as not to miss one that fails between the two.
+// Failing reports whether a failed upload is younger than gang.UploadRetryPeriod. Call it after Pending, so as not to
+// miss an upload that fails between the two calls.
 func Failing(stateDir string) bool {
 	return writable(stateDir) && slices.ContainsFunc(Deferred(stateDir), func(dir string) bool {
 		info, err := os.Stat(dir)

@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	// pollInterval finds the entries that no file system event has announced.
+	// pollInterval is how often the spool is scanned for entries that no file system event has announced.
 	pollInterval = 250 * time.Millisecond
 	maxUploads   = 8
 	// deferredSuffix marks an entry whose upload has failed.
@@ -39,10 +39,10 @@ const (
 	maxReported, maxProblems = 8000, 200
 )
 
-// Uploader uploads a node's spooled runs and logs, and deletes them afterwards. It never gives one up.
+// Uploader uploads a node's spooled runs and logs, and deletes them afterwards. It retries each upload until it succeeds.
 type Uploader struct {
 	StateDir string
-	// OutageTimeout is how long an upload waits for the blob store before it has failed.
+	// OutageTimeout is how long an upload waits for the blob store before it counts as failed.
 	OutageTimeout time.Duration
 	// Changed is called when Uploads, Pending or Failing may have changed.
 	Changed func()
@@ -56,14 +56,14 @@ type Uploader struct {
 // entry is a directory in the spool.
 type entry struct {
 	run run // zero for a log
-	// release is called once it is uploaded.
+	// release is called once the entry is uploaded.
 	release context.CancelFunc
-	// saveStep is 0 unless it is a local save.
+	// saveStep is 0 unless the entry is a local save.
 	saveStep int
 	// The Uploader's mutex guards the rest.
 	started, failed bool
 	problem         string
-	// progressingSince is when its latest problem ended, or zero.
+	// progressingSince is when the upload's latest problem ended, or zero.
 	progressingSince time.Time
 	// resumable is as in linkpb.PendingUpload.
 	resumable bool
@@ -87,7 +87,7 @@ func (u *Uploader) Serve(ctx context.Context) {
 	changes := newWatcher()
 	defer changes.close()
 	for ctx.Err() == nil {
-		spool, _ := os.Readlink(Dir(u.StateDir)) // there is none before the first run
+		spool, _ := os.Readlink(Dir(u.StateDir)) // the spool does not exist before the first run
 		for _, name := range u.scan(ctx, spool) {
 			dir := filepath.Join(spool, name)
 			if isSave(dir) {
@@ -177,7 +177,7 @@ func (u *Uploader) Uploads() []*linkpb.PendingUpload {
 
 func (u *Uploader) uploadNew(ctx context.Context, dir string) {
 	err := u.upload(ctx, dir)
-	if err == nil || ctx.Err() != nil { // the next driver plugin repeats it
+	if err == nil || ctx.Err() != nil { // the next driver plugin repeats an interrupted upload
 		return
 	}
 	u.mu.Lock() // a scan could miss an entry that is being renamed
@@ -193,7 +193,7 @@ func (u *Uploader) retryDeferred(ctx context.Context) {
 	for retry.Sleep(ctx, deferredInterval) == nil {
 		for _, dir := range Deferred(u.StateDir) {
 			if !isSave(dir) {
-				_ = u.upload(ctx, dir) // the entry has the error
+				_ = u.upload(ctx, dir) // the error is recorded in the entry
 			}
 		}
 	}
@@ -206,7 +206,7 @@ func (u *Uploader) upload(ctx context.Context, dir string) error {
 		setProblem(err)
 		return err
 	}
-	// The description goes first, so that a half-deleted run is never uploaded again.
+	// The description is deleted first, so that a half-deleted run is never uploaded again.
 	err := os.RemoveAll(filepath.Join(dir, runName))
 	u.update(dir, func(e *entry) {
 		e.run = run{}
@@ -215,7 +215,7 @@ func (u *Uploader) upload(ctx context.Context, dir string) error {
 	u.Changed()
 	if localsave.Exists(dir) {
 		_, name, _ := strings.Cut(entryName(dir), "-")
-		_ = addCopy(filepath.Dir(dir), name, func(to string) error { return os.Rename(dir, to) }) // otherwise it is deleted
+		_ = addCopy(filepath.Dir(dir), name, func(to string) error { return os.Rename(dir, to) }) // on failure, the set is deleted
 	}
 	if err := errors.Join(err, allocdir.RemoveAll(filepath.Split(dir))); err != nil {
 		u.Log.Warn("failed to delete a run's files or log after their upload", "dir", dir, "error", err)
@@ -241,7 +241,7 @@ func (u *Uploader) setProblem(dir string, err error) {
 	})
 }
 
-// uploadEntry calls waiting with the cause while the blob store is unavailable, and with nil afterwards.
+// uploadEntry uploads one entry. It calls waiting with the cause while the blob store is unavailable, and with nil afterwards.
 func (u *Uploader) uploadEntry(ctx context.Context, dir string, waiting func(error)) error {
 	outageTimeout := u.OutageTimeout
 	if content, err := os.ReadFile(filepath.Join(dir, logName)); err == nil && json.Valid(content) {
@@ -249,7 +249,7 @@ func (u *Uploader) uploadEntry(ctx context.Context, dir string, waiting func(err
 	}
 	r, err := readRun(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it is half deleted, or a log that a crash of the host has truncated
+		return nil // the entry is half deleted, or is a log that a crash of the host has truncated
 	} else if err != nil {
 		return err
 	}

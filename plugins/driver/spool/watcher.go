@@ -27,7 +27,7 @@ func (w *watcher) wait(ctx context.Context, dir string, timeout time.Duration) {
 		failures = w.events.Errors
 		if dir != w.watched && w.events.Add(dir) == nil {
 			w.watched = dir
-			return // it may have changed before that
+			return // the directory may have changed before the watch started
 		}
 	}
 	select {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// slowService answers after two minutes.
+// slowService responds after two minutes.
 type slowService struct{}
 
 func (slowService) RoundTrip(r *http.Request) (*http.Response, error) {

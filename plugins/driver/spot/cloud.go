@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// service is a metadata service.
+// service is a client of a cloud's metadata service.
 type service struct {
 	client *http.Client
 	url    string
@@ -20,7 +20,7 @@ type service struct {
 
 var errNone = errors.New("metadata value not found")
 
-// ask returns the value at a path; the error wraps errNone where there is none.
+// get returns the value at a path. The error wraps errNotFound if the path has no value.
 func (s service) ask(ctx context.Context, method, path, header, value string) (string, error) {
 	request, err := http.NewRequestWithContext(ctx, method, s.url+path, nil)
 	if err != nil {
@@ -44,7 +44,7 @@ func (s service) ask(ctx context.Context, method, path, header, value string) (s
 	return strings.TrimSpace(string(body)), nil
 }
 
-// statusError is an answer that is no value.
+// statusError is a response with an unexpected HTTP status.
 type statusError struct {
 	path string
 	code int
@@ -55,9 +55,8 @@ func (e statusError) Error() string {
 	return fmt.Sprintf("metadata request for %s returned status %d", e.path, e.code)
 }
 
-// aws is the instance metadata service, version 2: each request needs a token. What
-// it says of a rebalance is only a guess that an interruption is near, and not asked
-// for.
+// aws polls the EC2 instance metadata service, version 2, in which each request needs a token. It does not request
+// rebalance recommendations, which only predict that an interruption is near. See
 // https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/spot-instance-termination-notices.html
 type aws struct {
 	service
@@ -68,7 +67,7 @@ func (a *aws) look(ctx context.Context, _ time.Time) (Notice, error) {
 	said, err := a.action(ctx)
 	var refused statusError
 	if errors.As(err, &refused) && refused.code == http.StatusUnauthorized {
-		a.token = "" // it has run out
+		a.token = "" // the token has expired
 		said, err = a.action(ctx)
 	}
 	if errors.Is(err, errNone) {
@@ -98,10 +97,9 @@ func (a *aws) action(ctx context.Context) (string, error) {
 	return a.ask(ctx, http.MethodGet, "/latest/meta-data/spot/instance-action", "X-aws-ec2-metadata-token", a.token)
 }
 
-// gcp is the metadata server of Compute Engine. It names no times: a preempted VM
-// has 30 s, one with GPUs an hour until maintenance.
-// https://cloud.google.com/compute/docs/instances/create-use-preemptible
-// https://cloud.google.com/compute/docs/gpus/gpu-host-maintenance
+// gcp polls the metadata server of Compute Engine. Its notices have no times: a preempted VM has 30 s left, and a VM
+// with GPUs has an hour until maintenance. See https://cloud.google.com/compute/docs/instances/create-use-preemptible
+// and https://cloud.google.com/compute/docs/gpus/gpu-host-maintenance
 type gcp struct{ service }
 
 const gpuMaintenanceNotice = time.Hour
@@ -120,7 +118,7 @@ func (g gcp) look(ctx context.Context, now time.Time) (Notice, error) {
 	return Notice{}, nil
 }
 
-// reckoned is a notice whose time counts from when it was asked for.
+// estimatedNotice returns a notice whose time is estimated from the time of the poll, or err if that is not nil.
 func reckoned(goneAt time.Time, reason string, err error) (Notice, error) {
 	if err != nil {
 		return Notice{}, err
@@ -128,17 +126,16 @@ func reckoned(goneAt time.Time, reason string, err error) (Notice, error) {
 	return Notice{GoneAt: goneAt, Reason: reason, reckoned: true}, nil
 }
 
-// azure is the list of scheduled events, which may be of other VMs of the same
-// scale set too.
+// azure polls Azure's scheduled events, which may also concern other VMs of the same scale set. See
 // https://learn.microsoft.com/en-us/azure/virtual-machines/linux/scheduled-events
 type azure struct {
 	service
-	name string // of this VM
+	name string // the name of this VM
 	// enabled is set once the events have been listed.
 	enabled bool
 }
 
-// timeout allows for the first request, which enables the service and can take two minutes.
+// timeout returns the timeout of the next poll. The first request for events enables the service, and can take two minutes.
 func (a *azure) timeout() time.Duration {
 	if a.name != "" && !a.enabled {
 		return 2*time.Minute + lookTimeout
@@ -146,19 +143,19 @@ func (a *azure) timeout() time.Duration {
 	return lookTimeout
 }
 
-// azureEvents end the processes of a VM.
+// azureEvents are the event types that end the processes of a VM.
 var azureEvents = []string{"Preempt", "Terminate", "Redeploy", "Reboot"}
 
 type azureEvent struct {
 	EventType string
 	Resources []string
-	NotBefore string // empty once it has begun
+	NotBefore string // empty once the event has started
 	// DurationInSeconds is 0 if the VM is not interrupted, and -1 if unknown.
 	DurationInSeconds int
 }
 
-// interrupts reports whether gangs would be lost. Processes survive a Freeze,
-// but gangd gives up on a node that is silent for a second.
+// interrupts reports whether the event would make gangs fail. Processes survive a Freeze, but gangd considers a node
+// lost after a second of silence.
 func (e azureEvent) interrupts() bool {
 	return slices.Contains(azureEvents, e.EventType) || e.EventType == "Freeze" && e.DurationInSeconds != 0
 }

@@ -11,8 +11,8 @@ import (
 
 var now = time.Date(2026, 12, 24, 22, 0, 0, 0, time.UTC)
 
-// answers is a metadata service: what it says to "METHOD /path?query", where the
-// header that the real one asks for is there.
+// responses is a fake metadata service. It maps "METHOD /path?query" to the response, provided that the request has
+// the header that the real service requires.
 type answers map[string]string
 
 func serve(t *testing.T, header, value string, a answers) service {
@@ -60,7 +60,7 @@ func TestGoogleCloud(t *testing.T) {
 	said := answers{preempted: "FALSE", event: "NONE"}
 	g := gcp{serve(t, "Metadata-Flavor", "Google", said)}
 	check(t, g, time.Time{}, "")
-	said[event] = "MIGRATE_ON_HOST_MAINTENANCE" // the VM goes on
+	said[event] = "MIGRATE_ON_HOST_MAINTENANCE" // the VM keeps running
 	check(t, g, time.Time{}, "")
 	said[event] = "TERMINATE_ON_HOST_MAINTENANCE"
 	check(t, g, now.Add(time.Hour), "maintenance")

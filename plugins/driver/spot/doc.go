@@ -1,3 +1,3 @@
-// Package spot hears that the node will be taken away: from the metadata service
-// of the cloud that it is rented from, or from a file.
+// Package spot detects that the node is about to be terminated. It polls the metadata service of the node's cloud, or
+// a file, for a termination notice.
 package spot

@@ -13,9 +13,9 @@ import (
 	"github.com/gangd/gangd/internal/timespan"
 )
 
-// file is a notice while it exists. Its first word is the time at which the node
-// will be gone (RFC 3339), or how long after the file was written (2m); without one
-// that is shortNotice. The rest of its first line is the reason.
+// file is a Source that reports a notice while the file at this path exists. The file's first word is when the node
+// will be gone: either a time in RFC 3339 format, or a duration (2m) after the file was written. The default is
+// shortNotice. The rest of the first line is the reason.
 type file string
 
 func (f file) look(_ context.Context, _ time.Time) (Notice, error) {

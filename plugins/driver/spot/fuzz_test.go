@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// said is a metadata service that says the same to all questions but those for what a source
-// needs before: a token, or the name of its VM.
+// fixedResponse is a fake metadata service that returns the same response to all requests, except for a source's
+// preliminary requests for a token or the name of its VM.
 type said string
 
 // RoundTrip implements http.RoundTripper.
@@ -21,8 +21,8 @@ func (s said) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(string(s))), Request: r}, nil
 }
 
-// Whatever a cloud answers, or a file says: there is a notice with its time and its reason, or
-// none, or an error.
+// Any response of a cloud, and any file content, results in a notice with both a time and a reason, in no notice, or
+// in an error.
 func FuzzNotice(f *testing.F) {
 	for _, text := range []string{
 		`{"action": "terminate", "time": "2026-12-24T22:02:00Z"}`, `{}`, `null`, "TRUE", "TERMINATE_ON_HOST_MAINTENANCE",

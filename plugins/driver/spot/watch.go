@@ -12,35 +12,34 @@ import (
 )
 
 const (
-	// lookEvery is shorter than the shortest notice, 30 s, by far.
+	// pollInterval is much shorter than the shortest notice period, which is 30 s.
 	lookEvery = time.Second
-	// lookTimeout bounds one look.
+	// pollTimeout limits one poll.
 	lookTimeout = 5 * time.Second
-	// shortNotice is what clouds that name no time give at least.
+	// shortNotice is the minimum notice period of clouds whose notices have no time.
 	shortNotice = 30 * time.Second
-	// maxAnswerBytes bounds what a service may answer, and a file hold.
+	// maxResponseBytes limits the size of a service's response, and of a notice file.
 	maxAnswerBytes = 1 << 20
-	// maxReasonBytes bounds what gangd is told of it with each hello.
+	// maxReasonBytes limits the length of the reason, which is sent to gangd with each hello.
 	maxReasonBytes = 1 << 10
 )
 
-// Notice says when the node will be gone, and by whose word; a zero one that
-// nobody wants it back.
+// Notice is a termination notice: when the node will be gone, and why. The zero value means that no termination is scheduled.
 type Notice struct {
 	GoneAt time.Time
 	Reason string
-	// reckoned: the source names no time, and GoneAt counts from when it was asked.
+	// estimated is true if the source gave no time, so that GoneAt is estimated from the time of the poll.
 	reckoned bool
 }
 
-// Source is asked again and again whether there is a notice.
+// Source is a source of termination notices, which Watch polls.
 type Source interface {
 	look(ctx context.Context, now time.Time) (Notice, error)
 }
 
-// Parse reads the words of a configuration: "aws", "gcp", "azure" or "file:/PATH".
+// Parse returns the Source for a configuration value: "aws", "gcp", "azure" or "file:/PATH".
 func Parse(s string) (Source, error) {
-	// A metadata service is on the node itself: no proxy leads there.
+	// A metadata service is local to the node, so requests must bypass any proxy.
 	client := &http.Client{Transport: &http.Transport{Proxy: nil, MaxIdleConns: 1, IdleConnTimeout: time.Minute}}
 	switch path, isFile := strings.CutPrefix(s, "file:"); {
 	case isFile && filepath.IsAbs(path):
@@ -55,8 +54,8 @@ func Parse(s string) (Source, error) {
 	return nil, fmt.Errorf(`%q must be one of "aws", "gcp", "azure" or "file:/PATH"`, s)
 }
 
-// Watch tells of each change of the notice, until ctx ends. What was heard stands
-// while the source cannot be asked.
+// Watch polls a source until ctx ends, and calls notify for each change of the notice. While polls fail, the last
+// notice stays in effect.
 func Watch(ctx context.Context, from Source, log hclog.Logger, tell func(Notice)) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
@@ -98,8 +97,8 @@ func look(ctx context.Context, from Source) (Notice, error) {
 	return n, err
 }
 
-// differs reports whether there is news in a notice. Of one whose time is reckoned
-// the first word stands.
+// differs reports whether n is a change from the previous notice. An estimated time that has only moved later is not
+// a change, so the first estimate stays in effect.
 func (n Notice) differs(heard Notice) bool {
 	same := n.GoneAt.Equal(heard.GoneAt) || n.reckoned && !heard.GoneAt.IsZero() && n.GoneAt.After(heard.GoneAt)
 	return n.Reason != heard.Reason || !same

@@ -46,9 +46,9 @@ func TestFile(t *testing.T) {
 	}
 }
 
-// script says one thing after another, a second each.
+// script is a Source that returns the next notice of a list at each poll, once a second.
 type script struct {
-	said []Notice // a zero reason and a time make an error
+	said []Notice // a notice with a time but no reason stands for an error
 	next int
 }
 
@@ -61,8 +61,8 @@ func (s *script) look(context.Context, time.Time) (Notice, error) {
 	return n, nil
 }
 
-// Each change is told once. What was heard stands while nobody answers, and a time
-// that is reckoned anew each second is no change.
+// Each change is reported once. The last notice stays in effect while polls fail, and a time that is estimated again
+// each second is not a change.
 func TestChangesAreToldOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mute := Notice{GoneAt: now}

@@ -13,13 +13,12 @@ import (
 // GPU nodes have many interfaces, and the first may be a BMC or container bridge.
 type addressFinder struct {
 	mu sync.Mutex
-	// last is the newest address found by a route. It bridges Consul outages.
+	// last is the latest address that was found from a route. It is used during Consul outages.
 	last string
 }
 
-// find returns the source address of the route to gangd, or else to Consul. If both
-// are on loopback, it returns the first address that other nodes may reach. It is a guess
-// while no agent has been discovered.
+// find returns the source address of the route to gangd, or else to Consul. If both are on loopback, it returns the
+// first address that other nodes may reach. guess is true while no agent has been discovered.
 func (f *addressFinder) find(ctx context.Context, c nodeConfig, source func(address string) net.IP) (address string, guess bool) {
 	agents := c.GangdAddrs
 	if len(agents) == 0 {
@@ -61,7 +60,7 @@ func routeSource(address string) net.IP {
 }
 
 func firstInterfaceAddress() string {
-	addresses, _ := net.InterfaceAddrs() // without any, only loopback is reachable
+	addresses, _ := net.InterfaceAddrs() // on an error, only loopback is used
 	for _, a := range addresses {
 		if own, ok := a.(*net.IPNet); ok && own.IP.IsGlobalUnicast() {
 			return own.IP.String()

@@ -12,7 +12,8 @@ import (
 )
 
 // prepareAllocDir guards the directory of a lane that runs tenants' code. It also records Nomad's alloc_dir for
-// recoverAllocDirs: Nomad reveals it only with a task, and weights_dir is the driver's only persistent directory.
+// recoverAllocDirs, because Nomad reveals it only with a task. The record is in weights_dir, which is the driver's
+// only persistent directory.
 func (d *Driver) prepareAllocDir(task plugin.TaskConfig) error {
 	alloc := allocdir.Dir(task.AllocDir)
 	durable := d.node().WeightsDir
@@ -34,7 +35,8 @@ func (d *Driver) prepareAllocDir(task plugin.TaskConfig) error {
 	return alloc.Guard(task.Name)
 }
 
-// recoverAllocDirs must precede the first fingerprint, for which Nomad waits before it restores its allocations.
+// recoverAllocDirs restores the spool's link and the guards after a reboot. It must run before the first fingerprint,
+// for which Nomad waits before it restores its allocations.
 func (d *Driver) recoverAllocDirs(c nodeConfig) {
 	if err := spool.Recover(c.WeightsDir, c.StateDir); err != nil {
 		d.log.Warn("failed to find the partial output from before a reboot", "error", err)

@@ -24,21 +24,21 @@ import (
 const (
 	inventoryFirst = time.Second
 	inventoryLimit = 30 * time.Second
-	// collectAge is after how long the remains of a lane whose keeper is dead
-	// are of no more use to Nomad; maxCollected bounds one collection.
+	// collectAge is the age after which Nomad no longer needs the directory of a lane whose keeper is dead.
+	// maxCollected limits the lanes that one garbage collection removes.
 	collectAge   = time.Hour
 	maxCollected = 256
 )
 
-// beat tells gangd that the node lives. gangd knows nodes by their GPUs, so
-// that it begins once NVML has told them.
+// heartbeat runs the node's link to gangd, and sends heartbeats until ctx ends. gangd identifies nodes by their GPUs,
+// so it starts only once NVML has listed them.
 func (d *Driver) beat(ctx context.Context, c nodeConfig, uploader *spool.Uploader) {
 	uuids := d.inventory(ctx, c)
 	host, err := os.Hostname()
 	if err != nil {
 		d.log.Warn("failed to determine the node name", "error", err)
 	}
-	host = strings.ToValidUTF8(host, "?") // Linux takes any bytes, a message does not
+	host = strings.ToValidUTF8(host, "?") // Linux allows any bytes in a host name, but a protobuf string must be UTF-8
 	notices := d.watchNotices(ctx, c)
 	checks := d.startChecker(ctx, c)
 	decoders := d.offerDecoders(ctx, c)
@@ -50,7 +50,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig, uploader *spool.Uploade
 	mounts := mountwatch.New()
 	go mounts.Run(ctx, d.log, func() { mailbox.Notify(d.changed) })
 	hello := func() *linkpb.NodeHello {
-		live := liveOrUnflushedLanes(c.StateDir) // before the exits, so that a lane that ends meanwhile is in one of the two
+		live := liveOrUnflushedLanes(c.StateDir) // read before the exits, so that a lane that ends meanwhile is in one of the two lists
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.present(time.Now()), ClockMillis: time.Now().UnixMilli(),
@@ -105,7 +105,7 @@ func readInventory(c nodeConfig, log hclog.Logger) ([]string, error) {
 		return nil, err
 	}
 	defer library.Close()
-	gpus, err := library.GPUs() // with an error, those that can be read
+	gpus, err := library.GPUs() // even on an error, it returns the GPUs that can be read
 	uuids := make([]string, len(gpus))
 	for i, g := range gpus {
 		uuids[i] = g.UUID
@@ -113,8 +113,7 @@ func readInventory(c nodeConfig, log hclog.Logger) ([]string, error) {
 	return uuids, err
 }
 
-// collect removes lanes that nobody destroyed: Nomad's agent, or its data, was
-// gone when they ended.
+// collectGarbage removes the lanes that Nomad never destroyed, because its agent or its data was gone when they ended.
 func collect(stateDir string, log hclog.Logger) {
 	dirs, err := lane.List(stateDir)
 	if err != nil {
@@ -128,7 +127,7 @@ func collect(stateDir string, log hclog.Logger) {
 		}
 		cfg, err := dir.Config()
 		if err != nil {
-			continue // no lane
+			continue // not a lane's directory
 		}
 		k, err := dir.Keeper()
 		if err == nil && k.Alive() {

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// keep makes a lane's directory, as a keeper would leave it.
+// createLane creates a lane's directory, as a keeper would leave it.
 func keep(t *testing.T, stateDir, name string, keeper process.Ref) lane.Dir {
 	t.Helper()
 	dir := lane.DirOf(stateDir, name)

@@ -68,8 +68,7 @@ func (d *Driver) StopTask(ctx context.Context, id string, timeout time.Duration,
 	return nil
 }
 
-// destroyGrace is how long a keeper may take to say farewell to gangd when its
-// task is destroyed.
+// destroyGrace is how long a keeper may take to send its last reports to gangd when its task is destroyed.
 const destroyGrace = 2 * time.Second
 
 // DestroyTask implements nomadplugin.DriverPlugin.

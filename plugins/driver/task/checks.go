@@ -27,7 +27,7 @@ const (
 	storeCheckTimeout = 19 * time.Second
 )
 
-// checker carries out the checks that the leader orders.
+// checker runs the checks that the leader orders.
 type checker struct {
 	// find returns the address at which ranks reach this node.
 	find    func(context.Context) (string, error)
@@ -35,7 +35,7 @@ type checker struct {
 	changed chan<- struct{}
 	ports   portrange.Range
 
-	address atomic.Value // string
+	address atomic.Value // holds a string
 }
 
 func (d *Driver) startChecker(ctx context.Context, c nodeConfig) *checker {
@@ -52,8 +52,8 @@ func (d *Driver) startChecker(ctx context.Context, c nodeConfig) *checker {
 	return k
 }
 
-// probeAddress is where other nodes probe this one: a host, with a port if port_range is set. It is
-// empty until the host is known.
+// probeAddress returns the address at which other nodes probe this one: a host, with a port if port_range is set. It
+// is empty until the host is known.
 func (k *checker) probeAddress() string {
 	host, _ := k.address.Load().(string)
 	if host == "" || k.ports.IsZero() {
@@ -87,7 +87,8 @@ func (k *checker) run(ctx context.Context, check *linkpb.Check) *linkpb.CheckRes
 	return result
 }
 
-// reaches needs no listener: a refusal also shows that packets travel both ways.
+// reaches reports whether a peer is reachable. The peer needs no listener, because a refused connection also shows
+// that packets travel both ways.
 func (k *checker) reaches(ctx context.Context, peer string) bool {
 	if _, _, err := net.SplitHostPort(peer); err != nil { // the peer has no port_range
 		peer = net.JoinHostPort(peer, strconv.Itoa(portrange.Range{}.ProbePort()))
@@ -101,9 +102,10 @@ func (k *checker) reaches(ctx context.Context, peer string) bool {
 	return err == nil || errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// checkStore compares the store with that of the leader, unless its ID is empty, and writes and deletes an object.
+// checkStore checks that this node has the same blob store as the leader, unless leaderID is empty. It also writes
+// and deletes an object.
 func checkStore(ctx context.Context, url, leaderID string) error {
-	// It outlives the stream, so that it deletes what it wrote.
+	// The check outlives the stream, so that it can delete what it wrote.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeCheckTimeout)
 	defer cancel()
 	store, err := blob.Open(ctx, blob.WithID(url, leaderID))

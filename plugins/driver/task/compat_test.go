@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// Every field that a release's driver and keeper stored is read with its value.
+// Every field that an earlier release's driver and keeper stored is still read with the same value.
 func TestDriverState_KeepsReleasedValues(t *testing.T) {
 	dirs, err := filepath.Glob("../../../e2e/compat/testdata/*/lane*")
 	if len(dirs) == 0 {

@@ -19,13 +19,13 @@ import (
 	"github.com/gangd/gangd/plugins/settings"
 )
 
-// Bounds of beat_millis: gangd suspects a node of which it hears nothing for 0.9 s.
+// The range of beat_millis. gangd suspects a node after 0.9 s without a heartbeat.
 const (
 	minBeatMillis = 50
 	maxBeatMillis = int(link.BeatInterval / time.Millisecond)
 )
 
-// usualConsul is where a node's own Consul agent answers.
+// defaultConsulAddress is the address of the node's local Consul agent.
 const usualConsul = "127.0.0.1:8500"
 
 // nodeConfig is the plugin block of a Nomad agent.
@@ -65,19 +65,19 @@ type nodeConfig struct {
 
 	PartialOutputTimeout string `codec:"partial_output_timeout"`
 
-	// These are only reported: see removedSchema.
+	// These removed settings are decoded only to report them. See removedSchema.
 	RemovedLaneNamespace string `codec:"lane_namespace"`
 	RemovedMaxMiB        string `codec:"partial_output_max_mib"`
 }
 
-// nodeDefaults is the block with nothing in it.
+// nodeDefaults is the configuration of an empty block.
 var nodeDefaults = nodeConfig{StateDir: settings.StateDir, WeightsDir: settings.WeightsDir, BeatMillis: int(link.BeatInterval.Milliseconds()), NVML: gpu.NVMLReal,
 	PartialOutputTimeout: settings.PartialOutputTimeout, MaxProcessesPerGPU: settings.MaxProcessesPerGPU,
 	VideoDecoders: defaultDecoders()}
 
 var nodeSchema = settings.Schema(slices.Concat(settings.Driver, removedSchema()))
 
-// decodeNodeConfig reads the plugin block. Its errors name the field.
+// decodeNodeConfig decodes and validates the plugin block. Its errors name the invalid field.
 func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 	c := nodeDefaults
 	if err := raw.Decode(&c); err != nil {
@@ -155,8 +155,8 @@ func (c nodeConfig) credentials() link.Credentials {
 	return link.Credentials{TokenFile: c.TokenFile, CAFile: c.CAFile, ServerName: c.ServerName, CertFile: c.CertFile, KeyFile: c.KeyFile}
 }
 
-// keeper is the part that keepers are told. Of secrets that is where they lie: a runner
-// sees neither the keeper's arguments nor its environment, and reads no file of root.
+// keeper returns the settings that are passed to keepers. It passes the paths of secret files rather than their
+// content. A runner sees neither the keeper's arguments nor its environment, and cannot read root's files.
 func (c nodeConfig) keeper() lane.Node {
 	channels, _ := parseIMEXChannels(c.IMEXChannels) // decodeNodeConfig has checked them
 	return lane.Node{

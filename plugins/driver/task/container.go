@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// setProgram finds what each rank executes. It returns the attribute that names it.
+// setProgram resolves the program that each rank executes. It returns the name of the attribute that specifies the program.
 func setProgram(c *lane.Config, own taskconfig.Config) (attribute string, err error) {
 	argv := own.Argv()
 	c.Command = argv[0]
@@ -27,14 +27,14 @@ func setProgram(c *lane.Config, own taskconfig.Config) (attribute string, err er
 		return "config.image", container.Check(c.Node.WeightsDir, string(c.AllocDir))
 	}
 	c.Command, err = process.LookPath(argv[0], c.Env["PATH"], c.TaskDir)
-	if c.LauncherLen > 0 { // which finds the command itself
+	if c.LauncherLen > 0 { // the launcher finds the command itself
 		return "config.launcher", err
 	}
 	return "config.command", err
 }
 
-// checkImageEnv covers the variables that a template block renders, which the leader cannot see.
-// Those of the node, in hostEnv, may be meant for other templates' launchers.
+// checkImageEnv validates the variables that a template block renders, which the leader cannot see. It skips the
+// node's variables, in hostEnv, which may be meant for other templates' launchers.
 func checkImageEnv(env map[string]string, hostEnv []string) error {
 	ofTask := maps.Clone(env)
 	for _, name := range hostEnv {
@@ -46,7 +46,7 @@ func checkImageEnv(env map[string]string, hostEnv []string) error {
 	return nil
 }
 
-// passedOn matches the node's variables that containers need too.
+// passedOn matches the node's variables that are also passed to containers.
 var passedOn = regexp.MustCompile(`^(USER|LOGNAME|(?i:(https?|ftp|all|no)_proxy))$`)
 
 // newContainer describes a task with an image. Nomad adds its own environment to a task's, and this

@@ -20,9 +20,9 @@ const (
 	// the stack trace, in which the crashing goroutine comes first.
 	crashContextBytes = 16 << 10
 	crashTraceBytes   = 240 << 10
-	// maxCrashReports bounds the reports of a node, whose state_dir is usually in memory.
+	// maxCrashReports limits the crash reports of a node, whose state_dir is usually in memory.
 	maxCrashReports = 16
-	// maxCrashCauseBytes leaves room for the report's path in what the leader keeps of a task event.
+	// maxCrashCauseBytes leaves space for the report's path in the part of a task event that the leader keeps.
 	maxCrashCauseBytes = 120
 )
 
@@ -86,7 +86,7 @@ func findCrash(log io.Reader) (cause string, offset int64) {
 	}
 }
 
-// writeCrashReport keeps the report from tenants, because it may quote their names and output.
+// writeCrashReport writes a report that tenants cannot read, because it may quote their names and output.
 func writeCrashReport(path string, report io.Reader) error {
 	content, err := io.ReadAll(report)
 	if err != nil {

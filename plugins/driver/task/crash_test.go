@@ -42,7 +42,7 @@ func TestReportCrash_NamesTheCause(t *testing.T) {
 	for cause := range crashes {
 		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 		cmd.Env = append(os.Environ(), variable+"="+cause)
-		trace, _ := cmd.CombinedOutput() // it fails
+		trace, _ := cmd.CombinedOutput() // the child is expected to fail
 		stateDir := t.TempDir()
 		log := keeperLogLine + string(trace)
 		dir := laneWithLog(t, stateDir, "task", log)

@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/video/validation"
 )
 
-// offerDecoders returns how many videos the node decodes at once. It is 0 until a self-test passes,
-// which is repeated because ffmpeg may be installed later.
+// offerDecoders returns the number of videos that the node can decode concurrently. The number is 0 until a self-test
+// passes. The test is repeated, because ffmpeg may be installed later.
 func (d *Driver) offerDecoders(ctx context.Context, c nodeConfig) *atomic.Uint32 {
 	slots := new(atomic.Uint32)
 	go func() {

@@ -1,6 +1,6 @@
-// Package task is the Nomad task driver "gang". It starts a keeper for each
-// task, finds it again, and relays; nothing that must last lives here, since
-// Nomad ends and kills the processes of plugins at will.
+// Package task is the Nomad task driver "gang". It starts a keeper for each task, reattaches to it after a restart,
+// and relays Nomad's calls to it. It holds no durable state, since Nomad may stop or kill a plugin's process at any
+// time.
 package task
 
 import (
@@ -28,18 +28,20 @@ import (
 // Name is the driver's name in jobs.
 const Name = "gang"
 
-// Driver implements nomadplugin.DriverPlugin.
+// Driver implements nomadplugin.DriverPlugin. It holds the node's configuration and the tasks that Nomad has started
+// or recovered. Everything that must survive a restart is in the lanes' directories, or in the state that Nomad
+// stores for each task.
 type Driver struct {
 	address addressFinder
 	version string
 	log     hclog.Logger
 	events  *eventQueue
 	handles *handle.Set
-	holds   sync.Map // of *uploadHold, by task ID
+	holds   sync.Map // maps task IDs to *uploadHold
 	check   *selfCheck
 	disk    diskpressure.Monitor
 	changed chan struct{} // signals that the hello must be sent again
-	begun   sync.Once     // what SetConfig must not begin, as Nomad calls it to try a configuration
+	begun   sync.Once     // starts the background work; SetConfig must not, because Nomad also calls it to validate a configuration
 	// uploads is true once the node's uploader runs.
 	uploads atomic.Bool
 
@@ -50,7 +52,7 @@ type Driver struct {
 	tasks  map[string]*task
 }
 
-// New makes a driver of this version, without a configuration.
+// New returns an unconfigured driver that reports the given version.
 func New(version string, log hclog.Logger) *Driver {
 	changed := make(chan struct{}, 1)
 	check := &selfCheck{log: log, changed: changed}
@@ -81,8 +83,8 @@ func (d *Driver) SetConfig(raw plugin.Config) error {
 // TaskConfigSchema implements nomadplugin.DriverPlugin.
 func (d *Driver) TaskConfigSchema() *schema.Spec { return taskSchema }
 
-// Fingerprint implements nomadplugin.DriverPlugin. The driver is healthy
-// whether gangd can be reached or not: without gangd no lane is admitted.
+// Fingerprint implements nomadplugin.DriverPlugin. The driver is healthy even if gangd is unreachable. That is safe,
+// because no lane is admitted without gangd.
 func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint)) error {
 	d.begun.Do(func() {
 		c := d.node()
@@ -119,7 +121,7 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 	return d.reportUploads(ctx, fingerprint, report)
 }
 
-// supported returns "true", or why the node lacks a feature.
+// supported returns the attribute value "true", or the reason why the node lacks a feature.
 func supported(err error) plugin.Attribute {
 	if err != nil {
 		return plugin.StringAttribute(err.Error())
@@ -150,7 +152,7 @@ func (d *Driver) find(id string) (*task, error) {
 	return nil, fmt.Errorf("task %s: %w", id, plugin.ErrTaskNotFound)
 }
 
-// add makes a task known, once.
+// add registers a task, unless it is already registered.
 func (d *Driver) add(t *task) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -170,17 +172,17 @@ func (d *Driver) remove(t *task) {
 	delete(d.tasks, t.id)
 }
 
-// maxQueuedEvents bounds the events that wait for Nomad to listen.
+// maxQueuedEvents limits the events that are queued until Nomad listens.
 const maxQueuedEvents = 1000
 
-// eventQueue holds task events until Nomad takes them; the oldest give way.
+// eventQueue holds task events until Nomad reads them. When it is full, it drops the oldest.
 type eventQueue struct {
 	log     hclog.Logger
 	changed chan struct{}
 
 	mu      sync.Mutex
 	events  []plugin.TaskEvent
-	dropped int // since Nomad last took any
+	dropped int // events dropped since the last take
 }
 
 func newEventQueue(log hclog.Logger) *eventQueue {
@@ -198,7 +200,7 @@ func (q *eventQueue) put(e plugin.TaskEvent) {
 	mailbox.Notify(q.changed)
 }
 
-// take removes all events, and logs what there was no room for.
+// take removes and returns all events, and logs how many were dropped.
 func (q *eventQueue) take() []plugin.TaskEvent {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -12,8 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin"
 )
 
-// TestEventsThatFoundNoRoomAreLogged: the newest reach Nomad, and how many did
-// not is logged once.
+// The newest events reach Nomad, and the number of dropped events is logged once.
 func TestEventsThatFoundNoRoomAreLogged(t *testing.T) {
 	var log bytes.Buffer
 	m := newEventQueue(hclog.New(&hclog.LoggerOptions{Output: &log}))

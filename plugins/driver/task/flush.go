@@ -17,7 +17,7 @@ import (
 // flushPoll is how often the driver looks for ended lanes to flush. Only those of tiers with lost_writer_wait need that.
 const flushPoll = 5 * time.Second
 
-// liveOrUnflushedLanes lists the lanes that can still change files. It returns nil in doubt.
+// liveOrUnflushedLanes lists the lanes that can still change files. It returns nil if it cannot be sure.
 func liveOrUnflushedLanes(stateDir string) *linkpb.LiveLanes {
 	live := liveLanes(stateDir)
 	unflushed, err := lane.Unflushed(stateDir)
@@ -36,7 +36,7 @@ func (d *Driver) watchUnflushed(ctx context.Context, stateDir string) {
 	}
 }
 
-// flushEndedLanes blocks while a file server is unreachable.
+// flushEndedLanes flushes the writes of the lanes that have ended. It blocks while a file server is unreachable.
 func (d *Driver) flushEndedLanes(ctx context.Context, stateDir string) error {
 	ended, err := lane.Unflushed(stateDir)
 	if len(ended) == 0 {
@@ -48,7 +48,7 @@ func (d *Driver) flushEndedLanes(ctx context.Context, stateDir string) error {
 		return nil
 	}
 	d.log.Info("flushing the writes of ended lanes; this waits for every file server", "lanes", ended)
-	// A thread in that system call cannot be killed, and would keep the plugin from exiting.
+	// Use a child process, because a thread in sync(2) cannot be killed, and would keep the plugin from exiting.
 	if err := exec.CommandContext(ctx, "sync").Run(); err != nil {
 		return fmt.Errorf("sync: %w", err)
 	}

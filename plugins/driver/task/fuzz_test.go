@@ -11,10 +11,10 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// The config block of a template is read twice: by gangd as Nomad keeps it, when a gang is
-// submitted, and by the driver, when a lane is opened. They agree, so that no gang is accepted
-// whose lanes cannot start, and none is refused that could run. But gangd is strict where HCL
-// leaves something out in silence: a null within a list or a block, and what has the name "//".
+// The config block of a template is parsed twice: by gangd, from Nomad's stored job, when a gang is submitted, and by
+// the driver, when a lane is opened. The two must agree, so that gangd accepts no gang whose lanes cannot start, and
+// refuses none that could run. The exception is that gangd rejects what HCL silently drops: a null in a list or a
+// block, and a key named "//".
 func FuzzBlock(f *testing.F) {
 	for _, block := range []string{
 		`{"command": "sh"}`,
@@ -43,7 +43,7 @@ func FuzzBlock(f *testing.F) {
 		}
 		kept, err := json.Marshal(block)
 		if err != nil || strings.Contains(string(kept), "${") || strings.Contains(string(kept), "%{") {
-			return // what a variable stands for is known on the node alone
+			return // only the node knows the value of a variable
 		}
 		settings, faults := taskconfig.Review(block)
 		c := taskconfig.Default()

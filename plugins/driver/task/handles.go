@@ -16,7 +16,7 @@ import (
 
 var errHandleHasNoProcess = errors.New("the task stands for a gang, and has no process")
 
-// taskBlock is a task's config block: that of a lane, and the further attributes of a handle or an uploadHold.
+// taskBlock is a task's config block. It has the attributes of a lane, plus those of a handle or an uploadHold.
 type taskBlock struct {
 	taskconfig.Config
 	Handle       map[string]any `codec:"handle"`
@@ -68,7 +68,7 @@ func (d *Driver) startHandle(config plugin.TaskConfig) (plugin.Started, error) {
 	return plugin.Started{Version: stateVersion, State: state}, d.handles.Start(config, d.node().StateDir, now)
 }
 
-// handleStats reports no usage until the task ends. Nomad would otherwise ask again and again.
+// handleStats reports zero usage until the task ends. Nomad would otherwise keep retrying the request.
 func handleStats(ctx context.Context, h processless, report func(plugin.TaskUsage)) error {
 	report(plugin.TaskUsage{At: time.Now(), Total: usageOf(0, 0, 0, 0)})
 	_, err := h.Wait(ctx)

@@ -11,7 +11,7 @@ import (
 
 // kernel describes what a node offers for the isolation of tenants' code.
 type kernel struct {
-	// cannotGuard is why it offers nothing, or nil.
+	// cannotGuard is the reason why the node cannot isolate tenants' code at all, or nil.
 	cannotGuard error
 	// hidesProcesses is true if a lane can be kept from seeing other users' processes.
 	hidesProcesses bool
@@ -19,8 +19,8 @@ type kernel struct {
 	sharesAllocDir bool
 }
 
-// probeKernel tries the features, because distributions backport them. A driver without root isolates nothing,
-// and so lacks nothing.
+// probeKernel detects the features by trying them, because distributions backport them. A driver without root
+// isolates nothing, so it reports no missing features.
 func probeKernel() kernel {
 	if os.Geteuid() != 0 {
 		return kernel{hidesProcesses: true, sharesAllocDir: true}
@@ -55,8 +55,8 @@ func (k kernel) attributes(allowWeak bool) map[string]string {
 	return attributes
 }
 
-// admit refuses a template that the leader should not have sent. It reports whether the
-// lane's directory needs a guard.
+// admit refuses a template whose isolation this node cannot provide, which the leader should not have sent. It
+// reports whether the lane's directory needs a guard.
 func (k kernel) admit(needs gang.Isolation, allowWeak bool) (guard bool, err error) {
 	attributes := k.attributes(allowWeak)
 	for _, name := range needs.ErrorAttributes() {

@@ -12,12 +12,12 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// helloInterval bounds how long the leader withholds the GPUs of a lost lane whose end neither
-// its keeper nor Nomad has reported.
+// helloInterval limits how long the leader withholds the GPUs of a lost lane whose end neither its keeper nor Nomad
+// has reported.
 const helloInterval = 20 * time.Second
 
-// liveLanes lists the lanes that may have processes. It returns nil in doubt, because the
-// leader reuses the GPUs of the others.
+// liveLanes lists the lanes that may have processes. It returns nil if it cannot be sure, because the leader reuses
+// the GPUs of all lanes that are not listed.
 func liveLanes(stateDir string) *linkpb.LiveLanes {
 	dirs, err := lane.List(stateDir)
 	if err != nil {
@@ -49,8 +49,8 @@ func (d *Driver) repeatHello(ctx context.Context) {
 	}
 }
 
-// reportExit sends the leader a lane's recorded exit, before Nomad can report that its allocation has ended.
-// A keeper answers just before its process ends, and until then its lane counts as live.
+// reportExit sends the leader a lane's recorded exit, before Nomad can report that its allocation has ended. A keeper
+// replies just before its process exits, and until then its lane counts as live.
 func (d *Driver) reportExit(ctx context.Context, t *task) {
 	ctx, cancel := context.WithTimeout(ctx, lingerTimeout)
 	defer cancel()

@@ -27,7 +27,7 @@ func mountsOf(task plugin.TaskConfig, stateDir string) (mounts []lane.Mount, err
 			return nil, fmt.Errorf(`volume_mount %s: propagation_mode must be "private" or "host-to-task"`, m.TaskPath)
 		case containsPath(stateDir, target):
 			return nil, fmt.Errorf("volume_mount %s: the destination is inside state_dir; choose another", m.TaskPath)
-		case target == filepath.Clean(m.HostPath) && !m.ReadOnly: // hides nothing
+		case target == filepath.Clean(m.HostPath) && !m.ReadOnly: // such a mount hides nothing
 		case containsPath(target, stateDir) || containsPath(target, task.TaskDir()):
 			return nil, fmt.Errorf("volume_mount %s: the destination would hide state_dir or the task directory; choose another", m.TaskPath)
 		}
@@ -42,9 +42,8 @@ func containsPath(dir, path string) bool {
 	return err == nil && filepath.IsLocal(relative)
 }
 
-// withMounts calls f in a new mount namespace, which the processes that f starts inherit.
-// The host never sees the mounts, and they end with the last of those processes. They have
-// the view of alloc that a lane of the task has.
+// withMounts calls f in a new mount namespace, which the processes that f starts inherit. The host never sees the
+// mounts, and they end with the last of those processes. The processes get the same view of alloc as the task's lane.
 func withMounts(alloc allocdir.Dir, task string, mounts []lane.Mount, f func() error) error {
 	if len(mounts) == 0 && !alloc.Guarded() {
 		return f()

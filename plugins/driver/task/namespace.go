@@ -13,14 +13,14 @@ const leaderTimeout = 30 * time.Second
 
 // laneNamespace is the Nomad namespace whose jobs may start keepers, as the leader has announced it.
 type laneNamespace struct {
-	name  atomic.Value // string
+	name  atomic.Value // holds a string
 	once  sync.Once
 	heard chan struct{}
 }
 
 func newLaneNamespace() *laneNamespace { return &laneNamespace{heard: make(chan struct{})} }
 
-// learn takes the announcement of a leader.
+// set records the namespace that a leader has announced.
 func (n *laneNamespace) learn(name string) {
 	n.name.Store(name)
 	n.once.Do(func() { close(n.heard) })
@@ -28,7 +28,7 @@ func (n *laneNamespace) learn(name string) {
 
 // check refuses a task outside the leader's namespace.
 func (n *laneNamespace) check(ctx context.Context, ofTask string) error {
-	if ofTask == "" { // Nomad did not start it
+	if ofTask == "" { // the task was not started by Nomad
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)

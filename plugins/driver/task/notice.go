@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/spot"
 )
 
-// notices has the newest notice that the node will be taken away.
+// notices holds the node's latest termination notice.
 type notices struct {
 	changed chan struct{}
 
@@ -19,14 +19,14 @@ type notices struct {
 	newest spot.Notice
 }
 
-// watchNotices listens for notices where the configuration says from whom.
+// watchNotices starts polling for termination notices, if the configuration names a source.
 func (d *Driver) watchNotices(ctx context.Context, c nodeConfig) *notices {
 	n := &notices{changed: d.changed}
 	if c.Spot == "" {
 		return n
 	}
 	source, err := spot.Parse(c.Spot)
-	if err != nil { // it was checked when it was set
+	if err != nil { // decodeNodeConfig has already validated it
 		d.log.Error("termination notice polling is disabled", "error", err)
 		return n
 	}
@@ -41,7 +41,7 @@ func (n *notices) put(newest spot.Notice) {
 	mailbox.Notify(n.changed)
 }
 
-// present is the notice as gangd is told of it now; nil for none.
+// current returns the notice to send to gangd now, or nil if there is none.
 func (n *notices) present(now time.Time) *linkpb.SpotNotice {
 	n.mu.Lock()
 	defer n.mu.Unlock()

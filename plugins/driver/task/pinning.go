@@ -16,7 +16,7 @@ func checkPinning(task plugin.TaskConfig) error {
 	if list == "" {
 		return nil
 	}
-	gpus, _ := gpusOf(task.DeviceEnv, task.Env) // none on error
+	gpus, _ := gpusOf(task.DeviceEnv, task.Env) // empty on error
 	got := lane.Config{GPUs: gpus}.UUIDs()
 	want := strings.Split(list, ",")
 	slices.Sort(got)

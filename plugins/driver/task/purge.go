@@ -11,10 +11,10 @@ import (
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
-// purgeWait bounds how long deleting a lane's files delays Nomad, which frees the GPUs only afterwards.
+// purgeWait limits how long deleting a lane's files delays Nomad, which frees the GPUs only afterwards.
 const purgeWait = 2 * time.Second
 
-// purging has a key for each allocdir.Dir that is being purged. `nomad alloc restart` does not wait for that.
+// purging has a key for each allocdir.Dir that is being purged. `nomad alloc restart` does not wait for the purge.
 var purging sync.Map
 
 // purge revokes the user's access to the files of a lane without processes, and deletes them.
@@ -22,10 +22,10 @@ var purging sync.Map
 func (t *task) purge(log hclog.Logger) {
 	keep := func() error {
 		var recallErr error
-		if config, err := t.dir.Config(); err == nil { // it is missing if no keeper was started
+		if config, err := t.dir.Config(); err == nil { // the config is missing if no keeper was started
 			recallErr = checkpoints.Purge(config)
 		}
-		_, err := spool.KeepUnfinished(t.allocDir, t.dir, true) // a keeper that was killed has not done so, and its gang restarts
+		_, err := spool.KeepUnfinished(t.allocDir, t.dir, true) // a killed keeper has not kept its files, and its gang restarts
 		return errors.Join(recallErr, err, spool.KeepAbandonedLogs(t.allocDir, t.dir))
 	}
 	if err := withMounts(t.allocDir, "", nil, keep); err != nil {

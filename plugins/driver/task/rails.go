@@ -8,10 +8,10 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// ncclAdapters is the variable by which NCCL is told the RDMA adapters to use.
+// ncclAdapters is the variable that selects NCCL's RDMA adapters.
 const ncclAdapters = "NCCL_IB_HCA"
 
-// checkRails takes one name for each GPU, which may stand there more than once.
+// checkRails validates the rails setting, which has one adapter name for each GPU. A name may be repeated.
 func checkRails(rails []string) error {
 	for index, name := range rails {
 		if name == "" || strings.ContainsAny(name, "=^, \t") {
@@ -21,9 +21,9 @@ func checkRails(rails []string) error {
 	return nil
 }
 
-// adaptersOf returns the adapters next to a lane's GPUs, in rank order and each
-// once, as NCCL reads them: without the sign in front mlx5_1 would stand for
-// mlx5_10 too. It is "" where not all are known, and NCCL then chooses itself.
+// adaptersOf returns the value of NCCL_IB_HCA for a lane: the adapters next to its GPUs, in rank order and without
+// duplicates. The leading "=" selects exact matches, without which mlx5_1 would also match mlx5_10. It returns ""
+// unless all adapters are known, and NCCL then chooses them itself.
 func adaptersOf(gpus []lane.GPU, rails []string) string {
 	var names []string
 	for _, g := range gpus {

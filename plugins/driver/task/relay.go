@@ -39,7 +39,7 @@ func startRelay(ctx context.Context, stateDir string, log hclog.Logger) *link.Re
 	return relay
 }
 
-// listenRelay opens the socket for this user alone, in place of an earlier plugin's.
+// listenRelay opens the relay socket, which only this user can access. It replaces an earlier plugin's socket.
 func listenRelay(stateDir string) (net.Listener, error) {
 	if err := os.MkdirAll(stateDir, 0o711); err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func listenRelay(stateDir string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	listener.SetUnlinkOnClose(false) // the path may be a successor's by then
+	listener.SetUnlinkOnClose(false) // the path may belong to the next plugin by then
 	if err := os.Chmod(path, 0o600); err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}

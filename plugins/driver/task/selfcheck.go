@@ -22,7 +22,7 @@ const (
 	selfCheckInterval = 5 * time.Second
 	// selfCheckBytes is more than a lane writes to state_dir when it starts.
 	selfCheckBytes = 256 << 10
-	// reportLead is the time that a failed check gets to reach the leader.
+	// reportLead is how long a failed check gets to reach the leader before Nomad reports the failed start.
 	reportLead = 2 * time.Second
 )
 
@@ -50,8 +50,8 @@ func (s *selfCheck) watch(ctx context.Context, stateDir string) {
 	}
 }
 
-// afterFailedStart delays Nomad's report if the node is at fault. The leader would charge
-// the gang if it heard of the failure before its cause.
+// afterFailedStart delays Nomad's report of a failed start if the node is at fault. The leader would blame the gang
+// if it learned of the failure before its cause.
 func (s *selfCheck) afterFailedStart(ctx context.Context, stateDir string, diskLow bool) {
 	s.run(stateDir)
 	if s.result() != "" || diskLow {

@@ -34,15 +34,16 @@ const (
 	shutdownPoll = 200 * time.Millisecond
 	// nomadReportTime lets the client report the lanes' ends before it stops. Nomad 1.6 would not do so afterwards.
 	nomadReportTime = 2 * time.Second
-	// shutdownGrace limits kill_timeout, and shutdownMargin all that follows the deadline for saves.
+	// shutdownGrace caps kill_timeout. shutdownMargin limits everything that follows the deadline for saves.
 	shutdownGrace  = 30 * time.Second
 	shutdownMargin = shutdownGrace + 15*time.Second
 )
 
 var errShuttingDown = errors.New("the host is shutting down")
 
-// ShutdownMain drains this host before it shuts down, and returns the exit code. The plugin tells the
-// leader, which saves and requeues the gangs. Lanes are stopped here, so they end without either.
+// ShutdownMain drains this host before it shuts down, and returns the exit code. The plugin notifies the leader,
+// which saves and requeues the gangs. This command stops the lanes itself, so they end even without the plugin or the
+// leader.
 func ShutdownMain(args []string) int {
 	flags := flag.NewFlagSet("gangd-driver "+ShutdownArgument, flag.ExitOnError)
 	stateDir := flags.String("state-dir", settings.StateDir, "The driver plugin's state_dir.")
@@ -81,7 +82,7 @@ func drainHost(ctx context.Context, stateDir string, saveBy time.Time, log hclog
 	dirs, listErr := lane.List(stateDir)
 	var lanes errgroup.Group
 	for _, dir := range dirs {
-		// The plugin itself ends a keeper that is recorded after this.
+		// The plugin itself stops a keeper that is recorded after this point.
 		if k, err := dir.Keeper(); err == nil {
 			t := &task{dir: dir, keeper: k.Ref, stopReason: errShuttingDown.Error()}
 			lanes.Go(func() error { return t.drain(ctx, saveBy, log) })
@@ -105,7 +106,7 @@ func drainHost(ctx context.Context, stateDir string, saveBy time.Time, log hclog
 	return err
 }
 
-// drain ends a lane once its gang has left, or at saveBy.
+// drain stops a lane once it no longer runs a gang, or at saveBy.
 func (t *task) drain(ctx context.Context, saveBy time.Time, log hclog.Logger) error {
 	saving, cancel := context.WithDeadline(ctx, saveBy)
 	defer cancel()
@@ -138,7 +139,7 @@ func announcedShutdown(stateDir string) *linkpb.Shutdown {
 	return &linkpb.Shutdown{LeftMillis: uint64(max(0, saveBy-time.Now().UnixMilli()))}
 }
 
-// watchShutdown has the hello sent again when a shutdown is announced or called off, until ctx ends.
+// watchShutdown resends the hello whenever a shutdown is announced or cancelled, until ctx ends.
 func (d *Driver) watchShutdown(ctx context.Context, stateDir string) {
 	self, _ := process.Find(os.Getpid()) // without /proc, no lane starts
 	for was := false; retry.Sleep(ctx, shutdownPoll) == nil; {

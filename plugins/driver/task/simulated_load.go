@@ -16,7 +16,7 @@ const simulatedLoadTimeout = 2 * time.Second
 type simulatedLoad struct {
 	stateDir string
 	at       time.Time
-	// cpu is the CPU time that each process had used by then, by PID.
+	// cpu is the CPU time that each process had used at the previous measurement, by PID.
 	cpu map[int]time.Duration
 }
 

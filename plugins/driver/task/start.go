@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	// stateVersion is the form of driverState.
+	// stateVersion is the version of driverState's format.
 	stateVersion = 1
-	// startTimeout is how long a keeper may take to answer.
+	// startTimeout is how long a new keeper may take to respond.
 	startTimeout = 10 * time.Second
 	startPoll    = 5 * time.Millisecond
 	// maxLogBytes is how much of a keeper's log an error may quote.
@@ -34,20 +34,19 @@ const (
 	maxKeeperCores = 16
 )
 
-// driverState is what Nomad keeps of a task for RecoverTask.
+// driverState is the state that Nomad stores for a task, and passes to RecoverTask.
 type driverState struct {
 	Dir       lane.Dir    `json:"dir"`
 	Keeper    process.Ref `json:"keeper"`
 	StartedAt time.Time   `json:"started_at"`
-	// Handle is set for a task that stands for a gang. It has no directory or keeper.
+	// Handle is set for a task that represents a gang. It has no directory or keeper.
 	Handle bool `json:"handle,omitempty"`
-	// UploadHold is set for an uploadHold, which has neither.
+	// UploadHold is set for an uploadHold, which also has no directory or keeper.
 	UploadHold bool `json:"upload_guard,omitempty"`
 }
 
-// StartTask implements nomadplugin.DriverPlugin. Nomad repeats it, for the
-// same task, when the plugin's process died over it: a keeper that lives is
-// then taken over.
+// StartTask implements nomadplugin.DriverPlugin. Nomad repeats the call for the same task if the plugin's process
+// died during it. The driver then adopts the task's keeper, if that is alive.
 func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (started plugin.Started, err error) {
 	if isHandle(config) {
 		return d.startHandle(config)
@@ -55,7 +54,7 @@ func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (start
 	if isUploadHold(config) {
 		return d.startUploadHold(config, time.Now())
 	}
-	if err := d.namespace.check(ctx, config.Namespace); err != nil { // before any mount or process of root
+	if err := d.namespace.check(ctx, config.Namespace); err != nil { // before anything is mounted or started as root
 		return started, err
 	}
 	if err := checkPinning(config); err != nil {
@@ -74,7 +73,7 @@ func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (start
 		started, err = d.start(ctx, config, mounts)
 		return err
 	})
-	if err != nil && alloc.Guarded() { // Nomad forgets the task
+	if err != nil && alloc.Guarded() { // Nomad will not call DestroyTask, so clean up here
 		leftover := newTask(config, lane.DirOf(d.node().StateDir, config.ID), process.Ref{}, time.Time{})
 		err = errors.Join(err, leftover.destroy(d.log))
 	}
@@ -96,12 +95,12 @@ func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []l
 	c.Disk = laneDisk(config, volume)
 	dir := lane.DirOf(node.StateDir, config.ID)
 	k, err := d.startKeeper(ctx, dir, c)
-	if err == nil && announcedShutdown(node.StateDir) != nil { // only now, so that either this or drainHost sees the other
+	if err == nil && announcedShutdown(node.StateDir) != nil { // checked only now, so that either this start sees the shutdown, or drainHost sees the keeper
 		err = errShuttingDown
 	}
 	if err != nil {
 		d.check.afterFailedStart(ctx, node.StateDir, volume.Low())
-		// Nomad forgets the task: nothing may be left.
+		// Nomad will not call DestroyTask, so nothing may be left behind.
 		leftover := &task{id: config.ID, dir: dir, keeper: k.Ref}
 		return plugin.Started{}, errors.Join(fmt.Errorf("start the keeper of lane %s: %w", c.Lane, err), leftover.destroy(d.log))
 	}
@@ -121,7 +120,7 @@ func (d *Driver) startKeeper(ctx context.Context, dir lane.Dir, c lane.Config) (
 	if err != nil {
 		return lane.Keeper{}, err
 	}
-	defer lock.Close() // the keeper has its own
+	defer lock.Close() // the keeper has its own descriptor
 	user, err := c.Credential()
 	if err != nil {
 		return lane.Keeper{}, err
@@ -134,7 +133,7 @@ func (d *Driver) startKeeper(ctx context.Context, dir lane.Dir, c lane.Config) (
 		return lane.Keeper{}, err
 	}
 	defer log.Close()
-	// The link leads to the program that runs, even if its file was replaced.
+	// This link leads to the running binary, even if its file was replaced.
 	cmd := exec.Command("/proc/self/exe", keeper.Argument, string(dir))
 	cmd.Args[0] = "gangd-driver"
 	cmd.Dir = "/"
@@ -154,7 +153,7 @@ func (d *Driver) startKeeper(ctx context.Context, dir lane.Dir, c lane.Config) (
 	died := make(chan struct{})
 	go func() {
 		defer close(died)
-		_ = cmd.Wait() // reaps it; how the lane ended is in its directory
+		_ = cmd.Wait() // reaps the keeper; the lane's exit status is in its directory
 	}()
 	k, err := awaitKeeper(ctx, dir, died)
 	if err != nil {
@@ -163,7 +162,7 @@ func (d *Driver) startKeeper(ctx context.Context, dir lane.Dir, c lane.Config) (
 	return k, err
 }
 
-// awaitKeeper returns when the keeper answers.
+// awaitKeeper waits until the keeper responds.
 func awaitKeeper(ctx context.Context, dir lane.Dir, died <-chan struct{}) (lane.Keeper, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -191,12 +190,11 @@ func logTail(dir lane.Dir) string {
 		return err.Error()
 	}
 	tail := bytes.TrimSpace(content[max(0, len(content)-maxLogBytes):])
-	return strings.ToValidUTF8(string(tail), "") // Nomad is told nothing else
+	return strings.ToValidUTF8(string(tail), "") // Nomad accepts only valid UTF-8
 }
 
-// RecoverTask implements nomadplugin.DriverPlugin. It fails only for a handle
-// that cannot be read: a lane whose keeper is lost has ended, and must not be
-// started afresh.
+// RecoverTask implements nomadplugin.DriverPlugin. It fails only if the handle cannot be decoded. A lane whose keeper
+// is lost has ended, and Nomad must not start it again.
 func (d *Driver) RecoverTask(_ context.Context, handle plugin.TaskHandle) error {
 	var s driverState
 	if err := json.Unmarshal(handle.State, &s); err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// minStatsInterval keeps a mistaken interval from making a node busy.
+// minStatsInterval keeps a misconfigured interval from overloading the node.
 const minStatsInterval = 100 * time.Millisecond
 
 // TaskStats implements nomadplugin.DriverPlugin.
@@ -45,14 +45,13 @@ func (d *Driver) TaskStats(ctx context.Context, id string, interval time.Duratio
 	}
 }
 
-// sample is what the processes of a task had used at one moment.
+// sample is the cumulative usage of a task's processes at one moment.
 type sample struct {
 	at        time.Time
 	processes map[int]lane.Usage
 }
 
-// usageBetween turns two samples into rates; a process that is in one of them
-// only has its memory counted.
+// usageBetween converts two samples to rates. For a process that is only in the later sample, only its memory is counted.
 func usageBetween(last, next sample, mhz float64) plugin.TaskUsage {
 	usage := plugin.TaskUsage{At: next.at, Processes: make(map[int]plugin.Usage, len(next.processes))}
 	var user, system float64
@@ -85,7 +84,7 @@ func usageOf(userPercent, systemPercent float64, rss uint64, mhz float64) plugin
 	}
 }
 
-// coreMHz is the clock of one core, as Nomad counts CPU; 0 where it is not told.
+// coreMHz returns the clock rate of one core, the unit in which Nomad counts CPU. It returns 0 if the rate is unknown.
 var coreMHz = sync.OnceValue(func() float64 {
 	content, err := os.ReadFile("/proc/cpuinfo")
 	if err != nil {

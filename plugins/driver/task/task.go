@@ -23,42 +23,43 @@ import (
 const (
 	reaskFirst = 20 * time.Millisecond
 	reaskLimit = time.Second
-	// stopMargin is what a keeper may take beyond the timeout of a stop.
+	// stopMargin is how long a keeper may take beyond the timeout of a stop.
 	stopMargin = 3 * time.Second
-	// clearTimeout bounds how long killed processes may take to be gone.
+	// clearTimeout is how long killed processes may take to exit.
 	clearTimeout = 10 * time.Second
 	clearPoll    = 10 * time.Millisecond
-	// exitPoll is the first pause for a keeper's exit, which usually takes a few milliseconds, while the next lane waits.
+	// exitPoll is the first polling interval for a keeper's exit. It is short, because the exit usually takes a few
+	// milliseconds, and the next lane is waiting.
 	exitPoll = time.Millisecond
-	// lingerTimeout bounds the wait for a keeper that has recorded its lane's end, and so holds no
-	// GPU. A thread that syncs a file to a hung NFS server cannot be killed.
+	// lingerTimeout limits the wait for a keeper that has recorded its lane's end, and so holds no GPU. A thread that
+	// syncs a file to a hung NFS server cannot be killed.
 	lingerTimeout = time.Second
 )
 
-// task is a lane as Nomad sees it.
+// task is the Nomad task of one lane.
 type task struct {
 	id, allocID, name string
 	dir               lane.Dir
 	allocDir          allocdir.Dir
 	keeper            process.Ref
 	startedAt         time.Time
-	forget            context.CancelFunc // ends follow
-	stopReason        string             // empty if it is Nomad that stops it
+	forget            context.CancelFunc // stops follow
+	stopReason        string             // empty if Nomad stops the task
 
-	// stopRequested is true once Nomad has asked to stop it.
+	// stopRequested is true once Nomad has requested a stop.
 	stopRequested atomic.Bool
 
 	mu   sync.Mutex
-	lost *lane.Exit // once the keeper is known to be gone without a word
+	lost *lane.Exit // set once the keeper is known to have died without recording an exit
 }
 
 func newTask(c plugin.TaskConfig, dir lane.Dir, keeper process.Ref, startedAt time.Time) *task {
 	return &task{id: c.ID, allocID: c.AllocID, name: c.Name, dir: dir, allocDir: allocdir.Dir(c.AllocDir), keeper: keeper, startedAt: startedAt}
 }
 
-// exited tells how the lane ended, if it has.
+// exited returns the lane's exit status, and whether the lane has ended.
 func (t *task) exited() (lane.Exit, bool) {
-	alive := t.keeper.Alive() // asked first: a keeper records the end and then ends
+	alive := t.keeper.Alive() // checked first, because a keeper records the exit before it ends
 	if exit, err := t.dir.Exit(); err == nil {
 		return exit, true
 	}
@@ -73,7 +74,7 @@ func (t *task) exited() (lane.Exit, bool) {
 	return *t.lost, true
 }
 
-// describeLoss says why the keeper exited without recording the lane's end.
+// describeLoss describes why the keeper exited without recording the lane's end.
 func (t *task) describeLoss() string {
 	if message, crashed := reportCrash(t.dir); crashed {
 		return message
@@ -81,7 +82,7 @@ func (t *task) describeLoss() string {
 	return fmt.Sprintf("keeper lost: process %d exited without recording the lane's exit status; it was killed, or the node was restarted", t.keeper.PID)
 }
 
-// wait returns when the lane has ended. Of a lost keeper it ends what is left.
+// wait returns when the lane has ended. If the keeper was lost, it kills the remaining processes.
 func (t *task) wait(ctx context.Context) (lane.Exit, error) {
 	for delays := retry.Exponential(reaskFirst, reaskLimit); ; {
 		reply, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpWait})
@@ -139,7 +140,7 @@ func (t *task) follow(ctx context.Context, put func(plugin.TaskEvent)) {
 	}
 }
 
-// stop asks the keeper to end the lane, and ends it by force if it does not.
+// stop requests the keeper to end the lane, and kills the lane if the keeper does not.
 func (t *task) stop(ctx context.Context, timeout time.Duration, signal string) error {
 	if _, ok := t.exited(); ok {
 		return nil
@@ -178,8 +179,8 @@ func (t *task) kill() error {
 	return nil
 }
 
-// clear ends every process that a dead keeper left: those in its control
-// group, and those that still carry the lane in their environment.
+// clear kills every process that a dead keeper left: those in its cgroup, and those that still have the lane's
+// variable in their environment.
 func (t *task) clear() error {
 	k, err := t.dir.Keeper()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -214,7 +215,7 @@ func (t *task) clear() error {
 	}
 }
 
-// destroy ends all that is left of the lane, and removes it from the node.
+// destroy kills all remaining processes of the lane, and removes the lane from the node.
 func (t *task) destroy(log hclog.Logger) error {
 	if t.keeper.PID != 0 {
 		if err := t.kill(); err != nil {

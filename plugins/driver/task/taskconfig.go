@@ -20,15 +20,14 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// gpuPrefix begins the variables by which the device plugin names a lane's
-// GPUs: GANGD_GPU_<UUID, with _ for -> = "<index>:<uuid>".
+// gpuPrefix is the prefix of the variables in which the device plugin names a lane's GPUs: GANGD_GPU_<UUID, with _
+// for -> = "<index>:<uuid>".
 const gpuPrefix = "GANGD_GPU_"
 
-// laneVariables are the names under which Nomad passes the meta key
-// gangd_lane on.
+// laneVariables are the environment variables in which Nomad passes the meta key gangd_lane.
 var laneVariables = []string{"NOMAD_META_gangd_lane", "NOMAD_META_GANGD_LANE"}
 
-// taskSchema is the config block of a task, for Nomad.
+// taskSchema is the schema of a task's config block.
 var taskSchema = func() *schema.Spec {
 	fields := schema.Fields{"handle": handleSchema(), taskconfig.AwaitUploads: schema.Attr(taskconfig.AwaitUploads, "bool", false)}
 	for _, a := range taskconfig.Attributes {
@@ -37,7 +36,8 @@ var taskSchema = func() *schema.Spec {
 	return schema.Object(fields)
 }()
 
-// attribute is never required, because a handle needs none of them. Settings checks those of a lane.
+// attribute returns the schema of one attribute. No attribute is required, because a handle needs none of them.
+// Settings validates the attributes of a lane.
 func attribute(a taskconfig.Attribute) *schema.Spec {
 	switch a.Kind {
 	case taskconfig.List:
@@ -61,8 +61,8 @@ func cpuShares(r plugin.LinuxResources) int64 {
 	return r.CPUShares
 }
 
-// laneConfig makes what a keeper is told from what Nomad told the driver. Its
-// errors name the field, all of them at once.
+// laneConfig builds a keeper's configuration from the task that Nomad passed to the driver. Its error names every
+// invalid field.
 func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	own, err := laneBlock(task)
 	if err != nil {
@@ -124,7 +124,7 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 		c.Node.AdvertiseAddress = "127.0.0.1" // for MASTER_ADDR, peers and host files
 		check("config.private_network", process.CheckPrivateNetwork())
 	}
-	// A gang whose template does not say how long it may load has its end from gangd.
+	// If the template sets no ready_timeout, it is left to gangd to end a gang that loads for too long.
 	c.ReadyTimeout = cmp.Or(settings.ReadyTimeout, taskconfig.MaxReadyTimeout)
 	_, err = process.Lookup(task.User)
 	check("user", err)
@@ -134,7 +134,7 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	return c, errors.Join(errs...)
 }
 
-// memoryLimit is in bytes, and 0 for none.
+// memoryLimit returns the task's memory limit in bytes, or 0 for no limit.
 func memoryLimit(r plugin.Resources) int64 {
 	if r.MemoryMaxMiB == plugin.MemoryNoLimit {
 		return 0
@@ -151,12 +151,11 @@ func laneID(env map[string]string) (string, error) {
 	return "", errors.New(`is not set: only gangd can start tasks of this driver; submit a gang with this job as its template instead of dispatching it, or set template and gpus in config`)
 }
 
-// gpusOf reads a lane's GPUs and puts them into rank order, that of their
-// indexes on the node.
+// gpusOf reads a lane's GPUs, and sorts them into rank order, which is the order of their indexes on the node.
 func gpusOf(envs ...map[string]string) ([]lane.GPU, error) {
 	byUUID := make(map[string]lane.GPU)
 	for _, env := range envs {
-		for _, name := range slices.Sorted(maps.Keys(env)) { // the first fault is told
+		for _, name := range slices.Sorted(maps.Keys(env)) { // sorted, so that the same error is always reported first
 			value := env[name]
 			if !strings.HasPrefix(name, gpuPrefix) {
 				continue

@@ -70,7 +70,7 @@ func TestLaneConfig_Topology(t *testing.T) {
 	}
 }
 
-// The launcher is a program of the node; the command may be one of an image.
+// The launcher is a program on the node, whereas the command may be in an image.
 func TestALauncherGoesInFront(t *testing.T) {
 	c, err := laneConfig(soundTask(t, `
 		launcher = ["env", "-u", "A"]
@@ -87,7 +87,7 @@ func TestALauncherGoesInFront(t *testing.T) {
 	}
 }
 
-// The GPUs of soundTask have the indexes 2 and 10.
+// The GPUs of validTask have the indexes 2 and 10.
 func TestNCCLIsToldTheRailsOfItsGPUs(t *testing.T) {
 	many := strings.Split("r0 r1 r2 r3 r4 r5 r6 r7 r8 r9 r1", " ")
 	for name, c := range map[string]struct {
@@ -224,7 +224,7 @@ func TestKeepersAreToldHowToFindGangd(t *testing.T) {
 	}
 }
 
-// A gang whose template gives no time is ended by gangd alone.
+// If the template sets no ready_timeout, only gangd ends a gang that loads for too long.
 func TestALaneWithoutATimeoutOfItsOwnWaitsForGangd(t *testing.T) {
 	for hcl, want := range map[string]time.Duration{"": 24 * time.Hour, `ready_timeout = "20m"`: 20 * time.Minute} {
 		c, err := laneConfig(soundTask(t, "command = \"sh\"\n"+hcl), lane.Node{})
@@ -234,7 +234,7 @@ func TestALaneWithoutATimeoutOfItsOwnWaitsForGangd(t *testing.T) {
 	}
 }
 
-// Of several faulty variables the same one is told each time.
+// If several variables are invalid, the same one is reported each time.
 func TestFaultsOfGPUsAreToldInOneOrder(t *testing.T) {
 	for range 20 {
 		task := soundTask(t, `command = "sh"`)
@@ -247,7 +247,7 @@ func TestFaultsOfGPUsAreToldInOneOrder(t *testing.T) {
 	}
 }
 
-// The values are those of Nomad's exec driver, on nodes of 10,000 and 524,288 MHz.
+// The expected values are those of Nomad's exec driver, on nodes of 10,000 and 524,288 MHz.
 func TestCPUShares(t *testing.T) {
 	for want, r := range map[int64]plugin.LinuxResources{
 		2500: {CPUShares: 2500, CPUFraction: 0.25},

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// sampleLifetime is how long a sample waits for the link. The leader takes it to be current.
+// sampleLifetime is how long a sample may wait for the link. The leader assumes that a sample is current.
 const sampleLifetime = time.Second
 
 // startSampling samples the GPUs in its own goroutine, so that a hung NVML delays no heartbeat.
@@ -22,7 +22,7 @@ func (d *Driver) startSampling(ctx context.Context, c nodeConfig, uuids []string
 		for delays := retry.Exponential(inventoryFirst, inventoryLimit); ; {
 			library, err := gpu.Open(config)
 			if err == nil {
-				// It is not closed: the plugin is exiting, and a read may still be inside NVML.
+				// The library is not closed: the plugin is exiting, and a read may still be inside NVML.
 				sampleGPUs(ctx, library, uuids, c.StateDir, samples)
 				return
 			}

@@ -32,8 +32,8 @@ func (d *Driver) outlastUploads(ctx context.Context, t *task) error {
 	return nil
 }
 
-// reportUploads keeps taskconfig.UploadingAttribute current until ctx ends. Unchanged fingerprints are not sent.
-// Each change makes Nomad evaluate all jobs of the node, so it stays true while lanes run.
+// reportUploads keeps taskconfig.UploadingAttribute current until ctx ends. Unchanged fingerprints are not sent. Each
+// change makes Nomad evaluate all jobs of the node, so the attribute stays true while lanes run.
 func (d *Driver) reportUploads(ctx context.Context, fingerprint plugin.Fingerprint, report func(plugin.Fingerprint)) error {
 	for uploading := false; ; {
 		state := d.node().StateDir
@@ -54,7 +54,7 @@ func (d *Driver) runsLanes() bool {
 	return slices.ContainsFunc(tasks, func(t *task) bool { return t.keeper.Alive() })
 }
 
-// uploadHold is a task without a process, which occupies its node until that has finished its uploads.
+// uploadHold is a task without a process. It occupies its node until the node has finished its uploads.
 type uploadHold struct {
 	driver  *Driver
 	status  plugin.TaskStatus

@@ -12,12 +12,12 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// Bindings returns the binding of each rank, given the PCI addresses of its GPUs. usable is the
-// set of CPUs that this process may run on.
+// Bindings returns the binding of each rank, given the PCI addresses of its GPUs. usable is the set of CPUs that this
+// process may run on.
 //
-// A rank is unbound unless its NUMA nodes have as many of the lane's CPUs as the ranks on them
-// requested, and at least half of their CPUs if the lane reserves none. Nomad reserves cores
-// without regard to GPUs, and could leave several ranks one core.
+// A rank is bound only if its NUMA nodes have as many of the lane's CPUs as the ranks on those nodes requested. If
+// the lane reserves no cores, it must also have at least half of those nodes' CPUs. Nomad reserves cores without
+// regard to GPUs, so binding could otherwise leave several ranks with one core.
 func (s Sysfs) Bindings(ranks [][]string, cpu lane.CPU, usable cpuset.CPUSet) []process.Binding {
 	bindings := make([]process.Binding, len(ranks))
 	dir := filepath.Join(string(s), "devices/system/node")
@@ -54,8 +54,8 @@ func (s Sysfs) Bindings(ranks [][]string, cpu lane.CPU, usable cpuset.CPUSet) []
 	return bindings
 }
 
-// cpusNear returns the CPUs of each NUMA node. A socket's nodes without GPUs are dealt out among
-// those with GPUs: a DGX A100 has GPUs on every other node, and the rest would be idle.
+// cpusNear returns the CPUs of each NUMA node. The CPUs of a socket's nodes without GPUs are distributed among its
+// nodes with GPUs: a DGX A100 has GPUs on only every second node, and the other nodes would be idle.
 func (s Sysfs) cpusNear() map[int]cpuset.CPUSet {
 	system := filepath.Join(string(s), "devices/system")
 	hasGPU := s.nodesWithGPUs()
@@ -82,7 +82,7 @@ func (s Sysfs) cpusNear() map[int]cpuset.CPUSet {
 	return near
 }
 
-// nodesWithGPUs finds NVIDIA's display controllers, whichever lane has them.
+// nodesWithGPUs returns the NUMA nodes that have an NVIDIA display controller, regardless of which lane uses it.
 func (s Sysfs) nodesWithGPUs() map[int]bool {
 	nodes := make(map[int]bool)
 	links, _ := filepath.Glob(filepath.Join(string(s), "bus/pci/devices/*"))
@@ -115,7 +115,7 @@ func nomadCPUs(cpu lane.CPU, usable cpuset.CPUSet) (allowed cpuset.CPUSet, reque
 		return reserved.Intersection(usable), reserved.Size()
 	}
 	allowed = usable
-	if cpu.Cgroup != "" { // the names are those of cgroup v2 and v1
+	if cpu.Cgroup != "" { // the file names for cgroup v2 and v1
 		shared := parseList(cmp.Or(readText(cpu.Cgroup, "cpuset.cpus.effective"), readText(cpu.Cgroup, "cpuset.effective_cpus")))
 		if !shared.IsEmpty() {
 			allowed = shared.Intersection(usable)

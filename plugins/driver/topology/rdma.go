@@ -25,7 +25,7 @@ type port struct {
 	gbps      float64
 }
 
-// Adapters are the active RDMA ports of a node.
+// Adapters holds the active RDMA ports of a node.
 type Adapters struct {
 	sysfs Sysfs
 	ports []port
@@ -61,14 +61,14 @@ func (s Sysfs) Adapters() Adapters {
 	return a
 }
 
-// Nearest names the ports nearest to each of the GPUs, or none unless all GPUs have one.
+// Nearest returns the names of the ports nearest to each of the GPUs. It returns none unless every GPU has one.
 func (a Adapters) Nearest(busIDs []string) []string { return names(a.near(busIDs, math.MaxInt)) }
 
-// ForNCCL names the ports to which NCCL can be restricted without losing one that it would prefer
-// for these GPUs. It names none if that is uncertain.
+// ForNCCL returns the names of the ports to which NCCL can be restricted without losing one that it would prefer for
+// these GPUs. It returns none if that is uncertain.
 //
-// NCCL ranks ports by bandwidth before distance, and uses all that are below a GPU's PCIe switch
-// (ncclTopoGetLocal). It cannot mix link layers, and reaches EFA through a plugin that ignores NCCL_IB_HCA.
+// NCCL ranks ports by bandwidth before distance, and uses all that are below a GPU's PCIe switch (ncclTopoGetLocal).
+// It cannot mix link layers, and reaches EFA through a plugin that ignores NCCL_IB_HCA.
 func (a Adapters) ForNCCL(busIDs []string) []string {
 	near := a.near(busIDs, 1)
 	fastest := topRate(a.ports)

@@ -19,7 +19,7 @@ const unknownNode = -1
 
 var (
 	pciAddress = regexp.MustCompile(`^[0-9a-f]{4,8}:[0-9a-f]{2}:[0-9a-f]{2}\.[0-7]$`)
-	// hugeID would make cpuset.Parse allocate without limit.
+	// hugeID matches an ID so large that cpuset.Parse would allocate without limit.
 	hugeID = regexp.MustCompile(`\d{5}`)
 )
 
@@ -55,7 +55,7 @@ func deviceAt(link string) (device, bool) {
 	return d, true
 }
 
-// readText returns "" on error.
+// readText returns the content of a file, or "" on error.
 func readText(path ...string) string {
 	content, _ := os.ReadFile(filepath.Join(path...))
 	return strings.TrimSpace(string(content))

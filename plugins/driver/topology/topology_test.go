@@ -14,8 +14,8 @@ const (
 	ibDir   = "sys/class/infiniband/"
 )
 
-// dgx has two sockets and four PCIe switches. Each switch has two smaller ones, with a GPU and
-// an InfiniBand adapter each. Each socket also has an Ethernet adapter for storage.
+// dgx returns a machine with two sockets and four PCIe switches. Each switch has two smaller ones, with a GPU and an
+// InfiniBand adapter each. Each socket also has an Ethernet adapter for storage.
 func dgx(t *testing.T) (tree topologytest.Tree, gpus []string) {
 	tree = topologytest.New(t, "0-15,32-47", "16-31,48-63")
 	for i := range 8 {
@@ -29,7 +29,7 @@ func dgx(t *testing.T) (tree topologytest.Tree, gpus []string) {
 	return tree, gpus
 }
 
-// flatVM has all devices on one bus: a GPU and an adapter for each of the NUMA nodes.
+// flatVM returns a machine with all devices on one bus: a GPU and an adapter for each of the NUMA nodes.
 func flatVM(t *testing.T, linkLayer string, nodes ...int) (tree topologytest.Tree, gpus []string) {
 	tree = topologytest.New(t, "0-31", "32-63")
 	for i, node := range nodes {
@@ -48,7 +48,7 @@ func TestSysfs_Bindings(t *testing.T) {
 		cpu           lane.CPU
 		usable        string
 		perNode       bool
-		want          string // of GPUs 3 and 4
+		want          string // the bindings of GPUs 3 and 4
 	}{
 		"each rank":               {want: first + " " + second},
 		"one rank with both GPUs": {perNode: true, want: "0-63@0-1"},
@@ -109,7 +109,7 @@ func TestAdapters_DGX(t *testing.T) {
 	const pair, others = "mlx5_2:1 mlx5_3:1", "mlx5_0:1 mlx5_1:1"
 	for name, c := range map[string]struct {
 		files         map[string]string
-		nearest, nccl string // of GPU 3
+		nearest, nccl string // the ports of GPU 3
 	}{
 		"healthy":              {nil, "mlx5_3:1", pair},
 		"port down":            {map[string]string{"mlx5_3/ports/1/state": "1: DOWN"}, "mlx5_2:1", "mlx5_2:1"},

@@ -16,8 +16,8 @@ const claimSuffix = ".lock"
 // errOtherGang means that another gang uses a named path, as two gangs that resume the same checkpoint may.
 var errOtherGang = errors.New("another gang uses the path")
 
-// claim is the exclusive use of a named path on this machine. It is a lock on the file PATH.lock, which
-// records the holder. The record outlasts a killed keeper, and then says whose directory is at the path.
+// claim is the exclusive right to a named path on this machine. It is a lock on the file PATH.lock, which records the
+// holder. The record survives a killed keeper, and then identifies the owner of the directory at the path.
 type claim struct {
 	path string
 	file *os.File
@@ -26,20 +26,20 @@ type claim struct {
 // holder is the record in a claim's file.
 type holder struct {
 	Gang string `json:"gang"`
-	// Home is where the directory at the path belongs. It is zero if the path has only a link.
+	// Home is the original location of the directory at the path. It is zero if the path is only a link.
 	Home home `json:"home,omitzero"`
 }
 
 func readHolder(path string) holder {
 	var h holder
-	content, _ := os.ReadFile(path + claimSuffix) // a missing or unfinished record names nobody
+	content, _ := os.ReadFile(path + claimSuffix) // a missing or incomplete record yields the zero holder
 	_ = json.Unmarshal(content, &h)
 	return h
 }
 
 // claimedPaths lists the named paths in dir that have a claim's file.
 func claimedPaths(dir string) (paths []string) {
-	entries, _ := os.ReadDir(dir) // it is missing unless a path was claimed
+	entries, _ := os.ReadDir(dir) // the directory is missing unless a path was claimed
 	for _, entry := range entries {
 		if name, isClaim := strings.CutSuffix(entry.Name(), claimSuffix); isClaim {
 			paths = append(paths, filepath.Join(dir, name))
@@ -48,7 +48,7 @@ func claimedPaths(dir string) (paths []string) {
 	return paths
 }
 
-// claimedBy returns the named path in dir that has the directory from a home, or "".
+// claimedBy returns the named path in dir to which the directory of a home was moved, or "".
 func claimedBy(dir string, from home) string {
 	for _, path := range claimedPaths(dir) {
 		if readHolder(path).Home == from {
@@ -78,7 +78,7 @@ func releaseAbandoned(path, taskDir string) error {
 	return c.release()
 }
 
-// takeClaim vacates a path for h. If the path is in use, the error wraps errLocked or errOtherGang.
+// takeClaim claims a path for h, and vacates it. If the path is in use, the error wraps errLocked or errOtherGang.
 func takeClaim(path string, h holder) (*claim, error) {
 	file, err := os.OpenFile(path+claimSuffix, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -107,7 +107,8 @@ func (c *claim) take(h holder) error {
 	return json.NewEncoder(c.file).Encode(h)
 }
 
-// lock also fails if the previous holder has deleted the file since it was opened.
+// lock tries to lock the claim's file, and reports whether it succeeded. It also fails if the previous holder has
+// deleted the file since it was opened.
 func (c *claim) lock() bool {
 	if errors.Is(syscall.Flock(int(c.file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
 		return false

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// scansPerSettle is how often the directories are read within checkpoint_settle .
+	// scansPerSettle is how many times the directories are scanned within checkpoint_settle.
 	scansPerSettle = 5
-	// idleScanInterval is the least time between scans while the program has not begun to save.
+	// idleScanInterval is the minimum time between scans while the program has not begun to save.
 	idleScanInterval = time.Second
 )
 
@@ -35,7 +35,7 @@ type collection struct {
 	released machine.Release
 }
 
-// Release lets the latest collection upload. It is called at most once for each.
+// Release lets the latest collection upload. It is called at most once per collection.
 func (u *Uploader) Release(a machine.Release) { u.release <- a }
 
 // Collect starts a collection.
@@ -75,7 +75,7 @@ func (c *collection) run(ctx context.Context, shards []*linkpb.Shard) error {
 	return c.upload(ctx, shards)
 }
 
-// look reads all directories, and names a file that is being written, if any.
+// scanBusy scans all directories, and describes a file that is being written, if any.
 func (c *collection) look() (busy string, err error) {
 	c.request.noteExits() // first, so that the files of an exited rank are seen in their final state
 	now := time.Now()
@@ -113,8 +113,8 @@ func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (re
 	}
 }
 
-// signal sends the signal to the workers of all ranks, or to none. It first lets an earlier
-// save finish, so that this is not mistaken for the answer.
+// signal sends the signal to the workers of all ranks, or to none. It first lets an earlier save finish, so that this
+// save is not mistaken for the response to the signal.
 func (c *collection) signal(ctx context.Context) error {
 	if !c.request.prepare() {
 		return nil
@@ -189,7 +189,7 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 	}
 }
 
-// status describes a member whose directories are not busy.
+// status returns the save status of a member whose directories are not busy.
 func (c *collection) status() machine.SaveObserved {
 	s := machine.SaveObserved{Exited: c.request.exited(), Crash: c.request.crash()}
 	s.Status = c.node.Status(savedir.Query{
@@ -197,7 +197,7 @@ func (c *collection) status() machine.SaveObserved {
 		Finished: c.request.finished(),
 		Exited:   func(dir *savedir.Dir) bool { return c.request.exited(c.ranksOf(dir)...) },
 	})
-	if rank := c.request.launcherOutlivingWorker(); rank >= 0 { // which may have crashed in mid-write
+	if rank := c.request.launcherOutlivingWorker(); rank >= 0 { // the worker may have crashed in mid-write
 		s.Waiting = fmt.Sprintf("rank %d: a worker has exited and its launcher has not", rank)
 	}
 	return s

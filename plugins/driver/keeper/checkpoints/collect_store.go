@@ -14,10 +14,10 @@ import (
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
-// removalsTimeout bounds how long applyRemovals may delay a save.
+// removalsTimeout limits how long applyRemovals may delay a save.
 const removalsTimeout = 2 * time.Second
 
-// upload fills shards. A rank that shares another's directory gets an empty one.
+// upload saves the directories, and fills in shards. A rank that shares another rank's directory gets an empty shard.
 func (c *collection) upload(ctx context.Context, shards []*linkpb.Shard) (err error) {
 	snapshots := make(map[int]*savedir.Snapshot)
 	for _, dir := range c.node.Dirs {
@@ -72,7 +72,7 @@ func (m member) putShards(ctx context.Context, to *blob.Store, point checkpoint.
 		group.Go(func() (err error) {
 			var tree checkpoint.Tree
 			if snapshot := snapshots[rank]; snapshot != nil {
-				err = m.accessor.Do(func() (err error) { // it reads the directory once more
+				err = m.accessor.Do(func() (err error) { // Upload reads the directory once more
 					tree, err = snapshot.Upload(ctx, pool)
 					return err
 				})
@@ -88,8 +88,8 @@ func (m member) putShards(ctx context.Context, to *blob.Store, point checkpoint.
 	return shards, group.Wait()
 }
 
-// applyRemovals deletes from a merged directory what rank 0, which rotates old checkpoints, had
-// deleted by the last checkpoint. If that fails, the next collection tries again.
+// applyRemovals deletes from a merged directory the files that rank 0, which rotates old checkpoints, had deleted as
+// of the last checkpoint. If that fails, the next collection tries again.
 func (c *collection) applyRemovals(ctx context.Context) {
 	settings := c.member.Settings
 	if settings.Layout != gang.LayoutMerged || settings.SharedDir != "" || c.member.First == 0 || c.Last || c.CommittedStep <= c.removalsStep {

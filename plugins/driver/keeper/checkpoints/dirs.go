@@ -25,25 +25,25 @@ import (
 )
 
 const (
-	// EnvDir names a rank's checkpoint directory.
+	// EnvDir is the environment variable with the path of a rank's checkpoint directory.
 	EnvDir  = "GANGD_CHECKPOINT_DIR"
 	tempDir = "tmp"
 )
 
-// Dirs are the checkpoint directories of one run with protocol "none".
+// Dirs holds the checkpoint directories of one run with protocol "none".
 type Dirs struct {
 	member member
 	log    hclog.Logger
-	// paths has the path at which the ranks see each directory's parent, by its first rank.
+	// paths maps each directory's first rank to the path at which the ranks see the directory's parent.
 	paths map[int]string
 	// linked is true if the paths are links, which the ranks' mounts cover.
 	linked bool
-	// claims are those of the named paths.
+	// claims holds the claims on the named paths.
 	claims []*claim
 	// fileChanges and logChanges count the scans that found a change.
 	fileChanges, logChanges atomic.Int64
 
-	// processes lists those of the lane.
+	// processes returns the PIDs of the lane.
 	processes    func() []int
 	stopWatching context.CancelFunc
 	// collecting is held for a whole collection.
@@ -57,7 +57,7 @@ type Dirs struct {
 	localSave *localsave.Writer
 	// removalsStep is the last checkpoint whose removals were applied.
 	removalsStep int
-	// restUntil is when the next scan may begin.
+	// nextScanAt is the earliest time at which the next scan may start.
 	restUntil time.Time
 	pace      scanPace
 }
@@ -117,8 +117,8 @@ func (c *Dirs) open(ctx context.Context, from Restored, post func(machine.Event)
 // CloseDirs undoes a successful OpenDirs.
 func (u *Uploader) CloseDirs() { u.dirs.Swap(nil).close() }
 
-// Expose mounts the directory of the rank that starts next, and returns its variables. With setTemp,
-// those may include TMPDIR.
+// Expose mounts the directory of the rank that starts next, and returns that rank's environment variables. If setTemp
+// is true, they may include TMPDIR.
 func (c *Dirs) Expose(spawner *process.Spawner, local int, setTemp bool) map[string]string {
 	rank := c.member.First + local
 	base, name := c.member.parent(rank)
@@ -140,7 +140,8 @@ func (c *Dirs) Expose(spawner *process.Spawner, local int, setTemp bool) map[str
 	dir := c.node.Dirs[slices.Index(c.member.Dirs(), c.member.DirOf(rank))]
 	dir.Path = filepath.Join(parent, savedir.Base)
 	env := map[string]string{EnvDir: dir.Path}
-	// Lightning moves each save here from TMPDIR. Across mounts, that would overwrite the last one during its upload.
+	// Lightning moves each save here from TMPDIR. Across mounts, the move would be a copy that overwrites the
+	// previous save during its upload.
 	if s := c.member.Settings; s.Layout == gang.LayoutMerged && s.SharedDir == "" && parent == checkpointMount && setTemp {
 		if dir.Parent.MkdirAll(tempDir, 0o700) == nil && c.member.task.User.Chown(dir.Parent, tempDir) == nil {
 			env["TMPDIR"] = filepath.Join(parent, tempDir)
@@ -149,7 +150,7 @@ func (c *Dirs) Expose(spawner *process.Spawner, local int, setTemp bool) map[str
 	return env
 }
 
-// scan reads all directories, and returns a test for the files that are open for writing. The caller holds mu.
+// scan reads all directories. It returns a function that reports whether a file is open for writing. The caller holds mu.
 func (c *Dirs) scan(now time.Time) (isOpen func(process.FileID) bool, err error) {
 	defer func() { c.restUntil = now.Add(max(c.pace.next(time.Since(now)), c.scanInterval())) }()
 	open := sync.OnceValue(func() map[process.FileID]bool { return process.OpenForWriting(c.processes()) })
@@ -168,8 +169,8 @@ func (c *Dirs) scanInterval() time.Duration {
 	return min(c.member.Settings.Settle/scansPerSettle, idleScanInterval)
 }
 
-// watch scans throughout the attempt, so that saves are numbered during uploads and without a leader.
-// Collections report any error.
+// watch scans throughout the attempt, so that saves are numbered even during uploads and without a leader. It leaves
+// the reporting of errors to collections.
 func (c *Dirs) watch(ctx context.Context) {
 	for retry.Sleep(ctx, c.scanInterval()) == nil {
 		c.mu.Lock()
@@ -183,7 +184,7 @@ func (c *Dirs) watch(ctx context.Context) {
 	}
 }
 
-// unlocked lets the directories be scanned during a slow part of a collection.
+// unlocked calls slow with mu released, so that the directories can be scanned during a slow part of a collection.
 func (c *Dirs) unlocked(slow func()) {
 	c.mu.Unlock()
 	defer c.mu.Lock()

@@ -11,8 +11,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
-// OutputDirs returns the checkpoint directories, the ranks' temporary directories beside them, and their parents,
-// in which a program may create names such as $GANGD_CHECKPOINT_DIR.zip. They are at these places after ReturnHome or Purge.
+// OutputDirs returns the checkpoint directories, the ranks' temporary directories beside them, and their parents, in
+// which a program may create names such as $GANGD_CHECKPOINT_DIR.zip. The locations are valid after ReturnHome or
+// Purge.
 func (c *Dirs) OutputDirs() []taskdir.OutputDir {
 	if c.member.Settings.SharedDir != "" {
 		return nil // the files stay where they are
@@ -49,8 +50,9 @@ func (u *Uploader) ReturnHome() error {
 	return c.releasePaths()
 }
 
-// PlanFinal lists the member's part of the final checkpoint, once the ranks have succeeded and their
-// processes are gone. It follows ReturnHome, and returns nil if the directories are empty, and an error if they cannot be a checkpoint.
+// PlanFinal lists the member's part of the final checkpoint. It must be called after ReturnHome, once the ranks have
+// succeeded and their processes are gone. It returns nil if the directories are empty, and an error if they cannot be
+// stored as a checkpoint.
 func (u *Uploader) PlanFinal() (*checkpoint.PartPlan, error) {
 	c := u.dirs.Load()
 	if c == nil {

@@ -12,13 +12,13 @@ import (
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
-// maxStoredFiles bounds the files of a directory that the node keeps although the blob store has them, and so the time to link them.
+// maxStoredFiles limits how many already uploaded files of a directory the node keeps, and thus the time to link them.
 const maxStoredFiles = 4096
 
-// canSaveLocally is false if the files are not on the node's disk.
+// canSaveLocally reports whether the checkpoint files are on the node's disk, as a local save requires.
 func (m member) canSaveLocally() bool { return m.Settings.SharedDir == "" && m.lane.AllocDir != "" }
 
-// saveLocally makes the snapshots the run's local save, which the spool takes over when the run ends. The caller holds mu.
+// saveLocally stores the snapshots as the run's local save, which moves to the spool when the run ends. The caller holds mu.
 func (c *collection) saveLocally(ctx context.Context, snapshots map[int]*savedir.Snapshot) (err error) {
 	m := c.member
 	c.localSave, err = localsave.Create(m.lane.AllocDir.LocalSave())
@@ -47,7 +47,7 @@ func (c *collection) saveLocally(ctx context.Context, snapshots map[int]*savedir
 	return c.localSave.Finish(save)
 }
 
-// discardLocalSave deletes the local save of a stop that was called off. The caller holds mu.
+// discardLocalSave deletes the local save of a stop that was cancelled. The caller holds mu.
 func (c *Dirs) discardLocalSave() {
 	if c.localSave == nil {
 		return
@@ -65,8 +65,8 @@ func (c *Dirs) closeLocalSave() {
 	}
 }
 
-// LeaveForResume prepares the files of a run that has not succeeded for spool.Keep: its local save, if any,
-// and what the blob store already has. The ranks must have ended.
+// PrepareForResume prepares the files of a run that has not succeeded for spool.Keep: its local save, if any, and the
+// files that are already in the blob store. The ranks must have ended.
 func (u *Uploader) LeaveForResume() error {
 	c := u.dirs.Load()
 	if c == nil || !c.member.canSaveLocally() || !c.member.run.GetResumes() {

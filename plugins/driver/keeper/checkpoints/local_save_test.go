@@ -30,13 +30,13 @@ import (
 
 var savedPoint = checkpoint.Point{Gang: "train-00000000", Attempt: 1, Step: 1}
 
-// preemptedGang has members of one rank each. Each has a node of its own, whose uploads the test carries out.
+// preemptedGang has members of one rank each. Each member has a separate node, whose uploads the test performs.
 type preemptedGang struct {
 	*testing.T
 	storeDir string
 	store    *blob.Store
 	options  gang.CheckpointOptions
-	nodes    []string // their directories
+	nodes    []string // the nodes' directories
 }
 
 // testMember is a member's lane in one attempt.
@@ -109,7 +109,8 @@ func (g *preemptedGang) run(m *testMember, script string) {
 	g.must(program.Run())
 }
 
-// preempt runs a member's first attempt: a save, and then what its program does until it has stopped.
+// preempt runs a member's first attempt. The program runs the script save, and after the save the script afterwards,
+// until it is stopped.
 func (g *preemptedGang) preempt(member int, save, afterwards string) {
 	g.Helper()
 	m := g.mustStart(member, 1)

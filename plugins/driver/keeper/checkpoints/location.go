@@ -14,12 +14,13 @@ import (
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
-// movedName names the directory for engineSource in an allocation, and that for named paths beside the allocations.
+// movedName is the name of two directories: the one for engineSource in an allocation, and the one for named paths
+// beside the allocations.
 const movedName = ".gangd-checkpoints"
 
-// parent locates the parent of a rank's checkpoint directory, for taskdir.Open. The directory may be away
-// from its home while the run lasts, and after its keeper was killed. Do not keep the answer beyond
-// the keeper's life: the next attempt on this machine takes over a named path.
+// parent locates the parent of a rank's checkpoint directory, for taskdir.Open. The directory may have been moved
+// from its home during the run, and stays moved if its keeper is killed. The result is valid only while the keeper
+// lives, because the next attempt on this machine takes over a named path.
 func (m member) parent(rank int) (base, name string) {
 	if m.Settings.SharedDir != "" {
 		return m.Settings.SharedDir, filepath.Base(m.run.GetGang())
@@ -33,15 +34,15 @@ func (m member) parent(rank int) (base, name string) {
 	return h.Task, filepath.Join(h.Run, h.Name)
 }
 
-// engineSource is where a directory is while Docker or Podman mounts it. In NOMAD_TASK_DIR, a rank
-// could replace it with a link to any directory of the host.
+// engineSource returns the location of a directory while Docker or Podman mounts it. In NOMAD_TASK_DIR, a rank could
+// replace the directory with a link to any directory of the host.
 func (m member) engineSource(rank int) string {
 	return filepath.Join(string(m.lane.AllocDir), movedName, taskdir.RunName(m.run)+"."+m.home(rank).Name)
 }
 
-// namedPathsDir returns the directory of the named paths, without links. It is on the allocations' file
-// system, unless an unknown launcher confines it to state_dir. Nodes that share a machine link
-// that entry of their state_dir to one directory.
+// namedPathsDir returns the directory of the named paths, with symbolic links resolved. It is on the allocations'
+// file system, except with an unknown launcher, which restricts it to state_dir. Nodes that share a machine link that
+// entry of their state_dir to one directory.
 func namedPathsDir(c lane.Config) string {
 	dir := lane.CheckpointPaths(c.Node.StateDir)
 	_, err := os.Readlink(dir)
@@ -59,7 +60,7 @@ func namedPathsDir(c lane.Config) string {
 func Purge(c lane.Config) error {
 	var errs []error
 	sources := filepath.Join(string(c.AllocDir), movedName)
-	entries, _ := os.ReadDir(sources) // it is missing unless a container engine has run
+	entries, _ := os.ReadDir(sources) // the directory is missing unless a container engine has run
 	for _, entry := range entries {
 		extension := filepath.Ext(entry.Name())
 		run := filepath.Join(taskdir.Checkpoints, strings.TrimSuffix(entry.Name(), extension))
@@ -73,7 +74,7 @@ func Purge(c lane.Config) error {
 	return errors.Join(errs...)
 }
 
-// home is the place of a checkpoint directory's parent in the task directory: Task/Run/Name.
+// home is the original location of a checkpoint directory's parent in the task directory: Task/Run/Name.
 type home struct {
 	Task string `json:"task"`
 	Run  string `json:"run"`
@@ -88,7 +89,8 @@ func (h home) moveTo(path string) error {
 	return h.inRunDir(func(dir int) error { return unix.Renameat(dir, h.Name, unix.AT_FDCWD, path) })
 }
 
-// recall moves back the directory at path, if there is one. If its home was deleted, it is deleted too.
+// moveBack moves the directory at path, if there is one, back to its home. If the home was deleted, it deletes the
+// directory too.
 func (h home) recall(path string) error {
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil

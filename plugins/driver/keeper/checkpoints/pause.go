@@ -37,7 +37,7 @@ func (u *Uploader) Resume() {
 	}
 }
 
-// flock ignores errors, as takeLock does for a file system without locks.
+// flock changes the lock on the shared directory. It ignores errors, as takeLock does for a file system without locks.
 func (c *Dirs) flock(how int) {
 	if c.lock != nil {
 		_ = syscall.Flock(int(c.lock.Fd()), how)

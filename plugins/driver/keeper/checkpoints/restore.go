@@ -33,7 +33,7 @@ type Restored struct {
 	pathName string // as in checkpoint.Tree
 }
 
-// Warning says how the restored files differ from what this member saved, or is empty.
+// Warning describes how the restored files differ from what this member saved, or returns "".
 func (r Restored) Warning() string { return r.plan.Warning }
 
 // member is a lane's part in one run.
@@ -42,7 +42,7 @@ type member struct {
 	lane lane.Config
 	task taskdir.Dir
 	run  *linkpb.Run
-	// accessor is nil unless the keeper must use the checkpoint_dir as the task's user.
+	// accessor is the task's user if the keeper must access the checkpoint_dir as that user, and otherwise nil.
 	accessor *process.Credential
 	// pathName is the NAME of the member's named paths. Only Dirs sets it.
 	pathName string
@@ -60,11 +60,11 @@ func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
 	return member{Member: m, lane: c, task: task, run: run, accessor: accessor(m.Settings.SharedDir, task.User)}
 }
 
-// Copies are the checkpoint files that earlier attempts have left on the node.
+// Copies gives access to the checkpoint files that earlier attempts have left on the node.
 type Copies interface {
-	// Take returns those of a gang, for a member.
+	// Take returns a gang's files, for one member.
 	Take(id gang.ID, member int) *localsave.Sources
-	// Drop frees the disk of all that the blob store has.
+	// Drop frees disk space by deleting all copies that are also in the blob store.
 	Drop()
 }
 
@@ -108,7 +108,8 @@ func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dis
 	return r, err
 }
 
-// loadTrees returns a checkpoint, or else the local save that is to become that checkpoint. Its manifest has no shards.
+// loadTrees loads the checkpoint at key or, if it is not committed yet, the local save that will become that
+// checkpoint. A local save's manifest has no shards.
 func loadTrees(ctx context.Context, from *blob.Store, key string, local *localsave.Sources) (checkpoint.Manifest, []checkpoint.Tree, error) {
 	m, err := checkpoint.Load(ctx, from, key)
 	if save := local.Save(key); save != nil && errors.Is(err, blob.ErrNotFound) {
@@ -123,7 +124,7 @@ func loadTrees(ctx context.Context, from *blob.Store, key string, local *localsa
 	return m, trees, err
 }
 
-// checkUsable fails unless this lane's program can have saved a checkpoint.
+// checkUsable returns an error unless this lane's program could have saved the checkpoint.
 func checkUsable(a machine.Dispatch, m checkpoint.Manifest, trees []checkpoint.Tree, plain bool) error {
 	if m.Model != a.Model {
 		return fmt.Errorf("%w: step %d was saved with the model %q, and this runner has loaded %q", checkpoint.ErrUnusable, m.Step, m.Model, a.Model)
@@ -135,7 +136,7 @@ func checkUsable(a machine.Dispatch, m checkpoint.Manifest, trees []checkpoint.T
 	return nil
 }
 
-// selectShards returns the shards that a lane of so many ranks needs, as its runner declared.
+// selectShards returns the shards that a lane with the given number of ranks needs, according to its runner's declaration.
 func selectShards(all []checkpoint.File, need runner.ShardSelection, run *linkpb.Run, ranks int) []checkpoint.File {
 	first := int(run.GetFirstRank())
 	switch {
@@ -172,7 +173,7 @@ func isExternal(trees []checkpoint.Tree) bool {
 	return slices.ContainsFunc(trees, func(t checkpoint.Tree) bool { return t.External })
 }
 
-// origin is a directory checkpoint, and the places that have its files.
+// origin holds a directory checkpoint, and the sources from which its files can be fetched.
 type origin struct {
 	store    *blob.Store
 	copies   Copies
@@ -207,7 +208,7 @@ func (m member) fetchDirs(ctx context.Context, from origin, into *os.Root) (save
 	return plan, from.manifest.Download(ctx, from.store, files, into)
 }
 
-// ownerUID is the user who gets the restored files.
+// ownerUID returns the UID that owns the restored files.
 func (m member) ownerUID() int {
 	if m.task.User == nil {
 		return os.Geteuid()
@@ -215,7 +216,7 @@ func (m member) ownerUID() int {
 	return m.task.User.UID
 }
 
-// makeSpace fails if the files do not fit, even without the node's copies of other checkpoints.
+// makeSpace drops the node's copies of other checkpoints if the files do not fit. It fails if they still do not fit.
 func makeSpace(into *os.Root, files []checkpoint.File, copies Copies) error {
 	if savedir.CheckSpace(into, files) == nil {
 		return nil
@@ -241,7 +242,7 @@ func (m member) restoreSharedDir(ctx context.Context, from origin) error {
 	})
 }
 
-// restoreDirs completes the member's directories in root, and gives them to the task's user.
+// restoreDirs completes the member's directories in root, and makes the task's user their owner.
 func (m member) restoreDirs(root *os.Root, plan savedir.Plan) error {
 	return m.Restore(root, plan, func(name string) error { return m.task.User.Chown(root, name) })
 }

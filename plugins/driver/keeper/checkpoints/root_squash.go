@@ -11,9 +11,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// accessor returns the user as whom the keeper must use a checkpoint_dir, or nil for itself. That is
-// the task's user if the file system squashes root and the directory is that user's. In a directory
-// that all users can write, one could prepare another's gang directory or remove its locks.
+// accessor returns the user as whom the keeper must access a checkpoint_dir, or nil for the keeper's own. It is the
+// task's user if the file system squashes root and the directory belongs to that user. In a world-writable directory,
+// one user could prepare another's gang directory or remove its locks.
 func accessor(dir string, user *process.Credential) *process.Credential {
 	owned := false
 	if dir != "" && user != nil {
@@ -23,14 +23,14 @@ func accessor(dir string, user *process.Credential) *process.Credential {
 			return nil
 		})
 	}
-	if owned && errors.Is(os.Chown(dir, user.UID, -1), fs.ErrPermission) { // it changes nothing
+	if owned && errors.Is(os.Chown(dir, user.UID, -1), fs.ErrPermission) { // a probe that changes nothing
 		return user
 	}
 	return nil
 }
 
-// setUpDirs calls f with access to the checkpoint directories. A checkpoint_dir that denies
-// access fails the gang at once, because another attempt would meet the same.
+// setUpDirs calls f with access to the checkpoint directories. If the checkpoint_dir denies access, the gang fails
+// without a retry, because another attempt would get the same error.
 func (m member) setUpDirs(f func() error) error {
 	err := m.accessor.Do(f)
 	if m.Settings.SharedDir == "" || !errors.Is(err, fs.ErrPermission) {

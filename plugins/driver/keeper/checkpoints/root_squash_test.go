@@ -23,8 +23,8 @@ import (
 
 var testUser = &process.Credential{UID: 54321, GID: 54321}
 
-// squashRoot repeats the test in a process whose root has no privileges over files, as on NFS
-// with root_squash. There it returns a checkpoint_dir; in the first process it returns "".
+// squashRoot repeats the test in a child process in which root has no privileges over files, as on NFS with
+// root_squash. It returns a checkpoint_dir in the child, and "" in the parent.
 func squashRoot(t *testing.T, owner int, mode os.FileMode) string {
 	const variable = "GANGD_TEST_SQUASHED"
 	if dir := os.Getenv(variable); dir != "" {
@@ -128,7 +128,7 @@ func TestRootSquash_FailsOnceInAnotherUsersDirectory(t *testing.T) {
 			task := taskdir.Dir{Path: t.TempDir(), User: testUser}
 			run := &linkpb.Run{Gang: "sea-1", Attempt: 1, World: 1}
 			_, err := sharedUploader(dir, nil).OpenDirs(t.Context(), task, run, Restored{})
-			if !errors.Is(err, machine.ErrInput) { // which is not retried
+			if !errors.Is(err, machine.ErrInput) { // ErrInput is not retried
 				t.Fatalf("got %v", err)
 			}
 			for _, want := range []string{dir, "with root_squash", "no_root_squash", "UID 54321"} {

@@ -19,21 +19,20 @@ const (
 	// handlerInterval is how often a program without a handler is checked for one, which it
 	// may install once it has started.
 	handlerInterval = 5 * time.Second
-	// fallbackPatience is how long a program that saves on its own has to begin a save after
-	// a fallback SIGTERM. Lightning, for example, handles that signal only to exit.
+	// fallbackTimeout is how long a program that saves on its own schedule has to begin a save after a fallback
+	// SIGTERM. Lightning, for example, handles that signal only to exit.
 	fallbackPatience = 3 * time.Second
 )
 
-// saveRequest asks the processes of a member to save, and follows their exits. Its slices
-// are indexed by local rank.
+// saveRequest signals the processes of a member to save, and tracks their exits. Its slices are indexed by local rank.
 type saveRequest struct {
 	ranks []*process.Child
 	order machine.Collect
 	gone  []bool
-	// chosen is as in taskconfig.Checkpoint.
+	// chosen is the bit set of explicitly configured signals, from taskconfig.Checkpoint.Chosen.
 	chosen uint64
 
-	signal  syscall.Signal // the one to send
+	signal  syscall.Signal // the signal to send
 	workers [][]process.Ref
 	state   machine.Request
 	// fallback is true if signal is a SIGTERM that the template did not ask for.
@@ -55,7 +54,7 @@ func (q *saveRequest) noteExits() {
 	}
 }
 
-// exited reports whether the given ranks, or else all, had exited at the last noteExits.
+// exited reports whether the given ranks, or all ranks if none is given, had exited at the last call of recordExits.
 func (q *saveRequest) exited(locals ...int) bool {
 	if len(locals) == 0 {
 		return !slices.Contains(q.gone, false)
@@ -63,7 +62,7 @@ func (q *saveRequest) exited(locals ...int) bool {
 	return !slices.ContainsFunc(locals, func(local int) bool { return !q.gone[local] })
 }
 
-// findWorkers fails unless every worker of every running rank handles the signal.
+// findWorkers returns the workers of each rank. It fails unless every worker of every running rank handles the signal.
 func (q *saveRequest) findWorkers(signal syscall.Signal) ([][]process.Ref, error) {
 	q.noteExits()
 	if q.order.Withheld&(1<<signal) != 0 {
@@ -106,7 +105,7 @@ func (q *saveRequest) prepare() bool {
 	return q.state.Signalled
 }
 
-// send passes each rank's workers to before, and then signals them.
+// send calls before with each rank's workers, and then signals them.
 func (q *saveRequest) send(before func(workers [][]process.Ref)) (err error) {
 	q.workers, err = q.findWorkers(q.signal)
 	if err != nil {
@@ -124,7 +123,7 @@ func (q *saveRequest) send(before func(workers [][]process.Ref)) (err error) {
 	return nil
 }
 
-// watchForHandlers notices that the program has installed its handlers since prepare.
+// watchForHandlers checks whether the program has installed its handlers since prepare.
 func (q *saveRequest) watchForHandlers() {
 	if q.state.Unhandled == "" || q.order.Signal == 0 || time.Since(q.checkedAt) < handlerInterval {
 		return
@@ -135,7 +134,7 @@ func (q *saveRequest) watchForHandlers() {
 	}
 }
 
-// answerDue reports whether the program may still begin a save in response to the signal.
+// responseDue reports whether the program may still begin a save in response to the signal.
 func (q *saveRequest) answerDue() bool {
 	declined := q.exited() || q.order.SelfSaving && time.Since(q.sentAt) > fallbackPatience
 	return q.state.Signalled && !(q.fallback && declined)
@@ -151,8 +150,8 @@ func (q *saveRequest) launcherOutlivingWorker() int {
 	return -1
 }
 
-// finished reports whether the ranks' exits show that their save is complete. A program that
-// saves on its own may handle SIGTERM only to exit, and a wrapper may die under a running program.
+// finished reports whether the ranks' exits show that their save is complete. Not every exit does: a program that
+// saves on its own schedule may handle SIGTERM only to exit, and a wrapper may die while its program still runs.
 func (q *saveRequest) finished() bool {
 	abnormal := func(c *process.Child) bool {
 		exit := c.Exit()

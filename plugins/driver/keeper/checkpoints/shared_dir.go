@@ -33,7 +33,7 @@ const (
 
 var errLocked = errors.New("an earlier attempt still holds its lock")
 
-// openSharedDir does not create a missing directory, whose file system may not be mounted.
+// openSharedDir opens a checkpoint_dir. It does not create a missing directory, because its file system may not be mounted.
 func openSharedDir(dir string) (*os.Root, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -48,7 +48,7 @@ func (m member) statSharedDir() error {
 	return err
 }
 
-// createSharedDir creates the gang's directory with what fill puts into a new root, or not at all.
+// createSharedDir atomically creates the gang's directory, with the content that fill writes into a staging directory.
 func (m member) createSharedDir(fill func(*os.Root) (savedir.Plan, error)) error {
 	staging := path.Join(sharedStaging, taskdir.RunName(m.run))
 	shared, err := openSharedDir(m.Settings.SharedDir)
@@ -76,8 +76,8 @@ func (m member) createSharedDir(fill func(*os.Root) (savedir.Plan, error)) error
 	return errors.Join(shared.Chmod(parent, 0o700), shared.Rename(parent, filepath.Base(m.run.GetGang())))
 }
 
-// lockSharedDir returns the attempt's lock. Member 0, which starts first, waits until no earlier
-// attempt holds one. That covers a keeper that is frozen, and so cannot enforce its lease.
+// lockSharedDir takes and returns the attempt's lock. Member 0, which starts first, waits until no earlier attempt
+// holds its lock. That protects against a keeper that is frozen, and so cannot enforce its lease.
 func (m member) lockSharedDir(ctx context.Context, post func(machine.Event)) (*os.File, error) {
 	dir := m.Settings.SharedDir
 	run := m.run
@@ -118,7 +118,7 @@ func awaitEarlierAttempts(ctx context.Context, run *linkpb.Run, post func(machin
 			}
 			return err
 		}
-		if waits > 0 { // the previous keeper may be about to release it
+		if waits > 0 { // the first wait is not reported, because the previous keeper may be about to release the lock
 			post(machine.StoreWaiting{Run: run, Locked: true, Err: err})
 		}
 		if err := retry.Sleep(ctx, lockRetry); err != nil {
@@ -127,7 +127,7 @@ func awaitEarlierAttempts(ctx context.Context, run *linkpb.Run, post func(machin
 	}
 }
 
-// removeEarlierLocks also keeps late members of those attempts from starting.
+// removeEarlierLocks removes the lock files of earlier attempts. That also keeps late members of those attempts from starting.
 func removeEarlierLocks(shared *os.Root, locks string, attempt int) error {
 	entries, err := fs.ReadDir(shared.FS(), locks)
 	if err != nil {
@@ -152,7 +152,7 @@ func removeEarlierLocks(shared *os.Root, locks string, attempt int) error {
 	return nil
 }
 
-// takeLock succeeds on a file system without locks, where only the lease separates attempts.
+// takeLock opens and locks a file. It also succeeds on a file system without locks, where only the lease separates attempts.
 func takeLock(shared *os.Root, name string, flags, how int) (*os.File, error) {
 	f, err := shared.OpenFile(name, flags, 0o600)
 	if err != nil {

@@ -26,10 +26,10 @@ import (
 // checkpointMount is the fixed path of a checkpoint directory's parent. Stored checkpoints contain it, so it must never change.
 const checkpointMount = "/run/gangd-rank"
 
-// canMount is false without CAP_SYS_ADMIN.
+// canMount reports whether this process can create mounts, which needs CAP_SYS_ADMIN.
 var canMount = sync.OnceValue(func() bool { return process.OnDisposableThread(process.UnshareMounts) == nil })
 
-// place returns the path at which a rank is to see the parent of its directory, and prepares that path.
+// place prepares and returns the path at which a rank will see the parent of its checkpoint directory.
 func (c *Dirs) place(ctx context.Context, rank int, post func(machine.Event)) (string, error) {
 	m := c.member
 	bind := m.lane.LauncherBind()
@@ -56,7 +56,7 @@ func (m member) moveForEngine(rank int) error {
 	return m.home(rank).moveTo(source)
 }
 
-// releasePaths undoes place, which returns each directory to its home.
+// releasePaths undoes place, and returns each directory to its home.
 func (c *Dirs) releasePaths() error {
 	var errs []error
 	for _, taken := range c.claims {
@@ -69,7 +69,7 @@ func (c *Dirs) releasePaths() error {
 	return errors.Join(errs...)
 }
 
-// linkNamedPath shows other lanes only a link into an allocation that they cannot enter.
+// linkNamedPath makes the named path a symbolic link. Other lanes see only a link into an allocation that they cannot enter.
 func (c *Dirs) linkNamedPath(ctx context.Context, rank int, post func(machine.Event)) (string, error) {
 	path, err := c.claimNamedPath(ctx, rank, home{}, post)
 	if err != nil {
@@ -100,7 +100,8 @@ func (c *Dirs) moveToNamedPath(ctx context.Context, rank int, post func(machine.
 	return path, os.Chmod(path, 0o700) // the allocation directory no longer keeps other users out
 }
 
-// claimNamedPath waits for an earlier attempt that still runs on this machine, but never for another gang.
+// claimNamedPath claims a rank's named path. It waits for an earlier attempt that still runs on this machine, but
+// never for another gang.
 func (c *Dirs) claimNamedPath(ctx context.Context, rank int, from home, post func(machine.Event)) (string, error) {
 	m := &c.member
 	if err := makePassable(namedPathsDir(m.lane)); err != nil {
@@ -124,7 +125,7 @@ func (c *Dirs) claimNamedPath(ctx context.Context, rank int, from home, post fun
 	return taken.path, nil
 }
 
-// makePassable creates a directory that other users can pass through but not list, whatever the umask is.
+// makeTraversable creates a directory that other users can traverse but not list, regardless of the umask.
 func makePassable(dir string) error {
 	if err := os.MkdirAll(dir, 0o711); err != nil {
 		return err

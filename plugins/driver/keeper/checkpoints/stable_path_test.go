@@ -48,7 +48,7 @@ func (m rootlessMachine) open(run *linkpb.Run, from Restored) (*Dirs, error) {
 	return u.OpenDirs(ctx, taskdir.Dir{Path: alloc}, run, from)
 }
 
-// start also writes a file, and returns the real path of the directory, which must have been empty.
+// start is like open, but also writes a file. It returns the real path of the directory, which must have been empty.
 func (m rootlessMachine) start(run *linkpb.Run, from Restored) (*Dirs, string) {
 	m.t.Helper()
 	dirs, err := m.open(run, from)
@@ -102,7 +102,7 @@ func TestNamedPath_SameOnAnotherNodeOfTheMachine(t *testing.T) {
 func TestNamedPath_KilledKeeperLosesNoFile(t *testing.T) {
 	m := newRootlessMachine(t)
 	killed, want := m.start(attemptOf("a", 1, 0), Restored{})
-	// As a killed keeper does, give up the lock and leave the rest.
+	// Imitate a killed keeper: release the lock, and clean up nothing else.
 	killed.claims[0].file.Close()
 	m.checkLocated(killed)
 	next, got := m.start(attemptOf("a", 2, 0), Restored{})

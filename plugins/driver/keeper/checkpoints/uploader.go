@@ -1,5 +1,5 @@
-// Package checkpoints transfers a lane's checkpoints to and from the blob store: the shards of a
-// runner, and the directories of a program with protocol "none". Package savedir judges those directories.
+// Package checkpoints transfers a lane's checkpoints to and from the blob store: the shards of a runner, and the
+// directories of a program with protocol "none". Package savedir tracks the state of the saves in those directories.
 package checkpoints
 
 import (
@@ -23,10 +23,10 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// commitTimeout bounds writing a manifest and pruning older checkpoints.
+// commitTimeout limits the time to write a manifest and prune older checkpoints.
 const commitTimeout = time.Minute
 
-// Uploader performs the machine's checkpoint actions in the background, and posts the answers.
+// Uploader performs the machine's checkpoint actions in the background, and posts their results as events.
 type Uploader struct {
 	Lane lane.Config
 	Post func(machine.Event)
@@ -41,11 +41,11 @@ type Uploader struct {
 	dirs atomic.Pointer[Dirs]
 	// release lets the latest collection upload. Only the keeper's loop uses the field.
 	release chan machine.Release
-	// resumed is nil unless the ranks are frozen. Only the loop uses it too.
+	// resumed is nil unless the ranks are frozen. Only the keeper's loop uses the field.
 	resumed chan struct{}
 }
 
-// Upload stores a runner's shard. The file is removed once it is durable, or of no use.
+// Upload uploads a runner's shard. The file is removed once it is durable, or no longer needed.
 func (u *Uploader) Upload(ctx context.Context, a machine.Upload) {
 	u.uploads.begin(ctx, func(ctx context.Context) {
 		e := machine.Uploaded{Attempt: a.Shard.Attempt, Step: a.Shard.I, Local: a.Local}
@@ -66,7 +66,7 @@ func (u *Uploader) Commit(ctx context.Context, a machine.Commit) {
 	})
 }
 
-// GiveUp cancels the uploads, and the commits if the action says so.
+// CancelUploads cancels the uploads and, if a.Commits is set, the commits.
 func (u *Uploader) GiveUp(a machine.GiveUp) {
 	u.uploads.giveUp()
 	if a.Commits {
@@ -137,13 +137,13 @@ func (u *Uploader) commit(ctx context.Context, a machine.Commit) error {
 // transfers is a group of uploads that are cancelled together.
 type transfers struct {
 	mu      sync.Mutex
-	ctx     context.Context // nil before the first transfer, and after giveUp
+	ctx     context.Context // nil before the first transfer, and after cancelAll
 	cancel  context.CancelFunc
 	running sync.WaitGroup
-	moved   atomic.Int64 // bytes, as a sign of progress
+	moved   atomic.Int64 // bytes transferred, as a sign of progress
 }
 
-// begin starts a transfer in the background.
+// start starts a transfer in the background.
 func (t *transfers) begin(ctx context.Context, transfer func(context.Context)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -163,19 +163,19 @@ func (t *transfers) giveUp() {
 	}
 }
 
-// end cancels all transfers and waits for them. None may begin meanwhile.
+// cancelAndWait cancels all transfers and waits for them. No transfer may start meanwhile.
 func (t *transfers) end() {
 	t.giveUp()
 	t.running.Wait()
 }
 
-// maxMeasuredEntries bounds the cost of measuring a runner's checkpoint directory.
+// maxMeasuredEntries limits the cost of measuring a runner's checkpoint directory.
 const maxMeasuredEntries = 20_000
 
-// Progress holds counters, of which only changes matter.
+// Progress holds activity counters. Only their changes are meaningful.
 type Progress struct{ Moved, Files, Logs int64 }
 
-// Progress also returns the current run, if it has protocol "none".
+// Progress returns the activity counters. It also returns the current run, if that has protocol "none".
 func (u *Uploader) Progress() (Progress, *linkpb.Run) {
 	moved := u.uploads.moved.Load()
 	dirs := u.dirs.Load()

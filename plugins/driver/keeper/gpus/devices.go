@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// usualDevices leads nowhere near a GPU. The numbers are those of Linux's
-// devices.txt.
+// defaultDevices are the devices that every lane may open. None of them gives access to a particular GPU. The numbers
+// are from Linux's devices.txt.
 var usualDevices = []cgroup.Device{
 	{Major: 1, Minor: 3},                            // null
 	{Major: 1, Minor: 5},                            // zero
@@ -28,19 +28,19 @@ var usualDevices = []cgroup.Device{
 	{Major: 5, Minor: 0},                            // tty
 	{Major: 5, Minor: 2},                            // ptmx
 	{Major: 136, Minor: cgroup.AnyMinor},            // pts/*
-	{Major: 10, Minor: 229},                         // fuse, by which launchers mount images,
-	{Major: 10, Minor: 237},                         // loop-control,
-	{Block: true, Major: 7, Minor: cgroup.AnyMinor}, // and loop*, by which root does
-	{Major: devfiles.NVIDIAMajor, Minor: devfiles.ControlMinor}, // of all GPUs, as those of nvidia-uvm
-	{Major: devfiles.NVIDIAMajor, Minor: devfiles.ModesetMinor}, //
+	{Major: 10, Minor: 229},                         // fuse, with which launchers mount images
+	{Major: 10, Minor: 237},                         // loop-control
+	{Block: true, Major: 7, Minor: cgroup.AnyMinor}, // loop*, with which root mounts images
+	{Major: devfiles.NVIDIAMajor, Minor: devfiles.ControlMinor}, // shared by all GPUs, like the nvidia-uvm devices
+	{Major: devfiles.NVIDIAMajor, Minor: devfiles.ModesetMinor}, // nvidia-modeset
 }
 
 // sharedDevices are the files of devices that move data between GPUs, disks and
 // other nodes. Their numbers differ from node to node.
 var sharedDevices = []string{"/dev/infiniband/*", "/dev/gdrdrv", "/dev/nvidia-fs*"}
 
-// createDevices makes the device files that the ranks cannot make themselves. A program
-// that does not need them still runs, so a failure is only a warning.
+// createDevices creates the device files that the ranks cannot create themselves. A program that does not need them
+// still runs, so a failure is only a warning.
 func (h Hook) createDevices(ctx context.Context, c lane.Config, channel int) {
 	if c.Node.MockNode != "" { // the host may have real GPUs, which are not ours
 		return
@@ -57,8 +57,8 @@ func (h Hook) createDevices(ctx context.Context, c lane.Config, channel int) {
 	}
 }
 
-// confine lets the ranks open their own GPUs and no others, where the node lets
-// it be done. more has the patterns of further files. It returns which GPUs they can open.
+// confine restricts the ranks to their own GPUs, if the node supports that. more holds glob patterns of additional
+// device files to allow. It returns the set of GPUs that the ranks can open.
 func (h Hook) confine(d *launch.LaneDraft, more []string) launch.GPUView {
 	devices, err := h.devices(d.Lane, more)
 	if err == nil {
@@ -71,7 +71,7 @@ func (h Hook) confine(d *launch.LaneDraft, more []string) launch.GPUView {
 	return viewOf(devices, len(d.Lane.GPUs))
 }
 
-// viewOf returns the view of a cgroup that allows these devices. The driver's setting devices can add GPUs.
+// viewOf returns the GPU view of a cgroup that allows these devices. The driver's devices setting can add GPUs to it.
 func viewOf(devices []cgroup.Device, laneGPUs int) launch.GPUView {
 	gpus := make(map[uint32]bool)
 	for _, d := range devices {
@@ -100,8 +100,8 @@ func (h Hook) devices(c lane.Config, more []string) ([]cgroup.Device, error) {
 	return devicesOf(h.Root, minors, more)
 }
 
-// devicesOf lists what the ranks of a lane may open, by the minor numbers of its
-// GPUs and the patterns of further files. The node's files are below root.
+// devicesOf returns the devices that a lane's ranks may open, given the minor numbers of its GPUs and the glob
+// patterns of additional device files. root is the root of the node's file system.
 func devicesOf(root string, minors []int, more []string) ([]cgroup.Device, error) {
 	devices := slices.Clone(usualDevices)
 	if uvm, err := devfiles.Host(root).Major(devfiles.UVM); err == nil {
@@ -129,8 +129,8 @@ func devicesOf(root string, minors []int, more []string) ([]cgroup.Device, error
 	return devices, nil
 }
 
-// partsOf returns the devices that open the MIG instances of a GPU; their
-// numbers are in files of the driver's.
+// migDevices returns the devices that give access to a GPU's MIG instances. It reads their numbers from the driver's
+// files in /proc.
 func partsOf(root string, minor int) ([]cgroup.Device, error) {
 	var parts []cgroup.Device
 	gpu := filepath.Join(root, "proc/driver/nvidia/capabilities", fmt.Sprintf("gpu%d", minor), "mig")

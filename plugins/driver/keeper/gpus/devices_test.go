@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 )
 
-// fakeNode has the files that tell a node's devices. Links to the kernel's own
-// stand for the device files: what counts is their number.
+// fakeNode creates the files that describe a node's devices. Links to real device files stand in for the GPUs' files,
+// because only the device numbers matter.
 func fakeNode(t *testing.T, files map[string]string) string {
 	t.Helper()
 	root := t.TempDir()

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// freeTimeout is how long a killed job's children may hold on to a GPU, and
-	// how long NVML may fail to tell.
+	// freeTimeout is how long to wait for a killed job's children to release a GPU, or for NVML to confirm that the
+	// GPU is free.
 	freeTimeout = 10 * time.Second
 	freeRecheck = 100 * time.Millisecond
 )
@@ -34,8 +34,8 @@ type NVML interface {
 	Throttle(uuid string) ([]string, error)
 }
 
-// Opener returns a function that opens NVML, and keeps it once that has succeeded. A node that
-// simulates its GPUs simulates NVML too, so a failure is never taken for a free GPU.
+// Opener returns a function that opens NVML, and caches it after the first success. A node that simulates its GPUs
+// simulates NVML too, so a failure to open NVML never counts as a free GPU.
 func Opener(c lane.Node, log hclog.Logger) func() (NVML, error) {
 	var mu sync.Mutex
 	var library *gpu.Library
@@ -56,10 +56,9 @@ func Opener(c lane.Node, log hclog.Logger) func() (NVML, error) {
 	}
 }
 
-// awaitFree returns when nobody uses the GPUs, or with an error that names who
-// still does after freeTimeout, or which GPU could not be asked and why. NVML
-// hangs with a GPU that does, so it is asked from a goroutine that can be left
-// behind.
+// awaitFree waits until no process uses the GPUs. After freeTimeout, it returns an error that names the remaining
+// processes, or the GPU that could not be queried and why. NVML hangs if a GPU hangs, so the query runs in a
+// goroutine that can be abandoned.
 func awaitFree(ctx context.Context, open func() (NVML, error), gpus []lane.GPU) error {
 	ctx, cancel := context.WithTimeout(ctx, freeTimeout)
 	defer cancel()
@@ -79,7 +78,7 @@ func awaitFree(ctx context.Context, open func() (NVML, error), gpus []lane.GPU) 
 	}
 }
 
-// holdersOf says why the GPUs are not known to be free, or "".
+// holdersOf describes why the GPUs are not known to be free, or returns "".
 func holdersOf(open func() (NVML, error), gpus []lane.GPU) string {
 	usage, err := open()
 	if err != nil {
@@ -102,8 +101,8 @@ func holdersOf(open func() (NVML, error), gpus []lane.GPU) string {
 	return strings.Join(holders, "; ")
 }
 
-// awaitEarlierLanes returns when nothing of earlier lanes is left on the GPUs: no
-// process, even of those that do not use them yet, and no memory.
+// awaitEarlierLanes waits until earlier lanes on these GPUs have left no GPU memory and no processes, including
+// processes that do not use the GPUs yet.
 func (h Hook) awaitEarlierLanes(ctx context.Context, d *launch.LaneDraft) error {
 	limit := time.Now().Add(freeTimeout)
 	for {
@@ -123,9 +122,8 @@ func (h Hook) awaitEarlierLanes(ctx context.Context, d *launch.LaneDraft) error 
 	}
 }
 
-// leftByOthers names the processes of another lane that had one of the GPUs, or
-// returns "". A lane whose end is recorded has none: its keeper saw to that. Those
-// of a keeper that was killed are ended by the driver plugin.
+// leftoverProcesses describes the processes of another lane that had one of the GPUs, or returns "". A lane whose
+// exit is recorded has none, because its keeper ended them. If the keeper was killed, the driver plugin ends them.
 func leftByOthers(own lane.Dir, gpus []lane.GPU) (string, error) {
 	dirs, err := lane.List(filepath.Dir(string(own)))
 	if err != nil {
@@ -137,7 +135,7 @@ func leftByOthers(own lane.Dir, gpus []lane.GPU) (string, error) {
 		}
 		c, err := dir.Config()
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // it has started nothing yet, or is being removed
+			continue // the lane has started nothing yet, or is being removed
 		}
 		if err != nil {
 			return "", err
@@ -161,7 +159,7 @@ func leftByOthers(own lane.Dir, gpus []lane.GPU) (string, error) {
 func ranksOf(dir lane.Dir) ([]int, error) {
 	k, err := dir.Keeper()
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // there were none yet
+		return nil, nil // the lane has not started any ranks yet
 	}
 	if err != nil {
 		return nil, err

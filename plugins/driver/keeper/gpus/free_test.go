@@ -50,12 +50,12 @@ func TestWhoHoldsAGPU(t *testing.T) {
 	}
 }
 
-// TestAGPUThatCannotBeAskedIsNotFree: NVML fails for a while, or for good.
+// NVML fails temporarily or permanently.
 func TestAGPUThatCannotBeAskedIsNotFree(t *testing.T) {
 	for name, c := range map[string]struct {
-		answers time.Duration // when NVML begins to answer
+		answers time.Duration // when NVML starts to respond
 		opens   time.Duration // when NVML can be opened
-		want    string        // of the error
+		want    string        // text of the expected error
 	}{
 		"answers soon":     {answers: 2 * time.Second},
 		"opens soon":       {opens: 2 * time.Second},
@@ -89,7 +89,7 @@ func TestAGPUThatCannotBeAskedIsNotFree(t *testing.T) {
 	}
 }
 
-// TestNVMLThatDoesNotReturn is left behind.
+// A call to NVML that hangs is abandoned.
 func TestNVMLThatDoesNotReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		unstuck := make(chan struct{})
@@ -113,7 +113,7 @@ func TestAnOpenNVMLIsKept(t *testing.T) {
 	}
 }
 
-// TestWithoutNVMLNothingIsFree, where the GPUs are not simulated.
+// This applies only if the GPUs are not simulated.
 func TestWithoutNVMLNothingIsFree(t *testing.T) {
 	open := Opener(lane.Node{}, hclog.NewNullLogger())
 	if _, err := open(); err == nil {

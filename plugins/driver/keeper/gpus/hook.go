@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// minSharedMiB is what should be free in /dev/shm when ranks start: NCCL takes
-// some MiB there for each pair of ranks, data loaders of PyTorch whole batches.
+// minSharedMiB is the recommended free space in /dev/shm when ranks start. NCCL uses a few MiB there for each pair of
+// ranks, and PyTorch's data loaders store whole batches there.
 const minSharedMiB = 1024
 
 // Hook is the launch.Hook for a lane's GPUs.
@@ -27,7 +27,7 @@ type Hook struct {
 	Group   cgroup.Group
 	Warn    func(string)
 	Spawner *process.Spawner
-	Root    string // of the node's files
+	Root    string // the root of the node's file system
 
 	view launch.GPUView
 }
@@ -73,8 +73,8 @@ func (h Hook) warnOfReplacedEnv(d *launch.LaneDraft) {
 	}
 }
 
-// warnOfLimits logs the node's limits that are too low. A program that reaches one ends with a bus
-// error, or with a message of NCCL's that does not name it.
+// warnOfLimits logs the node's resource limits that are too low. A program that reaches one of them fails with a bus
+// error, or with an NCCL message that does not name the limit.
 func warnOfLimits(d *launch.LaneDraft) {
 	sharedMiB := uint64(minSharedMiB)
 	var shm unix.Statfs_t
@@ -82,7 +82,7 @@ func warnOfLimits(d *launch.LaneDraft) {
 		sharedMiB = shm.Bavail * uint64(shm.Bsize) >> 20
 	}
 	locked := unix.Rlimit{Cur: unix.RLIM_INFINITY}
-	if _, err := os.Stat("/dev/infiniband"); err == nil { // only RDMA locks much
+	if _, err := os.Stat("/dev/infiniband"); err == nil { // only RDMA locks much memory
 		_ = unix.Getrlimit(unix.RLIMIT_MEMLOCK, &locked)
 	}
 	for _, lack := range lacks(sharedMiB, locked.Cur) {

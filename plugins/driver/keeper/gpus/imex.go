@@ -10,11 +10,11 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// sharedChannel is the IMEX channel of all lanes without one of their own. The operator or the NVIDIA driver creates it.
+// sharedChannel is the IMEX channel of all lanes without a dedicated one. The operator or the NVIDIA driver creates it.
 const sharedChannel = 0
 
-// imexChannel returns the channel of a lane that was opened for a tenant. Only one
-// that runs as the tenant's user is certain to serve no other tenant later.
+// imexChannel returns the channel of a lane that was opened for a tenant. A lane gets the tenant's dedicated channel
+// only if it runs as the tenant's user, because any other lane may serve another tenant later.
 func imexChannel(c lane.Config, tenant string) int {
 	if channel, assigned := c.Node.IMEXChannels[tenant]; assigned && c.RunAsTenant {
 		return channel

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// AllocID gives each later gang of a lane allocation and job IDs of its own, because jobs name their files by them.
+// AllocID gives each later gang of a lane unique allocation and job IDs, because jobs name their files after them.
 type AllocID struct{ launch.LaneOnly }
 
 func (AllocID) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneDraft) error {

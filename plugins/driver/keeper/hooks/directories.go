@@ -1,5 +1,5 @@
-// Package hooks implements launch.Hook for isolation, overrides, images, inputs, directories, NUMA and MPI.
-// A hook's exported fields are all that it uses besides the draft. The keeper lists the hooks in order.
+// Package hooks implements launch.Hook for isolation, overrides, images, inputs, directories, NUMA and MPI. A hook
+// depends only on the draft and on its own exported fields. The keeper defines the order of the hooks.
 package hooks
 
 import (

@@ -49,7 +49,7 @@ func (h *Downloads) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 	return dl.err
 }
 
-// Prefetch starts the download of a coming run. With the zero value, it only discards the previous one.
+// Prefetch starts the download for an upcoming run. If a is the zero value, it only discards the previous download.
 func (h *Downloads) Prefetch(ctx context.Context, a machine.Prefetch, task taskdir.Dir) (wait func() error) {
 	dl := h.start(ctx, machine.Dispatch(a), task)
 	return func() error {
@@ -58,10 +58,10 @@ func (h *Downloads) Prefetch(ctx context.Context, a machine.Prefetch, task taskd
 	}
 }
 
-// Bytes returns how much all runs have downloaded.
+// Bytes returns the total number of bytes downloaded for all runs.
 func (h *Downloads) Bytes() int64 { return h.bytes.Load() }
 
-// start returns a run's download, and starts it if necessary. That discards the previous one. It does not block.
+// start returns a run's download without blocking. If it has to start the download, it discards the previous one.
 func (h *Downloads) start(ctx context.Context, a machine.Dispatch, task taskdir.Dir) *download {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -24,9 +24,10 @@ import (
 )
 
 var (
-	// hostPathEnv are the variables with which a template points to software of the node.
+	// hostPathEnv lists the variables with which a template points to software installed on the node.
 	hostPathEnv = []string{"PATH", "LD_LIBRARY_PATH", "LD_PRELOAD", "PYTHONPATH", "PYTHONHOME", "VIRTUAL_ENV", "CONDA_PREFIX", "CUDA_HOME", "CUDA_PATH"}
-	// containerEnv holds defaults. Triton would need the image's ldconfig, and Open MPI refuses even an unprivileged root.
+	// containerEnv holds default variables. Without them, Triton would need the image's ldconfig, and Open MPI would
+	// refuse to run even as an unprivileged root.
 	containerEnv = []string{
 		"PATH=" + process.UsualPath, "TRITON_LIBCUDA_PATH=" + container.DriverDir, "OMPI_ALLOW_RUN_AS_ROOT=1", "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1",
 	}
@@ -71,7 +72,8 @@ func (h Image) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 	return containerError(d, err)
 }
 
-// PrepareRun has a program's containers deleted after later hooks have released their locks, because that can take long.
+// PrepareRun registers the deletion of a program's containers. Deleting can take long, so it happens after later
+// hooks have released their locks.
 func (Image) PrepareRun(_ context.Context, d *launch.RunDraft) error {
 	if d.Image != nil && !d.Lane.Resident() {
 		d.OnCleanup(func() {
@@ -114,8 +116,8 @@ func readImage(files *cache.Lease, c *container.Config) (config catalog.ImageCon
 	return config, err
 }
 
-// chooseUser applies the job's user, or else the image's. The ranks keep the host's if the job names
-// that, or if a release has stored the image, without its USER and its files' owners.
+// chooseUser applies the job's user, or else the image's. The ranks keep the host user in two cases: if the job names
+// that user, or if an earlier release stored the image without its USER and its files' owners.
 func chooseUser(c *container.Config, image catalog.ImageConfig, job *gang.Jobspec, run *linkpb.Run) error {
 	named := string(cmp.Or(job, &gang.Jobspec{}).User)
 	switch {
@@ -178,7 +180,8 @@ func (Containers) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 	return containerError(&d.LaneDraft, d.CreateContainers(ctx))
 }
 
-// containerError charges an invalid image, command or mount to the gang if that has chosen any, and otherwise to the template.
+// containerError blames an invalid image, command or mount on the gang if the gang chose any of them, and otherwise
+// on the template.
 func containerError(d *launch.LaneDraft, err error) error {
 	switch o := d.Overrides; {
 	case !errors.As(err, new(*container.InputError)):

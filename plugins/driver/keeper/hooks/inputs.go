@@ -67,7 +67,7 @@ func (h Inputs) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 	})
 }
 
-// fetchFiles downloads the gang's files and project. The user gets their directory only when it is complete.
+// fetchFiles downloads the gang's files and project. The user becomes the owner of their directory only when it is complete.
 func fetchFiles(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft) error {
 	task := d.Task
 	o := &d.Overrides
@@ -123,7 +123,7 @@ func fetchOutputs(ctx context.Context, run *linkpb.Run, task taskdir.Dir, inputs
 	})
 }
 
-// fetchEach closes dir to the ranks, and calls fetch for the keys of items in parallel.
+// fetchEach makes dir inaccessible to the ranks, and calls fetch for the keys of items in parallel.
 func fetchEach[T any](ctx context.Context, run *linkpb.Run, dir *os.Root, items map[string]T, fetch func(context.Context, *blob.Store, string) error) error {
 	if err := dir.Chmod(".", 0o700); err != nil {
 		return err
@@ -184,7 +184,7 @@ func fetchFile(ctx context.Context, from *blob.Store, a gang.Artifact, into *os.
 	return errors.Join(from.Fetch(ctx, a, f), f.Close())
 }
 
-// blameInput marks the errors that every attempt would meet: a lost or damaged blob, and those in more.
+// blameInput marks the errors that every attempt would get as invalid input: a lost or damaged blob, and the errors in more.
 func blameInput(err error, more ...error) error {
 	for _, permanent := range append(more, blob.ErrNotFound, blob.ErrDamaged) {
 		if errors.Is(err, permanent) {

@@ -40,7 +40,7 @@ func newTestLane(t *testing.T) testLane {
 	return l
 }
 
-// order prepares a run, and returns what its first rank is sent.
+// order prepares a run, and returns the order for its first rank.
 func (l testLane) order(t *testing.T, a machine.Dispatch) runner.Order {
 	t.Helper()
 	c, err := l.PrepareRun(t.Context(), a)
@@ -50,7 +50,7 @@ func (l testLane) order(t *testing.T, a machine.Dispatch) runner.Order {
 	return c.Order(0)
 }
 
-// given is a run with a picture, and the directory that is its blob store.
+// runWithInput returns a run with an input image, and the directory of its blob store.
 func given(t *testing.T) (run *linkpb.Run, blobs string) {
 	t.Helper()
 	blobs = t.TempDir()
@@ -88,7 +88,7 @@ func TestRanksFindWhatTheirGangWasGiven(t *testing.T) {
 	}
 }
 
-// What another attempt would meet, too, is told from what it would not.
+// Errors that another attempt would also get are distinguished from transient errors.
 func TestInputsThatCannotBeHad(t *testing.T) {
 	for name, c := range map[string]struct {
 		spoil func(t *testing.T, run *linkpb.Run, blobs string) error

@@ -31,12 +31,12 @@ var (
 	systemDirs = []string{"/dev", "/run", "/var"}
 )
 
-// Isolation separates the lane from others, and gives it to its tenant's user.
+// Isolation separates the lane from other lanes, and makes it run as its tenant's user.
 type Isolation struct {
 	launch.LaneOnly
 	Spawner *process.Spawner
 
-	// worldWritable is found once, because the search would delay each gang of a reused lane.
+	// worldWritable caches the result of findWorldWritable, because the search would delay each gang of a reused lane.
 	worldWritable []string
 	searched      bool
 }
@@ -73,12 +73,12 @@ func (h *Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.
 		}
 	}
 	if dir := d.Lane.AllocDir; d.Lane.RunAsTenant || d.Lane.Overrides != nil {
-		// Nomad resets the permissions when it restarts, and the mount binds only this lane, so both are needed.
+		// Both are needed: Nomad resets the permissions when it restarts, and the read-only mount affects only this lane.
 		if err := errors.Join(dir.ProtectLogs(d.Lane.MountTargets()), h.Spawner.MountReadOnly(dir.Logs())); err != nil {
 			d.Log.Warn("failed to protect Nomad's logs from the ranks", "error", err)
 		}
 	}
-	if a.Again && os.Geteuid() == 0 { // they hold the output of earlier gangs
+	if a.Again && os.Geteuid() == 0 { // the logs hold the output of earlier gangs
 		if err := errors.Join(os.Chmod(d.Lane.AllocDir.Logs(), 0o700), h.Spawner.Hide(d.Lane.AllocDir.Logs())); err != nil {
 			d.Log.Warn("failed to hide Nomad's logs from the ranks", "error", err)
 		}
@@ -87,7 +87,7 @@ func (h *Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.
 	return nil
 }
 
-// confineFixedUser keeps tenants' code from the world-writable directories of other tasks, which may run as root.
+// confineFixedUser keeps tenants' code out of the world-writable directories of other tasks, which may run as root.
 func (h *Isolation) confineFixedUser(d *launch.LaneDraft) error {
 	view := ownAllocation(d)
 	if err := h.Spawner.Cover(view); err != nil {
@@ -102,7 +102,7 @@ func (h *Isolation) confineFixedUser(d *launch.LaneDraft) error {
 	return nil
 }
 
-// becomeTenant gives the lane to the user of the gang that it was opened for.
+// becomeTenant makes the lane run as the user of the gang that it was opened for.
 func (h *Isolation) becomeTenant(d *launch.LaneDraft, run *linkpb.Run, temp string) (account, error) {
 	if run.GetRunAs() == "" {
 		return account{}, fmt.Errorf(`%w: the template did not have run_as = "tenant" when the gang was accepted: submit it again`, machine.ErrInput)
@@ -133,7 +133,7 @@ func (h *Isolation) findWorldWritable(d *launch.LaneDraft, a account) ([]string,
 		return h.worldWritable, nil
 	}
 	roots := systemDirs
-	if d.Lane.Container != nil { // it sees the others only through the binds that it asks for
+	if d.Lane.Container != nil { // a container sees the other directories only through the binds that it requests
 		roots = []string{"/dev"}
 	}
 	own := []string{tempMount, filepath.Dir(string(d.Lane.AllocDir)), string(d.LaneDir), d.Lane.Checkpoint.SharedDir, a.home}
@@ -146,7 +146,7 @@ func (h *Isolation) findWorldWritable(d *launch.LaneDraft, a account) ([]string,
 	return dirs, nil
 }
 
-// ownAllocation hides the node's other allocations.
+// ownAllocation returns a view that hides the node's other allocations.
 func ownAllocation(d *launch.LaneDraft) process.Isolation {
 	view := process.Isolation{
 		Hide: []string{filepath.Dir(string(d.Lane.AllocDir))},
@@ -159,7 +159,7 @@ func ownAllocation(d *launch.LaneDraft) process.Isolation {
 	return view
 }
 
-// tenantView also hides other models' weights and the host's temporary files.
+// tenantView extends ownAllocation to hide other models' weights and the host's temporary files.
 func tenantView(d *launch.LaneDraft, a account, temp string) (process.Isolation, error) {
 	view := ownAllocation(d)
 	view.Hide = append(view.Hide, d.Lane.Node.WeightsDir)
@@ -214,7 +214,7 @@ func (a account) accountFiles(dir allocdir.Dir) ([]process.Bind, error) {
 	return files, nil
 }
 
-// findAccount resolves a user. name and home are used unless the node has the account, and its home directory.
+// findAccount resolves a user. name and home are the fallbacks if the node lacks the account or its home directory.
 func findAccount(u gang.UnixUser, name, home string) (account, error) {
 	a := account{name: name, home: home, missingEntries: make(map[string]string)}
 	uid, gid, numeric := u.IDs()

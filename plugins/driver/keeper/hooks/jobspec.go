@@ -50,7 +50,7 @@ func createJobspecFiles(d *launch.LaneDraft, j *gang.Jobspec) error {
 			return fmt.Errorf("%w: template %q: %w", machine.ErrInput, file.Destination, err)
 		}
 	}
-	for _, bind := range j.Binds { // Docker creates a missing source; the container's set-up reports any other fault
+	for _, bind := range j.Binds { // Docker creates a missing source; the container's setup reports any other error
 		if source := d.Task.Join(bind.Source); source == d.BindSource(bind) && !onVolume(d, source) {
 			if dir, err := d.Task.Create(bind.Source, d.Task.User); err == nil {
 				dir.Close()
@@ -73,7 +73,7 @@ func writeJobspecFile(d *launch.LaneDraft, file gang.JobspecFile, replace bool) 
 	defer dir.Close()
 	name := filepath.Base(file.Destination)
 	if replace {
-		_ = dir.Remove(name) // if it stays, the exclusive creation fails
+		_ = dir.Remove(name) // if this fails, so does the exclusive creation
 	}
 	return taskdir.WriteNew(dir, name, file.Data, fs.FileMode(file.Mode), d.Task.User)
 }

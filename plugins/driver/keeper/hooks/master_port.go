@@ -9,9 +9,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// MasterPort finds a port for the first rank to listen on, and keeps other lanes away from it
-// until this lane's next reservation. Another program may still take it before the rank does, or
-// connect from it. The rank then fails to listen, and gangd retries with another port.
+// MasterPort finds a port for the first rank to listen on, and keeps other lanes from using it until this lane's next
+// reservation. Another program may still bind the port before the rank does, or use it as a source port. The rank
+// then fails to listen, and gangd retries with another port.
 type MasterPort struct {
 	launch.RunOnly
 	held *portrange.Reservation

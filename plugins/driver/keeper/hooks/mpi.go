@@ -78,8 +78,8 @@ func (h MPI) PrepareRun(ctx context.Context, d *launch.RunDraft) (err error) {
 	return nil
 }
 
-// hostsOf names a run's members in order. MPI would take members with one address for one node, so
-// in a gang that can use MPI, all but the first of them get a loopback address of their own.
+// hostsOf returns the host of each of a run's members, in member order. MPI would treat members with the same address
+// as one node. If the gang can use MPI, all but the first of such members therefore get a unique loopback address.
 func hostsOf(run *linkpb.Run, ranks int, distinct bool) (hosts []string) {
 	taken := make(map[string]bool)
 	for rank := 0; rank < len(run.GetPeers()); rank += ranks {
@@ -103,7 +103,7 @@ func writeHosts(d *launch.RunDraft, name, format string, hosts []string) error {
 	return d.Task.WriteLocal(name, lines.String())
 }
 
-// setDefaults sets the variables that the program does not.
+// setDefaults sets each variable in env unless the program already sets it.
 func setDefaults(d *launch.RunDraft, env map[string]string) {
 	maps.DeleteFunc(env, func(name, _ string) bool { _, set := d.Program.Env[name]; return set })
 	maps.Copy(d.Env, env)
@@ -124,7 +124,7 @@ func configureSlots(d *launch.RunDraft, hosts []string) error {
 	return errors.Join(writeHosts(d, openMPIHostfile, openMPIHostLine, hosts), writeHosts(d, hydraHostfile, "%s:%d\n", hosts))
 }
 
-// hostMembers sets up member 0 of several.
+// hostMembers sets up member 0 of a gang with several members.
 func (h MPI) hostMembers(ctx context.Context, d *launch.RunDraft, hosts []string) error {
 	if err := configureSlots(d, hosts); err != nil {
 		return err
@@ -185,10 +185,10 @@ func installShell(task taskdir.Dir) (net.Listener, error) {
 	return socket, nil
 }
 
-// joinMemberZero runs member 0's commands until that has ended.
+// joinMemberZero runs the commands that member 0 sends, until member 0 has ended.
 func (h MPI) joinMemberZero(ctx context.Context, d *launch.RunDraft, hosts []string) {
 	run := d.Run
-	// Open MPI tells nodes apart by their host names, and would try to share memory with the other lane.
+	// Open MPI distinguishes nodes by their host names, and would try to share memory with the other lane.
 	if own := hosts[run.GetMember()]; !slices.Contains(run.GetPeers(), own) {
 		if err := h.Spawner.SetHostname(own); err != nil {
 			d.Log.Warn("MPI cannot tell this member from others on its host", "error", err)

@@ -22,7 +22,7 @@ const (
 )
 
 var (
-	// ncclSettings are the variables by which an operator takes over NCCL's choice of adapters.
+	// ncclSettings are the variables with which an operator controls NCCL's choice of adapters.
 	ncclSettings    = []string{envNCCLAdapters, "NCCL_TOPO_FILE", "NCCL_GRAPH_FILE", "NCCL_CONF_FILE"}
 	ncclSettingLine = regexp.MustCompile(`(?m)^\s*(` + strings.Join(ncclSettings, "|") + `)=`)
 )
@@ -30,7 +30,7 @@ var (
 // NUMA binds each rank to the CPUs, memory and RDMA adapters near its GPUs. It reads the topology
 // whenever ranks are about to start, because ports fail and Nomad's cpuset changes during a lane's life.
 type NUMA struct {
-	Root string // of the node's files
+	Root string // the root of the node's file system
 }
 
 func (h NUMA) PrepareLane(_ context.Context, _ machine.Prepare, d *launch.LaneDraft) error {
@@ -61,7 +61,7 @@ func (h NUMA) locate(d *launch.LaneDraft) {
 	if len(d.Lane.Node.Rails) == 0 {
 		adapters = sysfs.Adapters()
 	}
-	// NCCL routes through the adapters of a rank's neighbors, so all ranks get the lane's.
+	// NCCL routes through the adapters of a rank's neighbors, so every rank gets all of the lane's adapters.
 	forNCCL := adapters.ForNCCL(busIDs)
 	if len(forNCCL) > 0 && h.ncclIsConfigured(d) {
 		forNCCL = nil
@@ -96,7 +96,7 @@ func (h NUMA) ncclIsConfigured(d *launch.LaneDraft) bool {
 			return true
 		}
 	}
-	// A user's file is not opened as root.
+	// The keeper must not open a user's file as root, so it only checks that the file exists.
 	return h.exists(filepath.Join(d.Program.Env["HOME"], ncclUserFile)) || h.exists(filepath.Join(d.IsolationEnv["HOME"], ncclUserFile))
 }
 
@@ -105,7 +105,8 @@ func (h NUMA) exists(path string) bool {
 	return err == nil
 }
 
-// containerConfiguresNCCL looks at the container's own variables and files. Nomad's environment and the host's home directories stay outside.
+// containerConfiguresNCCL reports whether the container's own variables or files configure NCCL. Nomad's environment
+// and the host's home directories are not visible in it.
 func containerConfiguresNCCL(d *launch.LaneDraft) bool {
 	env := d.ConfiguredContainerEnv()
 	for _, name := range ncclSettings {

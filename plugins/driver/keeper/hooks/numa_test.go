@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/topology/topologytest"
 )
 
-// A derived NCCL_IB_HCA must give way exactly to the settings that NCCL finds inside the container.
+// A derived NCCL_IB_HCA must be omitted exactly when NCCL finds other settings inside the container.
 func TestNUMA_AdaptersInAContainer(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Fatal("images need root")

@@ -8,13 +8,13 @@ import (
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
-// Output registers the directories in which a run writes, so that its files are kept however
-// its run ends. It records what they already hold, so it must follow every hook that creates files.
+// Output registers the directories in which a run writes, so that its files are kept however the run ends. It records
+// their existing content, so it must follow every hook that creates files.
 type Output struct{ launch.RunOnly }
 
 func (Output) PrepareRun(_ context.Context, d *launch.RunDraft) error {
 	if d.Lane.Resident() && d.Run.GetVideo() {
-		return nil // only its validated result may leave the node
+		return nil // only a runner's validated result may leave the node
 	}
 	dirs, err := d.OutputDirs()
 	if err == nil {

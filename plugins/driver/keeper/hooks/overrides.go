@@ -55,7 +55,7 @@ func (h Overrides) PrepareLane(ctx context.Context, a machine.Prepare, d *launch
 	return nil
 }
 
-// checkOverrides repeats the checks of the submission: the template may have changed since, and only
+// checkOverrides repeats the validation that was done at submission: the template may have changed since, and only
 // the node knows which IDs the task's user has.
 func checkOverrides(d *launch.LaneDraft, run *linkpb.Run) (*gang.Overrides, error) {
 	o := new(gang.Overrides)
@@ -90,7 +90,7 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 	p.Env = map[string]string{envFilesDir: files}
 	maps.Copy(p.Env, c.Env)
 	if o.Jobspec != nil {
-		delete(p.Env, "NOMAD_JOB_PARENT_ID") // it describes the lane
+		delete(p.Env, "NOMAD_JOB_PARENT_ID") // it describes the lane's job, not the gang's
 	}
 	dir := workDir(c, o)
 	if c.Wrapped() {
@@ -110,7 +110,7 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 	p.Dir = cmp.Or(dir, p.Dir)
 	if o.Command != "" {
 		base := p.Dir
-		if o.Jobspec != nil && len(o.Project) == 0 { // as in Nomad, whatever work_dir is
+		if o.Jobspec != nil && len(o.Project) == 0 { // as in Nomad, regardless of work_dir
 			base = c.TaskDir
 		} else if _, missing := os.Lstat(filepath.Join(base, command)); missing != nil && len(o.Project) > 0 {
 			base = files

@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// dependantRun takes a file, an array of files, and a directory that two members wrote.
-// It also returns the path of the last member's archive.
+// dependantRun returns a run whose inputs are a file, an array of files, and a directory that two members wrote. It
+// also returns the path of the last member's archive.
 func dependantRun(t *testing.T) (*linkpb.Run, string) {
 	dir := t.TempDir()
 	store, err := blob.Open(t.Context(), "file://"+dir)

@@ -16,8 +16,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
 
-// fetchProject adds the gang's project to the directory of its files. Those, volumes and a job's templates
-// take precedence. The latter two are linked, so that a relative path such as local/run.sh still works.
+// fetchProject adds the gang's project to the directory of the gang's files. Those files, volumes and a job's
+// templates take precedence over the project. Volumes and templates are linked into the directory, so that a relative
+// path such as local/run.sh still works.
 func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir *os.Root) error {
 	store, err := blob.Open(ctx, run.GetBlobUrl())
 	if err != nil {
@@ -30,7 +31,7 @@ func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir
 	}
 	for _, name := range d.Destinations() {
 		if filepath.IsLocal(name) && err == nil {
-			target, _ := filepath.Rel(filepath.Dir(filepath.Join(taskdir.Files, name)), name) // both are local
+			target, _ := filepath.Rel(filepath.Dir(filepath.Join(taskdir.Files, name)), name) // cannot fail, because both paths are local
 			err = project.Link(target, name)
 		}
 	}
@@ -53,8 +54,8 @@ func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir
 	return nil
 }
 
-// linkAlloc keeps the relative paths by which a Nomad task writes its results: ../alloc and, except
-// with raw_exec, alloc/data. The project is in local/.
+// linkAlloc adds links for the relative paths by which a Nomad task writes its results: ../alloc and, except with
+// raw_exec, alloc/data. They are needed because the project is in local/.
 func linkAlloc(d *launch.LaneDraft, project *dirtar.Project) error {
 	local, err := taskdir.Open(d.Task.Path, "local")
 	if err != nil {
@@ -66,7 +67,7 @@ func linkAlloc(d *launch.LaneDraft, project *dirtar.Project) error {
 	}
 	_, err = project.Dir.Lstat("alloc/data")
 	if _, notLink := project.Dir.Readlink("alloc"); notLink == nil || !errors.Is(err, fs.ErrNotExist) {
-		return nil // the project has its own, whose changes are output too
+		return nil // the project has its own directory there, whose changes are output too
 	}
 	return project.Link("../../alloc/data", "alloc/data")
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// Rendezvous gives the runners of a template with load_together their place in the gang before they load.
+// Rendezvous gives the runners of a template with load_together their ranks in the gang before they load the model.
 type Rendezvous struct{ launch.LaneOnly }
 
 func (Rendezvous) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneDraft) error {

@@ -9,8 +9,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 )
 
-// markVariables marks the run variables in a gang's args and env. For a job in which `gangd submit` has done
-// that, it inserts the values of the node's environment instead. A gang with expand_variables = false has none.
+// markVariables marks the references to run variables in a gang's args and env. If `gangd submit` has already marked
+// them in a job, it inserts the values from the node's environment instead. A gang with expand_variables = false has
+// no references.
 func markVariables(d *launch.LaneDraft, o *gang.Overrides) (err error) {
 	rewrite := func(text string) string { return taskconfig.DeferRunVariables(text, nil) }
 	if o.Literal {

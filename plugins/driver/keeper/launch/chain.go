@@ -22,7 +22,7 @@ import (
 type Hook interface {
 	// PrepareLane is called before any rank starts, and again after each Chain.Reset. ctx lasts as long as the keeper.
 	PrepareLane(ctx context.Context, a machine.Prepare, d *LaneDraft) error
-	// PrepareRun is called before each run. ctx ends when the ranks have finished or left the run.
+	// PrepareRun is called before each run. ctx ends when the ranks have finished or aborted the run.
 	PrepareRun(ctx context.Context, d *RunDraft) error
 }
 
@@ -36,7 +36,7 @@ type RunOnly struct{}
 
 func (RunOnly) PrepareLane(context.Context, machine.Prepare, *LaneDraft) error { return nil }
 
-// Chain calls hooks in order, up to the first that fails. It prepares one run at a time.
+// Chain calls hooks in order, and stops at the first that fails. It prepares one run at a time.
 type Chain struct {
 	hooks                     []Hook
 	initial                   *Config
@@ -44,7 +44,7 @@ type Chain struct {
 	laneCleanups, runCleanups cleanups
 }
 
-// NewChain starts from the template's program and user.
+// NewChain returns a chain whose initial configuration has the template's program and user.
 func NewChain(dir lane.Dir, c lane.Config, user *process.Credential, log hclog.Logger, hooks ...Hook) *Chain {
 	chain := &Chain{hooks: hooks}
 	d := LaneDraft{Log: log, Lane: c, LaneDir: dir, Task: taskdir.Dir{Path: c.TaskDir, User: user}, Program: TemplateProgram(c)}
@@ -54,10 +54,11 @@ func NewChain(dir lane.Dir, c lane.Config, user *process.Credential, log hclog.L
 	return chain
 }
 
-// Latest returns the configuration of the latest run, or else the lane's as far as it is prepared.
+// Latest returns the configuration of the latest run. Without a run, it returns the lane's configuration as far as it
+// is prepared.
 func (c *Chain) Latest() *Config { return cmp.Or(c.run.Load(), c.lane.Load()) }
 
-// PrepareLane returns the configuration that all runs start from.
+// PrepareLane runs the hooks for the lane, and returns the configuration that all runs start from.
 func (c *Chain) PrepareLane(ctx context.Context, a machine.Prepare) (*Config, error) {
 	for _, hook := range c.hooks {
 		d := c.lane.Load().draft(&c.laneCleanups)
@@ -69,7 +70,7 @@ func (c *Chain) PrepareLane(ctx context.Context, a machine.Prepare) (*Config, er
 	return c.lane.Load(), nil
 }
 
-// PrepareRun returns the configuration of a run. Nothing in it comes from an earlier run.
+// PrepareRun runs the hooks for a run, and returns its configuration. Nothing in it comes from an earlier run.
 func (c *Chain) PrepareRun(ctx context.Context, a machine.Dispatch) (*Config, error) {
 	d := RunDraft{LaneDraft: c.lane.Load().draft(&c.runCleanups), Dispatch: a, Env: make(map[string]string)}
 	for _, hook := range c.hooks {
@@ -81,13 +82,13 @@ func (c *Chain) PrepareRun(ctx context.Context, a machine.Dispatch) (*Config, er
 	return c.run.Load(), nil
 }
 
-// CleanUpRun undoes PrepareRun in reverse order, also if that has failed.
+// CleanUpRun undoes PrepareRun in reverse order, even if PrepareRun failed.
 func (c *Chain) CleanUpRun() { c.runCleanups.unwind() }
 
-// CleanUpLane does the same for PrepareLane. It does not wait for a hook that is still running.
+// CleanUpLane undoes PrepareLane in reverse order. It does not wait for a hook that is still running.
 func (c *Chain) CleanUpLane() { c.laneCleanups.unwind() }
 
-// Reset follows CleanUpRun, and discards all that the hooks have prepared. None may be running.
+// Reset discards everything that the hooks have prepared. It must be called after CleanUpRun, while no hook is running.
 func (c *Chain) Reset() {
 	c.CleanUpLane()
 	c.run.Store(nil)

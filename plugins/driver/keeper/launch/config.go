@@ -37,8 +37,8 @@ func (c *Config) KillSignal() syscall.Signal {
 	return 0
 }
 
-// Rank returns a rank's command: from the lane's configuration a resident one, and otherwise one for
-// the run. It also makes the rank's mounts, so the command must be started before the next call.
+// Rank returns a rank's command. A lane's Config yields a resident rank, and a run's Config yields a rank for that
+// run. Rank also creates the rank's mounts, so the command must be started before the next call.
 func (c *Config) Rank(local int) (process.Command, error) {
 	d := &c.d
 	command, err := d.resolve(d.command(local, d.rankEnv(local)), local)
@@ -49,7 +49,7 @@ func (c *Config) Rank(local int) (process.Command, error) {
 	return d.inContainer(command, local), err
 }
 
-// rankEnv returns a rank's own variables, and makes its mounts.
+// rankEnv returns a rank's own variables, and creates its mounts.
 func (d *RunDraft) rankEnv(local int) map[string]string {
 	if d.Run == nil {
 		env := map[string]string{runner.EnvSocket: d.LaneDir.RunnerSocket(local)}
@@ -61,7 +61,7 @@ func (d *RunDraft) rankEnv(local int) map[string]string {
 	return d.runEnv(local)
 }
 
-// Order returns the message that gives the run to a resident rank.
+// Order returns the message that starts the run on a resident rank.
 func (c *Config) Order(local int) runner.Order {
 	d := &c.d
 	run := c.d.Run
@@ -79,10 +79,10 @@ func (c *Config) Order(local int) runner.Order {
 	}
 }
 
-// RestoreWarning says how the run's restored files may differ from what it saved, or is empty.
+// RestoreWarning describes how the run's restored files may differ from what it saved, or returns "".
 func (c *Config) RestoreWarning() string { return c.d.Restored.Warning() }
 
-// Started is called once all ranks have the run. On member 0, it returns what the others need to join.
+// Started must be called once all ranks have received the run. On member 0, it returns what the other members need to join.
 func (c *Config) Started() (masterPort uint32, rshTicket []byte) {
 	if c.d.Serve != nil {
 		go c.d.Serve()
@@ -115,7 +115,7 @@ func (d *RunDraft) sharedPaths(texts ...string) []string {
 	return texts
 }
 
-// maxCommandBytes is the most that Linux lets a process start with.
+// maxCommandBytes is Linux's limit on the total size of a new process's arguments and environment.
 const maxCommandBytes = 6 << 20
 
 // sourceAndExec reads the file in $0, and executes the remaining arguments.
@@ -125,7 +125,7 @@ const sourceAndExec = `. "$0" && exec "$@"`
 // therefore has gangd's value, even if the program gets another or none.
 func (d *RunDraft) resolve(c process.Command, local int) (process.Command, error) {
 	rootByDefault := d.Lane.User == "" && d.Task.User.Privileged()
-	if rootByDefault || d.Lane.RunAsService { // no tenant's code may run as either
+	if rootByDefault || d.Lane.RunAsService { // a tenant's code must not run as root or as the service user
 		if err := taskconfig.CheckScriptParams(c.Argv, envMap(c.Env)); err != nil {
 			return c, fmt.Errorf("%w: %w", machine.ErrInput, err)
 		}
@@ -173,8 +173,8 @@ func (d *RunDraft) gangEnv(env []string) ([]string, error) {
 	return expanded.Argv, nil
 }
 
-// passLauncher delivers the gang's variables past a launcher, through a file in NOMAD_TASK_DIR. Arguments would
-// show in the process list, and the launcher's own environment is not the gang's to set.
+// passLauncher delivers the gang's variables to the program behind a launcher, through a file in NOMAD_TASK_DIR.
+// Arguments would show in the process list, and the gang must not control the launcher's own environment.
 func (d *RunDraft) passLauncher(c process.Command, env []string, local int) (process.Command, error) {
 	var script strings.Builder
 	for _, variable := range env {
@@ -199,7 +199,7 @@ func expandCommand(c process.Command) (process.Command, error) {
 	size := 0
 	for i, text := range texts {
 		if i >= len(c.Argv) && strings.HasPrefix(text, "GANGD_PARAM") {
-			continue // params are data
+			continue // params are data, and are not expanded
 		}
 		var err error
 		texts[i], err = taskconfig.ExpandRunVariables(text, values)

@@ -47,7 +47,7 @@ func (d *RunDraft) CreateContainers(ctx context.Context) error {
 	return nil
 }
 
-// inContainer moves a resolved command into a rank's container, if the lane has an image.
+// inContainer wraps a resolved command so that it runs in a rank's container, if the lane has an image.
 func (d *RunDraft) inContainer(c process.Command, local int) process.Command {
 	if d.Image == nil {
 		return c
@@ -55,7 +55,8 @@ func (d *RunDraft) inContainer(c process.Command, local int) process.Command {
 	return d.Containers[local].Command(c)
 }
 
-// containerSpec shows gangd's directories at the same paths as outside. env holds a rank's own variables.
+// containerSpec returns the spec of a rank's container, which has gangd's directories at the same paths as the host.
+// env holds the rank's own variables.
 func (d *RunDraft) containerSpec(env map[string]string) (s container.Spec) {
 	var saves string
 	if dir := env[checkpoints.EnvDir]; dir != "" {
@@ -88,11 +89,11 @@ func (d *LaneDraft) volumeBinds() []container.Bind {
 	for _, dir := range d.Image.HostDirs {
 		binds = append(binds, container.Bind{Source: dir, Target: dir})
 	}
-	for _, v := range d.Overrides.Destinations() { // as in Docker, a relative one starts at the root
+	for _, v := range d.Overrides.Destinations() { // as in Docker, a relative destination starts at the root
 		binds = append(binds, container.Bind{Source: gang.VolumePath(v.Source), Target: filepath.Join("/", v.Destination), ReadOnly: v.ReadOnly})
 	}
 	for _, m := range d.Lane.Mounts {
-		if !strings.HasPrefix(m.Target, d.Task.Path+"/") { // those come with the task directory
+		if !strings.HasPrefix(m.Target, d.Task.Path+"/") { // mounts in the task directory are included in its bind
 			binds = append(binds, container.Bind{Source: m.Target, Target: m.Target, ReadOnly: m.ReadOnly})
 		}
 	}
@@ -112,8 +113,9 @@ func (d *LaneDraft) MountsAt(path string) bool {
 	return slices.ContainsFunc(d.volumeBinds(), func(b container.Bind) bool { return b.Target == path })
 }
 
-// mountOrder puts gangd's directories before the volumes, so that it creates no mount point in one. A directory
-// that a read-only volume shows at its own path is mounted again, to stay writable. Parents come first.
+// mountOrder orders the binds of a container. It puts gangd's directories before the volumes, so that no mount point
+// is created in a volume. A directory that a read-only volume would cover at its own path is mounted again, to stay
+// writable. Parents come first.
 func mountOrder(own, volumes []container.Bind) []container.Bind {
 	covered := slices.DeleteFunc(slices.Clone(own), func(dir container.Bind) bool {
 		return !slices.ContainsFunc(volumes, func(v container.Bind) bool {
@@ -136,13 +138,14 @@ func (d *LaneDraft) BindSource(bind gang.Volume) string {
 	return d.Task.Join(bind.Source)
 }
 
-// ConfiguredContainerEnv returns the variables that the image, the template and the gang give the containers, and HOME.
+// ConfiguredContainerEnv returns HOME, and the variables that the image, the template and the gang set in the containers.
 func (d *LaneDraft) ConfiguredContainerEnv() map[string]string {
 	idle := RunDraft{LaneDraft: *d}
 	return envMap(idle.containerEnv(envList(d.Program.Env), d.Program.InnerEnv))
 }
 
-// containerEnv removes the node's variables from the lane's, and adds the image's and the gang's.
+// containerEnv returns a container's environment: the lane's variables without those inherited from the node, plus
+// the image's and the gang's.
 func (d *RunDraft) containerEnv(ofLane, ofGang []string) []string {
 	env := envMap(ofLane)
 	maps.DeleteFunc(env, func(name, value string) bool {

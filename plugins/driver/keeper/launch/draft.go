@@ -18,7 +18,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// LaneDraft holds what lasts for a lane, while hooks prepare it.
+// LaneDraft is a lane's launch configuration while the hooks prepare it. It holds the settings that outlast a run.
 type LaneDraft struct {
 	*cleanups
 	Log hclog.Logger
@@ -29,9 +29,10 @@ type LaneDraft struct {
 	Task      taskdir.Dir
 	Program   Program
 	Overrides gang.Overrides
-	// FilesBaseline has the gang's files and project as they were unpacked. It is nil without overrides.
+	// FilesBaseline records the gang's files and project as they were unpacked. It is nil without overrides.
 	FilesBaseline dirtar.Baseline
-	// The directory of the pinned model, and those of a lane that parks. Each may be empty.
+	// ModelDir is the directory of the pinned model. ParkingDir and VersionsDir are set in a lane that parks models.
+	// Each may be empty.
 	ModelDir, ParkingDir, VersionsDir string
 	ModelEnv                          map[string]string
 	// LoadsFor is the run whose members load the model together. It is nil without load_together.
@@ -40,17 +41,17 @@ type LaneDraft struct {
 	ImageFiles *cache.Lease
 	Image      *Image
 	Containers []*container.Container
-	// IsolationEnv holds defaults. It is nil until the lane is isolated.
+	// IsolationEnv holds default variables. It is nil until the lane is isolated.
 	IsolationEnv map[string]string
-	TempDirs     []string // the host's temporary directories that the lane has its own of
+	TempDirs     []string // the host's temporary directories that the lane has private versions of
 	HiddenDirs   []string // the host's directories that the lane must not see
 	CgroupView   GPUView
 	Localities   map[int]Locality // by local rank
 
-	hostInterface string // has the node's advertised address
+	hostInterface string // the interface with the node's advertised address
 }
 
-// RunDraft adds what lasts for one run to a copy of the lane's configuration.
+// RunDraft is a run's launch configuration while the hooks prepare it. It adds the run's settings to a copy of the lane's.
 type RunDraft struct {
 	LaneDraft
 	machine.Dispatch
@@ -63,7 +64,7 @@ type RunDraft struct {
 	CheckpointDirs []taskdir.OutputDir
 	// Env holds variables for all ranks. They override the program's.
 	Env map[string]string
-	// EnterRank, if set, makes the mounts for a rank that starts next, and returns its own variables.
+	// EnterRank, if set, creates the mounts for the rank that starts next, and returns that rank's own variables.
 	EnterRank func(local int) map[string]string
 	// BindInLauncher, if set, adds a rank's mounts to the launcher at the start of its command.
 	BindInLauncher func(argv []string, local int) []string
@@ -88,7 +89,7 @@ type Program struct {
 // Locality keeps a rank near its GPUs.
 type Locality struct {
 	Binding process.Binding
-	Env     map[string]string // defaults
+	Env     map[string]string // default variables
 }
 
 // TemplateProgram returns the program of a gang without overrides.

@@ -19,7 +19,8 @@ import (
 
 var paramName = regexp.MustCompile(`^\w+$`)
 
-// Environ returns all variables of a rank, before expansion, and with gangd's values for torchrun's. It calls EnterRank.
+// Environ returns all variables of a rank, before expansion. torchrun's variables have the values that gangd assigns.
+// It calls EnterRank.
 func (d *RunDraft) Environ(local int) map[string]string {
 	return envMap(d.sharedPaths(envList(d.env(local, d.runEnv(local)))...))
 }
@@ -47,7 +48,7 @@ func (d *RunDraft) env(local int, more map[string]string) map[string]string {
 	return env
 }
 
-// fixedEnv describes the lane's GPUs and network. Templates, gangs and images cannot override it.
+// fixedEnv returns the variables that describe the lane's GPUs and network. Templates, gangs and images cannot override them.
 func (d *RunDraft) fixedEnv() map[string]string {
 	env := d.DeviceEnv()
 	if d.Lane.PrivateNetwork {
@@ -97,7 +98,7 @@ func (d *RunDraft) runEnv(local int) map[string]string {
 	return env
 }
 
-// rendezvousEnv returns the variables by which a rank finds its place among the others.
+// rendezvousEnv returns the variables with which a rank joins the other ranks.
 func (d *RunDraft) rendezvousEnv(run *linkpb.Run, local int, masterAddress string, masterPort uint32) map[string]string {
 	rank := strconv.Itoa(int(run.GetFirstRank()) + local)
 	world := int(run.GetWorld())
@@ -131,8 +132,8 @@ func (d *RunDraft) addPipelineEnv(env map[string]string) {
 	}
 }
 
-// addProgramEnv sets, for protocol "none", what a runner finds in its run order. Each param that can
-// be a variable becomes one: a string as it is, any other value as JSON.
+// addProgramEnv sets the variables that give a program with protocol "none" the information that a runner gets in its
+// run order. Each param that can be a variable becomes one: a string unchanged, and any other value as JSON.
 func (d *RunDraft) addProgramEnv(env map[string]string) {
 	env["NODE_RANK"] = strconv.Itoa(int(d.Run.GetMember()))
 	env["GANGD_GPUS"] = strconv.Itoa(int(d.Run.GetWorld()) * d.Lane.GPUsPerRank())
@@ -151,7 +152,7 @@ func (d *RunDraft) addProgramEnv(env map[string]string) {
 	}
 }
 
-// addJobspecEnv adds the variables that Nomad would give the job's own task to those of a run.
+// addJobspecEnv adds to env the variables that Nomad would give the job's own task.
 func (d *RunDraft) addJobspecEnv(env map[string]string) {
 	j := d.Overrides.Jobspec
 	run := d.Run

@@ -9,10 +9,10 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// ErrExecForbidden means that the run's tenant may not execute further commands in the lane.
+// ErrExecForbidden means that the run's tenant may not execute extra commands in the lane.
 var ErrExecForbidden = errors.New("this lane does not allow further commands")
 
-// CheckExec returns nil, or an error that wraps ErrExecForbidden.
+// CheckExec returns an error that wraps ErrExecForbidden if the run does not allow extra commands.
 func (d *RunDraft) CheckExec() error {
 	lane := gang.ExecLane{
 		Tenant: d.Run.GetTenant(), Video: d.Run.GetVideo(), SingleUse: d.Run.GetSingleUse(),
@@ -24,10 +24,11 @@ func (d *RunDraft) CheckExec() error {
 	return nil
 }
 
-// Exec builds a further command of a run. term is the value of TERM, unless it is empty.
+// Exec builds an extra command for a run. If term is not empty, it becomes the value of TERM.
 type Exec func(argv []string, term string) process.Command
 
-// Exec restores the mounts of local rank 0. The commands also have its user, environment, and container or launcher.
+// Exec restores the mounts of local rank 0, and returns a function that builds extra commands. The commands also have
+// that rank's user, environment, and container or launcher.
 func (c *Config) Exec() (Exec, error) {
 	d := &c.d
 	if err := d.CheckExec(); err != nil {
@@ -41,7 +42,7 @@ func (c *Config) Exec() (Exec, error) {
 		prefix.Argv = append(prefix.Argv, "/bin/sh", "-c", `exec "$@"`, "gangd")
 		prefix.Path = prefix.Argv[0]
 	}
-	prefix, err := d.resolve(prefix, d.Lane.Ranks()) // no rank has this number, or reads its file
+	prefix, err := d.resolve(prefix, d.Lane.Ranks()) // no rank has this number, so no rank reads its env file
 	if err == nil && d.BindInLauncher != nil {
 		prefix.Argv = d.BindInLauncher(prefix.Argv, 0)
 	}
@@ -55,8 +56,8 @@ func (c *Config) Exec() (Exec, error) {
 	}, err
 }
 
-// Script returns a command of Nomad's, such as a script check. It runs outside any container, and
-// without the run's variables. modelEnv describes the current model, which may change between runs.
+// Script returns a command that Nomad requested, such as a script check. It runs outside any container, and without
+// the run's variables. modelEnv describes the current model, which may change between runs.
 func (c *Config) Script(argv []string, modelEnv map[string]string) (command process.Command, err error) {
 	d := c.d
 	if len(argv) == 0 {

@@ -11,10 +11,10 @@ func (d *LaneDraft) glooInterface() string {
 	return d.hostInterface
 }
 
-// interfaceOf returns the name of the interface that has an address, or "". It asks the kernel once for each interface.
+// interfaceOf returns the name of the interface that has an address, or "". It queries the kernel once for each interface.
 func interfaceOf(address string) string {
 	ip := net.ParseIP(address)
-	interfaces, _ := net.Interfaces() // without any, gloo chooses
+	interfaces, _ := net.Interfaces() // on an error, gloo chooses the interface
 	for _, i := range interfaces {
 		addresses, _ := i.Addrs()
 		for _, a := range addresses {

@@ -14,8 +14,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
 
-// OutputDirs returns the directories in which the run writes, as they are before it starts. An earlier
-// one takes precedence in the merged output, and is moved before a later one that contains it.
+// OutputDirs returns the directories in which the run writes, with their state before it starts. An earlier directory
+// takes precedence in the merged output, and is moved before a later one that contains it.
 func (d *RunDraft) OutputDirs() ([]taskdir.OutputDir, error) {
 	dirs := []taskdir.OutputDir{d.inTask(taskdir.RunOutput(d.Run), taskdir.OfRun, "")}
 	if d.Lane.Resident() { // a runner names its own results
@@ -41,7 +41,7 @@ func (d *RunDraft) OutputDirs() ([]taskdir.OutputDir, error) {
 	return dirs, nil
 }
 
-// allocData returns a Nomad job's alloc/data. Nomad made that directory, so the lane's next gang needs it.
+// allocData returns a Nomad job's alloc/data. Nomad created that directory, so it must remain for the lane's next gang.
 func (d *RunDraft) allocData() taskdir.OutputDir {
 	data := d.inAlloc("alloc/data", taskdir.OfLane, ".alloc-data")
 	data.Paths = append(data.Paths, d.Task.Join("alloc/data"), d.Task.Local("alloc/data"))
@@ -50,7 +50,7 @@ func (d *RunDraft) allocData() taskdir.OutputDir {
 	return data
 }
 
-// record completes the baseline of a directory, if that has one and exists.
+// record adds a directory's current content to its baseline, if the directory exists and has a baseline.
 func record(dir taskdir.OutputDir) error {
 	if dir.Baseline == nil {
 		return nil
@@ -65,8 +65,9 @@ func record(dir taskdir.OutputDir) error {
 	return dir.Baseline.Record(root)
 }
 
-// laneDirs returns the task directory, in which a Nomad job starts, and its local/, which is the home
-// directory that gangd gives a program and the parent of its project. A Nomad job also has alloc/, in which any program may start.
+// laneDirs returns the output directories that outlast a run. They are the task directory, in which a Nomad job
+// starts, and its local/, which is the program's home directory and the parent of its project. alloc/ is included for
+// a Nomad job, and any program may start there.
 func (d *RunDraft) laneDirs() []taskdir.OutputDir {
 	task := d.inTask(".", taskdir.OfLane, ".task")
 	task.Paths = slices.DeleteFunc(task.Paths, func(path string) bool { return path == "/" })
@@ -91,7 +92,8 @@ func (d *RunDraft) laneDirs() []taskdir.OutputDir {
 	return dirs
 }
 
-// newBaseline excludes the given names, and the volumes and templates in a directory. Templates may hold secrets.
+// newBaseline returns a baseline for dir that excludes the given names, and the volumes and templates in dir.
+// Templates may hold secrets.
 func (d *RunDraft) newBaseline(dir taskdir.OutputDir, excluded ...string) dirtar.Baseline {
 	b := dirtar.Baseline{}
 	b.MarkOnlyNew() // Nomad renders the operator's templates again when their secrets change
@@ -111,7 +113,7 @@ func (d *RunDraft) newBaseline(dir taskdir.OutputDir, excluded ...string) dirtar
 	return b
 }
 
-// Destinations lists where the gang has volumes and templates. Relative paths are in the task directory.
+// Destinations returns the paths of the gang's volumes and templates. Relative paths are in the task directory.
 func (d *LaneDraft) Destinations() []string {
 	var names []string
 	if d.Lane.Container == nil { // a container's volumes start at its root
@@ -127,7 +129,8 @@ func (d *LaneDraft) Destinations() []string {
 	return names
 }
 
-// systemDirs are an image's own environment. They matter only if its program starts in the root.
+// systemDirs are an image's system directories, which are not output. They matter only if the program starts in the
+// root directory.
 var systemDirs = []string{"bin", "dev", "etc", "lib", "lib64", "opt", "proc", "run", "sbin", "sys", "tmp", "usr", "var"}
 
 // containerDirs returns the home and start directories in each rank's writable layer.
@@ -154,7 +157,7 @@ func (d *RunDraft) containerDirs() []taskdir.OutputDir {
 	return dirs
 }
 
-// layerBaseline leaves to other what is below it.
+// layerBaseline returns the baseline of dir in a writable layer. It excludes other if that is a subdirectory of dir.
 func layerBaseline(dir, other taskdir.OutputDir) dirtar.Baseline {
 	b := dirtar.Baseline{}
 	b.MarkOverlay()

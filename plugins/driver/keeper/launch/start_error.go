@@ -22,13 +22,15 @@ type programError struct {
 func (e programError) Error() string   { return e.text }
 func (e programError) Unwrap() []error { return e.wrapped }
 
-// BadProgram marks err as machine.ErrInput and as any further kinds. It names the task's directories as the gang's author knows them.
+// BadProgram marks err as machine.ErrInput, and as each error in kinds. It replaces the task's directories in the
+// message with the names that the gang's author knows.
 func BadProgram(taskDir string, err error, kinds ...error) error {
 	names := strings.NewReplacer(filepath.Join(taskDir, taskdir.Files), "$GANGD_FILES_DIR", filepath.Join(taskDir, "local")+"/", "$NOMAD_TASK_DIR/")
 	return programError{names.Replace(err.Error()), append(kinds, machine.ErrInput, err)}
 }
 
-// StartError wraps machine.ErrNotStarted, and also machine.ErrInput if the gang chose the program, directory or mount at fault.
+// StartError returns the error for a rank that failed to start. It wraps machine.ErrNotStarted, and also
+// machine.ErrInput if the gang chose the program, directory or mount that caused the failure.
 func (c *Config) StartError(local int, err error) error {
 	unusable := errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.ENOEXEC)
 	d := &c.d

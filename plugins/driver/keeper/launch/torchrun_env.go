@@ -35,7 +35,7 @@ func (d *RunDraft) omits(name string) bool {
 	return d.Overrides.SpawnsWorkers
 }
 
-// withoutOmitted filters a list of NAME=VALUE pairs.
+// withoutOmitted returns the NAME=VALUE pairs in env, except for the variables that omits selects.
 func (d *RunDraft) withoutOmitted(env []string) []string {
 	return slices.DeleteFunc(slices.Clone(env), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
@@ -49,8 +49,8 @@ func isRemoval(variable string) bool {
 	return value == "" && (gang.IsTorchrunVariable(name) || strings.HasPrefix(name, "PET_"))
 }
 
-// addTorchrunDefaults makes a bare torchrun start a worker for each of a member's GPUs, and join the other members.
-// torchrun takes the default of each option --NAME from PET_NAME.
+// addTorchrunDefaults sets the variables that make torchrun, without options, start a worker for each of a member's
+// GPUs and join the other members. torchrun takes the default of each option --NAME from PET_NAME.
 func (d *RunDraft) addTorchrunDefaults(env map[string]string) {
 	current := func(name string) string { return cmp.Or(d.Overrides.Env[name], env[name]) }
 	defaults := map[string]string{

@@ -13,8 +13,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// HasTree reports whether a gang's processes get mounts of their own. A launcher may be a sandbox or
-// a setuid program, so it never does. A container has its own.
+// HasTree reports whether a gang's processes get a private mount tree. They never do behind a launcher, which may be
+// a sandbox or a setuid program, or in a container, which has its own mounts.
 func HasTree(c lane.Config, o *gang.Overrides) bool {
 	return !c.Wrapped() && os.Geteuid() == 0 && (o.Jobspec.HasChroot() || len(o.Destinations()) > 0)
 }
@@ -66,7 +66,7 @@ func (d *RunDraft) tree(task, alloc string) *process.Tree {
 	return &process.Tree{Binds: slices.Concat(inTask, ofChroot, atRoot), Own: append([]string{task, alloc}, d.TempDirs...), Keep: keep}
 }
 
-// chrootBinds shows a task's directories and templates at the root.
+// chrootBinds returns the binds that put a task's directories and templates at the root.
 func chrootBinds(task, alloc string, files []gang.JobspecFile) []process.TreeBind {
 	binds := []process.TreeBind{
 		{Source: filepath.Join(task, "local"), Target: "/local"},

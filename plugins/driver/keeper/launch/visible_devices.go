@@ -16,7 +16,7 @@ const (
 	envNVIDIADevices = "NVIDIA_VISIBLE_DEVICES"
 )
 
-// GPUView is the set of GPUs that a process can open. CUDA numbers those from 0.
+// GPUView is the set of GPUs that a process can open. CUDA numbers those GPUs from 0.
 type GPUView int
 
 const (
@@ -26,13 +26,13 @@ const (
 )
 
 var (
-	// sandboxes run a command in the lane's cgroup, with the host's GPU device files.
+	// sandboxes are the launchers that run a command in the lane's cgroup, with the host's GPU device files.
 	sandboxes = []string{"apptainer", "singularity", "bwrap"}
-	// gpuOptions are parts of the options that replace or extend NVIDIA_VISIBLE_DEVICES.
+	// gpuOptions are substrings of the launcher options that replace or extend NVIDIA_VISIBLE_DEVICES.
 	gpuOptions = []string{"--gpus", "--privileged", "nvidia.com/gpu", "/dev/nvidia", envNVIDIADevices + "="}
 )
 
-// rankView returns what a rank's program can open, given the view of the lane's cgroup.
+// rankView returns the GPUs that a rank's program can open, given the view of the lane's cgroup.
 func rankView(c lane.Config, p Program, cgroupView GPUView) GPUView {
 	argv := TemplateProgram(c).Argv
 	launcher := argv[:c.LauncherLen]
@@ -58,9 +58,9 @@ func selectsLaneGPUs(launcher []string) bool {
 		!slices.ContainsFunc(gpuOptions, func(option string) bool { return strings.Contains(line, option) })
 }
 
-// DeviceEnv returns the variables that make CUDA device i the lane's GPU i. Many libraries parse
-// CUDA_VISIBLE_DEVICES as integers, but a wrong integer names another lane's GPU, so an unknown
-// view gets UUIDs. A lane's GPUs are in NVML's order, which is that of their PCI addresses.
+// DeviceEnv returns the variables that make CUDA device i the lane's GPU i. Many libraries parse CUDA_VISIBLE_DEVICES
+// as integers, but a wrong integer names another lane's GPU, so an unknown view gets UUIDs. A lane's GPUs are in
+// NVML's order, which is the order of their PCI addresses.
 func (d *LaneDraft) DeviceEnv() map[string]string {
 	c := d.Lane
 	view := rankView(d.Lane, d.Program, d.CgroupView)

@@ -31,7 +31,7 @@ func (d *RunDraft) withholdGivenFiles(dirs []taskdir.OutputDir) {
 	}
 }
 
-// neverRoot reports whether no file of root's can be the ranks'.
+// neverRoot reports whether the ranks can never create a file that root owns.
 func (d *RunDraft) neverRoot() bool { return d.Task.User != nil && d.Lane.RanksKeepUser() }
 
 func (d *RunDraft) templateFiles() []fs.FileInfo {
@@ -53,7 +53,7 @@ func (d *RunDraft) privateFiles() []fs.FileInfo {
 	for _, dir := range d.laneDirs() {
 		root, err := taskdir.Open(dir.Base, dir.Name)
 		if err != nil {
-			continue // record has reported it
+			continue // record has already reported the error
 		}
 		_ = dirtar.Walk(root, func(name string, _ fs.DirEntry) (bool, error) {
 			info, err := root.Lstat(name)

@@ -17,35 +17,35 @@ type Action interface{}
 type (
 	// Report sends a message to gangd.
 	Report struct{ *linkpb.KeeperReport }
-	// Tell adds a task event, which `nomad alloc status` shows.
+	// EmitTaskEvent adds a Nomad task event, which `nomad alloc status` shows.
 	Tell struct {
 		Message string
 		Kind    TellKind
 	}
-	// Prepare waits until the GPUs are free, and starts a resident runner. Answered by Prepared.
+	// Prepare waits until the GPUs are free, and starts a resident runner. Its result is a Prepared event.
 	Prepare struct {
-		For *linkpb.Run // what the lane was opened for
-		// Parking offers the runner to park models.
+		For *linkpb.Run // the run that the lane was opened for
+		// Parking is true if the runner is offered the option to park models.
 		Parking bool
-		// Again is true after a Reset.
+		// AfterReset is true if the lane is being prepared again after a Reset.
 		Again bool
 	}
 	// Reset removes every trace of a gang with overrides. It includes Clear.
 	Reset struct{}
-	// End sends the signal to the lane's processes, and SIGKILL after Grace. A
-	// second End can only shorten that. Answered by Gone.
+	// Terminate sends Signal to the lane's processes, and SIGKILL after Grace. A second Terminate can only shorten
+	// the grace period. Its result is a ProcessesGone event.
 	End struct {
 		Signal syscall.Signal
 		Grace  time.Duration
 	}
-	// Finish ends the keeper. Nothing follows.
+	// Finish makes the keeper exit. It is the last action.
 	Finish struct{ Exit lane.Exit }
 )
 
-// TellKind separates the events that must reach Nomad from the status, of which only the newest matters.
+// TaskEventKind distinguishes the task events that must reach Nomad from status updates, of which only the newest matters.
 type TellKind int
 
-// The kinds.
+// TaskEventAlways is always delivered. TaskEventBusy and TaskEventIdle are status updates, which a newer one may replace.
 const (
 	TellAlways TellKind = iota
 	TellBusy
@@ -54,26 +54,26 @@ const (
 
 // The actions of a run.
 type (
-	// Prefetch downloads the checkpoint of a coming run. Answered by Prefetched.
+	// Prefetch downloads the checkpoint of an upcoming run. Its result is a Prefetched event.
 	Prefetch Dispatch
-	// DiscardPrefetch cancels that download and deletes its files.
+	// DiscardPrefetch cancels a Prefetch, and deletes its files.
 	DiscardPrefetch struct{}
-	// Dispatch hands a run to the ranks, with the checkpoint to resume from if the same model
-	// made it. The run counts processes, not GPUs. Answered by Dispatched.
+	// Dispatch sends a run to the ranks, with the checkpoint to resume from if the same model made it. The rank
+	// numbers in Run count processes, not GPUs. Its result is a Dispatched event.
 	Dispatch struct {
 		Run    *linkpb.Run
 		Model  string
 		Shards runner.ShardSelection
 	}
-	// Store makes the results of a run durable. Answered by Stored.
+	// Store makes the results of a run durable. Its result is a Stored event.
 	Store struct {
 		Run     *linkpb.Run
 		Results []runner.Result // by local rank
-		Grace   time.Duration   // for a program that is still running
+		Grace   time.Duration   // the grace period of a program that is still running
 	}
-	// Dismiss tells all resident ranks to end a run.
+	// CancelRun orders all resident ranks to end a run.
 	Dismiss struct{ Attempt runner.Attempt }
-	// Sweep kills the processes of a run whose ranks are not resident. Answered by Swept.
+	// KillRun kills the processes of a run whose ranks are not resident. Its result is a RunKilled event.
 	Sweep struct {
 		Run   *linkpb.Run
 		Grace time.Duration // between SIGTERM and SIGKILL
@@ -82,37 +82,37 @@ type (
 	Clear struct{ Run *linkpb.Run }
 	// LogExit records a withheld failure in the gang's log.
 	LogExit struct{ Exited }
-	// Pause freezes all processes of the lane. End kills them without a thaw.
+	// Pause freezes all processes of the lane. Terminate kills frozen processes without letting them run again.
 	Pause struct {
 		Run *linkpb.Run
 		Why string
 		At  time.Time
 	}
-	// Resume thaws them.
+	// Resume thaws the processes that Pause has frozen.
 	Resume struct{ After time.Duration }
 )
 
 // The actions of a checkpoint.
 type (
-	// Ask sends a checkpoint order to all ranks.
+	// RequestCheckpoint sends a checkpoint order to all ranks.
 	Ask struct{ Order runner.CheckpointOrder }
-	// Upload makes the shard that a rank wrote durable. Answered by Uploaded.
+	// Upload makes the shard that a rank wrote durable. Its result is an Uploaded event.
 	Upload struct {
 		Run   *linkpb.Run
 		Local int
 		Shard runner.Checkpoint
 	}
-	// GiveUp cancels the uploads of shards. With Commits it also cancels a Commit and a Store,
-	// which may cost a checkpoint. Each is still answered.
+	// CancelUploads cancels the uploads of shards. With Commits, it also cancels a Commit and a Store, which may lose
+	// a checkpoint. Each cancelled action still produces its result event.
 	GiveUp struct{ Commits bool }
-	// Collect makes ranks with protocol "none" save their state, and after Release uploads what
-	// each wrote. Answered by Uploaded, for each rank.
+	// Collect makes ranks with protocol "none" save their state, and after Release uploads what each wrote. Its
+	// result is an Uploaded event for each rank.
 	Collect struct {
 		Run  *linkpb.Run
 		Step int
-		// Round is repeated in the answers.
+		// Round is copied into the resulting events.
 		Round int
-		// Fallback is sent if the ranks handle it and not Signal; 0 is no signal.
+		// Signal is the checkpoint signal. Fallback is sent instead if the ranks handle only Fallback. 0 means no signal.
 		Signal, Fallback syscall.Signal
 		// Withheld has bit N set if signal N must not be sent.
 		Withheld uint64
@@ -120,21 +120,21 @@ type (
 		SelfSaving bool
 		// Last is true if the attempt ends with this checkpoint.
 		Last bool
-		// Passive only finds out whether the ranks handle Signal.
+		// Passive sends no signal, and only checks whether the ranks handle Signal.
 		Passive bool
 		// CommittedStep is the step of the attempt's newest checkpoint, or 0.
 		CommittedStep int
 	}
-	// Release lifts the barrier of the current Collect.
+	// Release lets the current Collect proceed to its upload.
 	Release struct {
-		// Version is that of the status which the leader acted on.
+		// Version is the version of the save status that the leader acted on.
 		Version int64
 		// Local leaves the save on the node's disk, instead of uploading it. Model is then the digest for its manifest.
 		Local bool
 		Model string
 	}
-	// Commit publishes the manifest of a gang checkpoint, with the shards in Own added to it,
-	// and removes old checkpoints. Answered by Committed.
+	// Commit publishes the manifest of a gang checkpoint, with the shards in Own added to it, and removes old
+	// checkpoints. Its result is a Committed event.
 	Commit struct {
 		Run   *linkpb.Run
 		Order *linkpb.Commit
@@ -153,12 +153,12 @@ func (c Commit) Manifest() (m checkpoint.Manifest, keep []checkpoint.Point, err 
 
 // The actions of a lane that parks models.
 //
-// A lane parks models if Prepare.Parking is set and every rank is then reported as
-// Said{Message: runner.Hello{Parking: true}}. Each copy of a model goes through
+// A lane parks models if Prepare.Parking is set and every rank then sends RankMessage{Message: runner.Hello{Parking:
+// true}}. Each copy of a model goes through these steps:
 //
 //	OpenModel, runner.Load, MeasureModel, any number of runner.Wake, runner.Evict, CloseModel
 type (
-	// OpenModel leases a model's files, and creates its shared directory. Answered by ModelOpened.
+	// OpenModel leases a model's files, and creates its shared directory. Its result is a ModelOpened event.
 	OpenModel struct {
 		ID   int
 		Name string
@@ -167,9 +167,9 @@ type (
 	}
 	// Broadcast sends a runner.Load, Wake or Evict to all ranks.
 	Broadcast struct{ Message runner.Message }
-	// MeasureModel finds the size of a model's shared directory. Answered by ModelMeasured.
+	// MeasureModel measures the size of a model's shared directory. Its result is a ModelMeasured event.
 	MeasureModel struct{ ID int }
-	// CloseModel undoes OpenModel, even one that failed. Answered by ModelClosed.
+	// CloseModel undoes OpenModel, even if that failed. Its result is a ModelClosed event.
 	CloseModel struct{ ID int }
 	// BeginSwitch directs the ranks' output to the log of a run.
 	BeginSwitch struct{ Run *linkpb.Run }

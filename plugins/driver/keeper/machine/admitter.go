@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// admitter takes the leader's orders about whom the lane serves: admit, run, cancel and close.
+// admitter handles the leader's orders that decide which gang the lane serves: admit, run, cancel and close.
 type admitter struct {
 	settings  *settings
 	clock     *clock
@@ -20,7 +20,8 @@ type admitter struct {
 	closer    *closer
 }
 
-// admitted prepares a new lane, or an idle one for another gang. openedFor is nil if the lane only continues.
+// admitted prepares a new lane, or prepares an idle lane for another gang. openedFor is nil if the lane just
+// continues as it is.
 func (a *admitter) admitted(openedFor *linkpb.Run) {
 	switch {
 	case openedFor == nil:
@@ -61,9 +62,9 @@ func (a *admitter) timedOut() {
 	a.closer.fail(ending{reason: reason})
 }
 
-// begin takes the order to run.
+// begin handles the order to run.
 func (a *admitter) begin(order *linkpb.KeeperOrder, run *linkpb.Run) {
-	if AttemptOf(run) == a.status.lastAttempt() && !a.status.isClosing() { // a new leader asks again
+	if AttemptOf(run) == a.status.lastAttempt() && !a.status.isClosing() { // a new leader has repeated the order
 		a.out.resend()
 		return
 	}
@@ -102,7 +103,7 @@ func (a *admitter) checkRun(run *linkpb.Run) string {
 	return checkWorld(run, a.settings.ranks, a.settings.gpusPerRank)
 }
 
-// cancel closes the lane of an attempt, whether or not that has begun.
+// cancel closes the lane of an attempt, whether or not the attempt has started.
 func (a *admitter) cancel(order *linkpb.KeeperOrder, c *linkpb.Cancel) {
 	attempt := AttemptOf(c)
 	switch {
@@ -116,8 +117,8 @@ func (a *admitter) cancel(order *linkpb.KeeperOrder, c *linkpb.Cancel) {
 	a.closer.terminate(c.GetReason())
 }
 
-// preparesFor reports whether the lane is waiting to begin an attempt. A lane that has never run
-// anything is taken to have been opened for it.
+// preparesFor reports whether the lane is waiting to start an attempt. A lane that has never run anything is assumed
+// to have been opened for that attempt.
 func (a *admitter) preparesFor(attempt runner.Attempt) bool {
 	if a.status.current() != nil || a.status.isClosing() {
 		return false

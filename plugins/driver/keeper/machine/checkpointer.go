@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine/savesignal"
 )
 
-// checkpointer takes the leader's orders to save and commit, and follows their uploads.
+// checkpointer handles the leader's orders to save and commit, and tracks the resulting uploads.
 type checkpointer struct {
 	settings  *settings
 	clock     *clock
@@ -18,7 +18,7 @@ type checkpointer struct {
 	finisher  *finisher
 }
 
-// save ignores an order that cannot be obeyed, for the reason that outbox.refuse gives.
+// save handles an order to save. It ignores an order that it cannot execute; outbox.refuse explains why.
 func (c *checkpointer) save(order *linkpb.Save) {
 	r := c.status.findLive(AttemptOf(order))
 	if r == nil || !r.isUnderWay() || r.worker.hasFailure() {
@@ -60,14 +60,14 @@ func collectAction(r *run, order *linkpb.Save) Collect {
 	return action
 }
 
-// shardWritten takes a rank's shard or, without a path, its answer that the order came too late.
-// An error is the rank's fault.
+// shardWritten handles a shard that a rank has written. A shard without a path means that the order came too late. An
+// error means that the rank has violated the protocol.
 func (c *checkpointer) shardWritten(r *run, local int, shard runner.Checkpoint) error {
 	switch {
 	case shard.Path == "":
 		c.out.send(r.saves.missedReport(shard.I))
 		return nil
-	case !r.isUnderWay(): // no checkpoint will be made of it, and it is removed with the run's files
+	case !r.isUnderWay(): // the shard will be in no checkpoint, and is removed with the run's files
 		return nil
 	}
 	return r.saves.upload(local, shard)
@@ -144,7 +144,7 @@ func (c *checkpointer) recordShard(r *run, e Uploaded) {
 	}
 }
 
-// commit ignores an order that cannot be obeyed, as save does.
+// commit handles an order to commit. Like save, it ignores an order that it cannot execute.
 func (c *checkpointer) commit(order *linkpb.Commit) {
 	r := c.status.findLive(AttemptOf(order))
 	if r != nil && !r.isLeaving() && !r.hasAllResults() {

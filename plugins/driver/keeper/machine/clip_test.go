@@ -33,7 +33,7 @@ func TestClip(t *testing.T) {
 	}
 }
 
-// anyBytes are what a rank may write, or a path contain.
+// anyBytes generates the arbitrary bytes that a rank may write, or that a path may contain.
 var anyBytes = rapid.Custom(func(t *rapid.T) string {
 	word := rapid.OneOf(
 		rapid.Map(rapid.SliceOfN(rapid.Byte(), 0, 30), func(b []byte) string { return string(b) }),
@@ -73,7 +73,7 @@ func anyEvent(t *rapid.T) Event {
 	return orderOf(5, &linkpb.Close{Reason: strings.ToValidUTF8(text("close"), "?")})
 }
 
-// Whatever bytes come from runners and the node, gangd can be told.
+// Every report can be marshaled, whatever bytes come from runners and the node.
 func TestEveryReportMarshals(t *testing.T) {
 	begin := [][]Event{
 		{admit},

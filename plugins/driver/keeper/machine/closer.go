@@ -9,24 +9,24 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// closeCause is what the leader is told to blame for a closed lane.
+// closeCause is the cause of a lane's closing, as reported to the leader.
 type closeCause int
 
 const (
-	closedByKeeper closeCause = iota // on an order, a signal or a failure of the run
+	closedByKeeper closeCause = iota // because of an order, a signal or a failure of the run
 	closedByNomad
-	closedByRunner // it failed outside a run
+	closedByRunner // the runner failed outside a run
 )
 
-// ending is why a lane closes.
+// ending holds the reason why a lane closes, and its exit status.
 type ending struct {
 	cause   closeCause
-	outcome linkpb.Outcome // of the run, if there is one
+	outcome linkpb.Outcome // the outcome of the run, if there is one
 	reason  string
 	exit    lane.Exit
 }
 
-// describe says how the run has ended.
+// describe returns a description of how the run ended.
 func (e *ending) describe() string {
 	switch e.outcome {
 	case linkpb.Outcome_OUTCOME_CANCELLED:
@@ -37,7 +37,7 @@ func (e *ending) describe() string {
 	return "failed: " + e.reason
 }
 
-// closer ends the lane's processes, and owns the reason.
+// closer ends the lane's processes, and records why the lane closes.
 type closer struct {
 	settings *settings
 	clock    *clock
@@ -52,7 +52,7 @@ type closer struct {
 	taskStopped bool
 }
 
-// close ends the lane's processes. The first reason stands; a later one can only hasten the end.
+// close ends the lane's processes. The reason of the first call is kept. A later call can only shorten the grace period.
 func (c *closer) close(e ending, signal syscall.Signal, grace time.Duration) {
 	r := c.status.current()
 	if c.status.isPaused() { // the leader deducts the pause from the run time
@@ -64,7 +64,7 @@ func (c *closer) close(e ending, signal syscall.Signal, grace time.Duration) {
 	}
 	if c.ending == nil {
 		e.reason = Clip(e.reason, MaxMessageBytes)
-		if e.cause == closedByRunner { // otherwise the model is not at fault, and LaneClosed answers a switch
+		if e.cause == closedByRunner { // otherwise the model is not at fault, and LaneClosed serves as the response to a switch
 			c.parking.interruptSwitch(e.reason, e.exit.Code)
 		}
 		c.ending = &e
@@ -117,12 +117,12 @@ func (c *closer) wasCancelled() bool {
 	return c.ending != nil && c.ending.outcome == linkpb.Outcome_OUTCOME_CANCELLED
 }
 
-// closesUnasked reports whether the lane closes because of its runner, and nobody has stopped the task.
+// closesOnRunnerFailure reports whether the lane closes because of its runner, and its task has not been stopped.
 func (c *closer) closesUnasked() bool {
 	return c.ending != nil && c.ending.cause == closedByRunner && !c.taskStopped
 }
 
-// gone reports the end to gangd, once no process is left.
+// processesGone reports the lane's end to gangd, once no process is left.
 func (c *closer) gone() {
 	e := c.ending
 	if e == nil {

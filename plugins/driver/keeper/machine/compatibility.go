@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine/modelset"
 )
 
-// checkSharing returns why a lane that was opened for one run cannot take another, or "".
+// checkSharing returns why a lane that was opened for one run cannot accept another, or "".
 func checkSharing(openedFor, run *linkpb.Run) string {
 	switch {
 	case openedFor.GetRunAs() != run.GetRunAs():
@@ -21,8 +21,8 @@ func checkSharing(openedFor, run *linkpb.Run) string {
 	return ""
 }
 
-// overridesFit is false if either run has overrides, unless both are of one gang. Overrides
-// apply to a whole lane, which then serves no other gang until it is reset.
+// overridesFit reports whether two runs may share a lane: either neither has overrides, or both belong to one gang.
+// Overrides apply to a whole lane, which then serves no other gang until it is reset.
 func overridesFit(openedFor, run *linkpb.Run) bool {
 	if !bytes.Equal(openedFor.GetOverrides(), run.GetOverrides()) {
 		return false

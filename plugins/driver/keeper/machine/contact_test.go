@@ -15,7 +15,7 @@ var (
 	newStream      = orderOf(5, &linkpb.Leader{Self: true})
 )
 
-// underWay returns a machine whose run began at t0, with a lost_after of two minutes.
+// runningMachine returns a machine whose run started at t0, with a lost_after of two minutes.
 func underWay(t *testing.T, writesVolume bool, maxRun time.Duration) *Machine {
 	m := newTestMachine("")
 	run := runOf("sea-1", 1)

@@ -12,13 +12,13 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// The errors of events wrap these, so that the machine can classify them.
+// The errors in events wrap these errors, so that the machine can classify them.
 var (
-	// ErrInput means that a retry would fail too: an input is missing, or is not what the gang was given.
+	// ErrInput means that a retry would fail too: an input is missing, or differs from what was submitted with the gang.
 	ErrInput = errors.New("invalid input")
 	// ErrPinUnusable means that the node's copy of a pinned model or image cannot be used.
 	ErrPinUnusable = errors.New("the cached copy is unusable")
-	// ErrGPUsNotFree means that something else uses the lane's GPUs, or NVML cannot tell.
+	// ErrGPUsNotFree means that something else uses the lane's GPUs, or NVML cannot confirm that they are free.
 	ErrGPUsNotFree = errors.New("could not confirm that the lane's GPUs are free")
 	// ErrNotStarted means that a rank's program could not be started.
 	ErrNotStarted = errors.New("its program is not running")
@@ -26,7 +26,7 @@ var (
 
 var errOtherModel = errors.New("the gang's model is not the lane's active one")
 
-// Classes of the errors that the keeper finds itself.
+// Classes of the errors that the keeper itself detects.
 const (
 	classDispatch = "dispatch" // the order did not reach all ranks
 	classInput    = "bad_input"
@@ -46,7 +46,8 @@ func nodeErrorClass(err error) string {
 	return ""
 }
 
-// runnerClass renames the classes that are reserved for the keeper. They spend no retry, or their message is shown to viewers.
+// runnerClass adds a prefix to a runner's error class if that class is reserved for the keeper. Errors of the
+// reserved classes use up no retry, or have their message shown to viewers.
 func runnerClass(class string) string {
 	switch class {
 	case weights.ErrorClass, gang.ClassGPUsNotFree, gang.ClassMountHung, gang.ClassExit:
@@ -71,7 +72,7 @@ func dispatchError(err error) runner.Error {
 	return e
 }
 
-// startExitCode is a shell's exit code for a program that is missing or not executable; 0 for other errors.
+// startExitCode returns the exit code that a shell uses for a program that is missing or not executable, or 0 for other errors.
 func startExitCode(err error) int {
 	switch {
 	case !errors.Is(err, ErrNotStarted):
@@ -84,7 +85,7 @@ func startExitCode(err error) int {
 	return 0
 }
 
-// classExitCode is the task's exit code after an error of a class; 0 for the default.
+// classExitCode returns the task's exit code after an error of the given class, or 0 for the default.
 func classExitCode(class string) int {
 	if class == runner.ClassBadModel {
 		return runner.ExitNotFound

@@ -25,7 +25,7 @@ type faultHandler struct {
 	closer   *closer
 }
 
-// failure takes a rank's own report of an error.
+// failure handles an error that a rank has reported itself.
 func (h *faultHandler) failure(local int, msg runner.Failure) {
 	e := msg.Error
 	e.Class = runnerClass(e.Class)
@@ -43,8 +43,8 @@ func (h *faultHandler) failure(local int, msg runner.Failure) {
 	}
 }
 
-// failedWhileLeaving takes a rank's last message about a run that is ending. An error that the
-// stop does not explain closes the lane once the other ranks have stopped.
+// failedWhileAborting handles a rank's last message about a run that is being aborted. If the abort does not explain
+// the error, the lane closes once the other ranks have stopped.
 func (h *faultHandler) failedWhileLeaving(r *run, local int, e runner.Error) {
 	switch {
 	case e.Class == runner.ClassPeerLost:
@@ -55,7 +55,7 @@ func (h *faultHandler) failedWhileLeaving(r *run, local int, e runner.Error) {
 	h.stopper.rankStopped(r, local)
 }
 
-// pinDiscarded closes the lane, whatever its state.
+// pinDiscarded closes the lane, regardless of its state.
 func (h *faultHandler) pinDiscarded(err error) {
 	r := h.status.current()
 	switch {
@@ -67,7 +67,7 @@ func (h *faultHandler) pinDiscarded(err error) {
 	}
 }
 
-// broke treats a rank whose connection has failed, or that has violated the protocol, as lost.
+// connectionFailed treats a rank as lost because its connection has failed, or it has violated the protocol.
 func (h *faultHandler) broke(local int, err error) {
 	how := fmt.Sprintf("lost its runner protocol connection: %v", err)
 	h.lose(local, lane.Exit{Code: 1}, how, &linkpb.RankExit{})
@@ -84,7 +84,7 @@ func (h *faultHandler) exited(e Exited) {
 	h.judgeExit(e, "")
 }
 
-// excuse reports whether a worker's exit is ignored or withheld.
+// withholdExit ignores or withholds the exit of a worker in a gang that ends with member 0. It reports whether it has done so.
 func (h *faultHandler) excuse(r *run, e Exited) bool {
 	switch {
 	case r.order.GetMember() == 0 || r.memberZeroWait() == 0:
@@ -101,8 +101,8 @@ func (h *faultHandler) excuse(r *run, e Exited) bool {
 	return true
 }
 
-// releaseFailure reports a withheld failure once the wait is over. The leader's renewals drive it,
-// because without a leader the keeper cannot hear of member 0.
+// releaseFailure reports a withheld failure once the wait is over. The wait is measured by the leader's renewals,
+// because without a leader the keeper cannot learn that member 0 has succeeded.
 func (h *faultHandler) releaseFailure() {
 	r := h.status.current()
 	if r == nil || h.status.isClosing() || r.isLeaving() {
@@ -124,7 +124,7 @@ func (h *faultHandler) judgeExit(e Exited, detail string) {
 	case programExited && e.Exit.Code == 0:
 		h.finisher.rankSucceeded(r, e.Local)
 	case programExited:
-		// It may not be to blame: when one rank of a collective is lost, the others exit like this.
+		// This rank may not be to blame: when one rank of a collective is lost, the others exit like this.
 		h.stopper.failRun(r, e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: how, ExitCode: e.Exit.Code})
 	default:
 		exit := lane.Exit{Code: e.Exit.Code, Signal: int(e.Exit.Signal), OutOfMemory: e.OutOfMemory}
@@ -154,7 +154,7 @@ func (h *faultHandler) answersSignal(r *run, e Exited) bool {
 	return !e.OutOfMemory && r.signals.Explains(h.clock.Now(), e.Exit, e.HasState)
 }
 
-// interrupt takes an exit in response to a checkpoint signal. The save continues.
+// interrupt handles an exit in response to a checkpoint signal. The save continues.
 func (h *faultHandler) interrupt(r *run, e Exited, how string) {
 	message := fmt.Sprintf("rank %d %s after a checkpoint signal", r.global(e.Local), how)
 	signal, mustReport := r.signals.Interrupt(e.Exit)
@@ -170,8 +170,7 @@ func (h *faultHandler) interrupt(r *run, e Exited, how string) {
 	h.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Interrupted{Interrupted: report}})
 }
 
-// lose closes the lane, which cannot work without the rank. If the rank has done its part of a
-// run, that run ends first.
+// rankLost closes the lane, which cannot work without the rank. If the rank has done its part of a run, that run ends first.
 func (h *faultHandler) lose(local int, exit lane.Exit, how string, report *linkpb.RankExit) {
 	switch r := h.status.current(); {
 	case r == nil:
@@ -213,7 +212,7 @@ func (h *faultHandler) reportExit(r *run, local int, report *linkpb.RankExit) {
 	h.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_RankExit{RankExit: report}})
 }
 
-// KilledBy describes a rank's exit, without naming the rank or its attempt.
+// KilledBy returns the report of a rank's exit, without the rank and attempt fields.
 func KilledBy(e Exited) *linkpb.RankExit {
 	return &linkpb.RankExit{
 		ExitCode:    int32(e.Exit.Code),

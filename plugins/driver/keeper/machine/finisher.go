@@ -31,7 +31,7 @@ func (f *finisher) result(r *run, local int, result runner.Result) {
 		f.announceSuccess(r)
 		if f.settings.resident {
 			r.saves.cancelUploads()
-		} else if r.saves.isUploading() { // its GPUs do not wait for the blob store
+		} else if r.saves.isUploading() { // the run's GPUs must not wait for the blob store
 			f.out.do(GiveUp{Commits: true})
 		}
 		f.advance(r)
@@ -46,7 +46,7 @@ func (f *finisher) announceSuccess(r *run) {
 	}
 }
 
-// advance continues the end of a run, which waits for the uploads of its checkpoints.
+// advance takes the next step toward the end of a run. A run ends only after the uploads of its checkpoints.
 func (f *finisher) advance(r *run) {
 	switch {
 	case f.status.isClosing() || r.saves.isUploading():
@@ -58,9 +58,8 @@ func (f *finisher) advance(r *run) {
 	}
 }
 
-// rankSucceeded takes the clean exit of a rank with protocol "none". While member 0 may still start
-// processes here, the rank counts as running: the run keeps its limits and checkpoints, and its
-// output directory stays open.
+// rankSucceeded handles the clean exit of a rank with protocol "none". While member 0 may still start processes here,
+// the rank counts as running: the run keeps its limits and checkpoints, and its output directory stays open.
 func (f *finisher) rankSucceeded(r *run, local int) {
 	usesMpirun := len(r.order.GetRshTicket()) > 0
 	if usesMpirun && r.worker.withholdSuccess(local) {

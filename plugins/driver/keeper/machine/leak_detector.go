@@ -7,25 +7,26 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine/modelset"
 )
 
-// minLeakBytes is the least growth that counts as a leak.
+// minLeakBytes is the minimum growth that counts as a leak.
 const minLeakBytes = 512 << 20
 
-// leakDetector owns the memory history of a resident runner, which may keep something of each gang.
-// It finds a leak once the memory has grown by half since the first run, and by at least minLeakBytes.
+// leakDetector tracks the memory of a resident runner, which may retain some memory from each gang. It detects a leak
+// once the memory has grown by half since the first run, and by at least minLeakBytes.
 type leakDetector struct {
 	runs       int
-	firstBytes uint64 // held after the first run
-	// limitBytes is what the runner may hold beside the private copies of its models.
+	firstBytes uint64 // the memory held after the first run
+	// limitBytes is how much memory the runner may hold in addition to the private copies of its models.
 	limitBytes int64
-	// known are the models that have run. The first run of each may raise the limit, because it
-	// brings its own code and buffers.
+	// known lists the models that have run. The first run of each may raise the limit, because it loads its own code
+	// and buffers.
 	known []modelset.Key
 
-	// The rest is zero unless the lane parks models.
+	// The remaining fields are zero unless the lane parks models.
 	active modelset.Key
-	// modelBytes is the size of the private copies. The peak is excused, since an allocator may keep freed memory.
+	// modelBytes is the size of the models' private copies. The runner is allowed their peak size, since an allocator
+	// may keep freed memory.
 	modelBytes, peakModelBytes int64
-	// inFlux is true during a load or an eviction, whose memory is unknown.
+	// inFlux is true during a load or an eviction, whose memory use is unknown.
 	inFlux bool
 }
 
@@ -37,7 +38,7 @@ func (d *leakDetector) setModelBytes(bytes int64, exact bool) {
 	d.inFlux = !exact
 }
 
-// afterRun takes what the runner holds after a run. It returns why it must not have another, or "".
+// afterRun records the memory that the runner holds after a run. It returns why the runner must not get another run, or "".
 func (d *leakDetector) afterRun(heldBytes uint64) string {
 	d.runs++
 	if d.inFlux {

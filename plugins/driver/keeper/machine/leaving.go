@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// leaveCause says what the limit of a leaving run comes from.
+// abortCause is the source of an aborted run's time limit.
 type leaveCause int
 
 const (
@@ -13,7 +13,7 @@ const (
 	leaveForCancel                   // late ranks are killed, but the task does not fail
 )
 
-// leaving owns the progress of a run that ends early, while its lane stays.
+// abort tracks a run that ends early while its lane stays open.
 type leaving struct {
 	cause   leaveCause
 	reason  string
@@ -36,7 +36,7 @@ func (l *leaving) stopAll() {
 
 func (l *leaving) allStopped() bool { return !slices.Contains(l.stopped, false) }
 
-// cancelWithin applies the limit of a cancel, unless that would delay the end.
+// cancelWithin applies the time limit of a cancel, unless that is later than the current deadline.
 func (l *leaving) cancelWithin(now time.Time, limit time.Duration, reason string) {
 	by := now.Add(limit)
 	if l.uploadsCancelled || by.After(l.by) {
@@ -48,7 +48,8 @@ func (l *leaving) cancelWithin(now time.Time, limit time.Duration, reason string
 	l.by = by
 }
 
-// extendForUploads moves the deadline once if only the blob store is slow, and reports whether it has.
+// extendForUploads extends the deadline, at most once, if all ranks have stopped and only the blob store is slow. It
+// reports whether it has done so.
 func (l *leaving) extendForUploads(by time.Time) bool {
 	if l.uploadsCancelled || !l.allStopped() {
 		return false

@@ -10,10 +10,10 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// readyTimeoutHint ends the reason of a lane that was not ready in time.
+// readyTimeoutHint is appended to the reason why a lane that was not ready in time closes.
 const readyTimeoutHint = "increase ready_timeout in the template's config if the weights take longer to load"
 
-// loader takes a lane from loading to idle, or fails it.
+// loader moves a lane from the loading state to idle, or fails it.
 type loader struct {
 	settings  *settings
 	clock     *clock
@@ -38,7 +38,7 @@ func (l *loader) prepared(err error) {
 
 func (l *loader) startFailed(err error) {
 	l.reportNodeError(err)
-	if errors.Is(err, ErrInput) { // the gang's own overrides are at fault, so it fails for good
+	if errors.Is(err, ErrInput) { // the gang's own overrides are at fault, so it is not retried
 		l.reportStartError(classInput, false, err)
 	}
 	l.closer.fail(ending{cause: closedByRunner, reason: err.Error(), exit: lane.Exit{Code: startExitCode(err)}})
@@ -65,7 +65,7 @@ func (l *loader) reportStartError(class string, retryable bool, err error) {
 	l.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Error{Error: report}})
 }
 
-// rankReady takes the message of a rank that does not park models.
+// rankReady handles the Ready message of a rank that does not park models.
 func (l *loader) rankReady(local int, msg runner.Ready) {
 	if !l.status.isLoading() {
 		return
@@ -75,7 +75,7 @@ func (l *loader) rankReady(local int, msg runner.Ready) {
 	}
 }
 
-// acceptReady closes the lane and reports false if the ranks have different weights.
+// acceptReady records that a rank is ready. If the ranks have different weights, it closes the lane and returns false.
 func (l *loader) acceptReady(local int, msg runner.Ready) bool {
 	err := l.readiness.accept(local, msg)
 	if err != nil {
@@ -106,7 +106,7 @@ func (l *loader) readyReport() *linkpb.KeeperReport {
 	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: ready}}
 }
 
-// runnerFailed takes a rank's error that names no attempt.
+// runnerFailed handles a rank's error that names no attempt.
 func (l *loader) runnerFailed(local int, e runner.Error) {
 	end := ending{
 		outcome: linkpb.Outcome_OUTCOME_ERROR,
@@ -119,7 +119,7 @@ func (l *loader) runnerFailed(local int, e runner.Error) {
 	l.closer.fail(end)
 }
 
-// weightsLost closes a lane without a run whose cached files were damaged.
+// weightsLost closes a lane that has no run, after its cached files were found damaged.
 func (l *loader) weightsLost(err error) {
 	if w, switching := l.parking.orderedSwitch(); switching {
 		l.parking.reportSwitchFailed(w.For, weights.ErrorClass, err.Error(), true)

@@ -11,7 +11,7 @@ import (
 // A failing rank closes its connections before it reports its error, and stopping the gang would discard that error.
 const blameTimeout = time.Second
 
-// lostPeers owns the errors of the ranks that have lost a peer. The run has failed, but they are not to blame.
+// lostPeers holds the errors of the ranks that have lost a peer. The run has failed, but these ranks are not to blame.
 type lostPeers struct {
 	ranks      []int
 	firstError runner.Error
@@ -30,7 +30,7 @@ func (p *lostPeers) isEmpty() bool { return len(p.ranks) == 0 }
 
 func (p *lostPeers) has(local int) bool { return slices.Contains(p.ranks, local) }
 
-// deadline is when the first error is reported, unless the cause is known by then.
+// deadline returns when the first error is reported, unless the cause is known by then.
 func (p *lostPeers) deadline() time.Time { return p.blameBy }
 
 func (p *lostPeers) first() (local int, e runner.Error) { return p.ranks[0], p.firstError }

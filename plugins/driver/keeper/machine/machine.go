@@ -8,7 +8,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine/contact"
 )
 
-// Machine decides what the keeper of one lane does. It does no I/O and reads no clock.
+// Machine is the state machine of one lane's keeper. It holds all state of the lane and its current run, which
+// changes only in Apply. It does no I/O and reads no clock, so the same events always produce the same actions.
 type Machine struct {
 	settings *settings
 	clock    *clock
@@ -23,7 +24,8 @@ type Machine struct {
 	closer    *closer
 	transfers *transfers
 
-	// postponedStops wait for the end of a program that has exited by itself, but not beyond postponedUntil.
+	// postponedStops holds the stop events that wait for the run of a program that has already exited to end. They
+	// wait at most until postponedUntil.
 	postponedStops []Event
 	postponedUntil time.Time
 
@@ -39,14 +41,14 @@ type Machine struct {
 	watchdog     *watchdog
 }
 
-// clock has the time of the event that is being applied.
+// clock holds the time of the event that is being applied.
 type clock struct{ now time.Time }
 
 func (c *clock) set(now time.Time) { c.now = now }
 
 func (c *clock) Now() time.Time { return c.now }
 
-// Apply takes one event, and returns the actions that follow from it.
+// Apply applies one event, and returns the resulting actions.
 func (m *Machine) Apply(now time.Time, e Event) []Action {
 	m.clock.set(now)
 	m.route(e)
@@ -109,10 +111,10 @@ func (m *Machine) route(e Event) {
 	}
 }
 
-// State is the state of the lane.
+// State returns the state of the lane.
 func (m *Machine) State() linkpb.LaneState { return m.status.laneState() }
 
-// Hello is the first message of each stream.
+// Hello returns the first message of each stream.
 func (m *Machine) Hello() *linkpb.Admit {
 	hello := m.status.hello()
 	hello.Fence = link.FenceOf(m.contact.Term())
@@ -136,7 +138,7 @@ func (m *Machine) Replay() []*linkpb.KeeperReport {
 	return append(reports, m.transfers.replay()...)
 }
 
-// WritableUntil is the time up to which the keeper may commit writes and deletions in the blob store.
+// WritableUntil returns the time until which the keeper may commit writes and deletions in the blob store.
 func (m *Machine) WritableUntil() time.Time { return m.contact.WritableUntil() }
 
 // HoldsResult reports whether the lane closes by itself after a run that succeeded.

@@ -270,7 +270,7 @@ func TestLifeOfALane(t *testing.T) {
 	}
 }
 
-// A rank that says or writes without end is lost, and what it said takes no more room.
+// A rank that sends messages or writes shards endlessly is treated as lost, so that the buffers stay bounded.
 func TestARankThatNeverStops(t *testing.T) {
 	step := func(i int) Event { return Said{1, runner.Step{Attempt: sea1, I: i + 1, N: 1 << 20}} }
 	for name, c := range map[string]struct {
@@ -317,7 +317,7 @@ func TestOrdersThatNoLaneCanRun(t *testing.T) {
 	}
 }
 
-// A later leader is shown the newest term as it was told, with the proof that it was.
+// A later leader receives the newest term exactly as it was sent to the keeper, including its proof.
 func TestAKeeperProvesTheTermThatItObeyed(t *testing.T) {
 	m := newTestMachine("")
 	newest := gang.SealKey("secret").Seal(gang.Fence{Epoch: 1, Index: 7})
@@ -361,7 +361,7 @@ func TestWhatIsToldAgainAfterAReconnect(t *testing.T) {
 	}
 }
 
-// Member 0 writes the manifest, so it need not tell the leader its shards.
+// Member 0 writes the manifest, so it need not report its shards to the leader.
 func TestMemberZeroKnowsItsShards(t *testing.T) {
 	order := runOf("sea-1", 1)
 	order.Member = 0

@@ -8,13 +8,14 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// memoryLimit is a lane's limit, and who may change it.
+// memoryLimit holds a lane's memory limit, and the policy that determines whether a gang may change it.
 type memoryLimit struct {
-	bytes  int64 // 0 is no limit
+	bytes  int64 // 0 means no limit
 	policy *gang.OverridePolicy
 }
 
-// advice names the limit and the setting that raises it, after an OOM kill. run is nil if the lane has none.
+// advice returns a message for an OOM kill that names the limit, and the setting that raises it. run is nil if the
+// lane has no run.
 func (l memoryLimit) advice(run *linkpb.Run) string {
 	if l.bytes == 0 {
 		return "the node ran out of memory, and the template sets no limit"

@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// monitor takes the events of the ranks. It reports their progress, and passes on the rest.
+// monitor handles the ranks' events. It reports their progress, and passes the other events on to lower layers.
 type monitor struct {
 	settings     *settings
 	out          *outbox
@@ -20,7 +20,8 @@ type monitor struct {
 	stopper      *stopper
 }
 
-// rankEvent takes a Said, Broke or Exited. During a dispatch, these wait for its end.
+// rankEvent handles a RankMessage, ConnectionFailed or Exited event. During a dispatch, it buffers the event until
+// the dispatch has ended.
 func (m *monitor) rankEvent(e Event) {
 	exit, isExit := e.(Exited)
 	r := m.status.current()
@@ -40,7 +41,8 @@ func (m *monitor) rankEvent(e Event) {
 	}
 }
 
-// postpone limits only messages, because a rank has one connection to break and one exit.
+// postpone buffers an event during a dispatch. Only messages count against the buffer's limit, because a rank has
+// only one connection failure and one exit.
 func (m *monitor) postpone(r *run, e Event) {
 	if said, ok := e.(Said); ok {
 		if err := r.checkEarly(); err != nil {
@@ -51,7 +53,7 @@ func (m *monitor) postpone(r *run, e Event) {
 	r.bufferEarly(e)
 }
 
-// wasSwept reports whether a process belongs to a run that is leaving, or has ended.
+// wasKilledWithRun reports whether a process belongs to a run that is being aborted, or has ended.
 func (m *monitor) wasSwept(e Exited) bool {
 	if e.Of == (runner.Attempt{}) {
 		return false
@@ -73,7 +75,8 @@ func (m *monitor) deliver(e Event) {
 	}
 }
 
-// said ignores the messages of other attempts. It fails if the rank violates the protocol.
+// handleMessage handles a rank's message, and ignores messages about other attempts. It fails if the rank violates
+// the protocol.
 func (m *monitor) said(local int, message runner.Message) error {
 	switch msg := message.(type) {
 	case runner.Ready:
@@ -100,7 +103,7 @@ func (m *monitor) said(local int, message runner.Message) error {
 	return nil
 }
 
-// noteRetirement makes the lane close after the run, if a rank's last message asks for that.
+// recordRetirement makes the lane close after the run, if a rank's last message requests that.
 func (m *monitor) noteRetirement(local int, a runner.Attempt, retire bool) {
 	if r := m.status.find(a); r != nil && retire {
 		r.retire(local, "cannot serve another gang")

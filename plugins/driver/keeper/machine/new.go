@@ -50,7 +50,7 @@ func (m *Machine) addOwners(c lane.Config, now time.Time) {
 	}
 }
 
-// addTransitions builds from the bottom up, so no type can hold one above it.
+// addTransitions builds the layers from the bottom up, so that no type can hold a type of a higher layer.
 func (m *Machine) addTransitions() {
 	m.stopper = &stopper{
 		settings:  m.settings,

@@ -7,14 +7,14 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// ordered checks the term of a message from gangd.
+// ordered checks the term of a message from gangd, and then handles the message.
 func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 	term := link.TermOf(order.GetFence())
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Leader:
 		m.contact.LeaderChanged(int(o.Leader.GetProtocol()))
 		return
-	case *linkpb.KeeperOrder_Lease: // any agent may renew, whatever its term
+	case *linkpb.KeeperOrder_Lease: // any agent may renew the lease, regardless of its term
 		m.watchdog.renew(o.Lease.GetLeaseMillis(), term)
 		m.faults.releaseFailure()
 		return
@@ -30,7 +30,7 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 	m.obey(order)
 }
 
-// obey routes an order of the current leader.
+// execute routes an order of the current leader.
 func (m *Machine) obey(order *linkpb.KeeperOrder) {
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Admitted:

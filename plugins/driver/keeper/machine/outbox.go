@@ -10,23 +10,23 @@ import (
 // outbox collects the actions of one event, and keeps the reports that gangd must not miss.
 type outbox struct {
 	actions []Action
-	// retained are replayed after each reconnect, until the lane takes another gang.
+	// retained holds the reports that are replayed after each reconnect, until the lane accepts another gang.
 	retained []*linkpb.KeeperReport
 }
 
 func (o *outbox) do(a Action) { o.actions = append(o.actions, a) }
 
-// take returns the actions since its last call.
+// take returns and clears the collected actions.
 func (o *outbox) take() []Action {
 	actions := o.actions
 	o.actions = nil
 	return actions
 }
 
-// send reports once. The report is lost if the stream fails.
+// send sends a report once. The report is lost if the stream fails.
 func (o *outbox) send(r *linkpb.KeeperReport) { o.do(Report{r}) }
 
-// sendReliably reports now, and again after each reconnect.
+// sendReliably sends a report now, and again after each reconnect.
 func (o *outbox) sendReliably(r *linkpb.KeeperReport) {
 	o.retain(r)
 	o.send(r)
@@ -51,10 +51,10 @@ func (o *outbox) retainsSuccess() bool {
 	})
 }
 
-// refuse answers an order that is not obeyed.
+// refuse responds to an order that is not executed.
 //
-// Orders about checkpoints and preloads get no answer. gangd takes a refusal to mean that the lane
-// does not run the gang, whose ranks may only be ending. It abandons a checkpoint that does not come.
+// Orders about checkpoints and preloads get no response. gangd interprets a refusal to mean that the lane does not
+// run the gang, although its ranks may just be finishing. gangd abandons a checkpoint that does not arrive.
 func (o *outbox) refuse(order *linkpb.KeeperOrder, reason string) {
 	var subject attemptRef = (*linkpb.RunRef)(nil)
 	switch order := order.Order.(type) {
@@ -77,7 +77,7 @@ func (o *outbox) tell(format string, args ...any) {
 	o.do(Tell{Message: Clip(fmt.Sprintf(format, args...), MaxMessageBytes)})
 }
 
-// tellIdle adds a task event after which the lane runs no gang.
+// emitIdle adds a task event after which the lane runs no gang.
 func (o *outbox) tellIdle(kind TellKind, format string, args ...any) {
 	const suffix = "; the lane is idle"
 	message := Clip(fmt.Sprintf(format, args...), MaxMessageBytes-len(suffix))

@@ -7,10 +7,11 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// An ordinary program's own exit is final. A stop that finds all of its ranks ended therefore waits
-// until the run has been judged by their exits, which takes no longer than handing over its files.
+// An ordinary program's own exit is final. If all ranks have already exited when a stop arrives, the stop therefore
+// waits until their exits have determined the run's outcome. That takes no longer than handing over the run's files.
 
-// exitTimeout bounds that wait, after the grace period. A process that hangs in the kernel may never be reaped.
+// exitTimeout limits how long a stop is postponed beyond the grace period. A process that hangs in the kernel may
+// never be reaped.
 const exitTimeout = 30 * time.Second
 
 // IsStop reports whether an event would end a run early.
@@ -48,7 +49,8 @@ func (m *Machine) endsByItself(r *run, exited []int) bool {
 	return len(exited) == m.settings.ranks && slices.Contains(r.exitSeen, false)
 }
 
-// applyPostponedStops follows each event. The stops wait until all exits are judged, and a success is reported.
+// applyPostponedStops is called after each event. It applies the stops once all exits are processed, and any success
+// is reported.
 func (m *Machine) applyPostponedStops() {
 	if len(m.postponedStops) == 0 {
 		return
@@ -60,7 +62,8 @@ func (m *Machine) applyPostponedStops() {
 	m.releaseStops()
 }
 
-// exitOverdue ends the wait. A yield would leave a run with all results to end by itself, so the lane closes.
+// exitOverdue applies the postponed stops after exitTimeout. A yield would leave a run with all results to end by
+// itself, so in that case it also closes the lane.
 func (m *Machine) exitOverdue() {
 	m.releaseStops()
 	if r := m.status.current(); r != nil && m.status.isLive(r) && r.hasAllResults() {
@@ -77,5 +80,5 @@ func (m *Machine) releaseStops() {
 	}
 }
 
-// Outcome returns the reports about the latest run that a leader needs to judge it.
+// Outcome returns the reports that a leader needs to determine the outcome of the latest run.
 func (m *Machine) Outcome() []*linkpb.KeeperReport { return m.out.replay() }

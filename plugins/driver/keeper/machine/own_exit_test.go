@@ -28,7 +28,7 @@ func runningProgram(t *testing.T) *Machine {
 	return m
 }
 
-// The right answer is that of a run without the stop.
+// The expected result is that of the same run without the stop.
 func TestOwnExit_AStopAfterItChangesNothing(t *testing.T) {
 	for ending, events := range map[string][]Event{
 		"success": {exitsA, exitsB, Stored{Attempt: sea1, Uploading: true}},

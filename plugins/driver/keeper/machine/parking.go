@@ -11,22 +11,23 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine/modelset"
 )
 
-// parking owns the runner's answer to the offer to park models, and what the leader knows of those models.
+// parking records whether the runner has accepted the offer to park models, and what has been reported to the leader
+// about those models.
 type parking struct {
 	settings *settings
 	clock    *clock
 	out      *outbox
 	status   *status
 
-	// greeted has the ranks that have said hello.
+	// greeted records which ranks have sent runner.Hello.
 	greeted []bool
 	// set is nil unless the runner has accepted the offer.
 	set *modelset.Set
-	// reported is the latest Parking; nil until the first model is ready.
+	// reported is the latest Parking report. It is nil until the first model is ready.
 	reported *linkpb.KeeperReport
 	// switched is true once a model other than the first has been requested.
 	switched bool
-	// failed is the latest SwitchFailed, until the next switch or run.
+	// failed is the latest SwitchFailed report, until the next switch or run.
 	failed *linkpb.KeeperReport
 }
 
@@ -35,14 +36,14 @@ func (p *parking) isOffered() bool {
 	return p.settings.resident && run.GetParkBytes() > 0 && run.GetModel() != ""
 }
 
-// models is nil unless the lane parks.
+// models returns the lane's models, or nil unless the lane parks.
 func (p *parking) models() *modelset.Set { return p.set }
 
 // canSwitch reports whether the lane parks, and its first model has been loaded.
 func (p *parking) canSwitch() bool { return p.reported != nil }
 
-// greet takes a rank's hello. Once all ranks have accepted the offer, it begins the first load and
-// reports true. It fails if the rank violates the protocol.
+// handleHello handles a rank's hello. Once all ranks have accepted the offer, it starts the first load and returns
+// true. It fails if the rank violates the protocol.
 func (p *parking) greet(local int, hello runner.Hello) (loading bool, err error) {
 	run := p.status.preparedFor()
 	switch {
@@ -75,7 +76,7 @@ func (p *parking) orderedSwitch() (modelset.Switch, bool) {
 	return p.set.Switching()
 }
 
-// beginSwitch replaces an unfinished switch.
+// beginSwitch starts a switch, replacing any unfinished one.
 func (p *parking) beginSwitch(from modelset.Key, run *linkpb.Run) {
 	to := modelOf(run)
 	p.switched = p.switched || to != from
@@ -83,8 +84,8 @@ func (p *parking) beginSwitch(from modelset.Key, run *linkpb.Run) {
 	p.set.BeginSwitch(AttemptOf(run), to)
 }
 
-// holdsModel reports whether an idle lane's active model is that of a run. Leaders that do not
-// know of parking send no model, and believe that the lane still has its first one.
+// holdsModel reports whether an idle lane's active model is the run's model. Leaders that predate parking send no
+// model, and assume that the lane still has its first one.
 func (p *parking) holdsModel(run *linkpb.Run) bool {
 	switch {
 	case p.set == nil:
@@ -103,7 +104,7 @@ func (p *parking) holdsPins(run *linkpb.Run) bool {
 	return samePins(p.status.preparedFor(), run)
 }
 
-// latestReport is nil until the first model is ready.
+// latestReport returns the latest Parking report, or nil until the first model is ready.
 func (p *parking) latestReport() *linkpb.KeeperReport { return p.reported }
 
 // reportChanges describes the models to the leader if they have changed.
@@ -127,7 +128,7 @@ func (p *parking) reportSwitchFailed(a runner.Attempt, class, message string, cl
 	p.out.send(p.failed)
 }
 
-// interruptSwitch answers an unfinished switch when the runner fails.
+// interruptSwitch reports an unfinished switch as failed when the runner fails.
 func (p *parking) interruptSwitch(reason string, exitCode int) {
 	w, switching := p.orderedSwitch()
 	if !switching || p.failed != nil {

@@ -16,7 +16,7 @@ type parkingChecker struct {
 	*parkingLane
 	// charged is what each model may occupy, until it is closed.
 	charged map[int]int64
-	// awaited is the model of the Switch that has no answer yet.
+	// awaited is the model of the Switch that has no response yet.
 	awaited string
 }
 

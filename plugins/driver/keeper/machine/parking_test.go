@@ -15,8 +15,8 @@ import (
 
 const testBudget = 100
 
-// parkingLane is a machine with two simulated ranks and simulated I/O. Their answers wait in
-// queues until the test delivers them.
+// parkingLane is a machine with two simulated ranks and simulated I/O. Their responses wait in queues until the test
+// delivers them.
 type parkingLane struct {
 	t   interface{ Fatalf(string, ...any) }
 	m   *Machine
@@ -29,7 +29,7 @@ type parkingLane struct {
 	// understates makes the ranks ignore Load.MaxBytes.
 	understates, noBackground bool
 
-	queues  [3][]Event // of the two ranks, and of the keeper's I/O
+	queues  [3][]Event // one for each of the two ranks, and one for the keeper's I/O
 	open    map[int]string
 	loads   map[int]runner.Load // until the eviction is ordered
 	onGPUs  int
@@ -48,7 +48,7 @@ func newParkingLane(t interface{ Fatalf(string, ...any) }) *parkingLane {
 	}
 }
 
-// runFor takes NAME or NAME#DIGEST.
+// runFor returns a run of a model, which is given as NAME or NAME#DIGEST.
 func (l *parkingLane) runFor(model string) *linkpb.Run {
 	l.gangs++
 	run := runOf(fmt.Sprintf("g%d", l.gangs), 1)
@@ -223,7 +223,7 @@ func (l *parkingLane) obey(order runner.Message) runner.Message {
 	return runner.Evicted{ID: id}
 }
 
-// holds describes the latest Parking.
+// holds describes the models in the latest Parking report.
 func (l *parkingLane) holds() string {
 	for _, r := range slices.Backward(l.reports) {
 		if p := r.GetParking(); p != nil {
@@ -237,7 +237,7 @@ func (l *parkingLane) holds() string {
 	return ""
 }
 
-// parkingCase begins with an idle lane that has switched from model a through the models of before.
+// parkingCase starts with an idle lane that has switched from model a through the models in before.
 type parkingCase struct {
 	before      []string
 	do          func(*parkingLane)

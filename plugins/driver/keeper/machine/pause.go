@@ -6,17 +6,18 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// sharedLockLimit bounds a pause during which ranks hold a shared file lock, as readers of HDF5 and LMDB do.
-// That rarely blocks a successor, unlike an exclusive lock.
+// sharedLockLimit limits a pause during which ranks hold a shared file lock, as readers of HDF5 and LMDB do. Such a
+// lock rarely blocks a successor, unlike an exclusive lock.
 const sharedLockLimit = 10 * time.Minute
 
-// pause owns the state of a run on shared storage whose lease has expired. A successor may exist,
-// so only the leader can let it continue.
+// pause holds the state of a run that uses shared storage, after its lease has expired. A successor may exist, so
+// only the leader can let the run continue.
 type pause struct {
 	since  time.Time
 	report *linkpb.KeeperReport // does not change
 	lock   LockHeld
-	// postponed are the events that need running processes. Frozen ranks cause no more.
+	// postponed holds the events that need running processes. It cannot keep growing, because frozen ranks cause no
+	// more events.
 	postponed []Event
 }
 
@@ -27,7 +28,7 @@ func newPause(now time.Time, order *linkpb.Run) *pause {
 
 func (p *pause) duration(now time.Time) time.Duration { return now.Sub(p.since) }
 
-// postpone reports whether it has kept an event until the pause ends.
+// postpone buffers an event that must wait until the pause ends, and reports whether it has done so.
 func (p *pause) postpone(e Event) bool {
 	if !needsRunningRanks(e) {
 		return false
@@ -48,7 +49,7 @@ func needsRunningRanks(e Event) bool {
 
 func (p *pause) postponedEvents() []Event { return p.postponed }
 
-// lockHeld ignores the finding of an earlier pause.
+// lockHeld records a file lock. It ignores an event that belongs to an earlier pause.
 func (p *pause) lockHeld(e LockHeld) {
 	if e.PausedAt.Equal(p.since) {
 		p.lock = e
@@ -57,7 +58,7 @@ func (p *pause) lockHeld(e LockHeld) {
 
 func (p *pause) lockPath() string { return p.lock.Path }
 
-// killAt is when the ranks are killed to release their lock; zero for never.
+// killAt returns when the ranks are killed to release their lock, or the zero time if they are not.
 func (p *pause) killAt() time.Time {
 	if p.lock.Path == "" || p.lock.Exclusive {
 		return p.lock.PausedAt

@@ -9,19 +9,19 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// maxStepWait bounds stepWait, well below the minute after which the leader abandons a lane.
+// maxStepWait caps stepWait well below one minute, after which the leader abandons a lane.
 const maxStepWait = 40 * time.Second
 
-// readiness owns what the ranks have said about themselves, which outlasts a run.
+// readiness holds what the ranks have reported about themselves, which outlasts a run.
 type readiness struct {
 	ready        []bool // by local rank
 	digest       string
 	resumeShards runner.ShardSelection
 	startMillis  float64 // the longest runner.Ready.StartupMillis
-	stepMillis   float64 // the lane's latest step, which may be of an earlier run
+	stepMillis   float64 // the duration of the lane's latest step, possibly from an earlier run
 }
 
-// accept fails if the ranks have different weights.
+// accept records that a rank is ready. It fails if the ranks have different weights.
 func (r *readiness) accept(local int, msg runner.Ready) error {
 	if !slices.Contains(r.ready, true) {
 		r.digest = msg.ModelDigest
@@ -39,7 +39,7 @@ func (r *readiness) accept(local int, msg runner.Ready) error {
 	return nil
 }
 
-// followWake counts only the ranks that have woken the latest model as ready.
+// followWake marks exactly the ranks that have woken the latest model as ready.
 func (r *readiness) followWake(answered []bool) { copy(r.ready, answered) }
 
 // missing lists the ranks that are not ready.
@@ -57,15 +57,15 @@ func (r *readiness) modelDigest() string { return r.digest }
 
 func (r *readiness) clearModel() { r.digest = "" }
 
-// dispatchAction takes a run that counts processes.
+// dispatchAction returns the Dispatch for a run. The run's rank numbers must count processes.
 func (r *readiness) dispatchAction(run *linkpb.Run) Dispatch {
 	return Dispatch{Run: run, Model: r.digest, Shards: r.resumeShards}
 }
 
 func (r *readiness) recordStep(millis float64) { r.stepMillis = max(0, millis) }
 
-// stepWait is how long a rank may not notice a cancel: in native code or behind queued GPU
-// kernels until its step ends or, if it is starting, until it has connected to its peers.
+// stepWait returns how long a rank may take to notice a cancel. A rank may be in native code, or behind queued GPU
+// kernels, until its step ends. A starting rank may be blocked until it has connected to its peers.
 func (r *readiness) stepWait(starting bool) time.Duration {
 	millis := 2 * r.stepMillis
 	if starting {

@@ -11,24 +11,24 @@ import (
 )
 
 const (
-	// maxEarly bounds the messages of each rank that wait for the end of the dispatch.
+	// maxEarly limits the messages of each rank that are buffered until the dispatch has ended.
 	maxEarly = 1024
 	// maxWarnings is how many warnings of a run a lane passes on. Each is a line in the leader's log.
 	maxWarnings = 8
 )
 
-// attemptRef is a message of the link that names an attempt.
+// attemptRef is a link message that names an attempt.
 type attemptRef = interface {
 	GetGang() string
 	GetAttempt() uint32
 }
 
-// AttemptOf names the attempt that a message of the link is about.
+// AttemptOf returns the attempt that a link message refers to.
 func AttemptOf(m attemptRef) runner.Attempt {
 	return runner.Attempt{Gang: m.GetGang(), Number: int(m.GetAttempt())}
 }
 
-// runPhase is how far a run has come. It can yield in any phase.
+// runPhase is the phase of a run. A run can yield in any phase.
 type runPhase int
 
 const (
@@ -37,22 +37,22 @@ const (
 	storing // the results are being uploaded
 )
 
-// run owns the progress of one member of an attempt in this lane.
+// run holds the progress of this lane's member of one attempt.
 type run struct {
-	order  *linkpb.Run // counts processes, and does not change
+	order  *linkpb.Run // immutable; its rank numbers count processes
 	began  time.Time
-	maxRun time.Duration // from began; 0 for no limit
+	maxRun time.Duration // measured from began; 0 means no limit
 
 	phase runPhase
-	// early are the ranks' events that wait for the end of the dispatch.
+	// early buffers the ranks' events until the dispatch has ended.
 	early    []Event
 	results  []*runner.Result // by local rank
 	exitSeen []bool           // by local rank
-	steps    []int            // the newest that each rank has reported
-	// stage is the newest stage of its first rank or, with protocol "none", its newest activity.
+	steps    []int            // the latest step that each rank has reported
+	// stage is the latest Stage report of the first rank or, with protocol "none", the latest Activity report.
 	stage    *linkpb.KeeperReport
 	warnings int
-	// uploading is true once the node has the files of its success.
+	// uploading is true once the run has succeeded and its files are in the node's spool.
 	uploading bool
 	// retirement is why the lane must close after the run, or "".
 	retirement string
@@ -61,11 +61,11 @@ type run struct {
 	signals   *savesignal.Tracker
 	lostPeers lostPeers
 	worker    worker
-	leaving   *leaving // nil unless the run ends early and the lane stays
+	leaving   *leaving // nil unless the run ends early and the lane stays open
 	pause     *pause   // nil unless the ranks are frozen
 }
 
-// newRun takes an order that counts processes.
+// newRun returns the run for an order. The order's rank numbers must count processes.
 func newRun(now time.Time, order *linkpb.Run, s *settings, out *outbox) *run {
 	return &run{
 		order:    order,
@@ -89,7 +89,7 @@ func newCancelledRun(c *linkpb.Cancel, s *settings, out *outbox) *run {
 
 func (r *run) attempt() runner.Attempt { return AttemptOf(r.order) }
 
-// global is a rank's number in its gang, as its RANK says.
+// global returns a local rank's number in its gang, which is its RANK.
 func (r *run) global(local int) uint32 { return r.order.GetFirstRank() + uint32(local) }
 
 func (r *run) isDispatching() bool { return r.phase == dispatching }
@@ -104,15 +104,15 @@ func (r *run) hasResult(local int) bool { return r.results[local] != nil }
 
 func (r *run) hasAllResults() bool { return !slices.Contains(r.results, nil) }
 
-// isStarting reports whether a rank has not reported a step yet.
+// isStarting reports whether any rank has not reported a step yet.
 func (r *run) isStarting() bool { return slices.Contains(r.steps, 0) }
 
-// isUnderWay reports whether the ranks have the order, have work left, and have not been told to stop.
+// isInProgress reports whether the ranks have the order, have work left, and have not been ordered to stop.
 func (r *run) isUnderWay() bool { return !r.isDispatching() && !r.isLeaving() && !r.hasAllResults() }
 
 func (r *run) setMaxRun(limit time.Duration) { r.maxRun = limit }
 
-// maxRunEnd is zero if the run has no limit.
+// maxRunEnd returns when the run reaches max_run, or the zero time if it has no limit.
 func (r *run) maxRunEnd() time.Time {
 	if r.maxRun == 0 {
 		return time.Time{}
@@ -120,7 +120,7 @@ func (r *run) maxRunEnd() time.Time {
 	return r.began.Add(r.maxRun)
 }
 
-// memberZeroWait is the gang's finish_timeout; 0 unless the gang ends with member 0.
+// memberZeroWait returns the gang's finish_timeout. It is 0 unless the gang ends with member 0.
 func (r *run) memberZeroWait() time.Duration {
 	return time.Duration(r.order.GetMemberZeroWaitMillis()) * time.Millisecond
 }
@@ -128,7 +128,7 @@ func (r *run) memberZeroWait() time.Duration {
 // bufferEarly keeps an event until the dispatch has ended.
 func (r *run) bufferEarly(e Event) { r.early = append(r.early, e) }
 
-// checkEarly fails if the buffer has no room for another message.
+// checkEarly fails if the buffer of early messages is full.
 func (r *run) checkEarly() error {
 	if len(r.early) >= maxEarly*len(r.results) {
 		return fmt.Errorf("%w: %d messages arrived before all ranks received the run command", runner.ErrProtocol, len(r.early))
@@ -144,7 +144,7 @@ func (r *run) takeEarly() []Event {
 	return early
 }
 
-// recordStep fails unless a rank's steps increase, because gangd estimates from them.
+// recordStep records a rank's step. It fails unless the steps increase, because gangd derives estimates from them.
 func (r *run) recordStep(local, step int) error {
 	if last := r.steps[local]; step <= last {
 		return fmt.Errorf("%w: step %d reported after step %d", runner.ErrProtocol, step, last)
@@ -159,7 +159,7 @@ func (r *run) recordExit(local int) { r.exitSeen[local] = true }
 
 func (r *run) recordResult(local int, result runner.Result) { r.results[local] = &result }
 
-// countWarning reports whether a warning is passed on.
+// countWarning counts a warning, and reports whether it is within maxWarnings.
 func (r *run) countWarning() bool {
 	if r.warnings >= maxWarnings {
 		return false
@@ -168,7 +168,7 @@ func (r *run) countWarning() bool {
 	return true
 }
 
-// beginStore returns the results of all ranks.
+// beginStore enters the storing phase, and returns the results of all ranks.
 func (r *run) beginStore() []runner.Result {
 	r.phase = storing
 	results := make([]runner.Result, 0, len(r.results))
@@ -196,14 +196,14 @@ func (r *run) beginLeaving(now time.Time, limit time.Duration, reason string) {
 
 func (r *run) freeze(now time.Time) { r.pause = newPause(now, r.order) }
 
-// thaw returns the pause that has ended.
+// thaw ends the pause, and returns it.
 func (r *run) thaw() *pause {
 	ended := r.pause
 	r.pause = nil
 	return ended
 }
 
-// replay returns the latest stage, by which a new leader can tell that the run hangs, and the latest checkpoint.
+// replay returns the reports of the latest stage, from which a new leader can detect a hung run, and of the latest checkpoint.
 func (r *run) replay() []*linkpb.KeeperReport {
 	var reports []*linkpb.KeeperReport
 	if r.stage != nil {

@@ -9,39 +9,39 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// maxUploads bounds the shards of each rank that wait for upload. gangd orders one after another.
+// maxUploads limits the shards of each rank that wait for upload. gangd orders only one save at a time.
 const maxUploads = 32
 
-// shardSet has the uploaded shards of one step.
+// shardSet holds the uploaded shards of one step.
 type shardSet struct {
 	step   int
 	shards []*linkpb.Shard // by local rank
 }
 
-// saves owns the checkpoints of one run.
+// saves tracks the checkpoints of one run.
 type saves struct {
 	out   *outbox
 	order *linkpb.Run
 	ranks int
 
-	// heldAt is the step at which the ranks are to wait, or 0.
+	// heldAt is the step at which the ranks must wait, or 0.
 	heldAt int
 	// pending is the step that is being saved, or nil.
 	pending *shardSet
-	// own is the newest step whose shards gangd was not told, because this is member 0.
+	// own holds the newest shards that were not reported to gangd, because this is member 0.
 	own *shardSet
-	// uploads counts the shards and manifests that are being uploaded. The run must not end
-	// before they do, because gangd then removes its files from the blob store.
+	// uploads counts the shards and manifests that are being uploaded. The run must not end before these uploads do,
+	// because gangd then removes its files from the blob store.
 	uploads int
-	// answer is the latest report on a save, which is sent again if the order is repeated.
+	// response is the latest report on a save. It is sent again if the order is repeated.
 	answer *linkpb.KeeperReport
 	// committed is the report of the newest checkpoint that was committed here.
 	committed *linkpb.KeeperReport
-	// lastError is that of the latest failed upload.
+	// lastError is the error message of the latest failed upload.
 	lastError string
 }
 
-// ask passes an order on to resident ranks.
+// request forwards an order to save to resident ranks.
 func (s *saves) ask(order *linkpb.Save) {
 	step := order.GetAtStep()
 	s.heldAt = 0
@@ -50,7 +50,7 @@ func (s *saves) ask(order *linkpb.Save) {
 	}
 	s.out.do(Ask{runner.CheckpointOrder{Attempt: AttemptOf(s.order), AtStep: int(step), Hold: order.GetHold()}})
 
-	// Ranks do not save a step twice, and the first answer may have been lost with a stream.
+	// Ranks do not save a step twice, and the first response may have been lost when a stream failed.
 	if cmp.Or(s.answer.GetSaved().GetStep(), s.answer.GetCommitted().GetStep()) == step {
 		s.repeatAnswer()
 	}
@@ -67,7 +67,7 @@ func (s *saves) releaseHold() {
 }
 
 func (s *saves) begin(step int) {
-	s.cancelUploads() // those of an abandoned step would delay this one
+	s.cancelUploads() // the uploads of an abandoned step would delay this one
 	s.pending = &shardSet{step: step, shards: make([]*linkpb.Shard, s.ranks)}
 }
 
@@ -75,7 +75,7 @@ func (s *saves) isPending() bool { return s.pending != nil }
 
 func (s *saves) awaits(step int) bool { return s.pending != nil && s.pending.step == step }
 
-// upload takes a shard that a resident rank has written. It fails if too many are waiting.
+// upload starts the upload of a shard that a resident rank has written. It fails if too many shards are waiting.
 func (s *saves) upload(local int, shard runner.Checkpoint) error {
 	if s.pending == nil || s.pending.step < shard.I {
 		s.begin(shard.I)
@@ -98,23 +98,24 @@ func (s *saves) collect(action Collect) {
 
 func (s *saves) isUploading() bool { return s.uploads > 0 }
 
-// uploadEnded counts off a shard or a manifest, whether or not its upload has succeeded.
+// uploadEnded records the end of a shard's or a manifest's upload, whether or not it succeeded.
 func (s *saves) uploadEnded() { s.uploads-- }
 
-// cancelUploads gives up the shards that are being uploaded, of which no checkpoint will be made.
+// cancelUploads cancels the uploads of shards that will not become a checkpoint.
 func (s *saves) cancelUploads() {
 	if s.isUploading() {
 		s.out.do(GiveUp{})
 	}
 }
 
-// addShard reports whether the shards of all ranks are now durable.
+// addShard records an uploaded shard, and reports whether the shards of all ranks are now durable.
 func (s *saves) addShard(local int, shard *linkpb.Shard) bool {
 	s.pending.shards[local] = shard
 	return !slices.Contains(s.pending.shards, nil)
 }
 
-// succeed ends the pending save. With keepShards, they are left out of the report and added to the manifest later.
+// succeed reports the pending save as uploaded. Member 0 leaves its shards out of the report, and adds them to the
+// manifest later.
 func (s *saves) succeed(modelDigest string) {
 	saved := &linkpb.ShardsSaved{
 		Gang:        s.order.GetGang(),
@@ -122,7 +123,7 @@ func (s *saves) succeed(modelDigest string) {
 		Step:        uint32(s.pending.step),
 		ModelDigest: Clip(modelDigest, MaxNameBytes),
 	}
-	if s.order.GetMember() == 0 { // it adds them to the manifest itself
+	if s.order.GetMember() == 0 { // member 0 adds its shards to the manifest itself
 		s.own = s.pending
 	} else {
 		saved.Shards = s.pending.shards
@@ -130,23 +131,23 @@ func (s *saves) succeed(modelDigest string) {
 	s.end(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: saved}})
 }
 
-// succeedLocally ends a pending save that is whole on the node's disk.
+// succeedLocally reports the pending save as complete on the node's disk.
 func (s *saves) succeedLocally() {
 	saved := &linkpb.ShardsSaved{Gang: s.order.GetGang(), Attempt: s.order.GetAttempt(), Step: uint32(s.pending.step), Local: true}
 	s.end(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: saved}})
 }
 
-// fail ends the pending save.
+// fail reports the pending save as failed.
 func (s *saves) fail(err error) {
 	step := s.pending.step
-	if message := err.Error(); message != s.lastError { // Nomad shows few events
+	if message := err.Error(); message != s.lastError { // a repeated error is not emitted, because Nomad shows few events
 		s.out.tell("Gang %s attempt %d: failed to save step %d: %s", s.order.GetGang(), s.order.GetAttempt(), step, message)
 		s.lastError = message
 	}
 	s.end(s.committedReport(uint32(step), err))
 }
 
-// miss ends the pending save as one that came too late.
+// miss reports that the order for the pending save came too late.
 func (s *saves) miss() { s.end(s.missedReport(s.pending.step)) }
 
 func (s *saves) end(report *linkpb.KeeperReport) {
@@ -195,13 +196,13 @@ func (s *saves) replay() []*linkpb.KeeperReport {
 	return []*linkpb.KeeperReport{s.committed}
 }
 
-// missedReport says that it is too late to save any step up to done.
+// missedReport returns the report that it is too late to save any step up to done.
 func (s *saves) missedReport(done int) *linkpb.KeeperReport {
 	missed := &linkpb.SaveMissed{Gang: s.order.GetGang(), Attempt: s.order.GetAttempt(), Done: uint32(done)}
 	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Missed{Missed: missed}}
 }
 
-// committedReport says whether there is a checkpoint of the step.
+// committedReport returns the report on whether a checkpoint of the step was committed.
 func (s *saves) committedReport(step uint32, err error) *linkpb.KeeperReport {
 	committed := &linkpb.CheckpointCommitted{Gang: s.order.GetGang(), Attempt: s.order.GetAttempt(), Step: step}
 	if err != nil {

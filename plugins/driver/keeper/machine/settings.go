@@ -19,7 +19,7 @@ type settings struct {
 	resident     bool // the runner speaks the protocol and stays between runs
 	resettable   bool
 	killGrace    time.Duration
-	stopTimeout  time.Duration // replaces the limit of a cancel unless it is 0, and extends that of other yields
+	stopTimeout  time.Duration // if not 0, replaces the time limit of a cancel, and extends the limit of other yields
 	admitTimeout time.Duration
 	readyTimeout time.Duration
 	checkpoints  taskconfig.Checkpoint
@@ -46,8 +46,8 @@ func newSettings(c lane.Config) *settings {
 	}
 }
 
-// stopGrace is the time between SIGTERM and SIGKILL when gangd stops a run. Runners
-// that speak the protocol get neither.
+// stopGrace returns the time between SIGTERM and SIGKILL when gangd stops a run. Runners that speak the protocol get
+// neither signal.
 func (s *settings) stopGrace() time.Duration {
 	if s.resident {
 		return 0

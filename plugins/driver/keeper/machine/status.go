@@ -10,7 +10,8 @@ import (
 // admitTimeout is how long a lane waits to be admitted.
 const admitTimeout = 30 * time.Second
 
-// admitTogetherTimeout replaces it with load_together, because gangd admits no member before Nomad has started member 0.
+// admitTogetherTimeout replaces admitTimeout with load_together, because gangd admits no member before Nomad has
+// started member 0.
 const admitTogetherTimeout = 15 * time.Minute
 
 // status owns the lane's state, the gang that it is prepared for, and its current run.
@@ -19,12 +20,12 @@ type status struct {
 
 	state   linkpb.LaneState
 	admitBy time.Time
-	// loadingSince is when ready_timeout began to count; zero until the lane is admitted.
+	// loadingSince is when ready_timeout started. It is zero until the lane is admitted.
 	loadingSince time.Time
-	openedFor    *linkpb.Run // counts processes; nil until the lane is admitted
+	openedFor    *linkpb.Run // nil until the lane is admitted; its rank numbers count processes
 	run          *run
-	last         runner.Attempt // the newest that was begun
-	submission   string         // of last
+	last         runner.Attempt // the latest attempt that was started
+	submission   string         // the submission of the attempt in last
 	writesVolume bool
 }
 
@@ -60,7 +61,7 @@ func (s *status) writesSharedStorage() bool { return s.writesVolume }
 // current returns the run, or nil. A closing lane keeps its run until its processes are gone.
 func (s *status) current() *run { return s.run }
 
-// find returns the run if it is of an attempt, and otherwise nil.
+// find returns the current run if it belongs to the given attempt, and otherwise nil.
 func (s *status) find(a runner.Attempt) *run {
 	if s.run == nil || s.run.attempt() != a {
 		return nil
@@ -100,7 +101,7 @@ func (s *status) admit(now time.Time, openedFor *linkpb.Run) {
 	s.submission = ""
 }
 
-// prepareFor takes a run that counts GPUs.
+// prepareFor records the run that the lane is prepared for. The rank numbers in next count GPUs.
 func (s *status) prepareFor(next *linkpb.Run) {
 	s.state = linkpb.LaneState_LANE_STATE_LOADING
 	s.openedFor = ofProcesses(next, s.settings.gpusPerRank)
@@ -125,7 +126,7 @@ func (s *status) beginRun(r *run) {
 	s.writesVolume = s.writesVolume || r.order.GetWritesVolume()
 }
 
-// adoptCancelled takes a run that never began, so that its end is reported when the lane has closed.
+// adoptCancelled sets the current run to one that never started, so that its end is reported when the lane has closed.
 func (s *status) adoptCancelled(r *run) { s.run = r }
 
 // endRun makes the lane idle, unless it is closing.

@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// leaveTimeout is how long ranks that are told to end a run may take. One that waits
-// for a peer that is gone may not receive the order.
+// abortTimeout is how long ranks may take to end a run when they are ordered to. A rank that waits for a dead peer
+// may never receive the order.
 const leaveTimeout = 2 * time.Second
 
 // stopper ends a run early. A gang that is preempted, cancelled or refused leaves its lane warm,
@@ -31,7 +31,7 @@ func (s *stopper) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
 		s.out.refuse(order, fmt.Sprintf("the lane is not running %v", attempt))
 		return
 	}
-	// A lane that has to be reset is not worth waiting for a download.
+	// A lane that has to be reset anyway does not wait for a download to finish.
 	resetAfterDownload := s.status.resets() && r.isDispatching()
 	switch {
 	case s.status.isClosing():
@@ -40,7 +40,7 @@ func (s *stopper) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
 	case y.GetWithinMillis() > 0:
 		limit := cmp.Or(s.settings.stopTimeout, time.Duration(y.GetWithinMillis())*time.Millisecond)
 		s.yieldWithin(r, limit, y.GetReason())
-	case !r.hasAllResults(): // otherwise it ends soon by itself
+	case !r.hasAllResults(): // otherwise the run ends soon by itself
 		s.leave(r, y.GetReason())
 	}
 }
@@ -48,7 +48,7 @@ func (s *stopper) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
 // yieldWithin ends the run, and kills the ranks unless all have stopped within the limit. It can
 // only shorten an earlier yield.
 func (s *stopper) yieldWithin(r *run, limit time.Duration, reason string) {
-	if !s.settings.resident { // such ranks cannot acknowledge, and hold no weights
+	if !s.settings.resident { // such ranks cannot acknowledge a yield, and hold no weights
 		s.closer.terminate(reason)
 		return
 	}
@@ -66,7 +66,7 @@ func (s *stopper) survives(r *run, e runner.Error) bool {
 	return s.settings.resident && !r.order.GetSingleUse() && e.IsRefusal()
 }
 
-// failRun ends a run with a rank's error, and closes the lane unless it survives that.
+// failRun ends a run with a rank's error, and closes the lane unless it can survive the error.
 func (s *stopper) failRun(r *run, local int, e runner.Error) {
 	reason := s.reportError(r, local, e)
 	if s.survives(r, e) {
@@ -76,15 +76,15 @@ func (s *stopper) failRun(r *run, local int, e runner.Error) {
 	}
 }
 
-// refuseInput fails a run that no rank has been given, and that may have been told to yield
-// meanwhile. The caller ends it with tryRelease.
+// refuseInput fails a run that no rank has received, and that may have been ordered to yield meanwhile. The caller
+// ends the run with tryRelease.
 func (s *stopper) refuseInput(r *run, e runner.Error) {
 	reason := s.reportError(r, 0, e)
 	s.beginLeaving(r, reason)
 	r.leaving.stopAll()
 }
 
-// leaveWithoutPeer ends a run that lost a peer. Its ranks are not to blame, and can run others.
+// abortWithoutPeer ends a run that lost a peer. Its ranks are not to blame, and can serve other runs.
 func (s *stopper) leaveWithoutPeer(r *run) {
 	local, e := r.lostPeers.first()
 	reason := s.reportError(r, local, e)
@@ -113,7 +113,7 @@ func (s *stopper) reportError(r *run, local int, e runner.Error) string {
 	return describeFailure(int(r.global(local)), e)
 }
 
-// leave ends the run and keeps the lane. The stopped ranks have ended it already.
+// abort ends the run and keeps the lane. stopped lists the ranks that have already ended the run.
 func (s *stopper) leave(r *run, reason string, stopped ...int) {
 	if r.isLeaving() {
 		return
@@ -122,7 +122,7 @@ func (s *stopper) leave(r *run, reason string, stopped ...int) {
 	for _, local := range stopped {
 		r.leaving.rankStopped(local)
 	}
-	if !r.isDispatching() { // otherwise the ranks are dismissed once they have the order to run
+	if !r.isDispatching() { // otherwise the run is cancelled once the ranks have received it
 		s.dismiss(r)
 	}
 }
@@ -133,7 +133,7 @@ func (s *stopper) beginLeaving(r *run, reason string) {
 	r.beginLeaving(s.clock.Now(), max(s.settings.stopTimeout, shortest), reason)
 }
 
-// dismiss tells all ranks to end a leaving run.
+// cancelRanks orders all ranks to end an aborted run.
 func (s *stopper) dismiss(r *run) {
 	if !s.settings.resident {
 		r.saves.cancelUploads()
@@ -168,8 +168,8 @@ func (s *stopper) swept(e Swept) {
 	s.tryRelease(r)
 }
 
-// overdue takes the deadline of a leaving run. If its ranks have stopped, only the blob store
-// is slow: the uploads are cancelled, and the lane stays. Otherwise the lane closes.
+// overdue handles the deadline of an aborted run. If its ranks have stopped, only the blob store is slow: the uploads
+// are cancelled, and the lane stays open. Otherwise the lane closes.
 func (s *stopper) overdue(r *run) {
 	l := r.leaving
 	if l.extendForUploads(s.clock.Now().Add(leaveTimeout)) {
@@ -187,7 +187,7 @@ func (s *stopper) overdue(r *run) {
 	}
 }
 
-// tryRelease ends a leaving run once all ranks have stopped, and nothing is being uploaded.
+// tryRelease ends an aborted run once all ranks have stopped, and nothing is being uploaded.
 func (s *stopper) tryRelease(r *run) {
 	if !r.leaving.allStopped() || r.saves.isUploading() || r.isStoring() {
 		return

@@ -25,7 +25,7 @@ type switcher struct {
 	closer    *closer
 }
 
-// consume takes an event that concerns only the lane's models, and reports false for any other.
+// consume handles an event that concerns only the lane's models. It returns false for any other event.
 func (s *switcher) consume(e Event) bool {
 	if s.status.isClosing() {
 		return false
@@ -57,7 +57,7 @@ func (s *switcher) consume(e Event) bool {
 	return true
 }
 
-// said is consume for a rank's message.
+// consumeMessage is like consume, for a rank's message.
 func (s *switcher) said(local int, message runner.Message) bool {
 	if hello, ok := message.(runner.Hello); ok {
 		s.greet(local, hello)
@@ -122,7 +122,7 @@ func (s *switcher) preload(order *linkpb.Preload) {
 
 func (s *switcher) switchModel(order *linkpb.KeeperOrder, o *linkpb.Switch) {
 	run := o.GetRun()
-	if run.GetGang() != "" && AttemptOf(run) == s.status.lastAttempt() { // the run has begun since
+	if run.GetGang() != "" && AttemptOf(run) == s.status.lastAttempt() { // the run has started since the order was sent
 		return
 	}
 	if why := s.checkSwitch(run); why != "" {
@@ -162,7 +162,7 @@ func (s *switcher) checkSwitch(run *linkpb.Run) string {
 	return checkSharing(s.status.preparedFor(), run)
 }
 
-// advance follows whatever may have changed the lane's models.
+// advance is called after any event that may have changed the lane's models.
 func (s *switcher) advance() {
 	if s.status.isClosing() {
 		return
@@ -188,7 +188,7 @@ func (s *switcher) advance() {
 	}
 }
 
-// firstLoadEnded treats the lane like one whose runner does not park.
+// firstLoadEnded handles the end of the first load in the same way as for a runner that does not park.
 func (s *switcher) firstLoadEnded(f *modelset.Failure) {
 	switch {
 	case f == nil:

@@ -25,14 +25,14 @@ type timer struct {
 	at   time.Time
 }
 
-// consider keeps the earliest timer, and the first of several at one time. A zero time means never.
+// consider keeps the earliest timer. On a tie, it keeps the one that was considered first. A zero time means never.
 func (t *timer) consider(kind timerKind, at time.Time) {
 	if !at.IsZero() && (t.kind == noTimer || at.Before(t.at)) {
 		*t = timer{kind, at}
 	}
 }
 
-// Deadline is when a Tick is due; zero for never.
+// Deadline returns when the next Tick is due, or the zero time if none is.
 func (m *Machine) Deadline() time.Time { return m.nextTimer().at }
 
 // nextTimer returns the earliest timer of the current state.

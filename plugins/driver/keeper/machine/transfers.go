@@ -9,10 +9,10 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// transfers owns the lane's prefetch, and its latest wait for storage.
+// transfers tracks the lane's prefetch, and its latest wait for storage.
 //
-// Before a gang runs, all of its lanes download its checkpoint and inputs at the same time. A lane
-// stays idle meanwhile, and the Run order that follows finds the files in place.
+// Before a gang runs, all of its lanes download its checkpoint and inputs concurrently. A lane stays idle meanwhile,
+// and the Run order that follows finds the files in place.
 type transfers struct {
 	settings  *settings
 	clock     *clock
@@ -21,7 +21,7 @@ type transfers struct {
 	readiness *readiness
 	parking   *parking
 
-	prefetching *linkpb.Run // counts processes
+	prefetching *linkpb.Run // its rank numbers count processes
 	wait        *linkpb.KeeperReport
 }
 
@@ -47,7 +47,8 @@ func (t *transfers) prefetched(e Prefetched) {
 	}
 }
 
-// reportPrefetch needs no replay: the leader repeats its order after a reconnect.
+// reportPrefetch reports the result of a prefetch. The report needs no replay, because the leader repeats its order
+// after a reconnect.
 func (t *transfers) reportPrefetch(run *linkpb.Run, err error) {
 	report := &linkpb.Prefetched{Gang: run.GetGang(), Attempt: run.GetAttempt()}
 	if err != nil {
@@ -101,7 +102,7 @@ func (t *transfers) storeWaiting(e StoreWaiting) {
 	if e.Err != nil && !wasWaiting {
 		t.out.tell("Gang %s attempt %d is waiting for %s: %v", wait.Gang, wait.Attempt, awaitedResource(e), e.Err)
 	}
-	t.status.restartReadyTimeout(t.clock.Now()) // the wait does not count against it
+	t.status.restartReadyTimeout(t.clock.Now()) // the wait for storage does not count against ready_timeout
 	t.wait = &linkpb.KeeperReport{Report: &linkpb.KeeperReport_StoreWait{StoreWait: wait}}
 	t.out.send(t.wait)
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine/contact"
 )
 
-// watchdog decides what a lane does without a leader: it runs on. The exception is a run that can write shared
-// storage, which the leader may restart elsewhere. It is paused after lost_after, until a leader resumes it.
+// watchdog decides what a lane does without a leader. Normally the lane keeps running. The exception is a run that
+// can write shared storage, which the leader may restart elsewhere. Such a run is paused after lost_after, until a
+// leader resumes it.
 type watchdog struct {
 	clock   *clock
 	out     *outbox
@@ -19,14 +20,14 @@ type watchdog struct {
 	closer  *closer
 }
 
-// renew has no effect on a lane that was never admitted.
+// renew renews the lease. It has no effect on a lane that was never admitted.
 func (w *watchdog) renew(millis uint32, term gang.Sealed) {
 	if w.status.wasAdmitted() {
 		w.contact.Renew(w.clock.Now(), millis, term)
 	}
 }
 
-// admitted takes the conditions of an admission. If they end a pause, it returns the events that have waited.
+// admitted applies the terms of an admission. If they end a pause, it returns the events that were postponed.
 func (w *watchdog) admitted(a *linkpb.Admitted) (postponed []Event) {
 	r := w.status.current()
 	if r != nil && a != nil && a.MaxRunMillis != nil {
@@ -44,8 +45,8 @@ func (w *watchdog) admitted(a *linkpb.Admitted) (postponed []Event) {
 	return nil
 }
 
-// leaseEnd is when the lane is paused or killed for lack of contact; zero for never. A run with a writable
-// volume stops before the leader starts its successor, so a follower's renewals do not count for it.
+// leaseEnd returns when the lane is paused or killed for lack of contact, or the zero time if it never is. A run with
+// a writable volume must stop before the leader starts its successor, so a follower's renewals do not count for it.
 func (w *watchdog) leaseEnd() time.Time {
 	if !w.status.wasAdmitted() || !w.status.writesSharedStorage() || !w.status.isWorking() {
 		return time.Time{}
@@ -102,7 +103,8 @@ func (w *watchdog) pauseFailed(err error) {
 	w.fail("failed to pause or resume the gang, which can write shared storage, during an outage of gangd: %v", err)
 }
 
-// maxRunEnd is when the keeper enforces max_run; zero for never. A leader would save a checkpoint first.
+// maxRunEnd returns when the keeper enforces max_run, or the zero time if it never does. It waits for the lease to
+// expire, because a leader would save a checkpoint first.
 func (w *watchdog) maxRunEnd(r *run) time.Time {
 	end := r.maxRunEnd()
 	if end.IsZero() || r.hasAllResults() {

@@ -2,19 +2,19 @@ package machine
 
 import "time"
 
-// worker owns what a member waits for from member 0.
+// worker holds the exits that a member withholds until member 0 has ended.
 //
-// If the gang ends with member 0, a rank's failure is withheld. A head often disconnects its workers
-// before it exits, so only time tells their resulting failure from a crash in mid-run.
+// If the gang ends with member 0, a rank's failure is withheld. A head often disconnects its workers before it exits,
+// so only waiting distinguishes their resulting failure from a crash in mid-run.
 //
 // If member 0 runs mpirun, a rank's success is withheld, because mpirun may still start processes here.
 type worker struct {
-	failure      *Exited   // the first, until it is reported
-	waitingSince time.Time // with failure
+	failure      *Exited   // the first failure, until it is reported
+	waitingSince time.Time // when the wait for that failure started
 	// stopGrace is set once member 0 has succeeded.
 	stopGrace time.Duration
 
-	successes   []int // by ranks that have exited
+	successes   []int // the local ranks whose success is withheld
 	mpirunEnded bool
 }
 
@@ -27,7 +27,7 @@ func (w *worker) withholdFailure(now time.Time, e Exited) {
 
 func (w *worker) restartWait(now time.Time) { w.waitingSince = now }
 
-// releaseFailure returns the withheld failure if it has waited long enough at a time.
+// releaseFailure returns and clears the withheld failure if, at the given time, it has been withheld for at least wait.
 func (w *worker) releaseFailure(at time.Time, wait time.Duration) (Exited, bool) {
 	if w.failure == nil || at.Sub(w.waitingSince) < wait {
 		return Exited{}, false
@@ -45,7 +45,7 @@ func (w *worker) memberZeroSucceeded(grace time.Duration) {
 
 func (w *worker) grace() time.Duration { return w.stopGrace }
 
-// withholdSuccess reports false if mpirun has ended already.
+// withholdSuccess withholds a rank's success. It returns false if mpirun has already ended.
 func (w *worker) withholdSuccess(local int) bool {
 	if w.mpirunEnded {
 		return false

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// checkWorld returns why an order does not fit a lane's ranks, or "". The order counts GPUs, as gangd does.
+// checkWorld returns why an order does not fit a lane's ranks, or "". The order's rank numbers count GPUs, as gangd does.
 func checkWorld(r *linkpb.Run, ranks, gpusPerRank int) string {
 	first := int(r.GetFirstRank())
 	world := int(r.GetWorld())
@@ -24,8 +24,8 @@ func checkWorld(r *linkpb.Run, ranks, gpusPerRank int) string {
 	return ""
 }
 
-// ofProcesses converts an order that counts GPUs into one that counts processes, as the ranks
-// and the reports do. All members of a gang have the same number of GPUs, so all lanes agree.
+// toProcessRanks converts an order whose rank numbers count GPUs into one whose rank numbers count processes, as the
+// ranks and the reports do. All members of a gang have the same number of GPUs, so all lanes agree.
 func ofProcesses(r *linkpb.Run, gpusPerRank int) *linkpb.Run {
 	if gpusPerRank == 1 {
 		return r

@@ -13,8 +13,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// TestWhatGangdIsToldOfRanks: every report calls a process by the number that
-// it has itself, whatever a process stands for.
+// Every report identifies a process by its own rank number, however many GPUs a process has.
 func TestWhatGangdIsToldOfRanks(t *testing.T) {
 	oom := Said{Message: runner.Failure{Attempt: sea1, Error: runner.Error{Class: "oom", Message: "no room"}}}
 	for processes, want := range map[string]string{
@@ -44,7 +43,7 @@ func TestWhatGangdIsToldOfRanks(t *testing.T) {
 	}
 }
 
-// rankIn is what an action says of a rank.
+// rankIn returns the rank that an action refers to, as text.
 func rankIn(a Action) string {
 	switch a := a.(type) {
 	case Tell:
@@ -64,8 +63,7 @@ func rankIn(a Action) string {
 	return ""
 }
 
-// TestAnOrderThatIsNoWorldOfProcesses: members of other sizes than this lane's
-// would count otherwise, and wait for each other for ever.
+// Members whose size differs from this lane's would number their ranks differently, and wait for each other forever.
 func TestAnOrderThatIsNoWorldOfProcesses(t *testing.T) {
 	for name, spoil := range map[string]func(*linkpb.Run){
 		"begins within a member": func(r *linkpb.Run) { r.FirstRank = 2 },
@@ -83,7 +81,7 @@ func TestAnOrderThatIsNoWorldOfProcesses(t *testing.T) {
 	}
 }
 
-// handed gives a lane the order to run, and returns what its ranks are handed.
+// dispatchedRun sends a lane the order to run, and returns the run that it dispatches to its ranks.
 func handed(t *testing.T, c lane.Config, order *linkpb.Run) (*Machine, *linkpb.Run) {
 	t.Helper()
 	m := New(c, t0)
@@ -101,8 +99,7 @@ func handed(t *testing.T, c lane.Config, order *linkpb.Run) (*Machine, *linkpb.R
 	return nil, nil
 }
 
-// memberOf is the order to one member of a gang of 2 members with 4 GPUs each,
-// as gangd gives it.
+// memberOf returns gangd's order to one member of a gang that has 2 members with 4 GPUs each.
 func memberOf(member uint32) *linkpb.Run {
 	r := &linkpb.Run{Gang: "sea-1", Attempt: 1, Tenant: "acme", Tier: "production", Member: member, FirstRank: 4 * member, World: 8,
 		Peers: []string{"a", "a", "a", "a", "b", "b", "b", "b"}}

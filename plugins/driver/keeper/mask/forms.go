@@ -21,7 +21,7 @@ var (
 	inShellQuotes = strings.NewReplacer(`'`, `'\''`)
 )
 
-// forms returns the texts that give a value away. They may repeat, and most values have only one.
+// forms returns the texts that would reveal a value. The list may have duplicates, and most values have only one form.
 func forms(value string) []string {
 	value = strings.TrimSpace(value)
 	if len(value) < MinBytes {

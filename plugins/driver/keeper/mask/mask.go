@@ -1,7 +1,7 @@
-// Package mask replaces the values of secrets in text, and in output that arrives in pieces.
+// Package mask redacts the values of secrets in text, and in output that arrives in pieces.
 //
-// Every byte that belongs to an occurrence of a secret is removed. Each occurrence, or each series of
-// occurrences that overlap, leaves one Marker. The result does not depend on how the text is divided, or on timing.
+// Every byte that belongs to an occurrence of a secret is removed. Each occurrence, or each series of occurrences
+// that overlap, leaves one Marker. The result does not depend on how the text is divided, or on timing.
 package mask
 
 import (
@@ -26,9 +26,9 @@ const (
 
 // Secrets is an immutable set of texts to mask. A nil set masks nothing.
 type Secrets struct {
-	// byHead holds the texts by their first MinBytes.
+	// byHead indexes the texts by their first MinBytes bytes.
 	byHead map[uint32][][]byte
-	// filter has the hashes of the MinBytes at each of the first stride offsets of each text. As in the
+	// filter has the hashes of the MinBytes bytes at each of the first stride offsets of each text. As in the
 	// Wu-Manber algorithm, one miss therefore rules out stride positions of the input.
 	filter [1 << filterBits]bool
 	stride int
@@ -81,7 +81,7 @@ func (s *Secrets) Text(text string) string {
 	return string(stream.Flush(stream.Append(nil, []byte(text))))
 }
 
-// Error masks the text of an error, which errors.Is and errors.As still recognize.
+// Error returns err with its text masked. errors.Is and errors.As still match the original error.
 func (s *Secrets) Error(err error) error {
 	if s == nil || err == nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// maskNaively is the package's rule, for values that have only one form.
+// maskNaively is a reference implementation of the package's rule, for values that have only one form.
 func maskNaively(text string, values []string) string {
 	var out strings.Builder
 	coveredUntil := 0
@@ -31,7 +31,7 @@ func maskNaively(text string, values []string) string {
 	return out.String()
 }
 
-// Two letters make values overlap, contain each other and begin alike.
+// With an alphabet of two letters, values often overlap, contain each other and share prefixes.
 func TestStream_MasksTheSameHoweverTheOutputIsDivided(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		value := rapid.OneOf(rapid.StringMatching(`[ab]{4,7}`), rapid.StringMatching(`[ab]{8,30}`))

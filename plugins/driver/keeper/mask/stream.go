@@ -9,14 +9,14 @@ type Stream struct {
 	text []byte
 	// done counts the bytes at the start of text that have been returned or masked.
 	done int
-	// marked is true if the last of those was masked, so that an overlapping secret needs no further Marker.
+	// marked is true if the last of the done bytes was masked, so that an overlapping secret needs no further Marker.
 	marked bool
 }
 
 // NewStream returns a stream that has had no input.
 func (s *Secrets) NewStream() *Stream { return &Stream{secrets: s} }
 
-// Append takes the next piece, and appends the output that is now certain to out.
+// Append processes the next piece of input, and appends to out the output that can no longer change.
 func (s *Stream) Append(out, piece []byte) []byte {
 	if s.secrets == nil {
 		return append(out, piece...)
@@ -60,7 +60,7 @@ func (s *Stream) cover(out []byte, start, length int) []byte {
 	return out
 }
 
-// release appends the text before end that is not done yet.
+// release appends to out the unprocessed text before end.
 func (s *Stream) release(out []byte, end int) []byte {
 	if end <= s.done {
 		return out

@@ -14,7 +14,7 @@ const (
 	minMemoryReserve = 32 << 20
 )
 
-// memoryWatch tells the machine how near a lane that parks is to its memory limit.
+// memoryWatch reports to the machine how close a lane that parks is to its memory limit.
 type memoryWatch struct {
 	// reserveBytes is what the ranks can still allocate while an eviction is in progress.
 	reserveBytes int64

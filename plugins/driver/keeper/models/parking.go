@@ -30,7 +30,7 @@ const (
 	modifiedPoll = 5 * time.Second
 )
 
-// Parking is the launch.Hook that holds the resources of a lane's models. The machine decides which models those are.
+// Parking is the launch.Hook that holds the resources of a lane's models. The machine decides which models the lane has.
 type Parking struct {
 	Lane    lane.Config
 	Pins    *Pins
@@ -54,7 +54,7 @@ type openModel struct {
 	lease *cache.Lease // nil unless the model is in the registry
 }
 
-// PrepareLane never fails: a lane that cannot offer parking still serves its first model.
+// PrepareLane sets up parking. It never fails, because a lane that cannot offer parking still serves its first model.
 func (p *Parking) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneDraft) error {
 	d.OnCleanup(func() { p.closeModels(d.LaneDir) })
 	p.current.Store(&runner.Model{Name: gang.ModelName(a.For.GetModel())})
@@ -102,7 +102,7 @@ func (p *Parking) Env() map[string]string {
 	return env
 }
 
-// Perform performs the actions of a lane that parks, and ignores all others. The caller sends a Broadcast afterwards.
+// Perform performs the parking actions, and ignores all others. For a Broadcast, the caller must send the message afterwards.
 func (p *Parking) Perform(ctx context.Context, a machine.Action, user *process.Credential) {
 	switch a := a.(type) {
 	case machine.OpenModel:
@@ -118,7 +118,7 @@ func (p *Parking) Perform(ctx context.Context, a machine.Action, user *process.C
 		}
 	case machine.MeasureModel:
 		go func() {
-			p.postDamagedModels((*cache.Lease).CheckFiles) // they may have changed during the load
+			p.postDamagedModels((*cache.Lease).CheckFiles) // the files may have changed during the load
 			bytes, err := p.dir.Load().sharedBytes(a.ID)
 			p.Post(machine.ModelMeasured{ID: a.ID, SharedBytes: bytes, Err: err})
 		}()

@@ -18,10 +18,10 @@ import (
 // tmpfsSlack is added to the budget, because a tmpfs rounds each file up to whole pages.
 const tmpfsSlack = 64 << 20
 
-// parkingDir is the directory in RAM that holds a lane's shared directories. It belongs to the
-// keeper's user, so ranks control only what is inside those.
+// parkingDir is the directory in RAM that holds a lane's shared directories. It belongs to the keeper's user, so
+// ranks control only the content of the shared directories.
 type parkingDir struct {
-	// path is where the ranks see it, and own where the keeper does.
+	// path is where the ranks see the directory, and own is where the keeper sees it.
 	path, own string
 	// tmpfs is nil if the directory is in /dev/shm.
 	tmpfs *process.Tmpfs
@@ -42,7 +42,7 @@ func (p *Parking) makeParkingDir(laneDir lane.Dir, budgetBytes int64) (*parkingD
 	switch {
 	case d.tmpfs != nil:
 		d.own = d.tmpfs.Path()
-	case p.Lane.RunAsTenant: // its ranks do not see the host's /dev/shm
+	case p.Lane.RunAsTenant: // such a lane's ranks do not see the host's /dev/shm
 		return nil, err
 	default:
 		d.path, err = laneDir.MakeSharedMemory()
@@ -60,7 +60,7 @@ func (p *Parking) makeParkingDir(laneDir lane.Dir, budgetBytes int64) (*parkingD
 
 func (p *Parking) warnOfSmallTmpfs(path string, budgetBytes int64) {
 	var stat unix.Statfs_t
-	if unix.Statfs(path, &stat) != nil || stat.Blocks == 0 { // 0 is no limit
+	if unix.Statfs(path, &stat) != nil || stat.Blocks == 0 { // 0 blocks means no limit
 		return
 	}
 	if free := int64(stat.Bavail) * stat.Bsize; free < budgetBytes {

@@ -50,7 +50,7 @@ func (p *Pins) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 }
 
 func (p *Pins) PrepareRun(_ context.Context, d *launch.RunDraft) error {
-	d.ModelDir = p.dir(gang.PinModel) // a lane that parks has released it
+	d.ModelDir = p.dir(gang.PinModel) // a lane that parks has released this lease
 	return p.check((*cache.Lease).CheckDiscards)
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// Dir is a task directory. The allocation directory around it keeps other users out.
+// Dir is a task directory. The enclosing allocation directory keeps other users out.
 type Dir struct {
 	Path string
 	// User runs the ranks. It is nil for the keeper's own user.
@@ -28,7 +28,7 @@ func (d Dir) Join(name string) string { return filepath.Join(d.Path, name) }
 // Local returns the absolute path of a file in NOMAD_TASK_DIR.
 func (d Dir) Local(name string) string { return filepath.Join(d.Path, "local", name) }
 
-// Create opens a directory. It creates the missing parts of the path for owner, which may be nil.
+// Create opens a directory, creating the missing parts of its path. They belong to owner, which may be nil.
 func (d Dir) Create(name string, owner *process.Credential) (*os.Root, error) {
 	return walk(d.Path, name, func(parent *os.Root, part string) (*os.Root, error) {
 		err := parent.Mkdir(part, 0o755)
@@ -76,7 +76,7 @@ func (d Dir) WriteLocal(name, content string) error {
 		return err
 	}
 	defer dir.Close()
-	_ = dir.Remove(name) // if it stays, WriteNew fails
+	_ = dir.Remove(name) // if this fails, so does WriteNew
 	return WriteNew(dir, name, content, 0o644, nil)
 }
 
@@ -127,7 +127,7 @@ func OpenChild(parent *os.Root, name string) (*os.Root, error) {
 	if !entry.IsDir() {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: errors.New("a link or file has replaced the directory")}
 	}
-	dir, err := parent.OpenRoot(name + "/.") // without the dot, opening would block if it became a FIFO
+	dir, err := parent.OpenRoot(name + "/.") // without the dot, opening would block if the entry had been replaced with a FIFO
 	if err != nil {
 		return nil, err
 	}
@@ -138,8 +138,8 @@ func OpenChild(parent *os.Root, name string) (*os.Root, error) {
 	return dir, nil
 }
 
-// OpenFile opens a regular file by the path that a runner gave, and returns its name in root, whose
-// absolute path is at. The file must be below root, because the keeper may read what the runner may not.
+// OpenFile opens a regular file at a path that a runner has supplied, and returns its name in root, whose absolute
+// path is rootPath. The file must be below root, because the keeper can read files that the runner must not.
 func OpenFile(root *os.Root, at, path string) (name string, f *os.File, err error) {
 	name = path
 	if filepath.IsAbs(path) {

@@ -16,32 +16,32 @@ type OutputDir struct {
 	Kind DirKind `json:"kind,omitempty"`
 	// Rank is the first rank that uses a checkpoint directory.
 	Rank int `json:"rank,omitempty"`
-	// The other fields are those of dirtar.Source. The first path is the one against which relative links resolve.
+	// The other fields correspond to those of dirtar.Source. Relative links are resolved against the first path.
 	Paths    []string        `json:"paths"`
 	Suffix   string          `json:"suffix"`
 	Baseline dirtar.Baseline `json:"baseline,omitempty"`
 }
 
-// DirKind says what becomes of an OutputDir when its run ends.
+// DirKind determines what happens to an OutputDir when its run ends.
 type DirKind string
 
 const (
-	// OfRun is output, and is moved out of the lane as a whole.
+	// KindRun is output, and is moved out of the lane as a whole.
 	OfRun DirKind = ""
-	// OfLane outlasts the run. Only its new entries are output, and are moved.
+	// KindLane outlasts the run. Only its new entries are output, and are moved.
 	OfLane DirKind = "lane"
-	// OfCheckpoint is like OfRun, but its files are stored apart from the output.
+	// KindCheckpoint is like KindRun, but its files are stored separately from the output.
 	OfCheckpoint DirKind = "checkpoint"
-	// Scratch is not output, but a link in the output delivers what it points to there.
+	// KindScratch is not output, but a link in the output can deliver a file or directory from it.
 	Scratch DirKind = "scratch"
-	// Given holds what the run was given. A link in the output delivers a file from there, but no directory.
+	// KindInput holds the run's inputs. A link in the output can deliver a file from it, but not a directory.
 	Given DirKind = "given"
 )
 
 // Delivered reports whether the program's files in the directory are kept.
 func (d OutputDir) Delivered() bool { return d.Kind != Scratch && d.Kind != Given }
 
-// ListOutput merges directories. omit may be nil. The caller closes the listing.
+// ListOutput returns the merged listing of dirs. omit may be nil. The caller closes the listing.
 func ListOutput(ctx context.Context, dirs []OutputDir, omit func(name string, entry fs.DirEntry) bool) *dirtar.Listing {
 	l := new(dirtar.Listing)
 	for _, d := range dirs {

@@ -1,6 +1,6 @@
 // Package oldkernel repeats tests without the system calls that RHEL 8's kernel and Linux 5.4 lack.
 //
-// It cannot imitate the mount options that they lack, such as hidepid=invisible. `make test-vm` can boot Linux 5.10.
+// It cannot simulate the absence of newer mount options, such as hidepid=invisible. `make test-vm` can boot Linux 5.10.
 package oldkernel
 
 import (
@@ -19,7 +19,8 @@ import (
 // envFiltered is set for the repeated tests.
 const envFiltered = "GANGD_TEST_OLD_KERNEL"
 
-// lastCall ends the mount API of Linux 5.2, which RHEL 8 has too. Later calls have higher numbers on all architectures.
+// lastCall is the last system call of the mount API of Linux 5.2, which RHEL 8 has too. Later calls have higher
+// numbers on all architectures.
 const lastCall = unix.SYS_FSPICK
 
 // Repeat runs this binary's tests that match a pattern again, in a child whose newer system calls fail with ENOSYS.
@@ -42,7 +43,7 @@ func Repeat(t *testing.T, pattern string) {
 		result <- err
 	}()
 	err := <-result
-	if errors.Is(err, unix.ECHILD) { // a process.Spawner has reaped the child, so only its output tells
+	if errors.Is(err, unix.ECHILD) { // a process.Spawner has reaped the child, so only its output shows the result
 		err = nil
 	}
 	ranTests := strings.Contains(string(output), "--- PASS")
@@ -51,8 +52,8 @@ func Repeat(t *testing.T, pattern string) {
 	}
 }
 
-// filterThread also applies to the thread's children. A range of numbers covers the calls of future kernels,
-// which a list of names would not.
+// filterThread installs a seccomp filter for this thread and its children. It blocks a range of numbers, which also
+// covers the calls of future kernels, as a list of names would not.
 func filterThread() error {
 	const numberOffset = 0 // in struct seccomp_data
 	program := []unix.SockFilter{

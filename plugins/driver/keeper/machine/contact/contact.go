@@ -1,4 +1,4 @@
-// Package contact owns what a keeper knows of gangd's leader: its term, and when it was last heard.
+// Package contact tracks a keeper's contact with gangd's leader: the leader's term, and the time of its last lease renewal.
 package contact
 
 import (
@@ -14,19 +14,20 @@ import (
 // store, which checks no fence. The leader waits at least as long before it replaces an attempt.
 const WriteWindow = 3 * time.Second
 
-// Contact is the state of a keeper's link. The zero value has never heard from gangd.
+// Contact is the state of a keeper's link. The zero value has had no contact with gangd.
 type Contact struct {
-	// protocol is that of the agent at the other end of the stream, or 0.
+	// protocol is the protocol version of the agent at the other end of the stream, or 0.
 	protocol int
-	term     gang.Sealed // the newest that was obeyed
+	term     gang.Sealed // the newest term in which an order was accepted
 	lease    time.Duration
 	// confirmed is true if the agent on the current stream has admitted the lane, and still leads.
 	confirmed bool
-	// leaderAt is the leader's last renewal. Orders do not count: the leader also sends them to a host that it cannot hear.
+	// leaderAt is the time of the leader's last renewal. Orders do not count, because the leader also sends them to a
+	// host from which it receives nothing.
 	leaderAt time.Time
 }
 
-// Term returns the newest term that was obeyed.
+// Term returns the newest term in which an order was accepted.
 func (c *Contact) Term() gang.Sealed { return c.term }
 
 // Confirmed reports whether the leader has admitted the lane on the current stream.
@@ -35,15 +36,15 @@ func (c *Contact) Confirmed() bool { return c.confirmed }
 // IsStale reports whether an order of a term must be refused.
 func (c *Contact) IsStale(term gang.Sealed) bool { return term.Before(c.term.Fence) }
 
-// Adopt takes the term of an order that is not stale, and reports whether it is a new one.
+// Adopt records the term of an order that is not stale, and reports whether the term is new.
 func (c *Contact) Adopt(term gang.Sealed) bool {
 	isNew := c.term.Before(term.Fence)
 	c.term = term
 	return isNew
 }
 
-// LeaderChanged takes a new stream or a change of leader. The term is not adopted, because
-// it may be another installation's.
+// LeaderChanged records a new stream or a change of leader. It does not adopt the term, which may belong to another
+// installation.
 func (c *Contact) LeaderChanged(protocol int) {
 	c.confirmed = false
 	c.protocol = protocol
@@ -54,16 +55,16 @@ func (c *Contact) LeaderIgnoresUploads() bool {
 	return c.protocol != 0 && c.protocol < gang.DeliveryProtocol
 }
 
-// Admitted takes the leader's admission. It does not renew the lease.
+// Admitted records the leader's admission. It does not renew the lease.
 func (c *Contact) Admitted() { c.confirmed = true }
 
-// Refused takes the leader's refusal to admit the lane, which ends the write window at once.
+// Refused records the leader's refusal to admit the lane, which ends the write window immediately.
 func (c *Contact) Refused() {
 	c.confirmed = false
 	c.leaderAt = time.Time{}
 }
 
-// Renew takes a renewal that any agent has sent in a term. Without millis, the default lease applies.
+// Renew records a lease renewal that any agent has sent in a term. If millis is 0, the default lease applies.
 func (c *Contact) Renew(now time.Time, millis uint32, term gang.Sealed) {
 	c.lease = cmp.Or(time.Duration(millis)*time.Millisecond, link.Lease)
 	if c.confirmed && term.Fence == c.term.Fence {
@@ -71,16 +72,16 @@ func (c *Contact) Renew(now time.Time, millis uint32, term gang.Sealed) {
 	}
 }
 
-// LeaderAt is the time of the leader's last renewal.
+// LeaderRenewedAt returns the time of the leader's last renewal.
 func (c *Contact) LeaderAt() time.Time { return c.leaderAt }
 
-// AloneAt is when the keeper stops expecting orders, and applies the run's limits itself.
+// LeaseExpiresAt returns when the keeper stops expecting orders, and applies the run's limits itself.
 func (c *Contact) AloneAt() time.Time { return c.leaderAt.Add(c.lease) }
 
-// WritableUntil is the time up to which the keeper may commit writes and deletions in the blob store.
+// WritableUntil returns the time until which the keeper may commit writes and deletions in the blob store.
 func (c *Contact) WritableUntil() time.Time { return c.leaderAt.Add(WriteWindow) }
 
-// LostAfter is a run's lost_after. It is at least the lease, which outlasts a failover.
+// LostAfter returns a run's lost_after. It is at least as long as the lease, which outlasts a failover.
 func (c *Contact) LostAfter(run *linkpb.Run) time.Duration {
 	return max(time.Duration(run.GetLostAfterMillis())*time.Millisecond, c.lease)
 }

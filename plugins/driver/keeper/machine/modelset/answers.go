@@ -7,9 +7,9 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// Failure is why a model could not be loaded or woken.
+// Failure is the reason why a model could not be loaded or woken.
 type Failure struct {
-	// Err is the keeper's own finding. If it is nil, the rank Local has reported Class and Message.
+	// Err is an error that the keeper detected itself. If it is nil, the rank Local has reported Class and Message.
 	Err            error
 	Local          int
 	Class, Message string
@@ -24,7 +24,7 @@ func (f Failure) String() string {
 	return fmt.Sprintf("rank %d failed (%s): %s", f.Local, f.Class, f.Message)
 }
 
-// Opened answers Actions.Open.
+// Opened records the result of Actions.Open.
 func (s *Set) Opened(id int, files Files, err error) {
 	x := s.models.expecting(id, opening)
 	if x == nil {
@@ -37,7 +37,7 @@ func (s *Set) Opened(id int, files Files, err error) {
 	}
 }
 
-// Loaded takes a rank's answer to runner.Load.
+// Loaded records a rank's response to runner.Load.
 func (s *Set) Loaded(local int, msg runner.Loaded) {
 	x := s.models.expecting(msg.ID, loading)
 	if x == nil || x.answered[local] {
@@ -52,7 +52,7 @@ func (s *Set) Loaded(local int, msg runner.Loaded) {
 	}
 }
 
-// Measured answers Actions.Measure.
+// Measured records the result of Actions.Measure.
 func (s *Set) Measured(id int, sharedBytes int64, err error) {
 	x := s.models.expecting(id, measuring)
 	if x == nil {
@@ -74,11 +74,11 @@ func (s *Set) Measured(id int, sharedBytes int64, err error) {
 	case !s.switching.targets(x):
 		s.declinePreload(x)
 	case x.bytes > s.models.budget:
-		s.models.evict(x) // and load it again, straight onto the GPUs
+		s.models.evict(x) // it is then loaded again, directly onto the GPUs
 	}
 }
 
-// Waking reports whether a model is being woken, and which ranks have answered.
+// Waking reports whether a model is being woken, and which ranks have responded.
 func (s *Set) Waking(id int) (answered []bool, ok bool) {
 	x := s.models.expecting(id, waking)
 	if x == nil {
@@ -87,7 +87,7 @@ func (s *Set) Waking(id int) (answered []bool, ok bool) {
 	return slices.Clone(x.answered), true
 }
 
-// Woke takes a rank's answer to runner.Wake.
+// Woke records a rank's response to runner.Wake.
 func (s *Set) Woke(local, id int) {
 	x := s.models.expecting(id, waking)
 	if x != nil && x.answer(local) {
@@ -95,7 +95,7 @@ func (s *Set) Woke(local, id int) {
 	}
 }
 
-// Failed takes a rank's error in answer to runner.Load or runner.Wake.
+// Failed records a rank's error in response to runner.Load or runner.Wake.
 func (s *Set) Failed(local int, msg runner.ModelError) {
 	f := Failure{Local: local, Class: msg.Class, Message: msg.Message}
 	if x := s.models.expecting(msg.ID, waking); x != nil {
@@ -106,7 +106,7 @@ func (s *Set) Failed(local int, msg runner.ModelError) {
 	switch {
 	case x == nil:
 	case msg.Class == runner.ClassTooLarge && !x.direct:
-		// Each try gets more room than the last, even if the runner understates its need.
+		// Each attempt gets more memory than the last, even if the runner understates its need.
 		s.history.put(record{key: x.key, bytes: max(msg.Bytes, x.reservedBytes+1)})
 		if !s.switching.targets(x) {
 			s.declinePreload(x)
@@ -127,7 +127,7 @@ func (s *Set) loadFailed(x *model, f Failure) {
 	s.models.evict(x)
 }
 
-// Evicted takes a rank's answer to runner.Evict.
+// Evicted records a rank's response to runner.Evict.
 func (s *Set) Evicted(local, id int) {
 	x := s.models.expecting(id, evicting)
 	if x != nil && x.answer(local) {
@@ -135,15 +135,15 @@ func (s *Set) Evicted(local, id int) {
 	}
 }
 
-// Closed answers Actions.Close.
+// Closed records the result of Actions.Close.
 func (s *Set) Closed(id int) {
 	if x := s.models.expecting(id, closing); x != nil {
 		s.models.remove(x)
 	}
 }
 
-// Discard evicts a model whose files were damaged. It reports false if the lane cannot do without
-// it. A switch opens its model again, and so finds out whether the files have been repaired.
+// Discard evicts a model whose files were damaged. It returns false if the lane cannot work without the model. A
+// switch opens its model again, and so finds out whether the files have been repaired.
 func (s *Set) Discard(id int) bool {
 	x := s.models.first(func(x *model) bool { return x.id == id })
 	switch {
@@ -151,7 +151,7 @@ func (s *Set) Discard(id int) bool {
 		return true
 	case x.state == active && s.switching == nil:
 		return false
-	case x.state == opening: // the event has overtaken Opened
+	case x.state == opening: // this event arrived before Opened
 		x.state = opened
 	}
 	s.models.evict(x)

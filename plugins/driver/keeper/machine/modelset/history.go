@@ -2,17 +2,18 @@ package modelset
 
 import "slices"
 
-// MaxRemembered bounds what a lane remembers of models that it no longer holds.
+// MaxHistory limits how many records a lane keeps about models that it no longer holds.
 const MaxRemembered = 64
 
-// history is what a lane has learned about models. The one that changed longest ago comes first.
+// history holds what a lane has learned about models. The least recently updated record comes first.
 type history []record
 
 type record struct {
 	key Key
-	// bytes is its measured size, or what a load that was too large would have needed; 0 if unknown.
+	// bytes is the model's measured size, or the size that a load which exceeded its limit would have needed. It is 0
+	// if unknown.
 	bytes int64
-	// failures counts its background loads that have failed in a row.
+	// failures counts the model's consecutive failed background loads.
 	failures int
 }
 
@@ -31,7 +32,7 @@ func (h *history) put(newest record) {
 	*h = all[max(0, len(all)-MaxRemembered):]
 }
 
-// typicalBytes is the mean size of the models that fit in a budget, and at least 1.
+// typicalBytes returns the mean size of the models that fit in a budget, and at least 1.
 func (h history) typicalBytes(budget int64) int64 {
 	var sum, n int64
 	for _, r := range h {

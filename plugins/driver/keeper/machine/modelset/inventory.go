@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	// unlimitedHeadroom stands for a lane without a memory limit. Sums with it do not overflow.
+	// unlimitedHeadroom is the headroom of a lane without a memory limit. Sums with it do not overflow.
 	unlimitedHeadroom = 1 << 60
-	// freeingTime is how long an eviction is trusted to free memory. After that, others are evicted in its place.
+	// freeingTime is how long an eviction is expected to take to free memory. After that, other models are evicted in
+	// its place.
 	freeingTime = 5 * time.Second
 )
 
@@ -45,7 +46,8 @@ func (v *inventory) find(key Key) *model {
 	return v.first(func(x *model) bool { return x.key == key && !x.leaving() })
 }
 
-// expecting returns a model if it is in the state in which an answer applies, and otherwise nil.
+// expecting returns the model with an ID if it is in the given state, in which a response is expected. Otherwise it
+// returns nil.
 func (v *inventory) expecting(id int, state state) *model {
 	return v.first(func(x *model) bool { return x.id == id && x.state == state })
 }
@@ -54,7 +56,7 @@ func (v *inventory) setRanking(ranking []string) { v.ranking = ranking }
 
 func (v *inventory) isRanked(x *model) bool { return slices.Contains(v.ranking, x.key.Ref) }
 
-// byValue lists the models from the least valuable.
+// byValue returns the models, the least valuable first.
 func (v *inventory) byValue() []*model {
 	rank := func(x *model) int {
 		if i := slices.Index(v.ranking, x.key.Ref); i >= 0 {
@@ -67,7 +69,7 @@ func (v *inventory) byValue() []*model {
 	return order
 }
 
-// freeBytes is the unused part of the budget once all evictions have ended.
+// freeBytes returns the unused part of the budget once all evictions have ended.
 func (v *inventory) freeBytes() int64 {
 	free := v.budget
 	for _, x := range v.all {
@@ -80,7 +82,7 @@ func (v *inventory) freeBytes() int64 {
 
 func (v *inventory) setHeadroom(bytes int64) { v.headroom = bytes }
 
-// expectedHeadroom is the headroom once the recent evictions have ended.
+// expectedHeadroom returns the headroom once the recent evictions have ended.
 func (v *inventory) expectedHeadroom() int64 {
 	headroom := v.headroom
 	for _, x := range v.all {
@@ -91,7 +93,7 @@ func (v *inventory) expectedHeadroom() int64 {
 	return headroom
 }
 
-// full reports whether the lane holds as many models as it may, not counting those that wait for room.
+// full reports whether the lane holds as many models as it may, not counting models that wait for memory.
 func (v *inventory) full() bool {
 	held := 0
 	for _, x := range v.all {

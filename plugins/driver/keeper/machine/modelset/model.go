@@ -8,19 +8,19 @@ import (
 // Key identifies a set of weights. A name can stand for several versions over time.
 type Key struct{ Ref, Version string }
 
-// Files gives the paths at which the ranks see a model's directories.
+// Files holds the paths at which the ranks see a model's directories.
 type Files struct {
 	Dir, SharedDir string
 	// Bytes is the size of the pinned files, or 0.
 	Bytes int64
 }
 
-// state is ordered by a model's progress.
+// state is the lifecycle state of a model. The values are in lifecycle order.
 type state int
 
 const (
 	opening state = iota
-	opened        // waits for room
+	opened        // waits for free memory
 	loading
 	measuring
 	parked
@@ -36,9 +36,9 @@ type model struct {
 	key   Key
 	state state
 	files Files
-	// answered has the ranks that have answered the latest order.
+	// responded records which ranks have responded to the latest order.
 	answered []bool
-	// since is when it was opened, parked or evicted.
+	// since is when the model was opened, parked or evicted.
 	since time.Time
 
 	// reservedBytes is the Load's limit, which counts towards the budget until the model is measured.
@@ -47,11 +47,11 @@ type model struct {
 	privateBytes  int64 // the part of bytes outside the shared directory
 
 	background bool
-	// direct is true if it is loaded straight onto the GPUs, and so cannot be parked.
+	// direct is true if the model is loaded directly onto the GPUs, and so cannot be parked.
 	direct bool
-	// unwanted is true if it is to be evicted as soon as that is possible.
+	// unwanted is true if the model must be evicted as soon as possible.
 	unwanted bool
-	// blocking is true if the ranks or their GPUs are occupied until its eviction ends.
+	// blocking is true if the ranks or their GPUs are occupied until the model's eviction ends.
 	blocking bool
 }
 
@@ -61,7 +61,7 @@ func (x *model) blocks() bool { return x.blocking }
 
 func (x *model) chargedBytes() int64 { return x.reservedBytes + x.bytes }
 
-// answer records a rank's answer, and reports whether all ranks have answered.
+// recordResponse records a rank's response, and reports whether all ranks have responded.
 func (x *model) answer(local int) bool {
 	x.answered[local] = true
 	return !slices.Contains(x.answered, false)

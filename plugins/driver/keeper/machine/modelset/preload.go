@@ -17,7 +17,7 @@ const (
 	maxPreloadDoublings = 6
 )
 
-// preloadBackoff says whether background loads are paused.
+// preloadBackoff records whether background loads are paused.
 type preloadBackoff struct {
 	until    time.Time // zero unless they are paused
 	disabled bool      // the runner does not support them
@@ -91,7 +91,7 @@ func (s *Set) abandonPreload() {
 	}
 }
 
-// declinePreload drops a model that does not fit. The pause keeps the leader from asking again at once.
+// declinePreload drops a model that does not fit. The pause keeps the leader from requesting it again immediately.
 func (s *Set) declinePreload(x *model) {
 	s.models.evict(x)
 	s.backoff.pause(s.clock.Now(), PreloadPause)

@@ -1,7 +1,7 @@
 package modelset
 
-// Sampled takes how much more memory the lane can safely use. If that is negative, it evicts
-// models before the kernel has to kill a rank.
+// Sampled records how much more memory the lane can safely use. If that is negative, it evicts models before the
+// kernel has to kill a rank.
 func (s *Set) Sampled(headroomBytes int64) {
 	s.models.setHeadroom(headroomBytes)
 	if headroomBytes >= 0 {
@@ -13,7 +13,7 @@ func (s *Set) Sampled(headroomBytes int64) {
 	s.abandonPreload()
 	s.evictParked(relieved)
 
-	// During a load the active model runs nothing, so it can go too.
+	// During a load, the active model runs nothing, so it can be evicted too.
 	target := s.models.first(func(x *model) bool { return x.state == loading && s.switching.targets(x) })
 	current := s.models.in(active)
 	if current != nil && target != nil && !relieved() {

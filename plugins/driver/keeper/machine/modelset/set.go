@@ -1,7 +1,7 @@
-// Package modelset owns the models of a lane that parks, and keeps them within the lane's budget of host RAM.
+// Package modelset manages the models of a lane that parks, and keeps them within the lane's budget of host RAM.
 //
-// Answers from the ranks and from the keeper's I/O only record facts. Set.Advance then takes whatever
-// step is possible, so the order of the answers does not matter.
+// Responses from the ranks and from the keeper's I/O only record facts. Set.Advance then takes whatever step is
+// possible, so the order of the responses does not matter.
 package modelset
 
 import (
@@ -13,24 +13,24 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// Clock gives the time of the event that is being applied.
+// Clock provides the time of the event that is being applied.
 type Clock interface{ Now() time.Time }
 
 // Actions receives the work that a Set requests.
 type Actions interface {
-	// Open leases a model's files. Answered by Set.Opened.
+	// Open leases a model's files. The result is passed to Set.Opened.
 	Open(id int, name, version string)
 	// Broadcast sends a runner.Load, Wake or Evict to all ranks.
 	Broadcast(runner.Message)
-	// Measure finds the size of a model's shared directory. Answered by Set.Measured.
+	// Measure measures the size of a model's shared directory. The result is passed to Set.Measured.
 	Measure(id int)
-	// Close undoes Open. Answered by Set.Closed.
+	// Close undoes Open. The result is passed to Set.Closed.
 	Close(id int)
 	// Warn adds an event to the Nomad task.
 	Warn(message string)
 }
 
-// Config has the limits of a Set.
+// Config holds the limits of a Set.
 type Config struct {
 	BudgetBytes uint64
 	Ranks       int
@@ -38,7 +38,7 @@ type Config struct {
 	ReadyTimeout time.Duration
 }
 
-// Set decides which models a lane loads, wakes and evicts.
+// Set holds a lane's models, and decides which of them to load, wake and evict to stay within the budget.
 type Set struct {
 	clock          Clock
 	actions        Actions
@@ -82,7 +82,7 @@ func (s *Set) Advance() *Switch {
 	return ended
 }
 
-// Deadline is when Advance must be called even if nothing happens; zero for never.
+// Deadline returns when Advance must be called even if nothing happens, or the zero time if it need not be.
 func (s *Set) Deadline() time.Time {
 	var earliest time.Time
 	for _, at := range []time.Time{s.backoff.until, s.preloadDeadline(), s.switching.evictionDeadline()} {
@@ -93,12 +93,13 @@ func (s *Set) Deadline() time.Time {
 	return earliest
 }
 
-// estimate is the room that a model probably needs. It is at least 1, because a limit of 0 has another meaning.
+// estimate returns the memory that a model probably needs. It is at least 1, because a limit of 0 means a load
+// directly onto the GPUs.
 func (s *Set) estimate(x *model) int64 {
 	return cmp.Or(s.history.bytes(x.key), x.files.Bytes, 1)
 }
 
-// evictParked evicts the least valuable parked models until enough holds, or none is left.
+// evictParked evicts the least valuable parked models until enough returns true, or none is left.
 func (s *Set) evictParked(enough func() bool) {
 	for _, x := range s.models.byValue() {
 		if x.state == parked && !s.switching.targets(x) && !enough() {
@@ -107,7 +108,7 @@ func (s *Set) evictParked(enough func() bool) {
 	}
 }
 
-// evictUnwanted also abandons the work of a switch that was replaced.
+// evictUnwanted evicts the unwanted models, including those of a switch that was replaced.
 func (s *Set) evictUnwanted() {
 	for _, x := range s.models.all {
 		if s.switching.targets(x) || x.state == opening || x.state > parked {
@@ -129,8 +130,8 @@ func (s *Set) Active() (Key, bool) {
 	return x.key, true
 }
 
-// PrivateBytes is the memory that the ranks hold for models outside the shared directories.
-// It is not exact during a load or an eviction.
+// PrivateBytes returns the memory that the ranks hold for models outside the shared directories. It is not exact
+// during a load or an eviction.
 func (s *Set) PrivateBytes() (bytes int64, exact bool) {
 	for _, x := range s.models.all {
 		bytes += x.privateBytes

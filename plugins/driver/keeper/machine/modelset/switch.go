@@ -12,17 +12,17 @@ import (
 // only keeps its part of the budget.
 const EvictTimeout = 2 * time.Minute
 
-// Kind says what the duration of a switch measures.
+// Kind classifies a switch by the work that its duration measures.
 type Kind int
 
-// The kinds.
+// The kinds of switch.
 const (
 	KindOther Kind = iota
 	KindWake       // the model was parked
-	KindLoad       // the lane had nothing of the model
+	KindLoad       // the lane had no copy of the model
 )
 
-// Switch is the work of making a model the active one. A lane's first load is one too.
+// Switch is the process of making a model the active one. A lane's first load is a Switch too.
 type Switch struct {
 	For     runner.Attempt
 	Key     Key
@@ -44,7 +44,7 @@ const (
 // activation is the progress of an unfinished Switch.
 type activation struct {
 	Switch
-	// waitingSince is zero unless it waits for evictions.
+	// waitingSince is zero unless the switch waits for evictions.
 	waitingSince time.Time
 	// previousID is the model that the latest Wake parks.
 	previousID int
@@ -56,7 +56,8 @@ func (w *activation) targets(x *model) bool {
 	return w != nil && w.Failure == nil && w.Key == x.key && !x.leaving()
 }
 
-// evictionDeadline is zero unless the switch waits for evictions. The receiver may be nil.
+// evictionDeadline returns when the switch stops waiting for evictions, or the zero time if it is not waiting. The
+// receiver may be nil.
 func (w *activation) evictionDeadline() time.Time {
 	if w == nil || w.waitingSince.IsZero() {
 		return time.Time{}
@@ -72,10 +73,10 @@ func (s *Set) Switching() (Switch, bool) {
 	return s.switching.Switch, true
 }
 
-// Rank takes the leader's list of the models to keep, the most valuable first.
+// Rank records the leader's list of the models to keep, the most valuable first.
 func (s *Set) Rank(ranking []string) { s.models.setRanking(ranking) }
 
-// BeginSwitch replaces an unfinished switch.
+// BeginSwitch starts a switch, replacing any unfinished one.
 func (s *Set) BeginSwitch(attempt runner.Attempt, key Key) {
 	w := &activation{Switch: Switch{For: attempt, Key: key, Began: s.clock.Now()}}
 	if s.switching != nil {
@@ -89,7 +90,7 @@ func (s *Set) BeginSwitch(attempt runner.Attempt, key Key) {
 	}
 	s.switching = w
 
-	// The leader knows models by name, so it cannot keep track of two versions under one.
+	// The leader identifies models by name, so it cannot track two versions with the same name.
 	for _, x := range s.models.all {
 		if x.key.Ref == key.Ref {
 			x.unwanted = x.key != key
@@ -97,7 +98,7 @@ func (s *Set) BeginSwitch(attempt runner.Attempt, key Key) {
 	}
 }
 
-// advanceSwitch reports whether the switch has ended.
+// advanceSwitch takes the next step of the switch, and reports whether the switch has ended.
 func (s *Set) advanceSwitch() bool {
 	w := s.switching
 	waitingSince := w.waitingSince
@@ -123,7 +124,7 @@ func (s *Set) stepSwitch(w *activation) (ended bool) {
 	switch x := s.models.find(w.Key); {
 	case w.Failure != nil && w.Failure.Fatal:
 		return true
-	case s.models.in(waking) != nil: // even that of a replaced switch, since a wake cannot be abandoned
+	case s.models.in(waking) != nil: // wait even for the wake of a replaced switch, since a wake cannot be abandoned
 	case w.Failure != nil:
 		if s.wakeSubstitute() {
 			return false
@@ -154,8 +155,8 @@ func (s *Set) awaitEvictions(match func(*model) bool) bool {
 	return true
 }
 
-// wakeSubstitute activates the most valuable parked model after a failed load for which the active
-// one was evicted. It reports whether that is under way.
+// wakeSubstitute activates the most valuable parked model after a failed load for which the active model was evicted.
+// It reports whether that wake is in progress.
 func (s *Set) wakeSubstitute() bool {
 	w := s.switching
 	if w.recovery != noRecovery || s.models.in(active) != nil {
@@ -175,8 +176,8 @@ func (s *Set) wakeSubstitute() bool {
 	return false
 }
 
-// makeRoom evicts by value. The active model goes only if that saves a parked one, which can
-// then replace it.
+// freeBudget evicts models, the least valuable first, until need bytes are free. It evicts the active model only if
+// that saves a parked model, which can then replace it.
 func (s *Set) makeRoom(need int64) {
 	fits := func(freed int64) bool { return min(s.models.freeBytes(), s.models.expectedHeadroom())+freed >= need }
 	for _, x := range s.models.byValue() {
@@ -187,8 +188,8 @@ func (s *Set) makeRoom(need int64) {
 	}
 }
 
-// loadTarget makes room and starts the load. One model stays if it can, so that a failed load
-// leaves the lane warm: only a known size evicts the last, never the size of the files.
+// loadTarget frees memory and starts the load. It keeps one model if it can, so that a failed load leaves the lane
+// warm. The last model is evicted only for a known model size, never for an estimate from the size of the files.
 func (s *Set) loadTarget(x *model) {
 	s.abandonPreload() // a gang is waiting, so its load gets the disk and the memory
 	if s.models.in(measuring) != nil {
@@ -231,7 +232,7 @@ func (s *Set) wakeTarget(x *model) {
 	s.models.wake(x)
 }
 
-// wakeFailed also evicts the previous model, which may be stuck halfway off the GPUs.
+// wakeFailed handles a failed wake. It also evicts the previous model, which may be stuck halfway off the GPUs.
 func (s *Set) wakeFailed(x *model, f Failure) {
 	w := s.switching
 	if w.targets(x) {

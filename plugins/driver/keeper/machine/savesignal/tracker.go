@@ -23,11 +23,11 @@ type Tracker struct {
 	exitWindow time.Duration
 
 	latest request
-	// round tells apart the collections of one step, which a new leader may order again.
+	// round distinguishes the collections of one step, which a new leader may order again.
 	round int
 	// periodic and stop count the orders of each kind that led to a signal.
 	periodic, stop int
-	// completed counts the requested saves that settled; the first did so at firstSavedAt.
+	// completed counts the requested saves that have settled. firstSavedAt is when the first one settled.
 	completed    int
 	firstSavedAt time.Time
 	// interrupted is true once a rank has exited in response to a signal.
@@ -38,7 +38,7 @@ type Tracker struct {
 type request struct {
 	order *linkpb.Save
 	term  gang.Fence
-	// signalled is true while it is counted in periodic or stop.
+	// signalled is true while the request is counted in periodic or stop.
 	signalled bool
 	settled   bool
 }
@@ -51,12 +51,12 @@ func New(settings taskconfig.Checkpoint, killGrace time.Duration) *Tracker {
 // Response is what a keeper does with an order to save.
 type Response int
 
-// The responses.
+// The possible responses to an order to save.
 const (
 	Ignore  Response = iota
 	Collect          // start a collection, with Begin
-	Release          // lift the barrier of the current collection, with Settle
-	Repeat           // send the latest answer again
+	Release          // let the current collection upload, with Settle
+	Repeat           // send the latest report again
 )
 
 // Classify returns the response to an order. collecting is true until the latest collection has ended.
@@ -91,7 +91,7 @@ func (t *Tracker) Begin(order *linkpb.Save, term gang.Fence) {
 	}
 }
 
-// Signals returns the signal of the latest collection, and its fallback; 0 for none.
+// Signals returns the signal of the latest collection, and its fallback. 0 means no signal.
 func (t *Tracker) Signals() (signal, fallback syscall.Signal) {
 	signal = t.settings.Signal
 	if t.latest.order.GetHold() {
@@ -103,7 +103,7 @@ func (t *Tracker) Signals() (signal, fallback syscall.Signal) {
 	return signal, fallback
 }
 
-// Round returns the number that the answers of the latest collection carry.
+// Round returns the round number that the events of the latest collection carry.
 func (t *Tracker) Round() int { return t.round }
 
 // NotSent records that the latest collection has sent no signal.
@@ -135,15 +135,15 @@ func (t *Tracker) Settle(now time.Time) {
 		t.firstSavedAt = now
 	}
 	if !t.latest.order.GetHold() && !t.interrupted {
-		t.stop = 0 // the stop was called off, and the program still works
+		t.stop = 0 // the stop was cancelled, and the program is still working
 	}
 }
 
-// Explains reports whether an exit may be the response to a checkpoint signal. hasState is true
-// if the lane has checkpoint files.
+// Explains reports whether an exit may be the response to a checkpoint signal. hasState is true if the lane has
+// checkpoint files.
 //
-// Many handlers save and exit 0, which cannot be told from finishing. In doubt the
-// gang resumes, since a program that had finished just finishes again.
+// Many handlers save and exit with 0, which is indistinguishable from finishing. In doubt, the gang resumes, since a
+// program that had finished just finishes again.
 func (t *Tracker) Explains(now time.Time, exit process.Exit, hasState bool) bool {
 	switch {
 	case exit.Signal == syscall.SIGKILL:
@@ -158,8 +158,8 @@ func (t *Tracker) Explains(now time.Time, exit process.Exit, hasState bool) bool
 	return t.completed == 1 && now.Sub(t.firstSavedAt) < t.exitWindow
 }
 
-// Interrupt records an exit that a signal explains. It returns the signal if that has killed the
-// rank, and whether the leader must be told: of the first such exit, and of every kill.
+// Interrupt records an exit that a signal explains. fatal is the signal, if that has killed the rank. report is true
+// if the exit must be reported to the leader, which applies to the first such exit, and to every kill.
 func (t *Tracker) Interrupt(exit process.Exit) (fatal syscall.Signal, report bool) {
 	fatal = t.fatalSignal(exit)
 	report = !t.interrupted || fatal != 0
