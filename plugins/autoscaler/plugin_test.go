@@ -108,7 +108,7 @@ func TestQueryServesTheWantedCount(t *testing.T) {
 	wantError(t, p, "spot", `pool "spot"`)
 }
 
-func TestWithoutAGuardSocketItDoesNotStart(t *testing.T) {
+func TestSetConfig_RequiresAGuardSocket(t *testing.T) {
 	p := new(apmPlugin)
 	err := p.SetConfig(map[string]string{"address": serve(t, respond(http.StatusOK, twoPools)).URL})
 	if !errors.Is(err, errNoGuard) {
@@ -155,7 +155,7 @@ func TestTheGuardForwardsToNomad(t *testing.T) {
 	}
 }
 
-func TestFailureIsNeverZero(t *testing.T) {
+func TestQuery_ReturnsAnErrorRatherThanZero(t *testing.T) {
 	for name, handler := range map[string]http.HandlerFunc{
 		"failover":          respond(http.StatusServiceUnavailable, `{"error": {"code": "no_leader", "message": "no leader"}}`),
 		"not found":         http.NotFound,

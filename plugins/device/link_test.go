@@ -16,12 +16,12 @@ import (
 )
 
 // fakeLinkServer is a fake gangd that accepts device streams.
-type inventories struct {
+type fakeLinkServer struct {
 	linkpb.UnimplementedLinkServer
 	received chan []*linkpb.Gpu
 }
 
-func (s *inventories) Device(stream grpc.BidiStreamingServer[linkpb.DeviceReport, linkpb.DeviceOrder]) error {
+func (s *fakeLinkServer) Device(stream grpc.BidiStreamingServer[linkpb.DeviceReport, linkpb.DeviceOrder]) error {
 	leader := &linkpb.DeviceOrder{Order: &linkpb.DeviceOrder_Leader{Leader: &linkpb.Leader{Self: true}}}
 	if err := stream.Send(leader); err != nil {
 		return err
@@ -44,7 +44,7 @@ func TestLinkReporter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	gangd := &inventories{received: make(chan []*linkpb.Gpu, 10)}
+	gangd := &fakeLinkServer{received: make(chan []*linkpb.Gpu, 10)}
 	server := grpc.NewServer()
 	linkpb.RegisterLinkServer(server, gangd)
 	go server.Serve(listener)
@@ -76,15 +76,15 @@ func TestLinkReporter(t *testing.T) {
 }
 
 // The inventory can be reported to gangd and Nomad even if NVML returns invalid UTF-8.
-func TestAnInventoryIsText(t *testing.T) {
-	told := readable(gpu.Inventory{DriverVersion: "550\xff", GPUs: []gpu.Status{{
+func TestInventory_IsValidUTF8(t *testing.T) {
+	reported := toValidUTF8(gpu.Inventory{DriverVersion: "550\xff", GPUs: []gpu.Status{{
 		GPU: gpu.GPU{UUID: "GPU-a", Name: "H\xe9", Model: "H\xe9"}, Reason: "lost: \xff\xfe",
 	}}})
-	report := &linkpb.DeviceReport{Gpus: linkGPUs(told)}
+	report := &linkpb.DeviceReport{Gpus: linkGPUs(reported)}
 	if _, err := proto.Marshal(report); err != nil || report.Gpus[0].Reason != "lost: ?" {
-		t.Errorf("of %+v, gangd is told %v, %v", told, report, err)
+		t.Errorf("of %+v, gangd is told %v, %v", reported, report, err)
 	}
-	if told.DriverVersion != "550?" || told.GPUs[0].GPU.Name != "H?" {
-		t.Errorf("Nomad is told %+v", told)
+	if reported.DriverVersion != "550?" || reported.GPUs[0].GPU.Name != "H?" {
+		t.Errorf("Nomad is told %+v", reported)
 	}
 }

@@ -22,7 +22,7 @@ func listGPUs(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	inventory := readable(monitor.RunOnce(ctx))
+	inventory := toValidUTF8(monitor.RunOnce(ctx))
 	if len(inventory.GPUs) == 0 {
 		return errors.New("the NVIDIA driver is loaded, but reports no GPU: check nvidia-smi and dmesg, and give a container its GPUs with --gpus all")
 	}

@@ -56,7 +56,7 @@ func TestListGPUs_Workstation(t *testing.T) {
 	})
 }
 
-func TestListGPUs_SaysWhatIsMissing(t *testing.T) {
+func TestListGPUs_ReportsWhatIsMissing(t *testing.T) {
 	nvmltest.Run(t, func(d *nvmltest.Driver) {
 		for code, remedy := range map[nvml.Return]string{
 			nvml.ERROR_DRIVER_NOT_LOADED:       "modprobe nvidia",

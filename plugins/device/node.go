@@ -52,7 +52,7 @@ func (n *node) latest() (view, <-chan struct{}) {
 	return n.view, n.changed
 }
 
-func (n *node) show(v view) {
+func (n *node) publish(v view) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.view = v
@@ -63,14 +63,14 @@ func (n *node) show(v view) {
 // run opens NVML, retrying until that succeeds, and monitors the GPUs until ctx ends.
 func (n *node) run(ctx context.Context) {
 	for delays := retry.Exponential(reopenFirst, reopenMax); ; {
-		err := n.follow(ctx)
+		err := n.watch(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		pause := delays.NextBackOff()
 		n.log.Error("no GPUs available; retrying NVML", "retry_in", pause.String(), "error", err)
 		if v, _ := n.latest(); !v.known {
-			n.show(view{known: true})
+			n.publish(view{known: true})
 		}
 		if retry.Sleep(ctx, pause) != nil {
 			return
@@ -79,7 +79,7 @@ func (n *node) run(ctx context.Context) {
 }
 
 // watch opens NVML and monitors the GPUs. It returns when ctx ends, or if it cannot open NVML or list the GPUs.
-func (n *node) follow(ctx context.Context) error {
+func (n *node) watch(ctx context.Context) error {
 	library, err := gpu.Open(n.config)
 	if err != nil {
 		return err
@@ -89,9 +89,9 @@ func (n *node) follow(ctx context.Context) error {
 		Log:     n.log,
 		Inspect: inspector{proc: "/proc", simulated: !library.Real()}.inspect,
 		Changed: func(inventory gpu.Inventory) {
-			inventory = readable(inventory)
+			inventory = toValidUTF8(inventory)
 			n.reporter.Report(inventory)
-			n.show(view{known: true, inventory: inventory, library: library})
+			n.publish(view{known: true, inventory: inventory, library: library})
 		},
 	})
 	if err != nil {
@@ -104,7 +104,7 @@ func (n *node) follow(ctx context.Context) error {
 
 // toValidUTF8 replaces invalid UTF-8 in the strings that come from the driver or the system. Otherwise the GPU could
 // be reported to neither Nomad nor gangd. IDs need no change, because they have fixed formats.
-func readable(inventory gpu.Inventory) gpu.Inventory {
+func toValidUTF8(inventory gpu.Inventory) gpu.Inventory {
 	text := func(s string) string { return strings.ToValidUTF8(s, "?") }
 	inventory.DriverVersion = text(inventory.DriverVersion)
 	inventory.GPUs = slices.Clone(inventory.GPUs)

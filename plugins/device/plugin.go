@@ -28,7 +28,7 @@ type reporter interface{ Report(gpu.Inventory) }
 type devicePlugin struct {
 	// lifetime limits the background work that continues between Nomad's calls. In a real plugin, it lasts as long as
 	// the process.
-	life        context.Context
+	lifetime    context.Context
 	log         hclog.Logger
 	newReporter func(context.Context, config, hclog.Logger) reporter
 
@@ -37,8 +37,8 @@ type devicePlugin struct {
 	node   *node
 }
 
-func newPlugin(life context.Context, log hclog.Logger, newReporter func(context.Context, config, hclog.Logger) reporter) *devicePlugin {
-	return &devicePlugin{life: life, log: log, newReporter: newReporter}
+func newPlugin(lifetime context.Context, log hclog.Logger, newReporter func(context.Context, config, hclog.Logger) reporter) *devicePlugin {
+	return &devicePlugin{lifetime: lifetime, log: log, newReporter: newReporter}
 }
 
 func (p *devicePlugin) Info() plugin.Info {
@@ -62,22 +62,22 @@ func (p *devicePlugin) SetConfig(encoded plugin.Config) error {
 }
 
 // start starts monitoring the GPUs, unless an earlier call has done so.
-func (p *devicePlugin) begin() (*node, config, error) {
+func (p *devicePlugin) start() (*node, config, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.config == nil {
 		return nil, config{}, errors.New("plugin gangd-device was asked for its GPUs before it was configured")
 	}
 	if p.node == nil {
-		p.node = newNode(p.config.gpu(p.log), p.newReporter(p.life, *p.config, p.log), p.log)
-		go p.node.run(p.life)
+		p.node = newNode(p.config.gpu(p.log), p.newReporter(p.lifetime, *p.config, p.log), p.log)
+		go p.node.run(p.lifetime)
 	}
 	return p.node, *p.config, nil
 }
 
 // Fingerprint reports the GPUs and each change of their health.
 func (p *devicePlugin) Fingerprint(ctx context.Context, report func([]plugin.DeviceGroup)) error {
-	n, c, err := p.begin()
+	n, c, err := p.start()
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (p *devicePlugin) Fingerprint(ctx context.Context, report func([]plugin.Dev
 
 // Reserve assigns GPUs to a task. It fails if one of them has become unhealthy since Nomad placed the task.
 func (p *devicePlugin) Reserve(ctx context.Context, ids []string) (plugin.Reservation, error) {
-	n, c, err := p.begin()
+	n, c, err := p.start()
 	if err != nil {
 		return plugin.Reservation{}, err
 	}
@@ -112,7 +112,7 @@ func (p *devicePlugin) Reserve(ctx context.Context, ids []string) (plugin.Reserv
 // Stats measures the GPUs, at most once per gpu.MeasureInterval. Nomad shows the previous report in between. A hung
 // GPU delays the measurements of the others once, by a second.
 func (p *devicePlugin) Stats(ctx context.Context, interval time.Duration, report func([]plugin.DeviceGroupStats)) error {
-	n, c, err := p.begin()
+	n, c, err := p.start()
 	if err != nil {
 		return err
 	}

@@ -25,24 +25,24 @@ import (
 )
 
 // fakeReporter records the inventories that would be reported to gangd.
-type reports struct {
+type fakeReporter struct {
 	mu  sync.Mutex
 	all []gpu.Inventory
 }
 
-func (r *reports) Report(i gpu.Inventory) {
+func (r *fakeReporter) Report(i gpu.Inventory) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.all = append(r.all, i)
 }
 
-func (r *reports) count() int {
+func (r *fakeReporter) count() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.all)
 }
 
-func (r *reports) bad() []int {
+func (r *fakeReporter) bad() []int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var indexes []int
@@ -74,18 +74,18 @@ func eventually(t *testing.T, what string, condition func() bool) {
 // agent is the Nomad agent's side of a plugin under test, with a fault file and a fake gangd.
 type agent struct {
 	plugintest.Device
-	t      *testing.T
-	faults string
-	gangd  *reports
+	t         *testing.T
+	faultFile string
+	gangd     *fakeReporter
 }
 
 // serve starts a plugin on a simulated node. lines is appended to its configuration.
 func serve(t *testing.T, lines string) *agent {
 	t.Helper()
-	a := &agent{t: t, faults: filepath.Join(t.TempDir(), "faults"), gangd: &reports{}}
+	a := &agent{t: t, faultFile: filepath.Join(t.TempDir(), "faults"), gangd: &fakeReporter{}}
 	p := newPlugin(t.Context(), plugintest.Logger(t), func(context.Context, config, hclog.Logger) reporter { return a.gangd })
 	a.Device = plugintest.ServeDevice(t, p)
-	text := fmt.Sprintf("nvml = \"mock:dgxh100\"\nmock_node = \"n1\"\nfault_file = %q\n%s", a.faults, lines)
+	text := fmt.Sprintf("nvml = \"mock:dgxh100\"\nmock_node = \"n1\"\nfault_file = %q\n%s", a.faultFile, lines)
 	_, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: plugintest.Config(t, configSchema(), text)})
 	if err != nil {
 		t.Fatal(err)
@@ -95,7 +95,7 @@ func serve(t *testing.T, lines string) *agent {
 
 func (a *agent) fault(line string) {
 	a.t.Helper()
-	f, err := os.OpenFile(a.faults, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(a.faultFile, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -175,7 +175,7 @@ func TestNameAndSchemaHaveNoEffects(t *testing.T) {
 	started := false
 	p := newPlugin(t.Context(), hclog.NewNullLogger(), func(context.Context, config, hclog.Logger) reporter {
 		started = true
-		return &reports{}
+		return &fakeReporter{}
 	})
 	a := plugintest.ServeDevice(t, p)
 	info, err := a.Base.PluginInfo(t.Context(), &basepb.PluginInfoRequest{})
@@ -438,7 +438,7 @@ func TestStats(t *testing.T) {
 }
 
 // A value that the driver does not report is omitted, rather than shown as a number.
-func TestStatsLeaveOutWhatIsNotTold(t *testing.T) {
+func TestStats_OmitsUnreportedValues(t *testing.T) {
 	m := gpu.Measurement{
 		TotalMiB: 10, BusyPercent: gpu.Unread, Celsius: gpu.Unread, Watts: 5, LimitWatts: gpu.Unread,
 		CorrectedErrors: gpu.Unread, UncorrectedErrors: gpu.Unread, RemappedRows: gpu.Unread, NVLinks: gpu.Unread,
@@ -456,7 +456,7 @@ func TestNoDriver(t *testing.T) {
 	}
 	var log syncBuffer
 	logger := hclog.New(&hclog.LoggerOptions{Output: &log, JSONFormat: true})
-	gangd := &reports{}
+	gangd := &fakeReporter{}
 	p := newPlugin(t.Context(), logger, func(context.Context, config, hclog.Logger) reporter { return gangd })
 	a := &agent{Device: plugintest.ServeDevice(t, p), t: t}
 	if _, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: plugintest.Config(t, configSchema(), "")}); err != nil {

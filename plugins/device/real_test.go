@@ -25,7 +25,7 @@ import (
 
 func serveReal(t *testing.T) *agent {
 	t.Helper()
-	a := &agent{t: t, gangd: &reports{}}
+	a := &agent{t: t, gangd: &fakeReporter{}}
 	a.Device = plugintest.ServeDevice(t, newPlugin(t.Context(), plugintest.Logger(t), func(context.Context, config, hclog.Logger) reporter { return a.gangd }))
 	if _, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: plugintest.Config(t, configSchema(), `nvml = "real"`)}); err != nil {
 		t.Fatal(err)
@@ -33,7 +33,7 @@ func serveReal(t *testing.T) *agent {
 	return a
 }
 
-func (r *reports) newest() []gpu.Status {
+func (r *fakeReporter) newest() []gpu.Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.all[len(r.all)-1].GPUs
@@ -106,7 +106,7 @@ func TestPlugin_ReportsOnlyForeignProcesses(t *testing.T) {
 // every second, and then times how soon it reports an XID and a lost GPU. Use -benchtime=1x.
 func BenchmarkIdleNVMLCalls(b *testing.B) {
 	nvmltest.RunBenchmark(b, func(d *nvmltest.Driver) {
-		gangd := &reports{}
+		gangd := &fakeReporter{}
 		p := newPlugin(b.Context(), hclog.NewNullLogger(), func(context.Context, config, hclog.Logger) reporter { return gangd })
 		p.config = &config{NVML: gpu.NVMLReal, Grouping: groupingGPU}
 		go func() { _ = p.Stats(b.Context(), time.Second, func([]plugin.DeviceGroupStats) {}) }() // returns when the benchmark ends
@@ -175,7 +175,7 @@ func TestInspector_Origins(t *testing.T) {
 func TestNode_KeepsNVMLLoadedForAbandonedCalls(t *testing.T) {
 	nvmltest.Run(t, func(*nvmltest.Driver) {
 		ctx, cancel := context.WithCancel(t.Context())
-		n := &node{log: hclog.NewNullLogger(), reporter: &reports{}, changed: make(chan struct{})}
+		n := &node{log: hclog.NewNullLogger(), reporter: &fakeReporter{}, changed: make(chan struct{})}
 		stopped := make(chan struct{})
 		_, changed := n.latest()
 		go func() { n.run(ctx); close(stopped) }()

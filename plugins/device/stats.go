@@ -37,7 +37,7 @@ const memoryState = "Memory state"
 func statsOf(g gpu.GPU, m gpu.Measurement) map[string]plugin.Stat {
 	values := map[string]plugin.Stat{
 		memoryState: plugin.IntRatioStat(int64(m.UsedMiB), int64(m.TotalMiB), "MiB", "Used and total GPU memory"),
-		"Throttle reasons": plugin.StringStat(words(m.Throttle),
+		"Throttle reasons": plugin.StringStat(joinReasons(m.Throttle),
 			"Causes of clock throttling, excluding idleness and the power limit"),
 	}
 	count := func(name string, value int64, unit, description string) {
@@ -62,7 +62,7 @@ func statsOf(g gpu.GPU, m gpu.Measurement) map[string]plugin.Stat {
 	return values
 }
 
-func words(reasons []string) string {
+func joinReasons(reasons []string) string {
 	if len(reasons) == 0 {
 		return "none"
 	}

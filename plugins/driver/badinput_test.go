@@ -60,7 +60,7 @@ func (l *lab) runWith(attempt uint32, params, resume string) {
 
 // expectClose waits for the lane to close with the given reason. The task's events must contain the reason too,
 // without any text quoted from the runner.
-func (l *lab) closes(events func() string, reason string) {
+func (l *lab) expectClose(events func() string, reason string) {
 	l.t.Helper()
 	closed := l.await("that the lane is closed", isClosed).GetClosed()
 	if !strings.Contains(closed.Reason, reason) {
@@ -69,7 +69,7 @@ func (l *lab) closes(events func() string, reason string) {
 	eventually(l.t, "the task's events say so", func() bool { return strings.Contains(events(), gang.WithoutQuotes(closed.Reason)) })
 }
 
-func TestRunnersThatNeverBecomeReady(t *testing.T) {
+func TestLane_ClosesIfRunnerIsNeverReady(t *testing.T) {
 	for name, c := range map[string]struct {
 		task   func(l *lab) plugin.TaskConfig
 		before func(l *lab, id string) // runs before the admission
@@ -101,21 +101,21 @@ func TestRunnersThatNeverBecomeReady(t *testing.T) {
 			if c.before != nil {
 				c.before(l, task.ID)
 			}
-			l.admit(patience)
-			l.closes(events, c.reason)
+			l.admit(waitTimeout)
+			l.expectClose(events, c.reason)
 		})
 	}
 }
 
 // A runner that sends messages or writes output endlessly does not delay a cancel.
-func TestAFloodDelaysNoCancel(t *testing.T) {
+func TestCancel_IsNotDelayedByAFlood(t *testing.T) {
 	// The messages begin after step 10, because a flood during the dispatch is a protocol violation.
 	for _, fault := range []string{`"babble": {"rank": 1, "step": 10}`, `"flood": {"rank": 1, "mb": 100}`} {
 		t.Run(fault, func(t *testing.T) {
 			l := newLab(t)
 			c := l.reference("flood", "", "")
 			l.start(c)
-			l.admit(patience)
+			l.admit(waitTimeout)
 			l.await("that the runner is ready", isReady)
 			l.runWith(1, `{"steps": 1000, "step_ms": 50, "frames": 4, "width": 64, "height": 64, `+fault+`}`, "")
 			l.await("of steps", func(r *linkpb.KeeperReport) bool { return r.GetStep().GetI() > 20 })
@@ -130,18 +130,18 @@ func TestAFloodDelaysNoCancel(t *testing.T) {
 }
 
 // A runner that reports steps that it has not done is detected once it has no steps left to report.
-func TestARunnerLiesAboutItsStep(t *testing.T) {
+func TestRunner_FalseStepsAreDetected(t *testing.T) {
 	l := newLab(t)
 	events := l.events()
 	l.start(l.reference("liar", "", ""))
-	l.admit(patience)
+	l.admit(waitTimeout)
 	l.await("that the runner is ready", isReady)
 	l.runWith(1, `{"steps": 5, "frames": 4, "width": 64, "height": 64, "lie": {"rank": 1, "step": 2, "steps": 2}}`, "")
-	l.closes(events, "after step 5")
+	l.expectClose(events, "after step 5")
 }
 
 // A damaged checkpoint, or a checkpoint of another model, is distinguished from other errors.
-func TestACheckpointThatCannotBeUsed(t *testing.T) {
+func TestResume_RejectsUnusableCheckpoint(t *testing.T) {
 	const params = `{"steps": 200, "step_ms": 20, "frames": 4, "width": 64, "height": 64}`
 	for name, c := range map[string]struct {
 		model  string // replaces the correct model digest
@@ -155,7 +155,7 @@ func TestACheckpointThatCannotBeUsed(t *testing.T) {
 			l := newLab(t)
 			events := l.events()
 			l.start(l.reference("saver", "", ""))
-			l.admit(patience)
+			l.admit(waitTimeout)
 			l.await("that the runner is ready", isReady)
 			l.runWith(1, params, "")
 			l.await("a step", func(r *linkpb.KeeperReport) bool { return r.GetStep().GetI() > 1 })
@@ -177,7 +177,7 @@ func TestACheckpointThatCannotBeUsed(t *testing.T) {
 			if e := l.await("an error", isError).GetError(); e.Class != runner.ClassBadCheckpoint || !strings.Contains(e.Message, c.reason) {
 				t.Errorf("it said %v", e)
 			}
-			l.closes(events, c.reason)
+			l.expectClose(events, c.reason)
 		})
 	}
 }

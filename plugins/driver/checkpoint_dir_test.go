@@ -92,7 +92,7 @@ func (l *lab) resumeElsewhere(config func(plugin.TaskConfig) string) (before, af
 
 	second := start("second")
 	l.start(second)
-	l.admit(patience)
+	l.admit(waitTimeout)
 	l.await("that it is ready", isReady)
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{
 		Gang: "sea-2", Attempt: 1, World: 2, Peers: []string{"127.0.0.1", "127.0.0.1"}, BlobUrl: "file://" + l.blobDir, Resume: key,
@@ -209,7 +209,7 @@ func TestCheckpointDir_LateOrderDoesNotUploadANewerSave(t *testing.T) {
 }
 
 // Lightning handles SIGTERM without saving, and may not even exit.
-func TestCheckpointDir_UnansweredSIGTERMLeavesTheOwnSave(t *testing.T) {
+func TestCheckpointDir_IgnoredSIGTERMKeepsProgramsSave(t *testing.T) {
 	l := newLab(t)
 	c := l.shell("unanswered", `trap 'echo terminated' TERM; echo 1 > $GANGD_CHECKPOINT_DIR/state; echo saved; while :; do sleep 0.1; done`, "")
 	l.running(c, "")
@@ -236,7 +236,7 @@ func TestSharedCheckpointDir_WaitsForTheEarlierAttempt(t *testing.T) {
 	}
 	c := l.shell("shared", `echo $RANK > $GANGD_CHECKPOINT_DIR/rank-$RANK; echo saved; sleep 600`, fmt.Sprintf("checkpoint_dir = %q", shared))
 	l.start(c)
-	l.admit(patience)
+	l.admit(waitTimeout)
 	if !l.find(isAdmit).GetAdmit().WritesVolume {
 		t.Error("the leader is not told to fence the lane")
 	}

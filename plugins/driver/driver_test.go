@@ -22,9 +22,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-func TestAGangFromAdmissionToArtifact(t *testing.T) {
+func TestGang_RunsFromAdmissionToArtifact(t *testing.T) {
 	l := newLab(t)
-	told := l.events()
+	events := l.events()
 	c := l.task("serve", "env {\n COLOUR = \"red\"\n}")
 	l.start(c)
 	admit := l.await("a request to be admitted", isAdmit).GetAdmit()
@@ -35,7 +35,7 @@ func TestAGangFromAdmissionToArtifact(t *testing.T) {
 	if pids := l.pids(c.ID); len(pids) > 0 {
 		t.Fatalf("processes %v run before admission", pids)
 	}
-	l.admit(patience)
+	l.admit(waitTimeout)
 	if digest := l.await("ready", isReady).GetReady().ModelDigest; digest != "digest-1" {
 		t.Errorf("model digest %q", digest)
 	}
@@ -52,12 +52,12 @@ func TestAGangFromAdmissionToArtifact(t *testing.T) {
 		t.Errorf("artifact %v: %q, %v", artifact, content, err)
 	}
 	for rank := range uint32(2) {
-		told := func(r *linkpb.KeeperReport) bool {
+		events := func(r *linkpb.KeeperReport) bool {
 			s := r.GetStep()
 			return s.GetRank() == rank && s.GetI() == 50 ||
 				slices.ContainsFunc(s.GetOthers(), func(o *linkpb.RankStep) bool { return o.GetRank() == rank && o.GetI() == 50 })
 		}
-		if l.find(told) == nil {
+		if l.find(events) == nil {
 			t.Errorf("the last step of rank %d was not told", rank)
 		}
 	}
@@ -75,7 +75,7 @@ func TestAGangFromAdmissionToArtifact(t *testing.T) {
 		t.Errorf("exit %+v", exit)
 	}
 	for _, want := range []string{"Admitted by gangd (lane lane-1)", "Runner ready: 2 ranks in ", "Gang sea-1 attempt 1 started (member 0, ranks 0-1)", "Gang sea-1 attempt 1 finished", "closed by gangd: idle for long"} {
-		eventually(t, "the task's events say "+want, func() bool { return strings.Contains(told(), want) })
+		eventually(t, "the task's events say "+want, func() bool { return strings.Contains(events(), want) })
 	}
 	output, err := os.ReadFile(l.dir(c.ID).Output("stdout"))
 	if err != nil || !strings.Contains(string(output), "rank 1 | running sea-1 as rank 1 of 2, master 127.0.0.1:") {
@@ -103,13 +103,13 @@ func TestARefusedLaneStartsNothing(t *testing.T) {
 }
 
 func TestCancelLeavesNothing(t *testing.T) {
-	for _, character := range []string{"stubborn", "parent"} {
-		t.Run(character, func(t *testing.T) {
+	for _, behavior := range []string{"stubborn", "parent"} {
+		t.Run(behavior, func(t *testing.T) {
 			l := newLab(t)
-			c := l.task(character, "")
+			c := l.task(behavior, "")
 			l.running(c, "wait")
 			ranks := l.allPIDs(c.ID)
-			if least := map[string]int{"stubborn": 2, "parent": 4}[character]; len(ranks) < least {
+			if least := map[string]int{"stubborn": 2, "parent": 4}[behavior]; len(ranks) < least {
 				t.Fatalf("the lane has processes %v, want at least %d", ranks, least)
 			}
 			began := time.Now()
@@ -131,7 +131,7 @@ func TestCancelLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestAKilledRankTakesTheLaneWithIt(t *testing.T) {
+func TestLane_ClosesWhenARankIsKilled(t *testing.T) {
 	l := newLab(t)
 	c := l.task("parent", "")
 	l.running(c, "wait")
@@ -151,7 +151,7 @@ func TestAKilledRankTakesTheLaneWithIt(t *testing.T) {
 	}
 }
 
-func TestRunnersThatFail(t *testing.T) {
+func TestRunner_FailuresAreReported(t *testing.T) {
 	t.Run("in a run", func(t *testing.T) {
 		l := newLab(t)
 		c := l.task("serve", "")
@@ -168,7 +168,7 @@ func TestRunnersThatFail(t *testing.T) {
 		l := newLab(t)
 		c := l.task("dies", "")
 		l.start(c)
-		l.admit(patience)
+		l.admit(waitTimeout)
 		closed := l.await("closed", isClosed).GetClosed()
 		if !closed.RunnerFailed || !strings.Contains(closed.Reason, "exited with code 3 (its last line: the weights are on the moon) before the runner was ready") {
 			t.Errorf("closed with %v", closed)
@@ -239,7 +239,7 @@ func TestRanksDieWithTheirKeeper(t *testing.T) {
 }
 
 // Nomad repeats StartTask if the plugin died during the call.
-func TestATaskIsStartedTwice(t *testing.T) {
+func TestStartTask_IsIdempotent(t *testing.T) {
 	l := newLab(t)
 	c := l.task("serve", "")
 	first, second := l.start(c), l.start(c)
@@ -256,7 +256,7 @@ func TestOutOfMemoryIsTold(t *testing.T) {
 	if k, err := l.dir(c.ID).Keeper(); err != nil || k.Group.Memory == "" {
 		t.Skipf("memory cannot be limited here: %+v, %v", k, err)
 	}
-	l.admit(patience)
+	l.admit(waitTimeout)
 	if closed := l.await("closed", isClosed).GetClosed(); !strings.Contains(closed.Reason, "out of memory") {
 		t.Errorf("closed with %v", closed)
 	}
@@ -266,7 +266,7 @@ func TestOutOfMemoryIsTold(t *testing.T) {
 }
 
 // The keeper and its gang keep running, and a new plugin process recovers the task.
-func TestAPluginIsKilled(t *testing.T) {
+func TestTask_SurvivesAKilledPlugin(t *testing.T) {
 	l := newLab(t)
 	c := l.task("serve", "")
 	t.Cleanup(func() { l.destroy(c.ID) })
@@ -288,7 +288,7 @@ func TestAPluginIsKilled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.admit(patience)
+	l.admit(waitTimeout)
 	l.await("ready", isReady)
 	l.run("wait")
 	l.await("accepted", isAccepted)
@@ -296,7 +296,7 @@ func TestAPluginIsKilled(t *testing.T) {
 	child.Process.Kill()
 	child.Wait()
 
-	told := l.events()
+	events := l.events()
 	handle := plugin.TaskHandle{Version: 1, Config: c, State: state}
 	if err := l.driver.RecoverTask(context.Background(), handle); err != nil {
 		t.Fatal(err)
@@ -312,11 +312,11 @@ func TestAPluginIsKilled(t *testing.T) {
 		t.Errorf("exit %+v", exit)
 	}
 	eventually(t, "events of the time without plugin and after are told", func() bool {
-		return strings.Contains(told(), "Gang sea-1 attempt 1 cancelled: by its user")
+		return strings.Contains(events(), "Gang sea-1 attempt 1 cancelled: by its user")
 	})
 }
 
-func TestRecoveringWhatHasEnded(t *testing.T) {
+func TestRecoverTask_OfAnEndedLane(t *testing.T) {
 	l := newLab(t)
 	dead := exec.Command("true")
 	if err := dead.Run(); err != nil {
@@ -380,7 +380,7 @@ func TestLogsReachNomadBeforeAndAfterItsDeath(t *testing.T) {
 	l.wait(c.ID)
 }
 
-func TestCodeWithoutProtocol(t *testing.T) {
+func TestProtocolNone_RunsAProgram(t *testing.T) {
 	l := newLab(t)
 	c := l.task("plain", `protocol = "none"`)
 	l.running(c, "")
@@ -402,12 +402,12 @@ func TestCodeWithoutProtocol(t *testing.T) {
 }
 
 // The lane is the second member of a gang of two, and each member has two GPUs.
-func TestOneProcessANode(t *testing.T) {
+func TestRanks_OneProcessPerNode(t *testing.T) {
 	l := newLab(t)
-	told := l.events()
+	events := l.events()
 	c := l.task("serve", `processes = "node"`)
 	l.start(c)
-	l.admit(patience)
+	l.admit(waitTimeout)
 	l.await("ready", isReady)
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{
 		Gang: "sea-1", Attempt: 1, Member: 1, FirstRank: 2, World: 4, Peers: []string{"10.0.0.1", "10.0.0.1", "127.0.0.1", "127.0.0.1"},
@@ -426,23 +426,23 @@ func TestOneProcessANode(t *testing.T) {
 		t.Errorf("told of %v", exited)
 	}
 	eventually(t, "the task's events name the rank", func() bool {
-		return strings.Contains(told(), "started (member 1, rank 1)") && strings.Contains(told(), "rank 1 was killed by SIGKILL")
+		return strings.Contains(events(), "started (member 1, rank 1)") && strings.Contains(events(), "rank 1 was killed by SIGKILL")
 	})
 }
 
 func TestGPUsInUseAreNotTouched(t *testing.T) {
 	l := newLab(t)
-	if err := os.WriteFile(l.faults, []byte("process gpu 4 pid 4242 memory 900MiB\n"), 0o600); err != nil {
+	if err := os.WriteFile(l.faultFile, []byte("process gpu 4 pid 4242 memory 900MiB\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c := l.task("serve", "")
 	l.start(c)
-	l.admit(patience)
+	l.admit(waitTimeout)
 	eventually(t, "the lane is admitted", func() bool { return l.state(c.ID) == "loading" })
 	if pids := l.pids(c.ID); len(pids) > 0 {
 		t.Errorf("ranks %v run beside process 4242", pids)
 	}
-	f, err := os.OpenFile(l.faults, os.O_APPEND|os.O_WRONLY, 0)
+	f, err := os.OpenFile(l.faultFile, os.O_APPEND|os.O_WRONLY, 0)
 	if err == nil {
 		_, err = f.WriteString("exit gpu 4 pid 4242\n")
 	}
@@ -476,7 +476,7 @@ func TestRanksRunAsTheTasksUser(t *testing.T) {
 	}
 	os.Chmod(l.stateDir, 0o711)
 	l.start(c)
-	l.admit(patience)
+	l.admit(waitTimeout)
 	l.await("ready", isReady)
 	for _, pid := range l.pids(c.ID) {
 		var stat unix.Stat_t
@@ -493,13 +493,13 @@ func TestRanksRunAsTheTasksUser(t *testing.T) {
 	eventually(t, "the ranks are dead", func() bool { return !ranks[0].Alive() && !ranks[1].Alive() })
 }
 
-func TestTheBeatNamesTheNode(t *testing.T) {
+func TestHeartbeat_IdentifiesTheNode(t *testing.T) {
 	l := newLab(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	told := make(chan plugin.Fingerprint, 1)
-	go l.driver.Fingerprint(ctx, func(f plugin.Fingerprint) { told <- f })
-	if f := <-told; f.Health != plugin.HealthHealthy {
+	events := make(chan plugin.Fingerprint, 1)
+	go l.driver.Fingerprint(ctx, func(f plugin.Fingerprint) { events <- f })
+	if f := <-events; f.Health != plugin.HealthHealthy {
 		t.Errorf("fingerprint %+v", f)
 	}
 	eventually(t, "gangd hears of the node", func() bool {

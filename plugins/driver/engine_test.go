@@ -50,7 +50,7 @@ func serveEngine() error {
 	return nil
 }
 
-func TestStopTimeout_GPUsWaitForAnAnswerOrTheLastProcess(t *testing.T) {
+func TestStopTimeout_GPUsWaitForAReplyOrTheLastProcess(t *testing.T) {
 	const cancelled = `"type":"error","class":"cancelled","message":"stopped"`
 	for name, c := range map[string]struct {
 		timeout, reaction string

@@ -11,7 +11,7 @@ import (
 )
 
 // A gang's input files are downloaded before its ranks get the order to run. If a file is missing, they do not get the order.
-func TestAGangIsGivenAPicture(t *testing.T) {
+func TestInputs_AreFetchedBeforeTheRun(t *testing.T) {
 	isError := func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }
 	isResult := func(r *linkpb.KeeperReport) bool { return r.GetResult() != nil }
 	l := newLab(t)
@@ -33,7 +33,7 @@ func TestAGangIsGivenAPicture(t *testing.T) {
 	}
 	c := l.task("serve", "")
 	l.start(c)
-	l.admit(patience)
+	l.admit(waitTimeout)
 	l.await("that the runner is ready", isReady)
 	run(1)
 	artifact := l.await("the result", isResult).GetResult().Artifact
@@ -51,7 +51,7 @@ func TestAGangIsGivenAPicture(t *testing.T) {
 	if ended := l.await("the end", func(r *linkpb.KeeperReport) bool { return r.GetEnded().GetAttempt() == 2 }).GetEnded(); ended.Closing {
 		t.Errorf("the lane closes: %v", ended)
 	}
-	if said := l.output(c.ID); strings.Count(said, "running sea-1") != 2 {
-		t.Errorf("ranks were told to run without their picture:\n%s", said)
+	if reported := l.output(c.ID); strings.Count(reported, "running sea-1") != 2 {
+		t.Errorf("ranks were told to run without their picture:\n%s", reported)
 	}
 }

@@ -31,7 +31,7 @@ func TestALaneOpensOnlyItsOwnGPUs(t *testing.T) {
 	l := newLab(t)
 	c := l.task("serve", "")
 	l.start(c)
-	l.admit(patience)
+	l.admit(waitTimeout)
 	l.await("ready", isReady)
 	k, err := l.dir(c.ID).Keeper()
 	if err != nil {
@@ -45,7 +45,7 @@ func TestALaneOpensOnlyItsOwnGPUs(t *testing.T) {
 		t.Fatalf("%v, %s", err, log)
 	}
 	const try = `for n in 0 1 2 3 4 5 6 7; do (exec 3<"$0/nvidia$n") 2>&1; done; : </dev/zero && echo others`
-	result, err := l.driver.ExecTask(context.Background(), c.ID, []string{"/bin/sh", "-c", try, files}, patience)
+	result, err := l.driver.ExecTask(context.Background(), c.ID, []string{"/bin/sh", "-c", try, files}, waitTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func TestALaneOpensOnlyItsOwnGPUs(t *testing.T) {
 }
 
 // If this machine has both cgroup versions, the test unmounts the other one in a separate mount namespace.
-func TestWithOneVersionOfControlGroups(t *testing.T) {
+func TestLane_WorksWithOneCgroupVersion(t *testing.T) {
 	for name, other := range map[string]string{"version 1": "cgroup2", "version 2": "cgroup"} {
 		t.Run(name, func(t *testing.T) {
 			const alone = `set -e
@@ -127,7 +127,7 @@ func detached(t *testing.T, dir lane.Dir) process.Ref {
 	return ref
 }
 
-func TestWhatADaemonStartedEndsWithTheLane(t *testing.T) {
+func TestLane_KillsProcessesStartedByADaemon(t *testing.T) {
 	l := newLab(t)
 	c := l.task("serve", "")
 	l.running(c, "wait")
@@ -142,7 +142,7 @@ func TestWhatADaemonStartedEndsWithTheLane(t *testing.T) {
 
 // A killed keeper has left a process behind. The process does not use the GPUs, at least not yet, but it still blocks
 // the next lane.
-func TestNothingStartsBesideTheRestOfAnotherLane(t *testing.T) {
+func TestLane_IsBlockedByLeftoverProcesses(t *testing.T) {
 	l := newLab(t)
 	first := l.task("parent", "")
 	l.running(first, "wait")
@@ -163,7 +163,7 @@ func TestNothingStartsBesideTheRestOfAnotherLane(t *testing.T) {
 
 	second := l.task("serve", "")
 	l.start(second)
-	l.admit(patience)
+	l.admit(waitTimeout)
 	eventually(t, "the lane is admitted", func() bool { return l.state(second.ID) == "loading" })
 	if r := l.find(func(r *linkpb.KeeperReport) bool { return isReady(r) }); r != nil || len(l.pids(second.ID)) > 0 {
 		t.Errorf("ranks %v run beside those of the first lane", l.pids(second.ID))

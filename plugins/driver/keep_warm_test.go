@@ -17,7 +17,7 @@ func TestLane_StaysWarmAfterARefusalOrACancel(t *testing.T) {
 			pids := l.pids(c.ID)
 			if do == "wait" {
 				l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{
-					Gang: "sea-1", Attempt: 1, WithinMillis: uint32(patience.Milliseconds()),
+					Gang: "sea-1", Attempt: 1, WithinMillis: uint32(waitTimeout.Milliseconds()),
 				}}})
 			}
 			if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_YIELDED || ended.Closing {

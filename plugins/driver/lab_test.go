@@ -26,29 +26,29 @@ import (
 	"github.com/gangd/gangd/plugins/driver/task"
 )
 
-const patience = 15 * time.Second
+const waitTimeout = 15 * time.Second
 
 // eventually polls condition until it is true, and fails the test on a timeout.
 func eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !condition(); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); !condition(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited %v in vain until %s", patience, what)
+			t.Fatalf("waited %v in vain until %s", waitTimeout, what)
 		}
 	}
 }
 
 // lab is a test node with a driver, and a fake gangd through which the test sends orders.
 type lab struct {
-	t        *testing.T
-	driver   *task.Driver
-	config   plugin.Config
-	stateDir string
-	blobDir  string
-	faults   string
-	weights  string
-	server   *link.Server
-	uuids    []string
+	t         *testing.T
+	driver    *task.Driver
+	config    plugin.Config
+	stateDir  string
+	blobDir   string
+	faultFile string
+	weights   string
+	server    *link.Server
+	uuids     []string
 
 	mu      sync.Mutex
 	reports []*linkpb.KeeperReport
@@ -62,7 +62,7 @@ func newLab(t *testing.T, settings ...string) *lab {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(stateDir) })
-	l := &lab{t: t, stateDir: stateDir, blobDir: t.TempDir(), weights: t.TempDir(), faults: filepath.Join(t.TempDir(), "faults")}
+	l := &lab{t: t, stateDir: stateDir, blobDir: t.TempDir(), weights: t.TempDir(), faultFile: filepath.Join(t.TempDir(), "faults")}
 	l.server = link.NewServer(hclog.NewNullLogger(), l.observe, link.Guard{})
 	l.server.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 5}})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -85,7 +85,7 @@ func newLab(t *testing.T, settings ...string) *lab {
 		fault_file = %q
 		weights_dir = %q
 		%s
-	`, stateDir, listener.Addr(), l.faults, l.weights, strings.Join(settings, "\n")))
+	`, stateDir, listener.Addr(), l.faultFile, l.weights, strings.Join(settings, "\n")))
 	if err := l.driver.SetConfig(l.config); err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func (l *lab) cancel() {
 }
 
 // task returns a task with two GPUs, whose runner has the given behavior (see runTestRunner).
-func (l *lab) task(character, more string) plugin.TaskConfig {
+func (l *lab) task(behavior, more string) plugin.TaskConfig {
 	l.t.Helper()
 	allocDir := l.t.TempDir()
 	os.Chmod(allocDir, 0o755)
@@ -180,10 +180,10 @@ func (l *lab) task(character, more string) plugin.TaskConfig {
 		command = %q
 		args = ["runner", %q]
 		%s
-	`, self, character, more))
+	`, self, behavior, more))
 	t := plugin.TaskConfig{
 		// Cgroups are named after the task, and are global to the machine. The PID keeps concurrent test runs apart.
-		ID: fmt.Sprintf("%d/member/%s", os.Getpid(), character), AllocID: "alloc-1", Name: "member", JobID: "job-1", NodeID: "node-1",
+		ID: fmt.Sprintf("%d/member/%s", os.Getpid(), behavior), AllocID: "alloc-1", Name: "member", JobID: "job-1", NodeID: "node-1",
 		AllocDir: allocDir, DriverConfig: config,
 		Env:       map[string]string{"NOMAD_META_gangd_lane": "lane-1", "PATH": os.Getenv("PATH")},
 		DeviceEnv: map[string]string{},
@@ -263,7 +263,7 @@ func (l *lab) allPIDs(id string) []process.Ref {
 
 func (l *lab) wait(id string) plugin.ExitResult {
 	l.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	exit, err := l.driver.WaitTask(ctx, id)
 	if err != nil {
@@ -276,7 +276,7 @@ func (l *lab) wait(id string) plugin.ExitResult {
 func (l *lab) running(t plugin.TaskConfig, do string) plugin.Started {
 	l.t.Helper()
 	started := l.start(t)
-	l.admit(patience)
+	l.admit(waitTimeout)
 	l.await("that the runner is ready", isReady)
 	l.run(do)
 	l.await("that the run began", isAccepted)

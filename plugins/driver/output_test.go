@@ -22,7 +22,7 @@ import (
 func (l *lab) drainSpool() {
 	ctx, stop := context.WithCancel(l.t.Context())
 	stopped := make(chan struct{})
-	uploader := &spool.Uploader{StateDir: l.stateDir, OutageTimeout: patience, Changed: func() {}, Log: hclog.NewNullLogger()}
+	uploader := &spool.Uploader{StateDir: l.stateDir, OutageTimeout: waitTimeout, Changed: func() {}, Log: hclog.NewNullLogger()}
 	go func() {
 		defer close(stopped)
 		uploader.Serve(ctx)
@@ -153,7 +153,7 @@ func TestOutput_LinksDeliverFilesAndCachesOfTheLane(t *testing.T) {
 	}
 }
 
-func TestOutput_NoLinkOrRenameDeliversWhatTheLaneWasGiven(t *testing.T) {
+func TestOutput_LinksAndRenamesCannotLeakTheLanesFiles(t *testing.T) {
 	for name, script := range map[string]string{
 		"links": `for p in secrets secrets/nomad_token secrets/job private/vault_token local/conf local/conf/job tmp tmp/job \
 			mnt/volume mnt/volume/data local/of-root; do

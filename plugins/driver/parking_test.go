@@ -83,14 +83,14 @@ func (l *parkingLab) awaitReady(model string) *linkpb.LaneReady {
 
 func isSwitchFailed(r *linkpb.KeeperReport) bool { return r.GetSwitchFailed() != nil }
 
-func (l *parkingLab) forgetReports() {
+func (l *parkingLab) clearReports() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.reports = nil
 }
 
 func (l *parkingLab) orderSwitch(model string) {
-	l.forgetReports()
+	l.clearReports()
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Switch{Switch: &linkpb.Switch{Run: l.runOf(model)}}})
 }
 
@@ -183,7 +183,7 @@ func TestParking_DamagedVersion(t *testing.T) {
 	l := newParkingLab(t, "")
 	l.open()
 	l.switchTo("b")
-	l.forgetReports()
+	l.clearReports()
 	damage := func(model string) {
 		l.must(os.WriteFile(filepath.Join(l.versionDir(model), "data/model"), []byte("damaged"), 0))
 		l.must(l.cache.Verify(t.Context(), l.pins[model][0].Digest))
@@ -213,7 +213,7 @@ func TestParking_EvictsNearTheMemoryLimit(t *testing.T) {
 	}
 	run := l.runOf("b")
 	run.Params = fmt.Appendf(nil, `{"mib":%d}`, 512-24-used>>20) // half of the reserve
-	l.forgetReports()
+	l.clearReports()
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}})
 	l.awaitParked("")
 	eventually(t, "the memory is freed", func() bool { return !l.leased("a") })

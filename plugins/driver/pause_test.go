@@ -84,12 +84,12 @@ func TestPause_NothingWritesUntilTheLeaderResumes(t *testing.T) {
 	grow(sizes())
 
 	before := pause()
-	l.admitWriter(patience, false)
+	l.admitWriter(waitTimeout, false)
 	time.Sleep(200 * time.Millisecond)
 	if now := sizes(); now != before {
 		t.Errorf("the files grew from %v to %v during the pause", before, now)
 	}
-	l.admitWriter(patience, true)
+	l.admitWriter(waitTimeout, true)
 	grow(before)
 	eventually(t, "the attempt holds its lock again", locked)
 

@@ -140,7 +140,7 @@ func TestReset_RetiresALaneWhoseMemoryIsHeld(t *testing.T) {
 	if !l.runScript(1, "mkdir .cache; head -c 100M /dev/zero >.cache/file") {
 		t.Fatal("an ordinary file prevents reuse")
 	}
-	if _, err := l.driver.ExecTask(t.Context(), c.ID, []string{"/bin/true"}, patience); err == nil {
+	if _, err := l.driver.ExecTask(t.Context(), c.ID, []string{"/bin/true"}, waitTimeout); err == nil {
 		t.Error("Nomad can run a command between two gangs")
 	}
 	if l.runScript(2, "head -c 100M /dev/zero >"+file) {

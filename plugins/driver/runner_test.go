@@ -72,8 +72,8 @@ func runTestPlugin(path string) int {
 }
 
 // runTestRunner acts as a runner with the named behavior.
-func runTestRunner(character string) int {
-	switch character {
+func runTestRunner(behavior string) int {
+	switch behavior {
 	case "stubborn": // exits only on SIGKILL
 		signal.Ignore(syscall.SIGTERM)
 		return serve()

@@ -104,7 +104,7 @@ func TestShutdown_StopsLanesWithoutALeader(t *testing.T) {
 	l.wantNoProcesses(c.ID)
 }
 
-func TestShutdown_EndsWhatADeadKeeperLeft(t *testing.T) {
+func TestShutdown_KillsLeftoverProcesses(t *testing.T) {
 	l := newLab(t)
 	c := l.task("parent", "")
 	l.running(c, "wait")

@@ -53,7 +53,7 @@ func (l *lab) openFor(c plugin.TaskConfig, run *linkpb.Run) {
 	l.t.Helper()
 	l.start(l.reachable(c))
 	l.await("a request to be admitted", isAdmit)
-	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: &linkpb.Admitted{LeaseMillis: uint32(patience.Milliseconds()), OpenedFor: run}}})
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: &linkpb.Admitted{LeaseMillis: uint32(waitTimeout.Milliseconds()), OpenedFor: run}}})
 }
 
 func (l *lab) runFor(c plugin.TaskConfig, run *linkpb.Run) {
@@ -66,7 +66,7 @@ func (l *lab) runFor(c plugin.TaskConfig, run *linkpb.Run) {
 // inLane runs a script beside the ranks, and returns its output.
 func (l *lab) inLane(c plugin.TaskConfig, script string) string {
 	l.t.Helper()
-	result, err := l.driver.ExecTask(context.Background(), c.ID, []string{"/bin/sh", "-c", script}, patience)
+	result, err := l.driver.ExecTask(context.Background(), c.ID, []string{"/bin/sh", "-c", script}, waitTimeout)
 	l.must(err)
 	return strings.TrimSpace(string(result.Stdout) + string(result.Stderr))
 }
@@ -196,7 +196,7 @@ func TestLauncher_GangEnvIsNotInArguments(t *testing.T) {
 func TestParams_AreNotCodeOfRoot(t *testing.T) {
 	l := newLab(t)
 	l.start(l.shell("params", "echo $${gangd.GANGD_PARAM_do}", ""))
-	l.admit(patience)
+	l.admit(waitTimeout)
 	l.await("that the lane is ready", isReady)
 	l.run("one; echo two")
 	report := l.await("an outcome", func(r *linkpb.KeeperReport) bool {

@@ -114,8 +114,8 @@ func TestTaskConfig_WritingAnImpliedValueChangesNothing(t *testing.T) {
 	want, _ := taskconfig.Review(map[string]any{"command": "train"})
 	for _, a := range taskconfig.Attributes {
 		if value, err := strconv.Unquote(a.Implied); err == nil && a.Implied[0] == '"' {
-			if got, faults := taskconfig.Review(map[string]any{"command": "train", a.Name: value}); len(faults) > 0 || !reflect.DeepEqual(got, want) {
-				t.Errorf("%s = %s is not the default: %v", a.Name, a.Implied, faults)
+			if got, problems := taskconfig.Review(map[string]any{"command": "train", a.Name: value}); len(problems) > 0 || !reflect.DeepEqual(got, want) {
+				t.Errorf("%s = %s is not the default: %v", a.Name, a.Implied, problems)
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	inOrder      = "per gang"
+	perGang      = "per gang"
 	onlyPrograms = "only with protocol `none`"
 	onlyRunners  = "only for runners"
 )
@@ -23,21 +23,21 @@ var rankVariables = []struct{ names, scope, doc string }{
 		"The rank's number within its member. With one rank per GPU, it is also the number of its CUDA device."},
 	{"LOCAL_WORLD_SIZE", "",
 		"The number of ranks of each member."},
-	{"RANK ROLE_RANK", inOrder,
+	{"RANK ROLE_RANK", perGang,
 		"The rank's number within the gang."},
-	{"WORLD_SIZE ROLE_WORLD_SIZE", inOrder,
+	{"WORLD_SIZE ROLE_WORLD_SIZE", perGang,
 		"The number of ranks of the gang."},
-	{"GROUP_RANK", inOrder,
+	{"GROUP_RANK", perGang,
 		"The member's number, from 0."},
 	{"NODE_RANK", onlyPrograms,
 		"The same as `GROUP_RANK`."},
-	{"GROUP_WORLD_SIZE", inOrder,
+	{"GROUP_WORLD_SIZE", perGang,
 		"The number of members."},
-	{"MASTER_ADDR MASTER_PORT", inOrder,
+	{"MASTER_ADDR MASTER_PORT", perGang,
 		"The address of member 0, and a free port there."},
-	{"GANGD_GANG_ID TORCHELASTIC_RUN_ID", inOrder,
+	{"GANGD_GANG_ID TORCHELASTIC_RUN_ID", perGang,
 		"The gang's ID."},
-	{"GANGD_ATTEMPT", inOrder,
+	{"GANGD_ATTEMPT", perGang,
 		"The number of the attempt, from 1."},
 	{"GANGD_GPUS", onlyPrograms,
 		"The number of GPUs of this attempt."},
@@ -57,9 +57,9 @@ var rankVariables = []struct{ names, scope, doc string }{
 		"For a gang with `spawns_workers`, the defaults with which torchrun starts a worker for each GPU, and joins the members."},
 	{"GANGD_FILES_DIR", "",
 		"The directory with the gang's `files`, for a gang with overrides. What the gang writes there is output."},
-	{"GANGD_INPUT_DIR", inOrder,
+	{"GANGD_INPUT_DIR", perGang,
 		"The directory with the outputs that the gang's `inputs` name. It is unset, or for a runner empty, if there are none."},
-	{"GANGD_ARRAY_ID GANGD_ARRAY_INDEX GANGD_ARRAY_SIZE", inOrder,
+	{"GANGD_ARRAY_ID GANGD_ARRAY_INDEX GANGD_ARRAY_SIZE", perGang,
 		"The ID of the gang's array, its index, and the number of elements. They are unset, or for a runner empty, outside an " +
 			"array."},
 	{"GANGD_PORT_label", "",

@@ -54,7 +54,7 @@ func TestModes(t *testing.T) {
 	}
 }
 
-func TestWithoutControlGroupsNothingIsHeld(t *testing.T) {
+func TestGroup_ConfinesNothingWithoutCgroups(t *testing.T) {
 	g, err := Hierarchies{}.Create("x", Limits{MemoryBytes: 1 << 20})
 	if err == nil || g != (Group{}) {
 		t.Errorf("group %+v, %v", g, err)
@@ -71,7 +71,7 @@ func TestWithoutControlGroupsNothingIsHeld(t *testing.T) {
 }
 
 // With cgroup v1, the process that starts the child is not a member of the group, and is not killed with it.
-func TestAProcessStartsInTheGroupOfItsThread(t *testing.T) {
+func TestJoinThread_ChildrenStartInTheGroup(t *testing.T) {
 	h := Detect()
 	h.v2 = "" // as on a host with only cgroup v1
 	g, err := h.Create(fmt.Sprintf("test-%d", os.Getpid()), Limits{})
@@ -119,7 +119,7 @@ func TestAProcessStartsInTheGroupOfItsThread(t *testing.T) {
 
 // A launcher may create cgroups below the lane's. Its processes still belong to the lane, and the lane's group can
 // still be removed.
-func TestGroupsOfLaunchers(t *testing.T) {
+func TestGroup_IncludesSubgroupsOfLaunchers(t *testing.T) {
 	all := Detect()
 	for name, h := range map[string]Hierarchies{"version 1": {v1: all.v1}, "version 2": {v2: all.v2}} {
 		t.Run(name, func(t *testing.T) {

@@ -70,8 +70,8 @@ func open(t *testing.T, g Group, dir string, files ...string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var said strings.Builder
-	cmd.Stdout = &said
+	var output strings.Builder
+	cmd.Stdout = &output
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func open(t *testing.T, g Group, dir string, files ...string) string {
 		t.Error(err)
 	}
 	var out strings.Builder
-	for line := range strings.Lines(said.String()) { // "sh: 5: cannot open own: why", or "sh: 5: own: why"
+	for line := range strings.Lines(output.String()) { // "sh: 5: cannot open own: why", or "sh: 5: own: why"
 		parts := strings.Split(strings.TrimSpace(line), ": ")
 		if len(parts) > 1 && parts[len(parts)-1] != "made" {
 			out.WriteString(strings.TrimPrefix(parts[len(parts)-2], "cannot open ") + ": ")

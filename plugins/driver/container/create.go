@@ -53,7 +53,7 @@ type Spec struct {
 // setupRequest is the input of Main. The descriptors from rootFD on are detached mounts: the root, then SharedDirs,
 // then HostDirs. SharedDirs are mounted at their original paths. They are /sys, and the first container's temporary
 // directories.
-type order struct {
+type setupRequest struct {
 	Spec
 	SharedDirs, HostDirs []string
 	Entries              map[string]string
@@ -67,7 +67,7 @@ func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := &Container{runtime: r}
-	o := order{Spec: spec, Entries: r.user.entries, Home: r.user.home, HostUser: r.cfg.HostUser}
+	o := setupRequest{Spec: spec, Entries: r.user.entries, Home: r.user.home, HostUser: r.cfg.HostUser}
 	r.containers = append(r.containers, c)
 	var mounts []*os.File
 	number := len(r.containers) - 1
@@ -97,7 +97,7 @@ func resolveInRoot(root, path string) string {
 }
 
 // mountRoot creates the detached mounts for a container, and lists their paths in o.
-func (r *Runtime) mountRoot(number int, o *order) (mounts []*os.File, err error) {
+func (r *Runtime) mountRoot(number int, o *setupRequest) (mounts []*os.File, err error) {
 	root := rootName(number)
 	if err := r.image.mount(root, filepath.Join("..", ranksDir, root)); err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (r *Runtime) mountRoot(number int, o *order) (mounts []*os.File, err error)
 }
 
 // runMain runs Main in a child process, and returns the mount namespace that it has built.
-func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.File, error) {
+func (r *Runtime) runMain(ctx context.Context, o setupRequest, mounts []*os.File) (*os.File, error) {
 	var sources []string
 	for _, b := range o.Binds {
 		sources = append(sources, b.Source)
@@ -158,12 +158,12 @@ func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { near.Close() })()
 	_ = json.NewEncoder(near).Encode(o) // if the child does not read it, its response has the reason
-	answer, _ := io.ReadAll(io.LimitReader(near, maxMessageBytes))
-	line, _, _ := strings.Cut(string(answer), "\n")
+	response, _ := io.ReadAll(io.LimitReader(near, maxMessageBytes))
+	line, _, _ := strings.Cut(string(response), "\n")
 	switch input := new(InputError); {
-	case line == answerReady:
+	case line == responseReady:
 		return os.Open(fmt.Sprintf("/proc/%d/ns/mnt", child.PID))
-	case json.Unmarshal(answer, input) == nil:
+	case json.Unmarshal(response, input) == nil:
 		return nil, input
 	default:
 		cause := cmp.Or(strings.ToValidUTF8(line, "?"), "its set-up was killed, possibly at the memory limit")

@@ -48,7 +48,8 @@ type Container struct {
 func (c *Container) Command(inner process.Command) process.Command {
 	outer := c.runtime.command(execArgument, c.mounts)
 	outer.Argv = slices.Concat(outer.Argv, []string{strconv.FormatBool(c.runtime.cfg.HostUser), inner.Dir}, inner.Argv)
-	outer.OOMScoreAdj, outer.Binding = inner.OOMScoreAdj, inner.Binding
+	outer.OOMScoreAdj = inner.OOMScoreAdj
+	outer.Binding = inner.Binding
 	for _, variable := range inner.Env {
 		outer.Env = append(outer.Env, envShield+variable)
 	}
@@ -76,7 +77,10 @@ func newUserNamespace(owner int, uids, gids string) (*os.File, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	defer func() { _, _ = stdin.Close(), cmd.Wait() }() // a Spawner may reap it first
+	defer func() {
+		_ = stdin.Close()
+		_ = cmd.Wait() // a Spawner may reap the child first
+	}()
 	if problem, _ := io.ReadAll(stderr); len(problem) > 0 {
 		return nil, errors.New(strings.TrimSpace(string(problem)))
 	}

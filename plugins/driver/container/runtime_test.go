@@ -132,7 +132,7 @@ func TestRuntime_LinksStayInTheImage(t *testing.T) {
 	}
 }
 
-func TestRuntime_RefusesWhatCannotWork(t *testing.T) {
+func TestRuntime_RejectsInvalidSpecs(t *testing.T) {
 	l := newLab(t)
 	l.host("mkdir task empty; touch file; ln -s / base/top")
 	r := l.open(Config{})

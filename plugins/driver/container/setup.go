@@ -22,7 +22,7 @@ const (
 	rootFD = 4 // the preceding descriptor is the user namespace
 	// responseReady is Main's response on success. Otherwise Main responds with an InputError as JSON, or with the
 	// text of an error of the node.
-	answerReady = "ready"
+	responseReady = "ready"
 )
 
 // inputErrors are the errors that a path in a job or an image can cause.
@@ -33,14 +33,14 @@ var inputErrors = []unix.Errno{
 // Main builds a container's mount namespace, and holds it open until the keeper closes the connection. It runs as the
 // lane's user, with capabilities only in the lane's user namespace.
 func Main() int {
-	var o order
+	var o setupRequest
 	err := json.NewDecoder(os.Stdin).Decode(&o)
 	if err == nil {
 		err = o.build()
 	}
 	switch input, isInput := errors.AsType[*InputError](err); {
 	case err == nil:
-		fmt.Fprint(os.Stderr, answerReady)
+		fmt.Fprint(os.Stderr, responseReady)
 	case isInput:
 		_ = json.NewEncoder(os.Stderr).Encode(InputError{fmt.Sprintf("%.1000v", err), input.Errno})
 	default:
@@ -68,7 +68,7 @@ type mount struct {
 
 // build sets up the container's file system. It opens everything that it needs from the host before it changes the
 // root, so the image's symbolic links cannot lead out of the container.
-func (o order) build() error {
+func (o setupRequest) build() error {
 	var passed []mount
 	for i, target := range slices.Concat([]string{"/"}, o.SharedDirs, o.HostDirs) {
 		unix.CloseOnExec(rootFD + i)
@@ -83,7 +83,7 @@ func (o order) build() error {
 	}
 	for _, dir := range o.Share {
 		if f, err := os.OpenFile(dir, unix.O_DIRECTORY|unix.O_NOFOLLOW, 0); err == nil {
-			_ = f.Chmod(0o777)
+			_ = f.Chmod(0o777) // a directory that the user does not own is already writable
 			_ = f.Close()
 		}
 	}
@@ -160,7 +160,7 @@ func openSources(binds []Bind) (mounts []mount, err error) {
 
 // openBinds opens the bind sources in the lane's view, then restores the host's temporary directories, and opens the
 // remaining sources.
-func (o order) openBinds(hostDirs []mount) ([]mount, error) {
+func (o setupRequest) openBinds(hostDirs []mount) ([]mount, error) {
 	mounts, err := openSources(o.Binds)
 	for _, dir := range hostDirs {
 		err = cmp.Or(err, attach(dir.source, dir.Target))
@@ -193,7 +193,7 @@ func changeRoot(root *os.File) error {
 }
 
 // writeFiles adds the files that programs expect on any system.
-func (o order) writeFiles(files map[string][]byte) error {
+func (o setupRequest) writeFiles(files map[string][]byte) error {
 	err := os.MkdirAll("/etc", 0o755)
 	for path, content := range files {
 		err = cmp.Or(err, os.RemoveAll(path), os.WriteFile(path, content, 0o644))
@@ -248,7 +248,7 @@ func (m mount) attach() error {
 }
 
 // check detects the errors that no retry would fix.
-func (o order) check(kept map[string]fs.FileInfo) error {
+func (o setupRequest) check(kept map[string]fs.FileInfo) error {
 	for path, outside := range kept {
 		if inside, _ := os.Stat(path); outside != nil && !os.SameFile(outside, inside) {
 			return &InputError{Message: fmt.Sprintf("a mount would hide %s; choose another destination", path)}

@@ -50,7 +50,7 @@ func (m *Monitor) Run(ctx context.Context, stateDir string, minFreeMiB *int64, r
 			changed()
 		}
 	}
-	var restUntil time.Time
+	var backoffUntil time.Time
 	for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; pause = sampleInterval {
 		began := time.Now()
 		dir := m.dir.Load()
@@ -58,11 +58,11 @@ func (m *Monitor) Run(ctx context.Context, stateDir string, minFreeMiB *int64, r
 			continue
 		}
 		v := Volume{*dir, minFreeMiB}
-		if began.Before(restUntil) && (v.Low() || !m.Report().GetOffender()) { // the backoff does not delay withdrawing an offender
+		if began.Before(backoffUntil) && (v.Low() || !m.Report().GetOffender()) { // the backoff does not delay withdrawing an offender
 			continue
 		}
 		if m.sample(ctx, began, v, stateDir, reclaim, publish) {
-			restUntil = time.Now().Add(min(max(time.Second, 4*time.Since(began)), measureLimit))
+			backoffUntil = time.Now().Add(min(max(time.Second, 4*time.Since(began)), measureLimit))
 		}
 	}
 }

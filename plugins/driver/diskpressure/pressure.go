@@ -123,7 +123,7 @@ func (v Volume) examine(ctx context.Context, l level, stateDir string) *linkpb.D
 	if l.of(deferred) > 0 {
 		report.Problem += "; failed uploads of files and logs hold " + l.format(l.of(deferred))
 	}
-	if u, offends := l.judge(users); l.of(u.used) > 0 {
+	if u, offends := l.findOffender(users); l.of(u.used) > 0 {
 		// If space was freed meanwhile, the measurement may have missed the lane that had it.
 		report.Lane = u.lane
 		report.Use = l.format(l.of(u.used))
@@ -136,7 +136,7 @@ func (v Volume) examine(ctx context.Context, l level, stateDir string) *linkpb.D
 }
 
 // consumer is a user of disk space. It is a lane or, if lane is empty, the partial output that awaits its first upload.
-type user struct {
+type consumer struct {
 	lane string
 	disk lane.Disk
 	used allocdir.Space
@@ -144,15 +144,15 @@ type user struct {
 
 // measure walks all lanes concurrently, so that a lane with many files does not hide the others. Deferred uploads do
 // not count as a consumer: they can stay for days, and would shield every smaller lane that fills the disk.
-func measure(ctx context.Context, stateDir string) (users []*user, deferred allocdir.Space) {
+func measure(ctx context.Context, stateDir string) (users []*consumer, deferred allocdir.Space) {
 	var walks sync.WaitGroup
 	defer walks.Wait()
-	spooled := new(user)
-	users = []*user{spooled}
+	spooled := new(consumer)
+	users = []*consumer{spooled}
 	dirs, _ := lane.List(stateDir) // the self-check reports an unreadable directory
 	for _, dir := range dirs {
 		if cfg, err := dir.Config(); err == nil {
-			u := &user{lane: cfg.Lane, disk: cfg.Disk}
+			u := &consumer{lane: cfg.Lane, disk: cfg.Disk}
 			users = append(users, u)
 			walks.Go(func() { u.used = allocdir.Measure(ctx, string(cfg.AllocDir), pidsOf(dir)) })
 		}
@@ -182,7 +182,7 @@ func pidsOf(dir lane.Dir) []int {
 }
 
 // excess returns how much a consumer uses beyond its reservation. A reservation that the volume could never honor is ignored.
-func (l level) excess(u *user) int64 {
+func (l level) excess(u *consumer) int64 {
 	if l.inodes || u.disk.ReservedBytes > l.total-l.minimum {
 		return l.of(u.used)
 	}
@@ -193,7 +193,7 @@ func (l level) excess(u *user) int64 {
 // reservation the most, on two conditions. It must use at least as much as the minimum of free space. And the lanes
 // that exceed their reservations must together use half of the space that the volume has lost since they started,
 // because otherwise something else has filled the disk. A lane whose reservation is unknown is never the offender.
-func (l level) judge(users []*user) (u *user, offends bool) {
+func (l level) findOffender(users []*consumer) (u *consumer, offends bool) {
 	var held, freeBefore int64
 	for _, u := range users {
 		if u.lane != "" && l.excess(u) > 0 {
@@ -201,9 +201,9 @@ func (l level) judge(users []*user) (u *user, offends bool) {
 			freeBefore = max(freeBefore, l.of(u.disk.FreeAtStart))
 		}
 	}
-	u = slices.MaxFunc(users, func(a, b *user) int { return cmp.Compare(l.excess(a), l.excess(b)) })
+	u = slices.MaxFunc(users, func(a, b *consumer) int { return cmp.Compare(l.excess(a), l.excess(b)) })
 	if u.disk.ReservedBytes > 0 && l.excess(u) > 0 && l.of(u.used) >= l.minimum && held >= (freeBefore-l.free)/2 {
 		return u, true
 	}
-	return slices.MaxFunc(users, func(a, b *user) int { return cmp.Compare(l.of(a.used), l.of(b.used)) }), false
+	return slices.MaxFunc(users, func(a, b *consumer) int { return cmp.Compare(l.of(a.used), l.of(b.used)) }), false
 }

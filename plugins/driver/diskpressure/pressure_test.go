@@ -23,29 +23,29 @@ const (
 	gib = 1 << 30
 )
 
-func TestJudge(t *testing.T) {
+func TestFindOffender(t *testing.T) {
 	const standard = 300 * mib
-	of := func(name string, used, reserved, freeAtStart int64) *user {
-		return &user{name, lane.Disk{ReservedBytes: reserved, FreeAtStart: allocdir.Space{Bytes: freeAtStart}}, allocdir.Space{Bytes: used}}
+	of := func(name string, used, reserved, freeAtStart int64) *consumer {
+		return &consumer{name, lane.Disk{ReservedBytes: reserved, FreeAtStart: allocdir.Space{Bytes: freeAtStart}}, allocdir.Space{Bytes: used}}
 	}
 	for name, c := range map[string]struct {
-		users   []*user
+		users   []*consumer
 		want    string
 		offends bool
 	}{
-		"one lane filled it":          {[]*user{of("a", 3*gib, standard, 900*gib), of("b", 890*gib, standard, 900*gib)}, "b", true},
-		"many lanes filled it":        {[]*user{of("a", 290*gib, standard, 900*gib), of("b", 310*gib, standard, 900*gib), of("c", 299*gib, standard, 900*gib)}, "b", true},
-		"it was mostly full before":   {[]*user{of("a", 39*gib, standard, 40*gib)}, "a", true},
-		"excess counts, not use":      {[]*user{of("a", 500*gib, 450*gib, 900*gib), of("b", 399*gib, standard, 900*gib)}, "b", true},
-		"something else filled it":    {[]*user{of("a", 200*gib, standard, 900*gib)}, "a", false},
-		"older lanes hold the rest":   {[]*user{of("a", 90*gib, standard, 900*gib), of("b", 90*gib, standard, 900*gib), of("c", 200*gib, standard, 720*gib)}, "c", false},
-		"a small lane took the rest":  {[]*user{of("a", 1500*mib, standard, 2600*mib)}, "a", false},
-		"the filler has reserved it":  {[]*user{of("a", 890*gib, 900*gib, 900*gib), of("b", 9*gib, standard, 900*gib)}, "a", false},
-		"a reservation cannot be met": {[]*user{of("a", 899*gib, 5000*gib, 900*gib)}, "a", true},
-		"an older agent opened it":    {[]*user{of("a", 899*gib, 0, 900*gib)}, "a", false},
-		"partial output is draining":  {[]*user{of("", 460*gib, 0, 0), of("a", 439*gib, standard, 500*gib)}, "", false},
+		"one lane filled it":          {[]*consumer{of("a", 3*gib, standard, 900*gib), of("b", 890*gib, standard, 900*gib)}, "b", true},
+		"many lanes filled it":        {[]*consumer{of("a", 290*gib, standard, 900*gib), of("b", 310*gib, standard, 900*gib), of("c", 299*gib, standard, 900*gib)}, "b", true},
+		"it was mostly full before":   {[]*consumer{of("a", 39*gib, standard, 40*gib)}, "a", true},
+		"excess counts, not use":      {[]*consumer{of("a", 500*gib, 450*gib, 900*gib), of("b", 399*gib, standard, 900*gib)}, "b", true},
+		"something else filled it":    {[]*consumer{of("a", 200*gib, standard, 900*gib)}, "a", false},
+		"older lanes hold the rest":   {[]*consumer{of("a", 90*gib, standard, 900*gib), of("b", 90*gib, standard, 900*gib), of("c", 200*gib, standard, 720*gib)}, "c", false},
+		"a small lane took the rest":  {[]*consumer{of("a", 1500*mib, standard, 2600*mib)}, "a", false},
+		"the filler has reserved it":  {[]*consumer{of("a", 890*gib, 900*gib, 900*gib), of("b", 9*gib, standard, 900*gib)}, "a", false},
+		"a reservation cannot be met": {[]*consumer{of("a", 899*gib, 5000*gib, 900*gib)}, "a", true},
+		"an older agent opened it":    {[]*consumer{of("a", 899*gib, 0, 900*gib)}, "a", false},
+		"partial output is draining":  {[]*consumer{of("", 460*gib, 0, 0), of("a", 439*gib, standard, 500*gib)}, "", false},
 	} {
-		if u, offends := (level{total: 1000 * gib, free: gib, minimum: 2 * gib}).judge(c.users); u.lane != c.want || offends != c.offends {
+		if u, offends := (level{total: 1000 * gib, free: gib, minimum: 2 * gib}).findOffender(c.users); u.lane != c.want || offends != c.offends {
 			t.Errorf("%s: got %q, offends = %t", name, u.lane, offends)
 		}
 	}

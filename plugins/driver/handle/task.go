@@ -17,7 +17,7 @@ const (
 	minPoll = 500 * time.Millisecond
 	maxPoll = 5 * time.Second
 	// queryTimeout is longer than the leader's own timeout for a query.
-	askTimeout = 45 * time.Second
+	queryTimeout = 45 * time.Second
 	// stopTimeout is how long a stopping handle waits for the leader, which also notices a stopped job by itself.
 	stopTimeout = 2 * time.Second
 	// eventDelay gives Nomad time to record the last event. Nomad drops events once the task has exited.
@@ -46,7 +46,7 @@ func (t *Task) run(ctx context.Context) {
 	t.endedAt = time.Now()
 }
 
-func (t *Task) ask(ctx context.Context, timeout time.Duration, query *linkpb.HandleQuery) (*linkpb.HandleStatus, error) {
+func (t *Task) query(ctx context.Context, timeout time.Duration, query *linkpb.HandleQuery) (*linkpb.HandleStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	query.Allocation = t.config.AllocID
@@ -70,7 +70,7 @@ func (t *Task) Wait(ctx context.Context) (plugin.ExitResult, error) {
 // Stop ends the handle. The leader decides from the job whether that ends the gang.
 func (t *Task) Stop(ctx context.Context) {
 	if t.Status().State == plugin.TaskRunning {
-		if status, _ := t.ask(ctx, stopTimeout, &linkpb.HandleQuery{Stopping: true}); status.GetMessage() != "" {
+		if status, _ := t.query(ctx, stopTimeout, &linkpb.HandleQuery{Stopping: true}); status.GetMessage() != "" {
 			t.event(status.Message)
 			_ = retry.Sleep(ctx, eventDelay)
 		}
@@ -101,7 +101,7 @@ type relay struct {
 
 func (r *relay) follow(ctx context.Context) plugin.ExitResult {
 	for active, pause := time.Now(), time.Duration(0); retry.Sleep(ctx, pause) == nil; {
-		status, err := r.ask(ctx, askTimeout, &linkpb.HandleQuery{Gang: r.Gang, Cursor: r.Cursor, LogsStalled: r.stdout.stalled || r.stderr.stalled})
+		status, err := r.query(ctx, queryTimeout, &linkpb.HandleQuery{Gang: r.Gang, Cursor: r.Cursor, LogsStalled: r.stdout.stalled || r.stderr.stalled})
 		if errors.Is(err, context.DeadlineExceeded) {
 			status = &linkpb.HandleStatus{Topic: "unreachable", Message: "Waiting: gangd is unreachable from this node, or too old to run gangs from Nomad jobs"}
 		} else if err != nil {

@@ -71,15 +71,15 @@ func (k *keeper) serveControl(ctx context.Context, l net.Listener) {
 			k.log.Warn("accepting driver plugin requests again", "refused", refused)
 			refused = 0
 		}
-		k.answers.Go(func() {
+		k.requests.Go(func() {
 			defer func() { <-slots }()
 			defer conn.Close()
-			k.answer(ctx, conn)
+			k.serveRequest(ctx, conn)
 		})
 	}
 }
 
-func (k *keeper) answer(ctx context.Context, conn net.Conn) {
+func (k *keeper) serveRequest(ctx context.Context, conn net.Conn) {
 	conn.SetReadDeadline(time.Now().Add(requestTimeout))
 	line, err := bufio.NewReader(io.LimitReader(conn, maxRequestBytes)).ReadBytes('\n')
 	if err != nil {
@@ -206,7 +206,7 @@ func (r *ranks) exec(ctx context.Context, command process.Command, timeout time.
 		return nil, fmt.Errorf("create a pipe: %w", err)
 	}
 	defer files.close()
-	child, err := r.startBeside(command, files.child.Out, files.child.Err)
+	child, err := r.startCommand(command, files.child.Out, files.child.Err)
 	files.closeChild()
 	if err != nil {
 		return nil, err
@@ -234,7 +234,7 @@ func (r *ranks) exec(ctx context.Context, command process.Command, timeout time.
 	return &result, nil
 }
 
-func (r *ranks) startBeside(c process.Command, stdout, stderr *os.File) (*process.Child, error) {
+func (r *ranks) startCommand(c process.Command, stdout, stderr *os.File) (*process.Child, error) {
 	reached, err := r.spawner.Reach(c)
 	if err != nil {
 		return nil, err

@@ -23,7 +23,7 @@ const (
 	endPollLimit = 50 * time.Millisecond
 	// stuckLogInterval is how often a process that survives SIGKILL is logged. A process that is blocked in the
 	// kernel, for example on a hung GPU, may take long to die.
-	endComplaint = 10 * time.Second
+	stuckLogInterval = 10 * time.Second
 )
 
 // end signals the lane's processes, and kills them after grace. A later call can only shorten the grace period. No
@@ -41,7 +41,7 @@ func (r *ranks) end(ctx context.Context, signal syscall.Signal, grace time.Durat
 	signal = cmp.Or(signal, syscall.SIGTERM)
 	r.spawns.close(signal)
 	if grace > 0 {
-		r.tell(runner.Drain{}) // no run will follow
+		r.broadcast(runner.Drain{}) // no run will follow
 		r.requestStop(signal, r.endGrace)
 	}
 	if graceful != nil {
@@ -92,7 +92,7 @@ func (r *ranks) terminate(ctx, graceful context.Context, gone func()) {
 
 // killUntilGone returns when no process remains, or with an error when ctx ends. It kills them once graceful has ended.
 func killUntilGone(ctx, graceful context.Context, log hclog.Logger, remaining func() []int, kill func([]int)) error {
-	complain := time.Now().Add(endComplaint)
+	logStuck := time.Now().Add(stuckLogInterval)
 	due := graceful.Done()
 	for delays := retry.Exponential(endPollFirst, endPollLimit); ; {
 		pids := remaining()
@@ -103,9 +103,9 @@ func killUntilGone(ctx, graceful context.Context, log hclog.Logger, remaining fu
 			due = nil
 			kill(pids)
 		}
-		if !time.Now().Before(complain) {
+		if !time.Now().Before(logStuck) {
 			log.Warn("lane processes did not exit", "pids", pids)
-			complain = time.Now().Add(endComplaint)
+			logStuck = time.Now().Add(stuckLogInterval)
 		}
 		select {
 		case <-due:

@@ -61,7 +61,7 @@ func TestErrorLine(t *testing.T) {
 }
 
 // A rank's last line is truncated at a character boundary.
-func TestLastLineIsText(t *testing.T) {
+func TestLastLine_IsValidUTF8(t *testing.T) {
 	o := newOutput(lane.Dir(t.TempDir()), lane.Config{}, hclog.NewNullLogger())
 	for written, want := range map[string]string{
 		strings.Repeat("\u00e4", 400):       strings.Repeat("\u00e4", 147) + " [cut]",

@@ -93,7 +93,7 @@ func (g *gangLog) destination(from logSource) io.WriteCloser {
 }
 
 // writeNotice adds a line from the keeper to the first rank's standard error.
-func (g *gangLog) note(message string) {
+func (g *gangLog) writeNotice(message string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.writer != nil {

@@ -58,7 +58,7 @@ func TestUnreadOutputStaysWithItsRun(t *testing.T) {
 }
 
 // A rank's last line is quoted in the status of the gang during which it dies.
-func TestLastLineIsNeverAnEarlierGangs(t *testing.T) {
+func TestLastLine_IsNeverFromAnEarlierGang(t *testing.T) {
 	for _, want := range []string{"", "own"} {
 		o := newOutput(lane.Dir(t.TempDir()), lane.Config{}, hclog.NewNullLogger())
 		r, write, err := o.attach(0, "stderr")
@@ -103,7 +103,7 @@ func TestGangLog_AttemptEndsDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGangLog(hclog.NewNullLogger(), "", "")
 		g.observe(t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "a", Attempt: 1, LogPrefix: "logs/", BlobUrl: blob.WithID("file://"+dir, "A")}})
-		g.note("last words")
+		g.writeNotice("last words")
 		g.switchTo(t.Context(), nil)
 		time.Sleep(time.Minute)
 		if err := os.WriteFile(filepath.Join(dir, blob.IDKey), []byte(`"A"`), 0o600); err != nil {
@@ -126,7 +126,7 @@ func TestGangLog_LaneClosesWithMoreThanFitsInMemory(t *testing.T) {
 		g := newGangLog(hclog.NewNullLogger(), alloc, lane.DirOf(state, "lane"))
 		g.observe(t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "a", Attempt: 1, LogPrefix: ranklog.Prefix("a", 0, 1), BlobUrl: url}})
 		for i := range lines {
-			g.note(fmt.Sprintf("%04000d", i))
+			g.writeNotice(fmt.Sprintf("%04000d", i))
 		}
 		g.switchTo(t.Context(), nil)
 		g.flush() // the store is not mounted yet
@@ -180,9 +180,9 @@ func TestGangLog_OutlastsAKilledKeeper(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGangLog(hclog.NewNullLogger(), alloc, laneDir)
 		g.observe(t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "a", Attempt: 1, LogPrefix: ranklog.Prefix("a", 0, 1), BlobUrl: url}})
-		g.note("uploaded")
+		g.writeNotice("uploaded")
 		time.Sleep(time.Second)
-		g.note("deferred")
+		g.writeNotice("deferred")
 		// From here on, the keeper has no files, as if it had died.
 		mustSucceed(t, spool.KeepAbandonedLogs(alloc, laneDir))
 	})

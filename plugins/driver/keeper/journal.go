@@ -36,7 +36,7 @@ func newJournal(log hclog.Logger) *journal {
 
 // record records a task event. A status event replaces any status that is still held. An idle status is always held,
 // so that a change of gangs produces one event instead of two.
-func (j *journal) tell(now time.Time, t machine.Tell) {
+func (j *journal) record(now time.Time, t machine.Tell) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if t.Kind == machine.TellAlways {
@@ -84,7 +84,7 @@ func (j *journal) add(at time.Time, message string) {
 }
 
 // logDropped logs how many events were dropped. It is called once the journal has a reader. The caller holds mu.
-func (j *journal) account() {
+func (j *journal) logDropped() {
 	if j.dropped > 0 {
 		j.log.Warn("dropped task events that no driver plugin read", "dropped", j.dropped, "kept", lane.MaxEvents)
 		j.dropped = 0
@@ -113,7 +113,7 @@ func (j *journal) follow(ctx context.Context, send func(lane.Event) error) {
 		if send(*event) != nil {
 			return
 		}
-		j.forget(event.Sequence)
+		j.remove(event.Sequence)
 	}
 }
 
@@ -121,7 +121,7 @@ func (j *journal) attach(n int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.followers += n
-	j.account()
+	j.logDropped()
 	j.wake()
 }
 
@@ -153,7 +153,7 @@ func (j *journal) next() (*lane.Event, <-chan struct{}) {
 	return &event, nil
 }
 
-func (j *journal) forget(sequence int) {
+func (j *journal) remove(sequence int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if len(j.waiting) > 0 && j.waiting[0].Sequence == sequence {
@@ -166,6 +166,6 @@ func (j *journal) forget(sequence int) {
 func (j *journal) unread() []lane.Event {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.account()
+	j.logDropped()
 	return append([]lane.Event(nil), j.waiting...)
 }

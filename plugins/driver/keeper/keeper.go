@@ -46,7 +46,7 @@ const (
 	maxQueuedOrders  = 64
 	maxQueuedEvents  = 1024
 	// finalReportsTimeout limits the wait for the last reports to reach gangd.
-	lastWordsTimeout = time.Second
+	finalReportsTimeout = time.Second
 	// flushTimeout limits the wait for the last output and task events to reach Nomad.
 	flushTimeout = 500 * time.Millisecond
 )
@@ -78,7 +78,7 @@ type keeper struct {
 	unlinked chan struct{}
 	ended    chan struct{} // closed when exit is set
 	exit     lane.Exit
-	answers  sync.WaitGroup // control requests in progress
+	requests sync.WaitGroup // control requests in progress
 	// handingOver is held while a run's files are moved to the spool. A lane can close during that.
 	handingOver sync.Mutex
 	clearing    sync.WaitGroup // removals of earlier runs' files
@@ -100,10 +100,10 @@ type keeper struct {
 	// failedMillis is when a rank of the current run failed, or 0.
 	failedMillis int64
 
-	mu          sync.Mutex // guards the machine's published state, below
-	hello       *linkpb.Admit
-	wasAdmitted bool
-	late        []*linkpb.KeeperReport
+	mu            sync.Mutex // guards the machine's published state, below
+	hello         *linkpb.Admit
+	wasAdmitted   bool
+	replayReports []*linkpb.KeeperReport
 	// dropped is the number of dropped reports that have been logged so far.
 	dropped int
 }
@@ -177,7 +177,7 @@ func (k *keeper) setUp() error {
 	k.self.Group, err = hierarchies.Create(k.dir.Name(), k.cfg.Limits())
 	if err != nil {
 		k.log.Warn("cgroup support is incomplete; also tracking processes by ancestry", "mode", hierarchies.Mode(), "error", err)
-		k.journal.tell(time.Now(), machine.Tell{Message: "The lane runs without some of its limits: " + strings.ReplaceAll(err.Error(), "\n", "; ")})
+		k.journal.record(time.Now(), machine.Tell{Message: "The lane runs without some of its limits: " + strings.ReplaceAll(err.Error(), "\n", "; ")})
 	}
 	spawner, err := process.NewSpawner(k.self.Group)
 	if err == nil && k.cfg.PrivateNetwork { // not a hook, because Nomad's commands can start before the hooks run
@@ -218,11 +218,11 @@ func (k *keeper) run() error {
 	}
 	go k.serveControl(ctx, control)
 	go k.output.run(ctx)
-	go k.watchClocks(ctx)
+	go k.watchThrottling(ctx)
 	go k.watchProgress(ctx)
 	k.log.Info("keeper started", "pid", k.self.PID, "allocation", k.cfg.AllocID)
 	exit := k.loop(ctx)
-	return k.part(ctx, func() { control.Close(); cancel() }, exit)
+	return k.shutDown(ctx, func() { control.Close(); cancel() }, exit)
 }
 
 // resolver returns a resolver that finds gangd at the configured addresses, or in Consul.
@@ -302,9 +302,9 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		k.relay.send(now, a.KeeperReport)
 	case machine.Tell:
 		k.log.Info(a.Message)
-		k.output.note(now, a.Message)
+		k.output.writeNotice(now, a.Message)
 		a.Message = gang.WithoutQuotes(a.Message) // Nomad shows task events without the capability read-logs
-		k.journal.tell(now, a)
+		k.journal.record(now, a)
 	case machine.Prepare:
 		go func() { k.post(machine.Prepared{Err: k.prepare(ctx, a)}) }()
 	case machine.Prefetch:
@@ -313,7 +313,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.DiscardPrefetch:
 		k.downloads.Prefetch(ctx, machine.Prefetch{}, k.hooks.Latest().Task())
 	case machine.Dispatch:
-		k.relay.begin(now, a.Run)
+		k.relay.startRun(now, a.Run)
 		ctx, k.cancelRun = context.WithCancel(ctx)
 		go func() { k.post(k.dispatch(ctx, a)) }()
 	case machine.Store:
@@ -321,9 +321,9 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		ctx, k.cancelStore = context.WithCancel(ctx)
 		go func() { k.post(k.store(ctx, a)) }()
 	case machine.Broadcast:
-		k.ranks.tell(a.Message)
+		k.ranks.broadcast(a.Message)
 	case machine.Ask:
-		k.ranks.tell(a.Order)
+		k.ranks.broadcast(a.Order)
 	case machine.Upload:
 		k.checkpoints.Upload(ctx, a)
 	case machine.GiveUp:
@@ -338,7 +338,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.Commit:
 		k.checkpoints.Commit(ctx, a)
 	case machine.Dismiss:
-		k.ranks.tell(runner.Cancel{Attempt: a.Attempt})
+		k.ranks.broadcast(runner.Cancel{Attempt: a.Attempt})
 	case machine.Sweep:
 		go func() {
 			k.post(machine.Swept{Attempt: machine.AttemptOf(a.Run), Err: k.ranks.stop(ctx, a.Grace)})
@@ -382,11 +382,11 @@ func (k *keeper) publish() {
 	if k.rendezvous != nil {
 		hello.RendezvousPort = uint32(k.rendezvous.Port)
 	}
-	late := k.machine.Replay()
+	replayReports := k.machine.Replay()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.hello = hello
-	k.late = late
+	k.replayReports = replayReports
 	k.wasAdmitted = k.wasAdmitted || hello.State > linkpb.LaneState_LANE_STATE_NEW && hello.State < linkpb.LaneState_LANE_STATE_CLOSING
 }
 
@@ -405,7 +405,7 @@ func (k *keeper) replay() []*linkpb.KeeperReport {
 		k.log.Warn("dropped reports to gangd: the queue is full", "dropped", all-k.dropped, "limit", maxQueuedReports)
 		k.dropped = all
 	}
-	return k.late
+	return k.replayReports
 }
 
 var stateNames = map[linkpb.LaneState]string{
@@ -429,14 +429,14 @@ func (k *keeper) status() lane.Status {
 }
 
 // shutDown sends the last reports to gangd, flushes the output and task events, and records the lane's exit.
-func (k *keeper) part(ctx context.Context, stop context.CancelFunc, exit lane.Exit) error {
+func (k *keeper) shutDown(ctx context.Context, stop context.CancelFunc, exit lane.Exit) error {
 	if event := gang.WithoutQuotes(exit.Message); event != exit.Message { // the message becomes a task event
-		k.output.note(time.Now(), exit.Message)
+		k.output.writeNotice(time.Now(), exit.Message)
 		exit.Message = event
 	}
 	var freeing sync.WaitGroup
 	freeing.Go(k.hooks.CleanUpLane) // the driver plugin deletes the files of an unfinished run
-	k.awaitHeard()
+	k.awaitFinalReports()
 	k.output.gangLog.flush()
 	freeing.Wait() // Nomad gives the memory to the next task once this one has exited
 	flush, cancel := context.WithTimeout(ctx, flushTimeout)
@@ -448,13 +448,13 @@ func (k *keeper) part(ctx context.Context, stop context.CancelFunc, exit lane.Ex
 	k.exit = exit
 	close(k.ended)
 	stop()
-	answered := make(chan struct{})
+	served := make(chan struct{})
 	go func() {
-		k.answers.Wait()
-		close(answered)
+		k.requests.Wait()
+		close(served)
 	}()
 	select {
-	case <-answered:
+	case <-served:
 	case <-time.After(flushTimeout):
 	}
 	k.log.Info("keeper exiting", "code", exit.Code, "message", exit.Message)
@@ -463,9 +463,9 @@ func (k *keeper) part(ctx context.Context, stop context.CancelFunc, exit lane.Ex
 
 // awaitFinalReports waits until gangd has received the last reports, but only briefly if gangd is unavailable. A
 // keeper with a finished run waits until it is stopped, because the work would otherwise be repeated.
-func (k *keeper) awaitHeard() {
+func (k *keeper) awaitFinalReports() {
 	k.queue.Close()
-	limit := time.NewTimer(lastWordsTimeout)
+	limit := time.NewTimer(finalReportsTimeout)
 	defer limit.Stop()
 	if k.machine.HoldsResult() {
 		limit.Stop()
@@ -477,10 +477,10 @@ func (k *keeper) awaitHeard() {
 		case <-k.orders: // too late to execute
 		case e := <-k.events:
 			if _, stopped := e.(machine.Stopped); stopped {
-				limit.Reset(lastWordsTimeout)
+				limit.Reset(finalReportsTimeout)
 			}
 		case <-k.signals:
-			limit.Reset(lastWordsTimeout)
+			limit.Reset(finalReportsTimeout)
 		case <-limit.C:
 			return
 		}

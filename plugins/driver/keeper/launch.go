@@ -60,7 +60,7 @@ func (k *keeper) prepare(ctx context.Context, a machine.Prepare) error {
 	if a.Again && k.resetter.err != nil {
 		return k.resetter.err
 	} else if !a.Again && k.cfg.Resettable() && len(a.For.GetOverrides()) > 0 {
-		k.resetter.remember(k.cfg)
+		k.resetter.recordBaseline(k.cfg)
 	}
 	k.resetter.vacant.Store(false)
 	c, err := k.hooks.PrepareLane(ctx, a)

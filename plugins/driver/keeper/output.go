@@ -201,7 +201,7 @@ func (r *rankOutput) lastLine() string {
 }
 
 // writeNotice writes a line from the keeper between the ranks' lines. Such lines separate the successive gangs in a lane's log.
-func (o *output) note(now time.Time, message string) {
+func (o *output) writeNotice(now time.Time, message string) {
 	o.streams["stderr"].write(fmt.Appendf(nil, "gangd  | %s %s\n", now.UTC().Format("2006-01-02T15:04:05.000Z"), message))
 }
 
@@ -209,6 +209,6 @@ func (o *output) note(now time.Time, message string) {
 func (o *output) warn(message string) {
 	message = o.secrets.Load().Text(message)
 	o.log.Warn(message)
-	o.note(time.Now(), message)
-	o.gangLog.note(message)
+	o.writeNotice(time.Now(), message)
+	o.gangLog.writeNotice(message)
 }

@@ -89,7 +89,7 @@ func TestRefusedRequestsAreLogged(t *testing.T) {
 	cancel()
 	l.Close()
 	<-served
-	k.answers.Wait()
+	k.requests.Wait()
 	if len(log) > 0 {
 		t.Errorf("and logged: %s", <-log)
 	}

@@ -24,7 +24,7 @@ func (k *keeper) pause(a machine.Pause) {
 		go k.post(machine.PauseFailed{Err: err})
 		return
 	}
-	k.output.gangLog.note("paused: " + a.Why)
+	k.output.gangLog.writeNotice("paused: " + a.Why)
 	var overrides gang.Overrides
 	_ = json.Unmarshal(a.Run.GetOverrides(), &overrides) // empty if the gang has none
 	k.checkpoints.Pause(k.flushPaths(slices.Concat(k.cfg.SharedPaths(), overrides.SharedPaths())))
@@ -40,7 +40,7 @@ func (k *keeper) pause(a machine.Pause) {
 }
 
 func (k *keeper) resume(a machine.Resume) {
-	k.output.gangLog.note("resumed after " + a.After.String())
+	k.output.gangLog.writeNotice("resumed after " + a.After.String())
 	if err := k.freezer.thaw(k.self.Group); err != nil {
 		go k.post(machine.PauseFailed{Err: err})
 	}

@@ -31,7 +31,7 @@ const (
 	// drainLimit replaces drainTimeout while lines still arrive, as from a filter behind `exec > >(...)`.
 	drainLimit = 2 * time.Second
 	// exitAfterCloseTimeout is how long a rank may take to exit after it has closed its socket.
-	partingTimeout = 2 * time.Second
+	exitAfterCloseTimeout = 2 * time.Second
 )
 
 var errEnding = errors.New("the lane is closing")
@@ -75,13 +75,13 @@ func (r *ranks) startResident(ctx context.Context, c *launch.Config, local int) 
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
-	go r.converse(ctx, local, listener, child)
+	go r.relayMessages(ctx, local, listener, child)
 	return nil
 }
 
 // start starts a rank for one run or, with a zero attempt, for the life of the lane. It does not wait for a file
 // system while it holds mu, because end needs mu too.
-func (r *ranks) start(c *launch.Config, local int, of runner.Attempt) (*process.Child, error) {
+func (r *ranks) start(c *launch.Config, local int, attempt runner.Attempt) (*process.Child, error) {
 	command, err := c.Rank(local)
 	if err != nil {
 		return nil, err
@@ -114,24 +114,24 @@ func (r *ranks) start(c *launch.Config, local int, of runner.Attempt) (*process.
 		r.log.Warn("failed to bind a rank to its NUMA node", "rank", local, "error", child.BindErr)
 	}
 	r.children[local] = child
-	go r.watch(local, of, child, kills, stdout, stderr)
+	go r.watch(local, attempt, child, kills, stdout, stderr)
 	return child, nil
 }
 
 // watch waits for a rank to exit, and posts an Exited event with its last line of output.
-func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKills int, outputs ...*rankOutput) {
+func (r *ranks) watch(local int, attempt runner.Attempt, child *process.Child, oomKills int, outputs ...*rankOutput) {
 	<-child.Done()
 	r.mu.Lock()
-	unasked := r.endGrace == nil || r.dead[local]
+	beforeStop := r.endGrace == nil || r.dead[local]
 	r.mu.Unlock()
 	exit := child.Exit()
-	if !unasked || exit.Signal != 0 { // a peer's resulting exit must not be reported first
+	if !beforeStop || exit.Signal != 0 { // a peer's resulting exit must not be reported first
 		drainOutputs(outputs, 0)
 	} else if !drainOutputs(outputs, drainLimit) {
 		r.output.warn(fmt.Sprintf("rank %d exited before its background processes, which end with the attempt", int(r.output.first.Load())+local))
 	}
 	r.log.Info("rank exited", "rank", local, "pid", child.PID, "code", exit.Code, "signal", int(exit.Signal))
-	if unasked {
+	if beforeStop {
 		r.postDiscards()
 	}
 	lastLine := outputs[len(outputs)-1].lastLine()
@@ -140,13 +140,13 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 	}
 	r.post(machine.Exited{
 		Local: local, Exit: exit, LastLine: lastLine,
-		OutOfMemory: exit.Code != 0 && r.group.OOMKills() > oomKills, Unasked: unasked, Of: of,
+		OutOfMemory: exit.Code != 0 && r.group.OOMKills() > oomKills, Unasked: beforeStop, Of: attempt,
 		HasState: checkpoints.LocalBytes(r.cfg.TaskDir) > 0,
 	})
 }
 
 // relayMessages posts a rank's messages as events until the rank exits.
-func (r *ranks) converse(ctx context.Context, local int, listener *runner.Listener, child *process.Child) {
+func (r *ranks) relayMessages(ctx context.Context, local int, listener *runner.Listener, child *process.Child) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
@@ -156,7 +156,7 @@ func (r *ranks) converse(ctx context.Context, local int, listener *runner.Listen
 	err := r.listen(ctx, local, listener)
 	select {
 	case <-child.Done(): // the Exited event reports the failure
-	case <-time.After(partingTimeout):
+	case <-time.After(exitAfterCloseTimeout):
 		r.post(machine.Broke{Local: local, Err: err})
 	}
 }
@@ -229,7 +229,7 @@ func (r *ranks) send(local int, m runner.Message) error {
 
 // broadcast sends a message to all ranks. It ignores errors, because a rank that cannot be reached is lost, which is
 // reported separately.
-func (r *ranks) tell(m runner.Message) {
+func (r *ranks) broadcast(m runner.Message) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for local, conn := range r.conns {

@@ -67,7 +67,7 @@ func awaitGone(t *testing.T, events <-chan machine.Event) {
 }
 
 // Without permission to use cgroups, the keeper still finds processes that have left their session and lost their parent.
-func TestEndWithoutControlGroups(t *testing.T) {
+func TestEnd_WorksWithoutCgroups(t *testing.T) {
 	k := newTestKeeper(t, lane.Config{
 		Command: "/bin/sh",
 		Args:    []string{"-c", `setsid sh -c 'trap "" TERM; echo $$ > losePeer; sleep 600; :' & sleep 600`},
@@ -99,7 +99,7 @@ func TestEndWithoutControlGroups(t *testing.T) {
 }
 
 // gangd deletes a gang's checkpoints once its lanes have closed, so nothing may be uploaded after that.
-func TestALaneIsGoneWhenNothingIsSavedAnyMore(t *testing.T) {
+func TestEnd_WaitsForCheckpointUploads(t *testing.T) {
 	k := newTestKeeper(t, lane.Config{Command: "/bin/true"})
 	startBlockedSaves(t, k)
 	k.perform(t.Context(), t0, machine.End{})
@@ -112,7 +112,7 @@ func TestALaneIsGoneWhenNothingIsSavedAnyMore(t *testing.T) {
 
 // A rank that was killed before the keeper began to stop the others is reported as such, even if its exit had not
 // been noticed yet.
-func TestWhoEndedByItselfIsKnown(t *testing.T) {
+func TestEnd_MarksEarlierExits(t *testing.T) {
 	for _, killed := range []bool{true, false} {
 		k := newTestKeeper(t, lane.Config{Command: "/bin/sleep", Args: []string{"600"}})
 		child, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{})
@@ -128,8 +128,8 @@ func TestWhoEndedByItselfIsKnown(t *testing.T) {
 		k.perform(t.Context(), t0, machine.End{})
 		var e machine.Exited
 		for range 2 { // in any order; wait for both, or the next lane's processes would be killed too
-			if told, is := (<-k.events).(machine.Exited); is {
-				e = told
+			if exited, is := (<-k.events).(machine.Exited); is {
+				e = exited
 			}
 		}
 		if e.Unasked != killed || e.Exit.Signal != syscall.SIGKILL {
@@ -140,7 +140,7 @@ func TestWhoEndedByItselfIsKnown(t *testing.T) {
 
 // An order to end the lane takes effect immediately, even while the file system of the runner's program hangs. A FIFO
 // without data simulates a file on an unreachable server.
-func TestAnEndDoesNotWaitForAStart(t *testing.T) {
+func TestEnd_IgnoresABlockedStart(t *testing.T) {
 	fifo := filepath.Join(t.TempDir(), "runner")
 	if err := syscall.Mkfifo(fifo, 0o700); err != nil {
 		t.Fatal(err)
@@ -152,7 +152,7 @@ func TestAnEndDoesNotWaitForAStart(t *testing.T) {
 		started <- err
 	}()
 	go func() {
-		_, err := k.ranks.startBeside(process.Command{Path: fifo, Dir: "/"}, os.Stdout, os.Stderr)
+		_, err := k.ranks.startCommand(process.Command{Path: fifo, Dir: "/"}, os.Stdout, os.Stderr)
 		started <- err
 	}()
 	var writer *os.File
@@ -184,14 +184,14 @@ func TestAnEndDoesNotWaitForAStart(t *testing.T) {
 }
 
 // A process may be blocked in the kernel. The keeper logs that every ten seconds, and stops waiting when its context ends.
-func TestWhatDoesNotDieIsLogged(t *testing.T) {
+func TestEnd_LogsStuckProcesses(t *testing.T) {
 	for name, c := range map[string]struct {
 		killAt time.Duration // relative to the start
 		killed bool
 	}{"due": {0, true}, "not yet due": {time.Minute, false}} {
 		synctest.Test(t, func(t *testing.T) {
-			var said bytes.Buffer
-			log := hclog.New(&hclog.LoggerOptions{Output: &said})
+			var logged bytes.Buffer
+			log := hclog.New(&hclog.LoggerOptions{Output: &logged})
 			ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
 			defer cancel()
 			began := time.Now()
@@ -203,8 +203,8 @@ func TestWhatDoesNotDieIsLogged(t *testing.T) {
 			if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != 25*time.Second {
 				t.Errorf("%s: it ended after %v with %v", name, time.Since(began), err)
 			}
-			if n := strings.Count(said.String(), "pids=[7]"); n != 2 || killed != c.killed {
-				t.Errorf("%s: killed: %v; %d complaints: %s", name, killed, n, said.String())
+			if n := strings.Count(logged.String(), "pids=[7]"); n != 2 || killed != c.killed {
+				t.Errorf("%s: killed: %v; %d complaints: %s", name, killed, n, logged.String())
 			}
 		})
 	}
@@ -249,7 +249,7 @@ func TestLinesAreDroppedAndCounted(t *testing.T) {
 	})
 }
 
-func TestTheJournalKeepsTheNewestUntilTheyAreRead(t *testing.T) {
+func TestJournal_KeepsTheNewestUnreadEvents(t *testing.T) {
 	var log bytes.Buffer
 	j := newJournal(hclog.New(&hclog.LoggerOptions{Output: &log}))
 	for i := range lane.MaxEvents + 5 {

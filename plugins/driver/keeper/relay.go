@@ -14,10 +14,10 @@ const stepInterval = 100 * time.Millisecond
 
 // stepBatchDelay is how long one rank's step waits for the same step of the other ranks. The ranks finish a step
 // together, so their steps can be sent in one report.
-const abreast = 5 * time.Millisecond
+const stepBatchDelay = 5 * time.Millisecond
 
 // maxPastSteps limits the steps in a report besides the newest. Beyond the limit, the oldest are dropped.
-const maxPast = 256
+const maxPastSteps = 256
 
 // relay passes reports on to gangd. It batches steps that arrive faster than stepInterval instead of dropping them,
 // because gangd compares each step with the same step of the other ranks.
@@ -31,7 +31,7 @@ type relay struct {
 
 type rankSteps struct {
 	sent    time.Time
-	came    time.Time // when the oldest unsent step arrived
+	arrived time.Time // when the oldest unsent step arrived
 	pending *linkpb.KeeperReport
 	// held is true if pending waits for a later step. The leader derives the step time from the arrival times of
 	// reports, so a report should be sent when a step ends.
@@ -43,7 +43,7 @@ func newRelay(put func(*linkpb.KeeperReport)) *relay {
 }
 
 // startRun sets the reporting intervals for a new run.
-func (r *relay) begin(now time.Time, run *linkpb.Run) {
+func (r *relay) startRun(now time.Time, run *linkpb.Run) {
 	r.steadyAt = now.Add(gang.SteadyAfter)
 	r.steadyInterval = time.Duration(run.GetStepReportMillis()) * time.Millisecond
 }
@@ -65,20 +65,20 @@ func (r *relay) send(now time.Time, report *linkpb.KeeperReport) {
 		r.ranks[step.GetRank()] = rank
 	}
 	if rank.pending != nil {
-		step.Past = past(rank.pending.GetStep())
+		step.Past = pastSteps(rank.pending.GetStep())
 	}
 	if rank.pending == nil || rank.held {
-		rank.came = now
+		rank.arrived = now
 	}
 	rank.pending = report
-	rank.held = !now.Before(r.steadyAt) && now.Sub(rank.sent) < r.steadyInterval && len(step.Past) < maxPast/2
+	rank.held = !now.Before(r.steadyAt) && now.Sub(rank.sent) < r.steadyInterval && len(step.Past) < maxPastSteps/2
 	r.flush(now, false)
 }
 
 // pastSteps returns all steps of a report that is being merged into the next one.
-func past(s *linkpb.Step) []*linkpb.PastStep {
+func pastSteps(s *linkpb.Step) []*linkpb.PastStep {
 	all := append(s.GetPast(), &linkpb.PastStep{I: s.GetI(), Millis: s.GetMillis(), Crc: s.GetCrc(), Finite: s.GetFinite()})
-	return all[max(0, len(all)-maxPast):]
+	return all[max(0, len(all)-maxPastSteps):]
 }
 
 // flush sends the pending steps of all ranks if any of them is due, or if all is true.
@@ -119,7 +119,7 @@ func (r *relay) due() time.Time {
 }
 
 func (r *relay) dueUnheld() time.Time {
-	var due, came time.Time
+	var due, arrived time.Time
 	missing := false
 	for _, rank := range r.ranks {
 		if rank.pending == nil || rank.held {
@@ -129,11 +129,11 @@ func (r *relay) dueUnheld() time.Time {
 		if at := rank.sent.Add(stepInterval); due.IsZero() || at.Before(due) {
 			due = at
 		}
-		if came.IsZero() || rank.came.Before(came) {
-			came = rank.came
+		if arrived.IsZero() || rank.arrived.Before(arrived) {
+			arrived = rank.arrived
 		}
 	}
-	if at := came.Add(abreast); missing && !due.IsZero() && at.After(due) {
+	if at := arrived.Add(stepBatchDelay); missing && !due.IsZero() && at.After(due) {
 		return at
 	}
 	return due

@@ -60,20 +60,20 @@ func TestStepsOfAllRanksAreOneReport(t *testing.T) {
 		}
 	}
 	completes(0, 1, 2) // the relay knows only the first rank at this point
-	if due := r.due(); due != now.Add(abreast) {
+	if due := r.due(); due != now.Add(stepBatchDelay) {
 		t.Errorf("the others are due at %s", due.Sub(now))
 	}
-	r.flush(now.Add(abreast), false)
+	r.flush(now.Add(stepBatchDelay), false)
 	now = now.Add(time.Second)
 	completes(2, 1, 0)
 	now = now.Add(time.Second)
 	completes(0, 1)
-	r.flush(now.Add(abreast), false)
+	r.flush(now.Add(stepBatchDelay), false)
 	// When steps are faster than reports, the steps of all ranks are still sent together.
 	for range 4 {
 		now = now.Add(50 * time.Millisecond)
 		completes(0, 1, 2)
-		r.flush(now.Add(abreast), false)
+		r.flush(now.Add(stepBatchDelay), false)
 	}
 	// The next gang has other ranks in this lane, so the relay must not wait for the previous gang's ranks.
 	r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ended{Ended: &linkpb.Ended{}}})
@@ -83,14 +83,14 @@ func TestStepsOfAllRanksAreOneReport(t *testing.T) {
 	}
 }
 
-func TestAReportHasSoManySteps(t *testing.T) {
+func TestRelay_LimitsStepsPerReport(t *testing.T) {
 	var last *linkpb.Step
 	r := newRelay(func(k *linkpb.KeeperReport) { last = k.GetStep() })
 	for i := uint32(1); i <= 1000; i++ {
 		r.send(t0, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{I: i, Crc: i}}})
 	}
 	r.flush(t0, true)
-	if n := len(last.GetPast()); last.GetI() != 1000 || n != maxPast || last.GetPast()[n-1].GetCrc() != 999 {
+	if n := len(last.GetPast()); last.GetI() != 1000 || n != maxPastSteps || last.GetPast()[n-1].GetCrc() != 999 {
 		t.Errorf("the last report is of step %d, with %d others, the last of them %v", last.GetI(), n, last.GetPast()[n-1])
 	}
 }
@@ -117,13 +117,13 @@ func TestRelay_ASteadyRunReportsOnceASecond(t *testing.T) {
 				reported[other.Rank] += 1 + len(other.Past)
 			}
 		})
-		r.begin(now, c.run)
+		r.startRun(now, c.run)
 		const steps = 600
 		for i := range uint32(steps) {
 			for rank := range uint32(ranks) {
 				r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{Rank: rank, I: i + 1}}})
 			}
-			r.flush(now.Add(abreast), false)
+			r.flush(now.Add(stepBatchDelay), false)
 			now = now.Add(stepTime)
 		}
 		if reports != c.want {

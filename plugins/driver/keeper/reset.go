@@ -36,7 +36,7 @@ type resetter struct {
 }
 
 // recordBaseline records the lane's files before its first gang.
-func (r *resetter) remember(c lane.Config) {
+func (r *resetter) recordBaseline(c lane.Config) {
 	_ = c.AllocDir.ProtectLogs(c.MountTargets()) // changes permissions, so it comes first; the isolation hook repeats it, and logs a failure
 	r.baseline, r.err = c.AllocDir.NewBaseline(c.TaskName, c.MountTargets())
 }

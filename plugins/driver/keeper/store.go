@@ -29,11 +29,14 @@ func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
 	e := machine.Stored{Attempt: machine.AttemptOf(a.Run)}
 	if k.cfg.Resident() {
 		e.Artifact, e.Thumbnail, e.Err = storeResults(k.awaitStore(ctx, a.Run, true), a.Run, a.Results, k.cfg.TaskDir)
-	} else if e.Err = k.ranks.stop(ctx, a.Grace); e.Err == nil { // stops workers, and children that the ranks left behind
-		var kept spool.Kept
-		kept, e.Err = k.handOverSuccess(a.Run)
-		e.Uploading = kept.Files
-		e.FinalPart = kept.FinalPart
+	} else {
+		e.Err = k.ranks.stop(ctx, a.Grace) // stops workers, and children that the ranks left behind
+		if e.Err == nil {
+			var kept spool.Kept
+			kept, e.Err = k.handOverSuccess(a.Run)
+			e.Uploading = kept.Files
+			e.FinalPart = kept.FinalPart
+		}
 	}
 	if warning := e.Artifact.GetWarning(); warning != "" {
 		k.output.warn("output: " + warning)
@@ -85,10 +88,10 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 }
 
 // storeFile uploads the file at path as a result of a gang. The file must be below root, whose absolute path is rootPath.
-func storeFile(ctx context.Context, to *blob.Store, of gang.ID, root *os.Root, at, path, contentType string) (gang.Artifact, error) {
-	name, f, err := taskdir.OpenFile(root, at, path)
+func storeFile(ctx context.Context, to *blob.Store, id gang.ID, root *os.Root, rootPath, path, contentType string) (gang.Artifact, error) {
+	name, f, err := taskdir.OpenFile(root, rootPath, path)
 	if err != nil {
-		return gang.Artifact{}, fmt.Errorf("%w: the path must be inside the run's output_dir %s: %w", dirtar.ErrInvalid, at, err)
+		return gang.Artifact{}, fmt.Errorf("%w: the path must be inside the run's output_dir %s: %w", dirtar.ErrInvalid, rootPath, err)
 	}
 	defer f.Close()
 	extension := strings.ToLower(filepath.Ext(name))
@@ -96,16 +99,16 @@ func storeFile(ctx context.Context, to *blob.Store, of gang.ID, root *os.Root, a
 		extension = ""
 	}
 	contentType = cmp.Or(contentType, mime.TypeByExtension(extension))
-	return to.PutContent(ctx, gang.ResultPrefix(of), f, extension, machine.Clip(contentType, machine.MaxNameBytes))
+	return to.PutContent(ctx, gang.ResultPrefix(id), f, extension, machine.Clip(contentType, machine.MaxNameBytes))
 }
 
 // openSubdirectory opens path if it names a directory in root, whose absolute path is rootPath. It returns the
 // directory and its absolute path, or nil.
-func openSubdirectory(root *os.Root, at, path string) (*os.Root, string) {
+func openSubdirectory(root *os.Root, rootPath, path string) (*os.Root, string) {
 	if !filepath.IsAbs(path) {
-		path = filepath.Join(at, path)
+		path = filepath.Join(rootPath, path)
 	}
-	name, err := filepath.Rel(at, path)
+	name, err := filepath.Rel(rootPath, path)
 	if err != nil {
 		return nil, ""
 	}
@@ -120,8 +123,8 @@ func openSubdirectory(root *os.Root, at, path string) (*os.Root, string) {
 }
 
 // storeDirectory stores files as a tar archive.
-func storeDirectory(ctx context.Context, to *blob.Store, of gang.ID, files *dirtar.Listing) (*linkpb.Artifact, error) {
-	a, err := delivery.PutArchive(ctx, to, of, files)
+func storeDirectory(ctx context.Context, to *blob.Store, id gang.ID, files *dirtar.Listing) (*linkpb.Artifact, error) {
+	a, err := delivery.PutArchive(ctx, to, id, files)
 	if err != nil {
 		return nil, fmt.Errorf("store the output directory: %w", err)
 	}

@@ -42,7 +42,7 @@ func laneOf4(processes string) lane.Config {
 
 // Each process's environment and run message must let torch.distributed's init_process_group connect exactly the
 // processes that exist.
-func TestWhatEachProcessIsTold(t *testing.T) {
+func TestRanks_GetAConsistentWorld(t *testing.T) {
 	for processes, want := range map[string]string{
 		taskconfig.PerGPU: `
 			RANK 0/8 LOCAL 0/4 GROUP 0 MASTER a:29500 GPUs g0,g1,g2,g3; run 0/8 of a a a a b b b b
@@ -61,7 +61,7 @@ func TestWhatEachProcessIsTold(t *testing.T) {
 		chain := launch.NewChain("", c, nil, hclog.NewNullLogger(), fixedMaster{})
 		var got strings.Builder
 		for member := range uint32(2) {
-			config, err := chain.PrepareRun(t.Context(), machine.Dispatch{Run: handed(t, c, memberOf(member))})
+			config, err := chain.PrepareRun(t.Context(), machine.Dispatch{Run: dispatchedRun(t, c, memberOf(member))})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -92,7 +92,7 @@ func TestWhatEachProcessIsTold(t *testing.T) {
 }
 
 // dispatchedRun returns the run that a ready lane dispatches to its ranks for an order.
-func handed(t *testing.T, c lane.Config, order *linkpb.Run) *linkpb.Run {
+func dispatchedRun(t *testing.T, c lane.Config, order *linkpb.Run) *linkpb.Run {
 	t.Helper()
 	m := machine.New(c, t0)
 	m.Apply(t0, machine.Ordered{Order: &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: &linkpb.Admitted{OpenedFor: order}}}})

@@ -99,7 +99,7 @@ var ErrNoKeeper = errors.New("the keeper is not responding")
 // Call sends a request to the keeper, and returns its single reply.
 func (d Dir) Ask(ctx context.Context, r Request) (Reply, error) {
 	var reply Reply
-	err := d.ask(ctx, r, func(got Reply) bool { reply = got; return false })
+	err := d.call(ctx, r, func(got Reply) bool { reply = got; return false })
 	if err == nil && reply.Error != "" {
 		err = fmt.Errorf("the keeper of %s: %s", d, reply.Error)
 	}
@@ -108,7 +108,7 @@ func (d Dir) Ask(ctx context.Context, r Request) (Reply, error) {
 
 // Follow reads a lane's events until the keeper or ctx ends.
 func (d Dir) Follow(ctx context.Context, each func(Event)) error {
-	return d.ask(ctx, Request{Op: OpEvents}, func(got Reply) bool {
+	return d.call(ctx, Request{Op: OpEvents}, func(got Reply) bool {
 		if got.Event != nil {
 			each(*got.Event)
 		}
@@ -116,7 +116,7 @@ func (d Dir) Follow(ctx context.Context, each func(Event)) error {
 	})
 }
 
-func (d Dir) ask(ctx context.Context, r Request, each func(Reply) bool) error {
+func (d Dir) call(ctx context.Context, r Request, each func(Reply) bool) error {
 	dialer := net.Dialer{Timeout: dialTimeout}
 	conn, err := dialer.DialContext(ctx, "unix", d.ControlSocket())
 	if err != nil {

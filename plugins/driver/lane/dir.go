@@ -224,22 +224,22 @@ func (d Dir) read(name string, into any) error {
 
 // envSearchTimeout limits the search through the environments of all processes. Reading one blocks if that process
 // hangs while it holds its memory lock.
-const strayTimeout = time.Second
+const envSearchTimeout = time.Second
 
 // ProcessesByEnv returns all processes on the host that have this lane's EnvDir in their environment. A launcher such
 // as docker has a daemon start them, so they are neither in the lane's cgroup nor descendants of its keeper.
 func (d Dir) Strays() ([]int, error) {
-	type answer struct {
+	type result struct {
 		found []process.Ref
 		err   error
 	}
-	answered := make(chan answer, 1)
+	done := make(chan result, 1)
 	go func() {
 		found, err := process.WithEnv(EnvDir + "=" + string(d))
-		answered <- answer{found, err}
+		done <- result{found, err}
 	}()
 	select {
-	case a := <-answered:
+	case a := <-done:
 		var pids []int
 		for _, ref := range a.found {
 			if ref.Alive() { // excludes zombies
@@ -247,7 +247,7 @@ func (d Dir) Strays() ([]int, error) {
 			}
 		}
 		return pids, a.err
-	case <-time.After(strayTimeout):
-		return nil, fmt.Errorf("list the processes of %s: timed out after %v", d, strayTimeout)
+	case <-time.After(envSearchTimeout):
+		return nil, fmt.Errorf("list the processes of %s: timed out after %v", d, envSearchTimeout)
 	}
 }

@@ -51,7 +51,7 @@ type Stdio struct {
 // chown makes the user the owner of the pipes or the terminal, because opening /dev/stdout checks their permissions.
 // allUsers also opens pipes to all users of a container. That is safe, because only a process that holds a pipe has a
 // path to it.
-func (s Stdio) giveTo(user *Credential, allUsers bool) (err error) {
+func (s Stdio) chown(user *Credential, allUsers bool) (err error) {
 	for _, file := range []*os.File{s.In, s.Out, s.Err} {
 		if file != nil && user != nil {
 			err = errors.Join(err, file.Chown(user.UID, -1))
@@ -100,7 +100,7 @@ func (c Command) String() string {
 }
 
 // probe accesses the command's directory and program. It returns once their file systems have responded, even with an error.
-func (c *Command) touch() {
+func (c *Command) probe() {
 	_, dirErr := os.Stat(c.Dir)
 	c.closedDir = c.Credential.firstClosed(c.Dir)
 	if f, err := os.Open(c.Path); err == nil {

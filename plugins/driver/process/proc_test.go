@@ -83,7 +83,7 @@ func holdAPort() {
 	os.Exit(0)
 }
 
-func TestARefIsNoOtherProcess(t *testing.T) {
+func TestRef_IgnoresAReusedPID(t *testing.T) {
 	cmd := exec.Command("sleep", "60")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

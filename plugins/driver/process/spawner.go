@@ -17,7 +17,7 @@ import (
 )
 
 // probeTimeout is how long a command's file systems may take to respond before the command is started.
-const reachTimeout = 20 * time.Second
+const probeTimeout = 20 * time.Second
 
 const thawPoll = 50 * time.Millisecond
 
@@ -93,7 +93,7 @@ func NewSpawner(group cgroup.Group) (*Spawner, error) {
 	}
 	raiseLimits()
 	hideDescriptors()
-	s := &Spawner{cgroup: group, forks: make(chan func()), limit: reachTimeout, children: make(map[int]*Child)}
+	s := &Spawner{cgroup: group, forks: make(chan func()), limit: probeTimeout, children: make(map[int]*Child)}
 	var err error
 	s.group, err = group.Open()
 	if err != nil {
@@ -203,18 +203,18 @@ type Reached struct {
 // hang this process too. For the same reason, Prepare also waits for as long as the group is frozen.
 func (s *Spawner) Reach(c Command) (Reached, error) {
 	r := Reached{spawner: s, command: c}
-	answered := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() {
 		var err error
 		if c.Tree == nil {
-			r.command.touch()
+			r.command.probe()
 		} else {
 			r.tree, err = s.buildTree(&r.command)
 		}
-		answered <- err
+		done <- err
 	}()
 	select {
-	case err := <-answered:
+	case err := <-done:
 		for err == nil && s.cgroup.Frozen() {
 			time.Sleep(thawPoll)
 		}
@@ -226,15 +226,15 @@ func (s *Spawner) Reach(c Command) (Reached, error) {
 
 // ProbePaths waits for the file systems of the paths to respond, as Prepare does for a command.
 func (s *Spawner) ReachPaths(paths []string) error {
-	answered := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
 		for _, path := range paths {
 			_, _ = os.Stat(path) // an error is a response too
 		}
-		close(answered)
+		close(done)
 	}()
 	select {
-	case <-answered:
+	case <-done:
 		return nil
 	case <-time.After(s.limit):
 		return fmt.Errorf("%w within %v", ErrFileSystemHung, s.limit)
@@ -252,7 +252,7 @@ func (r Reached) StartWith(stdio Stdio) (*Child, error) {
 	s := r.spawner
 	c := r.command
 	defer r.tree.Close()
-	if err := stdio.giveTo(c.Credential, c.ChangesUser); err != nil {
+	if err := stdio.chown(c.Credential, c.ChangesUser); err != nil {
 		return nil, fmt.Errorf("start %v: %w", c, err)
 	}
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)

@@ -40,7 +40,7 @@ type request struct {
 }
 
 // response is the line of JSON that a spawner process prints. It is the only output for commands that cannot start.
-type answer struct {
+type response struct {
 	Group  cgroup.Group
 	PIDs   []int
 	OOM    []string // the oom_score_adj of each command, right after its start
@@ -57,11 +57,11 @@ func start(s *Spawner, c Command) (*Child, error) {
 }
 
 // runSpawner starts the commands, prints the response, and exits after the commands do.
-func runSpawner(asked string) int {
+func runSpawner(encoded string) int {
 	runtime.GOMAXPROCS(1) // so that goroutines are scheduled on the main thread
 	var r request
-	var a answer
-	err := json.Unmarshal([]byte(asked), &r)
+	var a response
+	err := json.Unmarshal([]byte(encoded), &r)
 	if err == nil && r.Group != "" {
 		// The group is usable even if some cgroups are not permitted.
 		a.Group, _ = cgroup.Detect().Create(r.Group, cgroup.Limits{MemoryBytes: 256 << 20})
@@ -118,13 +118,13 @@ func runSpawner(asked string) int {
 }
 
 // spawn starts a spawner process, and returns when it has printed its response. The caller waits for it to exit.
-func spawn(t *testing.T, r request) (a answer, output func() string, cmd *exec.Cmd) {
+func spawn(t *testing.T, r request) (a response, output func() string, cmd *exec.Cmd) {
 	t.Helper()
-	asked, err := json.Marshal(r)
+	encoded, err := json.Marshal(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd = exec.Command(os.Args[0], "spawner", string(asked))
+	cmd = exec.Command(os.Args[0], "spawner", string(encoded))
 	cmd.Stderr = os.Stderr
 	stdout, err := cmd.StdoutPipe()
 	if err == nil {
@@ -141,18 +141,18 @@ func spawn(t *testing.T, r request) (a answer, output func() string, cmd *exec.C
 		}
 	})
 	reader := bufio.NewReader(stdout)
-	var said bytes.Buffer
+	var printed bytes.Buffer
 	for { // the response is mixed with the commands' output
 		line, err := reader.ReadBytes('\n')
 		if err != nil {
-			t.Fatalf("no answer: %v; it said %s", err, said.Bytes())
+			t.Fatalf("no answer: %v; it said %s", err, printed.Bytes())
 		}
 		if line[0] == '{' && json.Unmarshal(line, &a) == nil {
 			break
 		}
-		said.Write(line)
+		printed.Write(line)
 	}
-	return a, func() string { said.ReadFrom(reader); return said.String() }, cmd
+	return a, func() string { printed.ReadFrom(reader); return printed.String() }, cmd
 }
 
 // self is a script that prints the attributes of its own process.
@@ -173,7 +173,7 @@ func shell(script string, user *Credential) Command {
 }
 
 // The test checks everything that Start guarantees, both for this process's user and for another user.
-func TestWhatACommandIsBornWith(t *testing.T) {
+func TestStart_SetsProcessAttributes(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can raise limits, and start processes of another user")
 	}
@@ -190,8 +190,8 @@ func TestWhatACommandIsBornWith(t *testing.T) {
 				"cwd /usr", "stdin /dev/null",
 				fmt.Sprintf("parent, group, session %d %d %d", cmd.Process.Pid, a.PIDs[0], a.PIDs[0]),
 				"SigBlk: 0000000000000000", "NoNewPrivs: 0",
-				limitWanted(t, "Max open files", "files", unix.RLIMIT_NOFILE, 1<<20),
-				limitWanted(t, "Max locked memory", "bytes", unix.RLIMIT_MEMLOCK, unix.RLIM_INFINITY),
+				wantLimit(t, "Max open files", "files", unix.RLIMIT_NOFILE, 1<<20),
+				wantLimit(t, "Max locked memory", "bytes", unix.RLIMIT_MEMLOCK, unix.RLIM_INFINITY),
 				"env A=b c", "env PATH=/usr/bin:/bin",
 			}
 			if user == nil {
@@ -203,7 +203,7 @@ func TestWhatACommandIsBornWith(t *testing.T) {
 			for i := range lines {
 				lines[i] = strings.TrimSpace(lines[i])
 			}
-			for _, line := range append(want, groupsWanted(a.Group, lines)...) {
+			for _, line := range append(want, wantGroups(a.Group, lines)...) {
 				if !slices.Contains(lines, line) {
 					t.Errorf("it is not %q:\n%s", line, got)
 				}
@@ -223,7 +223,7 @@ func TestWhatACommandIsBornWith(t *testing.T) {
 
 // wantLimit returns the line of /proc/PID/limits for a limit that was raised to the requested value, or as far as
 // this process may raise it.
-func limitWanted(t *testing.T, name, unit string, resource int, asked uint64) string {
+func wantLimit(t *testing.T, name, unit string, resource int, requested uint64) string {
 	t.Helper()
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {
@@ -239,10 +239,10 @@ func limitWanted(t *testing.T, name, unit string, resource int, asked uint64) st
 		if err := unix.Getrlimit(resource, &limit); err != nil {
 			t.Fatal(err)
 		}
-		asked = min(asked, limit.Max)
+		requested = min(requested, limit.Max)
 	}
-	text := strconv.FormatUint(asked, 10)
-	if asked == unix.RLIM_INFINITY {
+	text := strconv.FormatUint(requested, 10)
+	if requested == unix.RLIM_INFINITY {
 		text = "unlimited"
 	}
 	return fmt.Sprintf("%s %s %s %s", name, text, text, unit)
@@ -250,7 +250,7 @@ func limitWanted(t *testing.T, name, unit string, resource int, asked uint64) st
 
 // wantGroups returns the expected lines of /proc/PID/cgroup for a process in the group. The paths in those lines are
 // suffixes of the group's directories.
-func groupsWanted(g cgroup.Group, lines []string) []string {
+func wantGroups(g cgroup.Group, lines []string) []string {
 	var want []string
 	for controller, dir := range map[string]string{"": g.V2, "memory": g.Memory, "pids": g.V1, "devices": g.Devices} {
 		if dir == "" || controller != "" && dir == g.V2 {
@@ -315,7 +315,7 @@ func TestCommandsDieWithTheirParent(t *testing.T) {
 	}
 }
 
-func TestStartingWhatCannotStart(t *testing.T) {
+func TestStart_ReportsErrors(t *testing.T) {
 	a, _, _ := spawn(t, request{Commands: []Command{
 		{Path: "/no/such/program", Argv: []string{"x"}, Dir: "/"},
 		{Path: "/bin/true", Argv: []string{"true"}, Dir: "/no/such/dir"},
@@ -334,7 +334,7 @@ func TestStartingWhatCannotStart(t *testing.T) {
 	}
 }
 
-func TestAGroupThatCannotBeJoined(t *testing.T) {
+func TestSpawner_UnjoinableGroup(t *testing.T) {
 	for _, g := range []cgroup.Group{{V2: "/no/group"}, {V1: "/no/group"}, {Memory: "/no/group"}} {
 		if s, err := NewSpawner(g); s != nil || !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("of %+v: a spawner %v, %v", g, s, err)
@@ -343,7 +343,7 @@ func TestAGroupThatCannotBeJoined(t *testing.T) {
 }
 
 // A FIFO without a writer blocks on open, like a file on an unreachable server.
-func TestFileSystemsThatDoNotAnswer(t *testing.T) {
+func TestPrepare_TimesOutOnAHungFileSystem(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fifo")
 	if err := unix.Mkfifo(path, 0o700); err != nil {
 		t.Fatal(err)
@@ -367,7 +367,7 @@ func BenchmarkStart(b *testing.B) {
 		b.Fatal(err)
 	}
 	c := Command{Path: "/bin/true", Argv: []string{"true"}, Dir: "/"}
-	before := used(b)
+	before := cpuTime(b)
 	for b.Loop() {
 		child, err := start(s, c)
 		if err != nil {
@@ -375,11 +375,11 @@ func BenchmarkStart(b *testing.B) {
 		}
 		<-child.Done()
 	}
-	b.ReportMetric(float64((used(b)-before).Microseconds())/float64(b.N), "cpu-us/op")
+	b.ReportMetric(float64((cpuTime(b)-before).Microseconds())/float64(b.N), "cpu-us/op")
 }
 
 // cpuTime returns the CPU time of this process and its children.
-func used(b *testing.B) time.Duration {
+func cpuTime(b *testing.B) time.Duration {
 	var sum time.Duration
 	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
 		var u syscall.Rusage

@@ -71,7 +71,7 @@ func (s *Spawner) buildTree(c *Command) (namespace *os.File, err error) {
 		c.Path, err = LookPath(c.Path, searchPath, c.Dir)
 		if err == nil {
 			c.Argv = slices.Concat([]string{c.Path}, c.Argv[1:])
-			c.touch()
+			c.probe()
 		}
 		return err
 	})

@@ -203,7 +203,7 @@ func TestWorkers_MPILauncher(t *testing.T) {
 }
 
 // DeepSpeed's launcher starts all workers. Lightning's first process starts the others, and is worker 0.
-func TestWorkers_CommandThatIsNoRank(t *testing.T) {
+func TestWorkers_CommandIsNotARank(t *testing.T) {
 	for _, own := range []string{"-u LOCAL_RANK", "LOCAL_RANK=-1"} {
 		for childRank, want := range map[string]int{"0": 1, "1": 2} {
 			t.Run(own+"/"+childRank, func(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 
 const (
 	// maxUnauthenticated limits the unauthenticated connections, beyond one for each member.
-	maxStrangers = 64
+	maxUnauthenticated = 64
 	// acceptPause is the wait after a failed accept, such as for lack of descriptors.
 	acceptPause = 100 * time.Millisecond
 )
@@ -57,7 +57,7 @@ func Listen(ctx context.Context, address string, ports portrange.Range, hosts []
 	}
 	h := &Hub{
 		ticket: make(Ticket, portBytes+secretBytes), hosts: hosts, byKey: make(map[string]int), members: make([]member, len(hosts)),
-		joinTimeout: joinTimeout, listener: netutil.LimitListener(listener, len(hosts)+maxStrangers), missing: len(hosts) - 1,
+		joinTimeout: joinTimeout, listener: netutil.LimitListener(listener, len(hosts)+maxUnauthenticated), missing: len(hosts) - 1,
 	}
 	binary.BigEndian.PutUint16(h.ticket, uint16(listener.Addr().(*net.TCPAddr).Port))
 	_, _ = rand.Read(h.ticket[portBytes:]) // never fails

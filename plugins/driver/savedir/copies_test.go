@@ -102,7 +102,7 @@ func TestCheckShared_FollowsTheFile(t *testing.T) {
 		g.largeFiles = true
 		g.save(0, "state")
 		must(t, g.start(1, 3))
-		g.play("")
+		g.runScript("")
 		for word := range strings.FieldsSeq(script + " ,") {
 			for rank := range 3 {
 				switch from, to, rename := strings.Cut(word, "@"); {
@@ -157,7 +157,7 @@ func TestTrack_ARewrittenCopyOfAMarkerCounts(t *testing.T) {
 	g := newGang(t, gang.CheckpointOptions{Marker: "done"}, 1, 2)
 	for rank := range 2 {
 		g.begin(0)
-		g.play("; state")
+		g.runScript("; state")
 		must(t, os.WriteFile(g.path(rank, "done"), nil, 0o644))
 		g.settle()
 		if !g.dirs[rank].Written() {
@@ -175,11 +175,11 @@ func TestTrack_ATouchedCopyDoesNotReplaceTheNewSave(t *testing.T) {
 			g.save(0, "state")
 			must(t, g.start(2, ranks))
 			g.begin(0)
-			g.play("; state ,")
+			g.runScript("; state ,")
 			for rank := range g.dirs {
 				must(t, os.Chtimes(g.path(rank, "state"), time.Time{}, time.Now().Add(time.Hour)))
 			}
-			g.play(", done")
+			g.runScript(", done")
 			want := g.read(0, "state")
 			g.commit()
 			must(t, g.start(2, ranks))
@@ -194,11 +194,11 @@ func TestTrack_ATouchedCopyDoesNotReplaceTheNewSave(t *testing.T) {
 
 func TestUpload_ARankTakesOverACopyByChangingIt(t *testing.T) {
 	g := newGang(t, gang.CheckpointOptions{Layout: "shared"}, 2, 2)
-	g.play("state > ;")
+	g.runScript("state > ;")
 	restored := g.read(2, "state")
 	for _, content := range []string{strings.Repeat("x", len(restored)), restored} {
 		must(t, os.WriteFile(g.path(2, "state"), []byte(content), 0o644))
-		g.play("state | ;")
+		g.runScript("state | ;")
 	}
 	must(t, g.start(2, 2))
 	if got := g.read(2, "state"); got != restored {

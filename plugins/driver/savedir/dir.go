@@ -135,33 +135,33 @@ func (d *Dir) Scan(now time.Time) (Changes, error) {
 		d.settled = false
 	}
 	var found Changes
-	note := func(name string) {
+	record := func(name string) {
 		if d.treatsAsLog(name) {
 			found.Logs = true
 			return
 		}
 		found.Files = true
 		if !d.background.replacesState(name) {
-			d.noteChange(name, files[name], now)
+			d.recordChange(name, files[name], now)
 		}
 	}
 	for name := range d.entries {
 		if _, exists := files[name]; !exists {
-			d.forget(name, files)
-			note(name)
+			d.dropDeleted(name, files)
+			record(name)
 		}
 	}
 	d.clock = max(d.clock+1, now.UnixNano())
 	for name, v := range files {
 		if d.update(name, v) {
 			d.background.observe(name, v, now, d.settings.Settle)
-			note(name)
+			record(name)
 		}
 	}
 	d.checkShared(files, found == Changes{})
 	d.settled = !now.Before(d.SettledAt())
 	if !d.settled {
-		d.noteFull()
+		d.markTruncated()
 	}
 	d.scannedAt = now.UnixMilli()
 	return found, nil
@@ -172,7 +172,7 @@ func (d *Dir) treatsAsLog(name string) bool { return isLog(name) || d.background
 
 // recordChange records a change to a path. It uses the file system's timestamp, because the scan may be late. The
 // zero version means a deletion.
-func (d *Dir) noteChange(name string, v version, now time.Time) {
+func (d *Dir) recordChange(name string, v version, now time.Time) {
 	d.changedAt = now
 	d.lastChanged = name
 	if d.unrecorded == nil {

@@ -48,7 +48,7 @@ func freeBytes(dir *os.Root) (int64, error) {
 
 // markTruncated marks the files of the current burst that a full disk may have truncated: those that end at a block
 // boundary or have holes. It runs during scans, because another task may free the space before the snapshot.
-func (d *Dir) noteFull() {
+func (d *Dir) markTruncated() {
 	if d.Parent == nil {
 		return
 	}

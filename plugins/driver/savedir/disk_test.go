@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestSnapshot_RefusesASaveThatMetAFullDisk(t *testing.T) {
+func TestSnapshot_RefusesASaveToAFullDisk(t *testing.T) {
 	t.Run("appended", func(t *testing.T) { testFullDisk(t, 0) })
 	t.Run("sized first", func(t *testing.T) { testFullDisk(t, 2<<20+100) })
 }
@@ -29,8 +29,8 @@ func testFullDisk(t *testing.T, size int64) {
 	d.files = parent.FS()
 
 	g.write(0, "config.json") // whole, and never written again
-	neighbour := filepath.Join(disk, "neighbour")
-	must(t, os.WriteFile(neighbour, make([]byte, 3<<20), 0o600))
+	neighbor := filepath.Join(disk, "neighbour")
+	must(t, os.WriteFile(neighbor, make([]byte, 3<<20), 0o600))
 	model, err := os.Create(g.path(0, "model"))
 	must(t, err)
 	must(t, model.Truncate(size))
@@ -39,7 +39,7 @@ func testFullDisk(t *testing.T, size int64) {
 	}
 	must(t, model.Close())
 	g.settle()
-	must(t, os.Remove(neighbour))
+	must(t, os.Remove(neighbor))
 	g.write(0, "optimizer")
 	g.settle()
 	if _, err := d.Snapshot(1); err == nil || !strings.Contains(err.Error(), "model may be truncated") {

@@ -144,7 +144,7 @@ func compareChanges(a, b change) int {
 func (n *Node) record(now int64, finished func(*Dir, string) bool) {
 	var changes []change
 	for _, d := range n.Dirs {
-		d.noteDeletions(now)
+		d.recordDeletions(now)
 		changes = append(changes, d.takeChanges(finished)...)
 	}
 	if n.reportsSeries() {
@@ -192,9 +192,9 @@ func (n *Node) recordBurst(now int64, burst saves.Write, changes []change) {
 }
 
 // recordDeletions updates the series whose files are gone, and drops those series if there are too many.
-func (d *Dir) noteDeletions(now int64) {
+func (d *Dir) recordDeletions(now int64) {
 	for kind, s := range d.series {
-		s.noteDeletion(d, now)
+		s.recordDeletion(d, now)
 		goneEarlier := s.deleted != "" && s.deletedAt < now
 		if goneEarlier && kind != markerKind && len(d.series) > maxHistories {
 			delete(d.series, kind)

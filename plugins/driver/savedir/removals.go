@@ -10,7 +10,7 @@ import (
 
 // dropDeleted removes the entry of a deleted path. It records the removal of a restored file or a directory, because
 // other nodes may still hold that file, or files below that directory.
-func (d *Dir) forget(name string, remaining listing) {
+func (d *Dir) dropDeleted(name string, remaining listing) {
 	e := d.entries[name]
 	delete(d.entries, name)
 	_, parentRemains := remaining[path.Dir(name)]

@@ -70,7 +70,7 @@ func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 		s.current[rank] = c.name
 		s.Name = c.name
 		s.deleted = ""
-		r.noteMove(old, c.name)
+		r.recordMove(old, c.name)
 		return
 	}
 	if step != "" {
@@ -96,7 +96,7 @@ func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 }
 
 // recordMove derives the renamed folder from the old and the new path of a marker in it.
-func (r *round) noteMove(from, to string) {
+func (r *round) recordMove(from, to string) {
 	for path.Base(from) == path.Base(to) {
 		from = path.Dir(from)
 		to = path.Dir(to)

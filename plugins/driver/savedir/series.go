@@ -80,7 +80,7 @@ func (s *series) add(name string, n fileName, w saves.Write, request int, longPa
 		s.begin(w, n)
 	case again && s.beganAtPause(n, gap, longPause):
 		s.splitAtPause(n)
-	case s.current == nil || again || n.step != s.last.step || s.answersAnew(n, request):
+	case s.current == nil || again || n.step != s.last.step || s.respondsToNewSignal(n, request):
 		s.guessed = 0
 		s.begin(w, n)
 	case gap == 0: // the file continues the burst
@@ -109,7 +109,7 @@ func (s *series) beganAtPause(n fileName, gap, longPause int64) bool {
 
 // respondsToNewSignal reports whether a file with a new unlabeled number is the first write after a signal that
 // followed a complete save.
-func (s *series) answersAnew(n fileName, request int) bool {
+func (s *series) respondsToNewSignal(n fileName, request int) bool {
 	complete := s.saved && s.Files >= s.expected
 	return request != s.request && complete && n.step == "" && n.stem != s.last.stem
 }
@@ -256,7 +256,7 @@ func (s *series) mergeGuessed() {
 }
 
 // recordDeletion looks for a file of the latest save that no longer exists.
-func (s *series) noteDeletion(d *Dir, now int64) {
+func (s *series) recordDeletion(d *Dir, now int64) {
 	if s.deleted != "" {
 		return
 	}

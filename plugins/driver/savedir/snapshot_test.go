@@ -60,7 +60,7 @@ func TestSnapshot_RefusesAFileThatOnlyRootMayRead(t *testing.T) {
 	}
 }
 
-func TestUpload_ChangesMeanwhile(t *testing.T) {
+func TestUpload_ConcurrentChanges(t *testing.T) {
 	for written, want := range map[string]error{"s2/model": nil, "train.log": nil, "s1/model": ErrChanged, "s1/optim": ErrChanged} {
 		g := newGang(t, gang.CheckpointOptions{}, 1, 1)
 		g.write(0, "s1/model train.log")

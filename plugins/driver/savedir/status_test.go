@@ -55,7 +55,7 @@ func (g *testGang) verdictFor(occasion saves.Occasion) string {
 //	|        commit a checkpoint
 //	>        commit a checkpoint, and resume from it
 //	!        signal the program
-func (g *testGang) play(script string) {
+func (g *testGang) runScript(script string) {
 	for word := range strings.FieldsSeq(script + " ,") {
 		name, second := strings.CutPrefix(word, "1:")
 		switch rank := map[bool]int{true: 2}[second]; {
@@ -173,7 +173,7 @@ func TestStatus_InferredSaves(t *testing.T) {
 		"renamed on another node":      {"s1/0.distcp s1/.metadata 1:s1.tmp/1.distcp", "checkpoint_dir"},
 	} {
 		g := newGang(t, layout(gang.LayoutMerged), 2, 2)
-		g.play(c.script)
+		g.runScript(c.script)
 		if !strings.Contains(g.verdict(), c.want) {
 			t.Errorf("%s: got %q, want %q", name, g.verdict(), c.want)
 		}
@@ -208,7 +208,7 @@ func TestStatus_LastSave(t *testing.T) {
 		"only one node has answered so far": {"! state 1:state | ! state", "state of rank 2 is from save 1"},
 	} {
 		g := newGang(t, layout(gang.LayoutMerged), 2, 2)
-		g.play(c.script)
+		g.runScript(c.script)
 		if got := g.verdictFor(saves.Urgent); !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
@@ -218,7 +218,7 @@ func TestStatus_LastSave(t *testing.T) {
 // A configuration file that every save rewrites unchanged is not a shard, even if it was restored before it was hashed.
 func TestTrack_HashesAFileThatHasAPlaceholder(t *testing.T) {
 	g := newGang(t, layout(gang.LayoutMerged), 1, 1)
-	g.play("=cfg")
+	g.runScript("=cfg")
 	file := checkpoint.File{Path: "cfg", Content: checkpoint.Content{SHA256: "unhashed", Bytes: int64(len("=cfg"))}}
 	plan, err := g.nodes[0].Plan([]checkpoint.Tree{{Merged: true, Files: []checkpoint.File{file}}}, g.now)
 	must(t, err)
@@ -286,7 +286,7 @@ func TestStatus_DeclaredSaves(t *testing.T) {
 		"every rank":                    {"ok{rank}", "ok0 ok1 1:ok2 ; 1:ok3", "whole"},
 	} {
 		g := newGang(t, gang.CheckpointOptions{Layout: string(gang.LayoutMerged), Marker: c.marker}, 2, 2)
-		g.play(c.script)
+		g.runScript(c.script)
 		if !strings.Contains(g.verdict(), c.want) {
 			t.Errorf("%s: got %q, want %q", name, g.verdict(), c.want)
 		}
@@ -296,7 +296,7 @@ func TestStatus_DeclaredSaves(t *testing.T) {
 func TestStatus_MarkersOfALaunchersWorkers(t *testing.T) {
 	for script, want := range map[string]string{"ok0": "quiet 10s", "ok0 , ok1": "whole", "ok0 ; ok0": "whole", "ok0 ok1 > ok0": "only 1 of 2"} {
 		g := newGang(t, gang.CheckpointOptions{Layout: string(gang.LayoutMerged), Marker: "ok{rank}"}, 1, 1)
-		g.play(script)
+		g.runScript(script)
 		g.nodes[0].GPUs = 2
 		if !strings.Contains(g.verdict(), want) {
 			t.Errorf("%s: got %q, want %q", script, g.verdict(), want)
@@ -309,11 +309,11 @@ func TestStatus_SharedDirNeedsTheMarkersOfAllNodes(t *testing.T) {
 	g.settings.SharedDir = t.TempDir()
 	must(t, g.start(2, 2))
 	g.dirs[2].files = g.dirs[0].files
-	g.play("ok0 ok1")
+	g.runScript("ok0 ok1")
 	if !strings.Contains(g.verdict(), "not every rank") {
 		t.Errorf("after one node: %s", g.verdict())
 	}
-	g.play("ok2 ok3")
+	g.runScript("ok2 ok3")
 	if g.verdict() != "whole" {
 		t.Errorf("after both: %s", g.verdict())
 	}
@@ -350,7 +350,7 @@ func TestNode_SkipHidesAPauseWithinASave(t *testing.T) {
 	for _, frozen := range []time.Duration{0, time.Hour} {
 		g := newGang(t, gang.CheckpointOptions{}, 1, 1)
 		n := g.nodes[0]
-		g.play("m1 m2 ; m3 m4 ;")
+		g.runScript("m1 m2 ; m3 m4 ;")
 		g.write(0, "m5")
 		_, err := n.Scan(g.now, noneOpen)
 		must(t, err)
@@ -359,7 +359,7 @@ func TestNode_SkipHidesAPauseWithinASave(t *testing.T) {
 		if n.Busy(g.now, noneOpen) == "" {
 			t.Errorf("after a pause of %v, half a save has settled", frozen)
 		}
-		g.play("m6")
+		g.runScript("m6")
 		if s := n.summarize(); len(s) != 1 || s[0].Number != 3 || s[0].Stalled {
 			t.Errorf("after a pause of %v, the saves are %+v, want three", frozen, s)
 		}

@@ -159,7 +159,7 @@ func (t *copyTrimmer) trim(spool string, now time.Time) {
 	sizes := make(map[copyKey]int64)
 	for _, c := range copies {
 		sizes[c] = t.size(dir, c)
-		if !hasRoom(dir, sizes[c]) {
+		if !hasSpace(dir, sizes[c]) {
 			_ = allocdir.RemoveAll(dir, c.name)
 		}
 	}
@@ -178,7 +178,7 @@ func (t *copyTrimmer) size(dir string, c copyKey) int64 {
 }
 
 // hasSpace reports whether a disk has copiesFreeShare free, as df counts it, and space for another save of the given size.
-func hasRoom(dir string, saveBytes int64) bool {
+func hasSpace(dir string, saveBytes int64) bool {
 	var disk unix.Statfs_t
 	if unix.Statfs(dir, &disk) != nil {
 		return true

@@ -38,7 +38,7 @@ func deliver(ctx context.Context, dir string, r run, store *blob.Store) error {
 		outcome = Outcome{} // a crash of the host has truncated the file
 	}
 	ref := delivery.Ref{Gang: r.Gang, Attempt: r.Attempt, Member: r.Member}
-	unflushed := r.mayBeCutShort(dir)
+	unflushed := r.mayBeTruncated(dir)
 	if unflushed { // a crash may have undone the entry's deletion, and its files must not replace complete ones
 		if _, err := delivery.Read(ctx, store, ref); !errors.Is(err, blob.ErrNotFound) {
 			return err
@@ -173,7 +173,7 @@ func flush(ctx context.Context, path string, r run) {
 		return
 	}
 	defer dir.Close()
-	if r.mayBeCutShort(path) || retry.Sleep(ctx, flushDelay) != nil || unix.Syncfs(int(dir.Fd())) != nil {
+	if r.mayBeTruncated(path) || retry.Sleep(ctx, flushDelay) != nil || unix.Syncfs(int(dir.Fd())) != nil {
 		return
 	}
 	// The entry may have been renamed or deleted meanwhile.
@@ -184,7 +184,7 @@ func flush(ctx context.Context, path string, r run) {
 }
 
 // mayBeTruncated reports whether the host has restarted before the run's files were flushed.
-func (r run) mayBeCutShort(dir string) bool {
+func (r run) mayBeTruncated(dir string) bool {
 	_, err := os.Lstat(filepath.Join(dir, flushedName))
 	return err != nil && r.BootID != "" && r.BootID != link.BootID()
 }

@@ -88,7 +88,7 @@ func keepFiles(alloc allocdir.Dir, laneDir lane.Dir, r run, outcome Outcome) (Ke
 		case !d.Delivered() || isCheckpoint && outcome.DiscardCheckpoint:
 		case isCheckpoint && outcome.Final != nil || !unchanged(d):
 			if err := move(d, to); err != nil {
-				outcome.noteUnmoved(d, err)
+				outcome.recordUnmoved(d, err)
 			}
 			moved = true
 		case err == nil: // already moved: the keeper was killed during an earlier call
@@ -112,7 +112,7 @@ func keepFiles(alloc allocdir.Dir, laneDir lane.Dir, r run, outcome Outcome) (Ke
 	return Kept{Files: true, FinalPart: outcome.Final != nil}, nil
 }
 
-func (o *Outcome) noteUnmoved(d taskdir.OutputDir, err error) {
+func (o *Outcome) recordUnmoved(d taskdir.OutputDir, err error) {
 	first, _, _ := strings.Cut(err.Error(), "\n")
 	o.Unmoved = cmp.Or(o.Unmoved, fmt.Sprintf("files could not be taken from the lane: %.300s", first))
 	if d.Kind == taskdir.OfCheckpoint {

@@ -82,14 +82,14 @@ func exists(path string) bool {
 // deliverSave uploads a local save, or reports to the leader that it is lost.
 func (u *Uploader) deliverSave(ctx context.Context, dir string, r run, store *blob.Store) error {
 	set, err := localsave.Open(dir)
-	if errors.Is(err, fs.ErrNotExist) || err != nil && r.mayBeCutShort(dir) {
+	if errors.Is(err, fs.ErrNotExist) || err != nil && r.mayBeTruncated(dir) {
 		return nil // the leader abandons a save that no node reports
 	}
 	if err != nil {
 		return err
 	}
 	err = errUnflushed
-	if !r.mayBeCutShort(dir) {
+	if !r.mayBeTruncated(dir) {
 		err = u.uploadSave(ctx, set, r, store)
 	}
 	if !errors.Is(err, errUnflushed) && !errors.Is(err, errSuperseded) && !errors.Is(err, checkpoint.ErrOverwritten) {

@@ -144,7 +144,7 @@ const runOfRelease05 = `{"gang":"sea-1","attempt":1,"member":0,"blob_url":%q,"di
 	{"base":%[2]q,"name":".","paths":[%[2]q],"suffix":".task","baseline":{".":{"o":0},"alloc":{"x":true},"local":{"x":true},"secrets":{"x":true}}},
 	{"base":%[2]q,"name":"local/saves/checkpoint","resumable":true,"paths":["/run/gangd-rank/checkpoint"],"suffix":".rank-0"}]}`
 
-func TestUpload_TakesWhatRelease05Left(t *testing.T) {
+func TestUpload_ReadsTheSpoolOfRelease05(t *testing.T) {
 	const wrote = `mkdir -p local/files/src local/saves/checkpoint secrets
 		printf 1 >$out/a; printf 2 >local/files/b; printf 3 >c; printf 4 >local/saves/checkpoint/d; touch secrets/token`
 	const spooled = `entry=../../.gangd-partial-output/1-lane; mkdir $entry $entry/2; mv ../.gangd/run/run.json $entry

@@ -18,28 +18,28 @@ type service struct {
 	url    string
 }
 
-var errNone = errors.New("metadata value not found")
+var errNotFound = errors.New("metadata value not found")
 
 // get returns the value at a path. The error wraps errNotFound if the path has no value.
-func (s service) ask(ctx context.Context, method, path, header, value string) (string, error) {
+func (s service) get(ctx context.Context, method, path, header, value string) (string, error) {
 	request, err := http.NewRequestWithContext(ctx, method, s.url+path, nil)
 	if err != nil {
 		return "", err
 	}
 	request.Header.Set(header, value)
-	answer, err := s.client.Do(request)
+	response, err := s.client.Do(request)
 	if err != nil {
 		return "", fmt.Errorf("query the metadata service: %w", err)
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswerBytes))
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("query the metadata service for %s: %w", path, err)
-	case answer.StatusCode == http.StatusNotFound:
-		return "", fmt.Errorf("%s: %w", path, errNone)
-	case answer.StatusCode != http.StatusOK:
-		return "", statusError{path, answer.StatusCode}
+	case response.StatusCode == http.StatusNotFound:
+		return "", fmt.Errorf("%s: %w", path, errNotFound)
+	case response.StatusCode != http.StatusOK:
+		return "", statusError{path, response.StatusCode}
 	}
 	return strings.TrimSpace(string(body)), nil
 }
@@ -63,14 +63,14 @@ type aws struct {
 	token string
 }
 
-func (a *aws) look(ctx context.Context, _ time.Time) (Notice, error) {
-	said, err := a.action(ctx)
+func (a *aws) poll(ctx context.Context, _ time.Time) (Notice, error) {
+	body, err := a.action(ctx)
 	var refused statusError
 	if errors.As(err, &refused) && refused.code == http.StatusUnauthorized {
 		a.token = "" // the token has expired
-		said, err = a.action(ctx)
+		body, err = a.action(ctx)
 	}
-	if errors.Is(err, errNone) {
+	if errors.Is(err, errNotFound) {
 		return Notice{}, nil
 	}
 	if err != nil {
@@ -80,21 +80,21 @@ func (a *aws) look(ctx context.Context, _ time.Time) (Notice, error) {
 		Action string    `json:"action"`
 		Time   time.Time `json:"time"`
 	}
-	if err := json.Unmarshal([]byte(said), &action); err != nil {
-		return Notice{}, fmt.Errorf("read the spot instance action %.200q: %w", said, err)
+	if err := json.Unmarshal([]byte(body), &action); err != nil {
+		return Notice{}, fmt.Errorf("read the spot instance action %.200q: %w", body, err)
 	}
 	return Notice{GoneAt: action.Time, Reason: "AWS will " + action.Action + " the spot instance"}, nil
 }
 
 func (a *aws) action(ctx context.Context) (string, error) {
 	if a.token == "" {
-		token, err := a.ask(ctx, http.MethodPut, "/latest/api/token", "X-aws-ec2-metadata-token-ttl-seconds", "21600")
+		token, err := a.get(ctx, http.MethodPut, "/latest/api/token", "X-aws-ec2-metadata-token-ttl-seconds", "21600")
 		if err != nil {
 			return "", err
 		}
 		a.token = token
 	}
-	return a.ask(ctx, http.MethodGet, "/latest/meta-data/spot/instance-action", "X-aws-ec2-metadata-token", a.token)
+	return a.get(ctx, http.MethodGet, "/latest/meta-data/spot/instance-action", "X-aws-ec2-metadata-token", a.token)
 }
 
 // gcp polls the metadata server of Compute Engine. Its notices have no times: a preempted VM has 30 s left, and a VM
@@ -104,26 +104,26 @@ type gcp struct{ service }
 
 const gpuMaintenanceNotice = time.Hour
 
-func (g gcp) look(ctx context.Context, now time.Time) (Notice, error) {
-	ask := func(name string) (string, error) {
-		return g.ask(ctx, http.MethodGet, "/computeMetadata/v1/instance/"+name, "Metadata-Flavor", "Google")
+func (g gcp) poll(ctx context.Context, now time.Time) (Notice, error) {
+	get := func(name string) (string, error) {
+		return g.get(ctx, http.MethodGet, "/computeMetadata/v1/instance/"+name, "Metadata-Flavor", "Google")
 	}
-	if preempted, err := ask("preempted"); err != nil || preempted == "TRUE" {
-		return reckoned(now.Add(shortNotice), "Google Cloud is preempting the VM", err)
+	if preempted, err := get("preempted"); err != nil || preempted == "TRUE" {
+		return estimatedNotice(now.Add(shortNotice), "Google Cloud is preempting the VM", err)
 	}
-	event, err := ask("maintenance-event")
+	event, err := get("maintenance-event")
 	if err != nil || event == "TERMINATE_ON_HOST_MAINTENANCE" {
-		return reckoned(now.Add(gpuMaintenanceNotice), "Google Cloud is stopping the VM for host maintenance", err)
+		return estimatedNotice(now.Add(gpuMaintenanceNotice), "Google Cloud is stopping the VM for host maintenance", err)
 	}
 	return Notice{}, nil
 }
 
 // estimatedNotice returns a notice whose time is estimated from the time of the poll, or err if that is not nil.
-func reckoned(goneAt time.Time, reason string, err error) (Notice, error) {
+func estimatedNotice(goneAt time.Time, reason string, err error) (Notice, error) {
 	if err != nil {
 		return Notice{}, err
 	}
-	return Notice{GoneAt: goneAt, Reason: reason, reckoned: true}, nil
+	return Notice{GoneAt: goneAt, Reason: reason, estimated: true}, nil
 }
 
 // azure polls Azure's scheduled events, which may also concern other VMs of the same scale set. See
@@ -138,9 +138,9 @@ type azure struct {
 // timeout returns the timeout of the next poll. The first request for events enables the service, and can take two minutes.
 func (a *azure) timeout() time.Duration {
 	if a.name != "" && !a.enabled {
-		return 2*time.Minute + lookTimeout
+		return 2*time.Minute + pollTimeout
 	}
-	return lookTimeout
+	return pollTimeout
 }
 
 // azureEvents are the event types that end the processes of a VM.
@@ -160,30 +160,30 @@ func (e azureEvent) interrupts() bool {
 	return slices.Contains(azureEvents, e.EventType) || e.EventType == "Freeze" && e.DurationInSeconds != 0
 }
 
-func (a *azure) look(ctx context.Context, now time.Time) (Notice, error) {
-	ask := func(path string) (string, error) { return a.ask(ctx, http.MethodGet, path, "Metadata", "true") }
+func (a *azure) poll(ctx context.Context, now time.Time) (Notice, error) {
+	get := func(path string) (string, error) { return a.get(ctx, http.MethodGet, path, "Metadata", "true") }
 	if a.name == "" {
-		name, err := ask("/metadata/instance/compute/name?api-version=2021-02-01&format=text")
+		name, err := get("/metadata/instance/compute/name?api-version=2021-02-01&format=text")
 		if err != nil {
 			return Notice{}, err
 		}
 		a.name = name
 	}
-	said, err := ask("/metadata/scheduledevents?api-version=2020-07-01")
+	body, err := get("/metadata/scheduledevents?api-version=2020-07-01")
 	if err != nil {
 		return Notice{}, err
 	}
 	a.enabled = true
 	var list struct{ Events []azureEvent }
-	if err := json.Unmarshal([]byte(said), &list); err != nil {
-		return Notice{}, fmt.Errorf("read the scheduled events %.200q: %w", said, err)
+	if err := json.Unmarshal([]byte(body), &list); err != nil {
+		return Notice{}, fmt.Errorf("read the scheduled events %.200q: %w", body, err)
 	}
 	var first Notice
 	for _, e := range list.Events {
 		if !e.interrupts() || !slices.Contains(e.Resources, a.name) {
 			continue
 		}
-		n := Notice{GoneAt: now, Reason: "Azure has scheduled the event " + e.EventType + " for the VM", reckoned: e.NotBefore == ""}
+		n := Notice{GoneAt: now, Reason: "Azure has scheduled the event " + e.EventType + " for the VM", estimated: e.NotBefore == ""}
 		if e.NotBefore != "" {
 			n.GoneAt, err = http.ParseTime(e.NotBefore)
 			if err != nil {

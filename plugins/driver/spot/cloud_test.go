@@ -13,19 +13,19 @@ var now = time.Date(2026, 12, 24, 22, 0, 0, 0, time.UTC)
 
 // responses is a fake metadata service. It maps "METHOD /path?query" to the response, provided that the request has
 // the header that the real service requires.
-type answers map[string]string
+type responses map[string]string
 
-func serve(t *testing.T, header, value string, a answers) service {
+func serve(t *testing.T, header, value string, a responses) service {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		said, known := a[r.Method+" "+r.URL.String()]
+		values, known := a[r.Method+" "+r.URL.String()]
 		switch {
 		case r.Header.Get(header) != value && r.Method == http.MethodGet:
 			w.WriteHeader(http.StatusUnauthorized)
 		case !known:
 			w.WriteHeader(http.StatusNotFound)
 		default:
-			fmt.Fprint(w, said)
+			fmt.Fprint(w, values)
 		}
 	}))
 	t.Cleanup(s.Close)
@@ -34,7 +34,7 @@ func serve(t *testing.T, header, value string, a answers) service {
 
 func check(t *testing.T, from Source, goneAt time.Time, reason string) {
 	t.Helper()
-	n, err := from.look(t.Context(), now)
+	n, err := from.poll(t.Context(), now)
 	if err != nil || !n.GoneAt.Equal(goneAt) || !strings.Contains(n.Reason, reason) {
 		t.Errorf("heard %+v, %v; want the node gone at %v: %s", n, err, goneAt, reason)
 	}
@@ -42,29 +42,29 @@ func check(t *testing.T, from Source, goneAt time.Time, reason string) {
 
 func TestAWS(t *testing.T) {
 	const action = "GET /latest/meta-data/spot/instance-action"
-	said := answers{"PUT /latest/api/token": "t1", "GET /latest/meta-data/events/recommendations/rebalance": `{"noticeTime":"2026-12-24T21:00:00Z"}`}
-	a := &aws{service: serve(t, "X-aws-ec2-metadata-token", "t1", said)}
+	values := responses{"PUT /latest/api/token": "t1", "GET /latest/meta-data/events/recommendations/rebalance": `{"noticeTime":"2026-12-24T21:00:00Z"}`}
+	a := &aws{service: serve(t, "X-aws-ec2-metadata-token", "t1", values)}
 	check(t, a, time.Time{}, "")
-	said[action] = `{"action": "terminate", "time": "2026-12-24T22:02:00Z"}`
+	values[action] = `{"action": "terminate", "time": "2026-12-24T22:02:00Z"}`
 	check(t, a, now.Add(2*time.Minute), "terminate")
 	a.token = "of six hours ago"
 	check(t, a, now.Add(2*time.Minute), "terminate")
-	said[action] = `<html>`
-	if n, err := a.look(t.Context(), now); err == nil {
+	values[action] = `<html>`
+	if n, err := a.poll(t.Context(), now); err == nil {
 		t.Errorf("heard %+v of a page", n)
 	}
 }
 
 func TestGoogleCloud(t *testing.T) {
 	const preempted, event = "GET /computeMetadata/v1/instance/preempted", "GET /computeMetadata/v1/instance/maintenance-event"
-	said := answers{preempted: "FALSE", event: "NONE"}
-	g := gcp{serve(t, "Metadata-Flavor", "Google", said)}
+	values := responses{preempted: "FALSE", event: "NONE"}
+	g := gcp{serve(t, "Metadata-Flavor", "Google", values)}
 	check(t, g, time.Time{}, "")
-	said[event] = "MIGRATE_ON_HOST_MAINTENANCE" // the VM keeps running
+	values[event] = "MIGRATE_ON_HOST_MAINTENANCE" // the VM keeps running
 	check(t, g, time.Time{}, "")
-	said[event] = "TERMINATE_ON_HOST_MAINTENANCE"
+	values[event] = "TERMINATE_ON_HOST_MAINTENANCE"
 	check(t, g, now.Add(time.Hour), "maintenance")
-	said[preempted] = "TRUE"
+	values[preempted] = "TRUE"
 	check(t, g, now.Add(30*time.Second), "preempting")
 }
 
@@ -76,8 +76,8 @@ func TestAzure(t *testing.T) {
 	freeze := func(seconds int) string {
 		return fmt.Sprintf(`{"EventType":"Freeze","Resources":["gpu_3"],"NotBefore":"Thu, 24 Dec 2026 22:15:00 GMT","DurationInSeconds":%d}`, seconds)
 	}
-	said := answers{"GET /metadata/instance/compute/name?api-version=2021-02-01&format=text": "gpu_3"}
-	a := &azure{service: serve(t, "Metadata", "true", said)}
+	values := responses{"GET /metadata/instance/compute/name?api-version=2021-02-01&format=text": "gpu_3"}
+	a := &azure{service: serve(t, "Metadata", "true", values)}
 	for _, c := range []struct {
 		events string
 		goneAt time.Time
@@ -91,7 +91,7 @@ func TestAzure(t *testing.T) {
 		{event("Reboot", "gpu_3", "Thu, 24 Dec 2026 22:15:00 GMT") + "," + event("Preempt", "gpu_3", "Thu, 24 Dec 2026 22:00:30 GMT"), now.Add(30 * time.Second), "Preempt"},
 		{event("Terminate", "gpu_3", ""), now, "Terminate"},
 	} {
-		said[events] = `{"DocumentIncarnation":1,"Events":[` + c.events + `]}`
+		values[events] = `{"DocumentIncarnation":1,"Events":[` + c.events + `]}`
 		check(t, a, c.goneAt, c.reason)
 	}
 }

@@ -18,7 +18,7 @@ import (
 // shortNotice. The rest of the first line is the reason.
 type file string
 
-func (f file) look(_ context.Context, _ time.Time) (Notice, error) {
+func (f file) poll(_ context.Context, _ time.Time) (Notice, error) {
 	opened, err := os.Open(string(f))
 	if errors.Is(err, fs.ErrNotExist) {
 		return Notice{}, nil
@@ -31,7 +31,7 @@ func (f file) look(_ context.Context, _ time.Time) (Notice, error) {
 	if err != nil {
 		return Notice{}, fmt.Errorf("read the notice: %w", err)
 	}
-	content, err := io.ReadAll(io.LimitReader(opened, maxAnswerBytes))
+	content, err := io.ReadAll(io.LimitReader(opened, maxResponseBytes))
 	if err != nil {
 		return Notice{}, fmt.Errorf("read the notice: %w", err)
 	}
@@ -46,7 +46,10 @@ func (f file) look(_ context.Context, _ time.Time) (Notice, error) {
 	}
 	if after, err := timespan.Parse(when); err == nil {
 		n.GoneAt = info.ModTime().Add(after)
-	} else if n.GoneAt, err = time.Parse(time.RFC3339, when); err != nil {
+		return n, nil
+	}
+	n.GoneAt, err = time.Parse(time.RFC3339, when)
+	if err != nil {
 		return Notice{}, fmt.Errorf("notice %s: %.200q must be a timestamp such as 2026-12-24T22:00:00Z or a duration such as 2m", string(f), when)
 	}
 	return n, nil

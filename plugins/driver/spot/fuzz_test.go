@@ -11,10 +11,10 @@ import (
 
 // fixedResponse is a fake metadata service that returns the same response to all requests, except for a source's
 // preliminary requests for a token or the name of its VM.
-type said string
+type fixedResponse string
 
 // RoundTrip implements http.RoundTripper.
-func (s said) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s fixedResponse) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Method == http.MethodPut || strings.HasPrefix(r.URL.Path, "/metadata/instance/") {
 		s = "gpu_3"
 	}
@@ -36,9 +36,9 @@ func FuzzNotice(f *testing.F) {
 		if err := os.WriteFile(notice, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		cloud := service{&http.Client{Transport: said(text)}, "http://cloud"}
+		cloud := service{&http.Client{Transport: fixedResponse(text)}, "http://cloud"}
 		for _, from := range []Source{&aws{service: cloud}, gcp{cloud}, &azure{service: cloud}, file(notice)} {
-			n, err := look(t.Context(), from)
+			n, err := poll(t.Context(), from)
 			if err == nil && n.GoneAt.IsZero() != (n.Reason == "") || len(n.Reason) > maxReasonBytes {
 				t.Errorf("%T makes of %q the notice %+v", from, text, n)
 			}

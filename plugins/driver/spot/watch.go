@@ -13,13 +13,13 @@ import (
 
 const (
 	// pollInterval is much shorter than the shortest notice period, which is 30 s.
-	lookEvery = time.Second
+	pollInterval = time.Second
 	// pollTimeout limits one poll.
-	lookTimeout = 5 * time.Second
+	pollTimeout = 5 * time.Second
 	// shortNotice is the minimum notice period of clouds whose notices have no time.
 	shortNotice = 30 * time.Second
 	// maxResponseBytes limits the size of a service's response, and of a notice file.
-	maxAnswerBytes = 1 << 20
+	maxResponseBytes = 1 << 20
 	// maxReasonBytes limits the length of the reason, which is sent to gangd with each hello.
 	maxReasonBytes = 1 << 10
 )
@@ -29,12 +29,12 @@ type Notice struct {
 	GoneAt time.Time
 	Reason string
 	// estimated is true if the source gave no time, so that GoneAt is estimated from the time of the poll.
-	reckoned bool
+	estimated bool
 }
 
 // Source is a source of termination notices, which Watch polls.
 type Source interface {
-	look(ctx context.Context, now time.Time) (Notice, error)
+	poll(ctx context.Context, now time.Time) (Notice, error)
 }
 
 // Parse returns the Source for a configuration value: "aws", "gcp", "azure" or "file:/PATH".
@@ -56,22 +56,22 @@ func Parse(s string) (Source, error) {
 
 // Watch polls a source until ctx ends, and calls notify for each change of the notice. While polls fail, the last
 // notice stays in effect.
-func Watch(ctx context.Context, from Source, log hclog.Logger, tell func(Notice)) {
-	tick := time.NewTicker(lookEvery)
+func Watch(ctx context.Context, from Source, log hclog.Logger, notify func(Notice)) {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	var heard Notice
+	var previous Notice
 	failing := false
 	for {
-		n, err := look(ctx, from)
+		n, err := poll(ctx, from)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err != nil && !failing:
 			log.Warn("failed to poll for termination notices; retrying every second", "error", err)
-		case err == nil && n.differs(heard):
+		case err == nil && n.differs(previous):
 			log.Info("termination notice received", "gone_at", n.GoneAt, "reason", n.Reason)
-			heard = n
-			tell(n)
+			previous = n
+			notify(n)
 		}
 		failing = err != nil
 		select {
@@ -82,14 +82,14 @@ func Watch(ctx context.Context, from Source, log hclog.Logger, tell func(Notice)
 	}
 }
 
-func look(ctx context.Context, from Source) (Notice, error) {
-	timeout := lookTimeout
+func poll(ctx context.Context, from Source) (Notice, error) {
+	timeout := pollTimeout
 	if slow, ok := from.(interface{ timeout() time.Duration }); ok {
 		timeout = slow.timeout()
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	n, err := from.look(ctx, time.Now())
+	n, err := from.poll(ctx, time.Now())
 	if err == nil && n.Reason != "" && n.GoneAt.IsZero() {
 		return Notice{}, fmt.Errorf("the node will be terminated at an unspecified time: %.200s", n.Reason)
 	}
@@ -99,7 +99,7 @@ func look(ctx context.Context, from Source) (Notice, error) {
 
 // differs reports whether n is a change from the previous notice. An estimated time that has only moved later is not
 // a change, so the first estimate stays in effect.
-func (n Notice) differs(heard Notice) bool {
-	same := n.GoneAt.Equal(heard.GoneAt) || n.reckoned && !heard.GoneAt.IsZero() && n.GoneAt.After(heard.GoneAt)
-	return n.Reason != heard.Reason || !same
+func (n Notice) differs(previous Notice) bool {
+	same := n.GoneAt.Equal(previous.GoneAt) || n.estimated && !previous.GoneAt.IsZero() && n.GoneAt.After(previous.GoneAt)
+	return n.Reason != previous.Reason || !same
 }

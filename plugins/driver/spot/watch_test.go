@@ -36,7 +36,7 @@ func TestFile(t *testing.T) {
 	if err := os.WriteFile(path, []byte("soon"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := from.look(t.Context(), now); err == nil {
+	if n, err := from.poll(t.Context(), now); err == nil {
 		t.Errorf("soon is %+v", n)
 	}
 	for _, s := range []string{"", "file:relative", "file:", "AWS"} {
@@ -48,12 +48,12 @@ func TestFile(t *testing.T) {
 
 // script is a Source that returns the next notice of a list at each poll, once a second.
 type script struct {
-	said []Notice // a notice with a time but no reason stands for an error
-	next int
+	notices []Notice // a notice with a time but no reason stands for an error
+	next    int
 }
 
-func (s *script) look(context.Context, time.Time) (Notice, error) {
-	n := s.said[min(s.next, len(s.said)-1)]
+func (s *script) poll(context.Context, time.Time) (Notice, error) {
+	n := s.notices[min(s.next, len(s.notices)-1)]
 	s.next++
 	if n.Reason == "" && !n.GoneAt.IsZero() {
 		return Notice{}, errors.New("it does not answer")
@@ -63,24 +63,24 @@ func (s *script) look(context.Context, time.Time) (Notice, error) {
 
 // Each change is reported once. The last notice stays in effect while polls fail, and a time that is estimated again
 // each second is not a change.
-func TestChangesAreToldOnce(t *testing.T) {
+func TestWatch_ReportsEachChangeOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		mute := Notice{GoneAt: now}
+		failed := Notice{GoneAt: now}
 		first := Notice{GoneAt: now, Reason: "a"}
 		moved := Notice{GoneAt: now.Add(time.Hour), Reason: "a"}
-		soon := Notice{GoneAt: now, Reason: "b", reckoned: true}
-		later := Notice{GoneAt: now.Add(time.Second), Reason: "b", reckoned: true}
-		var told []Notice
+		soon := Notice{GoneAt: now, Reason: "b", estimated: true}
+		later := Notice{GoneAt: now.Add(time.Second), Reason: "b", estimated: true}
+		var reported []Notice
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		Watch(ctx, &script{said: []Notice{{}, mute, first, first, mute, first, moved, soon, later, {}, {}}}, hclog.NewNullLogger(), func(n Notice) { told = append(told, n) })
+		Watch(ctx, &script{notices: []Notice{{}, failed, first, first, failed, first, moved, soon, later, {}, {}}}, hclog.NewNullLogger(), func(n Notice) { reported = append(reported, n) })
 		want := []Notice{first, moved, soon, {}}
-		if len(told) != len(want) {
-			t.Fatalf("told %+v, want %+v", told, want)
+		if len(reported) != len(want) {
+			t.Fatalf("told %+v, want %+v", reported, want)
 		}
 		for i := range want {
-			if told[i] != want[i] {
-				t.Errorf("told %+v, want %+v", told[i], want[i])
+			if reported[i] != want[i] {
+				t.Errorf("told %+v, want %+v", reported[i], want[i])
 			}
 		}
 	})

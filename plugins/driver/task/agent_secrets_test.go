@@ -14,7 +14,7 @@ func TestLaneConfig_WithholdsTheNodesCredentialsFromTenants(t *testing.T) {
 		`allow_overrides = ["args"]`: true,
 		``:                           false,
 	} {
-		task := soundTask(t, "command = \"sh\"\nenv { SHARED_TOKEN = \"node\" }\n"+config)
+		task := validTask(t, "command = \"sh\"\nenv { SHARED_TOKEN = \"node\" }\n"+config)
 		for _, name := range append(append(credentials, settings...), "SHARED_TOKEN") {
 			t.Setenv(name, "node")
 			task.Env[name] = "node"

@@ -26,7 +26,7 @@ const (
 )
 
 // defaultConsulAddress is the address of the node's local Consul agent.
-const usualConsul = "127.0.0.1:8500"
+const defaultConsulAddress = "127.0.0.1:8500"
 
 // nodeConfig is the plugin block of a Nomad agent.
 type nodeConfig struct {
@@ -102,7 +102,7 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 		errs = append(errs, fmt.Errorf("max_processes_per_gpu: %d is not between 0 and %d", c.MaxProcessesPerGPU, cgroup.MaxProcesses))
 	}
 	if len(c.GangdAddrs) == 0 && c.ConsulAddr == "" {
-		c.ConsulAddr = usualConsul
+		c.ConsulAddr = defaultConsulAddress
 	}
 	return c, errors.Join(errs...)
 }

@@ -32,16 +32,16 @@ const Name = "gang"
 // or recovered. Everything that must survive a restart is in the lanes' directories, or in the state that Nomad
 // stores for each task.
 type Driver struct {
-	address addressFinder
-	version string
-	log     hclog.Logger
-	events  *eventQueue
-	handles *handle.Set
-	holds   sync.Map // maps task IDs to *uploadHold
-	check   *selfCheck
-	disk    diskpressure.Monitor
-	changed chan struct{} // signals that the hello must be sent again
-	begun   sync.Once     // starts the background work; SetConfig must not, because Nomad also calls it to validate a configuration
+	address   addressFinder
+	version   string
+	log       hclog.Logger
+	events    *eventQueue
+	handles   *handle.Set
+	holds     sync.Map // maps task IDs to *uploadHold
+	check     *selfCheck
+	disk      diskpressure.Monitor
+	changed   chan struct{} // signals that the hello must be sent again
+	startOnce sync.Once     // starts the background work; SetConfig must not, because Nomad also calls it to validate a configuration
 	// uploads is true once the node's uploader runs.
 	uploads atomic.Bool
 
@@ -86,19 +86,19 @@ func (d *Driver) TaskConfigSchema() *schema.Spec { return taskSchema }
 // Fingerprint implements nomadplugin.DriverPlugin. The driver is healthy even if gangd is unreachable. That is safe,
 // because no lane is admitted without gangd.
 func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint)) error {
-	d.begun.Do(func() {
+	d.startOnce.Do(func() {
 		c := d.node()
 		if message := c.removedSettingsError(); message != "" {
 			d.log.Error("ignoring a removed setting", "error", message)
 		}
 		d.recoverAllocDirs(c)
-		go collect(c.StateDir, d.log)
+		go collectGarbage(c.StateDir, d.log)
 		uploader := &spool.Uploader{StateDir: c.StateDir, Changed: func() { mailbox.Notify(d.changed) }, Log: d.log}
 		uploader.OutageTimeout, _ = c.uploadOutageTimeout() // decodeNodeConfig has checked it
 		d.uploads.Store(true)
 		go uploader.Serve(context.WithoutCancel(ctx))
 		go d.check.watch(context.WithoutCancel(ctx), c.StateDir)
-		go d.beat(context.WithoutCancel(ctx), c, uploader)
+		go d.heartbeat(context.WithoutCancel(ctx), c, uploader)
 	})
 	fingerprint := plugin.Fingerprint{
 		Health: plugin.HealthHealthy, Description: "Healthy",
@@ -161,14 +161,14 @@ func (d *Driver) add(t *task) {
 	}
 	d.tasks[t.id] = t
 	ctx, cancel := context.WithCancel(context.Background())
-	t.forget = cancel
+	t.stopFollowing = cancel
 	go t.follow(ctx, d.events.put)
 }
 
 func (d *Driver) remove(t *task) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	t.forget()
+	t.stopFollowing()
 	delete(d.tasks, t.id)
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // The newest events reach Nomad, and the number of dropped events is logged once.
-func TestEventsThatFoundNoRoomAreLogged(t *testing.T) {
+func TestEventQueue_LogsDroppedEvents(t *testing.T) {
 	var log bytes.Buffer
 	m := newEventQueue(hclog.New(&hclog.LoggerOptions{Output: &log}))
 	for i := range maxQueuedEvents + 3 {

@@ -45,7 +45,7 @@ func FuzzBlock(f *testing.F) {
 		if err != nil || strings.Contains(string(kept), "${") || strings.Contains(string(kept), "%{") {
 			return // only the node knows the value of a variable
 		}
-		settings, faults := taskconfig.Review(block)
+		settings, problems := taskconfig.Review(block)
 		c := taskconfig.Default()
 		sent, err := plugintest.ParseBlock(taskSchema, kept)
 		if err == nil {
@@ -53,8 +53,8 @@ func FuzzBlock(f *testing.F) {
 		}
 		own, more := c.Settings()
 		strict := strings.Contains(string(kept), "null") || strings.Contains(string(kept), `"//"`)
-		if refused := err != nil || len(more) > 0; refused && len(faults) == 0 || !refused && len(faults) > 0 && !strict {
-			t.Errorf("%s: gangd finds %v, the driver %v, %v", kept, faults, err, more)
+		if refused := err != nil || len(more) > 0; refused && len(problems) == 0 || !refused && len(problems) > 0 && !strict {
+			t.Errorf("%s: gangd finds %v, the driver %v, %v", kept, problems, err, more)
 		} else if !refused && !reflect.DeepEqual(own, settings) {
 			t.Errorf("%s: to gangd it is %+v, to the driver %+v", kept, settings, own)
 		}

@@ -17,7 +17,7 @@ func TestLaneNamespace_Check(t *testing.T) {
 	} {
 		n := newLaneNamespace()
 		for _, announced := range c.leaders {
-			n.learn(announced)
+			n.set(announced)
 		}
 		if err := n.check(t.Context(), "gpu"); (err == nil) != c.allowed {
 			t.Errorf("%s: got %v", name, err)

@@ -42,7 +42,7 @@ func (n *notices) put(newest spot.Notice) {
 }
 
 // current returns the notice to send to gangd now, or nil if there is none.
-func (n *notices) present(now time.Time) *linkpb.SpotNotice {
+func (n *notices) current(now time.Time) *linkpb.SpotNotice {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.newest.GoneAt.IsZero() {

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	reaskFirst = 20 * time.Millisecond
-	reaskLimit = time.Second
+	retryFirst = 20 * time.Millisecond
+	retryLimit = time.Second
 	// stopMargin is how long a keeper may take beyond the timeout of a stop.
 	stopMargin = 3 * time.Second
 	// clearTimeout is how long killed processes may take to exit.
@@ -43,7 +43,7 @@ type task struct {
 	allocDir          allocdir.Dir
 	keeper            process.Ref
 	startedAt         time.Time
-	forget            context.CancelFunc // stops follow
+	stopFollowing     context.CancelFunc // stops follow
 	stopReason        string             // empty if Nomad stops the task
 
 	// stopRequested is true once Nomad has requested a stop.
@@ -84,7 +84,7 @@ func (t *task) describeLoss() string {
 
 // wait returns when the lane has ended. If the keeper was lost, it kills the remaining processes.
 func (t *task) wait(ctx context.Context) (lane.Exit, error) {
-	for delays := retry.Exponential(reaskFirst, reaskLimit); ; {
+	for delays := retry.Exponential(retryFirst, retryLimit); ; {
 		reply, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpWait})
 		if err == nil && reply.Exit != nil {
 			return *reply.Exit, nil
@@ -120,7 +120,7 @@ func (t *task) follow(ctx context.Context, put func(plugin.TaskEvent)) {
 		last = e.Sequence
 		put(plugin.TaskEvent{TaskID: t.id, AllocID: t.allocID, TaskName: t.name, At: e.At, Message: e.Message})
 	}
-	for delays := retry.Exponential(reaskFirst, reaskLimit); ; {
+	for delays := retry.Exponential(retryFirst, retryLimit); ; {
 		err := t.dir.Follow(ctx, each)
 		if ctx.Err() != nil {
 			return

@@ -87,7 +87,7 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	} else {
 		setUserEnv(c.Env, task.User, c.TaskDir)
 	}
-	settings, faults := own.Settings()
+	settings, invalid := own.Settings()
 	if c.RunAsTenant || settings.Overrides != nil {
 		dropAgentSecrets(c.Env)
 	}
@@ -111,7 +111,7 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	if own.Command != "" {
 		check(setProgram(&c, own))
 	}
-	for _, f := range faults {
+	for _, f := range invalid {
 		check("config."+f.Attribute, errors.New(f.Problem))
 	}
 	c.KillGrace = settings.KillGrace

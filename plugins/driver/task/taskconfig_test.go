@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-func soundTask(t *testing.T, hcl string) plugin.TaskConfig {
+func validTask(t *testing.T, hcl string) plugin.TaskConfig {
 	t.Helper()
 	return plugin.TaskConfig{
 		ID: "a/member/1", Name: "member", AllocDir: t.TempDir(),
@@ -27,8 +27,8 @@ func soundTask(t *testing.T, hcl string) plugin.TaskConfig {
 	}
 }
 
-func TestALaneFromATask(t *testing.T) {
-	task := soundTask(t, `
+func TestLaneConfig_FromATask(t *testing.T) {
+	task := validTask(t, `
 		command = "sh"
 		args = ["-c", "true"]
 		env { B = "config" }
@@ -51,7 +51,7 @@ func TestALaneFromATask(t *testing.T) {
 
 func TestLaneConfig_MemoryLimit(t *testing.T) {
 	for memoryMax, want := range map[int64]int64{0: 64 << 20, 128: 128 << 20, plugin.MemoryNoLimit: 0} {
-		task := soundTask(t, `command = "sh"`)
+		task := validTask(t, `command = "sh"`)
 		task.Resources = plugin.Resources{MemoryMiB: 64, MemoryMaxMiB: memoryMax}
 		if c, err := laneConfig(task, lane.Node{}); err != nil || c.MemoryBytes != want {
 			t.Errorf("memory_max = %d: got %d bytes, %v; want %d", memoryMax, c.MemoryBytes, err, want)
@@ -60,7 +60,7 @@ func TestLaneConfig_MemoryLimit(t *testing.T) {
 }
 
 func TestLaneConfig_Topology(t *testing.T) {
-	task := soundTask(t, "command = \"sh\"\nnuma = \"off\"\nvisible_devices = \"uuid\"")
+	task := validTask(t, "command = \"sh\"\nnuma = \"off\"\nvisible_devices = \"uuid\"")
 	task.DeviceEnv["GANGD_PCI_GPU_a_1"] = "0000:18:00.0"
 	task.Resources.Linux = plugin.LinuxResources{CPUSet: "2,3", CPUSetCgroup: "/cgroup", CPUFraction: 0.5}
 	c, err := laneConfig(task, lane.Node{})
@@ -71,8 +71,8 @@ func TestLaneConfig_Topology(t *testing.T) {
 }
 
 // The launcher is a program on the node, whereas the command may be in an image.
-func TestALauncherGoesInFront(t *testing.T) {
-	c, err := laneConfig(soundTask(t, `
+func TestLaneConfig_PrependsTheLauncher(t *testing.T) {
+	c, err := laneConfig(validTask(t, `
 		launcher = ["env", "-u", "A"]
 		command  = "/opt/venv/bin/python"
 		args     = ["-u", "render.py"]
@@ -81,14 +81,14 @@ func TestALauncherGoesInFront(t *testing.T) {
 		!slices.Equal(c.Args, []string{"-u", "A", "/opt/venv/bin/python", "-u", "render.py"}) {
 		t.Errorf("%s %q, %v", c.Command, c.Args, err)
 	}
-	_, err = laneConfig(soundTask(t, "launcher = [\"no-such-launcher\"]\ncommand = \"sh\""), lane.Node{})
+	_, err = laneConfig(validTask(t, "launcher = [\"no-such-launcher\"]\ncommand = \"sh\""), lane.Node{})
 	if err == nil || !strings.Contains(err.Error(), `config.launcher: "no-such-launcher" not found in PATH`) {
 		t.Errorf("a launcher that is not there: %v", err)
 	}
 }
 
 // The GPUs of validTask have the indexes 2 and 10.
-func TestNCCLIsToldTheRailsOfItsGPUs(t *testing.T) {
+func TestLaneConfig_PassesRailsToNCCL(t *testing.T) {
 	many := strings.Split("r0 r1 r2 r3 r4 r5 r6 r7 r8 r9 r1", " ")
 	for name, c := range map[string]struct {
 		hcl   string
@@ -102,15 +102,15 @@ func TestNCCLIsToldTheRailsOfItsGPUs(t *testing.T) {
 		"the template's":        {rails: many, hcl: `env { NCCL_IB_HCA = "^mlx5_9" }`, want: "^mlx5_9"},
 		"the template has none": {rails: many, hcl: `env { NCCL_IB_HCA = "" }`},
 	} {
-		got, err := laneConfig(soundTask(t, "command = \"sh\"\n"+c.hcl), lane.Node{Rails: c.rails})
+		got, err := laneConfig(validTask(t, "command = \"sh\"\n"+c.hcl), lane.Node{Rails: c.rails})
 		if err != nil || got.Env["NCCL_IB_HCA"] != c.want {
 			t.Errorf("%s: %q, %v; want %q", name, got.Env["NCCL_IB_HCA"], err, c.want)
 		}
 	}
 }
 
-func TestCommandsBelowTheTask(t *testing.T) {
-	task := soundTask(t, `command = "local/run.sh"`)
+func TestLaneConfig_CommandInTheTaskDir(t *testing.T) {
+	task := validTask(t, `command = "local/run.sh"`)
 	if err := os.MkdirAll(filepath.Join(task.TaskDir(), "local"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -129,11 +129,11 @@ func TestCommandsBelowTheTask(t *testing.T) {
 	}
 }
 
-func TestFaultsAreToldByTheField(t *testing.T) {
+func TestLaneConfig_ErrorsNameTheField(t *testing.T) {
 	for name, c := range map[string]struct {
-		hcl   string
-		spoil func(*plugin.TaskConfig)
-		want  string
+		hcl     string
+		corrupt func(*plugin.TaskConfig)
+		want    string
 	}{
 		"processes":     {hcl: `processes = "core"`, want: `config.processes: "core" is neither "gpu" nor "node"`},
 		"protocol":      {hcl: `protocol = "mpi"`, want: `config.protocol: "mpi" is neither "gangd" nor "none"`},
@@ -141,19 +141,19 @@ func TestFaultsAreToldByTheField(t *testing.T) {
 		"long grace":    {hcl: `kill_grace = "1h"`, want: `config.kill_grace: "1h" is not between 0s and 10m0s`},
 		"ready_timeout": {hcl: `ready_timeout = "0s"`, want: `config.ready_timeout: "0s" is not between`},
 		"two at once":   {hcl: "processes = \"x\"\nprotocol = \"y\"", want: "config.processes: \"x\" is neither \"gpu\" nor \"node\"\nconfig.protocol: \"y\""},
-		"Apptainer's bind": {hcl: `image = "registry.example/wan:1"`, spoil: func(t *plugin.TaskConfig) { t.Env["APPTAINER_BIND"] = "/data" },
+		"Apptainer's bind": {hcl: `image = "registry.example/wan:1"`, corrupt: func(t *plugin.TaskConfig) { t.Env["APPTAINER_BIND"] = "/data" },
 			want: "env: images do not run under Apptainer: replace APPTAINER_BIND with volume and volume_mount blocks"},
-		"no lane":     {spoil: func(t *plugin.TaskConfig) { t.Env = nil }, want: "meta.gangd_lane: "},
-		"no GPUs":     {spoil: func(t *plugin.TaskConfig) { t.DeviceEnv = nil }, want: "device: the task has no GPU"},
-		"mangled GPU": {spoil: func(t *plugin.TaskConfig) { t.DeviceEnv["GANGD_GPU_GPU_c"] = "GPU-c" }, want: `device: the variable GANGD_GPU_GPU_c = "GPU-c"`},
-		"same index":  {spoil: func(t *plugin.TaskConfig) { t.DeviceEnv["GANGD_GPU_GPU_c"] = "2:GPU-c" }, want: "both have index 2"},
-		"user":        {spoil: func(t *plugin.TaskConfig) { t.User = "no-such-user" }, want: `user: user "no-such-user"`},
-		"bridge":      {spoil: func(t *plugin.TaskConfig) { t.NetworkNamespace = "/var/run/netns/x" }, want: "network.mode: "},
+		"no lane":     {corrupt: func(t *plugin.TaskConfig) { t.Env = nil }, want: "meta.gangd_lane: "},
+		"no GPUs":     {corrupt: func(t *plugin.TaskConfig) { t.DeviceEnv = nil }, want: "device: the task has no GPU"},
+		"mangled GPU": {corrupt: func(t *plugin.TaskConfig) { t.DeviceEnv["GANGD_GPU_GPU_c"] = "GPU-c" }, want: `device: the variable GANGD_GPU_GPU_c = "GPU-c"`},
+		"same index":  {corrupt: func(t *plugin.TaskConfig) { t.DeviceEnv["GANGD_GPU_GPU_c"] = "2:GPU-c" }, want: "both have index 2"},
+		"user":        {corrupt: func(t *plugin.TaskConfig) { t.User = "no-such-user" }, want: `user: user "no-such-user"`},
+		"bridge":      {corrupt: func(t *plugin.TaskConfig) { t.NetworkNamespace = "/var/run/netns/x" }, want: "network.mode: "},
 	} {
 		t.Run(name, func(t *testing.T) {
-			task := soundTask(t, "command = \"sh\"\n"+c.hcl)
-			if c.spoil != nil {
-				c.spoil(&task)
+			task := validTask(t, "command = \"sh\"\n"+c.hcl)
+			if c.corrupt != nil {
+				c.corrupt(&task)
 			}
 			_, err := laneConfig(task, lane.Node{})
 			if err == nil || !strings.Contains(err.Error(), c.want) {
@@ -161,7 +161,7 @@ func TestFaultsAreToldByTheField(t *testing.T) {
 			}
 		})
 	}
-	task := soundTask(t, `command = "no-such-program"`)
+	task := validTask(t, `command = "no-such-program"`)
 	if _, err := laneConfig(task, lane.Node{}); err == nil || !strings.Contains(err.Error(), `config.command: "no-such-program" not found in PATH`) {
 		t.Errorf("a command that is not there: %v", err)
 	}
@@ -199,13 +199,13 @@ func TestNodeConfig(t *testing.T) {
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", hcl, err, want)
 		}
-		if hcl == "" && (c.ConsulAddr != usualConsul || c.StateDir != "/run/gangd" || c.BeatMillis != 500) {
+		if hcl == "" && (c.ConsulAddr != defaultConsulAddress || c.StateDir != "/run/gangd" || c.BeatMillis != 500) {
 			t.Errorf("without configuration: %+v", c)
 		}
 	}
 }
 
-func TestKeepersAreToldHowToFindGangd(t *testing.T) {
+func TestNodeConfig_PassesGangdAddressesToKeepers(t *testing.T) {
 	c, err := decodeNodeConfig(plugintest.Config(t, nodeSchema, `
 		gangd_addrs    = ["10.0.0.1:4751"]
 		consul_addr    = "10.0.0.2:8500"
@@ -225,9 +225,9 @@ func TestKeepersAreToldHowToFindGangd(t *testing.T) {
 }
 
 // If the template sets no ready_timeout, only gangd ends a gang that loads for too long.
-func TestALaneWithoutATimeoutOfItsOwnWaitsForGangd(t *testing.T) {
+func TestLaneConfig_DefaultReadyTimeoutIsTheMaximum(t *testing.T) {
 	for hcl, want := range map[string]time.Duration{"": 24 * time.Hour, `ready_timeout = "20m"`: 20 * time.Minute} {
-		c, err := laneConfig(soundTask(t, "command = \"sh\"\n"+hcl), lane.Node{})
+		c, err := laneConfig(validTask(t, "command = \"sh\"\n"+hcl), lane.Node{})
 		if err != nil || c.ReadyTimeout != want {
 			t.Errorf("%s: the keeper waits for %s, want %s (%v)", hcl, c.ReadyTimeout, want, err)
 		}
@@ -235,9 +235,9 @@ func TestALaneWithoutATimeoutOfItsOwnWaitsForGangd(t *testing.T) {
 }
 
 // If several variables are invalid, the same one is reported each time.
-func TestFaultsOfGPUsAreToldInOneOrder(t *testing.T) {
+func TestGPUsOf_ErrorIsDeterministic(t *testing.T) {
 	for range 20 {
-		task := soundTask(t, `command = "sh"`)
+		task := validTask(t, `command = "sh"`)
 		for _, name := range []string{"c", "a", "b"} {
 			task.DeviceEnv[gpuPrefix+name] = "none"
 		}

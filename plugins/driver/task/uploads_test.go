@@ -31,7 +31,7 @@ func TestUploadHold_EndsWithTheUploads(t *testing.T) {
 					t.Errorf("%s: %v", name, err)
 				}
 			}
-			config := soundTask(t, "await_uploads = true")
+			config := validTask(t, "await_uploads = true")
 			started, err := New("", hclog.NewNullLogger()).StartTask(t.Context(), config)
 			d := New("", hclog.NewNullLogger())
 			state := t.TempDir()

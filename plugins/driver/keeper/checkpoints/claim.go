@@ -120,7 +120,7 @@ func (c *claim) lock() bool {
 
 func (c *claim) vacate() error {
 	if from := readHolder(c.path).Home; from != (home{}) {
-		return from.recall(c.path)
+		return from.moveBack(c.path)
 	}
 	return os.RemoveAll(c.path)
 }

@@ -43,7 +43,7 @@ func (u *Uploader) Collect(ctx context.Context, a machine.Collect, ranks []*proc
 	u.release = make(chan machine.Release, 1)
 	request := saveRequest{ranks: ranks, order: a, gone: make([]bool, len(ranks)), chosen: machine.CheckpointSettings(u.Lane, a.Run).Chosen}
 	c := &collection{Collect: a, Dirs: u.dirs.Load(), post: u.Post, log: u.Log, release: u.release, request: request}
-	u.uploads.begin(ctx, func(ctx context.Context) {
+	u.uploads.start(ctx, func(ctx context.Context) {
 		shards := make([]*linkpb.Shard, len(ranks))
 		err := c.run(ctx, shards)
 		for local, shard := range shards {
@@ -76,8 +76,8 @@ func (c *collection) run(ctx context.Context, shards []*linkpb.Shard) error {
 }
 
 // scanBusy scans all directories, and describes a file that is being written, if any.
-func (c *collection) look() (busy string, err error) {
-	c.request.noteExits() // first, so that the files of an exited rank are seen in their final state
+func (c *collection) scanBusy() (busy string, err error) {
+	c.request.recordExits() // first, so that the files of an exited rank are seen in their final state
 	now := time.Now()
 	isOpen, err := c.scan(now)
 	if err != nil {
@@ -96,7 +96,7 @@ func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (re
 		c.reported = status
 		c.post(status)
 	}
-	wait := time.Until(c.restUntil)
+	wait := time.Until(c.nextScanAt)
 	if status.Idle {
 		wait = max(wait, idleScanInterval)
 	}
@@ -123,7 +123,7 @@ func (c *collection) signal(ctx context.Context) error {
 		for _, dir := range c.node.Dirs {
 			dir.DetectBackground(c.Run.GetWorld() == 1)
 		}
-		busy, err := c.look()
+		busy, err := c.scanBusy()
 		err = errors.Join(err, ctx.Err())
 		if err != nil {
 			return err
@@ -163,7 +163,7 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 				dir.DetectLogs()
 			}
 		}
-		busy, err := c.look()
+		busy, err := c.scanBusy()
 		if err != nil {
 			return err
 		}
@@ -193,7 +193,7 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 func (c *collection) status() machine.SaveObserved {
 	s := machine.SaveObserved{Exited: c.request.exited(), Crash: c.request.crash()}
 	s.Status = c.node.Status(savedir.Query{
-		Due: c.request.answerDue(), Ended: c.request.endedAt,
+		Due: c.request.responseDue(), Ended: c.request.endedAt,
 		Finished: c.request.finished(),
 		Exited:   func(dir *savedir.Dir) bool { return c.request.exited(c.ranksOf(dir)...) },
 	})

@@ -58,8 +58,8 @@ type Dirs struct {
 	// removalsStep is the last checkpoint whose removals were applied.
 	removalsStep int
 	// nextScanAt is the earliest time at which the next scan may start.
-	restUntil time.Time
-	pace      scanPace
+	nextScanAt time.Time
+	pace       scanPace
 }
 
 // OpenDirs prepares the directories of a run, once its checkpoint is downloaded.
@@ -152,7 +152,7 @@ func (c *Dirs) Expose(spawner *process.Spawner, local int, setTemp bool) map[str
 
 // scan reads all directories. It returns a function that reports whether a file is open for writing. The caller holds mu.
 func (c *Dirs) scan(now time.Time) (isOpen func(process.FileID) bool, err error) {
-	defer func() { c.restUntil = now.Add(max(c.pace.next(time.Since(now)), c.scanInterval())) }()
+	defer func() { c.nextScanAt = now.Add(max(c.pace.next(time.Since(now)), c.scanInterval())) }()
 	open := sync.OnceValue(func() map[process.FileID]bool { return process.OpenForWriting(c.processes()) })
 	isOpen = func(f process.FileID) bool { return open()[f] }
 	changes, err := c.node.Scan(now, isOpen)
@@ -174,7 +174,7 @@ func (c *Dirs) scanInterval() time.Duration {
 func (c *Dirs) watch(ctx context.Context) {
 	for retry.Sleep(ctx, c.scanInterval()) == nil {
 		c.mu.Lock()
-		if now := time.Now(); !now.Before(c.restUntil) {
+		if now := time.Now(); !now.Before(c.nextScanAt) {
 			_ = c.member.accessor.Do(func() error {
 				_, err := c.scan(now)
 				return err

@@ -17,14 +17,14 @@ func TestUploader_ClosesWhileTheStoreHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	blobtest.Hang(t, dir)
-	var answer machine.Event
-	u := Uploader{Post: func(e machine.Event) { answer = e }}
+	var event machine.Event
+	u := Uploader{Post: func(e machine.Event) { event = e }}
 	u.Commit(t.Context(), machine.Commit{
 		Run:   &linkpb.Run{Gang: "sea-1", Attempt: 1, BlobUrl: blob.WithID("file://"+dir, id)},
 		Order: &linkpb.Commit{Step: 1},
 	})
 	u.Close()
-	if committed, ok := answer.(machine.Committed); !ok || committed.Err == nil {
-		t.Errorf("got %+v, want a failed commit", answer)
+	if committed, ok := event.(machine.Committed); !ok || committed.Err == nil {
+		t.Errorf("got %+v, want a failed commit", event)
 	}
 }

@@ -199,7 +199,7 @@ func (g *preemptedGang) moveToNewNodes() {
 	}
 }
 
-func TestLocalSave_HasNothingThatTheProgramWritesAfterwards(t *testing.T) {
+func TestLocalSave_ExcludesLaterWrites(t *testing.T) {
 	const save = "printf 1 >model; printf 1 >optimizer; printf a >train.log; ln -s model latest"
 	for _, afterwards := range []string{
 		"true",
@@ -251,7 +251,7 @@ func TestLocalSave_IsResumableUnlessAMemberNeedsTheFilesOfAnother(t *testing.T) 
 	}
 }
 
-func TestLocalSave_HasNothingThatTheResumedProgramWrites(t *testing.T) {
+func TestLocalSave_ExcludesWritesOfTheResumedProgram(t *testing.T) {
 	g := newPreemptedGang(t, 1, gang.LayoutMerged)
 	g.preempt(0, "printf 1 >model; printf a >train.log", "true")
 	guard := localsave.GuardSave(g.save(0).Dir)

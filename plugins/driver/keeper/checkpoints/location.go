@@ -65,7 +65,7 @@ func Purge(c lane.Config) error {
 		extension := filepath.Ext(entry.Name())
 		run := filepath.Join(taskdir.Checkpoints, strings.TrimSuffix(entry.Name(), extension))
 		from := home{Task: c.TaskDir, Run: run, Name: strings.TrimPrefix(extension, ".")}
-		errs = append(errs, from.recall(filepath.Join(sources, entry.Name())))
+		errs = append(errs, from.moveBack(filepath.Join(sources, entry.Name())))
 	}
 	errs = append(errs, os.RemoveAll(sources))
 	for _, path := range claimedPaths(namedPathsDir(c)) {
@@ -91,7 +91,7 @@ func (h home) moveTo(path string) error {
 
 // moveBack moves the directory at path, if there is one, back to its home. If the home was deleted, it deletes the
 // directory too.
-func (h home) recall(path string) error {
+func (h home) moveBack(path string) error {
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

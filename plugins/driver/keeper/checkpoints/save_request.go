@@ -21,7 +21,7 @@ const (
 	handlerInterval = 5 * time.Second
 	// fallbackTimeout is how long a program that saves on its own schedule has to begin a save after a fallback
 	// SIGTERM. Lightning, for example, handles that signal only to exit.
-	fallbackPatience = 3 * time.Second
+	fallbackTimeout = 3 * time.Second
 )
 
 // saveRequest signals the processes of a member to save, and tracks their exits. Its slices are indexed by local rank.
@@ -44,7 +44,7 @@ type saveRequest struct {
 
 func (q *saveRequest) rank(local int) int { return int(q.order.Run.GetFirstRank()) + local }
 
-func (q *saveRequest) noteExits() {
+func (q *saveRequest) recordExits() {
 	for local, child := range q.ranks {
 		exited := child.Exited()
 		if exited && !q.gone[local] && q.state.Signalled {
@@ -64,7 +64,7 @@ func (q *saveRequest) exited(locals ...int) bool {
 
 // findWorkers returns the workers of each rank. It fails unless every worker of every running rank handles the signal.
 func (q *saveRequest) findWorkers(signal syscall.Signal) ([][]process.Ref, error) {
-	q.noteExits()
+	q.recordExits()
 	if q.order.Withheld&(1<<signal) != 0 {
 		return nil, fmt.Errorf("%s killed a rank in an earlier attempt", unix.SignalName(signal))
 	}
@@ -135,8 +135,8 @@ func (q *saveRequest) watchForHandlers() {
 }
 
 // responseDue reports whether the program may still begin a save in response to the signal.
-func (q *saveRequest) answerDue() bool {
-	declined := q.exited() || q.order.SelfSaving && time.Since(q.sentAt) > fallbackPatience
+func (q *saveRequest) responseDue() bool {
+	declined := q.exited() || q.order.SelfSaving && time.Since(q.sentAt) > fallbackTimeout
 	return q.state.Signalled && !(q.fallback && declined)
 }
 

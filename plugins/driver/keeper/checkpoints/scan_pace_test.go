@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestScanPace_RestsForALargeDirectoryButNotForABlockedScan(t *testing.T) {
+func TestScanPace_BacksOffForALargeDirectoryButNotForABlockedScan(t *testing.T) {
 	const fast, slow = time.Millisecond, time.Second
 	for _, c := range []struct {
 		scans []time.Duration

@@ -50,7 +50,7 @@ func (c *Dirs) place(ctx context.Context, rank int, post func(machine.Event)) (s
 
 func (m member) moveForEngine(rank int) error {
 	source := m.engineSource(rank)
-	if err := makePassable(filepath.Dir(source)); err != nil {
+	if err := makeTraversable(filepath.Dir(source)); err != nil {
 		return err
 	}
 	return m.home(rank).moveTo(source)
@@ -64,7 +64,7 @@ func (c *Dirs) releasePaths() error {
 	}
 	c.claims = nil
 	for rank := range c.paths {
-		errs = append(errs, c.member.home(rank).recall(c.member.engineSource(rank)))
+		errs = append(errs, c.member.home(rank).moveBack(c.member.engineSource(rank)))
 	}
 	return errors.Join(errs...)
 }
@@ -75,7 +75,7 @@ func (c *Dirs) linkNamedPath(ctx context.Context, rank int, post func(machine.Ev
 	if err != nil {
 		return "", err
 	}
-	if err := makePassable(path); err != nil {
+	if err := makeTraversable(path); err != nil {
 		return "", err
 	}
 	c.linked = true
@@ -104,7 +104,7 @@ func (c *Dirs) moveToNamedPath(ctx context.Context, rank int, post func(machine.
 // never for another gang.
 func (c *Dirs) claimNamedPath(ctx context.Context, rank int, from home, post func(machine.Event)) (string, error) {
 	m := &c.member
-	if err := makePassable(namedPathsDir(m.lane)); err != nil {
+	if err := makeTraversable(namedPathsDir(m.lane)); err != nil {
 		return "", err
 	}
 	var taken *claim
@@ -126,7 +126,7 @@ func (c *Dirs) claimNamedPath(ctx context.Context, rank int, from home, post fun
 }
 
 // makeTraversable creates a directory that other users can traverse but not list, regardless of the umask.
-func makePassable(dir string) error {
+func makeTraversable(dir string) error {
 	if err := os.MkdirAll(dir, 0o711); err != nil {
 		return err
 	}

@@ -134,13 +134,13 @@ func TestNamedPath_InheritedUnlessInUse(t *testing.T) {
 	m := newRootlessMachine(t)
 	source, want := m.start(attemptOf("a", 1, 0), Restored{})
 	source.close()
-	heir, got := m.start(attemptOf("b", 1, 0), Restored{pathName: source.member.pathName})
-	defer heir.close()
+	successor, got := m.start(attemptOf("b", 1, 0), Restored{pathName: source.member.pathName})
+	defer successor.close()
 	if got != want {
 		t.Errorf("the path changed from %s to %s", want, got)
 	}
-	rival, _ := m.start(attemptOf("c", 1, 0), Restored{pathName: source.member.pathName})
-	defer rival.close()
-	m.checkLocated(heir)
-	m.checkLocated(rival)
+	concurrent, _ := m.start(attemptOf("c", 1, 0), Restored{pathName: source.member.pathName})
+	defer concurrent.close()
+	m.checkLocated(successor)
+	m.checkLocated(concurrent)
 }

@@ -47,7 +47,7 @@ type Uploader struct {
 
 // Upload uploads a runner's shard. The file is removed once it is durable, or no longer needed.
 func (u *Uploader) Upload(ctx context.Context, a machine.Upload) {
-	u.uploads.begin(ctx, func(ctx context.Context) {
+	u.uploads.start(ctx, func(ctx context.Context) {
 		e := machine.Uploaded{Attempt: a.Shard.Attempt, Step: a.Shard.I, Local: a.Local}
 		rank := int(a.Run.GetFirstRank()) + a.Local
 		if shard, err := storeShard(ctx, a, rank, u.Lane.TaskDir); err != nil {
@@ -61,23 +61,23 @@ func (u *Uploader) Upload(ctx context.Context, a machine.Upload) {
 
 // Commit publishes a manifest, and prunes older checkpoints.
 func (u *Uploader) Commit(ctx context.Context, a machine.Commit) {
-	u.commits.begin(ctx, func(ctx context.Context) {
+	u.commits.start(ctx, func(ctx context.Context) {
 		u.Post(machine.Committed{Attempt: machine.AttemptOf(a.Run), Step: a.Order.GetStep(), Err: u.commit(ctx, a)})
 	})
 }
 
 // CancelUploads cancels the uploads and, if a.Commits is set, the commits.
 func (u *Uploader) GiveUp(a machine.GiveUp) {
-	u.uploads.giveUp()
+	u.uploads.cancelAll()
 	if a.Commits {
-		u.commits.giveUp()
+		u.commits.cancelAll()
 	}
 }
 
 // Close cancels all transfers and waits for them.
 func (u *Uploader) Close() {
-	u.uploads.end()
-	u.commits.end()
+	u.uploads.cancelAndWait()
+	u.commits.cancelAndWait()
 }
 
 func pointOf(run *linkpb.Run, step int) checkpoint.Point {
@@ -144,7 +144,7 @@ type transfers struct {
 }
 
 // start starts a transfer in the background.
-func (t *transfers) begin(ctx context.Context, transfer func(context.Context)) {
+func (t *transfers) start(ctx context.Context, transfer func(context.Context)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ctx == nil {
@@ -154,7 +154,7 @@ func (t *transfers) begin(ctx context.Context, transfer func(context.Context)) {
 	t.running.Go(func() { transfer(ctx) })
 }
 
-func (t *transfers) giveUp() {
+func (t *transfers) cancelAll() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ctx != nil {
@@ -164,8 +164,8 @@ func (t *transfers) giveUp() {
 }
 
 // cancelAndWait cancels all transfers and waits for them. No transfer may start meanwhile.
-func (t *transfers) end() {
-	t.giveUp()
+func (t *transfers) cancelAndWait() {
+	t.cancelAll()
 	t.running.Wait()
 }
 

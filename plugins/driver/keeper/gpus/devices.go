@@ -19,7 +19,7 @@ import (
 
 // defaultDevices are the devices that every lane may open. None of them gives access to a particular GPU. The numbers
 // are from Linux's devices.txt.
-var usualDevices = []cgroup.Device{
+var defaultDevices = []cgroup.Device{
 	{Major: 1, Minor: 3},                            // null
 	{Major: 1, Minor: 5},                            // zero
 	{Major: 1, Minor: 7},                            // full
@@ -103,17 +103,17 @@ func (h Hook) devices(c lane.Config, more []string) ([]cgroup.Device, error) {
 // devicesOf returns the devices that a lane's ranks may open, given the minor numbers of its GPUs and the glob
 // patterns of additional device files. root is the root of the node's file system.
 func devicesOf(root string, minors []int, more []string) ([]cgroup.Device, error) {
-	devices := slices.Clone(usualDevices)
+	devices := slices.Clone(defaultDevices)
 	if uvm, err := devfiles.Host(root).Major(devfiles.UVM); err == nil {
 		devices = append(devices, cgroup.Device{Major: uvm, Minor: cgroup.AnyMinor})
 	}
 	for _, minor := range minors {
 		devices = append(devices, cgroup.Device{Major: devfiles.NVIDIAMajor, Minor: uint32(minor)})
-		parts, err := partsOf(root, minor)
+		mig, err := migDevices(root, minor)
 		if err != nil {
 			return nil, err
 		}
-		devices = append(devices, parts...)
+		devices = append(devices, mig...)
 	}
 	for _, pattern := range slices.Concat(sharedDevices, more) {
 		files, err := filepath.Glob(filepath.Join(root, pattern))
@@ -131,8 +131,8 @@ func devicesOf(root string, minors []int, more []string) ([]cgroup.Device, error
 
 // migDevices returns the devices that give access to a GPU's MIG instances. It reads their numbers from the driver's
 // files in /proc.
-func partsOf(root string, minor int) ([]cgroup.Device, error) {
-	var parts []cgroup.Device
+func migDevices(root string, minor int) ([]cgroup.Device, error) {
+	var devices []cgroup.Device
 	gpu := filepath.Join(root, "proc/driver/nvidia/capabilities", fmt.Sprintf("gpu%d", minor), "mig")
 	for _, pattern := range []string{"gi*/access", "gi*/ci*/access"} {
 		files, err := filepath.Glob(filepath.Join(gpu, pattern))
@@ -154,12 +154,12 @@ func partsOf(root string, minor int) ([]cgroup.Device, error) {
 					if err != nil {
 						return nil, fmt.Errorf("read the device of a MIG instance in %s: %w", file, err)
 					}
-					parts = append(parts, cgroup.Device{Major: major, Minor: uint32(number)})
+					devices = append(devices, cgroup.Device{Major: major, Minor: uint32(number)})
 				}
 			}
 		}
 	}
-	return parts, nil
+	return devices, nil
 }
 
 func deviceAt(path string) (cgroup.Device, bool) {

@@ -32,7 +32,7 @@ func fakeNode(t *testing.T, files map[string]string) string {
 	return root
 }
 
-func TestWhatTheRanksOfALaneMayOpen(t *testing.T) {
+func TestDevicesOf_ListsAllowedDevices(t *testing.T) {
 	root := fakeNode(t, map[string]string{
 		"proc/devices": "Character devices:\n  1 mem\n195 nvidia\n234 nvidia-caps\n508 nvidia-uvm\n\nBlock devices:\n  7 loop\n",
 		"proc/driver/nvidia/capabilities/gpu3/mig/gi1/access":     "DeviceFileMinor: 12\nDeviceFileMode: 292\n",
@@ -53,13 +53,13 @@ func TestWhatTheRanksOfALaneMayOpen(t *testing.T) {
 		{Major: 195, Minor: 5},
 		{Major: 1, Minor: 5}, {Major: 1, Minor: 7},
 	}
-	got = got[len(usualDevices):]
+	got = got[len(defaultDevices):]
 	if !slices.Equal(got, want) {
 		t.Errorf("beside the usual\ngot  %v\nwant %v", got, want)
 	}
 }
 
-func TestDevicesThatCannotBeTold(t *testing.T) {
+func TestDevicesOf_UnknownDevices(t *testing.T) {
 	for want, files := range map[string]map[string]string{
 		"the kernel module nvidia-caps is not loaded": {"proc/devices": "195 nvidia\n", "proc/driver/nvidia/capabilities/gpu3/mig/gi1/access": "DeviceFileMinor: 1\n"},
 		"read the device of a MIG instance in":        {"proc/devices": "9 nvidia-caps\n", "proc/driver/nvidia/capabilities/gpu3/mig/gi1/access": "DeviceFileMinor: x\n"},
@@ -71,7 +71,7 @@ func TestDevicesThatCannotBeTold(t *testing.T) {
 }
 
 func TestViewOf_FurtherGPUs(t *testing.T) {
-	own := append([]cgroup.Device{{Major: devfiles.NVIDIAMajor, Minor: 3}, {Major: devfiles.NVIDIAMajor, Minor: 3}}, usualDevices...)
+	own := append([]cgroup.Device{{Major: devfiles.NVIDIAMajor, Minor: 3}, {Major: devfiles.NVIDIAMajor, Minor: 3}}, defaultDevices...)
 	if got := viewOf(own, 1); got != launch.ViewLane {
 		t.Errorf("with the lane's GPU: got %v", got)
 	}

@@ -64,10 +64,10 @@ func awaitFree(ctx context.Context, open func() (NVML, error), gpus []lane.GPU) 
 	defer cancel()
 	holders := "NVML is not responding"
 	for {
-		answer := make(chan string, 1)
-		go func() { answer <- holdersOf(open, gpus) }()
+		result := make(chan string, 1)
+		go func() { result <- holdersOf(open, gpus) }()
 		select {
-		case holders = <-answer:
+		case holders = <-result:
 			if holders == "" {
 				return nil
 			}
@@ -106,7 +106,7 @@ func holdersOf(open func() (NVML, error), gpus []lane.GPU) string {
 func (h Hook) awaitEarlierLanes(ctx context.Context, d *launch.LaneDraft) error {
 	limit := time.Now().Add(freeTimeout)
 	for {
-		left, err := leftByOthers(d.LaneDir, d.Lane.GPUs)
+		left, err := leftoverProcesses(d.LaneDir, d.Lane.GPUs)
 		if err != nil {
 			d.Log.Warn("failed to check for leftover processes of earlier lanes", "error", err)
 		}
@@ -124,7 +124,7 @@ func (h Hook) awaitEarlierLanes(ctx context.Context, d *launch.LaneDraft) error 
 
 // leftoverProcesses describes the processes of another lane that had one of the GPUs, or returns "". A lane whose
 // exit is recorded has none, because its keeper ended them. If the keeper was killed, the driver plugin ends them.
-func leftByOthers(own lane.Dir, gpus []lane.GPU) (string, error) {
+func leftoverProcesses(own lane.Dir, gpus []lane.GPU) (string, error) {
 	dirs, err := lane.List(filepath.Dir(string(own)))
 	if err != nil {
 		return "", err

@@ -27,7 +27,7 @@ func (f usageFunc) open() (NVML, error) { return f, nil }
 
 var errLost = errors.New("GPU is lost")
 
-func TestWhoHoldsAGPU(t *testing.T) {
+func TestHoldersOf_NamesTheProcesses(t *testing.T) {
 	for _, c := range []struct {
 		of4  gpu.Usage
 		err  error
@@ -51,7 +51,7 @@ func TestWhoHoldsAGPU(t *testing.T) {
 }
 
 // NVML fails temporarily or permanently.
-func TestAGPUThatCannotBeAskedIsNotFree(t *testing.T) {
+func TestAwaitFree_FailedQueryIsNotFree(t *testing.T) {
 	for name, c := range map[string]struct {
 		answers time.Duration // when NVML starts to respond
 		opens   time.Duration // when NVML can be opened
@@ -90,7 +90,7 @@ func TestAGPUThatCannotBeAskedIsNotFree(t *testing.T) {
 }
 
 // A call to NVML that hangs is abandoned.
-func TestNVMLThatDoesNotReturn(t *testing.T) {
+func TestAwaitFree_AbandonsHungNVML(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		unstuck := make(chan struct{})
 		usage := usageFunc(func(string) (gpu.Usage, error) { <-unstuck; return gpu.Usage{}, nil })
@@ -102,7 +102,7 @@ func TestNVMLThatDoesNotReturn(t *testing.T) {
 	})
 }
 
-func TestAnOpenNVMLIsKept(t *testing.T) {
+func TestOpener_CachesNVML(t *testing.T) {
 	open := Opener(lane.Node{NVML: gpu.NVMLMockDGXH100, MockNode: "n1"}, hclog.NewNullLogger())
 	first, err := open()
 	if err != nil {
@@ -114,7 +114,7 @@ func TestAnOpenNVMLIsKept(t *testing.T) {
 }
 
 // This applies only if the GPUs are not simulated.
-func TestWithoutNVMLNothingIsFree(t *testing.T) {
+func TestAwaitFree_FailsWithoutNVML(t *testing.T) {
 	open := Opener(lane.Node{}, hclog.NewNullLogger())
 	if _, err := open(); err == nil {
 		t.Skip("this machine has an NVIDIA driver")

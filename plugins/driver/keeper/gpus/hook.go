@@ -85,12 +85,12 @@ func warnOfLimits(d *launch.LaneDraft) {
 	if _, err := os.Stat("/dev/infiniband"); err == nil { // only RDMA locks much memory
 		_ = unix.Getrlimit(unix.RLIMIT_MEMLOCK, &locked)
 	}
-	for _, lack := range lacks(sharedMiB, locked.Cur) {
+	for _, lack := range limitWarnings(sharedMiB, locked.Cur) {
 		d.Log.Warn(lack)
 	}
 }
 
-func lacks(sharedMiB, lockedBytes uint64) []string {
+func limitWarnings(sharedMiB, lockedBytes uint64) []string {
 	var all []string
 	if sharedMiB < minSharedMiB {
 		all = append(all, fmt.Sprintf("ranks may run out of shared memory: /dev/shm has %d MiB free, and should have %d; remove stale files, or enlarge it with mount -o remount,size=50%% /dev/shm",

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-func TestWhatANodeLacks(t *testing.T) {
+func TestLimitWarnings(t *testing.T) {
 	for _, c := range []struct {
 		sharedMiB, lockedBytes uint64
 		want                   string
@@ -19,7 +19,7 @@ func TestWhatANodeLacks(t *testing.T) {
 		{sharedMiB: 64, lockedBytes: unix.RLIM_INFINITY, want: "/dev/shm has 64 MiB free"},
 		{sharedMiB: 2048, lockedBytes: 8 << 20, want: "they can lock 8192 KiB"},
 	} {
-		got := strings.Join(lacks(c.sharedMiB, c.lockedBytes), "\n")
+		got := strings.Join(limitWarnings(c.sharedMiB, c.lockedBytes), "\n")
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%+v: got %q", c, got)
 		}

@@ -51,7 +51,7 @@ func (l testLane) order(t *testing.T, a machine.Dispatch) runner.Order {
 }
 
 // runWithInput returns a run with an input image, and the directory of its blob store.
-func given(t *testing.T) (run *linkpb.Run, blobs string) {
+func runWithInput(t *testing.T) (run *linkpb.Run, blobs string) {
 	t.Helper()
 	blobs = t.TempDir()
 	store, err := blob.Open(t.Context(), "file://"+blobs)
@@ -68,8 +68,8 @@ func given(t *testing.T) (run *linkpb.Run, blobs string) {
 	}}, blobs
 }
 
-func TestRanksFindWhatTheirGangWasGiven(t *testing.T) {
-	run, _ := given(t)
+func TestInputs_AreAvailableToTheRanks(t *testing.T) {
+	run, _ := runWithInput(t)
 	r := newTestLane(t)
 	path := r.order(t, machine.Dispatch{Run: run}).Inputs["image"]
 	if content, err := os.ReadFile(path); err != nil || string(content) != "a red ball" {
@@ -89,10 +89,10 @@ func TestRanksFindWhatTheirGangWasGiven(t *testing.T) {
 }
 
 // Errors that another attempt would also get are distinguished from transient errors.
-func TestInputsThatCannotBeHad(t *testing.T) {
+func TestInputs_ClassifiesErrors(t *testing.T) {
 	for name, c := range map[string]struct {
-		spoil func(t *testing.T, run *linkpb.Run, blobs string) error
-		never bool
+		corrupt func(t *testing.T, run *linkpb.Run, blobs string) error
+		never   bool
 	}{
 		"it is gone": {func(_ *testing.T, run *linkpb.Run, blobs string) error {
 			return os.Remove(filepath.Join(blobs, run.Inputs["image"].Key))
@@ -115,8 +115,8 @@ func TestInputsThatCannotBeHad(t *testing.T) {
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run, blobs := given(t)
-			if err := c.spoil(t, run, blobs); err != nil {
+			run, blobs := runWithInput(t)
+			if err := c.corrupt(t, run, blobs); err != nil {
 				t.Fatal(err)
 			}
 			_, err := newTestLane(t).PrepareRun(t.Context(), machine.Dispatch{Run: run})

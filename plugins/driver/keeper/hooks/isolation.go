@@ -221,8 +221,11 @@ func findAccount(u gang.UnixUser, name, home string) (account, error) {
 	var err error
 	if numeric {
 		a.credential = &process.Credential{UID: uid, GID: gid}
-	} else if a.credential, err = process.Lookup(string(u)); err != nil {
-		return a, fmt.Errorf("%w; create the account on every node, or change the tenant's user in the agent configuration", err)
+	} else {
+		a.credential, err = process.Lookup(string(u))
+		if err != nil {
+			return a, fmt.Errorf("%w; create the account on every node, or change the tenant's user in the agent configuration", err)
+		}
 	}
 	if a.credential.Privileged() {
 		return a, fmt.Errorf("user %s is root or in the root group; change the tenant's user in the agent configuration", u)

@@ -77,13 +77,13 @@ func TestADependantFindsItsInputs(t *testing.T) {
 }
 
 func TestALostOutputIsBadInput(t *testing.T) {
-	for name, spoil := range map[string]func(string) error{
+	for name, corrupt := range map[string]func(string) error{
 		"missing":   os.Remove,
 		"truncated": func(path string) error { return os.Truncate(path, 512) },
 		"replaced":  func(path string) error { return os.WriteFile(path, bytes.Repeat([]byte("x"), 2560), 0o600) },
 	} {
 		run, archive := dependantRun(t)
-		if err := spoil(archive); err != nil {
+		if err := corrupt(archive); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := newTestLane(t).PrepareRun(t.Context(), machine.Dispatch{Run: run}); !errors.Is(err, machine.ErrInput) {

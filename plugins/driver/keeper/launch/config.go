@@ -211,6 +211,8 @@ func expandCommand(c process.Command) (process.Command, error) {
 			return c, fmt.Errorf("%w: the arguments and environment exceed %d bytes", machine.ErrInput, maxCommandBytes)
 		}
 	}
-	c.Argv, c.Env = slices.Clip(texts[:len(c.Argv)]), texts[len(c.Argv):]
+	argc := len(c.Argv)
+	c.Argv = slices.Clip(texts[:argc])
+	c.Env = texts[argc:]
 	return c, nil
 }

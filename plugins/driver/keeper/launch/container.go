@@ -146,11 +146,11 @@ func (d *LaneDraft) ConfiguredContainerEnv() map[string]string {
 
 // containerEnv returns a container's environment: the lane's variables without those inherited from the node, plus
 // the image's and the gang's.
-func (d *RunDraft) containerEnv(ofLane, ofGang []string) []string {
-	env := envMap(ofLane)
+func (d *RunDraft) containerEnv(laneEnv, gangEnv []string) []string {
+	env := envMap(laneEnv)
 	maps.DeleteFunc(env, func(name, value string) bool {
 		return slices.Contains(d.Lane.Container.HostEnv, name) && value == d.Lane.Env[name] || d.Image.ManyUsers && (name == "USER" || name == "LOGNAME")
 	})
 	env["HOME"] = d.sharedPaths(d.Image.Home())[0]
-	return envList(envMap(slices.Concat(d.Image.Env, envList(env), ofGang)))
+	return envList(envMap(slices.Concat(d.Image.Env, envList(env), gangEnv)))
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-func TestStartError_BlamesWhoChoseTheProgram(t *testing.T) {
+func TestStartError_BlamesGangOnlyForItsOwnProgram(t *testing.T) {
 	for program, want := range map[string]string{
 		"/task/local/gang-files/run.sh": "stat $GANGD_FILES_DIR/run.sh: file does not exist",
 		"/bin/runner":                   "start rank 0: its program is not running: stat /bin/runner: file does not exist",

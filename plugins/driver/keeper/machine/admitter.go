@@ -34,7 +34,7 @@ func (a *admitter) admitted(openedFor *linkpb.Run) {
 
 func (a *admitter) prepare(openedFor *linkpb.Run) {
 	a.status.admit(a.clock.Now(), openedFor)
-	a.out.tell("Admitted by gangd (lane %s): preparing gang %s%s", a.settings.name, openedFor.GetGang(), describeOwner(openedFor))
+	a.out.emit("Admitted by gangd (lane %s): preparing gang %s%s", a.settings.name, openedFor.GetGang(), describeOwner(openedFor))
 	a.out.do(Prepare{For: a.status.preparedFor(), Parking: a.parking.isOffered()})
 }
 
@@ -44,8 +44,8 @@ func (a *admitter) reuse(next *linkpb.Run) {
 		return
 	}
 	a.status.admit(a.clock.Now(), next)
-	a.out.forget()
-	a.transfers.forgetWait()
+	a.out.clearRetained()
+	a.transfers.clearWait()
 	a.out.do(Tell{Message: "Preparing gang " + next.GetGang() + describeOwner(next), Kind: TellIdle})
 	a.out.do(Prepare{For: a.status.preparedFor(), Again: true})
 }
@@ -72,11 +72,11 @@ func (a *admitter) begin(order *linkpb.KeeperOrder, run *linkpb.Run) {
 		a.out.refuse(order, why)
 		return
 	}
-	r := newRun(a.clock.Now(), ofProcesses(run, a.settings.gpusPerRank), a.settings, a.out)
+	r := newRun(a.clock.Now(), toProcessRanks(run, a.settings.gpusPerRank), a.settings, a.out)
 	a.status.beginRun(r)
-	a.out.forget()
+	a.out.clearRetained()
 	a.transfers.runBegan()
-	a.parking.forgetFailure()
+	a.parking.clearFailure()
 	a.out.do(a.readiness.dispatchAction(r.order))
 }
 

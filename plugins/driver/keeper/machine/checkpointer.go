@@ -21,11 +21,11 @@ type checkpointer struct {
 // save handles an order to save. It ignores an order that it cannot execute; outbox.refuse explains why.
 func (c *checkpointer) save(order *linkpb.Save) {
 	r := c.status.findLive(AttemptOf(order))
-	if r == nil || !r.isUnderWay() || r.worker.hasFailure() {
+	if r == nil || !r.isInProgress() || r.worker.hasFailure() {
 		return
 	}
 	if c.settings.resident {
-		r.saves.ask(order)
+		r.saves.request(order)
 	} else {
 		c.saveBySignal(r, order)
 	}
@@ -41,7 +41,7 @@ func (c *checkpointer) saveBySignal(r *run, order *linkpb.Save) {
 		r.signals.Settle(c.clock.Now())
 		c.out.do(Release{Version: order.GetVersion(), Local: order.GetLocal(), Model: c.readiness.modelDigest()})
 	case savesignal.Repeat:
-		r.saves.repeatAnswer()
+		r.saves.repeatResponse()
 	}
 }
 
@@ -67,7 +67,7 @@ func (c *checkpointer) shardWritten(r *run, local int, shard runner.Checkpoint) 
 	case shard.Path == "":
 		c.out.send(r.saves.missedReport(shard.I))
 		return nil
-	case !r.isUnderWay(): // the shard will be in no checkpoint, and is removed with the run's files
+	case !r.isInProgress(): // the shard will be in no checkpoint, and is removed with the run's files
 		return nil
 	}
 	return r.saves.upload(local, shard)
@@ -105,7 +105,7 @@ func (c *checkpointer) saveObserved(e SaveObserved) {
 	if !e.SettledAt.IsZero() {
 		observed.SettledMillis = uint64(max(0, c.clock.Now().Sub(e.SettledAt).Milliseconds()))
 	}
-	r.saves.answerWith(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_SaveStatus{SaveStatus: observed}})
+	r.saves.respondWith(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_SaveStatus{SaveStatus: observed}})
 }
 
 func (c *checkpointer) uploaded(e Uploaded) {
@@ -114,7 +114,7 @@ func (c *checkpointer) uploaded(e Uploaded) {
 		return
 	}
 	programEnded := !c.settings.resident && (r.hasAllResults() || c.status.isClosing())
-	if awaitsSave(r, e.Step, e.Round) && !r.isLeaving() && !programEnded {
+	if awaitsSave(r, e.Step, e.Round) && !r.isAborting() && !programEnded {
 		c.recordShard(r, e)
 	}
 	r.saves.uploadEnded()
@@ -147,7 +147,7 @@ func (c *checkpointer) recordShard(r *run, e Uploaded) {
 // commit handles an order to commit. Like save, it ignores an order that it cannot execute.
 func (c *checkpointer) commit(order *linkpb.Commit) {
 	r := c.status.findLive(AttemptOf(order))
-	if r != nil && !r.isLeaving() && !r.hasAllResults() {
+	if r != nil && !r.isAborting() && !r.hasAllResults() {
 		r.saves.commit(order)
 	}
 }

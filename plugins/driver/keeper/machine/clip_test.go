@@ -68,7 +68,7 @@ func anyEvent(t *rapid.T) Event {
 	case 8:
 		return Stopped{ByNomad: true, Reason: text("reason")}
 	case 9:
-		return rapid.SampledFrom([]Event{runIt, onAll, resultA, resultB, lostPeer(local)}).Draw(t, "usual event")
+		return rapid.SampledFrom([]Event{runOrder, dispatchedOK, resultA, resultB, lostPeer(local)}).Draw(t, "usual event")
 	}
 	return orderOf(5, &linkpb.Close{Reason: strings.ToValidUTF8(text("close"), "?")})
 }
@@ -78,9 +78,9 @@ func TestEveryReportMarshals(t *testing.T) {
 	begin := [][]Event{
 		{admit},
 		{admit, Prepared{}, readyA, readyB},
-		{admit, Prepared{}, readyA, readyB, runIt},
-		{admit, Prepared{}, readyA, readyB, runIt, onAll},
-		{admit, Prepared{}, readyA, readyB, runIt, onAll, resultA, resultB},
+		{admit, Prepared{}, readyA, readyB, runOrder},
+		{admit, Prepared{}, readyA, readyB, runOrder, dispatchedOK},
+		{admit, Prepared{}, readyA, readyB, runOrder, dispatchedOK, resultA, resultB},
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		m := newTestMachine(rapid.SampledFrom([]string{taskconfig.ProtocolGangd, taskconfig.ProtocolNone}).Draw(t, "protocol"))

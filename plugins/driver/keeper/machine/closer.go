@@ -118,19 +118,19 @@ func (c *closer) wasCancelled() bool {
 }
 
 // closesOnRunnerFailure reports whether the lane closes because of its runner, and its task has not been stopped.
-func (c *closer) closesUnasked() bool {
+func (c *closer) closesOnRunnerFailure() bool {
 	return c.ending != nil && c.ending.cause == closedByRunner && !c.taskStopped
 }
 
 // processesGone reports the lane's end to gangd, once no process is left.
-func (c *closer) gone() {
+func (c *closer) processesGone() {
 	e := c.ending
 	if e == nil {
 		return
 	}
 	if r := c.status.current(); r != nil {
 		c.out.sendReliably(r.endedReport(e.outcome, e.reason, true, true))
-		c.out.tell("Gang %s attempt %d %s", r.order.GetGang(), r.order.GetAttempt(), e.describe())
+		c.out.emit("Gang %s attempt %d %s", r.order.GetGang(), r.order.GetAttempt(), e.describe())
 		c.status.endRun()
 	}
 	closed := &linkpb.LaneClosed{
@@ -140,7 +140,7 @@ func (c *closer) gone() {
 		ExitCode:       int32(e.exit.Code),
 	}
 	c.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Closed{Closed: closed}})
-	c.out.tell("Lane %s closed: %s", c.settings.name, e.reason)
+	c.out.emit("Lane %s closed: %s", c.settings.name, e.reason)
 	e.exit.At = c.clock.Now()
 	c.out.do(Finish{e.exit})
 }

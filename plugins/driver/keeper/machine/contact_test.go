@@ -16,13 +16,13 @@ var (
 )
 
 // runningMachine returns a machine whose run started at t0, with a lost_after of two minutes.
-func underWay(t *testing.T, writesVolume bool, maxRun time.Duration) *Machine {
+func runningMachine(t *testing.T, writesVolume bool, maxRun time.Duration) *Machine {
 	m := newTestMachine("")
 	run := runOf("sea-1", 1)
 	m.status.writesVolume = writesVolume
 	run.LostAfterMillis = 120_000
 	run.MaxRunMillis = uint64(maxRun.Milliseconds())
-	play(t, m, []Event{admit, Prepared{}, readyA, readyB, orderOf(5, run), onAll})
+	applyEvents(t, m, []Event{admit, Prepared{}, readyA, readyB, orderOf(5, run), dispatchedOK})
 	return m
 }
 
@@ -53,7 +53,7 @@ func TestMachine_WithoutGangd(t *testing.T) {
 		"a volume and a deposed leader":      {volume: true, events: []Event{time.Minute, newStream, leaderRenews, time.Minute}, want: paused},
 		"a volume and a finished run":        {volume: true, events: []Event{resultA, resultB, time.Hour}, want: "store"},
 	} {
-		if got := play(t, underWay(t, c.volume, c.maxRun), c.events); got != c.want {
+		if got := applyEvents(t, runningMachine(t, c.volume, c.maxRun), c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -72,8 +72,8 @@ func TestMachine_WritesOnlyInContactWithTheLeader(t *testing.T) {
 		"after admission":  {[]Event{newStream, admit}, true},
 		"after a refusal":  {[]Event{leaderRenews, orderOf(5, &linkpb.Refused{})}, false},
 	} {
-		m := underWay(t, false, 0)
-		play(t, m, append([]Event{contact.WriteWindow}, c.events...))
+		m := runningMachine(t, false, 0)
+		applyEvents(t, m, append([]Event{contact.WriteWindow}, c.events...))
 		if got := t0.Add(contact.WriteWindow).Before(m.WritableUntil()); got != c.writable {
 			t.Errorf("%s: writable is %v", name, got)
 		}
@@ -81,30 +81,30 @@ func TestMachine_WritesOnlyInContactWithTheLeader(t *testing.T) {
 }
 
 func TestMachine_IgnoresTheTermOfAnAgentThatDidNotAdmitIt(t *testing.T) {
-	m := underWay(t, false, 0)
-	if got := play(t, m, []Event{orderOf(900, &linkpb.Leader{Self: true}), saveAt(7, false)}); got != "ask/7/false" {
+	m := runningMachine(t, false, 0)
+	if got := applyEvents(t, m, []Event{orderOf(900, &linkpb.Leader{Self: true}), saveAt(7, false)}); got != "ask/7/false" {
 		t.Errorf("got %q, want the real leader's order obeyed", got)
 	}
 }
 
 func TestMachine_KeepsAResultForTheLeader(t *testing.T) {
-	m := underWay(t, false, 0)
-	play(t, m, []Event{resultA, resultB, Exited{Local: 0}})
+	m := runningMachine(t, false, 0)
+	applyEvents(t, m, []Event{resultA, resultB, Exited{Local: 0}})
 	if !slices.ContainsFunc(m.Replay(), func(r *linkpb.KeeperReport) bool { return r.GetStoreWait().GetResult() }) {
 		t.Errorf("the replay does not say that the ranks have finished: %v", m.Replay())
 	}
-	play(t, m, []Event{durable, Gone{}})
+	applyEvents(t, m, []Event{durable, Gone{}})
 	if !m.HoldsResult() {
 		t.Error("the keeper would exit with an unreported result")
 	}
-	play(t, m, []Event{Stopped{ByNomad: true}})
+	applyEvents(t, m, []Event{Stopped{ByNomad: true}})
 	if m.HoldsResult() {
 		t.Error("the keeper would outlive its task")
 	}
 }
 
 func TestMachine_AShortLostAfterOutlastsAFailover(t *testing.T) {
-	m := underWay(t, true, 0)
+	m := runningMachine(t, true, 0)
 	m.status.run.order.LostAfterMillis = 3000
 	if got := m.Deadline().Sub(t0); got != 15*time.Second {
 		t.Errorf("the run ends after %s without the leader", got)

@@ -34,8 +34,8 @@ func (h *faultHandler) failure(local int, msg runner.Failure) {
 	case msg.Attempt == runner.Attempt{}:
 		h.loader.runnerFailed(local, e)
 	case r == nil:
-	case r.isLeaving():
-		h.failedWhileLeaving(r, local, e)
+	case r.isAborting():
+		h.failedWhileAborting(r, local, e)
 	case e.Class == runner.ClassPeerLost:
 		r.lostPeers.add(h.clock.Now(), local, e)
 	default:
@@ -45,7 +45,7 @@ func (h *faultHandler) failure(local int, msg runner.Failure) {
 
 // failedWhileAborting handles a rank's last message about a run that is being aborted. If the abort does not explain
 // the error, the lane closes once the other ranks have stopped.
-func (h *faultHandler) failedWhileLeaving(r *run, local int, e runner.Error) {
+func (h *faultHandler) failedWhileAborting(r *run, local int, e runner.Error) {
 	switch {
 	case e.Class == runner.ClassPeerLost:
 		r.lostPeers.add(h.clock.Now(), local, e)
@@ -68,9 +68,9 @@ func (h *faultHandler) pinDiscarded(err error) {
 }
 
 // connectionFailed treats a rank as lost because its connection has failed, or it has violated the protocol.
-func (h *faultHandler) broke(local int, err error) {
+func (h *faultHandler) connectionFailed(local int, err error) {
 	how := fmt.Sprintf("lost its runner protocol connection: %v", err)
-	h.lose(local, lane.Exit{Code: 1}, how, &linkpb.RankExit{})
+	h.rankLost(local, lane.Exit{Code: 1}, how, &linkpb.RankExit{})
 }
 
 func (h *faultHandler) exited(e Exited) {
@@ -78,25 +78,25 @@ func (h *faultHandler) exited(e Exited) {
 	if r != nil {
 		r.recordExit(e.Local)
 	}
-	if r != nil && h.excuse(r, e) {
+	if r != nil && h.withholdExit(r, e) {
 		return
 	}
-	h.judgeExit(e, "")
+	h.handleExit(e, "")
 }
 
 // withholdExit ignores or withholds the exit of a worker in a gang that ends with member 0. It reports whether it has done so.
-func (h *faultHandler) excuse(r *run, e Exited) bool {
+func (h *faultHandler) withholdExit(r *run, e Exited) bool {
 	switch {
 	case r.order.GetMember() == 0 || r.memberZeroWait() == 0:
 		return false
 	case r.hasAllResults():
-	case e.Exit == process.Exit{} || e.OutOfMemory || h.answersSignal(r, e):
+	case e.Exit == process.Exit{} || e.OutOfMemory || h.respondsToSignal(r, e):
 		return false
 	case !r.worker.hasFailure():
 		r.worker.withholdFailure(h.clock.Now(), e)
 		h.out.do(LogExit{e})
 		r.saves.cancelUploads() // the rank may have left half a save
-		h.out.tell("Rank %d %s; the attempt fails unless member 0 succeeds within %v (finish_timeout)", r.global(e.Local), e.Exit, r.memberZeroWait())
+		h.out.emit("Rank %d %s; the attempt fails unless member 0 succeeds within %v (finish_timeout)", r.global(e.Local), e.Exit, r.memberZeroWait())
 	}
 	return true
 }
@@ -105,21 +105,21 @@ func (h *faultHandler) excuse(r *run, e Exited) bool {
 // because without a leader the keeper cannot learn that member 0 has succeeded.
 func (h *faultHandler) releaseFailure() {
 	r := h.status.current()
-	if r == nil || h.status.isClosing() || r.isLeaving() {
+	if r == nil || h.status.isClosing() || r.isAborting() {
 		return
 	}
 	wait := r.memberZeroWait()
 	if e, due := r.worker.releaseFailure(h.contact.LeaderAt(), wait); due {
-		h.judgeExit(e, fmt.Sprintf(", and member 0 was still running %v later (finish_timeout)", wait))
+		h.handleExit(e, fmt.Sprintf(", and member 0 was still running %v later (finish_timeout)", wait))
 	}
 }
 
-func (h *faultHandler) judgeExit(e Exited, detail string) {
+func (h *faultHandler) handleExit(e Exited, detail string) {
 	how := h.describeExit(e, detail)
 	r := h.status.current()
 	programExited := r != nil && !h.settings.resident && e.Exit.Signal == 0
 	switch {
-	case r != nil && h.answersSignal(r, e):
+	case r != nil && h.respondsToSignal(r, e):
 		h.interrupt(r, e, how)
 	case programExited && e.Exit.Code == 0:
 		h.finisher.rankSucceeded(r, e.Local)
@@ -128,7 +128,7 @@ func (h *faultHandler) judgeExit(e Exited, detail string) {
 		h.stopper.failRun(r, e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: how, ExitCode: e.Exit.Code})
 	default:
 		exit := lane.Exit{Code: e.Exit.Code, Signal: int(e.Exit.Signal), OutOfMemory: e.OutOfMemory}
-		h.lose(e.Local, exit, how, KilledBy(e))
+		h.rankLost(e.Local, exit, how, KilledBy(e))
 	}
 }
 
@@ -150,7 +150,7 @@ func (h *faultHandler) memoryAdvice() string {
 	return h.settings.memory.advice(nil)
 }
 
-func (h *faultHandler) answersSignal(r *run, e Exited) bool {
+func (h *faultHandler) respondsToSignal(r *run, e Exited) bool {
 	return !e.OutOfMemory && r.signals.Explains(h.clock.Now(), e.Exit, e.HasState)
 }
 
@@ -171,7 +171,7 @@ func (h *faultHandler) interrupt(r *run, e Exited, how string) {
 }
 
 // rankLost closes the lane, which cannot work without the rank. If the rank has done its part of a run, that run ends first.
-func (h *faultHandler) lose(local int, exit lane.Exit, how string, report *linkpb.RankExit) {
+func (h *faultHandler) rankLost(local int, exit lane.Exit, how string, report *linkpb.RankExit) {
 	switch r := h.status.current(); {
 	case r == nil:
 		when := "while the lane was idle"

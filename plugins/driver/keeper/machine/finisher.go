@@ -23,7 +23,7 @@ func (f *finisher) result(r *run, local int, result runner.Result) {
 		return
 	}
 	r.recordResult(local, result)
-	if r.isLeaving() {
+	if r.isAborting() {
 		f.stopper.rankStopped(r, local)
 		return
 	}
@@ -50,7 +50,7 @@ func (f *finisher) announceSuccess(r *run) {
 func (f *finisher) advance(r *run) {
 	switch {
 	case f.status.isClosing() || r.saves.isUploading():
-	case r.isLeaving():
+	case r.isAborting():
 		f.stopper.tryRelease(r)
 	case r.hasAllResults():
 		results := r.beginStore()
@@ -63,7 +63,7 @@ func (f *finisher) advance(r *run) {
 func (f *finisher) rankSucceeded(r *run, local int) {
 	usesMpirun := len(r.order.GetRshTicket()) > 0
 	if usesMpirun && r.worker.withholdSuccess(local) {
-		f.out.tell("Rank %d has finished; the lane stays open for mpirun until member 0 ends", r.global(local))
+		f.out.emit("Rank %d has finished; the lane stays open for mpirun until member 0 ends", r.global(local))
 		return
 	}
 	f.result(r, local, runner.Result{Attempt: r.attempt()})
@@ -71,7 +71,7 @@ func (f *finisher) rankSucceeded(r *run, local int) {
 
 func (f *finisher) memberZeroEnded(a runner.Attempt) {
 	r := f.status.findLive(a)
-	if r == nil || r.isLeaving() {
+	if r == nil || r.isAborting() {
 		return
 	}
 	for _, local := range r.worker.releaseSuccesses() {
@@ -82,10 +82,10 @@ func (f *finisher) memberZeroEnded(a runner.Attempt) {
 // complete ends a worker's run as a success. Storing its output stops the ranks first.
 func (f *finisher) complete(a runner.Attempt) {
 	r := f.status.findLive(a)
-	if r == nil || !r.isUnderWay() {
+	if r == nil || !r.isInProgress() {
 		return
 	}
-	f.out.tell("Member 0 has succeeded; stopping member %d", r.order.GetMember())
+	f.out.emit("Member 0 has succeeded; stopping member %d", r.order.GetMember())
 	r.worker.memberZeroSucceeded(f.settings.stopGrace())
 	for local := range f.settings.ranks {
 		if !r.hasResult(local) {
@@ -100,7 +100,7 @@ func (f *finisher) stored(e Stored) {
 		return
 	}
 	r.endStore(e.Uploading)
-	if r.isLeaving() { // cancelled meanwhile, so its result is not reported
+	if r.isAborting() { // cancelled meanwhile, so its result is not reported
 		f.stopper.tryRelease(r)
 		return
 	}
@@ -113,7 +113,7 @@ func (f *finisher) stored(e Stored) {
 	retirement := cmp.Or(r.retirementReason(), leak)
 	f.stopper.removeFiles(r)
 	if e.Err != nil {
-		f.out.tellIdle(TellAlways, "Gang %s attempt %d could not store its result: %v", e.Attempt.Gang, e.Attempt.Number, e.Err)
+		f.out.emitIdle(TellAlways, "Gang %s attempt %d could not store its result: %v", e.Attempt.Gang, e.Attempt.Number, e.Err)
 		f.stopper.release(r, linkpb.Outcome_OUTCOME_STORE_FAILED, e.Err.Error(), retirement)
 		return
 	}
@@ -124,6 +124,6 @@ func (f *finisher) stored(e Stored) {
 		result.FinalPart = &e.FinalPart
 	}
 	f.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{Result: result}})
-	f.out.tellIdle(TellIdle, "Gang %s attempt %d finished", e.Attempt.Gang, e.Attempt.Number)
+	f.out.emitIdle(TellIdle, "Gang %s attempt %d finished", e.Attempt.Gang, e.Attempt.Number)
 	f.stopper.release(r, linkpb.Outcome_OUTCOME_SUCCEEDED, "", retirement)
 }

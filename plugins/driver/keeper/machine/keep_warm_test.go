@@ -27,7 +27,7 @@ func failed(local int, class string) Event {
 // orderedLane returns a machine that is dispatching sea-1.
 func orderedLane(t *testing.T, protocol string, order *linkpb.Run) *Machine {
 	m := newTestMachine(protocol)
-	play(t, m, []Event{admit, Prepared{}, readyA, readyB, orderOf(5, order)})
+	applyEvents(t, m, []Event{admit, Prepared{}, readyA, readyB, orderOf(5, order)})
 	return m
 }
 
@@ -41,22 +41,22 @@ func TestRefusal_KeepsTheLane(t *testing.T) {
 		events []Event
 		want   string
 	}{
-		"all ranks":            {[]Event{onAll, badA, badB, runNext}, refused + kept},
-		"before the dispatch":  {[]Event{badA, badB, onAll, runNext}, refused + kept},
-		"one rank":             {[]Event{onAll, badA, time.Second, stoppedB, runNext}, refused + kept},
-		"one rank, early":      {[]Event{badA, onAll, stoppedB, runNext}, refused + kept},
-		"its peer was quicker": {[]Event{onAll, lostPeer(1), badA, runNext}, refused + kept},
-		"its peer was done":    {[]Event{onAll, resultB, badA, runNext}, refused + kept},
+		"all ranks":            {[]Event{dispatchedOK, badA, badB, runNext}, refused + kept},
+		"before the dispatch":  {[]Event{badA, badB, dispatchedOK, runNext}, refused + kept},
+		"one rank":             {[]Event{dispatchedOK, badA, time.Second, stoppedB, runNext}, refused + kept},
+		"one rank, early":      {[]Event{badA, dispatchedOK, stoppedB, runNext}, refused + kept},
+		"its peer was quicker": {[]Event{dispatchedOK, lostPeer(1), badA, runNext}, refused + kept},
+		"its peer was done":    {[]Event{dispatchedOK, resultB, badA, runNext}, refused + kept},
 		"bad input":            {[]Event{badInput, runNext}, "Error/bad_input " + kept},
 		"bad input, cancelled": {[]Event{promptYield, badInput, runNext}, "Error/bad_input " + kept},
-		"bad output": {[]Event{onAll, resultA, resultB, Stored{Attempt: sea1, Err: dirtar.ErrInvalid}, runNext},
+		"bad output": {[]Event{dispatchedOK, resultA, resultB, Stored{Attempt: sea1, Err: dirtar.ErrInvalid}, runNext},
 			"Accepted store Error/bad_output dismiss " + kept},
 
-		"its peer hangs":         {[]Event{onAll, badA, leaveTimeout}, refused + "end/0s"},
-		"its peer fails":         {[]Event{onAll, badA, failed(1, "out_of_memory")}, refused + "Ended/YIELDED/false end/0s"},
+		"its peer hangs":         {[]Event{dispatchedOK, badA, abortTimeout}, refused + "end/0s"},
+		"its peer fails":         {[]Event{dispatchedOK, badA, failed(1, "out_of_memory")}, refused + "Ended/YIELDED/false end/0s"},
 		"bad input, a rank died": {[]Event{Exited{Local: 1, Exit: killed9}, badInput}, "Error/bad_input RankExit end/0s"},
 	} {
-		if got := play(t, orderedLane(t, "", runOf("sea-1", 1)), c.events); got != c.want {
+		if got := applyEvents(t, orderedLane(t, "", runOf("sea-1", 1)), c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -67,11 +67,11 @@ func TestRetire_ClosesTheLaneAfterTheRun(t *testing.T) {
 		return Said{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: class}, Retire: true}}
 	}
 	for want, events := range map[string][]Event{
-		"Accepted store Result Ended/SUCCEEDED/false end/0s":           {onAll, Said{0, runner.Result{Attempt: sea1, Retire: true}}, resultB, durable},
-		"Accepted dismiss Ended/YIELDED/false end/0s":                  {onAll, promptYield, retires(runner.ClassCancelled), stoppedB},
-		"Accepted Error/bad_params dismiss Ended/YIELDED/false end/0s": {onAll, retires("bad_params"), stoppedB},
+		"Accepted store Result Ended/SUCCEEDED/false end/0s":           {dispatchedOK, Said{0, runner.Result{Attempt: sea1, Retire: true}}, resultB, durable},
+		"Accepted dismiss Ended/YIELDED/false end/0s":                  {dispatchedOK, promptYield, retires(runner.ClassCancelled), stoppedB},
+		"Accepted Error/bad_params dismiss Ended/YIELDED/false end/0s": {dispatchedOK, retires("bad_params"), stoppedB},
 	} {
-		if got := play(t, orderedLane(t, "", runOf("sea-1", 1)), events); got != want {
+		if got := applyEvents(t, orderedLane(t, "", runOf("sea-1", 1)), events); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -90,7 +90,7 @@ func TestRefusal_OnlyErrorsAboutTheRequest(t *testing.T) {
 		{Class: "unheard_of"}:                  false,
 	} {
 		m := orderedLane(t, "", runOf("sea-1", 1))
-		m.Apply(t0, onAll)
+		m.Apply(t0, dispatchedOK)
 		reported := m.Apply(t0, Said{0, runner.Failure{Attempt: sea1, Error: e}})[0].(Report).GetError()
 		if kept := m.closer.ending == nil; kept != want || reported.GetRefusal() != want {
 			t.Errorf("%+v: kept %t, reported %v", e, kept, reported)
@@ -102,7 +102,7 @@ func TestRefusal_ClosesLanesWithoutReuse(t *testing.T) {
 	singleUse := runOf("sea-1", 1)
 	singleUse.SingleUse = true
 	for _, m := range []*Machine{orderedLane(t, "", singleUse), orderedLane(t, taskconfig.ProtocolNone, runOf("sea-1", 1))} {
-		if got := play(t, m, []Event{badInput}); got != "Error/bad_input end/0s" {
+		if got := applyEvents(t, m, []Event{badInput}); got != "Error/bad_input end/0s" {
 			t.Errorf("got %q", got)
 		}
 	}
@@ -110,7 +110,7 @@ func TestRefusal_ClosesLanesWithoutReuse(t *testing.T) {
 
 func TestRefusal_IsReplayedBeforeTheEnd(t *testing.T) {
 	m := orderedLane(t, "", runOf("sea-1", 1))
-	play(t, m, []Event{onAll, failed(0, "bad_params"), stoppedB})
+	applyEvents(t, m, []Event{dispatchedOK, failed(0, "bad_params"), stoppedB})
 	var got []string
 	for _, r := range m.Replay() {
 		got = append(got, describe(Report{r}))
@@ -130,23 +130,23 @@ func TestPromptYield_KeepsTheLaneOrKills(t *testing.T) {
 		events []Event
 		want   string
 	}{
-		"in time":          {[]Event{onAll, promptYield, cancelLimit - 1, stoppedA, stoppedB, runNext}, "Accepted dismiss " + kept},
-		"late":             {[]Event{onAll, longStep, promptYield, stoppedA, cancelLimit, Gone{}}, "Accepted Step/2 dismiss " + killed},
-		"shortens a yield": {[]Event{onAll, longStep, yield, time.Second, promptYield, cancelLimit, Gone{}}, "Accepted Step/2 dismiss " + killed},
-		"after a refusal":  {[]Event{onAll, failed(0, "bad_params"), promptYield, cancelLimit, Gone{}}, "Accepted Error/bad_params dismiss " + killed},
-		"is not extended":  {[]Event{onAll, promptYield, cancelLimit / 2, promptYield, yield, cancelLimit / 2, Gone{}}, "Accepted dismiss " + killed},
-		"dispatching":      {[]Event{promptYield, onAll, stoppedA, stoppedB, runNext}, "Accepted dismiss " + kept},
+		"in time":          {[]Event{dispatchedOK, promptYield, cancelLimit - 1, stoppedA, stoppedB, runNext}, "Accepted dismiss " + kept},
+		"late":             {[]Event{dispatchedOK, longStep, promptYield, stoppedA, cancelLimit, Gone{}}, "Accepted Step/2 dismiss " + killed},
+		"shortens a yield": {[]Event{dispatchedOK, longStep, yield, time.Second, promptYield, cancelLimit, Gone{}}, "Accepted Step/2 dismiss " + killed},
+		"after a refusal":  {[]Event{dispatchedOK, failed(0, "bad_params"), promptYield, cancelLimit, Gone{}}, "Accepted Error/bad_params dismiss " + killed},
+		"is not extended":  {[]Event{dispatchedOK, promptYield, cancelLimit / 2, promptYield, yield, cancelLimit / 2, Gone{}}, "Accepted dismiss " + killed},
+		"dispatching":      {[]Event{promptYield, dispatchedOK, stoppedA, stoppedB, runNext}, "Accepted dismiss " + kept},
 		"dispatch hangs":   {[]Event{promptYield, cancelLimit, Gone{}}, killed},
-		"late results":     {[]Event{onAll, promptYield, resultA, resultB, runNext}, "Accepted dismiss " + kept},
-		"result withheld":  {[]Event{onAll, resultA, resultB, promptYield, durable, runNext}, "Accepted store give-up-all dismiss " + kept},
-		"upload aborted": {[]Event{onAll, resultA, resultB, promptYield, Stored{Attempt: sea1, Err: context.Canceled}, runNext},
+		"late results":     {[]Event{dispatchedOK, promptYield, resultA, resultB, runNext}, "Accepted dismiss " + kept},
+		"result withheld":  {[]Event{dispatchedOK, resultA, resultB, promptYield, durable, runNext}, "Accepted store give-up-all dismiss " + kept},
+		"upload aborted": {[]Event{dispatchedOK, resultA, resultB, promptYield, Stored{Attempt: sea1, Err: context.Canceled}, runNext},
 			"Accepted store give-up-all dismiss " + kept},
-		"upload hangs": {[]Event{onAll, resultA, resultB, promptYield, cancelLimit, leaveTimeout, Gone{}},
+		"upload hangs": {[]Event{dispatchedOK, resultA, resultB, promptYield, cancelLimit, abortTimeout, Gone{}},
 			"Accepted store give-up-all dismiss give-up-all " + killed},
-		"upload not begun": {[]Event{onAll, shard(0, 7), resultA, resultB, promptYield, saved(0, 7), runNext},
+		"upload not begun": {[]Event{dispatchedOK, shard(0, 7), resultA, resultB, promptYield, saved(0, 7), runNext},
 			"Accepted upload/0 give-up dismiss give-up " + kept},
 	} {
-		if got := play(t, orderedLane(t, "", runOf("sea-1", 1)), c.events); got != c.want {
+		if got := applyEvents(t, orderedLane(t, "", runOf("sea-1", 1)), c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -154,7 +154,7 @@ func TestPromptYield_KeepsTheLaneOrKills(t *testing.T) {
 
 func TestPromptYield_CancelsWithoutProtocol(t *testing.T) {
 	m := orderedLane(t, taskconfig.ProtocolNone, runOf("sea-1", 1))
-	if got := play(t, m, []Event{onAll, promptYield}); got != "Accepted end/5s" {
+	if got := applyEvents(t, m, []Event{dispatchedOK, promptYield}); got != "Accepted end/5s" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -162,8 +162,8 @@ func TestPromptYield_CancelsWithoutProtocol(t *testing.T) {
 func TestStopTimeout_DoesNotShortenAPreemption(t *testing.T) {
 	m := orderedLane(t, "", runOf("sea-1", 1))
 	m.settings.stopTimeout = 100 * time.Millisecond
-	play(t, m, []Event{onAll})
-	if got := play(t, m, []Event{yield, time.Second, stoppedA, stoppedB, runNext}); got != "dismiss Ended/YIELDED/false dispatch" {
+	applyEvents(t, m, []Event{dispatchedOK})
+	if got := applyEvents(t, m, []Event{yield, time.Second, stoppedA, stoppedB, runNext}); got != "dismiss Ended/YIELDED/false dispatch" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -186,8 +186,8 @@ func TestStopTimeout_ExtendsEveryYield(t *testing.T) {
 	} {
 		m := orderedLane(t, "", runOf("sea-1", 1))
 		m.settings.stopTimeout = limit
-		play(t, m, []Event{onAll})
-		if got := play(t, m, c.events); got != "dismiss "+c.want || m.Hello().GetStopTimeoutMillis() != 10_000 {
+		applyEvents(t, m, []Event{dispatchedOK})
+		if got := applyEvents(t, m, c.events); got != "dismiss "+c.want || m.Hello().GetStopTimeoutMillis() != 10_000 {
 			t.Errorf("%s: got %q, want %q; hello %v", name, got, c.want, m.Hello())
 		}
 	}

@@ -2,7 +2,7 @@ package machine
 
 import "testing"
 
-func TestLeakDetector_ExcusesPrivateCopies(t *testing.T) {
+func TestLeakDetector_AllowsPrivateCopies(t *testing.T) {
 	var d leakDetector
 	d.afterRun(1 << 30)
 	d.setModelBytes(0, false)

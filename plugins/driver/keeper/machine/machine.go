@@ -99,7 +99,7 @@ func (m *Machine) route(e Event) {
 	case Stored:
 		m.finisher.stored(e)
 	case Swept:
-		m.stopper.swept(e)
+		m.stopper.runKilled(e)
 	case LockHeld:
 		m.watchdog.lockHeld(e)
 	case PauseFailed:
@@ -107,7 +107,7 @@ func (m *Machine) route(e Event) {
 	case Stopped:
 		m.closer.stopped(e)
 	case Gone:
-		m.closer.gone()
+		m.closer.processesGone()
 	}
 }
 
@@ -143,5 +143,5 @@ func (m *Machine) WritableUntil() time.Time { return m.contact.WritableUntil() }
 
 // HoldsResult reports whether the lane closes by itself after a run that succeeded.
 func (m *Machine) HoldsResult() bool {
-	return m.closer.closesUnasked() && m.out.retainsSuccess()
+	return m.closer.closesOnRunnerFailure() && m.out.retainsSuccess()
 }

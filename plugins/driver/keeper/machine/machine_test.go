@@ -60,14 +60,14 @@ func runOf(gang string, attempt uint32) *linkpb.Run {
 }
 
 var (
-	admit   = orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, OpenedFor: runOf("sea-1", 1)})
-	readyA  = Said{0, runner.Ready{ModelDigest: "d"}}
-	readyB  = Said{1, runner.Ready{ModelDigest: "d"}}
-	runIt   = orderOf(5, runOf("sea-1", 1))
-	onAll   = Dispatched{Attempt: sea1}
-	resultA = Said{0, runner.Result{Attempt: sea1, Path: "x.mp4"}}
-	resultB = Said{1, runner.Result{Attempt: sea1}}
-	durable = Stored{Attempt: sea1, Artifact: &linkpb.Artifact{Key: "k"}}
+	admit        = orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, OpenedFor: runOf("sea-1", 1)})
+	readyA       = Said{0, runner.Ready{ModelDigest: "d"}}
+	readyB       = Said{1, runner.Ready{ModelDigest: "d"}}
+	runOrder     = orderOf(5, runOf("sea-1", 1))
+	dispatchedOK = Dispatched{Attempt: sea1}
+	resultA      = Said{0, runner.Result{Attempt: sea1, Path: "x.mp4"}}
+	resultB      = Said{1, runner.Result{Attempt: sea1}}
+	durable      = Stored{Attempt: sea1, Artifact: &linkpb.Artifact{Key: "k"}}
 )
 
 var (
@@ -161,7 +161,7 @@ func lostPeer(local int) Event {
 	return Said{local, runner.Failure{Attempt: sea1, Error: runner.Error{Class: runner.ClassPeerLost, Retryable: true}}}
 }
 
-func play(t *testing.T, m *Machine, events []Event) string {
+func applyEvents(t *testing.T, m *Machine, events []Event) string {
 	t.Helper()
 	now := t0
 	var all []string
@@ -186,8 +186,8 @@ func newTestMachine(protocol string) *Machine {
 	}, t0)
 }
 
-func TestLifeOfALane(t *testing.T) {
-	running := []Event{admit, Prepared{}, readyA, readyB, runIt, onAll}
+func TestMachine_LaneLifecycle(t *testing.T) {
+	running := []Event{admit, Prepared{}, readyA, readyB, runOrder, dispatchedOK}
 	const started = "prepare Ready dispatch Accepted"
 	after := func(first []Event, more ...Event) []Event { return append(append([]Event{}, first...), more...) }
 	for name, c := range map[string]struct {
@@ -202,7 +202,7 @@ func TestLifeOfALane(t *testing.T) {
 		"GPUs in use":               {events: []Event{admit, Prepared{errors.New("process 7 uses GPU 0")}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/1"},
 		"no program":                {events: []Event{admit, Prepared{fmt.Errorf("start rank 0: %w: %w", ErrNotStarted, fs.ErrNotExist)}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/127"},
 		"a program of no rights":    {events: []Event{admit, Prepared{fmt.Errorf("start rank 0: %w: %w", ErrNotStarted, fs.ErrPermission)}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/126"},
-		"order before ready":        {events: []Event{admit, Prepared{}, readyA, runIt}, want: "prepare Refused"},
+		"order before ready":        {events: []Event{admit, Prepared{}, readyA, runOrder}, want: "prepare Refused"},
 		"weights differ":            {events: []Event{admit, readyA, Said{1, runner.Ready{ModelDigest: "e"}}}, want: "prepare end/0s"},
 		"never ready":               {events: []Event{admit, readyA, 14 * time.Second, orderOf(5, &linkpb.Lease{LeaseMillis: 60000}), 50 * time.Second, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/1"},
 		"exits before ready":        {events: []Event{admit, Exited{Local: 1, Exit: process.Exit{Code: 3}}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/3"},
@@ -226,12 +226,12 @@ func TestLifeOfALane(t *testing.T) {
 		"nobody is to blame":        {events: after(running, lostPeer(0), blameTimeout/2, blameTimeout/2, stoppedB), want: started + " Error/peer_lost dismiss Ended/YIELDED/false"},
 		"yield":                     {events: after(running, yield, stoppedA, stoppedB, orderOf(5, runOf("sea-2", 1))), want: started + " dismiss Ended/YIELDED/false dispatch"},
 		"yield of another":          {events: after(running, orderOf(5, &linkpb.Yield{Gang: "sea-0", Attempt: 1})), want: started + " Refused"},
-		"yield before all run":      {events: []Event{admit, readyA, readyB, runIt, yield, onAll, stoppedA, stoppedB}, want: started + " dismiss Ended/YIELDED/false"},
+		"yield before all run":      {events: []Event{admit, readyA, readyB, runOrder, yield, dispatchedOK, stoppedA, stoppedB}, want: started + " dismiss Ended/YIELDED/false"},
 		"yield at the end":          {events: after(running, resultA, resultB, yield, durable), want: started + " store Result Ended/SUCCEEDED/false"},
 		"yield with one at its end": {events: after(running, resultA, yield, stoppedB), want: started + " dismiss Ended/YIELDED/false"},
 		"a rank does not yield":     {events: after(running, yield, stoppedA, 3*time.Second, Gone{}), want: started + " dismiss end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/1"},
 		"a rank dies as it yields":  {events: after(running, yield, Exited{Local: 0, Exit: killed9}), want: started + " dismiss RankExit end/0s"},
-		"yield without protocol":    {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runIt, onAll, yield, Exited{Local: 0, Exit: killed9, Of: sea1}, Swept{Attempt: sea1}, orderOf(5, runOf("sea-2", 1)), Exited{Local: 1, Exit: killed9, Of: sea1}, Dispatched{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}}, want: "prepare Ready dispatch Accepted sweep Ended/YIELDED/true dispatch Accepted"},
+		"yield without protocol":    {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runOrder, dispatchedOK, yield, Exited{Local: 0, Exit: killed9, Of: sea1}, Swept{Attempt: sea1}, orderOf(5, runOf("sea-2", 1)), Exited{Local: 1, Exit: killed9, Of: sea1}, Dispatched{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}}, want: "prepare Ready dispatch Accepted sweep Ended/YIELDED/true dispatch Accepted"},
 		"save":                      {events: after(running, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), saved(1, 7), orderOf(5, &linkpb.Commit{Gang: "sea-1", Attempt: 1, Step: 7}), Committed{Attempt: sea1, Step: 7}), want: started + " ask/7/false upload/0 upload/1 Saved/7 commit Committed/7/true"},
 		"save too late":             {events: after(running, saveAt(7, false), Said{1, runner.Checkpoint{Attempt: sea1, I: 8}}), want: started + " ask/7/false Missed/8"},
 		"save fails":                {events: after(running, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), Uploaded{Attempt: sea1, Step: 7, Local: 1, Err: errors.New("full")}), want: started + " ask/7/false upload/0 upload/1 Committed/7/false"},
@@ -243,8 +243,8 @@ func TestLifeOfALane(t *testing.T) {
 		"a hold ends with its term": {events: after(running, saveAt(7, true), admit, orderOf(6, &linkpb.Admitted{})), want: started + " ask/7/true ask/7/false"},
 		"rank lost":                 {events: after(running, Exited{Local: 1, Exit: killed9}, Exited{Local: 0, Exit: killed9}, Gone{}), want: started + " RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/137"},
 		"rank does not speak":       {events: after(running, Broke{Local: 1, Err: errors.New("gibberish")}, Gone{}), want: started + " RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/1"},
-		"order does not arrive":     {events: []Event{admit, readyA, readyB, runIt, Dispatched{Attempt: sea1, Err: errors.New("closed")}, Gone{}}, want: "prepare Ready dispatch Error/dispatch end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
-		"quicker than the order":    {events: []Event{admit, readyA, readyB, runIt, resultA, resultB, onAll}, want: started + " store"},
+		"order does not arrive":     {events: []Event{admit, readyA, readyB, runOrder, Dispatched{Attempt: sea1, Err: errors.New("closed")}, Gone{}}, want: "prepare Ready dispatch Error/dispatch end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
+		"quicker than the order":    {events: []Event{admit, readyA, readyB, runOrder, resultA, resultB, dispatchedOK}, want: started + " store"},
 		"cancel":                    {events: after(running, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1}), Exited{Local: 0, Exit: killed9}, Gone{}), want: started + " end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"},
 		"cancel while stored":       {events: after(running, resultA, resultB, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1}), durable, Gone{}), want: started + " store end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"},
 		"cancel of another":         {events: after(running, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 2})), want: started + " Refused"},
@@ -258,12 +258,12 @@ func TestLifeOfALane(t *testing.T) {
 		"close":                     {events: []Event{admit, readyA, readyB, orderOf(5, &linkpb.Close{}), Exited{Local: 0}, Gone{}}, want: "prepare Ready end/5s Closed/nomad=false/failed=false finish/0"},
 		"stopped by Nomad":          {events: after(running, Stopped{ByNomad: true, Grace: time.Second}, Exited{Local: 0}, Stopped{ByNomad: true}, Gone{}), want: started + " end/1s end/0s Ended/TASK_STOPPED/true Closed/nomad=true/failed=false finish/0"},
 		"stopped before admission":  {events: []Event{Stopped{ByNomad: true}, admit, Gone{}}, want: "end/0s Closed/nomad=true/failed=false finish/0"},
-		"no protocol":               {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runIt, Exited{Local: 0}, onAll, Exited{Local: 1}, durable}, want: "prepare Ready dispatch Accepted store Result Ended/SUCCEEDED/true"},
-		"no protocol, bad exit":     {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runIt, onAll, Exited{Local: 0, Exit: process.Exit{Code: 2}}, Gone{}}, want: "prepare Ready dispatch Accepted Error/exit end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
-		"no protocol, killed":       {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runIt, onAll, Exited{Local: 0, Exit: killed9}, Gone{}}, want: "prepare Ready dispatch Accepted RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/137"},
+		"no protocol":               {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runOrder, Exited{Local: 0}, dispatchedOK, Exited{Local: 1}, durable}, want: "prepare Ready dispatch Accepted store Result Ended/SUCCEEDED/true"},
+		"no protocol, bad exit":     {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runOrder, dispatchedOK, Exited{Local: 0, Exit: process.Exit{Code: 2}}, Gone{}}, want: "prepare Ready dispatch Accepted Error/exit end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
+		"no protocol, killed":       {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runOrder, dispatchedOK, Exited{Local: 0, Exit: killed9}, Gone{}}, want: "prepare Ready dispatch Accepted RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/137"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := play(t, newTestMachine(c.protocol), c.events); got != c.want {
+			if got := applyEvents(t, newTestMachine(c.protocol), c.events); got != c.want {
 				t.Errorf("got  %s\nwant %s", got, c.want)
 			}
 		})
@@ -271,15 +271,15 @@ func TestLifeOfALane(t *testing.T) {
 }
 
 // A rank that sends messages or writes shards endlessly is treated as lost, so that the buffers stay bounded.
-func TestARankThatNeverStops(t *testing.T) {
+func TestMachine_LosesARankThatFloods(t *testing.T) {
 	step := func(i int) Event { return Said{1, runner.Step{Attempt: sea1, I: i + 1, N: 1 << 20}} }
 	for name, c := range map[string]struct {
 		before []Event
 		more   func(i int) Event
 		most   int
 	}{
-		"early":  {[]Event{admit, readyA, readyB, runIt}, step, 2 * maxEarly},
-		"shards": {[]Event{admit, readyA, readyB, runIt, onAll}, func(i int) Event { return shard(1, i+1) }, 2 * maxUploads},
+		"early":  {[]Event{admit, readyA, readyB, runOrder}, step, 2 * maxEarly},
+		"shards": {[]Event{admit, readyA, readyB, runOrder, dispatchedOK}, func(i int) Event { return shard(1, i+1) }, 2 * maxUploads},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newTestMachine("")
@@ -300,8 +300,8 @@ func TestARankThatNeverStops(t *testing.T) {
 	}
 }
 
-func TestOrdersThatNoLaneCanRun(t *testing.T) {
-	for name, spoil := range map[string]func(*linkpb.Run){
+func TestMachine_RefusesInvalidOrders(t *testing.T) {
+	for name, corrupt := range map[string]func(*linkpb.Run){
 		"no gang":         func(r *linkpb.Run) { r.Gang = "" },
 		"no attempt":      func(r *linkpb.Run) { r.Attempt = 0 },
 		"ranks too high":  func(r *linkpb.Run) { r.FirstRank = 3 },
@@ -309,8 +309,8 @@ func TestOrdersThatNoLaneCanRun(t *testing.T) {
 		"no master known": func(r *linkpb.Run) { r.MasterPort = 0 },
 	} {
 		r := runOf("sea-1", 1)
-		spoil(r)
-		got := play(t, newTestMachine(""), []Event{admit, readyA, readyB, orderOf(5, r), runIt})
+		corrupt(r)
+		got := applyEvents(t, newTestMachine(""), []Event{admit, readyA, readyB, orderOf(5, r), runOrder})
 		if want := "prepare Ready Refused dispatch"; got != want {
 			t.Errorf("%s: got %s, want %s", name, got, want)
 		}
@@ -318,18 +318,18 @@ func TestOrdersThatNoLaneCanRun(t *testing.T) {
 }
 
 // A later leader receives the newest term exactly as it was sent to the keeper, including its proof.
-func TestAKeeperProvesTheTermThatItObeyed(t *testing.T) {
+func TestHello_ProvesTheNewestTerm(t *testing.T) {
 	m := newTestMachine("")
 	newest := gang.SealKey("secret").Seal(gang.Fence{Epoch: 1, Index: 7})
 	lead := orderOf(7, &linkpb.Admitted{})
 	lead.Order.Fence = link.FenceOf(newest)
-	play(t, m, []Event{admit, lead, orderOf(6, &linkpb.Close{})})
+	applyEvents(t, m, []Event{admit, lead, orderOf(6, &linkpb.Close{})})
 	if got := link.TermOf(m.Hello().Fence); got != newest {
 		t.Errorf("it shows %+v, and was told %+v", got, newest)
 	}
 }
 
-func TestWhatIsToldAgainAfterAReconnect(t *testing.T) {
+func TestReplay_AfterAReconnect(t *testing.T) {
 	words := func(m *Machine) string {
 		var all []string
 		for _, r := range m.Replay() {
@@ -346,14 +346,14 @@ func TestWhatIsToldAgainAfterAReconnect(t *testing.T) {
 	}{
 		{[]Event{admit}, "", linkpb.LaneState_LANE_STATE_LOADING, ""},
 		{[]Event{readyA, readyB}, "Ready", linkpb.LaneState_LANE_STATE_IDLE, ""},
-		{[]Event{runIt, onAll}, "Accepted", linkpb.LaneState_LANE_STATE_BUSY, "sea-1"},
+		{[]Event{runOrder, dispatchedOK}, "Accepted", linkpb.LaneState_LANE_STATE_BUSY, "sea-1"},
 		{[]Event{Said{1, runner.Stage{Attempt: sea1, Stage: "load"}}, Said{0, runner.Stage{Attempt: sea1, Stage: "denoise"}}}, "Accepted Stage/2", linkpb.LaneState_LANE_STATE_BUSY, "sea-1"},
 		{[]Event{resultA, resultB, durable}, "Ready Accepted Result Ended/SUCCEEDED/false", linkpb.LaneState_LANE_STATE_IDLE, "sea-1"},
 		{[]Event{orderOf(5, runOf("sea-2", 3))}, "", linkpb.LaneState_LANE_STATE_BUSY, "sea-2"},
 		{[]Event{Dispatched{Attempt: runner.Attempt{Gang: "sea-2", Number: 3}}, Exited{Local: 0, Exit: killed9}, Gone{}},
 			"Accepted RankExit Ended/RANK_LOST/true Closed/nomad=false/failed=false", linkpb.LaneState_LANE_STATE_CLOSING, ""},
 	} {
-		play(t, m, c.events)
+		applyEvents(t, m, c.events)
 		hello := m.Hello()
 		if got := words(m); got != c.want || hello.State != c.state || hello.Gang != c.gang {
 			t.Errorf("after %v: replay %q, state %v, gang %q; want %q, %v, %q", c.events, got, hello.State, hello.Gang, c.want, c.state, c.gang)
@@ -371,7 +371,7 @@ func TestMemberZeroKnowsItsShards(t *testing.T) {
 		return orderOf(5, &linkpb.Commit{Gang: "sea-1", Attempt: 1, Step: step, Manifest: manifest, AddOwn: true})
 	}
 	m := newTestMachine("")
-	events := []Event{admit, Prepared{}, readyA, readyB, orderOf(5, order), onAll, saveAt(7, false), shard(0, 7), shard(1, 7)}
+	events := []Event{admit, Prepared{}, readyA, readyB, orderOf(5, order), dispatchedOK, saveAt(7, false), shard(0, 7), shard(1, 7)}
 	for local := range 2 {
 		key := fmt.Sprintf("%s%064d.state", strings.TrimSuffix(checkpoint.Point{Gang: "sea-1", Attempt: 1, Step: 7}.Key(), "manifest.json"), local)
 		events = append(events, Uploaded{Attempt: sea1, Step: 7, Local: local, Shard: &linkpb.Shard{Rank: uint32(local), Key: key, Sha256: fmt.Sprintf("%064d", local)}})
@@ -380,8 +380,8 @@ func TestMemberZeroKnowsItsShards(t *testing.T) {
 	for _, e := range events {
 		actions = m.Apply(t0, e)
 	}
-	if said := actions[0].(Report).GetSaved(); said.GetStep() != 7 || len(said.GetShards()) != 0 {
-		t.Errorf("the leader is told %v", said)
+	if message := actions[0].(Report).GetSaved(); message.GetStep() != 7 || len(message.GetShards()) != 0 {
+		t.Errorf("the leader is told %v", message)
 	}
 	if unknown := m.Apply(t0, commit(8))[0].(Report).GetCommitted(); !strings.Contains(unknown.GetError(), "shards of step 8") {
 		t.Errorf("for a step that was not saved it says %v", unknown)

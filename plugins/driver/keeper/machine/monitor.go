@@ -26,7 +26,7 @@ func (m *monitor) rankEvent(e Event) {
 	exit, isExit := e.(Exited)
 	r := m.status.current()
 	switch {
-	case isExit && m.wasSwept(exit):
+	case isExit && m.wasKilledWithRun(exit):
 		if exit.OutOfMemory && m.status.find(exit.Of) != nil { // probably why its peers failed
 			m.out.do(LogExit{exit})
 		}
@@ -44,9 +44,9 @@ func (m *monitor) rankEvent(e Event) {
 // postpone buffers an event during a dispatch. Only messages count against the buffer's limit, because a rank has
 // only one connection failure and one exit.
 func (m *monitor) postpone(r *run, e Event) {
-	if said, ok := e.(Said); ok {
+	if message, ok := e.(Said); ok {
 		if err := r.checkEarly(); err != nil {
-			m.faults.broke(said.Local, err)
+			m.faults.connectionFailed(message.Local, err)
 			return
 		}
 	}
@@ -54,22 +54,22 @@ func (m *monitor) postpone(r *run, e Event) {
 }
 
 // wasKilledWithRun reports whether a process belongs to a run that is being aborted, or has ended.
-func (m *monitor) wasSwept(e Exited) bool {
+func (m *monitor) wasKilledWithRun(e Exited) bool {
 	if e.Of == (runner.Attempt{}) {
 		return false
 	}
 	r := m.status.find(e.Of)
-	return r == nil || r.isLeaving()
+	return r == nil || r.isAborting()
 }
 
 func (m *monitor) deliver(e Event) {
 	switch e := e.(type) {
 	case Said:
-		if err := m.said(e.Local, e.Message); err != nil {
-			m.faults.broke(e.Local, err)
+		if err := m.handleMessage(e.Local, e.Message); err != nil {
+			m.faults.connectionFailed(e.Local, err)
 		}
 	case Broke:
-		m.faults.broke(e.Local, e.Err)
+		m.faults.connectionFailed(e.Local, e.Err)
 	case Exited:
 		m.faults.exited(e)
 	}
@@ -77,7 +77,7 @@ func (m *monitor) deliver(e Event) {
 
 // handleMessage handles a rank's message, and ignores messages about other attempts. It fails if the rank violates
 // the protocol.
-func (m *monitor) said(local int, message runner.Message) error {
+func (m *monitor) handleMessage(local int, message runner.Message) error {
 	switch msg := message.(type) {
 	case runner.Ready:
 		m.loader.rankReady(local, msg)
@@ -92,19 +92,19 @@ func (m *monitor) said(local int, message runner.Message) error {
 			return m.checkpointer.shardWritten(r, local, msg)
 		}
 	case runner.Result:
-		m.noteRetirement(local, msg.Attempt, msg.Retire)
+		m.recordRetirement(local, msg.Attempt, msg.Retire)
 		if r := m.status.find(msg.Attempt); r != nil {
 			m.finisher.result(r, local, msg)
 		}
 	case runner.Failure:
-		m.noteRetirement(local, msg.Attempt, msg.Retire)
+		m.recordRetirement(local, msg.Attempt, msg.Retire)
 		m.faults.failure(local, msg)
 	}
 	return nil
 }
 
 // recordRetirement makes the lane close after the run, if a rank's last message requests that.
-func (m *monitor) noteRetirement(local int, a runner.Attempt, retire bool) {
+func (m *monitor) recordRetirement(local int, a runner.Attempt, retire bool) {
 	if r := m.status.find(a); r != nil && retire {
 		r.retire(local, "cannot serve another gang")
 	}
@@ -192,10 +192,10 @@ func (m *monitor) dispatched(e Dispatched) {
 		return
 	}
 	m.reportStart(r, e)
-	yielded := r.isLeaving()
+	yielded := r.isAborting()
 	m.replayEarly(r)
 	if yielded && m.status.isLive(r) {
-		m.stopper.dismiss(r)
+		m.stopper.cancelRanks(r)
 	}
 }
 

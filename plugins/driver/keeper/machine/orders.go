@@ -27,11 +27,11 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 	if r := m.status.current(); r != nil && isNewTerm {
 		r.saves.releaseHold()
 	}
-	m.obey(order)
+	m.execute(order)
 }
 
 // execute routes an order of the current leader.
-func (m *Machine) obey(order *linkpb.KeeperOrder) {
+func (m *Machine) execute(order *linkpb.KeeperOrder) {
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Admitted:
 		m.admitter.admitted(o.Admitted.GetOpenedFor())

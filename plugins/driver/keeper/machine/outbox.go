@@ -42,7 +42,7 @@ func (o *outbox) resend() {
 	}
 }
 
-func (o *outbox) forget() { o.retained = nil }
+func (o *outbox) clearRetained() { o.retained = nil }
 
 // retainsSuccess reports whether the lane's latest run has succeeded.
 func (o *outbox) retainsSuccess() bool {
@@ -73,12 +73,12 @@ func (o *outbox) refuse(order *linkpb.KeeperOrder, reason string) {
 	o.send(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Refused{Refused: refused}})
 }
 
-func (o *outbox) tell(format string, args ...any) {
+func (o *outbox) emit(format string, args ...any) {
 	o.do(Tell{Message: Clip(fmt.Sprintf(format, args...), MaxMessageBytes)})
 }
 
 // emitIdle adds a task event after which the lane runs no gang.
-func (o *outbox) tellIdle(kind TellKind, format string, args ...any) {
+func (o *outbox) emitIdle(kind TellKind, format string, args ...any) {
 	const suffix = "; the lane is idle"
 	message := Clip(fmt.Sprintf(format, args...), MaxMessageBytes-len(suffix))
 	o.do(Tell{Message: message + suffix, Kind: kind})

@@ -40,7 +40,7 @@ func (m *Machine) stopping(e Stopping) {
 
 // endsByItself reports whether a run needs no further order to end.
 func (m *Machine) endsByItself(r *run, exited []int) bool {
-	if !m.status.isLive(r) || r.isLeaving() || r.isFrozen() || r.isDispatching() {
+	if !m.status.isLive(r) || r.isAborting() || r.isFrozen() || r.isDispatching() {
 		return false
 	}
 	if r.hasAllResults() {

@@ -24,7 +24,7 @@ var (
 
 func runningProgram(t *testing.T) *Machine {
 	m := newTestMachine(taskconfig.ProtocolNone)
-	play(t, m, []Event{admit, Prepared{}, runIt, onAll})
+	applyEvents(t, m, []Event{admit, Prepared{}, runOrder, dispatchedOK})
 	return m
 }
 
@@ -35,12 +35,12 @@ func TestOwnExit_AStopAfterItChangesNothing(t *testing.T) {
 		"failure": {exitsA, Exited{Of: sea1, Local: 1, Exit: process.Exit{Code: 7}}},
 		"crash":   {Exited{Of: sea1, Exit: killed9}},
 	} {
-		want := play(t, runningProgram(t), events)
+		want := applyEvents(t, runningProgram(t), events)
 		for name, stop := range stops {
 			for at := range events {
 				m := runningProgram(t)
 				raced := append(events[:at:at], Stopping{Cause: stop, Exited: []int{0, 1}})
-				got := play(t, m, append(raced, events[at:]...))
+				got := applyEvents(t, m, append(raced, events[at:]...))
 				if !IsStop(stop) || !strings.HasPrefix(got, want) {
 					t.Errorf("%s after %d events of a %s: got %q, want %q first", name, at, ending, got, want)
 				}
@@ -54,20 +54,20 @@ func TestOwnExit_AStopAfterItChangesNothing(t *testing.T) {
 
 func TestOwnExit_AStopOfARunningRankIsImmediate(t *testing.T) {
 	for name, stop := range stops {
-		want := play(t, runningProgram(t), []Event{exitsA, stop})
-		if got := play(t, runningProgram(t), []Event{exitsA, Stopping{Cause: stop, Exited: []int{0}}}); got != want || got == "" {
+		want := applyEvents(t, runningProgram(t), []Event{exitsA, stop})
+		if got := applyEvents(t, runningProgram(t), []Event{exitsA, Stopping{Cause: stop, Exited: []int{0}}}); got != want || got == "" {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
 	}
 }
 
-func TestOwnExit_PostponesNoStopWithoutBound(t *testing.T) {
+func TestOwnExit_PostponedStopHasATimeout(t *testing.T) {
 	for hang, before := range map[string][]Event{"an exit is never reported": {exitsA}, "a child never dies": {exitsA, exitsB}} {
 		for name, stop := range stops {
 			m := runningProgram(t)
-			play(t, m, before)
+			applyEvents(t, m, before)
 			stopping := Stopping{Cause: stop, Exited: []int{0, 1}}
-			got := play(t, m, []Event{stopping, 30 * time.Second, stopping, 30 * time.Second})
+			got := applyEvents(t, m, []Event{stopping, 30 * time.Second, stopping, 30 * time.Second})
 			if !strings.Contains(got, "end/") && !strings.Contains(got, "sweep") {
 				t.Errorf("%s, and %s: got %q after a minute", name, hang, got)
 			}
@@ -79,8 +79,8 @@ func TestOwnExit_AWorkerThatWaitsForMemberZeroIsStopped(t *testing.T) {
 	m := newTestMachine(taskconfig.ProtocolNone)
 	run := runOf("sea-1", 1)
 	run.RshTicket = []byte("ticket")
-	play(t, m, []Event{admit, Prepared{}, orderOf(5, run), onAll, exitsA})
-	if got := play(t, m, []Event{Stopping{Cause: yield, Exited: []int{0, 1}}, exitsB}); got != "sweep" {
+	applyEvents(t, m, []Event{admit, Prepared{}, orderOf(5, run), dispatchedOK, exitsA})
+	if got := applyEvents(t, m, []Event{Stopping{Cause: yield, Exited: []int{0, 1}}, exitsB}); got != "sweep" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -88,8 +88,8 @@ func TestOwnExit_AWorkerThatWaitsForMemberZeroIsStopped(t *testing.T) {
 func TestMachine_RunsNoProgramForALeaderThatIgnoresUploads(t *testing.T) {
 	for protocol, want := range map[string]string{taskconfig.ProtocolNone: "end/0s", "": "dispatch"} {
 		m := newTestMachine(protocol)
-		play(t, m, []Event{orderOf(5, &linkpb.Leader{Self: true, Protocol: 5}), admit, Prepared{}, readyA, readyB})
-		if got := play(t, m, []Event{runIt}); got != want {
+		applyEvents(t, m, []Event{orderOf(5, &linkpb.Leader{Self: true, Protocol: 5}), admit, Prepared{}, readyA, readyB})
+		if got := applyEvents(t, m, []Event{runOrder}); got != want {
 			t.Errorf("protocol %q: got %q, want %q", protocol, got, want)
 		}
 	}

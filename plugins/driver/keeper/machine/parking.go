@@ -44,7 +44,7 @@ func (p *parking) canSwitch() bool { return p.reported != nil }
 
 // handleHello handles a rank's hello. Once all ranks have accepted the offer, it starts the first load and returns
 // true. It fails if the rank violates the protocol.
-func (p *parking) greet(local int, hello runner.Hello) (loading bool, err error) {
+func (p *parking) handleHello(local int, hello runner.Hello) (loading bool, err error) {
 	run := p.status.preparedFor()
 	switch {
 	case p.greeted != nil && p.greeted[local]:
@@ -80,7 +80,7 @@ func (p *parking) orderedSwitch() (modelset.Switch, bool) {
 func (p *parking) beginSwitch(from modelset.Key, run *linkpb.Run) {
 	to := modelOf(run)
 	p.switched = p.switched || to != from
-	p.forgetFailure()
+	p.clearFailure()
 	p.set.BeginSwitch(AttemptOf(run), to)
 }
 
@@ -141,7 +141,7 @@ func (p *parking) interruptSwitch(reason string, exitCode int) {
 	p.reportSwitchFailed(w.For, class, reason, true)
 }
 
-func (p *parking) forgetFailure() { p.failed = nil }
+func (p *parking) clearFailure() { p.failed = nil }
 
 func (p *parking) replay() []*linkpb.KeeperReport {
 	var reports []*linkpb.KeeperReport
@@ -167,4 +167,4 @@ func (a modelActions) Measure(id int) { a.out.do(MeasureModel{id}) }
 
 func (a modelActions) Close(id int) { a.out.do(CloseModel{id}) }
 
-func (a modelActions) Warn(message string) { a.out.tell("%s", message) }
+func (a modelActions) Warn(message string) { a.out.emit("%s", message) }

@@ -143,12 +143,12 @@ func (l *parkingLane) apply(events ...Event) {
 	}
 }
 
-func (l *parkingLane) say(format string, args ...any) {
+func (l *parkingLane) tracef(format string, args ...any) {
 	l.words = append(l.words, fmt.Sprintf(format, args...))
 }
 
 func (l *parkingLane) perform(a Action) {
-	answer := func(e Event) { l.queues[ioQueue] = append(l.queues[ioQueue], e) }
+	response := func(e Event) { l.queues[ioQueue] = append(l.queues[ioQueue], e) }
 	switch a := a.(type) {
 	case OpenModel:
 		l.open[a.ID] = a.Name
@@ -156,21 +156,21 @@ func (l *parkingLane) perform(a Action) {
 		if a.Version == "missing" {
 			e.Err = ErrPinUnusable
 		}
-		answer(e)
+		response(e)
 	case MeasureModel:
-		answer(ModelMeasured{ID: a.ID, SharedBytes: l.sizes[l.open[a.ID]] - 2})
+		response(ModelMeasured{ID: a.ID, SharedBytes: l.sizes[l.open[a.ID]] - 2})
 	case CloseModel:
 		delete(l.open, a.ID)
-		answer(ModelClosed(a))
+		response(ModelClosed(a))
 	case Broadcast:
-		reply := l.obey(a.Message)
+		reply := l.respond(a.Message)
 		for local := range 2 {
 			l.queues[local] = append(l.queues[local], Said{local, reply})
 		}
 	case Dispatch:
-		l.say("run:%s", a.Model)
+		l.tracef("run:%s", a.Model)
 	case End:
-		l.say("end")
+		l.tracef("end")
 	case Report:
 		l.record(a.KeeperReport)
 	}
@@ -180,23 +180,23 @@ func (l *parkingLane) record(r *linkpb.KeeperReport) {
 	l.reports = append(l.reports, r)
 	switch ready, failed := r.GetReady(), r.GetSwitchFailed(); {
 	case ready.GetWakeMillis() > 0:
-		l.say("Woken:%s", ready.Model)
+		l.tracef("Woken:%s", ready.Model)
 	case ready.GetLoadMillis() > 0:
-		l.say("Loaded:%s", ready.Model)
+		l.tracef("Loaded:%s", ready.Model)
 	case ready != nil:
-		l.say("Ready:%s", ready.Model)
+		l.tracef("Ready:%s", ready.Model)
 	case failed != nil:
-		l.say("Failed:%s/%v", failed.Class, failed.Closing)
+		l.tracef("Failed:%s/%v", failed.Class, failed.Closing)
 	case r.GetRefused() != nil, r.GetError() != nil:
-		l.say("%s", describe(Report{r}))
+		l.tracef("%s", describe(Report{r}))
 	}
 }
 
-func (l *parkingLane) obey(order runner.Message) runner.Message {
+func (l *parkingLane) respond(order runner.Message) runner.Message {
 	switch o := order.(type) {
 	case runner.Load:
 		l.loads[o.ID] = o
-		l.say("%s:%s/%d", map[bool]string{false: "load", true: "preload"}[o.Background], o.Model.Name, o.MaxBytes)
+		l.tracef("%s:%s/%d", map[bool]string{false: "load", true: "preload"}[o.Background], o.Model.Name, o.MaxBytes)
 		switch size := l.sizes[o.Model.Name]; {
 		case o.Background && l.noBackground:
 			return runner.ModelError{ID: o.ID, Class: runner.ClassUnsupported}
@@ -208,7 +208,7 @@ func (l *parkingLane) obey(order runner.Message) runner.Message {
 		return runner.Loaded{ID: o.ID, Bytes: 1}
 	case runner.Wake:
 		model := l.loads[o.ID].Model
-		l.say("wake:%s", model.Name)
+		l.tracef("wake:%s", model.Name)
 		l.onGPUs = 0
 		if l.wakeFailures[model.Name] > 0 {
 			l.wakeFailures[model.Name]--
@@ -218,7 +218,7 @@ func (l *parkingLane) obey(order runner.Message) runner.Message {
 		return runner.Ready{ID: o.ID, ModelDigest: model.Name + model.Version}
 	}
 	id := order.(runner.Evict).ID
-	l.say("evict:%s", l.open[id])
+	l.tracef("evict:%s", l.open[id])
 	delete(l.loads, id)
 	return runner.Evicted{ID: id}
 }
@@ -267,7 +267,7 @@ func switchTo(models ...string) func(*parkingLane) {
 	return func(l *parkingLane) { l.switchTo(models...) }
 }
 
-func TestSwitch_MakesRoom(t *testing.T) {
+func TestSwitch_EvictsToFit(t *testing.T) {
 	b := []string{"b"}
 	bc := []string{"b", "c"}
 	runParkingCases(t, map[string]parkingCase{

@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	resumeIt = orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, Resume: true})
+	resumeOrder = orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, Resume: true})
 )
 
 func TestMachine_PausedWriter(t *testing.T) {
@@ -24,39 +24,39 @@ func TestMachine_PausedWriter(t *testing.T) {
 	}{
 		"waits past max_run":              {[]Event{48 * time.Hour}, ""},
 		"needs more than an admission":    {[]Event{newStream, admit, leaderRenews}, ""},
-		"resumes, and can pause again":    {[]Event{newStream, resumeIt, 119 * time.Second, time.Second}, " Resume " + paused},
-		"ignores a stale leader":          {[]Event{orderOf(6, &linkpb.Admitted{}), resumeIt}, " Refused"},
-		"stores a last result afterwards": {[]Event{resultA, resultB, resumeIt}, " Resume store"},
-		"saves afterwards":                {[]Event{saveAt(7, false), resumeIt}, " Resume ask/7/false"},
-		"is killed by a yield":            {[]Event{yield, resumeIt}, " end/0s"},
-		"gets no grace period":            {[]Event{Stopped{ByNomad: true, Signal: syscall.SIGTERM, Grace: time.Minute}, resumeIt}, " end/0s"},
+		"resumes, and can pause again":    {[]Event{newStream, resumeOrder, 119 * time.Second, time.Second}, " Resume " + paused},
+		"ignores a stale leader":          {[]Event{orderOf(6, &linkpb.Admitted{}), resumeOrder}, " Refused"},
+		"stores a last result afterwards": {[]Event{resultA, resultB, resumeOrder}, " Resume store"},
+		"saves afterwards":                {[]Event{saveAt(7, false), resumeOrder}, " Resume ask/7/false"},
+		"is killed by a yield":            {[]Event{yield, resumeOrder}, " end/0s"},
+		"gets no grace period":            {[]Event{Stopped{ByNomad: true, Signal: syscall.SIGTERM, Grace: time.Minute}, resumeOrder}, " end/0s"},
 		"ends with an exclusive lock":     {[]Event{exclusive, time.Duration(0), Gone{}}, expired},
-		"keeps a shared lock for a time":  {[]Event{shared, 9 * time.Minute, resumeIt}, " Resume"},
+		"keeps a shared lock for a time":  {[]Event{shared, 9 * time.Minute, resumeOrder}, " Resume"},
 		"ends with a shared lock later":   {[]Event{shared, 10 * time.Minute, Gone{}}, expired},
-		"ignores an earlier pause's lock": {[]Event{resumeIt, 2 * time.Minute, exclusive, time.Hour}, " Resume " + paused},
+		"ignores an earlier pause's lock": {[]Event{resumeOrder, 2 * time.Minute, exclusive, time.Hour}, " Resume " + paused},
 		"ends if it cannot be frozen":     {[]Event{PauseFailed{errors.New("no")}, Gone{}}, expired},
 	} {
 		events := append([]Event{admit, 2 * time.Minute}, c.events...)
-		if got := play(t, underWay(t, true, time.Hour), events); got != paused+c.want {
+		if got := applyEvents(t, runningMachine(t, true, time.Hour), events); got != paused+c.want {
 			t.Errorf("%s: got %q, want %q", name, got, paused+c.want)
 		}
 	}
 }
 
 func TestMachine_ReplaysAPauseUntilItEnds(t *testing.T) {
-	m := underWay(t, true, 0)
+	m := runningMachine(t, true, 0)
 	replayed := func() bool {
 		return slices.ContainsFunc(m.Replay(), func(r *linkpb.KeeperReport) bool { return r.GetPaused() != nil })
 	}
-	play(t, m, []Event{admit, 2 * time.Minute})
+	applyEvents(t, m, []Event{admit, 2 * time.Minute})
 	if !replayed() {
 		t.Error("a new leader would not resume it")
 	}
-	play(t, m, []Event{resumeIt})
+	applyEvents(t, m, []Event{resumeOrder})
 	if replayed() {
 		t.Error("a new leader would deduct the pause again")
 	}
-	play(t, m, []Event{2 * time.Minute, PauseFailed{errors.New("no")}, Gone{}})
+	applyEvents(t, m, []Event{2 * time.Minute, PauseFailed{errors.New("no")}, Gone{}})
 	if !replayed() {
 		t.Error("a new leader would count the last pause as run time")
 	}
@@ -67,8 +67,8 @@ func TestMachine_AGangsOwnBindsMakeItAWriter(t *testing.T) {
 	run := runOf("sea-1", 1)
 	run.WritesVolume = true
 	run.Submission = "key"
-	play(t, m, []Event{admit, Prepared{}, readyA, readyB, orderOf(5, run), onAll})
-	if got, hello := play(t, m, []Event{15 * time.Second}), m.Hello(); got != "Pause Paused" || !hello.WritesVolume || hello.Submission != "key" {
+	applyEvents(t, m, []Event{admit, Prepared{}, readyA, readyB, orderOf(5, run), dispatchedOK})
+	if got, hello := applyEvents(t, m, []Event{15 * time.Second}), m.Hello(); got != "Pause Paused" || !hello.WritesVolume || hello.Submission != "key" {
 		t.Errorf("got %q, and the hello %v", got, hello)
 	}
 }

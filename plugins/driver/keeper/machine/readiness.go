@@ -40,7 +40,7 @@ func (r *readiness) accept(local int, msg runner.Ready) error {
 }
 
 // followWake marks exactly the ranks that have woken the latest model as ready.
-func (r *readiness) followWake(answered []bool) { copy(r.ready, answered) }
+func (r *readiness) followWake(responded []bool) { copy(r.ready, responded) }
 
 // missing lists the ranks that are not ready.
 func (r *readiness) missing() []int {

@@ -61,8 +61,8 @@ type run struct {
 	signals   *savesignal.Tracker
 	lostPeers lostPeers
 	worker    worker
-	leaving   *leaving // nil unless the run ends early and the lane stays open
-	pause     *pause   // nil unless the ranks are frozen
+	abort     *abort // nil unless the run ends early and the lane stays open
+	pause     *pause // nil unless the ranks are frozen
 }
 
 // newRun returns the run for an order. The order's rank numbers must count processes.
@@ -96,7 +96,7 @@ func (r *run) isDispatching() bool { return r.phase == dispatching }
 
 func (r *run) isStoring() bool { return r.phase == storing }
 
-func (r *run) isLeaving() bool { return r.leaving != nil }
+func (r *run) isAborting() bool { return r.abort != nil }
 
 func (r *run) isFrozen() bool { return r.pause != nil }
 
@@ -108,7 +108,7 @@ func (r *run) hasAllResults() bool { return !slices.Contains(r.results, nil) }
 func (r *run) isStarting() bool { return slices.Contains(r.steps, 0) }
 
 // isInProgress reports whether the ranks have the order, have work left, and have not been ordered to stop.
-func (r *run) isUnderWay() bool { return !r.isDispatching() && !r.isLeaving() && !r.hasAllResults() }
+func (r *run) isInProgress() bool { return !r.isDispatching() && !r.isAborting() && !r.hasAllResults() }
 
 func (r *run) setMaxRun(limit time.Duration) { r.maxRun = limit }
 
@@ -190,8 +190,8 @@ func (r *run) retire(local int, what string) {
 
 func (r *run) retirementReason() string { return r.retirement }
 
-func (r *run) beginLeaving(now time.Time, limit time.Duration, reason string) {
-	r.leaving = &leaving{reason: reason, limit: limit, by: now.Add(limit), stopped: make([]bool, len(r.results))}
+func (r *run) beginAbort(now time.Time, limit time.Duration, reason string) {
+	r.abort = &abort{reason: reason, limit: limit, deadlineAt: now.Add(limit), stopped: make([]bool, len(r.results))}
 }
 
 func (r *run) freeze(now time.Time) { r.pause = newPause(now, r.order) }

@@ -34,7 +34,7 @@ type saves struct {
 	// because gangd then removes its files from the blob store.
 	uploads int
 	// response is the latest report on a save. It is sent again if the order is repeated.
-	answer *linkpb.KeeperReport
+	response *linkpb.KeeperReport
 	// committed is the report of the newest checkpoint that was committed here.
 	committed *linkpb.KeeperReport
 	// lastError is the error message of the latest failed upload.
@@ -42,7 +42,7 @@ type saves struct {
 }
 
 // request forwards an order to save to resident ranks.
-func (s *saves) ask(order *linkpb.Save) {
+func (s *saves) request(order *linkpb.Save) {
 	step := order.GetAtStep()
 	s.heldAt = 0
 	if order.GetHold() {
@@ -51,8 +51,8 @@ func (s *saves) ask(order *linkpb.Save) {
 	s.out.do(Ask{runner.CheckpointOrder{Attempt: AttemptOf(s.order), AtStep: int(step), Hold: order.GetHold()}})
 
 	// Ranks do not save a step twice, and the first response may have been lost when a stream failed.
-	if cmp.Or(s.answer.GetSaved().GetStep(), s.answer.GetCommitted().GetStep()) == step {
-		s.repeatAnswer()
+	if cmp.Or(s.response.GetSaved().GetStep(), s.response.GetCommitted().GetStep()) == step {
+		s.repeatResponse()
 	}
 }
 
@@ -91,7 +91,7 @@ func (s *saves) upload(local int, shard runner.Checkpoint) error {
 // collect starts a save with protocol "none".
 func (s *saves) collect(action Collect) {
 	s.begin(action.Step)
-	s.answer = nil
+	s.response = nil
 	s.uploads += s.ranks
 	s.out.do(action)
 }
@@ -141,7 +141,7 @@ func (s *saves) succeedLocally() {
 func (s *saves) fail(err error) {
 	step := s.pending.step
 	if message := err.Error(); message != s.lastError { // a repeated error is not emitted, because Nomad shows few events
-		s.out.tell("Gang %s attempt %d: failed to save step %d: %s", s.order.GetGang(), s.order.GetAttempt(), step, message)
+		s.out.emit("Gang %s attempt %d: failed to save step %d: %s", s.order.GetGang(), s.order.GetAttempt(), step, message)
 		s.lastError = message
 	}
 	s.end(s.committedReport(uint32(step), err))
@@ -151,18 +151,18 @@ func (s *saves) fail(err error) {
 func (s *saves) miss() { s.end(s.missedReport(s.pending.step)) }
 
 func (s *saves) end(report *linkpb.KeeperReport) {
-	s.answerWith(report)
+	s.respondWith(report)
 	s.pending = nil
 }
 
-func (s *saves) answerWith(report *linkpb.KeeperReport) {
-	s.answer = report
+func (s *saves) respondWith(report *linkpb.KeeperReport) {
+	s.response = report
 	s.out.send(report)
 }
 
-func (s *saves) repeatAnswer() {
-	if s.answer != nil {
-		s.out.send(s.answer)
+func (s *saves) repeatResponse() {
+	if s.response != nil {
+		s.out.send(s.response)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 func TestSaveCancelledByTheResultIsNotAFailure(t *testing.T) {
 	m := New(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
 	done := runner.Result{Attempt: sea1}
-	for _, e := range []Event{admit, readyA, readyB, runIt, onAll, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), Said{0, done}, Said{1, done}} {
+	for _, e := range []Event{admit, readyA, readyB, runOrder, dispatchedOK, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), Said{0, done}, Said{1, done}} {
 		m.Apply(t0, e)
 	}
 	actions := m.Apply(t0, Uploaded{Attempt: sea1, Step: 7, Local: 1, Err: context.Canceled})
@@ -26,7 +26,7 @@ func TestSaveCancelledByTheResultIsNotAFailure(t *testing.T) {
 
 func TestNewerSaveCancelsOlderUploads(t *testing.T) {
 	m := New(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
-	for _, e := range []Event{admit, readyA, readyB, runIt, onAll, Said{0, runner.Checkpoint{Attempt: sea1, I: 1, Path: "a"}}} {
+	for _, e := range []Event{admit, readyA, readyB, runOrder, dispatchedOK, Said{0, runner.Checkpoint{Attempt: sea1, I: 1, Path: "a"}}} {
 		m.Apply(t0, e)
 	}
 	actions := m.Apply(t0, Said{0, runner.Checkpoint{Attempt: sea1, I: 2, Path: "b"}})
@@ -35,9 +35,9 @@ func TestNewerSaveCancelsOlderUploads(t *testing.T) {
 	}
 }
 
-func TestSave_RepeatedOrderRepeatsTheAnswer(t *testing.T) {
+func TestSave_RepeatedOrderRepeatsTheResponse(t *testing.T) {
 	m := New(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
-	for _, e := range []Event{admit, readyA, readyB, runIt, onAll, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), saved(1, 7)} {
+	for _, e := range []Event{admit, readyA, readyB, runOrder, dispatchedOK, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), saved(1, 7)} {
 		m.Apply(t0, e)
 	}
 	reportsShards := func(a Action) bool {
@@ -54,8 +54,8 @@ func TestSave_RepeatedOrderRepeatsTheAnswer(t *testing.T) {
 
 func TestSave_RepeatedOrderRepeatsAFailure(t *testing.T) {
 	m := newTestMachine("")
-	play(t, m, []Event{admit, readyA, readyB, runIt, onAll, saveAt(7, false), shard(0, 7), Uploaded{Attempt: sea1, Step: 7, Err: context.DeadlineExceeded}})
-	if got, want := play(t, m, []Event{saveAt(7, false)}), "ask/7/false Committed/7/false"; got != want {
+	applyEvents(t, m, []Event{admit, readyA, readyB, runOrder, dispatchedOK, saveAt(7, false), shard(0, 7), Uploaded{Attempt: sea1, Step: 7, Err: context.DeadlineExceeded}})
+	if got, want := applyEvents(t, m, []Event{saveAt(7, false)}), "ask/7/false Committed/7/false"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

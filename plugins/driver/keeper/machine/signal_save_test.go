@@ -59,8 +59,8 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 		"yield outlasts the grace":    {nil, []Event{yield, 6 * time.Second, Swept{Attempt: sea1}}, "sweep Ended/YIELDED/true"},
 	} {
 		m := newTestMachine(taskconfig.ProtocolNone)
-		play(t, m, append([]Event{admit, Prepared{}, runIt, onAll}, c.before...))
-		if got := play(t, m, c.events); got != c.want {
+		applyEvents(t, m, append([]Event{admit, Prepared{}, runOrder, dispatchedOK}, c.before...))
+		if got := applyEvents(t, m, c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -71,8 +71,8 @@ func TestCancel_LostAfterBoundsTheGraceOfAWriter(t *testing.T) {
 	for writesVolume, want := range map[bool]string{false: "end/5s", true: "end/5s end/0s"} {
 		m := newTestMachine(taskconfig.ProtocolNone)
 		m.status.writesVolume = writesVolume
-		play(t, m, []Event{admit, Prepared{}, runIt, onAll})
-		if got := play(t, m, []Event{14 * time.Second, cancel, time.Second, time.Second}); got != want {
+		applyEvents(t, m, []Event{admit, Prepared{}, runOrder, dispatchedOK})
+		if got := applyEvents(t, m, []Event{14 * time.Second, cancel, time.Second, time.Second}); got != want {
 			t.Errorf("writable volume %t: got %q, want %q", writesVolume, got, want)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 func TestARunnerCannotClaimUnusableWeights(t *testing.T) {
 	claim := Said{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: weights.ErrorClass}}}
-	if got := play(t, newTestMachine(""), []Event{admit, readyA, readyB, runIt, onAll, claim}); strings.Contains(got, "Error/weights_unusable") {
+	if got := applyEvents(t, newTestMachine(""), []Event{admit, readyA, readyB, runOrder, dispatchedOK, claim}); strings.Contains(got, "Error/weights_unusable") {
 		t.Errorf("got %s", got)
 	}
 }
@@ -22,16 +22,16 @@ func TestMachine_UnusablePinClosesTheLane(t *testing.T) {
 	for before, events := range map[string][]Event{
 		"prepare":                         {admit, Prepared{}, discard},
 		"prepare Ready":                   {admit, readyA, readyB, discard, discard},
-		"prepare Ready dispatch":          {admit, readyA, readyB, runIt, Dispatched{Attempt: sea1, Err: ErrPinUnusable}},
-		"prepare Ready dispatch Accepted": {admit, readyA, readyB, runIt, onAll, resultA, discard, resultB},
+		"prepare Ready dispatch":          {admit, readyA, readyB, runOrder, Dispatched{Attempt: sea1, Err: ErrPinUnusable}},
+		"prepare Ready dispatch Accepted": {admit, readyA, readyB, runOrder, dispatchedOK, resultA, discard, resultB},
 	} {
-		if got, want := play(t, newTestMachine(""), events), before+" Error/weights_unusable end/0s"; got != want {
+		if got, want := applyEvents(t, newTestMachine(""), events), before+" Error/weights_unusable end/0s"; got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
 }
 
-func TestOverridesNeedALaneOfTheirOwn(t *testing.T) {
+func TestOverrides_NeedADedicatedLane(t *testing.T) {
 	custom := &linkpb.Run{Gang: "a", Overrides: []byte("{}")}
 	plain := &linkpb.Run{Gang: "b"}
 	for _, c := range []struct {
@@ -54,10 +54,10 @@ func TestMachine_GPUsNotFreeIsTheKeepersClass(t *testing.T) {
 		want   bool
 	}{
 		"a new lane":       {[]Event{admit, Prepared{Err: ErrGPUsNotFree}}, true},
-		"a reused lane":    {[]Event{admit, readyA, readyB, runIt, Dispatched{Attempt: sea1, Err: ErrGPUsNotFree}}, true},
-		"a runner's claim": {[]Event{admit, readyA, readyB, runIt, onAll, Said{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: gang.ClassGPUsNotFree}}}}, false},
+		"a reused lane":    {[]Event{admit, readyA, readyB, runOrder, Dispatched{Attempt: sea1, Err: ErrGPUsNotFree}}, true},
+		"a runner's claim": {[]Event{admit, readyA, readyB, runOrder, dispatchedOK, Said{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: gang.ClassGPUsNotFree}}}}, false},
 	} {
-		if got := play(t, newTestMachine(""), c.events); strings.Contains(got, class) != c.want {
+		if got := applyEvents(t, newTestMachine(""), c.events); strings.Contains(got, class) != c.want {
 			t.Errorf("%s: %s", name, got)
 		}
 	}

@@ -104,7 +104,7 @@ func (s *status) admit(now time.Time, openedFor *linkpb.Run) {
 // prepareFor records the run that the lane is prepared for. The rank numbers in next count GPUs.
 func (s *status) prepareFor(next *linkpb.Run) {
 	s.state = linkpb.LaneState_LANE_STATE_LOADING
-	s.openedFor = ofProcesses(next, s.settings.gpusPerRank)
+	s.openedFor = toProcessRanks(next, s.settings.gpusPerRank)
 }
 
 // restartReadyTimeout has no effect unless the lane is loading.

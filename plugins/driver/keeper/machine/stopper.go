@@ -11,7 +11,7 @@ import (
 
 // abortTimeout is how long ranks may take to end a run when they are ordered to. A rank that waits for a dead peer
 // may never receive the order.
-const leaveTimeout = 2 * time.Second
+const abortTimeout = 2 * time.Second
 
 // stopper ends a run early. A gang that is preempted, cancelled or refused leaves its lane warm,
 // so that a tenant cannot force reloads.
@@ -41,7 +41,7 @@ func (s *stopper) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
 		limit := cmp.Or(s.settings.stopTimeout, time.Duration(y.GetWithinMillis())*time.Millisecond)
 		s.yieldWithin(r, limit, y.GetReason())
 	case !r.hasAllResults(): // otherwise the run ends soon by itself
-		s.leave(r, y.GetReason())
+		s.abort(r, y.GetReason())
 	}
 }
 
@@ -55,9 +55,9 @@ func (s *stopper) yieldWithin(r *run, limit time.Duration, reason string) {
 	if r.isStoring() {
 		s.out.do(GiveUp{Commits: true})
 	}
-	s.leave(r, reason)
+	s.abort(r, reason)
 	if s.status.current() == r {
-		r.leaving.cancelWithin(s.clock.Now(), limit, reason)
+		r.abort.cancelWithin(s.clock.Now(), limit, reason)
 	}
 }
 
@@ -70,7 +70,7 @@ func (s *stopper) survives(r *run, e runner.Error) bool {
 func (s *stopper) failRun(r *run, local int, e runner.Error) {
 	reason := s.reportError(r, local, e)
 	if s.survives(r, e) {
-		s.leave(r, reason, local)
+		s.abort(r, reason, local)
 	} else {
 		s.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_ERROR, reason: reason})
 	}
@@ -80,15 +80,15 @@ func (s *stopper) failRun(r *run, local int, e runner.Error) {
 // ends the run with tryRelease.
 func (s *stopper) refuseInput(r *run, e runner.Error) {
 	reason := s.reportError(r, 0, e)
-	s.beginLeaving(r, reason)
-	r.leaving.stopAll()
+	s.beginAbort(r, reason)
+	r.abort.stopAll()
 }
 
 // abortWithoutPeer ends a run that lost a peer. Its ranks are not to blame, and can serve other runs.
-func (s *stopper) leaveWithoutPeer(r *run) {
+func (s *stopper) abortWithoutPeer(r *run) {
 	local, e := r.lostPeers.first()
 	reason := s.reportError(r, local, e)
-	s.leave(r, reason)
+	s.abort(r, reason)
 }
 
 // reportError passes a rank's error on to gangd, and returns its description.
@@ -114,27 +114,27 @@ func (s *stopper) reportError(r *run, local int, e runner.Error) string {
 }
 
 // abort ends the run and keeps the lane. stopped lists the ranks that have already ended the run.
-func (s *stopper) leave(r *run, reason string, stopped ...int) {
-	if r.isLeaving() {
+func (s *stopper) abort(r *run, reason string, stopped ...int) {
+	if r.isAborting() {
 		return
 	}
-	s.beginLeaving(r, reason)
+	s.beginAbort(r, reason)
 	for _, local := range stopped {
-		r.leaving.rankStopped(local)
+		r.abort.rankStopped(local)
 	}
 	if !r.isDispatching() { // otherwise the run is cancelled once the ranks have received it
-		s.dismiss(r)
+		s.cancelRanks(r)
 	}
 }
 
-func (s *stopper) beginLeaving(r *run, reason string) {
+func (s *stopper) beginAbort(r *run, reason string) {
 	// A shorter limit could abandon a checkpoint's upload.
-	shortest := s.settings.stopGrace() + s.readiness.stepWait(r.isStarting()) + leaveTimeout
-	r.beginLeaving(s.clock.Now(), max(s.settings.stopTimeout, shortest), reason)
+	shortest := s.settings.stopGrace() + s.readiness.stepWait(r.isStarting()) + abortTimeout
+	r.beginAbort(s.clock.Now(), max(s.settings.stopTimeout, shortest), reason)
 }
 
 // cancelRanks orders all ranks to end an aborted run.
-func (s *stopper) dismiss(r *run) {
+func (s *stopper) cancelRanks(r *run) {
 	if !s.settings.resident {
 		r.saves.cancelUploads()
 		s.out.do(Sweep{Run: r.order, Grace: s.settings.stopGrace()})
@@ -144,35 +144,35 @@ func (s *stopper) dismiss(r *run) {
 	r.saves.cancelUploads()
 	for local := range s.settings.ranks {
 		if r.hasResult(local) || r.lostPeers.has(local) {
-			r.leaving.rankStopped(local)
+			r.abort.rankStopped(local)
 		}
 	}
 	s.tryRelease(r)
 }
 
 func (s *stopper) rankStopped(r *run, local int) {
-	r.leaving.rankStopped(local)
+	r.abort.rankStopped(local)
 	s.tryRelease(r)
 }
 
-func (s *stopper) swept(e Swept) {
+func (s *stopper) runKilled(e Swept) {
 	r := s.status.findLive(e.Attempt)
-	if r == nil || !r.isLeaving() {
+	if r == nil || !r.isAborting() {
 		return
 	}
 	if e.Err != nil {
 		s.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_CANCELLED, reason: e.Err.Error()})
 		return
 	}
-	r.leaving.stopAll()
+	r.abort.stopAll()
 	s.tryRelease(r)
 }
 
 // overdue handles the deadline of an aborted run. If its ranks have stopped, only the blob store is slow: the uploads
 // are cancelled, and the lane stays open. Otherwise the lane closes.
 func (s *stopper) overdue(r *run) {
-	l := r.leaving
-	if l.extendForUploads(s.clock.Now().Add(leaveTimeout)) {
+	l := r.abort
+	if l.extendForUploads(s.clock.Now().Add(abortTimeout)) {
 		s.out.do(GiveUp{Commits: true})
 		return
 	}
@@ -180,7 +180,7 @@ func (s *stopper) overdue(r *run) {
 	if s.settings.resident {
 		reason += " (stop_timeout)"
 	}
-	if l.cause == leaveForCancel {
+	if l.cause == abortForCancel {
 		s.closer.terminate(reason)
 	} else {
 		s.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_CANCELLED, reason: reason})
@@ -189,12 +189,12 @@ func (s *stopper) overdue(r *run) {
 
 // tryRelease ends an aborted run once all ranks have stopped, and nothing is being uploaded.
 func (s *stopper) tryRelease(r *run) {
-	if !r.leaving.allStopped() || r.saves.isUploading() || r.isStoring() {
+	if !r.abort.allStopped() || r.saves.isUploading() || r.isStoring() {
 		return
 	}
-	reason := r.leaving.reason
+	reason := r.abort.reason
 	s.removeFiles(r)
-	s.out.tellIdle(TellAlways, "Gang %s attempt %d left the lane: %s", r.order.GetGang(), r.order.GetAttempt(), reason)
+	s.out.emitIdle(TellAlways, "Gang %s attempt %d left the lane: %s", r.order.GetGang(), r.order.GetAttempt(), reason)
 	s.release(r, linkpb.Outcome_OUTCOME_YIELDED, reason, r.retirementReason())
 }
 

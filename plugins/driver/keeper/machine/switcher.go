@@ -31,7 +31,7 @@ func (s *switcher) consume(e Event) bool {
 		return false
 	}
 	if said, ok := e.(Said); ok {
-		return s.said(said.Local, said.Message)
+		return s.consumeMessage(said.Local, said.Message)
 	}
 	models := s.parking.models()
 	if models == nil {
@@ -58,9 +58,9 @@ func (s *switcher) consume(e Event) bool {
 }
 
 // consumeMessage is like consume, for a rank's message.
-func (s *switcher) said(local int, message runner.Message) bool {
+func (s *switcher) consumeMessage(local int, message runner.Message) bool {
 	if hello, ok := message.(runner.Hello); ok {
-		s.greet(local, hello)
+		s.handleHello(local, hello)
 		return true
 	}
 	models := s.parking.models()
@@ -83,10 +83,10 @@ func (s *switcher) said(local int, message runner.Message) bool {
 	return true
 }
 
-func (s *switcher) greet(local int, hello runner.Hello) {
-	loading, err := s.parking.greet(local, hello)
+func (s *switcher) handleHello(local int, hello runner.Hello) {
+	loading, err := s.parking.handleHello(local, hello)
 	if err != nil {
-		s.faults.broke(local, err)
+		s.faults.connectionFailed(local, err)
 	} else if loading {
 		s.advance()
 	}
@@ -94,15 +94,15 @@ func (s *switcher) greet(local int, hello runner.Hello) {
 
 func (s *switcher) rankWoke(local int, msg runner.Ready) {
 	if msg.ID == 0 {
-		s.faults.broke(local, fmt.Errorf("%w: ready has no id, although hello had parking", runner.ErrProtocol))
+		s.faults.connectionFailed(local, fmt.Errorf("%w: ready has no id, although hello had parking", runner.ErrProtocol))
 		return
 	}
 	models := s.parking.models()
-	answered, waking := models.Waking(msg.ID)
+	responded, waking := models.Waking(msg.ID)
 	if !waking {
 		return
 	}
-	s.readiness.followWake(answered)
+	s.readiness.followWake(responded)
 	if s.loader.acceptReady(local, msg) {
 		models.Woke(local, msg.ID)
 	}
@@ -214,7 +214,7 @@ func (s *switcher) switchSucceeded(w *modelset.Switch) {
 	}
 	s.status.setIdle()
 	s.out.send(report)
-	s.out.tellIdle(TellIdle, "Switched to model %s in %.1f s", w.Key.Ref, took.Seconds())
+	s.out.emitIdle(TellIdle, "Switched to model %s in %.1f s", w.Key.Ref, took.Seconds())
 }
 
 func positiveMillis(d time.Duration) uint32 { return uint32(max(d.Milliseconds(), 1)) }
@@ -234,5 +234,5 @@ func (s *switcher) switchFailed(w *modelset.Switch) {
 	}
 	s.parking.reportChanges()
 	s.loader.becomeIdle()
-	s.out.tellIdle(TellIdle, "Failed to switch to model %s: %v", w.Key.Ref, f)
+	s.out.emitIdle(TellIdle, "Failed to switch to model %s: %v", w.Key.Ref, f)
 }

@@ -13,7 +13,7 @@ const (
 	leaseTimer
 	graceTimer
 	lockTimer
-	leaveTimer
+	abortTimer
 	blameTimer
 	maxRunTimer
 	holdTimer
@@ -63,8 +63,8 @@ func (m *Machine) nextTimer() timer {
 	case m.status.isLoading():
 		next.consider(readyTimer, m.status.readyDeadline())
 	case r == nil:
-	case r.isLeaving():
-		next.consider(leaveTimer, r.leaving.deadline())
+	case r.isAborting():
+		next.consider(abortTimer, r.abort.deadline())
 	case !r.lostPeers.isEmpty():
 		next.consider(blameTimer, r.lostPeers.deadline())
 	default:
@@ -96,10 +96,10 @@ func (m *Machine) tick() {
 		m.closer.endGrace()
 	case lockTimer:
 		m.watchdog.releaseLock(r)
-	case leaveTimer:
+	case abortTimer:
 		m.stopper.overdue(r)
 	case blameTimer:
-		m.stopper.leaveWithoutPeer(r)
+		m.stopper.abortWithoutPeer(r)
 	case maxRunTimer:
 		m.closer.terminate("the gang reached max_run while gangd was unreachable")
 	case holdTimer:

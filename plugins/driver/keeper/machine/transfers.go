@@ -37,7 +37,7 @@ func (t *transfers) prefetch(run *linkpb.Run) {
 		t.reportPrefetch(run, errOtherModel)
 		return
 	}
-	t.prefetching = ofProcesses(run, t.settings.gpusPerRank)
+	t.prefetching = toProcessRanks(run, t.settings.gpusPerRank)
 	t.out.do(Prefetch(t.readiness.dispatchAction(t.prefetching)))
 }
 
@@ -76,7 +76,7 @@ func (t *transfers) discardPrefetchOf(a runner.Attempt) {
 // runBegan hands the prefetched files over to the run.
 func (t *transfers) runBegan() {
 	t.prefetching = nil
-	t.forgetWait()
+	t.clearWait()
 }
 
 func (t *transfers) checkpointProgressed() {
@@ -100,7 +100,7 @@ func (t *transfers) storeWaiting(e StoreWaiting) {
 	}
 	wasWaiting := t.wait.GetStoreWait().GetError() != ""
 	if e.Err != nil && !wasWaiting {
-		t.out.tell("Gang %s attempt %d is waiting for %s: %v", wait.Gang, wait.Attempt, awaitedResource(e), e.Err)
+		t.out.emit("Gang %s attempt %d is waiting for %s: %v", wait.Gang, wait.Attempt, awaitedResource(e), e.Err)
 	}
 	t.status.restartReadyTimeout(t.clock.Now()) // the wait for storage does not count against ready_timeout
 	t.wait = &linkpb.KeeperReport{Report: &linkpb.KeeperReport_StoreWait{StoreWait: wait}}
@@ -114,7 +114,7 @@ func awaitedResource(e StoreWaiting) string {
 	return "the blob store"
 }
 
-func (t *transfers) forgetWait() { t.wait = nil }
+func (t *transfers) clearWait() { t.wait = nil }
 
 func (t *transfers) replay() []*linkpb.KeeperReport {
 	var reports []*linkpb.KeeperReport

@@ -9,7 +9,7 @@ import (
 
 func TestWarning_ReportedUpToALimit(t *testing.T) {
 	m := newTestMachine("")
-	play(t, m, []Event{admit, readyA, readyB, runIt, onAll})
+	applyEvents(t, m, []Event{admit, readyA, readyB, runOrder, dispatchedOK})
 	warnings := []runner.Warning{{Attempt: runner.Attempt{Gang: "stale", Number: 1}}, {Attempt: sea1, Rank: new(int)}}
 	warnings = append(warnings, slices.Repeat([]runner.Warning{{Attempt: sea1}}, maxWarnings)...)
 	var suspects []uint32

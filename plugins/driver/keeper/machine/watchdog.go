@@ -56,7 +56,7 @@ func (w *watchdog) leaseEnd() time.Time {
 
 func (w *watchdog) leaseExpired() {
 	r := w.status.current()
-	if r.isUnderWay() && r.lostPeers.isEmpty() { // other runs have no work to lose
+	if r.isInProgress() && r.lostPeers.isEmpty() { // other runs have no work to lose
 		w.pause(r)
 		return
 	}
@@ -75,14 +75,14 @@ func (w *watchdog) pause(r *run) {
 	w.out.do(Pause{Run: r.order, Why: why, At: now})
 	r.saves.cancelUploads() // frozen files would look settled
 	w.out.send(r.pause.report)
-	w.out.tell("Paused: %s", why)
+	w.out.emit("Paused: %s", why)
 }
 
 func (w *watchdog) resume(r *run) (postponed []Event) {
 	ended := r.thaw()
 	after := ended.duration(w.clock.Now()).Round(time.Second)
 	w.out.do(Resume{after})
-	w.out.tell("Resumed after %v", after)
+	w.out.emit("Resumed after %v", after)
 	return ended.postponedEvents()
 }
 

@@ -35,8 +35,8 @@ func TestMachine_EndWithMemberZero(t *testing.T) {
 		run.Member = c.member
 		run.FirstRank = 2 * c.member
 		run.MemberZeroWaitMillis = 30_000
-		play(t, m, []Event{admit, Prepared{}, orderOf(5, run), onAll})
-		if got := play(t, m, c.events); got != c.want {
+		applyEvents(t, m, []Event{admit, Prepared{}, orderOf(5, run), dispatchedOK})
+		if got := applyEvents(t, m, c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

@@ -26,7 +26,7 @@ func checkWorld(r *linkpb.Run, ranks, gpusPerRank int) string {
 
 // toProcessRanks converts an order whose rank numbers count GPUs into one whose rank numbers count processes, as the
 // ranks and the reports do. All members of a gang have the same number of GPUs, so all lanes agree.
-func ofProcesses(r *linkpb.Run, gpusPerRank int) *linkpb.Run {
+func toProcessRanks(r *linkpb.Run, gpusPerRank int) *linkpb.Run {
 	if gpusPerRank == 1 {
 		return r
 	}

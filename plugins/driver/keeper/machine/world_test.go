@@ -14,7 +14,7 @@ import (
 )
 
 // Every report identifies a process by its own rank number, however many GPUs a process has.
-func TestWhatGangdIsToldOfRanks(t *testing.T) {
+func TestReports_UseProcessRanks(t *testing.T) {
 	oom := Said{Message: runner.Failure{Attempt: sea1, Error: runner.Error{Class: "oom", Message: "no room"}}}
 	for processes, want := range map[string]string{
 		taskconfig.PerGPU: "Gang sea-1 attempt 1 started (member 1, ranks 4-7) for tenant acme in tier production; stage 7; step 7; error 7; rank 7 failed (oom): no room; " +
@@ -27,8 +27,8 @@ func TestWhatGangdIsToldOfRanks(t *testing.T) {
 		oom.Local = last
 		var words []string
 		for _, end := range []Event{oom, Exited{Local: last, Exit: killed9}} {
-			m, _ := handed(t, c, memberOf(1))
-			for _, e := range []Event{onAll, Said{last, runner.Stage{Attempt: sea1, Stage: "denoise"}}, Said{last, runner.Step{Attempt: sea1, I: 1, N: 2}}, end} {
+			m, _ := dispatchedRun(t, c, memberOf(1))
+			for _, e := range []Event{dispatchedOK, Said{last, runner.Stage{Attempt: sea1, Stage: "denoise"}}, Said{last, runner.Step{Attempt: sea1, I: 1, N: 2}}, end} {
 				for _, a := range m.Apply(t0, e) {
 					if word := rankIn(a); word != "" && !slices.Contains(words, word) {
 						words = append(words, word)
@@ -64,8 +64,8 @@ func rankIn(a Action) string {
 }
 
 // Members whose size differs from this lane's would number their ranks differently, and wait for each other forever.
-func TestAnOrderThatIsNoWorldOfProcesses(t *testing.T) {
-	for name, spoil := range map[string]func(*linkpb.Run){
+func TestRun_RefusesAMismatchedWorld(t *testing.T) {
+	for name, corrupt := range map[string]func(*linkpb.Run){
 		"begins within a member": func(r *linkpb.Run) { r.FirstRank = 2 },
 		"ends within a member": func(r *linkpb.Run) {
 			r.World = 10
@@ -74,7 +74,7 @@ func TestAnOrderThatIsNoWorldOfProcesses(t *testing.T) {
 		"one host a member": func(r *linkpb.Run) { r.Peers = []string{"a", "b"} },
 	} {
 		r := memberOf(1)
-		spoil(r)
+		corrupt(r)
 		if checkWorld(memberOf(1), 1, 4) != "" || checkWorld(r, 1, 4) == "" {
 			t.Errorf("%s: the order %v was not refused, or a good one was", name, r)
 		}
@@ -82,7 +82,7 @@ func TestAnOrderThatIsNoWorldOfProcesses(t *testing.T) {
 }
 
 // dispatchedRun sends a lane the order to run, and returns the run that it dispatches to its ranks.
-func handed(t *testing.T, c lane.Config, order *linkpb.Run) (*Machine, *linkpb.Run) {
+func dispatchedRun(t *testing.T, c lane.Config, order *linkpb.Run) (*Machine, *linkpb.Run) {
 	t.Helper()
 	m := New(c, t0)
 	m.Apply(t0, admit)

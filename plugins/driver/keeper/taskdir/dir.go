@@ -140,10 +140,10 @@ func OpenChild(parent *os.Root, name string) (*os.Root, error) {
 
 // OpenFile opens a regular file at a path that a runner has supplied, and returns its name in root, whose absolute
 // path is rootPath. The file must be below root, because the keeper can read files that the runner must not.
-func OpenFile(root *os.Root, at, path string) (name string, f *os.File, err error) {
+func OpenFile(root *os.Root, rootPath, path string) (name string, f *os.File, err error) {
 	name = path
 	if filepath.IsAbs(path) {
-		name, err = filepath.Rel(at, path)
+		name, err = filepath.Rel(rootPath, path)
 		if err != nil {
 			return "", nil, err
 		}

@@ -43,7 +43,7 @@ func (v *inventory) in(state state) *model {
 
 // find returns the usable copy of a model, or nil.
 func (v *inventory) find(key Key) *model {
-	return v.first(func(x *model) bool { return x.key == key && !x.leaving() })
+	return v.first(func(x *model) bool { return x.key == key && !x.isUnloading() })
 }
 
 // expecting returns the model with an ID if it is in the given state, in which a response is expected. Otherwise it
@@ -73,7 +73,7 @@ func (v *inventory) byValue() []*model {
 func (v *inventory) freeBytes() int64 {
 	free := v.budget
 	for _, x := range v.all {
-		if !x.leaving() {
+		if !x.isUnloading() {
 			free -= x.chargedBytes()
 		}
 	}
@@ -86,7 +86,7 @@ func (v *inventory) setHeadroom(bytes int64) { v.headroom = bytes }
 func (v *inventory) expectedHeadroom() int64 {
 	headroom := v.headroom
 	for _, x := range v.all {
-		if x.leaving() && v.clock.Now().Sub(x.since) < freeingTime {
+		if x.isUnloading() && v.clock.Now().Sub(x.since) < freeingTime {
 			headroom += x.bytes
 		}
 	}
@@ -97,7 +97,7 @@ func (v *inventory) expectedHeadroom() int64 {
 func (v *inventory) full() bool {
 	held := 0
 	for _, x := range v.all {
-		if x.state > opened && !x.leaving() {
+		if x.state > opened && !x.isUnloading() {
 			held++
 		}
 	}
@@ -144,7 +144,7 @@ func (v *inventory) evict(x *model) {
 
 func (v *inventory) order(x *model, next state, message runner.Message) {
 	x.state = next
-	x.answered = make([]bool, v.ranks)
+	x.responded = make([]bool, v.ranks)
 	v.actions.Broadcast(message)
 }
 

@@ -37,7 +37,7 @@ type model struct {
 	state state
 	files Files
 	// responded records which ranks have responded to the latest order.
-	answered []bool
+	responded []bool
 	// since is when the model was opened, parked or evicted.
 	since time.Time
 
@@ -55,16 +55,16 @@ type model struct {
 	blocking bool
 }
 
-func (x *model) leaving() bool { return x.state >= evicting }
+func (x *model) isUnloading() bool { return x.state >= evicting }
 
 func (x *model) blocks() bool { return x.blocking }
 
 func (x *model) chargedBytes() int64 { return x.reservedBytes + x.bytes }
 
 // recordResponse records a rank's response, and reports whether all ranks have responded.
-func (x *model) answer(local int) bool {
-	x.answered[local] = true
-	return !slices.Contains(x.answered, false)
+func (x *model) recordResponse(local int) bool {
+	x.responded[local] = true
+	return !slices.Contains(x.responded, false)
 }
 
 func (x *model) park(now time.Time) {

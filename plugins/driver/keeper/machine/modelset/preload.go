@@ -53,7 +53,7 @@ func (s *Set) Preload(key Key, evict []string) {
 	if key.Ref == "" || s.preloading() != nil || !s.mayPreload() {
 		return
 	}
-	held := s.models.first(func(x *model) bool { return x.key.Ref == key.Ref && !x.leaving() }) != nil
+	held := s.models.first(func(x *model) bool { return x.key.Ref == key.Ref && !x.isUnloading() }) != nil
 	switchingToIt := s.switching != nil && s.switching.Key.Ref == key.Ref
 	if !held && !switchingToIt {
 		s.models.open(key, true)
@@ -61,7 +61,7 @@ func (s *Set) Preload(key Key, evict []string) {
 }
 
 func (s *Set) mayPreload() bool {
-	direct := s.models.first(func(x *model) bool { return x.direct && !x.leaving() })
+	direct := s.models.first(func(x *model) bool { return x.direct && !x.isUnloading() })
 	return s.backoff.allows() && direct == nil
 }
 
@@ -74,12 +74,12 @@ func (s *Set) preloading() *model {
 
 func (s *Set) advancePreload() {
 	x := s.preloading()
-	if x == nil || x.state != opened || s.models.first((*model).leaving) != nil {
+	if x == nil || x.state != opened || s.models.first((*model).isUnloading) != nil {
 		return
 	}
-	room := min(s.models.freeBytes(), s.models.headroom)
-	if room >= s.estimate(x) && !s.models.full() && s.mayPreload() {
-		s.models.load(x, room)
+	available := min(s.models.freeBytes(), s.models.headroom)
+	if available >= s.estimate(x) && !s.models.full() && s.mayPreload() {
+		s.models.load(x, available)
 	} else {
 		s.declinePreload(x)
 	}

@@ -151,10 +151,10 @@ func (s *Set) Report() *linkpb.Parking {
 	free := budget
 	for _, x := range s.models.all {
 		switch {
-		case x.key == current && x.direct && !x.leaving():
+		case x.key == current && x.direct && !x.isUnloading():
 			free = 0
 			continue
-		case x.leaving() || x.unwanted || x.direct:
+		case x.isUnloading() || x.unwanted || x.direct:
 			continue
 		case x.key == current:
 			report.ActiveBytes = uint64(x.bytes)

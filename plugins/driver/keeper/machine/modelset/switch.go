@@ -53,7 +53,7 @@ type activation struct {
 
 // targets reports whether the lane is switching to a model. The receiver may be nil.
 func (w *activation) targets(x *model) bool {
-	return w != nil && w.Failure == nil && w.Key == x.key && !x.leaving()
+	return w != nil && w.Failure == nil && w.Key == x.key && !x.isUnloading()
 }
 
 // evictionDeadline returns when the switch stops waiting for evictions, or the zero time if it is not waiting. The
@@ -178,7 +178,7 @@ func (s *Set) wakeSubstitute() bool {
 
 // freeBudget evicts models, the least valuable first, until need bytes are free. It evicts the active model only if
 // that saves a parked model, which can then replace it.
-func (s *Set) makeRoom(need int64) {
+func (s *Set) freeBudget(need int64) {
 	fits := func(freed int64) bool { return min(s.models.freeBytes(), s.models.expectedHeadroom())+freed >= need }
 	for _, x := range s.models.byValue() {
 		savesParked := x.state == active && s.models.isRanked(x) && fits(x.bytes) && s.models.in(parked) != nil
@@ -196,12 +196,12 @@ func (s *Set) loadTarget(x *model) {
 		return
 	}
 	known := s.history.bytes(x.key)
-	s.makeRoom(s.estimate(x))
+	s.freeBudget(s.estimate(x))
 	current := s.models.in(active)
 	if current != nil && s.models.freeBytes() < max(known, 1) {
 		s.models.evict(current)
 	}
-	if s.awaitEvictions((*model).leaving) {
+	if s.awaitEvictions((*model).isUnloading) {
 		return
 	}
 	x.background = false

@@ -10,19 +10,19 @@ import (
 )
 
 // throttlePollInterval is how often a keeper checks why its GPUs' clocks are throttled.
-const clocksEvery = 5 * time.Second
+const throttlePollInterval = 5 * time.Second
 
 // watchThrottling opens NVML, and reports to gangd why busy GPUs are throttled. Opening NVML is slow, and overlaps
 // with the admission. If a GPU hangs, NVML hangs too, and so does this function.
-func (k *keeper) watchClocks(ctx context.Context) {
-	known := clocks{}
-	tick := time.NewTicker(clocksEvery)
+func (k *keeper) watchThrottling(ctx context.Context) {
+	known := throttleState{}
+	tick := time.NewTicker(throttlePollInterval)
 	defer tick.Stop()
 	for {
 		gpus, err := k.nvml()
 		if err == nil && k.admit().GetState() == linkpb.LaneState_LANE_STATE_BUSY {
-			for _, news := range known.look(gpus.Throttle, k.cfg.GPUs) {
-				k.queue.Put(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Clocks{Clocks: news}})
+			for _, changed := range known.poll(gpus.Throttle, k.cfg.GPUs) {
+				k.queue.Put(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Clocks{Clocks: changed}})
 			}
 		}
 		select {
@@ -34,18 +34,18 @@ func (k *keeper) watchClocks(ctx context.Context) {
 }
 
 // throttleState holds the throttle reasons that were last reported to gangd, by GPU UUID.
-type clocks map[string][]string
+type throttleState map[string][]string
 
 // poll queries the GPUs, and returns those whose throttle reasons have changed. If a query fails, that GPU keeps its
 // previous reasons.
-func (c clocks) look(throttle func(uuid string) ([]string, error), of []lane.GPU) []*linkpb.Clocks {
-	var news []*linkpb.Clocks
-	for _, g := range of {
+func (c throttleState) poll(throttle func(uuid string) ([]string, error), gpus []lane.GPU) []*linkpb.Clocks {
+	var changed []*linkpb.Clocks
+	for _, g := range gpus {
 		reasons, err := throttle(g.UUID)
 		if err == nil && !slices.Equal(reasons, c[g.UUID]) {
 			c[g.UUID] = reasons
-			news = append(news, &linkpb.Clocks{GpuUuid: g.UUID, Reasons: reasons})
+			changed = append(changed, &linkpb.Clocks{GpuUuid: g.UUID, Reasons: reasons})
 		}
 	}
-	return news
+	return changed
 }

@@ -33,7 +33,7 @@ func mountWithoutServer(t *testing.T) string {
 	return point
 }
 
-func TestFailures_ReachPathsGivesUpOnAHungMount(t *testing.T) {
+func TestFailures_ProbePathsTimesOutOnAHungMount(t *testing.T) {
 	patient := &Spawner{limit: time.Minute}
 	if err := patient.ReachPaths([]string{"/", "/no/such/path"}); err != nil {
 		t.Errorf("paths that answer: %v", err)

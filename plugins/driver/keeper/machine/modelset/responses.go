@@ -40,13 +40,13 @@ func (s *Set) Opened(id int, files Files, err error) {
 // Loaded records a rank's response to runner.Load.
 func (s *Set) Loaded(local int, msg runner.Loaded) {
 	x := s.models.expecting(msg.ID, loading)
-	if x == nil || x.answered[local] {
+	if x == nil || x.responded[local] {
 		return
 	}
 	if !x.direct {
 		x.privateBytes += msg.Bytes
 	}
-	if x.answer(local) {
+	if x.recordResponse(local) {
 		x.state = measuring
 		s.actions.Measure(x.id)
 	}
@@ -79,18 +79,18 @@ func (s *Set) Measured(id int, sharedBytes int64, err error) {
 }
 
 // Waking reports whether a model is being woken, and which ranks have responded.
-func (s *Set) Waking(id int) (answered []bool, ok bool) {
+func (s *Set) Waking(id int) (responded []bool, ok bool) {
 	x := s.models.expecting(id, waking)
 	if x == nil {
 		return nil, false
 	}
-	return slices.Clone(x.answered), true
+	return slices.Clone(x.responded), true
 }
 
 // Woke records a rank's response to runner.Wake.
 func (s *Set) Woke(local, id int) {
 	x := s.models.expecting(id, waking)
-	if x != nil && x.answer(local) {
+	if x != nil && x.recordResponse(local) {
 		x.state = active
 	}
 }
@@ -130,7 +130,7 @@ func (s *Set) loadFailed(x *model, f Failure) {
 // Evicted records a rank's response to runner.Evict.
 func (s *Set) Evicted(local, id int) {
 	x := s.models.expecting(id, evicting)
-	if x != nil && x.answer(local) {
+	if x != nil && x.recordResponse(local) {
 		s.models.close(x)
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-type hot map[string]string
+type fakeThrottle map[string]string
 
-func (h hot) Throttle(uuid string) ([]string, error) {
+func (h fakeThrottle) Throttle(uuid string) ([]string, error) {
 	switch h[uuid] {
 	case "":
 		return nil, nil
@@ -20,21 +20,21 @@ func (h hot) Throttle(uuid string) ([]string, error) {
 	return []string{h[uuid]}, nil
 }
 
-func TestWhatHoldsDownClocksIsToldWhenItChanges(t *testing.T) {
-	known := clocks{}
+func TestThrottleState_ReportsOnlyChanges(t *testing.T) {
+	known := throttleState{}
 	of := []lane.GPU{{UUID: "a"}, {UUID: "b"}}
 	for _, c := range []struct {
-		now  hot
+		now  fakeThrottle
 		want string
 	}{
-		{hot{}, ""},
-		{hot{"b": "heat"}, "b [heat] "},
-		{hot{"b": "heat"}, ""},
-		{hot{"a": "power brake", "b": "lost"}, "a [power brake] "},
-		{hot{}, "a [] b [] "},
+		{fakeThrottle{}, ""},
+		{fakeThrottle{"b": "heat"}, "b [heat] "},
+		{fakeThrottle{"b": "heat"}, ""},
+		{fakeThrottle{"a": "power brake", "b": "lost"}, "a [power brake] "},
+		{fakeThrottle{}, "a [] b [] "},
 	} {
 		got := ""
-		for _, n := range known.look(c.now.Throttle, of) {
+		for _, n := range known.poll(c.now.Throttle, of) {
 			got += fmt.Sprint(n.GpuUuid, " ", n.Reasons, " ")
 		}
 		if got != c.want {

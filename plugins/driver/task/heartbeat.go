@@ -32,7 +32,7 @@ const (
 
 // heartbeat runs the node's link to gangd, and sends heartbeats until ctx ends. gangd identifies nodes by their GPUs,
 // so it starts only once NVML has listed them.
-func (d *Driver) beat(ctx context.Context, c nodeConfig, uploader *spool.Uploader) {
+func (d *Driver) heartbeat(ctx context.Context, c nodeConfig, uploader *spool.Uploader) {
 	uuids := d.inventory(ctx, c)
 	host, err := os.Hostname()
 	if err != nil {
@@ -53,7 +53,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig, uploader *spool.Uploade
 		live := liveOrUnflushedLanes(c.StateDir) // read before the exits, so that a lane that ends meanwhile is in one of the two lists
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
-			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.present(time.Now()), ClockMillis: time.Now().UnixMilli(),
+			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.current(time.Now()), ClockMillis: time.Now().UnixMilli(),
 			Problem: d.check.result(), Live: live, Address: checks.probeAddress(), Uploading: spool.Pending(c.StateDir),
 			Certificate: validity(tlsconfig.ChainValidity(c.CertFile)), Ca: validity(tlsconfig.CAValidity(c.CAFile)), Decoders: decoders.Load(),
 			Shutdown: announcedShutdown(c.StateDir), DiskPressure: d.disk.Report(), UploadsFailing: spool.Failing(c.StateDir),
@@ -66,7 +66,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig, uploader *spool.Uploade
 	interval := time.Duration(c.BeatMillis) * time.Millisecond
 	err = link.RunNode(ctx, link.ClientConfig{Resolver: c.resolver(), Credentials: c.credentials(), Log: d.log}, interval, link.Node{
 		Hello: hello, Cache: cache, Changed: notices.changed, Check: checks.run, Decode: validation.Serve, Samples: d.startSampling(ctx, c, uuids),
-		LaneNamespace: d.namespace.learn, Relay: startRelay(ctx, c.StateDir, d.log),
+		LaneNamespace: d.namespace.set, Relay: startRelay(ctx, c.StateDir, d.log),
 	})
 	d.log.Info("node heartbeat stopped", "error", err)
 }
@@ -114,7 +114,7 @@ func readInventory(c nodeConfig, log hclog.Logger) ([]string, error) {
 }
 
 // collectGarbage removes the lanes that Nomad never destroyed, because its agent or its data was gone when they ended.
-func collect(stateDir string, log hclog.Logger) {
+func collectGarbage(stateDir string, log hclog.Logger) {
 	dirs, err := lane.List(stateDir)
 	if err != nil {
 		log.Warn("failed to garbage-collect old lanes", "error", err)

@@ -86,7 +86,7 @@ func (l *lab) resume(key string) {
 }
 
 // A program with protocol "none" saves its state when it is signalled, is preempted, and resumes from that state.
-func TestAProgramWithoutProtocolSavesAndGoesOn(t *testing.T) {
+func TestProtocolNone_SavesAndResumes(t *testing.T) {
 	l := newLab(t)
 	c := l.script("counter", counter)
 	l.running(c, "")
@@ -110,7 +110,7 @@ func TestAProgramWithoutProtocolSavesAndGoesOn(t *testing.T) {
 }
 
 // The signal is not sent to a program without a handler for it, because it would kill the program.
-func TestAProgramThatCannotSaveLives(t *testing.T) {
+func TestProtocolNone_NoSignalWithoutHandler(t *testing.T) {
 	l := newLab(t)
 	c := l.script("deaf", `echo up; sleep 600`)
 	l.running(c, "")

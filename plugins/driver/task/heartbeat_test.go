@@ -13,7 +13,7 @@ import (
 )
 
 // createLane creates a lane's directory, as a keeper would leave it.
-func keep(t *testing.T, stateDir, name string, keeper process.Ref) lane.Dir {
+func createLane(t *testing.T, stateDir, name string, keeper process.Ref) lane.Dir {
 	t.Helper()
 	dir := lane.DirOf(stateDir, name)
 	lock, err := dir.Lock()
@@ -57,7 +57,7 @@ func TestOldLanesAreCollected(t *testing.T) {
 		"old and living": {alive, true, true},
 		"dead just now":  {dead, false, true},
 	} {
-		dir := keep(t, stateDir, name, c.keeper)
+		dir := createLane(t, stateDir, name, c.keeper)
 		if c.old {
 			if err := os.Chtimes(string(dir), old, old); err != nil {
 				t.Fatal(err)
@@ -73,7 +73,7 @@ func TestOldLanesAreCollected(t *testing.T) {
 		t.Fatal(err)
 	}
 	long[foreign] = true
-	collect(stateDir, hclog.NewNullLogger())
+	collectGarbage(stateDir, hclog.NewNullLogger())
 	for dir, stay := range long {
 		if _, err := os.Stat(dir); (err == nil) != stay {
 			t.Errorf("%s: stays should be %v, got %v", dir, stay, err)
