@@ -133,7 +133,8 @@ func (r *Runtime) runMain(ctx context.Context, o setupRequest, mounts []*os.File
 	for _, b := range o.Binds {
 		sources = append(sources, b.Source)
 	}
-	if err := r.spawner.ReachPaths(sources); err != nil { // otherwise ready_timeout would expire long before createTimeout, and blame the gang
+	// Detect a hung mount early. Otherwise ready_timeout would expire long before createTimeout, and blame the gang.
+	if err := r.spawner.ReachPaths(sources); err != nil {
 		return nil, fmt.Errorf("create the container: %w", err)
 	}
 	reached, err := r.spawner.Reach(r.command(Argument, mounts...))

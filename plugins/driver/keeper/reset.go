@@ -37,7 +37,8 @@ type resetter struct {
 
 // recordBaseline records the lane's files before its first gang.
 func (r *resetter) recordBaseline(c lane.Config) {
-	_ = c.AllocDir.ProtectLogs(c.MountTargets()) // changes permissions, so it comes first; the isolation hook repeats it, and logs a failure
+	// This changes permissions, so it must precede the baseline. The isolation hook repeats it, and logs a failure.
+	_ = c.AllocDir.ProtectLogs(c.MountTargets())
 	r.baseline, r.err = c.AllocDir.NewBaseline(c.TaskName, c.MountTargets())
 }
 

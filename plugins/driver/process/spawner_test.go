@@ -289,7 +289,7 @@ func TestEveryCommandIsInTheGroup(t *testing.T) {
 	}
 }
 
-// This also holds after a change of user.
+// Commands die with their parent even after a change of user.
 func TestCommandsDieWithTheirParent(t *testing.T) {
 	commands := []Command{shell("exec sleep 600", nil)}
 	if os.Getuid() == 0 {

@@ -50,7 +50,8 @@ func (d *Driver) heartbeat(ctx context.Context, c nodeConfig, uploader *spool.Up
 	mounts := mountwatch.New()
 	go mounts.Run(ctx, d.log, func() { mailbox.Notify(d.changed) })
 	hello := func() *linkpb.NodeHello {
-		live := liveOrUnflushedLanes(c.StateDir) // read before the exits, so that a lane that ends meanwhile is in one of the two lists
+		// Read this before the exits, so that a lane that ends meanwhile is in one of the two lists.
+		live := liveOrUnflushedLanes(c.StateDir)
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.current(time.Now()), ClockMillis: time.Now().UnixMilli(),

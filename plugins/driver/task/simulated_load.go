@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// simulatedLoadTimeout bounds the queries to all keepers of the node.
+// simulatedLoadTimeout limits the time to query all keepers of the node.
 const simulatedLoadTimeout = 2 * time.Second
 
 // simulatedLoad derives the load of simulated GPUs from the processes that stand in for them.

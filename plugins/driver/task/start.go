@@ -95,7 +95,8 @@ func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []l
 	c.Disk = laneDisk(config, volume)
 	dir := lane.DirOf(node.StateDir, config.ID)
 	k, err := d.startKeeper(ctx, dir, c)
-	if err == nil && announcedShutdown(node.StateDir) != nil { // checked only now, so that either this start sees the shutdown, or drainHost sees the keeper
+	// Check only now, so that either this start sees the shutdown, or drainHost sees the keeper.
+	if err == nil && announcedShutdown(node.StateDir) != nil {
 		err = errShuttingDown
 	}
 	if err != nil {

@@ -113,7 +113,7 @@ func TestOpener_CachesNVML(t *testing.T) {
 	}
 }
 
-// This applies only if the GPUs are not simulated.
+// Unless the GPUs are simulated, none counts as free without NVML.
 func TestAwaitFree_FailsWithoutNVML(t *testing.T) {
 	open := Opener(lane.Node{}, hclog.NewNullLogger())
 	if _, err := open(); err == nil {

@@ -66,8 +66,7 @@ func record(dir taskdir.OutputDir) error {
 }
 
 // laneDirs returns the output directories that outlast a run. They are the task directory, in which a Nomad job
-// starts, and its local/, which is the program's home directory and the parent of its project. alloc/ is included for
-// a Nomad job, and any program may start there.
+// starts, and its local/, which is the program's home directory and the parent of its project. alloc/ is included for a Nomad job, and for any program that starts there.
 func (d *RunDraft) laneDirs() []taskdir.OutputDir {
 	task := d.inTask(".", taskdir.OfLane, ".task")
 	task.Paths = slices.DeleteFunc(task.Paths, func(path string) bool { return path == "/" })

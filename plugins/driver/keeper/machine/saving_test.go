@@ -31,7 +31,7 @@ func TestNewerSaveCancelsOlderUploads(t *testing.T) {
 	}
 	actions := m.Apply(t0, Said{0, runner.Checkpoint{Attempt: sea1, I: 2, Path: "b"}})
 	if len(actions) != 2 || slices.Index(actions, Action(GiveUp{})) != 0 {
-		t.Errorf("actions = %+v, want GiveUp and Upload", actions)
+		t.Errorf("actions = %+v, want CancelUploads and Upload", actions)
 	}
 }
 

@@ -108,7 +108,7 @@ func (s *Set) evictParked(enough func() bool) {
 	}
 }
 
-// evictUnwanted evicts the unwanted models, including those of a switch that was replaced.
+// evictUnwanted evicts the unwanted models, and abandons the work of a switch that was replaced.
 func (s *Set) evictUnwanted() {
 	for _, x := range s.models.all {
 		if s.switching.targets(x) || x.state == opening || x.state > parked {
