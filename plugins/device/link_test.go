@@ -15,13 +15,13 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
 )
 
-// inventories is a gangd that takes device streams.
-type inventories struct {
+// fakeLinkServer is a fake gangd that accepts device streams.
+type fakeLinkServer struct {
 	linkpb.UnimplementedLinkServer
 	received chan []*linkpb.Gpu
 }
 
-func (s *inventories) Device(stream grpc.BidiStreamingServer[linkpb.DeviceReport, linkpb.DeviceOrder]) error {
+func (s *fakeLinkServer) Device(stream grpc.BidiStreamingServer[linkpb.DeviceReport, linkpb.DeviceOrder]) error {
 	leader := &linkpb.DeviceOrder{Order: &linkpb.DeviceOrder_Leader{Leader: &linkpb.Leader{Self: true}}}
 	if err := stream.Send(leader); err != nil {
 		return err
@@ -29,7 +29,7 @@ func (s *inventories) Device(stream grpc.BidiStreamingServer[linkpb.DeviceReport
 	for {
 		report, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			return nil // all was said
+			return nil // the stream has ended
 		}
 		if err != nil {
 			return err
@@ -38,14 +38,13 @@ func (s *inventories) Device(stream grpc.BidiStreamingServer[linkpb.DeviceReport
 	}
 }
 
-// The inventory goes over the link, and the newest one takes the place of one
-// that was not sent.
+// The inventory is sent over the link, and a newer inventory replaces one that has not been sent yet.
 func TestLinkReporter(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	gangd := &inventories{received: make(chan []*linkpb.Gpu, 10)}
+	gangd := &fakeLinkServer{received: make(chan []*linkpb.Gpu, 10)}
 	server := grpc.NewServer()
 	linkpb.RegisterLinkServer(server, gangd)
 	go server.Serve(listener)
@@ -76,16 +75,16 @@ func TestLinkReporter(t *testing.T) {
 	}
 }
 
-// Whatever bytes NVML gives, gangd and Nomad can be told.
-func TestAnInventoryIsText(t *testing.T) {
-	told := readable(gpu.Inventory{DriverVersion: "550\xff", GPUs: []gpu.Status{{
+// The inventory can be reported to gangd and Nomad even if NVML returns invalid UTF-8.
+func TestInventory_IsValidUTF8(t *testing.T) {
+	reported := toValidUTF8(gpu.Inventory{DriverVersion: "550\xff", GPUs: []gpu.Status{{
 		GPU: gpu.GPU{UUID: "GPU-a", Name: "H\xe9", Model: "H\xe9"}, Reason: "lost: \xff\xfe",
 	}}})
-	report := &linkpb.DeviceReport{Gpus: linkGPUs(told)}
+	report := &linkpb.DeviceReport{Gpus: linkGPUs(reported)}
 	if _, err := proto.Marshal(report); err != nil || report.Gpus[0].Reason != "lost: ?" {
-		t.Errorf("of %+v, gangd is told %v, %v", told, report, err)
+		t.Errorf("of %+v, gangd is told %v, %v", reported, report, err)
 	}
-	if told.DriverVersion != "550?" || told.GPUs[0].GPU.Name != "H?" {
-		t.Errorf("Nomad is told %+v", told)
+	if reported.DriverVersion != "550?" || reported.GPUs[0].GPU.Name != "H?" {
+		t.Errorf("Nomad is told %+v", reported)
 	}
 }

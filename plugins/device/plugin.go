@@ -19,17 +19,16 @@ const (
 	pluginName = "gangd-device"
 )
 
-// reporter tells gangd of the node's GPUs. Report is called with the whole
-// inventory at the start and after each change, and must not block.
+// reporter reports the node's GPUs to gangd. Report is called with the whole inventory at startup and after each
+// change, and must not block.
 type reporter interface{ Report(gpu.Inventory) }
 
-// devicePlugin answers Nomad. Until Nomad asks for the GPUs, it only remembers
-// its configuration: agents also start it to ask its name or to try a
-// configuration.
+// devicePlugin implements Nomad's device plugin API. It only stores its configuration until Nomad first requests the
+// GPUs, because agents also start the plugin just to read its name or to validate a configuration.
 type devicePlugin struct {
-	// life ends the work that goes on between Nomad's calls. In a plugin that
-	// is the process's own.
-	life        context.Context
+	// lifetime limits the background work that continues between Nomad's calls. In a real plugin, it lasts as long as
+	// the process.
+	lifetime    context.Context
 	log         hclog.Logger
 	newReporter func(context.Context, config, hclog.Logger) reporter
 
@@ -38,8 +37,8 @@ type devicePlugin struct {
 	node   *node
 }
 
-func newPlugin(life context.Context, log hclog.Logger, newReporter func(context.Context, config, hclog.Logger) reporter) *devicePlugin {
-	return &devicePlugin{life: life, log: log, newReporter: newReporter}
+func newPlugin(lifetime context.Context, log hclog.Logger, newReporter func(context.Context, config, hclog.Logger) reporter) *devicePlugin {
+	return &devicePlugin{lifetime: lifetime, log: log, newReporter: newReporter}
 }
 
 func (p *devicePlugin) Info() plugin.Info {
@@ -62,23 +61,23 @@ func (p *devicePlugin) SetConfig(encoded plugin.Config) error {
 	return nil
 }
 
-// begin starts the watch of the GPUs with the first call that needs it.
-func (p *devicePlugin) begin() (*node, config, error) {
+// start starts monitoring the GPUs, unless an earlier call has done so.
+func (p *devicePlugin) start() (*node, config, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.config == nil {
 		return nil, config{}, errors.New("plugin gangd-device was asked for its GPUs before it was configured")
 	}
 	if p.node == nil {
-		p.node = newNode(p.config.gpu(p.log), p.newReporter(p.life, *p.config, p.log), p.log)
-		go p.node.run(p.life)
+		p.node = newNode(p.config.gpu(p.log), p.newReporter(p.lifetime, *p.config, p.log), p.log)
+		go p.node.run(p.lifetime)
 	}
 	return p.node, *p.config, nil
 }
 
 // Fingerprint reports the GPUs and each change of their health.
 func (p *devicePlugin) Fingerprint(ctx context.Context, report func([]plugin.DeviceGroup)) error {
-	n, c, err := p.begin()
+	n, c, err := p.start()
 	if err != nil {
 		return err
 	}
@@ -95,10 +94,9 @@ func (p *devicePlugin) Fingerprint(ctx context.Context, report func([]plugin.Dev
 	}
 }
 
-// Reserve hands GPUs to a task, or refuses where one has turned bad since Nomad
-// placed the task.
+// Reserve assigns GPUs to a task. It fails if one of them has become unhealthy since Nomad placed the task.
 func (p *devicePlugin) Reserve(ctx context.Context, ids []string) (plugin.Reservation, error) {
-	n, c, err := p.begin()
+	n, c, err := p.start()
 	if err != nil {
 		return plugin.Reservation{}, err
 	}
@@ -111,10 +109,10 @@ func (p *devicePlugin) Reserve(ctx context.Context, ids []string) (plugin.Reserv
 	return reserve(view, ids, c.Grouping)
 }
 
-// Stats measures the GPUs, at most once per gpu.MeasureInterval; Nomad shows the last report
-// meanwhile. A GPU that hangs delays the others once, by a second.
+// Stats measures the GPUs, at most once per gpu.MeasureInterval. Nomad shows the previous report in between. A hung
+// GPU delays the measurements of the others once, by a second.
 func (p *devicePlugin) Stats(ctx context.Context, interval time.Duration, report func([]plugin.DeviceGroupStats)) error {
-	n, c, err := p.begin()
+	n, c, err := p.start()
 	if err != nil {
 		return err
 	}

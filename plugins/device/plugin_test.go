@@ -24,25 +24,25 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/proto/structspb"
 )
 
-// reports is a gangd that remembers what it is told.
-type reports struct {
+// fakeReporter records the inventories that would be reported to gangd.
+type fakeReporter struct {
 	mu  sync.Mutex
 	all []gpu.Inventory
 }
 
-func (r *reports) Report(i gpu.Inventory) {
+func (r *fakeReporter) Report(i gpu.Inventory) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.all = append(r.all, i)
 }
 
-func (r *reports) count() int {
+func (r *fakeReporter) count() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.all)
 }
 
-func (r *reports) bad() []int {
+func (r *fakeReporter) bad() []int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var indexes []int
@@ -71,21 +71,21 @@ func eventually(t *testing.T, what string, condition func() bool) {
 	}
 }
 
-// agent is a Nomad agent's side of a plugin, with a fault file and a gangd.
+// agent is the Nomad agent's side of a plugin under test, with a fault file and a fake gangd.
 type agent struct {
 	plugintest.Device
-	t      *testing.T
-	faults string
-	gangd  *reports
+	t         *testing.T
+	faultFile string
+	gangd     *fakeReporter
 }
 
-// serve starts a plugin with a simulated node and more lines of configuration.
+// serve starts a plugin on a simulated node. lines is appended to its configuration.
 func serve(t *testing.T, lines string) *agent {
 	t.Helper()
-	a := &agent{t: t, faults: filepath.Join(t.TempDir(), "faults"), gangd: &reports{}}
+	a := &agent{t: t, faultFile: filepath.Join(t.TempDir(), "faults"), gangd: &fakeReporter{}}
 	p := newPlugin(t.Context(), plugintest.Logger(t), func(context.Context, config, hclog.Logger) reporter { return a.gangd })
 	a.Device = plugintest.ServeDevice(t, p)
-	text := fmt.Sprintf("nvml = \"mock:dgxh100\"\nmock_node = \"n1\"\nfault_file = %q\n%s", a.faults, lines)
+	text := fmt.Sprintf("nvml = \"mock:dgxh100\"\nmock_node = \"n1\"\nfault_file = %q\n%s", a.faultFile, lines)
 	_, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: plugintest.Config(t, configSchema(), text)})
 	if err != nil {
 		t.Fatal(err)
@@ -95,7 +95,7 @@ func serve(t *testing.T, lines string) *agent {
 
 func (a *agent) fault(line string) {
 	a.t.Helper()
-	f, err := os.OpenFile(a.faults, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(a.faultFile, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func (a *agent) fault(line string) {
 	}
 }
 
-// fingerprint opens the stream and passes on what it says.
+// fingerprint opens the fingerprint stream, and returns a channel of its responses.
 func (a *agent) fingerprint() <-chan []*devicepb.DeviceGroup {
 	a.t.Helper()
 	stream, err := a.Device.Device.Fingerprint(a.t.Context(), &devicepb.FingerprintRequest{})
@@ -140,7 +140,7 @@ func next(t *testing.T, stream <-chan []*devicepb.DeviceGroup) []*devicepb.Devic
 	}
 }
 
-// unhealthy gives the descriptions of unhealthy devices by ID.
+// unhealthy returns the health descriptions of the unhealthy devices, by ID.
 func unhealthy(groups []*devicepb.DeviceGroup) map[string]string {
 	found := map[string]string{}
 	for _, g := range groups {
@@ -153,7 +153,7 @@ func unhealthy(groups []*devicepb.DeviceGroup) map[string]string {
 	return found
 }
 
-// mockUUIDs are those of the simulated node n1.
+// mockUUIDs returns the GPU UUIDs of the simulated node n1.
 func mockUUIDs(t *testing.T) []string {
 	t.Helper()
 	l, err := gpu.Open(gpu.Config{NVML: gpu.NVMLMockDGXH100, Mock: gpu.Mock{Node: "n1"}})
@@ -175,7 +175,7 @@ func TestNameAndSchemaHaveNoEffects(t *testing.T) {
 	started := false
 	p := newPlugin(t.Context(), hclog.NewNullLogger(), func(context.Context, config, hclog.Logger) reporter {
 		started = true
-		return &reports{}
+		return &fakeReporter{}
 	})
 	a := plugintest.ServeDevice(t, p)
 	info, err := a.Base.PluginInfo(t.Context(), &basepb.PluginInfoRequest{})
@@ -290,8 +290,7 @@ func TestGroupingByModel(t *testing.T) {
 	}
 }
 
-// From the fault file to Nomad and to gangd, and back again; and nothing is sent
-// that changes nothing.
+// A fault in the fault file reaches Nomad and gangd, and so does the recovery. Nothing is sent unless the health changes.
 func TestHealthReachesNomadAndGangd(t *testing.T) {
 	a := serve(t, "")
 	stream := a.fingerprint()
@@ -299,7 +298,7 @@ func TestHealthReachesNomadAndGangd(t *testing.T) {
 	if got := unhealthy(next(t, stream)); len(got) != 0 {
 		t.Fatalf("unhealthy at first: %v", got)
 	}
-	// On another GPU, because they cause a probe, which could find the next fault before its XID arrives.
+	// These faults use another GPU, because they cause a probe, which could find the next fault before its XID arrives.
 	a.fault("xid 31 gpu 3")
 	a.fault("xid 63 gpu 3")
 	a.fault("xid 119 gpu 2")
@@ -376,7 +375,7 @@ func TestDeviceFilesOfRealGPUs(t *testing.T) {
 	}
 }
 
-// measured reads the newest measurements of a GPU as the nomad CLI prints them.
+// measured returns the latest measurements of a GPU, formatted as the nomad CLI prints them.
 func measured(t *testing.T, a *agent, uuid string) (summary string, values map[string]string) {
 	t.Helper()
 	stream, err := a.Device.Device.Stats(t.Context(), &devicepb.StatsRequest{})
@@ -438,8 +437,8 @@ func TestStats(t *testing.T) {
 	}
 }
 
-// What a driver cannot tell is left out, and not shown as a number.
-func TestStatsLeaveOutWhatIsNotTold(t *testing.T) {
+// A value that the driver does not report is omitted, rather than shown as a number.
+func TestStats_OmitsUnreportedValues(t *testing.T) {
 	m := gpu.Measurement{
 		TotalMiB: 10, BusyPercent: gpu.Unread, Celsius: gpu.Unread, Watts: 5, LimitWatts: gpu.Unread,
 		CorrectedErrors: gpu.Unread, UncorrectedErrors: gpu.Unread, RemappedRows: gpu.Unread, NVLinks: gpu.Unread,
@@ -450,15 +449,14 @@ func TestStatsLeaveOutWhatIsNotTold(t *testing.T) {
 	}
 }
 
-// A node without a driver offers nothing and says why, while the stream stays
-// open for the driver to come.
+// A node without a driver offers no GPUs and logs the reason. The stream stays open in case the driver is loaded later.
 func TestNoDriver(t *testing.T) {
 	if _, err := gpu.Open(gpu.Config{}); err == nil {
 		t.Skip("this machine has an NVIDIA driver")
 	}
 	var log syncBuffer
 	logger := hclog.New(&hclog.LoggerOptions{Output: &log, JSONFormat: true})
-	gangd := &reports{}
+	gangd := &fakeReporter{}
 	p := newPlugin(t.Context(), logger, func(context.Context, config, hclog.Logger) reporter { return gangd })
 	a := &agent{Device: plugintest.ServeDevice(t, p), t: t}
 	if _, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: plugintest.Config(t, configSchema(), "")}); err != nil {

@@ -17,10 +17,10 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin"
 )
 
-// referenceDir has the reference runner, until all tests are through.
+// referenceDir holds the binary of the reference runner until all tests have finished.
 var referenceDir string
 
-// reference builds the reference runner, whose params make it misbehave.
+// reference builds the reference runner. Its params can make it misbehave.
 var reference = sync.OnceValues(func() (path string, err error) {
 	// Listing the source makes go test's cache depend on it. The cache cannot see what go build reads.
 	if err := filepath.WalkDir("../../jobspecs/ddim", func(_ string, _ fs.DirEntry, err error) error { return err }); err != nil {
@@ -37,7 +37,7 @@ var reference = sync.OnceValues(func() (path string, err error) {
 	return path, nil
 })
 
-// reference makes the task run the reference runner.
+// reference returns a task that runs the reference runner.
 func (l *lab) reference(name, flags, more string) plugin.TaskConfig {
 	l.t.Helper()
 	path, err := reference()
@@ -58,8 +58,9 @@ func (l *lab) runWith(attempt uint32, params, resume string) {
 	}}})
 }
 
-// closes expects that the lane closes for a reason, which the task's events name too, apart from the runner's own words.
-func (l *lab) closes(events func() string, reason string) {
+// expectClose waits for the lane to close with the given reason. The task's events must contain the reason too,
+// without any text quoted from the runner.
+func (l *lab) expectClose(events func() string, reason string) {
 	l.t.Helper()
 	closed := l.await("that the lane is closed", isClosed).GetClosed()
 	if !strings.Contains(closed.Reason, reason) {
@@ -68,10 +69,10 @@ func (l *lab) closes(events func() string, reason string) {
 	eventually(l.t, "the task's events say so", func() bool { return strings.Contains(events(), gang.WithoutQuotes(closed.Reason)) })
 }
 
-func TestRunnersThatNeverBecomeReady(t *testing.T) {
+func TestLane_ClosesIfRunnerIsNeverReady(t *testing.T) {
 	for name, c := range map[string]struct {
 		task   func(l *lab) plugin.TaskConfig
-		before func(l *lab, id string) // the admission
+		before func(l *lab, id string) // runs before the admission
 		reason string
 	}{
 		"another protocol": {
@@ -100,21 +101,21 @@ func TestRunnersThatNeverBecomeReady(t *testing.T) {
 			if c.before != nil {
 				c.before(l, task.ID)
 			}
-			l.admit(patience)
-			l.closes(events, c.reason)
+			l.admit(waitTimeout)
+			l.expectClose(events, c.reason)
 		})
 	}
 }
 
-// What a runner sends or writes without end holds nobody up.
-func TestAFloodDelaysNoCancel(t *testing.T) {
+// A runner that sends messages or writes output endlessly does not delay a cancel.
+func TestCancel_IsNotDelayedByAFlood(t *testing.T) {
 	// The messages begin after step 10, because a flood during the dispatch is a protocol violation.
 	for _, fault := range []string{`"babble": {"rank": 1, "step": 10}`, `"flood": {"rank": 1, "mb": 100}`} {
 		t.Run(fault, func(t *testing.T) {
 			l := newLab(t)
 			c := l.reference("flood", "", "")
 			l.start(c)
-			l.admit(patience)
+			l.admit(waitTimeout)
 			l.await("that the runner is ready", isReady)
 			l.runWith(1, `{"steps": 1000, "step_ms": 50, "frames": 4, "width": 64, "height": 64, `+fault+`}`, "")
 			l.await("of steps", func(r *linkpb.KeeperReport) bool { return r.GetStep().GetI() > 20 })
@@ -128,22 +129,22 @@ func TestAFloodDelaysNoCancel(t *testing.T) {
 	}
 }
 
-// A runner that reports steps which it has not done is found out once it has none left.
-func TestARunnerLiesAboutItsStep(t *testing.T) {
+// A runner that reports steps that it has not done is detected once it has no steps left to report.
+func TestRunner_FalseStepsAreDetected(t *testing.T) {
 	l := newLab(t)
 	events := l.events()
 	l.start(l.reference("liar", "", ""))
-	l.admit(patience)
+	l.admit(waitTimeout)
 	l.await("that the runner is ready", isReady)
 	l.runWith(1, `{"steps": 5, "frames": 4, "width": 64, "height": 64, "lie": {"rank": 1, "step": 2, "steps": 2}}`, "")
-	l.closes(events, "after step 5")
+	l.expectClose(events, "after step 5")
 }
 
-// Checkpoints that are damaged, or of another model, are told from other errors.
-func TestACheckpointThatCannotBeUsed(t *testing.T) {
+// A damaged checkpoint, or a checkpoint of another model, is distinguished from other errors.
+func TestResume_RejectsUnusableCheckpoint(t *testing.T) {
 	const params = `{"steps": 200, "step_ms": 20, "frames": 4, "width": 64, "height": 64}`
 	for name, c := range map[string]struct {
-		model  string // in the place of the right one
+		model  string // replaces the correct model digest
 		damage func(path string) error
 		reason string
 	}{
@@ -154,7 +155,7 @@ func TestACheckpointThatCannotBeUsed(t *testing.T) {
 			l := newLab(t)
 			events := l.events()
 			l.start(l.reference("saver", "", ""))
-			l.admit(patience)
+			l.admit(waitTimeout)
 			l.await("that the runner is ready", isReady)
 			l.runWith(1, params, "")
 			l.await("a step", func(r *linkpb.KeeperReport) bool { return r.GetStep().GetI() > 1 })
@@ -176,7 +177,7 @@ func TestACheckpointThatCannotBeUsed(t *testing.T) {
 			if e := l.await("an error", isError).GetError(); e.Class != runner.ClassBadCheckpoint || !strings.Contains(e.Message, c.reason) {
 				t.Errorf("it said %v", e)
 			}
-			l.closes(events, c.reason)
+			l.expectClose(events, c.reason)
 		})
 	}
 }

@@ -19,8 +19,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// TestALaneOpensOnlyItsOwnGPUs, 2 and 4. There is no driver: the kernel says of
-// a GPU that may be opened that there is no such device.
+// The lane has GPUs 2 and 4. No NVIDIA driver is loaded, so opening a permitted GPU fails with "no such device".
 func TestALaneOpensOnlyItsOwnGPUs(t *testing.T) {
 	files := t.TempDir()
 	for minor := range 8 {
@@ -32,7 +31,7 @@ func TestALaneOpensOnlyItsOwnGPUs(t *testing.T) {
 	l := newLab(t)
 	c := l.task("serve", "")
 	l.start(c)
-	l.admit(patience)
+	l.admit(waitTimeout)
 	l.await("ready", isReady)
 	k, err := l.dir(c.ID).Keeper()
 	if err != nil {
@@ -46,7 +45,7 @@ func TestALaneOpensOnlyItsOwnGPUs(t *testing.T) {
 		t.Fatalf("%v, %s", err, log)
 	}
 	const try = `for n in 0 1 2 3 4 5 6 7; do (exec 3<"$0/nvidia$n") 2>&1; done; : </dev/zero && echo others`
-	result, err := l.driver.ExecTask(context.Background(), c.ID, []string{"/bin/sh", "-c", try, files}, patience)
+	result, err := l.driver.ExecTask(context.Background(), c.ID, []string{"/bin/sh", "-c", try, files}, waitTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,9 +59,8 @@ func TestALaneOpensOnlyItsOwnGPUs(t *testing.T) {
 	}
 }
 
-// TestWithOneVersionOfControlGroups: where this machine has both, the other one
-// is unmounted, in a mount namespace of its own.
-func TestWithOneVersionOfControlGroups(t *testing.T) {
+// If this machine has both cgroup versions, the test unmounts the other one in a separate mount namespace.
+func TestLane_WorksWithOneCgroupVersion(t *testing.T) {
 	for name, other := range map[string]string{"version 1": "cgroup2", "version 2": "cgroup"} {
 		t.Run(name, func(t *testing.T) {
 			const alone = `set -e
@@ -83,8 +81,8 @@ func TestWithOneVersionOfControlGroups(t *testing.T) {
 	}
 }
 
-// TestLaunchers: the runner reaches its socket and its directory through them,
-// and their processes, in sessions and namespaces of their own, end with the lane.
+// Behind a launcher, the runner can still reach its socket and its directory. The launcher's processes end with the
+// lane, even if they are in separate sessions and namespaces.
 func TestLaunchers(t *testing.T) {
 	for name, launcher := range map[string]string{
 		"setsid": `["setsid", "--wait"]`,
@@ -98,7 +96,7 @@ func TestLaunchers(t *testing.T) {
 			c := l.task("parent", "launcher = "+launcher)
 			l.running(c, "wait")
 			ranks := l.allPIDs(c.ID)
-			if len(ranks) < 6 { // two launchers, their ranks, whose orphans
+			if len(ranks) < 6 { // two launchers, their ranks, and the ranks' orphans
 				t.Errorf("the lane has processes %v", ranks)
 			}
 			l.cancel()
@@ -112,8 +110,7 @@ func TestLaunchers(t *testing.T) {
 	}
 }
 
-// detached starts a process that a lane's keeper neither started nor reaps, as
-// the daemon of a launcher does.
+// detached starts a process that the lane's keeper neither started nor reaps, like one started by a launcher's daemon.
 func detached(t *testing.T, dir lane.Dir) process.Ref {
 	t.Helper()
 	cmd := exec.Command("sleep", "600")
@@ -130,7 +127,7 @@ func detached(t *testing.T, dir lane.Dir) process.Ref {
 	return ref
 }
 
-func TestWhatADaemonStartedEndsWithTheLane(t *testing.T) {
+func TestLane_KillsProcessesStartedByADaemon(t *testing.T) {
 	l := newLab(t)
 	c := l.task("serve", "")
 	l.running(c, "wait")
@@ -143,9 +140,9 @@ func TestWhatADaemonStartedEndsWithTheLane(t *testing.T) {
 	t.Logf("gone %v after the order", time.Since(began).Round(time.Millisecond))
 }
 
-// TestNothingStartsBesideTheRestOfAnotherLane: of a lane whose keeper was killed
-// a process is left, which does not use the GPUs, or not yet.
-func TestNothingStartsBesideTheRestOfAnotherLane(t *testing.T) {
+// A killed keeper has left a process behind. The process does not use the GPUs, at least not yet, but it still blocks
+// the next lane.
+func TestLane_IsBlockedByLeftoverProcesses(t *testing.T) {
 	l := newLab(t)
 	first := l.task("parent", "")
 	l.running(first, "wait")
@@ -166,7 +163,7 @@ func TestNothingStartsBesideTheRestOfAnotherLane(t *testing.T) {
 
 	second := l.task("serve", "")
 	l.start(second)
-	l.admit(patience)
+	l.admit(waitTimeout)
 	eventually(t, "the lane is admitted", func() bool { return l.state(second.ID) == "loading" })
 	if r := l.find(func(r *linkpb.KeeperReport) bool { return isReady(r) }); r != nil || len(l.pids(second.ID)) > 0 {
 		t.Errorf("ranks %v run beside those of the first lane", l.pids(second.ID))

@@ -71,7 +71,8 @@ func settingList(t *testing.T, settings []Setting) string {
 	return configtest.List(t, entries)
 }
 
-// autoscalerList compares its entries with the keys that the plugin reads, because the Autoscaler has no schemas.
+// autoscalerList returns the reference entries of the Autoscaler plugin. It compares them with the keys that the
+// plugin reads, because the Autoscaler has no schemas.
 func autoscalerList(t *testing.T) string {
 	entries := []configtest.Entry{
 		{Name: "address", Facts: []string{"required"}, Doc: "The URLs of gangd's agents, separated by commas. If one fails, the plugin tries the next."},
@@ -113,8 +114,8 @@ func TestTaskConfig_WritingAnImpliedValueChangesNothing(t *testing.T) {
 	want, _ := taskconfig.Review(map[string]any{"command": "train"})
 	for _, a := range taskconfig.Attributes {
 		if value, err := strconv.Unquote(a.Implied); err == nil && a.Implied[0] == '"' {
-			if got, faults := taskconfig.Review(map[string]any{"command": "train", a.Name: value}); len(faults) > 0 || !reflect.DeepEqual(got, want) {
-				t.Errorf("%s = %s is not the default: %v", a.Name, a.Implied, faults)
+			if got, problems := taskconfig.Review(map[string]any{"command": "train", a.Name: value}); len(problems) > 0 || !reflect.DeepEqual(got, want) {
+				t.Errorf("%s = %s is not the default: %v", a.Name, a.Implied, problems)
 			}
 		}
 	}

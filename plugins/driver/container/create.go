@@ -19,18 +19,18 @@ import (
 )
 
 const (
-	// createTimeout covers ldconfig on a cold disk, and ends the wait for a hung file server.
+	// createTimeout is long enough for ldconfig on a cold disk, and limits the wait for a hung file server.
 	createTimeout   = 5 * time.Minute
 	maxMessageBytes = 8 << 10
 )
 
 var tempDirs = []string{"/tmp", "/var/tmp"}
 
-// Bind shows the file or directory Source at Target.
+// Bind is a bind mount of the file or directory Source at Target.
 type Bind struct {
 	Source, Target string
 	ReadOnly       bool
-	// OfHost selects the host's /tmp, /var/tmp or /dev/shm for a Source there, instead of the lane's.
+	// OfHost resolves a Source in /tmp, /var/tmp or /dev/shm in the host's directory instead of the lane's.
 	OfHost bool
 	// Create makes a directory for a missing Source, as Docker does.
 	Create bool
@@ -40,9 +40,9 @@ type Bind struct {
 type Spec struct {
 	// Binds are mounted in order, with the rights of the lane's user.
 	Binds []Bind
-	// Keep lists paths that must lead to the same files as outside.
+	// Keep lists paths that must refer to the same files inside the container as outside.
 	Keep []string
-	// Hide lists directories of the host that no bind with OfHost shows.
+	// Hide lists directories of the host that a bind with OfHost must not expose.
 	Hide []string
 	// Share lists directories that all users of the container may write to.
 	Share []string
@@ -50,9 +50,10 @@ type Spec struct {
 	Dir, Program, SearchPath string
 }
 
-// order is the input of Main. Its descriptors from rootFD on are detached mounts: the root, SharedDirs, then HostDirs.
-// SharedDirs appear at their own paths: /sys, and the first container's temporary directories.
-type order struct {
+// setupRequest is the input of Main. The descriptors from rootFD on are detached mounts: the root, then SharedDirs,
+// then HostDirs. SharedDirs are mounted at their original paths. They are /sys, and the first container's temporary
+// directories.
+type setupRequest struct {
 	Spec
 	SharedDirs, HostDirs []string
 	Entries              map[string]string
@@ -60,13 +61,13 @@ type order struct {
 	HostUser             bool
 }
 
-// Create adds a container with a new writable layer. It shares the first one's /tmp and /var/tmp.
-// No command may run in any container until all are created.
+// Create adds a container with a new writable layer. It shares the first container's /tmp and /var/tmp. No command
+// may run in any container until all are created.
 func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := &Container{runtime: r}
-	o := order{Spec: spec, Entries: r.user.entries, Home: r.user.home, HostUser: r.cfg.HostUser}
+	o := setupRequest{Spec: spec, Entries: r.user.entries, Home: r.user.home, HostUser: r.cfg.HostUser}
 	r.containers = append(r.containers, c)
 	var mounts []*os.File
 	number := len(r.containers) - 1
@@ -86,7 +87,7 @@ func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
 	return c, err
 }
 
-// resolveInRoot returns an absolute path of a container without symbolic links.
+// resolveInRoot resolves the symbolic links in a container's path, and returns an absolute path in the container.
 func resolveInRoot(root, path string) string {
 	resolved, err := securejoin.SecureJoin(root, path)
 	if err != nil {
@@ -95,8 +96,8 @@ func resolveInRoot(root, path string) string {
 	return filepath.Join("/", strings.TrimPrefix(resolved, root))
 }
 
-// mountRoot returns the mounts of an order, and lists them in it.
-func (r *Runtime) mountRoot(number int, o *order) (mounts []*os.File, err error) {
+// mountRoot creates the detached mounts for a container, and lists their paths in o.
+func (r *Runtime) mountRoot(number int, o *setupRequest) (mounts []*os.File, err error) {
 	root := rootName(number)
 	if err := r.image.mount(root, filepath.Join("..", ranksDir, root)); err != nil {
 		return nil, err
@@ -126,13 +127,14 @@ func (r *Runtime) mountRoot(number int, o *order) (mounts []*os.File, err error)
 	return mounts, err
 }
 
-// runMain returns the mount namespace that Main has built.
-func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.File, error) {
+// runMain runs Main in a child process, and returns the mount namespace that it has built.
+func (r *Runtime) runMain(ctx context.Context, o setupRequest, mounts []*os.File) (*os.File, error) {
 	var sources []string
 	for _, b := range o.Binds {
 		sources = append(sources, b.Source)
 	}
-	if err := r.spawner.ReachPaths(sources); err != nil { // ready_timeout would blame the gang long before createTimeout
+	// Detect a hung mount early. Otherwise ready_timeout would expire long before createTimeout, and blame the gang.
+	if err := r.spawner.ReachPaths(sources); err != nil {
 		return nil, fmt.Errorf("create the container: %w", err)
 	}
 	reached, err := r.spawner.Reach(r.command(Argument, mounts...))
@@ -143,7 +145,7 @@ func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.
 	if err != nil {
 		return nil, err
 	}
-	_ = unix.SetNonblock(pair[0], true) // for the deadline; the descriptor is valid
+	_ = unix.SetNonblock(pair[0], true) // deadlines need nonblocking mode; cannot fail on a valid descriptor
 	near := os.NewFile(uintptr(pair[0]), "container")
 	far := os.NewFile(uintptr(pair[1]), "keeper")
 	defer near.Close()
@@ -156,13 +158,13 @@ func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.
 	ctx, cancel := context.WithTimeoutCause(ctx, createTimeout, fmt.Errorf("%w within %v", process.ErrFileSystemHung, createTimeout))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { near.Close() })()
-	_ = json.NewEncoder(near).Encode(o) // the answer tells why it was not read
-	answer, _ := io.ReadAll(io.LimitReader(near, maxMessageBytes))
-	line, _, _ := strings.Cut(string(answer), "\n")
+	_ = json.NewEncoder(near).Encode(o) // if the child does not read it, its response has the reason
+	response, _ := io.ReadAll(io.LimitReader(near, maxMessageBytes))
+	line, _, _ := strings.Cut(string(response), "\n")
 	switch input := new(InputError); {
-	case line == answerReady:
+	case line == responseReady:
 		return os.Open(fmt.Sprintf("/proc/%d/ns/mnt", child.PID))
-	case json.Unmarshal(answer, input) == nil:
+	case json.Unmarshal(response, input) == nil:
 		return nil, input
 	default:
 		cause := cmp.Or(strings.ToValidUTF8(line, "?"), "its set-up was killed, possibly at the memory limit")

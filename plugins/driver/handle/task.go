@@ -16,11 +16,11 @@ const (
 	// A handle polls less often the longer nothing has happened.
 	minPoll = 500 * time.Millisecond
 	maxPoll = 5 * time.Second
-	// askTimeout exceeds the leader's limit for a query.
-	askTimeout = 45 * time.Second
+	// queryTimeout is longer than the leader's own timeout for a query.
+	queryTimeout = 45 * time.Second
 	// stopTimeout is how long a stopping handle waits for the leader, which also notices a stopped job by itself.
 	stopTimeout = 2 * time.Second
-	// eventDelay lets Nomad record a last event, which it drops once the task has exited.
+	// eventDelay gives Nomad time to record the last event. Nomad drops events once the task has exited.
 	eventDelay = 100 * time.Millisecond
 )
 
@@ -46,7 +46,7 @@ func (t *Task) run(ctx context.Context) {
 	t.endedAt = time.Now()
 }
 
-func (t *Task) ask(ctx context.Context, timeout time.Duration, query *linkpb.HandleQuery) (*linkpb.HandleStatus, error) {
+func (t *Task) query(ctx context.Context, timeout time.Duration, query *linkpb.HandleQuery) (*linkpb.HandleStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	query.Allocation = t.config.AllocID
@@ -57,7 +57,7 @@ func (t *Task) event(message string) {
 	t.set.emit(plugin.TaskEvent{TaskID: t.config.ID, AllocID: t.config.AllocID, TaskName: t.config.Name, At: time.Now(), Message: message})
 }
 
-// Wait returns how the handle ended.
+// Wait waits for the handle to end, and returns its exit result.
 func (t *Task) Wait(ctx context.Context) (plugin.ExitResult, error) {
 	select {
 	case <-t.done:
@@ -70,7 +70,7 @@ func (t *Task) Wait(ctx context.Context) (plugin.ExitResult, error) {
 // Stop ends the handle. The leader decides from the job whether that ends the gang.
 func (t *Task) Stop(ctx context.Context) {
 	if t.Status().State == plugin.TaskRunning {
-		if status, _ := t.ask(ctx, stopTimeout, &linkpb.HandleQuery{Stopping: true}); status.GetMessage() != "" {
+		if status, _ := t.query(ctx, stopTimeout, &linkpb.HandleQuery{Stopping: true}); status.GetMessage() != "" {
 			t.event(status.Message)
 			_ = retry.Sleep(ctx, eventDelay)
 		}
@@ -101,7 +101,7 @@ type relay struct {
 
 func (r *relay) follow(ctx context.Context) plugin.ExitResult {
 	for active, pause := time.Now(), time.Duration(0); retry.Sleep(ctx, pause) == nil; {
-		status, err := r.ask(ctx, askTimeout, &linkpb.HandleQuery{Gang: r.Gang, Cursor: r.Cursor, LogsStalled: r.stdout.stalled || r.stderr.stalled})
+		status, err := r.query(ctx, queryTimeout, &linkpb.HandleQuery{Gang: r.Gang, Cursor: r.Cursor, LogsStalled: r.stdout.stalled || r.stderr.stalled})
 		if errors.Is(err, context.DeadlineExceeded) {
 			status = &linkpb.HandleStatus{Topic: "unreachable", Message: "Waiting: gangd is unreachable from this node, or too old to run gangs from Nomad jobs"}
 		} else if err != nil {
@@ -125,7 +125,7 @@ func (r *relay) follow(ctx context.Context) plugin.ExitResult {
 	return plugin.ExitResult{Code: 128 + int(syscall.SIGTERM), Signal: int(syscall.SIGTERM)}
 }
 
-// apply passes a status on to Nomad, and reports whether it had news.
+// apply passes a status on to Nomad, and reports whether it contained anything new.
 func (r *relay) apply(ctx context.Context, status *linkpb.HandleStatus) bool {
 	now := time.Now()
 	before := r.progress
@@ -134,7 +134,7 @@ func (r *relay) apply(ctx context.Context, status *linkpb.HandleStatus) bool {
 	if r.Event.due(status.Topic, status.Message, now) {
 		r.Event = event{status.Topic, status.Message, now}
 		r.event(status.Message)
-		// Nomad keeps only ten events.
+		// The message also goes to the log, because Nomad keeps only ten events.
 		r.stderr.write(ctx, fmt.Appendf(nil, "gangd  | %s %s\n", now.UTC().Format(time.RFC3339), status.Message))
 	}
 	if status.Gang != "" {

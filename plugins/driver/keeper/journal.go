@@ -11,32 +11,32 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// statusInterval is the least time between two events that only say what the lane is doing.
-// Nomad keeps ten events of a task, and each costs a Raft write.
+// statusInterval is the minimum time between two events that only describe the lane's status. Nomad keeps ten events
+// of a task, and each costs a Raft write.
 const statusInterval = 2 * time.Second
 
-// journal keeps a lane's events until a driver plugin has read them.
+// journal buffers a lane's task events until a driver plugin has read them.
 type journal struct {
 	log hclog.Logger
 
 	mu        sync.Mutex
-	waiting   []lane.Event // the oldest give way to more than lane.MaxEvents
-	dropped   int          // of them, since that was last logged
+	waiting   []lane.Event // at most lane.MaxEvents; the oldest are dropped
+	dropped   int          // events dropped since that was last logged
 	last      int
 	followers int
 	changed   chan struct{} // closed and replaced when something changes
 
 	held     *lane.Event // the newest status, until it is due
-	statusAt time.Time   // when the last one was released
+	statusAt time.Time   // when the last status was released
 }
 
 func newJournal(log hclog.Logger) *journal {
 	return &journal{log: log, changed: make(chan struct{})}
 }
 
-// tell records an event. A status replaces one that is still held. An idle status is always held,
-// so that a change of gangs makes one event instead of two.
-func (j *journal) tell(now time.Time, t machine.Tell) {
+// record records a task event. A status event replaces any status that is still held. An idle status is always held,
+// so that a change of gangs produces one event instead of two.
+func (j *journal) record(now time.Time, t machine.Tell) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if t.Kind == machine.TellAlways {
@@ -83,9 +83,8 @@ func (j *journal) add(at time.Time, message string) {
 	j.wake()
 }
 
-// account logs, once there is somebody to read, what there was no room for. The
-// caller holds mu.
-func (j *journal) account() {
+// logDropped logs how many events were dropped. It is called once the journal has a reader. The caller holds mu.
+func (j *journal) logDropped() {
 	if j.dropped > 0 {
 		j.log.Warn("dropped task events that no driver plugin read", "dropped", j.dropped, "kept", lane.MaxEvents)
 		j.dropped = 0
@@ -97,7 +96,7 @@ func (j *journal) wake() {
 	j.changed = make(chan struct{})
 }
 
-// follow sends events until ctx ends or a send fails. What was sent is forgotten.
+// follow sends events until ctx ends or a send fails. It removes each event that it has sent.
 func (j *journal) follow(ctx context.Context, send func(lane.Event) error) {
 	j.attach(1)
 	defer j.attach(-1)
@@ -114,7 +113,7 @@ func (j *journal) follow(ctx context.Context, send func(lane.Event) error) {
 		if send(*event) != nil {
 			return
 		}
-		j.forget(event.Sequence)
+		j.remove(event.Sequence)
 	}
 }
 
@@ -122,11 +121,11 @@ func (j *journal) attach(n int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.followers += n
-	j.account()
+	j.logDropped()
 	j.wake()
 }
 
-// flush waits until a follower, if there is one, has read all, or ctx ends.
+// flush waits until a follower, if there is one, has read all events, or ctx ends.
 func (j *journal) flush(ctx context.Context) {
 	for {
 		j.mu.Lock()
@@ -154,7 +153,7 @@ func (j *journal) next() (*lane.Event, <-chan struct{}) {
 	return &event, nil
 }
 
-func (j *journal) forget(sequence int) {
+func (j *journal) remove(sequence int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if len(j.waiting) > 0 && j.waiting[0].Sequence == sequence {
@@ -163,10 +162,10 @@ func (j *journal) forget(sequence int) {
 	}
 }
 
-// unread returns what nobody has read.
+// unread returns the events that no follower has read.
 func (j *journal) unread() []lane.Event {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.account()
+	j.logDropped()
 	return append([]lane.Event(nil), j.waiting...)
 }

@@ -32,7 +32,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// newSpawner: a process has one.
+// newSpawner returns the shared spawner, because a process can have only one.
 var newSpawner = sync.OnceValues(func() (*process.Spawner, error) { return process.NewSpawner(cgroup.Group{}) })
 
 func theSpawner(t *testing.T) *process.Spawner {
@@ -66,9 +66,8 @@ func awaitGone(t *testing.T, events <-chan machine.Event) {
 	})
 }
 
-// TestEndWithoutControlGroups: where none are permitted, processes that left
-// their session and lost their parent are still found.
-func TestEndWithoutControlGroups(t *testing.T) {
+// Without permission to use cgroups, the keeper still finds processes that have left their session and lost their parent.
+func TestEnd_WorksWithoutCgroups(t *testing.T) {
 	k := newTestKeeper(t, lane.Config{
 		Command: "/bin/sh",
 		Args:    []string{"-c", `setsid sh -c 'trap "" TERM; echo $$ > losePeer; sleep 600; :' & sleep 600`},
@@ -99,8 +98,8 @@ func TestEndWithoutControlGroups(t *testing.T) {
 	}
 }
 
-// gangd removes what a gang saved once its lanes have closed: nothing may come after.
-func TestALaneIsGoneWhenNothingIsSavedAnyMore(t *testing.T) {
+// gangd deletes a gang's checkpoints once its lanes have closed, so nothing may be uploaded after that.
+func TestEnd_WaitsForCheckpointUploads(t *testing.T) {
 	k := newTestKeeper(t, lane.Config{Command: "/bin/true"})
 	startBlockedSaves(t, k)
 	k.perform(t.Context(), t0, machine.End{})
@@ -111,9 +110,9 @@ func TestALaneIsGoneWhenNothingIsSavedAnyMore(t *testing.T) {
 	}
 }
 
-// TestWhoEndedByItselfIsKnown: of a rank that was killed before the others were told to
-// end it is said so, also when nobody had noticed.
-func TestWhoEndedByItselfIsKnown(t *testing.T) {
+// A rank that was killed before the keeper began to stop the others is reported as such, even if its exit had not
+// been noticed yet.
+func TestEnd_MarksEarlierExits(t *testing.T) {
 	for _, killed := range []bool{true, false} {
 		k := newTestKeeper(t, lane.Config{Command: "/bin/sleep", Args: []string{"600"}})
 		child, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{})
@@ -128,9 +127,9 @@ func TestWhoEndedByItselfIsKnown(t *testing.T) {
 		}
 		k.perform(t.Context(), t0, machine.End{})
 		var e machine.Exited
-		for range 2 { // in any order; until all are gone, those of the next lane would be killed too
-			if told, is := (<-k.events).(machine.Exited); is {
-				e = told
+		for range 2 { // in any order; wait for both, or the next lane's processes would be killed too
+			if exited, is := (<-k.events).(machine.Exited); is {
+				e = exited
 			}
 		}
 		if e.Unasked != killed || e.Exit.Signal != syscall.SIGKILL {
@@ -139,10 +138,9 @@ func TestWhoEndedByItselfIsKnown(t *testing.T) {
 	}
 }
 
-// TestAnEndDoesNotWaitForAStart: while the file system of a runner's program
-// hangs, an order to end the lane is obeyed at once. A FIFO that says nothing
-// reads as slowly as a file of a server that is gone.
-func TestAnEndDoesNotWaitForAStart(t *testing.T) {
+// An order to end the lane takes effect immediately, even while the file system of the runner's program hangs. A FIFO
+// without data simulates a file on an unreachable server.
+func TestEnd_IgnoresABlockedStart(t *testing.T) {
 	fifo := filepath.Join(t.TempDir(), "runner")
 	if err := syscall.Mkfifo(fifo, 0o700); err != nil {
 		t.Fatal(err)
@@ -154,13 +152,13 @@ func TestAnEndDoesNotWaitForAStart(t *testing.T) {
 		started <- err
 	}()
 	go func() {
-		_, err := k.ranks.startBeside(process.Command{Path: fifo, Dir: "/"}, os.Stdout, os.Stderr)
+		_, err := k.ranks.startCommand(process.Command{Path: fifo, Dir: "/"}, os.Stdout, os.Stderr)
 		started <- err
 	}()
 	var writer *os.File
 	eventually(t, "the start hangs", func() (hangs bool) {
 		var err error
-		writer, err = os.OpenFile(fifo, os.O_WRONLY|syscall.O_NONBLOCK, 0) // only if somebody reads
+		writer, err = os.OpenFile(fifo, os.O_WRONLY|syscall.O_NONBLOCK, 0) // succeeds only if the FIFO has a reader
 		return err == nil
 	})
 	ended := make(chan struct{})
@@ -175,7 +173,7 @@ func TestAnEndDoesNotWaitForAStart(t *testing.T) {
 	}
 	awaitGone(t, k.events)
 	defer writer.Close()
-	if _, err := writer.Write(make([]byte, 4096)); err != nil { // enough for both
+	if _, err := writer.Write(make([]byte, 4096)); err != nil { // enough for both readers
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -185,16 +183,15 @@ func TestAnEndDoesNotWaitForAStart(t *testing.T) {
 	}
 }
 
-// TestWhatDoesNotDieIsLogged: a process may be in the kernel's hands. Whoever
-// waits for it says so every ten seconds, and no longer than it lives itself.
-func TestWhatDoesNotDieIsLogged(t *testing.T) {
+// A process may be blocked in the kernel. The keeper logs that every ten seconds, and stops waiting when its context ends.
+func TestEnd_LogsStuckProcesses(t *testing.T) {
 	for name, c := range map[string]struct {
-		killAt time.Duration // from the start
+		killAt time.Duration // relative to the start
 		killed bool
 	}{"due": {0, true}, "not yet due": {time.Minute, false}} {
 		synctest.Test(t, func(t *testing.T) {
-			var said bytes.Buffer
-			log := hclog.New(&hclog.LoggerOptions{Output: &said})
+			var logged bytes.Buffer
+			log := hclog.New(&hclog.LoggerOptions{Output: &logged})
 			ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
 			defer cancel()
 			began := time.Now()
@@ -206,8 +203,8 @@ func TestWhatDoesNotDieIsLogged(t *testing.T) {
 			if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != 25*time.Second {
 				t.Errorf("%s: it ended after %v with %v", name, time.Since(began), err)
 			}
-			if n := strings.Count(said.String(), "pids=[7]"); n != 2 || killed != c.killed {
-				t.Errorf("%s: killed: %v; %d complaints: %s", name, killed, n, said.String())
+			if n := strings.Count(logged.String(), "pids=[7]"); n != 2 || killed != c.killed {
+				t.Errorf("%s: killed: %v; %d complaints: %s", name, killed, n, logged.String())
 			}
 		})
 	}
@@ -221,7 +218,7 @@ func TestLinesAreDroppedAndCounted(t *testing.T) {
 	f := newForwarder(path)
 	line := []byte(strings.Repeat("x", 1023) + "\n")
 	for range maxForwardBytes/len(line) + 7 {
-		f.put(line) // nobody reads, and it does not wait
+		f.put(line) // must not block, although the FIFO has no reader
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -252,7 +249,7 @@ func TestLinesAreDroppedAndCounted(t *testing.T) {
 	})
 }
 
-func TestTheJournalKeepsTheNewestUntilTheyAreRead(t *testing.T) {
+func TestJournal_KeepsTheNewestUnreadEvents(t *testing.T) {
 	var log bytes.Buffer
 	j := newJournal(hclog.New(&hclog.LoggerOptions{Output: &log}))
 	for i := range lane.MaxEvents + 5 {
@@ -302,7 +299,7 @@ func TestResultsComeFromTheOutputDirectoryOnly(t *testing.T) {
 			t.Errorf("%s was stored as %v", path, a)
 		}
 	}
-	for range 2 { // a second attempt of the same content succeeds
+	for range 2 { // storing the same content again succeeds
 		fill()
 		a, thumb, err := storeResults(t.Context(), run, []runner.Result{{}, {Path: filepath.Join(output, "v.MP4"), ContentType: "video/\xff", Thumbnail: "t.png"}}, taskDir)
 		if err != nil || a.GetContentType() != "video/\ufffd" || a.GetKey() != "artifacts/sea-1/"+a.GetSha256()+".mp4" || a.GetBytes() != 1 || thumb.GetContentType() != "image/png" {

@@ -22,8 +22,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 )
 
-// TestMain lets the test's program be a process with a spawner: it may have
-// one only, and reaps whatever ends below it.
+// TestMain lets the test binary act as a process with a spawner. That must be a separate process, because a process
+// can have only one spawner, which reaps all of its descendants.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 3 && os.Args[1] == "spawner" {
 		os.Exit(runSpawner(os.Args[2]))
@@ -31,21 +31,20 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// request is what a spawner's process is to do.
+// request is the input of a spawner process.
 type request struct {
-	Group    string // of the lane; none for ""
+	Group    string // the name of the lane's cgroup; "" for none
 	Commands []Command
 	// Hide lists directories to hide before a command, by its index.
 	Hide map[int][]string
 }
 
-// answer is its first line of output, and nothing else for commands that
-// cannot start.
-type answer struct {
+// response is the line of JSON that a spawner process prints. It is the only output for commands that cannot start.
+type response struct {
 	Group  cgroup.Group
 	PIDs   []int
-	OOM    []string // the oom_score_adj of each, right after its start
-	Own    string   // the control groups of the spawner's process
+	OOM    []string // the oom_score_adj of each command, right after its start
+	Own    string   // the cgroups of the spawner process
 	Errors []string
 }
 
@@ -57,14 +56,14 @@ func start(s *Spawner, c Command) (*Child, error) {
 	return reached.Start(os.Stdout, os.Stderr)
 }
 
-// runSpawner starts the commands, answers, and ends after them.
-func runSpawner(asked string) int {
-	runtime.GOMAXPROCS(1) // so that goroutines come to run on the first thread
+// runSpawner starts the commands, prints the response, and exits after the commands do.
+func runSpawner(encoded string) int {
+	runtime.GOMAXPROCS(1) // so that goroutines are scheduled on the main thread
 	var r request
-	var a answer
-	err := json.Unmarshal([]byte(asked), &r)
+	var a response
+	err := json.Unmarshal([]byte(encoded), &r)
 	if err == nil && r.Group != "" {
-		// Where not all is permitted, the group holds what it can.
+		// The group is usable even if some cgroups are not permitted.
 		a.Group, _ = cgroup.Detect().Create(r.Group, cgroup.Limits{MemoryBytes: 256 << 20})
 	}
 	for resource, soft := range map[int]uint64{unix.RLIMIT_NOFILE: 1 << 10, unix.RLIMIT_MEMLOCK: 1 << 16} {
@@ -73,7 +72,7 @@ func runSpawner(asked string) int {
 			err = unix.Getrlimit(resource, &limit)
 		}
 		limit.Cur = min(limit.Cur, soft)
-		if err == nil { // what services are given
+		if err == nil { // start with the soft limits that services get
 			err = unix.Setrlimit(resource, &limit)
 		}
 	}
@@ -118,14 +117,14 @@ func runSpawner(asked string) int {
 	return 0
 }
 
-// spawn runs a process with a spawner until its answer, and its end with wait.
-func spawn(t *testing.T, r request) (a answer, output func() string, cmd *exec.Cmd) {
+// spawn starts a spawner process, and returns when it has printed its response. The caller waits for it to exit.
+func spawn(t *testing.T, r request) (a response, output func() string, cmd *exec.Cmd) {
 	t.Helper()
-	asked, err := json.Marshal(r)
+	encoded, err := json.Marshal(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd = exec.Command(os.Args[0], "spawner", string(asked))
+	cmd = exec.Command(os.Args[0], "spawner", string(encoded))
 	cmd.Stderr = os.Stderr
 	stdout, err := cmd.StdoutPipe()
 	if err == nil {
@@ -138,25 +137,25 @@ func spawn(t *testing.T, r request) (a answer, output func() string, cmd *exec.C
 		cmd.Process.Kill()
 		cmd.Wait()
 		for deadline := time.Now().Add(10 * time.Second); a.Group.Remove() != nil && time.Now().Before(deadline); {
-			time.Sleep(5 * time.Millisecond) // the kernel takes the dead out a little later
+			time.Sleep(5 * time.Millisecond) // the kernel removes dead processes from the group with a delay
 		}
 	})
 	reader := bufio.NewReader(stdout)
-	var said bytes.Buffer
-	for { // the answer comes among the lines of the commands
+	var printed bytes.Buffer
+	for { // the response is mixed with the commands' output
 		line, err := reader.ReadBytes('\n')
 		if err != nil {
-			t.Fatalf("no answer: %v; it said %s", err, said.Bytes())
+			t.Fatalf("no answer: %v; it said %s", err, printed.Bytes())
 		}
 		if line[0] == '{' && json.Unmarshal(line, &a) == nil {
 			break
 		}
-		said.Write(line)
+		printed.Write(line)
 	}
-	return a, func() string { said.ReadFrom(reader); return said.String() }, cmd
+	return a, func() string { printed.ReadFrom(reader); return printed.String() }, cmd
 }
 
-// self is a script that tells what its process is.
+// self is a script that prints the attributes of its own process.
 const self = `
 pid=$$
 echo "cwd $(readlink /proc/$pid/cwd)"
@@ -173,9 +172,8 @@ func shell(script string, user *Credential) Command {
 	return Command{Path: "/bin/sh", Argv: []string{"sh", "-c", script}, Env: []string{"A=b c", "PATH=/usr/bin:/bin"}, Dir: "/usr", Credential: user}
 }
 
-// TestWhatACommandIsBornWith: all that a start promises, for this process's
-// user and for another.
-func TestWhatACommandIsBornWith(t *testing.T) {
+// The test checks everything that Start guarantees, both for this process's user and for another user.
+func TestStart_SetsProcessAttributes(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can raise limits, and start processes of another user")
 	}
@@ -192,8 +190,8 @@ func TestWhatACommandIsBornWith(t *testing.T) {
 				"cwd /usr", "stdin /dev/null",
 				fmt.Sprintf("parent, group, session %d %d %d", cmd.Process.Pid, a.PIDs[0], a.PIDs[0]),
 				"SigBlk: 0000000000000000", "NoNewPrivs: 0",
-				limitWanted(t, "Max open files", "files", unix.RLIMIT_NOFILE, 1<<20),
-				limitWanted(t, "Max locked memory", "bytes", unix.RLIMIT_MEMLOCK, unix.RLIM_INFINITY),
+				wantLimit(t, "Max open files", "files", unix.RLIMIT_NOFILE, 1<<20),
+				wantLimit(t, "Max locked memory", "bytes", unix.RLIMIT_MEMLOCK, unix.RLIM_INFINITY),
 				"env A=b c", "env PATH=/usr/bin:/bin",
 			}
 			if user == nil {
@@ -205,7 +203,7 @@ func TestWhatACommandIsBornWith(t *testing.T) {
 			for i := range lines {
 				lines[i] = strings.TrimSpace(lines[i])
 			}
-			for _, line := range append(want, groupsWanted(a.Group, lines)...) {
+			for _, line := range append(want, wantGroups(a.Group, lines)...) {
 				if !slices.Contains(lines, line) {
 					t.Errorf("it is not %q:\n%s", line, got)
 				}
@@ -223,9 +221,9 @@ func TestWhatACommandIsBornWith(t *testing.T) {
 	}
 }
 
-// limitWanted is the line of /proc/PID/limits for a limit that was raised to
-// what is asked, or as far as this process may.
-func limitWanted(t *testing.T, name, unit string, resource int, asked uint64) string {
+// wantLimit returns the line of /proc/PID/limits for a limit that was raised to the requested value, or as far as
+// this process may raise it.
+func wantLimit(t *testing.T, name, unit string, resource int, requested uint64) string {
 	t.Helper()
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {
@@ -241,18 +239,18 @@ func limitWanted(t *testing.T, name, unit string, resource int, asked uint64) st
 		if err := unix.Getrlimit(resource, &limit); err != nil {
 			t.Fatal(err)
 		}
-		asked = min(asked, limit.Max)
+		requested = min(requested, limit.Max)
 	}
-	text := strconv.FormatUint(asked, 10)
-	if asked == unix.RLIM_INFINITY {
+	text := strconv.FormatUint(requested, 10)
+	if requested == unix.RLIM_INFINITY {
 		text = "unlimited"
 	}
 	return fmt.Sprintf("%s %s %s %s", name, text, text, unit)
 }
 
-// groupsWanted are the lines of /proc/PID/cgroup for a process of the group,
-// whose directories end like the paths there.
-func groupsWanted(g cgroup.Group, lines []string) []string {
+// wantGroups returns the expected lines of /proc/PID/cgroup for a process in the group. The paths in those lines are
+// suffixes of the group's directories.
+func wantGroups(g cgroup.Group, lines []string) []string {
 	var want []string
 	for controller, dir := range map[string]string{"": g.V2, "memory": g.Memory, "pids": g.V1, "devices": g.Devices} {
 		if dir == "" || controller != "" && dir == g.V2 {
@@ -269,8 +267,7 @@ func groupsWanted(g cgroup.Group, lines []string) []string {
 	return want
 }
 
-// TestEveryCommandIsInTheGroup: the group never misses one, and what has no
-// group is in none.
+// Every command starts in the group. Without a group, commands are in none.
 func TestEveryCommandIsInTheGroup(t *testing.T) {
 	name := fmt.Sprintf("test-%d-all", os.Getpid())
 	const starts = 8
@@ -292,7 +289,7 @@ func TestEveryCommandIsInTheGroup(t *testing.T) {
 	}
 }
 
-// TestCommandsDieWithTheirParent, even where a change of user came between.
+// Commands die with their parent even after a change of user.
 func TestCommandsDieWithTheirParent(t *testing.T) {
 	commands := []Command{shell("exec sleep 600", nil)}
 	if os.Getuid() == 0 {
@@ -318,7 +315,7 @@ func TestCommandsDieWithTheirParent(t *testing.T) {
 	}
 }
 
-func TestStartingWhatCannotStart(t *testing.T) {
+func TestStart_ReportsErrors(t *testing.T) {
 	a, _, _ := spawn(t, request{Commands: []Command{
 		{Path: "/no/such/program", Argv: []string{"x"}, Dir: "/"},
 		{Path: "/bin/true", Argv: []string{"true"}, Dir: "/no/such/dir"},
@@ -337,7 +334,7 @@ func TestStartingWhatCannotStart(t *testing.T) {
 	}
 }
 
-func TestAGroupThatCannotBeJoined(t *testing.T) {
+func TestSpawner_UnjoinableGroup(t *testing.T) {
 	for _, g := range []cgroup.Group{{V2: "/no/group"}, {V1: "/no/group"}, {Memory: "/no/group"}} {
 		if s, err := NewSpawner(g); s != nil || !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("of %+v: a spawner %v, %v", g, s, err)
@@ -345,9 +342,8 @@ func TestAGroupThatCannotBeJoined(t *testing.T) {
 	}
 }
 
-// TestFileSystemsThatDoNotAnswer: a FIFO that nobody writes to opens as slowly
-// as a file of a server that is gone.
-func TestFileSystemsThatDoNotAnswer(t *testing.T) {
+// A FIFO without a writer blocks on open, like a file on an unreachable server.
+func TestPrepare_TimesOutOnAHungFileSystem(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fifo")
 	if err := unix.Mkfifo(path, 0o700); err != nil {
 		t.Fatal(err)
@@ -357,22 +353,21 @@ func TestFileSystemsThatDoNotAnswer(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "within 20ms") {
 		t.Errorf("got %v", err)
 	}
-	writer, err := os.OpenFile(path, os.O_RDWR, 0) // lets go of who waits
+	writer, err := os.OpenFile(path, os.O_RDWR, 0) // unblocks the pending open
 	if err != nil {
 		t.Fatal(err)
 	}
 	writer.Close()
 }
 
-// BenchmarkStart tells what a start costs, here and in the command (true), with
-// all that its process does until its end.
+// BenchmarkStart measures the cost of a start, both in this process and in the command (true) until it exits.
 func BenchmarkStart(b *testing.B) {
 	s, err := NewSpawner(cgroup.Group{})
 	if err != nil {
 		b.Fatal(err)
 	}
 	c := Command{Path: "/bin/true", Argv: []string{"true"}, Dir: "/"}
-	before := used(b)
+	before := cpuTime(b)
 	for b.Loop() {
 		child, err := start(s, c)
 		if err != nil {
@@ -380,11 +375,11 @@ func BenchmarkStart(b *testing.B) {
 		}
 		<-child.Done()
 	}
-	b.ReportMetric(float64((used(b)-before).Microseconds())/float64(b.N), "cpu-us/op")
+	b.ReportMetric(float64((cpuTime(b)-before).Microseconds())/float64(b.N), "cpu-us/op")
 }
 
-// used is the processor time of this process and its children.
-func used(b *testing.B) time.Duration {
+// cpuTime returns the CPU time of this process and its children.
+func cpuTime(b *testing.B) time.Duration {
 	var sum time.Duration
 	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
 		var u syscall.Rusage

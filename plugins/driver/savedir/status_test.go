@@ -17,7 +17,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// verdict is what the leader makes of the directories: "idle", "whole", "quiet" with a time, or why they are incomplete.
+// verdict returns the leader's evaluation of the directories: "idle", "whole", "quiet" with a time, or the reason why
+// they are incomplete.
 func (g *testGang) verdict() string { return g.verdictFor(saves.Periodic) }
 
 func (g *testGang) verdictFor(occasion saves.Occasion) string {
@@ -41,10 +42,20 @@ func (g *testGang) verdictFor(occasion saves.Occasion) string {
 	return "whole"
 }
 
-// play runs a script of words. A name is written on node 0, or after "1:" on node 1, and "-name" is deleted.
-// "=name" always gets the same content, and "old@new" renames. "~name" holds a file open for half a minute.
-// "," is a pause of 2 s and ";" one of a minute. "|" commits a checkpoint, ">" also resumes from it, and "!" signals.
-func (g *testGang) play(script string) {
+// runScript runs a script of words:
+//
+//	name     write the file on node 0
+//	1:name   write the file on node 1
+//	-name    delete the file
+//	=name    write the file, always with the same content
+//	old@new  rename the file
+//	~name    hold the file open for half a minute
+//	,        pause for 2 s
+//	;        pause for a minute
+//	|        commit a checkpoint
+//	>        commit a checkpoint, and resume from it
+//	!        signal the program
+func (g *testGang) runScript(script string) {
 	for word := range strings.FieldsSeq(script + " ,") {
 		name, second := strings.CutPrefix(word, "1:")
 		switch rank := map[bool]int{true: 2}[second]; {
@@ -162,14 +173,14 @@ func TestStatus_InferredSaves(t *testing.T) {
 		"renamed on another node":      {"s1/0.distcp s1/.metadata 1:s1.tmp/1.distcp", "checkpoint_dir"},
 	} {
 		g := newGang(t, layout(gang.LayoutMerged), 2, 2)
-		g.play(c.script)
+		g.runScript(c.script)
 		if !strings.Contains(g.verdict(), c.want) {
 			t.Errorf("%s: got %q, want %q", name, g.verdict(), c.want)
 		}
 	}
 }
 
-// The last checkpoint of an attempt takes a quiet directory, unless ranks disagree about its save.
+// The last checkpoint of an attempt accepts a quiet directory, unless the ranks disagree about its save.
 func TestStatus_LastSave(t *testing.T) {
 	for name, c := range map[string]struct{ script, want string }{
 		"a file with another name":          {"model red , model blue", "quiet 10s"},
@@ -197,17 +208,17 @@ func TestStatus_LastSave(t *testing.T) {
 		"only one node has answered so far": {"! state 1:state | ! state", "state of rank 2 is from save 1"},
 	} {
 		g := newGang(t, layout(gang.LayoutMerged), 2, 2)
-		g.play(c.script)
+		g.runScript(c.script)
 		if got := g.verdictFor(saves.Urgent); !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-// A configuration file that every save rewrites unchanged is no shard, also if it was restored before it was hashed.
+// A configuration file that every save rewrites unchanged is not a shard, even if it was restored before it was hashed.
 func TestTrack_HashesAFileThatHasAPlaceholder(t *testing.T) {
 	g := newGang(t, layout(gang.LayoutMerged), 1, 1)
-	g.play("=cfg")
+	g.runScript("=cfg")
 	file := checkpoint.File{Path: "cfg", Content: checkpoint.Content{SHA256: "unhashed", Bytes: int64(len("=cfg"))}}
 	plan, err := g.nodes[0].Plan([]checkpoint.Tree{{Merged: true, Files: []checkpoint.File{file}}}, g.now)
 	must(t, err)
@@ -275,7 +286,7 @@ func TestStatus_DeclaredSaves(t *testing.T) {
 		"every rank":                    {"ok{rank}", "ok0 ok1 1:ok2 ; 1:ok3", "whole"},
 	} {
 		g := newGang(t, gang.CheckpointOptions{Layout: string(gang.LayoutMerged), Marker: c.marker}, 2, 2)
-		g.play(c.script)
+		g.runScript(c.script)
 		if !strings.Contains(g.verdict(), c.want) {
 			t.Errorf("%s: got %q, want %q", name, g.verdict(), c.want)
 		}
@@ -285,7 +296,7 @@ func TestStatus_DeclaredSaves(t *testing.T) {
 func TestStatus_MarkersOfALaunchersWorkers(t *testing.T) {
 	for script, want := range map[string]string{"ok0": "quiet 10s", "ok0 , ok1": "whole", "ok0 ; ok0": "whole", "ok0 ok1 > ok0": "only 1 of 2"} {
 		g := newGang(t, gang.CheckpointOptions{Layout: string(gang.LayoutMerged), Marker: "ok{rank}"}, 1, 1)
-		g.play(script)
+		g.runScript(script)
 		g.nodes[0].GPUs = 2
 		if !strings.Contains(g.verdict(), want) {
 			t.Errorf("%s: got %q, want %q", script, g.verdict(), want)
@@ -298,11 +309,11 @@ func TestStatus_SharedDirNeedsTheMarkersOfAllNodes(t *testing.T) {
 	g.settings.SharedDir = t.TempDir()
 	must(t, g.start(2, 2))
 	g.dirs[2].files = g.dirs[0].files
-	g.play("ok0 ok1")
+	g.runScript("ok0 ok1")
 	if !strings.Contains(g.verdict(), "not every rank") {
 		t.Errorf("after one node: %s", g.verdict())
 	}
-	g.play("ok2 ok3")
+	g.runScript("ok2 ok3")
 	if g.verdict() != "whole" {
 		t.Errorf("after both: %s", g.verdict())
 	}
@@ -334,12 +345,12 @@ func TestBusy_UntilQuietAndClosed(t *testing.T) {
 	}
 }
 
-// A program that is frozen between two files must be judged like one that was not.
+// A program that is frozen between two files must get the same verdict as one that was not.
 func TestNode_SkipHidesAPauseWithinASave(t *testing.T) {
 	for _, frozen := range []time.Duration{0, time.Hour} {
 		g := newGang(t, gang.CheckpointOptions{}, 1, 1)
 		n := g.nodes[0]
-		g.play("m1 m2 ; m3 m4 ;")
+		g.runScript("m1 m2 ; m3 m4 ;")
 		g.write(0, "m5")
 		_, err := n.Scan(g.now, noneOpen)
 		must(t, err)
@@ -348,7 +359,7 @@ func TestNode_SkipHidesAPauseWithinASave(t *testing.T) {
 		if n.Busy(g.now, noneOpen) == "" {
 			t.Errorf("after a pause of %v, half a save has settled", frozen)
 		}
-		g.play("m6")
+		g.runScript("m6")
 		if s := n.summarize(); len(s) != 1 || s[0].Number != 3 || s[0].Stalled {
 			t.Errorf("after a pause of %v, the saves are %+v, want three", frozen, s)
 		}

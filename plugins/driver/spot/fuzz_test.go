@@ -9,20 +9,20 @@ import (
 	"testing"
 )
 
-// said is a metadata service that says the same to all questions but those for what a source
-// needs before: a token, or the name of its VM.
-type said string
+// fixedResponse is a fake metadata service that returns the same response to all requests, except for a source's
+// preliminary requests for a token or the name of its VM.
+type fixedResponse string
 
 // RoundTrip implements http.RoundTripper.
-func (s said) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s fixedResponse) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Method == http.MethodPut || strings.HasPrefix(r.URL.Path, "/metadata/instance/") {
 		s = "gpu_3"
 	}
 	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(string(s))), Request: r}, nil
 }
 
-// Whatever a cloud answers, or a file says: there is a notice with its time and its reason, or
-// none, or an error.
+// Any response of a cloud, and any file content, results in a notice with both a time and a reason, in no notice, or
+// in an error.
 func FuzzNotice(f *testing.F) {
 	for _, text := range []string{
 		`{"action": "terminate", "time": "2026-12-24T22:02:00Z"}`, `{}`, `null`, "TRUE", "TERMINATE_ON_HOST_MAINTENANCE",
@@ -36,9 +36,9 @@ func FuzzNotice(f *testing.F) {
 		if err := os.WriteFile(notice, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		cloud := service{&http.Client{Transport: said(text)}, "http://cloud"}
+		cloud := service{&http.Client{Transport: fixedResponse(text)}, "http://cloud"}
 		for _, from := range []Source{&aws{service: cloud}, gcp{cloud}, &azure{service: cloud}, file(notice)} {
-			n, err := look(t.Context(), from)
+			n, err := poll(t.Context(), from)
 			if err == nil && n.GoneAt.IsZero() != (n.Reason == "") || len(n.Reason) > maxReasonBytes {
 				t.Errorf("%T makes of %q the notice %+v", from, text, n)
 			}

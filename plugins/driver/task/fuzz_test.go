@@ -11,10 +11,10 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// The config block of a template is read twice: by gangd as Nomad keeps it, when a gang is
-// submitted, and by the driver, when a lane is opened. They agree, so that no gang is accepted
-// whose lanes cannot start, and none is refused that could run. But gangd is strict where HCL
-// leaves something out in silence: a null within a list or a block, and what has the name "//".
+// The config block of a template is parsed twice: by gangd, from Nomad's stored job, when a gang is submitted, and by
+// the driver, when a lane is opened. The two must agree, so that gangd accepts no gang whose lanes cannot start, and
+// refuses none that could run. The exception is that gangd rejects what HCL silently drops: a null in a list or a
+// block, and a key named "//".
 func FuzzBlock(f *testing.F) {
 	for _, block := range []string{
 		`{"command": "sh"}`,
@@ -43,9 +43,9 @@ func FuzzBlock(f *testing.F) {
 		}
 		kept, err := json.Marshal(block)
 		if err != nil || strings.Contains(string(kept), "${") || strings.Contains(string(kept), "%{") {
-			return // what a variable stands for is known on the node alone
+			return // only the node knows the value of a variable
 		}
-		settings, faults := taskconfig.Review(block)
+		settings, problems := taskconfig.Review(block)
 		c := taskconfig.Default()
 		sent, err := plugintest.ParseBlock(taskSchema, kept)
 		if err == nil {
@@ -53,8 +53,8 @@ func FuzzBlock(f *testing.F) {
 		}
 		own, more := c.Settings()
 		strict := strings.Contains(string(kept), "null") || strings.Contains(string(kept), `"//"`)
-		if refused := err != nil || len(more) > 0; refused && len(faults) == 0 || !refused && len(faults) > 0 && !strict {
-			t.Errorf("%s: gangd finds %v, the driver %v, %v", kept, faults, err, more)
+		if refused := err != nil || len(more) > 0; refused && len(problems) == 0 || !refused && len(problems) > 0 && !strict {
+			t.Errorf("%s: gangd finds %v, the driver %v, %v", kept, problems, err, more)
 		} else if !refused && !reflect.DeepEqual(own, settings) {
 			t.Errorf("%s: to gangd it is %+v, to the driver %+v", kept, settings, own)
 		}

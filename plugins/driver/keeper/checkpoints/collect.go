@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// scansPerSettle is how often the directories are read within checkpoint_settle .
+	// scansPerSettle is how many times the directories are scanned within checkpoint_settle.
 	scansPerSettle = 5
-	// idleScanInterval is the least time between scans while the program has not begun to save.
+	// idleScanInterval is the minimum time between scans while the program has not begun to save.
 	idleScanInterval = time.Second
 )
 
@@ -35,7 +35,7 @@ type collection struct {
 	released machine.Release
 }
 
-// Release lets the latest collection upload. It is called at most once for each.
+// Release lets the latest collection upload. It is called at most once per collection.
 func (u *Uploader) Release(a machine.Release) { u.release <- a }
 
 // Collect starts a collection.
@@ -43,7 +43,7 @@ func (u *Uploader) Collect(ctx context.Context, a machine.Collect, ranks []*proc
 	u.release = make(chan machine.Release, 1)
 	request := saveRequest{ranks: ranks, order: a, gone: make([]bool, len(ranks)), chosen: machine.CheckpointSettings(u.Lane, a.Run).Chosen}
 	c := &collection{Collect: a, Dirs: u.dirs.Load(), post: u.Post, log: u.Log, release: u.release, request: request}
-	u.uploads.begin(ctx, func(ctx context.Context) {
+	u.uploads.start(ctx, func(ctx context.Context) {
 		shards := make([]*linkpb.Shard, len(ranks))
 		err := c.run(ctx, shards)
 		for local, shard := range shards {
@@ -75,9 +75,9 @@ func (c *collection) run(ctx context.Context, shards []*linkpb.Shard) error {
 	return c.upload(ctx, shards)
 }
 
-// look reads all directories, and names a file that is being written, if any.
-func (c *collection) look() (busy string, err error) {
-	c.request.noteExits() // first, so that the files of an exited rank are seen in their final state
+// scanBusy scans all directories, and describes a file that is being written, if any.
+func (c *collection) scanBusy() (busy string, err error) {
+	c.request.recordExits() // first, so that the files of an exited rank are seen in their final state
 	now := time.Now()
 	isOpen, err := c.scan(now)
 	if err != nil {
@@ -96,7 +96,7 @@ func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (re
 		c.reported = status
 		c.post(status)
 	}
-	wait := time.Until(c.restUntil)
+	wait := time.Until(c.nextScanAt)
 	if status.Idle {
 		wait = max(wait, idleScanInterval)
 	}
@@ -113,8 +113,8 @@ func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (re
 	}
 }
 
-// signal sends the signal to the workers of all ranks, or to none. It first lets an earlier
-// save finish, so that this is not mistaken for the answer.
+// signal sends the signal to the workers of all ranks, or to none. It first lets an earlier save finish, so that this
+// save is not mistaken for the response to the signal.
 func (c *collection) signal(ctx context.Context) error {
 	if !c.request.prepare() {
 		return nil
@@ -123,7 +123,7 @@ func (c *collection) signal(ctx context.Context) error {
 		for _, dir := range c.node.Dirs {
 			dir.DetectBackground(c.Run.GetWorld() == 1)
 		}
-		busy, err := c.look()
+		busy, err := c.scanBusy()
 		err = errors.Join(err, ctx.Err())
 		if err != nil {
 			return err
@@ -163,7 +163,7 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 				dir.DetectLogs()
 			}
 		}
-		busy, err := c.look()
+		busy, err := c.scanBusy()
 		if err != nil {
 			return err
 		}
@@ -189,15 +189,15 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 	}
 }
 
-// status describes a member whose directories are not busy.
+// status returns the save status of a member whose directories are not busy.
 func (c *collection) status() machine.SaveObserved {
 	s := machine.SaveObserved{Exited: c.request.exited(), Crash: c.request.crash()}
 	s.Status = c.node.Status(savedir.Query{
-		Due: c.request.answerDue(), Ended: c.request.endedAt,
+		Due: c.request.responseDue(), Ended: c.request.endedAt,
 		Finished: c.request.finished(),
 		Exited:   func(dir *savedir.Dir) bool { return c.request.exited(c.ranksOf(dir)...) },
 	})
-	if rank := c.request.launcherOutlivingWorker(); rank >= 0 { // which may have crashed in mid-write
+	if rank := c.request.launcherOutlivingWorker(); rank >= 0 { // the worker may have crashed in mid-write
 		s.Waiting = fmt.Sprintf("rank %d: a worker has exited and its launcher has not", rank)
 	}
 	return s

@@ -30,13 +30,13 @@ import (
 
 var savedPoint = checkpoint.Point{Gang: "train-00000000", Attempt: 1, Step: 1}
 
-// preemptedGang has members of one rank each. Each has a node of its own, whose uploads the test carries out.
+// preemptedGang has members of one rank each. Each member has a separate node, whose uploads the test performs.
 type preemptedGang struct {
 	*testing.T
 	storeDir string
 	store    *blob.Store
 	options  gang.CheckpointOptions
-	nodes    []string // their directories
+	nodes    []string // the nodes' directories
 }
 
 // testMember is a member's lane in one attempt.
@@ -109,7 +109,8 @@ func (g *preemptedGang) run(m *testMember, script string) {
 	g.must(program.Run())
 }
 
-// preempt runs a member's first attempt: a save, and then what its program does until it has stopped.
+// preempt runs a member's first attempt. The program runs the script save, and after the save the script afterwards,
+// until it is stopped.
 func (g *preemptedGang) preempt(member int, save, afterwards string) {
 	g.Helper()
 	m := g.mustStart(member, 1)
@@ -198,7 +199,7 @@ func (g *preemptedGang) moveToNewNodes() {
 	}
 }
 
-func TestLocalSave_HasNothingThatTheProgramWritesAfterwards(t *testing.T) {
+func TestLocalSave_ExcludesLaterWrites(t *testing.T) {
 	const save = "printf 1 >model; printf 1 >optimizer; printf a >train.log; ln -s model latest"
 	for _, afterwards := range []string{
 		"true",
@@ -250,7 +251,7 @@ func TestLocalSave_IsResumableUnlessAMemberNeedsTheFilesOfAnother(t *testing.T) 
 	}
 }
 
-func TestLocalSave_HasNothingThatTheResumedProgramWrites(t *testing.T) {
+func TestLocalSave_ExcludesWritesOfTheResumedProgram(t *testing.T) {
 	g := newPreemptedGang(t, 1, gang.LayoutMerged)
 	g.preempt(0, "printf 1 >model; printf a >train.log", "true")
 	guard := localsave.GuardSave(g.save(0).Dir)

@@ -26,10 +26,10 @@ import (
 // checkpointMount is the fixed path of a checkpoint directory's parent. Stored checkpoints contain it, so it must never change.
 const checkpointMount = "/run/gangd-rank"
 
-// canMount is false without CAP_SYS_ADMIN.
+// canMount reports whether this process can create mounts, which needs CAP_SYS_ADMIN.
 var canMount = sync.OnceValue(func() bool { return process.OnDisposableThread(process.UnshareMounts) == nil })
 
-// place returns the path at which a rank is to see the parent of its directory, and prepares that path.
+// place prepares and returns the path at which a rank will see the parent of its checkpoint directory.
 func (c *Dirs) place(ctx context.Context, rank int, post func(machine.Event)) (string, error) {
 	m := c.member
 	bind := m.lane.LauncherBind()
@@ -50,13 +50,13 @@ func (c *Dirs) place(ctx context.Context, rank int, post func(machine.Event)) (s
 
 func (m member) moveForEngine(rank int) error {
 	source := m.engineSource(rank)
-	if err := makePassable(filepath.Dir(source)); err != nil {
+	if err := makeTraversable(filepath.Dir(source)); err != nil {
 		return err
 	}
 	return m.home(rank).moveTo(source)
 }
 
-// releasePaths undoes place, which returns each directory to its home.
+// releasePaths undoes place, and returns each directory to its home.
 func (c *Dirs) releasePaths() error {
 	var errs []error
 	for _, taken := range c.claims {
@@ -64,18 +64,18 @@ func (c *Dirs) releasePaths() error {
 	}
 	c.claims = nil
 	for rank := range c.paths {
-		errs = append(errs, c.member.home(rank).recall(c.member.engineSource(rank)))
+		errs = append(errs, c.member.home(rank).moveBack(c.member.engineSource(rank)))
 	}
 	return errors.Join(errs...)
 }
 
-// linkNamedPath shows other lanes only a link into an allocation that they cannot enter.
+// linkNamedPath makes the named path a symbolic link. Other lanes see only a link into an allocation that they cannot enter.
 func (c *Dirs) linkNamedPath(ctx context.Context, rank int, post func(machine.Event)) (string, error) {
 	path, err := c.claimNamedPath(ctx, rank, home{}, post)
 	if err != nil {
 		return "", err
 	}
-	if err := makePassable(path); err != nil {
+	if err := makeTraversable(path); err != nil {
 		return "", err
 	}
 	c.linked = true
@@ -100,10 +100,11 @@ func (c *Dirs) moveToNamedPath(ctx context.Context, rank int, post func(machine.
 	return path, os.Chmod(path, 0o700) // the allocation directory no longer keeps other users out
 }
 
-// claimNamedPath waits for an earlier attempt that still runs on this machine, but never for another gang.
+// claimNamedPath claims a rank's named path. It waits for an earlier attempt that still runs on this machine, but
+// never for another gang.
 func (c *Dirs) claimNamedPath(ctx context.Context, rank int, from home, post func(machine.Event)) (string, error) {
 	m := &c.member
-	if err := makePassable(namedPathsDir(m.lane)); err != nil {
+	if err := makeTraversable(namedPathsDir(m.lane)); err != nil {
 		return "", err
 	}
 	var taken *claim
@@ -124,8 +125,8 @@ func (c *Dirs) claimNamedPath(ctx context.Context, rank int, from home, post fun
 	return taken.path, nil
 }
 
-// makePassable creates a directory that other users can pass through but not list, whatever the umask is.
-func makePassable(dir string) error {
+// makeTraversable creates a directory that other users can traverse but not list, regardless of the umask.
+func makeTraversable(dir string) error {
 	if err := os.MkdirAll(dir, 0o711); err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ func (f usageFunc) open() (NVML, error) { return f, nil }
 
 var errLost = errors.New("GPU is lost")
 
-func TestWhoHoldsAGPU(t *testing.T) {
+func TestHoldersOf_NamesTheProcesses(t *testing.T) {
 	for _, c := range []struct {
 		of4  gpu.Usage
 		err  error
@@ -50,12 +50,12 @@ func TestWhoHoldsAGPU(t *testing.T) {
 	}
 }
 
-// TestAGPUThatCannotBeAskedIsNotFree: NVML fails for a while, or for good.
-func TestAGPUThatCannotBeAskedIsNotFree(t *testing.T) {
+// NVML fails temporarily or permanently.
+func TestAwaitFree_FailedQueryIsNotFree(t *testing.T) {
 	for name, c := range map[string]struct {
-		answers time.Duration // when NVML begins to answer
+		answers time.Duration // when NVML starts to respond
 		opens   time.Duration // when NVML can be opened
-		want    string        // of the error
+		want    string        // text of the expected error
 	}{
 		"answers soon":     {answers: 2 * time.Second},
 		"opens soon":       {opens: 2 * time.Second},
@@ -89,8 +89,8 @@ func TestAGPUThatCannotBeAskedIsNotFree(t *testing.T) {
 	}
 }
 
-// TestNVMLThatDoesNotReturn is left behind.
-func TestNVMLThatDoesNotReturn(t *testing.T) {
+// A call to NVML that hangs is abandoned.
+func TestAwaitFree_AbandonsHungNVML(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		unstuck := make(chan struct{})
 		usage := usageFunc(func(string) (gpu.Usage, error) { <-unstuck; return gpu.Usage{}, nil })
@@ -102,7 +102,7 @@ func TestNVMLThatDoesNotReturn(t *testing.T) {
 	})
 }
 
-func TestAnOpenNVMLIsKept(t *testing.T) {
+func TestOpener_CachesNVML(t *testing.T) {
 	open := Opener(lane.Node{NVML: gpu.NVMLMockDGXH100, MockNode: "n1"}, hclog.NewNullLogger())
 	first, err := open()
 	if err != nil {
@@ -113,8 +113,8 @@ func TestAnOpenNVMLIsKept(t *testing.T) {
 	}
 }
 
-// TestWithoutNVMLNothingIsFree, where the GPUs are not simulated.
-func TestWithoutNVMLNothingIsFree(t *testing.T) {
+// Unless the GPUs are simulated, none counts as free without NVML.
+func TestAwaitFree_FailsWithoutNVML(t *testing.T) {
 	open := Opener(lane.Node{}, hclog.NewNullLogger())
 	if _, err := open(); err == nil {
 		t.Skip("this machine has an NVIDIA driver")

@@ -33,7 +33,7 @@ func TestClip(t *testing.T) {
 	}
 }
 
-// anyBytes are what a rank may write, or a path contain.
+// anyBytes generates the arbitrary bytes that a rank may write, or that a path may contain.
 var anyBytes = rapid.Custom(func(t *rapid.T) string {
 	word := rapid.OneOf(
 		rapid.Map(rapid.SliceOfN(rapid.Byte(), 0, 30), func(b []byte) string { return string(b) }),
@@ -68,19 +68,19 @@ func anyEvent(t *rapid.T) Event {
 	case 8:
 		return Stopped{ByNomad: true, Reason: text("reason")}
 	case 9:
-		return rapid.SampledFrom([]Event{runIt, onAll, resultA, resultB, lostPeer(local)}).Draw(t, "usual event")
+		return rapid.SampledFrom([]Event{runOrder, dispatchedOK, resultA, resultB, lostPeer(local)}).Draw(t, "usual event")
 	}
 	return orderOf(5, &linkpb.Close{Reason: strings.ToValidUTF8(text("close"), "?")})
 }
 
-// Whatever bytes come from runners and the node, gangd can be told.
+// Every report can be marshaled, whatever bytes come from runners and the node.
 func TestEveryReportMarshals(t *testing.T) {
 	begin := [][]Event{
 		{admit},
 		{admit, Prepared{}, readyA, readyB},
-		{admit, Prepared{}, readyA, readyB, runIt},
-		{admit, Prepared{}, readyA, readyB, runIt, onAll},
-		{admit, Prepared{}, readyA, readyB, runIt, onAll, resultA, resultB},
+		{admit, Prepared{}, readyA, readyB, runOrder},
+		{admit, Prepared{}, readyA, readyB, runOrder, dispatchedOK},
+		{admit, Prepared{}, readyA, readyB, runOrder, dispatchedOK, resultA, resultB},
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		m := newTestMachine(rapid.SampledFrom([]string{taskconfig.ProtocolGangd, taskconfig.ProtocolNone}).Draw(t, "protocol"))

@@ -25,7 +25,7 @@ type faultHandler struct {
 	closer   *closer
 }
 
-// failure takes a rank's own report of an error.
+// failure handles an error that a rank has reported itself.
 func (h *faultHandler) failure(local int, msg runner.Failure) {
 	e := msg.Error
 	e.Class = runnerClass(e.Class)
@@ -34,8 +34,8 @@ func (h *faultHandler) failure(local int, msg runner.Failure) {
 	case msg.Attempt == runner.Attempt{}:
 		h.loader.runnerFailed(local, e)
 	case r == nil:
-	case r.isLeaving():
-		h.failedWhileLeaving(r, local, e)
+	case r.isAborting():
+		h.failedWhileAborting(r, local, e)
 	case e.Class == runner.ClassPeerLost:
 		r.lostPeers.add(h.clock.Now(), local, e)
 	default:
@@ -43,9 +43,9 @@ func (h *faultHandler) failure(local int, msg runner.Failure) {
 	}
 }
 
-// failedWhileLeaving takes a rank's last message about a run that is ending. An error that the
-// stop does not explain closes the lane once the other ranks have stopped.
-func (h *faultHandler) failedWhileLeaving(r *run, local int, e runner.Error) {
+// failedWhileAborting handles a rank's last message about a run that is being aborted. If the abort does not explain
+// the error, the lane closes once the other ranks have stopped.
+func (h *faultHandler) failedWhileAborting(r *run, local int, e runner.Error) {
 	switch {
 	case e.Class == runner.ClassPeerLost:
 		r.lostPeers.add(h.clock.Now(), local, e)
@@ -55,7 +55,7 @@ func (h *faultHandler) failedWhileLeaving(r *run, local int, e runner.Error) {
 	h.stopper.rankStopped(r, local)
 }
 
-// pinDiscarded closes the lane, whatever its state.
+// pinDiscarded closes the lane, regardless of its state.
 func (h *faultHandler) pinDiscarded(err error) {
 	r := h.status.current()
 	switch {
@@ -67,10 +67,10 @@ func (h *faultHandler) pinDiscarded(err error) {
 	}
 }
 
-// broke treats a rank whose connection has failed, or that has violated the protocol, as lost.
-func (h *faultHandler) broke(local int, err error) {
+// connectionFailed treats a rank as lost because its connection has failed, or it has violated the protocol.
+func (h *faultHandler) connectionFailed(local int, err error) {
 	how := fmt.Sprintf("lost its runner protocol connection: %v", err)
-	h.lose(local, lane.Exit{Code: 1}, how, &linkpb.RankExit{})
+	h.rankLost(local, lane.Exit{Code: 1}, how, &linkpb.RankExit{})
 }
 
 func (h *faultHandler) exited(e Exited) {
@@ -78,57 +78,57 @@ func (h *faultHandler) exited(e Exited) {
 	if r != nil {
 		r.recordExit(e.Local)
 	}
-	if r != nil && h.excuse(r, e) {
+	if r != nil && h.withholdExit(r, e) {
 		return
 	}
-	h.judgeExit(e, "")
+	h.handleExit(e, "")
 }
 
-// excuse reports whether a worker's exit is ignored or withheld.
-func (h *faultHandler) excuse(r *run, e Exited) bool {
+// withholdExit ignores or withholds the exit of a worker in a gang that ends with member 0. It reports whether it has done so.
+func (h *faultHandler) withholdExit(r *run, e Exited) bool {
 	switch {
 	case r.order.GetMember() == 0 || r.memberZeroWait() == 0:
 		return false
 	case r.hasAllResults():
-	case e.Exit == process.Exit{} || e.OutOfMemory || h.answersSignal(r, e):
+	case e.Exit == process.Exit{} || e.OutOfMemory || h.respondsToSignal(r, e):
 		return false
 	case !r.worker.hasFailure():
 		r.worker.withholdFailure(h.clock.Now(), e)
 		h.out.do(LogExit{e})
 		r.saves.cancelUploads() // the rank may have left half a save
-		h.out.tell("Rank %d %s; the attempt fails unless member 0 succeeds within %v (finish_timeout)", r.global(e.Local), e.Exit, r.memberZeroWait())
+		h.out.emit("Rank %d %s; the attempt fails unless member 0 succeeds within %v (finish_timeout)", r.global(e.Local), e.Exit, r.memberZeroWait())
 	}
 	return true
 }
 
-// releaseFailure reports a withheld failure once the wait is over. The leader's renewals drive it,
-// because without a leader the keeper cannot hear of member 0.
+// releaseFailure reports a withheld failure once the wait is over. The wait is measured by the leader's renewals,
+// because without a leader the keeper cannot learn that member 0 has succeeded.
 func (h *faultHandler) releaseFailure() {
 	r := h.status.current()
-	if r == nil || h.status.isClosing() || r.isLeaving() {
+	if r == nil || h.status.isClosing() || r.isAborting() {
 		return
 	}
 	wait := r.memberZeroWait()
 	if e, due := r.worker.releaseFailure(h.contact.LeaderAt(), wait); due {
-		h.judgeExit(e, fmt.Sprintf(", and member 0 was still running %v later (finish_timeout)", wait))
+		h.handleExit(e, fmt.Sprintf(", and member 0 was still running %v later (finish_timeout)", wait))
 	}
 }
 
-func (h *faultHandler) judgeExit(e Exited, detail string) {
+func (h *faultHandler) handleExit(e Exited, detail string) {
 	how := h.describeExit(e, detail)
 	r := h.status.current()
 	programExited := r != nil && !h.settings.resident && e.Exit.Signal == 0
 	switch {
-	case r != nil && h.answersSignal(r, e):
+	case r != nil && h.respondsToSignal(r, e):
 		h.interrupt(r, e, how)
 	case programExited && e.Exit.Code == 0:
 		h.finisher.rankSucceeded(r, e.Local)
 	case programExited:
-		// It may not be to blame: when one rank of a collective is lost, the others exit like this.
+		// This rank may not be to blame: when one rank of a collective is lost, the others exit like this.
 		h.stopper.failRun(r, e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: how, ExitCode: e.Exit.Code})
 	default:
 		exit := lane.Exit{Code: e.Exit.Code, Signal: int(e.Exit.Signal), OutOfMemory: e.OutOfMemory}
-		h.lose(e.Local, exit, how, KilledBy(e))
+		h.rankLost(e.Local, exit, how, KilledBy(e))
 	}
 }
 
@@ -150,11 +150,11 @@ func (h *faultHandler) memoryAdvice() string {
 	return h.settings.memory.advice(nil)
 }
 
-func (h *faultHandler) answersSignal(r *run, e Exited) bool {
+func (h *faultHandler) respondsToSignal(r *run, e Exited) bool {
 	return !e.OutOfMemory && r.signals.Explains(h.clock.Now(), e.Exit, e.HasState)
 }
 
-// interrupt takes an exit in response to a checkpoint signal. The save continues.
+// interrupt handles an exit in response to a checkpoint signal. The save continues.
 func (h *faultHandler) interrupt(r *run, e Exited, how string) {
 	message := fmt.Sprintf("rank %d %s after a checkpoint signal", r.global(e.Local), how)
 	signal, mustReport := r.signals.Interrupt(e.Exit)
@@ -170,9 +170,8 @@ func (h *faultHandler) interrupt(r *run, e Exited, how string) {
 	h.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Interrupted{Interrupted: report}})
 }
 
-// lose closes the lane, which cannot work without the rank. If the rank has done its part of a
-// run, that run ends first.
-func (h *faultHandler) lose(local int, exit lane.Exit, how string, report *linkpb.RankExit) {
+// rankLost closes the lane, which cannot work without the rank. If the rank has done its part of a run, that run ends first.
+func (h *faultHandler) rankLost(local int, exit lane.Exit, how string, report *linkpb.RankExit) {
 	switch r := h.status.current(); {
 	case r == nil:
 		when := "while the lane was idle"
@@ -213,7 +212,7 @@ func (h *faultHandler) reportExit(r *run, local int, report *linkpb.RankExit) {
 	h.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_RankExit{RankExit: report}})
 }
 
-// KilledBy describes a rank's exit, without naming the rank or its attempt.
+// KilledBy returns the report of a rank's exit, without the rank and attempt fields.
 func KilledBy(e Exited) *linkpb.RankExit {
 	return &linkpb.RankExit{
 		ExitCode:    int32(e.Exit.Code),

@@ -25,13 +25,13 @@ type switcher struct {
 	closer    *closer
 }
 
-// consume takes an event that concerns only the lane's models, and reports false for any other.
+// consume handles an event that concerns only the lane's models. It returns false for any other event.
 func (s *switcher) consume(e Event) bool {
 	if s.status.isClosing() {
 		return false
 	}
 	if said, ok := e.(Said); ok {
-		return s.said(said.Local, said.Message)
+		return s.consumeMessage(said.Local, said.Message)
 	}
 	models := s.parking.models()
 	if models == nil {
@@ -57,10 +57,10 @@ func (s *switcher) consume(e Event) bool {
 	return true
 }
 
-// said is consume for a rank's message.
-func (s *switcher) said(local int, message runner.Message) bool {
+// consumeMessage is like consume, for a rank's message.
+func (s *switcher) consumeMessage(local int, message runner.Message) bool {
 	if hello, ok := message.(runner.Hello); ok {
-		s.greet(local, hello)
+		s.handleHello(local, hello)
 		return true
 	}
 	models := s.parking.models()
@@ -83,10 +83,10 @@ func (s *switcher) said(local int, message runner.Message) bool {
 	return true
 }
 
-func (s *switcher) greet(local int, hello runner.Hello) {
-	loading, err := s.parking.greet(local, hello)
+func (s *switcher) handleHello(local int, hello runner.Hello) {
+	loading, err := s.parking.handleHello(local, hello)
 	if err != nil {
-		s.faults.broke(local, err)
+		s.faults.connectionFailed(local, err)
 	} else if loading {
 		s.advance()
 	}
@@ -94,15 +94,15 @@ func (s *switcher) greet(local int, hello runner.Hello) {
 
 func (s *switcher) rankWoke(local int, msg runner.Ready) {
 	if msg.ID == 0 {
-		s.faults.broke(local, fmt.Errorf("%w: ready has no id, although hello had parking", runner.ErrProtocol))
+		s.faults.connectionFailed(local, fmt.Errorf("%w: ready has no id, although hello had parking", runner.ErrProtocol))
 		return
 	}
 	models := s.parking.models()
-	answered, waking := models.Waking(msg.ID)
+	responded, waking := models.Waking(msg.ID)
 	if !waking {
 		return
 	}
-	s.readiness.followWake(answered)
+	s.readiness.followWake(responded)
 	if s.loader.acceptReady(local, msg) {
 		models.Woke(local, msg.ID)
 	}
@@ -122,7 +122,7 @@ func (s *switcher) preload(order *linkpb.Preload) {
 
 func (s *switcher) switchModel(order *linkpb.KeeperOrder, o *linkpb.Switch) {
 	run := o.GetRun()
-	if run.GetGang() != "" && AttemptOf(run) == s.status.lastAttempt() { // the run has begun since
+	if run.GetGang() != "" && AttemptOf(run) == s.status.lastAttempt() { // the run has started since the order was sent
 		return
 	}
 	if why := s.checkSwitch(run); why != "" {
@@ -162,7 +162,7 @@ func (s *switcher) checkSwitch(run *linkpb.Run) string {
 	return checkSharing(s.status.preparedFor(), run)
 }
 
-// advance follows whatever may have changed the lane's models.
+// advance is called after any event that may have changed the lane's models.
 func (s *switcher) advance() {
 	if s.status.isClosing() {
 		return
@@ -188,7 +188,7 @@ func (s *switcher) advance() {
 	}
 }
 
-// firstLoadEnded treats the lane like one whose runner does not park.
+// firstLoadEnded handles the end of the first load in the same way as for a runner that does not park.
 func (s *switcher) firstLoadEnded(f *modelset.Failure) {
 	switch {
 	case f == nil:
@@ -214,7 +214,7 @@ func (s *switcher) switchSucceeded(w *modelset.Switch) {
 	}
 	s.status.setIdle()
 	s.out.send(report)
-	s.out.tellIdle(TellIdle, "Switched to model %s in %.1f s", w.Key.Ref, took.Seconds())
+	s.out.emitIdle(TellIdle, "Switched to model %s in %.1f s", w.Key.Ref, took.Seconds())
 }
 
 func positiveMillis(d time.Duration) uint32 { return uint32(max(d.Milliseconds(), 1)) }
@@ -234,5 +234,5 @@ func (s *switcher) switchFailed(w *modelset.Switch) {
 	}
 	s.parking.reportChanges()
 	s.loader.becomeIdle()
-	s.out.tellIdle(TellIdle, "Failed to switch to model %s: %v", w.Key.Ref, f)
+	s.out.emitIdle(TellIdle, "Failed to switch to model %s: %v", w.Key.Ref, f)
 }

@@ -13,7 +13,7 @@ const (
 	leaseTimer
 	graceTimer
 	lockTimer
-	leaveTimer
+	abortTimer
 	blameTimer
 	maxRunTimer
 	holdTimer
@@ -25,14 +25,14 @@ type timer struct {
 	at   time.Time
 }
 
-// consider keeps the earliest timer, and the first of several at one time. A zero time means never.
+// consider keeps the earliest timer. On a tie, it keeps the one that was considered first. A zero time means never.
 func (t *timer) consider(kind timerKind, at time.Time) {
 	if !at.IsZero() && (t.kind == noTimer || at.Before(t.at)) {
 		*t = timer{kind, at}
 	}
 }
 
-// Deadline is when a Tick is due; zero for never.
+// Deadline returns when the next Tick is due, or the zero time if none is.
 func (m *Machine) Deadline() time.Time { return m.nextTimer().at }
 
 // nextTimer returns the earliest timer of the current state.
@@ -63,8 +63,8 @@ func (m *Machine) nextTimer() timer {
 	case m.status.isLoading():
 		next.consider(readyTimer, m.status.readyDeadline())
 	case r == nil:
-	case r.isLeaving():
-		next.consider(leaveTimer, r.leaving.deadline())
+	case r.isAborting():
+		next.consider(abortTimer, r.abort.deadline())
 	case !r.lostPeers.isEmpty():
 		next.consider(blameTimer, r.lostPeers.deadline())
 	default:
@@ -96,10 +96,10 @@ func (m *Machine) tick() {
 		m.closer.endGrace()
 	case lockTimer:
 		m.watchdog.releaseLock(r)
-	case leaveTimer:
+	case abortTimer:
 		m.stopper.overdue(r)
 	case blameTimer:
-		m.stopper.leaveWithoutPeer(r)
+		m.stopper.abortWithoutPeer(r)
 	case maxRunTimer:
 		m.closer.terminate("the gang reached max_run while gangd was unreachable")
 	case holdTimer:

@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	// unlimitedHeadroom stands for a lane without a memory limit. Sums with it do not overflow.
+	// unlimitedHeadroom is the headroom of a lane without a memory limit. Sums with it do not overflow.
 	unlimitedHeadroom = 1 << 60
-	// freeingTime is how long an eviction is trusted to free memory. After that, others are evicted in its place.
+	// freeingTime is how long an eviction is expected to take to free memory. After that, other models are evicted in
+	// its place.
 	freeingTime = 5 * time.Second
 )
 
@@ -42,10 +43,11 @@ func (v *inventory) in(state state) *model {
 
 // find returns the usable copy of a model, or nil.
 func (v *inventory) find(key Key) *model {
-	return v.first(func(x *model) bool { return x.key == key && !x.leaving() })
+	return v.first(func(x *model) bool { return x.key == key && !x.isUnloading() })
 }
 
-// expecting returns a model if it is in the state in which an answer applies, and otherwise nil.
+// expecting returns the model with an ID if it is in the given state, in which a response is expected. Otherwise it
+// returns nil.
 func (v *inventory) expecting(id int, state state) *model {
 	return v.first(func(x *model) bool { return x.id == id && x.state == state })
 }
@@ -54,7 +56,7 @@ func (v *inventory) setRanking(ranking []string) { v.ranking = ranking }
 
 func (v *inventory) isRanked(x *model) bool { return slices.Contains(v.ranking, x.key.Ref) }
 
-// byValue lists the models from the least valuable.
+// byValue returns the models, the least valuable first.
 func (v *inventory) byValue() []*model {
 	rank := func(x *model) int {
 		if i := slices.Index(v.ranking, x.key.Ref); i >= 0 {
@@ -67,11 +69,11 @@ func (v *inventory) byValue() []*model {
 	return order
 }
 
-// freeBytes is the unused part of the budget once all evictions have ended.
+// freeBytes returns the unused part of the budget once all evictions have ended.
 func (v *inventory) freeBytes() int64 {
 	free := v.budget
 	for _, x := range v.all {
-		if !x.leaving() {
+		if !x.isUnloading() {
 			free -= x.chargedBytes()
 		}
 	}
@@ -80,22 +82,22 @@ func (v *inventory) freeBytes() int64 {
 
 func (v *inventory) setHeadroom(bytes int64) { v.headroom = bytes }
 
-// expectedHeadroom is the headroom once the recent evictions have ended.
+// expectedHeadroom returns the headroom once the recent evictions have ended.
 func (v *inventory) expectedHeadroom() int64 {
 	headroom := v.headroom
 	for _, x := range v.all {
-		if x.leaving() && v.clock.Now().Sub(x.since) < freeingTime {
+		if x.isUnloading() && v.clock.Now().Sub(x.since) < freeingTime {
 			headroom += x.bytes
 		}
 	}
 	return headroom
 }
 
-// full reports whether the lane holds as many models as it may, not counting those that wait for room.
+// full reports whether the lane holds as many models as it may, not counting models that wait for memory.
 func (v *inventory) full() bool {
 	held := 0
 	for _, x := range v.all {
-		if x.state > opened && !x.leaving() {
+		if x.state > opened && !x.isUnloading() {
 			held++
 		}
 	}
@@ -142,7 +144,7 @@ func (v *inventory) evict(x *model) {
 
 func (v *inventory) order(x *model, next state, message runner.Message) {
 	x.state = next
-	x.answered = make([]bool, v.ranks)
+	x.responded = make([]bool, v.ranks)
 	v.actions.Broadcast(message)
 }
 
