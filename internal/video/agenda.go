@@ -2,8 +2,10 @@ package video
 
 import "github.com/tidwall/btree"
 
-// agenda has things by time, in Unix milliseconds, and those of one time by their number. Whatever
-// leaves it costs little, wherever it stood.
+// timerQueue orders values by time, in Unix milliseconds, and values with the same time by sequence number. It is a
+// B-tree, so removing a value from any position is cheap.
+//
+// A value is identified by its time and sequence number together, so remove needs the same pair that add was given.
 type agenda[T any] struct{ tree *btree.BTreeG[slot[T]] }
 
 type slot[T any] struct {
@@ -23,7 +25,7 @@ func (a agenda[T]) drop(at int64, seq uint64) { a.tree.Delete(slot[T]{at: at, se
 
 func (a agenda[T]) size() int { return a.tree.Len() }
 
-// pop takes out all whose time has come.
+// popDue removes and returns all values whose time is now or earlier, in order.
 func (a agenda[T]) pop(now int64) []T {
 	var out []T
 	for {

@@ -9,17 +9,16 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Ask is a request for a video with what came with it.
+// Submission is a client's request for a video, together with the caller's identity and the uploaded files.
 type Ask struct {
 	Tenant string
 	// Owner is recorded in the video's gang.
 	Owner gang.Owner
-	// Key is the client's own, under which it may ask again; empty for none. Again: the client says
-	// that it has asked before.
+	// Key is the client's idempotency key, or empty. Retry is set if the client marked the request as a retry.
 	Key     string
 	Again   bool
 	Request Request
-	// Image is what the video is to begin with, of a type such as "image/png"; empty for none.
+	// Image is the video's first frame, or empty. ImageType is its content type, such as "image/png".
 	Image     []byte
 	ImageType string
 	// Images are the files of the model's image inputs, by name.
@@ -50,27 +49,27 @@ func (a *Ask) WithImages() Request {
 	return r
 }
 
-// Receipt is what a client is told beside the video.
+// Receipt holds the response metadata that accompanies a created video.
 type Receipt struct {
-	// Replayed: it was accepted before.
+	// Replayed is set if an earlier request had already created the video.
 	Replayed  bool
 	Allowance Allowance
 }
 
-// Statement is what a tenant used, the latest day first, and may use.
+// UsageReport holds a tenant's daily usage, newest first, and its limits.
 type Statement struct {
 	Days   []Usage
 	Limits Limits
 }
 
-// Mail is what a tenant's endpoints are, and what they are and were sent.
+// WebhookList holds a tenant's webhook endpoints, and its pending and finished deliveries.
 type Mail struct {
 	Endpoints  []Endpoint
 	Deliveries []Delivery
 }
 
-// SignLink proves that somebody who may see a file of a video gave the link to it away, until it
-// expires, in seconds of Unix time.
+// SignLink returns the signature of a download link for one file of a video. The signature proves that the link was
+// issued to a caller with access to the video. expires is in Unix seconds.
 func SignLink(secret gang.SealKey, id ID, variant string, expires int64) string {
 	mac := hmac.New(sha256.New, []byte(secret))
 	fmt.Fprintf(mac, "link %s %s %d", id, variant, expires)

@@ -16,7 +16,7 @@ import (
 // their edges to multiples of 16 or 32, so 832x480 and 1280x704 both stand for 16:9.
 const aspectTolerance = 0.05
 
-// aspect is the logarithm of width by height, so that landscape and portrait are symmetric.
+// aspect is the logarithm of width divided by height, so that landscape and portrait are symmetric.
 type aspect float64
 
 func (s Size) aspect() aspect {
@@ -27,7 +27,7 @@ func (a aspect) distance(s Size) float64 { return math.Abs(float64(a - s.aspect(
 
 func (a aspect) matches(s Size) bool { return a.distance(s) <= aspectTolerance }
 
-// nearest returns the first of the sizes that differ least.
+// nearest returns the size with the closest aspect ratio. The first one wins a tie.
 func (a aspect) nearest(sizes []Size) Size {
 	return slices.MinFunc(sizes, func(x, y Size) int { return cmp.Compare(a.distance(x), a.distance(y)) })
 }

@@ -7,18 +7,19 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// maxBacklog bounds the videos of a tenant whose turns are computed one by one. Later ones are extrapolated.
+// maxBacklog is the number of a tenant's videos whose start times are simulated one by one. Later ones are extrapolated.
 const maxBacklog = gang.MaxOpenings
 
-// never is the end of a video that has no expected end.
+// never is the end time of a video whose end cannot be forecast.
 const never = math.MaxInt64
 
-// lacksGang reports whether the video has yet to be given to the scheduler.
+// lacksGang reports whether the video's gang has not been submitted to the scheduler yet.
 func (v *entry) lacksGang() bool {
 	return v.rec.State == Queued || v.rec.State == Moderating || v.rec.State == Scheduled && !v.there
 }
 
-// index files a video with its tenant. It must follow each change of its state or of there.
+// reindex puts the video in its tenant's gangless or submitted index. Call it after every change to the video's state
+// or to gangExists.
 func (v *entry) index() {
 	t := v.tenant
 	seq := v.rec.Seq
@@ -41,9 +42,9 @@ func (v *entry) setThere(there bool) {
 
 // backlog is a copy of a tenant's oldest unfinished videos.
 type backlog struct {
-	// limit is how many of those listed may be active at once; 0 is unlimited. tenantLimit is Limits.Active.
+	// limit is how many of the listed videos may be active at the same time, or 0 if unlimited. tenantLimit is Limits.Active.
 	limit, tenantLimit int
-	// submitted are the gangs of active videos. They matter only under a limit.
+	// submitted holds the gangs of active videos. It is filled only if the tenant has a limit.
 	submitted []gang.ID
 	gangless  []queuedVideo
 }
@@ -74,7 +75,8 @@ func newBacklog(t *tenant) *backlog {
 	return b
 }
 
-// gangs include those that may have been submitted since, so that no video is counted twice.
+// gangs returns the gangs to ask the scheduler about. It includes gangs that may have been submitted since the copy
+// was made, so that no video is counted twice.
 func (b *backlog) gangs() []gang.ID {
 	out := slices.Clone(b.submitted)
 	for _, q := range b.gangless {
@@ -85,18 +87,18 @@ func (b *backlog) gangs() []gang.ID {
 	return out
 }
 
-// turns has the position and start of each video in a backlog, and of one more.
+// startForecast holds the queue position and start time of each video in a backlog, and of one more video after them.
 type turns struct {
 	opening   gang.Opening
 	positions []int
 	starts    []int64 // 0 if unknown
-	// interval is the mean time between two starts after those, in milliseconds.
+	// interval is the mean time between the starts of any later videos, in milliseconds.
 	interval float64
 }
 
 func (t *turns) scaled(runMillis int64) int64 { return int64(t.opening.Slowdown * float64(runMillis)) }
 
-// of returns the position and start of the video that follows so many.
+// at returns the position and start time of the video that has the given number of videos ahead of it.
 func (t *turns) of(ahead int) (position int, start int64) {
 	i := min(ahead, len(t.starts)-1)
 	start = t.starts[i]
@@ -106,8 +108,8 @@ func (t *turns) of(ahead int) (position int, start int64) {
 	return t.positions[i] + ahead - i, start
 }
 
-// play starts the backlog in order, as GPUs and places under the limit become free. It assumes that
-// all of its videos have the same opening.
+// simulate starts the backlog's videos in order, as GPUs and slots under the tenant's limit become free. It assumes
+// that all of them have the same opening.
 func (b *backlog) play(gangs map[gang.ID]gang.Prospect, o gang.Opening, now int64) *turns {
 	t := &turns{opening: o}
 	gpus := timeQueue(slices.Clone(o.Ready))
@@ -146,7 +148,7 @@ func (b *backlog) play(gangs map[gang.ID]gang.Prospect, o gang.Opening, now int6
 	return t
 }
 
-// endOf is when an active video frees its place. One whose gang has ended only needs publishing.
+// endOf returns when an active video frees its slot. A video whose gang has ended only needs publishing.
 func endOf(gangs map[gang.ID]gang.Prospect, id gang.ID, now int64) int64 {
 	if g := gangs[id]; g.Ends == 0 && g.Position > 0 {
 		return never
@@ -154,7 +156,7 @@ func endOf(gangs map[gang.ID]gang.Prospect, id gang.ID, now int64) int64 {
 	return max(now, gangs[id].Ends)
 }
 
-// timeQueue is a sorted list of times.
+// sortedTimes is a list of times in ascending order.
 type timeQueue []int64
 
 func (q *timeQueue) add(at int64) {

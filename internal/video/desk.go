@@ -13,100 +13,109 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Config is what a desk goes by.
+// Config holds the video service's limits and timeouts.
 type Config struct {
-	// Limits are those of tenants; that of "" is for all that are not named.
+	// Limits holds the limits of each tenant. The entry for "" applies to tenants that are not listed.
 	Limits map[string]Limits
-	// MaxLive bounds the videos that are not done, and MaxEnded those that stay in Consul when
-	// they are.
+	// MaxLive limits the number of unfinished videos. MaxEnded limits the number of finished videos that stay in Consul.
 	MaxLive, MaxEnded int
-	// Keep is for how long files are there after a video is done; 0 for good.
+	// Retention is how long a video's files are kept after it ends. If 0, they are kept forever.
 	Keep time.Duration
-	// ModerationWait is how long a video waits for moderation that does not answer; 0 for as long as
-	// it has.
+	// ModerationWait is how long a video waits while moderation is unavailable. If 0, it waits until its deadline, if any.
 	ModerationWait time.Duration
-	// ChargeCancelled: who cancels pays for the part that was done.
+	// ChargeCancelled bills a cancelled video for its completed steps.
 	ChargeCancelled bool
-	// NextSend is when a delivery is tried again of which so many attempts have failed.
+	// NextSend returns when to retry a webhook delivery after the given number of failed attempts, and whether to
+	// retry it at all.
 	NextSend func(attempts int, first, now time.Time, retryAfter time.Duration, jitter float64) (at time.Time, more bool)
 }
 
 const (
-	// sameWithin is how long after a request one with the same content can be its repetition.
+	// retryWindow is how long after a request an identical one without an idempotency key can count as its retry.
 	sameWithin = 10 * time.Minute
-	// leftWithin is much more than a request takes from its look into the archive to the desk.
+	// recentlyArchivedTTL is how long an archived video's ID is remembered. It is much longer than a request takes
+	// from its archive lookup to the state machine.
 	leftWithin = time.Minute
-	// storageWait is how long a video waits for a blob store that is away.
+	// storageWait is how long a video waits for an unavailable blob store.
 	storageWait = 24 * time.Hour
-	// Progress is written in parts of so many percent, and not more often than this: what was
-	// told to a user must be known to the next leader.
+	// Progress is stored in increments of progressIncrement percent, at most once per progressInterval. Users see
+	// only stored progress, so that it does not go back after a failover.
 	progressPart  = 5
 	progressEvery = 2 * time.Second
 )
 
-// Desk decides on videos. It has one owner.
+// StateMachine holds the videos, tenant usage and webhook outbox that are stored in Consul, and makes every decision
+// about them. It has no clock and does no I/O: the caller passes the time and the inputs to [StateMachine.Step],
+// commits the returned batches, and then performs the returned actions. It is not safe for concurrent use.
+//
+// Invariant: once the batches of a step are committed, the videos in memory equal their records in Consul, and each
+// tenant's counters equal the sums over its unfinished videos. A video's next action can be derived from its record
+// alone, so a new StateMachine built from Consul continues where the previous one stopped. If a commit fails, the
+// caller must discard the StateMachine and build a new one.
 type Desk struct {
 	cfg Config
-	// now is the desk's own time, and told the caller's.
+	// now is the state machine's own time, which never goes back. callerTime is the time last passed to Step.
 	now, told time.Time
-	seq       uint64 // the last that was given
+	seq       uint64 // the last sequence number assigned
 
 	videos  map[ID]*entry
 	bySeq   btree.Map[uint64, *entry]
 	bySum   map[string]*entry
 	tenants map[string]*tenant
 	live    int
-	// due has videos by when they are to be looked at.
+	// wakeups orders videos by when a tick must next check them.
 	due agenda[*entry]
-	// ended has those that have, by when; deleted has those of them that their users removed.
+	// ended and deleted order the finished videos by end time. Videos that their users deleted are in deleted, and
+	// all others are in ended.
 	ended, deleted agenda[*entry]
-	// left are those that have just gone into the archive, and when: who asks for one again under its
-	// key may have looked there before.
+	// recentlyArchived maps videos that have just moved to the archive to the time of the move. A retry with such a
+	// video's idempotency key may have searched the archive before the video arrived there.
 	left map[ID]int64
-	// archiveAway: the archive did not take the last one that it was given.
+	// archiveUnavailable is set if the last write to the archive failed.
 	archiveAway bool
-	// freed are tenants of whose videos others may go on.
+	// tenantsToAdmit lists the tenants that may have a free slot for a queued video.
 	freed []*tenant
 
 	endpoints  map[string]*endpoint
 	deliveries map[string]*delivery
-	// subscribers are the Subscribers of endpoints.
+	// subscribers caches the result of Subscribers for the registered endpoints.
 	subscribers []string
-	// resting are deliveries that have failed, by when they are tried again.
+	// retries orders failed deliveries by the time of their next attempt.
 	resting agenda[*delivery]
 	tidied  time.Time
 
-	touched []record // what is to be written with the present input
+	touched []record // records to write in the current transaction
 	out     Effects
 }
 
-// record is something that lies in Consul.
+// record is a value stored in Consul: a video, a day's usage, an endpoint or a delivery.
 type record interface {
 	change() gang.Change
 	mark() *bool
 }
 
-// entry is a video with what is known of it beside its record.
+// entry holds a video's record, and the in-memory state that a new leader rebuilds or does without.
 type entry struct {
 	rec    Record
 	isNew  bool
 	gone   bool
 	dirty  bool
 	tenant *tenant
-	due    int64 // its place in the desk's agenda; 0 where it has none
+	due    int64 // its time in StateMachine.wakeups, or 0 if it is not there
 
-	// task: something is done for it, whose answer will come. After failures it is tried again.
+	// taskPending is set while the result of an action is outstanding. failures counts the action's consecutive
+	// failures, and retryAt is the earliest time of the next attempt.
 	task  bool
 	tries int
 	again int64
 	// erasingDeleted is set if the last Erase was ordered after the video was deleted.
 	erasingDeleted bool
-	// there: its gang was accepted.
+	// gangExists is set once the scheduler has accepted the video's gang.
 	there       bool
 	step, steps int
 	updated     int64
 	wrote       int64
-	node        string // of its gang's first member
+	node        string // the node of its gang's first member
 }
 
 func (v *entry) mark() *bool { return &v.dirty }
@@ -121,7 +130,7 @@ func (v *entry) change() gang.Change {
 	return change
 }
 
-// Found are the records that a desk begins with.
+// Snapshot holds the records, loaded from Consul, from which a StateMachine starts.
 type Found struct {
 	Videos     []*Record
 	Usage      []*Usage
@@ -129,7 +138,7 @@ type Found struct {
 	Deliveries []*Delivery
 }
 
-// NewDesk makes a desk for what an earlier one left. Its first step goes on with that.
+// NewStateMachine restores a state machine from stored records. Its first tick resumes their unfinished work.
 func NewDesk(cfg Config, now time.Time, found Found) *Desk {
 	d := &Desk{
 		cfg: cfg, now: now.Round(0), told: now, tidied: now.Round(0),
@@ -148,7 +157,7 @@ func NewDesk(cfg Config, now time.Time, found Found) *Desk {
 	return d
 }
 
-// Step takes inputs in, and returns what follows.
+// Step applies the inputs in order, and returns the resulting writes and actions.
 func (d *Desk) Step(now time.Time, inputs ...Input) Effects {
 	d.pass(now)
 	for _, in := range inputs {
@@ -161,10 +170,10 @@ func (d *Desk) Step(now time.Time, inputs ...Input) Effects {
 	return out
 }
 
-// pass lets time go on. It never goes back: where the clock was set back, the desk's goes on at half
-// its pace until the other has caught up.
+// advanceClock updates the state machine's time, which never goes back. If the wall clock was set back, that time
+// advances at half speed until the wall clock has caught up.
 func (d *Desk) pass(now time.Time) {
-	elapsed := max(0, now.Sub(d.told)) // by the monotonic clock, where there is one
+	elapsed := max(0, now.Sub(d.told)) // uses the monotonic clock, if available
 	d.told = now
 	now = now.Round(0)
 	if now.Before(d.now) {
@@ -222,7 +231,7 @@ func (d *Desk) act(a Action) { d.out.Actions = append(d.out.Actions, a) }
 
 func (d *Desk) fault(format string, args ...any) { d.act(Fault{fmt.Errorf(format, args...)}) }
 
-// touch has a record written with the present input.
+// markDirty adds a record to the current transaction.
 func (d *Desk) touch(r record) {
 	if !*r.mark() {
 		*r.mark() = true
@@ -230,7 +239,8 @@ func (d *Desk) touch(r record) {
 	}
 }
 
-// shed has a record written, or removed, that need not be in one transaction with others.
+// markDirtyInBulk is like markDirty, for a write or removal that need not be atomic with others. It flushes the
+// transaction when that grows large.
 func (d *Desk) shed(r record) {
 	d.touch(r)
 	if len(d.touched) >= gang.MaxBatch/2 {
@@ -238,7 +248,7 @@ func (d *Desk) shed(r record) {
 	}
 }
 
-// cut makes one transaction of all that was touched. The next tick looks at each video of it.
+// flush turns the dirty records into one transaction, and schedules each video among them for the next tick.
 func (d *Desk) cut() {
 	if len(d.touched) == 0 {
 		return
@@ -266,7 +276,7 @@ func (d *Desk) tenant(name string) *tenant {
 	return t
 }
 
-// stranger is a tenant that nothing is known of but its limits.
+// blankTenant returns a tenant that has its configured limits and no other state.
 func (d *Desk) stranger(name string) *tenant {
 	limits, named := d.cfg.Limits[name]
 	if !named {
@@ -275,7 +285,7 @@ func (d *Desk) stranger(name string) *tenant {
 	return newTenant(name, limits)
 }
 
-// insert adds a video where its Seq has it.
+// insert adds a video to all indexes and counters.
 func (d *Desk) insert(v *entry) {
 	r := &v.rec
 	v.tenant = d.tenant(r.Tenant)
@@ -303,7 +313,7 @@ func (d *Desk) insert(v *entry) {
 	}
 }
 
-// count adds a live video to what its tenant holds of its limits, or takes it away.
+// countLive adds an unfinished video to the counters that limits are checked against (n = 1), or removes it (n = -1).
 func (d *Desk) count(v *entry, n int) {
 	t := v.tenant
 	d.live += n
@@ -319,13 +329,14 @@ func (v *entry) view() View {
 	return View{Record: v.rec, Step: v.step, Steps: v.steps, Updated: v.updated}
 }
 
-// changed notes that there is something to see.
+// notifyWatchers advances the video's update time, and emits Changed.
 func (d *Desk) changed(v *entry) {
 	v.updated = max(v.updated+1, d.millis())
 	d.act(Changed{v.rec.ID})
 }
 
-// move brings a video to its next state. An illegal one is a fault, and changes nothing.
+// transition moves a video to another state, and reports whether it did. An illegal transition is an internal error,
+// and changes nothing.
 func (d *Desk) move(v *entry, to State) bool {
 	next, err := v.rec.State.Next(to)
 	if err != nil {
@@ -352,8 +363,7 @@ func (d *Desk) move(v *entry, to State) bool {
 	return true
 }
 
-// admitWaiting goes on with videos that waited for others of their tenant, each in a transaction of
-// its own.
+// admitWaiting admits queued videos whose tenants have a free slot, each in a separate transaction.
 func (d *Desk) admitWaiting() {
 	for len(d.freed) > 0 {
 		t := d.freed[0]
@@ -365,8 +375,7 @@ func (d *Desk) admitWaiting() {
 	d.freed = nil
 }
 
-// admitFirst goes on with the first video of a tenant that waits, if it may have one more in the
-// works.
+// admitFirst admits the tenant's oldest queued video if the tenant is below its active limit, and reports whether it did.
 func (d *Desk) admitFirst(t *tenant) bool {
 	_, v, some := t.waiting.Min()
 	if !some || t.limits.Active > 0 && t.active >= t.limits.Active || !d.move(v, Moderating) {
@@ -376,8 +385,8 @@ func (d *Desk) admitFirst(t *tenant) bool {
 	return true
 }
 
-// pursue does what is next for a video, unless that is under way. It depends on the record alone:
-// a new leader goes on where the last one was.
+// startNextTask starts the video's next action, unless one is pending or backing off. The action follows from the
+// record alone, so a new leader continues where the previous one stopped.
 func (d *Desk) pursue(v *entry) {
 	if v.task || d.millis() < v.again {
 		return
@@ -386,7 +395,7 @@ func (d *Desk) pursue(v *entry) {
 	switch {
 	case r.State.Terminal():
 		d.clearUp(v)
-	case r.State == Publishing && r.Deleted: // that it was published is not known
+	case r.State == Publishing && r.Deleted: // deleted before the publication was confirmed
 		d.finish(v, Cancelled, deletedByUser)
 	case r.State == Publishing:
 		d.do(v, Publish{r.ID, *r.Files})
@@ -416,8 +425,8 @@ func (d *Desk) do(v *entry, a Action) {
 	d.act(a)
 }
 
-// done notes the answer to what was done for a video, and returns it; nil where it is for another
-// time: the video has gone on since.
+// completeTask marks the video's pending action as finished, and returns the video. It returns nil if the result is
+// stale, because the video is no longer in the given state.
 func (d *Desk) done(id ID, in State) *entry {
 	v := d.videos[id]
 	if v == nil || v.rec.State != in {
@@ -432,8 +441,8 @@ const (
 	againMost  = time.Minute
 )
 
-// failedTask has it done again, with growing pauses. It reports false where the video has waited
-// for it as long as it may.
+// retryTask schedules a retry of a failed action, with exponential backoff. It returns false instead if the video has
+// been in its state for the timeout. A timeout of 0 means no limit.
 func (d *Desk) failedTask(v *entry, what string, within time.Duration, err error) bool {
 	if within > 0 && d.millis()-v.rec.Entered >= within.Milliseconds() {
 		return false
@@ -448,7 +457,7 @@ func (d *Desk) failedTask(v *entry, what string, within time.Duration, err error
 	return true
 }
 
-// tick does what is due.
+// tick handles the timers that are due, and the periodic archiving and pruning.
 func (d *Desk) tick() {
 	for _, v := range d.due.pop(d.millis()) {
 		v.due = 0
@@ -465,7 +474,7 @@ func (d *Desk) tick() {
 	}
 }
 
-// look sees whether a video has had its time, and what is next for it.
+// checkVideo expires a video whose deadline has passed, starts its next action, and schedules its next wakeup.
 func (d *Desk) look(v *entry) {
 	if end := v.rec.Expiry(); end != 0 && end <= d.millis() {
 		why := fmt.Sprintf("the video did not finish within its deadline of %d s; its stage was %s", v.rec.Plan.DeadlineSeconds, v.rec.State)
@@ -480,7 +489,7 @@ func (d *Desk) look(v *entry) {
 	}
 }
 
-// next is when something may be due for a video of which nothing is heard; 0 for never.
+// nextWakeup returns when the video must next be checked if no input arrives for it, or 0 if it never must.
 func (v *entry) next(now int64) int64 {
 	next := int64(0)
 	for _, at := range []int64{v.again, v.rec.Expiry(), v.rec.Expires, v.rec.keyFree()} {
@@ -491,7 +500,7 @@ func (v *entry) next(now int64) int64 {
 	return next
 }
 
-// wake has a video looked at when it is time.
+// scheduleWakeup sets the time at which a tick checks the video, replacing any earlier setting. A time of 0 cancels it.
 func (d *Desk) wake(v *entry, at int64) {
 	if v.due != 0 {
 		d.due.drop(v.due, v.rec.Seq)
@@ -502,10 +511,10 @@ func (d *Desk) wake(v *entry, at int64) {
 	}
 }
 
-// notFound names the video in an answer.
+// notFound returns an error that names the operation and the video, and wraps ErrNotFound.
 func notFound(action string, id ID) error {
 	return fmt.Errorf("%s video %s: %w", action, id, ErrNotFound)
 }
 
-// ErrNotFound is wrapped where there is no such video, or endpoint, or it is another's.
+// ErrNotFound means that a video, endpoint or delivery does not exist, or belongs to another tenant.
 var ErrNotFound = errors.New("not found")

@@ -12,7 +12,7 @@ import (
 
 const many = 100_000
 
-// crowd asks for many videos, of which one tenth are in the works.
+// loadedMachine returns a state machine with manyVideos videos, of which one tenth are active.
 func crowd(b *testing.B) *Desk {
 	d := NewDesk(Config{MaxLive: 1 << 30, MaxEnded: 1000, Limits: map[string]Limits{"": {Active: many / 100}}}, noon, Found{})
 	r := request("a", "1", nil)
@@ -52,7 +52,7 @@ func BenchmarkCreate(b *testing.B) {
 	}
 }
 
-// BenchmarkProgress is one of the news that come all the time.
+// BenchmarkProgress measures a progress update, which is the most frequent input.
 func BenchmarkProgress(b *testing.B) {
 	d := crowd(b)
 	now := noon
@@ -71,7 +71,7 @@ func BenchmarkProgress(b *testing.B) {
 	}
 }
 
-// BenchmarkMemory says what videos take that wait.
+// BenchmarkMemory reports the memory used by waiting videos.
 func BenchmarkMemory(b *testing.B) {
 	var before, after runtime.MemStats
 	runtime.GC()

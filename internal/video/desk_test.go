@@ -16,36 +16,36 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// world plays all that a desk deals with: the studio that runs it, Consul, the scheduler, moderation,
-// the blob store, the archive and those who hear of events. It holds each record that becomes durable
-// against what was there before.
+// world simulates the environment of a StateMachine: the service that runs it, Consul, the scheduler, moderation, the
+// blob store, the archive and webhook receivers. It validates each committed record against its previous version.
 type world struct {
 	t    rapid.TB
 	now  time.Time
 	cfg  Config
 	desk *Desk
-	// choose says which of several things happens; the first is the ordinary one. will decides beforehand.
+	// choose picks one of the possible outcomes of an operation. The first is the normal one. forced overrides the
+	// choice for a component.
 	choose func(what string, can []string) string
 	will   map[string]string
-	// part is how many of n batches an agent has written that dies.
+	// committedBeforeCrash returns how many of n batches a crashing agent manages to commit.
 	part func(n int) int
 
 	kv      map[string][]byte
-	last    map[ID]*Record // as they were written last, also of those that left Consul
-	seen    map[ID]int     // progress, as users saw it
+	last    map[ID]*Record // the last version written, even if since removed from Consul
+	seen    map[ID]int     // the progress that users have seen
 	todo    []Action
 	answers []Answer
 	asked   int
 
 	gangs       map[ID]*gang.Status
 	specs       map[ID][]byte
-	news        []ID // whose gangs have changed
+	news        []ID // videos whose gangs have changed
 	published   map[ID]bool
 	archive     map[ID]Record
-	heard       map[string][]Delivery // by address
-	addresses   []string              // that tenant a has registered
-	subscribers []string              // as the scheduler was told last
-	steps       int                   // of each gang
+	heard       map[string][]Delivery // by URL
+	addresses   []string              // registered by tenant "a"
+	subscribers []string              // from the last Subscribe action
+	steps       int                   // the number of steps of each gang
 }
 
 func ordinary(_ string, can []string) string { return can[0] }
@@ -69,7 +69,7 @@ func newWorld(t rapid.TB) *world {
 	return w
 }
 
-// begin makes a desk of what Consul has.
+// restart builds a new state machine from the records in Consul, as a new leader does.
 func (w *world) begin() {
 	var found Found
 	for _, key := range slices.Sorted(maps.Keys(w.kv)) {
@@ -108,7 +108,7 @@ func (w *world) fate(what string, can ...string) string {
 	return w.choose(what, can)
 }
 
-// step has the desk decide, writes, and takes the actions on; unless the agent dies meanwhile.
+// step runs a step, commits its batches and dispatches its actions, unless the agent crashes in between.
 func (w *world) step(inputs ...Input) {
 	w.t.Helper()
 	out := w.desk.Step(w.now, inputs...)
@@ -153,7 +153,7 @@ func (w *world) commit(batch gang.Batch) {
 	}
 }
 
-// watch holds what is written of a video against what was.
+// checkWrite validates a write to a video's record against the previous version.
 func (w *world) watch(id ID, c gang.Change) {
 	old := w.last[id]
 	if c.Value == nil {
@@ -184,7 +184,7 @@ func (w *world) watch(id ID, c gang.Change) {
 	}
 }
 
-// take is how the studio takes an action on: it answers at once, and does the rest when it is time.
+// dispatch handles an action as the service does: responses immediately, and tasks later.
 func (w *world) take(a Action) {
 	switch a := a.(type) {
 	case Answer:
@@ -204,7 +204,7 @@ func (w *world) take(a Action) {
 	}
 }
 
-// work does the task in one place, unless an earlier one is of the same video.
+// runTask runs the i-th pending task, unless an earlier task for the same video is pending.
 func (w *world) work(i int) {
 	a := w.todo[i]
 	if id := videoOf(a); id != "" && slices.IndexFunc(w.todo, func(o Action) bool { return videoOf(o) == id }) < i {
@@ -240,7 +240,7 @@ func videoOf(a Action) ID {
 
 var errAway = errors.New("it does not answer")
 
-// do does a task, and returns what the desk hears of it. What is unheard was done.
+// perform executes a task, and returns its result. A task whose response is lost has still taken effect.
 func (w *world) do(a Action) Input {
 	switch a := a.(type) {
 	case Review:
@@ -282,7 +282,7 @@ func (w *world) do(a Action) Input {
 	return nil
 }
 
-// store is what tasks leave in the blob store. What was erased is not published later.
+// store applies a task's effect to the blob store. An erased video cannot be published later.
 func (w *world) store(a Action) {
 	switch a := a.(type) {
 	case Publish:
@@ -367,7 +367,7 @@ func (w *world) deliver(a Send) SendResult {
 	return SendResult{Status: 200, Delivered: fate == "hears it"}
 }
 
-// gangGoesOn plays the scheduler.
+// advanceGang moves a gang one step forward, in place of the scheduler.
 func (w *world) gangGoesOn(id ID) {
 	g := w.gangs[id]
 	switch {
@@ -410,7 +410,7 @@ func (w *world) runs(g *gang.Status) {
 	}
 }
 
-// look tells the desk how the gang stands that changed first.
+// reportGangChange passes the status of the first changed gang to the state machine.
 func (w *world) look() {
 	if len(w.news) == 0 {
 		return
@@ -429,7 +429,7 @@ func (w *world) tick(pause time.Duration) {
 	w.step(Tick{})
 }
 
-// settle has all go on, as it is fated, until nothing happens any more but with time.
+// settle runs the simulation until nothing more can happen without time passing.
 func (w *world) settle() {
 	for range 100_000 {
 		if !w.happens() {
@@ -439,7 +439,7 @@ func (w *world) settle() {
 	w.t.Fatalf("there is no end of it: %v", w.todo)
 }
 
-// happens plays what is next, and reports false where nothing is.
+// advance runs the next simulated event, and returns false if there is none.
 func (w *world) happens() bool {
 	switch {
 	case len(w.todo) > 0:
@@ -461,7 +461,7 @@ func (w *world) gangsInOrder() []ID { return slices.Sorted(maps.Keys(w.gangs)) }
 
 var secret = gang.SealKey("a secret")
 
-// request is a tenant's, as the studio hands it on. The same key stands for the same request.
+// request returns a record as the service passes it to Create. The same key gives the same request.
 func request(tenant, key string, change func(*Request)) Record {
 	r := Record{Tenant: tenant, ID: NewID(secret, tenant, key), Seed: 7, WebhookSecret: "whsec_x", Request: Request{Prompt: "a sea, " + key}}
 	if change != nil {
@@ -476,7 +476,7 @@ func request(tenant, key string, change func(*Request)) Record {
 	return r
 }
 
-// ask sends an input that is answered, and returns the answer; none comes of an agent that dies.
+// call sends a request, and returns its response. It returns false if the agent crashed before responding.
 func (w *world) ask(in func(reply int) Input) (Answer, bool) {
 	w.t.Helper()
 	w.asked++
@@ -503,7 +503,7 @@ func (w *world) delete(id ID) (Answer, bool) {
 	return w.ask(func(reply int) Input { return Delete{id, reply} })
 }
 
-// check holds what the desk knows against the records.
+// check verifies that the state machine's memory agrees with the records in Consul, and respects the tenant limits.
 func (w *world) check() {
 	w.t.Helper()
 	type sums struct {
@@ -561,7 +561,7 @@ func (w *world) check() {
 	}
 }
 
-// checkAccounts: each video is paid for once, and all time of GPUs is in somebody's usage.
+// checkAccounts verifies that each video is charged once, and that all GPU time appears in a tenant's usage.
 func (w *world) checkAccounts() {
 	due, used := make(map[string]Usage), make(map[string]Usage)
 	for _, r := range w.last {
@@ -602,7 +602,7 @@ func (w *world) checkAccounts() {
 	}
 }
 
-// checkEnd holds when all has gone on for as long as it could.
+// checkEnd verifies the properties that hold once the simulation has settled.
 func (w *world) checkEnd() {
 	for _, id := range slices.Sorted(maps.Keys(w.last)) {
 		r := w.last[id]
@@ -625,7 +625,7 @@ func (w *world) checkEnd() {
 	w.checkAccounts()
 }
 
-// The addresses that tenant a has registered: one wants all events.
+// The webhook URLs. Tenant "a" registers the first two, for all events and for final events. Requests name the third.
 const (
 	forAll   = "https://all.example"
 	forEnds  = "https://ends.example"
@@ -674,7 +674,7 @@ func (w *world) register(urls ...string) {
 	}
 }
 
-// Whatever happens, in whatever order, and wherever agents die: what must always hold does.
+// The invariants hold for any order of events, any failures of dependencies, and agent crashes at any point.
 func TestVideosInAWorldOfTroubles(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
@@ -749,8 +749,8 @@ func TestVideosInAWorldOfTroubles(t *testing.T) {
 	})
 }
 
-// leaves reports whether a video is on its way to the archive, or there. What its gang used is in its
-// tenant's usage then, and not in the copy.
+// isArchiving reports whether a video is being archived, or has been. GPU time reported from then on would reach the
+// tenant's usage, but not the archived copy.
 func (w *world) leaves(id ID) bool {
 	_, kept := w.archive[id]
 	return kept || slices.ContainsFunc(w.todo, func(a Action) bool {
@@ -759,7 +759,7 @@ func (w *world) leaves(id ID) bool {
 	})
 }
 
-// someoneAsks for a new video, or again for one: under its key, or without one as SDKs do.
+// createRandom requests a new video or retries a request, either with its idempotency key or without one, as SDKs do.
 func (w *world) someoneAsks(t *rapid.T) {
 	tenant := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "tenant")
 	key := fmt.Sprint(rapid.IntRange(0, 12).Draw(t, "key"))
@@ -770,7 +770,7 @@ func (w *world) someoneAsks(t *rapid.T) {
 		}
 	})
 	if _, kept := w.archive[r.ID]; kept && !w.desk.Knows(r.ID) {
-		return // the studio answers that
+		return // the service responds from the archive
 	}
 	before := w.last[r.ID]
 	if before != nil && !w.desk.Knows(r.ID) {

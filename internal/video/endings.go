@@ -12,10 +12,10 @@ const (
 	EventArrayEnded = "array.ended"
 )
 
-// GangEvents are all of them.
+// GangEvents lists the event types of gangs and arrays.
 var GangEvents = []string{EventGangEnded, EventArrayEnded}
 
-// Announce writes the events of gangs and arrays that have ended. It may be repeated.
+// Announce queues the webhook events of gangs and arrays that have ended. It is idempotent.
 type Announce struct {
 	Endings []gang.Ending
 	Reply   int
@@ -39,7 +39,7 @@ func Subscribers(endpoints []*Endpoint) []string {
 	return slices.Compact(tenants)
 }
 
-// updateSubscribers follows a change of the registered endpoints.
+// updateSubscribers emits Subscribe if a change to the endpoints has changed the set of subscribers.
 func (d *Desk) updateSubscribers() {
 	var endpoints []*Endpoint
 	for _, t := range d.tenants {
@@ -97,7 +97,7 @@ type elementCounts struct {
 	Cancelled int `json:"cancelled"`
 }
 
-// endingPayloadOf depends on the ending alone, so every leader sends the same event.
+// endingPayloadOf returns the event for an ending. It depends on nothing else, so every leader sends the same event.
 func endingPayloadOf(e gang.Ending) endingPayload {
 	p := endingPayload{ID: "evt_" + string(e.ID), Object: "event", Created: e.Ended / 1000, Type: EventGangEnded}
 	p.Data = endingData{

@@ -16,7 +16,7 @@ func (w *world) subscribe(id, tenant string, events ...string) {
 	}
 }
 
-// announce returns the deliveries that start.
+// announce sends an Announce, and returns the deliveries that it starts.
 func (w *world) announce(endings ...gang.Ending) (started []Delivery) {
 	w.todo = nil
 	w.ask(func(reply int) Input { return Announce{endings, reply} })

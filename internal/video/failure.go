@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// publicMessages are part of the API, and listed in the manual.
+// publicMessages maps failure codes to the messages that customers see. They are part of the API, and listed in the manual.
 var publicMessages = map[string]string{
 	CodeCancelled:      "the video was cancelled",
 	CodeExpired:        "the video did not finish within its deadline",

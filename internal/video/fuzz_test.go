@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// FuzzRecords tries what lies in Consul. What is accepted must do for a desk, whatever happens then.
+// FuzzRecords fuzzes the records in Consul. The state machine must handle any record that decodes, whatever inputs follow.
 func FuzzRecords(f *testing.F) {
 	for _, state := range []State{Queued, Moderating, Scheduled, Running, Validating, Publishing, Succeeded, Failed} {
 		r := request("a", "1", func(r *Request) { r.Webhook = ofItself })
@@ -42,7 +42,7 @@ func FuzzRecords(f *testing.F) {
 	})
 }
 
-// accepted reads a record as if it lay where it says that it does.
+// decodeAtOwnKey decodes a record under the key that its content implies. It returns nil if the record is invalid.
 func accepted[T any](decode func(string, []byte) (*T, error), value []byte, key func(*T) string) []*T {
 	var claims T
 	if json.Unmarshal(value, &claims) != nil {
@@ -55,7 +55,7 @@ func accepted[T any](decode func(string, []byte) (*T, error), value []byte, key 
 	return []*T{r}
 }
 
-// tries are what can happen next to the video, and to the delivery.
+// inputSequences returns sequences of inputs that could follow for the snapshot's video and delivery.
 func tries(found Found) [][]Input {
 	out := [][]Input{{Create{Record: request("a", "2", nil)}}}
 	for _, s := range found.Deliveries {

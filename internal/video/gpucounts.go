@@ -18,7 +18,7 @@ func (m *Model) GPUCounts() []int {
 	return slices.Compact(counts)
 }
 
-// GangsByCount returns a gang for each of GPUCounts, with all that decides whether it can run.
+// GangsByCount returns a gang spec for each of GPUCounts. Each has only the fields that decide whether it can run.
 func (m *Model) GangsByCount(tenant, tier string) []gang.Spec {
 	var specs []gang.Spec
 	for _, gpus := range m.GPUCounts() {

@@ -16,7 +16,7 @@ func Statuses() []Status {
 	return []Status{StatusQueued, StatusInProgress, StatusCompleted, StatusFailed}
 }
 
-// Status stays in progress once the video has started, even while its gang waits for GPUs again.
+// Status returns the API status. It stays in progress once the video has started, even while its gang waits for GPUs again.
 func (r *Record) Status() Status {
 	switch {
 	case r.State == Succeeded:

@@ -6,22 +6,22 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Input is what a Desk is told.
+// Input is a request, an action's result or an observation that is passed to [StateMachine.Step].
 type Input interface{ input() }
 
 type (
-	// Create asks for a video. Its record has all that does not depend on others.
+	// Create requests a video. The caller fills in the fields of Record that do not depend on other videos.
 	Create struct {
 		Record Record
-		// Again: the client says that it asked before, and heard no answer.
+		// Retry is set if the client marked the request as a retry of one that got no response.
 		Again bool
 		// Keyless is set if the request has no idempotency key.
 		Keyless bool
-		// OverBudget, if set, says which budget the tenant has used up.
+		// OverBudget, if set, names the budget that the tenant has used up.
 		OverBudget string
 		Reply      int
 	}
-	// Cancel and Delete ask for the end of a video, or for it to be forgotten.
+	// Cancel stops an unfinished video. Delete also removes the video and its files.
 	Cancel struct {
 		ID    ID
 		Reply int
@@ -30,31 +30,31 @@ type (
 		ID    ID
 		Reply int
 	}
-	// Reviewed answers Review. Err says that moderation cannot tell now.
+	// Reviewed is the result of Review. Err is set if there is no verdict yet.
 	Reviewed struct {
 		ID      ID
 		Verdict Verdict
 		Err     error
 	}
-	// Started answers StartGang: the gang as it was accepted, or why it was not.
+	// Started is the result of StartGang. Err is nil if the scheduler has the gang.
 	Started struct {
 		ID  ID
 		Err error
 	}
-	// Stopped answers StopGang. Err wraps gang.ErrNotFound where there is no such gang.
+	// Stopped is the result of StopGang. Err wraps gang.ErrNotFound if the gang does not exist.
 	Stopped struct {
 		ID  ID
 		Err error
 	}
-	// GangSeen is how the gang of a video stands.
+	// GangUpdated reports the current status of a video's gang.
 	GangSeen struct {
 		ID     ID
 		Status gang.Status
 	}
-	// GangGone says that there is no gang of a video, which may have been true a moment ago only.
+	// GangMissing reports that a video's gang was not found. The observation may already be stale.
 	GangGone struct{ ID ID }
-	// Inspected answers Inspect. Failure says that the video is no good, Err that it could not be
-	// looked at now.
+	// Inspected is the result of Inspect. Failure is set if the output is invalid, and Err if it could not be checked
+	// and the action should be retried.
 	Inspected struct {
 		ID       ID
 		Files    Files
@@ -63,7 +63,7 @@ type (
 		Warnings []Warning
 		Err      error
 	}
-	// Published answers Publish, Erased Erase, and Archived Archive.
+	// Published, Erased and Archived are the results of Publish, Erase and Archive.
 	Published struct {
 		ID  ID
 		Err error
@@ -76,7 +76,7 @@ type (
 		ID  ID
 		Err error
 	}
-	// Register adds an endpoint, or changes one of the same ID; Unregister removes one.
+	// Register adds an endpoint, or updates the one with the same ID. Unregister removes an endpoint.
 	Register struct {
 		Endpoint Endpoint
 		Reply    int
@@ -85,7 +85,7 @@ type (
 		ID    string
 		Reply int
 	}
-	// Sent answers Send; Resend sends a delivery again, whatever became of it.
+	// Sent is the result of Send. Resend requests another attempt at a delivery, whatever its outcome so far.
 	Sent struct {
 		ID     string
 		Result SendResult
@@ -94,7 +94,7 @@ type (
 		ID    string
 		Reply int
 	}
-	// Tick tells the time.
+	// Tick makes the state machine handle the timers that are due.
 	Tick struct{}
 )
 
@@ -116,80 +116,81 @@ func (Sent) input()       {}
 func (Resend) input()     {}
 func (Tick) input()       {}
 
-// Action is what is to be done once the changes before it are durable. All but answers may be
-// done more than once.
+// Action is a side effect that the caller performs once the step's batches are committed. Every action except
+// Response may be performed more than once.
 type Action interface{ action() }
 
 type (
-	// Answer is for who waits under that number.
+	// Response is the reply to the request with the same ReplyID.
 	Answer struct {
 		Reply int
 		Video View
-		// Replayed: the video was there already, or its end ordered.
+		// Replayed is set if an earlier request had already created or cancelled the video.
 		Replayed bool
-		// Allowance is what is left to its tenant, after a request for a video.
+		// Allowance is the tenant's remaining rate limit. It is set only in response to Create.
 		Allowance Allowance
 		Err       error
 	}
-	// Review has moderation look at what a video is asked for with.
+	// Review moderates a request's text and images.
 	Review struct {
 		ID      ID
 		Tenant  string
 		Request Request
 	}
-	// StartGang submits a gang, if there is none with its ID. StopGang cancels one.
+	// StartGang submits a video's gang, unless a gang with its ID exists. StopGang cancels the gang.
 	StartGang struct {
 		ID   ID
 		Spec gang.Spec
-		// Accepted is when the video was: a gang that was before is of another video, whose key was
-		// used again.
+		// Accepted is when the video was accepted. An older gang with the same ID belongs to a deleted video that had
+		// the same idempotency key.
 		Accepted int64
 	}
 	StopGang struct{ ID ID }
-	// Inspect has a video looked at whose gang has succeeded.
+	// Inspect validates and moderates the output of a gang that has succeeded.
 	Inspect struct {
 		ID     ID
 		Tenant string
 		Plan   Plan
 		Made   Files
-		// Node rendered it; it is empty after a failover.
+		// Node is the node that rendered the video. It is empty after a failover.
 		Node   string
 		Expiry int64
 		Seq    uint64
-		// Warnings are those of its generation.
+		// Warnings holds the warnings that rendering produced.
 		Warnings []Warning
 	}
-	// Publish makes a video readable for good.
+	// Publish writes the video's manifest, which makes its files final and downloadable.
 	Publish struct {
 		ID    ID
 		Files Files
 	}
-	// Erase removes all files of a video, and what the archive may have of it. Late publications are
-	// kept out until Forget.
+	// Erase removes a video's files and any archived copy of its record. It blocks late publications until Purge.
 	Erase struct {
 		ID ID
-		// Logs is nil unless the video was deleted: those of a failed one explain the failure.
+		// Logs locates the gang's logs, which are removed too. It is nil unless the video was deleted, because the
+		// logs of a failed video explain the failure.
 		Logs *Lifetime
 	}
-	// Forget also removes the logs that keepers uploaded after Erase.
+	// Purge removes the last traces of a deleted video: its manifest, and any logs that keepers uploaded after Erase.
 	Forget struct {
 		ID   ID
 		Logs *Lifetime
 	}
-	// Archive keeps a video that Consul is to have no longer. Of a deleted one, it keeps only the idempotency key.
+	// Archive stores a video in the archive, so that it can be removed from Consul. For a deleted video, it stores
+	// only the idempotency key.
 	Archive struct{ Record Record }
-	// Send delivers an event.
+	// Send makes one attempt to deliver a webhook event.
 	Send struct {
 		Delivery Delivery
-		// URL and Secrets are the endpoint's.
+		// URL and Secrets are copied from the endpoint.
 		URL     string
 		Secrets []string
 	}
-	// Changed: who follows the video has something to see.
+	// Changed notifies the video's watchers of an update.
 	Changed struct{ ID ID }
-	// Fault is what should never happen.
+	// InternalError reports a condition that indicates a bug.
 	Fault struct{ Err error }
-	// Note is for the log.
+	// Log writes a log message. Args holds alternating keys and values.
 	Note struct {
 		Text string
 		Args []any
@@ -210,30 +211,30 @@ func (Changed) action()   {}
 func (Fault) action()     {}
 func (Note) action()      {}
 
-// Effects are what follows from a step: first the batches, in order, then the actions.
+// Effects is the output of a step. The caller commits the batches in order, and then performs the actions.
 type Effects struct {
 	Batches []gang.Batch
 	Actions []Action
 }
 
-// View is a video as it stands.
+// View is a video's record together with its live progress.
 type View struct {
 	Record
-	// Step of Steps are done in the present attempt.
+	// Step is the number of steps completed in the current attempt, out of Steps.
 	Step, Steps int
-	// Updated grows with each change, also over terms: it is in Unix milliseconds, or a little
-	// more.
+	// Updated increases with every change, also across leaders. It is the time of the change in Unix milliseconds, or
+	// slightly later.
 	Updated int64
 }
 
-// SendResult is what became of one attempt to deliver.
+// SendResult is the outcome of one delivery attempt.
 type SendResult struct {
 	Delivered bool
-	// Gone: the endpoint wants nothing any more. Never: no attempt can succeed.
+	// Gone is set if the endpoint wants no more events. Permanent is set if no retry can succeed.
 	Gone, Never bool
-	// Busy: it was not sent, as enough others are on their way there.
+	// Busy is set if nothing was sent, because too many requests to the host are in flight.
 	Busy bool
-	// Status is that of HTTP; 0 where there was no answer.
+	// Status is the HTTP status code, or 0 if there was no response.
 	Status     int
 	RetryAfter time.Duration
 	Err        string

@@ -56,8 +56,9 @@ func (r *Record) InputValues() map[string]json.RawMessage {
 	return values
 }
 
-// KeepResolved adds to a remix what the original request left to its image and to the model's defaults,
-// which a reload may have changed since. It does not modify the maps that r shares with the original.
+// KeepResolved copies into a remix request the values that the original request took from its image and from the
+// model's defaults, which a reload may have changed since. It does not modify the maps that r shares with the
+// original.
 func (m *Model) KeepResolved(r *Request, original *Plan) {
 	if r.Image != nil && original.Size != m.Sizes[0].String() {
 		r.Size = original.Size
@@ -120,7 +121,7 @@ func (m *Model) planInputs(p *Plan, r *Request) (work float64, err error) {
 		if in.Param != in.Name {
 			put(&p.Renamed, in.Name, in.Param)
 		}
-		if isText || isImage { // they stay in the request alone, like the prompt
+		if isText || isImage { // like the prompt, these are stored only in the request
 			continue
 		}
 		value, err = in.Parse(value)

@@ -3,20 +3,21 @@ package video
 import "time"
 
 const (
-	// keyKept is how long after its end the key of a video that was deleted stays taken.
+	// deletedKeyTTL is how long a deleted video's idempotency key stays reserved after the video has ended.
 	keyKept = 24 * time.Hour
-	// maxLeaving bounds the videos that wait for an archive that is away: no others are accepted
-	// then. maxArchiving of them are on their way at one time.
+	// maxArchiveBacklog limits the videos that wait for an unavailable archive. Beyond it, new videos are refused.
+	// maxArchiving limits the concurrent writes to the archive.
 	maxLeaving   = 10_000
 	maxArchiving = 64
-	// maxDeleted videos stay in Consul to keep their keys taken. The archive keeps the keys of older ones.
+	// maxDeleted limits the deleted videos that stay in Consul to reserve their idempotency keys. The archive holds
+	// the keys of older ones.
 	maxDeleted = 20_000
 )
 
 var deletedByUser = &Failure{CodeCancelled, "the video was deleted"}
 
-// delete has a video forgotten. One that is not done is cancelled first; what is being published
-// ends, and is removed again.
+// delete handles a request to delete a video. An unfinished video is cancelled first. If a publication is in flight,
+// it completes, and the files are then removed.
 func (d *Desk) delete(in Delete) {
 	d.redactEvents(in.ID)
 	v := d.videos[in.ID]
@@ -39,8 +40,8 @@ func (d *Desk) delete(in Delete) {
 	d.act(Answer{Reply: in.Reply, Video: v.view()})
 }
 
-// leave puts a video among those that have ended. Of one that was deleted goes what its user wrote,
-// and its files do, also those that were kept, and what the archive has.
+// retire adds a finished video to the ended or the deleted queue. For a deleted video, it also drops the user's
+// content from the record, and clears Erased so that cleanUp removes any retained files and archived copy.
 func (d *Desk) leave(v *entry) {
 	r := &v.rec
 	if !r.Deleted {
@@ -61,7 +62,7 @@ func (d *Desk) leave(v *entry) {
 	r.Erased = false
 }
 
-// keyFree is when the key of a video that was deleted can be used again; 0 where it was not.
+// keyExpiry returns when a deleted video's idempotency key can be reused, or 0 if the video is not deleted.
 func (r *Record) keyFree() int64 {
 	if !r.Deleted {
 		return 0
@@ -69,7 +70,8 @@ func (r *Record) keyFree() int64 {
 	return r.Ended + keyKept.Milliseconds()
 }
 
-// clearUp removes what is not to be there any more of a video that has ended.
+// cleanUp takes the next cleanup step for a finished video. It erases the files unless they are still retained, and
+// purges a deleted video once its idempotency key has expired.
 func (d *Desk) clearUp(v *entry) {
 	r := &v.rec
 	switch {
@@ -109,9 +111,9 @@ func (d *Desk) erased(in Erased) {
 	d.changed(v)
 }
 
-// archiveOld has the oldest leave Consul that are too many, of tenants that have more than their part: else
-// one that asks and cancels without end would empty the lists of all others. Those stay that are to be
-// cleared up.
+// archiveOld archives the oldest finished videos in excess of MaxEnded. It takes them only from tenants that have
+// more than an equal share. Otherwise, a tenant that keeps creating and cancelling videos would push the videos of
+// all others out of Consul. Videos that still need cleanup are skipped.
 func (d *Desk) archiveOld() {
 	most := max(1, d.cfg.MaxEnded)
 	excess := d.ended.size() - most
@@ -178,13 +180,13 @@ func (d *Desk) archived(in Archived) {
 	}
 }
 
-// forget ends all that is known of a video that was deleted.
+// purge removes the record and the last traces of a deleted video.
 func (d *Desk) forget(v *entry) {
 	d.act(Forget{v.rec.ID, v.rec.logsToRemove()})
 	d.remove(v)
 }
 
-// remove takes a video that has ended from Consul.
+// remove deletes a finished video from Consul and from all indexes.
 func (d *Desk) remove(v *entry) {
 	r := &v.rec
 	v.gone = true

@@ -8,17 +8,16 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// ErrKeyTaken is wrapped where another video was asked for under the same key, or the one that was
-// is deleted.
+// ErrKeyTaken means that an idempotency key belongs to a different request, or to a deleted video.
 var ErrKeyTaken = errors.New("the idempotency key is already used")
 
-// ErrEnded is wrapped where a video can no longer be cancelled.
+// ErrEnded means that it is too late to cancel a video.
 var ErrEnded = errors.New("the video has already finished")
 
-// ErrNotModerated is wrapped where moderation does not answer.
+// ErrNotModerated means that moderation could not produce a verdict.
 var ErrNotModerated = errors.New("moderation is unavailable")
 
-// create accepts a video, or finds that it was accepted before.
+// create accepts a new video, or responds with the existing one if the request is a replay.
 func (d *Desk) create(in Create) {
 	a := Answer{Reply: in.Reply}
 	v, err := d.before(in)
@@ -41,7 +40,7 @@ func (d *Desk) create(in Create) {
 	d.act(a)
 }
 
-// accept begins the life of a video.
+// accept adds a new video in the Queued state, and admits it immediately if its tenant has a free slot.
 func (d *Desk) accept(r Record) *entry {
 	r.Version = gang.SchemaVersion
 	r.State = Queued
@@ -57,7 +56,7 @@ func (d *Desk) accept(r Record) *entry {
 	return v
 }
 
-// before finds the video that a request repeats.
+// findReplay returns the video that an earlier copy of the request created, or nil if the request is new.
 func (d *Desk) before(in Create) (*entry, error) {
 	v := d.videos[in.Record.ID]
 	if v == nil && in.Again {
@@ -76,7 +75,7 @@ func (d *Desk) before(in Create) (*entry, error) {
 	return v, nil
 }
 
-// room says what there is against one more video.
+// checkLimits returns an error if the tenant or the service cannot accept another video.
 func (d *Desk) room(in *Create) error {
 	switch {
 	case in.OverBudget != "":
@@ -91,7 +90,7 @@ func (d *Desk) room(in *Create) error {
 	return d.tenant(in.Record.Tenant).admit(&in.Record.Plan, d.now)
 }
 
-// nextSeq is larger than all before, whatever the clock does.
+// nextSeq returns a sequence number greater than all earlier ones, even if the clock was set back.
 func (d *Desk) nextSeq() uint64 {
 	d.seq = max(d.seq+1, uint64(d.now.UnixMicro()))
 	return d.seq
@@ -112,8 +111,8 @@ func (d *Desk) cancel(in Cancel) {
 	}
 }
 
-// end brings a video to an end that is not its own: at once, or as soon as its gang is gone. What
-// is being published is published.
+// abort ends a video that was cancelled or has expired: immediately, or once its gang has stopped if it may have one.
+// It does nothing to a video that is publishing or finished.
 func (d *Desk) end(v *entry, to State, why *Failure) {
 	switch v.rec.State {
 	case Queued, Moderating, Validating:
@@ -189,7 +188,7 @@ func (d *Desk) stopped(in Stopped) {
 	}
 	switch {
 	case in.Err == nil || errors.Is(in.Err, gang.ErrTerminal):
-		// The task goes on until its gang is seen to have ended.
+		// The task stays pending until GangUpdated reports that the gang has ended.
 	case errors.Is(in.Err, gang.ErrNotFound):
 		d.finish(v, v.rec.Target, v.rec.Failure)
 	default:
@@ -198,7 +197,7 @@ func (d *Desk) stopped(in Stopped) {
 	}
 }
 
-// gangSeen follows the gang of a video.
+// handleGangUpdated brings a video's state, progress and GPU time in line with its gang.
 func (d *Desk) gangSeen(in GangSeen) {
 	v := d.videos[in.ID]
 	if v == nil {
@@ -240,8 +239,8 @@ func (d *Desk) gangSeen(in GangSeen) {
 	}
 }
 
-// gangGone has a gang asked for again that nobody knows: Consul was set back, or what was heard is
-// old. Who submits it, or stops it, finds out.
+// handleGangMissing submits or stops the gang again. Either Consul was restored from a backup or the observation is
+// stale, and the result of that action settles which.
 func (d *Desk) gangGone(in GangGone) {
 	v := d.videos[in.ID]
 	if v == nil || !v.there || v.rec.State != Scheduled && v.rec.State != Running {
@@ -255,7 +254,8 @@ func (d *Desk) gangGone(in GangGone) {
 	d.pursue(v)
 }
 
-// stoppedAs ends a video whose gang has: as was ordered, or else as the gang did.
+// finishAfterGang finishes a video whose gang has ended or was refused. A pending cancellation or expiry takes
+// precedence over the given outcome.
 func (d *Desk) stoppedAs(v *entry, to State, code, message string) {
 	if v.rec.Target != "" {
 		d.finish(v, v.rec.Target, v.rec.Failure)
@@ -264,7 +264,8 @@ func (d *Desk) stoppedAs(v *entry, to State, code, message string) {
 	d.finish(v, to, &Failure{code, cmp.Or(message, "the video's gang ended without a reason")})
 }
 
-// use notes the GPU time of a gang, of which more can be heard after its end.
+// recordGPUTime adds the gang's new GPU time to the video and to its tenant's usage. More GPU time can be reported
+// after the gang has ended.
 func (d *Desk) use(v *entry, gpuMillis int64) {
 	more := gpuMillis - v.rec.GPUMillis
 	if more <= 0 {
@@ -284,7 +285,8 @@ func (d *Desk) use(v *entry, gpuMillis int64) {
 	d.touch(today)
 }
 
-// run notes that the gang of a video runs, or did.
+// markRunning moves a video to Running if it is not there yet, and reports whether it is running. The first start
+// queues the in-progress event.
 func (d *Desk) run(v *entry) bool {
 	if v.rec.State == Running {
 		return true
@@ -299,7 +301,7 @@ func (d *Desk) run(v *entry) bool {
 	return true
 }
 
-// follow shows how far a gang has come.
+// updateProgress records the gang's progress, and notifies watchers.
 func (d *Desk) follow(v *entry, p *gang.Progress) {
 	if p == nil || p.Step == v.step && p.Steps == v.steps {
 		return
@@ -307,7 +309,7 @@ func (d *Desk) follow(v *entry, p *gang.Progress) {
 	v.step = p.Step
 	v.steps = p.Steps
 	if p.Steps > 0 {
-		// The last percents are for what follows the last step.
+		// The percentages above renderedPercent are reserved for validation and publication.
 		percent := int(mostByGang*min(1, float64(p.Step)/float64(p.Steps))) / progressPart * progressPart
 		if percent > v.rec.Progress && d.millis()-v.wrote >= progressEvery.Milliseconds() {
 			v.rec.Progress = percent
@@ -317,10 +319,10 @@ func (d *Desk) follow(v *entry, p *gang.Progress) {
 	d.changed(v)
 }
 
-// mostByGang percent are done when the gang is.
+// renderedPercent is a video's progress when its gang has finished.
 const mostByGang = 95
 
-// made goes on with what a gang has made.
+// handleGangSuccess starts validating the output of a gang that has succeeded.
 func (d *Desk) made(v *entry, g *gang.Status) {
 	switch {
 	case v.rec.Target != "":
@@ -381,7 +383,8 @@ func (d *Desk) published(in Published) {
 	}
 }
 
-// finish ends a video: it is charged, counted and told of in the same transaction.
+// finish moves a video to a terminal state. The charge, the usage counters and the webhook events are written in the
+// same transaction.
 func (d *Desk) finish(v *entry, to State, why *Failure) {
 	// Validation can be wrong or unavailable, so operators can still fetch an output that failed it.
 	keepsFiles := to == Succeeded || to == Failed && v.rec.State == Validating
@@ -418,8 +421,8 @@ func (d *Desk) finish(v *entry, to State, why *Failure) {
 	d.pursue(v)
 }
 
-// charge is what a video costs that has ended: what was agreed, or the part of it that was done
-// before it was cancelled.
+// charge returns the cost of a finished video: the quoted price if it succeeded, or the completed part of that if it
+// was cancelled and ChargeCancelled is set.
 func (d *Desk) charge(r *Record) Money {
 	switch {
 	case r.State == Succeeded:

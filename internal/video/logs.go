@@ -1,6 +1,6 @@
 package video
 
-// Lifetime is when a video was accepted and ended, in Unix milliseconds. It locates its gang's logs.
+// Lifetime holds when a video was accepted and when it ended, in Unix milliseconds. It locates the gang's logs.
 type Lifetime struct{ Accepted, Ended int64 }
 
 func (r *Record) logsToRemove() *Lifetime {

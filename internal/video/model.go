@@ -13,39 +13,39 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Model is one version of a model, as the agent's configuration declares it. Several versions
-// stand side by side, each under a name of its own.
+// Model is one version of a model, as declared in the agent's configuration. Several versions can coexist under
+// different names.
 type Model struct {
 	Name        string
 	Description string
-	// Template is the Nomad job that runs it. Weights is the digest of what its runner is to have
-	// loaded; gangs whose weights are the same follow each other in one lane.
+	// Template is the Nomad job that runs the model. Weights is the digest of the weights that its runner must load.
+	// Gangs with the same weights can reuse a lane.
 	Template, Weights string
-	// Sizes and Seconds are what may be asked for; the first of each is what is made otherwise.
+	// Sizes and Seconds list the supported sizes and durations. The first of each is the default.
 	Sizes   []Size
 	Seconds []int
 	// FramesPerSecond and Steps are the defaults, at which Measured applies.
 	FramesPerSecond, Steps int
-	// Measured has the run times that gang sizes, expected times and prices follow from.
+	// Measured holds the run times from which gang sizes, expected times and prices are derived.
 	Measured Table
-	// Tiers that may be asked for; the first is what a video is of otherwise.
+	// Tiers lists the supported tiers. The first is the default.
 	Tiers []Tier
-	// Params go to the runner as they are, beside those that follow from the request.
+	// Params are passed to the runner unchanged, together with the params derived from the request.
 	Params map[string]json.RawMessage
 	// GPUsPerNode limits the GPUs of each member, so that videos of different world sizes
 	// share lanes. If 0, a member takes as many as a node has.
 	GPUsPerNode int
-	// GPU, GPUMemoryMiB and Require are as in a gang.
+	// GPU, GPUMemoryMiB and Require are copied to the gang's spec.
 	GPU          string
 	GPUMemoryMiB int
 	Require      string
 	Checkpoint   *gang.Checkpoint
 	Timeouts     gang.HangTimeouts
-	// Reuse says whose gangs may follow in a lane; empty for anybody's.
+	// Reuse restricts whose gangs may reuse a lane. If empty, any tenant's may.
 	Reuse gang.Reuse
-	// MaxPromptBytes bounds what a prompt may have.
+	// MaxPromptBytes limits the length of a prompt.
 	MaxPromptBytes int
-	// TakesImage: a video may begin with one.
+	// TakesImage is set if a request may supply the first frame.
 	TakesImage bool
 
 	// The remaining fields are omitted if unset, so that the configuration digest equals that of 0.5.
@@ -59,27 +59,27 @@ type Model struct {
 	Inputs []ModelInput `json:",omitempty"`
 }
 
-// Tier is what a model's videos are like in one of the scheduler's tiers.
+// Tier holds a model's target run time, price and deadline in one of the scheduler's tiers.
 type Tier struct {
 	Name string
-	// Within is the run time that is aimed at: the gang is as small as that allows.
+	// Within is the target run time. The gang gets the fewest GPUs that meet it.
 	Within time.Duration
-	// Price is that of a GPU-second.
+	// Price is the price of one GPU-second.
 	Price Money
-	// Deadline is when a video expires that is not done, after it was accepted; 0 for never.
+	// Deadline is how long after acceptance an unfinished video expires. If 0, it does not expire.
 	Deadline time.Duration
 }
 
-// Catalog is what may be asked for.
+// Catalog lists the models that clients can request.
 type Catalog struct {
 	Models []Model
-	// Aliases are names that stand for a model, and may stand for another tomorrow.
+	// Aliases maps alternative names to models. An operator can point an alias at another model later.
 	Aliases map[string]string
-	// Default is the model, or alias, of requests that name none.
+	// Default is the model or alias used if a request names none.
 	Default string
 }
 
-// Find returns the model that a name stands for.
+// Find returns the model with the given name or alias. An empty name selects the default.
 func (c *Catalog) Find(name string) (*Model, error) {
 	name = cmp.Or(name, c.Default)
 	wanted := name
@@ -102,7 +102,7 @@ func (c *Catalog) Find(name string) (*Model, error) {
 	return nil, &gang.RefusedError{Field: "model", Reason: fmt.Sprintf("unknown model %q; available: %s", name, strings.Join(names, ", "))}
 }
 
-// Check names all that is wrong with a catalog.
+// Check validates the catalog, and returns all of its errors.
 func (c *Catalog) Check() error {
 	var wrong []error
 	seen := make(map[string]bool)
@@ -167,7 +167,7 @@ func (m *Model) check() error {
 	return errors.Join(wrong...)
 }
 
-// try sees whether there is a gang for all that may be asked for.
+// checkPlans verifies that every combination of size, duration and tier yields a valid gang spec.
 func (m *Model) try() error {
 	alone := Catalog{Models: []Model{*m}}
 	r, err := m.ExampleRequest()

@@ -39,7 +39,7 @@ var RequestFields = []string{
 // ModelInput is a request field that a model declares.
 type ModelInput struct {
 	Name string
-	// Param is its name for the runner.
+	// Param is the name under which the runner receives the value.
 	Param       string
 	Type        InputType
 	Description string

@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// Money is an amount in millionths of the configured currency: sums of it are exact.
+// Money is an amount in millionths of the configured currency, so that sums are exact.
 type Money int64
 
 const unit = 1_000_000
 
-// MaxMoney bounds a price and a budget.
+// MaxMoney is the largest valid price or budget.
 const MaxMoney Money = 1_000_000_000 * unit
 
 // ParseMoney reads an amount such as "0.0125".
@@ -28,7 +28,7 @@ func ParseMoney(text string) (Money, error) {
 	return Money(units), nil
 }
 
-// String has at least two decimals, and no zeros beyond them.
+// String formats the amount with at least two decimals, and no further trailing zeros.
 func (m Money) String() string {
 	sign := ""
 	if m < 0 {
@@ -39,7 +39,7 @@ func (m Money) String() string {
 	return fmt.Sprintf("%s%d.%s%s", sign, m/unit, fraction, strings.Repeat("0", max(0, 2-len(fraction))))
 }
 
-// times is the price of so much of something, rounded to a millionth.
+// times multiplies a price by a quantity. The result is rounded to a millionth, and capped at MaxMoney.
 func (m Money) times(amount float64) Money {
 	return Money(min(math.Round(float64(m)*amount), float64(MaxMoney)))
 }

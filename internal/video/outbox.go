@@ -12,36 +12,36 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// EndpointPrefix begins the keys of endpoints, DeliveryPrefix those of what is sent to them.
+// EndpointPrefix and DeliveryPrefix are the Consul key prefixes of webhook endpoints and deliveries.
 const (
 	EndpointPrefix = "webhooks/"
 	DeliveryPrefix = "outbox/"
 )
 
-// The events of videos. In what order they were, each endpoint hears of a video.
+// The webhook event types of videos. Each endpoint receives a video's events in the order in which they occurred.
 const (
 	EventInProgress = "video.in_progress"
 	EventCompleted  = "video.completed"
 	EventFailed     = "video.failed"
 )
 
-// Events are all of them.
+// Events lists the event types of videos.
 var Events = []string{EventInProgress, EventCompleted, EventFailed}
 
-// Limits of what is told.
+// Limits of the webhook outbox.
 const (
-	maxEndpoints = 16 // of a tenant
-	// maxWaiting deliveries are kept for an endpoint that takes none; it is disabled then. As many
-	// are to the addresses that a tenant's requests named.
+	maxEndpoints = 16 // per tenant
+	// maxPending limits the undelivered events of one endpoint, which is disabled when it reaches the limit. It also
+	// limits a tenant's per-request endpoints.
 	maxWaiting = 10_000
-	// maxSending are under way to one endpoint, as to one host, and as many to all the addresses that a
-	// tenant's requests named.
+	// maxSending limits the requests in flight to one endpoint, and equals the sender's limit per host. All of a
+	// tenant's per-request endpoints share one such limit.
 	maxSending = 8
-	// Of those that are over, so many are shown for each endpoint, for a day.
+	// Each endpoint keeps its last maxHistory finished deliveries, for historyTTL.
 	maxShown  = 200
 	shownFor  = 24 * time.Hour
 	maxSecret = 2
-	// busyPause is how long a delivery waits that was not sent, as enough others are on their way.
+	// busyDelay is how long a delivery waits after it was not sent because too many requests were in flight.
 	busyPause = time.Second
 )
 
@@ -51,17 +51,17 @@ type Endpoint struct {
 	ID      string   `json:"id"`
 	Tenant  string   `json:"tenant"`
 	URL     string   `json:"url"`
-	Events  []string `json:"events,omitempty"` // none: those that end a video
-	// Secrets sign what is sent: the newest first, and the one before it while it is replaced.
+	Events  []string `json:"events,omitempty"` // if empty, video.completed and video.failed
+	// Secrets sign the deliveries. The newest is first, followed by its predecessor during a rotation.
 	Secrets []string `json:"secrets"`
 	Made    int64    `json:"made"`
-	// Disabled says why nothing is sent any more.
+	// Disabled, if set, is the reason why the endpoint receives no more events.
 	Disabled string `json:"disabled,omitempty"`
-	// Once: it was named by one video alone, and goes with its last delivery.
+	// PerRequest is set if the endpoint is the webhook URL of one video's request. It is removed with its last delivery.
 	Once bool `json:"once,omitempty"`
 }
 
-// Delivery is an event on its way to an endpoint, or that was.
+// Delivery is the stored state of one event for one endpoint, pending or finished.
 type Delivery struct {
 	Version  int    `json:"v"`
 	ID       string `json:"id"`
@@ -70,38 +70,38 @@ type Delivery struct {
 	Video ID      `json:"video"`
 	Gang  gang.ID `json:"gang,omitempty"`
 	Type  string  `json:"type"`
-	// Event is the same for all endpoints, and in all attempts.
+	// Event is the event's ID, which is the same for all endpoints and attempts.
 	Event string `json:"event"`
 	Body  string `json:"body"`
 	// Seq orders the deliveries of an endpoint.
 	Seq  uint64 `json:"seq"`
 	Made int64  `json:"made"`
-	// Attempts were made, the last one with this outcome.
+	// Attempts counts the attempts so far. Status and Error describe the last one.
 	Attempts int    `json:"attempts,omitempty"`
-	First    int64  `json:"first,omitempty"` // when the first one ended
+	First    int64  `json:"first,omitempty"` // when the first attempt ended
 	Status   int    `json:"status,omitempty"`
 	Error    string `json:"error,omitempty"`
-	// Next is when it is tried again; Over when it was delivered, or given up.
+	// NextAttempt is the time of the next retry. Finished is when the delivery succeeded or was abandoned.
 	Next      int64 `json:"next,omitempty"`
 	Over      int64 `json:"over,omitempty"`
 	Delivered bool  `json:"delivered,omitempty"`
-	// URL is the endpoint's. It is set only in lists.
+	// URL is the endpoint's URL. It is set only in lists.
 	URL string `json:"-"`
 }
 
-// endpointKey and deliveryKey are where their records lie.
+// endpointKey and deliveryKey return the Consul keys of the records.
 func endpointKey(id string) string { return EndpointPrefix + id }
 func deliveryKey(id string) string { return DeliveryPrefix + id }
 
-// endpoint is one with what it is still to have, and what it had.
+// endpoint holds an endpoint's record, and its pending and finished deliveries.
 type endpoint struct {
 	rec         Endpoint
 	gone, dirty bool
 	tenant      *tenant
-	// waiting are not over, by their Seq.
+	// pending holds the unfinished deliveries, by Seq.
 	waiting btree.Map[uint64, *delivery]
 	line    *line
-	// shown are over, the first first.
+	// history holds the finished deliveries, oldest first.
 	shown []*delivery
 }
 
@@ -115,12 +115,13 @@ func (e *endpoint) change() gang.Change {
 	return change
 }
 
-// line has deliveries that can be sent now, by their Seq, and counts those that are under way.
+// sendQueue holds the deliveries that are ready to send, by Seq, and counts the deliveries in flight.
 type line struct {
 	ready   btree.Map[uint64, *delivery]
 	sending int
 }
 
+// delivery holds a delivery's record and its in-memory state.
 type delivery struct {
 	rec         Delivery
 	endpoint    *endpoint
@@ -147,7 +148,7 @@ func (d *Desk) restoreOutbox(found Found) {
 	for _, r := range found.Deliveries {
 		if e := d.endpoints[r.Endpoint]; e != nil {
 			d.addDelivery(&delivery{rec: *r, endpoint: e})
-		} else { // it went while this was written
+		} else { // the previous leader was still removing this endpoint's deliveries
 			d.shed(&delivery{rec: *r, gone: true})
 		}
 	}
@@ -187,7 +188,7 @@ func (d *Desk) register(in Register) {
 	t := d.tenant(e.Tenant)
 	old := d.endpoints[e.ID]
 	switch {
-	case old != nil && old.rec.Tenant != e.Tenant, old == nil && len(e.Secrets) > 1: // it was removed meanwhile
+	case old != nil && old.rec.Tenant != e.Tenant, old == nil && len(e.Secrets) > 1: // not this tenant's, or removed during a secret rotation
 		d.act(Answer{Reply: in.Reply, Err: fmt.Errorf("change endpoint %s: %w", e.ID, ErrNotFound)})
 		return
 	case old == nil && len(t.endpoints) >= maxEndpoints:
@@ -218,8 +219,8 @@ func (d *Desk) unregister(in Unregister) {
 	d.act(Answer{Reply: in.Reply})
 }
 
-// removeEndpoint has an endpoint go first. Deliveries without one go with the next leader, at the
-// latest.
+// removeEndpoint removes an endpoint, and then its deliveries, which may take several transactions. If a failover
+// interrupts that, the next leader removes the orphaned deliveries.
 func (d *Desk) removeEndpoint(e *endpoint) {
 	e.gone = true
 	d.touch(e)
@@ -232,12 +233,12 @@ func (d *Desk) removeEndpoint(e *endpoint) {
 	for _, s := range slices.Concat(e.shown, e.waiting.Values()) {
 		d.removeDelivery(s)
 	}
-	d.sendNext(e) // of those that it was in line with
+	d.sendNext(e) // other per-request endpoints may share its send queue
 }
 
 func (d *Desk) removeDelivery(s *delivery) {
 	d.dequeue(s)
-	if s.sending { // of its end nobody will hear
+	if s.sending { // its result will be ignored, so free its slot here
 		s.endpoint.line.sending--
 	}
 	s.endpoint.waiting.Delete(s.rec.Seq)
@@ -247,7 +248,7 @@ func (d *Desk) removeDelivery(s *delivery) {
 	d.shed(s)
 }
 
-// tell writes an event for each endpoint that wants it, in the transaction of what happened.
+// queueEvent queues a video's event for each subscribed endpoint, in the same transaction as the change that caused it.
 func (d *Desk) tell(v *entry, event string) {
 	if v.rec.Deleted {
 		return
@@ -262,7 +263,7 @@ func (d *Desk) tell(v *entry, event string) {
 	}
 }
 
-// tellOnce tells the address that a request named itself.
+// queueRequestWebhook queues an event for the webhook URL in the video's request.
 func (d *Desk) tellOnce(v *entry, event string) {
 	if v.tenant.once >= maxWaiting {
 		d.act(Note{"skipping a request's callback URL", []any{"video", v.rec.ID, "waiting", v.tenant.once}})
@@ -277,7 +278,7 @@ func (d *Desk) tellOnce(v *entry, event string) {
 	d.write(v, e, event)
 }
 
-// write queues an event of a video for an endpoint.
+// queueEventFor queues a video's event for one endpoint.
 func (d *Desk) write(v *entry, e *endpoint, event string) {
 	p := payload{ID: eventID(v.rec.ID, event), Object: "event", Created: d.now.Unix(), Type: event}
 	p.Data.ID = v.rec.ID
@@ -288,7 +289,8 @@ func (d *Desk) write(v *entry, e *endpoint, event string) {
 	d.queue(e, Delivery{Video: v.rec.ID, Type: event, Event: p.ID, Body: string(gang.Encode(p))})
 }
 
-// queue completes a delivery, and adds it to those of an endpoint. One that takes nothing is disabled some day.
+// createDelivery fills in a delivery's record, and queues it for the endpoint. If the endpoint already has maxPending
+// undelivered events, it is disabled instead.
 func (d *Desk) queue(e *endpoint, r Delivery) {
 	if e.waiting.Len() >= maxWaiting {
 		e.rec.Disabled = fmt.Sprintf("no successful delivery while %d events were queued", maxWaiting)
@@ -306,7 +308,7 @@ func (d *Desk) queue(e *endpoint, r Delivery) {
 	d.sendNext(e)
 }
 
-// Wanted lists the events that the endpoint receives.
+// SubscribedEvents returns the event types that the endpoint receives.
 func (e *Endpoint) Wanted() []string {
 	if len(e.Events) == 0 {
 		return []string{EventCompleted, EventFailed}
@@ -316,7 +318,7 @@ func (e *Endpoint) Wanted() []string {
 
 func (e *Endpoint) wants(event string) bool { return slices.Contains(e.Wanted(), event) }
 
-// payload is what an endpoint is sent, in the shape of OpenAI's webhooks.
+// payload is the body of a video's event, in the format of OpenAI's webhooks.
 type payload struct {
 	ID      string `json:"id"`
 	Object  string `json:"object"`
@@ -335,8 +337,8 @@ func eventID(id ID, event string) string {
 
 func deliveryID(event, endpoint string) string { return event + "." + endpoint }
 
-// enqueue has a delivery wait for its turn: until it has rested, and until its endpoint has had what
-// happened to the video before.
+// scheduleDelivery puts a delivery in the send queue, or in the retry queue if it is backing off. A delivery that
+// must follow the video's unfinished in-progress event goes in neither, and scheduleSuccessors picks it up later.
 func (d *Desk) enqueue(s *delivery) {
 	r := &s.rec
 	start := d.deliveries[deliveryID(eventID(r.Video, EventInProgress), r.Endpoint)]
@@ -354,7 +356,7 @@ func (d *Desk) dequeue(s *delivery) {
 	s.endpoint.line.ready.Delete(s.rec.Seq)
 }
 
-// sendNext sends what is next in the line of an endpoint.
+// sendNext starts deliveries from the endpoint's send queue, up to maxSending.
 func (d *Desk) sendNext(e *endpoint) {
 	for (e.rec.Once || !e.gone && e.rec.Disabled == "") && e.line.sending < maxSending {
 		_, s, some := e.line.ready.PopMin()
@@ -376,7 +378,7 @@ func (d *Desk) sent(in Sent) {
 	r := &s.rec
 	s.sending = false
 	e.line.sending--
-	if in.Result.Busy { // it was not sent, and that is no failure of the endpoint
+	if in.Result.Busy { // nothing was sent, so this is not a failure of the endpoint
 		r.Next = d.now.Add(busyPause).UnixMilli()
 		d.enqueue(s)
 		return
@@ -406,14 +408,14 @@ func (d *Desk) sent(in Sent) {
 	d.sendNext(e)
 }
 
-// jitter spreads repetitions, between 0 and 1, the same whoever computes it.
+// jitter returns a number between 0 and 1 that spreads out retries. It is deterministic, so all leaders agree on it.
 func jitter(r *Delivery) float64 {
 	h := fnv.New32a()
 	fmt.Fprint(h, r.ID, r.Attempts)
 	return float64(h.Sum32()) / (1 << 32)
 }
 
-// over ends a delivery, and lets its endpoint have what happened to the video next.
+// finishDelivery moves a delivery to its endpoint's history, and unblocks the video's next event.
 func (d *Desk) over(s *delivery) {
 	e := s.endpoint
 	s.rec.Over = d.millis()
@@ -430,6 +432,7 @@ func (d *Desk) over(s *delivery) {
 	}
 }
 
+// scheduleSuccessors schedules the video's final event, which may have been waiting for the delivery s.
 func (d *Desk) enqueueNext(s *delivery) {
 	for _, event := range Events[1:] {
 		if next := d.deliveries[deliveryID(eventID(s.rec.Video, event), s.rec.Endpoint)]; next != nil && next.rec.Over == 0 {
@@ -438,7 +441,7 @@ func (d *Desk) enqueueNext(s *delivery) {
 	}
 }
 
-// resend sends a delivery again that is over, or waits.
+// resend schedules a finished or pending delivery for an immediate attempt.
 func (d *Desk) resend(in Resend) {
 	s := d.deliveries[in.ID]
 	switch {
@@ -462,7 +465,7 @@ func (d *Desk) resend(in Resend) {
 	d.sendNext(e)
 }
 
-// sendDue sends what has rested.
+// sendDue starts the deliveries whose backoff has ended.
 func (d *Desk) sendDue() {
 	for _, s := range d.resting.pop(d.millis()) {
 		d.enqueue(s)
@@ -470,7 +473,8 @@ func (d *Desk) sendDue() {
 	}
 }
 
-// tidyOutbox forgets what is over for long, and what waited as long for an endpoint that is disabled.
+// pruneOutbox removes the deliveries that finished more than historyTTL ago. If the endpoint is disabled, it also
+// removes pending deliveries of that age.
 func (d *Desk) tidyOutbox(e *endpoint) {
 	before := d.millis() - shownFor.Milliseconds()
 	for len(e.shown) > 0 && e.shown[0].rec.Over < before {
@@ -487,7 +491,7 @@ func (d *Desk) tidyOutbox(e *endpoint) {
 	}
 }
 
-// DecodeEndpoint reads an endpoint, and DecodeDelivery what is sent to one.
+// DecodeEndpoint decodes and validates a stored endpoint. DecodeDelivery does the same for a delivery.
 func DecodeEndpoint(key string, value []byte) (*Endpoint, error) {
 	e := new(Endpoint)
 	return e, gang.Decode(key, value, e, func(key string) error {

@@ -13,10 +13,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Plan is what a model makes of a request. It is kept with the video: a later configuration
-// changes nothing of it.
+// Plan is a request resolved against its model: the video's format, gang and price. It is stored with the video, so
+// later configuration changes do not affect it.
 type Plan struct {
-	// Model is the version's own name, whatever was asked for.
+	// Model is the model's own name, even if the request used an alias.
 	Model   string `json:"model"`
 	Size    string `json:"size"`
 	Seconds int    `json:"seconds"`
@@ -27,18 +27,18 @@ type Plan struct {
 	// Inputs holds the scalar inputs and the defaults by name. Renamed maps names to params where they differ.
 	Inputs  map[string]json.RawMessage `json:"inputs,omitempty"`
 	Renamed map[string]string          `json:"renamed,omitempty"`
-	// GPUs is the number that is preferred, and RunMillis what they should take.
+	// GPUs is the preferred GPU count, and RunMillis is the expected run time with that count.
 	GPUs      int   `json:"gpus"`
 	RunMillis int64 `json:"run_ms"`
 	// Cost is charged for a video that succeeds, however long it took.
 	Cost Money `json:"cost"`
-	// Deadline is in seconds after it was accepted; 0 for none.
+	// DeadlineSeconds counts from acceptance. If 0, there is no deadline.
 	DeadlineSeconds int `json:"deadline_s,omitempty"`
-	// Gang is what runs it, but for what the request says itself.
+	// Gang is the gang's spec, without the prompt, seed and other fields that Record.Spec adds.
 	Gang gang.Spec `json:"gang"`
 }
 
-// GPUSeconds is what it should take.
+// GPUSeconds returns the expected GPU time.
 func (p *Plan) GPUSeconds() float64 { return float64(p.gpuMillis()) / 1000 }
 
 func (p *Plan) gpuMillis() int64 { return int64(p.GPUs) * p.RunMillis }
@@ -46,7 +46,7 @@ func (p *Plan) gpuMillis() int64 { return int64(p.GPUs) * p.RunMillis }
 // param is the runner's name for an input.
 func (p *Plan) param(input string) string { return cmp.Or(p.Renamed[input], input) }
 
-// Plan says what a request comes to. Its errors are refusals, with the field at fault.
+// Plan validates a request, and resolves it against its model. Errors are refusals that name the invalid field.
 func (c *Catalog) Plan(r *Request) (*Plan, error) { return c.PlanWithout(r, nil) }
 
 // PlanWithout is like Plan, but avoids the GPU counts that the scheduler refuses, which are in ascending order.
@@ -118,8 +118,8 @@ func (p *Plan) encodedBytes(r *Request) int {
 	return n
 }
 
-// maxEncoded leaves room for the names of the params that Spec adds, and in a transaction for what
-// else is written with a video.
+// maxEncoded limits the encoded size of a request. It leaves space for the names of the params that Spec adds, and
+// for the other records in the video's transaction.
 const maxEncoded = gang.MaxParamsSize - 128
 
 // Offers reports whether the model supports the size, aspect ratio, duration, frame count and frame rate of a request.
@@ -137,13 +137,12 @@ func join[T any](all []T, text func(T) string) string {
 	return strings.Join(out, ", ")
 }
 
-// infraRetries is how often a video is begun again after the loss of a node, a GPU or a runner.
-// To be stopped for others is not counted.
+// infraRetries is how many times a video is restarted after the loss of a node, a GPU or a runner. Preemptions do not count.
 const infraRetries = 5
 
-// gang is what runs a plan, or where GPUs are scarce at one of the smaller sizes that were measured. It
-// never grows: its members have as many GPUs each as the preferred size has on one node, and would lie on
-// several.
+// gang returns the spec of the gang that runs a plan. If GPUs are scarce, the gang may shrink to a smaller measured
+// size. It never grows: each member has as many GPUs as the preferred size has on one node, so a larger gang would
+// span several nodes.
 func (m *Model) gang(p *Plan, size Size, expected map[int]time.Duration) (gang.Spec, error) {
 	params := maps.Clone(m.Params)
 	if params == nil {
@@ -172,7 +171,7 @@ func (m *Model) gang(p *Plan, size Size, expected map[int]time.Duration) (gang.S
 	return spec, nil
 }
 
-// Spec is the gang that makes a video.
+// Spec returns the complete spec of the gang that renders the video.
 func (r *Record) Spec() (gang.Spec, error) {
 	spec := r.Plan.Gang
 	spec.Name = r.ID.GangName()

@@ -148,7 +148,7 @@ func TestRequestsThatAreRefused(t *testing.T) {
 	}
 }
 
-// What JSON writes in six bytes may be in a prompt, and fits where it has to.
+// A prompt may contain characters that take six bytes in JSON. The size limit applies to the encoded request.
 func TestPromptsThatGrowAsJSON(t *testing.T) {
 	wide := *models
 	wide.Models = []Model{models.Models[0]}

@@ -8,34 +8,34 @@ import (
 	"slices"
 )
 
-// Selection says which videos a list is to hold.
+// ListOptions filters and paginates a list of videos.
 type Selection struct {
-	// Tenant is empty for those of all.
+	// Tenant is empty to list the videos of all tenants.
 	Tenant string
-	// After is the last one of the page before; empty for the first page. AfterSeq is its Seq where it
-	// has been archived since.
+	// After is the last video of the previous page, or empty for the first page. AfterSeq is that video's Seq, and is
+	// needed if it has been archived since.
 	After    ID
 	AfterSeq uint64
-	// Oldest first, or else the newest.
+	// Oldest lists the oldest videos first. By default, the newest are first.
 	Oldest bool
 	Limit  int
-	// Status is empty for any.
+	// Status is empty to match any status.
 	Status Status
 }
 
-// Page is a part of a list.
+// Page is one page of a list of videos.
 type Page struct {
 	Videos []View
 	More   bool
 	// AfterSeq is the Seq of the video that the page follows, or 0.
 	AfterSeq uint64
-	// Last is set if the next page follows another video than the last of Videos.
+	// Last is the cursor for the next page, if that is not the last element of Videos.
 	Last ID
 	// ArchiveUnavailable and Indexing say why archived videos may be missing.
 	ArchiveUnavailable, Indexing bool
 }
 
-// View returns a video that was not deleted.
+// View returns a video. The error wraps ErrNotFound if the video is unknown or deleted.
 func (d *Desk) View(id ID) (View, error) {
 	v := d.videos[id]
 	if v == nil || v.rec.Deleted {
@@ -44,10 +44,10 @@ func (d *Desk) View(id ID) (View, error) {
 	return v.view(), nil
 }
 
-// Knows reports whether there is a record, also of a video that was deleted.
+// Has reports whether Consul has a record of the video, even a deleted one.
 func (d *Desk) Knows(id ID) bool { return d.videos[id] != nil }
 
-// List returns a page. Its error wraps ErrNotFound where there is no video that it is to follow.
+// List returns a page of videos. The error wraps ErrNotFound if the cursor's video is unknown.
 func (d *Desk) List(want Selection) (Page, error) {
 	all := &d.bySeq
 	if want.Tenant != "" {
@@ -86,8 +86,7 @@ func (d *Desk) List(want Selection) (Page, error) {
 	return page, nil
 }
 
-// Live lists the videos whose gangs matter: where a desk begins, how each stands is to be found
-// out.
+// Live returns the scheduled and running videos. After a restart, the caller must look up the status of their gangs.
 func (d *Desk) Live() []ID {
 	var out []ID
 	d.bySeq.Scan(func(_ uint64, v *entry) bool {
@@ -99,7 +98,7 @@ func (d *Desk) Live() []ID {
 	return out
 }
 
-// known is a tenant to be read: to ask for one that is not there makes none.
+// peekTenant returns a tenant for reading. Unlike the tenant method, it does not add an unknown one.
 func (d *Desk) known(name string) *tenant {
 	if t := d.tenants[name]; t != nil {
 		return t
@@ -107,7 +106,7 @@ func (d *Desk) known(name string) *tenant {
 	return d.stranger(name)
 }
 
-// UsageOf lists what a tenant used, the latest day first, with its limits.
+// UsageOf returns a tenant's daily usage, newest first, and its limits.
 func (d *Desk) UsageOf(name string) ([]Usage, Limits) {
 	t := d.known(name)
 	var out []Usage
@@ -117,8 +116,8 @@ func (d *Desk) UsageOf(name string) ([]Usage, Limits) {
 	return out, t.limits
 }
 
-// Mail lists the endpoints that a tenant has registered, and what is or was sent for it, the latest
-// first; of all where the name is empty. Secrets are left out.
+// Webhooks returns a tenant's registered endpoints, without their secrets, and its deliveries, newest first. An empty
+// name selects all tenants.
 func (d *Desk) Mail(name string) ([]Endpoint, []Delivery) {
 	tenants := []*tenant{d.known(name)}
 	if name == "" {
@@ -132,7 +131,7 @@ func (d *Desk) Mail(name string) ([]Endpoint, []Delivery) {
 			shown.Secrets = nil
 			ends = append(ends, shown)
 		}
-		few := 0 // of the very many that there can be
+		few := 0 // a tenant can have very many deliveries
 		t.deliveries.Reverse(func(_ uint64, s *delivery) bool {
 			out = append(out, s.rec)
 			out[len(out)-1].URL = s.endpoint.rec.URL
@@ -145,10 +144,10 @@ func (d *Desk) Mail(name string) ([]Endpoint, []Delivery) {
 	return ends, out[:min(len(out), maxListed)]
 }
 
-// maxListed bounds the deliveries of one answer.
+// maxListed limits the number of deliveries in one response.
 const maxListed = 1000
 
-// Endpoint returns one with its secrets, to be changed.
+// Endpoint returns an endpoint including its secrets, so that the caller can update it.
 func (d *Desk) Endpoint(id string) (Endpoint, error) {
 	e := d.endpoints[id]
 	if e == nil {
@@ -157,7 +156,7 @@ func (d *Desk) Endpoint(id string) (Endpoint, error) {
 	return e.rec, nil
 }
 
-// EndpointOfDelivery returns where a delivery goes.
+// EndpointOfDelivery returns the endpoint to which a delivery is addressed.
 func (d *Desk) EndpointOfDelivery(id string) (Endpoint, error) {
 	s := d.deliveries[id]
 	if s == nil {

@@ -9,29 +9,29 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Prefix begins the keys of videos, UsagePrefix those of what tenants used.
+// Prefix and UsagePrefix are the Consul key prefixes of videos and of daily usage.
 const (
 	Prefix      = "videos/"
 	UsagePrefix = "usage/"
 )
 
-// Key is where a video's record lies.
+// Key returns the Consul key of a video's record.
 func Key(id ID) string { return Prefix + string(id) }
 
-// Failure says why a video did not come to be. Message is for operators; customers get PublicMessage.
+// Failure describes why a video did not succeed. Message is for operators; customers get PublicMessage.
 type Failure struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
 }
 
-// maxMessage bounds what a record, and each event of it, says of a failure.
+// maxMessage limits the length in bytes of a failure message in a record or event.
 const maxMessage = 500
 
 func bounded(message string) string {
 	return strings.ToValidUTF8(message[:min(len(message), maxMessage)], "")
 }
 
-// The codes of failures. None but those of moderation say anything of the request.
+// The failure codes. Only the moderation codes say anything about the request's content.
 const (
 	CodeCancelled      = "cancelled"
 	CodeExpired        = "expired"
@@ -46,32 +46,35 @@ const (
 	CodeStorage        = "storage_unavailable"
 )
 
-// Verdict is what moderation said at one stage.
+// Verdict is the result of moderation at one stage.
 type Verdict struct {
-	// Stage is input or output.
+	// Stage is "input" or "output".
 	Stage      string             `json:"stage"`
 	At         int64              `json:"at"`
 	Flagged    bool               `json:"flagged"`
 	Categories []string           `json:"categories,omitempty"`
 	Scores     map[string]float64 `json:"scores,omitempty"`
-	// Image: it is the image that is flagged, and not the text.
+	// Image is set if an image was flagged, rather than the text.
 	Image bool `json:"image,omitempty"`
-	// Policy is the version of the policy that it was held against.
+	// Policy is the version of the policy that was applied.
 	Policy string `json:"policy,omitempty"`
-	// SHA256 is that of the output, and Frames how many of its frames the classifier saw.
+	// SHA256 is the output's digest, and Frames is the number of its frames that the classifier saw.
 	SHA256 string `json:"sha256,omitempty"`
 	Frames int    `json:"frames,omitempty"`
 }
 
-// Files are what a video consists of, in the blob store.
+// Files locates a video's files in the blob store.
 type Files struct {
 	Video       gang.Artifact  `json:"video"`
 	Thumbnail   *gang.Artifact `json:"thumbnail,omitempty"`
 	Spritesheet *gang.Artifact `json:"spritesheet,omitempty"`
 }
 
-// Record is what Consul keeps of a video. Times are in Unix milliseconds, 0 where it has not come
-// that far.
+// Record is the stored form of a video, in Consul and in the archive. Times are in Unix milliseconds, and 0 until the
+// event has occurred.
+//
+// Invariant: once State is terminal, State, Ended and Cost do not change. Progress and GPUMillis never decrease, and
+// Deleted is never cleared.
 type Record struct {
 	Version int   `json:"v"`
 	ID      ID    `json:"id"`
@@ -80,47 +83,48 @@ type Record struct {
 	Seq     uint64  `json:"seq"`
 	Tenant  string  `json:"tenant"`
 	Request Request `json:"request"`
-	// Sum is the request's, by which retries are known.
+	// Sum is the request's digest, which identifies retries.
 	Sum  string `json:"sum"`
 	Seed int64  `json:"seed"`
 	Plan Plan   `json:"plan"`
 
 	Accepted int64 `json:"accepted"`
-	// Entered is when it came to its present state.
+	// Entered is when the video entered its current state.
 	Entered int64 `json:"entered"`
 	Started int64 `json:"started,omitempty"`
 	Ended   int64 `json:"ended,omitempty"`
-	// Expires is when its files go.
+	// Expires is when the video's files are removed.
 	Expires int64 `json:"expires,omitempty"`
 
-	// Target is the end that was ordered while its gang still lives, and Failure why.
+	// Target is the terminal state that the video enters once its gang has stopped, after a cancellation or expiry.
+	// Failure is the reason for Target, or for an unsuccessful terminal state.
 	Target  State    `json:"target,omitempty"`
 	Failure *Failure `json:"failure,omitempty"`
-	// Progress is what its user was told last, of 100: it never goes back.
+	// Progress is the percentage last reported to the user. It never decreases.
 	Progress int `json:"progress,omitempty"`
-	// StepsDone of StepsTotal were complete when it entered its state.
+	// StepsDone and StepsTotal are the gang's step counts when the video entered its current state.
 	StepsDone  int `json:"step,omitempty"`
 	StepsTotal int `json:"steps,omitempty"`
-	// Attempt and GPUMillis are its gang's, and GPUMillis is in its tenant's usage.
+	// Attempt and GPUMillis are copied from the gang. GPUMillis has already been added to the tenant's usage.
 	Attempt   int       `json:"attempt,omitempty"`
 	GPUMillis int64     `json:"gpu_ms,omitempty"`
 	Cost      Money     `json:"cost,omitempty"`
 	Verdicts  []Verdict `json:"verdicts,omitempty"`
 	Warnings  []Warning `json:"warnings,omitempty"`
 	Files     *Files    `json:"files,omitempty"`
-	// WebhookSecret signs what Request.Webhook is sent.
+	// WebhookSecret signs the events sent to Request.Webhook.
 	WebhookSecret string `json:"webhook_secret,omitempty"`
 	// NoReplay is set if an identical request may have been refused. Retries then need the idempotency key to find it.
 	NoReplay bool `json:"no_replay,omitempty"`
-	// Submitted: there may be a gang that made something.
+	// Submitted is set if a gang may have been submitted, and so may have stored files.
 	Submitted bool `json:"submitted,omitempty"`
-	// Deleted: its user has removed it. What is left is to keep its key taken.
+	// Deleted is set if the user deleted the video. The record remains only to reserve its idempotency key.
 	Deleted bool `json:"deleted,omitempty"`
-	// Erased: its files are gone.
+	// Erased is set once the video's files have been removed.
 	Erased bool `json:"erased,omitempty"`
 }
 
-// Expiry is when a video that is not done ends; 0 for never.
+// Expiry returns when the video expires if it is still unfinished, or 0 if it has no deadline.
 func (r *Record) Expiry() int64 {
 	if r.Plan.DeadlineSeconds == 0 {
 		return 0
@@ -136,7 +140,7 @@ func (r *Record) SeedString() string {
 	return strconv.FormatInt(r.Seed, 10)
 }
 
-// Decode reads a video's record.
+// Decode decodes, validates and upgrades a stored video record.
 func Decode(key string, value []byte) (*Record, error) {
 	r := new(Record)
 	err := gang.Decode(key, value, r, func(key string) error {
@@ -170,8 +174,8 @@ func known(s State) bool {
 	return false
 }
 
-// Manifest is what is published of a video, once, at ManifestKey. That of a video that was deleted
-// has no files, and keeps a late publication out.
+// Manifest lists a video's published files. It is written once, at ManifestKey. A deleted video's manifest lists no
+// files, and exists to block a late publication.
 type Manifest struct {
 	Video   ID         `json:"video"`
 	Gang    gang.ID    `json:"gang"`
@@ -180,8 +184,8 @@ type Manifest struct {
 	Deleted bool       `json:"deleted,omitempty"`
 }
 
-// ManifestKey is where a video's manifest lies in the blob store.
+// ManifestKey returns the blob store key of a video's manifest.
 func ManifestKey(id ID) string { return "videos/" + string(id) + ".json" }
 
-// InputPrefix is where lies in the blob store what a video was asked for with.
+// InputPrefix returns the blob store prefix of a video's uploaded images.
 func InputPrefix(id ID) string { return "inputs/" + string(id) + "/" }

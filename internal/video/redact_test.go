@@ -23,7 +23,7 @@ func TestDeletingAVideoThatHasJustFailed(t *testing.T) {
 			t.Errorf("%s still has the prompt or its hash: %s", key, value)
 		}
 	}
-	w.step(Erased{ID: id}) // ordered by the failure, which keeps logs
+	w.step(Erased{ID: id}) // the result of the Erase that followed the failure, which keeps the logs
 	if !slices.ContainsFunc(w.todo, func(a Action) bool { e, ok := a.(Erase); return ok && e.Logs != nil }) {
 		t.Error("the logs and the gang are not erased")
 	}

@@ -15,35 +15,34 @@ import (
 // Limits of a request.
 const (
 	MaxPromptBytes = 32 << 10
-	// maxMetadata pairs are kept with a video, for its user alone.
+	// maxMetadata limits the key-value pairs that a user can attach to a video. gangd does not interpret them.
 	maxMetadata      = 16
 	maxMetadataKey   = 64
 	maxMetadataValue = 512
 	maxURL           = 2048
 )
 
-// Request is what a user asks for. It does not change once it is accepted.
+// Request holds the parameters that a user sent for a video. It does not change once it is accepted.
 type Request struct {
-	// Model is the name that was asked for: a model's, an alias, or empty.
+	// Model is the requested name: a model, an alias, or empty for the default.
 	Model  string `json:"model,omitempty"`
 	Prompt string `json:"prompt"`
-	// Negative is what is not to be seen.
+	// Negative is the negative prompt, which describes what the video should not show.
 	Negative string `json:"negative,omitempty"`
-	// Seconds is 0, and Size empty, where the model is to choose.
+	// Seconds is 0, and Size is empty, to use the model's default.
 	Seconds int    `json:"seconds,omitempty"`
 	Size    string `json:"size,omitempty"`
 	Tier    string `json:"tier,omitempty"`
-	// Seed is drawn where none is given.
+	// Seed is nil to use a random seed.
 	Seed *int64 `json:"seed,omitempty"`
-	// Image is what the video is to begin with, in the blob store.
+	// Image locates the video's first frame in the blob store.
 	Image *gang.Artifact `json:"image,omitempty"`
-	// Remixes is the video that this is another version of.
+	// Remixes is the original video, if this request is a remix.
 	Remixes ID `json:"remixes,omitempty"`
-	// DeadlineSeconds is when it expires that is not done, after it was accepted; 0 leaves that to
-	// the model.
+	// DeadlineSeconds is how long after acceptance an unfinished video expires. If 0, the tier's deadline applies.
 	DeadlineSeconds int               `json:"deadline_s,omitempty"`
 	Metadata        map[string]string `json:"metadata,omitempty"`
-	// Webhook is told of this video, beside the endpoints that its tenant has registered.
+	// Webhook is a URL that is notified when this video ends, in addition to the tenant's registered endpoints.
 	Webhook string `json:"webhook,omitempty"`
 
 	AspectRatio string `json:"aspect_ratio,omitempty"`
@@ -59,20 +58,20 @@ type Request struct {
 	ImageSize Size `json:"-"`
 }
 
-// maxDeadline is a month.
+// maxDeadline is 31 days, in seconds.
 const maxDeadline = 31 * 24 * 3600
 
-// Sum tells requests apart: a tenant's retries of one have the same.
+// Sum returns a digest of the request and its tenant. Retries of a request have the same digest.
 func (r *Request) Sum(tenant string) string {
 	b, err := json.Marshal(r)
 	if err != nil {
-		panic(fmt.Sprintf("encode a request: %v", err)) // it has nothing that cannot be
+		panic(fmt.Sprintf("encode a request: %v", err)) // every field is encodable
 	}
 	sum := sha256.Sum256(fmt.Appendf(b, " %s", tenant))
 	return hex.EncodeToString(sum[:12])
 }
 
-// check finds what is wrong with it whatever the model.
+// check validates the parts of a request that do not depend on its model.
 func (r *Request) check() error {
 	refuse := gang.RefuseField
 	for _, text := range []struct{ field, value string }{{"prompt", r.Prompt}, {"negative_prompt", r.Negative}} {

@@ -10,7 +10,7 @@ const maxRefusals = 1024
 // response was lost, and must not get that request's video.
 type refusals struct {
 	bySum map[string]int64
-	// overflow is the last refusal that did not fit. It counts for every request.
+	// overflow is the time of the last refusal that did not fit in bySum. It counts as a refusal of every request.
 	overflow int64
 }
 
@@ -49,7 +49,7 @@ func (d *Desk) retried(in *Create) *entry {
 	return v
 }
 
-// noteRefusal keeps the retry of a refused request from being replayed, also after a failover.
+// recordRefusal prevents the retry of a refused request from being treated as a replay, even after a failover.
 func (d *Desk) noteRefusal(in *Create) {
 	d.tenant(in.Record.Tenant).refusals.add(in.Record.Sum, d.millis())
 	if v := d.retried(in); v != nil {
@@ -58,7 +58,7 @@ func (d *Desk) noteRefusal(in *Create) {
 	}
 }
 
-// othersMayRetry reports whether refused requests identical to a new video's may still come back.
+// othersMayRetry reports whether refused requests that are identical to this one may still be retried.
 func (d *Desk) othersMayRetry(in Create) bool {
 	// A retry that creates a video may follow a refusal by another agent or an earlier leader.
 	return in.Again || d.tenant(in.Record.Tenant).refusals.recent(in.Record.Sum, d.millis())

@@ -2,7 +2,7 @@ package video
 
 import "github.com/gangd/gangd/internal/gang"
 
-// State is where a video stands in its life.
+// State is a stage in a video's lifecycle.
 type State string
 
 // These comments are the descriptions in docs/reference/states.md.
@@ -31,15 +31,15 @@ const (
 	Expired State = "expired"
 )
 
-// transitions is the only place where the life of a video is laid down. The chart in
-// docs/reference/states.md is made from it.
+// transitions is the only definition of a video's legal state changes. The chart in docs/reference/states.md is
+// generated from it, and the one in doc.go is drawn by hand.
 var transitions = gang.Table[State]{
 	{From: Queued, To: []State{Moderating, Failed, Cancelled, Expired}},
 	{From: Moderating, To: []State{Scheduled, Failed, Cancelled, Rejected, Expired}},
 	{From: Scheduled, To: []State{Running, Failed, Cancelled, Expired}},
 	{From: Running, To: []State{Scheduled, Validating, Failed, Cancelled, Expired}},
 	{From: Validating, To: []State{Publishing, Failed, Cancelled, Rejected, Expired}},
-	{From: Publishing, To: []State{Succeeded, Failed, Cancelled}}, // cancelled where it was deleted
+	{From: Publishing, To: []State{Succeeded, Failed, Cancelled}}, // cancelled only by deletion
 	{From: Succeeded},
 	{From: Failed},
 	{From: Cancelled},
@@ -47,13 +47,13 @@ var transitions = gang.Table[State]{
 	{From: Expired},
 }
 
-// Transitions returns the table of a video's life, for charts and tests.
+// Transitions returns the transition table, for charts and tests.
 func Transitions() gang.Table[State] { return transitions }
 
-// Next returns to if a video may go there from s.
+// Next returns to if the transition from s is legal. Otherwise, it returns s and an error.
 func (s State) Next(to State) (State, error) { return transitions.Next(s, to) }
 
-// Terminal reports whether nothing can follow.
+// Terminal reports whether s is a final state.
 func (s State) Terminal() bool {
 	switch s {
 	case Succeeded, Failed, Cancelled, Rejected, Expired:

@@ -43,7 +43,7 @@ func TestLifeOfAVideo(t *testing.T) {
 	}
 }
 
-// Whatever goes on, its tenant and its deadline can end a video until it is being published.
+// Cancellation, expiry and failure are legal in every state before Publishing.
 func TestAVideoCanBeEndedUntilItIsPublished(t *testing.T) {
 	for _, row := range Transitions() {
 		if row.From.Terminal() || row.From == Publishing {

@@ -28,7 +28,7 @@ func (w *world) is(id ID, want State) {
 	}
 }
 
-// becomes plays on until a video is in a state.
+// runUntil runs the simulation until a video is in the given state.
 func (w *world) becomes(id ID, want State) {
 	w.t.Helper()
 	for w.last[id].State != want {
@@ -53,7 +53,7 @@ func TestAVideoIsMade(t *testing.T) {
 	}
 }
 
-// moments are more than a video has in its life.
+// maxEvents exceeds the number of simulated events in a video's lifecycle.
 const moments = 60
 
 func TestADeleteAtAnyMomentIsForGood(t *testing.T) {
@@ -83,7 +83,7 @@ func TestADeleteAtAnyMomentIsForGood(t *testing.T) {
 	}
 }
 
-// Among the moments are those in which its gang is being submitted, and is running.
+// The cancellation points include those at which the gang is being submitted, and is running.
 func TestACancelAtAnyMomentEndsTheGangFirst(t *testing.T) {
 	outcomes := make(map[State]int)
 	for moment := range moments {
@@ -175,7 +175,7 @@ func TestARepeatedKey(t *testing.T) {
 	}
 }
 
-// SDKs repeat what they heard no answer to, without a key.
+// SDKs retry a request that got no response, and send no idempotency key.
 func TestARetryWithoutAKeyMakesOneVideo(t *testing.T) {
 	w := newWorld(t)
 	drawn := func(key string, again bool) Answer {
@@ -254,7 +254,7 @@ func TestAReceiverThatIsDown(t *testing.T) {
 	if n := len(w.heard[forEnds]); n != 2*maxSending {
 		t.Errorf("who is up heard of %d videos", n)
 	}
-	for range 100 { // as it is down for good, there is no flood of attempts
+	for range 100 { // a receiver that stays down must not cause a flood of attempts
 		w.tick(time.Second)
 		if len(w.todo) > maxSending {
 			t.Fatalf("%d are under way to who is down", len(w.todo))
@@ -316,7 +316,7 @@ func TestAnAddressThatOneRequestNames(t *testing.T) {
 			t.Errorf("%s stays", key)
 		}
 	}
-	w.desk.tenants["a"].once = maxWaiting // as many did not answer
+	w.desk.tenants["a"].once = maxWaiting // as if this many were undelivered
 	w.is(w.mustCreate(request("a", "3", func(r *Request) { r.Webhook = ofItself })), Moderating)
 	w.settle()
 	if n := len(w.heard[ofItself]); n != 1 {
@@ -324,8 +324,7 @@ func TestAnAddressThatOneRequestNames(t *testing.T) {
 	}
 }
 
-// Each request can name another host, none of which answers: what is under way to them holds up no other
-// tenant's events.
+// Each request can name a different unresponsive host. Requests to those hosts must not delay other tenants' events.
 func TestAddressesWithoutNumberWaitInOneLine(t *testing.T) {
 	w := newWorld(t)
 	const videos = 10 * maxSending
@@ -345,7 +344,7 @@ func TestAddressesWithoutNumberWaitInOneLine(t *testing.T) {
 	if len(sent) != maxSending {
 		t.Fatalf("%d are under way", len(sent))
 	}
-	for _, s := range sent { // to be removed meanwhile takes no place for good
+	for _, s := range sent { // removing an endpoint during a delivery must not leak its slot
 		w.ask(func(reply int) Input { return Unregister{s.Delivery.Endpoint, reply} })
 	}
 	if n := len(underWay()); n != 2*maxSending {
@@ -437,7 +436,6 @@ func TestTheArchiveTakesTheOldest(t *testing.T) {
 	w.checkEnd()
 }
 
-// They are kept, and others refused.
 func TestOneTenantDoesNotEmptyTheListsOfOthers(t *testing.T) {
 	w := newWorld(t)
 	w.cfg.MaxEnded = 10
@@ -505,7 +503,7 @@ func TestDeletedPromptsAreGone(t *testing.T) {
 			r.Webhook = "https://a sea"
 		}))
 		w.settle()
-		w.tick(time.Second) // what is to be cleared up of it is
+		w.tick(time.Second) // lets its cleanup run
 		w.is(id, outcome)
 		w.delete(id)
 		w.settle()
@@ -693,7 +691,7 @@ func TestABlobStoreThatStaysAway(t *testing.T) {
 	}
 }
 
-// Consul was set back, for one.
+// This happens if Consul is restored from a backup, for example.
 func TestAGangThatNobodyKnowsIsAskedForAgain(t *testing.T) {
 	for _, cancelled := range []bool{false, true} {
 		w := newWorld(t)

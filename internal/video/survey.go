@@ -9,8 +9,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Survey is the desk's part of the answer to how long some videos wait. The scheduler's part is the
-// response to Inquiry. It shares nothing mutable with the Desk.
+// WaitQuery computes the queue positions and expected times of some videos, in two steps. The StateMachine fills in
+// what it knows. The caller then sends Inquiry to the scheduler, and passes the response to Waits.
+//
+// Invariant: a WaitQuery shares no mutable state with the StateMachine, so another goroutine can use it.
 type Survey struct {
 	Inquiry  gang.Inquiry
 	subjects []subject
@@ -18,25 +20,25 @@ type Survey struct {
 	classes  map[class]int       // index in Inquiry.Specs
 }
 
-// class is the videos whose gangs would fare alike in the queue.
+// queueClass groups the videos whose gangs the scheduler would treat alike.
 type class struct {
 	tenant, tier, model, weights string
 	gpus, deadlineSeconds        int
 	runMillis                    int64
 }
 
-// subject is a video in a survey. The zero value expects nothing.
+// queriedVideo is one video in a WaitQuery. The zero value yields an empty Wait.
 type subject struct {
 	gang    gang.ID
 	state   State
 	started bool
 	// blocked is set if the classifier is unavailable.
 	blocked bool
-	// expiry and runMillis are as in its record. fastest is its least run time.
+	// expiry and runMillis are copied from the record. fastest is the shortest possible run time.
 	expiry, runMillis   int64
 	fastest, validation time.Duration
 
-	// The rest is set if it has no gang. ahead counts the videos before it in the backlog.
+	// The remaining fields are set if the video has no gang. ahead counts the videos before it in the backlog.
 	backlog     *backlog
 	ahead, spec int
 	cause       Cause
@@ -46,7 +48,7 @@ func newSurvey() *Survey {
 	return &Survey{backlogs: make(map[string]*backlog), classes: make(map[class]int)}
 }
 
-// Survey prepares the waits of videos.
+// WaitQuery prepares a query for the waits of the given videos.
 func (d *Desk) Survey(ids []ID, forecast ValidationForecast) *Survey {
 	s := newSurvey()
 	for _, id := range ids {
@@ -74,7 +76,7 @@ func (d *Desk) Survey(ids []ID, forecast ValidationForecast) *Survey {
 	return s
 }
 
-// SurveyPlan prepares the wait of a video that would be accepted now.
+// WaitQueryForPlan prepares a query for the wait of a hypothetical video that is accepted now.
 func (d *Desk) SurveyPlan(tenant string, p *Plan, now time.Time, forecast ValidationForecast) *Survey {
 	s := newSurvey()
 	t := d.known(tenant)
@@ -88,7 +90,7 @@ func (d *Desk) SurveyPlan(tenant string, p *Plan, now time.Time, forecast Valida
 	return s
 }
 
-// Awaited reports whether the video has a Wait: it has yet to be validated, and is not being stopped.
+// HasWait reports whether the video has a Wait: its validation has not finished, and it is not being stopped.
 func (r *Record) Awaited() bool {
 	return r.Target == "" && (r.State == Queued || r.State == Moderating || r.State == Scheduled || r.State == Running || r.State == Validating)
 }
@@ -103,7 +105,7 @@ func newSubject(r *Record, forecast ValidationForecast) subject {
 	return sub
 }
 
-// delay is what keeps a video from having a gang.
+// waitCause returns the reason why a video has no gang yet.
 func (v *entry) delay() Cause {
 	switch {
 	case v.rec.State == Queued:
@@ -143,7 +145,7 @@ func (s *Survey) addToBacklog(sub *subject, t *tenant, r *Record) {
 	})
 }
 
-// State is the state in which the survey found its i-th video, or "" if that is not Awaited.
+// State returns the state of the i-th video at the time of the query, or "" if that video has no Wait.
 func (s *Survey) State(i int) State { return s.subjects[i].state }
 
 // Waits returns one wait for each video. If the scheduler did not answer, pass the zero Prospects.
@@ -189,7 +191,7 @@ func (sub *subject) ofGang(g gang.Prospect, now time.Time) Wait {
 		w.Cause = cmp.Or(w.Cause, CauseGPUs)
 	case g.State == gang.Launching:
 		w.Cause = cmp.Or(w.Cause, CauseLoading)
-	case sub.state != Running && g.Ends != 0: // the desk has yet to see that it runs
+	case sub.state != Running && g.Ends != 0: // the state machine has not yet seen that the gang is running
 		w.Cause = CauseLoading
 		w.Start = now.UnixMilli()
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// queueDesk has videos of tenant "a" that take 10 s, or 6 s at best.
+// queueFixture is a state machine with videos of tenant "a" that take 10 s, or 6 s at best.
 type queueDesk struct {
 	*Desk
 	ids   []ID
@@ -39,7 +39,7 @@ func (q *queueDesk) submit(i int, p gang.Prospect) {
 	q.gangs[q.ids[i].GangID()] = p
 }
 
-// answer responds to exactly what a survey asks.
+// resolve completes a query with a scheduler response that covers exactly the gangs and specs in its Inquiry.
 func (q *queueDesk) answer(s *Survey, o gang.Opening) []Wait {
 	p := gang.Prospects{Gangs: make(map[gang.ID]gang.Prospect), Openings: slices.Repeat([]gang.Opening{o}, len(s.Inquiry.Specs))}
 	for _, id := range s.Inquiry.Gangs {

@@ -14,36 +14,36 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Limits are what one tenant may have; 0 leaves a thing unlimited.
+// Limits holds one tenant's limits. A zero field means no limit.
 type Limits struct {
-	// PerMinute is how many videos it may ask for, over time; as many at once.
+	// PerMinute limits the rate of new videos. It is also the burst size.
 	PerMinute int
-	// Live videos are not done yet; of them so many are in the works, while the others wait.
+	// Live limits the unfinished videos. Active limits how many of them are processed at a time; the rest stay queued.
 	Live, Active int
-	// GPUSeconds and Spend are a day's, by UTC.
+	// GPUSeconds and Spend are limits per UTC day.
 	GPUSeconds int64
 	Spend      Money
 }
 
-// Usage is what a tenant used on one day, by UTC: each video on the day on which it ended.
+// Usage is a tenant's usage on one UTC day. A video and its cost count on the day on which it ended.
 type Usage struct {
 	Version int    `json:"v"`
 	Tenant  string `json:"tenant"`
 	Day     string `json:"day"`
-	// Videos succeeded; the others did not.
+	// Videos counts the videos that succeeded, and Unsuccessful those that ended in another state.
 	Videos int `json:"videos"`
 	Others int `json:"others,omitempty"`
-	// GPUMillis is the time that GPUs were held, also for attempts that failed; nobody pays for it.
+	// GPUMillis is the time for which GPUs were held, including failed attempts. It is not billed.
 	GPUMillis int64 `json:"gpu_ms"`
 	Cost      Money `json:"cost"`
 }
 
 func usageKey(tenant, day string) string { return UsagePrefix + tenant + "/" + day }
 
-// DayOf is the day of a Usage.
+// DayOf returns the UTC date of t, in the format of Usage.Day.
 func DayOf(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
-// DecodeUsage reads what a tenant used on a day.
+// DecodeUsage decodes and validates a stored usage record.
 func DecodeUsage(key string, value []byte) (*Usage, error) {
 	u := new(Usage)
 	return u, gang.Decode(key, value, u, func(key string) error {
@@ -60,28 +60,32 @@ func DecodeUsage(key string, value []byte) (*Usage, error) {
 	})
 }
 
-// tenant is what the desk knows of one.
+// tenant holds the state machine's indexes, counters and webhook state for one tenant.
+//
+// Invariant: live, active, reservedCost and reservedMillis are sums over the tenant's unfinished videos. Code that
+// changes a term of those sums calls countLive before and after.
 type tenant struct {
 	refusals refusals
 
 	name   string
 	limits Limits
-	bucket *rate.Limiter // nil where there is no limit
-	// videos are all that the desk has of it, by their Seq; waiting of them are queued. live have not
-	// ended, and active are in the works.
+	bucket *rate.Limiter // nil if there is no rate limit
+	// videos holds the tenant's videos that are in Consul, by Seq, and waiting holds the queued ones. live counts the
+	// unfinished videos, and active counts those of them that are not queued.
 	videos, waiting btree.Map[uint64, *entry]
 	live, active    int
 	// gangless and submitted divide the live videos by whether the scheduler has their gang.
 	gangless, submitted btree.Map[uint64, *entry]
-	// promised is what the live ones will cost, and will take beyond what they took.
+	// reservedCost is the price of the unfinished videos, and reservedMillis is the GPU time that they are still
+	// expected to use.
 	promised   Money
 	promisedMs int64
 	days       map[string]*usage
-	// endpoints are those that it has registered; once counts the others, which are in one line.
+	// endpoints holds the registered endpoints. perRequestEndpoints counts the others, which share perRequestQueue.
 	endpoints []*endpoint
 	once      int
 	onceLine  line
-	// deliveries are all of its, by their Seq.
+	// deliveries holds the deliveries of all of the tenant's endpoints, by Seq.
 	deliveries btree.Map[uint64, *delivery]
 }
 
@@ -93,7 +97,7 @@ func newTenant(name string, l Limits) *tenant {
 	return t
 }
 
-// usage is what a tenant used on a day, as it is to be written.
+// usage is a Usage with the flags needed to write it to Consul.
 type usage struct {
 	Usage
 	dirty, gone bool
@@ -109,7 +113,7 @@ func (u *usage) change() gang.Change {
 	return change
 }
 
-// on is the tenant's usage of a day.
+// usageOn returns the tenant's usage on a day, and creates it if necessary.
 func (t *tenant) on(day string) *usage {
 	u := t.days[day]
 	if u == nil {
@@ -120,14 +124,13 @@ func (t *tenant) on(day string) *usage {
 }
 
 const (
-	// usageKept is how long it is known what was used on a day: a month's bill can wait for a while.
+	// usageRetention is how long daily usage is kept. It leaves about a month to bill the previous month.
 	usageKept = 62 * 24 * time.Hour
-	// tidyEvery is how often is looked for what is there for too long.
+	// pruneInterval is how often old usage, deliveries and tenants are removed.
 	tidyEvery = 10 * time.Minute
 )
 
-// tidy forgets what nobody needs any more of tenants: what they used long ago, were told, and those
-// of whom nothing is left.
+// prune removes old usage records, old deliveries, and tenants that have no state left.
 func (d *Desk) tidy() {
 	first := DayOf(d.now.Add(-usageKept))
 	for _, name := range slices.Sorted(maps.Keys(d.tenants)) {
@@ -148,18 +151,18 @@ func (d *Desk) tidy() {
 	}
 }
 
-// LimitError says which limit of its tenant a request meets.
+// LimitError reports that a request exceeds one of its tenant's limits.
 type LimitError struct {
-	// Quota: it is used up, and more comes only with the next day, or with another contract.
+	// Quota is set if a quota or budget is used up, so that retrying helps only on the next day or after an increase.
 	Quota  bool
 	Reason string
-	// After is when it may be tried again.
+	// RetryAfter is how long to wait before retrying.
 	After time.Duration
 }
 
 func (e *LimitError) Error() string { return e.Reason }
 
-// admit holds one more video against the limits.
+// admit checks one more video against the tenant's limits. On success, it takes a token from the rate limiter.
 func (t *tenant) admit(plan *Plan, now time.Time) error {
 	var today Usage
 	if u := t.days[DayOf(now)]; u != nil {
@@ -181,11 +184,11 @@ func (t *tenant) admit(plan *Plan, now time.Time) error {
 	return nil
 }
 
-// Allowance is what is left of the limit of requests.
+// Allowance is the state of a tenant's rate limit.
 type Allowance struct {
-	// Limit is 0 where there is none.
+	// Limit is the number of requests per minute, or 0 if unlimited. Left is the number available now.
 	Limit, Left int
-	// Reset is when all of it is there again.
+	// Reset is the time until the full limit is available again.
 	Reset time.Duration
 }
 

@@ -13,12 +13,12 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Size is that of a picture, in pixels.
+// Size is the size of a frame, in pixels.
 type Size struct{ Width, Height int }
 
 func (s Size) String() string { return fmt.Sprintf("%dx%d", s.Width, s.Height) }
 
-// maxEdge bounds sizes: no model makes larger pictures.
+// maxEdge limits width and height. No model renders larger frames.
 const maxEdge = 8192
 
 // ParseSize reads a size as clients write it, such as "1280x720".
@@ -33,22 +33,23 @@ func ParseSize(text string) (Size, error) {
 	return s, nil
 }
 
-// Measured is how long a model took for videos of one size and length, by the number of GPUs.
+// Measurement holds a model's run times for videos of one size and duration, by GPU count.
 type Measured struct {
 	Size    Size
-	Seconds float64 // of the video
+	Seconds float64 // the video's duration
 	Took    map[int]time.Duration
 }
 
-// work is what a video costs beside the model: its pixels in all frames, up to a factor.
+// work returns a measure of a video's rendering cost that is independent of the model. It is proportional to the
+// number of pixels in all frames.
 func work(s Size, seconds float64) float64 { return float64(s.Width) * float64(s.Height) * seconds }
 
-// Table has what was measured of a model. No formula fits all models: attention makes a video of
-// twice the length take between two and four times as long, and what each further GPU brings
-// depends on both.
+// RunTimeTable holds a model's measured run times. No formula fits all models: because of attention, a video of twice
+// the length takes between two and four times as long, and the gain from each additional GPU depends on both the
+// model and the video.
 type Table []Measured
 
-// Check refuses a table from which no time follows.
+// Check returns an error if the table is empty or has an invalid measurement.
 func (t Table) Check() error {
 	if len(t) == 0 {
 		return fmt.Errorf("no measured run times: add at least one")
@@ -66,8 +67,8 @@ func (t Table) Check() error {
 	return nil
 }
 
-// Expect says how long a video should take, by the number of GPUs: as it was measured, between
-// two that were measured by both, and beyond them as the nearest two have it.
+// Estimate returns a video's expected run time for each measured GPU count. It interpolates between the two nearest
+// measurements, or extrapolates from them outside the measured range.
 func (t Table) Expect(s Size, seconds float64) map[int]time.Duration {
 	points := make(map[int][]point)
 	for _, m := range t {
@@ -95,10 +96,10 @@ func scaled(expected map[int]time.Duration, factor float64) map[int]time.Duratio
 	return expected
 }
 
-// point is work and time, as logarithms: between two points both grow by a constant power.
+// point holds the logarithms of work and run time, so that a straight line between two points is a power law.
 type point struct{ work, took float64 }
 
-// through follows the line through the two points on whose sides, or beside which, the work lies.
+// interpolate evaluates, at work, the line through the two points that surround it, or else the two nearest points.
 func through(known []point, work float64) float64 {
 	slices.SortFunc(known, func(a, b point) int { return cmp.Or(cmp.Compare(a.work, b.work), cmp.Compare(a.took, b.took)) })
 	known = slices.CompactFunc(known, func(a, b point) bool { return a.work == b.work })
@@ -111,8 +112,7 @@ func through(known []point, work float64) float64 {
 	return a.took + (work-a.work)*(b.took-a.took)/(b.work-a.work)
 }
 
-// fewest is the least number of GPUs with which a video is made within a time, or the one with
-// which it is made soonest, where none does.
+// fewestGPUs returns the smallest GPU count that meets the target run time. If none does, it returns the fastest count.
 func fewest(expected map[int]time.Duration, within time.Duration) int {
 	best := 0
 	for _, gpus := range slices.Sorted(maps.Keys(expected)) {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// wan are published times of Wan2.2-A14B on H100s, for 81 frames at 16 a second.
+// wan holds the published run times of Wan2.2-A14B on H100s, for 81 frames at 16 fps.
 var wan = Table{
 	{Size{1280, 720}, 5, map[int]time.Duration{1: 1041500 * time.Millisecond, 4: 288700 * time.Millisecond, 8: 155100 * time.Millisecond}},
 	{Size{832, 480}, 5, map[int]time.Duration{1: 326900 * time.Millisecond, 4: 91700 * time.Millisecond, 8: 51500 * time.Millisecond}},
@@ -24,7 +24,7 @@ func TestExpectedTimes(t *testing.T) {
 	if between <= small || between >= large {
 		t.Errorf("%s is not between %s and %s", between, small, large)
 	}
-	// Twice as long a video takes more than twice as long, and not four times.
+	// A video of twice the length takes between two and four times as long.
 	if longer := wan.Expect(Size{1280, 720}, 10)[8]; longer < 2*155*time.Second || longer > 4*155*time.Second {
 		t.Errorf("10 s take %s", longer)
 	}

@@ -2,8 +2,8 @@ package video
 
 import "slices"
 
-// Upgrade converts a stored record of any release to today's form. Decode and the archive call it,
-// so that no other code meets an old form. It leaves a current record unchanged.
+// Upgrade converts a stored record of any release to the current form. Decode and the archive call it, so that no
+// other code sees an old form. It leaves a current record unchanged.
 func (r *Record) Upgrade() {
 	// Releases up to 0.2 stored no frame rate, and did not pad the frame count.
 	if p := &r.Plan; p.FPS == 0 && p.Seconds > 0 {

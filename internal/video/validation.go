@@ -7,16 +7,16 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Warning names a part of the request that a published video lacks, or a doubt about it. Its message is safe to show to customers.
+// Warning reports that a published video omits part of the request, or may be flawed. Its message is safe to show to customers.
 type Warning struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
 }
 
-// generationWarning stands for the gang's output warning, whose text is meant for operators.
+// generationWarning replaces the gang's output warning, whose text is meant for operators.
 var generationWarning = Warning{Code: "generation_warning", Message: "Its generation reported a problem, so the video may be wrong."}
 
-// warningsOf returns what a video's client is told about the gang that rendered it.
+// warningsOf converts a gang's notices and output warning to warnings for the video's client.
 func warningsOf(g *gang.Status) []Warning {
 	var warnings []Warning
 	for _, notice := range g.Notices {
@@ -37,7 +37,7 @@ type ValidationStatus struct {
 	Outage     Outage
 }
 
-// Outage is a time in which every request to the classifier has failed. The zero value means none.
+// Outage is a period in which every request to the classifier has failed. The zero value means no outage.
 type Outage struct {
 	For   time.Duration
 	Cause string
@@ -54,5 +54,5 @@ func (o Outage) Conditions() []gang.Condition {
 	}}
 }
 
-// ValidationForecast says what a video's validation waits for, and how long the rest of it should take.
+// ValidationForecast returns what a video's validation is waiting for, and its expected remaining time.
 type ValidationForecast func(*Record) (Cause, time.Duration)

@@ -10,7 +10,7 @@ import (
 // name gangs, nodes and domains.
 type Cause string
 
-// The causes.
+// The reasons why a video waits.
 const (
 	CauseModeration    Cause = "checking the request"
 	CauseNotModerated  Cause = "waiting for moderation, which is unavailable"
@@ -33,7 +33,7 @@ const (
 	CauseOutputModeration Cause = "moderating the video"
 )
 
-// causes has the codes that do not simply mean a wait for GPUs.
+// causes maps the scheduler's codes to causes. Codes that are not listed mean an ordinary wait for GPUs.
 var causes = map[gang.Code]Cause{
 	gang.CodeQuota: CauseQuota, gang.CodeBudget: CauseBudget, gang.CodeHeld: CauseHeld, gang.CodeConstraint: CauseNoCapacity,
 	gang.CodeProvisioning: CauseProvisioning, gang.CodeMaintenance: CauseMaintenance, gang.CodeBackoff: CauseInterrupted,
@@ -41,15 +41,15 @@ var causes = map[gang.Code]Cause{
 	gang.CodeNotReconciled: CauseRecovering, gang.CodeBlobStore: CauseRecovering, gang.CodeNodeSuspect: CauseRecovering,
 }
 
-// Wait is what an unfinished video can expect. The zero value says nothing.
+// Wait is the forecast for an unfinished video. The zero value means that nothing is known.
 type Wait struct {
 	Cause Cause
-	// Position is from 1, and 0 once the video has GPUs.
+	// Position is the 1-based queue position, or 0 once the video has GPUs.
 	Position int
-	// Start is when it should begin or continue to render, after any model load, and 0 while it renders.
-	// Start and End are Unix milliseconds, or 0 if unknown.
+	// Start is when rendering should start or resume, after any model load, and is 0 during rendering. End is when
+	// rendering should end. Both are in Unix milliseconds, or 0 if unknown.
 	Start, End int64
-	// Validation is the time that follows End. Once the video is rendered, End includes it instead.
+	// Validation is the expected validation time after End. Once the video is rendered, End includes it instead.
 	Validation time.Duration
 	// GPUs is the size of its gang, or 0 if it has none.
 	GPUs int
@@ -65,7 +65,7 @@ func (w Wait) Ready() int64 {
 	return w.End + w.Validation.Milliseconds()
 }
 
-// At postpones times that have passed, or would in whole seconds.
+// At returns the wait as of now. Times that are less than a second away, or have passed, are postponed.
 func (w Wait) At(now time.Time) Wait {
 	soon := now.Add(time.Second).UnixMilli()
 	if w.Start != 0 && w.Start < soon {
@@ -78,7 +78,7 @@ func (w Wait) At(now time.Time) Wait {
 	return w
 }
 
-// A forecast is uncertain by 1/driftPart of the time that it looks ahead, and at least minDrift.
+// A forecast is uncertain by 1/driftDivisor of the time that it looks ahead, and by at least minDrift.
 const (
 	minDrift  = 2 * time.Second
 	driftPart = 20
@@ -88,7 +88,7 @@ func drift(at int64, now time.Time) int64 {
 	return max(minDrift.Milliseconds(), (at-now.UnixMilli())/driftPart)
 }
 
-// Differs reports whether a client that knows an earlier wait should be told this one.
+// Differs reports whether w differs enough from an earlier wait to notify the client.
 func (w Wait) Differs(earlier Wait, now time.Time) bool {
 	return w.Cause != earlier.Cause || w.Position != earlier.Position || w.AtRisk != earlier.AtRisk ||
 		max(w.Start-earlier.Start, earlier.Start-w.Start) > drift(w.Start, now)

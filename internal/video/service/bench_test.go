@@ -27,13 +27,12 @@ import (
 	"github.com/gangd/gangd/internal/video/validation"
 )
 
-// bench is a cluster's agents, of which one leads, with stand-ins around them that fail and hang as
-// they are told; but for the blob store, which is a real one. A gang runs for a second, and makes a
-// file in which its prompt is written.
+// harness runs the service as a cluster's leader, and fakes its dependencies, whose calls can be made to fail or
+// hang. Only the blob store is real. A fake gang runs for a second, and outputs a file that contains its prompt.
 type bench struct {
 	inspectErr   error
 	webhooksOnly bool
-	// indexed, if set, replaces the bench's own archive.
+	// indexed, if set, replaces the fake archive.
 	indexed *archive.Videos
 
 	t     *testing.T
@@ -42,7 +41,7 @@ type bench struct {
 
 	mu     sync.Mutex
 	desk   video.Config
-	studio *Studio // of the agent that leads
+	studio *Studio // on the current leader
 	held   *benchTerm
 	terms  uint64
 	// downSince is the start of the classifier's outage.
@@ -50,27 +49,27 @@ type bench struct {
 
 	kv      map[string][]byte
 	commits int
-	hold    chan struct{} // commits wait while it is set
+	hold    chan struct{} // if set, commits block until it is closed
 	refuse  string        // the next commit that writes this key fails
-	endAt   int           // the commit with which the term ends: before it takes effect, or after
+	endAt   int           // the commit at which leadership is lost; see loseAfterWrite
 	after   bool
 
 	calls   []string
-	hangs   map[string]bool // calls that have no answer
-	fails   map[string]int  // calls that fail so often
+	hangs   map[string]bool // calls that never return
+	fails   map[string]int  // how many more times each call fails
 	gangs   map[gang.ID]*gang.Status
-	left    map[gang.ID]bool // gangs that have left Consul
+	left    map[gang.ID]bool // gangs that have moved from Consul to the archive
 	archive map[video.ID]video.Record
-	old     int      // looks that the archive takes until all is gone that is to go
-	heard   []string // events, as they were delivered
+	old     int      // Expire calls needed to remove all expired videos
+	heard   []string // webhook events, in order of delivery
 
 	subscribers []string
-	endings     []gang.Ending // that wait to be announced
+	endings     []gang.Ending // not yet announced
 	ended       chan struct{}
 
-	prospect gang.Prospect // of every gang
+	prospect gang.Prospect // returned for every gang
 	opening  gang.Opening
-	maxGPUs  int // of a gang, if set
+	maxGPUs  int // per gang, if set
 
 	nodes            []validation.Node
 	faults, warnings []media.Fault
@@ -103,7 +102,7 @@ var catalog = video.Catalog{Default: "m", Models: []video.Model{{
 	Tiers:    []video.Tier{{Name: "production", Within: 10 * time.Second}, {Name: "interactive", Within: 10 * time.Second}},
 }}}
 
-// inBubble has agents lead in virtual time, one after another, until f returns.
+// runService calls f in virtual time, while agents take turns as the leader.
 func inBubble(t *testing.T, f func(ctx context.Context, b *bench)) { inBubbleWith(t, nil, f) }
 
 func inBubbleWith(t *testing.T, change func(b *bench), f func(ctx context.Context, b *bench)) {
@@ -128,7 +127,7 @@ func inBubbleWith(t *testing.T, change func(b *bench), f func(ctx context.Contex
 	})
 }
 
-// elect has an agent lead that knows nothing but what is written.
+// elect starts a term with a new service, which knows only the committed records.
 func (b *bench) elect() (*Studio, *benchTerm) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -174,7 +173,7 @@ func (b *bench) set(f func()) {
 	f()
 }
 
-// call notes a call, which hangs or fails if it is to.
+// call records a call to a fake, and hangs or fails if the test has configured that.
 func (b *bench) call(ctx context.Context, what string) error {
 	b.mu.Lock()
 	b.calls = append(b.calls, what)
@@ -214,7 +213,7 @@ func (b *bench) kept(id video.ID) (is bool) {
 	return is
 }
 
-// leads says how many terms there were.
+// termCount returns the number of terms so far.
 func (b *bench) leads() (terms uint64) {
 	b.set(func() { terms = b.terms })
 	return terms
@@ -317,7 +316,7 @@ func (b *bench) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, e
 	return []gang.Status{*g}, nil
 }
 
-// made ends a gang with what it has made; one that is to hang runs on.
+// finishGang makes a gang succeed with an output file, unless the gang is configured to hang.
 func (b *bench) made(id gang.ID, prompt string) {
 	result, err := b.blobs.PutContent(context.Background(), gang.ResultPrefix(id), strings.NewReader(prompt), ".mp4", "video/mp4")
 	b.set(func() {
@@ -478,7 +477,7 @@ func (b *bench) Expire(ctx context.Context, _ time.Time) (more bool, err error) 
 	return more, err
 }
 
-// until waits, in virtual time, for something that is to be soon.
+// until waits up to a minute of virtual time for a condition.
 func (b *bench) until(what string, is func() bool) {
 	b.t.Helper()
 	for range 600 {
@@ -491,7 +490,7 @@ func (b *bench) until(what string, is func() bool) {
 	b.set(func() { b.t.Fatalf("not within a minute: %s\n%s", what, b.log.String()) })
 }
 
-// sees is until for what the stand-ins know.
+// untilLocked is like until, but evaluates the condition with the fakes' mutex held.
 func (b *bench) sees(what string, is func() bool) {
 	b.t.Helper()
 	b.until(what, func() (yes bool) {
@@ -500,12 +499,12 @@ func (b *bench) sees(what string, is func() bool) {
 	})
 }
 
-// sea is a request for a video.
+// submission returns a request for a video, with the prompt as its idempotency key.
 func sea(prompt string) video.Ask {
 	return video.Ask{Tenant: "a", Key: prompt, Request: video.Request{Prompt: prompt, Webhook: "https://a.example"}}
 }
 
-// ask asks for a video, again where nobody leads, or it is not known what became of it.
+// create creates a video. It retries while there is no leader, or the outcome is unknown.
 func (b *bench) ask(ctx context.Context, ask video.Ask) (v video.View) {
 	b.t.Helper()
 	b.until("a video is accepted", func() bool {
@@ -522,13 +521,13 @@ func (b *bench) ask(ctx context.Context, ask video.Ask) (v video.View) {
 func (b *bench) becomes(ctx context.Context, id video.ID, want video.State) (v video.View) {
 	b.t.Helper()
 	b.until(fmt.Sprintf("%s is %s", id, want), func() bool {
-		v, _ = b.leader().Video(ctx, id) // nobody may lead
+		v, _ = b.leader().Video(ctx, id) // there may be no leader
 		return v.State == want
 	})
 	return v
 }
 
-// stored lists the files of a video: what it began with, and what was made.
+// stored returns the blob store keys of a video's inputs and outputs.
 func (b *bench) stored(id video.ID) []string {
 	b.t.Helper()
 	made, err := b.blobs.Keys(b.t.Context(), gang.ResultPrefix(id.GangID()))

@@ -1,7 +1,9 @@
-// Package service is the I/O loop around internal/video's state machine. On the leader,
-// it commits the machine's records and then performs its actions. A video's gang goes to
-// the coordinator like any other; moderation, the blob store and the receivers of
-// webhooks may take as long as they like, and hold up nobody but their own video.
+// Package service runs the state machine of package video on the leader, and does its I/O. For each step, it commits
+// the records to Consul, performs the actions, and feeds their results back as inputs. Start with service.go, which
+// has the loop, and tasks.go, which performs the actions.
 //
-// It delivers the webhook events of other gangs too, and therefore also runs on a cluster without videos.
+// A video's gang goes to the coordinator like any other. Slow calls run in a worker pool, so a stalled classifier,
+// blob store or webhook receiver delays only the videos that need it.
+//
+// The service also delivers the webhook events of other gangs, and therefore runs on a cluster without videos too.
 package service

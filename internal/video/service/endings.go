@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// maxEndings are announced together, and announceEvery is the least time between two such rounds.
+	// maxEndings limits the endings announced in one round, and announceInterval is the minimum time between rounds.
 	maxEndings    = 256
 	announceEvery = 200 * time.Millisecond
 )
@@ -20,7 +20,7 @@ const (
 type Endings interface {
 	// Subscribe selects the tenants whose endings are listed from now on.
 	Subscribe(ctx context.Context, tenants []string) error
-	// AwaitEndings returns the same endings until they are Announced.
+	// AwaitEndings blocks until there are endings. It returns the same ones until they are passed to Announced.
 	AwaitEndings(ctx context.Context, limit int) ([]gang.Ending, error)
 	Announced(ctx context.Context, ids []gang.ID) error
 }
@@ -33,7 +33,7 @@ func (s *Studio) Subscribers(ctx context.Context) ([]string, error) {
 	}
 	var endpoints []*video.Endpoint
 	for _, kv := range records {
-		if e, err := video.DecodeEndpoint(kv.Key, kv.Value); err == nil { // load logs the others
+		if e, err := video.DecodeEndpoint(kv.Key, kv.Value); err == nil { // load logs corrupt records
 			endpoints = append(endpoints, e)
 		}
 	}
@@ -52,8 +52,8 @@ func (s *Studio) announce(t *term) {
 	}
 }
 
-// announceSome releases endings only once their deliveries are durable. After a failover in between,
-// the next leader announces them again, with the same event IDs.
+// announceBatch announces one batch of endings, and releases them only once their deliveries are durable. After a
+// failover in between, the next leader announces them again, with the same event IDs.
 func (s *Studio) announceSome(t *term) error {
 	endings, err := s.cfg.Endings.AwaitEndings(t.ctx, maxEndings)
 	if err != nil {

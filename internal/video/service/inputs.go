@@ -95,7 +95,7 @@ func (s *Studio) review(ctx context.Context, a video.Review) (video.Verdict, err
 		earlier := verdict.Scores
 		verdict, err = reviewPair("", new(a.Request.Images[name]))
 		verdict.Image = verdict.Flagged
-		for category, score := range verdict.Scores { // no categories are added, because their number bounds the record
+		for category, score := range verdict.Scores { // adding categories would break the limit on the record's size
 			verdict.Scores[category] = max(score, earlier[category])
 		}
 	}

@@ -15,9 +15,9 @@ import (
 type Index interface {
 	// List returns the videos that follow want.AfterSeq. Unless until is 0, it ends before that Seq.
 	List(ctx context.Context, want video.Selection, until uint64) (video.ArchivePage, error)
-	// MarkDeleted keeps an archived video's place in lists, and its idempotency key, for a day.
+	// MarkDeleted keeps a deleted video's list position and idempotency key for a day.
 	MarkDeleted(ctx context.Context, r *video.Record) error
-	// DeletedSeq returns that place, or an error that wraps video.ErrNotFound. tenant may be empty.
+	// DeletedSeq returns a deleted video's list position, or an error that wraps video.ErrNotFound. tenant may be empty.
 	DeletedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error)
 }
 
@@ -86,7 +86,7 @@ func mergePages(want video.Selection, page video.Page, archived video.ArchivePag
 	return page
 }
 
-// archivedSeq returns the place in lists of a video that is archived, or was deleted from the archive.
+// archivedSeq returns the list position of a video that is archived, or was deleted from the archive.
 func (s *Studio) archivedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error) {
 	r, err := s.archived(ctx, id)
 	if errors.Is(err, video.ErrNotFound) || err == nil && tenant != "" && r.Tenant != tenant {
@@ -115,7 +115,7 @@ func (s *Studio) deletedSeq(ctx context.Context, id video.ID, tenant string) (ui
 	return seq, err
 }
 
-// checkNotDeleted keeps the idempotency key of a video taken after its deletion from the archive.
+// checkNotDeleted returns video.ErrKeyTaken if the ID belongs to a video that was recently deleted from the archive.
 func (s *Studio) checkNotDeleted(ctx context.Context, id video.ID) error {
 	known, err := read(ctx, s, func(d *video.Desk) (bool, error) { return d.Knows(id), nil })
 	if known || err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics are a studio's.
+// Metrics holds the video service's Prometheus metrics.
 type Metrics struct {
 	accepted, faults  prometheus.Counter
 	decodes, warnings *prometheus.CounterVec
@@ -14,7 +14,7 @@ type Metrics struct {
 	validationTime    *prometheus.HistogramVec
 }
 
-// NewMetrics makes them; Register shows them.
+// NewMetrics creates the metrics. Register exposes them.
 func NewMetrics() *Metrics {
 	return &Metrics{
 		accepted: prometheus.NewCounter(prometheus.CounterOpts{Name: "gangd_videos_accepted_total", Help: "Video requests accepted."}),
@@ -29,7 +29,7 @@ func NewMetrics() *Metrics {
 	}
 }
 
-// Register adds them to a registry.
+// Register adds the metrics to a registry.
 func (m *Metrics) Register(r prometheus.Registerer) error {
 	return errors.Join(r.Register(m.accepted), r.Register(m.faults), r.Register(m.decodes), r.Register(m.warnings), r.Register(m.validating), r.Register(m.validationTime))
 }

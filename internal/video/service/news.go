@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// lookEvery is the least pause between two looks at the gangs that have changed.
+	// pollInterval is the minimum time between two status queries for changed gangs.
 	lookEvery = 200 * time.Millisecond
-	// maxLook gangs are looked at together: the scheduler's loop has to spare the time.
+	// maxPollBatch limits the gangs in one query, because the query occupies the scheduler's loop.
 	maxLook = 256
 )
 
-// news are the videos whose gangs have changed since they were last looked at.
+// changeSet holds the videos whose gangs have changed since their status was last read. It is safe for concurrent use.
 type news struct {
 	mu   sync.Mutex
 	of   map[video.ID]bool
@@ -40,7 +40,7 @@ func (n *news) take(most int) []video.ID {
 	var out []video.ID
 	for id := range n.of {
 		if len(out) == most {
-			select { // there are more
+			select { // signal that more remain
 			case n.some <- struct{}{}:
 			default:
 			}
@@ -52,14 +52,14 @@ func (n *news) take(most int) []video.ID {
 	return out
 }
 
-// GangChanged is told of each gang that has. It does not wait.
+// GangChanged notifies the service that a gang has changed. It does not block.
 func (s *Studio) GangChanged(id gang.ID) {
 	if v, is := video.OfGang(id); is {
 		s.news.add(v)
 	}
 }
 
-// follow tells the desk how the gangs of its videos stand.
+// watchGangs reports the status of changed gangs to the state machine, until the term ends.
 func (s *Studio) follow(t *term) {
 	for {
 		select {
@@ -68,7 +68,7 @@ func (s *Studio) follow(t *term) {
 			return
 		}
 		changed := s.news.take(maxLook)
-		if err := s.look(t, changed); err != nil { // another time it is told
+		if err := s.look(t, changed); err != nil { // retry in the next round
 			for _, id := range changed {
 				s.news.add(id)
 			}
@@ -103,7 +103,8 @@ func (s *Studio) look(t *term, changed []video.ID) error {
 	return nil
 }
 
-// lookUp finds a gang that has left Consul, in the archive: no other is to wait for that.
+// lookUpGang finds a gang that may have moved from Consul to the archive. It runs as a task, so that a slow archive
+// does not delay the updates of other gangs.
 func (s *Studio) lookUp(ctx context.Context, id gang.ID, of video.ID) video.Input {
 	g, err := s.cfg.Gangs.Gang(ctx, id)
 	switch {

@@ -7,12 +7,12 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// Pinner fixes the version of a gang's weights, which stays in the registry at least until release.
+// Pinner pins a gang to a version of its weights. That version stays in the registry at least until release is called.
 type Pinner interface {
 	Pin(ctx context.Context, spec *gang.Spec, image string) (release func(), err error)
 }
 
-// pin leaves the image to the submission of the gang, which reads the template.
+// pin pins the video's weights. The container image is pinned later, when the gang is submitted and its template is read.
 func (s *Studio) pin(ctx context.Context, r *video.Record) (release func(), err error) {
 	if s.cfg.Pinner == nil {
 		return func() {}, nil
@@ -20,7 +20,7 @@ func (s *Studio) pin(ctx context.Context, r *video.Record) (release func(), err 
 	return s.cfg.Pinner.Pin(ctx, &r.Plan.Gang, "")
 }
 
-// Pinned counts the unfinished videos of a version.
+// Pinned counts the unfinished videos that use the weights with the given digest.
 func (s *Studio) Pinned(ctx context.Context, digest string) (int, error) {
 	return read(ctx, s, func(d *video.Desk) (int, error) { return d.Pinned(digest), nil })
 }

@@ -10,25 +10,26 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// kind of task; each has its own workers, so that none waits for another kind.
+// taskKind is a class of task. Each kind has its own workers, so that a slow kind does not block the others.
 type kind int
 
 const (
 	reviews kind = iota
 	starts
-	stops       // wait for nothing but the scheduler: who cancels wants that at once
-	validations // wait in queues of their own, by rank
+	stops       // separate from submissions, so that cancellation is prompt
+	validations // unlimited here, because they wait in their own priority queues
 	lookups
 	blobs
 	mail
 	kinds
 )
 
-// workers are how many tasks of a kind are done at one time.
+// workers is the maximum number of concurrent tasks of each kind.
 var workers = [kinds]int{reviews: 64, starts: 32, stops: 32, validations: math.MaxInt, lookups: 32, blobs: 32, mail: 512}
 
-// pool does tasks beside the desk: those of one video one after another. What waits is bounded by
-// the videos that there are.
+// pool runs slow tasks outside the state machine's loop. Its queues have no limit, because the number of videos bounds them.
+//
+// Invariant: at most one task per video runs at a time, and at most workers[k] tasks of kind k.
 type pool struct {
 	ctx  context.Context
 	done sync.WaitGroup
@@ -41,7 +42,7 @@ type pool struct {
 
 type task struct {
 	kind  kind
-	video video.ID // empty where the order does not matter
+	video video.ID // empty if the task need not be serialized with others
 	do    func(context.Context)
 }
 
@@ -54,7 +55,7 @@ func (p *pool) add(t task) {
 	p.start(t.kind)
 }
 
-// start begins what may begin of a kind. The caller holds mu.
+// start launches the waiting tasks of a kind, while it has free workers and their videos are idle. The caller holds mu.
 func (p *pool) start(k kind) {
 	for p.running[k] < workers[k] && p.ctx.Err() == nil {
 		i := slices.IndexFunc(p.waiting[k], func(t task) bool { return !p.busy[t.video] })
@@ -63,7 +64,7 @@ func (p *pool) start(k kind) {
 		}
 		all := p.waiting[k]
 		t := all[i]
-		copy(all[1:], all[:i]) // there may be very many behind it, and are few before it
+		copy(all[1:], all[:i]) // shift the few tasks before it, rather than the many after it
 		p.waiting[k] = all[1:]
 		all[0] = task{}
 		p.running[k]++
@@ -82,13 +83,13 @@ func (p *pool) ended(t task) {
 	defer p.mu.Unlock()
 	p.running[t.kind]--
 	delete(p.busy, t.video)
-	for k := range kinds { // one of another kind may have waited for this video
+	for k := range kinds { // a task of another kind may have been waiting for this video
 		p.start(k)
 	}
 }
 
-// wait returns once all tasks have ended, or with false after a time: none whose context has ended
-// may change anything, and what does not heed that is not to keep this agent from leading again.
+// wait blocks until all tasks have returned, and returns false if the timeout passes first. A task must change
+// nothing once its context has ended, and one that ignores its context must not keep this agent from leading again.
 func (p *pool) wait(limit time.Duration) bool {
 	ended := make(chan struct{})
 	go func() {

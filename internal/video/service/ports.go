@@ -9,36 +9,36 @@ import (
 	"github.com/gangd/gangd/internal/video/moderation"
 )
 
-// KV is a record as it lies in Consul, its key below gangd's prefix.
+// KV is a raw Consul record. Key is relative to gangd's prefix.
 type KV struct {
 	Key   string
 	Value []byte
 }
 
-// Records reads what an earlier leader left.
+// Records loads stored records from Consul.
 type Records interface {
 	Load(ctx context.Context, prefix string) ([]KV, error)
 }
 
-// Term is the time in which this agent leads.
+// Term is one period of this agent's leadership.
 type Term interface {
 	Fence() gang.Fence
 	// SealKey is the cluster's secret, the same in all terms.
 	SealKey() gang.SealKey
-	// Commit makes batches durable, in order; without any it makes sure that this agent leads.
+	// Commit makes batches durable, in order. With no batches, it only verifies that this agent is still the leader.
 	Commit(ctx context.Context, batches []gang.Batch) (committed int, err error)
 	Lost() <-chan struct{}
 }
 
-// Gangs are the scheduler's.
+// Gangs is the service's interface to the scheduler.
 type Gangs interface {
 	Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error)
 	Cancel(ctx context.Context, id gang.ID) (gang.Status, error)
-	// OverBudget says which budget a tenant has used up, or returns "".
+	// OverBudget returns the budget that a tenant has used up, or "".
 	OverBudget(ctx context.Context, tenant string) (string, error)
 	// Redact removes the prompt and inputs from a gang that has ended, if it exists.
 	Redact(ctx context.Context, id gang.ID) error
-	// Gang finds one wherever it is kept; Statuses those that live, or ended lately.
+	// Gang finds a gang in Consul or in the archive. Statuses finds only live and recently ended gangs.
 	Gang(ctx context.Context, id gang.ID) (gang.Status, error)
 	Statuses(ctx context.Context, ids []gang.ID) ([]gang.Status, error)
 	Prospects(ctx context.Context, in gang.Inquiry) (gang.Prospects, error)
@@ -46,31 +46,31 @@ type Gangs interface {
 	RefusedSizes(ctx context.Context, specs []gang.Spec) ([]gang.SizeRefusal, error)
 }
 
-// Reviewer moderates. Its errors that wrap video.ErrNotModerated say that it cannot tell now.
+// Reviewer moderates requests and outputs. An error that wraps video.ErrNotModerated means that it is unavailable.
 type Reviewer interface {
-	// NormalizeImage returns what is stored, moderated and given to the runner for a video of that
-	// size. If the image is at fault, the error is a *gang.RefusedError.
+	// NormalizeImage converts an upload to the image that is stored, moderated and given to the runner, for a video
+	// of the given size. If the upload is invalid, the error is a *gang.RefusedError.
 	NormalizeImage(ctx context.Context, content []byte, size video.Size) (normalized []byte, contentType string, err error)
 	// PromptText returns the text to pass to Prompt.
 	PromptText(tenant, prompt, negative string) string
-	// Prompt looks at what a video is asked for with; the image may be empty.
+	// Prompt moderates a request's text and image. The image may be empty.
 	Prompt(ctx context.Context, tenant, text string, image []byte) (video.Verdict, error)
 	Frames(ctx context.Context, tenant string, frames *moderation.Frames) (video.Verdict, error)
 	Outage() video.Outage
 }
 
-// Mailer delivers events.
+// Sender delivers webhook events.
 type Mailer interface {
 	Send(ctx context.Context, send video.Send) video.SendResult
 }
 
-// Archive keeps videos that have ended when Consul no longer does.
+// Archive stores the finished videos that have been removed from Consul.
 type Archive interface {
 	Keep(ctx context.Context, r video.Record) error
-	// Find returns a video; its error wraps video.ErrNotFound where there is none.
+	// Find returns a video, or an error that wraps video.ErrNotFound.
 	Find(ctx context.Context, id video.ID) (video.Record, error)
-	// Remove takes one away with its files, Expire those that ended before a time: some of them, and
-	// it says whether there may be more.
+	// Remove deletes a video and its files. Expire does that for a batch of the videos that ended before a time, and
+	// reports whether more may remain.
 	Remove(ctx context.Context, r *video.Record) error
 	Expire(ctx context.Context, before time.Time) (more bool, err error)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// phase is a step of validation. They are in order.
+// phase is a step of validation. The constants are in the order in which the steps occur.
 type phase int
 
 const (
@@ -32,18 +32,18 @@ var phases = [...]struct {
 }
 
 const (
-	// startupPixels take as long to decode as a decoder takes to start.
+	// startupPixels expresses a decoder's startup time as the number of pixels that it could decode in that time.
 	startupPixels = 30e6
-	// assumedPixelTime is in nanoseconds, until it is measured.
+	// assumedPixelTime is the decoding time per pixel, in nanoseconds, that is assumed until one has been measured.
 	assumedPixelTime = 5
 )
 
 func pixelsOf(p *video.Plan) float64 {
-	size, _ := video.ParseSize(p.Size) // validate reports an error
+	size, _ := video.ParseSize(p.Size) // validate reports an invalid size
 	return startupPixels + float64(size.Width*size.Height*p.Frames)
 }
 
-// progress is that of one validation. The tracker guards phase and since.
+// progress is the state of one video's validation. The tracker's mutex guards phase and since.
 type progress struct {
 	rank   priority.Rank
 	began  time.Time
@@ -53,7 +53,7 @@ type progress struct {
 	since  time.Time
 }
 
-// tracker follows the validations in progress, and learns how long they take.
+// tracker holds the validations in progress, and moving averages of how long their phases take.
 type tracker struct {
 	gauge *prometheus.GaugeVec
 
@@ -101,14 +101,14 @@ func (t *tracker) enter(v *progress, next phase) {
 	t.count(v, 1)
 }
 
-// decodeTime is the longer of the measured and the assumed time.
+// decodeTime returns a video's expected decoding time, at the measured or the assumed speed, whichever is slower.
 func (t *tracker) decodeTime(v *progress) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return time.Duration(max(t.pixelTime, assumedPixelTime) * v.pixels)
 }
 
-// remove ends and forgets a validation. If v is nil, it is the video's current one, if any.
+// remove cancels a validation and stops tracking it. If v is nil, it removes the video's current validation, if any.
 func (t *tracker) remove(id video.ID, v *progress) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -145,7 +145,8 @@ func (s *Studio) Validation() video.ValidationStatus {
 	return status
 }
 
-// forecastValidation implements video.ValidationForecast. A video that is not rendered yet is assumed to meet today's queues.
+// forecastValidation implements video.ValidationForecast. For a video that is not rendered yet, it assumes that the
+// queues keep their current length.
 func (s *Studio) forecastValidation(r *video.Record) (cause video.Cause, left time.Duration) {
 	t := s.validations
 	t.mu.Lock()
@@ -163,7 +164,7 @@ func (s *Studio) forecastValidation(r *video.Record) (cause video.Cause, left ti
 		left += d
 	}
 	if outage := s.settings.Load().Review.Outage(); outage.Cause != "" && v.phase < storing {
-		return video.CauseNotModerated, left + outage.For // assumed to last as long again
+		return video.CauseNotModerated, left + outage.For // assume that the outage is half over
 	}
 	return phases[v.phase].cause, left
 }

@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// Requests share the scheduler's answers for at most maxSizeChecks offers, for sizeCheckLasts.
+	// The scheduler's responses are cached for sizeCheckTTL, for at most maxSizeChecks offers.
 	maxSizeChecks  = 4096
 	sizeCheckLasts = 5 * time.Second
-	// sizeCheckWithin is how long a request waits for that answer before it does without.
+	// sizeCheckTimeout is how long a request waits for the scheduler's response before it continues without one.
 	sizeCheckWithin = time.Second
 )
 
-// offer is what decides the GPU counts with which a video can run.
+// offer is the cache key of a size check. It holds everything that decides which GPU counts a video can use.
 type offer struct {
 	model        *video.Model // a reload replaces it
 	tenant, tier string
@@ -40,7 +40,8 @@ func (s *Studio) Estimate(ctx context.Context, tenant string, r *video.Request) 
 	return catalog.PlanWithout(r, refused)
 }
 
-// refusedSizes returns nothing if the scheduler cannot tell, as when Nomad is down. Videos are then accepted, and wait.
+// refusedSizes returns the GPU counts that the scheduler refuses for an offer. It returns nil if the scheduler cannot
+// tell, as when Nomad is down. Videos are then accepted, and wait.
 func (s *Studio) refusedSizes(ctx context.Context, o offer) []gang.SizeRefusal {
 	ctx, cancel := context.WithTimeout(ctx, sizeCheckWithin)
 	defer cancel()

@@ -66,6 +66,6 @@ func TestEstimate_RefusesAModelThatCannotRun(t *testing.T) {
 func TestEstimate_DoesWithoutASchedulerThatHangs(t *testing.T) {
 	inBubbleWith(t, func(b *bench) { b.hangs["sizes"] = true }, func(ctx context.Context, b *bench) {
 		b.becomes(ctx, b.ask(ctx, sea("a boat")).ID, video.Succeeded)
-		time.Sleep(sizeCheckLasts) // ends the abandoned call
+		time.Sleep(sizeCheckLasts) // lets the abandoned call end
 	})
 }

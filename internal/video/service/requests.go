@@ -14,15 +14,14 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// takenWithin is how long a request waits for the desk, when nothing is done for it yet.
+// enqueueTimeout is how long a request waits for the loop to take it. A request that times out has had no effect.
 const takenWithin = 2 * time.Second
 
-// findWithin is how long a request waits for the archive, and for an image to be removed again.
+// storeTimeout limits a request's wait for an archive lookup, an image's removal or a gang's redaction.
 const findWithin = 5 * time.Second
 
-// Create accepts a video, and returns once that is durable.
-// Errors are refusals (*gang.RefusedError), *video.LimitError, or wrap video.ErrKeyTaken,
-// gang.ErrOverloaded, gang.ErrNotLeading.
+// Create accepts a video, and returns once it is durable. An error is a *gang.RefusedError or a *video.LimitError, or
+// wraps video.ErrKeyTaken, gang.ErrOverloaded or gang.ErrNotLeading.
 func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, receipt video.Receipt, err error) {
 	t, err := s.leading()
 	if err != nil {
@@ -59,13 +58,13 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 	switch {
 	case err == nil && !a.Replayed:
 		s.cfg.Metrics.accepted.Inc()
-	case !errors.Is(err, gang.ErrOutcomeUnknown) && ctx.Err() == nil: // else there may be a video
+	case !errors.Is(err, gang.ErrOutcomeUnknown) && ctx.Err() == nil: // otherwise the video may exist, and need its images
 		s.dropImages(ctx, r)
 	}
 	return a.Video, video.Receipt{Replayed: a.Replayed, Allowance: a.Allowance}, err
 }
 
-// record returns a new video with its plan.
+// newRecord returns the record of a new video, with its ID, plan and seed.
 func (s *Studio) record(ctx context.Context, t *term, ask video.Ask) (*video.Record, error) {
 	r := &video.Record{Tenant: ask.Tenant, Request: ask.WithImages()}
 	plan, err := s.Estimate(ctx, ask.Tenant, &r.Request)
@@ -94,7 +93,7 @@ func (s *Studio) record(ctx context.Context, t *term, ask video.Ask) (*video.Rec
 	return r, nil
 }
 
-// archivedUnder looks for a video whose key was used so long ago that Consul has it no longer.
+// findArchivedReplay returns the archived video that has the request's idempotency key, if there is one.
 func (s *Studio) archivedUnder(ctx context.Context, r *video.Record) (v video.View, found bool, err error) {
 	before, err := s.archived(ctx, r.ID)
 	switch {
@@ -108,8 +107,8 @@ func (s *Studio) archivedUnder(ctx context.Context, r *video.Record) (v video.Vi
 	return video.View{Record: before, Step: before.StepsDone, Steps: before.StepsTotal}, true, nil
 }
 
-// archived finds a video that Consul has no longer. One that is deleted may be there for a little
-// longer, and is not found.
+// findArchived returns a video that is in the archive and not in Consul. If Consul has the video, it returns
+// video.ErrNotFound, because a deleted video can stay in the archive for a short time.
 func (s *Studio) archived(ctx context.Context, id video.ID) (video.Record, error) {
 	known, err := read(ctx, s, func(d *video.Desk) (bool, error) { return d.Knows(id), nil })
 	if err != nil {
@@ -127,14 +126,14 @@ func (s *Studio) archived(ctx context.Context, id video.ID) (video.Record, error
 	return r, err
 }
 
-// Cancel ends a video. Replayed: that was ordered before. The error wraps video.ErrNotFound, or
-// video.ErrEnded where it is too late.
+// Cancel cancels a video. replayed is true if cancellation had already been requested. The error wraps
+// video.ErrNotFound, or video.ErrEnded if it is too late.
 func (s *Studio) Cancel(ctx context.Context, id video.ID) (v video.View, replayed bool, err error) {
 	a, err := s.ask(ctx, func(reply int) video.Input { return video.Cancel{ID: id, Reply: reply} })
 	return a.Video, a.Replayed, err
 }
 
-// Delete has a video forgotten, wherever it is kept.
+// Delete deletes a video from Consul or from the archive.
 func (s *Studio) Delete(ctx context.Context, id video.ID) error {
 	a, err := s.ask(ctx, func(reply int) video.Input { return video.Delete{ID: id, Reply: reply} })
 	if err == nil && a.Video.State.Terminal() {
@@ -159,10 +158,10 @@ func (s *Studio) Delete(ctx context.Context, id video.ID) error {
 	return s.cfg.Archive.Remove(ctx, &r)
 }
 
-// Catalog is what may be asked for.
+// Catalog returns the current model catalog.
 func (s *Studio) Catalog() *video.Catalog { return &s.settings.Load().Catalog }
 
-// Video returns one, wherever it is kept.
+// Video returns a video from Consul or from the archive.
 func (s *Studio) Video(ctx context.Context, id video.ID) (video.View, error) {
 	v, err := read(ctx, s, func(d *video.Desk) (video.View, error) { return d.View(id) })
 	if errors.Is(err, video.ErrNotFound) {
@@ -173,7 +172,7 @@ func (s *Studio) Video(ctx context.Context, id video.ID) (video.View, error) {
 	return v, err
 }
 
-// Usage returns a tenant's statement.
+// Usage returns a tenant's daily usage and limits.
 func (s *Studio) Usage(ctx context.Context, tenant string) (video.Statement, error) {
 	return read(ctx, s, func(d *video.Desk) (video.Statement, error) {
 		days, limits := d.UsageOf(tenant)
@@ -181,7 +180,7 @@ func (s *Studio) Usage(ctx context.Context, tenant string) (video.Statement, err
 	})
 }
 
-// SignLink proves a link to a file of a video.
+// SignLink returns the signature of a download link for one file of a video.
 func (s *Studio) SignLink(id video.ID, variant string, expires int64) (string, error) {
 	t, err := s.leading()
 	if err != nil {
@@ -190,7 +189,7 @@ func (s *Studio) SignLink(id video.ID, variant string, expires int64) (string, e
 	return video.SignLink(t.held.SealKey(), id, variant, expires), nil
 }
 
-// Open reads a file of a video, from any offset. Its error wraps video.ErrNotFound where it is gone.
+// Open returns a seekable reader for one of a video's files. The error wraps video.ErrNotFound if the file is gone.
 func (s *Studio) Open(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, error) {
 	r, err := s.cfg.Blobs.Open(ctx, a.Key)
 	if errors.Is(err, blob.ErrNotFound) {
@@ -199,12 +198,12 @@ func (s *Studio) Open(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, 
 	return r, err
 }
 
-// Watch returns a channel that has something whenever the video has changed.
+// Watch returns a channel that is signaled whenever the video changes, and a function that stops the watch.
 func (s *Studio) Watch(id video.ID) (changed <-chan struct{}, forget func(), err error) {
 	return s.watchers.Add(id)
 }
 
-// ask sends an input that is answered.
+// call sends a request to the state machine of the current term, and waits for the response.
 func (s *Studio) ask(ctx context.Context, in func(reply int) video.Input) (video.Answer, error) {
 	t, err := s.leading()
 	if err != nil {
@@ -242,7 +241,7 @@ func (s *Studio) request(ctx context.Context, t *term, in func(reply int) video.
 	}
 }
 
-// read asks the desk something, with what is durable.
+// read runs a query on the loop's goroutine between two steps, so that it sees only committed state.
 func read[T any](ctx context.Context, s *Studio, look func(*video.Desk) (T, error)) (T, error) {
 	t, err := s.leading()
 	if err != nil {

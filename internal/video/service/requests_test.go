@@ -98,8 +98,7 @@ func TestMoreRequestsThanMayWait(t *testing.T) {
 	})
 }
 
-// Nothing stays of the image of a request that no video came of, and that of a video does, whoever
-// asks again for it.
+// A refused request leaves no image behind, and a retry does not remove the image of the accepted video.
 func TestImagesOfRequestsThatAreNotAccepted(t *testing.T) {
 	inBubbleWith(t, func(b *bench) { b.desk.Limits = map[string]video.Limits{"": {Live: 1}} }, func(ctx context.Context, b *bench) {
 		b.set(func() { b.hangs["run a calm sea"] = true })
@@ -168,7 +167,7 @@ func TestADeletedVideoLeavesNothing(t *testing.T) {
 			ask.Image = []byte("a picture")
 			v := b.becomes(ctx, b.ask(ctx, ask).ID, video.Succeeded)
 			b.set(func() {
-				if archived { // but still in Consul: the agent died between the two
+				if archived { // and still in Consul, as after a crash between the two writes
 					b.archive[v.ID] = v.Record
 				}
 				b.fails["find"] = 2

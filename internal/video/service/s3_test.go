@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// onS3 is a studio whose files lie on S3, and a video that is to be published. The answer to the
-// next write is lost, after it was made.
+// onS3 returns a service that stores its files on S3, and a video to publish. The next write takes effect, but its
+// response is lost.
 func onS3(t *testing.T) (*Studio, video.Publish) {
 	server := blobtest.NewS3(t)
 	store, err := blob.Open(t.Context(), server.URL)
@@ -58,10 +58,10 @@ func TestAVideoDeletedFromS3StaysDeleted(t *testing.T) {
 	for _, c := range []struct {
 		name                string
 		published, archived bool
-		late                error // what a publication is told that comes after all
+		late                error // the result of a late publication
 	}{
 		{"before it was published", false, false, blob.ErrAlreadyPublished},
-		{"once it was published", true, false, nil}, // what it writes is there, and names files that are gone
+		{"once it was published", true, false, nil}, // the same manifest exists, although its files are gone
 		{"once it was archived", true, true, blob.ErrAlreadyPublished},
 	} {
 		t.Run(c.name, func(t *testing.T) {

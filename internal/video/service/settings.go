@@ -13,13 +13,13 @@ type Settings struct {
 	Validation ValidationSettings
 }
 
-// ValidationSettings apply to videos that are rendered.
+// ValidationSettings configures the validation of rendered videos.
 type ValidationSettings struct {
-	// Tiers has the priority of each of the scheduler's tiers.
+	// Tiers maps each of the scheduler's tiers to its priority.
 	Tiers map[string]int
-	// Limit is how many videos are decoded or moderated at once.
+	// Limit is how many videos are decoded or moderated concurrently.
 	Limit int
-	// Sampling is what Review needs.
+	// Sampling selects the frames that the Reviewer needs.
 	Sampling media.Options
 }
 
@@ -34,7 +34,7 @@ func (s *Studio) Reconfigure(settings Settings) {
 	}
 }
 
-// withSettings prepends the settings to a step's inputs, unless the desk has them.
+// withSettings prepends a Reconfigure to a step's inputs if the settings have changed since the last step.
 func (t *term) withSettings(current *Settings, inputs []video.Input) []video.Input {
 	if current == t.settings {
 		return inputs

@@ -20,28 +20,28 @@ import (
 
 const (
 	tickEvery = time.Second
-	// maxRequests of users wait at one time, and maxInputs from elsewhere.
+	// maxRequests limits the user requests that wait for a response, and maxInputs limits the other queued inputs.
 	maxRequests = 1024
 	maxInputs   = 4096
-	// maxWatchers follow videos at one time.
+	// maxWatchers limits the concurrent watches of videos.
 	maxWatchers = 8192
-	// maxTogether inputs become durable in one go.
+	// maxStepInputs limits the inputs that are handled in one step, and so in one commit.
 	maxTogether = 256
-	// restart is the pause after a failure that did not end the term.
+	// restartDelay is the pause before a restart, after a failure that did not end the term.
 	restart = time.Second
-	// lastWord is how long a term's tasks have to end after it.
+	// shutdownTimeout is how long tasks get to return after their term has ended.
 	lastWord = 5 * time.Second
-	// expireEvery is how often the archive is looked through for what is to leave it.
+	// expireInterval is how often expired videos are removed from the archive.
 	expireEvery = 10 * time.Minute
 )
 
-// errTermEnded is for who waits at the end: what was asked for may be on its way to Consul.
+// errTermEnded is returned to requests that are pending when a term ends. Their writes may still reach Consul.
 var errTermEnded = fmt.Errorf("this agent lost leadership while storing the request; %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading)
 
-// Config is what a studio is made of.
+// Config holds the service's settings and dependencies.
 type Config struct {
 	Settings
-	// WebhooksOnly is set on a cluster without videos. Only Desk, Records, Endings, Mailer and Log are needed then.
+	// WebhooksOnly is set on a cluster without videos. Only Machine, Records, Endings, Sender and Log are needed then.
 	WebhooksOnly bool
 
 	Records Records
@@ -58,7 +58,11 @@ type Config struct {
 	Metrics *Metrics
 }
 
-// Studio takes requests on all agents, and serves them on the one that leads.
+// Service is the video service. Every agent has one, but it serves requests only while Lead runs, and otherwise
+// returns gang.ErrNotLeading. Its methods are safe for concurrent use.
+//
+// Invariant: only the loop's goroutine touches the state machine, and it commits a step's writes before it performs
+// the step's actions or serves a query. Thus no response or side effect reflects a write that a failover could undo.
 type Studio struct {
 	cfg      Config
 	settings atomic.Pointer[Settings] // supersedes their initial values in cfg
@@ -68,7 +72,7 @@ type Studio struct {
 
 	sizeChecks *mailbox.Memo[offer, []gang.SizeRefusal]
 
-	admission   priority.Semaphore // bounds the frames in memory
+	admission   priority.Semaphore // limits the decoded frames held in memory
 	decoders    *validation.Dispatcher
 	validations *tracker
 
@@ -76,7 +80,7 @@ type Studio struct {
 	term *term
 }
 
-// New makes a studio. Lead runs it.
+// New returns a service. Call Lead to run it.
 func New(cfg Config) *Studio {
 	if cfg.Metrics == nil {
 		cfg.Metrics = NewMetrics()
@@ -91,7 +95,8 @@ func New(cfg Config) *Studio {
 	return s
 }
 
-// term is one time of leading, between two reads of the records.
+// term holds the channels and workers of one run of the loop. A run starts by loading the records, and ends with the
+// loss of leadership or with a failed commit.
 type term struct {
 	ctx      context.Context
 	held     Term
@@ -100,13 +105,13 @@ type term struct {
 	queries  chan func(*video.Desk)
 	replies  *mailbox.Replies
 	pool     *pool
-	settings *Settings // that the desk has
-	// damaged are the keys of records that cannot be read, and stay.
+	settings *Settings // the settings last passed to the state machine
+	// corrupt holds the keys of records that could not be decoded. Those records stay in Consul.
 	damaged map[string]bool
 }
 
-// Lead runs the desk until ctx ends or the term does. What goes wrong with it alone does not end
-// the term: the scheduler goes on, and the desk begins anew from the records.
+// Lead runs the state machine until ctx is done or leadership is lost. A failure in the video service does not end
+// the term: the scheduler keeps running, and the service restarts from the stored records.
 func (s *Studio) Lead(ctx context.Context, held Term) {
 	for ctx.Err() == nil {
 		err := s.run(ctx, held)
@@ -183,7 +188,7 @@ func (s *Studio) leading() (*term, error) {
 	return s.term, nil
 }
 
-// turn is the loop. What comes while it commits is taken in together afterwards.
+// loop feeds inputs, queries and ticks to the state machine. Inputs that arrive during a commit form the next step.
 func (s *Studio) turn(t *term, desk *video.Desk) error {
 	tick := time.NewTicker(tickEvery)
 	defer tick.Stop()
@@ -216,8 +221,8 @@ func (t *term) waiting(first video.Input) []video.Input {
 	return mailbox.Gather(first, maxTogether, t.inputs, t.requests)
 }
 
-// step decides, writes, and then acts. Without anything to write the lock is asked for where
-// something is to be done that another leader must not find undone, or done.
+// step runs one step of the state machine, commits its writes, and then performs its actions. If there are no writes,
+// it still verifies leadership before actions that publish or remove data, which a deposed leader must not do.
 func (s *Studio) step(t *term, desk *video.Desk, inputs ...video.Input) error {
 	out := desk.Step(time.Now(), t.withSettings(s.settings.Load(), inputs)...)
 	if len(out.Batches) > 0 || needsLock(out.Actions) {
@@ -241,7 +246,7 @@ func needsLock(actions []video.Action) bool {
 	return false
 }
 
-// tell hands an input to the desk; it waits while the desk is behind.
+// send passes an input to the loop. It blocks while the input queue is full.
 func (t *term) tell(in video.Input) {
 	select {
 	case t.inputs <- in:
@@ -249,7 +254,7 @@ func (t *term) tell(in video.Input) {
 	}
 }
 
-// expire has old videos leave the archive.
+// expireArchive periodically removes videos whose retention has ended from the archive, until the term ends.
 func (s *Studio) expire(t *term) {
 	keep := s.cfg.Desk.Keep
 	for more := false; keep > 0 && t.ctx.Err() == nil; {
@@ -260,7 +265,7 @@ func (s *Studio) expire(t *term) {
 				return
 			}
 		}
-		_, err := t.held.Commit(t.ctx, nil) // who does not lead removes nothing
+		_, err := t.held.Commit(t.ctx, nil) // a deposed leader must not remove anything
 		if err == nil {
 			more, err = s.cfg.Archive.Expire(t.ctx, time.Now().Add(-keep))
 		}
@@ -271,7 +276,7 @@ func (s *Studio) expire(t *term) {
 	}
 }
 
-// load reads all records. Those that are damaged are left where they are, and told of.
+// load reads all records from Consul. Corrupt records are logged, skipped and left in place.
 func (s *Studio) load(ctx context.Context) (found video.Found, damaged map[string]bool, err error) {
 	damaged = make(map[string]bool)
 	for _, kind := range []struct {
@@ -285,7 +290,7 @@ func (s *Studio) load(ctx context.Context) (found video.Found, damaged map[strin
 		{video.DeliveryPrefix, false, adder(&found.Deliveries, video.DecodeDelivery)},
 	} {
 		if kind.ofVideos && s.cfg.WebhooksOnly {
-			continue // those of an earlier configuration stay as they are
+			continue // leave any videos from an earlier configuration untouched
 		}
 		records, err := s.cfg.Records.Load(ctx, kind.prefix)
 		if err != nil {

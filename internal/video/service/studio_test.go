@@ -40,7 +40,7 @@ func TestAVideoIsMade(t *testing.T) {
 	})
 }
 
-// Whatever the leader was about to write when it lost the lock, written or not, the next one goes on.
+// The next leader continues, whether or not the previous leader's last commit took effect.
 func TestAVideoIsMadeOnceWhereverATermEnds(t *testing.T) {
 	for at := 1; ; at++ {
 		ended := true
@@ -52,7 +52,7 @@ func TestAVideoIsMadeOnceWhereverATermEnds(t *testing.T) {
 				id := b.ask(ctx, sea("a calm sea")).ID
 				b.becomes(ctx, id, video.Succeeded)
 				b.sees("its user hears of it", func() bool { return len(b.heard) > 0 })
-				time.Sleep(10 * time.Second) // virtual: what follows is written too
+				time.Sleep(10 * time.Second) // virtual time, for the remaining commits
 				ended = ended && b.leads() > 1
 				if n := b.called("submit a calm sea"); n != 1 {
 					t.Errorf("when commit %d is the last of a term, written: %t, %d gangs are submitted", at, after, n)
@@ -102,7 +102,7 @@ func TestTheEndOfATermIsNoFault(t *testing.T) {
 	})
 }
 
-// An agent that was stopped for a while does not know yet that another one leads.
+// An agent that was paused for a while does not know yet that it has been deposed.
 func TestWhoWasDeposedRemovesNothing(t *testing.T) {
 	inBubble(t, func(ctx context.Context, b *bench) {
 		id := b.becomes(ctx, b.ask(ctx, sea("a calm sea")).ID, video.Succeeded).ID
@@ -113,7 +113,7 @@ func TestWhoWasDeposedRemovesNothing(t *testing.T) {
 		synctest.Wait()
 		before := b.called("find")
 		b.set(func() { b.held = nil })
-		time.Sleep(time.Minute) // virtual: by now it is tried again
+		time.Sleep(time.Minute) // virtual time, long enough for a retry
 		synctest.Wait()
 		if b.called("find") != before || len(b.stored(id)) == 0 {
 			t.Errorf("it goes on to remove %s", id)
@@ -142,7 +142,7 @@ func TestOldVideosLeaveTheArchiveWhileSomebodyLeads(t *testing.T) {
 	})
 }
 
-// What hangs delays the one video that it is asked for. The others go on, and more are accepted.
+// A hung call delays only its own video. Other videos proceed, and new ones are accepted.
 func TestWhatHangsHoldsUpItsOwnVideoAlone(t *testing.T) {
 	for _, what := range []string{"moderate a storm", "moderate frames of b", "send to https://b.example", "examine a storm", "submit a storm"} {
 		t.Run(what, func(t *testing.T) {
@@ -169,7 +169,7 @@ func TestWhatHangsHoldsUpItsOwnVideoAlone(t *testing.T) {
 	}
 }
 
-// Frames wait for moderation beside the decoder, and not in it.
+// Frames that wait for moderation do not occupy a decoder slot.
 func TestAsManyVideosAsAreDecodedMayWaitForModeration(t *testing.T) {
 	inBubble(t, func(ctx context.Context, b *bench) {
 		b.set(func() { b.hangs["moderate frames of b"] = true })
@@ -240,8 +240,8 @@ func TestAnArchiveThatHangsHoldsUpNoNewsOfOtherGangs(t *testing.T) {
 	})
 }
 
-// The clock of the agent that asked for the gang may have been behind that of the one that accepted the
-// video.
+// A gang can seem slightly older than its video, because the submitting agent's clock may be behind the accepting
+// agent's. A much older gang belongs to a deleted video.
 func TestAGangFromBeforeItsVideo(t *testing.T) {
 	for ahead, refused := range map[time.Duration]bool{time.Minute: false, 25 * time.Hour: true} {
 		inBubble(t, func(ctx context.Context, b *bench) {
@@ -333,7 +333,7 @@ func TestTasksOfOneVideoRunOneAfterAnother(t *testing.T) {
 
 func TestEachKindOfTaskHasItsOwnWorkers(t *testing.T) {
 	want := workers
-	want[validations] = 1000 // they have no limit here
+	want[validations] = 1000 // the pool does not limit validations
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := newPool(ctx)

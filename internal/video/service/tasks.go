@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// Each call has a time in which it ends; the desk has it made again.
+// The timeouts of tasks. The state machine retries a task that times out.
 const (
 	gangTime   = 30 * time.Second
 	reviewTime = time.Minute
@@ -20,11 +20,11 @@ const (
 	mailTime   = time.Minute
 )
 
-// clocksApart is how far the clocks of two agents may be apart. The key of a video that was deleted
-// is free after a day only.
+// maxClockSkew is the assumed maximum difference between the clocks of two agents. It can be generous, because a
+// deleted video's idempotency key is reusable only after a day.
 const clocksApart = time.Hour
 
-// task has something done beside the desk, which hears of its end.
+// startTask runs do in the pool with a timeout, and passes its result, if any, to the state machine.
 func (s *Studio) task(t *term, k kind, id video.ID, within time.Duration, do func(context.Context) video.Input) {
 	t.pool.add(task{k, id, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, within)
@@ -35,7 +35,7 @@ func (s *Studio) task(t *term, k kind, id video.ID, within time.Duration, do fun
 	}})
 }
 
-// do carries an action out: it tells who is to know, or begins a task.
+// perform executes an action. Responses, notifications and logs are handled inline, and slow actions become tasks.
 func (s *Studio) do(t *term, a video.Action) {
 	task := func(k kind, id video.ID, within time.Duration, do func(context.Context) video.Input) {
 		s.task(t, k, id, within, do)
@@ -50,7 +50,7 @@ func (s *Studio) do(t *term, a video.Action) {
 		s.cfg.Log.Error("internal error", "error", a.Err)
 	case video.Note:
 		s.cfg.Log.Info(a.Text, a.Args...)
-	case video.Subscribe: // not a task, because it must precede the answer to the request that caused it
+	case video.Subscribe: // not a task, because it must precede the response to the request that caused it
 		_ = s.cfg.Endings.Subscribe(t.ctx, a.Tenants) // fails only at the end of the term
 	case video.Review:
 		task(reviews, a.ID, reviewTime, func(ctx context.Context) video.Input {
@@ -103,7 +103,7 @@ func (s *Studio) archive(ctx context.Context, r *video.Record) error {
 	return s.cfg.Archive.Keep(ctx, *r)
 }
 
-// start submits the gang of a video, unless there was one: it may be in the archive already.
+// submitGang submits a video's gang, unless the gang already exists in Consul or in the archive.
 func (s *Studio) start(ctx context.Context, a video.StartGang) error {
 	there, err := s.cfg.Gangs.Gang(ctx, a.ID.GangID())
 	switch {
@@ -116,7 +116,8 @@ func (s *Studio) start(ctx context.Context, a video.StartGang) error {
 	return err
 }
 
-// publish writes the manifest, once. One that an earlier leader wrote of the same files stands.
+// publish writes the video's manifest, which can be written only once. It also succeeds if an earlier attempt or
+// leader has published the same video file.
 func (s *Studio) publish(ctx context.Context, fence gang.Fence, a video.Publish) error {
 	manifest := video.Manifest{Video: a.ID, Gang: a.ID.GangID(), Fence: fence, Files: &a.Files}
 	err := s.cfg.Blobs.Publish(ctx, video.ManifestKey(a.ID), manifest)
@@ -133,8 +134,8 @@ func (s *Studio) publish(ctx context.Context, fence gang.Fence, a video.Publish)
 	return nil
 }
 
-// erase removes all that was stored for a video, from the archive too, into which it may have been on
-// its way. Where nothing was published, something is that keeps a late publication out.
+// erase removes a video's files. It also removes the video from the archive, because archiving may have been in
+// flight. If the video has no manifest, erase writes an empty one to block a late publication.
 func (s *Studio) erase(ctx context.Context, id video.ID) error {
 	if r, err := s.cfg.Archive.Find(ctx, id); err == nil {
 		if err := s.cfg.Archive.Remove(ctx, &r); err != nil {
@@ -158,7 +159,8 @@ func (s *Studio) erase(ctx context.Context, id video.ID) error {
 	return s.cfg.Blobs.Remove(ctx, keys...)
 }
 
-// purgeGang redacts the gang of a deleted video and removes its logs. For other videos, within is nil.
+// purgeGang redacts the gang of a deleted video and removes its logs. It does nothing if lifetime is nil, as it is
+// for other videos.
 func (s *Studio) purgeGang(ctx context.Context, id video.ID, within *video.Lifetime) error {
 	if within == nil {
 		return nil

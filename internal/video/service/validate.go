@@ -19,7 +19,7 @@ import (
 	"github.com/gangd/gangd/internal/video/validation"
 )
 
-// usualSamples is how many frames of a video count as one towards ValidationSettings.Limit.
+// usualSamples is the number of sampled frames that count as one video toward ValidationSettings.Limit.
 const usualSamples = 48
 
 // startValidation validates the output of a gang. The task has no time limit of its own, because it may wait
@@ -40,7 +40,8 @@ func (s *Studio) rank(p *video.Plan, expiry int64, seq uint64) priority.Rank {
 	return priority.Rank{Tier: s.settings.Load().Validation.Tiers[p.Tier], Deadline: expiry, Seq: seq}
 }
 
-// validate decodes and moderates a video. An error leaves its fate open, and the desk tries again.
+// validate decodes and moderates a video, and stores the outcome in out. An error means that there is no outcome yet,
+// and the state machine retries.
 func (s *Studio) validate(ctx context.Context, a video.Inspect, v *progress, out *video.Inspected) error {
 	size, err := video.ParseSize(a.Plan.Size)
 	if err != nil {
@@ -101,7 +102,8 @@ func whyInvalid(result *validation.Result, err error) string {
 	return ""
 }
 
-// moderate waits out an outage of the classifier with the frames in hand, so that no video is decoded again.
+// moderate classifies a video's frames. During an outage of the classifier, it keeps the frames and retries, so that
+// the video need not be decoded again.
 func (s *Studio) moderate(ctx context.Context, a video.Inspect, v *progress, sampling media.Options, samples []media.Sample) (video.Verdict, error) {
 	frames := &moderation.Frames{Rank: v.rank, Samples: samples}
 	var failingSince time.Time
@@ -120,18 +122,18 @@ func (s *Studio) moderate(ctx context.Context, a video.Inspect, v *progress, sam
 			s.validations.enter(v, awaitingClassifier)
 			s.cfg.Log.Info("video delayed: moderation is unavailable", "video", a.ID, "error", err)
 		}
-		waited := max(time.Since(failingSince), min(settings.Review.Outage().For, time.Since(v.began))) // in the queue too
+		waited := max(time.Since(failingSince), min(settings.Review.Outage().For, time.Since(v.began))) // includes time spent queued during the outage
 		if wait := settings.Desk.ModerationWait; wait > 0 && waited >= wait || retry.Sleep(ctx, delays.NextBackOff()) != nil {
 			return verdict, err
 		}
 	}
 }
 
-// warn tells the operator what is doubtful about a video that is published nonetheless.
+// collectWarnings returns the warnings of a video that passed validation, and reports them in the log and metrics.
 func (s *Studio) warn(a video.Inspect, report *media.Report) []video.Warning {
 	warnings := slices.Clone(a.Warnings)
 	codec := ""
-	for _, code := range []media.FaultCode{media.MostlyBlack, media.MostlyStill, media.Unplayable, media.SparseSamples} { // a node must not invent labels
+	for _, code := range []media.FaultCode{media.MostlyBlack, media.MostlyStill, media.Unplayable, media.SparseSamples} { // a fixed list, so that a node cannot add metric labels
 		i := slices.IndexFunc(report.Warnings, func(w media.Fault) bool { return w.Code == code })
 		if i < 0 {
 			continue
@@ -152,7 +154,7 @@ func (s *Studio) warn(a video.Inspect, report *media.Report) []video.Warning {
 	return warnings
 }
 
-// addPictures stores the thumbnail and the spritesheet. They replace the runner's own, which nobody has moderated.
+// storePreviews stores the thumbnail and the spritesheet. They replace the runner's own, which have not been moderated.
 func (s *Studio) addPictures(ctx context.Context, id video.ID, report *media.Report, files *video.Files) error {
 	ctx, cancel := context.WithTimeout(ctx, blobTime)
 	defer cancel()

@@ -10,21 +10,21 @@ import (
 )
 
 const (
-	// surveyWithin is how long a response waits for the scheduler before it does without times.
+	// waitQueryTimeout is how long a response waits for the scheduler before it omits the expected times.
 	surveyWithin = 2 * time.Second
-	// surveyEvery is the pause between two surveys of the watched videos.
+	// waitRefreshInterval is the pause between two refreshes of the waits of watched videos.
 	surveyEvery = time.Second
 )
 
-// waits has the latest survey of the videos that have a stream, so that streams share their queries
-// to the scheduler. The map is immutable.
+// waitCache holds the latest waits of the videos that have an event stream, so that streams share their queries to
+// the scheduler. The map is replaced, never modified.
 type waits struct {
 	watched atomic.Pointer[map[video.ID]watchedWait]
 }
 
 type watchedWait struct {
 	video.Wait
-	// state is the video's at the time of the survey.
+	// state is the video's state at the time of the query.
 	state video.State
 	// announced is the wait for which its watchers were last woken.
 	announced video.Wait
@@ -71,7 +71,8 @@ func (s *Studio) Preview(ctx context.Context, tenant string, p *video.Plan) vide
 	return found[0]
 }
 
-// survey asks the desk, and then the scheduler. If only the latter fails, it returns waits without times, and the error.
+// queryWaits queries the state machine, and then the scheduler. If only the latter fails, it returns waits without
+// times, and the error.
 func (s *Studio) survey(ctx context.Context, prepare func(*video.Desk) *video.Survey) ([]video.Wait, error) {
 	ctx, cancel := context.WithTimeout(ctx, surveyWithin)
 	defer cancel()
@@ -83,7 +84,7 @@ func (s *Studio) survey(ctx context.Context, prepare func(*video.Desk) *video.Su
 	return survey.Waits(prospects, time.Now()), err
 }
 
-// surveyWatched wakes the streams whose waits have changed, until the term ends.
+// refreshWatchedWaits periodically refreshes the cache, and wakes the streams whose waits have changed, until the term ends.
 func (s *Studio) surveyWatched(t *term) {
 	defer s.waits.watched.Store(nil)
 	for {
@@ -113,12 +114,12 @@ func (s *Studio) refresh(ctx context.Context, ids []video.ID, next map[video.ID]
 	})
 	for i, id := range ids {
 		last, known := s.waits.of(id)
-		moved := !known // a stream then has a wait from another query
+		moved := !known // the stream's current wait came from another query
 		if err == nil {
 			moved = moved || last.state != survey.State(i)
 			last.Wait = found[i]
 			last.state = survey.State(i)
-		} else if !known { // the others keep theirs, so that a busy scheduler causes no events
+		} else if !known { // cached waits are kept, so that a busy scheduler causes no events
 			continue
 		}
 		if moved || last.Differs(last.announced, time.Now()) {

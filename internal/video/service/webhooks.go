@@ -12,15 +12,15 @@ import (
 	"github.com/gangd/gangd/internal/video/webhook"
 )
 
-// RequestSecret signs what is sent to addresses that requests name themselves. It follows from the
-// cluster's secret, so that nothing need be kept, and a tenant can ask for it at any time.
+// RequestSecret returns the secret that signs the events for a tenant's per-request webhook URLs. It is derived from
+// the cluster's secret, so it needs no storage, and the tenant can fetch it at any time.
 func (s *Studio) RequestSecret(key gang.SealKey, tenant string) string {
 	mac := hmac.New(sha256.New, []byte(key))
 	fmt.Fprintf(mac, "webhooks of %s", tenant)
 	return "whsec_" + base64.StdEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// SecretOf is the RequestSecret of a tenant.
+// SecretOf returns a tenant's RequestSecret.
 func (s *Studio) SecretOf(tenant string) (string, error) {
 	t, err := s.leading()
 	if err != nil {
@@ -29,26 +29,26 @@ func (s *Studio) SecretOf(tenant string) (string, error) {
 	return s.RequestSecret(t.held.SealKey(), tenant), nil
 }
 
-// Register adds an endpoint, or changes one.
+// Register adds or updates a webhook endpoint.
 func (s *Studio) Register(ctx context.Context, e video.Endpoint) error {
 	_, err := s.ask(ctx, func(reply int) video.Input { return video.Register{Endpoint: e, Reply: reply} })
 	return err
 }
 
-// Unregister removes an endpoint, and all that waits for it.
+// Unregister removes a webhook endpoint and its deliveries.
 func (s *Studio) Unregister(ctx context.Context, id string) error {
 	_, err := s.ask(ctx, func(reply int) video.Input { return video.Unregister{ID: id, Reply: reply} })
 	return err
 }
 
-// Resend has a delivery sent again.
+// Resend schedules another attempt at a delivery.
 func (s *Studio) Resend(ctx context.Context, id string) error {
 	_, err := s.ask(ctx, func(reply int) video.Input { return video.Resend{ID: id, Reply: reply} })
 	return err
 }
 
-// Mail lists endpoints without their secrets, and deliveries, the latest first; of all tenants where
-// the name is empty.
+// Webhooks returns a tenant's endpoints, without their secrets, and its deliveries, newest first. An empty tenant
+// selects all tenants.
 func (s *Studio) Mail(ctx context.Context, tenant string) (video.Mail, error) {
 	mail, err := read(ctx, s, func(d *video.Desk) (video.Mail, error) {
 		ends, sent := d.Mail(tenant)
@@ -60,12 +60,12 @@ func (s *Studio) Mail(ctx context.Context, tenant string) (video.Mail, error) {
 	return mail, err
 }
 
-// Endpoint returns one with its secrets.
+// Endpoint returns an endpoint, including its secrets.
 func (s *Studio) Endpoint(ctx context.Context, id string) (video.Endpoint, error) {
 	return read(ctx, s, func(d *video.Desk) (video.Endpoint, error) { return d.Endpoint(id) })
 }
 
-// EndpointOfDelivery returns where a delivery goes.
+// EndpointOfDelivery returns the endpoint to which a delivery is addressed.
 func (s *Studio) EndpointOfDelivery(ctx context.Context, id string) (video.Endpoint, error) {
 	return read(ctx, s, func(d *video.Desk) (video.Endpoint, error) { return d.EndpointOfDelivery(id) })
 }
