@@ -6,34 +6,34 @@ import "github.com/tidwall/btree"
 // B-tree, so removing a value from any position is cheap.
 //
 // A value is identified by its time and sequence number together, so remove needs the same pair that add was given.
-type agenda[T any] struct{ tree *btree.BTreeG[slot[T]] }
+type timerQueue[T any] struct{ tree *btree.BTreeG[timer[T]] }
 
-type slot[T any] struct {
-	at  int64
-	seq uint64
-	of  T
+type timer[T any] struct {
+	at    int64
+	seq   uint64
+	value T
 }
 
-func newAgenda[T any]() agenda[T] {
-	before := func(a, b slot[T]) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
-	return agenda[T]{btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})}
+func newTimerQueue[T any]() timerQueue[T] {
+	before := func(a, b timer[T]) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
+	return timerQueue[T]{btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})}
 }
 
-func (a agenda[T]) add(at int64, seq uint64, of T) { a.tree.Set(slot[T]{at, seq, of}) }
+func (q timerQueue[T]) add(at int64, seq uint64, value T) { q.tree.Set(timer[T]{at, seq, value}) }
 
-func (a agenda[T]) drop(at int64, seq uint64) { a.tree.Delete(slot[T]{at: at, seq: seq}) }
+func (q timerQueue[T]) remove(at int64, seq uint64) { q.tree.Delete(timer[T]{at: at, seq: seq}) }
 
-func (a agenda[T]) size() int { return a.tree.Len() }
+func (q timerQueue[T]) size() int { return q.tree.Len() }
 
 // popDue removes and returns all values whose time is now or earlier, in order.
-func (a agenda[T]) pop(now int64) []T {
+func (q timerQueue[T]) popDue(now int64) []T {
 	var out []T
 	for {
-		first, some := a.tree.Min()
-		if !some || first.at > now {
+		first, ok := q.tree.Min()
+		if !ok || first.at > now {
 			return out
 		}
-		a.tree.PopMin()
-		out = append(out, first.of)
+		q.tree.PopMin()
+		out = append(out, first.value)
 	}
 }

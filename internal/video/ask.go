@@ -37,13 +37,13 @@ func (u Upload) artifact() gang.Artifact {
 }
 
 // WithImages returns the request with the digests of the uploaded images, which have no keys yet.
-func (a *Ask) WithImages() Request {
-	r := a.Request
-	if len(a.Image) > 0 {
-		r.Image = new(Upload{a.Image, a.ImageType}.artifact())
+func (s *Ask) WithImages() Request {
+	r := s.Request
+	if len(s.Image) > 0 {
+		r.Image = new(Upload{s.Image, s.ImageType}.artifact())
 	}
 	r.Images = nil
-	for name, upload := range a.Images {
+	for name, upload := range s.Images {
 		put(&r.Images, name, upload.artifact())
 	}
 	return r

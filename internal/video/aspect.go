@@ -32,11 +32,11 @@ func (a aspect) nearest(sizes []Size) Size {
 	return slices.MinFunc(sizes, func(x, y Size) int { return cmp.Compare(a.distance(x), a.distance(y)) })
 }
 
-var aspectRule = regexp.MustCompile(`^(\d{1,5}(?:\.\d{1,5})?)[:/x](\d{1,5}(?:\.\d{1,5})?)$`)
+var aspectPattern = regexp.MustCompile(`^(\d{1,5}(?:\.\d{1,5})?)[:/x](\d{1,5}(?:\.\d{1,5})?)$`)
 
 // parseAspect reads a ratio such as "16:9" or "2.39:1".
 func parseAspect(text string) (aspect, bool) {
-	m := aspectRule.FindStringSubmatch(strings.ReplaceAll(text, " ", ""))
+	m := aspectPattern.FindStringSubmatch(strings.ReplaceAll(text, " ", ""))
 	if m == nil {
 		return 0, false
 	}

@@ -15,12 +15,12 @@ const never = math.MaxInt64
 
 // lacksGang reports whether the video's gang has not been submitted to the scheduler yet.
 func (v *entry) lacksGang() bool {
-	return v.rec.State == Queued || v.rec.State == Moderating || v.rec.State == Scheduled && !v.there
+	return v.rec.State == Queued || v.rec.State == Moderating || v.rec.State == Scheduled && !v.gangExists
 }
 
 // reindex puts the video in its tenant's gangless or submitted index. Call it after every change to the video's state
 // or to gangExists.
-func (v *entry) index() {
+func (v *entry) reindex() {
 	t := v.tenant
 	seq := v.rec.Seq
 	t.gangless.Delete(seq)
@@ -33,10 +33,10 @@ func (v *entry) index() {
 	}
 }
 
-func (v *entry) setThere(there bool) {
-	if v.there != there {
-		v.there = there
-		v.index()
+func (v *entry) setGangExists(exists bool) {
+	if v.gangExists != exists {
+		v.gangExists = exists
+		v.reindex()
 	}
 }
 
@@ -88,7 +88,7 @@ func (b *backlog) gangs() []gang.ID {
 }
 
 // startForecast holds the queue position and start time of each video in a backlog, and of one more video after them.
-type turns struct {
+type startForecast struct {
 	opening   gang.Opening
 	positions []int
 	starts    []int64 // 0 if unknown
@@ -96,24 +96,26 @@ type turns struct {
 	interval float64
 }
 
-func (t *turns) scaled(runMillis int64) int64 { return int64(t.opening.Slowdown * float64(runMillis)) }
+func (f *startForecast) scaled(runMillis int64) int64 {
+	return int64(f.opening.Slowdown * float64(runMillis))
+}
 
 // at returns the position and start time of the video that has the given number of videos ahead of it.
-func (t *turns) of(ahead int) (position int, start int64) {
-	i := min(ahead, len(t.starts)-1)
-	start = t.starts[i]
+func (f *startForecast) at(ahead int) (position int, start int64) {
+	i := min(ahead, len(f.starts)-1)
+	start = f.starts[i]
 	if start != 0 {
-		start += int64(float64(ahead-i) * t.interval)
+		start += int64(float64(ahead-i) * f.interval)
 	}
-	return t.positions[i] + ahead - i, start
+	return f.positions[i] + ahead - i, start
 }
 
 // simulate starts the backlog's videos in order, as GPUs and slots under the tenant's limit become free. It assumes
 // that all of them have the same opening.
-func (b *backlog) play(gangs map[gang.ID]gang.Prospect, o gang.Opening, now int64) *turns {
-	t := &turns{opening: o}
-	gpus := timeQueue(slices.Clone(o.Ready))
-	active := timeQueue(nil)
+func (b *backlog) simulate(gangs map[gang.ID]gang.Prospect, o gang.Opening, now int64) *startForecast {
+	f := &startForecast{opening: o}
+	gpus := sortedTimes(slices.Clone(o.Ready))
+	active := sortedTimes(nil)
 	for _, id := range b.submitted {
 		active.add(endOf(gangs, id, now))
 	}
@@ -121,31 +123,31 @@ func (b *backlog) play(gangs map[gang.ID]gang.Prospect, o gang.Opening, now int6
 	admitted := now
 	total := int64(0)
 	for _, q := range append(slices.Clip(b.gangless), queuedVideo{}) {
-		t.positions = append(t.positions, position)
-		t.starts = append(t.starts, 0)
-		total += t.scaled(q.runMillis)
+		f.positions = append(f.positions, position)
+		f.starts = append(f.starts, 0)
+		total += f.scaled(q.runMillis)
 		if _, submitted := gangs[q.gang]; submitted {
 			active.add(endOf(gangs, q.gang, now))
 			continue
 		}
 		position++
 		for q.gang == "" && b.limit > 0 && len(active) >= b.limit {
-			admitted = max(admitted, active.take())
+			admitted = max(admitted, active.popFirst())
 		}
 		if len(gpus) == 0 || admitted == never {
 			continue
 		}
-		start := max(admitted, gpus.take())
-		t.starts[len(t.starts)-1] = start
-		gpus.add(start + t.scaled(q.runMillis))
-		active.add(start + t.scaled(q.runMillis))
+		start := max(admitted, gpus.popFirst())
+		f.starts[len(f.starts)-1] = start
+		gpus.add(start + f.scaled(q.runMillis))
+		active.add(start + f.scaled(q.runMillis))
 	}
 	parallel := o.Parallel
 	if b.tenantLimit > 0 {
 		parallel = min(parallel, b.tenantLimit)
 	}
-	t.interval = float64(total) / float64(max(1, len(b.gangless)*parallel))
-	return t
+	f.interval = float64(total) / float64(max(1, len(b.gangless)*parallel))
+	return f
 }
 
 // endOf returns when an active video frees its slot. A video whose gang has ended only needs publishing.
@@ -157,14 +159,14 @@ func endOf(gangs map[gang.ID]gang.Prospect, id gang.ID, now int64) int64 {
 }
 
 // sortedTimes is a list of times in ascending order.
-type timeQueue []int64
+type sortedTimes []int64
 
-func (q *timeQueue) add(at int64) {
+func (q *sortedTimes) add(at int64) {
 	i, _ := slices.BinarySearch(*q, at)
 	*q = slices.Insert(*q, i, at)
 }
 
-func (q *timeQueue) take() int64 {
+func (q *sortedTimes) popFirst() int64 {
 	first := (*q)[0]
 	*q = (*q)[1:]
 	return first

@@ -19,42 +19,42 @@ import (
 // world simulates the environment of a StateMachine: the service that runs it, Consul, the scheduler, moderation, the
 // blob store, the archive and webhook receivers. It validates each committed record against its previous version.
 type world struct {
-	t    rapid.TB
-	now  time.Time
-	cfg  Config
-	desk *Desk
+	t       rapid.TB
+	now     time.Time
+	cfg     Config
+	machine *Desk
 	// choose picks one of the possible outcomes of an operation. The first is the normal one. forced overrides the
 	// choice for a component.
 	choose func(what string, can []string) string
-	will   map[string]string
+	forced map[string]string
 	// committedBeforeCrash returns how many of n batches a crashing agent manages to commit.
-	part func(n int) int
+	committedBeforeCrash func(n int) int
 
-	kv      map[string][]byte
-	last    map[ID]*Record // the last version written, even if since removed from Consul
-	seen    map[ID]int     // the progress that users have seen
-	todo    []Action
-	answers []Answer
-	asked   int
+	kv          map[string][]byte
+	last        map[ID]*Record // the last version written, even if since removed from Consul
+	seen        map[ID]int     // the progress that users have seen
+	tasks       []Action
+	responses   []Answer
+	lastReplyID int
 
-	gangs       map[ID]*gang.Status
-	specs       map[ID][]byte
-	news        []ID // videos whose gangs have changed
-	published   map[ID]bool
-	archive     map[ID]Record
-	heard       map[string][]Delivery // by URL
-	addresses   []string              // registered by tenant "a"
-	subscribers []string              // from the last Subscribe action
-	steps       int                   // the number of steps of each gang
+	gangs        map[ID]*gang.Status
+	specs        map[ID][]byte
+	changedGangs []ID // videos whose gangs have changed
+	published    map[ID]bool
+	archive      map[ID]Record
+	received     map[string][]Delivery // by URL
+	urls         []string              // registered by tenant "a"
+	subscribers  []string              // from the last Subscribe action
+	steps        int                   // the number of steps of each gang
 }
 
-func ordinary(_ string, can []string) string { return can[0] }
+func chooseNormal(_ string, outcomes []string) string { return outcomes[0] }
 
 var noon = time.Date(2026, 12, 19, 12, 0, 0, 0, time.UTC)
 
 func newWorld(t rapid.TB) *world {
 	w := &world{
-		t: t, now: noon, choose: ordinary, will: make(map[string]string), part: func(n int) int { return n }, steps: 8,
+		t: t, now: noon, choose: chooseNormal, forced: make(map[string]string), committedBeforeCrash: func(n int) int { return n }, steps: 8,
 		cfg: Config{
 			MaxLive: 100_000, MaxEnded: 1000, Keep: 30 * 24 * time.Hour, ModerationWait: time.Hour, ChargeCancelled: true,
 			NextSend: func(_ int, first, now time.Time, _ time.Duration, _ float64) (time.Time, bool) {
@@ -63,37 +63,37 @@ func newWorld(t rapid.TB) *world {
 		},
 		kv: make(map[string][]byte), last: make(map[ID]*Record), seen: make(map[ID]int),
 		gangs: make(map[ID]*gang.Status), specs: make(map[ID][]byte), published: make(map[ID]bool),
-		archive: make(map[ID]Record), heard: make(map[string][]Delivery),
+		archive: make(map[ID]Record), received: make(map[string][]Delivery),
 	}
-	w.begin()
+	w.restart()
 	return w
 }
 
 // restart builds a new state machine from the records in Consul, as a new leader does.
-func (w *world) begin() {
-	var found Found
+func (w *world) restart() {
+	var snapshot Found
 	for _, key := range slices.Sorted(maps.Keys(w.kv)) {
 		var err error
 		switch value := w.kv[key]; {
 		case strings.HasPrefix(key, Prefix):
-			err = decoded(&found.Videos, Decode)(key, value)
+			err = decodeInto(&snapshot.Videos, Decode)(key, value)
 		case strings.HasPrefix(key, UsagePrefix):
-			err = decoded(&found.Usage, DecodeUsage)(key, value)
+			err = decodeInto(&snapshot.Usage, DecodeUsage)(key, value)
 		case strings.HasPrefix(key, EndpointPrefix):
-			err = decoded(&found.Endpoints, DecodeEndpoint)(key, value)
+			err = decodeInto(&snapshot.Endpoints, DecodeEndpoint)(key, value)
 		default:
-			err = decoded(&found.Deliveries, DecodeDelivery)(key, value)
+			err = decodeInto(&snapshot.Deliveries, DecodeDelivery)(key, value)
 		}
 		if err != nil {
 			w.t.Fatalf("the desk wrote what it cannot read: %v", err)
 		}
 	}
-	w.todo = nil
-	w.desk = NewDesk(w.cfg, w.now, found)
-	w.news = w.desk.Live()
+	w.tasks = nil
+	w.machine = NewDesk(w.cfg, w.now, snapshot)
+	w.changedGangs = w.machine.Live()
 }
 
-func decoded[T any](to *[]*T, decode func(string, []byte) (*T, error)) func(string, []byte) error {
+func decodeInto[T any](to *[]*T, decode func(string, []byte) (*T, error)) func(string, []byte) error {
 	return func(key string, value []byte) error {
 		r, err := decode(key, value)
 		*to = append(*to, r)
@@ -101,32 +101,32 @@ func decoded[T any](to *[]*T, decode func(string, []byte) (*T, error)) func(stri
 	}
 }
 
-func (w *world) fate(what string, can ...string) string {
-	if will := w.will[what]; will != "" {
-		return will
+func (w *world) outcome(component string, outcomes ...string) string {
+	if forced := w.forced[component]; forced != "" {
+		return forced
 	}
-	return w.choose(what, can)
+	return w.choose(component, outcomes)
 }
 
 // step runs a step, commits its batches and dispatches its actions, unless the agent crashes in between.
 func (w *world) step(inputs ...Input) {
 	w.t.Helper()
-	out := w.desk.Step(w.now, inputs...)
+	out := w.machine.Step(w.now, inputs...)
 	written := len(out.Batches)
-	dies := w.fate("the agent", "lives", "lives on", "lives still", "dies") == "dies"
-	if dies {
-		written = w.part(len(out.Batches))
+	crash := w.outcome("the agent", "lives", "lives on", "lives still", "dies") == "dies"
+	if crash {
+		written = w.committedBeforeCrash(len(out.Batches))
 	}
 	for _, batch := range out.Batches[:written] {
 		w.commit(batch)
 	}
-	if dies {
-		w.begin()
+	if crash {
+		w.restart()
 		w.step(Tick{})
 		return
 	}
 	for _, a := range out.Actions {
-		w.take(a)
+		w.dispatch(a)
 	}
 	w.check()
 }
@@ -141,7 +141,7 @@ func (w *world) commit(batch gang.Batch) {
 		}
 		keys[c.Key] = true
 		if id, is := strings.CutPrefix(c.Key, Prefix); is {
-			w.watch(ID(id), c)
+			w.checkWrite(ID(id), c)
 		}
 		w.kv[c.Key] = c.Value
 		if c.Value == nil {
@@ -154,7 +154,7 @@ func (w *world) commit(batch gang.Batch) {
 }
 
 // checkWrite validates a write to a video's record against the previous version.
-func (w *world) watch(id ID, c gang.Change) {
+func (w *world) checkWrite(id ID, c gang.Change) {
 	old := w.last[id]
 	if c.Value == nil {
 		if _, kept := w.archive[id]; !kept && !old.Deleted {
@@ -185,33 +185,33 @@ func (w *world) watch(id ID, c gang.Change) {
 }
 
 // dispatch handles an action as the service does: responses immediately, and tasks later.
-func (w *world) take(a Action) {
+func (w *world) dispatch(a Action) {
 	switch a := a.(type) {
 	case Answer:
-		w.answers = append(w.answers, a)
+		w.responses = append(w.responses, a)
 	case Fault:
 		w.t.Fatalf("%v", a.Err)
 	case Publish:
 		if r := w.last[a.ID]; r.State != Publishing || r.Deleted {
 			w.t.Fatalf("%s is published, and is %s, deleted: %t", a.ID, r.State, r.Deleted)
 		}
-		w.todo = append(w.todo, a)
+		w.tasks = append(w.tasks, a)
 	case Subscribe:
 		w.subscribers = a.Tenants
 	case Changed, Note:
 	default:
-		w.todo = append(w.todo, a)
+		w.tasks = append(w.tasks, a)
 	}
 }
 
 // runTask runs the i-th pending task, unless an earlier task for the same video is pending.
-func (w *world) work(i int) {
-	a := w.todo[i]
-	if id := videoOf(a); id != "" && slices.IndexFunc(w.todo, func(o Action) bool { return videoOf(o) == id }) < i {
+func (w *world) runTask(i int) {
+	a := w.tasks[i]
+	if id := videoOf(a); id != "" && slices.IndexFunc(w.tasks, func(o Action) bool { return videoOf(o) == id }) < i {
 		return
 	}
-	w.todo = slices.Delete(w.todo, i, i+1)
-	if in := w.do(a); in != nil {
+	w.tasks = slices.Delete(w.tasks, i, i+1)
+	if in := w.perform(a); in != nil {
 		w.step(in)
 	}
 }
@@ -238,14 +238,14 @@ func videoOf(a Action) ID {
 	return ""
 }
 
-var errAway = errors.New("it does not answer")
+var errUnavailable = errors.New("it does not answer")
 
 // perform executes a task, and returns its result. A task whose response is lost has still taken effect.
-func (w *world) do(a Action) Input {
+func (w *world) perform(a Action) Input {
 	switch a := a.(type) {
 	case Review:
 		verdict := Verdict{Stage: "input", At: w.now.UnixMilli()}
-		switch w.fate("moderation", "passes it", "is away", "flags it") {
+		switch w.outcome("moderation", "passes it", "is away", "flags it") {
 		case "is away":
 			return Reviewed{ID: a.ID, Err: ErrNotModerated}
 		case "cannot fetch the image":
@@ -263,13 +263,13 @@ func (w *world) do(a Action) Input {
 	case Send:
 		return Sent{a.Delivery.ID, w.deliver(a)}
 	}
-	fate := w.fate("the blob store", "does it", "does it unheard", "is away")
-	if fate != "is away" {
+	outcome := w.outcome("the blob store", "does it", "does it unheard", "is away")
+	if outcome != "is away" {
 		w.store(a)
 	}
 	var err error
-	if fate != "does it" {
-		err = errAway
+	if outcome != "does it" {
+		err = errUnavailable
 	}
 	switch a := a.(type) {
 	case Publish:
@@ -298,23 +298,23 @@ func (w *world) store(a Action) {
 }
 
 func (w *world) submit(a StartGang) error {
-	fate := w.fate("the scheduler", "takes it", "takes it unheard", "is away", "refuses")
+	outcome := w.outcome("the scheduler", "takes it", "takes it unheard", "is away", "refuses")
 	spec := gang.Encode(a.Spec)
 	if known := w.specs[a.ID]; known != nil && !bytes.Equal(known, spec) {
 		w.t.Fatalf("%s is to be made by another gang: %s, after %s", a.ID, spec, known)
 	}
 	switch {
-	case fate == "is away":
-		return errAway
-	case w.gangs[a.ID] == nil && fate == "refuses":
+	case outcome == "is away":
+		return errUnavailable
+	case w.gangs[a.ID] == nil && outcome == "refuses":
 		return gang.Refuse("no node has so many GPUs")
 	case w.gangs[a.ID] == nil:
 		w.specs[a.ID] = spec
 		w.gangs[a.ID] = &gang.Status{Record: gang.Record{ID: a.ID.GangID(), State: gang.Queued}}
 	}
-	w.news = append(w.news, a.ID)
-	if fate == "takes it unheard" {
-		return errAway
+	w.changedGangs = append(w.changedGangs, a.ID)
+	if outcome == "takes it unheard" {
+		return errUnavailable
 	}
 	return nil
 }
@@ -322,8 +322,8 @@ func (w *world) submit(a StartGang) error {
 func (w *world) stop(id ID) error {
 	g := w.gangs[id]
 	switch {
-	case w.fate("the scheduler", "takes it", "is away") == "is away":
-		return errAway
+	case w.outcome("the scheduler", "takes it", "is away") == "is away":
+		return errUnavailable
 	case g == nil:
 		return gang.ErrNotFound
 	case g.State.Terminal():
@@ -335,13 +335,13 @@ func (w *world) stop(id ID) error {
 
 func (w *world) inspect(a Inspect) Input {
 	in := Inspected{ID: a.ID, Files: a.Made, Verdict: Verdict{Stage: "output", At: w.now.UnixMilli()}}
-	switch w.fate("the video", "is good", "is not", "is flagged", "cannot be read", "is not moderated") {
+	switch w.outcome("the video", "is good", "is not", "is flagged", "cannot be read", "is not moderated") {
 	case "is not":
 		in.Failure = &Failure{CodeInvalidOutput, "all of it is black"}
 	case "is flagged":
 		in.Verdict.Flagged = true
 	case "cannot be read":
-		in.Err = errAway
+		in.Err = errUnavailable
 	case "is not moderated":
 		in.Err = ErrNotModerated
 	}
@@ -349,8 +349,8 @@ func (w *world) inspect(a Inspect) Input {
 }
 
 func (w *world) deliver(a Send) SendResult {
-	fate := w.fate(a.URL, "hears it", "hears it unheard", "is down", "is busy")
-	switch fate {
+	outcome := w.outcome(a.URL, "hears it", "hears it unheard", "is down", "is busy")
+	switch outcome {
 	case "is down":
 		return SendResult{Status: 503, Err: "no"}
 	case "is gone":
@@ -358,17 +358,17 @@ func (w *world) deliver(a Send) SendResult {
 	case "is busy":
 		return SendResult{Busy: true}
 	}
-	for _, before := range w.heard[a.URL] {
+	for _, before := range w.received[a.URL] {
 		if before.Video == a.Delivery.Video && (before.Type == a.Delivery.Type) != (before.Event == a.Delivery.Event) {
 			w.t.Fatalf("%s of %s is the event %s, and was %s", a.Delivery.Type, a.Delivery.Video, a.Delivery.Event, before.Event)
 		}
 	}
-	w.heard[a.URL] = append(w.heard[a.URL], a.Delivery)
-	return SendResult{Status: 200, Delivered: fate == "hears it"}
+	w.received[a.URL] = append(w.received[a.URL], a.Delivery)
+	return SendResult{Status: 200, Delivered: outcome == "hears it"}
 }
 
 // advanceGang moves a gang one step forward, in place of the scheduler.
-func (w *world) gangGoesOn(id ID) {
+func (w *world) advanceGang(id ID) {
 	g := w.gangs[id]
 	switch {
 	case g.State.Terminal():
@@ -379,28 +379,28 @@ func (w *world) gangGoesOn(id ID) {
 		g.State = gang.Running
 		g.Attempt++
 	default:
-		w.runs(g)
+		w.advanceRunningGang(g)
 	}
-	w.news = append(w.news, id)
+	w.changedGangs = append(w.changedGangs, id)
 }
 
-func (w *world) runs(g *gang.Status) {
+func (w *world) advanceRunningGang(g *gang.Status) {
 	done := 0
 	if g.Progress != nil {
 		done = g.Progress.Step
 	}
 	g.GPUMillis += 1500
-	switch fate := w.fate("the gang", "steps", "is preempted", "loses all", "fails", "is stopped by an operator"); {
-	case fate == "is preempted":
+	switch outcome := w.outcome("the gang", "steps", "is preempted", "loses all", "fails", "is stopped by an operator"); {
+	case outcome == "is preempted":
 		g.State = gang.Queued
-	case fate == "loses all":
+	case outcome == "loses all":
 		g.State = gang.Queued
 		g.Progress = nil
 		g.Failures++
-	case fate == "fails":
+	case outcome == "fails":
 		g.State = gang.Failed
 		g.Why = "out of memory"
-	case fate == "is stopped by an operator":
+	case outcome == "is stopped by an operator":
 		g.State = gang.Cancelled
 	case done == w.steps:
 		g.State = gang.Succeeded
@@ -411,12 +411,12 @@ func (w *world) runs(g *gang.Status) {
 }
 
 // reportGangChange passes the status of the first changed gang to the state machine.
-func (w *world) look() {
-	if len(w.news) == 0 {
+func (w *world) reportGangChange() {
+	if len(w.changedGangs) == 0 {
 		return
 	}
-	id := w.news[0]
-	w.news = w.news[1:]
+	id := w.changedGangs[0]
+	w.changedGangs = w.changedGangs[1:]
 	if g := w.gangs[id]; g == nil {
 		w.step(GangGone{id})
 	} else {
@@ -432,32 +432,32 @@ func (w *world) tick(pause time.Duration) {
 // settle runs the simulation until nothing more can happen without time passing.
 func (w *world) settle() {
 	for range 100_000 {
-		if !w.happens() {
+		if !w.advance() {
 			return
 		}
 	}
-	w.t.Fatalf("there is no end of it: %v", w.todo)
+	w.t.Fatalf("there is no end of it: %v", w.tasks)
 }
 
 // advance runs the next simulated event, and returns false if there is none.
-func (w *world) happens() bool {
+func (w *world) advance() bool {
 	switch {
-	case len(w.todo) > 0:
-		w.work(0)
+	case len(w.tasks) > 0:
+		w.runTask(0)
 		return true
-	case len(w.news) > 0:
-		w.look()
+	case len(w.changedGangs) > 0:
+		w.reportGangChange()
 		return true
 	}
 	moved := false
-	for _, id := range w.gangsInOrder() {
+	for _, id := range w.sortedGangs() {
 		moved = moved || !w.gangs[id].State.Terminal()
-		w.gangGoesOn(id)
+		w.advanceGang(id)
 	}
 	return moved
 }
 
-func (w *world) gangsInOrder() []ID { return slices.Sorted(maps.Keys(w.gangs)) }
+func (w *world) sortedGangs() []ID { return slices.Sorted(maps.Keys(w.gangs)) }
 
 var secret = gang.SealKey("a secret")
 
@@ -477,30 +477,30 @@ func request(tenant, key string, change func(*Request)) Record {
 }
 
 // call sends a request, and returns its response. It returns false if the agent crashed before responding.
-func (w *world) ask(in func(reply int) Input) (Answer, bool) {
+func (w *world) call(in func(reply int) Input) (Answer, bool) {
 	w.t.Helper()
-	w.asked++
-	w.answers = nil
-	w.step(in(w.asked))
-	if len(w.answers) == 0 {
+	w.lastReplyID++
+	w.responses = nil
+	w.step(in(w.lastReplyID))
+	if len(w.responses) == 0 {
 		return Answer{}, false
 	}
-	if len(w.answers) > 1 || w.answers[0].Reply != w.asked {
-		w.t.Fatalf("request %d is answered by %v", w.asked, w.answers)
+	if len(w.responses) > 1 || w.responses[0].Reply != w.lastReplyID {
+		w.t.Fatalf("request %d is answered by %v", w.lastReplyID, w.responses)
 	}
-	return w.answers[0], true
+	return w.responses[0], true
 }
 
 func (w *world) create(r Record) (Answer, bool) {
-	return w.ask(func(reply int) Input { return Create{Record: r, Reply: reply} })
+	return w.call(func(reply int) Input { return Create{Record: r, Reply: reply} })
 }
 
 func (w *world) cancel(id ID) (Answer, bool) {
-	return w.ask(func(reply int) Input { return Cancel{id, reply} })
+	return w.call(func(reply int) Input { return Cancel{id, reply} })
 }
 
 func (w *world) delete(id ID) (Answer, bool) {
-	return w.ask(func(reply int) Input { return Delete{id, reply} })
+	return w.call(func(reply int) Input { return Delete{id, reply} })
 }
 
 // check verifies that the state machine's memory agrees with the records in Consul, and respects the tenant limits.
@@ -513,12 +513,12 @@ func (w *world) check() {
 	}
 	all := make(map[string]sums)
 	live := 0
-	for id, v := range w.desk.videos {
+	for id, v := range w.machine.videos {
 		r := &v.rec
 		if !bytes.Equal(gang.Encode(r), w.kv[Key(id)]) {
 			w.t.Fatalf("the desk has %s, and Consul %s", gang.Encode(r), w.kv[Key(id)])
 		}
-		if view, err := w.desk.View(id); err == nil {
+		if view, err := w.machine.View(id); err == nil {
 			if view.Progress < w.seen[id] {
 				w.t.Fatalf("%s had %d %%, and has %d", id, w.seen[id], view.Progress)
 			}
@@ -539,33 +539,33 @@ func (w *world) check() {
 		}
 		all[r.Tenant] = s
 	}
-	for name, t := range w.desk.tenants {
-		got := sums{t.live, t.active, t.waiting.Len(), t.promised, t.promisedMs}
+	for name, t := range w.machine.tenants {
+		got := sums{t.live, t.active, t.waiting.Len(), t.reservedCost, t.reservedMillis}
 		if got != all[name] {
 			w.t.Fatalf("tenant %s has %v by its records, and %v by the desk", name, all[name], got)
 		}
 		l := t.limits
 		var today Usage
-		if u := t.days[DayOf(w.desk.now)]; u != nil {
+		if u := t.days[DayOf(w.machine.now)]; u != nil {
 			today = u.Usage
 		}
-		if l.Live > 0 && t.live > l.Live || l.Active > 0 && t.active > l.Active || l.Spend > 0 && today.Cost+t.promised > l.Spend {
+		if l.Live > 0 && t.live > l.Live || l.Active > 0 && t.active > l.Active || l.Spend > 0 && today.Cost+t.reservedCost > l.Spend {
 			w.t.Fatalf("tenant %s has %v of %v, and spent %s", name, got, l, today.Cost)
 		}
 		if t.waiting.Len() > 0 && (l.Active == 0 || t.active < l.Active) {
 			w.t.Fatalf("a video of tenant %s waits for nothing: %v", name, got)
 		}
 	}
-	if live != w.desk.live {
-		w.t.Fatalf("%d videos live, and %d by the desk", live, w.desk.live)
+	if live != w.machine.live {
+		w.t.Fatalf("%d videos live, and %d by the desk", live, w.machine.live)
 	}
 }
 
 // checkAccounts verifies that each video is charged once, and that all GPU time appears in a tenant's usage.
 func (w *world) checkAccounts() {
-	due, used := make(map[string]Usage), make(map[string]Usage)
+	want, got := make(map[string]Usage), make(map[string]Usage)
 	for _, r := range w.last {
-		u := due[r.Tenant]
+		u := want[r.Tenant]
 		u.GPUMillis += r.GPUMillis
 		u.Cost += r.Cost
 		switch {
@@ -577,7 +577,7 @@ func (w *world) checkAccounts() {
 		if r.State == Succeeded && r.Cost != r.Plan.Cost || r.State != Succeeded && r.State != Cancelled && r.Cost != 0 || r.Cost > r.Plan.Cost {
 			w.t.Fatalf("%s is %s, and costs %s of %s", r.ID, r.State, r.Cost, r.Plan.Cost)
 		}
-		due[r.Tenant] = u
+		want[r.Tenant] = u
 	}
 	for key, value := range w.kv {
 		if !strings.HasPrefix(key, UsagePrefix) {
@@ -587,18 +587,18 @@ func (w *world) checkAccounts() {
 		if err != nil {
 			w.t.Fatalf("%v", err)
 		}
-		u := used[day.Tenant]
+		u := got[day.Tenant]
 		u.GPUMillis = u.GPUMillis + day.GPUMillis
 		u.Cost = u.Cost + day.Cost
 		u.Videos = u.Videos + day.Videos
 		u.Others = u.Others + day.Others
-		used[day.Tenant] = u
+		got[day.Tenant] = u
 	}
 	unused := func(_ string, u Usage) bool { return u == Usage{} }
-	maps.DeleteFunc(due, unused)
-	maps.DeleteFunc(used, unused)
-	if !maps.Equal(due, used) {
-		w.t.Fatalf("tenants are to be charged %v, and are %v", due, used)
+	maps.DeleteFunc(want, unused)
+	maps.DeleteFunc(got, unused)
+	if !maps.Equal(want, got) {
+		w.t.Fatalf("tenants are to be charged %v, and are %v", want, got)
 	}
 }
 
@@ -619,7 +619,7 @@ func (w *world) checkEnd() {
 			w.t.Fatalf("%s was deleted, and is in the archive", id)
 		}
 		if !r.Deleted {
-			w.checkHeard(r)
+			w.checkEvents(r)
 		}
 	}
 	w.checkAccounts()
@@ -627,97 +627,97 @@ func (w *world) checkEnd() {
 
 // The webhook URLs. Tenant "a" registers the first two, for all events and for final events. Requests name the third.
 const (
-	forAll   = "https://all.example"
-	forEnds  = "https://ends.example"
-	ofItself = "https://itself.example"
+	allEventsURL   = "https://all.example"
+	finalEventsURL = "https://ends.example"
+	requestURL     = "https://itself.example"
 )
 
-func (w *world) checkHeard(r *Record) {
-	ends := EventFailed
+func (w *world) checkEvents(r *Record) {
+	finalEvent := EventFailed
 	if r.State == Succeeded {
-		ends = EventCompleted
+		finalEvent = EventCompleted
 	}
 	want := make(map[string][]string)
 	if r.Tenant == "a" {
-		want[forEnds] = []string{ends}
-		want[forAll] = []string{ends}
+		want[finalEventsURL] = []string{finalEvent}
+		want[allEventsURL] = []string{finalEvent}
 		if r.Started != 0 {
-			want[forAll] = []string{EventInProgress, ends}
+			want[allEventsURL] = []string{EventInProgress, finalEvent}
 		}
 	}
 	if r.Request.Webhook != "" {
-		want[ofItself] = []string{ends}
+		want[requestURL] = []string{finalEvent}
 	}
-	for _, url := range append(w.addresses, ofItself) {
-		var heard []string
-		for _, s := range w.heard[url] {
-			if s.Video == r.ID && !slices.Contains(heard, s.Type) {
-				heard = append(heard, s.Type)
+	for _, url := range append(w.urls, requestURL) {
+		var received []string
+		for _, s := range w.received[url] {
+			if s.Video == r.ID && !slices.Contains(received, s.Type) {
+				received = append(received, s.Type)
 			}
 		}
-		if !slices.Equal(heard, want[url]) {
-			w.t.Fatalf("%s heard %v of %s, want %v", url, heard, r.ID, want[url])
+		if !slices.Equal(received, want[url]) {
+			w.t.Fatalf("%s heard %v of %s, want %v", url, received, r.ID, want[url])
 		}
 	}
 }
 
 func (w *world) register(urls ...string) {
-	w.addresses = urls
+	w.urls = urls
 	for i, url := range urls {
 		e := Endpoint{ID: fmt.Sprintf("we_%d", i), Tenant: "a", URL: url, Secrets: []string{"whsec_a"}, Made: 1}
-		if url == forAll {
+		if url == allEventsURL {
 			e.Events = Events
 		}
-		if a, _ := w.ask(func(reply int) Input { return Register{e, reply} }); a.Err != nil {
+		if a, _ := w.call(func(reply int) Input { return Register{e, reply} }); a.Err != nil {
 			w.t.Fatalf("%v", a.Err)
 		}
 	}
 }
 
 // The invariants hold for any order of events, any failures of dependencies, and agent crashes at any point.
-func TestVideosInAWorldOfTroubles(t *testing.T) {
+func TestStateMachine_InvariantsHoldUnderRandomFaults(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		w.cfg.MaxEnded = 3
-		w.cfg.Limits = map[string]Limits{"a": {Live: 6, Active: 2, Spend: 4 * unit}, "b": {Active: 3}}
-		w.begin()
-		w.register(forAll, forEnds)
-		w.choose = func(what string, can []string) string {
+		w.cfg.Limits = map[string]Limits{"a": {Live: 6, Active: 2, Spend: 4 * moneyUnit}, "b": {Active: 3}}
+		w.restart()
+		w.register(allEventsURL, finalEventsURL)
+		w.choose = func(what string, outcomes []string) string {
 			if rapid.IntRange(0, 9).Draw(t, "?") < 8 {
-				return can[0]
+				return outcomes[0]
 			}
-			return rapid.SampledFrom(can).Draw(t, what)
+			return rapid.SampledFrom(outcomes).Draw(t, what)
 		}
-		w.part = func(n int) int { return rapid.IntRange(0, n).Draw(t, "written") }
-		one := func(t *rapid.T) ID {
+		w.committedBeforeCrash = func(n int) int { return rapid.IntRange(0, n).Draw(t, "written") }
+		drawVideo := func(t *rapid.T) ID {
 			if len(w.last) == 0 {
 				t.Skip("there is no video")
 			}
 			return rapid.SampledFrom(slices.Sorted(maps.Keys(w.last))).Draw(t, "of")
 		}
 		t.Repeat(map[string]func(*rapid.T){
-			"ask":      func(t *rapid.T) { w.someoneAsks(t) },
-			"ask more": func(t *rapid.T) { w.someoneAsks(t) },
-			"cancel":   func(t *rapid.T) { w.cancel(one(t)) },
-			"delete":   func(t *rapid.T) { w.delete(one(t)) },
+			"ask":      func(t *rapid.T) { w.createRandom(t) },
+			"ask more": func(t *rapid.T) { w.createRandom(t) },
+			"cancel":   func(t *rapid.T) { w.cancel(drawVideo(t)) },
+			"delete":   func(t *rapid.T) { w.delete(drawVideo(t)) },
 			"work": func(t *rapid.T) {
 				for range rapid.IntRange(1, 10).Draw(t, "tasks") {
-					if len(w.todo) > 0 {
-						w.work(rapid.IntRange(0, len(w.todo)-1).Draw(t, "task"))
+					if len(w.tasks) > 0 {
+						w.runTask(rapid.IntRange(0, len(w.tasks)-1).Draw(t, "task"))
 					}
 				}
 			},
 			"gangs": func(t *rapid.T) {
-				for _, id := range w.gangsInOrder() {
-					w.gangGoesOn(id)
+				for _, id := range w.sortedGangs() {
+					w.advanceGang(id)
 				}
-				for range rapid.IntRange(0, len(w.news)).Draw(t, "looks") {
-					w.look()
+				for range rapid.IntRange(0, len(w.changedGangs)).Draw(t, "looks") {
+					w.reportGangChange()
 				}
 			},
 			"go on": func(t *rapid.T) {
 				for range rapid.IntRange(1, 40).Draw(t, "moments") {
-					w.happens()
+					w.advance()
 				}
 			},
 			"time": func(t *rapid.T) {
@@ -728,18 +728,18 @@ func TestVideosInAWorldOfTroubles(t *testing.T) {
 				w.tick(pause)
 			},
 			"late news": func(t *rapid.T) {
-				id := one(t)
+				id := drawVideo(t)
 				if w.gangs[id] == nil {
 					t.Skip("it has no gang")
 				}
-				if w.gangs[id].State.Terminal() && !w.leaves(id) {
+				if w.gangs[id].State.Terminal() && !w.isArchiving(id) {
 					w.gangs[id].GPUMillis += 100
 				}
-				w.news = append(w.news, id)
+				w.changedGangs = append(w.changedGangs, id)
 			},
 			"": func(*rapid.T) { w.checkAccounts() },
 		})
-		w.choose = ordinary
+		w.choose = chooseNormal
 		for range 10 {
 			w.settle()
 			w.tick(2 * time.Minute)
@@ -751,29 +751,29 @@ func TestVideosInAWorldOfTroubles(t *testing.T) {
 
 // isArchiving reports whether a video is being archived, or has been. GPU time reported from then on would reach the
 // tenant's usage, but not the archived copy.
-func (w *world) leaves(id ID) bool {
+func (w *world) isArchiving(id ID) bool {
 	_, kept := w.archive[id]
-	return kept || slices.ContainsFunc(w.todo, func(a Action) bool {
+	return kept || slices.ContainsFunc(w.tasks, func(a Action) bool {
 		archive, is := a.(Archive)
 		return is && archive.Record.ID == id
 	})
 }
 
 // createRandom requests a new video or retries a request, either with its idempotency key or without one, as SDKs do.
-func (w *world) someoneAsks(t *rapid.T) {
+func (w *world) createRandom(t *rapid.T) {
 	tenant := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "tenant")
 	key := fmt.Sprint(rapid.IntRange(0, 12).Draw(t, "key"))
 	r := request(tenant, key, func(r *Request) {
 		if key > "5" {
-			r.Webhook = ofItself
+			r.Webhook = requestURL
 			r.DeadlineSeconds = 7200
 		}
 	})
-	if _, kept := w.archive[r.ID]; kept && !w.desk.Knows(r.ID) {
+	if _, kept := w.archive[r.ID]; kept && !w.machine.Knows(r.ID) {
 		return // the service responds from the archive
 	}
 	before := w.last[r.ID]
-	if before != nil && !w.desk.Knows(r.ID) {
+	if before != nil && !w.machine.Knows(r.ID) {
 		return // it was deleted long ago
 	}
 	again := before != nil && !before.Deleted && w.now.UnixMilli()-before.Accepted < 60_000
@@ -782,10 +782,10 @@ func (w *world) someoneAsks(t *rapid.T) {
 		in.Again = true
 		in.Record.ID = NewID(secret, tenant, "drawn")
 	}
-	a, heard := w.ask(func(reply int) Input { in.Reply = reply; return in })
+	a, responded := w.call(func(reply int) Input { in.Reply = reply; return in })
 	var limit *LimitError
 	switch {
-	case !heard || errors.As(a.Err, &limit) && before == nil:
+	case !responded || errors.As(a.Err, &limit) && before == nil:
 	case before != nil && before.Deleted:
 		if !errors.Is(a.Err, ErrKeyTaken) {
 			t.Fatalf("a key whose video was deleted: %v", a.Err)

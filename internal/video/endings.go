@@ -31,7 +31,7 @@ func (Subscribe) action() {}
 func Subscribers(endpoints []*Endpoint) []string {
 	var tenants []string
 	for _, e := range endpoints {
-		if slices.ContainsFunc(GangEvents, e.wants) {
+		if slices.ContainsFunc(GangEvents, e.subscribesTo) {
 			tenants = append(tenants, e.Tenant)
 		}
 	}
@@ -40,32 +40,32 @@ func Subscribers(endpoints []*Endpoint) []string {
 }
 
 // updateSubscribers emits Subscribe if a change to the endpoints has changed the set of subscribers.
-func (d *Desk) updateSubscribers() {
+func (m *Desk) updateSubscribers() {
 	var endpoints []*Endpoint
-	for _, t := range d.tenants {
+	for _, t := range m.tenants {
 		for _, e := range t.endpoints {
 			endpoints = append(endpoints, &e.rec)
 		}
 	}
-	if tenants := Subscribers(endpoints); !slices.Equal(tenants, d.subscribers) {
-		d.subscribers = tenants
-		d.act(Subscribe{tenants})
+	if tenants := Subscribers(endpoints); !slices.Equal(tenants, m.subscribers) {
+		m.subscribers = tenants
+		m.emit(Subscribe{tenants})
 	}
 }
 
-func (d *Desk) announce(in Announce) {
+func (m *Desk) announce(in Announce) {
 	for _, ending := range in.Endings {
 		p := endingPayloadOf(ending)
 		body := string(gang.Encode(p))
-		for _, e := range d.known(ending.Tenant).endpoints {
-			repeated := d.deliveries[deliveryID(p.ID, e.rec.ID)] != nil
-			if e.rec.Disabled == "" && e.rec.wants(p.Type) && !repeated {
-				d.queue(e, Delivery{Gang: ending.ID, Type: p.Type, Event: p.ID, Body: body})
-				d.cut() // with long labels, the deliveries of all endpoints would not fit one transaction
+		for _, e := range m.peekTenant(ending.Tenant).endpoints {
+			repeated := m.deliveries[deliveryID(p.ID, e.rec.ID)] != nil
+			if e.rec.Disabled == "" && e.rec.subscribesTo(p.Type) && !repeated {
+				m.createDelivery(e, Delivery{Gang: ending.ID, Type: p.Type, Event: p.ID, Body: body})
+				m.flush() // with long labels, the deliveries of all endpoints would not fit one transaction
 			}
 		}
 	}
-	d.act(Answer{Reply: in.Reply})
+	m.emit(Answer{Reply: in.Reply})
 }
 
 // endingPayload has the envelope of a video's payload. client.GangEvent documents its fields.
@@ -101,7 +101,7 @@ type elementCounts struct {
 func endingPayloadOf(e gang.Ending) endingPayload {
 	p := endingPayload{ID: "evt_" + string(e.ID), Object: "event", Created: e.Ended / 1000, Type: EventGangEnded}
 	p.Data = endingData{
-		ID: e.ID, Name: e.Name, Tenant: e.Tenant, State: e.State, Why: bounded(e.Why), Labels: e.Labels, ExitCode: e.ExitCode,
+		ID: e.ID, Name: e.Name, Tenant: e.Tenant, State: e.State, Why: truncateMessage(e.Why), Labels: e.Labels, ExitCode: e.ExitCode,
 		Accepted: e.Accepted / 1000, Ended: e.Ended / 1000,
 	}
 	if e.Elements != nil {

@@ -11,22 +11,22 @@ import (
 
 func (w *world) subscribe(id, tenant string, events ...string) {
 	e := Endpoint{ID: id, Tenant: tenant, URL: "https://example.com/" + id, Events: events, Secrets: []string{"whsec_a"}}
-	if a, _ := w.ask(func(reply int) Input { return Register{e, reply} }); a.Err != nil {
+	if a, _ := w.call(func(reply int) Input { return Register{e, reply} }); a.Err != nil {
 		w.t.Fatalf("%v", a.Err)
 	}
 }
 
 // announce sends an Announce, and returns the deliveries that it starts.
 func (w *world) announce(endings ...gang.Ending) (started []Delivery) {
-	w.todo = nil
-	w.ask(func(reply int) Input { return Announce{endings, reply} })
-	for _, a := range w.todo {
+	w.tasks = nil
+	w.call(func(reply int) Input { return Announce{endings, reply} })
+	for _, a := range w.tasks {
 		started = append(started, a.(Send).Delivery)
 	}
 	return started
 }
 
-func TestEndings_GoOnlyToTheTenantsEndpointsThatAskForThem(t *testing.T) {
+func TestEndings_GoOnlyToTheTenantsSubscribedEndpoints(t *testing.T) {
 	w := newWorld(t)
 	w.subscribe("default", "a")
 	w.subscribe("videos", "a", Events...)
@@ -58,14 +58,14 @@ func TestEndings_GoOnlyToTheTenantsEndpointsThatAskForThem(t *testing.T) {
 	if again := w.announce(endings...); len(again) > 0 {
 		t.Errorf("a repeated announcement sends %v", again)
 	}
-	w.ask(func(reply int) Input { return Unregister{"other", reply} })
+	w.call(func(reply int) Input { return Unregister{"other", reply} })
 	if !slices.Equal(w.subscribers, []string{"a"}) {
 		t.Errorf("the subscribers are %q", w.subscribers)
 	}
 }
 
 // The world checks the size of each transaction.
-func TestEndings_TheLargestFitTransactionsAndMessages(t *testing.T) {
+func TestEndings_LargestEventFitsSizeLimits(t *testing.T) {
 	const maxBodyBytes = 20_000 // of package webhook
 	w := newWorld(t)
 	for i := range maxEndpoints {
@@ -87,13 +87,13 @@ func TestEndings_TheLargestFitTransactionsAndMessages(t *testing.T) {
 func TestEndings_ADeadReceiverIsDisabled(t *testing.T) {
 	w := newWorld(t)
 	w.subscribe("dead", "a", EventGangEnded)
-	endings := make([]gang.Ending, maxWaiting+10)
+	endings := make([]gang.Ending, maxPending+10)
 	for i := range endings {
 		endings[i] = gang.Ending{ID: gang.ID(fmt.Sprintf("train-%08d", i)), Tenant: "a"}
 	}
 	w.announce(endings...)
-	w.begin()
-	if e, err := w.desk.Endpoint("dead"); err != nil || e.Disabled == "" || len(w.kv) != 1+maxWaiting {
+	w.restart()
+	if e, err := w.machine.Endpoint("dead"); err != nil || e.Disabled == "" || len(w.kv) != 1+maxPending {
 		t.Errorf("Consul has %d records, and the endpoint is %+v, %v", len(w.kv), e, err)
 	}
 }

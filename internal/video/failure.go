@@ -28,18 +28,18 @@ func (f *Failure) PublicMessage() string { return cmp.Or(publicMessages[f.Code],
 
 // outgoing returns a delivery as it is sent. The cause is replaced here rather than when the event
 // is stored, to cover the events of earlier releases too.
-func (s Delivery) outgoing() Delivery {
+func (d Delivery) outgoing() Delivery {
 	var p payload
-	if json.Unmarshal([]byte(s.Body), &p) == nil && p.Data.Error != nil {
+	if json.Unmarshal([]byte(d.Body), &p) == nil && p.Data.Error != nil {
 		p.Data.Error.Message = p.Data.Error.PublicMessage()
-		s.Body = string(gang.Encode(p))
+		d.Body = string(gang.Encode(p))
 	}
-	return s
+	return d
 }
 
 // logFailure logs the cause of a failure. Cancellations, deadlines and rejections have none to add.
-func (d *Desk) logFailure(r *Record) {
+func (m *Desk) logFailure(r *Record) {
 	if r.State == Failed && r.Failure != nil && !r.Deleted {
-		d.act(Note{"video failed", []any{"video", r.ID, "gang", r.ID.GangID(), "tenant", r.Tenant, "code", r.Failure.Code, "cause", r.Failure.Message}})
+		m.emit(Note{"video failed", []any{"video", r.ID, "gang", r.ID.GangID(), "tenant", r.Tenant, "code", r.Failure.Code, "cause", r.Failure.Message}})
 	}
 }

@@ -23,25 +23,25 @@ func TestFailure_PublicMessage(t *testing.T) {
 	}
 }
 
-func TestOutbox_SendsNoCause(t *testing.T) {
+func TestOutbox_OmitsInternalFailureMessage(t *testing.T) {
 	w := newWorld(t)
-	w.register(forAll)
+	w.register(allEventsURL)
 	id := w.mustCreate(request("a", "1", nil))
-	w.becomes(id, Running)
+	w.runUntil(id, Running)
 	w.gangs[id].State = gang.Failed
 	w.gangs[id].Why = traceback
 	w.step(GangSeen{id, *w.gangs[id]})
-	w.begin() // the next leader sends the stored event, which is also what earlier releases stored
+	w.restart() // the next leader sends the stored event, which is also what earlier releases stored
 	w.tick(0)
 	w.settle()
 
-	heard := w.heard[forAll]
+	received := w.received[allEventsURL]
 	var event payload
-	if err := json.Unmarshal([]byte(heard[len(heard)-1].Body), &event); err != nil {
+	if err := json.Unmarshal([]byte(received[len(received)-1].Body), &event); err != nil {
 		t.Fatal(err)
 	}
 	if got := event.Data.Error; got == nil || *got != (Failure{CodeGeneration, "the model failed to generate the video"}) || event.Data.ID != id {
-		t.Errorf("sent %s", heard[len(heard)-1].Body)
+		t.Errorf("sent %s", received[len(received)-1].Body)
 	}
 	if cause := w.last[id].Failure.Message; !strings.Contains(cause, "gpu-17") {
 		t.Errorf("the record lost the cause: %q", cause)

@@ -13,11 +13,11 @@ import (
 // FrameCounts is the set Step·n + Offset for n ≥ 0. The zero value contains every count.
 type FrameCounts struct{ Step, Offset int }
 
-var frameCountsRule = regexp.MustCompile(`^([1-9]\d{0,2})n(?:\+(\d{1,3}))?$`)
+var frameCountsPattern = regexp.MustCompile(`^([1-9]\d{0,2})n(?:\+(\d{1,3}))?$`)
 
 // ParseFrameCounts reads a formula such as "8n+1" or "4n".
 func ParseFrameCounts(text string) (FrameCounts, bool) {
-	m := frameCountsRule.FindStringSubmatch(strings.ReplaceAll(text, " ", ""))
+	m := frameCountsPattern.FindStringSubmatch(strings.ReplaceAll(text, " ", ""))
 	if m == nil {
 		return FrameCounts{}, false
 	}

@@ -11,39 +11,39 @@ import (
 // FuzzRecords fuzzes the records in Consul. The state machine must handle any record that decodes, whatever inputs follow.
 func FuzzRecords(f *testing.F) {
 	for _, state := range []State{Queued, Moderating, Scheduled, Running, Validating, Publishing, Succeeded, Failed} {
-		r := request("a", "1", func(r *Request) { r.Webhook = ofItself })
+		r := request("a", "1", func(r *Request) { r.Webhook = requestURL })
 		r.Version = gang.SchemaVersion
 		r.State = state
 		r.Seq = 9
 		r.Files = &Files{}
 		r.Accepted = noon.UnixMilli()
-		e := Endpoint{Version: gang.SchemaVersion, ID: "we_1", Tenant: "a", URL: forAll, Events: Events}
+		e := Endpoint{Version: gang.SchemaVersion, ID: "we_1", Tenant: "a", URL: allEventsURL, Events: Events}
 		s := Delivery{Version: gang.SchemaVersion, ID: "evt_1.we_1", Endpoint: e.ID, Video: r.ID, Type: EventInProgress, Seq: 9}
 		u := Usage{Version: gang.SchemaVersion, Tenant: "a", Day: DayOf(noon), Cost: 1}
 		f.Add(gang.Encode(r), gang.Encode(u), gang.Encode(e), gang.Encode(s))
 	}
-	f.Fuzz(func(t *testing.T, video, use, end, sent []byte) {
-		var found Found
-		found.Videos = accepted(Decode, video, func(r *Record) string { return Key(r.ID) })
-		found.Usage = accepted(DecodeUsage, use, func(u *Usage) string { return usageKey(u.Tenant, u.Day) })
-		found.Endpoints = accepted(DecodeEndpoint, end, func(e *Endpoint) string { return endpointKey(e.ID) })
-		found.Deliveries = accepted(DecodeDelivery, sent, func(s *Delivery) string { return deliveryKey(s.ID) })
+	f.Fuzz(func(t *testing.T, video, usage, endpoint, delivery []byte) {
+		var snapshot Found
+		snapshot.Videos = decodeAtOwnKey(Decode, video, func(r *Record) string { return Key(r.ID) })
+		snapshot.Usage = decodeAtOwnKey(DecodeUsage, usage, func(u *Usage) string { return usageKey(u.Tenant, u.Day) })
+		snapshot.Endpoints = decodeAtOwnKey(DecodeEndpoint, endpoint, func(e *Endpoint) string { return endpointKey(e.ID) })
+		snapshot.Deliveries = decodeAtOwnKey(DecodeDelivery, delivery, func(s *Delivery) string { return deliveryKey(s.ID) })
 		cfg := newWorld(t).cfg
-		for _, inputs := range tries(found) {
-			d := NewDesk(cfg, noon, found)
-			d.Step(noon, Tick{})
-			d.Step(noon.Add(time.Minute), inputs...)
-			d.Step(noon.Add(100*24*time.Hour), Tick{}, Tick{})
-			if _, err := d.List(Selection{Limit: 9}); err != nil {
+		for _, inputs := range inputSequences(snapshot) {
+			m := NewDesk(cfg, noon, snapshot)
+			m.Step(noon, Tick{})
+			m.Step(noon.Add(time.Minute), inputs...)
+			m.Step(noon.Add(100*24*time.Hour), Tick{}, Tick{})
+			if _, err := m.List(Selection{Limit: 9}); err != nil {
 				t.Error(err)
 			}
-			d.Mail("")
+			m.Mail("")
 		}
 	})
 }
 
 // decodeAtOwnKey decodes a record under the key that its content implies. It returns nil if the record is invalid.
-func accepted[T any](decode func(string, []byte) (*T, error), value []byte, key func(*T) string) []*T {
+func decodeAtOwnKey[T any](decode func(string, []byte) (*T, error), value []byte, key func(*T) string) []*T {
 	var claims T
 	if json.Unmarshal(value, &claims) != nil {
 		return nil
@@ -56,12 +56,12 @@ func accepted[T any](decode func(string, []byte) (*T, error), value []byte, key 
 }
 
 // inputSequences returns sequences of inputs that could follow for the snapshot's video and delivery.
-func tries(found Found) [][]Input {
+func inputSequences(snapshot Found) [][]Input {
 	out := [][]Input{{Create{Record: request("a", "2", nil)}}}
-	for _, s := range found.Deliveries {
+	for _, s := range snapshot.Deliveries {
 		out = append(out, []Input{Sent{ID: s.ID}, Resend{ID: s.ID}, Sent{s.ID, SendResult{Gone: true}}, Unregister{ID: s.Endpoint}})
 	}
-	for _, r := range found.Videos {
+	for _, r := range snapshot.Videos {
 		out = append(out, []Input{Cancel{ID: r.ID}, Stopped{r.ID, gang.ErrNotFound}}, []Input{Delete{ID: r.ID}, Erased{ID: r.ID}}, []Input{
 			Reviewed{ID: r.ID}, Started{ID: r.ID}, GangSeen{r.ID, gang.Status{Record: gang.Record{State: gang.Succeeded, Artifact: &gang.Artifact{}, GPUMillis: 1}}},
 			Inspected{ID: r.ID}, Published{ID: r.ID}, Archived{ID: r.ID},

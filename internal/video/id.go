@@ -16,11 +16,11 @@ type ID string
 
 const idPrefix = "video_"
 
-var idRule = regexp.MustCompile(`^` + idPrefix + `[0-9a-v]{26}$`)
+var idPattern = regexp.MustCompile(`^` + idPrefix + `[0-9a-v]{26}$`)
 
 // ParseID validates text as an ID of the form that NewID returns.
 func ParseID(text string) (ID, error) {
-	if !idRule.MatchString(text) {
+	if !idPattern.MatchString(text) {
 		return "", fmt.Errorf("invalid video ID %.80q: expected %q followed by 26 characters", text, idPrefix)
 	}
 	return ID(text), nil
@@ -51,17 +51,17 @@ func (id ID) GangName() string {
 	return "video-" + unique[:len(unique)-gang.UniqueLen]
 }
 
-var gangRule = regexp.MustCompile(`^video-([0-9a-v]{18})-([0-9a-v]{8})$`)
+var gangIDPattern = regexp.MustCompile(`^video-([0-9a-v]{18})-([0-9a-v]{8})$`)
 
 // IsGangName reports whether name has the form reserved for the gangs of videos. Users cannot submit such a name.
 func IsGangName(name string) bool {
-	_, is := OfGang(gang.ID(name + "-" + strings.Repeat("0", gang.UniqueLen)))
-	return is
+	_, ok := OfGang(gang.ID(name + "-" + strings.Repeat("0", gang.UniqueLen)))
+	return ok
 }
 
 // FromGangID returns the video that a gang renders, or false if the gang is not a video's.
 func OfGang(id gang.ID) (ID, bool) {
-	m := gangRule.FindStringSubmatch(string(id))
+	m := gangIDPattern.FindStringSubmatch(string(id))
 	if m == nil {
 		return "", false
 	}

@@ -60,7 +60,7 @@ func TestPlan_TextInputsCountTowardsTheRecordLimit(t *testing.T) {
 	}
 }
 
-func TestDesk_DeletionRemovesInputs(t *testing.T) {
+func TestDelete_RemovesInputs(t *testing.T) {
 	w := newWorld(t)
 	r := request("a", "1", nil)
 	r.Request.Texts = map[string]string{"audio": "private words"}
@@ -69,7 +69,7 @@ func TestDesk_DeletionRemovesInputs(t *testing.T) {
 	r.Plan.Inputs = r.Request.Inputs
 	id := w.mustCreate(r)
 	w.delete(id)
-	if !slices.ContainsFunc(w.todo, func(a Action) bool { _, ok := a.(Erase); return ok }) {
+	if !slices.ContainsFunc(w.tasks, func(a Action) bool { _, ok := a.(Erase); return ok }) {
 		t.Error("the images are not erased")
 	}
 	w.step(Erased{ID: id})

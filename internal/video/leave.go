@@ -4,11 +4,11 @@ import "time"
 
 const (
 	// deletedKeyTTL is how long a deleted video's idempotency key stays reserved after the video has ended.
-	keyKept = 24 * time.Hour
+	deletedKeyTTL = 24 * time.Hour
 	// maxArchiveBacklog limits the videos that wait for an unavailable archive. Beyond it, new videos are refused.
 	// maxArchiving limits the concurrent writes to the archive.
-	maxLeaving   = 10_000
-	maxArchiving = 64
+	maxArchiveBacklog = 10_000
+	maxArchiving      = 64
 	// maxDeleted limits the deleted videos that stay in Consul to reserve their idempotency keys. The archive holds
 	// the keys of older ones.
 	maxDeleted = 20_000
@@ -18,39 +18,39 @@ var deletedByUser = &Failure{CodeCancelled, "the video was deleted"}
 
 // delete handles a request to delete a video. An unfinished video is cancelled first. If a publication is in flight,
 // it completes, and the files are then removed.
-func (d *Desk) delete(in Delete) {
-	d.redactEvents(in.ID)
-	v := d.videos[in.ID]
+func (m *Desk) delete(in Delete) {
+	m.redactEvents(in.ID)
+	v := m.videos[in.ID]
 	if v == nil || v.rec.Deleted {
-		d.act(Answer{Reply: in.Reply, Err: notFound("delete", in.ID)})
+		m.emit(Answer{Reply: in.Reply, Err: notFound("delete", in.ID)})
 		return
 	}
 	if v.rec.State.Terminal() {
-		d.ended.drop(v.rec.Ended, v.rec.Seq)
+		m.ended.remove(v.rec.Ended, v.rec.Seq)
 	}
 	v.rec.Deleted = true
-	v.again = 0
-	d.touch(v)
-	d.changed(v)
+	v.retryAt = 0
+	m.markDirty(v)
+	m.notifyWatchers(v)
 	if v.rec.State.Terminal() {
-		d.leave(v)
+		m.retire(v)
 	}
-	d.end(v, Cancelled, deletedByUser)
-	d.pursue(v)
-	d.act(Answer{Reply: in.Reply, Video: v.view()})
+	m.abort(v, Cancelled, deletedByUser)
+	m.startNextTask(v)
+	m.emit(Answer{Reply: in.Reply, Video: v.view()})
 }
 
 // retire adds a finished video to the ended or the deleted queue. For a deleted video, it also drops the user's
 // content from the record, and clears Erased so that cleanUp removes any retained files and archived copy.
-func (d *Desk) leave(v *entry) {
+func (m *Desk) retire(v *entry) {
 	r := &v.rec
 	if !r.Deleted {
-		d.ended.add(r.Ended, r.Seq, v)
+		m.ended.add(r.Ended, r.Seq, v)
 		return
 	}
-	d.deleted.add(r.Ended, r.Seq, v)
-	if d.bySum[r.Sum] == v {
-		delete(d.bySum, r.Sum)
+	m.deleted.add(r.Ended, r.Seq, v)
+	if m.bySum[r.Sum] == v {
+		delete(m.bySum, r.Sum)
 	}
 	r.Sum = ""
 	r.Failure = r.Failure.redacted() // the sum would confirm a guessed prompt
@@ -63,42 +63,42 @@ func (d *Desk) leave(v *entry) {
 }
 
 // keyExpiry returns when a deleted video's idempotency key can be reused, or 0 if the video is not deleted.
-func (r *Record) keyFree() int64 {
+func (r *Record) keyExpiry() int64 {
 	if !r.Deleted {
 		return 0
 	}
-	return r.Ended + keyKept.Milliseconds()
+	return r.Ended + deletedKeyTTL.Milliseconds()
 }
 
 // cleanUp takes the next cleanup step for a finished video. It erases the files unless they are still retained, and
 // purges a deleted video once its idempotency key has expired.
-func (d *Desk) clearUp(v *entry) {
+func (m *Desk) cleanUp(v *entry) {
 	r := &v.rec
 	switch {
-	case r.Files != nil && !r.Deleted && (r.Expires == 0 || d.millis() < r.Expires):
+	case r.Files != nil && !r.Deleted && (r.Expires == 0 || m.millis() < r.Expires):
 	case !r.Erased && (r.Deleted || r.Submitted || len(r.Request.StoredImages()) > 0):
 		v.erasingDeleted = r.Deleted
-		d.do(v, Erase{r.ID, r.logsToRemove()})
+		m.startTask(v, Erase{r.ID, r.logsToRemove()})
 	case !r.Erased:
 		r.Erased = true
-		d.touch(v)
-	case r.Deleted && d.millis() >= r.keyFree():
-		d.forget(v)
+		m.markDirty(v)
+	case r.Deleted && m.millis() >= r.keyExpiry():
+		m.purge(v)
 	}
 }
 
-func (d *Desk) erased(in Erased) {
-	v := d.videos[in.ID]
+func (m *Desk) handleErased(in Erased) {
+	v := m.videos[in.ID]
 	if v == nil || !v.rec.State.Terminal() {
 		return
 	}
-	v.task = false
+	v.taskPending = false
 	if in.Err != nil {
-		d.failedTask(v, "failed to remove its files", 0, in.Err)
+		m.retryTask(v, "failed to remove its files", 0, in.Err)
 		return
 	}
 	if v.rec.Deleted && !v.erasingDeleted { // deleted meanwhile, so its logs and gang remain
-		d.pursue(v)
+		m.startNextTask(v)
 		return
 	}
 	v.rec.Erased = true
@@ -107,97 +107,97 @@ func (d *Desk) erased(in Erased) {
 		v.rec.Request.Image = nil
 		v.rec.Request.Images = nil
 	}
-	d.touch(v)
-	d.changed(v)
+	m.markDirty(v)
+	m.notifyWatchers(v)
 }
 
 // archiveOld archives the oldest finished videos in excess of MaxEnded. It takes them only from tenants that have
 // more than an equal share. Otherwise, a tenant that keeps creating and cancelling videos would push the videos of
 // all others out of Consul. Videos that still need cleanup are skipped.
-func (d *Desk) archiveOld() {
-	most := max(1, d.cfg.MaxEnded)
-	excess := d.ended.size() - most
-	underWay := 0
+func (m *Desk) archiveOld() {
+	limit := max(1, m.cfg.MaxEnded)
+	excess := m.ended.size() - limit
+	inFlight := 0
 	if excess <= 0 {
 		return
 	}
-	has := make(map[*tenant]int)
-	d.ended.tree.Scan(func(s slot[*entry]) bool {
-		has[s.of.tenant]++
+	counts := make(map[*tenant]int)
+	m.ended.tree.Scan(func(s timer[*entry]) bool {
+		counts[s.value.tenant]++
 		return true
 	})
-	part := most / len(has)
-	d.ended.tree.Scan(func(s slot[*entry]) bool {
-		if excess == 0 || underWay == maxArchiving {
+	share := limit / len(counts)
+	m.ended.tree.Scan(func(s timer[*entry]) bool {
+		if excess == 0 || inFlight == maxArchiving {
 			return false
 		}
-		v := s.of
-		if has[v.tenant] <= part {
+		v := s.value
+		if counts[v.tenant] <= share {
 			return true
 		}
-		has[v.tenant]--
+		counts[v.tenant]--
 		excess--
 		switch {
-		case v.task:
-			underWay++
-		case d.millis() >= v.again && (v.rec.Files != nil || v.rec.Erased):
-			underWay++
-			d.do(v, Archive{v.rec})
+		case v.taskPending:
+			inFlight++
+		case m.millis() >= v.retryAt && (v.rec.Files != nil || v.rec.Erased):
+			inFlight++
+			m.startTask(v, Archive{v.rec})
 		}
 		return true
 	})
 }
 
 // archiveDeleted moves the idempotency keys of the oldest deleted videos to the archive, if there are too many.
-func (d *Desk) archiveDeleted() {
-	for i := range min(d.deleted.size()-maxDeleted, maxArchiving) {
-		s, _ := d.deleted.tree.GetAt(i)
-		if v := s.of; v.rec.Erased && !v.task && d.millis() >= v.again {
-			d.do(v, Archive{v.rec})
+func (m *Desk) archiveDeleted() {
+	for i := range min(m.deleted.size()-maxDeleted, maxArchiving) {
+		s, _ := m.deleted.tree.GetAt(i)
+		if v := s.value; v.rec.Erased && !v.taskPending && m.millis() >= v.retryAt {
+			m.startTask(v, Archive{v.rec})
 		}
 	}
 }
 
-func (d *Desk) archived(in Archived) {
-	v := d.videos[in.ID]
+func (m *Desk) handleArchived(in Archived) {
+	v := m.videos[in.ID]
 	if v == nil || !v.rec.State.Terminal() {
 		return
 	}
-	v.task = false
-	d.archiveAway = in.Err != nil
+	v.taskPending = false
+	m.archiveUnavailable = in.Err != nil
 	switch {
 	case v.rec.Deleted && !v.rec.Erased: // deleted meanwhile
-		d.pursue(v)
+		m.startNextTask(v)
 	case in.Err != nil:
-		d.failedTask(v, "failed to archive it", 0, in.Err)
+		m.retryTask(v, "failed to archive it", 0, in.Err)
 	case v.rec.Deleted:
-		d.left[v.rec.ID] = d.millis()
-		d.forget(v)
-		d.archiveDeleted()
+		m.recentlyArchived[v.rec.ID] = m.millis()
+		m.purge(v)
+		m.archiveDeleted()
 	default:
-		d.left[v.rec.ID] = d.millis()
-		d.remove(v)
+		m.recentlyArchived[v.rec.ID] = m.millis()
+		m.remove(v)
 	}
 }
 
 // purge removes the record and the last traces of a deleted video.
-func (d *Desk) forget(v *entry) {
-	d.act(Forget{v.rec.ID, v.rec.logsToRemove()})
-	d.remove(v)
+func (m *Desk) purge(v *entry) {
+	m.emit(Forget{v.rec.ID, v.rec.logsToRemove()})
+	m.remove(v)
 }
 
 // remove deletes a finished video from Consul and from all indexes.
-func (d *Desk) remove(v *entry) {
+func (m *Desk) remove(v *entry) {
 	r := &v.rec
-	v.gone = true
-	d.touch(v)
-	d.wake(v, 0)
-	d.ended.drop(r.Ended, r.Seq)
-	d.deleted.drop(r.Ended, r.Seq)
-	d.bySeq.Delete(r.Seq)
+	v.removed = true
+	m.markDirty(v)
+	m.scheduleWakeup(v, 0)
+	m.ended.remove(r.Ended, r.Seq)
+	m.deleted.remove(r.Ended, r.Seq)
+	m.bySeq.Delete(r.Seq)
 	v.tenant.videos.Delete(r.Seq)
-	delete(d.videos, r.ID)
-	if d.bySum[r.Sum] == v {
-		delete(d.bySum, r.Sum)
+	delete(m.videos, r.ID)
+	if m.bySum[r.Sum] == v {
+		delete(m.bySum, r.Sum)
 	}
 }

@@ -18,52 +18,52 @@ var ErrEnded = errors.New("the video has already finished")
 var ErrNotModerated = errors.New("moderation is unavailable")
 
 // create accepts a new video, or responds with the existing one if the request is a replay.
-func (d *Desk) create(in Create) {
-	a := Answer{Reply: in.Reply}
-	v, err := d.before(in)
+func (m *Desk) create(in Create) {
+	resp := Answer{Reply: in.Reply}
+	v, err := m.findReplay(in)
 	switch {
 	case err != nil:
-		a.Err = fmt.Errorf("create video: %w", err)
+		resp.Err = fmt.Errorf("create video: %w", err)
 	case v != nil:
-		a.Video = v.view()
-		a.Replayed = true
+		resp.Video = v.view()
+		resp.Replayed = true
 	default:
-		a.Err = d.room(&in)
-		if a.Err == nil {
-			in.Record.NoReplay = d.othersMayRetry(in)
-			a.Video = d.accept(in.Record).view()
+		resp.Err = m.checkLimits(&in)
+		if resp.Err == nil {
+			in.Record.NoReplay = m.othersMayRetry(in)
+			resp.Video = m.accept(in.Record).view()
 		} else if in.Keyless {
-			d.noteRefusal(&in)
+			m.recordRefusal(&in)
 		}
 	}
-	a.Allowance = d.known(in.Record.Tenant).allowance(d.now)
-	d.act(a)
+	resp.Allowance = m.peekTenant(in.Record.Tenant).allowance(m.now)
+	m.emit(resp)
 }
 
 // accept adds a new video in the Queued state, and admits it immediately if its tenant has a free slot.
-func (d *Desk) accept(r Record) *entry {
+func (m *Desk) accept(r Record) *entry {
 	r.Version = gang.SchemaVersion
 	r.State = Queued
-	r.Seq = d.nextSeq()
-	r.Accepted = d.millis()
-	r.Entered = d.millis()
+	r.Seq = m.nextSeq()
+	r.Accepted = m.millis()
+	r.Entered = m.millis()
 	v := &entry{rec: r, isNew: true}
-	d.insert(v)
-	d.touch(v)
+	m.insert(v)
+	m.markDirty(v)
 	if v.tenant.waiting.Len() == 1 {
-		d.admitFirst(v.tenant)
+		m.admitFirst(v.tenant)
 	}
 	return v
 }
 
 // findReplay returns the video that an earlier copy of the request created, or nil if the request is new.
-func (d *Desk) before(in Create) (*entry, error) {
-	v := d.videos[in.Record.ID]
+func (m *Desk) findReplay(in Create) (*entry, error) {
+	v := m.videos[in.Record.ID]
 	if v == nil && in.Again {
-		v = d.retried(&in)
+		v = m.findRetried(&in)
 	}
 	switch {
-	case v == nil && d.left[in.Record.ID] != 0:
+	case v == nil && m.recentlyArchived[in.Record.ID] != 0:
 		return nil, fmt.Errorf("the video with this idempotency key is being archived: %w", gang.ErrNotNow)
 	case v == nil:
 		return nil, nil
@@ -76,113 +76,113 @@ func (d *Desk) before(in Create) (*entry, error) {
 }
 
 // checkLimits returns an error if the tenant or the service cannot accept another video.
-func (d *Desk) room(in *Create) error {
+func (m *Desk) checkLimits(in *Create) error {
 	switch {
 	case in.OverBudget != "":
 		return &LimitError{Quota: true, Reason: in.OverBudget}
-	case d.live >= d.cfg.MaxLive:
-		return fmt.Errorf("create video: %d videos are unfinished; the limit is %d: %w", d.live, d.cfg.MaxLive, gang.ErrOverloaded)
-	case d.archiveAway && d.ended.size() > d.cfg.MaxEnded+maxLeaving:
-		return fmt.Errorf("create video: %d videos are waiting for the archive, which is unavailable: %w", d.ended.size()-d.cfg.MaxEnded, gang.ErrOverloaded)
-	case d.deleted.size() > maxDeleted+maxLeaving:
-		return fmt.Errorf("create video: %d deleted videos are waiting for the archive: %w", d.deleted.size()-maxDeleted, gang.ErrOverloaded)
+	case m.live >= m.cfg.MaxLive:
+		return fmt.Errorf("create video: %d videos are unfinished; the limit is %d: %w", m.live, m.cfg.MaxLive, gang.ErrOverloaded)
+	case m.archiveUnavailable && m.ended.size() > m.cfg.MaxEnded+maxArchiveBacklog:
+		return fmt.Errorf("create video: %d videos are waiting for the archive, which is unavailable: %w", m.ended.size()-m.cfg.MaxEnded, gang.ErrOverloaded)
+	case m.deleted.size() > maxDeleted+maxArchiveBacklog:
+		return fmt.Errorf("create video: %d deleted videos are waiting for the archive: %w", m.deleted.size()-maxDeleted, gang.ErrOverloaded)
 	}
-	return d.tenant(in.Record.Tenant).admit(&in.Record.Plan, d.now)
+	return m.tenant(in.Record.Tenant).admit(&in.Record.Plan, m.now)
 }
 
 // nextSeq returns a sequence number greater than all earlier ones, even if the clock was set back.
-func (d *Desk) nextSeq() uint64 {
-	d.seq = max(d.seq+1, uint64(d.now.UnixMicro()))
-	return d.seq
+func (m *Desk) nextSeq() uint64 {
+	m.seq = max(m.seq+1, uint64(m.now.UnixMicro()))
+	return m.seq
 }
 
-func (d *Desk) cancel(in Cancel) {
-	v := d.videos[in.ID]
+func (m *Desk) cancel(in Cancel) {
+	v := m.videos[in.ID]
 	switch {
 	case v == nil || v.rec.Deleted:
-		d.act(Answer{Reply: in.Reply, Err: notFound("cancel", in.ID)})
+		m.emit(Answer{Reply: in.Reply, Err: notFound("cancel", in.ID)})
 	case v.rec.State == Cancelled || v.rec.Target == Cancelled:
-		d.act(Answer{Reply: in.Reply, Video: v.view(), Replayed: true})
+		m.emit(Answer{Reply: in.Reply, Video: v.view(), Replayed: true})
 	case v.rec.State.Terminal() || v.rec.State == Publishing || v.rec.Target != "":
-		d.act(Answer{Reply: in.Reply, Video: v.view(), Err: fmt.Errorf("cancel video %s, which is %s: %w", in.ID, cmp.Or(v.rec.Target, v.rec.State), ErrEnded)})
+		m.emit(Answer{Reply: in.Reply, Video: v.view(), Err: fmt.Errorf("cancel video %s, which is %s: %w", in.ID, cmp.Or(v.rec.Target, v.rec.State), ErrEnded)})
 	default:
-		d.end(v, Cancelled, &Failure{CodeCancelled, "the video was cancelled"})
-		d.act(Answer{Reply: in.Reply, Video: v.view()})
+		m.abort(v, Cancelled, &Failure{CodeCancelled, "the video was cancelled"})
+		m.emit(Answer{Reply: in.Reply, Video: v.view()})
 	}
 }
 
 // abort ends a video that was cancelled or has expired: immediately, or once its gang has stopped if it may have one.
 // It does nothing to a video that is publishing or finished.
-func (d *Desk) end(v *entry, to State, why *Failure) {
+func (m *Desk) abort(v *entry, to State, why *Failure) {
 	switch v.rec.State {
 	case Queued, Moderating, Validating:
-		d.finish(v, to, why)
+		m.finish(v, to, why)
 	case Scheduled, Running:
 		if v.rec.Target != "" {
 			return
 		}
 		v.rec.Target = to
 		v.rec.Failure = why
-		v.again = 0
-		d.touch(v)
-		d.changed(v)
-		d.pursue(v)
+		v.retryAt = 0
+		m.markDirty(v)
+		m.notifyWatchers(v)
+		m.startNextTask(v)
 	}
 }
 
 // ErrStoreOutage is wrapped if a review failed because of the blob store, and not of the classifier.
 var ErrStoreOutage = errors.New("the blob store is unavailable")
 
-func (d *Desk) reviewed(in Reviewed) {
-	v := d.done(in.ID, Moderating)
+func (m *Desk) handleReviewed(in Reviewed) {
+	v := m.completeTask(in.ID, Moderating)
 	if v == nil {
 		return
 	}
 	if errors.Is(in.Err, ErrStoreOutage) {
-		d.notStored(v, "failed to read its image", in.Err)
+		m.retryStorage(v, "failed to read its image", in.Err)
 		return
 	}
 	if in.Err != nil {
-		d.notModerated(v, in.Err)
+		m.retryModeration(v, in.Err)
 		return
 	}
 	v.rec.Verdicts = append(v.rec.Verdicts, in.Verdict)
 	switch {
 	case in.Verdict.Flagged && in.Verdict.Image:
-		d.finish(v, Rejected, &Failure{CodeInputImage, "the image was rejected by moderation"})
+		m.finish(v, Rejected, &Failure{CodeInputImage, "the image was rejected by moderation"})
 	case in.Verdict.Flagged:
-		d.finish(v, Rejected, &Failure{CodeInputText, "the prompt was rejected by moderation"})
-	case d.move(v, Scheduled):
+		m.finish(v, Rejected, &Failure{CodeInputText, "the prompt was rejected by moderation"})
+	case m.transition(v, Scheduled):
 		v.rec.Submitted = true
-		d.pursue(v)
+		m.startNextTask(v)
 	}
 }
 
-func (d *Desk) notModerated(v *entry, err error) {
-	if !d.failedTask(v, "moderation is unavailable", d.cfg.ModerationWait, err) {
-		d.finish(v, Failed, &Failure{CodeNotModerated, fmt.Sprintf("moderation did not respond within %s (moderation_wait): %v", d.cfg.ModerationWait, err)})
+func (m *Desk) retryModeration(v *entry, err error) {
+	if !m.retryTask(v, "moderation is unavailable", m.cfg.ModerationWait, err) {
+		m.finish(v, Failed, &Failure{CodeNotModerated, fmt.Sprintf("moderation did not respond within %s (moderation_wait): %v", m.cfg.ModerationWait, err)})
 	}
 }
 
-func (d *Desk) started(in Started) {
-	v := d.done(in.ID, Scheduled)
+func (m *Desk) handleStarted(in Started) {
+	v := m.completeTask(in.ID, Scheduled)
 	if v == nil {
 		return
 	}
 	var refused *gang.RefusedError
 	switch {
 	case in.Err == nil:
-		v.setThere(true)
-		d.pursue(v) // it may have been cancelled
+		v.setGangExists(true)
+		m.startNextTask(v) // it may have been cancelled
 	case errors.As(in.Err, &refused):
-		d.stoppedAs(v, Failed, CodeRefused, refused.Error())
+		m.finishAfterGang(v, Failed, CodeRefused, refused.Error())
 	default:
-		d.failedTask(v, "failed to submit its gang", 0, in.Err)
+		m.retryTask(v, "failed to submit its gang", 0, in.Err)
 	}
 }
 
-func (d *Desk) stopped(in Stopped) {
-	v := d.videos[in.ID]
+func (m *Desk) handleStopped(in Stopped) {
+	v := m.videos[in.ID]
 	if v == nil || v.rec.Target == "" {
 		return
 	}
@@ -190,119 +190,119 @@ func (d *Desk) stopped(in Stopped) {
 	case in.Err == nil || errors.Is(in.Err, gang.ErrTerminal):
 		// The task stays pending until GangUpdated reports that the gang has ended.
 	case errors.Is(in.Err, gang.ErrNotFound):
-		d.finish(v, v.rec.Target, v.rec.Failure)
+		m.finish(v, v.rec.Target, v.rec.Failure)
 	default:
-		v.task = false
-		d.failedTask(v, "failed to cancel its gang", 0, in.Err)
+		v.taskPending = false
+		m.retryTask(v, "failed to cancel its gang", 0, in.Err)
 	}
 }
 
 // handleGangUpdated brings a video's state, progress and GPU time in line with its gang.
-func (d *Desk) gangSeen(in GangSeen) {
-	v := d.videos[in.ID]
+func (m *Desk) handleGangUpdated(in GangSeen) {
+	v := m.videos[in.ID]
 	if v == nil {
 		return
 	}
 	g := &in.Status
-	d.use(v, g.GPUMillis)
+	m.recordGPUTime(v, g.GPUMillis)
 	if v.rec.State != Scheduled && v.rec.State != Running {
 		return
 	}
-	v.setThere(true)
+	v.setGangExists(true)
 	if v.rec.Attempt != g.Attempt {
 		v.rec.Attempt = g.Attempt
-		d.touch(v)
+		m.markDirty(v)
 	}
 	switch g.State {
 	case gang.Queued, gang.Reserved, gang.Launching:
 		if v.rec.State == Running {
 			v.step = 0
 			v.steps = 0
-			d.move(v, Scheduled)
+			m.transition(v, Scheduled)
 		}
 	case gang.Running, gang.Finishing:
-		if d.run(v) {
-			d.follow(v, g.Progress)
+		if m.markRunning(v) {
+			m.updateProgress(v, g.Progress)
 		}
 	case gang.Succeeded:
 		v.steps = cmp.Or(v.steps, v.rec.Plan.Steps) // the last reports may have been missed
 		v.step = v.steps
-		d.made(v, g)
+		m.handleGangSuccess(v, g)
 	case gang.Cancelled:
-		d.stoppedAs(v, Cancelled, CodeCancelled, "the video's gang was cancelled")
+		m.finishAfterGang(v, Cancelled, CodeCancelled, "the video's gang was cancelled")
 	case gang.Failed:
 		code := CodeGeneration
 		if g.Failures > v.rec.Plan.Gang.InfraRetries {
 			code = CodeInfrastructure
 		}
-		d.stoppedAs(v, Failed, code, g.Why)
+		m.finishAfterGang(v, Failed, code, g.Why)
 	}
 }
 
 // handleGangMissing submits or stops the gang again. Either Consul was restored from a backup or the observation is
 // stale, and the result of that action settles which.
-func (d *Desk) gangGone(in GangGone) {
-	v := d.videos[in.ID]
-	if v == nil || !v.there || v.rec.State != Scheduled && v.rec.State != Running {
+func (m *Desk) handleGangMissing(in GangGone) {
+	v := m.videos[in.ID]
+	if v == nil || !v.gangExists || v.rec.State != Scheduled && v.rec.State != Running {
 		return
 	}
-	if v.rec.State == Running && !d.move(v, Scheduled) {
+	if v.rec.State == Running && !m.transition(v, Scheduled) {
 		return
 	}
-	v.setThere(false)
-	v.task = false
-	d.pursue(v)
+	v.setGangExists(false)
+	v.taskPending = false
+	m.startNextTask(v)
 }
 
 // finishAfterGang finishes a video whose gang has ended or was refused. A pending cancellation or expiry takes
 // precedence over the given outcome.
-func (d *Desk) stoppedAs(v *entry, to State, code, message string) {
+func (m *Desk) finishAfterGang(v *entry, to State, code, message string) {
 	if v.rec.Target != "" {
-		d.finish(v, v.rec.Target, v.rec.Failure)
+		m.finish(v, v.rec.Target, v.rec.Failure)
 		return
 	}
-	d.finish(v, to, &Failure{code, cmp.Or(message, "the video's gang ended without a reason")})
+	m.finish(v, to, &Failure{code, cmp.Or(message, "the video's gang ended without a reason")})
 }
 
 // recordGPUTime adds the gang's new GPU time to the video and to its tenant's usage. More GPU time can be reported
 // after the gang has ended.
-func (d *Desk) use(v *entry, gpuMillis int64) {
-	more := gpuMillis - v.rec.GPUMillis
-	if more <= 0 {
+func (m *Desk) recordGPUTime(v *entry, gpuMillis int64) {
+	added := gpuMillis - v.rec.GPUMillis
+	if added <= 0 {
 		return
 	}
-	lives := !v.rec.State.Terminal()
-	if lives {
-		d.count(v, -1)
+	unfinished := !v.rec.State.Terminal()
+	if unfinished {
+		m.countLive(v, -1)
 	}
 	v.rec.GPUMillis = gpuMillis
-	if lives {
-		d.count(v, 1)
+	if unfinished {
+		m.countLive(v, 1)
 	}
-	today := v.tenant.on(DayOf(d.now))
-	today.GPUMillis += more
-	d.touch(v)
-	d.touch(today)
+	today := v.tenant.usageOn(DayOf(m.now))
+	today.GPUMillis += added
+	m.markDirty(v)
+	m.markDirty(today)
 }
 
 // markRunning moves a video to Running if it is not there yet, and reports whether it is running. The first start
 // queues the in-progress event.
-func (d *Desk) run(v *entry) bool {
+func (m *Desk) markRunning(v *entry) bool {
 	if v.rec.State == Running {
 		return true
 	}
-	if !d.move(v, Running) {
+	if !m.transition(v, Running) {
 		return false
 	}
 	if v.rec.Started == 0 {
-		v.rec.Started = d.millis()
-		d.tell(v, EventInProgress)
+		v.rec.Started = m.millis()
+		m.queueEvent(v, EventInProgress)
 	}
 	return true
 }
 
 // updateProgress records the gang's progress, and notifies watchers.
-func (d *Desk) follow(v *entry, p *gang.Progress) {
+func (m *Desk) updateProgress(v *entry, p *gang.Progress) {
 	if p == nil || p.Step == v.step && p.Steps == v.steps {
 		return
 	}
@@ -310,100 +310,100 @@ func (d *Desk) follow(v *entry, p *gang.Progress) {
 	v.steps = p.Steps
 	if p.Steps > 0 {
 		// The percentages above renderedPercent are reserved for validation and publication.
-		percent := int(mostByGang*min(1, float64(p.Step)/float64(p.Steps))) / progressPart * progressPart
-		if percent > v.rec.Progress && d.millis()-v.wrote >= progressEvery.Milliseconds() {
+		percent := int(renderedPercent*min(1, float64(p.Step)/float64(p.Steps))) / progressIncrement * progressIncrement
+		if percent > v.rec.Progress && m.millis()-v.writtenAt >= progressInterval.Milliseconds() {
 			v.rec.Progress = percent
-			d.touch(v)
+			m.markDirty(v)
 		}
 	}
-	d.changed(v)
+	m.notifyWatchers(v)
 }
 
 // renderedPercent is a video's progress when its gang has finished.
-const mostByGang = 95
+const renderedPercent = 95
 
 // handleGangSuccess starts validating the output of a gang that has succeeded.
-func (d *Desk) made(v *entry, g *gang.Status) {
+func (m *Desk) handleGangSuccess(v *entry, g *gang.Status) {
 	switch {
 	case v.rec.Target != "":
-		d.finish(v, v.rec.Target, v.rec.Failure)
+		m.finish(v, v.rec.Target, v.rec.Failure)
 	case g.Artifact == nil:
-		d.finish(v, Failed, &Failure{CodeInvalidOutput, "the model produced no output"})
-	case d.run(v) && d.move(v, Validating):
+		m.finish(v, Failed, &Failure{CodeInvalidOutput, "the model produced no output"})
+	case m.markRunning(v) && m.transition(v, Validating):
 		v.rec.Files = &Files{Video: *g.Artifact, Thumbnail: g.Thumbnail}
-		v.rec.Progress = max(v.rec.Progress, mostByGang)
+		v.rec.Progress = max(v.rec.Progress, renderedPercent)
 		v.rec.Warnings = warningsOf(g)
 		if len(g.Members) > 0 {
 			v.node = g.Members[0].Node
 		}
-		d.pursue(v)
+		m.startNextTask(v)
 	}
 }
 
-func (d *Desk) inspected(in Inspected) {
-	v := d.done(in.ID, Validating)
+func (m *Desk) handleInspected(in Inspected) {
+	v := m.completeTask(in.ID, Validating)
 	if v == nil {
 		return
 	}
 	switch {
 	case errors.Is(in.Err, ErrNotModerated):
-		d.notModerated(v, in.Err)
+		m.retryModeration(v, in.Err)
 		return
 	case in.Err != nil:
-		d.notStored(v, "failed to inspect the output", in.Err)
+		m.retryStorage(v, "failed to inspect the output", in.Err)
 		return
 	case in.Verdict.At != 0:
 		v.rec.Verdicts = append(v.rec.Verdicts, in.Verdict)
 	}
 	switch {
 	case in.Verdict.Flagged:
-		d.finish(v, Rejected, &Failure{CodeOutputFrames, "the output was rejected by moderation"})
+		m.finish(v, Rejected, &Failure{CodeOutputFrames, "the output was rejected by moderation"})
 	case in.Failure != nil:
-		d.finish(v, Failed, in.Failure)
-	case d.move(v, Publishing):
+		m.finish(v, Failed, in.Failure)
+	case m.transition(v, Publishing):
 		v.rec.Files = &in.Files
 		v.rec.Warnings = in.Warnings
-		d.pursue(v)
+		m.startNextTask(v)
 	}
 }
 
-func (d *Desk) notStored(v *entry, what string, err error) {
-	if !d.failedTask(v, what, storageWait, err) {
-		d.finish(v, Failed, &Failure{CodeStorage, fmt.Sprintf("%s: %v", what, err)})
+func (m *Desk) retryStorage(v *entry, problem string, err error) {
+	if !m.retryTask(v, problem, storageWait, err) {
+		m.finish(v, Failed, &Failure{CodeStorage, fmt.Sprintf("%s: %v", problem, err)})
 	}
 }
 
-func (d *Desk) published(in Published) {
-	switch v := d.done(in.ID, Publishing); {
+func (m *Desk) handlePublished(in Published) {
+	switch v := m.completeTask(in.ID, Publishing); {
 	case v == nil:
 	case in.Err != nil:
-		d.notStored(v, "failed to publish it", in.Err)
+		m.retryStorage(v, "failed to publish it", in.Err)
 	default:
-		d.finish(v, Succeeded, nil)
+		m.finish(v, Succeeded, nil)
 	}
 }
 
 // finish moves a video to a terminal state. The charge, the usage counters and the webhook events are written in the
 // same transaction.
-func (d *Desk) finish(v *entry, to State, why *Failure) {
+func (m *Desk) finish(v *entry, to State, why *Failure) {
 	// Validation can be wrong or unavailable, so operators can still fetch an output that failed it.
 	keepsFiles := to == Succeeded || to == Failed && v.rec.State == Validating
-	if !d.move(v, to) {
+	if !m.transition(v, to) {
 		return
 	}
 	r := &v.rec
-	today := v.tenant.on(DayOf(d.now))
+	today := v.tenant.usageOn(DayOf(m.now))
 	r.Target = ""
 	r.Failure = nil
-	r.Ended = d.millis()
+	r.Ended = m.millis()
 	if why != nil {
-		r.Failure = &Failure{why.Code, bounded(why.Message)}
+		r.Failure = &Failure{why.Code, truncateMessage(why.Message)}
 	}
-	d.logFailure(r)
+	m.logFailure(r)
 	if !keepsFiles {
 		r.Files = nil
-	} else if d.cfg.Keep > 0 {
-		r.Expires = d.now.Add(d.cfg.Keep).UnixMilli()
+	} else if m.cfg.Keep > 0 {
+		r.Expires = m.now.Add(m.cfg.Keep).UnixMilli()
 	}
 	event := EventFailed
 	if to == Succeeded {
@@ -413,21 +413,21 @@ func (d *Desk) finish(v *entry, to State, why *Failure) {
 	} else {
 		today.Others++
 	}
-	r.Cost = d.charge(r)
+	r.Cost = m.charge(r)
 	today.Cost += r.Cost
-	d.touch(today)
-	d.tell(v, event)
-	d.leave(v)
-	d.pursue(v)
+	m.markDirty(today)
+	m.queueEvent(v, event)
+	m.retire(v)
+	m.startNextTask(v)
 }
 
 // charge returns the cost of a finished video: the quoted price if it succeeded, or the completed part of that if it
 // was cancelled and ChargeCancelled is set.
-func (d *Desk) charge(r *Record) Money {
+func (m *Desk) charge(r *Record) Money {
 	switch {
 	case r.State == Succeeded:
 		return r.Plan.Cost
-	case r.State == Cancelled && d.cfg.ChargeCancelled:
+	case r.State == Cancelled && m.cfg.ChargeCancelled:
 		return r.Plan.Cost.times(float64(r.Progress) / 100)
 	}
 	return 0

@@ -83,7 +83,7 @@ type Catalog struct {
 func (c *Catalog) Find(name string) (*Model, error) {
 	name = cmp.Or(name, c.Default)
 	wanted := name
-	if model, is := c.Aliases[name]; is {
+	if model, ok := c.Aliases[name]; ok {
 		wanted = model
 	}
 	for i := range c.Models {
@@ -104,72 +104,72 @@ func (c *Catalog) Find(name string) (*Model, error) {
 
 // Check validates the catalog, and returns all of its errors.
 func (c *Catalog) Check() error {
-	var wrong []error
+	var errs []error
 	seen := make(map[string]bool)
 	for i := range c.Models {
 		m := &c.Models[i]
 		if seen[m.Name] {
-			wrong = append(wrong, fmt.Errorf("duplicate model %q: give each version a unique name", m.Name))
+			errs = append(errs, fmt.Errorf("duplicate model %q: give each version a unique name", m.Name))
 		}
 		seen[m.Name] = true
 		if err := m.check(); err != nil {
-			wrong = append(wrong, err)
+			errs = append(errs, err)
 		} else {
-			wrong = append(wrong, m.try())
+			errs = append(errs, m.checkPlans())
 		}
 	}
 	for alias, model := range c.Aliases {
 		switch {
 		case seen[alias]:
-			wrong = append(wrong, fmt.Errorf("alias %q conflicts with a model name", alias))
+			errs = append(errs, fmt.Errorf("alias %q conflicts with a model name", alias))
 		case !seen[model]:
-			wrong = append(wrong, fmt.Errorf("alias %q: unknown model %q", alias, model))
+			errs = append(errs, fmt.Errorf("alias %q: unknown model %q", alias, model))
 		}
 	}
-	if _, is := c.Aliases[c.Default]; !is && !seen[c.Default] && len(c.Models) > 0 {
-		wrong = append(wrong, fmt.Errorf("the default %q is not a model or an alias", c.Default))
+	if _, ok := c.Aliases[c.Default]; !ok && !seen[c.Default] && len(c.Models) > 0 {
+		errs = append(errs, fmt.Errorf("the default %q is not a model or an alias", c.Default))
 	}
-	return errors.Join(wrong...)
+	return errors.Join(errs...)
 }
 
 func (m *Model) check() error {
-	var wrong []error
-	bad := func(format string, args ...any) {
-		wrong = append(wrong, fmt.Errorf("model %q: "+format, append([]any{m.Name}, args...)...))
+	var errs []error
+	addError := func(format string, args ...any) {
+		errs = append(errs, fmt.Errorf("model %q: "+format, append([]any{m.Name}, args...)...))
 	}
 	if !gang.IsLabel(m.Name) || m.Template == "" {
-		bad("a template and a name of letters, digits and \". _ - /\" are required")
+		addError("a template and a name of letters, digits and \". _ - /\" are required")
 	}
 	if len(m.Sizes) == 0 || len(m.Seconds) == 0 || len(m.Tiers) == 0 {
-		bad("at least one size, duration and tier are required")
+		addError("at least one size, duration and tier are required")
 	}
 	if m.FramesPerSecond < 1 || m.Steps < 1 || m.MaxPromptBytes < 1 || m.MaxPromptBytes > MaxPromptBytes {
-		bad("frame rate, steps and prompt size limit must be at least 1, and the prompt size limit at most %d bytes", MaxPromptBytes)
+		addError("frame rate, steps and prompt size limit must be at least 1, and the prompt size limit at most %d bytes", MaxPromptBytes)
 	}
 	if err := m.Measured.Check(); err != nil {
-		bad("%w", err)
+		addError("%w", err)
 	}
 	for _, measured := range m.Measured {
 		for _, gpus := range slices.Sorted(maps.Keys(measured.Took)) {
 			if m.GPUsPerNode > 0 && gpus > m.GPUsPerNode && gpus%m.GPUsPerNode != 0 {
-				bad("measured %s: %d GPUs is not a multiple of gpus_per_node = %d", measured.Size, gpus, m.GPUsPerNode)
+				addError("measured %s: %d GPUs is not a multiple of gpus_per_node = %d", measured.Size, gpus, m.GPUsPerNode)
 			}
 		}
 	}
 	for i, t := range m.Tiers {
 		if slices.ContainsFunc(m.Tiers[:i], func(o Tier) bool { return o.Name == t.Name }) {
-			bad("duplicate tier %q", t.Name)
+			addError("duplicate tier %q", t.Name)
 		}
 		if t.Price < 0 || t.Price > MaxMoney || t.Within < 0 || t.Deadline < 0 {
-			bad("tier %q: prices and durations must not be negative, and a GPU-second can cost at most %s", t.Name, MaxMoney)
+			addError("tier %q: prices and durations must not be negative, and a GPU-second can cost at most %s", t.Name, MaxMoney)
 		}
 	}
-	return errors.Join(wrong...)
+	return errors.Join(errs...)
 }
 
 // checkPlans verifies that every combination of size, duration and tier yields a valid gang spec.
-func (m *Model) try() error {
-	alone := Catalog{Models: []Model{*m}}
+func (m *Model) checkPlans() error {
+	catalog := Catalog{Models: []Model{*m}}
 	r, err := m.ExampleRequest()
 	if err != nil {
 		return fmt.Errorf("model %q: %w", m.Name, err)
@@ -180,7 +180,7 @@ func (m *Model) try() error {
 				r.Size = size.String()
 				r.Seconds = seconds
 				r.Tier = tier.Name
-				p, err := alone.Plan(&r)
+				p, err := catalog.Plan(&r)
 				if err == nil {
 					spec := p.Gang
 					spec.Name = "video"

@@ -105,8 +105,8 @@ func unquote(value json.RawMessage) (text string, quoted bool) {
 	return text, true
 }
 
-// decimalRule excludes NaN, infinities and hexadecimal, which strconv accepts.
-var decimalRule = regexp.MustCompile(`^[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?$`)
+// decimalPattern excludes NaN, infinities and hexadecimal, which strconv accepts.
+var decimalPattern = regexp.MustCompile(`^[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?$`)
 
 // MaxInputNumber bounds numeric inputs, so that integers are exact in every JSON parser.
 const MaxInputNumber = 1<<53 - 1
@@ -114,9 +114,9 @@ const MaxInputNumber = 1<<53 - 1
 func (in *ModelInput) parseNumber(text string) (json.RawMessage, error) {
 	f, _ := strconv.ParseFloat(text, 64) // infinite on overflow
 	switch {
-	case in.Type == InputInteger && (!decimalRule.MatchString(text) || f != math.Trunc(f)):
+	case in.Type == InputInteger && (!decimalPattern.MatchString(text) || f != math.Trunc(f)):
 		return nil, fmt.Errorf("must be an integer, got %.40q", text)
-	case !decimalRule.MatchString(text):
+	case !decimalPattern.MatchString(text):
 		return nil, fmt.Errorf("must be a number, got %.40q", text)
 	case in.Min != nil && in.Max != nil && (f < *in.Min || f > *in.Max):
 		return nil, fmt.Errorf("must be between %g and %g, got %.40s", *in.Min, *in.Max, text)

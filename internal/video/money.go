@@ -10,10 +10,10 @@ import (
 // Money is an amount in millionths of the configured currency, so that sums are exact.
 type Money int64
 
-const unit = 1_000_000
+const moneyUnit = 1_000_000
 
 // MaxMoney is the largest valid price or budget.
-const MaxMoney Money = 1_000_000_000 * unit
+const MaxMoney Money = 1_000_000_000 * moneyUnit
 
 // ParseMoney reads an amount such as "0.0125".
 func ParseMoney(text string) (Money, error) {
@@ -35,8 +35,8 @@ func (m Money) String() string {
 		sign = "-"
 		m = -m
 	}
-	fraction := strings.TrimRight(fmt.Sprintf("%06d", m%unit), "0")
-	return fmt.Sprintf("%s%d.%s%s", sign, m/unit, fraction, strings.Repeat("0", max(0, 2-len(fraction))))
+	fraction := strings.TrimRight(fmt.Sprintf("%06d", m%moneyUnit), "0")
+	return fmt.Sprintf("%s%d.%s%s", sign, m/moneyUnit, fraction, strings.Repeat("0", max(0, 2-len(fraction))))
 }
 
 // times multiplies a price by a quantity. The result is rounded to a millionth, and capped at MaxMoney.

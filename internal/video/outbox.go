@@ -33,16 +33,16 @@ const (
 	maxEndpoints = 16 // per tenant
 	// maxPending limits the undelivered events of one endpoint, which is disabled when it reaches the limit. It also
 	// limits a tenant's per-request endpoints.
-	maxWaiting = 10_000
+	maxPending = 10_000
 	// maxSending limits the requests in flight to one endpoint, and equals the sender's limit per host. All of a
 	// tenant's per-request endpoints share one such limit.
 	maxSending = 8
 	// Each endpoint keeps its last maxHistory finished deliveries, for historyTTL.
-	maxShown  = 200
-	shownFor  = 24 * time.Hour
-	maxSecret = 2
+	maxHistory = 200
+	historyTTL = 24 * time.Hour
+	maxSecrets = 2
 	// busyDelay is how long a delivery waits after it was not sent because too many requests were in flight.
-	busyPause = time.Second
+	busyDelay = time.Second
 )
 
 // Endpoint is a URL that receives a tenant's video or gang events.
@@ -95,217 +95,217 @@ func deliveryKey(id string) string { return DeliveryPrefix + id }
 
 // endpoint holds an endpoint's record, and its pending and finished deliveries.
 type endpoint struct {
-	rec         Endpoint
-	gone, dirty bool
-	tenant      *tenant
+	rec            Endpoint
+	removed, dirty bool
+	tenant         *tenant
 	// pending holds the unfinished deliveries, by Seq.
-	waiting btree.Map[uint64, *delivery]
-	line    *line
+	pending btree.Map[uint64, *delivery]
+	queue   *sendQueue
 	// history holds the finished deliveries, oldest first.
-	shown []*delivery
+	history []*delivery
 }
 
-func (e *endpoint) mark() *bool { return &e.dirty }
+func (e *endpoint) dirtyFlag() *bool { return &e.dirty }
 
 func (e *endpoint) change() gang.Change {
 	change := gang.Change{Key: endpointKey(e.rec.ID)}
-	if !e.gone {
+	if !e.removed {
 		change.Value = gang.Encode(&e.rec)
 	}
 	return change
 }
 
 // sendQueue holds the deliveries that are ready to send, by Seq, and counts the deliveries in flight.
-type line struct {
+type sendQueue struct {
 	ready   btree.Map[uint64, *delivery]
 	sending int
 }
 
 // delivery holds a delivery's record and its in-memory state.
 type delivery struct {
-	rec         Delivery
-	endpoint    *endpoint
-	sending     bool
-	gone, dirty bool
+	rec            Delivery
+	endpoint       *endpoint
+	sending        bool
+	removed, dirty bool
 }
 
-func (s *delivery) mark() *bool { return &s.dirty }
+func (d *delivery) dirtyFlag() *bool { return &d.dirty }
 
-func (s *delivery) change() gang.Change {
-	change := gang.Change{Key: deliveryKey(s.rec.ID)}
-	if !s.gone {
-		change.Value = gang.Encode(&s.rec)
+func (d *delivery) change() gang.Change {
+	change := gang.Change{Key: deliveryKey(d.rec.ID)}
+	if !d.removed {
+		change.Value = gang.Encode(&d.rec)
 	}
 	return change
 }
 
-func (d *Desk) restoreOutbox(found Found) {
-	for _, e := range found.Endpoints {
-		d.addEndpoint(&endpoint{rec: *e})
+func (m *Desk) restoreOutbox(snapshot Found) {
+	for _, e := range snapshot.Endpoints {
+		m.addEndpoint(&endpoint{rec: *e})
 	}
-	d.subscribers = Subscribers(found.Endpoints)
-	slices.SortFunc(found.Deliveries, func(a, b *Delivery) int { return cmp.Compare(a.Seq, b.Seq) })
-	for _, r := range found.Deliveries {
-		if e := d.endpoints[r.Endpoint]; e != nil {
-			d.addDelivery(&delivery{rec: *r, endpoint: e})
+	m.subscribers = Subscribers(snapshot.Endpoints)
+	slices.SortFunc(snapshot.Deliveries, func(a, b *Delivery) int { return cmp.Compare(a.Seq, b.Seq) })
+	for _, r := range snapshot.Deliveries {
+		if e := m.endpoints[r.Endpoint]; e != nil {
+			m.addDelivery(&delivery{rec: *r, endpoint: e})
 		} else { // the previous leader was still removing this endpoint's deliveries
-			d.shed(&delivery{rec: *r, gone: true})
+			m.markDirtyInBulk(&delivery{rec: *r, removed: true})
 		}
 	}
-	d.cut()
-	for _, e := range found.Endpoints {
-		d.sendNext(d.endpoints[e.ID])
+	m.flush()
+	for _, e := range snapshot.Endpoints {
+		m.sendNext(m.endpoints[e.ID])
 	}
 }
 
-func (d *Desk) addEndpoint(e *endpoint) {
-	d.endpoints[e.rec.ID] = e
-	t := d.tenant(e.rec.Tenant)
+func (m *Desk) addEndpoint(e *endpoint) {
+	m.endpoints[e.rec.ID] = e
+	t := m.tenant(e.rec.Tenant)
 	e.tenant = t
 	if e.rec.Once {
-		t.once++
-		e.line = &t.onceLine
+		t.perRequestEndpoints++
+		e.queue = &t.perRequestQueue
 	} else {
 		t.endpoints = append(t.endpoints, e)
-		e.line = new(line)
+		e.queue = new(sendQueue)
 	}
 }
 
-func (d *Desk) addDelivery(s *delivery) {
-	d.seq = max(d.seq, s.rec.Seq)
-	d.deliveries[s.rec.ID] = s
-	s.endpoint.tenant.deliveries.Set(s.rec.Seq, s)
-	if s.rec.Over != 0 {
-		s.endpoint.shown = append(s.endpoint.shown, s)
+func (m *Desk) addDelivery(d *delivery) {
+	m.seq = max(m.seq, d.rec.Seq)
+	m.deliveries[d.rec.ID] = d
+	d.endpoint.tenant.deliveries.Set(d.rec.Seq, d)
+	if d.rec.Over != 0 {
+		d.endpoint.history = append(d.endpoint.history, d)
 		return
 	}
-	s.endpoint.waiting.Set(s.rec.Seq, s)
-	d.enqueue(s)
+	d.endpoint.pending.Set(d.rec.Seq, d)
+	m.scheduleDelivery(d)
 }
 
-func (d *Desk) register(in Register) {
+func (m *Desk) register(in Register) {
 	e := in.Endpoint
-	t := d.tenant(e.Tenant)
-	old := d.endpoints[e.ID]
+	t := m.tenant(e.Tenant)
+	old := m.endpoints[e.ID]
 	switch {
 	case old != nil && old.rec.Tenant != e.Tenant, old == nil && len(e.Secrets) > 1: // not this tenant's, or removed during a secret rotation
-		d.act(Answer{Reply: in.Reply, Err: fmt.Errorf("change endpoint %s: %w", e.ID, ErrNotFound)})
+		m.emit(Answer{Reply: in.Reply, Err: fmt.Errorf("change endpoint %s: %w", e.ID, ErrNotFound)})
 		return
 	case old == nil && len(t.endpoints) >= maxEndpoints:
-		d.act(Answer{Reply: in.Reply, Err: gang.Refuse("%s has reached the limit of %d endpoints: remove one", e.Tenant, maxEndpoints)})
+		m.emit(Answer{Reply: in.Reply, Err: gang.Refuse("%s has reached the limit of %d endpoints: remove one", e.Tenant, maxEndpoints)})
 		return
 	case old == nil:
 		old = &endpoint{rec: e}
-		d.addEndpoint(old)
+		m.addEndpoint(old)
 	}
 	e.Version = gang.SchemaVersion
 	e.Once = old.rec.Once
-	e.Secrets = e.Secrets[:min(len(e.Secrets), maxSecret)]
+	e.Secrets = e.Secrets[:min(len(e.Secrets), maxSecrets)]
 	old.rec = e
-	d.touch(old)
-	d.updateSubscribers()
-	d.act(Answer{Reply: in.Reply})
-	d.sendNext(old)
+	m.markDirty(old)
+	m.updateSubscribers()
+	m.emit(Answer{Reply: in.Reply})
+	m.sendNext(old)
 }
 
-func (d *Desk) unregister(in Unregister) {
-	e := d.endpoints[in.ID]
+func (m *Desk) unregister(in Unregister) {
+	e := m.endpoints[in.ID]
 	if e == nil {
-		d.act(Answer{Reply: in.Reply, Err: fmt.Errorf("remove endpoint %s: %w", in.ID, ErrNotFound)})
+		m.emit(Answer{Reply: in.Reply, Err: fmt.Errorf("remove endpoint %s: %w", in.ID, ErrNotFound)})
 		return
 	}
-	d.removeEndpoint(e)
-	d.updateSubscribers()
-	d.act(Answer{Reply: in.Reply})
+	m.removeEndpoint(e)
+	m.updateSubscribers()
+	m.emit(Answer{Reply: in.Reply})
 }
 
 // removeEndpoint removes an endpoint, and then its deliveries, which may take several transactions. If a failover
 // interrupts that, the next leader removes the orphaned deliveries.
-func (d *Desk) removeEndpoint(e *endpoint) {
-	e.gone = true
-	d.touch(e)
-	delete(d.endpoints, e.rec.ID)
-	t := d.tenant(e.rec.Tenant)
+func (m *Desk) removeEndpoint(e *endpoint) {
+	e.removed = true
+	m.markDirty(e)
+	delete(m.endpoints, e.rec.ID)
+	t := m.tenant(e.rec.Tenant)
 	if e.rec.Once {
-		t.once--
+		t.perRequestEndpoints--
 	}
 	t.endpoints = slices.DeleteFunc(t.endpoints, func(o *endpoint) bool { return o == e })
-	for _, s := range slices.Concat(e.shown, e.waiting.Values()) {
-		d.removeDelivery(s)
+	for _, d := range slices.Concat(e.history, e.pending.Values()) {
+		m.removeDelivery(d)
 	}
-	d.sendNext(e) // other per-request endpoints may share its send queue
+	m.sendNext(e) // other per-request endpoints may share its send queue
 }
 
-func (d *Desk) removeDelivery(s *delivery) {
-	d.dequeue(s)
-	if s.sending { // its result will be ignored, so free its slot here
-		s.endpoint.line.sending--
+func (m *Desk) removeDelivery(d *delivery) {
+	m.unscheduleDelivery(d)
+	if d.sending { // its result will be ignored, so free its slot here
+		d.endpoint.queue.sending--
 	}
-	s.endpoint.waiting.Delete(s.rec.Seq)
-	s.endpoint.tenant.deliveries.Delete(s.rec.Seq)
-	delete(d.deliveries, s.rec.ID)
-	s.gone = true
-	d.shed(s)
+	d.endpoint.pending.Delete(d.rec.Seq)
+	d.endpoint.tenant.deliveries.Delete(d.rec.Seq)
+	delete(m.deliveries, d.rec.ID)
+	d.removed = true
+	m.markDirtyInBulk(d)
 }
 
 // queueEvent queues a video's event for each subscribed endpoint, in the same transaction as the change that caused it.
-func (d *Desk) tell(v *entry, event string) {
+func (m *Desk) queueEvent(v *entry, event string) {
 	if v.rec.Deleted {
 		return
 	}
 	for _, e := range v.tenant.endpoints {
-		if e.rec.Disabled == "" && e.rec.wants(event) {
-			d.write(v, e, event)
+		if e.rec.Disabled == "" && e.rec.subscribesTo(event) {
+			m.queueEventFor(v, e, event)
 		}
 	}
 	if v.rec.Request.Webhook != "" && event != EventInProgress {
-		d.tellOnce(v, event)
+		m.queueRequestWebhook(v, event)
 	}
 }
 
 // queueRequestWebhook queues an event for the webhook URL in the video's request.
-func (d *Desk) tellOnce(v *entry, event string) {
-	if v.tenant.once >= maxWaiting {
-		d.act(Note{"skipping a request's callback URL", []any{"video", v.rec.ID, "waiting", v.tenant.once}})
+func (m *Desk) queueRequestWebhook(v *entry, event string) {
+	if v.tenant.perRequestEndpoints >= maxPending {
+		m.emit(Note{"skipping a request's callback URL", []any{"video", v.rec.ID, "waiting", v.tenant.perRequestEndpoints}})
 		return
 	}
 	e := &endpoint{rec: Endpoint{
 		Version: gang.SchemaVersion, ID: "once_" + v.rec.ID.unique(), Tenant: v.rec.Tenant, URL: v.rec.Request.Webhook,
-		Secrets: []string{v.rec.WebhookSecret}, Made: d.millis(), Once: true,
+		Secrets: []string{v.rec.WebhookSecret}, Made: m.millis(), Once: true,
 	}}
-	d.addEndpoint(e)
-	d.touch(e)
-	d.write(v, e, event)
+	m.addEndpoint(e)
+	m.markDirty(e)
+	m.queueEventFor(v, e, event)
 }
 
 // queueEventFor queues a video's event for one endpoint.
-func (d *Desk) write(v *entry, e *endpoint, event string) {
-	p := payload{ID: eventID(v.rec.ID, event), Object: "event", Created: d.now.Unix(), Type: event}
+func (m *Desk) queueEventFor(v *entry, e *endpoint, event string) {
+	p := payload{ID: eventID(v.rec.ID, event), Object: "event", Created: m.now.Unix(), Type: event}
 	p.Data.ID = v.rec.ID
 	p.Data.Error = v.rec.Failure
 	if v.rec.State.Terminal() {
 		p.Data.Outcome = v.rec.State
 	}
-	d.queue(e, Delivery{Video: v.rec.ID, Type: event, Event: p.ID, Body: string(gang.Encode(p))})
+	m.createDelivery(e, Delivery{Video: v.rec.ID, Type: event, Event: p.ID, Body: string(gang.Encode(p))})
 }
 
 // createDelivery fills in a delivery's record, and queues it for the endpoint. If the endpoint already has maxPending
 // undelivered events, it is disabled instead.
-func (d *Desk) queue(e *endpoint, r Delivery) {
-	if e.waiting.Len() >= maxWaiting {
-		e.rec.Disabled = fmt.Sprintf("no successful delivery while %d events were queued", maxWaiting)
-		d.touch(e)
+func (m *Desk) createDelivery(e *endpoint, r Delivery) {
+	if e.pending.Len() >= maxPending {
+		e.rec.Disabled = fmt.Sprintf("no successful delivery while %d events were queued", maxPending)
+		m.markDirty(e)
 		return
 	}
 	r.Version = gang.SchemaVersion
 	r.ID = deliveryID(r.Event, e.rec.ID)
 	r.Endpoint = e.rec.ID
-	r.Seq = d.nextSeq()
-	r.Made = d.millis()
-	s := &delivery{endpoint: e, rec: r}
-	d.addDelivery(s)
-	d.touch(s)
-	d.sendNext(e)
+	r.Seq = m.nextSeq()
+	r.Made = m.millis()
+	d := &delivery{endpoint: e, rec: r}
+	m.addDelivery(d)
+	m.markDirty(d)
+	m.sendNext(e)
 }
 
 // SubscribedEvents returns the event types that the endpoint receives.
@@ -316,7 +316,7 @@ func (e *Endpoint) Wanted() []string {
 	return e.Events
 }
 
-func (e *Endpoint) wants(event string) bool { return slices.Contains(e.Wanted(), event) }
+func (e *Endpoint) subscribesTo(event string) bool { return slices.Contains(e.Wanted(), event) }
 
 // payload is the body of a video's event, in the format of OpenAI's webhooks.
 type payload struct {
@@ -339,73 +339,73 @@ func deliveryID(event, endpoint string) string { return event + "." + endpoint }
 
 // scheduleDelivery puts a delivery in the send queue, or in the retry queue if it is backing off. A delivery that
 // must follow the video's unfinished in-progress event goes in neither, and scheduleSuccessors picks it up later.
-func (d *Desk) enqueue(s *delivery) {
-	r := &s.rec
-	start := d.deliveries[deliveryID(eventID(r.Video, EventInProgress), r.Endpoint)]
+func (m *Desk) scheduleDelivery(d *delivery) {
+	r := &d.rec
+	start := m.deliveries[deliveryID(eventID(r.Video, EventInProgress), r.Endpoint)]
 	switch {
-	case s.sending || start != nil && start != s && start.rec.Over == 0:
-	case r.Next > d.millis():
-		d.resting.add(r.Next, r.Seq, s)
+	case d.sending || start != nil && start != d && start.rec.Over == 0:
+	case r.Next > m.millis():
+		m.retries.add(r.Next, r.Seq, d)
 	default:
-		s.endpoint.line.ready.Set(r.Seq, s)
+		d.endpoint.queue.ready.Set(r.Seq, d)
 	}
 }
 
-func (d *Desk) dequeue(s *delivery) {
-	d.resting.drop(s.rec.Next, s.rec.Seq)
-	s.endpoint.line.ready.Delete(s.rec.Seq)
+func (m *Desk) unscheduleDelivery(d *delivery) {
+	m.retries.remove(d.rec.Next, d.rec.Seq)
+	d.endpoint.queue.ready.Delete(d.rec.Seq)
 }
 
 // sendNext starts deliveries from the endpoint's send queue, up to maxSending.
-func (d *Desk) sendNext(e *endpoint) {
-	for (e.rec.Once || !e.gone && e.rec.Disabled == "") && e.line.sending < maxSending {
-		_, s, some := e.line.ready.PopMin()
-		if !some {
+func (m *Desk) sendNext(e *endpoint) {
+	for (e.rec.Once || !e.removed && e.rec.Disabled == "") && e.queue.sending < maxSending {
+		_, d, ok := e.queue.ready.PopMin()
+		if !ok {
 			return
 		}
-		s.sending = true
-		e.line.sending++
-		d.act(Send{s.rec.outgoing(), s.endpoint.rec.URL, s.endpoint.rec.Secrets})
+		d.sending = true
+		e.queue.sending++
+		m.emit(Send{d.rec.outgoing(), d.endpoint.rec.URL, d.endpoint.rec.Secrets})
 	}
 }
 
-func (d *Desk) sent(in Sent) {
-	s := d.deliveries[in.ID]
-	if s == nil || !s.sending {
+func (m *Desk) handleSent(in Sent) {
+	d := m.deliveries[in.ID]
+	if d == nil || !d.sending {
 		return
 	}
-	e := s.endpoint
-	r := &s.rec
-	s.sending = false
-	e.line.sending--
+	e := d.endpoint
+	r := &d.rec
+	d.sending = false
+	e.queue.sending--
 	if in.Result.Busy { // nothing was sent, so this is not a failure of the endpoint
-		r.Next = d.now.Add(busyPause).UnixMilli()
-		d.enqueue(s)
+		r.Next = m.now.Add(busyDelay).UnixMilli()
+		m.scheduleDelivery(d)
 		return
 	}
 	r.Attempts++
 	if r.First == 0 {
-		r.First = d.millis()
+		r.First = m.millis()
 	}
 	r.Status = in.Result.Status
-	r.Error = bounded(in.Result.Err)
-	d.touch(s)
-	at, more := d.cfg.NextSend(r.Attempts, time.UnixMilli(r.First), d.now, in.Result.RetryAfter, jitter(r))
+	r.Error = truncateMessage(in.Result.Err)
+	m.markDirty(d)
+	at, more := m.cfg.NextSend(r.Attempts, time.UnixMilli(r.First), m.now, in.Result.RetryAfter, jitter(r))
 	switch {
 	case in.Result.Delivered:
 		r.Delivered = true
-		d.over(s)
+		m.finishDelivery(d)
 	case in.Result.Gone:
 		e.rec.Disabled = "the endpoint returned 410 Gone"
-		d.touch(e)
-		d.over(s)
+		m.markDirty(e)
+		m.finishDelivery(d)
 	case in.Result.Never || !more:
-		d.over(s)
+		m.finishDelivery(d)
 	default:
 		r.Next = at.UnixMilli()
-		d.enqueue(s)
+		m.scheduleDelivery(d)
 	}
-	d.sendNext(e)
+	m.sendNext(e)
 }
 
 // jitter returns a number between 0 and 1 that spreads out retries. It is deterministic, so all leaders agree on it.
@@ -416,78 +416,78 @@ func jitter(r *Delivery) float64 {
 }
 
 // finishDelivery moves a delivery to its endpoint's history, and unblocks the video's next event.
-func (d *Desk) over(s *delivery) {
-	e := s.endpoint
-	s.rec.Over = d.millis()
-	s.rec.Next = 0
-	e.waiting.Delete(s.rec.Seq)
-	e.shown = append(e.shown, s)
-	if len(e.shown) > maxShown {
-		d.removeDelivery(e.shown[0])
-		e.shown = slices.Delete(e.shown, 0, 1)
+func (m *Desk) finishDelivery(d *delivery) {
+	e := d.endpoint
+	d.rec.Over = m.millis()
+	d.rec.Next = 0
+	e.pending.Delete(d.rec.Seq)
+	e.history = append(e.history, d)
+	if len(e.history) > maxHistory {
+		m.removeDelivery(e.history[0])
+		e.history = slices.Delete(e.history, 0, 1)
 	}
-	d.enqueueNext(s)
+	m.scheduleSuccessors(d)
 	if e.rec.Once {
-		d.removeEndpoint(e)
+		m.removeEndpoint(e)
 	}
 }
 
 // scheduleSuccessors schedules the video's final event, which may have been waiting for the delivery s.
-func (d *Desk) enqueueNext(s *delivery) {
+func (m *Desk) scheduleSuccessors(d *delivery) {
 	for _, event := range Events[1:] {
-		if next := d.deliveries[deliveryID(eventID(s.rec.Video, event), s.rec.Endpoint)]; next != nil && next.rec.Over == 0 {
-			d.enqueue(next)
+		if next := m.deliveries[deliveryID(eventID(d.rec.Video, event), d.rec.Endpoint)]; next != nil && next.rec.Over == 0 {
+			m.scheduleDelivery(next)
 		}
 	}
 }
 
 // resend schedules a finished or pending delivery for an immediate attempt.
-func (d *Desk) resend(in Resend) {
-	s := d.deliveries[in.ID]
+func (m *Desk) resend(in Resend) {
+	d := m.deliveries[in.ID]
 	switch {
-	case s == nil:
-		d.act(Answer{Reply: in.Reply, Err: fmt.Errorf("redeliver %s: %w", in.ID, ErrNotFound)})
+	case d == nil:
+		m.emit(Answer{Reply: in.Reply, Err: fmt.Errorf("redeliver %s: %w", in.ID, ErrNotFound)})
 		return
-	case s.endpoint.rec.Disabled != "":
-		d.act(Answer{Reply: in.Reply, Err: fmt.Errorf("redeliver %s: endpoint %s is disabled (%s): register it again: %w", in.ID, s.rec.Endpoint, s.endpoint.rec.Disabled, ErrEnded)})
+	case d.endpoint.rec.Disabled != "":
+		m.emit(Answer{Reply: in.Reply, Err: fmt.Errorf("redeliver %s: endpoint %s is disabled (%s): register it again: %w", in.ID, d.rec.Endpoint, d.endpoint.rec.Disabled, ErrEnded)})
 		return
 	}
-	e := s.endpoint
-	d.dequeue(s)
-	e.shown = slices.DeleteFunc(e.shown, func(o *delivery) bool { return o == s })
-	e.waiting.Set(s.rec.Seq, s)
-	s.rec.Over = 0
-	s.rec.Next = 0
-	s.rec.Delivered = false
-	d.touch(s)
-	d.enqueue(s)
-	d.act(Answer{Reply: in.Reply})
-	d.sendNext(e)
+	e := d.endpoint
+	m.unscheduleDelivery(d)
+	e.history = slices.DeleteFunc(e.history, func(o *delivery) bool { return o == d })
+	e.pending.Set(d.rec.Seq, d)
+	d.rec.Over = 0
+	d.rec.Next = 0
+	d.rec.Delivered = false
+	m.markDirty(d)
+	m.scheduleDelivery(d)
+	m.emit(Answer{Reply: in.Reply})
+	m.sendNext(e)
 }
 
 // sendDue starts the deliveries whose backoff has ended.
-func (d *Desk) sendDue() {
-	for _, s := range d.resting.pop(d.millis()) {
-		d.enqueue(s)
-		d.sendNext(s.endpoint)
+func (m *Desk) sendDue() {
+	for _, d := range m.retries.popDue(m.millis()) {
+		m.scheduleDelivery(d)
+		m.sendNext(d.endpoint)
 	}
 }
 
 // pruneOutbox removes the deliveries that finished more than historyTTL ago. If the endpoint is disabled, it also
 // removes pending deliveries of that age.
-func (d *Desk) tidyOutbox(e *endpoint) {
-	before := d.millis() - shownFor.Milliseconds()
-	for len(e.shown) > 0 && e.shown[0].rec.Over < before {
-		d.removeDelivery(e.shown[0])
-		e.shown = e.shown[1:]
+func (m *Desk) pruneOutbox(e *endpoint) {
+	before := m.millis() - historyTTL.Milliseconds()
+	for len(e.history) > 0 && e.history[0].rec.Over < before {
+		m.removeDelivery(e.history[0])
+		e.history = e.history[1:]
 	}
 	for e.rec.Disabled != "" {
-		_, s, some := e.waiting.Min()
-		if !some || s.sending || s.rec.Made >= before {
+		_, d, ok := e.pending.Min()
+		if !ok || d.sending || d.rec.Made >= before {
 			return
 		}
-		d.removeDelivery(s)
-		d.enqueueNext(s)
+		m.removeDelivery(d)
+		m.scheduleSuccessors(d)
 	}
 }
 
@@ -503,15 +503,15 @@ func DecodeEndpoint(key string, value []byte) (*Endpoint, error) {
 }
 
 func DecodeDelivery(key string, value []byte) (*Delivery, error) {
-	s := new(Delivery)
-	return s, gang.Decode(key, value, s, func(key string) error {
-		if deliveryKey(s.ID) != key || s.Attempts < 0 {
-			return fmt.Errorf("record describes delivery %q with %d attempts", s.ID, s.Attempts)
+	d := new(Delivery)
+	return d, gang.Decode(key, value, d, func(key string) error {
+		if deliveryKey(d.ID) != key || d.Attempts < 0 {
+			return fmt.Errorf("record describes delivery %q with %d attempts", d.ID, d.Attempts)
 		}
-		if s.Gang != "" {
+		if d.Gang != "" {
 			return nil
 		}
-		_, err := ParseID(string(s.Video))
+		_, err := ParseID(string(d.Video))
 		return err
 	})
 }

@@ -1,8 +1,8 @@
 package video
 
 // Pinned counts the unfinished videos that were accepted with a version of a model's weights.
-func (d *Desk) Pinned(digest string) (n int) {
-	for _, v := range d.videos {
+func (m *Desk) Pinned(digest string) (n int) {
+	for _, v := range m.videos {
 		if pins := v.rec.Plan.Gang.Pins; len(pins) > 0 && pins[0].Digest == digest && !v.rec.State.Terminal() {
 			n++
 		}

@@ -92,7 +92,7 @@ func (c *Catalog) PlanWithout(r *Request, refused []gang.SizeRefusal) (*Plan, er
 	if len(expected) == 0 {
 		return nil, m.cannotRun(refused[0])
 	}
-	p.GPUs = fewest(expected, tier.Within)
+	p.GPUs = fewestGPUs(expected, tier.Within)
 	p.RunMillis = expected[p.GPUs].Milliseconds()
 	p.Cost = tier.Price.times(p.GPUSeconds())
 	p.Gang, err = m.gang(p, size, expected)

@@ -26,7 +26,7 @@ var models = &Catalog{
 	Default: "wan",
 }
 
-func TestWhatARequestComesTo(t *testing.T) {
+func TestPlan_ChoosesGPUsPriceAndDeadline(t *testing.T) {
 	if err := models.Check(); err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func sizesOf(p *Plan) (out []int) {
 	return out
 }
 
-func TestTheGangOfAVideo(t *testing.T) {
+func TestRecord_Spec(t *testing.T) {
 	r := request("a", "1", func(r *Request) { r.Negative = "people" })
 	sum := strings.Repeat("0", 64)
 	r.Request.Image = &gang.Artifact{Key: "inputs/" + string(r.ID) + "/" + sum, SHA256: sum, Bytes: 1}
@@ -113,7 +113,7 @@ func TestGPUsPerNodeLimitsMembers(t *testing.T) {
 	}
 }
 
-func TestRequestsThatAreRefused(t *testing.T) {
+func TestPlan_RefusesInvalidRequests(t *testing.T) {
 	many := make(map[string]string)
 	for i := range maxMetadata + 1 {
 		many[fmt.Sprint(i)] = ""
@@ -149,7 +149,7 @@ func TestRequestsThatAreRefused(t *testing.T) {
 }
 
 // A prompt may contain characters that take six bytes in JSON. The size limit applies to the encoded request.
-func TestPromptsThatGrowAsJSON(t *testing.T) {
+func TestPlan_LimitsTheEncodedSize(t *testing.T) {
 	wide := *models
 	wide.Models = []Model{models.Models[0]}
 	wide.Models[0].MaxPromptBytes = MaxPromptBytes
@@ -168,7 +168,7 @@ func TestPromptsThatGrowAsJSON(t *testing.T) {
 	}
 }
 
-func TestCatalogsThatCannotBe(t *testing.T) {
+func TestCatalog_RejectsInvalidModels(t *testing.T) {
 	for want, change := range map[string]func(*Catalog){
 		"duplicate model":    func(c *Catalog) { c.Models = append(c.Models, c.Models[0]) },
 		`alias "wan-2.2"`:    func(c *Catalog) { c.Aliases = map[string]string{"wan-2.2": "wan-2.2"} },
@@ -221,7 +221,7 @@ func TestMoney(t *testing.T) {
 	}
 }
 
-func TestANegativeSeedReachesTheRunnerUnsigned(t *testing.T) {
+func TestRecord_SpecConvertsNegativeSeedToUnsigned(t *testing.T) {
 	r := request("a", "1", func(*Request) {})
 	r.Seed = -2
 	if spec, err := r.Spec(); err != nil || !strings.Contains(string(spec.Params), `"seed":18446744073709551614`) {

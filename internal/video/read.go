@@ -36,8 +36,8 @@ type Page struct {
 }
 
 // View returns a video. The error wraps ErrNotFound if the video is unknown or deleted.
-func (d *Desk) View(id ID) (View, error) {
-	v := d.videos[id]
+func (m *Desk) View(id ID) (View, error) {
+	v := m.videos[id]
 	if v == nil || v.rec.Deleted {
 		return View{}, notFound("look up", id)
 	}
@@ -45,39 +45,39 @@ func (d *Desk) View(id ID) (View, error) {
 }
 
 // Has reports whether Consul has a record of the video, even a deleted one.
-func (d *Desk) Knows(id ID) bool { return d.videos[id] != nil }
+func (m *Desk) Knows(id ID) bool { return m.videos[id] != nil }
 
 // List returns a page of videos. The error wraps ErrNotFound if the cursor's video is unknown.
-func (d *Desk) List(want Selection) (Page, error) {
-	all := &d.bySeq
-	if want.Tenant != "" {
-		all = &d.known(want.Tenant).videos
+func (m *Desk) List(opts Selection) (Page, error) {
+	all := &m.bySeq
+	if opts.Tenant != "" {
+		all = &m.peekTenant(opts.Tenant).videos
 	}
 	walk := all.Descend
 	from := uint64(math.MaxUint64)
-	if want.Oldest {
+	if opts.Oldest {
 		walk = all.Ascend
 		from = 0
 	}
-	if want.After != "" {
-		switch v := d.videos[want.After]; {
-		case v != nil && (want.Tenant == "" || v.rec.Tenant == want.Tenant):
+	if opts.After != "" {
+		switch v := m.videos[opts.After]; {
+		case v != nil && (opts.Tenant == "" || v.rec.Tenant == opts.Tenant):
 			from = v.rec.Seq
-		case v == nil && want.AfterSeq != 0:
-			from = want.AfterSeq
+		case v == nil && opts.AfterSeq != 0:
+			from = opts.AfterSeq
 		default:
-			return Page{}, notFound("list after", want.After)
+			return Page{}, notFound("list after", opts.After)
 		}
 	}
 	var page Page
-	if want.After != "" {
+	if opts.After != "" {
 		page.AfterSeq = from
 	}
 	walk(from, func(_ uint64, v *entry) bool {
-		if v.rec.Deleted || v.rec.ID == want.After || want.Status != "" && v.rec.Status() != want.Status {
+		if v.rec.Deleted || v.rec.ID == opts.After || opts.Status != "" && v.rec.Status() != opts.Status {
 			return true
 		}
-		page.More = len(page.Videos) >= want.Limit
+		page.More = len(page.Videos) >= opts.Limit
 		if !page.More {
 			page.Videos = append(page.Videos, v.view())
 		}
@@ -87,9 +87,9 @@ func (d *Desk) List(want Selection) (Page, error) {
 }
 
 // Live returns the scheduled and running videos. After a restart, the caller must look up the status of their gangs.
-func (d *Desk) Live() []ID {
+func (m *Desk) Live() []ID {
 	var out []ID
-	d.bySeq.Scan(func(_ uint64, v *entry) bool {
+	m.bySeq.Scan(func(_ uint64, v *entry) bool {
 		if v.rec.State == Scheduled || v.rec.State == Running {
 			out = append(out, v.rec.ID)
 		}
@@ -99,16 +99,16 @@ func (d *Desk) Live() []ID {
 }
 
 // peekTenant returns a tenant for reading. Unlike the tenant method, it does not add an unknown one.
-func (d *Desk) known(name string) *tenant {
-	if t := d.tenants[name]; t != nil {
+func (m *Desk) peekTenant(name string) *tenant {
+	if t := m.tenants[name]; t != nil {
 		return t
 	}
-	return d.stranger(name)
+	return m.blankTenant(name)
 }
 
 // UsageOf returns a tenant's daily usage, newest first, and its limits.
-func (d *Desk) UsageOf(name string) ([]Usage, Limits) {
-	t := d.known(name)
+func (m *Desk) UsageOf(name string) ([]Usage, Limits) {
+	t := m.peekTenant(name)
 	var out []Usage
 	for _, day := range slices.Backward(slices.Sorted(maps.Keys(t.days))) {
 		out = append(out, t.days[day].Usage)
@@ -118,38 +118,38 @@ func (d *Desk) UsageOf(name string) ([]Usage, Limits) {
 
 // Webhooks returns a tenant's registered endpoints, without their secrets, and its deliveries, newest first. An empty
 // name selects all tenants.
-func (d *Desk) Mail(name string) ([]Endpoint, []Delivery) {
-	tenants := []*tenant{d.known(name)}
+func (m *Desk) Mail(name string) ([]Endpoint, []Delivery) {
+	tenants := []*tenant{m.peekTenant(name)}
 	if name == "" {
-		tenants = slices.Collect(maps.Values(d.tenants))
+		tenants = slices.Collect(maps.Values(m.tenants))
 	}
-	var ends []Endpoint
-	var out []Delivery
+	var endpoints []Endpoint
+	var deliveries []Delivery
 	for _, t := range tenants {
 		for _, e := range t.endpoints {
 			shown := e.rec
 			shown.Secrets = nil
-			ends = append(ends, shown)
+			endpoints = append(endpoints, shown)
 		}
-		few := 0 // a tenant can have very many deliveries
-		t.deliveries.Reverse(func(_ uint64, s *delivery) bool {
-			out = append(out, s.rec)
-			out[len(out)-1].URL = s.endpoint.rec.URL
-			few++
-			return few < maxListed
+		listed := 0 // a tenant can have very many deliveries
+		t.deliveries.Reverse(func(_ uint64, d *delivery) bool {
+			deliveries = append(deliveries, d.rec)
+			deliveries[len(deliveries)-1].URL = d.endpoint.rec.URL
+			listed++
+			return listed < maxListed
 		})
 	}
-	slices.SortFunc(ends, func(a, b Endpoint) int { return cmp.Compare(a.ID, b.ID) })
-	slices.SortFunc(out, func(a, b Delivery) int { return cmp.Compare(b.Seq, a.Seq) })
-	return ends, out[:min(len(out), maxListed)]
+	slices.SortFunc(endpoints, func(a, b Endpoint) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(deliveries, func(a, b Delivery) int { return cmp.Compare(b.Seq, a.Seq) })
+	return endpoints, deliveries[:min(len(deliveries), maxListed)]
 }
 
 // maxListed limits the number of deliveries in one response.
 const maxListed = 1000
 
 // Endpoint returns an endpoint including its secrets, so that the caller can update it.
-func (d *Desk) Endpoint(id string) (Endpoint, error) {
-	e := d.endpoints[id]
+func (m *Desk) Endpoint(id string) (Endpoint, error) {
+	e := m.endpoints[id]
 	if e == nil {
 		return Endpoint{}, fmt.Errorf("look up endpoint %s: %w", id, ErrNotFound)
 	}
@@ -157,10 +157,10 @@ func (d *Desk) Endpoint(id string) (Endpoint, error) {
 }
 
 // EndpointOfDelivery returns the endpoint to which a delivery is addressed.
-func (d *Desk) EndpointOfDelivery(id string) (Endpoint, error) {
-	s := d.deliveries[id]
-	if s == nil {
+func (m *Desk) EndpointOfDelivery(id string) (Endpoint, error) {
+	d := m.deliveries[id]
+	if d == nil {
 		return Endpoint{}, fmt.Errorf("look up delivery %s: %w", id, ErrNotFound)
 	}
-	return s.endpoint.rec, nil
+	return d.endpoint.rec, nil
 }

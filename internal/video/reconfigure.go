@@ -13,12 +13,12 @@ type Reconfigure struct{ Config Config }
 
 func (Reconfigure) input() {}
 
-func (d *Desk) reconfigure(in Reconfigure) {
-	d.cfg = in.Config
-	for _, name := range slices.Sorted(maps.Keys(d.tenants)) {
-		t := d.tenants[name]
-		t.adoptLimits(d.stranger(name), d.now)
-		d.freed = append(d.freed, t) // a higher limit may admit queued videos
+func (m *Desk) reconfigure(in Reconfigure) {
+	m.cfg = in.Config
+	for _, name := range slices.Sorted(maps.Keys(m.tenants)) {
+		t := m.tenants[name]
+		t.adoptLimits(m.blankTenant(name), m.now)
+		m.tenantsToAdmit = append(m.tenantsToAdmit, t) // a higher limit may admit queued videos
 	}
 }
 

@@ -15,9 +15,9 @@ func TestReconfigureAdmitsQueuedVideos(t *testing.T) {
 	w.setLimits(Limits{Active: 1})
 	w.mustCreate(request("a", "1", nil))
 	second := w.mustCreate(request("a", "2", nil))
-	w.is(second, Queued)
+	w.requireState(second, Queued)
 	w.setLimits(Limits{Active: 2})
-	w.is(second, Moderating)
+	w.requireState(second, Moderating)
 }
 
 func TestReconfigureDoesNotRefillTheRateLimit(t *testing.T) {

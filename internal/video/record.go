@@ -27,7 +27,7 @@ type Failure struct {
 // maxMessage limits the length in bytes of a failure message in a record or event.
 const maxMessage = 500
 
-func bounded(message string) string {
+func truncateMessage(message string) string {
 	return strings.ToValidUTF8(message[:min(len(message), maxMessage)], "")
 }
 
@@ -150,7 +150,7 @@ func Decode(key string, value []byte) (*Record, error) {
 			return err
 		case Key(r.ID) != key:
 			return fmt.Errorf("record belongs to video %s", r.ID)
-		case !known(r.State) || r.Target != "" && !r.Target.Terminal():
+		case !isKnownState(r.State) || r.Target != "" && !r.Target.Terminal():
 			return fmt.Errorf("invalid video state transition from %q to %q", r.State, r.Target)
 		case r.Tenant == "":
 			return errors.New("missing tenant")
@@ -165,7 +165,7 @@ func Decode(key string, value []byte) (*Record, error) {
 	return r, err
 }
 
-func known(s State) bool {
+func isKnownState(s State) bool {
 	for _, row := range transitions {
 		if row.From == s {
 			return true

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestRecordsThatCannotBe(t *testing.T) {
+func TestDecode_RejectsInvalidVideos(t *testing.T) {
 	r := request("a", "1", nil)
 	r.Version = gang.SchemaVersion
 	r.State = Running
@@ -38,10 +38,10 @@ func TestRecordsThatCannotBe(t *testing.T) {
 	}
 }
 
-func TestOtherRecordsThatCannotBe(t *testing.T) {
+func TestDecode_ValidatesUsageEndpointsAndDeliveries(t *testing.T) {
 	usage := func(v string) error { _, err := DecodeUsage("usage/a/2026-12-19", []byte(v)); return err }
-	end := func(v string) error { _, err := DecodeEndpoint("webhooks/we_1", []byte(v)); return err }
-	sent := func(v string) error { _, err := DecodeDelivery("outbox/evt_1", []byte(v)); return err }
+	endpoint := func(v string) error { _, err := DecodeEndpoint("webhooks/we_1", []byte(v)); return err }
+	delivery := func(v string) error { _, err := DecodeDelivery("outbox/evt_1", []byte(v)); return err }
 	id := string(NewID(secret, "a", "1"))
 	for _, test := range []struct {
 		decode func(string) error
@@ -52,13 +52,13 @@ func TestOtherRecordsThatCannotBe(t *testing.T) {
 		{usage, `{"v":1,"tenant":"b","day":"2026-12-19"}`, false},
 		{usage, `{"v":1,"tenant":"a","day":"today"}`, false},
 		{usage, `{"v":1,"tenant":"a","day":"2026-12-19","cost":-1}`, false},
-		{end, `{"v":1,"id":"we_1","tenant":"a"}`, true},
-		{end, `{"v":1,"id":"we_2","tenant":"a"}`, false},
-		{end, `{"v":1,"id":"we_1"}`, false},
-		{sent, `{"v":1,"id":"evt_1","video":"` + id + `"}`, true},
-		{sent, `{"v":1,"id":"evt_2","video":"` + id + `"}`, false},
-		{sent, `{"v":1,"id":"evt_1","video":"` + id + `","attempts":-1}`, false},
-		{sent, `{"v":1,"id":"evt_1","video":"x"}`, false},
+		{endpoint, `{"v":1,"id":"we_1","tenant":"a"}`, true},
+		{endpoint, `{"v":1,"id":"we_2","tenant":"a"}`, false},
+		{endpoint, `{"v":1,"id":"we_1"}`, false},
+		{delivery, `{"v":1,"id":"evt_1","video":"` + id + `"}`, true},
+		{delivery, `{"v":1,"id":"evt_2","video":"` + id + `"}`, false},
+		{delivery, `{"v":1,"id":"evt_1","video":"` + id + `","attempts":-1}`, false},
+		{delivery, `{"v":1,"id":"evt_1","video":"x"}`, false},
 	} {
 		if err := test.decode(test.value); (err == nil) != test.good {
 			t.Errorf("%s: %v", test.value, err)

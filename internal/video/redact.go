@@ -18,21 +18,21 @@ func (f *Failure) redacted() *Failure {
 
 // redactEvents removes a deleted video's failure message from the webhook outbox, which can
 // outlive the video's record.
-func (d *Desk) redactEvents(id ID) {
+func (m *Desk) redactEvents(id ID) {
 	event := eventID(id, EventFailed)
 	var found []*delivery
-	for endpoint := range d.endpoints {
-		if s := d.deliveries[deliveryID(event, endpoint)]; s != nil {
-			found = append(found, s)
+	for endpoint := range m.endpoints {
+		if d := m.deliveries[deliveryID(event, endpoint)]; d != nil {
+			found = append(found, d)
 		}
 	}
 	slices.SortFunc(found, func(a, b *delivery) int { return cmp.Compare(a.rec.Seq, b.rec.Seq) })
-	for _, s := range found {
+	for _, d := range found {
 		var p payload
-		if json.Unmarshal([]byte(s.rec.Body), &p) == nil {
+		if json.Unmarshal([]byte(d.rec.Body), &p) == nil {
 			p.Data.Error = p.Data.Error.redacted()
-			s.rec.Body = string(gang.Encode(p))
-			d.shed(s)
+			d.rec.Body = string(gang.Encode(p))
+			m.markDirtyInBulk(d)
 		}
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestDeletingAVideoThatHasJustFailed(t *testing.T) {
+func TestDelete_RedactsAVideoThatHasJustFailed(t *testing.T) {
 	w := newWorld(t)
-	w.register(forAll)
+	w.register(allEventsURL)
 	r := request("a", "1", nil)
 	id := w.mustCreate(r)
-	w.becomes(id, Running)
+	w.runUntil(id, Running)
 	w.gangs[id].State = gang.Failed
 	w.gangs[id].Why = "cannot render " + r.Request.Prompt
 	w.step(GangSeen{id, *w.gangs[id]})
@@ -24,7 +24,7 @@ func TestDeletingAVideoThatHasJustFailed(t *testing.T) {
 		}
 	}
 	w.step(Erased{ID: id}) // the result of the Erase that followed the failure, which keeps the logs
-	if !slices.ContainsFunc(w.todo, func(a Action) bool { e, ok := a.(Erase); return ok && e.Logs != nil }) {
+	if !slices.ContainsFunc(w.tasks, func(a Action) bool { e, ok := a.(Erase); return ok && e.Logs != nil }) {
 		t.Error("the logs and the gang are not erased")
 	}
 }

@@ -19,7 +19,7 @@ func (r *refusals) add(sum string, now int64) {
 		r.bySum = make(map[string]int64)
 	}
 	if len(r.bySum) == maxRefusals {
-		maps.DeleteFunc(r.bySum, func(_ string, at int64) bool { return now-at >= sameWithin.Milliseconds() })
+		maps.DeleteFunc(r.bySum, func(_ string, at int64) bool { return now-at >= retryWindow.Milliseconds() })
 	}
 	if len(r.bySum) == maxRefusals {
 		clear(r.bySum)
@@ -29,20 +29,20 @@ func (r *refusals) add(sum string, now int64) {
 }
 
 func (r *refusals) recent(sum string, now int64) bool {
-	return now-max(r.bySum[sum], r.overflow) < sameWithin.Milliseconds()
+	return now-max(r.bySum[sum], r.overflow) < retryWindow.Milliseconds()
 }
 
 // lastIdentical returns the latest video of the same request, if that may still be retried.
-func (d *Desk) lastIdentical(sum string) *entry {
-	if v := d.bySum[sum]; v != nil && !v.rec.Deleted && d.millis()-v.rec.Accepted < sameWithin.Milliseconds() {
+func (m *Desk) lastIdentical(sum string) *entry {
+	if v := m.bySum[sum]; v != nil && !v.rec.Deleted && m.millis()-v.rec.Accepted < retryWindow.Milliseconds() {
 		return v
 	}
 	return nil
 }
 
-// retried returns the video that a retry without a key repeats, or nil.
-func (d *Desk) retried(in *Create) *entry {
-	v := d.lastIdentical(in.Record.Sum)
+// findRetried returns the video that a retry without a key repeats, or nil.
+func (m *Desk) findRetried(in *Create) *entry {
+	v := m.lastIdentical(in.Record.Sum)
 	if v == nil || v.rec.NoReplay {
 		return nil
 	}
@@ -50,16 +50,16 @@ func (d *Desk) retried(in *Create) *entry {
 }
 
 // recordRefusal prevents the retry of a refused request from being treated as a replay, even after a failover.
-func (d *Desk) noteRefusal(in *Create) {
-	d.tenant(in.Record.Tenant).refusals.add(in.Record.Sum, d.millis())
-	if v := d.retried(in); v != nil {
+func (m *Desk) recordRefusal(in *Create) {
+	m.tenant(in.Record.Tenant).refusals.add(in.Record.Sum, m.millis())
+	if v := m.findRetried(in); v != nil {
 		v.rec.NoReplay = true
-		d.touch(v)
+		m.markDirty(v)
 	}
 }
 
 // othersMayRetry reports whether refused requests that are identical to this one may still be retried.
-func (d *Desk) othersMayRetry(in Create) bool {
+func (m *Desk) othersMayRetry(in Create) bool {
 	// A retry that creates a video may follow a refusal by another agent or an earlier leader.
-	return in.Again || d.tenant(in.Record.Tenant).refusals.recent(in.Record.Sum, d.millis())
+	return in.Again || m.tenant(in.Record.Tenant).refusals.recent(in.Record.Sum, m.millis())
 }

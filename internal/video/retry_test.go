@@ -5,24 +5,24 @@ import (
 	"testing"
 )
 
-func TestFiveTakesUnderALimitGiveFiveVideos(t *testing.T) {
+func TestRetry_IdenticalRefusedRequestsGetDistinctVideos(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		w := newWorld(t)
 		w.cfg.Limits = map[string]Limits{"": {Live: 2}}
-		w.begin()
+		w.restart()
 		videos := make(map[ID]bool)
 		for round, pending := 0, 5; pending > 0 && round < 5; round++ {
 			for i := range pending {
 				r := request("a", fmt.Sprint(round, i), func(r *Request) { r.Prompt = "the same sea" })
-				if a, _ := w.ask(func(reply int) Input { return Create{Record: r, Again: round > 0, Keyless: true, Reply: reply} }); a.Err == nil {
+				if a, _ := w.call(func(reply int) Input { return Create{Record: r, Again: round > 0, Keyless: true, Reply: reply} }); a.Err == nil {
 					videos[a.Video.ID] = true
 					pending--
 				}
 			}
-			for w.happens() {
+			for w.advance() {
 			}
 			if failover {
-				w.begin()
+				w.restart()
 			}
 		}
 		if len(videos) != 5 {
@@ -41,17 +41,17 @@ func TestRefusalsAreBoundedAndExpire(t *testing.T) {
 	for i := range 3 * maxRefusals {
 		r.add(fmt.Sprint(i), now)
 	}
-	if len(r.bySum) > maxRefusals || !r.recent("first", now) || r.recent("first", now+sameWithin.Milliseconds()) {
+	if len(r.bySum) > maxRefusals || !r.recent("first", now) || r.recent("first", now+retryWindow.Milliseconds()) {
 		t.Errorf("%d entries, overflow at %d", len(r.bySum), r.overflow)
 	}
 }
 
-func TestTakesThatAnotherAgentRefusedGetTheirOwnVideos(t *testing.T) {
+func TestRetry_RequestsRefusedByAnotherAgentGetDistinctVideos(t *testing.T) {
 	w := newWorld(t)
-	w.begin()
+	w.restart()
 	for i := range 3 {
 		r := request("a", fmt.Sprint(i), func(r *Request) { r.Prompt = "the same sea" })
-		if a, _ := w.ask(func(reply int) Input { return Create{Record: r, Again: true, Keyless: true, Reply: reply} }); a.Err != nil || a.Replayed {
+		if a, _ := w.call(func(reply int) Input { return Create{Record: r, Again: true, Keyless: true, Reply: reply} }); a.Err != nil || a.Replayed {
 			t.Errorf("take %d: replayed %t, error %v", i, a.Replayed, a.Err)
 		}
 	}

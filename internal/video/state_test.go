@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestLifeOfAVideo(t *testing.T) {
+func TestState_Transitions(t *testing.T) {
 	legal := map[State]string{
 		Queued:     "moderating failed cancelled expired",
 		Moderating: "scheduled failed cancelled rejected expired",
@@ -44,7 +44,7 @@ func TestLifeOfAVideo(t *testing.T) {
 }
 
 // Cancellation, expiry and failure are legal in every state before Publishing.
-func TestAVideoCanBeEndedUntilItIsPublished(t *testing.T) {
+func TestState_CanAbortUntilPublishing(t *testing.T) {
 	for _, row := range Transitions() {
 		if row.From.Terminal() || row.From == Publishing {
 			continue

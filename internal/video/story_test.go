@@ -21,58 +21,58 @@ func (w *world) mustCreate(r Record) ID {
 	return a.Video.ID
 }
 
-func (w *world) is(id ID, want State) {
+func (w *world) requireState(id ID, want State) {
 	w.t.Helper()
-	if v, err := w.desk.View(id); err != nil || v.State != want {
+	if v, err := w.machine.View(id); err != nil || v.State != want {
 		w.t.Fatalf("%s is %s, %v; want it %s", id, v.State, err, want)
 	}
 }
 
 // runUntil runs the simulation until a video is in the given state.
-func (w *world) becomes(id ID, want State) {
+func (w *world) runUntil(id ID, want State) {
 	w.t.Helper()
 	for w.last[id].State != want {
-		if !w.happens() {
+		if !w.advance() {
 			w.t.Fatalf("%s never is %s, it is %s", id, want, w.last[id].State)
 		}
 	}
 }
 
-func TestAVideoIsMade(t *testing.T) {
+func TestLifecycle_Succeeds(t *testing.T) {
 	w := newWorld(t)
-	w.register(forAll)
+	w.register(allEventsURL)
 	id := w.mustCreate(request("a", "1", nil))
 	for _, state := range []State{Moderating, Scheduled, Running, Validating, Publishing, Succeeded} {
-		w.becomes(id, state)
+		w.runUntil(id, state)
 	}
 	w.settle()
 	w.checkEnd()
-	v, err := w.desk.View(id)
+	v, err := w.machine.View(id)
 	if err != nil || v.Progress != 100 || v.Cost != v.Plan.Cost || v.Expires != v.Ended+w.cfg.Keep.Milliseconds() || v.Files == nil {
 		t.Errorf("it is %+v, %v", v, err)
 	}
 }
 
 // maxEvents exceeds the number of simulated events in a video's lifecycle.
-const moments = 60
+const maxEvents = 60
 
-func TestADeleteAtAnyMomentIsForGood(t *testing.T) {
-	for moment := range moments {
-		for _, dies := range []bool{false, true} {
+func TestDelete_IsPermanentAtAnyPoint(t *testing.T) {
+	for moment := range maxEvents {
+		for _, crash := range []bool{false, true} {
 			w := newWorld(t)
 			id := w.mustCreate(request("a", "1", nil))
 			for range moment {
-				w.happens()
+				w.advance()
 			}
 			if a, _ := w.delete(id); a.Err != nil {
 				t.Fatal(a.Err)
 			}
-			if dies {
-				w.begin()
+			if crash {
+				w.restart()
 				w.tick(0)
 			}
 			w.settle()
-			if _, err := w.desk.View(id); !errors.Is(err, ErrNotFound) {
+			if _, err := w.machine.View(id); !errors.Is(err, ErrNotFound) {
 				t.Fatalf("deleted at moment %d it is there: %v", moment, err)
 			}
 			w.checkEnd()
@@ -84,20 +84,20 @@ func TestADeleteAtAnyMomentIsForGood(t *testing.T) {
 }
 
 // The cancellation points include those at which the gang is being submitted, and is running.
-func TestACancelAtAnyMomentEndsTheGangFirst(t *testing.T) {
+func TestCancel_StopsTheGangFirstAtAnyPoint(t *testing.T) {
 	outcomes := make(map[State]int)
-	for moment := range moments {
-		for _, dies := range []bool{false, true} {
+	for moment := range maxEvents {
+		for _, crash := range []bool{false, true} {
 			w := newWorld(t)
-			w.cfg.ChargeCancelled = dies
-			w.begin()
+			w.cfg.ChargeCancelled = crash
+			w.restart()
 			id := w.mustCreate(request("a", "1", nil))
 			for range moment {
-				w.happens()
+				w.advance()
 			}
 			a, _ := w.cancel(id)
-			if dies {
-				w.begin()
+			if crash {
+				w.restart()
 				w.tick(0)
 			}
 			w.settle()
@@ -106,7 +106,7 @@ func TestACancelAtAnyMomentEndsTheGangFirst(t *testing.T) {
 			if (r.State == Cancelled) != (a.Err == nil) || a.Err != nil && !errors.Is(a.Err, ErrEnded) {
 				t.Fatalf("cancelled at moment %d: %v, and it is %s", moment, a.Err, r.State)
 			}
-			if r.State == Cancelled && r.Cost != 0 && !dies || r.Cost > r.Plan.Cost {
+			if r.State == Cancelled && r.Cost != 0 && !crash || r.Cost > r.Plan.Cost {
 				t.Errorf("cancelled at moment %d it costs %s", moment, r.Cost)
 			}
 			w.checkEnd()
@@ -115,20 +115,20 @@ func TestACancelAtAnyMomentEndsTheGangFirst(t *testing.T) {
 			}
 		}
 	}
-	if outcomes[Cancelled] < moments/4 || outcomes[Succeeded] < moments/4 || len(outcomes) != 2 {
+	if outcomes[Cancelled] < maxEvents/4 || outcomes[Succeeded] < maxEvents/4 || len(outcomes) != 2 {
 		t.Errorf("the moments are not those of a life: %v", outcomes)
 	}
 }
 
-func TestAThousandCancelsLeaveNoSlotTaken(t *testing.T) {
+func TestCancel_LeaksNoTenantSlots(t *testing.T) {
 	w := newWorld(t)
 	w.cfg.Limits = map[string]Limits{"a": {Live: 8, Active: 2}}
 	w.cfg.MaxEnded = 4
-	w.begin()
+	w.restart()
 	for i := range 1000 {
 		id := w.mustCreate(request("a", fmt.Sprint(i), nil))
 		for range i % 23 {
-			w.happens()
+			w.advance()
 		}
 		w.cancel(id)
 		if i%6 == 5 {
@@ -137,13 +137,13 @@ func TestAThousandCancelsLeaveNoSlotTaken(t *testing.T) {
 		}
 	}
 	w.settle()
-	if a := w.desk.tenants["a"]; a.live != 0 || a.active != 0 || a.waiting.Len() != 0 || a.promised != 0 {
-		t.Errorf("%d live, %d are in the works, %d wait, %s are promised", a.live, a.active, a.waiting.Len(), a.promised)
+	if a := w.machine.tenants["a"]; a.live != 0 || a.active != 0 || a.waiting.Len() != 0 || a.reservedCost != 0 {
+		t.Errorf("%d live, %d are in the works, %d wait, %s are promised", a.live, a.active, a.waiting.Len(), a.reservedCost)
 	}
-	w.is(w.mustCreate(request("a", "last", nil)), Moderating)
+	w.requireState(w.mustCreate(request("a", "last", nil)), Moderating)
 }
 
-func TestARepeatedKey(t *testing.T) {
+func TestRetry_WithIdempotencyKey(t *testing.T) {
 	w := newWorld(t)
 	first := request("a", "1", nil)
 	id := w.mustCreate(first)
@@ -156,7 +156,7 @@ func TestARepeatedKey(t *testing.T) {
 	other := request("a", "1", func(r *Request) { r.Prompt = "a sea, at night" })
 	again(first, nil)
 	again(other, ErrKeyTaken)
-	w.begin()
+	w.restart()
 	again(first, nil)
 	w.settle()
 	again(first, nil)
@@ -164,10 +164,10 @@ func TestARepeatedKey(t *testing.T) {
 	w.delete(id)
 	again(first, ErrKeyTaken)
 	w.settle()
-	w.tick(keyKept - time.Minute)
+	w.tick(deletedKeyTTL - time.Minute)
 	again(first, ErrKeyTaken)
 	w.tick(2 * time.Minute)
-	if w.desk.Knows(id) || w.kv[Key(id)] != nil {
+	if w.machine.Knows(id) || w.kv[Key(id)] != nil {
 		t.Error("what was deleted stays for ever")
 	}
 	if b := w.mustCreate(request("b", "1", nil)); b == id {
@@ -176,50 +176,50 @@ func TestARepeatedKey(t *testing.T) {
 }
 
 // SDKs retry a request that got no response, and send no idempotency key.
-func TestARetryWithoutAKeyMakesOneVideo(t *testing.T) {
+func TestRetry_WithoutKeyCreatesOneVideo(t *testing.T) {
 	w := newWorld(t)
-	drawn := func(key string, again bool) Answer {
+	createKeyless := func(key string, again bool) Answer {
 		r := request("a", key, func(r *Request) { r.Prompt = "the same sea" })
-		a, _ := w.ask(func(reply int) Input { return Create{Record: r, Again: again, Reply: reply} })
+		a, _ := w.call(func(reply int) Input { return Create{Record: r, Again: again, Reply: reply} })
 		return a
 	}
-	first := drawn("x", false)
-	if a := drawn("y", true); a.Video.ID != first.Video.ID || !a.Replayed {
+	first := createKeyless("x", false)
+	if a := createKeyless("y", true); a.Video.ID != first.Video.ID || !a.Replayed {
 		t.Errorf("a retry makes %s beside %s", a.Video.ID, first.Video.ID)
 	}
-	second := drawn("z", false)
+	second := createKeyless("z", false)
 	if second.Replayed || second.Video.ID == first.Video.ID {
 		t.Error("who asks twice for the same has one video")
 	}
-	w.tick(sameWithin)
-	if a := drawn("late", true); a.Replayed {
+	w.tick(retryWindow)
+	if a := createKeyless("late", true); a.Replayed {
 		t.Error("a retry is taken for one of long ago")
 	}
 }
 
-func TestAVideoWaitsForModeration(t *testing.T) {
-	for _, comesBack := range []bool{true, false} {
+func TestReview_WaitsForUnavailableModeration(t *testing.T) {
+	for _, recovers := range []bool{true, false} {
 		w := newWorld(t)
-		w.will["moderation"] = "is away"
+		w.forced["moderation"] = "is away"
 		id := w.mustCreate(request("a", "1", nil))
 		reviews := 0
 		for range 59 {
-			reviews += len(w.todo)
+			reviews += len(w.tasks)
 			w.settle()
-			w.is(id, Moderating)
+			w.requireState(id, Moderating)
 			w.tick(time.Minute)
 		}
 		if reviews < 30 || reviews > 59 {
 			t.Errorf("in an hour it was asked for %d times", reviews)
 		}
-		if comesBack {
-			delete(w.will, "moderation")
+		if recovers {
+			delete(w.forced, "moderation")
 		}
 		w.settle()
 		w.tick(time.Minute)
 		w.settle()
-		if r := w.last[id]; comesBack != (r.State == Succeeded) || !comesBack && (r.State != Failed || r.Failure.Code != CodeNotModerated || r.Cost != 0) {
-			t.Errorf("moderation comes back: %t, and the video is %s", comesBack, r.State)
+		if r := w.last[id]; recovers != (r.State == Succeeded) || !recovers && (r.State != Failed || r.Failure.Code != CodeNotModerated || r.Cost != 0) {
+			t.Errorf("moderation comes back: %t, and the video is %s", recovers, r.State)
 		}
 		w.checkEnd()
 	}
@@ -227,88 +227,88 @@ func TestAVideoWaitsForModeration(t *testing.T) {
 
 func TestReview_StoreOutageOutlastsModerationWait(t *testing.T) {
 	w := newWorld(t)
-	w.will["moderation"] = "cannot fetch the image"
+	w.forced["moderation"] = "cannot fetch the image"
 	id := w.mustCreate(request("a", "1", nil))
 	for range 90 {
 		w.settle()
 		w.tick(time.Minute)
 	}
-	w.is(id, Moderating)
-	delete(w.will, "moderation")
+	w.requireState(id, Moderating)
+	delete(w.forced, "moderation")
 	w.tick(time.Minute)
 	w.settle()
-	w.is(id, Succeeded)
+	w.requireState(id, Succeeded)
 }
 
-func TestAReceiverThatIsDown(t *testing.T) {
+func TestOutbox_RetriesUnavailableReceiver(t *testing.T) {
 	w := newWorld(t)
-	w.register(forAll, forEnds)
-	w.will[forAll] = "is down"
+	w.register(allEventsURL, finalEventsURL)
+	w.forced[allEventsURL] = "is down"
 	for i := range 2 * maxSending {
 		w.mustCreate(request("a", fmt.Sprint(i), nil))
 	}
 	w.settle()
 	for id := range w.last {
-		w.is(id, Succeeded)
+		w.requireState(id, Succeeded)
 	}
-	if n := len(w.heard[forEnds]); n != 2*maxSending {
+	if n := len(w.received[finalEventsURL]); n != 2*maxSending {
 		t.Errorf("who is up heard of %d videos", n)
 	}
 	for range 100 { // a receiver that stays down must not cause a flood of attempts
 		w.tick(time.Second)
-		if len(w.todo) > maxSending {
-			t.Fatalf("%d are under way to who is down", len(w.todo))
+		if len(w.tasks) > maxSending {
+			t.Fatalf("%d are under way to who is down", len(w.tasks))
 		}
 		w.settle()
 	}
-	w.begin()
-	delete(w.will, forAll)
+	w.restart()
+	delete(w.forced, allEventsURL)
 	for range 3 {
 		w.tick(2 * time.Minute)
 		w.settle()
 	}
 	w.checkEnd()
-	if n := len(w.heard[forAll]); n != 4*maxSending {
+	if n := len(w.received[allEventsURL]); n != 4*maxSending {
 		t.Errorf("who was down heard %d events, want each once", n)
 	}
 }
 
-func TestAReceiverThatIsGone(t *testing.T) {
+func TestOutbox_DisablesEndpointOn410(t *testing.T) {
 	w := newWorld(t)
-	w.register(forAll)
-	w.will[forAll] = "is gone"
+	w.register(allEventsURL)
+	w.forced[allEventsURL] = "is gone"
 	id := w.mustCreate(request("a", "1", nil))
 	w.settle()
-	ends, sent := w.desk.Mail("a")
-	if len(ends) != 1 || !strings.Contains(ends[0].Disabled, "410") || ends[0].Secrets != nil || len(sent) != 1 || sent[0].Status != 410 {
-		t.Fatalf("it is %+v, and was sent %+v", ends, sent)
+	endpoints, sent := w.machine.Mail("a")
+	if len(endpoints) != 1 || !strings.Contains(endpoints[0].Disabled, "410") || endpoints[0].Secrets != nil || len(sent) != 1 || sent[0].Status != 410 {
+		t.Fatalf("it is %+v, and was sent %+v", endpoints, sent)
 	}
 	w.mustCreate(request("a", "2", nil))
 	w.settle()
 	w.tick(time.Hour)
-	if len(w.todo) > 0 {
-		t.Errorf("it is sent %v", w.todo)
+	if len(w.tasks) > 0 {
+		t.Errorf("it is sent %v", w.tasks)
 	}
-	if a, _ := w.ask(func(reply int) Input { return Resend{sent[0].ID, reply} }); a.Err == nil {
+	if a, _ := w.call(func(reply int) Input { return Resend{sent[0].ID, reply} }); a.Err == nil {
 		t.Error("it is sent again what it did not want")
 	}
-	delete(w.will, forAll)
-	w.register(forAll)
-	if a, _ := w.ask(func(reply int) Input { return Resend{sent[0].ID, reply} }); a.Err != nil {
+	delete(w.forced, allEventsURL)
+	w.register(allEventsURL)
+	if a, _ := w.call(func(reply int) Input { return Resend{sent[0].ID, reply} }); a.Err != nil {
 		t.Error(a.Err)
 	}
 	w.settle()
-	if got := w.heard[forAll]; len(got) != 1 || got[0].Video != id || got[0].Type != EventInProgress {
+	if got := w.received[allEventsURL]; len(got) != 1 || got[0].Video != id || got[0].Type != EventInProgress {
 		t.Errorf("it is there again, and hears %v", got)
 	}
 }
 
-func TestAnAddressThatOneRequestNames(t *testing.T) {
+func TestOutbox_DeliversToPerRequestURL(t *testing.T) {
 	w := newWorld(t)
-	id := w.mustCreate(request("a", "1", func(r *Request) { r.Webhook = ofItself }))
+	id := w.mustCreate(request("a", "1", func(r *Request) { r.Webhook = requestURL }))
 	w.mustCreate(request("a", "2", nil))
 	w.settle()
-	if got := w.heard[ofItself]; len(got) != 1 || got[0].Video != id || got[0].Type != EventCompleted {
+	if got := w.received[requestURL]; len(got) != 1 || got[0].Video != id || got[0].Type != EventCompleted {
 		t.Errorf("it hears %v", got)
 	}
 	for key := range w.kv {
@@ -316,61 +316,61 @@ func TestAnAddressThatOneRequestNames(t *testing.T) {
 			t.Errorf("%s stays", key)
 		}
 	}
-	w.desk.tenants["a"].once = maxWaiting // as if this many were undelivered
-	w.is(w.mustCreate(request("a", "3", func(r *Request) { r.Webhook = ofItself })), Moderating)
+	w.machine.tenants["a"].perRequestEndpoints = maxPending // as if this many were undelivered
+	w.requireState(w.mustCreate(request("a", "3", func(r *Request) { r.Webhook = requestURL })), Moderating)
 	w.settle()
-	if n := len(w.heard[ofItself]); n != 1 {
+	if n := len(w.received[requestURL]); n != 1 {
 		t.Errorf("it hears %d events", n)
 	}
 }
 
 // Each request can name a different unresponsive host. Requests to those hosts must not delay other tenants' events.
-func TestAddressesWithoutNumberWaitInOneLine(t *testing.T) {
+func TestOutbox_PerRequestURLsShareOneQueue(t *testing.T) {
 	w := newWorld(t)
 	const videos = 10 * maxSending
 	for i := range videos {
 		id := w.mustCreate(request("a", fmt.Sprint(i), func(r *Request) { r.Webhook = fmt.Sprintf("https://%d.example/", i) }))
 		w.cancel(id)
 	}
-	underWay := func() (out []Send) {
-		for _, a := range w.todo {
+	inFlight := func() (out []Send) {
+		for _, a := range w.tasks {
 			if s, is := a.(Send); is {
 				out = append(out, s)
 			}
 		}
 		return out
 	}
-	sent := underWay()
+	sent := inFlight()
 	if len(sent) != maxSending {
 		t.Fatalf("%d are under way", len(sent))
 	}
 	for _, s := range sent { // removing an endpoint during a delivery must not leak its slot
-		w.ask(func(reply int) Input { return Unregister{s.Delivery.Endpoint, reply} })
+		w.call(func(reply int) Input { return Unregister{s.Delivery.Endpoint, reply} })
 	}
-	if n := len(underWay()); n != 2*maxSending {
+	if n := len(inFlight()); n != 2*maxSending {
 		t.Errorf("%d are under way in the place of those that were removed", n-maxSending)
 	}
 	w.settle()
-	if len(w.heard) != videos || len(w.desk.deliveries) > 0 || w.desk.tenants["a"].onceLine.sending != 0 {
-		t.Errorf("%d addresses heard, %d events are left, %d under way", len(w.heard), len(w.desk.deliveries), w.desk.tenants["a"].onceLine.sending)
+	if len(w.received) != videos || len(w.machine.deliveries) > 0 || w.machine.tenants["a"].perRequestQueue.sending != 0 {
+		t.Errorf("%d addresses heard, %d events are left, %d under way", len(w.received), len(w.machine.deliveries), w.machine.tenants["a"].perRequestQueue.sending)
 	}
 }
 
-func TestLateNewsChangeNoVideoThatHasEnded(t *testing.T) {
+func TestLifecycle_IgnoresStaleInputsAfterTheEnd(t *testing.T) {
 	w := newWorld(t)
-	made := w.mustCreate(request("a", "1", nil))
+	succeeded := w.mustCreate(request("a", "1", nil))
 	w.settle()
 	cancelled := w.mustCreate(request("a", "2", nil))
-	w.becomes(cancelled, Running)
+	w.runUntil(cancelled, Running)
 	w.cancel(cancelled)
 	w.settle()
-	for _, id := range []ID{made, cancelled} {
+	for _, id := range []ID{succeeded, cancelled} {
 		before := w.kv[Key(id)]
 		for _, row := range gang.Transitions() {
 			w.step(GangSeen{id, gang.Status{Record: gang.Record{State: row.From, Artifact: &gang.Artifact{Key: "x"}}, Progress: &gang.Progress{Step: 1, Steps: 2}}})
 		}
 		w.step(GangGone{id}, Reviewed{ID: id}, Started{ID: id}, Started{id, gang.Refuse("no")}, Stopped{ID: id}, Stopped{id, gang.ErrNotFound},
-			Inspected{ID: id}, Published{ID: id}, Published{id, errAway})
+			Inspected{ID: id}, Published{ID: id}, Published{id, errUnavailable})
 		w.settle()
 		if after := w.kv[Key(id)]; !bytes.Equal(before, after) {
 			t.Errorf("it was %s, and is %s", before, after)
@@ -379,20 +379,20 @@ func TestLateNewsChangeNoVideoThatHasEnded(t *testing.T) {
 	w.checkEnd()
 }
 
-func TestToBeStoppedForOthersIsNoFailure(t *testing.T) {
+func TestLifecycle_PreemptionIsNotAFailure(t *testing.T) {
 	w := newWorld(t)
 	w.steps = 100
 	id := w.mustCreate(request("a", "1", nil))
 	progress := 0
 	for range 3 * infraRetries {
-		w.becomes(id, Running)
+		w.runUntil(id, Running)
 		for range 6 {
-			w.tick(progressEvery)
-			w.happens()
+			w.tick(progressInterval)
+			w.advance()
 		}
-		w.will["the gang"] = "is preempted"
-		w.becomes(id, Scheduled)
-		delete(w.will, "the gang")
+		w.forced["the gang"] = "is preempted"
+		w.runUntil(id, Scheduled)
+		delete(w.forced, "the gang")
 		if w.last[id].Progress < progress {
 			t.Fatalf("%d %% were done, and now %d", progress, w.last[id].Progress)
 		}
@@ -400,46 +400,46 @@ func TestToBeStoppedForOthersIsNoFailure(t *testing.T) {
 	}
 	w.settle()
 	w.checkEnd()
-	w.is(id, Succeeded)
+	w.requireState(id, Succeeded)
 	if progress == 0 || w.last[id].Attempt != 3*infraRetries+1 || len(w.specs) != 1 {
 		t.Errorf("it has come to %d %%, with %d attempts of %d gangs", progress, w.last[id].Attempt, len(w.specs))
 	}
 }
 
-func TestTheArchiveTakesTheOldest(t *testing.T) {
+func TestArchive_TakesOldestVideosFirst(t *testing.T) {
 	w := newWorld(t)
 	w.cfg.MaxEnded = 3
-	w.begin()
-	w.will["the blob store"] = "does it"
+	w.restart()
+	w.forced["the blob store"] = "does it"
 	var all []ID
 	for i := range 8 {
 		all = append(all, w.mustCreate(request("a", fmt.Sprint(i), nil)))
 		w.settle()
 		w.now = w.now.Add(time.Second)
 	}
-	w.will["the blob store"] = "is away"
+	w.forced["the blob store"] = "is away"
 	for range 10 {
 		w.tick(time.Minute)
 		w.settle()
 	}
 	for _, id := range all {
-		w.is(id, Succeeded)
+		w.requireState(id, Succeeded)
 	}
-	delete(w.will, "the blob store")
+	delete(w.forced, "the blob store")
 	w.tick(time.Minute)
 	w.settle()
 	for i, id := range all {
-		if _, kept := w.archive[id]; kept != (i < 5) || w.desk.Knows(id) == kept {
-			t.Errorf("video %d is in the archive: %t, and in Consul: %t", i, kept, w.desk.Knows(id))
+		if _, kept := w.archive[id]; kept != (i < 5) || w.machine.Knows(id) == kept {
+			t.Errorf("video %d is in the archive: %t, and in Consul: %t", i, kept, w.machine.Knows(id))
 		}
 	}
 	w.checkEnd()
 }
 
-func TestOneTenantDoesNotEmptyTheListsOfOthers(t *testing.T) {
+func TestArchive_KeepsEachTenantsShareInConsul(t *testing.T) {
 	w := newWorld(t)
 	w.cfg.MaxEnded = 10
-	w.begin()
+	w.restart()
 	for i := range 3 {
 		w.mustCreate(request("b", fmt.Sprint(i), nil))
 	}
@@ -450,53 +450,53 @@ func TestOneTenantDoesNotEmptyTheListsOfOthers(t *testing.T) {
 		w.settle()
 	}
 	for tenant, want := range map[string]int{"a": 7, "b": 3} {
-		if page, err := w.desk.List(Selection{Tenant: tenant, Limit: 100}); err != nil || len(page.Videos) != want {
+		if page, err := w.machine.List(Selection{Tenant: tenant, Limit: 100}); err != nil || len(page.Videos) != want {
 			t.Errorf("%s has %d videos in its list, want %d", tenant, len(page.Videos), want)
 		}
 	}
 	w.checkEnd()
 }
 
-func TestAnArchiveThatStaysAway(t *testing.T) {
-	found := Found{}
-	for i := range maxLeaving + 2 {
+func TestArchive_LongOutageRefusesNewVideos(t *testing.T) {
+	snapshot := Found{}
+	for i := range maxArchiveBacklog + 2 {
 		r := request("a", "1", nil)
 		r.ID = NewID(secret, "a", fmt.Sprint(i))
 		r.Seq = uint64(i + 1)
 		r.State = Failed
 		r.Erased = true
-		found.Videos = append(found.Videos, &r)
+		snapshot.Videos = append(snapshot.Videos, &r)
 	}
-	d := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, found)
-	leaving := 0
-	for _, a := range d.Step(noon, Tick{}).Actions {
+	m := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, snapshot)
+	archiving := 0
+	for _, a := range m.Step(noon, Tick{}).Actions {
 		if a, is := a.(Archive); is {
-			leaving++
-			d.Step(noon, Archived{a.Record.ID, errAway})
+			archiving++
+			m.Step(noon, Archived{a.Record.ID, errUnavailable})
 		}
 	}
-	if leaving != maxArchiving || len(d.videos) != maxLeaving+2 {
-		t.Errorf("%d are on their way, %d are here", leaving, len(d.videos))
+	if archiving != maxArchiving || len(m.videos) != maxArchiveBacklog+2 {
+		t.Errorf("%d are on their way, %d are here", archiving, len(m.videos))
 	}
-	ask := func() error {
-		actions := d.Step(noon, Create{Record: request("b", "1", nil)}).Actions
+	create := func() error {
+		actions := m.Step(noon, Create{Record: request("b", "1", nil)}).Actions
 		return actions[len(actions)-1].(Answer).Err
 	}
-	if err := ask(); !errors.Is(err, gang.ErrOverloaded) {
+	if err := create(); !errors.Is(err, gang.ErrOverloaded) {
 		t.Errorf("another one: %v", err)
 	}
-	d.Step(noon, Archived{ID: found.Videos[0].ID})
-	if err := ask(); err != nil {
+	m.Step(noon, Archived{ID: snapshot.Videos[0].ID})
+	if err := create(); err != nil {
 		t.Errorf("the archive is back: %v", err)
 	}
 }
 
-func TestDeletedPromptsAreGone(t *testing.T) {
-	for outcome, will := range map[State][2]string{
+func TestDelete_RemovesPromptFromRecord(t *testing.T) {
+	for outcome, forced := range map[State][2]string{
 		Succeeded: {"the video", "is good"}, Rejected: {"moderation", "flags it"}, Failed: {"the gang", "fails"},
 	} {
 		w := newWorld(t)
-		w.will[will[0]] = will[1]
+		w.forced[forced[0]] = forced[1]
 		id := w.mustCreate(request("a", "1", func(r *Request) {
 			r.Negative = "a sea of people"
 			r.Metadata = map[string]string{"for": "a sea"}
@@ -504,7 +504,7 @@ func TestDeletedPromptsAreGone(t *testing.T) {
 		}))
 		w.settle()
 		w.tick(time.Second) // lets its cleanup run
-		w.is(id, outcome)
+		w.requireState(id, outcome)
 		w.delete(id)
 		w.settle()
 		if text := string(w.kv[Key(id)]); strings.Contains(text, "sea") || strings.Contains(text, "whsec") || !strings.Contains(text, `"erased":true`) {
@@ -514,25 +514,25 @@ func TestDeletedPromptsAreGone(t *testing.T) {
 	}
 }
 
-func TestAVideoThatIsNotDoneInTimeExpires(t *testing.T) {
+func TestLifecycle_ExpiresAtDeadline(t *testing.T) {
 	for _, state := range []State{Moderating, Scheduled, Running, Validating, Publishing} {
 		w := newWorld(t)
 		id := w.mustCreate(request("a", "1", func(r *Request) { r.DeadlineSeconds = 60 }))
-		w.becomes(id, state)
+		w.runUntil(id, state)
 		w.tick(59 * time.Second)
-		w.is(id, state)
+		w.requireState(id, state)
 		w.tick(time.Second)
 		w.settle()
 		want := Expired
 		if state == Publishing {
 			want = Succeeded
 		}
-		w.is(id, want)
+		w.requireState(id, want)
 		w.checkEnd()
 	}
 }
 
-func TestFilesAreKeptForAsLongAsWasSaid(t *testing.T) {
+func TestRetention_RemovesFilesWhenTheyExpire(t *testing.T) {
 	w := newWorld(t)
 	id := w.mustCreate(request("a", "1", nil))
 	w.settle()
@@ -541,7 +541,7 @@ func TestFilesAreKeptForAsLongAsWasSaid(t *testing.T) {
 	if !w.published[id] {
 		t.Error("its files went too soon")
 	}
-	w.begin()
+	w.restart()
 	w.tick(0)
 	w.tick(time.Second)
 	w.settle()
@@ -550,7 +550,7 @@ func TestFilesAreKeptForAsLongAsWasSaid(t *testing.T) {
 	}
 }
 
-func TestWhatLimitsATenant(t *testing.T) {
+func TestLimits_RefuseRequestsUntilFreed(t *testing.T) {
 	cost := request("a", "1", nil).Plan.Cost
 	for _, test := range []struct {
 		limits Limits
@@ -565,7 +565,7 @@ func TestWhatLimitsATenant(t *testing.T) {
 	} {
 		w := newWorld(t)
 		w.cfg.Limits = map[string]Limits{"": test.limits}
-		w.begin()
+		w.restart()
 		id := w.mustCreate(request("a", "1", nil))
 		w.mustCreate(request("a", "2", nil))
 		var limit *LimitError
@@ -581,41 +581,41 @@ func TestWhatLimitsATenant(t *testing.T) {
 	}
 }
 
-func TestVideosOfOneTenantWaitForEachOther(t *testing.T) {
+func TestLimits_ActiveLimitQueuesVideosInOrder(t *testing.T) {
 	w := newWorld(t)
 	w.cfg.Limits = map[string]Limits{"a": {Active: 1}}
-	w.begin()
+	w.restart()
 	var all []ID
 	for i := range 4 {
 		all = append(all, w.mustCreate(request("a", fmt.Sprint(i), nil)))
 	}
 	w.cancel(all[1])
-	w.begin()
+	w.restart()
 	for _, i := range []int{0, 2, 3} {
 		w.tick(0)
 		for _, id := range all[i+1:] {
 			if w.last[id].State != Cancelled {
-				w.is(id, Queued)
+				w.requireState(id, Queued)
 			}
 		}
-		w.becomes(all[i], Succeeded)
+		w.runUntil(all[i], Succeeded)
 	}
 }
 
-func TestAClockThatIsSetBackStopsNothing(t *testing.T) {
+func TestLifecycle_ContinuesAfterClockIsSetBack(t *testing.T) {
 	w := newWorld(t)
-	w.will["moderation"] = "is away"
+	w.forced["moderation"] = "is away"
 	id := w.mustCreate(request("a", "1", nil))
 	w.settle()
 	w.now = w.now.Add(-24 * time.Hour)
-	delete(w.will, "moderation")
+	delete(w.forced, "moderation")
 	w.tick(0)
-	w.tick(2 * againFirst)
+	w.tick(2 * minRetryDelay)
 	w.settle()
-	w.is(id, Succeeded)
+	w.requireState(id, Succeeded)
 }
 
-func TestPagesOfAList(t *testing.T) {
+func TestList_Paginates(t *testing.T) {
 	w := newWorld(t)
 	var all []ID
 	for i := range 7 {
@@ -635,7 +635,7 @@ func TestPagesOfAList(t *testing.T) {
 		{Selection{Limit: 9, Tenant: "b", After: all[1]}, nil, false},
 		{Selection{Limit: 9, Tenant: "c"}, nil, false},
 	} {
-		page, err := w.desk.List(test.want)
+		page, err := w.machine.List(test.want)
 		var ids []ID
 		for _, v := range page.Videos {
 			ids = append(ids, v.ID)
@@ -644,47 +644,47 @@ func TestPagesOfAList(t *testing.T) {
 			t.Errorf("%+v: %v, more: %t, %v", test.want, ids, page.More, err)
 		}
 	}
-	if _, err := w.desk.List(Selection{Tenant: "b", After: all[0]}); !errors.Is(err, ErrNotFound) {
+	if _, err := w.machine.List(Selection{Tenant: "b", After: all[0]}); !errors.Is(err, ErrNotFound) {
 		t.Errorf("after another tenant's: %v", err)
 	}
 }
 
-func TestWhatNobodyNeedsIsForgotten(t *testing.T) {
+func TestPrune_RemovesOldRecordsAndIdleTenants(t *testing.T) {
 	w := newWorld(t)
-	w.register(forAll)
+	w.register(allEventsURL)
 	id := w.mustCreate(request("a", "1", nil))
 	w.settle()
 	w.delete(id)
 	w.settle()
-	w.tick(usageKept + 24*time.Hour)
-	w.ask(func(reply int) Input { return Unregister{"we_0", reply} })
-	w.tick(tidyEvery)
-	if len(w.kv) > 0 || len(w.desk.tenants) > 0 {
-		t.Errorf("%d records and %d tenants are left", len(w.kv), len(w.desk.tenants))
+	w.tick(usageRetention + 24*time.Hour)
+	w.call(func(reply int) Input { return Unregister{"we_0", reply} })
+	w.tick(pruneInterval)
+	if len(w.kv) > 0 || len(w.machine.tenants) > 0 {
+		t.Errorf("%d records and %d tenants are left", len(w.kv), len(w.machine.tenants))
 	}
-	w.desk.UsageOf("nobody")
-	if len(w.desk.tenants) > 0 {
+	w.machine.UsageOf("nobody")
+	if len(w.machine.tenants) > 0 {
 		t.Error("to ask for a tenant makes one")
 	}
 }
 
-func TestABlobStoreThatStaysAway(t *testing.T) {
-	for what, will := range map[string]string{"the blob store": "is away", "the video": "cannot be read"} {
+func TestLifecycle_FailsAfterLongBlobStoreOutage(t *testing.T) {
+	for what, forced := range map[string]string{"the blob store": "is away", "the video": "cannot be read"} {
 		w := newWorld(t)
-		w.will[what] = will
+		w.forced[what] = forced
 		id := w.mustCreate(request("a", "1", nil))
 		w.settle()
 		state := w.last[id].State
 		w.tick(storageWait - time.Minute)
 		w.settle()
-		w.is(id, state)
+		w.requireState(id, state)
 		w.tick(2 * time.Minute)
 		w.settle()
-		w.is(id, Failed)
+		w.requireState(id, Failed)
 		if r := w.last[id]; r.Failure.Code != CodeStorage || r.Cost != 0 {
-			t.Errorf("%s %s: %+v", what, will, r.Failure)
+			t.Errorf("%s %s: %+v", what, forced, r.Failure)
 		}
-		delete(w.will, what)
+		delete(w.forced, what)
 		w.tick(time.Minute)
 		w.settle()
 		w.checkEnd()
@@ -692,11 +692,11 @@ func TestABlobStoreThatStaysAway(t *testing.T) {
 }
 
 // This happens if Consul is restored from a backup, for example.
-func TestAGangThatNobodyKnowsIsAskedForAgain(t *testing.T) {
+func TestLifecycle_ResubmitsMissingGang(t *testing.T) {
 	for _, cancelled := range []bool{false, true} {
 		w := newWorld(t)
 		id := w.mustCreate(request("a", "1", nil))
-		w.becomes(id, Running)
+		w.runUntil(id, Running)
 		delete(w.gangs, id)
 		want := Succeeded
 		if cancelled {
@@ -705,40 +705,40 @@ func TestAGangThatNobodyKnowsIsAskedForAgain(t *testing.T) {
 		}
 		w.step(GangGone{id})
 		w.settle()
-		w.is(id, want)
+		w.requireState(id, want)
 		w.checkEnd()
 	}
 }
 
-func TestAnEndpointThatTakesNothingIsDisabled(t *testing.T) {
+func TestOutbox_DisablesEndpointWithFullBacklog(t *testing.T) {
 	w := newWorld(t)
-	w.register(forAll)
-	w.will[forAll] = "is down"
-	for i := range maxWaiting {
+	w.register(allEventsURL)
+	w.forced[allEventsURL] = "is down"
+	for i := range maxPending {
 		id := NewID(secret, "a", fmt.Sprint("before ", i))
 		s := Delivery{Version: gang.SchemaVersion, ID: deliveryID(eventID(id, EventFailed), "we_0"), Endpoint: "we_0", Video: id, Seq: uint64(i + 1), Made: noon.UnixMilli()}
 		w.kv[deliveryKey(s.ID)] = gang.Encode(s)
 	}
-	w.begin()
-	w.becomes(w.mustCreate(request("a", "1", nil)), Running)
-	if e, err := w.desk.Endpoint("we_0"); err != nil || !strings.Contains(e.Disabled, "10000 events") || len(e.Secrets) != 1 {
+	w.restart()
+	w.runUntil(w.mustCreate(request("a", "1", nil)), Running)
+	if e, err := w.machine.Endpoint("we_0"); err != nil || !strings.Contains(e.Disabled, "10000 events") || len(e.Secrets) != 1 {
 		t.Errorf("it is %+v, %v", e, err)
 	}
-	if _, sent := w.desk.Mail(""); len(sent) != maxListed {
+	if _, sent := w.machine.Mail(""); len(sent) != maxListed {
 		t.Errorf("%d deliveries are shown", len(sent))
 	}
 	w.settle()
-	w.tick(shownFor + time.Minute)
-	if _, sent := w.desk.Mail("a"); len(sent) != 0 {
+	w.tick(historyTTL + time.Minute)
+	if _, sent := w.machine.Mail("a"); len(sent) != 0 {
 		t.Errorf("%d events wait for it a day later", len(sent))
 	}
 }
 
-func TestEndpointsOfATenant(t *testing.T) {
+func TestOutbox_RegistersAndLooksUpEndpoints(t *testing.T) {
 	w := newWorld(t)
 	register := func(tenant string, i int, secrets ...string) error {
-		a, _ := w.ask(func(reply int) Input {
-			return Register{Endpoint{ID: fmt.Sprint("we_", i), Tenant: tenant, URL: forEnds, Secrets: secrets}, reply}
+		a, _ := w.call(func(reply int) Input {
+			return Register{Endpoint{ID: fmt.Sprint("we_", i), Tenant: tenant, URL: finalEventsURL, Secrets: secrets}, reply}
 		})
 		return a.Err
 	}
@@ -760,34 +760,34 @@ func TestEndpointsOfATenant(t *testing.T) {
 	if err := register("a", 1, "new", "old", "older"); err != nil {
 		t.Errorf("another secret: %v", err)
 	}
-	if e, err := w.desk.Endpoint("we_1"); err != nil || e.Tenant != "a" || !slices.Equal(e.Secrets, []string{"new", "old"}) {
+	if e, err := w.machine.Endpoint("we_1"); err != nil || e.Tenant != "a" || !slices.Equal(e.Secrets, []string{"new", "old"}) {
 		t.Errorf("it is %+v, %v", e, err)
 	}
-	w.mustCreate(request("a", "1", func(r *Request) { r.Webhook = ofItself }))
+	w.mustCreate(request("a", "1", func(r *Request) { r.Webhook = requestURL }))
 	w.settle()
-	_, sent := w.desk.Mail("a")
+	_, sent := w.machine.Mail("a")
 	if len(sent) != maxEndpoints {
 		t.Fatalf("%d deliveries", len(sent))
 	}
-	if e, err := w.desk.EndpointOfDelivery(sent[0].ID); err != nil || e.Tenant != "a" {
+	if e, err := w.machine.EndpointOfDelivery(sent[0].ID); err != nil || e.Tenant != "a" {
 		t.Errorf("a delivery is %q's, %v", e.Tenant, err)
 	}
-	if _, err := w.desk.EndpointOfDelivery("evt"); !errors.Is(err, ErrNotFound) {
+	if _, err := w.machine.EndpointOfDelivery("evt"); !errors.Is(err, ErrNotFound) {
 		t.Error(err)
 	}
-	if _, err := w.desk.Endpoint("we"); !errors.Is(err, ErrNotFound) {
+	if _, err := w.machine.Endpoint("we"); !errors.Is(err, ErrNotFound) {
 		t.Error(err)
 	}
 	for _, in := range []func(int) Input{
 		func(reply int) Input { return Unregister{"we", reply} }, func(reply int) Input { return Resend{"evt", reply} },
 	} {
-		if a, _ := w.ask(in); !errors.Is(a.Err, ErrNotFound) {
+		if a, _ := w.call(in); !errors.Is(a.Err, ErrNotFound) {
 			t.Errorf("%v", a.Err)
 		}
 	}
 }
 
-func deletedVideos(n int) (found Found) {
+func deletedVideos(n int) (snapshot Found) {
 	for i := range n {
 		r := request("a", "1", nil)
 		r.ID = NewID(secret, "a", fmt.Sprint(i))
@@ -796,44 +796,44 @@ func deletedVideos(n int) (found Found) {
 		r.Ended = noon.UnixMilli()
 		r.Deleted = true
 		r.Erased = true
-		found.Videos = append(found.Videos, &r)
+		snapshot.Videos = append(snapshot.Videos, &r)
 	}
-	return found
+	return snapshot
 }
 
-func TestDeletedVideos_BacklogIsBounded(t *testing.T) {
-	d := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, deletedVideos(maxDeleted+maxLeaving+1))
+func TestArchive_BacklogOfDeletedVideosIsBounded(t *testing.T) {
+	m := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, deletedVideos(maxDeleted+maxArchiveBacklog+1))
 	next := &Create{Record: request("a", "1", nil)}
-	if err := d.room(next); !errors.Is(err, gang.ErrOverloaded) {
+	if err := m.checkLimits(next); !errors.Is(err, gang.ErrOverloaded) {
 		t.Errorf("with a full backlog: %v", err)
 	}
-	want := len(d.videos) - 3*maxArchiving
-	for actions := slices.Clone(d.Step(noon, Tick{}).Actions); len(actions) > 0 && len(d.videos) > want; actions = actions[1:] {
+	want := len(m.videos) - 3*maxArchiving
+	for actions := slices.Clone(m.Step(noon, Tick{}).Actions); len(actions) > 0 && len(m.videos) > want; actions = actions[1:] {
 		if a, is := actions[0].(Archive); is {
-			actions = append(actions, d.Step(noon, Archived{a.Record.ID, nil}).Actions...)
+			actions = append(actions, m.Step(noon, Archived{a.Record.ID, nil}).Actions...)
 		}
 	}
-	if err := d.room(next); err != nil || len(d.videos) != want {
-		t.Errorf("%d videos remain after one tick: %v", len(d.videos), err)
+	if err := m.checkLimits(next); err != nil || len(m.videos) != want {
+		t.Errorf("%d videos remain after one tick: %v", len(m.videos), err)
 	}
 }
 
-func TestMoreDeletedVideosThanAreRemembered(t *testing.T) {
-	found := deletedVideos(maxDeleted + 2)
-	d := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, found)
-	for i, err := range []error{errAway, nil} {
+func TestArchive_TakesKeysOfExcessDeletedVideos(t *testing.T) {
+	snapshot := deletedVideos(maxDeleted + 2)
+	m := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, snapshot)
+	for i, err := range []error{errUnavailable, nil} {
 		now := noon.Add(time.Duration(i) * time.Minute)
-		actions := d.Step(now, Tick{}).Actions
-		if len(d.videos) != len(found.Videos) {
+		actions := m.Step(now, Tick{}).Actions
+		if len(m.videos) != len(snapshot.Videos) {
 			t.Fatal("a key was freed before the archive had it")
 		}
 		for _, a := range actions {
 			if a, is := a.(Archive); is {
-				d.Step(now, Archived{a.Record.ID, err})
+				m.Step(now, Archived{a.Record.ID, err})
 			}
 		}
 	}
-	if len(d.videos) != maxDeleted || d.Knows(found.Videos[1].ID) || !d.Knows(found.Videos[2].ID) {
-		t.Errorf("%d are remembered", len(d.videos))
+	if len(m.videos) != maxDeleted || m.Knows(snapshot.Videos[1].ID) || !m.Knows(snapshot.Videos[2].ID) {
+		t.Errorf("%d are remembered", len(m.videos))
 	}
 }

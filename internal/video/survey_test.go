@@ -12,7 +12,7 @@ import (
 )
 
 // queueFixture is a state machine with videos of tenant "a" that take 10 s, or 6 s at best.
-type queueDesk struct {
+type queueFixture struct {
 	*Desk
 	ids   []ID
 	plan  Plan
@@ -21,8 +21,8 @@ type queueDesk struct {
 
 func afterNoon(seconds int) int64 { return noon.UnixMilli() + int64(seconds)*1000 }
 
-func newQueueDesk(active, videos, deadline int) *queueDesk {
-	q := &queueDesk{
+func newQueueFixture(active, videos, deadline int) *queueFixture {
+	q := &queueFixture{
 		Desk:  NewDesk(Config{MaxLive: 10_000, Limits: map[string]Limits{"": {Active: active}}}, noon, Found{}),
 		plan:  Plan{GPUs: 2, RunMillis: 10_000, DeadlineSeconds: deadline, Gang: gang.Spec{Params: []byte("{}"), Elastic: []gang.Size{{GPUs: 1, Run: 6 * time.Second}}}},
 		gangs: make(map[gang.ID]gang.Prospect),
@@ -34,13 +34,13 @@ func newQueueDesk(active, videos, deadline int) *queueDesk {
 	return q
 }
 
-func (q *queueDesk) submit(i int, p gang.Prospect) {
+func (q *queueFixture) submit(i int, p gang.Prospect) {
 	q.Step(noon, Reviewed{ID: q.ids[i]}, Started{ID: q.ids[i]})
 	q.gangs[q.ids[i].GangID()] = p
 }
 
 // resolve completes a query with a scheduler response that covers exactly the gangs and specs in its Inquiry.
-func (q *queueDesk) answer(s *Survey, o gang.Opening) []Wait {
+func (q *queueFixture) resolve(s *Survey, o gang.Opening) []Wait {
 	p := gang.Prospects{Gangs: make(map[gang.ID]gang.Prospect), Openings: slices.Repeat([]gang.Opening{o}, len(s.Inquiry.Specs))}
 	for _, id := range s.Inquiry.Gangs {
 		if g, known := q.gangs[id]; known {
@@ -51,8 +51,8 @@ func (q *queueDesk) answer(s *Survey, o gang.Opening) []Wait {
 }
 
 // all returns the waits of all videos, and that of one more.
-func (q *queueDesk) all(o gang.Opening) []Wait {
-	return append(q.answer(q.Survey(q.ids, instant), o), q.answer(q.SurveyPlan("a", &q.plan, noon, instant), o)...)
+func (q *queueFixture) all(o gang.Opening) []Wait {
+	return append(q.resolve(q.Survey(q.ids, instantValidation), o), q.resolve(q.SurveyPlan("a", &q.plan, noon, instantValidation), o)...)
 }
 
 func openingAt(position int, seconds ...int) gang.Opening {
@@ -74,62 +74,62 @@ func wantWaits(t *testing.T, got []Wait, want ...Wait) {
 	}
 }
 
-func TestSurvey_VideosInModerationTakeTurns(t *testing.T) {
-	wantWaits(t, newQueueDesk(0, 3, 0).all(openingAt(5, 30, 32)),
+func TestWaitQuery_VideosInModerationStartInOrder(t *testing.T) {
+	wantWaits(t, newQueueFixture(0, 3, 0).all(openingAt(5, 30, 32)),
 		waitAt(CauseModeration, 5, 30), waitAt(CauseModeration, 6, 32), waitAt(CauseModeration, 7, 40), waitAt(CauseGPUs, 8, 42))
 }
 
-func TestSurvey_CountsAFreshlySubmittedGangOnce(t *testing.T) {
-	q := newQueueDesk(0, 2, 0)
+func TestWaitQuery_CountsAFreshlySubmittedGangOnce(t *testing.T) {
+	q := newQueueFixture(0, 2, 0)
 	q.gangs[q.ids[0].GangID()] = gang.Prospect{State: gang.Queued, Position: 1, Ready: afterNoon(20), Ends: afterNoon(30)}
 	wantWaits(t, q.all(openingAt(2, 30)), waitAt(CauseGPUs, 1, 20), waitAt(CauseModeration, 2, 30), waitAt(CauseGPUs, 3, 40))
 }
 
-func TestSurvey_ActiveLimitFollowsTheEndsAhead(t *testing.T) {
-	q := newQueueDesk(2, 4, 0)
+func TestWaitQuery_ActiveLimitWaitsForEarlierVideos(t *testing.T) {
+	q := newQueueFixture(2, 4, 0)
 	q.submit(0, gang.Prospect{State: gang.Launching, Ready: afterNoon(50), Ends: afterNoon(60)})
 	q.submit(1, gang.Prospect{State: gang.Queued, Position: 1, Ready: afterNoon(25), Ends: afterNoon(35)})
 	wantWaits(t, q.all(openingAt(2, 5, 5, 5, 5)), waitAt(CauseLoading, 0, 50), waitAt(CauseGPUs, 1, 25),
 		waitAt(CauseActiveLimit, 2, 35), waitAt(CauseActiveLimit, 3, 45), waitAt(CauseActiveLimit, 4, 55))
-	other := q.answer(q.SurveyPlan("b", &q.plan, noon, instant), openingAt(2, 5))
+	other := q.resolve(q.SurveyPlan("b", &q.plan, noon, instantValidation), openingAt(2, 5))
 	wantWaits(t, other, waitAt(CauseGPUs, 2, 5))
 }
 
-func TestSurvey_ExtrapolatesALongBacklog(t *testing.T) {
-	q := newQueueDesk(1, 1000, 0)
+func TestWaitQuery_ExtrapolatesALongBacklog(t *testing.T) {
+	q := newQueueFixture(1, 1000, 0)
 	q.Step(noon, Cancel{ID: q.ids[500]})
-	wantWaits(t, q.answer(q.Survey(q.ids[999:], instant), openingAt(1, 5, 5)), waitAt(CauseActiveLimit, 999, 5+9980))
+	wantWaits(t, q.resolve(q.Survey(q.ids[999:], instantValidation), openingAt(1, 5, 5)), waitAt(CauseActiveLimit, 999, 5+9980))
 }
 
-func TestSurvey_InventsNoTime(t *testing.T) {
-	q := newQueueDesk(1, 2, 0)
+func TestWaitQuery_OmitsUnknownTimes(t *testing.T) {
+	q := newQueueFixture(1, 2, 0)
 	wantWaits(t, q.all(gang.Opening{Code: gang.CodeConstraint, Position: 1})[1:], Wait{Cause: CauseNoCapacity, Position: 2}, Wait{Cause: CauseNoCapacity, Position: 3})
-	wantWaits(t, q.Survey(q.ids, instant).Waits(gang.Prospects{}, noon), Wait{Cause: CauseModeration, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
+	wantWaits(t, q.Survey(q.ids, instantValidation).Waits(gang.Prospects{}, noon), Wait{Cause: CauseModeration, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
 
 	q.submit(0, gang.Prospect{State: gang.Queued, Code: gang.CodeHeld, Position: 1})
 	wantWaits(t, q.all(openingAt(2, 5))[:2], Wait{Cause: CauseHeld, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
 
-	q = newQueueDesk(0, 1, 0)
+	q = newQueueFixture(0, 1, 0)
 	q.Step(noon, Reviewed{ID: q.ids[0], Err: ErrNotModerated})
 	wantWaits(t, q.all(openingAt(1, 5))[:1], Wait{Cause: CauseNotModerated, Position: 1})
 }
 
-func TestSurvey_StartIsNeverInThePast(t *testing.T) {
-	q := newQueueDesk(0, 1, 0)
+func TestWaitQuery_StartIsNeverInThePast(t *testing.T) {
+	q := newQueueFixture(0, 1, 0)
 	q.submit(0, gang.Prospect{State: gang.Launching, Ready: afterNoon(-7), Ends: afterNoon(3)})
-	wantWaits(t, q.answer(q.Survey(q.ids, instant), gang.Opening{}), waitAt(CauseLoading, 0, 1))
+	wantWaits(t, q.resolve(q.Survey(q.ids, instantValidation), gang.Opening{}), waitAt(CauseLoading, 0, 1))
 }
 
-func TestSurvey_PreemptedVideoHasAPosition(t *testing.T) {
-	q := newQueueDesk(0, 1, 0)
+func TestWaitQuery_PreemptedVideoHasAPosition(t *testing.T) {
+	q := newQueueFixture(0, 1, 0)
 	q.submit(0, gang.Prospect{State: gang.Queued, Code: gang.CodeCapacity, Position: 4, Ready: afterNoon(20), Ends: afterNoon(30)})
 	for _, state := range []gang.State{gang.Running, gang.Queued} {
 		q.Step(noon, GangSeen{ID: q.ids[0], Status: gang.Status{Record: gang.Record{State: state}}})
 	}
-	wantWaits(t, q.answer(q.Survey(q.ids, instant), gang.Opening{}), waitAt(CauseInterrupted, 4, 20))
+	wantWaits(t, q.resolve(q.Survey(q.ids, instantValidation), gang.Opening{}), waitAt(CauseInterrupted, 4, 20))
 }
 
-func TestSurvey_DeadlineAtRisk(t *testing.T) {
+func TestWaitQuery_DeadlineAtRisk(t *testing.T) {
 	blocked := gang.Opening{Code: gang.CodeConstraint, Position: 1}
 	for name, c := range map[string]struct {
 		deadline int
@@ -143,8 +143,8 @@ func TestSurvey_DeadlineAtRisk(t *testing.T) {
 		"shorter than the run": {5, blocked, true},
 		"fits the fastest run": {6, blocked, false},
 	} {
-		created := newQueueDesk(0, 1, c.deadline).all(c.opening)[0]
-		estimated := newQueueDesk(0, 0, c.deadline).all(c.opening)[0]
+		created := newQueueFixture(0, 1, c.deadline).all(c.opening)[0]
+		estimated := newQueueFixture(0, 0, c.deadline).all(c.opening)[0]
 		if created.AtRisk != c.want || estimated.AtRisk != c.want {
 			t.Errorf("%s: created %+v, estimated %+v", name, created, estimated)
 		}
@@ -182,4 +182,4 @@ func TestPlan_RefusesAnImpossibleDeadline(t *testing.T) {
 	}
 }
 
-func instant(*Record) (Cause, time.Duration) { return CauseValidation, 0 }
+func instantValidation(*Record) (Cause, time.Duration) { return CauseValidation, 0 }

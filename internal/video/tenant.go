@@ -78,13 +78,13 @@ type tenant struct {
 	gangless, submitted btree.Map[uint64, *entry]
 	// reservedCost is the price of the unfinished videos, and reservedMillis is the GPU time that they are still
 	// expected to use.
-	promised   Money
-	promisedMs int64
-	days       map[string]*usage
+	reservedCost   Money
+	reservedMillis int64
+	days           map[string]*usage
 	// endpoints holds the registered endpoints. perRequestEndpoints counts the others, which share perRequestQueue.
-	endpoints []*endpoint
-	once      int
-	onceLine  line
+	endpoints           []*endpoint
+	perRequestEndpoints int
+	perRequestQueue     sendQueue
 	// deliveries holds the deliveries of all of the tenant's endpoints, by Seq.
 	deliveries btree.Map[uint64, *delivery]
 }
@@ -100,21 +100,21 @@ func newTenant(name string, l Limits) *tenant {
 // usage is a Usage with the flags needed to write it to Consul.
 type usage struct {
 	Usage
-	dirty, gone bool
+	dirty, removed bool
 }
 
-func (u *usage) mark() *bool { return &u.dirty }
+func (u *usage) dirtyFlag() *bool { return &u.dirty }
 
 func (u *usage) change() gang.Change {
 	change := gang.Change{Key: usageKey(u.Tenant, u.Day)}
-	if !u.gone {
+	if !u.removed {
 		change.Value = gang.Encode(&u.Usage)
 	}
 	return change
 }
 
 // usageOn returns the tenant's usage on a day, and creates it if necessary.
-func (t *tenant) on(day string) *usage {
+func (t *tenant) usageOn(day string) *usage {
 	u := t.days[day]
 	if u == nil {
 		u = &usage{Usage: Usage{Version: gang.SchemaVersion, Tenant: t.name, Day: day}}
@@ -125,28 +125,28 @@ func (t *tenant) on(day string) *usage {
 
 const (
 	// usageRetention is how long daily usage is kept. It leaves about a month to bill the previous month.
-	usageKept = 62 * 24 * time.Hour
+	usageRetention = 62 * 24 * time.Hour
 	// pruneInterval is how often old usage, deliveries and tenants are removed.
-	tidyEvery = 10 * time.Minute
+	pruneInterval = 10 * time.Minute
 )
 
 // prune removes old usage records, old deliveries, and tenants that have no state left.
-func (d *Desk) tidy() {
-	first := DayOf(d.now.Add(-usageKept))
-	for _, name := range slices.Sorted(maps.Keys(d.tenants)) {
-		t := d.tenants[name]
+func (m *Desk) prune() {
+	first := DayOf(m.now.Add(-usageRetention))
+	for _, name := range slices.Sorted(maps.Keys(m.tenants)) {
+		t := m.tenants[name]
 		for _, day := range slices.Sorted(maps.Keys(t.days)) {
 			if day < first {
-				t.days[day].gone = true
-				d.shed(t.days[day])
+				t.days[day].removed = true
+				m.markDirtyInBulk(t.days[day])
 				delete(t.days, day)
 			}
 		}
 		for _, e := range t.endpoints {
-			d.tidyOutbox(e)
+			m.pruneOutbox(e)
 		}
-		if t.videos.Len() == 0 && len(t.days) == 0 && len(t.endpoints) == 0 && t.once == 0 && t.allowance(d.now).Reset == 0 {
-			delete(d.tenants, name)
+		if t.videos.Len() == 0 && len(t.days) == 0 && len(t.endpoints) == 0 && t.perRequestEndpoints == 0 && t.allowance(m.now).Reset == 0 {
+			delete(m.tenants, name)
 		}
 	}
 }
@@ -169,8 +169,8 @@ func (t *tenant) admit(plan *Plan, now time.Time) error {
 		today = u.Usage
 	}
 	tomorrow := now.UTC().Truncate(24 * time.Hour).Add(24 * time.Hour).Sub(now)
-	spent := today.Cost + t.promised
-	gpus := float64(today.GPUMillis+t.promisedMs) / 1000
+	spent := today.Cost + t.reservedCost
+	gpus := float64(today.GPUMillis+t.reservedMillis) / 1000
 	switch {
 	case t.limits.Live > 0 && t.live >= t.limits.Live:
 		return &LimitError{Reason: fmt.Sprintf("reached the limit of %d unfinished videos for tenant %s", t.live, t.name), After: 5 * time.Second}

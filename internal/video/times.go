@@ -78,7 +78,7 @@ func (t Table) Expect(s Size, seconds float64) map[int]time.Duration {
 	}
 	out := make(map[int]time.Duration)
 	for gpus, known := range points {
-		out[gpus] = runTime(math.Exp(through(known, math.Log(work(s, seconds)))) * float64(time.Second))
+		out[gpus] = runTime(math.Exp(interpolate(known, math.Log(work(s, seconds)))) * float64(time.Second))
 	}
 	return out
 }
@@ -100,7 +100,7 @@ func scaled(expected map[int]time.Duration, factor float64) map[int]time.Duratio
 type point struct{ work, took float64 }
 
 // interpolate evaluates, at work, the line through the two points that surround it, or else the two nearest points.
-func through(known []point, work float64) float64 {
+func interpolate(known []point, work float64) float64 {
 	slices.SortFunc(known, func(a, b point) int { return cmp.Or(cmp.Compare(a.work, b.work), cmp.Compare(a.took, b.took)) })
 	known = slices.CompactFunc(known, func(a, b point) bool { return a.work == b.work })
 	if len(known) == 1 {
@@ -113,10 +113,10 @@ func through(known []point, work float64) float64 {
 }
 
 // fewestGPUs returns the smallest GPU count that meets the target run time. If none does, it returns the fastest count.
-func fewest(expected map[int]time.Duration, within time.Duration) int {
+func fewestGPUs(expected map[int]time.Duration, target time.Duration) int {
 	best := 0
 	for _, gpus := range slices.Sorted(maps.Keys(expected)) {
-		if expected[gpus] <= within {
+		if expected[gpus] <= target {
 			return gpus
 		}
 		if best == 0 || expected[gpus] < expected[best] {

@@ -11,7 +11,7 @@ var wan = Table{
 	{Size{832, 480}, 5, map[int]time.Duration{1: 326900 * time.Millisecond, 4: 91700 * time.Millisecond, 8: 51500 * time.Millisecond}},
 }
 
-func TestExpectedTimes(t *testing.T) {
+func TestRunTimeTable_Estimate(t *testing.T) {
 	if err := wan.Check(); err != nil {
 		t.Fatal(err)
 	}
@@ -37,19 +37,19 @@ func TestExpectedTimes(t *testing.T) {
 	}
 }
 
-func TestAGangIsNoLargerThanItsTimeNeeds(t *testing.T) {
+func TestFewestGPUs_MeetsTheTargetTime(t *testing.T) {
 	expected := wan.Expect(Size{1280, 720}, 5)
 	for within, want := range map[time.Duration]int{time.Hour: 1, 5 * time.Minute: 4, 4 * time.Minute: 8, time.Minute: 8} {
-		if got := fewest(expected, within); got != want {
+		if got := fewestGPUs(expected, within); got != want {
 			t.Errorf("within %s: %d GPUs, want %d", within, got, want)
 		}
 	}
-	if got := fewest(map[int]time.Duration{8: time.Minute, 16: time.Minute}, time.Second); got != 8 {
+	if got := fewestGPUs(map[int]time.Duration{8: time.Minute, 16: time.Minute}, time.Second); got != 8 {
 		t.Errorf("%d GPUs, though 8 are as quick", got)
 	}
 }
 
-func TestTablesThatSayNothing(t *testing.T) {
+func TestRunTimeTable_RejectsInvalidMeasurements(t *testing.T) {
 	for _, table := range []Table{
 		nil, {{Size: Size{1, 1}, Seconds: 1}}, {{Size: Size{1, 1}, Took: map[int]time.Duration{1: 1}}},
 		{{Size{1, 1}, 1, map[int]time.Duration{0: time.Second}}}, {{Size{1, 1}, 1, map[int]time.Duration{1: 0}}},

@@ -80,12 +80,12 @@ func (w Wait) At(now time.Time) Wait {
 
 // A forecast is uncertain by 1/driftDivisor of the time that it looks ahead, and by at least minDrift.
 const (
-	minDrift  = 2 * time.Second
-	driftPart = 20
+	minDrift     = 2 * time.Second
+	driftDivisor = 20
 )
 
 func drift(at int64, now time.Time) int64 {
-	return max(minDrift.Milliseconds(), (at-now.UnixMilli())/driftPart)
+	return max(minDrift.Milliseconds(), (at-now.UnixMilli())/driftDivisor)
 }
 
 // Differs reports whether w differs enough from an earlier wait to notify the client.

@@ -12,8 +12,8 @@ import (
 
 const (
 	// maxEndings limits the endings announced in one round, and announceInterval is the minimum time between rounds.
-	maxEndings    = 256
-	announceEvery = 200 * time.Millisecond
+	maxEndings       = 256
+	announceInterval = 200 * time.Millisecond
 )
 
 // Endings is the scheduler's durable list of the gangs and arrays that have ended, and wait to be announced.
@@ -43,10 +43,10 @@ func (s *Studio) Subscribers(ctx context.Context) ([]string, error) {
 // announce turns endings into webhook deliveries until the term ends.
 func (s *Studio) announce(t *term) {
 	for {
-		if err := s.announceSome(t); err != nil && t.ctx.Err() == nil {
+		if err := s.announceBatch(t); err != nil && t.ctx.Err() == nil {
 			s.cfg.Log.Debug("failed to announce ended gangs; will retry", "error", err)
 		}
-		if retry.Sleep(t.ctx, announceEvery) != nil {
+		if retry.Sleep(t.ctx, announceInterval) != nil {
 			return
 		}
 	}
@@ -54,12 +54,12 @@ func (s *Studio) announce(t *term) {
 
 // announceBatch announces one batch of endings, and releases them only once their deliveries are durable. After a
 // failover in between, the next leader announces them again, with the same event IDs.
-func (s *Studio) announceSome(t *term) error {
+func (s *Studio) announceBatch(t *term) error {
 	endings, err := s.cfg.Endings.AwaitEndings(t.ctx, maxEndings)
 	if err != nil {
 		return err
 	}
-	_, err = s.request(t.ctx, t, func(reply int) video.Input { return video.Announce{Endings: endings, Reply: reply} })
+	_, err = s.callInTerm(t.ctx, t, func(reply int) video.Input { return video.Announce{Endings: endings, Reply: reply} })
 	if err != nil {
 		return err
 	}

@@ -11,52 +11,52 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func (b *bench) Subscribe(_ context.Context, tenants []string) error {
-	b.set(func() { b.subscribers = tenants })
+func (h *harness) Subscribe(_ context.Context, tenants []string) error {
+	h.locked(func() { h.subscribers = tenants })
 	return nil
 }
 
-func (b *bench) AwaitEndings(ctx context.Context, _ int) (endings []gang.Ending, err error) {
+func (h *harness) AwaitEndings(ctx context.Context, _ int) (endings []gang.Ending, err error) {
 	for {
-		b.set(func() { endings = slices.Clone(b.endings) })
+		h.locked(func() { endings = slices.Clone(h.endings) })
 		if len(endings) > 0 {
 			return endings, nil
 		}
 		select {
-		case <-b.ended:
+		case <-h.ended:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
 }
 
-func (b *bench) Announced(_ context.Context, ids []gang.ID) error {
-	b.set(func() {
-		b.endings = slices.DeleteFunc(b.endings, func(e gang.Ending) bool { return slices.Contains(ids, e.ID) })
+func (h *harness) Announced(_ context.Context, ids []gang.ID) error {
+	h.locked(func() {
+		h.endings = slices.DeleteFunc(h.endings, func(e gang.Ending) bool { return slices.Contains(ids, e.ID) })
 	})
 	return nil
 }
 
 // The first commit stores the delivery, and the second its outcome.
-func TestEndings_AreAnnouncedWithoutVideosWhereverATermEnds(t *testing.T) {
+func TestEndings_AreAnnouncedWithoutVideosAcrossFailovers(t *testing.T) {
 	endpoint := video.Endpoint{Version: gang.SchemaVersion, ID: "wh_1", Tenant: "a", URL: "https://a.example", Events: video.GangEvents}
 	for _, at := range []int{1, 2} {
 		for _, written := range []bool{false, true} {
-			inBubbleWith(t, func(b *bench) {
-				b.webhooksOnly = true
-				b.endAt = at
-				b.after = written
-				b.kv[video.EndpointPrefix+endpoint.ID] = gang.Encode(endpoint)
-			}, func(ctx context.Context, b *bench) {
-				if tenants, err := b.leader().Subscribers(ctx); err != nil || !slices.Equal(tenants, []string{"a"}) {
+			runServiceWith(t, func(h *harness) {
+				h.webhooksOnly = true
+				h.loseAtCommit = at
+				h.loseAfterWrite = written
+				h.kv[video.EndpointPrefix+endpoint.ID] = gang.Encode(endpoint)
+			}, func(ctx context.Context, h *harness) {
+				if tenants, err := h.leader().Subscribers(ctx); err != nil || !slices.Equal(tenants, []string{"a"}) {
 					t.Errorf("subscribers: %q, %v", tenants, err)
 				}
-				b.set(func() { b.endings = []gang.Ending{{ID: "train-k3v9qd2m", Tenant: "a", State: gang.Succeeded}} })
-				mailbox.Notify(b.ended)
-				b.sees("the next leader has nothing left to announce", func() bool { return b.terms == 2 && len(b.endings) == 0 })
+				h.locked(func() { h.endings = []gang.Ending{{ID: "train-k3v9qd2m", Tenant: "a", State: gang.Succeeded}} })
+				mailbox.Notify(h.ended)
+				h.untilLocked("the next leader has nothing left to announce", func() bool { return h.terms == 2 && len(h.endings) == 0 })
 				synctest.Wait()
-				b.set(func() {
-					if got := slices.Compact(b.heard); !slices.Equal(got, []string{"gang.ended train-k3v9qd2m"}) {
+				h.locked(func() {
+					if got := slices.Compact(h.delivered); !slices.Equal(got, []string{"gang.ended train-k3v9qd2m"}) {
 						t.Errorf("the term ends with commit %d, written: %t; the receiver got %q", at, written, got)
 					}
 				})
@@ -65,12 +65,12 @@ func TestEndings_AreAnnouncedWithoutVideosWhereverATermEnds(t *testing.T) {
 	}
 }
 
-func TestEndings_SubscriptionPrecedesTheAnswer(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		err := b.leader().Register(ctx, video.Endpoint{ID: "wh_1", Tenant: "b", Events: video.GangEvents, Secrets: []string{"whsec_b"}})
-		b.set(func() {
-			if err != nil || !slices.Equal(b.subscribers, []string{"b"}) {
-				t.Errorf("subscribers: %q, %v", b.subscribers, err)
+func TestEndings_SubscriptionPrecedesTheResponse(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		err := h.leader().Register(ctx, video.Endpoint{ID: "wh_1", Tenant: "b", Events: video.GangEvents, Secrets: []string{"whsec_b"}})
+		h.locked(func() {
+			if err != nil || !slices.Equal(h.subscribers, []string{"b"}) {
+				t.Errorf("subscribers: %q, %v", h.subscribers, err)
 			}
 		})
 	})

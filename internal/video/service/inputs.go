@@ -18,16 +18,16 @@ import (
 
 // storeImages normalizes and stores a request's images before the video exists. After an error,
 // the caller must drop those that were stored.
-func (s *Studio) storeImages(ctx context.Context, r *video.Record, ask video.Ask) error {
-	if len(ask.Image) > 0 {
-		stored, err := s.storeImage(ctx, r, "input_reference", ask.Image)
+func (s *Studio) storeImages(ctx context.Context, r *video.Record, sub video.Ask) error {
+	if len(sub.Image) > 0 {
+		stored, err := s.storeImage(ctx, r, "input_reference", sub.Image)
 		if err != nil {
 			return err
 		}
 		r.Request.Image = &stored
 	}
-	for _, name := range slices.Sorted(maps.Keys(ask.Images)) {
-		stored, err := s.storeImage(ctx, r, name, ask.Images[name].Content)
+	for _, name := range slices.Sorted(maps.Keys(sub.Images)) {
+		stored, err := s.storeImage(ctx, r, name, sub.Images[name].Content)
 		if err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (s *Studio) storeImage(ctx context.Context, r *video.Record, field string, 
 
 // dropImages removes the stored images of a request that created no video.
 func (s *Studio) dropImages(ctx context.Context, r *video.Record) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), findWithin)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
 	for _, image := range r.Request.StoredImages() {
 		if image.Key == "" {

@@ -11,7 +11,7 @@ import (
 )
 
 // imageReviewer flags and refuses images by their content.
-type imageReviewer struct{ *bench }
+type imageReviewer struct{ *harness }
 
 func (r imageReviewer) NormalizeImage(_ context.Context, content []byte, _ video.Size) ([]byte, string, error) {
 	if string(content) == "corrupt" {
@@ -21,84 +21,84 @@ func (r imageReviewer) NormalizeImage(_ context.Context, content []byte, _ video
 }
 
 func (r imageReviewer) Prompt(ctx context.Context, tenant, text string, image []byte) (video.Verdict, error) {
-	verdict, err := r.bench.Prompt(ctx, tenant, text, image)
+	verdict, err := r.harness.Prompt(ctx, tenant, text, image)
 	verdict.Flagged = verdict.Flagged || string(image) == "normalized forbidden"
 	return verdict, err
 }
 
 // withInputs runs f with a model that has a text input and two image inputs.
-func withInputs(t *testing.T, f func(ctx context.Context, b *bench)) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		settings := *b.leader().settings.Load()
-		settings.Review = imageReviewer{b}
+func withInputs(t *testing.T, f func(ctx context.Context, h *harness)) {
+	runService(t, func(ctx context.Context, h *harness) {
+		settings := *h.leader().settings.Load()
+		settings.Review = imageReviewer{h}
 		settings.Catalog.Models = slices.Clone(catalog.Models)
 		settings.Catalog.Models[0].Inputs = []video.ModelInput{
 			{Name: "audio", Param: "audio_prompt", Type: video.InputText},
 			{Name: "last", Param: "last_frame", Type: video.InputImage}, {Name: "mask", Param: "mask", Type: video.InputImage},
 		}
-		b.leader().settings.Store(&settings)
-		f(ctx, b)
+		h.leader().settings.Store(&settings)
+		f(ctx, h)
 	})
 }
 
-func askWith(audio, last, mask string) video.Ask {
-	ask := sea("a calm sea")
-	ask.Key = audio + last + mask
-	ask.Request.Texts = map[string]string{"audio": audio}
-	ask.Images = map[string]video.Upload{"last": {Content: []byte(last)}, "mask": {Content: []byte(mask)}}
-	return ask
+func submissionWithInputs(audio, last, mask string) video.Ask {
+	sub := submission("a calm sea")
+	sub.Key = audio + last + mask
+	sub.Request.Texts = map[string]string{"audio": audio}
+	sub.Images = map[string]video.Upload{"last": {Content: []byte(last)}, "mask": {Content: []byte(mask)}}
+	return sub
 }
 
 func TestInputs_ReachTheGangAndAreDeleted(t *testing.T) {
-	withInputs(t, func(ctx context.Context, b *bench) {
-		v := b.becomes(ctx, b.ask(ctx, askWith("waves", "a", "b")).ID, video.Succeeded)
-		b.set(func() {
-			inputs := b.gangs[v.ID.GangID()].Spec.Inputs
+	withInputs(t, func(ctx context.Context, h *harness) {
+		v := h.awaitState(ctx, h.create(ctx, submissionWithInputs("waves", "a", "b")).ID, video.Succeeded)
+		h.locked(func() {
+			inputs := h.gangs[v.ID.GangID()].Spec.Inputs
 			if err := gang.CheckInputs(inputs); err != nil || len(inputs) != 2 || inputs["last_frame"].Bytes != int64(len("normalized a")) {
 				t.Errorf("the gang has the inputs %+v, %v", inputs, err)
 			}
 		})
-		if err := b.leader().Delete(ctx, v.ID); err != nil {
+		if err := h.leader().Delete(ctx, v.ID); err != nil {
 			t.Fatal(err)
 		}
-		b.until("its images are removed", func() bool { return len(b.stored(v.ID)) == 0 })
+		h.until("its images are removed", func() bool { return len(h.stored(v.ID)) == 0 })
 	})
 }
 
 func TestInputs_AreModerated(t *testing.T) {
 	for _, c := range []struct {
-		ask  video.Ask
+		sub  video.Ask
 		code string
 	}{
-		{askWith("forbidden", "a", "b"), video.CodeInputText},
-		{askWith("waves", "forbidden", "b"), video.CodeInputImage},
-		{askWith("waves", "a", "forbidden"), video.CodeInputImage},
+		{submissionWithInputs("forbidden", "a", "b"), video.CodeInputText},
+		{submissionWithInputs("waves", "forbidden", "b"), video.CodeInputImage},
+		{submissionWithInputs("waves", "a", "forbidden"), video.CodeInputImage},
 	} {
-		withInputs(t, func(ctx context.Context, b *bench) {
-			v := b.becomes(ctx, b.ask(ctx, c.ask).ID, video.Rejected)
+		withInputs(t, func(ctx context.Context, h *harness) {
+			v := h.awaitState(ctx, h.create(ctx, c.sub).ID, video.Rejected)
 			if v.Failure.Code != c.code || v.Submitted {
-				t.Errorf("%s: %+v, want %s", c.ask.Key, v.Failure, c.code)
+				t.Errorf("%s: %+v, want %s", c.sub.Key, v.Failure, c.code)
 			}
-			b.until("its images are removed", func() bool { return len(b.stored(v.ID)) == 0 })
+			h.until("its images are removed", func() bool { return len(h.stored(v.ID)) == 0 })
 		})
 	}
 }
 
 func TestInputs_RefusedAndRepeatedRequestsLeaveNoImages(t *testing.T) {
-	withInputs(t, func(ctx context.Context, b *bench) {
-		_, _, err := b.leader().Create(ctx, askWith("waves", "a", "corrupt"))
+	withInputs(t, func(ctx context.Context, h *harness) {
+		_, _, err := h.leader().Create(ctx, submissionWithInputs("waves", "a", "corrupt"))
 		if refused, ok := errors.AsType[*gang.RefusedError](err); !ok || refused.Field != "mask" {
 			t.Errorf("with a corrupt image: %v", err)
 		}
-		first, other := askWith("waves", "a", "b"), askWith("waves", "a", "c")
+		first, other := submissionWithInputs("waves", "a", "b"), submissionWithInputs("waves", "a", "c")
 		other.Key = first.Key
-		if id := b.ask(ctx, first).ID; b.ask(ctx, first).ID != id {
+		if id := h.create(ctx, first).ID; h.create(ctx, first).ID != id {
 			t.Error("a retry creates another video")
 		}
-		if _, _, err := b.leader().Create(ctx, other); !errors.Is(err, video.ErrKeyTaken) {
+		if _, _, err := h.leader().Create(ctx, other); !errors.Is(err, video.ErrKeyTaken) {
 			t.Errorf("with another image under the same key: %v", err)
 		}
-		if all, err := b.blobs.Keys(ctx, "inputs/"); len(all) != 2 {
+		if all, err := h.blobs.Keys(ctx, "inputs/"); len(all) != 2 {
 			t.Errorf("stored are %q, %v", all, err)
 		}
 	})

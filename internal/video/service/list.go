@@ -14,7 +14,7 @@ import (
 // Index lists the archived videos.
 type Index interface {
 	// List returns the videos that follow want.AfterSeq. Unless until is 0, it ends before that Seq.
-	List(ctx context.Context, want video.Selection, until uint64) (video.ArchivePage, error)
+	List(ctx context.Context, opts video.Selection, until uint64) (video.ArchivePage, error)
 	// MarkDeleted keeps a deleted video's list position and idempotency key for a day.
 	MarkDeleted(ctx context.Context, r *video.Record) error
 	// DeletedSeq returns a deleted video's list position, or an error that wraps video.ErrNotFound. tenant may be empty.
@@ -23,45 +23,45 @@ type Index interface {
 
 // List returns a page of the videos in Consul and in the archive. It reads Consul first, so it
 // cannot miss a video that moves meanwhile.
-func (s *Studio) List(ctx context.Context, want video.Selection) (video.Page, error) {
-	list := func(d *video.Desk) (video.Page, error) { return d.List(want) }
+func (s *Studio) List(ctx context.Context, opts video.Selection) (video.Page, error) {
+	list := func(m *video.Desk) (video.Page, error) { return m.List(opts) }
 	page, err := read(ctx, s, list)
 	if errors.Is(err, video.ErrNotFound) {
-		want.AfterSeq, err = s.archivedSeq(ctx, want.After, want.Tenant)
+		opts.AfterSeq, err = s.archivedSeq(ctx, opts.After, opts.Tenant)
 		if err == nil {
 			page, err = read(ctx, s, list)
 		}
 	}
-	if err != nil || s.cfg.Index == nil || want.Status == video.StatusQueued || want.Status == video.StatusInProgress {
+	if err != nil || s.cfg.Index == nil || opts.Status == video.StatusQueued || opts.Status == video.StatusInProgress {
 		return page, err
 	}
-	archived, err := s.listArchived(ctx, want, page)
+	archived, err := s.listArchived(ctx, opts, page)
 	if err != nil {
 		s.cfg.Log.Warn("listing videos without the archive", "error", err)
 		page.ArchiveUnavailable = true
 		return page, ctx.Err()
 	}
-	archived.Videos, err = read(ctx, s, func(d *video.Desk) ([]video.Record, error) {
-		return slices.DeleteFunc(archived.Videos, func(r video.Record) bool { return d.IsDeleted(r.ID) }), nil
+	archived.Videos, err = read(ctx, s, func(m *video.Desk) ([]video.Record, error) {
+		return slices.DeleteFunc(archived.Videos, func(r video.Record) bool { return m.IsDeleted(r.ID) }), nil
 	})
-	return mergePages(want, page, archived), err
+	return mergePages(opts, page, archived), err
 }
 
-func (s *Studio) listArchived(ctx context.Context, want video.Selection, live video.Page) (video.ArchivePage, error) {
-	ctx, cancel := context.WithTimeout(ctx, findWithin)
+func (s *Studio) listArchived(ctx context.Context, opts video.Selection, live video.Page) (video.ArchivePage, error) {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	var until uint64
 	if live.More {
 		until = live.Videos[len(live.Videos)-1].Seq
 	}
-	want.AfterSeq = live.AfterSeq
-	want.Limit++ // shows whether another page follows
-	return s.cfg.Index.List(ctx, want, until)
+	opts.AfterSeq = live.AfterSeq
+	opts.Limit++ // shows whether another page follows
+	return s.cfg.Index.List(ctx, opts, until)
 }
 
-func mergePages(want video.Selection, page video.Page, archived video.ArchivePage) video.Page {
+func mergePages(opts video.Selection, page video.Page, archived video.ArchivePage) video.Page {
 	order := func(a, b uint64) int {
-		if want.Oldest {
+		if opts.Oldest {
 			return cmp.Compare(a, b)
 		}
 		return cmp.Compare(b, a)
@@ -77,8 +77,8 @@ func mergePages(want video.Selection, page video.Page, archived video.ArchivePag
 		page.More = true
 		page.Last = archived.Last
 	}
-	if len(page.Videos) > want.Limit {
-		page.Videos = page.Videos[:want.Limit]
+	if len(page.Videos) > opts.Limit {
+		page.Videos = page.Videos[:opts.Limit]
 		page.More = true
 		page.Last = ""
 	}
@@ -88,7 +88,7 @@ func mergePages(want video.Selection, page video.Page, archived video.ArchivePag
 
 // archivedSeq returns the list position of a video that is archived, or was deleted from the archive.
 func (s *Studio) archivedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error) {
-	r, err := s.archived(ctx, id)
+	r, err := s.findArchived(ctx, id)
 	if errors.Is(err, video.ErrNotFound) || err == nil && tenant != "" && r.Tenant != tenant {
 		return s.deletedSeq(ctx, id, tenant)
 	}
@@ -106,7 +106,7 @@ func (s *Studio) deletedSeq(ctx context.Context, id video.ID, tenant string) (ui
 	if s.cfg.Index == nil {
 		return 0, fmt.Errorf("look up video %s: %w", id, video.ErrNotFound)
 	}
-	ctx, cancel := context.WithTimeout(ctx, findWithin)
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	seq, err := s.cfg.Index.DeletedSeq(ctx, id, tenant)
 	if err != nil && !errors.Is(err, video.ErrNotFound) {
@@ -117,7 +117,7 @@ func (s *Studio) deletedSeq(ctx context.Context, id video.ID, tenant string) (ui
 
 // checkNotDeleted returns video.ErrKeyTaken if the ID belongs to a video that was recently deleted from the archive.
 func (s *Studio) checkNotDeleted(ctx context.Context, id video.ID) error {
-	known, err := read(ctx, s, func(d *video.Desk) (bool, error) { return d.Knows(id), nil })
+	known, err := read(ctx, s, func(m *video.Desk) (bool, error) { return m.Knows(id), nil })
 	if known || err != nil {
 		return err
 	}

@@ -12,27 +12,27 @@ import (
 )
 
 func TestDeletingAVideoRemovesItsLogs(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		v := b.becomes(ctx, b.ask(ctx, sea("a calm sea")).ID, video.Succeeded)
+	runService(t, func(ctx context.Context, h *harness) {
+		v := h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, video.Succeeded)
 		upload := func(id gang.ID) string {
 			key := ranklog.Prefix(id, v.Accepted, 1) + "segment"
-			if err := b.blobs.Replace(ctx, key, []byte("a calm sea"), "text/plain"); err != nil {
-				b.t.Fatal(err)
+			if err := h.blobs.Replace(ctx, key, []byte("a calm sea"), "text/plain"); err != nil {
+				h.t.Fatal(err)
 			}
 			return key
 		}
 		other := upload("other-00000000")
 		onlyOther := func() bool {
-			keys, err := b.blobs.Keys(ctx, "logs/")
+			keys, err := h.blobs.Keys(ctx, "logs/")
 			return err == nil && slices.Equal(keys, []string{other})
 		}
 		upload(v.ID.GangID())
-		if err := b.leader().Delete(ctx, v.ID); err != nil {
-			b.t.Fatal(err)
+		if err := h.leader().Delete(ctx, v.ID); err != nil {
+			h.t.Fatal(err)
 		}
-		b.until("the log is removed", onlyOther)
+		h.until("the log is removed", onlyOther)
 		upload(v.ID.GangID())
 		time.Sleep(25 * time.Hour) // virtual
-		b.until("a late upload is removed", onlyOther)
+		h.until("a late upload is removed", onlyOther)
 	})
 }

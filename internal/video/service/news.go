@@ -13,106 +13,108 @@ import (
 
 const (
 	// pollInterval is the minimum time between two status queries for changed gangs.
-	lookEvery = 200 * time.Millisecond
+	pollInterval = 200 * time.Millisecond
 	// maxPollBatch limits the gangs in one query, because the query occupies the scheduler's loop.
-	maxLook = 256
+	maxPollBatch = 256
 )
 
 // changeSet holds the videos whose gangs have changed since their status was last read. It is safe for concurrent use.
-type news struct {
-	mu   sync.Mutex
-	of   map[video.ID]bool
-	some chan struct{}
+type changeSet struct {
+	mu    sync.Mutex
+	ids   map[video.ID]bool
+	ready chan struct{}
 }
 
-func newNews() *news { return &news{of: make(map[video.ID]bool), some: make(chan struct{}, 1)} }
-
-func (n *news) add(id video.ID) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.of[id] = true
-	mailbox.Notify(n.some)
+func newChangeSet() *changeSet {
+	return &changeSet{ids: make(map[video.ID]bool), ready: make(chan struct{}, 1)}
 }
 
-func (n *news) take(most int) []video.ID {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (c *changeSet) add(id video.ID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ids[id] = true
+	mailbox.Notify(c.ready)
+}
+
+func (c *changeSet) take(limit int) []video.ID {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	var out []video.ID
-	for id := range n.of {
-		if len(out) == most {
+	for id := range c.ids {
+		if len(out) == limit {
 			select { // signal that more remain
-			case n.some <- struct{}{}:
+			case c.ready <- struct{}{}:
 			default:
 			}
 			break
 		}
 		out = append(out, id)
-		delete(n.of, id)
+		delete(c.ids, id)
 	}
 	return out
 }
 
 // GangChanged notifies the service that a gang has changed. It does not block.
 func (s *Studio) GangChanged(id gang.ID) {
-	if v, is := video.OfGang(id); is {
-		s.news.add(v)
+	if v, ok := video.OfGang(id); ok {
+		s.changedGangs.add(v)
 	}
 }
 
 // watchGangs reports the status of changed gangs to the state machine, until the term ends.
-func (s *Studio) follow(t *term) {
+func (s *Studio) watchGangs(t *term) {
 	for {
 		select {
-		case <-s.news.some:
+		case <-s.changedGangs.ready:
 		case <-t.ctx.Done():
 			return
 		}
-		changed := s.news.take(maxLook)
-		if err := s.look(t, changed); err != nil { // retry in the next round
+		changed := s.changedGangs.take(maxPollBatch)
+		if err := s.pollGangs(t, changed); err != nil { // retry in the next round
 			for _, id := range changed {
-				s.news.add(id)
+				s.changedGangs.add(id)
 			}
 		}
 		select {
-		case <-time.After(lookEvery):
+		case <-time.After(pollInterval):
 		case <-t.ctx.Done():
 		}
 	}
 }
 
-func (s *Studio) look(t *term, changed []video.ID) error {
+func (s *Studio) pollGangs(t *term, changed []video.ID) error {
 	ids := make([]gang.ID, len(changed))
 	unseen := make(map[gang.ID]video.ID, len(changed))
 	for i, id := range changed {
 		ids[i] = id.GangID()
 		unseen[ids[i]] = id
 	}
-	ctx, cancel := context.WithTimeout(t.ctx, gangTime)
+	ctx, cancel := context.WithTimeout(t.ctx, gangTimeout)
 	defer cancel()
 	found, err := s.cfg.Gangs.Statuses(ctx, ids)
 	if err != nil {
 		return err
 	}
 	for _, g := range found {
-		t.tell(video.GangSeen{ID: unseen[g.ID], Status: g})
+		t.send(video.GangSeen{ID: unseen[g.ID], Status: g})
 		delete(unseen, g.ID)
 	}
-	for id, of := range unseen {
-		s.task(t, lookups, of, gangTime, func(ctx context.Context) video.Input { return s.lookUp(ctx, id, of) })
+	for id, videoID := range unseen {
+		s.startTask(t, lookupTask, videoID, gangTimeout, func(ctx context.Context) video.Input { return s.lookUpGang(ctx, id, videoID) })
 	}
 	return nil
 }
 
 // lookUpGang finds a gang that may have moved from Consul to the archive. It runs as a task, so that a slow archive
 // does not delay the updates of other gangs.
-func (s *Studio) lookUp(ctx context.Context, id gang.ID, of video.ID) video.Input {
+func (s *Studio) lookUpGang(ctx context.Context, id gang.ID, videoID video.ID) video.Input {
 	g, err := s.cfg.Gangs.Gang(ctx, id)
 	switch {
 	case errors.Is(err, gang.ErrNotFound):
-		return video.GangGone{ID: of}
+		return video.GangGone{ID: videoID}
 	case err != nil:
-		s.news.add(of)
+		s.changedGangs.add(videoID)
 		return nil
 	}
-	return video.GangSeen{ID: of, Status: g}
+	return video.GangSeen{ID: videoID, Status: g}
 }

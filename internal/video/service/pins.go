@@ -22,5 +22,5 @@ func (s *Studio) pin(ctx context.Context, r *video.Record) (release func(), err 
 
 // Pinned counts the unfinished videos that use the weights with the given digest.
 func (s *Studio) Pinned(ctx context.Context, digest string) (int, error) {
-	return read(ctx, s, func(d *video.Desk) (int, error) { return d.Pinned(digest), nil })
+	return read(ctx, s, func(m *video.Desk) (int, error) { return m.Pinned(digest), nil })
 }

@@ -11,21 +11,21 @@ import (
 )
 
 // taskKind is a class of task. Each kind has its own workers, so that a slow kind does not block the others.
-type kind int
+type taskKind int
 
 const (
-	reviews kind = iota
-	starts
-	stops       // separate from submissions, so that cancellation is prompt
-	validations // unlimited here, because they wait in their own priority queues
-	lookups
-	blobs
-	mail
-	kinds
+	reviewTask taskKind = iota
+	submitTask
+	cancelTask     // separate from submissions, so that cancellation is prompt
+	validationTask // unlimited here, because they wait in their own priority queues
+	lookupTask
+	blobTask
+	webhookTask
+	numTaskKinds
 )
 
 // workers is the maximum number of concurrent tasks of each kind.
-var workers = [kinds]int{reviews: 64, starts: 32, stops: 32, validations: math.MaxInt, lookups: 32, blobs: 32, mail: 512}
+var workers = [numTaskKinds]int{reviewTask: 64, submitTask: 32, cancelTask: 32, validationTask: math.MaxInt, lookupTask: 32, blobTask: 32, webhookTask: 512}
 
 // pool runs slow tasks outside the state machine's loop. Its queues have no limit, because the number of videos bounds them.
 //
@@ -35,13 +35,13 @@ type pool struct {
 	done sync.WaitGroup
 
 	mu      sync.Mutex
-	waiting [kinds][]task
-	running [kinds]int
+	waiting [numTaskKinds][]task
+	running [numTaskKinds]int
 	busy    map[video.ID]bool
 }
 
 type task struct {
-	kind  kind
+	kind  taskKind
 	video video.ID // empty if the task need not be serialized with others
 	do    func(context.Context)
 }
@@ -56,7 +56,7 @@ func (p *pool) add(t task) {
 }
 
 // start launches the waiting tasks of a kind, while it has free workers and their videos are idle. The caller holds mu.
-func (p *pool) start(k kind) {
+func (p *pool) start(k taskKind) {
 	for p.running[k] < workers[k] && p.ctx.Err() == nil {
 		i := slices.IndexFunc(p.waiting[k], func(t task) bool { return !p.busy[t.video] })
 		if i < 0 {
@@ -73,24 +73,24 @@ func (p *pool) start(k kind) {
 		}
 		p.done.Go(func() {
 			t.do(p.ctx)
-			p.ended(t)
+			p.finish(t)
 		})
 	}
 }
 
-func (p *pool) ended(t task) {
+func (p *pool) finish(t task) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.running[t.kind]--
 	delete(p.busy, t.video)
-	for k := range kinds { // a task of another kind may have been waiting for this video
+	for k := range numTaskKinds { // a task of another kind may have been waiting for this video
 		p.start(k)
 	}
 }
 
 // wait blocks until all tasks have returned, and returns false if the timeout passes first. A task must change
 // nothing once its context has ended, and one that ignores its context must not keep this agent from leading again.
-func (p *pool) wait(limit time.Duration) bool {
+func (p *pool) wait(timeout time.Duration) bool {
 	ended := make(chan struct{})
 	go func() {
 		p.done.Wait()
@@ -99,7 +99,7 @@ func (p *pool) wait(limit time.Duration) bool {
 	select {
 	case <-ended:
 		return true
-	case <-time.After(limit):
+	case <-time.After(timeout):
 		return false
 	}
 }

@@ -45,12 +45,12 @@ func pixelsOf(p *video.Plan) float64 {
 
 // progress is the state of one video's validation. The tracker's mutex guards phase and since.
 type progress struct {
-	rank   priority.Rank
-	began  time.Time
-	pixels float64
-	cancel func()
-	phase  phase
-	since  time.Time
+	rank    priority.Rank
+	started time.Time
+	pixels  float64
+	cancel  func()
+	phase   phase
+	since   time.Time
 }
 
 // tracker holds the validations in progress, and moving averages of how long their phases take.
@@ -78,7 +78,7 @@ func (t *tracker) count(v *progress, n float64) {
 func (t *tracker) add(id video.ID, rank priority.Rank, plan *video.Plan, cancel func()) *progress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	v := &progress{rank: rank, began: time.Now(), pixels: pixelsOf(plan), cancel: cancel}
+	v := &progress{rank: rank, started: time.Now(), pixels: pixelsOf(plan), cancel: cancel}
 	t.videos[id] = v
 	t.count(v, 1)
 	return v
@@ -147,24 +147,24 @@ func (s *Studio) Validation() video.ValidationStatus {
 
 // forecastValidation implements video.ValidationForecast. For a video that is not rendered yet, it assumes that the
 // queues keep their current length.
-func (s *Studio) forecastValidation(r *video.Record) (cause video.Cause, left time.Duration) {
+func (s *Studio) forecastValidation(r *video.Record) (cause video.Cause, remaining time.Duration) {
 	t := s.validations
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	v := cmp.Or(t.videos[r.ID], &progress{rank: s.rank(&r.Plan, r.Expiry(), r.Seq), pixels: pixelsOf(&r.Plan)})
 	_, admission := s.admission.Backlog(v.rank)
-	takes := [len(phases)]time.Duration{
+	durations := [len(phases)]time.Duration{
 		awaitingAdmission: admission, awaitingDecoder: s.decoders.Delay(v.rank),
 		decoding: time.Duration(cmp.Or(t.pixelTime, assumedPixelTime) * v.pixels), moderating: t.moderationTime[v.rank.Tier],
 	}
 	if v.phase >= decoding {
-		takes[v.phase] = max(0, takes[v.phase]-time.Since(v.since))
+		durations[v.phase] = max(0, durations[v.phase]-time.Since(v.since))
 	}
-	for _, d := range takes[v.phase:] {
-		left += d
+	for _, d := range durations[v.phase:] {
+		remaining += d
 	}
 	if outage := s.settings.Load().Review.Outage(); outage.Cause != "" && v.phase < storing {
-		return video.CauseNotModerated, left + outage.For // assume that the outage is half over
+		return video.CauseNotModerated, remaining + outage.For // assume that the outage is half over
 	}
-	return phases[v.phase].cause, left
+	return phases[v.phase].cause, remaining
 }

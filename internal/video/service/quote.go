@@ -10,10 +10,10 @@ import (
 
 const (
 	// The scheduler's responses are cached for sizeCheckTTL, for at most maxSizeChecks offers.
-	maxSizeChecks  = 4096
-	sizeCheckLasts = 5 * time.Second
+	maxSizeChecks = 4096
+	sizeCheckTTL  = 5 * time.Second
 	// sizeCheckTimeout is how long a request waits for the scheduler's response before it continues without one.
-	sizeCheckWithin = time.Second
+	sizeCheckTimeout = time.Second
 )
 
 // offer is the cache key of a size check. It holds everything that decides which GPU counts a video can use.
@@ -43,7 +43,7 @@ func (s *Studio) Estimate(ctx context.Context, tenant string, r *video.Request) 
 // refusedSizes returns the GPU counts that the scheduler refuses for an offer. It returns nil if the scheduler cannot
 // tell, as when Nomad is down. Videos are then accepted, and wait.
 func (s *Studio) refusedSizes(ctx context.Context, o offer) []gang.SizeRefusal {
-	ctx, cancel := context.WithTimeout(ctx, sizeCheckWithin)
+	ctx, cancel := context.WithTimeout(ctx, sizeCheckTimeout)
 	defer cancel()
 	refused, err := s.sizeChecks.Get(ctx, o, func(ctx context.Context) ([]gang.SizeRefusal, error) {
 		return s.cfg.Gangs.RefusedSizes(ctx, o.model.GangsByCount(o.tenant, o.tier))

@@ -12,14 +12,14 @@ import (
 )
 
 // offerWideModel replaces the catalog with a model that needs 16 GPUs to meet its target.
-func offerWideModel(b *bench) {
+func offerWideModel(h *harness) {
 	model := catalog.Models[0]
 	took := map[int]time.Duration{4: 19 * time.Minute, 8: 10 * time.Minute, 16: 4 * time.Minute}
 	model.Measured = video.Table{{Size: model.Sizes[0], Seconds: 2, Took: took}}
 	model.Tiers = []video.Tier{{Name: "production", Within: 5 * time.Minute, Price: 1}}
-	settings := *b.leader().settings.Load()
+	settings := *h.leader().settings.Load()
 	settings.Catalog = video.Catalog{Default: model.Name, Models: []video.Model{model}}
-	b.leader().Reconfigure(settings)
+	h.leader().Reconfigure(settings)
 }
 
 func TestEstimate_UsesTheLargestCountThatCanRun(t *testing.T) {
@@ -31,13 +31,13 @@ func TestEstimate_UsesTheLargestCountThatCanRun(t *testing.T) {
 		15: {8, 10 * time.Minute},
 		4:  {4, 19 * time.Minute},
 	} {
-		inBubbleWith(t, func(b *bench) { b.maxGPUs = maxGPUs }, func(ctx context.Context, b *bench) {
-			offerWideModel(b)
-			quoted, err := b.leader().Estimate(ctx, "a", &video.Request{Prompt: "a boat"})
+		runServiceWith(t, func(h *harness) { h.maxGPUs = maxGPUs }, func(ctx context.Context, h *harness) {
+			offerWideModel(h)
+			quoted, err := h.leader().Estimate(ctx, "a", &video.Request{Prompt: "a boat"})
 			if err != nil {
 				t.Fatal(err)
 			}
-			created := b.ask(ctx, sea("a boat")).Plan
+			created := h.create(ctx, submission("a boat")).Plan
 			for _, plan := range []video.Plan{*quoted, created} {
 				largest := plan.Gang.Elastic[len(plan.Gang.Elastic)-1].GPUs
 				price := video.Money(want.gpus * int(want.run.Seconds()))
@@ -50,10 +50,10 @@ func TestEstimate_UsesTheLargestCountThatCanRun(t *testing.T) {
 }
 
 func TestEstimate_RefusesAModelThatCannotRun(t *testing.T) {
-	inBubbleWith(t, func(b *bench) { b.maxGPUs = 2 }, func(ctx context.Context, b *bench) {
-		offerWideModel(b)
-		_, quoted := b.leader().Estimate(ctx, "a", &video.Request{Prompt: "a boat"})
-		_, _, created := b.leader().Create(ctx, sea("a boat"))
+	runServiceWith(t, func(h *harness) { h.maxGPUs = 2 }, func(ctx context.Context, h *harness) {
+		offerWideModel(h)
+		_, quoted := h.leader().Estimate(ctx, "a", &video.Request{Prompt: "a boat"})
+		_, _, created := h.leader().Create(ctx, submission("a boat"))
 		for _, err := range []error{quoted, created} {
 			refusal, refused := errors.AsType[*gang.RefusedError](err)
 			if !refused || refusal.Field != "model" || strings.Contains(refusal.Reason, "cluster") {
@@ -63,9 +63,9 @@ func TestEstimate_RefusesAModelThatCannotRun(t *testing.T) {
 	})
 }
 
-func TestEstimate_DoesWithoutASchedulerThatHangs(t *testing.T) {
-	inBubbleWith(t, func(b *bench) { b.hangs["sizes"] = true }, func(ctx context.Context, b *bench) {
-		b.becomes(ctx, b.ask(ctx, sea("a boat")).ID, video.Succeeded)
-		time.Sleep(sizeCheckLasts) // lets the abandoned call end
+func TestEstimate_ToleratesAHungScheduler(t *testing.T) {
+	runServiceWith(t, func(h *harness) { h.hangs["sizes"] = true }, func(ctx context.Context, h *harness) {
+		h.awaitState(ctx, h.create(ctx, submission("a boat")).ID, video.Succeeded)
+		time.Sleep(sizeCheckTTL) // lets the abandoned call end
 	})
 }

@@ -9,28 +9,28 @@ import (
 
 func TestDeletionRedactsTheGangDespiteFailures(t *testing.T) {
 	for _, state := range []video.State{video.Running, video.Succeeded} {
-		inBubble(t, func(ctx context.Context, b *bench) {
-			id := b.becomes(ctx, b.ask(ctx, sea("a calm sea")).ID, state).ID
-			b.set(func() { b.fails["redact"] = 3 })
-			if err := b.leader().Delete(ctx, id); err != nil {
-				b.t.Fatal(err)
+		runService(t, func(ctx context.Context, h *harness) {
+			id := h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, state).ID
+			h.locked(func() { h.fails["redact"] = 3 })
+			if err := h.leader().Delete(ctx, id); err != nil {
+				h.t.Fatal(err)
 			}
-			b.sees("the gang is redacted", func() bool { return b.gangs[id.GangID()].Spec.Params == nil })
+			h.untilLocked("the gang is redacted", func() bool { return h.gangs[id.GangID()].Spec.Params == nil })
 		})
 	}
 }
 
 func TestAnArchivedVideoStaysUntilItsGangIsRedacted(t *testing.T) {
-	inBubbleWith(t, func(b *bench) {
-		b.desk.MaxEnded = 1
-		b.fails["redact"] = 1
-	}, func(ctx context.Context, b *bench) {
-		id := b.becomes(ctx, b.ask(ctx, sea("first")).ID, video.Succeeded).ID
-		b.ask(ctx, sea("second"))
-		b.until("it is archived", func() bool { return !b.written(video.Key(id)) })
-		if first, second := b.leader().Delete(ctx, id), b.leader().Delete(ctx, id); first == nil || second != nil {
-			b.t.Errorf("got %v and %v, want a failure and a success", first, second)
+	runServiceWith(t, func(h *harness) {
+		h.machineConfig.MaxEnded = 1
+		h.fails["redact"] = 1
+	}, func(ctx context.Context, h *harness) {
+		id := h.awaitState(ctx, h.create(ctx, submission("first")).ID, video.Succeeded).ID
+		h.create(ctx, submission("second"))
+		h.until("it is archived", func() bool { return !h.written(video.Key(id)) })
+		if first, second := h.leader().Delete(ctx, id), h.leader().Delete(ctx, id); first == nil || second != nil {
+			h.t.Errorf("got %v and %v, want a failure and a success", first, second)
 		}
-		b.sees("the gang is redacted", func() bool { return b.gangs[id.GangID()].Spec.Params == nil })
+		h.untilLocked("the gang is redacted", func() bool { return h.gangs[id.GangID()].Spec.Params == nil })
 	})
 }

@@ -13,14 +13,14 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func TestAVideoIsAnsweredOnceItIsDurable(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		b.ask(ctx, sea("a calm sea"))
+func TestCreate_RespondsOnlyAfterCommit(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		h.create(ctx, submission("a calm sea"))
 		hold := make(chan struct{})
 		answered := make(chan video.ID, 1)
-		b.set(func() { b.hold = hold })
+		h.locked(func() { h.hold = hold })
 		go func() {
-			v, _, err := b.leader().Create(ctx, sea("a storm"))
+			v, _, err := h.leader().Create(ctx, submission("a storm"))
 			if err != nil {
 				t.Error(err)
 			}
@@ -32,22 +32,22 @@ func TestAVideoIsAnsweredOnceItIsDurable(t *testing.T) {
 			t.Fatal("it is answered while the commit waits")
 		default:
 		}
-		if b.called("moderate a storm") > 0 {
+		if h.called("moderate a storm") > 0 {
 			t.Error("it is moderated before it is written")
 		}
-		b.set(func() { b.hold = nil })
+		h.locked(func() { h.hold = nil })
 		close(hold)
-		if id := <-answered; !b.written(video.Key(id)) {
+		if id := <-answered; !h.written(video.Key(id)) {
 			t.Errorf("there is no record of %s", id)
 		}
 	})
 }
 
-func TestWhileNobodyLeadsNothingIsDone(t *testing.T) {
+func TestService_RefusesRequestsWhenNotLeading(t *testing.T) {
 	s := New(Config{Settings: Settings{Catalog: catalog}})
 	ctx := t.Context()
 	for name, err := range map[string]error{
-		"create":     func() error { _, _, err := s.Create(ctx, sea("a sea")); return err }(),
+		"create":     func() error { _, _, err := s.Create(ctx, submission("a sea")); return err }(),
 		"cancel":     func() error { _, _, err := s.Cancel(ctx, "v"); return err }(),
 		"delete":     s.Delete(ctx, "v"),
 		"video":      func() error { _, err := s.Video(ctx, "v"); return err }(),
@@ -66,22 +66,22 @@ func TestWhileNobodyLeadsNothingIsDone(t *testing.T) {
 	}
 }
 
-func TestMoreRequestsThanMayWait(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
+func TestCreate_RefusesRequestsWhenOverloaded(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
 		hold := make(chan struct{})
-		b.set(func() { b.hold = hold })
+		h.locked(func() { h.hold = hold })
 		outcomes := make(chan error, maxRequests+10)
 		for i := range cap(outcomes) {
 			go func() {
-				ask := sea(fmt.Sprint("a storm ", i))
-				ask.Key = ""
-				_, _, err := b.leader().Create(ctx, ask)
+				sub := submission(fmt.Sprint("a storm ", i))
+				sub.Key = ""
+				_, _, err := h.leader().Create(ctx, sub)
 				outcomes <- err
 			}()
 		}
-		time.Sleep(takenWithin) // virtual
+		time.Sleep(enqueueTimeout) // virtual
 		synctest.Wait()
-		b.set(func() { b.hold = nil })
+		h.locked(func() { h.hold = nil })
 		close(hold)
 		refused := 0
 		for range cap(outcomes) {
@@ -91,129 +91,129 @@ func TestMoreRequestsThanMayWait(t *testing.T) {
 				t.Errorf("one is answered with %v", err)
 			}
 		}
-		if refused < cap(outcomes)-maxTogether || refused == cap(outcomes) {
+		if refused < cap(outcomes)-maxStepInputs || refused == cap(outcomes) {
 			t.Errorf("%d of %d are refused", refused, cap(outcomes))
 		}
-		b.ask(ctx, sea("the sea after it"))
+		h.create(ctx, submission("the sea after it"))
 	})
 }
 
 // A refused request leaves no image behind, and a retry does not remove the image of the accepted video.
-func TestImagesOfRequestsThatAreNotAccepted(t *testing.T) {
-	inBubbleWith(t, func(b *bench) { b.desk.Limits = map[string]video.Limits{"": {Live: 1}} }, func(ctx context.Context, b *bench) {
-		b.set(func() { b.hangs["run a calm sea"] = true })
-		ask := sea("a calm sea")
-		ask.Image = []byte("a picture")
-		id := b.ask(ctx, ask).ID
-		again, receipt, err := b.leader().Create(ctx, ask)
+func TestCreate_RemovesImagesOfRefusedRequests(t *testing.T) {
+	runServiceWith(t, func(h *harness) { h.machineConfig.Limits = map[string]video.Limits{"": {Live: 1}} }, func(ctx context.Context, h *harness) {
+		h.locked(func() { h.hangs["run a calm sea"] = true })
+		sub := submission("a calm sea")
+		sub.Image = []byte("a picture")
+		id := h.create(ctx, sub).ID
+		again, receipt, err := h.leader().Create(ctx, sub)
 		if err != nil || again.ID != id || !receipt.Replayed {
 			t.Errorf("asked again: %s, %+v, %v", again.ID, receipt, err)
 		}
-		other := ask
+		other := sub
 		other.Request.Prompt = "a storm"
-		if _, _, err := b.leader().Create(ctx, other); !errors.Is(err, video.ErrKeyTaken) {
+		if _, _, err := h.leader().Create(ctx, other); !errors.Is(err, video.ErrKeyTaken) {
 			t.Errorf("another one under its key: %v", err)
 		}
 		other.Key = "another"
 		var limit *video.LimitError
-		if _, _, err := b.leader().Create(ctx, other); !errors.As(err, &limit) {
+		if _, _, err := h.leader().Create(ctx, other); !errors.As(err, &limit) {
 			t.Errorf("one too many: %v", err)
 		}
-		all, err := b.blobs.Keys(ctx, "inputs/")
-		if v, _ := b.leader().Video(ctx, id); err != nil || len(all) != 1 || all[0] != v.Request.Image.Key {
+		all, err := h.blobs.Keys(ctx, "inputs/")
+		if v, _ := h.leader().Video(ctx, id); err != nil || len(all) != 1 || all[0] != v.Request.Image.Key {
 			t.Errorf("stored are %q, %v; the video has %+v", all, err, v.Request.Image)
 		}
 	})
 }
 
-func TestAnArchivedVideoIsFoundUnderItsKey(t *testing.T) {
-	inBubbleWith(t, func(b *bench) { b.desk.MaxEnded = 1 }, func(ctx context.Context, b *bench) {
-		first := b.becomes(ctx, b.ask(ctx, sea("a calm sea")).ID, video.Succeeded)
-		b.becomes(ctx, b.ask(ctx, sea("a storm")).ID, video.Succeeded)
-		b.until("the first is archived", func() bool { return !b.written(video.Key(first.ID)) })
-		if v, err := b.leader().Video(ctx, first.ID); err != nil || v.State != video.Succeeded {
+func TestArchive_FindsVideoByIdempotencyKey(t *testing.T) {
+	runServiceWith(t, func(h *harness) { h.machineConfig.MaxEnded = 1 }, func(ctx context.Context, h *harness) {
+		first := h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, video.Succeeded)
+		h.awaitState(ctx, h.create(ctx, submission("a storm")).ID, video.Succeeded)
+		h.until("the first is archived", func() bool { return !h.written(video.Key(first.ID)) })
+		if v, err := h.leader().Video(ctx, first.ID); err != nil || v.State != video.Succeeded {
 			t.Errorf("it is %s, %v", v.State, err)
 		}
 		for tenant, want := range map[string]error{first.Tenant: nil, "": nil, "another": video.ErrNotFound} {
-			page, err := b.leader().List(ctx, video.Selection{Tenant: tenant, After: first.ID, Oldest: true, Limit: 10})
+			page, err := h.leader().List(ctx, video.Selection{Tenant: tenant, After: first.ID, Oldest: true, Limit: 10})
 			if !errors.Is(err, want) || want == nil && len(page.Videos) != 1 {
 				t.Errorf("after it %q is listed %d videos, %v", tenant, len(page.Videos), err)
 			}
 		}
-		if v, receipt, err := b.leader().Create(ctx, sea("a calm sea")); err != nil || !receipt.Replayed || v.ID != first.ID {
+		if v, receipt, err := h.leader().Create(ctx, submission("a calm sea")); err != nil || !receipt.Replayed || v.ID != first.ID {
 			t.Errorf("asked for again: %s, %+v, %v", v.ID, receipt, err)
 		}
-		other := sea("a calm sea")
+		other := submission("a calm sea")
 		other.Request.Prompt = "another sea"
-		if _, _, err := b.leader().Create(ctx, other); !errors.Is(err, video.ErrKeyTaken) {
+		if _, _, err := h.leader().Create(ctx, other); !errors.Is(err, video.ErrKeyTaken) {
 			t.Errorf("another one under its key: %v", err)
 		}
-		b.set(func() { b.hangs["find"] = true })
-		began := time.Now()
-		if _, _, err := b.leader().Create(ctx, sea("a new sea")); !errors.Is(err, gang.ErrNotNow) || time.Since(began) > findWithin {
-			t.Errorf("while the archive hangs, after %s: %v", time.Since(began), err)
+		h.locked(func() { h.hangs["find"] = true })
+		start := time.Now()
+		if _, _, err := h.leader().Create(ctx, submission("a new sea")); !errors.Is(err, gang.ErrNotNow) || time.Since(start) > storeTimeout {
+			t.Errorf("while the archive hangs, after %s: %v", time.Since(start), err)
 		}
-		b.set(func() { b.hangs["find"] = false })
-		if err := b.leader().Delete(ctx, first.ID); err != nil || b.kept(first.ID) {
-			t.Errorf("deleted: %v, it is in the archive: %t", err, b.kept(first.ID))
+		h.locked(func() { h.hangs["find"] = false })
+		if err := h.leader().Delete(ctx, first.ID); err != nil || h.isArchived(first.ID) {
+			t.Errorf("deleted: %v, it is in the archive: %t", err, h.isArchived(first.ID))
 		}
 	})
 }
 
-func TestADeletedVideoLeavesNothing(t *testing.T) {
+func TestDelete_RemovesFilesAndArchivedCopy(t *testing.T) {
 	for _, archived := range []bool{false, true} {
-		inBubble(t, func(ctx context.Context, b *bench) {
-			ask := sea("a calm sea")
-			ask.Image = []byte("a picture")
-			v := b.becomes(ctx, b.ask(ctx, ask).ID, video.Succeeded)
-			b.set(func() {
+		runService(t, func(ctx context.Context, h *harness) {
+			sub := submission("a calm sea")
+			sub.Image = []byte("a picture")
+			v := h.awaitState(ctx, h.create(ctx, sub).ID, video.Succeeded)
+			h.locked(func() {
 				if archived { // and still in Consul, as after a crash between the two writes
-					b.archive[v.ID] = v.Record
+					h.archive[v.ID] = v.Record
 				}
-				b.fails["find"] = 2
+				h.fails["find"] = 2
 			})
-			if err := b.leader().Delete(ctx, v.ID); err != nil {
+			if err := h.leader().Delete(ctx, v.ID); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := b.leader().Video(ctx, v.ID); !errors.Is(err, video.ErrNotFound) {
+			if _, err := h.leader().Video(ctx, v.ID); !errors.Is(err, video.ErrNotFound) {
 				t.Errorf("while its files are removed it is found: %v", err)
 			}
-			b.until("all is removed", func() bool { return len(b.stored(v.ID)) == 0 && !b.kept(v.ID) })
-			if err := b.leader().Delete(ctx, v.ID); !errors.Is(err, video.ErrNotFound) {
+			h.until("all is removed", func() bool { return len(h.stored(v.ID)) == 0 && !h.isArchived(v.ID) })
+			if err := h.leader().Delete(ctx, v.ID); !errors.Is(err, video.ErrNotFound) {
 				t.Errorf("deleted again: %v", err)
 			}
 		})
 	}
 }
 
-func TestALatePublicationOfADeletedVideoStaysOut(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		b.set(func() { b.hangs["run a calm sea"] = true })
-		id := b.ask(ctx, sea("a calm sea")).ID
-		b.becomes(ctx, id, video.Running)
-		if err := b.leader().Delete(ctx, id); err != nil {
+func TestDelete_BlocksLatePublication(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		h.locked(func() { h.hangs["run a calm sea"] = true })
+		id := h.create(ctx, submission("a calm sea")).ID
+		h.awaitState(ctx, id, video.Running)
+		if err := h.leader().Delete(ctx, id); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := b.leader().Video(ctx, id); err == nil || err.Error() != "look up video "+string(id)+": "+video.ErrNotFound.Error() {
+		if _, err := h.leader().Video(ctx, id); err == nil || err.Error() != "look up video "+string(id)+": "+video.ErrNotFound.Error() {
 			t.Errorf("asked for, it is not as if it never was: %v", err)
 		}
-		b.until("something keeps others out", func() bool {
-			return b.blobs.ReadManifest(ctx, video.ManifestKey(id), new(video.Manifest)) == nil
+		h.until("something keeps others out", func() bool {
+			return h.blobs.ReadManifest(ctx, video.ManifestKey(id), new(video.Manifest)) == nil
 		})
 		late := video.Publish{ID: id, Files: video.Files{Video: gang.Artifact{Key: "late"}}}
-		if err := b.leader().publish(ctx, gang.Fence{Epoch: 1, Index: 1}, late); !errors.Is(err, blob.ErrAlreadyPublished) {
+		if err := h.leader().publish(ctx, gang.Fence{Epoch: 1, Index: 1}, late); !errors.Is(err, blob.ErrAlreadyPublished) {
 			t.Errorf("published late: %v", err)
 		}
 		time.Sleep(25 * time.Hour) // virtual
-		b.until("the key is free", func() bool {
-			return errors.Is(b.blobs.ReadManifest(ctx, video.ManifestKey(id), new(video.Manifest)), blob.ErrNotFound) && !b.written(video.Key(id))
+		h.until("the key is free", func() bool {
+			return errors.Is(h.blobs.ReadManifest(ctx, video.ManifestKey(id), new(video.Manifest)), blob.ErrNotFound) && !h.written(video.Key(id))
 		})
 	})
 }
 
-func TestAPublicationOfAnEarlierLeaderStands(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		s := b.leader()
+func TestPublish_KeepsManifestOfEarlierLeader(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		s := h.leader()
 		id := video.NewID("secret", "a", "a sea")
 		files := video.Files{Video: gang.Artifact{Key: "one"}}
 		first := gang.Fence{Epoch: 1, Index: 1}
@@ -224,7 +224,7 @@ func TestAPublicationOfAnEarlierLeaderStands(t *testing.T) {
 			}
 		}
 		var m video.Manifest
-		if err := b.blobs.ReadManifest(ctx, video.ManifestKey(id), &m); err != nil || m.Fence != first {
+		if err := h.blobs.ReadManifest(ctx, video.ManifestKey(id), &m); err != nil || m.Fence != first {
 			t.Errorf("it is of term %v, %v", m.Fence, err)
 		}
 		if err := s.publish(ctx, second, video.Publish{ID: id, Files: video.Files{Video: gang.Artifact{Key: "two"}}}); !errors.Is(err, blob.ErrAlreadyPublished) {

@@ -31,8 +31,8 @@ func onS3(t *testing.T) (*Studio, video.Publish) {
 }
 
 func TestAVideoIsPublishedOnceOnS3(t *testing.T) {
-	s, made := onS3(t)
-	other := made
+	s, publication := onS3(t)
+	other := publication
 	other.Files.Video.SHA256 = strings.Repeat("0", 64)
 	for _, c := range []struct {
 		who   string
@@ -40,17 +40,17 @@ func TestAVideoIsPublishedOnceOnS3(t *testing.T) {
 		what  video.Publish
 		want  error
 	}{
-		{"a leader that does not hear that it did", 1, made, nil},
-		{"the next leader", 2, made, nil},
+		{"a leader that does not hear that it did", 1, publication, nil},
+		{"the next leader", 2, publication, nil},
 		{"one that has another file", 2, other, blob.ErrAlreadyPublished},
 	} {
 		if err := s.publish(t.Context(), gang.Fence{Epoch: c.epoch}, c.what); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", c.who, err)
 		}
 	}
-	var stands video.Manifest
-	if err := s.cfg.Blobs.ReadManifest(t.Context(), video.ManifestKey(made.ID), &stands); err != nil || stands.Fence.Epoch != 1 {
-		t.Errorf("there stands %+v, %v", stands, err)
+	var manifest video.Manifest
+	if err := s.cfg.Blobs.ReadManifest(t.Context(), video.ManifestKey(publication.ID), &manifest); err != nil || manifest.Fence.Epoch != 1 {
+		t.Errorf("there stands %+v, %v", manifest, err)
 	}
 }
 
@@ -65,28 +65,28 @@ func TestAVideoDeletedFromS3StaysDeleted(t *testing.T) {
 		{"once it was archived", true, true, blob.ErrAlreadyPublished},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s, made := onS3(t)
-			publish := func() error { return s.publish(t.Context(), gang.Fence{Epoch: 1}, made) }
+			s, publication := onS3(t)
+			publish := func() error { return s.publish(t.Context(), gang.Fence{Epoch: 1}, publication) }
 			if c.published {
 				if err := publish(); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if c.archived {
-				if err := s.cfg.Archive.Keep(t.Context(), video.Record{ID: made.ID}); err != nil {
+				if err := s.cfg.Archive.Keep(t.Context(), video.Record{ID: publication.ID}); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if err := s.erase(t.Context(), made.ID); err != nil {
+			if err := s.erase(t.Context(), publication.ID); err != nil {
 				t.Fatal(err)
 			}
 			if err := publish(); !errors.Is(err, c.late) {
 				t.Errorf("a late publication was told %v", err)
 			}
-			if left, err := s.cfg.Blobs.Keys(t.Context(), gang.ResultPrefix(made.ID.GangID())); len(left) > 0 || err != nil {
+			if left, err := s.cfg.Blobs.Keys(t.Context(), gang.ResultPrefix(publication.ID.GangID())); len(left) > 0 || err != nil {
 				t.Errorf("of its files are left %v, %v", left, err)
 			}
-			if _, err := s.cfg.Archive.Find(t.Context(), made.ID); !errors.Is(err, video.ErrNotFound) {
+			if _, err := s.cfg.Archive.Find(t.Context(), publication.ID); !errors.Is(err, video.ErrNotFound) {
 				t.Errorf("the archive has it: %v", err)
 			}
 		})

@@ -14,64 +14,64 @@ import (
 )
 
 func TestList_FiltersTheArchiveByStatusInFullPages(t *testing.T) {
-	inBubbleWith(t, func(b *bench) {
-		b.desk.MaxEnded = 2
-		b.indexed = &archive.Videos{Store: b.blobs}
-	}, func(ctx context.Context, b *bench) {
+	runServiceWith(t, func(h *harness) {
+		h.machineConfig.MaxEnded = 2
+		h.indexed = &archive.Videos{Store: h.blobs}
+	}, func(ctx context.Context, h *harness) {
 		var ids []video.ID
 		for _, prompt := range strings.Fields("a forbidden1 forbidden2 forbidden3 b forbidden4 c d forbidden5") {
 			end := video.Succeeded
 			if strings.HasPrefix(prompt, "forbidden") {
 				end = video.Rejected
 			}
-			ids = append(ids, b.becomes(ctx, b.ask(ctx, sea(prompt)).ID, end).ID)
+			ids = append(ids, h.awaitState(ctx, h.create(ctx, submission(prompt)).ID, end).ID)
 		}
-		b.until("seven are archived", func() bool {
-			return !slices.ContainsFunc(ids[:7], func(id video.ID) bool { return b.written(video.Key(id)) })
+		h.until("seven are archived", func() bool {
+			return !slices.ContainsFunc(ids[:7], func(id video.ID) bool { return h.written(video.Key(id)) })
 		})
 		for want, prompts := range map[video.Selection]string{
 			{Status: video.StatusCompleted}: "dcba", {Status: video.StatusCompleted, Oldest: true, Tenant: "a"}: "abcd",
 			{Status: video.StatusFailed}: "54321", {Status: video.StatusFailed, Oldest: true}: "12345",
 			{Status: video.StatusFailed, Tenant: "b"}: "", {Status: video.StatusInProgress}: "",
 		} {
-			if got := strings.ReplaceAll(b.prompts(ctx, want, func(video.ID) {}), "forbidden", ""); got != prompts {
-				b.t.Errorf("%+v: got %q, want %q", want, got, prompts)
+			if got := strings.ReplaceAll(h.prompts(ctx, want, func(video.ID) {}), "forbidden", ""); got != prompts {
+				h.t.Errorf("%+v: got %q, want %q", want, got, prompts)
 			}
 		}
 	})
 }
 
-type redirectingMailer struct{}
+type redirectingSender struct{}
 
-func (redirectingMailer) Send(context.Context, video.Send) video.SendResult {
+func (redirectingSender) Send(context.Context, video.Send) video.SendResult {
 	return video.SendResult{Status: 308}
 }
 
-func TestMail_ShowsURLsWithoutTheirQuery(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		b.leader().cfg.Mailer = redirectingMailer{}
-		if err := b.leader().Register(ctx, video.Endpoint{ID: "wh_1", Tenant: "a", URL: "https://a.example/all?key=secret", Secrets: []string{"s"}}); err != nil {
-			b.t.Fatal(err)
+func TestWebhooks_ShowsURLsWithoutTheirQuery(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		h.leader().cfg.Mailer = redirectingSender{}
+		if err := h.leader().Register(ctx, video.Endpoint{ID: "wh_1", Tenant: "a", URL: "https://a.example/all?key=secret", Secrets: []string{"s"}}); err != nil {
+			h.t.Fatal(err)
 		}
-		ask := sea("calm")
-		ask.Request.Webhook = "https://a.example/once?key=secret"
-		b.becomes(ctx, b.ask(ctx, ask).ID, video.Succeeded)
-		mail, err := b.leader().Mail(ctx, "a")
+		sub := submission("calm")
+		sub.Request.Webhook = "https://a.example/once?key=secret"
+		h.awaitState(ctx, h.create(ctx, sub).ID, video.Succeeded)
+		mail, err := h.leader().Mail(ctx, "a")
 		var urls []string
 		for _, d := range mail.Deliveries {
 			urls = append(urls, d.URL)
 		}
 		if err != nil || !slices.Equal(urls, []string{"https://a.example/once", "https://a.example/all"}) {
-			b.t.Errorf("got %v, %v", urls, err)
+			h.t.Errorf("got %v, %v", urls, err)
 		}
 	})
 }
 
-func TestStudio_LogsTheCauseOfAFailure(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		b.faults = []media.Fault{{Text: "The video has no motion."}}
-		b.leader().cfg.Log.SetLevel(hclog.Info)
-		b.becomes(ctx, b.ask(ctx, sea("calm")).ID, video.Failed)
-		b.until("the cause is logged", func() bool { return b.logged(`code=invalid_output cause="The video has no motion."`) })
+func TestService_LogsTheCauseOfAFailure(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		h.faults = []media.Fault{{Text: "The video has no motion."}}
+		h.leader().cfg.Log.SetLevel(hclog.Info)
+		h.awaitState(ctx, h.create(ctx, submission("calm")).ID, video.Failed)
+		h.until("the cause is logged", func() bool { return h.logged(`code=invalid_output cause="The video has no motion."`) })
 	})
 }

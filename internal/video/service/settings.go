@@ -26,7 +26,7 @@ type ValidationSettings struct {
 // Reconfigure replaces the settings. They apply to every request made after it returns.
 func (s *Studio) Reconfigure(settings Settings) {
 	s.settings.Store(&settings)
-	if t, err := s.leading(); err == nil {
+	if t, err := s.currentTerm(); err == nil {
 		select {
 		case t.requests <- video.Tick{}: // any step picks them up
 		case <-t.ctx.Done():

@@ -19,20 +19,20 @@ import (
 )
 
 const (
-	tickEvery = time.Second
+	tickInterval = time.Second
 	// maxRequests limits the user requests that wait for a response, and maxInputs limits the other queued inputs.
 	maxRequests = 1024
 	maxInputs   = 4096
 	// maxWatchers limits the concurrent watches of videos.
 	maxWatchers = 8192
 	// maxStepInputs limits the inputs that are handled in one step, and so in one commit.
-	maxTogether = 256
+	maxStepInputs = 256
 	// restartDelay is the pause before a restart, after a failure that did not end the term.
-	restart = time.Second
+	restartDelay = time.Second
 	// shutdownTimeout is how long tasks get to return after their term has ended.
-	lastWord = 5 * time.Second
+	shutdownTimeout = 5 * time.Second
 	// expireInterval is how often expired videos are removed from the archive.
-	expireEvery = 10 * time.Minute
+	expireInterval = 10 * time.Minute
 )
 
 // errTermEnded is returned to requests that are pending when a term ends. Their writes may still reach Consul.
@@ -64,11 +64,11 @@ type Config struct {
 // Invariant: only the loop's goroutine touches the state machine, and it commits a step's writes before it performs
 // the step's actions or serves a query. Thus no response or side effect reflects a write that a failover could undo.
 type Studio struct {
-	cfg      Config
-	settings atomic.Pointer[Settings] // supersedes their initial values in cfg
-	watchers *mailbox.Watchers[video.ID]
-	news     *news
-	waits    waits
+	cfg          Config
+	settings     atomic.Pointer[Settings] // supersedes their initial values in cfg
+	watchers     *mailbox.Watchers[video.ID]
+	changedGangs *changeSet
+	waits        waitCache
 
 	sizeChecks *mailbox.Memo[offer, []gang.SizeRefusal]
 
@@ -86,8 +86,8 @@ func New(cfg Config) *Studio {
 		cfg.Metrics = NewMetrics()
 	}
 	s := &Studio{
-		cfg: cfg, watchers: mailbox.NewWatchers[video.ID](maxWatchers), news: newNews(),
-		sizeChecks: mailbox.NewMemo[offer, []gang.SizeRefusal](maxSizeChecks, sizeCheckLasts),
+		cfg: cfg, watchers: mailbox.NewWatchers[video.ID](maxWatchers), changedGangs: newChangeSet(),
+		sizeChecks: mailbox.NewMemo[offer, []gang.SizeRefusal](maxSizeChecks, sizeCheckTTL),
 		admission:  priority.Semaphore{Overcommit: true}, validations: newTracker(cfg.Metrics.validating),
 		decoders: validation.NewDispatcher(validation.Config{Nodes: cfg.Nodes, Blobs: cfg.Blobs, Inspect: cfg.Inspect, Log: cfg.Log, Decodes: cfg.Metrics.decodes}),
 	}
@@ -98,25 +98,25 @@ func New(cfg Config) *Studio {
 // term holds the channels and workers of one run of the loop. A run starts by loading the records, and ends with the
 // loss of leadership or with a failed commit.
 type term struct {
-	ctx      context.Context
-	held     Term
-	inputs   chan video.Input
-	requests chan video.Input
-	queries  chan func(*video.Desk)
-	replies  *mailbox.Replies
-	pool     *pool
-	settings *Settings // the settings last passed to the state machine
+	ctx        context.Context
+	leadership Term
+	inputs     chan video.Input
+	requests   chan video.Input
+	queries    chan func(*video.Desk)
+	replies    *mailbox.Replies
+	pool       *pool
+	settings   *Settings // the settings last passed to the state machine
 	// corrupt holds the keys of records that could not be decoded. Those records stay in Consul.
-	damaged map[string]bool
+	corrupt map[string]bool
 }
 
 // Lead runs the state machine until ctx is done or leadership is lost. A failure in the video service does not end
 // the term: the scheduler keeps running, and the service restarts from the stored records.
-func (s *Studio) Lead(ctx context.Context, held Term) {
+func (s *Studio) Lead(ctx context.Context, leadership Term) {
 	for ctx.Err() == nil {
-		err := s.run(ctx, held)
+		err := s.run(ctx, leadership)
 		select {
-		case <-held.Lost():
+		case <-leadership.Lost():
 			return
 		case <-ctx.Done():
 			return
@@ -124,62 +124,62 @@ func (s *Studio) Lead(ctx context.Context, held Term) {
 			s.cfg.Log.Error("restarting the video service", "error", err)
 		}
 		select {
-		case <-time.After(restart):
-		case <-held.Lost():
+		case <-time.After(restartDelay):
+		case <-leadership.Lost():
 			return
 		case <-ctx.Done():
 		}
 	}
 }
 
-func (s *Studio) run(parent context.Context, held Term) error {
-	ctx, end := context.WithCancel(parent)
-	defer end()
-	found, damaged, err := s.load(ctx)
+func (s *Studio) run(parent context.Context, leadership Term) error {
+	ctx, cancel := context.WithCancel(parent)
+	defer cancel()
+	snapshot, corrupt, err := s.load(ctx)
 	if err != nil {
 		return err
 	}
 	t := &term{
-		ctx: ctx, held: held, inputs: make(chan video.Input, maxInputs), requests: make(chan video.Input),
-		queries: make(chan func(*video.Desk)), replies: mailbox.NewReplies(maxRequests), pool: newPool(ctx), damaged: damaged,
+		ctx: ctx, leadership: leadership, inputs: make(chan video.Input, maxInputs), requests: make(chan video.Input),
+		queries: make(chan func(*video.Desk)), replies: mailbox.NewReplies(maxRequests), pool: newPool(ctx), corrupt: corrupt,
 	}
 	t.settings = s.settings.Load()
-	desk := video.NewDesk(t.settings.Desk, time.Now(), found)
+	machine := video.NewDesk(t.settings.Desk, time.Now(), snapshot)
 	// A restart within the term may follow a commit whose outcome was unknown.
-	if err := s.cfg.Endings.Subscribe(ctx, video.Subscribers(found.Endpoints)); err != nil {
+	if err := s.cfg.Endings.Subscribe(ctx, video.Subscribers(snapshot.Endpoints)); err != nil {
 		return err
 	}
-	for _, id := range desk.Live() {
-		s.news.add(id)
+	for _, id := range machine.Live() {
+		s.changedGangs.add(id)
 	}
-	var followers sync.WaitGroup
-	followers.Go(func() { s.announce(t) })
+	var background sync.WaitGroup
+	background.Go(func() { s.announce(t) })
 	if !s.cfg.WebhooksOnly {
-		s.cfg.Log.Info("video service started", "videos", len(found.Videos))
-		followers.Go(func() { s.follow(t) })
-		followers.Go(func() { s.expire(t) })
-		followers.Go(func() { s.surveyWatched(t) })
+		s.cfg.Log.Info("video service started", "videos", len(snapshot.Videos))
+		background.Go(func() { s.watchGangs(t) })
+		background.Go(func() { s.expireArchive(t) })
+		background.Go(func() { s.refreshWatchedWaits(t) })
 	}
-	s.set(t)
+	s.setTerm(t)
 	defer func() {
-		s.set(nil)
-		end()
+		s.setTerm(nil)
+		cancel()
 		t.replies.Abandon(errTermEnded)
-		followers.Wait()
-		if !t.pool.wait(lastWord) {
-			s.cfg.Log.Warn("abandoning a video task that did not stop", "waited", lastWord)
+		background.Wait()
+		if !t.pool.wait(shutdownTimeout) {
+			s.cfg.Log.Warn("abandoning a video task that did not stop", "waited", shutdownTimeout)
 		}
 	}()
-	return s.turn(t, desk)
+	return s.loop(t, machine)
 }
 
-func (s *Studio) set(t *term) {
+func (s *Studio) setTerm(t *term) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.term = t
 }
 
-func (s *Studio) leading() (*term, error) {
+func (s *Studio) currentTerm() (*term, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.term == nil {
@@ -189,24 +189,24 @@ func (s *Studio) leading() (*term, error) {
 }
 
 // loop feeds inputs, queries and ticks to the state machine. Inputs that arrive during a commit form the next step.
-func (s *Studio) turn(t *term, desk *video.Desk) error {
-	tick := time.NewTicker(tickEvery)
+func (s *Studio) loop(t *term, machine *video.Desk) error {
+	tick := time.NewTicker(tickInterval)
 	defer tick.Stop()
-	if err := s.step(t, desk, video.Tick{}); err != nil {
+	if err := s.step(t, machine, video.Tick{}); err != nil {
 		return err
 	}
 	for {
 		var err error
 		select {
 		case in := <-t.inputs:
-			err = s.step(t, desk, t.waiting(in)...)
+			err = s.step(t, machine, t.gatherInputs(in)...)
 		case in := <-t.requests:
-			err = s.step(t, desk, t.waiting(in)...)
+			err = s.step(t, machine, t.gatherInputs(in)...)
 		case read := <-t.queries:
-			read(desk)
+			read(machine)
 		case <-tick.C:
-			err = s.step(t, desk, video.Tick{})
-		case <-t.held.Lost():
+			err = s.step(t, machine, video.Tick{})
+		case <-t.leadership.Lost():
 			return errors.New("the leadership term ended")
 		case <-t.ctx.Done():
 			return t.ctx.Err()
@@ -217,26 +217,26 @@ func (s *Studio) turn(t *term, desk *video.Desk) error {
 	}
 }
 
-func (t *term) waiting(first video.Input) []video.Input {
-	return mailbox.Gather(first, maxTogether, t.inputs, t.requests)
+func (t *term) gatherInputs(first video.Input) []video.Input {
+	return mailbox.Gather(first, maxStepInputs, t.inputs, t.requests)
 }
 
 // step runs one step of the state machine, commits its writes, and then performs its actions. If there are no writes,
 // it still verifies leadership before actions that publish or remove data, which a deposed leader must not do.
-func (s *Studio) step(t *term, desk *video.Desk, inputs ...video.Input) error {
-	out := desk.Step(time.Now(), t.withSettings(s.settings.Load(), inputs)...)
-	if len(out.Batches) > 0 || needsLock(out.Actions) {
-		if _, err := t.held.Commit(t.ctx, out.Batches); err != nil {
+func (s *Studio) step(t *term, machine *video.Desk, inputs ...video.Input) error {
+	out := machine.Step(time.Now(), t.withSettings(s.settings.Load(), inputs)...)
+	if len(out.Batches) > 0 || needsLeadershipCheck(out.Actions) {
+		if _, err := t.leadership.Commit(t.ctx, out.Batches); err != nil {
 			return fmt.Errorf("write %d changes of videos: %w", len(out.Batches), err)
 		}
 	}
 	for _, a := range out.Actions {
-		s.do(t, a)
+		s.perform(t, a)
 	}
 	return nil
 }
 
-func needsLock(actions []video.Action) bool {
+func needsLeadershipCheck(actions []video.Action) bool {
 	for _, a := range actions {
 		switch a.(type) {
 		case video.Publish, video.Erase, video.Forget, video.Archive:
@@ -247,7 +247,7 @@ func needsLock(actions []video.Action) bool {
 }
 
 // send passes an input to the loop. It blocks while the input queue is full.
-func (t *term) tell(in video.Input) {
+func (t *term) send(in video.Input) {
 	select {
 	case t.inputs <- in:
 	case <-t.ctx.Done():
@@ -255,19 +255,19 @@ func (t *term) tell(in video.Input) {
 }
 
 // expireArchive periodically removes videos whose retention has ended from the archive, until the term ends.
-func (s *Studio) expire(t *term) {
-	keep := s.cfg.Desk.Keep
-	for more := false; keep > 0 && t.ctx.Err() == nil; {
+func (s *Studio) expireArchive(t *term) {
+	retention := s.cfg.Desk.Keep
+	for more := false; retention > 0 && t.ctx.Err() == nil; {
 		if !more {
 			select {
-			case <-time.After(expireEvery):
+			case <-time.After(expireInterval):
 			case <-t.ctx.Done():
 				return
 			}
 		}
-		_, err := t.held.Commit(t.ctx, nil) // a deposed leader must not remove anything
+		_, err := t.leadership.Commit(t.ctx, nil) // a deposed leader must not remove anything
 		if err == nil {
-			more, err = s.cfg.Archive.Expire(t.ctx, time.Now().Add(-keep))
+			more, err = s.cfg.Archive.Expire(t.ctx, time.Now().Add(-retention))
 		}
 		if err != nil && t.ctx.Err() == nil {
 			more = false
@@ -277,40 +277,40 @@ func (s *Studio) expire(t *term) {
 }
 
 // load reads all records from Consul. Corrupt records are logged, skipped and left in place.
-func (s *Studio) load(ctx context.Context) (found video.Found, damaged map[string]bool, err error) {
-	damaged = make(map[string]bool)
+func (s *Studio) load(ctx context.Context) (snapshot video.Found, corrupt map[string]bool, err error) {
+	corrupt = make(map[string]bool)
 	for _, kind := range []struct {
 		prefix   string
 		ofVideos bool
 		add      func(KV) error
 	}{
-		{video.Prefix, true, adder(&found.Videos, video.Decode)},
-		{video.UsagePrefix, true, adder(&found.Usage, video.DecodeUsage)},
-		{video.EndpointPrefix, false, adder(&found.Endpoints, video.DecodeEndpoint)},
-		{video.DeliveryPrefix, false, adder(&found.Deliveries, video.DecodeDelivery)},
+		{video.Prefix, true, decodeInto(&snapshot.Videos, video.Decode)},
+		{video.UsagePrefix, true, decodeInto(&snapshot.Usage, video.DecodeUsage)},
+		{video.EndpointPrefix, false, decodeInto(&snapshot.Endpoints, video.DecodeEndpoint)},
+		{video.DeliveryPrefix, false, decodeInto(&snapshot.Deliveries, video.DecodeDelivery)},
 	} {
 		if kind.ofVideos && s.cfg.WebhooksOnly {
 			continue // leave any videos from an earlier configuration untouched
 		}
 		records, err := s.cfg.Records.Load(ctx, kind.prefix)
 		if err != nil {
-			return found, nil, fmt.Errorf("read %s: %w", kind.prefix, err)
+			return snapshot, nil, fmt.Errorf("read %s: %w", kind.prefix, err)
 		}
 		for _, kv := range records {
 			err := kind.add(kv)
 			if errors.Is(err, gang.ErrLaterSchema) {
-				return found, nil, err
+				return snapshot, nil, err
 			}
 			if err != nil {
-				damaged[kv.Key] = true
+				corrupt[kv.Key] = true
 				s.cfg.Log.Error("skipping a corrupt record", "key", kv.Key, "error", err)
 			}
 		}
 	}
-	return found, damaged, nil
+	return snapshot, corrupt, nil
 }
 
-func adder[T any](to *[]*T, decode func(string, []byte) (*T, error)) func(KV) error {
+func decodeInto[T any](to *[]*T, decode func(string, []byte) (*T, error)) func(KV) error {
 	return func(kv KV) error {
 		r, err := decode(kv.Key, kv.Value)
 		if err == nil {

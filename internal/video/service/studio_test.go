@@ -14,51 +14,51 @@ import (
 	"github.com/gangd/gangd/internal/video/validation"
 )
 
-func TestAVideoIsMade(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		ask := sea("a calm sea")
-		ask.Image = []byte("a picture")
-		id := b.ask(ctx, ask).ID
-		v := b.becomes(ctx, id, video.Succeeded)
-		b.sees("its user hears of it", func() bool { return len(b.heard) > 0 })
-		b.mu.Lock()
-		defer b.mu.Unlock()
+func TestService_RendersAndPublishesAVideo(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		sub := submission("a calm sea")
+		sub.Image = []byte("a picture")
+		id := h.create(ctx, sub).ID
+		v := h.awaitState(ctx, id, video.Succeeded)
+		h.untilLocked("its user hears of it", func() bool { return len(h.delivered) > 0 })
+		h.mu.Lock()
+		defer h.mu.Unlock()
 		want := []string{"moderate a calm sea", "submit a calm sea", "examine a calm sea", "moderate frames of a", "send to https://a.example"}
-		if got := slices.DeleteFunc(b.calls, func(c string) bool { return !slices.Contains(want, c) }); !slices.Equal(got, want) {
+		if got := slices.DeleteFunc(h.calls, func(c string) bool { return !slices.Contains(want, c) }); !slices.Equal(got, want) {
 			t.Errorf("what happens: %q, want %q", got, want)
 		}
-		if b.heard[0] != video.EventCompleted+" "+string(id) {
-			t.Errorf("its user hears of %q", b.heard)
+		if h.delivered[0] != video.EventCompleted+" "+string(id) {
+			t.Errorf("its user hears of %q", h.delivered)
 		}
 		var m video.Manifest
-		if err := b.blobs.ReadManifest(ctx, video.ManifestKey(id), &m); err != nil || m.Files == nil || m.Files.Video != v.Files.Video || m.Files.Thumbnail == nil || m.Files.Spritesheet == nil {
+		if err := h.blobs.ReadManifest(ctx, video.ManifestKey(id), &m); err != nil || m.Files == nil || m.Files.Video != v.Files.Video || m.Files.Thumbnail == nil || m.Files.Spritesheet == nil {
 			t.Errorf("published is %+v, %v", m, err)
 		}
-		if got := b.stored(id); len(got) != 4 {
+		if got := h.stored(id); len(got) != 4 {
 			t.Errorf("stored are %q", got)
 		}
 	})
 }
 
 // The next leader continues, whether or not the previous leader's last commit took effect.
-func TestAVideoIsMadeOnceWhereverATermEnds(t *testing.T) {
+func TestService_RendersOnceDespiteFailoverAtAnyCommit(t *testing.T) {
 	for at := 1; ; at++ {
 		ended := true
 		for _, after := range []bool{false, true} {
-			inBubbleWith(t, func(b *bench) {
-				b.endAt = at
-				b.after = after
-			}, func(ctx context.Context, b *bench) {
-				id := b.ask(ctx, sea("a calm sea")).ID
-				b.becomes(ctx, id, video.Succeeded)
-				b.sees("its user hears of it", func() bool { return len(b.heard) > 0 })
+			runServiceWith(t, func(h *harness) {
+				h.loseAtCommit = at
+				h.loseAfterWrite = after
+			}, func(ctx context.Context, h *harness) {
+				id := h.create(ctx, submission("a calm sea")).ID
+				h.awaitState(ctx, id, video.Succeeded)
+				h.untilLocked("its user hears of it", func() bool { return len(h.delivered) > 0 })
 				time.Sleep(10 * time.Second) // virtual time, for the remaining commits
-				ended = ended && b.leads() > 1
-				if n := b.called("submit a calm sea"); n != 1 {
+				ended = ended && h.termCount() > 1
+				if n := h.called("submit a calm sea"); n != 1 {
 					t.Errorf("when commit %d is the last of a term, written: %t, %d gangs are submitted", at, after, n)
 				}
 				var m video.Manifest
-				if err := b.blobs.ReadManifest(ctx, video.ManifestKey(id), &m); err != nil || m.Files == nil {
+				if err := h.blobs.ReadManifest(ctx, video.ManifestKey(id), &m); err != nil || m.Files == nil {
 					t.Errorf("published is %+v, %v", m, err)
 				}
 			})
@@ -72,96 +72,96 @@ func TestAVideoIsMadeOnceWhereverATermEnds(t *testing.T) {
 	}
 }
 
-func TestACommitThatFailsHasTheDeskBeginAnew(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		first := b.ask(ctx, sea("a calm sea")).ID
-		b.set(func() { b.refuse = video.Key(video.NewID("secret", "a", "a storm")) })
-		if _, _, err := b.leader().Create(ctx, sea("a storm")); !errors.Is(err, gang.ErrOutcomeUnknown) {
+func TestService_RestartsAfterFailedCommit(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		first := h.create(ctx, submission("a calm sea")).ID
+		h.locked(func() { h.failKey = video.Key(video.NewID("secret", "a", "a storm")) })
+		if _, _, err := h.leader().Create(ctx, submission("a storm")); !errors.Is(err, gang.ErrOutcomeUnknown) {
 			t.Errorf("who waits for that commit is told %v", err)
 		}
-		second := b.ask(ctx, sea("a storm")).ID
-		b.becomes(ctx, first, video.Succeeded)
-		b.becomes(ctx, second, video.Succeeded)
-		if b.leads() != 1 || isClosed(b.held.lost) {
+		second := h.create(ctx, submission("a storm")).ID
+		h.awaitState(ctx, first, video.Succeeded)
+		h.awaitState(ctx, second, video.Succeeded)
+		if h.termCount() != 1 || isClosed(h.term.lost) {
 			t.Error("the scheduler's term has ended")
 		}
-		if !b.logged("restarting") {
+		if !h.logged("restarting") {
 			t.Error("nobody is told")
 		}
 	})
 }
 
-func TestTheEndOfATermIsNoFault(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		b.ask(ctx, sea("a calm sea"))
-		b.set(func() { close(b.held.lost) })
-		b.until("another agent leads", func() bool { return b.leads() == 2 })
-		if b.logged("anew") {
+func TestService_LossOfLeadershipIsNotAnError(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		h.create(ctx, submission("a calm sea"))
+		h.locked(func() { close(h.term.lost) })
+		h.until("another agent leads", func() bool { return h.termCount() == 2 })
+		if h.logged("anew") {
 			t.Error("the desk is said to begin anew")
 		}
 	})
 }
 
 // An agent that was paused for a while does not know yet that it has been deposed.
-func TestWhoWasDeposedRemovesNothing(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		id := b.becomes(ctx, b.ask(ctx, sea("a calm sea")).ID, video.Succeeded).ID
-		b.set(func() { b.fails["find"] = 1 })
-		if err := b.leader().Delete(ctx, id); err != nil {
+func TestService_DeposedLeaderRemovesNothing(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		id := h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, video.Succeeded).ID
+		h.locked(func() { h.fails["find"] = 1 })
+		if err := h.leader().Delete(ctx, id); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		before := b.called("find")
-		b.set(func() { b.held = nil })
+		before := h.called("find")
+		h.locked(func() { h.term = nil })
 		time.Sleep(time.Minute) // virtual time, long enough for a retry
 		synctest.Wait()
-		if b.called("find") != before || len(b.stored(id)) == 0 {
+		if h.called("find") != before || len(h.stored(id)) == 0 {
 			t.Errorf("it goes on to remove %s", id)
 		}
 	})
 }
 
-func TestOldVideosLeaveTheArchiveWhileSomebodyLeads(t *testing.T) {
-	inBubbleWith(t, func(b *bench) {
-		b.desk.Keep = 24 * time.Hour
-		b.old = 3
-	}, func(ctx context.Context, b *bench) {
-		time.Sleep(expireEvery) // virtual
+func TestArchive_LeaderExpiresOldVideos(t *testing.T) {
+	runServiceWith(t, func(h *harness) {
+		h.machineConfig.Keep = 24 * time.Hour
+		h.expireBatches = 3
+	}, func(ctx context.Context, h *harness) {
+		time.Sleep(expireInterval) // virtual
 		synctest.Wait()
-		if n := b.called("expire"); n != 3 {
+		if n := h.called("expire"); n != 3 {
 			t.Errorf("the archive is looked through %d times, until nothing is left after 3", n)
 		}
-		b.set(func() {
-			b.old = 1 << 30
-			b.hangs["expire"] = true
+		h.locked(func() {
+			h.expireBatches = 1 << 30
+			h.hangs["expire"] = true
 		})
-		time.Sleep(expireEvery) // virtual
+		time.Sleep(expireInterval) // virtual
 		synctest.Wait()
-		b.set(func() { close(b.held.lost) })
-		b.until("another agent leads", func() bool { return b.leads() == 2 })
+		h.locked(func() { close(h.term.lost) })
+		h.until("another agent leads", func() bool { return h.termCount() == 2 })
 	})
 }
 
 // A hung call delays only its own video. Other videos proceed, and new ones are accepted.
-func TestWhatHangsHoldsUpItsOwnVideoAlone(t *testing.T) {
+func TestService_HungCallDelaysOnlyItsVideo(t *testing.T) {
 	for _, what := range []string{"moderate a storm", "moderate frames of b", "send to https://b.example", "examine a storm", "submit a storm"} {
 		t.Run(what, func(t *testing.T) {
-			inBubble(t, func(ctx context.Context, b *bench) {
-				b.set(func() { b.hangs[what] = true })
-				stuck := sea("a storm")
+			runService(t, func(ctx context.Context, h *harness) {
+				h.locked(func() { h.hangs[what] = true })
+				stuck := submission("a storm")
 				stuck.Tenant = "b"
 				stuck.Request.Webhook = "https://b.example"
-				b.ask(ctx, stuck)
-				b.until("it hangs", func() bool { return b.called(what) > 0 })
-				began := time.Now()
+				h.create(ctx, stuck)
+				h.until("it hangs", func() bool { return h.called(what) > 0 })
+				start := time.Now()
 				for i := range 20 {
-					b.becomes(ctx, b.ask(ctx, sea(fmt.Sprint("calm sea ", i))).ID, video.Succeeded)
+					h.awaitState(ctx, h.create(ctx, submission(fmt.Sprint("calm sea ", i))).ID, video.Succeeded)
 				}
-				b.sees("all users hear", func() bool { return len(b.heard) == 20 })
-				if took := time.Since(began); took > 20*3*time.Second { // virtual
+				h.untilLocked("all users hear", func() bool { return len(h.delivered) == 20 })
+				if took := time.Since(start); took > 20*3*time.Second { // virtual
 					t.Errorf("20 videos of a second take %s", took)
 				}
-				if n := b.called(what); n > 2 {
+				if n := h.called(what); n > 2 {
 					t.Errorf("it is asked %d times meanwhile", n)
 				}
 			})
@@ -170,71 +170,71 @@ func TestWhatHangsHoldsUpItsOwnVideoAlone(t *testing.T) {
 }
 
 // Frames that wait for moderation do not occupy a decoder slot.
-func TestAsManyVideosAsAreDecodedMayWaitForModeration(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		b.set(func() { b.hangs["moderate frames of b"] = true })
+func TestService_HungModerationDoesNotBlockDecoders(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		h.locked(func() { h.hangs["moderate frames of b"] = true })
 		for i := range 2 * validation.AgentSlots {
-			stuck := sea(fmt.Sprint("a storm ", i))
+			stuck := submission(fmt.Sprint("a storm ", i))
 			stuck.Tenant = "b"
-			b.ask(ctx, stuck)
+			h.create(ctx, stuck)
 		}
-		b.until("they hang", func() bool { return b.called("moderate frames of b") == 2*validation.AgentSlots })
-		began := time.Now()
-		b.becomes(ctx, b.ask(ctx, sea("a calm sea")).ID, video.Succeeded)
-		if took := time.Since(began); took > 5*time.Second { // virtual
+		h.until("they hang", func() bool { return h.called("moderate frames of b") == 2*validation.AgentSlots })
+		start := time.Now()
+		h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, video.Succeeded)
+		if took := time.Since(start); took > 5*time.Second { // virtual
 			t.Errorf("another one takes %s", took)
 		}
 	})
 }
 
-func TestACancelReachesTheGangWhileOthersCannotStart(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		b.set(func() { b.hangs["run an endless sea"] = true })
-		id := b.ask(ctx, sea("an endless sea")).ID
-		b.becomes(ctx, id, video.Running)
-		for i := range 2 * workers[starts] {
+func TestCancel_IsNotBlockedByHungSubmissions(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		h.locked(func() { h.hangs["run an endless sea"] = true })
+		id := h.create(ctx, submission("an endless sea")).ID
+		h.awaitState(ctx, id, video.Running)
+		for i := range 2 * workers[submitTask] {
 			prompt := fmt.Sprint("a storm ", i)
-			b.set(func() { b.hangs["submit "+prompt] = true })
-			b.ask(ctx, sea(prompt))
+			h.locked(func() { h.hangs["submit "+prompt] = true })
+			h.create(ctx, submission(prompt))
 		}
-		began := time.Now()
-		if _, _, err := b.leader().Cancel(ctx, id); err != nil {
+		start := time.Now()
+		if _, _, err := h.leader().Cancel(ctx, id); err != nil {
 			t.Fatal(err)
 		}
-		b.becomes(ctx, id, video.Cancelled)
-		if took := time.Since(began); took > time.Second { // virtual
+		h.awaitState(ctx, id, video.Cancelled)
+		if took := time.Since(start); took > time.Second { // virtual
 			t.Errorf("it takes %s", took)
 		}
 	})
 }
 
-func TestNewsOfGangsAreNotLostWhenALookFails(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		seen := b.ask(ctx, sea("a calm sea")).ID
-		archived := b.ask(ctx, sea("a storm")).ID
-		b.becomes(ctx, archived, video.Running)
-		b.set(func() {
-			b.fails["statuses"] = 3
-			b.fails["look for "+string(archived.GangID())] = 3
-			b.left[archived.GangID()] = true
+func TestWatchGangs_RetriesFailedQueries(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		seen := h.create(ctx, submission("a calm sea")).ID
+		archived := h.create(ctx, submission("a storm")).ID
+		h.awaitState(ctx, archived, video.Running)
+		h.locked(func() {
+			h.fails["statuses"] = 3
+			h.fails["look for "+string(archived.GangID())] = 3
+			h.archivedGangs[archived.GangID()] = true
 		})
-		b.becomes(ctx, seen, video.Succeeded)
-		b.becomes(ctx, archived, video.Succeeded)
+		h.awaitState(ctx, seen, video.Succeeded)
+		h.awaitState(ctx, archived, video.Succeeded)
 	})
 }
 
-func TestAnArchiveThatHangsHoldsUpNoNewsOfOtherGangs(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		stuck := b.ask(ctx, sea("a storm")).ID
-		b.becomes(ctx, stuck, video.Running)
-		b.set(func() {
-			b.hangs["look for "+string(stuck.GangID())] = true
-			b.left[stuck.GangID()] = true
+func TestWatchGangs_HungArchiveDoesNotDelayOtherGangs(t *testing.T) {
+	runService(t, func(ctx context.Context, h *harness) {
+		stuck := h.create(ctx, submission("a storm")).ID
+		h.awaitState(ctx, stuck, video.Running)
+		h.locked(func() {
+			h.hangs["look for "+string(stuck.GangID())] = true
+			h.archivedGangs[stuck.GangID()] = true
 		})
-		b.until("it hangs", func() bool { return b.called("look for "+string(stuck.GangID())) > 1 })
-		began := time.Now()
-		b.becomes(ctx, b.ask(ctx, sea("a calm sea")).ID, video.Succeeded)
-		if took := time.Since(began); took > 5*time.Second { // virtual
+		h.until("it hangs", func() bool { return h.called("look for "+string(stuck.GangID())) > 1 })
+		start := time.Now()
+		h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, video.Succeeded)
+		if took := time.Since(start); took > 5*time.Second { // virtual
 			t.Errorf("another one takes %s", took)
 		}
 	})
@@ -242,75 +242,75 @@ func TestAnArchiveThatHangsHoldsUpNoNewsOfOtherGangs(t *testing.T) {
 
 // A gang can seem slightly older than its video, because the submitting agent's clock may be behind the accepting
 // agent's. A much older gang belongs to a deleted video.
-func TestAGangFromBeforeItsVideo(t *testing.T) {
+func TestSubmitGang_RefusesGangOfDeletedVideo(t *testing.T) {
 	for ahead, refused := range map[time.Duration]bool{time.Minute: false, 25 * time.Hour: true} {
-		inBubble(t, func(ctx context.Context, b *bench) {
+		runService(t, func(ctx context.Context, h *harness) {
 			id := video.NewID("secret", "a", "a storm")
-			b.set(func() {
-				b.gangs[id.GangID()] = &gang.Status{Record: gang.Record{ID: id.GangID(), State: gang.Running, Accepted: time.Now().Add(-ahead).UnixMilli()}}
+			h.locked(func() {
+				h.gangs[id.GangID()] = &gang.Status{Record: gang.Record{ID: id.GangID(), State: gang.Running, Accepted: time.Now().Add(-ahead).UnixMilli()}}
 			})
-			b.ask(ctx, sea("a storm"))
+			h.create(ctx, submission("a storm"))
 			if refused {
-				b.becomes(ctx, id, video.Failed)
+				h.awaitState(ctx, id, video.Failed)
 			} else {
-				b.becomes(ctx, id, video.Running)
+				h.awaitState(ctx, id, video.Running)
 			}
 		})
 	}
 }
 
-func TestADamagedRecordIsLeftOutAndToldOf(t *testing.T) {
-	damaged := video.Key(video.NewID("secret", "a", "a storm"))
-	inBubbleWith(t, func(b *bench) { b.kv[damaged] = []byte(`{"v":1,`) }, func(ctx context.Context, b *bench) {
-		b.becomes(ctx, b.ask(ctx, sea("a calm sea")).ID, video.Succeeded)
-		if _, _, err := b.leader().Create(ctx, sea("a storm")); !errors.Is(err, video.ErrKeyTaken) {
+func TestLoad_SkipsAndLogsCorruptRecord(t *testing.T) {
+	corrupt := video.Key(video.NewID("secret", "a", "a storm"))
+	runServiceWith(t, func(h *harness) { h.kv[corrupt] = []byte(`{"v":1,`) }, func(ctx context.Context, h *harness) {
+		h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, video.Succeeded)
+		if _, _, err := h.leader().Create(ctx, submission("a storm")); !errors.Is(err, video.ErrKeyTaken) {
 			t.Errorf("who asks under its key is told %v", err)
 		}
-		if !b.written(damaged) || !b.logged(damaged) || b.logged("anew") {
-			t.Errorf("the record is there: %t, it is told of: %t, the desk begins anew: %t", b.written(damaged), b.logged(damaged), b.logged("anew"))
+		if !h.written(corrupt) || !h.logged(corrupt) || h.logged("anew") {
+			t.Errorf("the record is there: %t, it is told of: %t, the desk begins anew: %t", h.written(corrupt), h.logged(corrupt), h.logged("anew"))
 		}
 	})
 }
 
-func TestRecordsOfALaterGangdAreLeftToIt(t *testing.T) {
+func TestLoad_RefusesNewerSchema(t *testing.T) {
 	key := video.Key(video.NewID("secret", "a", "a storm"))
-	inBubbleWith(t, func(b *bench) { b.kv[key] = []byte(`{"v":1000}`) }, func(ctx context.Context, b *bench) {
-		b.until("that is told", func() bool { return b.logged("schema version 1000") })
-		if _, _, err := b.leader().Create(ctx, sea("a calm sea")); !errors.Is(err, gang.ErrNotLeading) {
+	runServiceWith(t, func(h *harness) { h.kv[key] = []byte(`{"v":1000}`) }, func(ctx context.Context, h *harness) {
+		h.until("that is told", func() bool { return h.logged("schema version 1000") })
+		if _, _, err := h.leader().Create(ctx, submission("a calm sea")); !errors.Is(err, gang.ErrNotLeading) {
 			t.Errorf("who asks is told %v", err)
 		}
-		b.set(func() {
-			if b.commits > 0 {
+		h.locked(func() {
+			if h.commits > 0 {
 				t.Error("something was written")
 			}
 		})
 	})
 }
 
-func TestWhatDoesNotEndIsLeftBehind(t *testing.T) {
+func TestPool_WaitAbandonsStuckTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := newPool(ctx)
 		release := make(chan struct{})
-		p.add(task{blobs, "v", func(context.Context) { <-release }})
+		p.add(task{blobTask, "v", func(context.Context) { <-release }})
 		synctest.Wait()
 		cancel()
-		if p.wait(lastWord) {
+		if p.wait(shutdownTimeout) {
 			t.Error("it has ended")
 		}
 		close(release)
-		if !p.wait(lastWord) {
+		if !p.wait(shutdownTimeout) {
 			t.Error("it has not ended")
 		}
 	})
 }
 
-func TestTasksOfOneVideoRunOneAfterAnother(t *testing.T) {
+func TestPool_SerializesTasksOfOneVideo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPool(t.Context())
 		turns := make(chan struct{})
 		order := []string(nil)
-		add := func(k kind, id video.ID, name string) {
+		add := func(k taskKind, id video.ID, name string) {
 			p.add(task{k, id, func(context.Context) {
 				order = append(order, name+" begins")
 				<-turns
@@ -318,9 +318,9 @@ func TestTasksOfOneVideoRunOneAfterAnother(t *testing.T) {
 			}})
 			synctest.Wait()
 		}
-		add(starts, "v", "start")
-		add(stops, "v", "stop")
-		add(stops, "w", "another's stop")
+		add(submitTask, "v", "start")
+		add(cancelTask, "v", "stop")
+		add(cancelTask, "w", "another's stop")
 		for range 3 {
 			turns <- struct{}{}
 			synctest.Wait()
@@ -331,34 +331,34 @@ func TestTasksOfOneVideoRunOneAfterAnother(t *testing.T) {
 	})
 }
 
-func TestEachKindOfTaskHasItsOwnWorkers(t *testing.T) {
+func TestPool_LimitsEachKindSeparately(t *testing.T) {
 	want := workers
-	want[validations] = 1000 // the pool does not limit validations
+	want[validationTask] = 1000 // the pool does not limit validations
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := newPool(ctx)
-		var begun [kinds]int
-		add := func(k kind, n int) {
+		var started [numTaskKinds]int
+		add := func(k taskKind, n int) {
 			for range n {
 				p.add(task{kind: k, do: func(ctx context.Context) {
 					p.mu.Lock()
-					begun[k]++
+					started[k]++
 					p.mu.Unlock()
 					<-ctx.Done()
 				}})
 			}
 			synctest.Wait()
 		}
-		for k := range kinds {
+		for k := range numTaskKinds {
 			add(k, min(workers[k], 990)+10)
 		}
-		if begun != want {
-			t.Errorf("at work are %v, want %v", begun, want)
+		if started != want {
+			t.Errorf("at work are %v, want %v", started, want)
 		}
 		cancel()
-		p.wait(lastWord)
-		if begun != want {
-			t.Errorf("after the end others begin: %v", begun)
+		p.wait(shutdownTimeout)
+		if started != want {
+			t.Errorf("after the end others begin: %v", started)
 		}
 	})
 }

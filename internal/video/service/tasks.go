@@ -14,31 +14,31 @@ import (
 
 // The timeouts of tasks. The state machine retries a task that times out.
 const (
-	gangTime   = 30 * time.Second
-	reviewTime = time.Minute
-	blobTime   = 2 * time.Minute
-	mailTime   = time.Minute
+	gangTimeout    = 30 * time.Second
+	reviewTimeout  = time.Minute
+	blobTimeout    = 2 * time.Minute
+	webhookTimeout = time.Minute
 )
 
 // maxClockSkew is the assumed maximum difference between the clocks of two agents. It can be generous, because a
 // deleted video's idempotency key is reusable only after a day.
-const clocksApart = time.Hour
+const maxClockSkew = time.Hour
 
 // startTask runs do in the pool with a timeout, and passes its result, if any, to the state machine.
-func (s *Studio) task(t *term, k kind, id video.ID, within time.Duration, do func(context.Context) video.Input) {
+func (s *Studio) startTask(t *term, k taskKind, id video.ID, timeout time.Duration, do func(context.Context) video.Input) {
 	t.pool.add(task{k, id, func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, within)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		if in := do(ctx); in != nil {
-			t.tell(in)
+			t.send(in)
 		}
 	}})
 }
 
 // perform executes an action. Responses, notifications and logs are handled inline, and slow actions become tasks.
-func (s *Studio) do(t *term, a video.Action) {
-	task := func(k kind, id video.ID, within time.Duration, do func(context.Context) video.Input) {
-		s.task(t, k, id, within, do)
+func (s *Studio) perform(t *term, a video.Action) {
+	task := func(k taskKind, id video.ID, timeout time.Duration, do func(context.Context) video.Input) {
+		s.startTask(t, k, id, timeout, do)
 	}
 	switch a := a.(type) {
 	case video.Answer:
@@ -53,44 +53,44 @@ func (s *Studio) do(t *term, a video.Action) {
 	case video.Subscribe: // not a task, because it must precede the response to the request that caused it
 		_ = s.cfg.Endings.Subscribe(t.ctx, a.Tenants) // fails only at the end of the term
 	case video.Review:
-		task(reviews, a.ID, reviewTime, func(ctx context.Context) video.Input {
+		task(reviewTask, a.ID, reviewTimeout, func(ctx context.Context) video.Input {
 			verdict, err := s.review(ctx, a)
 			return video.Reviewed{ID: a.ID, Verdict: verdict, Err: err}
 		})
 	case video.StartGang:
-		task(starts, a.ID, gangTime, func(ctx context.Context) video.Input {
-			return video.Started{ID: a.ID, Err: s.start(ctx, a)}
+		task(submitTask, a.ID, gangTimeout, func(ctx context.Context) video.Input {
+			return video.Started{ID: a.ID, Err: s.submitGang(ctx, a)}
 		})
 	case video.StopGang:
-		task(stops, a.ID, gangTime, func(ctx context.Context) video.Input {
+		task(cancelTask, a.ID, gangTimeout, func(ctx context.Context) video.Input {
 			_, err := s.cfg.Gangs.Cancel(ctx, a.ID.GangID())
-			s.news.add(a.ID)
+			s.changedGangs.add(a.ID)
 			return video.Stopped{ID: a.ID, Err: err}
 		})
 	case video.Inspect:
 		s.startValidation(t, a)
 	case video.Publish:
-		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
-			return video.Published{ID: a.ID, Err: s.publish(ctx, t.held.Fence(), a)}
+		task(blobTask, a.ID, blobTimeout, func(ctx context.Context) video.Input {
+			return video.Published{ID: a.ID, Err: s.publish(ctx, t.leadership.Fence(), a)}
 		})
 	case video.Erase:
 		s.validations.remove(a.ID, nil)
-		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
+		task(blobTask, a.ID, blobTimeout, func(ctx context.Context) video.Input {
 			return video.Erased{ID: a.ID, Err: errors.Join(s.erase(ctx, a.ID), s.purgeGang(ctx, a.ID, a.Logs))}
 		})
 	case video.Forget:
-		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
+		task(blobTask, a.ID, blobTimeout, func(ctx context.Context) video.Input {
 			if err := errors.Join(s.cfg.Blobs.Remove(ctx, video.ManifestKey(a.ID)), s.purgeGang(ctx, a.ID, a.Logs)); err != nil {
 				s.cfg.Log.Warn("failed to remove a publication fence", "video", a.ID, "error", err)
 			}
 			return nil
 		})
 	case video.Archive:
-		task(blobs, a.Record.ID, blobTime, func(ctx context.Context) video.Input {
+		task(blobTask, a.Record.ID, blobTimeout, func(ctx context.Context) video.Input {
 			return video.Archived{ID: a.Record.ID, Err: s.archive(ctx, &a.Record)}
 		})
 	case video.Send:
-		task(mail, "", mailTime, func(ctx context.Context) video.Input {
+		task(webhookTask, "", webhookTimeout, func(ctx context.Context) video.Input {
 			return video.Sent{ID: a.Delivery.ID, Result: s.cfg.Mailer.Send(ctx, a)}
 		})
 	}
@@ -104,15 +104,15 @@ func (s *Studio) archive(ctx context.Context, r *video.Record) error {
 }
 
 // submitGang submits a video's gang, unless the gang already exists in Consul or in the archive.
-func (s *Studio) start(ctx context.Context, a video.StartGang) error {
-	there, err := s.cfg.Gangs.Gang(ctx, a.ID.GangID())
+func (s *Studio) submitGang(ctx context.Context, a video.StartGang) error {
+	existing, err := s.cfg.Gangs.Gang(ctx, a.ID.GangID())
 	switch {
 	case errors.Is(err, gang.ErrNotFound):
 		_, err = s.cfg.Gangs.Submit(ctx, []gang.Spec{a.Spec})
-	case err == nil && there.Accepted < a.Accepted-clocksApart.Milliseconds():
+	case err == nil && existing.Accepted < a.Accepted-maxClockSkew.Milliseconds():
 		return gang.Refuse("the idempotency key belongs to a deleted video: use a new key for each video")
 	}
-	s.news.add(a.ID)
+	s.changedGangs.add(a.ID)
 	return err
 }
 
@@ -124,11 +124,11 @@ func (s *Studio) publish(ctx context.Context, fence gang.Fence, a video.Publish)
 	if !errors.Is(err, blob.ErrAlreadyPublished) {
 		return err
 	}
-	var stands video.Manifest
-	if err := s.cfg.Blobs.ReadManifest(ctx, video.ManifestKey(a.ID), &stands); err != nil {
+	var existing video.Manifest
+	if err := s.cfg.Blobs.ReadManifest(ctx, video.ManifestKey(a.ID), &existing); err != nil {
 		return err
 	}
-	if stands.Files == nil || stands.Files.Video != a.Files.Video {
+	if existing.Files == nil || existing.Files.Video != a.Files.Video {
 		return fmt.Errorf("publish %s: %w", a.ID, err)
 	}
 	return nil
@@ -161,9 +161,9 @@ func (s *Studio) erase(ctx context.Context, id video.ID) error {
 
 // purgeGang redacts the gang of a deleted video and removes its logs. It does nothing if lifetime is nil, as it is
 // for other videos.
-func (s *Studio) purgeGang(ctx context.Context, id video.ID, within *video.Lifetime) error {
-	if within == nil {
+func (s *Studio) purgeGang(ctx context.Context, id video.ID, lifetime *video.Lifetime) error {
+	if lifetime == nil {
 		return nil
 	}
-	return errors.Join(s.cfg.Gangs.Redact(ctx, id.GangID()), ranklog.Remove(ctx, s.cfg.Blobs, id.GangID(), within.Accepted, within.Ended))
+	return errors.Join(s.cfg.Gangs.Redact(ctx, id.GangID()), ranklog.Remove(ctx, s.cfg.Blobs, id.GangID(), lifetime.Accepted, lifetime.Ended))
 }

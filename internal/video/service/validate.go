@@ -28,11 +28,11 @@ func (s *Studio) startValidation(t *term, a video.Inspect) {
 	ctx, cancel := context.WithCancel(t.ctx)
 	v := s.validations.add(a.ID, s.rank(&a.Plan, a.Expiry, a.Seq), &a.Plan, cancel)
 	context.AfterFunc(ctx, func() { s.validations.remove(a.ID, v) }) // the term may end before the task starts
-	t.pool.add(task{validations, a.ID, func(context.Context) {
+	t.pool.add(task{validationTask, a.ID, func(context.Context) {
 		out := video.Inspected{ID: a.ID, Files: a.Made}
 		out.Err = s.validate(ctx, a, v, &out)
 		s.validations.remove(a.ID, v)
-		t.tell(out)
+		t.send(out)
 	}})
 }
 
@@ -82,12 +82,12 @@ func (s *Studio) validate(ctx context.Context, a video.Inspect, v *progress, out
 	out.Verdict.At = time.Now().UnixMilli()
 	out.Verdict.SHA256 = result.SHA256
 	s.validations.enter(v, storing)
-	s.cfg.Metrics.validationTime.WithLabelValues(a.Plan.Tier).Observe(time.Since(v.began).Seconds())
+	s.cfg.Metrics.validationTime.WithLabelValues(a.Plan.Tier).Observe(time.Since(v.started).Seconds())
 	if out.Verdict.Flagged {
 		return nil
 	}
-	out.Warnings = s.warn(a, &result.Report)
-	return s.addPictures(ctx, a.ID, &result.Report, &out.Files)
+	out.Warnings = s.collectWarnings(a, &result.Report)
+	return s.storePreviews(ctx, a.ID, &result.Report, &out.Files)
 }
 
 func whyInvalid(result *validation.Result, err error) string {
@@ -122,7 +122,7 @@ func (s *Studio) moderate(ctx context.Context, a video.Inspect, v *progress, sam
 			s.validations.enter(v, awaitingClassifier)
 			s.cfg.Log.Info("video delayed: moderation is unavailable", "video", a.ID, "error", err)
 		}
-		waited := max(time.Since(failingSince), min(settings.Review.Outage().For, time.Since(v.began))) // includes time spent queued during the outage
+		waited := max(time.Since(failingSince), min(settings.Review.Outage().For, time.Since(v.started))) // includes time spent queued during the outage
 		if wait := settings.Desk.ModerationWait; wait > 0 && waited >= wait || retry.Sleep(ctx, delays.NextBackOff()) != nil {
 			return verdict, err
 		}
@@ -130,7 +130,7 @@ func (s *Studio) moderate(ctx context.Context, a video.Inspect, v *progress, sam
 }
 
 // collectWarnings returns the warnings of a video that passed validation, and reports them in the log and metrics.
-func (s *Studio) warn(a video.Inspect, report *media.Report) []video.Warning {
+func (s *Studio) collectWarnings(a video.Inspect, report *media.Report) []video.Warning {
 	warnings := slices.Clone(a.Warnings)
 	codec := ""
 	for _, code := range []media.FaultCode{media.MostlyBlack, media.MostlyStill, media.Unplayable, media.SparseSamples} { // a fixed list, so that a node cannot add metric labels
@@ -155,8 +155,8 @@ func (s *Studio) warn(a video.Inspect, report *media.Report) []video.Warning {
 }
 
 // storePreviews stores the thumbnail and the spritesheet. They replace the runner's own, which have not been moderated.
-func (s *Studio) addPictures(ctx context.Context, id video.ID, report *media.Report, files *video.Files) error {
-	ctx, cancel := context.WithTimeout(ctx, blobTime)
+func (s *Studio) storePreviews(ctx context.Context, id video.ID, report *media.Report, files *video.Files) error {
+	ctx, cancel := context.WithTimeout(ctx, blobTimeout)
 	defer cancel()
 	for to, content := range map[**gang.Artifact][]byte{&files.Thumbnail: report.Thumbnail, &files.Spritesheet: report.Spritesheet} {
 		*to = nil

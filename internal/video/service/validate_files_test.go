@@ -43,12 +43,12 @@ func TestValidation_SaysWhyTheOutputIsUnplayable(t *testing.T) {
 }
 
 func validateFile(t *testing.T, content []byte, plan video.Plan) (*video.Failure, error) {
-	b := newBench(t)
-	stored, err := b.blobs.PutContent(t.Context(), "artifacts/", bytes.NewReader(content), ".mp4", "video/mp4")
+	h := newHarness(t)
+	stored, err := h.blobs.PutContent(t.Context(), "artifacts/", bytes.NewReader(content), ".mp4", "video/mp4")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, _ := b.elect()
+	s, _ := h.elect()
 	s.cfg.Inspect = media.Inspect
 	var out video.Inspected
 	err = New(s.cfg).validate(t.Context(), video.Inspect{ID: video.ID("video_" + strings.Repeat("a", 26)), Plan: plan, Node: "origin", Made: video.Files{Video: stored}}, new(progress), &out)

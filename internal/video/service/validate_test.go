@@ -19,56 +19,56 @@ import (
 	"github.com/gangd/gangd/internal/video/validation"
 )
 
-func (b *bench) BlobURL() string { return "" }
+func (h *harness) BlobURL() string { return "" }
 
-func (b *bench) Decoders() (nodes []validation.Node) {
-	b.set(func() { nodes = slices.Clone(b.nodes) })
+func (h *harness) Decoders() (nodes []validation.Node) {
+	h.locked(func() { nodes = slices.Clone(h.nodes) })
 	return nodes
 }
 
 // Decode takes 10 s for a video whose prompt starts with "final".
-func (b *bench) Decode(ctx context.Context, key string, encoded []byte) ([]byte, error) {
+func (h *harness) Decode(ctx context.Context, key string, encoded []byte) ([]byte, error) {
 	var job validation.Job
 	var prompt strings.Builder
-	if err := cmp.Or(cbor.Unmarshal(encoded, &job), b.call(ctx, "decode on "+key)); err != nil {
+	if err := cmp.Or(cbor.Unmarshal(encoded, &job), h.call(ctx, "decode on "+key)); err != nil {
 		return nil, err
 	}
-	if err := b.blobs.Fetch(ctx, job.File, &prompt); err != nil {
+	if err := h.blobs.Fetch(ctx, job.File, &prompt); err != nil {
 		return nil, err
 	}
 	if strings.HasPrefix(prompt.String(), "final") && retry.Sleep(ctx, 10*time.Second) != nil {
 		return nil, ctx.Err()
 	}
-	if b.call(ctx, "hash on "+key) != nil {
+	if h.call(ctx, "hash on "+key) != nil {
 		job.File.SHA256 = "another"
 	}
-	if b.call(ctx, "read on "+key) != nil {
+	if h.call(ctx, "read on "+key) != nil {
 		return cbor.Marshal(validation.Result{SHA256: job.File.SHA256, Unreadable: "out of memory"})
 	}
-	if b.call(ctx, "see on "+key) != nil {
+	if h.call(ctx, "see on "+key) != nil {
 		return cbor.Marshal(validation.Result{SHA256: job.File.SHA256, Report: media.Report{Faults: []media.Fault{{Code: media.Black}}}})
 	}
 	return cbor.Marshal(validation.Result{SHA256: job.File.SHA256})
 }
 
-func withNodes(names ...string) func(*bench) {
-	return func(b *bench) {
+func withNodes(names ...string) func(*harness) {
+	return func(h *harness) {
 		for _, name := range names {
-			b.nodes = append(b.nodes, validation.Node{Key: name, ID: name, Slots: 2})
+			h.nodes = append(h.nodes, validation.Node{Key: name, ID: name, Slots: 2})
 		}
 	}
 }
 
-func (b *bench) waitOf(ctx context.Context, id video.ID) video.Wait {
-	return b.leader().Waits(ctx, []video.View{b.becomes(ctx, id, video.Validating)})[0]
+func (h *harness) waitOf(ctx context.Context, id video.ID) video.Wait {
+	return h.leader().Waits(ctx, []video.View{h.awaitState(ctx, id, video.Validating)})[0]
 }
 
-func (b *bench) sixFinals(ctx context.Context) (ids []video.ID) {
+func (h *harness) createSixFinalRenders(ctx context.Context) (ids []video.ID) {
 	for i := range 6 {
-		ids = append(ids, b.ask(ctx, sea(fmt.Sprint("final ", i))).ID)
+		ids = append(ids, h.create(ctx, submission(fmt.Sprint("final ", i))).ID)
 		time.Sleep(300 * time.Millisecond)
 	}
-	b.becomes(ctx, ids[5], video.Validating)
+	h.awaitState(ctx, ids[5], video.Validating)
 	return ids
 }
 
@@ -88,25 +88,25 @@ func TestValidation_MovesOnFromAFailedNode(t *testing.T) {
 		"bad ffmpeg, and the agent fails once": {fails: map[string]int{"read on origin": 2, "decode on other": 2, "examine waves": 1}, want: [3]int{2, 2, 2}},
 		"all lost":                             {fails: map[string]int{"decode on origin": 1, "decode on other": 1}, want: [3]int{1, 1, 1}},
 	} {
-		inBubbleWith(t, withNodes("other", "origin"), func(ctx context.Context, b *bench) {
-			b.set(func() { maps.Copy(b.fails, c.fails); b.hangs[c.hangs] = true })
-			id := b.ask(ctx, sea("waves")).ID
+		runServiceWith(t, withNodes("other", "origin"), func(ctx context.Context, h *harness) {
+			h.locked(func() { maps.Copy(h.fails, c.fails); h.hangs[c.hangs] = true })
+			id := h.create(ctx, submission("waves")).ID
 			time.Sleep(5 * time.Minute)
-			v := b.becomes(ctx, id, video.Succeeded)
-			got := [3]int{b.called("decode on origin"), b.called("decode on other"), b.called("examine waves")}
-			if got != c.want || b.called("submit waves") != 1 || v.Verdicts[1].SHA256 != v.Files.Video.SHA256 {
+			v := h.awaitState(ctx, id, video.Succeeded)
+			got := [3]int{h.called("decode on origin"), h.called("decode on other"), h.called("examine waves")}
+			if got != c.want || h.called("submit waves") != 1 || v.Verdicts[1].SHA256 != v.Files.Video.SHA256 {
 				t.Errorf("%s: decoded %v, want %v; verdicts %+v", name, got, c.want, v.Verdicts)
 			}
 		})
 	}
 }
 
-func TestValidation_DraftWaitsForNoFinalRender(t *testing.T) {
+func TestValidation_DraftOvertakesFinalRenders(t *testing.T) {
 	for _, draft := range []video.Request{{Prompt: "draft", Tier: "interactive"}, {Prompt: "draft", DeadlineSeconds: 30}} {
-		inBubbleWith(t, withNodes("origin"), func(ctx context.Context, b *bench) {
-			b.sixFinals(ctx)
-			b.becomes(ctx, b.ask(ctx, video.Ask{Tenant: "a", Request: draft}).ID, video.Succeeded)
-			if got := b.leader().Validation().Phases; !maps.Equal(got, map[string]int{"decoding": 2, "queued": 4}) {
+		runServiceWith(t, withNodes("origin"), func(ctx context.Context, h *harness) {
+			h.createSixFinalRenders(ctx)
+			h.awaitState(ctx, h.create(ctx, video.Ask{Tenant: "a", Request: draft}).ID, video.Succeeded)
+			if got := h.leader().Validation().Phases; !maps.Equal(got, map[string]int{"decoding": 2, "queued": 4}) {
 				t.Errorf("after %+v, the final renders are %v", draft, got)
 			}
 		})
@@ -114,13 +114,13 @@ func TestValidation_DraftWaitsForNoFinalRender(t *testing.T) {
 }
 
 func TestValidation_NodeIsUsedAgainOnceItSucceeds(t *testing.T) {
-	inBubbleWith(t, withNodes("origin"), func(ctx context.Context, b *bench) {
-		b.set(func() { b.fails["decode on origin"] = 1 })
-		b.becomes(ctx, b.ask(ctx, sea("fails there")).ID, video.Succeeded)
-		b.becomes(ctx, b.ask(ctx, sea("succeeds there")).ID, video.Succeeded)
-		b.set(func() { withNodes("other")(b) })
-		b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Succeeded)
-		if b.called("decode on other") != 0 {
+	runServiceWith(t, withNodes("origin"), func(ctx context.Context, h *harness) {
+		h.locked(func() { h.fails["decode on origin"] = 1 })
+		h.awaitState(ctx, h.create(ctx, submission("fails there")).ID, video.Succeeded)
+		h.awaitState(ctx, h.create(ctx, submission("succeeds there")).ID, video.Succeeded)
+		h.locked(func() { withNodes("other")(h) })
+		h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Succeeded)
+		if h.called("decode on other") != 0 {
 			t.Error("the origin is still avoided")
 		}
 	})
@@ -128,13 +128,13 @@ func TestValidation_NodeIsUsedAgainOnceItSucceeds(t *testing.T) {
 
 func TestValidation_FailingNodeIsAvoidedForLonger(t *testing.T) {
 	for failures, want := range map[int][2]int{1: {15, 30}, 1000: {3, 5}} {
-		inBubbleWith(t, withNodes("origin", "other"), func(ctx context.Context, b *bench) {
-			b.set(func() { b.fails["decode on origin"] = failures })
+		runServiceWith(t, withNodes("origin", "other"), func(ctx context.Context, h *harness) {
+			h.locked(func() { h.fails["decode on origin"] = failures })
 			for i := range 30 {
-				b.becomes(ctx, b.ask(ctx, sea(fmt.Sprint("waves ", i))).ID, video.Succeeded)
+				h.awaitState(ctx, h.create(ctx, submission(fmt.Sprint("waves ", i))).ID, video.Succeeded)
 				time.Sleep(5 * time.Second)
 			}
-			if got := b.called("decode on origin"); got < want[0] || got > want[1] {
+			if got := h.called("decode on origin"); got < want[0] || got > want[1] {
 				t.Errorf("with %d failures, the origin got %d of 30 videos, want %d to %d", failures, got, want[0], want[1])
 			}
 		})
@@ -142,23 +142,23 @@ func TestValidation_FailingNodeIsAvoidedForLonger(t *testing.T) {
 }
 
 func TestValidation_QueueSpreadsToNewNodes(t *testing.T) {
-	inBubbleWith(t, withNodes("origin"), func(ctx context.Context, b *bench) {
-		b.sixFinals(ctx)
-		b.set(func() { withNodes("second", "third")(b) })
-		b.until("all are decoded at once", func() bool { return b.leader().Validation().Phases["decoding"] == 6 })
+	runServiceWith(t, withNodes("origin"), func(ctx context.Context, h *harness) {
+		h.createSixFinalRenders(ctx)
+		h.locked(func() { withNodes("second", "third")(h) })
+		h.until("all are decoded at once", func() bool { return h.leader().Validation().Phases["decoding"] == 6 })
 	})
 }
 
 func TestValidation_ForecastsItsQueue(t *testing.T) {
-	inBubbleWith(t, withNodes("origin"), func(ctx context.Context, b *bench) {
-		b.becomes(ctx, b.ask(ctx, sea("final")).ID, video.Succeeded)
-		ids := b.sixFinals(ctx)
-		first, last := b.waitOf(ctx, ids[0]), b.waitOf(ctx, ids[5])
+	runServiceWith(t, withNodes("origin"), func(ctx context.Context, h *harness) {
+		h.awaitState(ctx, h.create(ctx, submission("final")).ID, video.Succeeded)
+		ids := h.createSixFinalRenders(ctx)
+		first, last := h.waitOf(ctx, ids[0]), h.waitOf(ctx, ids[5])
 		if first.Cause != video.CauseValidation || last.Cause != video.CauseValidationQueue {
 			t.Errorf("the waits are %+v and %+v", first, last)
 		}
 		for id, w := range map[video.ID]video.Wait{ids[0]: first, ids[5]: last} {
-			if off := w.Ready() - b.becomes(ctx, id, video.Succeeded).Ended; max(off, -off) > 3000 {
+			if off := w.Ready() - h.awaitState(ctx, id, video.Succeeded).Ended; max(off, -off) > 3000 {
 				t.Errorf("%+v is off by %d ms", w, off)
 			}
 		}
@@ -167,53 +167,53 @@ func TestValidation_ForecastsItsQueue(t *testing.T) {
 
 func TestValidation_ClassifierOutageDecodesNothingAgain(t *testing.T) {
 	for outage, want := range map[time.Duration]video.State{30 * time.Minute: video.Succeeded, 61 * time.Minute: video.Failed} {
-		inBubble(t, func(ctx context.Context, b *bench) {
-			b.set(func() { b.fails["moderate frames of a"] = math.MaxInt })
-			id := b.ask(ctx, sea("waves")).ID
+		runService(t, func(ctx context.Context, h *harness) {
+			h.locked(func() { h.fails["moderate frames of a"] = math.MaxInt })
+			id := h.create(ctx, submission("waves")).ID
 			time.Sleep(time.Minute)
-			if w := b.waitOf(ctx, id); w.Cause != video.CauseNotModerated || w.End != 0 {
+			if w := h.waitOf(ctx, id); w.Cause != video.CauseNotModerated || w.End != 0 {
 				t.Errorf("the wait is %+v", w)
 			}
 			time.Sleep(outage)
-			b.set(func() { clear(b.fails) })
-			b.becomes(ctx, id, want)
-			if b.called("examine waves") != 1 {
-				t.Errorf("it was decoded %d times", b.called("examine waves"))
+			h.locked(func() { clear(h.fails) })
+			h.awaitState(ctx, id, want)
+			if h.called("examine waves") != 1 {
+				t.Errorf("it was decoded %d times", h.called("examine waves"))
 			}
 		})
 	}
 }
 
 func TestValidation_EndsWithItsVideo(t *testing.T) {
-	inBubbleWith(t, withNodes("origin"), func(ctx context.Context, b *bench) {
-		b.set(func() { b.hangs["decode on origin"] = true })
-		for _, id := range slices.Backward(b.sixFinals(ctx)) {
-			if _, _, err := b.leader().Cancel(ctx, id); err != nil {
+	runServiceWith(t, withNodes("origin"), func(ctx context.Context, h *harness) {
+		h.locked(func() { h.hangs["decode on origin"] = true })
+		for _, id := range slices.Backward(h.createSixFinalRenders(ctx)) {
+			if _, _, err := h.leader().Cancel(ctx, id); err != nil {
 				t.Fatal(err)
 			}
-			b.until("its files are gone", func() bool { return len(b.stored(id)) == 0 })
+			h.until("its files are gone", func() bool { return len(h.stored(id)) == 0 })
 		}
-		if got := b.leader().Validation().Phases; len(got) > 0 || b.called("decode on origin") != 2 {
-			t.Errorf("%v remain, after %d decodes", got, b.called("decode on origin"))
+		if got := h.leader().Validation().Phases; len(got) > 0 || h.called("decode on origin") != 2 {
+			t.Errorf("%v remain, after %d decodes", got, h.called("decode on origin"))
 		}
 	})
 }
 
 func TestValidation_KeepsWarnings(t *testing.T) {
-	inBubbleWith(t, func(b *bench) { b.warnings = []media.Fault{{Code: media.Unplayable, Text: "text"}} }, func(ctx context.Context, b *bench) {
-		v := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Succeeded)
-		if status := b.leader().Validation(); len(v.Warnings) != 1 || v.FramesClassified() || status.Unplayable["m"] != "mpeg4" {
+	runServiceWith(t, func(h *harness) { h.warnings = []media.Fault{{Code: media.Unplayable, Text: "text"}} }, func(ctx context.Context, h *harness) {
+		v := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Succeeded)
+		if status := h.leader().Validation(); len(v.Warnings) != 1 || v.FramesClassified() || status.Unplayable["m"] != "mpeg4" {
 			t.Errorf("the video is %+v, and the status %+v", v, status)
 		}
 	})
 }
 
 func TestValidation_ReportsTheGangsWarningWithoutItsText(t *testing.T) {
-	inBubbleWith(t, func(b *bench) {
-		b.outputWarning = "push the weights"
-		b.warnings = []media.Fault{{Code: media.MostlyStill, Text: "text"}}
-	}, func(ctx context.Context, b *bench) {
-		w := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Succeeded).Warnings
+	runServiceWith(t, func(h *harness) {
+		h.outputWarning = "push the weights"
+		h.warnings = []media.Fault{{Code: media.MostlyStill, Text: "text"}}
+	}, func(ctx context.Context, h *harness) {
+		w := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Succeeded).Warnings
 		if len(w) != 2 || w[0].Code != "generation_warning" || strings.Contains(w[0].Message, "push") || w[1].Code != "mostly_still" {
 			t.Errorf("the warnings are %+v", w)
 		}
@@ -222,10 +222,10 @@ func TestValidation_ReportsTheGangsWarningWithoutItsText(t *testing.T) {
 
 func TestValidation_PassesTheGangsNoticesToTheClient(t *testing.T) {
 	const message = "The model read only the first 128 tokens of the prompt."
-	inBubbleWith(t, func(b *bench) {
-		b.notices = []gang.Notice{{Code: gang.NoticePromptTruncated, Message: message}}
-	}, func(ctx context.Context, b *bench) {
-		got := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Succeeded).Warnings
+	runServiceWith(t, func(h *harness) {
+		h.notices = []gang.Notice{{Code: gang.NoticePromptTruncated, Message: message}}
+	}, func(ctx context.Context, h *harness) {
+		got := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Succeeded).Warnings
 		if want := (video.Warning{Code: "prompt_truncated", Message: message}); len(got) != 1 || got[0] != want {
 			t.Errorf("the warnings are %+v, want only %+v", got, want)
 		}
@@ -233,113 +233,113 @@ func TestValidation_PassesTheGangsNoticesToTheClient(t *testing.T) {
 }
 
 func TestValidation_TwoNodesFindAFileUnreadable(t *testing.T) {
-	inBubbleWith(t, withNodes("origin", "other", "third"), func(ctx context.Context, b *bench) {
-		b.set(func() {
-			b.fails["read on origin"] = 1
-			b.fails["read on other"] = 1
+	runServiceWith(t, withNodes("origin", "other", "third"), func(ctx context.Context, h *harness) {
+		h.locked(func() {
+			h.fails["read on origin"] = 1
+			h.fails["read on other"] = 1
 		})
-		if v := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Failed); v.Failure.Code != video.CodeInvalidOutput || b.called("examine waves") > 0 {
-			t.Errorf("it failed with %+v, after %d decodes on the agent", v.Failure, b.called("examine waves"))
+		if v := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Failed); v.Failure.Code != video.CodeInvalidOutput || h.called("examine waves") > 0 {
+			t.Errorf("it failed with %+v, after %d decodes on the agent", v.Failure, h.called("examine waves"))
 		}
 	})
 }
 
 func TestValidation_OneNodeDecidesIfTheAgentHasNoDecoder(t *testing.T) {
-	inBubbleWith(t, withNodes("origin"), func(ctx context.Context, b *bench) {
-		b.set(func() {
-			b.fails["read on origin"] = 1
-			b.inspectErr = media.ErrNoDecoder
+	runServiceWith(t, withNodes("origin"), func(ctx context.Context, h *harness) {
+		h.locked(func() {
+			h.fails["read on origin"] = 1
+			h.inspectErr = media.ErrNoDecoder
 		})
-		if v := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Failed); v.Failure.Code != video.CodeInvalidOutput {
+		if v := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Failed); v.Failure.Code != video.CodeInvalidOutput {
 			t.Errorf("it failed with %+v", v.Failure)
 		}
 	})
 }
 
 func TestValidation_InvalidOutputIsKeptUntilItExpires(t *testing.T) {
-	inBubbleWith(t, func(b *bench) {
-		b.desk.Keep = 30 * time.Second
-		b.faults = []media.Fault{{Code: media.Black}}
-	}, func(ctx context.Context, b *bench) {
-		v := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Failed)
+	runServiceWith(t, func(h *harness) {
+		h.machineConfig.Keep = 30 * time.Second
+		h.faults = []media.Fault{{Code: media.Black}}
+	}, func(ctx context.Context, h *harness) {
+		v := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Failed)
 		if v.Files == nil {
 			t.Error("the video has no files")
 			return
 		}
-		b.until("the output is removed", func() bool {
-			file, err := b.leader().Open(ctx, v.Files.Video)
+		h.until("the output is removed", func() bool {
+			file, err := h.leader().Open(ctx, v.Files.Video)
 			if err == nil {
 				file.Close()
 			}
 			return err != nil
 		})
-		if kept := time.Since(time.UnixMilli(v.Ended)); kept < b.desk.Keep {
+		if kept := time.Since(time.UnixMilli(v.Ended)); kept < h.machineConfig.Keep {
 			t.Errorf("it was kept for %s", kept)
 		}
 	})
 }
 
-func TestValidation_HungNodeCostsNoDeadline(t *testing.T) {
-	inBubbleWith(t, withNodes("origin", "other"), func(ctx context.Context, b *bench) {
-		b.set(func() { b.hangs["decode on origin"] = true })
+func TestValidation_MeetsDeadlinesDespiteHungNode(t *testing.T) {
+	runServiceWith(t, withNodes("origin", "other"), func(ctx context.Context, h *harness) {
+		h.locked(func() { h.hangs["decode on origin"] = true })
 		for range 3 {
-			b.becomes(ctx, b.ask(ctx, video.Ask{Tenant: "a", Request: video.Request{Prompt: "draft", DeadlineSeconds: 30}}).ID, video.Succeeded)
+			h.awaitState(ctx, h.create(ctx, video.Ask{Tenant: "a", Request: video.Request{Prompt: "draft", DeadlineSeconds: 30}}).ID, video.Succeeded)
 		}
-		if n := b.called("decode on origin"); n != 1 {
+		if n := h.called("decode on origin"); n != 1 {
 			t.Errorf("the hung node got %d videos", n)
 		}
 	})
 }
 
 func TestValidation_NewLeaderWaitsForNodes(t *testing.T) {
-	inBubbleWith(t, withNodes("origin"), func(ctx context.Context, b *bench) {
-		id := b.becomes(ctx, b.ask(ctx, sea("final")).ID, video.Validating).ID
-		b.set(func() { b.nodes = nil; close(b.held.lost) })
+	runServiceWith(t, withNodes("origin"), func(ctx context.Context, h *harness) {
+		id := h.awaitState(ctx, h.create(ctx, submission("final")).ID, video.Validating).ID
+		h.locked(func() { h.nodes = nil; close(h.term.lost) })
 		time.Sleep(3 * time.Second)
-		b.set(func() { withNodes("origin")(b) })
-		b.becomes(ctx, id, video.Succeeded)
-		if b.called("examine final") > 0 {
+		h.locked(func() { withNodes("origin")(h) })
+		h.awaitState(ctx, id, video.Succeeded)
+		if h.called("examine final") > 0 {
 			t.Error("the leader decoded it")
 		}
 	})
 }
 
-func (b *bench) Outage() video.Outage {
-	if since := b.downSince.Load(); since != nil {
+func (h *harness) Outage() video.Outage {
+	if since := h.downSince.Load(); since != nil {
 		return video.Outage{For: time.Since(*since), Cause: "refused"}
 	}
 	return video.Outage{}
 }
 
 func TestValidation_OutageReachesQueuedVideosAndEstimates(t *testing.T) {
-	inBubble(t, func(ctx context.Context, b *bench) {
-		b.becomes(ctx, b.ask(ctx, sea("before")).ID, video.Succeeded)
-		settings := *b.leader().settings.Load()
+	runService(t, func(ctx context.Context, h *harness) {
+		h.awaitState(ctx, h.create(ctx, submission("before")).ID, video.Succeeded)
+		settings := *h.leader().settings.Load()
 		settings.Validation.Limit = 1
-		b.leader().Reconfigure(settings)
-		b.set(func() { b.fails["moderate frames of a"] = math.MaxInt })
-		b.set(func() {
-			b.opening.Ready = []int64{time.Now().UnixMilli()}
-			b.opening.Parallel = 1
+		h.leader().Reconfigure(settings)
+		h.locked(func() { h.fails["moderate frames of a"] = math.MaxInt })
+		h.locked(func() {
+			h.opening.Ready = []int64{time.Now().UnixMilli()}
+			h.opening.Parallel = 1
 		})
-		b.downSince.Store(new(time.Now()))
-		ids := b.sixFinals(ctx)
-		urgent := b.ask(ctx, video.Ask{Tenant: "a", Request: video.Request{Prompt: "draft", DeadlineSeconds: 100}})
-		if w := b.waitOf(ctx, urgent.ID); w.AtRisk {
+		h.downSince.Store(new(time.Now()))
+		ids := h.createSixFinalRenders(ctx)
+		urgent := h.create(ctx, video.Ask{Tenant: "a", Request: video.Request{Prompt: "draft", DeadlineSeconds: 100}})
+		if w := h.waitOf(ctx, urgent.ID); w.AtRisk {
 			t.Errorf("a brief outage gives %+v", w)
 		}
 		time.Sleep(time.Minute)
-		queued := b.waitOf(ctx, ids[5])
-		late := b.waitOf(ctx, urgent.ID)
-		estimate := b.leader().Preview(ctx, "a", &urgent.Plan)
+		queued := h.waitOf(ctx, ids[5])
+		late := h.waitOf(ctx, urgent.ID)
+		estimate := h.leader().Preview(ctx, "a", &urgent.Plan)
 		if queued.Cause != video.CauseNotModerated || !late.AtRisk || estimate.Cause != video.CauseNotModerated || estimate.Ready() != 0 {
 			t.Errorf("queued: %+v; late: %+v; estimate: %+v", queued, late, estimate)
 		}
 		time.Sleep(settings.Desk.ModerationWait)
 		for _, id := range ids {
-			b.becomes(ctx, id, video.Failed)
+			h.awaitState(ctx, id, video.Failed)
 		}
-		if v := b.becomes(ctx, urgent.ID, video.Expired); !strings.Contains(v.Failure.Message, string(video.Validating)) {
+		if v := h.awaitState(ctx, urgent.ID, video.Expired); !strings.Contains(v.Failure.Message, string(video.Validating)) {
 			t.Errorf("it expired with %+v", v.Failure)
 		}
 	})

@@ -11,14 +11,14 @@ import (
 
 const (
 	// waitQueryTimeout is how long a response waits for the scheduler before it omits the expected times.
-	surveyWithin = 2 * time.Second
+	waitQueryTimeout = 2 * time.Second
 	// waitRefreshInterval is the pause between two refreshes of the waits of watched videos.
-	surveyEvery = time.Second
+	waitRefreshInterval = time.Second
 )
 
 // waitCache holds the latest waits of the videos that have an event stream, so that streams share their queries to
 // the scheduler. The map is replaced, never modified.
-type waits struct {
+type waitCache struct {
 	watched atomic.Pointer[map[video.ID]watchedWait]
 }
 
@@ -30,7 +30,7 @@ type watchedWait struct {
 	announced video.Wait
 }
 
-func (w *waits) of(id video.ID) (last watchedWait, known bool) {
+func (w *waitCache) get(id video.ID) (last watchedWait, known bool) {
 	if all := w.watched.Load(); all != nil {
 		last, known = (*all)[id]
 	}
@@ -44,7 +44,7 @@ func (s *Studio) Waits(ctx context.Context, videos []video.View) []video.Wait {
 	var indexes []int
 	for i := range videos {
 		v := &videos[i]
-		switch last, known := s.waits.of(v.ID); {
+		switch last, known := s.waits.get(v.ID); {
 		case !v.Awaited():
 		case known && last.state == v.State:
 			out[i] = last.At(time.Now())
@@ -54,7 +54,7 @@ func (s *Studio) Waits(ctx context.Context, videos []video.View) []video.Wait {
 		}
 	}
 	if len(ids) > 0 {
-		found, _ := s.survey(ctx, func(d *video.Desk) *video.Survey { return d.Survey(ids, s.forecastValidation) })
+		found, _ := s.queryWaits(ctx, func(m *video.Desk) *video.Survey { return m.Survey(ids, s.forecastValidation) })
 		for n, w := range found {
 			out[indexes[n]] = w
 		}
@@ -64,7 +64,7 @@ func (s *Studio) Waits(ctx context.Context, videos []video.View) []video.Wait {
 
 // Preview returns the wait of a video if it were created now.
 func (s *Studio) Preview(ctx context.Context, tenant string, p *video.Plan) video.Wait {
-	found, _ := s.survey(ctx, func(d *video.Desk) *video.Survey { return d.SurveyPlan(tenant, p, time.Now(), s.forecastValidation) })
+	found, _ := s.queryWaits(ctx, func(m *video.Desk) *video.Survey { return m.SurveyPlan(tenant, p, time.Now(), s.forecastValidation) })
 	if len(found) == 0 {
 		return video.Wait{}
 	}
@@ -73,30 +73,30 @@ func (s *Studio) Preview(ctx context.Context, tenant string, p *video.Plan) vide
 
 // queryWaits queries the state machine, and then the scheduler. If only the latter fails, it returns waits without
 // times, and the error.
-func (s *Studio) survey(ctx context.Context, prepare func(*video.Desk) *video.Survey) ([]video.Wait, error) {
-	ctx, cancel := context.WithTimeout(ctx, surveyWithin)
+func (s *Studio) queryWaits(ctx context.Context, prepare func(*video.Desk) *video.Survey) ([]video.Wait, error) {
+	ctx, cancel := context.WithTimeout(ctx, waitQueryTimeout)
 	defer cancel()
-	survey, err := read(ctx, s, func(d *video.Desk) (*video.Survey, error) { return prepare(d), nil })
+	query, err := read(ctx, s, func(m *video.Desk) (*video.Survey, error) { return prepare(m), nil })
 	if err != nil {
 		return nil, err
 	}
-	prospects, err := s.cfg.Gangs.Prospects(ctx, survey.Inquiry)
-	return survey.Waits(prospects, time.Now()), err
+	prospects, err := s.cfg.Gangs.Prospects(ctx, query.Inquiry)
+	return query.Waits(prospects, time.Now()), err
 }
 
 // refreshWatchedWaits periodically refreshes the cache, and wakes the streams whose waits have changed, until the term ends.
-func (s *Studio) surveyWatched(t *term) {
+func (s *Studio) refreshWatchedWaits(t *term) {
 	defer s.waits.watched.Store(nil)
 	for {
 		select {
-		case <-time.After(surveyEvery):
+		case <-time.After(waitRefreshInterval):
 		case <-t.ctx.Done():
 			return
 		}
 		next := make(map[video.ID]watchedWait)
 		var changed []video.ID
-		for ids := range slices.Chunk(s.watchers.Keys(), maxLook) {
-			changed = append(changed, s.refresh(t.ctx, ids, next)...)
+		for ids := range slices.Chunk(s.watchers.Keys(), maxPollBatch) {
+			changed = append(changed, s.refreshWaits(t.ctx, ids, next)...)
 		}
 		s.waits.watched.Store(&next)
 		for _, id := range changed {
@@ -105,20 +105,20 @@ func (s *Studio) surveyWatched(t *term) {
 	}
 }
 
-// refresh adds the waits of some videos to next, and returns those that differ from what was announced.
-func (s *Studio) refresh(ctx context.Context, ids []video.ID, next map[video.ID]watchedWait) (changed []video.ID) {
-	var survey *video.Survey
-	found, err := s.survey(ctx, func(d *video.Desk) *video.Survey {
-		survey = d.Survey(ids, s.forecastValidation)
-		return survey
+// refreshWaits adds the waits of some videos to next, and returns those that differ from what was announced.
+func (s *Studio) refreshWaits(ctx context.Context, ids []video.ID, next map[video.ID]watchedWait) (changed []video.ID) {
+	var query *video.Survey
+	found, err := s.queryWaits(ctx, func(m *video.Desk) *video.Survey {
+		query = m.Survey(ids, s.forecastValidation)
+		return query
 	})
 	for i, id := range ids {
-		last, known := s.waits.of(id)
+		last, known := s.waits.get(id)
 		moved := !known // the stream's current wait came from another query
 		if err == nil {
-			moved = moved || last.state != survey.State(i)
+			moved = moved || last.state != query.State(i)
 			last.Wait = found[i]
-			last.state = survey.State(i)
+			last.state = query.State(i)
 		} else if !known { // cached waits are kept, so that a busy scheduler causes no events
 			continue
 		}

@@ -22,50 +22,50 @@ func (s *Studio) RequestSecret(key gang.SealKey, tenant string) string {
 
 // SecretOf returns a tenant's RequestSecret.
 func (s *Studio) SecretOf(tenant string) (string, error) {
-	t, err := s.leading()
+	t, err := s.currentTerm()
 	if err != nil {
 		return "", err
 	}
-	return s.RequestSecret(t.held.SealKey(), tenant), nil
+	return s.RequestSecret(t.leadership.SealKey(), tenant), nil
 }
 
 // Register adds or updates a webhook endpoint.
 func (s *Studio) Register(ctx context.Context, e video.Endpoint) error {
-	_, err := s.ask(ctx, func(reply int) video.Input { return video.Register{Endpoint: e, Reply: reply} })
+	_, err := s.call(ctx, func(reply int) video.Input { return video.Register{Endpoint: e, Reply: reply} })
 	return err
 }
 
 // Unregister removes a webhook endpoint and its deliveries.
 func (s *Studio) Unregister(ctx context.Context, id string) error {
-	_, err := s.ask(ctx, func(reply int) video.Input { return video.Unregister{ID: id, Reply: reply} })
+	_, err := s.call(ctx, func(reply int) video.Input { return video.Unregister{ID: id, Reply: reply} })
 	return err
 }
 
 // Resend schedules another attempt at a delivery.
 func (s *Studio) Resend(ctx context.Context, id string) error {
-	_, err := s.ask(ctx, func(reply int) video.Input { return video.Resend{ID: id, Reply: reply} })
+	_, err := s.call(ctx, func(reply int) video.Input { return video.Resend{ID: id, Reply: reply} })
 	return err
 }
 
 // Webhooks returns a tenant's endpoints, without their secrets, and its deliveries, newest first. An empty tenant
 // selects all tenants.
 func (s *Studio) Mail(ctx context.Context, tenant string) (video.Mail, error) {
-	mail, err := read(ctx, s, func(d *video.Desk) (video.Mail, error) {
-		ends, sent := d.Mail(tenant)
-		return video.Mail{Endpoints: ends, Deliveries: sent}, nil
+	list, err := read(ctx, s, func(m *video.Desk) (video.Mail, error) {
+		endpoints, deliveries := m.Mail(tenant)
+		return video.Mail{Endpoints: endpoints, Deliveries: deliveries}, nil
 	})
-	for i := range mail.Deliveries {
-		mail.Deliveries[i].URL = webhook.DisplayURL(mail.Deliveries[i].URL)
+	for i := range list.Deliveries {
+		list.Deliveries[i].URL = webhook.DisplayURL(list.Deliveries[i].URL)
 	}
-	return mail, err
+	return list, err
 }
 
 // Endpoint returns an endpoint, including its secrets.
 func (s *Studio) Endpoint(ctx context.Context, id string) (video.Endpoint, error) {
-	return read(ctx, s, func(d *video.Desk) (video.Endpoint, error) { return d.Endpoint(id) })
+	return read(ctx, s, func(m *video.Desk) (video.Endpoint, error) { return m.Endpoint(id) })
 }
 
 // EndpointOfDelivery returns the endpoint to which a delivery is addressed.
 func (s *Studio) EndpointOfDelivery(ctx context.Context, id string) (video.Endpoint, error) {
-	return read(ctx, s, func(d *video.Desk) (video.Endpoint, error) { return d.EndpointOfDelivery(id) })
+	return read(ctx, s, func(m *video.Desk) (video.Endpoint, error) { return m.EndpointOfDelivery(id) })
 }
