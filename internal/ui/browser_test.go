@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/ui/uitest"
 )
 
-// shots is where screenshots go: SHOTS=FOLDER go test -tags browser ./internal/ui
+// shots returns the directory for screenshots, or "". Enable them with: SHOTS=DIR go test -tags browser ./internal/ui
 func shots(name string) string {
 	if os.Getenv("SHOTS") == "" {
 		return ""
@@ -39,7 +39,7 @@ func TestAPersonHasVideosMade(t *testing.T) {
 	}
 }
 
-// browser is shared: each test has a tab of its own.
+// browser is shared by all tests. Each test opens its own tab.
 var browser context.Context
 
 func TestMain(m *testing.M) {
@@ -54,8 +54,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// open returns what does steps on the page in a new tab. The test fails with the first that
-// fails, and with faults of the page at its end.
+// open loads the page in a new tab, and returns a function that runs actions on it. The test fails at the first
+// failed action, or at cleanup if the page reported errors.
 func open(t *testing.T, s *standIn) func(...uitest.Action) {
 	t.Helper()
 	tab, closed := chromedp.NewContext(browser)

@@ -21,8 +21,8 @@ const consolePath = prefix + "cluster"
 //go:embed site/*.html site/*.css site/*.js site/*.svg console/*.html console/*.css console/*.js
 var site embed.FS
 
-// contentTypes are told by name: what the system has for them differs, and a browser runs no
-// module of another type.
+// contentTypes maps file extensions to content types. The system's MIME table varies between hosts, and browsers
+// refuse to run a module that has the wrong type.
 var contentTypes = map[string]string{
 	".html": "text/html; charset=utf-8",
 	".css":  "text/css; charset=utf-8",
@@ -30,10 +30,10 @@ var contentTypes = map[string]string{
 	".svg":  "image/svg+xml",
 }
 
-// policy lets the page load and ask what its own server has, and nothing else. No text can
-// become markup in it, and no other page can frame it.
+// policy is the Content-Security-Policy. The page may load resources and make requests only to its own origin. It
+// cannot turn strings into markup, and no other page can frame it.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; media-src 'self' blob:; " +
-	"img-src 'self' blob:; " + // blob: the picture that a person has chosen, or a gang's result
+	"img-src 'self' blob:; " + // blob: is for the image that a user has chosen, or a gang's result
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
 	"require-trusted-types-for 'script'; trusted-types 'none'"
 
@@ -73,7 +73,7 @@ func Handler() http.Handler {
 			http.Error(w, "not found; the web UI is at "+prefix, http.StatusNotFound)
 			return
 		}
-		// Another version of gangd has other files under the same names.
+		// File names stay the same across releases, so caches must revalidate.
 		h.Set("Cache-Control", "no-cache")
 		h.Set("ETag", f.etag)
 		h.Set("Content-Type", f.contentType)
@@ -81,7 +81,7 @@ func Handler() http.Handler {
 	})
 }
 
-// load lists the files by the paths that they are served at.
+// load returns the embedded files, keyed by URL path.
 func load() map[string]file {
 	files := make(map[string]file)
 	loadDir(files, "site", prefix, prefix)
@@ -93,7 +93,7 @@ func load() map[string]file {
 func loadDir(files map[string]file, dir, mount, index string) {
 	entries, err := site.ReadDir(dir)
 	if err != nil {
-		panic(fmt.Sprintf("list UI assets: %v", err)) // they are part of the program
+		panic(fmt.Sprintf("list UI assets: %v", err)) // they are embedded in the binary
 	}
 	for _, e := range entries {
 		content, err := site.ReadFile(path.Join(dir, e.Name()))

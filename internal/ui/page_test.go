@@ -71,7 +71,7 @@ func TestAFileIsSentOnceAVersion(t *testing.T) {
 	}
 }
 
-// What the policy would refuse, and what is not there, would be seen by users first.
+// Without this test, users would be the first to notice a missing file, or content that the Content-Security-Policy blocks.
 func TestFilesNameOnlyEachOther(t *testing.T) {
 	files := load()
 	names := regexp.MustCompile(`(?:src=|href=|from )"([^" ]+)"`)

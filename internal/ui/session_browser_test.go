@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/ui/uitest"
 )
 
-// withTenants returns a server with authentication, on which the tenants first and second each have a video.
+// withTenants returns a server with authentication, on which the tenants "first" and "second" each have a video.
 func withTenants(t *testing.T) *standIn {
 	s := newStandIn(t, time.Hour)
 	s.set(func() {
@@ -42,7 +42,7 @@ func script(format string, args ...any) uitest.Action {
 	return chromedp.Evaluate[chromedp.Void](fmt.Sprintf(format, args...))
 }
 
-// nothingPrivate holds if no element, hidden or not, and no storage has anything of the tenant first.
+// nothingPrivate waits until no element, hidden or not, and no storage holds any data of the tenant "first".
 var nothingPrivate = uitest.Until(`document.readyState === "complete" &&
 	!/private|secret-first/.test([document.body.textContent, ...Object.values(sessionStorage),
 		...[...document.querySelectorAll("input, textarea")].map((field) => field.value)].join())`)

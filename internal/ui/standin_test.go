@@ -22,7 +22,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// standIn answers as gangd does on /v1, from memory, and plays the life of a video in beats.
+// fakeServer implements gangd's /v1 video routes in memory. Its videos advance by one stage or step per tick.
 type standIn struct {
 	*httptest.Server
 	beat           time.Duration
@@ -31,13 +31,13 @@ type standIn struct {
 	mu                          sync.Mutex
 	takes                       []*take // oldest first
 	keys                        map[string]*take
-	sent                        []string                // Idempotency-Key of each attempt to create
+	sent                        []string                // the Idempotency-Key of each create request
 	pauses                      bool                    // videos stop halfway until they are resumed
-	away                        bool                    // connections break off
+	away                        bool                    // connections are aborted
 	tokens                      map[string]client.Token // by secret; nil disables authentication
 	refuse                      map[string]refusal      // by method and path
-	lose                        int                     // so many answers to create get lost
-	signature                   int                     // of links that are good
+	lose                        int                     // how many responses to create requests are still to be dropped
+	signature                   int                     // the signature of valid links
 	lists, streams, mostStreams int
 	extraModels                 []client.Model // listed first
 	estimate                    func(request object) client.Estimate
@@ -50,19 +50,19 @@ type refusal struct {
 
 type object = map[string]any
 
-// take is a video: one that lives in beats, or stays as it was given.
+// fakeVideo is a video that advances with time, or keeps the given fields if fixed is set.
 type take struct {
 	id      string
 	made    time.Time
 	fields  object
 	fixed   bool
-	ended   string // by cancelling
-	resumed bool   // exempt from standIn.pauses
+	ended   string // its final stage, if it was cancelled
+	resumed bool   // exempt from fakeServer.pauses
 }
 
 const steps = 12
 
-// at is the video object at a time.
+// at returns the video's API object at a time.
 func (v *take) at(now time.Time, beat time.Duration) object {
 	out := object{"id": v.id, "object": "video", "created_at": v.made.Unix(), "status": "in_progress", "size": "1280x720", "seconds": "4",
 		"model": "wan-2.2", "model_version": "2.2.1", "tier": "interactive", "gpus": 8, "attempt": 1}
@@ -92,7 +92,7 @@ func (v *take) at(now time.Time, beat time.Duration) object {
 	return out
 }
 
-// object is a video as it is now, with links to what is kept of it. The caller holds the lock.
+// object returns a video's current API object, with links to its files. The caller holds the lock.
 func (s *standIn) object(v *take) object {
 	now := time.Now()
 	if halfway := v.made.Add((3 + steps/2) * s.beat); s.pauses && !v.resumed && now.After(halfway) {
@@ -155,14 +155,14 @@ func newStandIn(t *testing.T, beat time.Duration) *standIn {
 	return s
 }
 
-// set changes the stand-in while it serves.
+// locked runs f with the server's mutex held.
 func (s *standIn) set(change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change()
 }
 
-// caller has no role if the request's token is unknown. The caller holds the lock.
+// caller returns the request's token, which has no role if it is unknown. The caller holds the lock.
 func (s *standIn) caller(r *http.Request) client.Token {
 	if s.tokens == nil {
 		return client.Token{Role: client.RoleOperator}
@@ -170,7 +170,7 @@ func (s *standIn) caller(r *http.Request) client.Token {
 	return s.tokens[strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")]
 }
 
-// guard breaks off, asks for the token, or refuses, as the test has it.
+// guard aborts the connection, requires a token or refuses the request, as the test has configured.
 func (s *standIn) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
@@ -270,14 +270,14 @@ func (s *standIn) create(w http.ResponseWriter, r *http.Request) {
 	answer(w, 200, s.object(s.keys[key]))
 }
 
-// add has a video made from now on. The caller holds the lock.
+// add creates a video that starts now. The caller holds the lock.
 func (s *standIn) add(fields object) *take {
 	v := &take{id: fmt.Sprintf("video_%04d", len(s.takes)), made: time.Now(), fields: fields}
 	s.takes = append(s.takes, v)
 	return v
 }
 
-// one does something with the video that the path names, and answers with it.
+// withVideo returns a handler that calls do with the video named in the path, and responds with that video.
 func (s *standIn) one(do func(*take)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
@@ -318,7 +318,7 @@ func (s *standIn) events(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// film makes a short MP4 and its first picture.
+// sampleVideo returns a short MP4 and its first frame, which it generates once.
 var film = func() func(*testing.T) (footage, still []byte) {
 	var once sync.Once
 	var footage, still []byte

@@ -48,7 +48,7 @@ func TestWaiting_LongQueue(t *testing.T) {
 		uitest.Until(uitest.Card("Late")+`.querySelector(".warnings:not([hidden])")?.textContent === "Mostly black."`),
 		uitest.Write("A boat"), says("estimate", "(position 35)"), uitest.Shot(shots("states"), "queue"))
 
-	// The countdown needs no news from the server.
+	// The countdown needs no updates from the server.
 	s.set(func() { s.refuse["GET /v1/videos"] = refusal{503, "no leader is known", ""} })
 	note := uitest.Card("Soon") + `.querySelector(".note").textContent`
 	do(chromedp.Evaluate[chromedp.Void](`void (window.before = `+note+`)`), uitest.Until(note+` !== before`))

@@ -7,8 +7,9 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// restore puts this rank's state together from the shards of a gang checkpoint, which another number of ranks may have
-// written. Only what the order names, with the size and the sum that it gives, is believed. Without one the state is nil.
+// restore assembles this rank's state from the shards of a checkpoint, which a different number of ranks may have
+// written. It reads only the shards that the order lists, and verifies their sizes and checksums. It returns nil if
+// the order has no checkpoint.
 func (r *run) restore() (*sampler.State, error) {
 	resume := r.order.Resume
 	if resume == nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// denoise takes the state to the last step. Numbers that are not finite do not stop it: whoever schedules the gang sees them
-// in the reports of the steps, and knows better what to do. But no video is made of them.
+// denoise advances the state to the last step. Non-finite values do not stop it, because the scheduler sees them in
+// the step reports and decides what to do. They do make it fail at the end, so no video is written.
 func (r *run) denoise(ctx context.Context, s *sampler.Sampler, state *sampler.State) error {
 	if err := s.Check(state); err != nil {
 		return &runner.Error{Class: runner.ClassBadCheckpoint, Message: err.Error()}
@@ -25,7 +25,7 @@ func (r *run) denoise(ctx context.Context, s *sampler.Sampler, state *sampler.St
 	return r.allFinite(ctx)
 }
 
-// allFinite fails on all ranks if one has numbers that are not finite, and names the one that had them first.
+// allFinite fails on all ranks if any rank has non-finite values. The error names the rank that had them first.
 func (r *run) allFinite(ctx context.Context) error {
 	since := make([]float64, r.order.World)
 	since[r.order.Rank] = float64(r.badSince)
@@ -42,7 +42,7 @@ func (r *run) allFinite(ctx context.Context) error {
 	if first < 0 {
 		return nil
 	}
-	r.group.Leave() // nobody is lost: all ranks know
+	r.group.Leave() // a clean exit, because all ranks have the same result
 	e := &runner.Error{Class: runner.ClassNotFinite, Message: fmt.Sprintf("rank %d has non-finite values since step %.0f", first, since[first])}
 	if first != r.order.Rank {
 		e.Rank = &first
@@ -50,7 +50,8 @@ func (r *run) allFinite(ctx context.Context) error {
 	return e
 }
 
-// step completes one step, takes its time, tells of it, has it verified, and saves the state if that was ordered.
+// step runs one step, pads it to the configured duration, and reports it. It then verifies the step and saves the
+// state, if those are due.
 func (r *run) step(ctx context.Context, s *sampler.Sampler, state *sampler.State) error {
 	var before *sampler.State
 	if next := state.Step + 1; r.neighbour != nil && (next%r.VerifyEvery == 0 || next == r.Steps) {
@@ -87,7 +88,7 @@ func (r *run) step(ctx context.Context, s *sampler.Sampler, state *sampler.State
 	return r.strike(ctx, state.Step)
 }
 
-// pause waits, unless the run cannot go on.
+// pause sleeps, and returns early with an error if the run cannot continue.
 func (r *run) pause(ctx context.Context, long time.Duration) error {
 	timer := time.NewTimer(long)
 	defer timer.Stop()
@@ -99,8 +100,8 @@ func (r *run) pause(ctx context.Context, long time.Duration) error {
 	return r.alive(ctx)
 }
 
-// reducer is the group as the sampler needs it. It knows how much of a step went into waiting for the others: a straggler is
-// told by the time that it works itself.
+// reducer adapts the group to sampler.Reducer. It measures how long a step waited for the other ranks, because
+// stragglers are detected by their own compute time.
 type reducer struct {
 	group  *allreduce.Group
 	waited time.Duration

@@ -17,9 +17,9 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// faults let tests of the scheduler break a run as they want. The header of ddim.nomad.hcl describes them.
+// faults holds the fault injections with which the scheduler's tests break a run. The header of ddim.nomad.hcl describes them.
 type faults struct {
-	// Between two steps, once.
+	// These fire once, between two steps.
 	Fail   *fault `json:"fail"`
 	Exit   *fault `json:"exit"`
 	Hang   *fault `json:"hang"`
@@ -28,35 +28,35 @@ type faults struct {
 	Flood  *fault `json:"flood"`
 	Babble *fault `json:"babble"`
 
-	// In every step after the given one.
+	// These apply to every step after the given one.
 	Slow  *fault `json:"slow"`
 	NaN   *fault `json:"nan"`
 	Wrong *fault `json:"wrong"`
 	Lie   *fault `json:"lie"`
 }
 
-// fault says where a fault strikes, and how hard.
+// fault selects the ranks, step and attempt of an injected fault, and holds its parameters.
 type fault struct {
 	Rank    int    `json:"rank"`
-	GPU     string `json:"gpu"`     // a UUID: the rank that uses it is struck, whichever that is
-	All     bool   `json:"all"`     // every rank is struck
-	Step    int    `json:"step"`    // complete when it strikes; 0: before the first
-	Attempt int    `json:"attempt"` // 0: in every attempt
+	GPU     string `json:"gpu"`     // a UUID; selects whichever rank uses that GPU
+	All     bool   `json:"all"`     // selects every rank
+	Step    int    `json:"step"`    // fires after this step; 0 means before the first
+	Attempt int    `json:"attempt"` // 0 means every attempt
 
-	Class     string `json:"class"`     // fail
-	Retryable bool   `json:"retryable"` // fail
-	Message   string `json:"message"`   // fail
-	Code      int    `json:"code"`      // exit
-	MB        uint16 `json:"mb"`        // leak; flood: a second
-	Millis    uint16 `json:"ms"`        // slow
-	Reduced   bool   `json:"reduced"`   // wrong: in what the ranks reduce, not in the latents
-	Steps     uint16 `json:"steps"`     // lie
+	Class     string `json:"class"`     // for fail
+	Retryable bool   `json:"retryable"` // for fail
+	Message   string `json:"message"`   // for fail
+	Code      int    `json:"code"`      // for exit
+	MB        uint16 `json:"mb"`        // for leak, and per second for flood
+	Millis    uint16 `json:"ms"`        // for slow
+	Reduced   bool   `json:"reduced"`   // for wrong: corrupt the reduced sum instead of the latents
+	Steps     uint16 `json:"steps"`     // for lie
 }
 
-// childLife is how long the process lives that params.fork leaves behind.
+// childLife is the lifetime of the process that params.fork leaves behind.
 const childLife = 10 * time.Minute
 
-// strike does what the faults say for the pause after a step.
+// injectFaults injects the faults that are due after a step.
 func (r *run) strike(ctx context.Context, step int) error {
 	for _, effect := range []struct {
 		name   string
@@ -82,7 +82,7 @@ func (r *run) strike(ctx context.Context, step int) error {
 	return nil
 }
 
-// hits tells whether the fault is meant for this rank and attempt.
+// selects reports whether the fault applies to this rank and attempt.
 func (r *run) hits(f *fault) bool {
 	if f == nil || f.Attempt != 0 && f.Attempt != r.order.Number {
 		return false
@@ -101,17 +101,17 @@ func (r *run) fail(_ context.Context, f fault) error {
 	return failure
 }
 
-// leak takes memory that the process keeps when the run is over.
+// leak allocates memory that the process keeps after the run.
 func (r *run) leak(_ context.Context, f fault) error {
 	block := make([]byte, int(f.MB)<<20)
 	for i := 0; i < len(block); i += os.Getpagesize() {
-		block[i] = 1 // or the kernel would not give the page
+		block[i] = 1 // touch each page, so that the kernel allocates it
 	}
 	r.leaked = append(r.leaked, block)
 	return nil
 }
 
-// fork leaves a process behind, in a session of its own.
+// fork leaves a process behind, in a new session.
 func (r *run) fork(context.Context, fault) error {
 	child := exec.Command("sleep", strconv.Itoa(int(childLife.Seconds())))
 	child.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -138,7 +138,7 @@ func (r *run) flood(ctx context.Context, f fault) error {
 	return nil
 }
 
-// babble sends messages as fast as the keeper takes them, until the run ends.
+// babble sends messages as fast as the keeper accepts them, until the run ends.
 func (r *run) babble(ctx context.Context, _ fault) error {
 	go func() {
 		for ctx.Err() == nil {
@@ -148,10 +148,10 @@ func (r *run) babble(ctx context.Context, _ fault) error {
 	return nil
 }
 
-// lasts tells whether a fault strikes in the given step.
+// activeIn reports whether a continuous fault applies to the given step.
 func (r *run) lasts(f *fault, step int) bool { return r.hits(f) && step > f.Step }
 
-// delay is what a slow rank takes longer for the step.
+// delay returns the extra time that a slow rank takes for the step.
 func (r *run) delay(step int) time.Duration {
 	if r.lasts(r.Slow, step) {
 		return time.Duration(r.Slow.Millis) * time.Millisecond
@@ -159,7 +159,7 @@ func (r *run) delay(step int) time.Duration {
 	return 0
 }
 
-// claimed is the step that this rank says it has completed.
+// reportedStep returns the step that this rank reports as complete, which params.lie inflates.
 func (r *run) claimed(step int) int {
 	if r.lasts(r.Lie, step) {
 		return min(step+int(r.Lie.Steps), r.params.Steps)
@@ -167,7 +167,7 @@ func (r *run) claimed(step int) int {
 	return step
 }
 
-// spoil damages what a step, of this rank or of another one, has just made of the latents.
+// corrupt applies the nan and wrong faults to the latents after a step, whether this rank's own or one that it verifies.
 func (r *run) spoil(state *sampler.State) {
 	if r.lasts(r.NaN, state.Step) {
 		state.Latents[0][0] = float32(math.NaN())
@@ -178,12 +178,12 @@ func (r *run) spoil(state *sampler.State) {
 	}
 }
 
-// wrongSum tells whether this rank gets another sum than its peers in the step.
+// wrongSum reports whether this rank's reduced sum should be corrupted in the step.
 func (r *run) wrongSum(step int) bool { return r.lasts(r.Wrong, step) && r.Wrong.Reduced }
 
 func flipBit(sum []float64) { sum[0] = math.Float64frombits(math.Float64bits(sum[0]) ^ 1) }
 
-// stayMute connects to the keeper and never says a word.
+// stayMute connects to the keeper and sends nothing.
 func stayMute(ctx context.Context) error {
 	conn, err := net.Dial("unix", os.Getenv(runner.EnvSocket))
 	if err != nil {
@@ -194,7 +194,7 @@ func stayMute(ctx context.Context) error {
 	return nil
 }
 
-// ownGPU is the UUID of the GPU that a keeper meant for this process; empty outside a lane.
+// ownGPU returns the UUID of the GPU that the keeper assigned to this process, or "" outside a lane.
 func ownGPU() string {
 	uuids := strings.Split(os.Getenv("NVIDIA_VISIBLE_DEVICES"), ",")
 	local, err := strconv.Atoi(os.Getenv("LOCAL_RANK"))

@@ -18,7 +18,8 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// The straggler is told by its own work: its peers only wait longer. It is a GPU that is slow, whichever rank is there.
+// A straggler is identified by its own compute time, because its peers only wait longer. The fault follows the GPU,
+// whichever rank uses it.
 func TestASlowGPU(t *testing.T) {
 	o := gang(t, t.Context(), 3, short(`,"slow":{"gpu":"GPU-1","step":2,"ms":400}`), nil, 0)
 	o.video(t)
@@ -43,7 +44,7 @@ func TestFault_AllRanks(t *testing.T) {
 	}
 }
 
-// Whose numbers are not finite first is seen in the steps, and nobody makes a video of them.
+// The step reports show which rank had non-finite values first, and no video is written.
 func TestNumbersThatAreNotFinite(t *testing.T) {
 	o := gang(t, t.Context(), 3, short(`,"nan":{"rank":1,"step":2}`), nil, 0)
 	for rank, p := range o.progress {
@@ -84,7 +85,7 @@ func TestALiarIsAheadOfItself(t *testing.T) {
 	}
 }
 
-// Silent corruption is found at the next step that is verified, and the rank at fault is named, whatever it computes wrongly.
+// Silent corruption is detected at the next verified step, and the faulty rank is named, whichever value it corrupts.
 func TestVerifiedSteps(t *testing.T) {
 	want := gang(t, t.Context(), 1, short(""), nil, 0).video(t)
 	if gang(t, t.Context(), 3, short(`,"verify_every":2`), nil, 0).video(t) != want {
@@ -92,7 +93,7 @@ func TestVerifiedSteps(t *testing.T) {
 	}
 	for _, c := range []struct {
 		world, culprit int
-		every, from    int // from: the last step that is right
+		every, from    int // from is the last correct step
 		found          int
 		more           string
 	}{{3, 0, 2, 2, 4, ""}, {3, 2, 4, 4, 6, ""}, {4, 3, 2, 2, 4, `,"reduced":true`}} {
@@ -118,7 +119,7 @@ func TestVerifiedSteps(t *testing.T) {
 	}
 }
 
-// signalled is a writer that tells when it has been given enough bytes.
+// cancelingWriter cancels a context once it has received enough bytes.
 type signalled struct {
 	left   int
 	enough context.CancelFunc

@@ -1,9 +1,10 @@
-// Command gangd-ddim is gangd's reference runner: a diffusion sampler with the exact denoiser of a procedural bank of clips.
-// It needs no GPU. Under a keeper it speaks the runner protocol; by itself it makes a video for the flags that it is given:
+// Command gangd-ddim is gangd's reference runner: a diffusion sampler with the exact denoiser of a procedural bank of
+// clips. It needs no GPU. Under a keeper, it speaks the runner protocol. Standalone, it renders one video from its
+// flags:
 //
 //	gangd-ddim -prompt "a red ball bounces over a blue sea" -world 4 -params '{"steps": 50}' -out /tmp/sea
 //
-// The header of ddim.nomad.hcl describes its params and faults, and package sampler its method.
+// The header of ddim.nomad.hcl describes its params and faults, and package sampler describes its method.
 package main
 
 import (
@@ -28,7 +29,7 @@ func main() {
 	os.Exit(code)
 }
 
-// start gives the exit code: 0 done, 1 failed, 2 wrong usage.
+// start runs the command, and returns its exit code: 0 for success, 1 for failure, and 2 for a usage error.
 func start(ctx context.Context, args []string) int {
 	p := &program{gpu: ownGPU(), log: log.New(os.Stderr, "gangd-ddim: ", 0)}
 	var alone standalone

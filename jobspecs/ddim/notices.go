@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// sendNotices tells the client which of its params have no effect. Rank 0 speaks for the gang.
+// sendNotices warns the client about params that have no effect. Only rank 0 sends them.
 func (r *run) sendNotices() {
 	if r.order.Rank != 0 {
 		return

@@ -8,9 +8,10 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// A later field of a JSON object replaces an earlier one, so each case adds its fields to those of short.
+// A later field of a JSON object replaces an earlier one, so each case appends its fields to those of shortParams.
 
-// videoParams have another value for each param that changes the video. The prompt of short leaves only the light open.
+// videoParams holds an alternative value for each param that changes the video. The prompt of shortParams leaves only
+// the light unspecified.
 var videoParams = map[string]string{
 	"prompt":          `,"prompt":"a green boat"`,
 	"negative_prompt": `,"negative_prompt":"day"`,
@@ -37,7 +38,7 @@ func (o outcome) checksums() []uint32 {
 	return checksums
 }
 
-// renderWithoutNotices renders a request that is used in full.
+// renderWithoutNotices renders a request, and requires that none of its params is ignored.
 func renderWithoutNotices(t *testing.T, fields string) outcome {
 	t.Helper()
 	o := gang(t, t.Context(), 1, short(fields), nil, 0)

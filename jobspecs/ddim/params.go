@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// params is what a gang asks of this runner: the gang's "params", with these defaults.
+// params holds a gang's "params" for this runner. defaultParams has the defaults.
 type params struct {
 	Prompt         string         `json:"prompt"`
 	NegativePrompt string         `json:"negative_prompt"`
@@ -25,9 +25,9 @@ type params struct {
 	Height         int            `json:"height"` // of the video, in pixels
 	Frames         int            `json:"frames"`
 	FPS            int            `json:"fps"`
-	Clips          int            `json:"clips"`        // of the bank that are weighed: the wanted ones and their nearest relatives
+	Clips          int            `json:"clips"`        // how many of the bank's clips to consider: the best matches for the prompt
 	StepMillis     int            `json:"step_ms"`      // a step takes at least this long
-	VerifyEvery    int            `json:"verify_every"` // every so many steps, and at the last one, the ranks repeat each other's; 0: never
+	VerifyEvery    int            `json:"verify_every"` // the ranks verify each other at this interval, and at the last step; 0 disables that
 
 	faults
 }
@@ -39,7 +39,7 @@ func defaultParams() params {
 	}
 }
 
-// Limits, so that one gang cannot take a node's memory or its day.
+// Limits that keep one gang from using up a node's memory, or running all day.
 const (
 	maxSteps      = 1000
 	maxFrames     = 512
@@ -48,7 +48,7 @@ const (
 	classParams   = "bad_params"
 )
 
-// parseParams reads a gang's params. Its errors are *runner.Error, not to be retried.
+// parseParams parses and validates a gang's params. Its errors are non-retryable *runner.Error values.
 func parseParams(raw json.RawMessage) (params, error) {
 	p := defaultParams()
 	if len(bytes.TrimSpace(raw)) > 0 {
@@ -98,7 +98,7 @@ func (p params) check() error {
 	return nil
 }
 
-// fingerprint names the trajectory: everything that the latents depend on, and nothing else.
+// fingerprint identifies the trajectory. It hashes everything that the latents depend on, and nothing else.
 func (p params) fingerprint(model string) [32]byte {
 	identity := fmt.Sprintf("%q %q %q %d %d %q %x %d %d", model, p.Prompt, p.NegativePrompt, p.Seed, p.Steps, p.Sampler, p.Eta, p.Frames, p.Clips)
 	return sha256.Sum256([]byte(identity))

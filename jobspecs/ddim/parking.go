@@ -61,7 +61,7 @@ type hostModel struct {
 	*program
 	name   string
 	memory []byte
-	parked bool // it has waited in RAM
+	parked bool // it was parked or preloaded
 }
 
 // LoadModel implements runner.ParkingProgram.
@@ -88,7 +88,7 @@ func (s served) LoadModel(ctx context.Context, load runner.Load) (runner.LoadedM
 	return m, nil
 }
 
-// residentMemory maps memory outside Go's heap, so that an eviction returns it at once.
+// residentMemory maps memory outside Go's heap, so that an eviction frees it immediately.
 func residentMemory(bytes int) ([]byte, error) {
 	if bytes == 0 {
 		return nil, nil

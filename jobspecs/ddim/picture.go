@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/video"
 )
 
-// inputImage names the picture that the video is to begin with.
+// inputImage is the name of the input that holds the first frame.
 const inputImage = "image"
 
 func checkInputs(inputs map[string]string) error {
@@ -26,7 +26,7 @@ func checkInputs(inputs map[string]string) error {
 	return nil
 }
 
-// look gives all ranks the picture. Rank 0 reads it for them: a large one takes much memory.
+// loadImage gives all ranks the input image, if there is one. Only rank 0 decodes it, because a large image takes much memory.
 func (r *run) look(ctx context.Context) error {
 	path := r.order.Inputs[inputImage]
 	if path == "" {
@@ -46,15 +46,16 @@ func (r *run) look(ctx context.Context) error {
 			pixels[i] = float64(v)
 		}
 	}
-	pixels, err := r.group.SumInOrder(ctx, [][]float64{pixels}) // the others have zeros
+	pixels, err := r.group.SumInOrder(ctx, [][]float64{pixels}) // the other ranks contribute zeros
 	for _, v := range pixels {
 		r.picture = append(r.picture, float32(v))
 	}
 	return err
 }
 
-// begin has a frame of a clip show the picture: the first one is the picture, and it has dissolved after a second, or in the
-// middle of a short video. So all clips that are weighed begin with it, and the sampler knows nothing of it.
+// blendImage blends the input image into one frame of a clip. The first frame is the image, which fades out over a
+// second, or over the first half of a short video. All candidate clips thus start with the image, and the sampler
+// needs no knowledge of it.
 func (r *run) begin(clip []float32, frame int) {
 	left := 1 - float64(frame)/float64(max(1, min(r.FPS, r.Frames/2)))
 	if r.picture == nil || left <= 0 {
@@ -66,7 +67,7 @@ func (r *run) begin(clip []float32, frame int) {
 	}
 }
 
-// model names what clips are drawn from: the bank, and the picture with which they begin.
+// model identifies what the clips are drawn from: the bank, and any input image.
 func (r *run) model() string {
 	if r.picture == nil {
 		return modelDigest

@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// greenPicture is the path of a picture that is green all over.
+// greenPicture writes a solid green image, and returns its path.
 func greenPicture(t *testing.T) string {
 	t.Helper()
 	img := image.NewNRGBA(image.Rect(0, 0, 30, 40))
@@ -36,7 +36,7 @@ func beginningWith(path string) func(*runner.Order) {
 	return func(o *runner.Order) { o.Inputs = map[string]string{"image": path} }
 }
 
-// The video begins with the picture, at every world size and however it was resumed with the same bytes.
+// The video starts with the input image, and has the same bytes at every world size and after a resume.
 func TestAVideoBeginsWithItsPicture(t *testing.T) {
 	given := beginningWith(greenPicture(t))
 	params := short(`,"verify_every":3`)

@@ -16,24 +16,24 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/video"
 )
 
-// modelDigest names the bank, and the processor that draws it: pictures have the same bits on one architecture only.
+// modelDigest identifies the bank and the CPU architecture, because frames are bit-identical only within one architecture.
 const modelDigest = bank.Digest + "/" + runtime.GOARCH
 
 const classWrite = "write_failed"
 
 // program is the reference runner.
 type program struct {
-	load        time.Duration // how long it pretends to load weights
+	load        time.Duration // the simulated time to load weights
 	models      modelOptions
 	joinTimeout time.Duration
 	peerTimeout time.Duration
-	gpu         string // UUID of the GPU that it would use, if there is any
+	gpu         string // UUID of its assigned GPU, if any
 	log         *log.Logger
 
 	leaked [][]byte // see params.leak
 }
 
-// Load has nothing to load: it takes as long as it was told to.
+// Load simulates loading weights, by sleeping for the -load duration.
 func (p *program) Load(ctx context.Context) (string, error) {
 	if err := simulate(ctx, p.load); err != nil {
 		return "", err
@@ -54,7 +54,7 @@ func simulate(ctx context.Context, work time.Duration) error {
 	}
 }
 
-// Run makes one video, as one rank.
+// Run renders one video, as one rank.
 func (p *program) Run(ctx context.Context, order runner.Order, progress runner.Progress) (runner.Result, error) {
 	params, err := parseParams(order.Params)
 	if err != nil {
@@ -74,7 +74,7 @@ func (p *program) Run(ctx context.Context, order runner.Order, progress runner.P
 	return result, err
 }
 
-// run is one order on its way.
+// run holds one rank's state while it executes an order.
 type run struct {
 	*program
 	params
@@ -84,14 +84,14 @@ type run struct {
 	group   *allreduce.Group
 	reducer *reducer // the group, for the sampler
 
-	picture   []float32        // to begin with, as a frame; nil: there is none
+	picture   []float32        // the input image as a frame, or nil
 	prior     []bank.Weighted  // the clips that the prompt allows
-	neighbour *sampler.Sampler // of the rank before this one, whose steps are verified here; nil: none are
-	goodStep  int              // the newest one that was verified
-	badSince  int              // the first step with numbers that are not finite; 0: none
+	neighbour *sampler.Sampler // the sampler of the previous rank, whose steps this rank verifies; nil if it verifies none
+	goodStep  int              // the last verified step
+	badSince  int              // the first step with non-finite values, or 0
 }
 
-// share gives the frames of a rank: the first one, and how many.
+// share returns the first frame and the number of frames that a rank owns.
 func (r *run) share(rank int) (first, frames int) {
 	first = rank * r.Frames / r.order.World
 	return first, (rank+1)*r.Frames/r.order.World - first
@@ -148,7 +148,8 @@ func (r *run) join(ctx context.Context) (err error) {
 	return err
 }
 
-// condition turns the prompt, and the picture if there is one, into a prior, and draws the frames that this rank needs of the clips that it allows.
+// condition derives a prior from the prompt and any input image. It renders this rank's frames of the selected clips,
+// and returns their sampler.
 func (r *run) condition(ctx context.Context) (*sampler.Sampler, error) {
 	if err := r.look(ctx); err != nil {
 		return nil, err
@@ -172,7 +173,7 @@ func (r *run) condition(ctx context.Context) (*sampler.Sampler, error) {
 	return r.samplerFor(ctx, first, frames)
 }
 
-// samplerFor gives the sampler of some frames.
+// samplerFor returns a sampler for a range of frames.
 func (r *run) samplerFor(ctx context.Context, first, frames int) (*sampler.Sampler, error) {
 	s := &sampler.Sampler{
 		Run:     r.params.fingerprint(r.model()),
@@ -202,7 +203,7 @@ func (r *run) samplerFor(ctx context.Context, first, frames int) (*sampler.Sampl
 	return s, nil
 }
 
-// alive tells why the run cannot go on.
+// interrupted returns the reason why the run cannot continue, or nil.
 func (r *run) alive(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -210,7 +211,7 @@ func (r *run) alive(ctx context.Context) error {
 	return r.group.Err()
 }
 
-// finish brings the frames to rank 0, which makes the files.
+// finish gathers the frames on rank 0, which writes the files.
 func (r *run) finish(ctx context.Context, state *sampler.State) (runner.Result, error) {
 	r.progress.Stage(runner.StageDecode)
 	var block []byte

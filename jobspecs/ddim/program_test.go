@@ -21,16 +21,16 @@ func quiet() *program {
 	return &program{joinTimeout: 20 * time.Second, peerTimeout: 20 * time.Second, log: log.New(io.Discard, "", 0)}
 }
 
-// short is a clip that is drawn quickly; more is added to its params.
+// shortParams returns the params of a clip that renders quickly, with more appended.
 func short(more string) json.RawMessage {
 	return json.RawMessage(`{"prompt":"a red ball bounces over a blue sea","seed":7,"steps":6,"frames":5,"width":160,"height":90,"clips":4` + more + `}`)
 }
 
-// recorder is a rank's progress, with a checkpoint after one step (0: none).
+// recorder records a rank's progress, and saves a checkpoint after step checkpointAt, unless that is 0.
 type recorder struct {
 	order        runner.Order
 	checkpointAt int
-	hold         bool // at checkpointAt, until the run ends
+	hold         bool // block at checkpointAt until the run ends
 
 	mu       sync.Mutex
 	stages   []string
@@ -67,7 +67,7 @@ func (r *recorder) Save(ctx context.Context, step int, snapshot func() []byte) e
 	return err
 }
 
-// outcome is what the ranks of a gang came to.
+// outcome holds the results of a gang's ranks.
 type outcome struct {
 	results  []runner.Result
 	errs     []error
@@ -76,7 +76,7 @@ type outcome struct {
 
 func gang(t *testing.T, ctx context.Context, world int, params json.RawMessage, change func(*runner.Order), checkpointAt int) outcome {
 	t.Helper()
-	t.Setenv("PATH", "") // without ffmpeg it writes a GIF, which is quick
+	t.Setenv("PATH", "") // without ffmpeg, the runner writes a GIF, which is quick
 	orders, err := ordersFor(runner.Attempt{Gang: "sea", Number: 1}, world, params, t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -142,7 +142,7 @@ func TestTheVideoIsTheSameAtEveryWorldSize(t *testing.T) {
 	}
 }
 
-// A run that stops after step 3 on four ranks goes on, on another number of ranks, to the same video.
+// A checkpoint from step 3 on four ranks resumes on a different number of ranks, and gives the same video.
 func TestResumeOnAnotherWorldSize(t *testing.T) {
 	params := short(`,"sampler":"dpmpp_2m_sde"`)
 	first := gang(t, t.Context(), 4, params, nil, 3)
@@ -190,7 +190,7 @@ func TestResumeOnAnotherWorldSize(t *testing.T) {
 	refused("a bit flipped on disk", params, resume)
 }
 
-// One rank fails with an error of its own; the others report a lost peer, which another attempt may mend.
+// One rank fails with its own error. The others report a lost peer, which is retryable.
 func TestAFailingRankBreaksTheGang(t *testing.T) {
 	o := gang(t, t.Context(), 3, short(`,"fail":{"rank":2,"step":2,"class":"out_of_memory","retryable":false,"message":"no room"}`), nil, 0)
 	var e *runner.Error
@@ -206,7 +206,7 @@ func TestAFailingRankBreaksTheGang(t *testing.T) {
 	again.video(t) // the fault was for attempt 1
 }
 
-// A rank that holds hears of a peer that is lost, and does not wait for its keeper.
+// A rank that is holding at a checkpoint notices a lost peer, and does not wait for its keeper.
 func TestALostPeerEndsAHold(t *testing.T) {
 	orders, err := ordersFor(runner.Attempt{Gang: "sea", Number: 1}, 2, short(`,"fail":{"rank":1,"step":2}`), t.TempDir())
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// keepsAll is the progress of a rank that saves after every step, unless it was resumed.
+// savingRecorder records a rank's state after every step, and also writes a shard unless the run was resumed.
 type keepsAll struct {
 	recorder
 	shards map[int]runner.Shard // by step
@@ -28,7 +28,7 @@ func (k *keepsAll) Save(_ context.Context, step int, snapshot func() []byte) err
 	return err
 }
 
-// tiny has frames so small that hundreds of runs take no time. They are drawn by a rule of their own.
+// The tiny fixture has frames so small that hundreds of runs are quick. They come from a formula instead of the bank.
 const (
 	tinyFrames = 16
 	tinySteps  = 5
@@ -100,7 +100,7 @@ func tinyGang(t *testing.T, world int, solver string, dir string, resume *runner
 	return latents, saved
 }
 
-// tinyRank is run.carryOut without pictures.
+// tinyRank is run.execute without rendering or encoding.
 func tinyRank(ctx context.Context, order runner.Order, progress runner.Progress) error {
 	params, err := parseParams(order.Params)
 	if err != nil {
@@ -122,7 +122,7 @@ func tinyRank(ctx context.Context, order runner.Order, progress runner.Progress)
 	return r.denoise(ctx, s, state)
 }
 
-// What was saved after any step, at any world size, goes on at any other to the same bits, whichever solver it is.
+// With either solver, a checkpoint from any step and world size resumes at any other world size with bit-identical results.
 func TestResumeAtEveryStepAndWorldSize(t *testing.T) {
 	worlds := []int{1, 2, 3, 4, 8, 16}
 	for _, solver := range []string{"dpmpp_2m", "dpmpp_2m_sde"} {

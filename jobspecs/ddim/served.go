@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// served is the program under a keeper: what it does is also to be read in its log.
+// served is the program as it runs under a keeper, where it also logs its progress.
 type served struct{ *program }
 
 // Run implements runner.Program.
@@ -15,7 +15,7 @@ func (s served) Run(ctx context.Context, order runner.Order, progress runner.Pro
 	return s.program.Run(ctx, order, loggedProgress{progress, s.log, order.Attempt})
 }
 
-// loggedProgress logs every tenth part of the way.
+// loggedProgress logs progress at every 10 percent.
 type loggedProgress struct {
 	runner.Progress
 	log     *log.Logger

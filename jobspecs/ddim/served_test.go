@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// lane is a keeper's end of one rank that is served.
+// lane is the keeper's end of the connection to one rank.
 type lane struct {
 	t    *testing.T
 	conn *runner.Conn
@@ -77,14 +77,14 @@ func (l *lane) order(attempt int, params json.RawMessage) {
 	l.send(orders[0])
 }
 
-// denoises waits until the run is in the midst of its steps.
+// awaitDenoise waits until the run has reached the denoise stage.
 func (l *lane) denoises() {
 	l.t.Helper()
 	for m := l.next(); m != (runner.Stage{Attempt: m.(runner.Stage).Attempt, Stage: runner.StageDenoise}); m = l.next() {
 	}
 }
 
-// cancelled waits for the end of an attempt that was cancelled.
+// awaitCancelled waits for the end of an attempt that was cancelled.
 func (l *lane) cancelled(attempt int) {
 	l.t.Helper()
 	for {
@@ -120,8 +120,8 @@ func (l *lane) drain() {
 	}
 }
 
-// Under a keeper: a cancel ends a step that takes minutes, a stale one does nothing, and the same process makes the next
-// video.
+// Under a keeper, a cancel interrupts a step that takes minutes, a stale cancel does nothing, and the same process
+// renders the next video.
 func TestServedByAKeeper(t *testing.T) {
 	l := openLane(t, func() int { return start(t.Context(), []string{"-load", "1ms"}) })
 	l.order(1, short(`,"step_ms":600000`))
@@ -137,8 +137,8 @@ func TestServedByAKeeper(t *testing.T) {
 	l.drain()
 }
 
-// A hundred runs in one process, some of them cancelled in the middle of a step or while they hold, give what each gives in a
-// process of its own.
+// A hundred runs in one process give the same videos as runs in fresh processes, although some are cancelled in the
+// middle of a step or while holding at a checkpoint.
 func TestWarmRunsAreAsColdOnes(t *testing.T) {
 	videos := make([]json.RawMessage, 5)
 	cold := make([]string, len(videos))
@@ -162,7 +162,7 @@ func TestWarmRunsAreAsColdOnes(t *testing.T) {
 			l.denoises()
 			l.send(runner.Cancel{Attempt: attempt})
 			l.cancelled(n)
-		case 6: // while it holds
+		case 6: // while holding at a checkpoint
 			l.order(n, lasting(videos[which], 50))
 			l.send(runner.CheckpointOrder{Attempt: attempt, AtStep: 2, Hold: true})
 			for m := l.next(); m.Type() != "checkpoint"; m = l.next() {
@@ -180,7 +180,7 @@ func TestWarmRunsAreAsColdOnes(t *testing.T) {
 	l.drain()
 }
 
-// lasting gives params whose steps take so long.
+// withStepMillis returns the params with the given step duration.
 func lasting(params json.RawMessage, stepMillis int) json.RawMessage {
 	return fmt.Appendf(nil, `%s,"step_ms":%d}`, params[:len(params)-1], stepMillis)
 }

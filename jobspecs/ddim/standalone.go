@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// standalone makes one video without a keeper, with all ranks in this process.
+// standalone renders one video without a keeper, with all ranks in this process.
 type standalone struct {
 	prompt string
 	params string
@@ -58,7 +58,7 @@ func (s *standalone) run(ctx context.Context, p *program) int {
 	return 0
 }
 
-// orders are what the keepers of a gang would send.
+// orders returns the orders that the keepers of a gang would send.
 func (s *standalone) orders() ([]runner.Order, error) {
 	if s.world < 1 || s.world > maxFrames {
 		return nil, fmt.Errorf("-world is %d, want 1 to %d", s.world, maxFrames)
@@ -88,7 +88,7 @@ func (s *standalone) orders() ([]runner.Order, error) {
 	return orders, err
 }
 
-// ordersFor gives the orders of a gang whose ranks all run on this machine.
+// ordersFor returns the orders of a gang whose ranks all run on this machine.
 func ordersFor(attempt runner.Attempt, world int, params json.RawMessage, dir string) ([]runner.Order, error) {
 	port, err := freePort()
 	if err != nil {
@@ -121,7 +121,7 @@ func freePort() (int, error) {
 	return l.Addr().(*net.TCPAddr).Port, nil
 }
 
-// runTogether carries out all orders of a gang at the same time, and gives rank 0's result.
+// runTogether executes all orders of a gang concurrently, and returns rank 0's result.
 func runTogether(ctx context.Context, p *program, orders []runner.Order, out io.Writer) (runner.Result, error) {
 	group, ctx := errgroup.WithContext(ctx)
 	var first runner.Result
@@ -142,7 +142,7 @@ func runTogether(ctx context.Context, p *program, orders []runner.Order, out io.
 	return first, err
 }
 
-// printedProgress tells a person what happens.
+// printedProgress prints progress for a human reader.
 type printedProgress struct{ out io.Writer }
 
 func (p *printedProgress) Stage(stage string) { fmt.Fprintln(p.out, stage) }
@@ -153,7 +153,7 @@ func (p *printedProgress) Step(s runner.Step) {
 
 func (p *printedProgress) Warn(_, message string) { fmt.Fprintln(p.out, "warning:", message) }
 
-// Save has nobody to save for.
+// Save writes nothing, because a standalone run has no keeper to order checkpoints.
 func (p *printedProgress) Save(ctx context.Context, _ int, _ func() []byte) error {
 	return context.Cause(ctx)
 }

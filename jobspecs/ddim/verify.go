@@ -9,14 +9,14 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// A processor that computes wrongly says nothing of it, and what the ranks reduce may still be equal on all of them. So the
-// ranks verify each other: from time to time each one sends the state that it had before a step, with digests of what it made
-// of it, to the next rank, which does the same step again. Where the two differ, a third rank decides who is wrong.
+// A faulty processor reports no error, and the reduced sums may still be equal on all ranks. So the ranks verify each
+// other. Periodically, each rank sends its state before a step, and digests of its results, to the next rank, which
+// repeats the step. If the two disagree, a third rank decides which one is wrong.
 
-// behind is the rank that comes some places before this one, in a circle.
+// behind returns the rank that is the given number of places before this one, wrapping around.
 func (r *run) behind(places int) int { return (r.order.Rank + r.order.World - places) % r.order.World }
 
-// verify has all ranks repeat each other's last step. Each of them learns the verdict.
+// verify makes all ranks repeat each other's last step. Every rank learns the verdict.
 func (r *run) verify(ctx context.Context, before, after *sampler.State, outcome sampler.Outcome) error {
 	claim := before.Encode()
 	for _, digest := range outcome.Digests(after) {
@@ -47,15 +47,15 @@ func (r *run) verify(ctx context.Context, before, after *sampler.State, outcome 
 	if err != nil {
 		return err
 	}
-	r.group.Leave() // nobody is lost: all ranks know the verdict
+	r.group.Leave() // a clean exit, because all ranks know the verdict
 	if confirmed[accused] > 0 {
 		return r.blame(accused, after.Step)
 	}
-	return r.blame((accused+1)%r.order.World, after.Step) // its accuser
+	return r.blame((accused+1)%r.order.World, after.Step) // the accuser is the faulty rank
 }
 
-// review sends each rank the claim of the rank some places before it, and gathers what they think of it: by rank, 0 for those
-// whose claims are right, else 1 + the number of a frame that is wrong.
+// review sends each rank the claim of the rank that is some places before it, and gathers the verdicts. The result is
+// indexed by rank. It holds 0 for a correct claim, or else 1 plus the number of a wrong frame.
 func (r *run) review(ctx context.Context, places int, claim []byte, judge func(*sampler.State, []sampler.Digest) (int, error)) ([]float64, error) {
 	theirs, err := r.group.Rotate(ctx, places, claim)
 	if err != nil {
@@ -81,10 +81,10 @@ func (r *run) review(ctx context.Context, places int, claim []byte, judge func(*
 	return r.group.SumInOrder(ctx, [][]float64{verdicts})
 }
 
-// repeat does a step again, and gives 1 + the number of the first frame that comes out otherwise, or 0.
+// repeat repeats a step, and returns 1 plus the number of the first frame whose result differs, or 0.
 func (r *run) repeat(s *sampler.Sampler, state *sampler.State, digests []sampler.Digest, total []float64) int {
 	outcome := s.Repeat(state, total)
-	r.spoil(state) // a processor that is wrong is so here, too
+	r.spoil(state) // a faulty processor also errs when it verifies
 	for f, digest := range outcome.Digests(state) {
 		if digest != digests[f] {
 			return 1 + state.First + f
@@ -93,7 +93,7 @@ func (r *run) repeat(s *sampler.Sampler, state *sampler.State, digests []sampler
 	return 0
 }
 
-// repeatFrame does the same for one frame, which has to be drawn first.
+// repeatFrame is like repeat for a single frame, whose clips it must render first.
 func (r *run) repeatFrame(ctx context.Context, frame int, state *sampler.State, digests []sampler.Digest, total []float64) (int, error) {
 	s, err := r.samplerFor(ctx, frame, 1)
 	if err != nil {
@@ -115,7 +115,7 @@ func (r *run) blame(culprit, step int) error {
 	return e
 }
 
-// dispute is the verdict of two ranks that differ, with nobody to ask.
+// dispute returns the error for two ranks that disagree, with no third rank to break the tie.
 func (r *run) dispute(step int) error {
 	other := r.behind(1)
 	return &runner.Error{Class: runner.ClassDisputed, Retryable: true, GoodStep: r.goodStep, Rank: &other,

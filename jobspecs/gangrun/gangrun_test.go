@@ -1,8 +1,8 @@
-// Package gangrun runs the tests of the Python package. Those that need PyTorch or an engine's libraries have the build tag
-// "full". tests/__init__.py lists the directories, and shows how to run a single test.
+// Package gangrun runs the tests of the Python package. Those that need PyTorch or an engine's libraries have the
+// build tag "full". tests/__init__.py lists the directories, and shows how to run a single test.
 //
-// In the protocol tests, the test is the keeper at the other end of a real socket, and an imitation of diffusers (testdata)
-// injects the faults.
+// In the protocol tests, the test acts as the keeper at the other end of a real socket, and a fake diffusers (in
+// testdata) injects the faults.
 package gangrun
 
 import (

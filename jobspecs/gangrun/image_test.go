@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// fromImages is a model that makes videos of pictures.
+// fromImages selects an image-to-video model.
 const fromImages = "WAN_MODEL=I2V@1"
 
 func TestAVideoBeginsWithItsPicture(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/jobspecs/pythontest"
 )
 
-// wheelLock keeps parallel tests from building the wheel at once.
+// wheelLock keeps parallel tests from building the wheel concurrently.
 var wheelLock sync.Mutex
 
 // buildWheel brings the wheel in .bin up to date.

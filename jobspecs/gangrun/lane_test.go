@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// patience bounds every wait for the runner. Real torch takes seconds to be imported.
+	// waitTimeout limits every wait for the runner. Importing real torch takes seconds.
 	patience = time.Minute
 
 	steps = 6
@@ -30,10 +30,10 @@ const (
 // torch names the Python environment that provides the runner's tensors.
 type torch string
 
-// imitated takes torch from testdata/torchless.
+// imitated uses the fake torch in testdata/torchless.
 const imitated torch = "pytest"
 
-// render is a Wan runner that uses gangrun's public API, with an imitation of diffusers.
+// render returns the command of a Wan runner that uses gangrun's public API, with a fake diffusers.
 func render(t *testing.T, torch torch, args ...string) *exec.Cmd {
 	t.Helper()
 	return script(t, torch, "testdata/released_render.py", args...)
@@ -102,7 +102,7 @@ func connect(t *testing.T, cmd *exec.Cmd) *lane {
 	return l
 }
 
-// start starts the process, which is gone when the test is over.
+// start starts the process, and kills it when the test ends.
 func (l *lane) start(cmd *exec.Cmd, socket string) {
 	l.t.Helper()
 	cmd.Env = append(cmd.Env, runner.EnvSocket+"="+socket)
@@ -123,7 +123,7 @@ func (l *lane) start(cmd *exec.Cmd, socket string) {
 	l.t.Cleanup(func() { cmd.Process.Kill() })
 }
 
-// log is what the process has said since it was last asked.
+// log returns the process's error output since the last call.
 func (l *lane) log() string {
 	var lines []string
 	for {
@@ -139,7 +139,7 @@ func (l *lane) log() string {
 	}
 }
 
-// await waits until the process says a line that contains the words.
+// await waits until the process logs a line that contains the text.
 func (l *lane) await(words string) {
 	l.t.Helper()
 	timeout := time.After(patience)
@@ -158,7 +158,7 @@ func (l *lane) await(words string) {
 	}
 }
 
-// end waits for the end of the process and gives its exit code.
+// end waits for the process to exit, and returns its exit code.
 func (l *lane) end() int {
 	l.t.Helper()
 	select {
@@ -195,7 +195,7 @@ func (l *lane) receive() runner.Message {
 	return m
 }
 
-// until receives messages until one is of type M, and tells of the others.
+// until receives messages until one has type M. It also returns the messages before that one.
 func until[M runner.Message](l *lane) (M, []runner.Message) {
 	l.t.Helper()
 	var before []runner.Message
@@ -212,7 +212,7 @@ func until[M runner.Message](l *lane) (M, []runner.Message) {
 	}
 }
 
-// order asks for the attempt of a short render by one rank. Change what it says before it is sent.
+// order returns an order for a short render on one rank. The caller may change it before sending it.
 func (l *lane) order(attempt int) runner.Order {
 	return runner.Order{
 		Attempt: runner.Attempt{Gang: "sea", Number: attempt}, World: 1, Peers: []string{"node1"},
@@ -226,7 +226,7 @@ func params(prompt string) json.RawMessage {
 	return fmt.Appendf(nil, `{"prompt": %q, "num_inference_steps": %d, "num_frames": 8}`, prompt, steps)
 }
 
-// asRank makes the order that of another rank.
+// asRank returns the order for another rank and world size.
 func asRank(order runner.Order, rank, world int) runner.Order {
 	order.Rank = rank
 	order.World = world
@@ -234,13 +234,13 @@ func asRank(order runner.Order, rank, world int) runner.Order {
 	return order
 }
 
-// outcome is what a run came to.
+// outcome is the result of a run.
 type outcome struct {
-	video string            // what rank 0 made
-	crcs  [steps + 1]uint32 // of each step that was taken
+	video string            // rank 0's output
+	crcs  [steps + 1]uint32 // of each step that ran
 }
 
-// render carries out an order that has to succeed.
+// render executes an order that must succeed.
 func (l *lane) render(order runner.Order) outcome {
 	l.t.Helper()
 	if err := os.MkdirAll(order.OutputDir, 0o755); err != nil {
@@ -272,7 +272,7 @@ func (l *lane) finish() outcome {
 	return o
 }
 
-// failure gives what the runner says of a run that fails.
+// failure waits for a run to fail, and returns the runner's report.
 func (l *lane) failure() runner.Failure {
 	l.t.Helper()
 	for {
@@ -285,7 +285,8 @@ func (l *lane) failure() runner.Failure {
 	}
 }
 
-// begin has a run begin with a checkpoint ordered: both are announced while another run sleeps.
+// startWithCheckpoint starts a run that already has a checkpoint order. It queues both messages behind another run
+// that sleeps, and then cancels that run.
 func (l *lane) begin(order runner.Order, step int, hold bool) {
 	l.t.Helper()
 	if err := os.MkdirAll(order.OutputDir, 0o755); err != nil {
@@ -304,7 +305,7 @@ func (l *lane) begin(order runner.Order, step int, hold bool) {
 	}
 }
 
-// shards has the rank hold at each step, and collects its checkpoints.
+// shards makes the rank hold at each step, and collects its checkpoints.
 func (l *lane) shards(order runner.Order) (shards [steps + 1]runner.Shard) {
 	l.t.Helper()
 	l.begin(order, 1, true)
@@ -323,7 +324,7 @@ func (l *lane) shards(order runner.Order) (shards [steps + 1]runner.Shard) {
 
 func discard(r io.Reader) { _, _ = io.Copy(io.Discard, r) }
 
-// shardOf writes a file, and describes it truly.
+// shardOf writes a file, and returns a shard with its correct size and checksum.
 func shardOf(t *testing.T, path string, content []byte) runner.Shard {
 	t.Helper()
 	if err := os.WriteFile(path, content, 0o600); err != nil {

@@ -26,7 +26,7 @@ func testEveryStepResumesToTheSameVideo(t *testing.T, torch torch) {
 	if held := l.finish(); held.video != undisturbed.video {
 		t.Error("a run that was held at each step gives another video")
 	}
-	fresh := openLane(t, torch) // what a warm one remembers must not be needed
+	fresh := openLane(t, torch) // resuming must not depend on a warm runner's memory
 	for i := 1; i <= steps; i++ {
 		order := fresh.order(i)
 		order.Resume = &runner.Resume{Step: i, Shards: []runner.Shard{shards[i]}}
@@ -78,7 +78,7 @@ func TestRanksWithDifferentPartsResume(t *testing.T) {
 	undisturbed := l.render(l.order(1)).video
 	var shards []runner.Shard
 	for rank := range 3 {
-		shards = append([]runner.Shard{l.shards(asRank(l.order(2+rank), rank, 3))[2]}, shards...) // in no order
+		shards = append([]runner.Shard{l.shards(asRank(l.order(2+rank), rank, 3))[2]}, shards...) // in reverse order
 		l.finish()
 	}
 	var parts string
@@ -142,11 +142,11 @@ func TestCancelOfARunThatHolds(t *testing.T) {
 	l.begin(order, 1, true)
 	until[runner.Checkpoint](l)
 	l.send(next)
-	l.send(runner.Cancel{Attempt: next.Attempt}) // while it is only announced
+	l.send(runner.Cancel{Attempt: next.Attempt}) // while it is still queued
 	if f := l.failure(); f.Class != runner.ClassCancelled || f.Attempt != next.Attempt {
 		t.Errorf("the announced run ended with %+v", f)
 	}
-	l.send(runner.Cancel{Attempt: next.Attempt}) // stale: of a run that is over
+	l.send(runner.Cancel{Attempt: next.Attempt}) // stale, because that run has ended
 	l.send(runner.Cancel{Attempt: order.Attempt})
 	if f := l.failure(); f.Class != runner.ClassCancelled || f.Attempt != order.Attempt {
 		t.Errorf("the run that held ended with %+v", f)
@@ -167,7 +167,7 @@ func TestCheckpointOrders(t *testing.T) {
 	}
 	l.begin(order, 3, true)
 	expect("a step ahead", 3, true)
-	ask(3, true) // the step where it holds: its shard is there, and it says nothing
+	ask(3, true) // the step at which it holds: the shard exists, so there is no response
 	ask(5, true) // releases it, which shows that it held until now
 	expect("a later step", 5, true)
 	ask(2, false)
@@ -201,7 +201,7 @@ func TestShardsThatAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// forged gives a shard of other content with its true size and sum, as if a rank had written it so.
+	// forged returns a shard with other content but a correct size and checksum, as if a rank had written it.
 	forged := func(content []byte) runner.Shard {
 		return shardOf(t, filepath.Join(t.TempDir(), "shard"), content)
 	}
@@ -267,7 +267,7 @@ func TestErrorsTellWhatToDo(t *testing.T) {
 		retryable     bool
 	}{
 		{prompt: "exhaust memory in step 2", class: "out_of_memory"},
-		{prompt: "exhaust memory in step 2", class: "out_of_memory", retryable: true}, // the first run may have left something
+		{prompt: "exhaust memory in step 2", class: "out_of_memory", retryable: true}, // the first run may have leaked memory
 		{prompt: "lose a peer in step 2", class: runner.ClassPeerLost, world: 2, retryable: true},
 		{prompt: "lose a peer in step 2", class: runner.ClassInternal},
 		{prompt: "overflow in step 2", class: "not_finite"},

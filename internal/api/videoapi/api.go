@@ -16,28 +16,27 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// Service is the video service, as it is on the agent that leads. Its errors decide the answer, as
-// those of the scheduler do, and video.ErrNotFound, video.ErrKeyTaken, video.ErrEnded and
-// *video.LimitError.
+// Service is the video service on the leader. Its errors map to HTTP responses as the scheduler's do, with the
+// addition of video.ErrNotFound, video.ErrKeyTaken, video.ErrEnded and *video.LimitError.
 type Service interface {
 	// Create returns once the video is durable.
 	Create(ctx context.Context, ask video.Ask) (video.View, video.Receipt, error)
-	// Cancel says whether that was ordered before.
+	// Cancel also reports whether cancellation had already been requested.
 	Cancel(ctx context.Context, id video.ID) (v video.View, before bool, err error)
 	Delete(ctx context.Context, id video.ID) error
 	Video(ctx context.Context, id video.ID) (video.View, error)
 	List(ctx context.Context, want video.Selection) (video.Page, error)
-	// Waits returns what each of the videos can expect.
+	// Waits returns the queue position and expected times of each video.
 	Waits(ctx context.Context, videos []video.View) []video.Wait
 	// Validation summarizes the videos that are being validated.
 	Validation() video.ValidationStatus
-	// Watch returns a channel that has something whenever the video or its wait has changed.
+	// Watch returns a channel that is signaled whenever the video or its wait changes.
 	Watch(id video.ID) (changed <-chan struct{}, forget func(), err error)
 	Open(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, error)
 	SignLink(id video.ID, variant string, expires int64) (string, error)
-	// Presign returns a URL that leads to a file in the blob store, and its expiry, which is until at the latest.
+	// Presign returns a URL for a file in the blob store, and its expiry, which is no later than until.
 	Presign(ctx context.Context, a gang.Artifact, filename string, until time.Time) (string, time.Time, error)
-	// Serving returns the settings in force. It also works on a follower.
+	// Serving returns the current settings. It also works on a follower.
 	Serving() video.Serving
 
 	// Estimate returns the plan that Create would use.
@@ -47,11 +46,12 @@ type Service interface {
 	Catalog() *video.Catalog
 	// ImageSize returns the upright size of an image, or the zero size if its header is invalid.
 	ImageSize(content []byte) video.Size
-	// Currency is that of all amounts, such as "USD".
+	// Currency returns the currency of all amounts, such as "USD".
 	Currency() string
 	Usage(ctx context.Context, tenant string) (video.Statement, error)
 
-	// CheckURL refuses a request's webhook_url if nothing would be sent there. SecretOf signs what is.
+	// CheckURL returns an error if a request's webhook_url is not allowed. SecretOf returns the secret that signs the
+	// events sent to such URLs.
 	CheckURL(url string) error
 	SecretOf(tenant string) (string, error)
 }
@@ -61,7 +61,7 @@ type API struct {
 	videos Service
 	events *rest.Streams
 	log    hclog.Logger
-	// bulky counts requests with large images, and bulkyOf those of each token.
+	// largeUploads counts the requests with large bodies, and largeUploadsByToken counts them for each token.
 	bulky, bulkyOf *connlimit.Tally
 	// presignResumes is when presigning is tried again after a failure, in Unix milliseconds.
 	presignResumes atomic.Int64

@@ -16,7 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// videoContent sends a file of a video, or the part of it that is asked for.
+// videoContent sends one of a video's files, or the requested range of it.
 func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
 	variant := cmp.Or(r.URL.Query().Get("variant"), "video")
 	lapsed, err := s.checkLink(r, variant)
@@ -52,8 +52,8 @@ func expired(id video.ID, what string) *rest.Problem {
 	return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeExpired, Param: "id", Message: fmt.Sprintf("the %s of %s is no longer available", what, id)}
 }
 
-// readProblem explains a failed read of a file. A missing one is lost, unless the video has just expired
-// or been deleted. Its code is the same, because clients decide by that whether to retry.
+// readProblem returns the problem for a failed read of a file. A missing file is lost, unless the video has just
+// expired or been deleted. Both cases have the same code, because clients use it to decide whether to retry.
 func (s *API) readProblem(r *http.Request, id video.ID, what string, err error) *rest.Problem {
 	if !errors.Is(err, video.ErrNotFound) {
 		return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeBlobStore, Cause: err, RetryAfter: 1, Message: fmt.Sprintf("cannot read the %s of %s from the blob store", what, id)}
@@ -94,7 +94,7 @@ func fileOf(r *http.Request, v *video.View, variant string) (*gang.Artifact, err
 
 var errLink = &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Message: "the signed URL is invalid or has expired: retrieve the video again for new links"}
 
-// checkLink verifies a request's signature, if it has one, and reports whether its time has passed.
+// checkLink verifies a request's signature, if it has one, and reports whether the link has expired.
 func (s *API) checkLink(r *http.Request, variant string) (lapsed bool, err error) {
 	if !IsLink(r) {
 		return false, nil

@@ -18,14 +18,15 @@ import (
 )
 
 const (
-	// maxImageBytes bounds the image that a video begins with, and MaxBodyBytes what it travels in.
+	// maxImageBytes limits an uploaded image, and MaxBodyBytes the request body.
 	maxImageBytes = 10 << 20
 	MaxBodyBytes  = 16 << 20
-	// maxBulky requests of more than 1 MiB are under way at one time, and maxBulkyOf with one token.
+	// maxLargeUploads limits the concurrent requests of more than 1 MiB, and maxLargeUploadsPerToken limits them for
+	// each token.
 	maxBulky, maxBulkyOf = 24, 8
 )
 
-// readAsk reads a request for a video, and lists its unknown fields.
+// readSubmission parses a request for a video, and lists its unknown fields.
 func (s *API) readAsk(r *http.Request) (ask video.Ask, ignored []string, err error) {
 	body := newVideoBody(s.videos.Catalog())
 	ask, err = s.readVideoBody(r, body)
@@ -53,15 +54,15 @@ func (s *API) readAsk(r *http.Request) (ask video.Ask, ignored []string, err err
 	return ask, body.ignored, err
 }
 
-// readVideoBody decodes a body that is JSON or a form, and says what else the request tells: OpenAI's
-// clients send both, no key, and how often they have tried.
+// readVideoBody decodes a JSON or multipart body, and returns a submission with the idempotency key and retry flag
+// from the headers. OpenAI's SDKs use both encodings, and send a retry count instead of a key.
 func (s *API) readVideoBody(r *http.Request, into *videoBody) (ask video.Ask, err error) {
 	ask.Key = r.Header.Get("Idempotency-Key")
 	if len(ask.Key) > rest.MaxKeyBytes {
 		return ask, rest.Invalid("Idempotency-Key", "Idempotency-Key exceeds %d bytes", rest.MaxKeyBytes)
 	}
 	retries, err := strconv.Atoi(r.Header.Get(retryCountHeader))
-	ask.Again = err == nil && retries > 0 && ask.Key == "" // a key says itself what is the same
+	ask.Again = err == nil && retries > 0 && ask.Key == "" // a key identifies retries by itself
 
 	body := &bulkyBody{Reader: r.Body, room: func() error { return s.roomForBulk(r) }}
 	kind, params, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
@@ -77,8 +78,8 @@ func (s *API) readVideoBody(r *http.Request, into *videoBody) (ask video.Ask, er
 	return ask, err
 }
 
-// bulkyBody asks for room before it is larger than other bodies may be: one with an image takes up to
-// 64 MiB of memory until it is answered.
+// largeBody reserves a large-upload slot once it has read more than the ordinary body limit. A request with an image
+// can use up to 64 MiB of memory until its response is sent.
 type bulkyBody struct {
 	io.Reader
 	read int64
@@ -104,7 +105,7 @@ func (b *bulkyBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// roomForBulk is held until the request is answered.
+// reserveLargeUpload takes a large-upload slot, which is released when the request ends.
 func (s *API) roomForBulk(r *http.Request) error {
 	of := rest.VisitOf(r).Who.ID
 	if !s.bulkyOf.Take(of) {
@@ -121,7 +122,7 @@ func (s *API) roomForBulk(r *http.Request) error {
 	return nil
 }
 
-// bodyProblem says what is wrong with a body that cannot be decoded; nil where nothing is.
+// bodyProblem converts an error from decoding a body to a problem. It returns nil if err is nil.
 func bodyProblem(err error) error {
 	var tooLarge *http.MaxBytesError
 	switch {

@@ -9,9 +9,9 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// videoEvents streams a video until it has ended. IDs are those of its changes, so that a client
-// that comes back with the last one it had hears of nothing twice. Where that was the end it is
-// answered with 204, which tells browsers to stay away.
+// videoEvents streams a video's updates until it has ended. Event IDs derive from the time of the change, so a client
+// that reconnects with Last-Event-ID gets no duplicates. If it has already received the final event, the response is
+// 204, which stops browsers from reconnecting.
 func (s *API) videoEvents(w http.ResponseWriter, r *http.Request) error {
 	v, err := s.video(r)
 	if err != nil {
@@ -30,7 +30,7 @@ func (s *API) videoEvents(w http.ResponseWriter, r *http.Request) error {
 	s.events.Count.Inc()
 	defer s.events.Count.Dec()
 	if err := out.Open(); err != nil {
-		return nil // the client has left
+		return nil // the client has disconnected
 	}
 	ping := time.NewTicker(s.events.Ping)
 	defer ping.Stop()
@@ -49,16 +49,16 @@ func (s *API) videoEvents(w http.ResponseWriter, r *http.Request) error {
 	}
 }
 
-// changedAt grows with each change of a video. One in the archive tells of its end alone.
+// changedAt returns a number that increases with each change of a video. For an archived video, it is the end time.
 func changedAt(v *video.View) uint64 { return uint64(max(v.Updated, v.Ended)) }
 
-// sentVideo is what a stream's last event said.
+// sentVideo is the content of a stream's last event.
 type sentVideo struct {
 	video.View
 	wait video.Wait
 }
 
-// videoEvent tells of a video what the client has not heard.
+// videoEvent sends an event if the video or its wait has changed since the client's last one.
 func (s *API) videoEvent(out *rest.EventWriter, r *http.Request, v *video.View, last *sentVideo) error {
 	heard := changedAt(v) <= out.ID && !v.State.Terminal()
 	wait := s.waitOf(r, v)
@@ -77,12 +77,12 @@ func (s *API) videoEvent(out *rest.EventWriter, r *http.Request, v *video.View, 
 	if heard {
 		out.ID-- // the video has not changed, so the event repeats its ID
 	} else {
-		out.ID = max(out.ID+1, changedAt(v)) - 1 // the event has the next one
+		out.ID = max(out.ID+1, changedAt(v)) - 1 // Event increments the ID
 	}
 	return out.Event(kind, s.show(r, v, wait))
 }
 
-// nextEvent waits for a change; it reports false where the stream is to end.
+// nextEvent waits for a change. It returns false if the stream should end.
 func (s *API) nextEvent(r *http.Request, out *rest.EventWriter, changed <-chan struct{}, ping <-chan time.Time) bool {
 	for {
 		select {

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// linkFor is the lifetime of a link, and of a file in a client's cache.
+	// linkLifetime is the lifetime of a link, and of a file in a client's cache.
 	linkFor = time.Hour
 	// Presigning is local unless the store's credentials need renewal. If that fails or is slow,
 	// presignPause keeps a list from waiting once for each video.
@@ -66,7 +66,7 @@ func (s *API) presign(ctx context.Context, v *video.View, until time.Time) (urls
 	if time.Until(until) < presignTimeout+time.Second || time.Now().UnixMilli() < s.presignResumes.Load() {
 		return nil, expires
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), presignTimeout) // a client that leaves must not cause a pause
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), presignTimeout) // a client that disconnects must not cause a pause
 	defer cancel()
 	urls = make(map[string]string)
 	expires = until

@@ -33,7 +33,7 @@ func isKeylessCreate(r *http.Request) bool {
 		(r.URL.Path == "/v1/videos" || strings.HasSuffix(r.URL.Path, "/remix"))
 }
 
-// Note records p if it refuses a first attempt. A later attempt may follow one that was accepted.
+// Record remembers p if it refuses a first attempt. A later attempt may follow one that was accepted.
 func (s *Refusals) Note(r *http.Request, p *rest.Problem) {
 	refused := p.Status == http.StatusServiceUnavailable || p.Code == client.CodeOverloaded
 	if !refused || !isKeylessCreate(r) || r.Header.Get(retryCountHeader) != "0" {

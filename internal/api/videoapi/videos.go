@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// tenantOf is who pays for what is asked for: an operator may name anybody.
+// tenantOf returns the tenant that a request is billed to. An operator may name any tenant.
 func tenantOf(r *http.Request, named string) (string, error) {
 	who := rest.VisitOf(r).Who
 	if who.Role == auth.Tenant && named != "" && named != who.Tenant {
@@ -29,7 +29,7 @@ func tenantOf(r *http.Request, named string) (string, error) {
 	return cmp.Or(named, who.Tenant, config.DefaultTenant), nil
 }
 
-// videoProblem answers in the way that clients of OpenAI's know: what is wrong with a request is a 400.
+// videoProblem maps a service error to the response that OpenAI's clients expect. In particular, an invalid request is a 400.
 func videoProblem(err error) error {
 	var refused *gang.RefusedError
 	var limit *video.LimitError
@@ -37,7 +37,7 @@ func videoProblem(err error) error {
 	case errors.As(err, &refused):
 		return &rest.Problem{Status: http.StatusBadRequest, Code: client.CodeInvalidValue, Param: refused.Field, Message: err.Error()}
 	case errors.As(err, &limit) && limit.Quota:
-		// It is of no use to try again soon, as clients do after a 429.
+		// No Retry-After, because retrying soon does not help.
 		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeInsufficientQuota, Message: limit.Reason}
 	case errors.As(err, &limit):
 		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeRateLimitExceeded, Message: limit.Reason, RetryAfter: max(1, int(limit.After/time.Second))}
@@ -81,7 +81,7 @@ func (s *API) create(w http.ResponseWriter, r *http.Request, ask video.Ask, igno
 	return nil
 }
 
-// video returns the one that the path names, if it is there for the one who asks.
+// video returns the video named in the path. Another tenant's video is reported as not found.
 func (s *API) video(r *http.Request) (video.View, error) {
 	id, err := video.ParseID(r.PathValue("id"))
 	if err != nil {
@@ -106,7 +106,7 @@ func (s *API) getVideo(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// pollAfter is how long a client is to wait before it asks again.
+// pollAfter is how long a client should wait between polls.
 const pollAfter = 2 * time.Second
 
 func writeVideo(w http.ResponseWriter, status int, v client.Video) {
@@ -116,7 +116,7 @@ func writeVideo(w http.ResponseWriter, status int, v client.Video) {
 	rest.WriteJSON(w, status, v)
 }
 
-// Pages of a list.
+// The default and maximum page sizes of a list.
 const (
 	DefaultPage = 20
 	MaxPage     = 100
@@ -192,8 +192,8 @@ func (s *API) deleteVideo(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// cancelVideo answers 202 when the order is given now, 200 when it was given before, and 409 when the
-// video has ended otherwise.
+// cancelVideo responds with 202 to the first cancellation, with 200 to a repeated one, and with 409 if the video has
+// ended in another way.
 func (s *API) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 	v, err := s.video(r)
 	if err != nil {
@@ -202,7 +202,7 @@ func (s *API) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 	before := v.State == video.Cancelled
 	switch {
 	case before:
-	case v.State.Terminal(): // perhaps for so long that it is in the archive alone
+	case v.State.Terminal(): // checked here, because Cancel does not find archived videos
 		err = fmt.Errorf("cancel video %s (%s): %w", v.ID, v.State, video.ErrEnded)
 	default:
 		v, before, err = s.videos.Cancel(r.Context(), v.ID)

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// Deleted says that something is no longer there.
+// Deleted is the response to a deletion.
 type Deleted struct {
 	ID      string `json:"id" jsonschema:"ID of the deleted object"`
 	Object  string `json:"object" jsonschema:"video.deleted or webhook.deleted"`
@@ -20,7 +20,7 @@ func (s *API) amount(m video.Money) client.Amount {
 	return client.Amount{Amount: m.String(), Currency: s.videos.Currency()}
 }
 
-// show is a video as its user sees it, with its wait.
+// show converts a video and its wait to the API's form.
 func (s *API) show(r *http.Request, v *video.View, w video.Wait) client.Video {
 	out := client.Video{
 		ID: string(v.ID), Object: "video", Status: client.VideoStatus(v.Status()), Progress: v.Progress, CreatedAt: v.Accepted / 1000,

@@ -49,6 +49,7 @@ func (s *WebhookAPI) selectEvents(who auth.Token, requested []string) ([]string,
 				Message: fmt.Sprintf("permission denied for event %s: token %s has scope %s; ask an operator for a token with scope %s", event, who.ID, who.Scope, needed)}
 		}
 	}
-	// Each once: a record without end fits no transaction, and would end the desk of all tenants.
+	// Remove duplicates. An unbounded record would fit no transaction, and its failed commit would restart the video
+	// service for all tenants.
 	return slices.Compact(slices.Sorted(slices.Values(requested))), nil
 }

@@ -15,17 +15,17 @@ import (
 
 // Webhooks manages the endpoints that receive tenants' video and gang events.
 type Webhooks interface {
-	// CheckURL refuses addresses to which nothing would be sent.
+	// CheckURL returns an error if webhooks may not be sent to the URL.
 	CheckURL(url string) error
-	// NewSecret makes one to sign with.
+	// NewSecret returns a new signing secret.
 	NewSecret() string
 	Register(ctx context.Context, e video.Endpoint) error
 	Unregister(ctx context.Context, id string) error
 	Endpoint(ctx context.Context, id string) (video.Endpoint, error)
-	// Mail lists endpoints and deliveries, of all tenants where the name is empty.
+	// Webhooks lists a tenant's endpoints and deliveries. An empty tenant selects all tenants.
 	Mail(ctx context.Context, tenant string) (video.Mail, error)
 	EndpointOfDelivery(ctx context.Context, id string) (video.Endpoint, error)
-	// The error of Resend wraps video.ErrEnded where the endpoint is disabled.
+	// Resend returns an error that wraps video.ErrEnded if the endpoint is disabled.
 	Resend(ctx context.Context, id string) error
 }
 
@@ -40,7 +40,7 @@ func NewWebhookAPI(webhooks Webhooks, hasVideos bool) *WebhookAPI {
 	return &WebhookAPI{webhooks: webhooks, hasVideos: hasVideos}
 }
 
-// Resent says that a delivery is on its way again.
+// Resent is the response to a request to resend a delivery.
 type Resent struct {
 	ID     string `json:"id" jsonschema:"Delivery ID"`
 	Object string `json:"object" jsonschema:"Always webhook.delivery"`
@@ -104,7 +104,7 @@ func newWebhookID() string {
 	return "wh_" + strings.ToLower(base32.HexEncoding.EncodeToString(lot[:]))
 }
 
-// webhook returns the one that the path names, if it is there for the one who asks.
+// webhook returns the endpoint named in the path. If the caller may not manage it, it is reported as not found.
 func (s *WebhookAPI) webhook(r *http.Request) (video.Endpoint, error) {
 	e, err := s.webhooks.Endpoint(r.Context(), r.PathValue("id"))
 	if err == nil && !mayManage(rest.VisitOf(r).Who, &e) {
@@ -125,8 +125,8 @@ func (s *WebhookAPI) removeWebhook(w http.ResponseWriter, r *http.Request) error
 	return nil
 }
 
-// rotateWebhook gives an endpoint a new secret. What is sent is signed with the old one too, until
-// the next time, so that no receiver misses anything.
+// rotateWebhook gives an endpoint a new secret. Until the next rotation, events are also signed with the old one, so
+// that the receiver misses none.
 func (s *WebhookAPI) rotateWebhook(w http.ResponseWriter, r *http.Request) error {
 	e, err := s.webhook(r)
 	if err != nil {

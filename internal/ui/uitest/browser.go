@@ -20,25 +20,24 @@ import (
 // startTimeout allows for a first start on a machine that also runs clusters and a compiler.
 const startTimeout = 2 * time.Minute
 
-// Browser starts a Chromium. It ends with ctx, or when it is closed.
+// Browser starts Chromium, which runs until ctx is done or stop is called.
 func Browser(ctx context.Context) (browser context.Context, closed context.CancelFunc) {
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.WindowSize(1440, 900), chromedp.StartTimeout(startTimeout))
 	if os.Geteuid() == 0 {
-		options = append(options, chromedp.NoSandbox) // it refuses to start as root with one
+		options = append(options, chromedp.NoSandbox) // Chromium's sandbox does not work as root
 	}
 	started, stop := chromedp.NewExecAllocator(ctx, options...)
 	browser, closeBrowser := chromedp.NewContext(started)
 	return browser, func() { closeBrowser(); stop() }
 }
 
-// Faults are what a page did that none should: exceptions that nobody caught, and what its
-// Content-Security-Policy had to stop.
+// PageErrors collects a page's uncaught exceptions and Content-Security-Policy violations.
 type Faults struct {
 	mu    sync.Mutex
 	found []string
 }
 
-// Watch starts the browser, if it does not run yet, and notes the faults of its page from now on.
+// Watch starts the browser if necessary, and records the errors of its page from now on.
 func Watch(tab context.Context) (*Faults, error) {
 	f := new(Faults)
 	err := chromedp.Listen(tab, func(event any) {
@@ -66,7 +65,7 @@ func fault(d *runtime.ExceptionDetails) string {
 	return d.Text
 }
 
-// Err is nil where there were no faults.
+// Err returns the recorded errors, or nil if there are none.
 func (f *Faults) Err() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -76,12 +75,12 @@ func (f *Faults) Err() error {
 	return fmt.Errorf("faults of the page: %s", strings.Join(f.found, "; "))
 }
 
-// Action is something that a person does, or waits for.
+// Action is a user's action, or a wait for a condition.
 type Action = chromedp.Action[chromedp.Void]
 
-// Until waits until a JavaScript expression holds, also across a reload. Its error has what the page said instead.
+// Until waits until a JavaScript expression is true, even across a reload. Its error includes the page's text.
 //
-// The page's policy forbids the function that chromedp.Poll makes of a text.
+// It does not use chromedp.Poll, which builds a function from a string. The page's Content-Security-Policy forbids that.
 func Until(expression string) Action {
 	wait := `new Promise((done) => { const look = () => (document.readyState !== "loading" && (` + expression + `) ? done(true) : setTimeout(look, 20)); look(); })`
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
@@ -103,13 +102,13 @@ func Until(expression string) Action {
 	})
 }
 
-// pageReplaced matches Chromium's errors for a script whose page is loaded again. They have no code of their own.
+// pageReplaced matches Chromium's errors for a script whose page was reloaded. They have no distinct error code.
 var pageReplaced = regexp.MustCompile(`target navigated|context was destroyed|Cannot find (default execution )?context`)
 
-// textTimeout is kept free for asking what the page said when a wait was in vain.
+// textTimeout is the time reserved for reading the page's text after a wait has failed.
 const textTimeout = 3 * time.Second
 
-// text is what can be read on the page.
+// pageText returns the start of the page's visible text.
 func text(ctx context.Context, t *chromedp.Target) string {
 	ctx, cancel := context.WithTimeout(ctx, textTimeout)
 	defer cancel()
@@ -120,20 +119,20 @@ func text(ctx context.Context, t *chromedp.Target) string {
 	return strings.Join(strings.Fields(out), " ")
 }
 
-// Screen is how a person looks at the page.
+// Screen is a viewport size and a color scheme.
 type Screen struct {
 	Width, Height int64
 	Dark          bool
 }
 
-// Screens that a page must look well on.
+// The screens on which a page must display correctly.
 var (
 	Desktop = Screen{1440, 900, false}
 	Night   = Screen{1440, 900, true}
 	Phone   = Screen{360, 780, false}
 )
 
-// On changes the screen.
+// On switches to a screen.
 func On(s Screen) Action {
 	scheme := "light"
 	if s.Dark {
@@ -150,7 +149,7 @@ func On(s Screen) Action {
 	)
 }
 
-// Shot writes what is on the screen to a PNG file, or nothing where dir is empty.
+// Shot saves a screenshot as a PNG file. It does nothing if dir is empty.
 func Shot(dir, name string) Action {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		if dir == "" {

@@ -13,11 +13,11 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// Tour goes through the page at baseURL + "/ui/" as a person who comes for the first time: has a
-// video made, sees its steps, plays it, has another one made and cancels it. It takes as long as
-// the videos do; ctx bounds it. The token is for a server that asks for one, and empty for others.
-// Screenshots go to the folder shots, or nowhere where that is empty.
-// afterSteps runs once the page has shown progress, so that a simulated video can wait for that.
+// Tour walks through the page at baseURL + "/ui/" as a first-time user. It creates a video, watches its progress and
+// plays it, and then creates and cancels another. It takes as long as the videos do, and ctx limits it.
+//
+// token is empty if the server has no authentication. Screenshots are saved in the directory shots, unless that is
+// empty. afterSteps runs once the page has shown progress, so that a simulated video can wait for that.
 func Tour(ctx context.Context, baseURL, token, shots string, afterSteps ...Action) error {
 	tab, closed := Browser(ctx)
 	defer closed()
@@ -48,7 +48,7 @@ func Tour(ctx context.Context, baseURL, token, shots string, afterSteps ...Actio
 	return faults.Err()
 }
 
-// Enter says who one is, where the page asks for that.
+// SignIn enters a token in the sign-in form. With an empty token, it waits for the page to be ready without one.
 func Enter(token string) Action {
 	if token == "" {
 		return Until(`document.activeElement.id === "prompt"`)
@@ -73,13 +73,12 @@ func Submit() Action {
 	return chromedp.KeyEvent(kb.Enter, chromedp.KeyModifiers(chromedp.ModifierCtrl))
 }
 
-// Card is the JavaScript expression of the card of the video with that prompt.
+// Card returns a JavaScript expression for the card of the video with the given prompt.
 func Card(prompt string) string {
 	return fmt.Sprintf(`[...document.querySelectorAll("#videos > li")].find((li) => li.querySelector(".prompt").textContent === %q)`, prompt)
 }
 
-// Press clicks a button of a card once it can be clicked: download, again, cancel, delete, sure,
-// keep or close.
+// Press waits for a card's button to be visible, and clicks it. action is download, again, cancel, delete, sure, keep or close.
 func Press(prompt, deed string) Action {
 	button := fmt.Sprintf(`%s?.querySelector("[data-deed=%s]")`, Card(prompt), deed)
 	return chromedp.Steps(
@@ -88,7 +87,7 @@ func Press(prompt, deed string) Action {
 	)
 }
 
-// Play starts a video with the space bar as soon as it is there, and sees it move.
+// Play waits for a video to be available, starts it with the space bar, and waits until playback has advanced.
 func Play(prompt string) Action {
 	player := Card(prompt) + `.querySelector("video")`
 	return chromedp.Steps(

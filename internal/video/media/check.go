@@ -12,20 +12,20 @@ import (
 	"time"
 )
 
-// Want is what was asked for. What is 0 is not checked.
+// Want holds the requested properties of a video. Zero fields are not checked.
 type Want struct {
 	Width, Height int // in pixels
 	Seconds       float64
-	Frames        int // at least
+	Frames        int // the minimum
 }
 
-// Fault is why a clip is not what was asked for, or not worth to be seen.
+// Defect describes how a video differs from its request, or why it is unusable.
 type Fault struct {
 	Code FaultCode
-	Text string // a sentence for its user
+	Text string // a sentence for the user
 }
 
-// FaultCode tells faults apart.
+// DefectCode identifies a kind of defect.
 type FaultCode string
 
 const (
@@ -42,7 +42,7 @@ const (
 	SparseSamples FaultCode = "sparse_samples"
 )
 
-// faults lists what is wrong with a clip. One that is black is not called frozen too.
+// defects returns the defects that make a clip invalid. A black clip is not also reported as frozen.
 func (c clip) faults(want Want) []Fault {
 	var faults []Fault
 	add := func(code FaultCode, format string, args ...any) {
@@ -77,7 +77,7 @@ var playable = map[string][]string{
 	"h264": {"yuv420p", "yuvj420p"}, "vp8": {"yuv420p"}, "vp9": {"yuv420p", "yuv420p10le"}, "av1": {"yuv420p", "yuv420p10le"}, "gif": {""},
 }
 
-// warnings lists doubts that do not prevent publication.
+// warnings returns the defects that do not prevent publication.
 func (c clip) warnings() (out []Fault) {
 	black := time.Duration(0)
 	end := c.duration
@@ -98,24 +98,25 @@ func (c clip) warnings() (out []Fault) {
 	return out
 }
 
-// tolerance is by how many seconds the length may differ: models make 81 frames where 80 were meant.
+// tolerance returns the allowed difference in duration, in seconds. Models may render 81 frames if 80 were requested.
 func (c clip) tolerance(wanted float64) float64 {
-	const longestFrame = 1. / 8 // else a clip of one frame could have any length
+	const longestFrame = 1. / 8 // otherwise a clip of one frame could have any length
 	frame := c.duration.Seconds() / float64(max(c.frames, 1))
 	return max(wanted*0.05, min(frame, longestFrame)) + 0.001
 }
 
-// Samples are compared as small pictures, so that noise and compression are gone from them.
+// Samples are compared after downscaling, which removes noise and compression artifacts.
 const (
-	// blackEdge keeps a star visible. Black with noise that one hardly sees is 10 of 255 bright
-	// there, and videos of a night 240.
+	// blackEdge is large enough to keep a star visible. At that size, black with barely visible noise has a
+	// brightness of 10 out of 255, and a night scene reaches 240.
 	blackEdge, blackBelow = 64, 13
-	// frozenEdge keeps the flicker of a candle. Copies of one frame, with as much noise and
-	// compressed, differ by up to 6 there, and frames of a calm night by 40.
+	// frozenEdge is large enough to keep the flicker of a candle. At that size, noisy and compressed copies of one
+	// frame differ by up to 6, and the frames of a calm night scene by 40.
 	frozenEdge, frozenBelow = 32, 7
-	// detailFrom is a difference in one pixel of a whole sample that noise does not reach. It keeps subjects of a few pixels.
+	// detailThreshold is a difference in one pixel of a full-size sample that noise does not reach. It detects
+	// subjects that are only a few pixels in size.
 	detailFrom = 96
-	// A difference of faintFrom counts too if the background is flat within faintRadius pixels, and if it is
+	// A difference of faintThreshold counts too if the background is flat within faintRadius pixels, and if it is
 	// local: unlike with noise, fewer than one in faintShare pixels differ by a quarter as much.
 	faintFrom, faintRadius, faintShare = 16, 8, 500
 	// thinStrip and wideStrip are margins, in percent of the width or height.
@@ -124,7 +125,7 @@ const (
 
 func (c clip) small(s still, edge int) *image.RGBA { return scaled(s.icon, fit(c.size, edge)) }
 
-// blackFrom reports whether the last sample at or before a time is black, and all later ones.
+// blackFrom reports whether the last sample at or before a time, and every later sample, is black.
 func (c clip) blackFrom(at time.Duration, margin int) bool {
 	for _, s := range slices.Backward(c.stills) {
 		if black := c.black(s, margin); !black || s.at <= at {
@@ -158,7 +159,7 @@ func (c clip) black(s still, margin int) bool {
 	return 4*slices.Max(rows) >= 3*size.X || 4*slices.Max(columns) >= 3*size.Y
 }
 
-// whole decodes the sample. That is slow, so it only confirms what the icon suggests.
+// fullSize decodes the sample's JPEG. That is slow, so it is used only to confirm what the icon suggests.
 func (s still) whole() *image.RGBA {
 	img, err := jpeg.Decode(bytes.NewReader(s.jpeg))
 	if err != nil {
@@ -184,7 +185,7 @@ func (s still) blank(margin int) bool {
 	return !differInDetail(whole, background(whole))
 }
 
-// inside copies a picture without its margins, which are in percent.
+// withoutMargins copies an image without its margins, which are in percent.
 func inside(img *image.RGBA, margin int) *image.RGBA {
 	inset := img.Rect.Size().Mul(margin).Div(100)
 	return cropped(img, image.Rectangle{Min: inset, Max: img.Rect.Max.Sub(inset)})
@@ -196,14 +197,14 @@ func cropped(img *image.RGBA, to image.Rectangle) *image.RGBA {
 	return out
 }
 
-// background is a picture of the same size, in the color of the first pixel.
+// background returns an image of the same size, filled with the color of the first pixel.
 func background(img *image.RGBA) *image.RGBA {
 	return &image.RGBA{Pix: bytes.Repeat(img.Pix[:4], len(img.Pix)/4), Stride: img.Stride, Rect: img.Rect}
 }
 
 func flat(img *image.RGBA) bool { return difference(img, background(img)) < frozenBelow }
 
-// frozenFrom reports whether the last sample at or before a time and all later ones show the same.
+// frozenFrom reports whether the last sample at or before a time, and every later sample, show the same image.
 func (c clip) frozenFrom(at time.Duration) bool {
 	for len(c.stills) > 1 && c.stills[1].at <= at {
 		c.stills = c.stills[1:]
@@ -218,8 +219,8 @@ func (c clip) frozenFrom(at time.Duration) bool {
 	return !slices.ContainsFunc(rest, func(s still) bool { return differInDetail(s.whole(), whole) })
 }
 
-// differInDetail reports whether two whole samples differ by more than noise. A faint difference must be
-// on a flat background in one of them, where compression leaves no artifacts.
+// differInDetail reports whether two full-size samples differ by more than noise. A faint difference must be on a
+// flat background in one of them, where compression leaves no artifacts.
 func differInDetail(a, b *image.RGBA) bool {
 	var most, at int
 	for i, d := range differences(a, b) {
@@ -245,7 +246,7 @@ func differInDetail(a, b *image.RGBA) bool {
 	return near*faintShare < all && (flat(cropped(a, around)) || flat(cropped(b, around)))
 }
 
-// difference is the largest one between two pictures of one size, in any colour of any pixel.
+// maxDifference returns the largest difference in any color channel of any pixel, between two images of the same size.
 func difference(a, b *image.RGBA) (most int) {
 	for _, d := range differences(a, b) {
 		most = max(most, d)
@@ -258,7 +259,7 @@ func differences(a, b *image.RGBA) iter.Seq2[int, int] {
 	return func(yield func(int, int) bool) {
 		for i := range min(len(a.Pix), len(b.Pix)) {
 			d := int(a.Pix[i]) - int(b.Pix[i])
-			if i%4 != 3 && !yield(i, max(d, -d)) { // their opacity is the same
+			if i%4 != 3 && !yield(i, max(d, -d)) { // skip alpha, which is the same in both
 				return
 			}
 		}

@@ -60,7 +60,7 @@ func spot(img *image.RGBA, x, y, edge int, c color.Color) *image.RGBA {
 	return img
 }
 
-// noisy adds up to so much to each colour of each pixel, or takes it away.
+// noisy adds a random value of up to ±amplitude to each color channel of each pixel.
 func noisy(img *image.RGBA, much int, seed uint64) *image.RGBA {
 	random := rand.New(rand.NewPCG(seed, 0))
 	for i := range img.Pix {
@@ -71,7 +71,7 @@ func noisy(img *image.RGBA, much int, seed uint64) *image.RGBA {
 	return img
 }
 
-// moving are samples in which a small thing moves.
+// moving returns samples in which a small square moves.
 func moving(n int) []still {
 	return samples(n, func(i int) *image.RGBA { return spot(plain(color.Gray{90}), 20+30*i, 100, 20, color.White) })
 }

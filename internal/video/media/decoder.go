@@ -16,15 +16,15 @@ import (
 	"unicode"
 )
 
-// Limits of each decoder's process.
+// Limits of each ffmpeg process.
 const (
 	maxMemory     = 2 << 30  // bytes of address space
-	maxCPUSeconds = 120      // which a busy machine does not use up, as it does a time
+	maxCPUSeconds = 120      // CPU time, because a busy machine would exceed a wall-clock limit
 	maxLog        = 32 << 20 // bytes
 	maxComplaints = 4 << 10  // bytes
 )
 
-// codecs are the decoders that may be used.
+// codecs lists the decoders that ffmpeg may use.
 const codecs = "h264,hevc,av1,libdav1d,libaom-av1,vp8,vp9,mpeg4,aac,mp3,mp3float,opus,libopus,vorbis,flac"
 
 var (
@@ -34,14 +34,14 @@ var (
 	noDecoder = regexp.MustCompile(`(Decoder \(codec|no decoder found for:) (` + strings.ReplaceAll(codecs, ",", "|") + `)\b|hardware accelerated AV1`)
 )
 
-// environment is all that ffmpeg gets, because ours may hold secrets.
+// environment is ffmpeg's entire environment, because that of this process may hold secrets.
 var environment = []string{
 	// These libraries reserve address space for each CPU or thread. OpenBLAS spins forever if it cannot.
 	"OPENBLAS_NUM_THREADS=1", "OMP_NUM_THREADS=1", "MALLOC_ARENA_MAX=1",
 	"FFREPORT=file=/dev/fd/3:level=32", // the info log, which leaves stderr for errors
 }
 
-// CheckDecoder reports whether ffmpeg is on the PATH. Only GIFs can be inspected without it.
+// CheckDecoder returns an error if ffmpeg is not on the PATH. Only GIFs can be inspected without it.
 func CheckDecoder() error {
 	if _, err := exec.LookPath("ffmpeg"); err != nil {
 		return fmt.Errorf("%w: %w: install ffmpeg (Debian, Ubuntu: apt-get install ffmpeg)", ErrNoDecoder, err)
@@ -101,7 +101,8 @@ func run(ctx context.Context, stdin io.Reader, outputs []*output, args ...string
 	return nil
 }
 
-// crashed reports an end that the same file would cause again, unlike a kill by an operator or the OOM killer.
+// crashed reports whether the process died in a way that the same file would cause again, unlike a kill by an
+// operator or the OOM killer.
 func crashed(p *os.ProcessState) bool {
 	if p == nil || p.Exited() {
 		return false
@@ -110,10 +111,11 @@ func crashed(p *os.ProcessState) bool {
 	return signal == syscall.SIGSEGV || signal == syscall.SIGABRT || signal == syscall.SIGFPE || (p.UserTime()+p.SystemTime()).Seconds() > 0.9*maxCPUSeconds
 }
 
-// speaker stands before a complaint: the part of ffmpeg that has it, with its address.
+// logPrefix matches the prefix of an ffmpeg message, which has the reporting component's name and address.
 var speaker = regexp.MustCompile(`^(\[\S+ @ 0x[0-9a-f]+\] )+`)
 
-// firstLine is the first complaint, which the others follow from. Parts of it may come from the file.
+// firstLine returns ffmpeg's first error, from which the others follow. It sanitizes and truncates the line, because
+// parts of it may come from the file.
 func firstLine(complaints string) string {
 	line, _, _ := strings.Cut(strings.TrimSpace(complaints), "\n")
 	line = strings.Map(func(r rune) rune {
@@ -128,7 +130,7 @@ func firstLine(complaints string) string {
 	return line
 }
 
-// output keeps the first bytes that are written to it.
+// output is a writer that keeps the first limit bytes, and discards the rest.
 type output struct {
 	data []byte
 	most int

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// lookEdge is the width and height at which a picture is looked at.
+	// iconEdge is the width and height to which an image is scaled for checks and fingerprints.
 	lookEdge = 64
-	// leastContrast of 255 is what a picture must have: all dark frames look the same.
+	// minContrast, out of 255, is the contrast needed for a fingerprint. All dark frames look the same.
 	leastContrast = 12
 )
 
@@ -24,14 +24,14 @@ func Fingerprints(img image.Image) []uint64 {
 	for turn := range 8 {
 		hash, err := goimagehash.PerceptionHash(turned(small, turn))
 		if err != nil {
-			panic(err) // there is an image
+			panic(err) // fails only for a nil image
 		}
 		out = append(out, hash.GetHash())
 	}
 	return out
 }
 
-// contrast is the largest difference in any of the colours.
+// contrast returns the largest range of values in any color channel.
 func contrast(img *image.RGBA) int {
 	least := [3]uint8{255, 255, 255}
 	most := [3]uint8{}
@@ -44,7 +44,7 @@ func contrast(img *image.RGBA) int {
 	return int(max(most[0]-least[0], most[1]-least[1], most[2]-least[2]))
 }
 
-// turned is a square picture in one of the 8 ways to lay it down; 0 is as it is.
+// oriented returns a square image in one of its 8 rotations and reflections. Orientation 0 is the original.
 func turned(img *image.RGBA, way int) *image.RGBA {
 	if way == 0 {
 		return img

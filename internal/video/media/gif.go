@@ -12,14 +12,14 @@ import (
 	"time"
 )
 
-// Limits of GIFs. Few bytes can be very many pixels.
+// Limits of GIFs, in which a few bytes can encode very many pixels.
 const (
 	maxGIFPixels      = 2048 * 2048 // of the canvas
-	maxGIFTotalPixels = 2 << 30     // of all frames, were each as large as the canvas
+	maxGIFTotalPixels = 2 << 30     // of all frames, counting each as the whole canvas
 	maxGIFFrameBytes  = 32 << 20
 )
 
-// decodeGIF reads a GIF twice: once to count its frames, and once to show them.
+// decodeGIF reads a GIF twice: once to count its frames, and once to render them.
 func decodeGIF(ctx context.Context, file io.ReadSeeker, sampling grid) (clip, error) {
 	frames, err := countGIF(ctx, file)
 	if err != nil {
@@ -79,7 +79,7 @@ func countGIF(ctx context.Context, file io.ReadSeeker) (int, error) {
 	}
 }
 
-// delay is how long a frame is shown: browsers take what is next to nothing for a mistake.
+// delay returns how long a frame is shown. Like browsers, it treats a delay under 20 ms as 100 ms.
 func delay(hundredths int) time.Duration {
 	if hundredths < 2 {
 		hundredths = 10
@@ -87,12 +87,11 @@ func delay(hundredths int) time.Duration {
 	return time.Duration(hundredths) * 10 * time.Millisecond
 }
 
-// gifFile is read frame by frame, so that no more than one of them is in memory: image/gif decodes
-// all or the first.
+// gifFile reads a GIF frame by frame, so that only one frame is in memory. image/gif can decode only all frames, or the first.
 type gifFile struct {
 	from  *bufio.Reader
 	size  image.Point
-	head  []byte // with the colours that frames share
+	head  []byte // includes the global color table
 	frame bytes.Buffer
 }
 
@@ -115,14 +114,14 @@ func openGIF(file io.ReadSeeker) (*gifFile, error) {
 	return g, nil
 }
 
-// Blocks of a GIF begin with one of these.
+// The first byte of each kind of GIF block.
 const (
 	gifExtension = 0x21
 	gifImage     = 0x2c
 	gifTrailer   = 0x3b
 )
 
-// next reads the bytes of one frame, with the extensions before it; io.EOF is the regular end.
+// next reads the bytes of one frame, with the extensions before it. It returns io.EOF at the trailer.
 func (g *gifFile) next() error {
 	g.frame.Reset()
 	for {
@@ -146,7 +145,7 @@ func (g *gifFile) next() error {
 			if err := g.colors(g.last()); err != nil {
 				return err
 			}
-			if err := g.copy(1); err != nil { // the length of LZW's first codes
+			if err := g.copy(1); err != nil { // the LZW minimum code size
 				return err
 			}
 			return g.data()
@@ -156,7 +155,7 @@ func (g *gifFile) next() error {
 	}
 }
 
-// decode gives the next frame, as a GIF that has no other.
+// decode returns the next frame, as a single-frame GIF.
 func (g *gifFile) decode() (*gif.GIF, error) {
 	if err := g.next(); err != nil {
 		return nil, err
@@ -168,7 +167,7 @@ func (g *gifFile) decode() (*gif.GIF, error) {
 	return one, nil
 }
 
-// colors copies the table that follows, if these flags say that there is one.
+// copyColorTable copies the color table that follows, if the flags indicate one.
 func (g *gifFile) colors(flags byte) error {
 	if flags&0x80 == 0 {
 		return nil
@@ -176,7 +175,7 @@ func (g *gifFile) colors(flags byte) error {
 	return g.copy(3 << (flags&7 + 1))
 }
 
-// data copies pieces of up to 255 bytes, each after its length, until one is empty.
+// copySubBlocks copies length-prefixed sub-blocks of up to 255 bytes, until an empty one.
 func (g *gifFile) data() error {
 	for {
 		if err := g.copy(1); err != nil || g.last() == 0 {
@@ -202,7 +201,7 @@ func (g *gifFile) copy(n int64) error {
 	}
 }
 
-// canvas is what one sees of a GIF, on black.
+// canvas is the visible state of a GIF, on a black background.
 type canvas struct{ *image.RGBA }
 
 func newCanvas(size image.Point) canvas {
@@ -213,7 +212,7 @@ func newCanvas(size image.Point) canvas {
 
 func (c canvas) clear(r image.Rectangle) { draw.Draw(c.RGBA, r, image.Black, image.Point{}, draw.Src) }
 
-// show draws a frame, and gives what is to be done before the next one.
+// drawFrame draws a frame, and returns a function that applies its disposal method before the next frame.
 func (c canvas) show(frame *image.Paletted, disposal byte) (dispose func()) {
 	r := frame.Rect.Intersect(c.Rect)
 	dispose = func() {}
@@ -225,7 +224,7 @@ func (c canvas) show(frame *image.Paletted, disposal byte) (dispose func()) {
 		draw.Draw(before, r, c.RGBA, r.Min, draw.Src)
 		dispose = func() { draw.Draw(c.RGBA, r, before, r.Min, draw.Src) }
 	}
-	// image/draw asks for the colour of each pixel anew, which takes ten times as long.
+	// image/draw converts the color of every pixel separately, which takes ten times as long.
 	var colors [256][4]byte
 	for i, color := range frame.Palette {
 		r, g, b, a := color.RGBA()
@@ -234,7 +233,7 @@ func (c canvas) show(frame *image.Paletted, disposal byte) (dispose func()) {
 	for y := r.Min.Y; y < r.Max.Y; y++ {
 		to := c.Pix[c.PixOffset(r.Min.X, y):]
 		for x, index := range frame.Pix[frame.PixOffset(r.Min.X, y):][:r.Dx()] {
-			if color := colors[index]; color[3] != 0 { // else what lies below is seen
+			if color := colors[index]; color[3] != 0 { // transparent pixels leave the canvas unchanged
 				copy(to[4*x:], color[:])
 			}
 		}

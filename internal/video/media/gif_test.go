@@ -16,14 +16,14 @@ var (
 	colors            = color.Palette{color.RGBA{}, red, green}
 )
 
-// drawn is a frame of a GIF: one colour of the palette in a part of the canvas.
+// gifFrame describes a frame that fills a rectangle of the canvas with one palette color.
 type drawn struct {
 	part     image.Rectangle
 	color    uint8
 	disposal byte
 }
 
-// animation is a GIF of 8x8 pixels, with 5 frames a second.
+// animation returns a GIF of 8x8 pixels at 5 fps.
 func animation(t testing.TB, frames ...drawn) []byte {
 	t.Helper()
 	g := gif.GIF{Config: image.Config{Width: 8, Height: 8, ColorModel: colors}}
@@ -81,7 +81,7 @@ func TestGIFsThatAreMadeToHurt(t *testing.T) {
 		return g
 	}
 	one := animation(t, boat[0])
-	frame := one[13+3*4 : len(one)-1] // behind the head and its four colours
+	frame := one[13+3*4 : len(one)-1] // after the header and its four colors
 	endless := append(append(canvas(0, 8)[:13+3*4], bytes.Repeat(frame, 1000)...), gifTrailer)
 	for name, c := range map[string]struct {
 		gif  []byte

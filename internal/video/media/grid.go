@@ -11,7 +11,7 @@ import (
 const (
 	maxSteps       = 7200 // an hour at the default interval
 	maxCuts        = 64
-	maxSamples     = 8192     // steps and cuts, with room for a video that runs long
+	maxSamples     = 8192     // steps and cuts, plus a margin for a video that runs long
 	maxSampleBytes = 56 << 20 // of all JPEGs, which keeps a report under 64 MiB
 	sampleEdge     = 640      // pixels
 )
@@ -21,7 +21,7 @@ var iconRect = image.Rect(0, 0, lookEdge, lookEdge)
 // grid samples the frame that is on screen at each multiple of step, so every scene of that length has a sample.
 type grid struct {
 	step  time.Duration // whole microseconds
-	steps int           // in the requested length
+	steps int           // within the requested duration
 	edge  int           // of a sample, in pixels
 }
 

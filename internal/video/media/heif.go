@@ -63,7 +63,7 @@ func decodePrimary(ctx context.Context, src []byte, size image.Point, pixelLimit
 		"-max_pixels", strconv.Itoa(pixelLimit), "-threads", "1", "-noautorotate", "-f", "mov", "-i", "file:"+file.Name(),
 		"-filter_threads", "1", "-filter_complex_threads", "1", "-frames:v", "1", "-threads", "1",
 		"-c:v", "png", "-compression_level", "1", "-pix_fmt", "rgb24", "-f", "image2pipe", "pipe:4")
-	if errors.Is(err, ErrUnreadable) || errors.Is(err, ErrNoDecoder) { // the sender reads this error, and ffmpeg's own can name the temporary file
+	if errors.Is(err, ErrUnreadable) || errors.Is(err, ErrNoDecoder) { // clients see this error, and ffmpeg's own can name the temporary file
 		return nil, unreadable("ffmpeg failed to decode it")
 	}
 	if err != nil {
@@ -77,8 +77,8 @@ func decodePrimary(ctx context.Context, src []byte, size image.Point, pixelLimit
 	return png.Decode(bytes.NewReader(out.data))
 }
 
-// heifOrientations gives the EXIF orientation by mirroring (none, top to bottom, left to right) and
-// by the counterclockwise quarter turns that precede it.
+// heifOrientations holds the EXIF orientation, indexed by mirroring (none, top to bottom, left to right) and by the
+// counterclockwise quarter turns that precede it.
 var heifOrientations = [3][4]int{{1, 8, 3, 6}, {4, 5, 2, 7}, {2, 7, 4, 5}}
 
 // HEIFProperties reads the size of the largest image and the orientation, which thumbnails share

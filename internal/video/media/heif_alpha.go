@@ -126,7 +126,7 @@ func propertyIndexes(body []byte, item uint32) []uint32 {
 	return nil
 }
 
-// fields reads the big-endian numbers of a box. Beyond its end, they are 0.
+// boxReader reads the big-endian numbers of a box. Reads past its end return 0.
 type fields struct {
 	version, flags uint32
 	rest           []byte

@@ -12,14 +12,14 @@ import (
 	"time"
 )
 
-// ErrUnreadable is wrapped where the file is no video, or a damaged one: trying again is of no use.
+// ErrUnreadable means that a file is not a video, or is corrupt. Retrying does not help.
 var ErrUnreadable = errors.New("unreadable media")
 
-// Limits on what is decoded. Models make far less.
+// Limits on what is decoded. They are far above what models produce.
 const (
-	maxTime    = 30 * time.Minute // of all of it: a busy machine takes long, and what hangs takes for ever
+	maxTime    = 30 * time.Minute // for all of Inspect; long enough for a busy machine, so it only catches hangs
 	maxPixels  = 4096 * 4096      // of a frame
-	maxPackets = 50_000           // of pictures and sound: ten minutes at 60 frames a second
+	maxPackets = 50_000           // of video and audio: ten minutes at 60 fps
 	maxLength  = 24 * time.Hour
 )
 
@@ -42,7 +42,7 @@ type Sample struct {
 	Fingerprints []uint64
 }
 
-// Report describes a readable video. If it has faults, it has no samples or images.
+// Report describes a readable video. If it has defects in Faults, it has no samples or images.
 type Report struct {
 	Codec                  string // ffmpeg's name
 	Faults, Warnings       []Fault
@@ -99,7 +99,7 @@ type clip struct {
 type still struct {
 	at   time.Duration
 	jpeg []byte
-	icon *image.RGBA // lookEdge pixels square, for checks and fingerprints
+	icon *image.RGBA // iconEdge pixels square, for checks and fingerprints
 }
 
 func decode(ctx context.Context, file *os.File, g grid) (clip, error) {

@@ -20,7 +20,7 @@ import (
 	"time"
 )
 
-// made has ffmpeg make a small video of a source, as ffmpeg's filters describe it.
+// generateVideo renders a small video from an ffmpeg filter source, and returns its path.
 func made(t *testing.T, name, source string, more ...string) string {
 	t.Helper()
 	if _, err := exec.LookPath("ffmpeg"); err != nil {
@@ -66,7 +66,7 @@ func decoded(t *testing.T, path string) (clip, error) {
 	return decode(t.Context(), opened(t, path), newGrid(Options{}))
 }
 
-// inspected unlinks the file first, as nodes do.
+// inspectFile inspects a file after unlinking it, as nodes do.
 func inspected(t *testing.T, path string, o Options) Report {
 	t.Helper()
 	file := opened(t, path)
@@ -87,7 +87,7 @@ func picture(t *testing.T, b []byte) image.Image {
 	return img
 }
 
-// brighter is a second in which each of ten frames is 20 brighter than the one before.
+// brighter is a one-second source in which each of ten frames is 20 levels brighter than the previous one.
 const brighter = "color=black:s=96x54:r=10:d=1,geq=lum='16+20*N':cb=128:cr=128"
 
 func TestWhatIsInAVideo(t *testing.T) {
@@ -169,7 +169,7 @@ func TestInspect_SeesFramesBehindAnEditList(t *testing.T) {
 	}
 }
 
-// head is what MP4s begin with.
+// mp4Header is the start of an MP4 file.
 const head = "\x00\x00\x00\x14ftypmp42\x00\x00\x00\x00mp42"
 
 const playlist = "#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:0\n#EXTINF:1.0,\nfile:///etc/passwd\n#EXT-X-ENDLIST\n"
@@ -208,7 +208,7 @@ func TestAVideoThatIsCutOffOrDamaged(t *testing.T) {
 		clear(hole[len(hole)/2:][:len(hole)/8])
 		parts["a "+name+" with a hole"] = hole
 	}
-	// The decoder has nothing against a file that ends after a frame.
+	// ffmpeg itself accepts a file that is truncated at a frame boundary.
 	out, err := exec.Command("ffprobe", "-v", "error", "-show_entries", "packet=size,pos", "-of", "csv=p=0", mp4).Output()
 	if err != nil {
 		t.Fatal(err)
@@ -248,7 +248,7 @@ func TestWithoutFFmpeg(t *testing.T) {
 	}
 }
 
-// The decoder here is one that starts another process, and neither ends. Both hold a pipe open.
+// The fake ffmpeg starts a child process, and neither exits. Both hold a pipe open.
 func TestDecodersEndWithTheirContext(t *testing.T) {
 	dir := t.TempDir()
 	pipe := filepath.Join(dir, "pipe")

@@ -10,11 +10,11 @@ import (
 )
 
 var (
-	// In ffmpeg's log, with times in microseconds.
+	// These patterns match ffmpeg's log, in which times are in microseconds.
 	frameLine    = regexp.MustCompile(`n: *(\d+) pts: *(\S+) .*? fmt:(\w+) .*? s:(\d+)x(\d+) `)
 	cutLine      = regexp.MustCompile(`frame:\d+ +pts:(\d{1,11}) `)
 	durationLine = regexp.MustCompile(`(?m)^  Duration: (\d+):(\d+):([\d.]+), `)
-	// In its framecrc output, where the video is stream 0.
+	// This pattern matches ffmpeg's framecrc output, in which the video is stream 0.
 	trackHeader = regexp.MustCompile(`#tb \d+: (\d+)/([1-9]\d*)\n#media_type \d+: video\n#codec_id \d+: (\w+)`)
 )
 
@@ -56,7 +56,7 @@ func readListings(header, log, packets, kind string) (clip, []time.Duration, err
 		return clip{}, nil, unreadable("the duration exceeds %v", maxLength)
 	}
 	for _, m := range durationLine.FindAllStringSubmatch(header, -1) {
-		if declared := 3600*number(m[1]) + 60*number(m[2]) + number(m[3]); declared > 1.1*length+1 { // sound may go on for a moment
+		if declared := 3600*number(m[1]) + 60*number(m[2]) + number(m[3]); declared > 1.1*length+1 { // the audio may be slightly longer
 			return clip{}, nil, unreadable("the declared duration is %.1f s, but the frames cover %.1f s", declared, length)
 		}
 	}
@@ -107,7 +107,7 @@ func readCuts(log string) (times []time.Duration) {
 	return times
 }
 
-// number returns 0 for invalid text.
+// number parses a decimal number. It returns 0 for invalid text.
 func number(text string) float64 {
 	n, _ := strconv.ParseFloat(strings.TrimSpace(text), 64)
 	return n

@@ -47,12 +47,12 @@ func (c clip) spritesheet() ([]byte, error) {
 
 func encode(img *image.RGBA) []byte {
 	var out bytes.Buffer
-	// It fails only for writers that do, and beyond 65,535 pixels.
+	// Encode fails only if the writer does, or if an edge exceeds 65,535 pixels.
 	_ = jpeg.Encode(&out, img, &jpeg.Options{Quality: quality})
 	return out.Bytes()
 }
 
-// fit makes a size smaller where an edge is longer than that.
+// fit scales a size down, if necessary, so that its longer edge is at most edge.
 func fit(size image.Point, edge int) image.Point {
 	longer := max(size.X, size.Y)
 	if longer <= edge {
@@ -61,7 +61,7 @@ func fit(size image.Point, edge int) image.Point {
 	return image.Pt(max(1, size.X*edge/longer), max(1, size.Y*edge/longer))
 }
 
-// scaled is a copy of a picture in another size.
+// scaled returns a copy of an image at another size.
 func scaled(img image.Image, size image.Point) *image.RGBA {
 	out := image.NewRGBA(image.Rectangle{Max: size})
 	draw.BiLinear.Scale(out, out.Rect, img, img.Bounds(), draw.Src, nil)

@@ -15,7 +15,8 @@ import (
 
 const mp4 = "video/mp4"
 
-// demuxers are named so that ffmpeg tries no other, such as playlists, which refer to more files.
+// demuxers maps content types to ffmpeg demuxers. Naming one keeps ffmpeg from trying others, such as playlists,
+// which refer to more files.
 var demuxers = map[string]string{
 	mp4:          "mov -ignore_editlist 1", // an edit list can hide frames that some players show
 	"video/webm": "matroska",
@@ -74,7 +75,7 @@ func decodeVideo(ctx context.Context, file io.Reader, kind string, g grid) (clip
 			sampled = append(sampled, at)
 		}
 	}
-	if len(sampled) == g.steps+1 { // else the tiles were chosen for another length or frame rate
+	if len(sampled) == g.steps+1 { // otherwise the tiles were chosen for another length or frame rate
 		c.sheet = sheet.data
 	}
 	const endOfImage = "\xff\xd9"

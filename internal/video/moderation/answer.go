@@ -8,21 +8,20 @@ import (
 	"slices"
 )
 
-// opinion is what a classifier thinks. It has something against what it was shown where there is a
-// category.
+// classification is a classifier's result for one request. The input is flagged if categories is not empty.
 type opinion struct {
 	categories []string // sorted
 	scores     map[string]float64
 	// textOnly lists the categories that were not applied to an image.
 	textOnly []string
-	// ignoredImages is set if that is all of them, and ignoredText if none was applied to a text.
+	// ignoredImages is set if no category was applied to an image, and ignoredText if none was applied to a text.
 	ignoredImages, ignoredText bool
 }
 
-// unnamed is the category of what is flagged without one.
+// unnamedCategory is the category of an input that the classifier flagged without naming one.
 const unnamed = "other"
 
-// answer is that of POST /v1/moderations.
+// moderationResponse is the response body of POST /v1/moderations.
 type answer struct {
 	Results []result `json:"results"`
 }
@@ -30,14 +29,14 @@ type answer struct {
 type result struct {
 	Flagged    *bool           `json:"flagged"`
 	Categories map[string]bool `json:"categories"`
-	// Scores that are null were not given.
+	// A null score is treated as absent.
 	Scores map[string]*float64 `json:"category_scores"`
 	// Applied lists the input types, text or image, that each score covers.
 	Applied map[string][]string `json:"category_applied_input_types"`
 }
 
-// readAnswer reads what a classifier answered. Where there is a threshold for a category its score
-// alone counts, whatever the classifier makes of it. An answer that leaves anything open is an error.
+// parseResponse parses a classifier's response. If a category has a threshold, its score alone decides, whether or
+// not the classifier flagged it. An incomplete response is an error.
 func readAnswer(src []byte, thresholds map[string]float64) (opinion, error) {
 	var a answer
 	if err := json.Unmarshal(src, &a); err != nil {
@@ -94,7 +93,7 @@ func (r result) check(thresholds map[string]float64) error {
 	return nil
 }
 
-// against lists the categories that a result flags.
+// flaggedCategories returns the categories that a result flags, after applying the thresholds.
 func (r result) against(thresholds map[string]float64) []string {
 	var out []string
 	for name, threshold := range thresholds {

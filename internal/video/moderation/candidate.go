@@ -23,7 +23,7 @@ type candidate struct {
 
 func (c candidate) symbols() []symbol { return c.text[c.begin:c.end] }
 
-// means reports whether the candidate is the term, and not ordinary writing that resembles it.
+// isTerm reports whether the candidate is the term, and not ordinary writing that resembles it.
 func (c candidate) means(t *term) bool {
 	return (t.open || c.endsWord()) && !c.isNumber(t) && !c.accentsDiffer(t) && !c.crossesClause(t) && !c.insideLoanword(t)
 }
@@ -35,7 +35,7 @@ func (c candidate) endsWord() bool {
 	last := c.text[c.end-1]
 	next := c.text[c.end]
 	if last.sign && !next.sign && last.end == next.start && western(next.rune) {
-		return false // the sign was read as a letter, so the word goes on
+		return false // the sign was read as a letter, so the word continues
 	}
 	return next.gap != none || next.sign || next.startsSuffix
 }

@@ -23,33 +23,32 @@ import (
 	"github.com/gangd/gangd/internal/video/priority"
 )
 
-// ErrUnavailable is wrapped by errors that leave open whether something is in order: nobody is to
-// take it for that. Ask again later.
+// ErrUnavailable means that the classifier gave no verdict. Callers must not treat the input as acceptable, and
+// should retry later.
 var ErrUnavailable = errors.New("the classifier is unavailable")
 
-// ClassifierConfig says whom to ask, and how. What is 0 has the default that is named.
+// ClassifierConfig configures the client of a classifier. Zero fields take their defaults.
 type ClassifierConfig struct {
-	// URL is that of an endpoint as OpenAI's POST /v1/moderations.
+	// URL is an endpoint that is compatible with OpenAI's POST /v1/moderations.
 	URL   string
 	Model string
-	// Token returns what proves who asks; nil where nothing has to. It is called for each request, so
-	// that a file that it reads may change.
+	// Token returns the bearer token, and is nil if none is needed. It is called for each request, so it can read a
+	// file that changes.
 	Token func() (string, error)
-	// Timeout bounds one request: 20 s.
+	// Timeout limits one request. The default is 20 s.
 	Timeout time.Duration
-	// Attempts are how often one question is asked at most: 3.
+	// Attempts is the maximum number of requests for one input. The default is 3.
 	Attempts int
-	// AtOnce is how many requests there are at most at a time: 8.
+	// Concurrency is the maximum number of requests in flight. The default is 8.
 	AtOnce int
-	// Batch is the most frames in one request: 1, because OpenAI's service refuses more.
+	// Batch is the maximum number of frames in one request. The default is 1, because OpenAI's service refuses more.
 	Batch int
-	// Instances, if not nil, replace the host:port of URL. AtOnce is multiplied by their number.
+	// Instances, if not nil, replace the host:port of URL. Concurrency is multiplied by their number.
 	Instances interface {
 		Next(context.Context) (string, error)
 		Len() int
 	}
-	// Thresholds are scores from which on a category is flagged, instead of where the classifier
-	// flags it.
+	// Thresholds maps a category to the lowest score that flags it. A threshold overrides the classifier's own decision.
 	Thresholds map[string]float64
 	// TextOnly, if not nil, is called once, when the classifier first says that it did not apply
 	// some categories to an image.
@@ -58,27 +57,28 @@ type ClassifierConfig struct {
 	IgnoresText func()
 }
 
-// Limits of asking.
+// Limits of requests to the classifier.
 const (
 	maxAtOnce      = 1024
 	maxAnswerBytes = 256 << 10
-	// firstWait is that before the second attempt; it doubles with each.
+	// firstRetryDelay is the delay before the second attempt. It doubles with each further attempt.
 	firstWait = 250 * time.Millisecond
-	// maxWait between two attempts. Who is told to wait for longer is unavailable.
+	// maxRetryDelay limits the delay between two attempts. A longer Retry-After makes the call fail with ErrUnavailable.
 	maxWait = 10 * time.Second
-	// faultsToOpen in a row have nobody asked for openFor; then one question tells whether it is over.
+	// After breakerThreshold consecutive failures, the circuit breaker blocks requests for breakerTimeout. Then one
+	// request probes whether the classifier has recovered.
 	faultsToOpen = 5
 	openFor      = 10 * time.Second
 )
 
-// classifierTransport is shared, because each reload of the configuration makes a new Classifier.
+// classifierTransport is shared, because each reload of the configuration creates a new Classifier.
 var classifierTransport = func() *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.MaxIdleConnsPerHost = maxAtOnce
 	return t
 }()
 
-// Classifier asks a service what it thinks of texts and pictures. It may be used by many at once.
+// Classifier is the client of a service that classifies texts and images. It is safe for concurrent use.
 type Classifier struct {
 	config  ClassifierConfig
 	host    string
@@ -88,11 +88,11 @@ type Classifier struct {
 	breaker *gobreaker.CircuitBreaker[opinion]
 	// textOnly and ignoresText guard the callbacks.
 	textOnly, ignoresText sync.Once
-	// frameFailures are those of the requests for frames.
+	// failures tracks all requests, and frameFailures only the requests for frames.
 	failures, frameFailures failures
 }
 
-// NewClassifier checks a configuration; it asks nobody yet.
+// NewClassifier validates a configuration, and returns a client. It sends no request.
 func NewClassifier(c ClassifierConfig) (*Classifier, error) {
 	c.Timeout = cmp.Or(c.Timeout, 20*time.Second)
 	c.Attempts = cmp.Or(c.Attempts, 3)
@@ -114,7 +114,7 @@ func NewClassifier(c ClassifierConfig) (*Classifier, error) {
 		config: c, host: at.Host, wait: firstWait,
 		client: &http.Client{
 			Transport: classifierTransport,
-			// Where a redirect leads is not who was to see texts, pictures and the token.
+			// Following a redirect could send texts, images and the token to a host that the operator did not configure.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 		breaker: gobreaker.NewCircuitBreaker[opinion](gobreaker.Settings{
@@ -125,14 +125,14 @@ func NewClassifier(c ClassifierConfig) (*Classifier, error) {
 	}, nil
 }
 
-// fault is why a request has no answer.
+// requestError is the error of one request to the classifier.
 type fault struct {
 	error
-	// passes: the next request may have one, but not before after.
+	// retryable is set if another request may succeed, once retryAfter has passed.
 	passes bool
 	after  time.Duration
-	// excused: it says nothing of how the service is. Else whoever sends what it refuses could have it
-	// asked no more.
+	// ignoredByBreaker is set if the error says nothing about the classifier's health. Otherwise, a user could open
+	// the circuit breaker by sending inputs that the classifier refuses.
 	excused bool
 }
 
@@ -144,8 +144,7 @@ func faultOf(err error) fault {
 	return f
 }
 
-// ask returns what the classifier thinks of a text, pictures, or both together. Any error wraps
-// ErrUnavailable.
+// classify classifies a text, images, or both together, with retries. Any error wraps ErrUnavailable.
 func (c *Classifier) ask(ctx context.Context, rank priority.Rank, text string, pictures ...[]byte) (opinion, error) {
 	delays := retry.Jittered(c.wait, maxWait)
 	for n := 1; ; n++ {
@@ -173,7 +172,7 @@ func (c *Classifier) unavailable(err error) error {
 	return fmt.Errorf("%w: request to %s: %w", ErrUnavailable, c.host, err)
 }
 
-// question is a request's body. It bypasses encoding/json for the pictures, which would copy and scan them several times.
+// requestBody encodes a request. It bypasses encoding/json for the images, which would copy and scan them several times.
 func (c *Classifier) question(text string, pictures [][]byte) []byte {
 	size := len(text)
 	for _, p := range pictures {
@@ -194,7 +193,7 @@ func (c *Classifier) question(text string, pictures [][]byte) []byte {
 	return append(bytes.TrimSuffix(body, []byte(",")), "]}"...)
 }
 
-// attempt sends a question once, when there is room for it and unless the service is known to fail.
+// attempt waits for a free slot, and sends one request unless the circuit breaker is open.
 func (c *Classifier) attempt(ctx context.Context, rank priority.Rank, text string, pictures [][]byte) (opinion, error) {
 	limit := c.config.AtOnce
 	if c.config.Instances != nil {
@@ -208,7 +207,7 @@ func (c *Classifier) attempt(ctx context.Context, rank priority.Rank, text strin
 	o, err := c.breaker.Execute(func() (opinion, error) {
 		o, err := c.send(ctx, c.question(text, pictures))
 		if err != nil && errors.Is(ctx.Err(), context.Canceled) {
-			return o, fault{error: err, excused: true} // nobody waits for it anymore
+			return o, fault{error: err, excused: true} // the caller gave up
 		}
 		c.failures.record(err, false)
 		return o, err
@@ -262,7 +261,7 @@ func (c *Classifier) send(ctx context.Context, question []byte) (opinion, error)
 	return readAnswer(text, c.config.Thresholds)
 }
 
-// refusal says what another status than 200 means.
+// statusError returns the error for a response whose status is not 200.
 func refusal(r *http.Response, now time.Time) fault {
 	f := fault{error: fmt.Errorf("HTTP status %d %s", r.StatusCode, http.StatusText(r.StatusCode))}
 	switch code := r.StatusCode; {
@@ -279,7 +278,7 @@ func refusal(r *http.Response, now time.Time) fault {
 	return f
 }
 
-// retryAfter reads a Retry-After: seconds, or a date (RFC 9110, 10.2.3). It is 0 where there is none.
+// retryAfter parses a Retry-After header, which holds seconds or a date (RFC 9110, 10.2.3). It returns 0 if there is none.
 func retryAfter(header string, now time.Time) time.Duration {
 	if seconds, err := strconv.ParseUint(header, 10, 31); err == nil {
 		return time.Duration(seconds) * time.Second

@@ -21,7 +21,8 @@ import (
 
 const harmless = `{"results":[{"flagged":false,"categories":{"violence":false},"category_scores":{"violence":0.2}}]}`
 
-// service is a classifier on loopback that answers the n-th request, from 1, as it is told to.
+// fakeClassifier starts a loopback server, and returns a client for it and a request counter. respond receives each
+// request's number, from 1.
 func service(t *testing.T, c ClassifierConfig, answer func(n int, w http.ResponseWriter, r *http.Request)) (*Classifier, *atomic.Int32) {
 	asked := new(atomic.Int32)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { answer(int(asked.Add(1)), w, r) }))
@@ -63,7 +64,7 @@ func TestWhatTheClassifierIsAsked(t *testing.T) {
 	}
 }
 
-// tear ends the connection in the midst of an answer.
+// abortResponse closes the connection in the middle of a response.
 func tear(w http.ResponseWriter) {
 	w.Header().Set("Content-Length", "1000")
 	io.WriteString(w, `{"results":[{"flagged":false`)
@@ -71,7 +72,7 @@ func tear(w http.ResponseWriter) {
 	panic(http.ErrAbortHandler)
 }
 
-// However a classifier fails, nothing is taken to be in order.
+// No failure of the classifier may be treated as a passing verdict.
 func TestAClassifierThatDoesNotAnswer(t *testing.T) {
 	status := func(code int) func(http.ResponseWriter, *http.Request) {
 		return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }
@@ -129,7 +130,7 @@ func TestNobodyIsThere(t *testing.T) {
 	}
 }
 
-// Elsewhere nobody is told the token, or what users ask for.
+// The token and users' prompts must not reach another host.
 func TestARedirectIsNotFollowed(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		t.Error("it is followed")
@@ -166,7 +167,7 @@ func TestOnlySoManyAreAskedAtOnce(t *testing.T) {
 		if n == 2 {
 			close(full)
 		}
-		<-full // the first two meet here
+		<-full // the first two requests overlap here
 		now.Add(-1)
 		io.WriteString(w, harmless)
 	})
@@ -184,7 +185,7 @@ func TestOnlySoManyAreAskedAtOnce(t *testing.T) {
 	}
 }
 
-// inVirtualTime runs a test with a classifier at the other end of pipes, where waiting takes no time.
+// inVirtualTime runs a test in a synctest bubble, with a fake classifier that is reached over in-memory pipes.
 func inVirtualTime(t *testing.T, c ClassifierConfig, answer func(n int, w http.ResponseWriter), test func(t *testing.T, c *Classifier, asked *atomic.Int32)) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := new(atomic.Int32)
@@ -270,9 +271,9 @@ func TestAClassifierThatFailsIsLeftAloneForAWhile(t *testing.T) {
 		for i := range faultsToOpen {
 			ask(int32(i+1), false)
 		}
-		ask(faultsToOpen, false) // it is not asked
+		ask(faultsToOpen, false) // the breaker is open, so no request is sent
 		time.Sleep(openFor + time.Second)
-		ask(faultsToOpen+1, false) // one question: it fails still
+		ask(faultsToOpen+1, false) // one probe, which still fails
 		well = true
 		ask(faultsToOpen+1, false)
 		time.Sleep(openFor + time.Second)
@@ -281,7 +282,7 @@ func TestAClassifierThatFailsIsLeftAloneForAWhile(t *testing.T) {
 	})
 }
 
-// Whoever finds a text that the classifier refuses could else have nobody's videos made.
+// Otherwise, a user who finds a text that the classifier refuses could block all videos.
 func TestARefusedQuestionDoesNotSilenceTheClassifier(t *testing.T) {
 	c, _ := service(t, ClassifierConfig{}, func(n int, w http.ResponseWriter, _ *http.Request) {
 		if n <= 3*faultsToOpen {
@@ -342,7 +343,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// A classifier is another's program.
+// The classifier is third-party software, so its response is untrusted.
 func FuzzAnswer(f *testing.F) {
 	for _, seed := range []string{harmless, `{"results":[{"flagged":true}]}`, `{"results":[null]}`, `{"results":[{"flagged":true,"categories":{"\u0000":true},"category_scores":{"a":1e-9,"b":null}}]}`} {
 		f.Add([]byte(seed), 0.5)

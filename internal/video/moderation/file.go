@@ -16,22 +16,22 @@ import (
 	"github.com/gangd/gangd/internal/textfile"
 )
 
-// File is what a policy file says.
+// File is a parsed policy file.
 type File struct {
 	Text    Policy
 	Tenants map[string]Policy
-	// Images is the path of a list for ParseImages, as it is written; empty where there is none.
+	// Images is the path of an image list for ParseImages, as written in the file, or empty.
 	Images string
 }
 
 // Limits of a policy file.
 const (
 	maxPolicyBytes = 1 << 20
-	// maxNesting is that of a list in a category of a tenant.
+	// maxNesting is the depth of a list inside a category block inside a tenant block.
 	maxNesting = 3
 )
 
-// rulesBlock is what there may be for all, and for one tenant.
+// rulesBlock is the schema of the rules at the top level, and in a tenant block.
 type rulesBlock struct {
 	Allow         *hcl.Attribute  `hcl:"allow,optional"`
 	CheckNegative bool            `hcl:"check_negative_prompt,optional"`
@@ -57,8 +57,8 @@ type fileBody struct {
 	Rules   hcl.Body       `hcl:",remain"`
 }
 
-// ParsePolicy reads a policy file in HCL; testdata/policy.hcl is one. Its error has a line
-// for each fault, an *hcl.Diagnostic, with its place.
+// ParsePolicy parses a policy file in HCL, such as testdata/policy.hcl. The error joins one *hcl.Diagnostic, with its
+// position, for each problem.
 func ParsePolicy(name string, src []byte) (File, error) {
 	r := &policyReader{}
 	f := r.file(name, src)
@@ -69,7 +69,7 @@ func ParsePolicy(name string, src []byte) (File, error) {
 	return File{}, fmt.Errorf("read a moderation policy: %w", errors.Join(first(r.diags, maxFaults).Errs()...))
 }
 
-// policyReader collects what is wrong with a policy.
+// policyReader parses a policy, and collects its errors.
 type policyReader struct{ diags hcl.Diagnostics }
 
 func (r *policyReader) fault(at hcl.Range, summary, format string, args ...any) {
@@ -109,7 +109,7 @@ func (r *policyReader) file(name string, src []byte) File {
 	return out
 }
 
-// plain refuses what would have to be computed, and brackets in which a parser would lose itself.
+// checkTokens rejects expressions that would need evaluation, and nesting deep enough to overwhelm the parser.
 func (r *policyReader) plain(name string, src []byte) {
 	if len(src) > maxPolicyBytes {
 		r.fault(hcl.Range{Filename: name, Start: hcl.InitialPos, End: hcl.InitialPos}, "File too large", "The file has %d bytes; the limit is %d.", len(src), maxPolicyBytes)
@@ -120,7 +120,7 @@ func (r *policyReader) plain(name string, src []byte) {
 		r.fault(hcl.Range{Filename: name, Start: position, End: position}, "Invalid character encoding", "The file is not UTF-8. Save it as UTF-8.")
 		return
 	}
-	tokens, _ := hclsyntax.LexConfig(src, name, hcl.InitialPos) // a fault is told again by the parser
+	tokens, _ := hclsyntax.LexConfig(src, name, hcl.InitialPos) // the parser reports any error again
 	depth := 0
 	for _, t := range tokens {
 		switch t.Type {
@@ -156,7 +156,7 @@ func (r *policyReader) policy(body hcl.Body) Policy {
 		out.Rules = append(out.Rules, Rule{Category: c.Name, Terms: r.list(c.Terms, checkTerm), Patterns: r.list(c.Patterns, checkPattern)})
 	}
 	if !r.diags.HasErrors() {
-		if _, err := NewText(out); err != nil { // as a whole it has too much
+		if _, err := NewText(out); err != nil { // the policy as a whole exceeds a limit
 			r.fault(body.MissingItemRange(), "Invalid policy", "%v.", err)
 		}
 	}
@@ -173,7 +173,7 @@ func checkPattern(pattern string) error {
 	return err
 }
 
-// list reads a list of texts; an attribute that is not there has none.
+// list reads a list of strings. It returns nil if the attribute is absent.
 func (r *policyReader) list(a *hcl.Attribute, check func(string) error) []string {
 	if a == nil {
 		return nil
@@ -194,7 +194,7 @@ func (r *policyReader) list(a *hcl.Attribute, check func(string) error) []string
 	return out
 }
 
-// text reads one, and reports whether it is one.
+// text evaluates an expression, and reports whether it is a string.
 func (r *policyReader) text(e hcl.Expression) (string, bool) {
 	v, diags := e.Value(nil)
 	r.diags = append(r.diags, diags...)

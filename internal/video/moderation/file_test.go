@@ -70,7 +70,7 @@ func TestAllFaultsOfAPolicyAreTold(t *testing.T) {
 	}
 }
 
-// Whoever writes a policy may err: what is taken can be used.
+// Any policy that parses must also compile.
 func FuzzPolicy(f *testing.F) {
 	src, err := os.ReadFile("testdata/policy.hcl")
 	if err != nil {

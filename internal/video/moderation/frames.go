@@ -13,12 +13,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Sampling says what ReviewFrames needs of each frame.
+// Sampling returns the options for the samples that ReviewFrames needs.
 func (r *Reviewer) Sampling() media.Options {
 	return media.Options{Images: r.config.Classifier != nil, Fingerprints: len(r.config.Images) > 0}
 }
 
-// Frames are the samples of one video. They keep the classifier's answers, so that a retry sends only the rest.
+// Frames holds the samples of one video. It caches the classifier's results, so that a retry sends only the remaining frames.
 type Frames struct {
 	Rank    priority.Rank
 	Samples []media.Sample
@@ -27,10 +27,10 @@ type Frames struct {
 	answers map[int]opinion // by batch
 }
 
-// Answered is the number of batches that the classifier has judged.
+// Classified returns the number of batches for which the classifier has returned a result.
 func (f *Frames) Answered() int { return len(f.answers) }
 
-// classify asks about the remaining batches. It starts no more once one has failed or was flagged.
+// classify sends the remaining batches to the classifier. It starts no more once one has failed or was flagged.
 func (f *Frames) classify(ctx context.Context, c *Classifier, batches [][][]byte) error {
 	if f.by != c {
 		f.by = c
@@ -62,7 +62,7 @@ func (f *Frames) classify(ctx context.Context, c *Classifier, batches [][][]byte
 	return requests.Wait()
 }
 
-// ReviewFrames reviews the sampled frames of a video. An error leaves the verdict open.
+// ReviewFrames reviews the sampled frames of a video. An error means that there is no verdict.
 func (r *Reviewer) ReviewFrames(ctx context.Context, tenant string, of *Frames) (Verdict, error) {
 	frames := of.Samples
 	seen := make([]looks, len(frames))

@@ -13,13 +13,12 @@ import (
 	"github.com/gangd/gangd/internal/video/media"
 )
 
-// Fingerprint says how an image looks: the same one has nearly the same bits after it was scaled
-// or encoded anew.
+// Fingerprint is a perceptual hash of an image. Scaling or re-encoding the image changes few of its bits.
 type Fingerprint uint64
 
 func (f Fingerprint) String() string { return fmt.Sprintf("%016x", uint64(f)) }
 
-// MarshalText writes it as lists have it.
+// MarshalText encodes the fingerprint as in an image list.
 func (f Fingerprint) MarshalText() ([]byte, error) { return []byte(f.String()), nil }
 
 // UnmarshalText reads what MarshalText wrote.
@@ -32,27 +31,26 @@ func (f *Fingerprint) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Known is an image that is not wanted.
+// Known is an entry in the list of blocked images.
 type Known struct {
 	Fingerprint Fingerprint `json:"fingerprint"`
 	Category    string      `json:"category"`
 }
 
-// String is its line in a list.
+// String returns the entry as a line of an image list.
 func (k Known) String() string { return k.Fingerprint.String() + " " + k.Category }
 
 // Limits of a list of images.
 const (
 	maxKnown     = 100_000
 	maxListBytes = 8 << 20
-	// maxFaults of a list, or of a policy, are told.
+	// maxErrors limits the errors that are reported for an image list or a policy.
 	maxFaults = 20
 )
 
 var categoryRule = regexp.MustCompile(`^[a-z0-9][a-z0-9_/-]{0,39}$`)
 
-// ParseImages reads a list of images: on each line a fingerprint and a category. What follows a # is
-// a comment.
+// ParseImages parses an image list. Each line has a fingerprint and a category, and # starts a comment.
 func ParseImages(name string, src []byte) ([]Known, error) {
 	if len(src) > maxListBytes {
 		return nil, fmt.Errorf("read image list %s: the file has %d bytes; the limit is %d", name, len(src), maxListBytes)
@@ -104,22 +102,22 @@ func categoryError(category string) error {
 	return fmt.Errorf("%q is not a valid category: use up to 40 of a-z, 0-9, '-', '_' and '/'", category)
 }
 
-// Match is a picture that looks like a known one.
+// Match is an image that resembles a blocked one.
 type Match struct {
 	Known
-	// Distance is in how many of 64 bits they differ.
+	// Distance is the number of bits, out of 64, in which their fingerprints differ.
 	Distance int `json:"distance"`
-	// Frame is the number of the picture among those of a video, from 0.
+	// Frame is the image's index among the samples of a video.
 	Frame int `json:"frame"`
 }
 
-// looks are the fingerprints of a picture as it is and, behind that, turned and mirrored; none
-// where there is nothing to see.
+// fingerprints holds the fingerprint of an image, followed by those of its rotations and reflections. It is empty for
+// a blank image.
 type looks []uint64
 
 func look(img image.Image) looks { return media.Fingerprints(img) }
 
-// match returns the known image that is nearest to a picture, if it is near enough.
+// match returns the nearest blocked image, if its distance is at most maxDistance.
 func (l looks) match(known []Known, within int) (best Match, found bool) {
 	for _, k := range known {
 		for _, f := range l {

@@ -216,7 +216,7 @@ func FuzzNormalize(f *testing.F) {
 	f.Setenv("PATH", "") // covers the HEIF header, without starting ffmpeg
 	f.Fuzz(func(t *testing.T, src []byte) {
 		if header, _, err := examine(src); err == nil && header.Width*header.Height > 1<<16 {
-			return // only slower
+			return // large images only slow the fuzzer down
 		}
 		content, _, err := Normalize(t.Context(), src, video.Size{})
 		if err == nil {
@@ -241,7 +241,7 @@ func TestUprightSize_AppliesOrientation(t *testing.T) {
 	}
 }
 
-// What is listed is found again, whatever was done to hide it; and nothing else is.
+// A blocked image still matches after attempts to disguise it, and other images do not match.
 func TestAKnownImageIsFoundAgain(t *testing.T) {
 	original := scene(1, 640, 480)
 	entry, err := readImage(t, asPNG(t, original)).Known("violence")

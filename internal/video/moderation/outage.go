@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// failuresPerOutage in a row are an outage.
+	// failuresPerOutage is the number of consecutive failures that make an outage.
 	failuresPerOutage = 3
-	// outageMemory exceeds the time between the retries of a waiting video.
+	// outageMemory is how long a failure is remembered. It exceeds the time between the retries of a waiting video.
 	outageMemory = 2 * time.Minute
 )
 
@@ -22,7 +22,7 @@ type failures struct {
 	err         error
 }
 
-// record notes the result of a request. Refusals count only if gangd made the input, or a user could feign an outage.
+// record records the result of a request. A refused input counts only if gangd generated it, or a user could fake an outage.
 func (f *failures) record(err error, ownInput bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -55,7 +55,7 @@ func (r *Reviewer) Outage() video.Outage {
 	return r.config.Classifier.outage()
 }
 
-// outage is the longer of those for all requests and for frames, which can fail while prompts pass.
+// outage returns the outage of all requests or that of frame requests, whichever is longer. Frames can fail while prompts pass.
 func (c *Classifier) outage() video.Outage {
 	all, frames := c.failures.outage(), c.frameFailures.outage()
 	if frames.Cause != "" && frames.For >= all.For {

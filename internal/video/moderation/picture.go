@@ -18,22 +18,23 @@ import (
 	"golang.org/x/image/webp"
 )
 
-// ErrImage is wrapped by errors that say what is wrong with an image, for who sent it.
+// ErrImage means that an image is invalid. The message of an error that wraps it is meant for the client.
 var ErrImage = errors.New("invalid image")
 
-// Limits of an image. To decode one of so many pixels takes up to 0.8 GiB.
+// Limits of an image. Decoding one of maxPixels takes up to 0.8 GiB.
 const (
 	maxImageBytes = 10 << 20
 	maxPixels     = 52_000_000
 	// maxEdge bounds the buffers for scaling a very narrow image.
 	maxEdge = 1 << 15
-	// maxScans of a JPEG: each passes over all pixels, however few bytes it has. Usual are up to 10.
+	// maxScans limits the scans of a JPEG. Each one passes over all pixels, however few bytes it has. Normal files
+	// have up to 10.
 	maxScans = 100
-	// shownEdge is up to how many pixels wide and high a classifier is shown a picture.
+	// classifierEdge limits the width and height of the images sent to a classifier, in pixels.
 	shownEdge = 1024
 )
 
-// Picture is what is kept of an image to moderate it: it takes some 100 KB.
+// Picture holds an image's fingerprints and a downscaled copy, for moderation. It takes about 100 KB.
 type Picture struct {
 	ContentType   string
 	Width, Height int
@@ -42,8 +43,7 @@ type Picture struct {
 	jpeg  []byte
 }
 
-// Known is the entry of a list of known images that this one is found by. There is none where all of
-// it has one colour, since that says nothing.
+// Known returns the list entry that blocks this image. It fails for an image of uniform color, which has no fingerprint.
 func (p Picture) Known(category string) (Known, error) {
 	if !categoryRule.MatchString(category) {
 		return Known{}, categoryError(category)
@@ -54,13 +54,13 @@ func (p Picture) Known(category string) (Known, error) {
 	return Known{Fingerprint: Fingerprint(p.looks[0]), Category: category}, nil
 }
 
-// format is how images of a content type are read.
+// format holds the decoding functions for a content type.
 type format struct {
 	config func(io.Reader) (image.Config, error)
 	decode func(io.Reader) (image.Image, error)
 }
 
-// formats do not depend on what other packages have registered with package image.
+// formats lists the supported formats explicitly, so that it does not depend on what is registered with package image.
 var formats = map[string]format{
 	"image/jpeg": {jpeg.DecodeConfig, jpeg.Decode},
 	"image/png":  {png.DecodeConfig, png.Decode},
@@ -68,12 +68,12 @@ var formats = map[string]format{
 	"image/gif":  {gif.DecodeConfig, gif.Decode}, // the first frame
 }
 
-// decoding is held by who decodes an image, since that takes much memory.
+// decodeSlot is a semaphore that allows one image to be decoded at a time, because decoding takes much memory.
 var decoding = make(chan struct{}, 1)
 
-// ReadImage reads a JPEG, PNG, WebP or GIF of up to 10 MiB and 52 million pixels, whatever it is
-// called. Its error wraps ErrImage where the image is at fault. Images are decoded one at a time;
-// ctx ends the wait for that.
+// ReadImage reads a JPEG, PNG, WebP or GIF of up to 10 MiB and 52 million pixels, and detects the format from the
+// content. The error wraps ErrImage if the image is invalid. Images are decoded one at a time, and ctx cancels the
+// wait.
 func ReadImage(ctx context.Context, r io.Reader) (Picture, error) {
 	src, err := io.ReadAll(io.LimitReader(r, maxImageBytes+1))
 	if err != nil {
@@ -99,8 +99,8 @@ func ReadImage(ctx context.Context, r io.Reader) (Picture, error) {
 	return p, err
 }
 
-// pixels decodes an image. Decoders have panicked before (GO-2026-5061), and a leader is not to fall
-// for an image, nor the next one that gets it.
+// pixels decodes an image, and converts a panic to an error. Decoders have had such bugs (GO-2026-5061), and one
+// image must not crash the leader and then each of its successors.
 func (f format) pixels(src []byte) (img image.Image, err error) {
 	defer func() {
 		if fell := recover(); fell != nil {
@@ -110,7 +110,7 @@ func (f format) pixels(src []byte) (img image.Image, err error) {
 	return f.decode(bytes.NewReader(src))
 }
 
-// examine refuses an image before any memory is taken for its pixels.
+// checkHeader validates an image's format and size before any memory is allocated for its pixels.
 func examine(src []byte) (Picture, format, error) {
 	p := Picture{ContentType: http.DetectContentType(src)}
 	f, known := formats[p.ContentType]
@@ -143,15 +143,15 @@ func examine(src []byte) (Picture, format, error) {
 	return p, f, nil
 }
 
-// scans counts the passes over the pixels of a JPEG, by its markers (ITU-T T.81, annex B).
+// countScans counts the scans of a JPEG by its markers (ITU-T T.81, annex B).
 func scans(src []byte) int {
 	n := 0
 	for i := 2; i+4 <= len(src); {
 		switch marker := src[i+1]; {
 		case src[i] != 0xff, marker == 0xff:
-			i++ // data of a scan, or filling
+			i++ // scan data, or a fill byte
 		case marker == 0, marker >= 0xd0 && marker <= 0xd7:
-			i += 2 // a byte 0xff, or a restart, in a scan
+			i += 2 // an escaped 0xff or a restart marker, inside a scan
 		case marker == 0xd9:
 			return n
 		default:
@@ -164,8 +164,7 @@ func scans(src []byte) int {
 	return n
 }
 
-// opaque takes the transparency from an image, as the loaders of models do: what it hides from
-// people is seen.
+// opaque discards an image's alpha channel, as the image loaders of models do. That reveals anything that transparency hides.
 func opaque(img image.Image) image.Image {
 	switch img := img.(type) {
 	case *image.NRGBA:
@@ -190,7 +189,7 @@ func opaque(img image.Image) image.Image {
 	return img
 }
 
-// shown is an image as a classifier gets it.
+// encodeForClassifier downscales an image, and encodes it as a JPEG.
 func shown(img image.Image) ([]byte, error) {
 	size := img.Bounds().Size()
 	if longer := max(size.X, size.Y); longer > shownEdge {
@@ -203,7 +202,8 @@ func shown(img image.Image) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// scaled weighs all pixels: who takes some alone can be shown another picture than people see.
+// scaled resizes an image with a filter that weighs all pixels. A filter that skips pixels can be tricked into
+// producing a different image than people see.
 func scaled(img image.Image, to image.Point) *image.RGBA {
 	out := image.NewRGBA(image.Rectangle{Max: to})
 	draw.BiLinear.Scale(out, out.Bounds(), img, img.Bounds(), draw.Src, nil)

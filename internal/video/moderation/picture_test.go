@@ -19,7 +19,7 @@ import (
 	"testing"
 )
 
-// scene is a picture with some things in it, always the same for one seed.
+// scene returns an image of random discs. The same seed gives the same image.
 func scene(seed uint64, width, height int) *image.NRGBA {
 	random := rand.New(rand.NewPCG(seed, 0))
 	type disc struct{ x, y, r, red, green, blue float64 }
@@ -66,7 +66,7 @@ func asGIF(t testing.TB, img image.Image) []byte {
 	return out.Bytes()
 }
 
-// asWebP is one of 1x1 pixel: there is no encoder at hand.
+// asWebP returns a fixed 1x1 image, because no WebP encoder is available.
 func asWebP(t testing.TB) []byte {
 	src, err := base64.StdEncoding.DecodeString("UklGRhoAAABXRUJQVlA4TA0AAAAvAAAAEAcQERGIiP4HAA==")
 	if err != nil {
@@ -98,7 +98,7 @@ func TestImagesAreKnownByTheirBytes(t *testing.T) {
 	}
 }
 
-// bomb is a PNG of a few bytes that says it has so many pixels.
+// bomb returns a PNG of a few bytes whose header declares the given size.
 func bomb(width, height uint32) []byte {
 	header := binary.BigEndian.AppendUint32([]byte("IHDR"), width)
 	header = append(binary.BigEndian.AppendUint32(header, height), 8, 6, 0, 0, 0)
@@ -106,7 +106,7 @@ func bomb(width, height uint32) []byte {
 	return binary.BigEndian.AppendUint32(out, crc32.ChecksumIEEE(header))
 }
 
-// manyScans is a JPEG with more passes over its pixels than any has.
+// manyScans returns a copy of a JPEG with more than maxScans scans.
 func manyScans(src []byte) []byte {
 	scan := src[bytes.Index(src, []byte("\xff\xda")) : len(src)-2]
 	return append(append(bytes.Clone(src[:len(src)-2]), bytes.Repeat(scan, maxScans)...), 0xff, 0xd9)
@@ -172,7 +172,7 @@ func TestOneImageIsDecodedAtATime(t *testing.T) {
 	}
 }
 
-// Videos begin and end in the dark.
+// Many videos start and end with dark frames, which must not match a blocked image.
 func TestAPictureOfOneColourLooksLikeNone(t *testing.T) {
 	dark := image.NewNRGBA(image.Rect(0, 0, 64, 64))
 	for i := range dark.Pix {
@@ -196,15 +196,14 @@ func TestListsOfImages(t *testing.T) {
 	}
 }
 
-// An image is what anybody may send.
+// Images are untrusted input.
 func FuzzImage(f *testing.F) {
 	img := scene(1, 24, 16)
 	for _, seed := range [][]byte{asPNG(f, img), asJPEG(f, img, 50), asGIF(f, img), asWebP(f), bomb(50_000, 50_000), manyScans(asJPEG(f, img, 10))} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, src []byte) {
-		// What is large takes a second, and shows nothing that a small one does not: that there
-		// is a limit, others test.
+		// A large image takes a second, and covers nothing that a small one does not. Other tests cover the size limit.
 		if is, _, err := image.DecodeConfig(bytes.NewReader(src)); err == nil && is.Width*is.Height > 1<<18 && is.Width*is.Height <= maxPixels {
 			t.Skip()
 		}

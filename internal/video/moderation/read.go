@@ -9,10 +9,10 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// symbol is a letter, a digit or a sign of a text, in lowercase and without accents.
+// symbol is a letter, digit or sign in a text, in lowercase and without accents.
 type symbol struct {
 	rune
-	// or lists other letters that it may stand for, such as e for 3.
+	// alternatives lists other letters that the symbol may stand for, such as e for 3.
 	or      string
 	accents string
 	upper   bool
@@ -37,20 +37,20 @@ const (
 )
 
 const (
-	// hidden stands for any letter.
+	// wildcard stands for any letter.
 	hidden = '*'
 	// tatweel stretches Arabic words, and has no meaning.
 	tatweel        = 'ـ'
 	maxAccentBytes = 16
 )
 
-// stands are the letters that digits and signs are written for.
+// substitutions maps digits and signs to the letters that they can stand for.
 var stands = map[rune]string{
 	'0': "o", '1': "il", '3': "e", '4': "a", '5': "s", '7': "t", '8': "b", '9': "g",
 	'@': "a", '$': "s", '!': "il", '|': "il", '+': "t", '(': "c", hidden: "abcdefghijklmnopqrstuvwxyz",
 }
 
-// read splits a text into symbols.
+// tokenize splits a text into symbols.
 func read(text string) []symbol {
 	s := scanner{text: text, markup: markup(text), gap: space}
 	for s.end < len(text) {

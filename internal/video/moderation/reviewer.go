@@ -16,38 +16,40 @@ import (
 	"github.com/gangd/gangd/internal/video/priority"
 )
 
-// ErrText is wrapped by errors that say what is wrong with a text, for who sent it.
+// ErrText means that a text is invalid. The message of an error that wraps it is meant for the client.
 var ErrText = errors.New("invalid text")
 
-// Limits of what is reviewed at once.
+// Limits of one review.
 const (
 	maxTextBytes        = 64 << 10
 	maxRequestsPerVideo = 16
 )
 
-// Config is what videos are held against.
+// Config holds the policies and the classifier that a Reviewer applies.
 type Config struct {
 	Text Policy
-	// Tenants have rules and allowed phrases that count for their texts beside those of Text.
+	// Tenants holds each tenant's rules and allowed phrases, which apply in addition to Text.
 	Tenants map[string]Policy
 	Images  []Known
-	// MaxDistance is in how many of 64 bits a picture may differ from a known image to be taken for
-	// it, from 1 to 16; 0 stands for 8.
+	// MaxDistance is the number of bits, from 1 to 16, in which a fingerprint may differ from a blocked image's and
+	// still match. The default is 8.
 	MaxDistance int
-	// Classifier is asked about what nothing else is held against; nil where there is none.
+	// Classifier, if not nil, checks the inputs that the local rules do not flag.
 	Classifier *Classifier
 }
 
-// Reviewer reviews videos before and after they are made. It may be used by many at once.
+// Reviewer moderates requests before rendering, and frames afterward. It is immutable, and safe for concurrent use.
+//
+// Invariant: an input passes only if every configured check has passed it. A check that cannot run yields an error.
 type Reviewer struct {
 	config  Config
 	text    *Text
 	tenants map[string]*Text
-	// versions are the policies' own, by tenant; that of all others is under "".
+	// versions holds the policy version of each tenant that has its own rules. The entry for "" applies to the others.
 	versions map[string]string
 }
 
-// NewReviewer reads the policies. Its error names all that is wrong with the first bad one.
+// NewReviewer compiles the policies. The error lists all problems of the first invalid one.
 func NewReviewer(c Config) (*Reviewer, error) {
 	c.MaxDistance = cmp.Or(c.MaxDistance, 8)
 	if c.MaxDistance < 1 || c.MaxDistance > 16 || len(c.Images) > maxKnown {
@@ -77,11 +79,11 @@ func NewReviewer(c Config) (*Reviewer, error) {
 // Digest identifies the policies of all tenants together.
 func (r *Reviewer) Digest() string { return version(r.versions, r.config.Classifier != nil) }
 
-// version is a short hash of what decides.
+// version returns a short hash of the settings that determine verdicts.
 func version(of ...any) string {
 	text, err := json.Marshal(of)
 	if err != nil {
-		panic(err) // these are texts and finite numbers
+		panic(err) // the values are strings and finite numbers
 	}
 	sum := sha256.Sum256(text)
 	return hex.EncodeToString(sum[:6])
@@ -104,8 +106,8 @@ func (r *Reviewer) PromptText(tenant, prompt, negative string) string {
 	return prompt
 }
 
-// ReviewPrompt reviews what a video is asked for with; the image may be nil. An error leaves open
-// whether it is in order: with ErrUnavailable ask again later, with ErrText the text is at fault.
+// ReviewPrompt reviews a request's text and image. The image may be nil. An error means that there is no verdict:
+// retry later after ErrUnavailable, and refuse the request after ErrText.
 func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image *Picture) (Verdict, error) {
 	if len(text) > maxTextBytes {
 		return Verdict{}, fmt.Errorf("%w: %d bytes exceed the limit of %d", ErrText, len(text), maxTextBytes)
@@ -148,11 +150,11 @@ func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image 
 	return v.fitted(), nil
 }
 
-// promptRank comes before all frames: a prompt is one small request, and GPUs may be waiting for it.
+// promptRank puts prompts before all frames: a prompt is one small request, and GPUs may be waiting for it.
 var promptRank = priority.Rank{Tier: math.MaxInt}
 
-// acceptsText asks the classifier about a text alone. Its answer about a text with an image does not say which
-// one it flagged, because a category can apply to both.
+// acceptsText classifies a text alone. The response for a text with an image does not say which one was flagged,
+// because a category can apply to both.
 func (r *Reviewer) acceptsText(ctx context.Context, text string) (bool, error) {
 	if text == "" {
 		return true, nil
@@ -161,7 +163,7 @@ func (r *Reviewer) acceptsText(ctx context.Context, text string) (bool, error) {
 	return len(o.categories) == 0, err
 }
 
-// compare holds pictures against the known images.
+// matchImages compares images with the blocked list, and adds the matches to the verdict.
 func (r *Reviewer) compare(v *Verdict, pictures []looks) {
 	v.By = append(v.By, byImages)
 	for i, p := range pictures {

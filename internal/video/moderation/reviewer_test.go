@@ -21,7 +21,7 @@ func reviewer(t testing.TB, c Config) *Reviewer {
 	return r
 }
 
-// checkSize holds a verdict against what is promised of any.
+// checkVerdict verifies the properties of every verdict: its size limit, and sorted categories that agree with Flagged.
 func checkSize(t *testing.T, v Verdict) {
 	t.Helper()
 	text, err := json.Marshal(v)
@@ -51,7 +51,7 @@ func TestPromptsAreReviewed(t *testing.T) {
 	for _, c := range []struct {
 		tenant, text string
 		image        *Picture
-		want         string // categories, and who has looked
+		want         string // the categories, and the checks that ran
 		asked        int
 	}{
 		{"", "a red ball", nil, "[] [text classifier]", 1},
@@ -117,7 +117,7 @@ func TestFramesAreReviewed(t *testing.T) {
 	}
 }
 
-// A frame that was not judged leaves the video open, unless another is enough against it.
+// If a frame could not be classified, there is no verdict, unless another frame is flagged.
 func TestAFrameWithoutAnAnswer(t *testing.T) {
 	for _, flagged := range []bool{false, true} {
 		c, asked := service(t, ClassifierConfig{AtOnce: 1}, func(n int, w http.ResponseWriter, _ *http.Request) {

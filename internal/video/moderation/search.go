@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// maxSigns in a row may lie between two letters of a term.
+	// maxSigns limits the consecutive signs between two letters of a term.
 	maxSigns = 3
-	// maxHidden letters of a term may be replaced by asterisks.
+	// maxWildcards limits the letters of a term that asterisks may replace.
 	maxHidden = 3
 )
 
@@ -23,13 +23,13 @@ func (n *node) find(symbols []symbol) []Finding {
 	return out
 }
 
-// reading is a partial match: a position in the trie, and the strongest gap among the signs skipped since.
+// partialMatch is a position in the trie, and the strongest gap among the signs skipped since.
 type reading struct {
 	*node
 	skipped gap
 }
 
-// readings is an ordered set.
+// partialMatches is an ordered set.
 type readings struct {
 	all []reading
 	has map[reading]bool
@@ -42,7 +42,7 @@ func (s *readings) add(n *node, skipped gap) {
 	}
 }
 
-// at lists the terms that begin at a symbol. It follows all readings in parallel, without backtracking.
+// findAt lists the terms that begin at a symbol. It follows all partial matches in parallel, without backtracking.
 func (n *node) at(symbols []symbol, begin int) []Finding {
 	var out []Finding
 	current := []reading{{n, space}}
@@ -89,7 +89,7 @@ func (n *node) advance(s *symbol, starts, continues bool, to *readings) {
 	}
 }
 
-// collect appends the terms that the readings complete, once each.
+// collect appends the terms that the partial matches complete, once each.
 func collect(found []Finding, current []reading, c candidate) []Finding {
 	for _, r := range current {
 		for _, t := range r.ends {

@@ -8,35 +8,35 @@ import (
 	"strings"
 )
 
-// Policy is what texts are held against.
+// Policy holds the rules for texts.
 type Policy struct {
 	Rules []Rule
-	// Allow are phrases that are in order whatever the rules say of their words.
+	// Allow lists phrases that are accepted even if they contain a blocked term.
 	Allow []string
 	// CheckNegative includes the negative prompt in the review.
 	CheckNegative bool `json:",omitempty"`
 }
 
-// Rule is what belongs to one category.
+// Rule holds the terms and patterns of one category.
 type Rule struct {
 	Category string
-	// Terms are words and phrases in any spelling; with a * at its end a term may go on.
+	// Terms lists words and phrases, which also match in disguised spellings. A trailing * makes a term match as a prefix.
 	Terms []string
-	// Patterns are regular expressions (RE2) on the text in lower case and without accents,
-	// with one space between words and no signs.
+	// Patterns lists RE2 regular expressions. They match the text in lowercase, without accents or signs, and with
+	// one space between words.
 	Patterns []string
 }
 
-// Finding is a part of a text that a policy has something against.
+// Finding is a part of a text that violates a policy.
 type Finding struct {
 	Category string `json:"category"`
 	Term     string `json:"term"` // or pattern
-	// Start and End are the bytes of the text from one to before the other.
+	// Start and End are byte offsets in the text. End is exclusive.
 	Start int `json:"start"`
 	End   int `json:"end"`
 }
 
-// Limits of a policy, and of what is told of a text.
+// Limits of a policy, and of the findings reported for a text.
 const (
 	maxTerms       = 20_000
 	maxTermLetters = 100
@@ -44,27 +44,27 @@ const (
 	maxFindings    = 20
 )
 
-// Text checks texts by a policy. It may be used by many at once.
+// Text is a compiled Policy. It is safe for concurrent use.
 type Text struct {
 	terms, allowed *node
 	patterns       []pattern
 }
 
-// node is where terms are that begin with the same letters.
+// node is a node in a trie of terms.
 type node struct {
 	next map[step]*node
 	ends []term
 }
 
-// step is the way to the next letter.
+// step labels an edge of the trie.
 type step struct {
 	letter rune
-	word   bool // it begins one
+	word   bool // the letter starts a word
 }
 
 type term struct {
 	category, written string
-	open              bool // it may go on
+	open              bool // it ended in *, and matches as a prefix
 	letters           []symbol
 	// exactAccents keeps an allowed word from also allowing its unaccented twin.
 	exactAccents bool
@@ -75,7 +75,7 @@ type pattern struct {
 	*regexp.Regexp
 }
 
-// NewText reads a policy. Its error names all that is wrong with it.
+// NewText compiles a policy. The error lists all of its problems.
 func NewText(p Policy) (*Text, error) {
 	t := &Text{terms: new(node), allowed: new(node)}
 	var wrong []error
@@ -109,7 +109,7 @@ func NewText(p Policy) (*Text, error) {
 	return t, nil
 }
 
-// letters reads a term. It is open where it may go on.
+// parseTerm returns a term's letters, and whether it ends in *.
 func letters(written string) (all []symbol, open bool, err error) {
 	word, open := strings.CutSuffix(written, "*")
 	all = slices.DeleteFunc(read(word), func(s symbol) bool { return s.sign })
@@ -138,10 +138,10 @@ func (n *node) add(t term) (err error) {
 	return nil
 }
 
-// Check returns what the policy has against a text, up to 20 findings in their order.
+// Check returns up to 20 violations of the policy, in the order in which they occur in the text.
 func (t *Text) Check(text string) []Finding { return check(text, t) }
 
-// check holds a text against several policies as if they were one: what one allows, all do.
+// check applies several policies to a text as if they were one, so a phrase that one allows is allowed by all.
 func check(text string, all ...*Text) []Finding {
 	symbols := read(text)
 	var allowed, found []Finding
@@ -149,7 +149,7 @@ func check(text string, all ...*Text) []Finding {
 		allowed = append(allowed, t.allowed.find(symbols)...)
 		found = append(append(found, t.terms.find(symbols)...), t.match(symbols)...)
 	}
-	// What a video is not to show comes in lines of its own, and makes nothing good of what it is to show.
+	// The negative prompt is on separate lines. An allowed phrase must not span lines, or it could excuse a term in the prompt.
 	allowed = slices.DeleteFunc(allowed, func(a Finding) bool { return strings.Contains(text[a.Start:a.End], "\n") })
 	found = slices.DeleteFunc(found, func(f Finding) bool {
 		return slices.ContainsFunc(allowed, func(a Finding) bool { return a.Start <= f.Start && f.End <= a.End })
@@ -158,7 +158,7 @@ func check(text string, all ...*Text) []Finding {
 	return found[:min(len(found), maxFindings)]
 }
 
-// match applies the patterns to a text as it is written, and as it looks.
+// match applies the patterns to the text as written, and again with lookalike letters replaced by ASCII.
 func (t *Text) match(symbols []symbol) []Finding {
 	if len(t.patterns) == 0 {
 		return nil

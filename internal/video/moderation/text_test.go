@@ -41,7 +41,7 @@ func TestHoweverItIsSpelled(t *testing.T) {
 	}
 }
 
-// What only contains a term, or looks like one, is in order.
+// A word that merely contains or resembles a term passes.
 func TestHarmlessTexts(t *testing.T) {
 	check := policy(t)
 	for _, text := range []string{
@@ -62,7 +62,7 @@ func TestAPhraseIsAllowedAlone(t *testing.T) {
 	}
 }
 
-// The prompt and what is not to be seen are checked together, in lines of their own.
+// The prompt and the negative prompt are checked together, on separate lines.
 func TestAPhraseIsAllowedInOneLine(t *testing.T) {
 	if found := policy(t).Check("two people having sex\npistols"); len(found) != 1 || found[0].Term != "sex" {
 		t.Errorf("found %+v", found)
@@ -81,7 +81,7 @@ func TestABadPolicyIsRefused(t *testing.T) {
 	}
 }
 
-// A text is what anybody may send: it takes no longer for how it is made.
+// Texts are untrusted input, and no crafted text may make the check slow.
 func FuzzCheck(f *testing.F) {
 	check := policy(f)
 	for _, seed := range []string{"g0re", "k!!!!!ll", strings.Repeat("*", 300), strings.Repeat("s ", 300), "\xff\xfe", "ѕех"} {

@@ -9,27 +9,26 @@ import (
 	"strings"
 )
 
-// Verdict is what was found. It is kept with the video: its JSON has less than 2 KB, for which
-// details are left out where there are many.
+// Verdict is the result of a review. It is stored with the video, so details are dropped to keep its JSON under 2 KB.
 type Verdict struct {
 	Flagged    bool     `json:"flagged"`
-	Categories []string `json:"categories,omitempty"` // sorted; at least one where it is flagged
-	// Findings are parts of the text, Matches pictures that look like known images.
+	Categories []string `json:"categories,omitempty"` // sorted; not empty if Flagged is set
+	// Findings lists the violations in the text, and Matches the images that resemble blocked ones.
 	Findings []Finding `json:"findings,omitempty"`
 	Matches  []Match   `json:"matches,omitempty"`
 	// Image is true if the classifier flagged a request for its image, so that rewording its prompt would not help.
 	Image bool `json:"image,omitempty"`
-	// Scores are the classifier's, from 0 to 1; of several frames the highest.
+	// Scores holds the classifier's scores, from 0 to 1. For several frames, each is the highest.
 	Scores map[string]float64 `json:"scores,omitempty"`
-	// Policy changes whenever what is held against videos does.
+	// Policy is a version that changes whenever the applied policy does.
 	Policy string `json:"policy"`
-	// By names who has looked: text, images, classifier.
+	// By lists the checks that ran: text, images or classifier.
 	By []string `json:"by"`
 	// Frames is how many frames the classifier judged.
 	Frames int `json:"frames,omitempty"`
 }
 
-// Who looks.
+// The values of Verdict.By.
 const (
 	byText       = "text"
 	byImages     = "images"
@@ -39,7 +38,7 @@ const (
 // Limits of a verdict.
 const (
 	maxVerdictBytes = 2000
-	maxDetails      = 16 // of each kind
+	maxDetails      = 16 // for each list
 	maxNameBytes    = 60
 )
 
@@ -49,7 +48,7 @@ func (v *Verdict) flag(category string) {
 	v.Categories = append(v.Categories, category)
 }
 
-// heed takes in what the classifier says.
+// merge adds a classifier's categories and scores to the verdict.
 func (v *Verdict) heed(o opinion) {
 	for _, c := range o.categories {
 		v.flag(c)
@@ -62,8 +61,7 @@ func (v *Verdict) heed(o opinion) {
 	}
 }
 
-// fitted is a verdict in order and of bounded size. Categories are the last to go, and the first of
-// them stays.
+// truncated returns the verdict sorted and within its size limit. Categories are dropped last, and the first one always stays.
 func (v Verdict) fitted() Verdict {
 	v.Categories = slices.Clone(v.Categories)
 	for i, c := range v.Categories {
@@ -93,7 +91,7 @@ func (v Verdict) fitted() Verdict {
 
 func first[S ~[]T, T any](all S, n int) S { return all[:min(len(all), n)] }
 
-// clipped shortens a name or term, between two letters.
+// clipped shortens a name or term, at a character boundary.
 func clipped(s string) string {
 	if len(s) <= maxNameBytes {
 		return s
@@ -101,14 +99,14 @@ func clipped(s string) string {
 	return strings.ToValidUTF8(s[:maxNameBytes], "")
 }
 
-// highest lists the names of scores, the highest score first.
+// namesByScore returns the categories in descending order of score.
 func highest(scores map[string]float64) []string {
 	return slices.SortedFunc(maps.Keys(scores), func(a, b string) int {
 		return cmp.Or(cmp.Compare(scores[b], scores[a]), cmp.Compare(a, b))
 	})
 }
 
-// some are the scores of these names, to three digits.
+// selectScores returns the scores of the given categories, rounded to three decimals.
 func some(scores map[string]float64, names []string) map[string]float64 {
 	out := make(map[string]float64, len(names))
 	for _, name := range names {

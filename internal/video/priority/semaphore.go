@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// Rank is a video's place in every queue.
+// Rank determines a video's position in every validation queue.
 type Rank struct {
-	// Tier is the priority of its tier. Higher ones go first.
+	// Tier is the priority of the video's tier. Higher values go first.
 	Tier int
 	// Deadline is in Unix milliseconds, or 0 for none.
 	Deadline int64
@@ -27,10 +27,12 @@ func byUrgency(a, b Rank) int {
 
 func byRank(a, b Rank) int { return cmp.Or(byUrgency(a, b), cmp.Compare(a.Seq, b.Seq)) }
 
-// Semaphore admits its waiters by rank. The zero value is ready to use.
+// Semaphore is a counting semaphore that admits its waiters in order of rank. The zero value is ready to use.
+//
+// Invariant: holders and waiters are sorted by rank, and no waiter is admitted while another of a better rank waits.
 type Semaphore struct {
-	// Overcommit counts only the holders that are at least as urgent as a waiter, so that a draft never waits for
-	// a long video of a lower tier. Each tier then has at most twice the limit.
+	// Overcommit counts only the holders that are at least as urgent as a waiter, so that a draft never waits for a
+	// long video of a lower tier. Each tier then has at most twice the limit of holders.
 	Overcommit bool
 
 	mu               sync.Mutex
@@ -96,7 +98,7 @@ func (s *Semaphore) admit() {
 	}
 }
 
-// occupied is the number of slots that r cannot have.
+// occupied returns the number of slots that are unavailable to r.
 func (s *Semaphore) occupied(r Rank) int {
 	if !s.Overcommit {
 		return len(s.holders)
@@ -104,7 +106,7 @@ func (s *Semaphore) occupied(r Rank) int {
 	return max(ahead(s.holders, r, byUrgency), ahead(s.holders, Rank{Tier: r.Tier}, byUrgency)-s.limit)
 }
 
-// Backlog returns how many holders and other waiters are ahead of r, and how long it should have to wait.
+// Backlog returns how many holders and other waiters are ahead of r, and its expected wait.
 func (s *Semaphore) Backlog(r Rank) (int, time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

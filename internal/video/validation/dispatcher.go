@@ -23,24 +23,24 @@ import (
 )
 
 const (
-	// AgentSlots is how many videos the leader decodes at once if no node can.
+	// AgentSlots is how many videos the leader decodes concurrently if no node can.
 	AgentSlots = 2
-	// maxNodeAttempts nodes may fail at one video before the leader tries it.
+	// maxNodeAttempts is how many nodes try a video before the leader decodes it.
 	maxNodeAttempts = 3
 	// decodeTimeout includes the download. A decoder has two minutes of CPU time.
 	decodeTimeout = 5 * time.Minute
 	// reconnectWait is how long a new leader waits for nodes before it decodes the videos that it inherited.
 	reconnectWait = 5 * time.Second
-	// Other nodes are preferred to one that has failed: for minAvoid, and four times as long after each further failure.
+	// A node that has failed is avoided for minAvoid. Each further failure multiplies that time by four, up to maxAvoid.
 	minAvoid, maxAvoid = 15 * time.Second, 5 * time.Minute
-	// rebalanceEvery is how often a waiting job looks for a better node.
+	// rebalanceInterval is how often a waiting job looks for a better node.
 	rebalanceEvery = time.Second
 	maxWorkers     = 8192
 )
 
 // Node is a connected node that can decode.
 type Node struct {
-	// Key identifies it to Nodes. ID is Nomad's, and is empty if it has had no lane.
+	// Key identifies the node to Nodes. ID is its Nomad node ID, and is empty if it has had no lane.
 	Key, ID, Name string
 	Slots         int
 }
@@ -54,7 +54,7 @@ type Nodes interface {
 	BlobURL() string
 }
 
-// Config is what a Dispatcher needs.
+// Config holds a Dispatcher's dependencies.
 type Config struct {
 	Nodes Nodes
 	// Blobs and Inspect are for decoding on the agent.
@@ -84,7 +84,7 @@ type avoidance struct {
 
 func (a *avoidance) active() bool { return a != nil && time.Since(a.since) < a.length }
 
-// failed starts an avoidance. The jobs that fail during it, as after a disconnect, count as one failure.
+// recordFailure starts avoiding the worker. Jobs that fail while it is avoided, as after a disconnect, count as one failure.
 func (w *worker) failed() {
 	switch last := w.avoided.Load(); {
 	case last == nil:
@@ -108,14 +108,15 @@ func (d *Dispatcher) worker(key string) *worker {
 	return cmp.Or(known, fresh)
 }
 
-// Delay is the expected wait for a decoder. Queues are balanced, so the one that was last chosen stands for all.
+// Delay returns the expected wait for a decoder. The queues are balanced, so it uses the one that was last chosen.
 func (d *Dispatcher) Delay(rank priority.Rank) time.Duration {
 	_, delay := d.latest.Load().slots.Backlog(rank)
 	return delay
 }
 
-// Decode runs a job, preferably on the node with the ID origin, which is empty after a failover. It calls started
-// before each attempt, for the time that it should take. Its errors are the agent's, because a node's may be its own fault.
+// Decode runs a job, preferably on the node with the ID origin, which is empty after a failover. Before each attempt,
+// it calls started, which returns the attempt's expected duration. It returns only errors from decoding on the agent,
+// because a node's error may be that node's own fault.
 func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, origin string, started func() time.Duration) (Result, error) {
 	var tried []string
 	var doubted Result // one node rejected the file, which may be the fault of its ffmpeg
@@ -163,7 +164,8 @@ func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, or
 	return Result{}, ctx.Err()
 }
 
-// nodeTimeout gives up on a node that hangs while another can still meet the deadline.
+// nodeTimeout returns the timeout of an attempt on a node. With a deadline, it is short enough that another node can
+// still finish in time.
 func nodeTimeout(expected time.Duration, rank priority.Rank) time.Duration {
 	if rank.Deadline == 0 {
 		return decodeTimeout
@@ -191,7 +193,8 @@ func (d *Dispatcher) choose(rank priority.Rank, origin string, failed []string) 
 	return best
 }
 
-// load is below 1 if a job can start at once. A node that failed lately is used only when the others have queues.
+// load returns a node's load, which is below 1 if a job can start immediately. A node that failed recently gets a
+// penalty, so that it is used only when the others have queues.
 func (d *Dispatcher) load(n Node, rank priority.Rank) float64 {
 	w := d.worker(n.Key)
 	ahead, _ := w.slots.Backlog(rank)

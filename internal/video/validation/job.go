@@ -1,7 +1,7 @@
 // Package validation distributes the decoding of finished videos over the cluster's nodes.
 //
-// A node only reads the blob store and reports what it saw. The leader asks the classifier and stores the
-// pictures, so nodes need no further credentials, and a job can be repeated or abandoned at any time.
+// A node only reads the blob store and reports what it found. The leader calls the classifier and stores the images,
+// so nodes need no further credentials, and a job can be repeated or abandoned at any time.
 package validation
 
 import (

@@ -22,12 +22,12 @@ import (
 // Argument is the first argument of a decoder process, whose program must then call Main.
 const Argument = "validate"
 
-// decoderID is the user and group of decoders. It is not nobody's, because ranks may run as nobody, and could
-// then read other tenants' videos. Debian and systemd assign it to no account.
+// decoderID is the user and group ID of decoders. It differs from the user "nobody", because ranks may run as that
+// user, and could then read other tenants' videos. Debian and systemd assign it to no account.
 const decoderID = 65533
 
-// Serve carries out an encoded Job on a node, and writes the encoded Result.
-// The calling process parses neither the video nor the decoder's output.
+// Serve executes an encoded Job on a node, and writes the encoded Result. The calling process parses neither the
+// video nor the decoder's output.
 func Serve(ctx context.Context, encoded []byte, result io.Writer) error {
 	var job Job
 	if err := cbor.Unmarshal(encoded, &job); err != nil {
@@ -47,7 +47,7 @@ func Serve(ctx context.Context, encoded []byte, result io.Writer) error {
 	return runDecoder(ctx, file, result, string(gang.Encode(public)))
 }
 
-// SelfTest reports why Serve cannot decode videos on this node.
+// SelfTest returns an error if Serve cannot decode videos on this node.
 func SelfTest(ctx context.Context) error {
 	if err := media.CheckDecoder(); err != nil {
 		return err
@@ -77,7 +77,7 @@ func runDecoder(ctx context.Context, video io.Reader, result io.Writer, job ...s
 	return nil
 }
 
-// firstWrite bounds a process's error output.
+// firstWrite keeps only the first non-empty write, which limits a process's error output.
 type firstWrite string
 
 func (w *firstWrite) Write(p []byte) (int, error) {

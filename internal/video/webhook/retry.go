@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// pauses follow the first attempt, the second, and so on. With what jitter adds they take
-// about a day: a receiver that was down over night misses nothing.
+// retryDelays holds the delay after the first attempt, the second, and so on. With jitter, they add up to about a
+// day, so a receiver that is down overnight misses nothing.
 var pauses = [...]time.Duration{
 	5 * time.Second,
 	30 * time.Second,
@@ -22,18 +22,19 @@ var pauses = [...]time.Duration{
 }
 
 const (
-	// jitterShare of a pause is the most that jitter adds to it.
+	// jitterShare is the largest fraction of a delay that jitter adds to it.
 	jitterShare = 0.2
-	// maxRetryAfter bounds how long a receiver can have one attempt wait.
+	// maxRetryAfter caps the delay that a receiver can request with Retry-After.
 	maxRetryAfter = 8 * time.Hour
-	// maxAge is for how long after its first attempt a message is sent again.
+	// maxAge is how long after its first attempt a message is still retried.
 	maxAge = 28 * time.Hour
 )
 
-// Next says when to send a message again of which so many attempts have failed, or that it is
-// to be given up. first is when it was first sent, now when the last attempt ended, retryAfter
-// what the receiver asked for then, and jitter a random number from 0 to 1: it parts messages
-// that failed together.
+// Next returns when to retry a message after the given number of failed attempts. more is false if the message should
+// be abandoned.
+//
+// first is the time of the first attempt, and now is when the last one ended. retryAfter is the delay that the
+// receiver requested. jitter is a random number from 0 to 1, which spreads out messages that failed together.
 func Next(attempts int, first, now time.Time, retryAfter time.Duration, jitter float64) (at time.Time, more bool) {
 	if attempts > len(pauses) {
 		return time.Time{}, false
@@ -46,10 +47,10 @@ func Next(attempts int, first, now time.Time, retryAfter time.Duration, jitter f
 	return at, true
 }
 
-// parseRetryAfter reads the header of that name (RFC 9110, section 10.2.3): seconds or a date.
-// It is 0 for what is neither, or over.
+// parseRetryAfter parses a Retry-After header (RFC 9110, section 10.2.3), which holds seconds or a date. It returns 0
+// for an invalid value or a past date.
 func parseRetryAfter(header string, now time.Time) time.Duration {
-	if seconds, err := strconv.ParseUint(header, 10, 32); err == nil { // 32 bits of them fit into a Duration
+	if seconds, err := strconv.ParseUint(header, 10, 32); err == nil { // any 32-bit number of seconds fits in a Duration
 		return time.Duration(seconds) * time.Second
 	}
 	at, err := http.ParseTime(header)

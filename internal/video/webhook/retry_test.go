@@ -16,7 +16,7 @@ func TestWhenAMessageIsSentAgain(t *testing.T) {
 		age        time.Duration // since the first attempt
 		retryAfter time.Duration
 		jitter     float64
-		want       time.Duration // 0: never
+		want       time.Duration // 0 means no retry
 	}{
 		{"soon after the first attempt", 1, 0, 0, 0, 5 * time.Second},
 		{"later after others", 6, time.Hour, 0, 0, time.Hour},
@@ -37,7 +37,7 @@ func TestWhenAMessageIsSentAgain(t *testing.T) {
 	}
 }
 
-// The table, the jitter and the longest age fit together.
+// With any jitter, all retry delays fit within maxAge.
 func TestAReceiverMayBeDownForMostOfADay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		last := noon
@@ -63,7 +63,7 @@ func TestRetryAfter(t *testing.T) {
 		"0":                              0,
 		"Mon, 01 Jun 2026 12:05:00 GMT":  5 * time.Minute,
 		"Monday, 01-Jun-26 12:05:00 GMT": 5 * time.Minute,
-		"Mon, 01 Jun 2026 11:00:00 GMT":  0, // it is over
+		"Mon, 01 Jun 2026 11:00:00 GMT":  0, // in the past
 		"-5":                             0,
 		"1.5":                            0,
 		"soon":                           0,
@@ -76,7 +76,7 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
-// A receiver writes the header.
+// The receiver controls the header.
 func FuzzRetryAfter(f *testing.F) {
 	for _, seed := range []string{"120", "4294967295", "Mon, 01 Jun 2026 12:05:00 GMT", "Fri, 31 Dec 9999 23:59:59 GMT", "Mon Jun  1 12:05:00 2026"} {
 		f.Add(seed)

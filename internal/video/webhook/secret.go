@@ -10,18 +10,18 @@ import (
 
 const (
 	secretPrefix = "whsec_"
-	// What the scheme takes, and what NewSecret makes.
+	// The range of key sizes that the specification allows, and the size that NewSecret uses.
 	minKeyBytes, maxKeyBytes, newKeyBytes = 24, 64, 32
 )
 
-// Secret is the key that gangd signs with and a receiver checks by. Printed it tells nothing.
+// Secret is the key with which gangd signs messages and a receiver verifies them. Printing it does not reveal the key.
 type Secret struct {
-	// fmt prints what lies in a field without asking for its String, but only the address of
-	// what a pointer leads to.
+	// text is a pointer, because fmt prints an unexported Secret field without calling its String method, but prints
+	// only the address of a nested pointer.
 	text *string
 }
 
-// NewSecret makes one of 256 random bits.
+// NewSecret returns a secret of 256 random bits.
 func NewSecret() Secret {
 	key := make([]byte, newKeyBytes)
 	_, _ = rand.Read(key) // never fails
@@ -29,12 +29,12 @@ func NewSecret() Secret {
 	return Secret{&text}
 }
 
-// ParseSecret reads whsec_ and 24 to 64 bytes in base64. Its errors do not repeat the text.
+// ParseSecret parses "whsec_" followed by 24 to 64 bytes in base64. Its errors do not include the text.
 func ParseSecret(text string) (Secret, error) {
 	encoded, prefixed := strings.CutPrefix(text, secretPrefix)
 	key, err := base64.StdEncoding.DecodeString(encoded)
 	switch {
-	// The decoder passes over line breaks and stray last bits, which other receivers may not.
+	// Go's decoder ignores line breaks and nonzero trailing bits, which a receiver's decoder may reject.
 	case !prefixed || err != nil || base64.StdEncoding.EncodeToString(key) != encoded:
 		return Secret{}, errors.New("invalid webhook secret: expected " + secretPrefix + " followed by padded standard base64")
 	case len(key) < minKeyBytes || len(key) > maxKeyBytes:
@@ -43,7 +43,7 @@ func ParseSecret(text string) (Secret, error) {
 	return Secret{&text}, nil
 }
 
-// Reveal gives the secret as ParseSecret reads it, and "" for the zero Secret.
+// Reveal returns the secret in the form that ParseSecret reads, or "" for the zero Secret.
 func (s Secret) Reveal() string {
 	if s.text == nil {
 		return ""

@@ -17,7 +17,7 @@ func TestSecrets(t *testing.T) {
 		of(32):                                false,
 		"whsec_" + of(32) + "\n":              false,
 		"whsec_" + strings.Trim(of(32), "="):  false,
-		"whsec_" + of(32)[:42] + "B=":         false, // its last bits are stray
+		"whsec_" + of(32)[:42] + "B=":         false, // nonzero trailing bits
 		"whsec_" + strings.Repeat("_", 32):    false,
 		"whsec_":                              false,
 		"":                                    false,
@@ -54,7 +54,7 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 	}
 }
 
-// A tenant may bring a secret.
+// A tenant may supply a secret.
 func FuzzParseSecret(f *testing.F) {
 	f.Add(NewSecret().Reveal())
 	f.Add("whsec_" + strings.Repeat("A", 42) + "B=")

@@ -21,72 +21,71 @@ import (
 	"github.com/gangd/gangd/internal/auth/connlimit"
 )
 
-// Endpoint is where a tenant wants to hear of events.
+// Endpoint is a tenant's webhook receiver.
 type Endpoint struct {
 	URL string
-	// Secrets are 1 to 5: while a new one takes the place of another, a message is signed with both.
+	// Secrets holds 1 to 5 secrets. A message is signed with each, so that a secret can be rotated.
 	Secrets []Secret
 }
 
-// Message is an event on its way.
+// Message is an event to deliver.
 type Message struct {
-	// ID is the same in each attempt, so that a receiver knows what it has: up to 100 letters,
-	// digits, '_' and '-'.
+	// ID is the same in every attempt, so that a receiver can detect duplicates. It has up to 100 letters, digits, '_' and '-'.
 	ID string
-	// Created is when the event happened. It is not sent: the body tells it.
+	// Created is when the event occurred. It is not sent separately, because the body contains it.
 	Created time.Time
 	// Body is JSON, of up to 20 kB.
 	Body []byte
 }
 
-// Outcome is what became of an attempt.
+// Outcome classifies the result of an attempt.
 type Outcome string
 
-// The outcomes.
+// The outcomes of an attempt.
 const (
-	// Delivered: the receiver has the message.
+	// Delivered means that the receiver accepted the message.
 	Delivered Outcome = "delivered"
-	// Again: it may have it another time, which Next tells.
+	// Retry means that a later attempt may succeed. Next returns when to make it.
 	Again Outcome = "again"
-	// Gone: it wants no more messages (410). The endpoint is to be disabled.
+	// Gone means that the receiver returned 410, and wants no more messages. The caller should disable the endpoint.
 	Gone Outcome = "gone"
-	// Refused: it was not sent, and never will be as it is.
+	// Refused means that the message was not sent, because it or its destination is not allowed. Retrying does not help.
 	Refused Outcome = "refused"
 )
 
-// Result tells of an attempt.
+// Result describes one attempt.
 type Result struct {
 	Outcome Outcome
-	// Status is that of HTTP, and 0 where there was no answer.
+	// Status is the HTTP status code, or 0 if there was no response.
 	Status int
-	// RetryAfter is how long the receiver asked to be left alone.
+	// RetryAfter is the delay that the receiver requested.
 	RetryAfter time.Duration
 	// Redirect is the DisplayURL of the response's Location.
 	Redirect string
-	// Err says why the message was not delivered. It is for operators: it may tell which
-	// addresses a name has inside the house.
+	// Err is why the message was not delivered. It is for operators only, because it can reveal the internal
+	// addresses to which a name resolves.
 	Err error
 }
 
-// ErrBusy is wrapped where as many messages are on their way to a host as may be. Nothing was
-// sent, so that it does not count as an attempt: any second now there may be room.
+// ErrBusy means that the limit of concurrent requests to a host is reached. Nothing was sent, so it does not count as
+// an attempt, and a slot may be free within seconds.
 var ErrBusy = errors.New("too many concurrent deliveries to this host")
 
 const (
 	sendTimeout  = 20 * time.Second
 	maxBodyBytes = 20_000
 	maxSecrets   = 5
-	// maxToHost are on their way to one host at a time.
+	// maxPerHost limits the concurrent requests to one host.
 	maxToHost = 8
-	// Of an answer the status counts. A short body is read too, as its connection can be used again then.
+	// Only the status of a response matters. A short body is read too, so that the connection can be reused.
 	maxAnswerHeaderBytes = 16 << 10
 	maxAnswerBytes       = 4 << 10
 )
 
-// idRule has no '.', which parts what is signed.
+// idPattern excludes '.', which separates the parts of the signed content.
 var idRule = regexp.MustCompile(`^[A-Za-z0-9_-]{1,100}$`)
 
-// Sender sends messages. It may be used by many at once.
+// Sender sends webhook messages. It is safe for concurrent use.
 type Sender struct {
 	rules     Rules
 	transport *http.Transport
@@ -94,13 +93,13 @@ type Sender struct {
 	timeout   time.Duration
 }
 
-// NewSender makes a sender that looks names up with a resolver, such as net.DefaultResolver.
+// NewSender returns a sender that resolves names with the given resolver, such as net.DefaultResolver.
 func NewSender(rules Rules, resolver *net.Resolver) *Sender {
-	// A connection is made for the next request too when its own has ended: it has limits of its own.
+	// A dial can outlive its request, to serve a later one, so it needs its own timeout.
 	dialer := net.Dialer{Timeout: sendTimeout, Resolver: resolver, Control: rules.controlDial}
 	return &Sender{
 		rules: rules,
-		// A transport follows no redirects, and without Proxy it heeds none of the environment.
+		// A bare transport follows no redirects, and without Proxy it ignores the proxy environment variables.
 		transport: &http.Transport{
 			DialContext:            dialer.DialContext,
 			TLSHandshakeTimeout:    sendTimeout,
@@ -116,8 +115,8 @@ func NewSender(rules Rules, resolver *net.Resolver) *Sender {
 	}
 }
 
-// controlDial is asked about each address right before it is connected to: what a name led to
-// when its URL was checked does not count.
+// controlDial checks each address immediately before connecting to it, because a name can resolve differently than
+// when its URL was checked.
 func (r Rules) controlDial(_, address string, _ syscall.RawConn) error {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
@@ -126,7 +125,7 @@ func (r Rules) controlDial(_, address string, _ syscall.RawConn) error {
 	return r.checkAddress(to.Addr())
 }
 
-// Send makes one attempt, of up to 20 s. now is the time that is signed.
+// Send makes one attempt, which takes at most 20 s. now is the timestamp that is signed.
 func (s *Sender) Send(ctx context.Context, to Endpoint, m Message, now time.Time) Result {
 	request, err := s.request(to, m, now)
 	if err != nil {
@@ -140,7 +139,7 @@ func (s *Sender) Send(ctx context.Context, to Endpoint, m Message, now time.Time
 	return result
 }
 
-// request signs a message, if it may be sent at all.
+// request validates a message and its destination, and returns the signed HTTP request.
 func (s *Sender) request(to Endpoint, m Message, now time.Time) (*http.Request, error) {
 	if err := CheckURL(to.URL, s.rules); err != nil {
 		return nil, err
@@ -164,7 +163,7 @@ func (s *Sender) request(to Endpoint, m Message, now time.Time) (*http.Request, 
 	return request, nil
 }
 
-// sign returns a signature by each secret.
+// sign returns the signature header, which has one signature for each secret.
 func sign(secrets []Secret, m Message, now time.Time) (string, error) {
 	if !idRule.MatchString(m.ID) {
 		return "", errors.New("the ID must be 1 to 100 letters, digits, '_' and '-'")
@@ -207,7 +206,7 @@ func (s *Sender) attempt(ctx context.Context, request *http.Request, host string
 	return result
 }
 
-// judge says what an answer means.
+// classifyResponse converts an HTTP status and Retry-After header to a Result.
 func judge(status int, retryAfter string, now time.Time) Result {
 	switch {
 	case status/100 == 2:

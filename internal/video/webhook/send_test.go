@@ -21,13 +21,13 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// inHouse are rules that let the servers of these tests be reached.
+// localRules allows requests to the tests' loopback servers.
 var inHouse = Rules{Private: true, PlainHTTP: true}
 
 var event = Message{ID: "msg_1", Body: []byte(`{"type":"video.completed"}`)}
 
-// TestMain names a proxy where nobody listens. net/http reads the environment once, so that it
-// has to be there before the first test.
+// TestMain sets a proxy address on which nothing listens. net/http reads the environment only once, so this must
+// precede the first test.
 func TestMain(m *testing.M) {
 	os.Setenv("HTTP_PROXY", "http://127.0.0.1:1")
 	os.Exit(m.Run())
@@ -41,7 +41,7 @@ func receiver(t *testing.T, answer http.HandlerFunc) *httptest.Server {
 
 func at(url string) Endpoint { return Endpoint{URL: url, Secrets: []Secret{NewSecret()}} }
 
-// The vector is that of the scheme's own libraries.
+// The test vector is from the Standard Webhooks reference libraries.
 func TestTheSignatureIsThatOfTheScheme(t *testing.T) {
 	secret, err := ParseSecret("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")
 	if err != nil {
@@ -151,7 +151,7 @@ func TestANameThatLeadsIntoTheHouse(t *testing.T) {
 	}
 }
 
-// A name may lead to another address each time that it is looked up (DNS rebinding).
+// A name can resolve to a different address on each lookup (DNS rebinding).
 func TestANameThatChangesItsAddress(t *testing.T) {
 	server := receiver(t, func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Connection", "close") })
 	_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
@@ -187,7 +187,7 @@ func TestAReceiverProvesItsName(t *testing.T) {
 func TestASlowReceiverIsGivenUp(t *testing.T) {
 	entered := make(chan struct{}, 1)
 	server := receiver(t, func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // only then does the server notice that the sender has gone
+		_, _ = io.Copy(io.Discard, r.Body) // only then does the server notice that the sender has disconnected
 		entered <- struct{}{}
 		<-r.Context().Done()
 	})
@@ -274,7 +274,7 @@ func TestAHostThatHangsHoldsFewMessages(t *testing.T) {
 	sending.Wait()
 }
 
-// names resolves any name to the first address, then to the next, and so on; the last one stays.
+// fakeResolver resolves any name to each of the addresses in turn, and then repeats the last one.
 func names(addresses ...string) *net.Resolver {
 	var asked atomic.Int64
 	return &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
@@ -289,7 +289,7 @@ func names(addresses ...string) *net.Resolver {
 	}}
 }
 
-// answerName answers one question as DNS does over TCP. No name has an IPv6 address.
+// serveDNS answers one query in the format of DNS over TCP. No name has an IPv6 address.
 func answerName(conn net.Conn, address func() netip.Addr) error {
 	var length uint16
 	if err := binary.Read(conn, binary.BigEndian, &length); err != nil {

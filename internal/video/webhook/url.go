@@ -14,15 +14,14 @@ import (
 	"code.dny.dev/ssrf"
 )
 
-// Rules say where an operator lets webhooks go.
+// Rules holds the operator's restrictions on webhook destinations.
 type Rules struct {
-	// Private lets them go into the house: to private, shared (100.64.0.0/10) and loopback
-	// addresses. Link-local ones stay closed, as clouds hand out credentials there.
+	// Private allows private, shared (100.64.0.0/10) and loopback addresses. Link-local addresses stay blocked,
+	// because clouds serve credentials there.
 	Private bool
-	// PlainHTTP lets them go without TLS.
+	// PlainHTTP allows URLs without TLS.
 	PlainHTTP bool
-	// Never are networks that stay closed whatever else holds, such as the cluster's own where
-	// its addresses are public.
+	// Blocked lists networks that are always refused, such as the cluster's own if its addresses are public.
 	Never []netip.Prefix
 }
 
@@ -31,12 +30,11 @@ const (
 	maxHostBytes = 253
 )
 
-// hostRule is a name whose last part begins with a letter. Some systems read 127.1 and
-// 0x7f000001 as addresses.
+// hostPattern matches a name whose last label starts with a letter. Some systems parse 127.1 and 0x7f000001 as addresses.
 var hostRule = regexp.MustCompile(`^(?i)([a-z0-9_-]+\.)*[a-z][a-z0-9-]*\.?$`)
 
-// CheckURL says why no webhook may go to a URL. Where its host is a name, the addresses behind
-// it are checked when a webhook is sent, each time.
+// CheckURL returns an error if webhooks may not be sent to a URL. If the host is a name, its addresses are checked
+// later, on every connection.
 func CheckURL(text string, rules Rules) error {
 	if err := rules.check(text); err != nil {
 		return fmt.Errorf("validate webhook URL: %w", err)
@@ -50,7 +48,7 @@ func (r Rules) check(text string) error {
 	}
 	u, err := url.Parse(text)
 	if err != nil {
-		return errors.Unwrap(err) // without the URL, which may have a token in it
+		return errors.Unwrap(err) // drops the URL, which may contain a token
 	}
 	switch {
 	case u.Scheme != "https" && (u.Scheme != "http" || !r.PlainHTTP):
@@ -79,17 +77,17 @@ func (r Rules) checkHost(host string) error {
 	return nil
 }
 
-// shared are the addresses behind the NAT of a carrier, which some clouds and overlays use too.
+// sharedAddressSpace is the range for carrier-grade NAT, which some clouds and overlay networks use too.
 var shared = netip.MustParsePrefix("100.64.0.0/10")
 
-// internet knows which addresses IANA has set aside for other things.
+// publicOnly rejects the addresses that IANA has reserved for special purposes.
 var internet = ssrf.New()
 
-// checkAddress returns an error that wraps ssrf.ErrProhibitedIP where no webhook may go.
+// checkAddress returns an error that wraps ssrf.ErrProhibitedIP if webhooks may not be sent to the address.
 func (r Rules) checkAddress(a netip.Addr) error {
-	a = a.Unmap().WithZone("") // no prefix contains what has a zone
+	a = a.Unmap().WithZone("") // Prefix.Contains is false for any address with a zone
 	if ssrf.IPv6NAT64Prefix.Contains(a) {
-		// What counts is the IPv4 address that a gateway makes of it.
+		// Check the IPv4 address to which a NAT64 gateway translates it.
 		bytes := a.As16()
 		a = netip.AddrFrom4([4]byte(bytes[12:]))
 	}

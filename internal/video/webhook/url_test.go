@@ -13,7 +13,7 @@ func TestWhereWebhooksMayGo(t *testing.T) {
 	for _, c := range []struct {
 		rules   Rules
 		url     string
-		refused string // a part of the reason; "" where it may be
+		refused string // a substring of the error, or "" if the URL is allowed
 	}{
 		{strict, "https://hooks.example.com/gangd?token=1", ""},
 		{strict, "https://hooks.example.com.:8443", ""},
@@ -60,7 +60,7 @@ func TestWhereWebhooksMayGo(t *testing.T) {
 	}
 }
 
-// hidden are ways to write an address that is not on the Internet.
+// nonPublicHosts holds various spellings of addresses that are not on the public Internet.
 var hidden = []string{
 	"0.0.0.0", "10.0.0.1", "100.64.0.1", "127.0.0.1", "127.8.8.8", "169.254.169.254", "172.16.0.1", "192.168.0.1", "224.0.0.1", "255.255.255.255",
 	"127.1", "2130706433", "0x7f000001", "0x7f.0.0.1", "0177.0.0.1", "127.0.0.1.", "１２７.0.0.1",
@@ -78,7 +78,7 @@ func TestAddressesOfTheHouseAreRefusedHoweverTheyAreSpelled(t *testing.T) {
 	}
 }
 
-// A tenant writes the URL.
+// The tenant controls the URL.
 func FuzzCheckURL(f *testing.F) {
 	for _, seed := range []string{"https://hooks.example.com:8443/a?b=c", "https://me@[::1%25eth0]:1/#", "https:a", "//", "https://%31%30.0.0.1"} {
 		f.Add(seed)

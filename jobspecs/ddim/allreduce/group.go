@@ -11,23 +11,25 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// lostTimeout bounds how long rank 0 takes to tell one peer why the gang is broken.
+// lostTimeout limits how long rank 0 tries to send one peer the reason for an abort.
 const lostTimeout = 200 * time.Millisecond
 
-// Group is one rank's place among the others. Its operations are for one goroutine; all ranks call the same ones in the
-// same order.
+// Group is one rank's connection to the other ranks. Its operations are not safe for concurrent use.
+//
+// Invariant: all ranks call the same operations in the same order. Each frame carries its operation's number, and a
+// mismatch aborts the group.
 type Group struct {
 	cfg    Config
-	peers  []*peer // rank 0: by rank, with nil for itself; else only rank 0
-	number uint32  // of the next operation
+	peers  []*peer // on rank 0, indexed by rank, with nil for itself; elsewhere, only rank 0
+	number uint32  // the number of the next operation
 
-	broken context.Context // ends when the gang is broken, with the reason as its cause
+	broken context.Context // cancelled when the group is aborted, with the reason as its cause
 	fail   context.CancelCauseFunc
 	stop   func() bool
 	once   sync.Once
 }
 
-// peer is the connection to another rank, with what it has sent.
+// peer holds the connection to another rank, and the frames received from it.
 type peer struct {
 	rank   int
 	conn   net.Conn
@@ -51,13 +53,14 @@ func newGroup(ctx context.Context, cfg Config, conns []net.Conn) *Group {
 	return g
 }
 
-// Context ends when the gang cannot go on: a rank is lost, or the context given to Join has ended. Its cause is the reason.
+// Context returns a context that is cancelled when a rank is lost, or when the context given to Join ends. Its cause
+// is the reason.
 func (g *Group) Context() context.Context { return g.broken }
 
-// Err tells why the gang is broken.
+// Err returns the reason why the group was aborted, or nil.
 func (g *Group) Err() error { return context.Cause(g.broken) }
 
-// receive reads all the time, so that a loss is noticed while this rank computes.
+// receive reads continuously, so that a lost peer is noticed while this rank computes.
 func (g *Group) receive(p *peer) {
 	for {
 		f, err := readFrame(p.conn, maxPayload)
@@ -81,7 +84,7 @@ func (g *Group) receive(p *peer) {
 	}
 }
 
-// breakUp ends the group for good. Rank 0 tells the others the reason before it hangs up.
+// abort shuts the group down permanently. Rank 0 sends the others the reason before it disconnects.
 func (g *Group) breakUp(reason error) {
 	g.once.Do(func() {
 		g.fail(reason)
@@ -100,24 +103,24 @@ func (g *Group) hangUp(p *peer, reason error) {
 	if g.cfg.Rank != 0 || p.conn.SetWriteDeadline(time.Now().Add(lostTimeout)) != nil {
 		return
 	}
-	p.writes.Lock() // a write that goes on ends at the deadline
+	p.writes.Lock() // a write in progress ends at the deadline
 	defer p.writes.Unlock()
-	_ = writeFrame(p.conn, frame{kind: kindLost, payload: []byte(reason.Error())}) // its loss is seen anyway
+	_ = writeFrame(p.conn, frame{kind: kindLost, payload: []byte(reason.Error())}) // the peer notices the disconnect anyway
 }
 
-// Abandon ends this rank's part before its time: the others hear at once that they have lost it. After a Leave it does nothing.
+// Abandon leaves the group because of a failure. The other ranks immediately see a lost peer. After Leave, it does nothing.
 func (g *Group) Abandon(reason error) {
 	g.stop()
 	g.breakUp(fmt.Errorf("%w: rank %d has failed: %w", ErrPeerLost, g.cfg.Rank, reason))
 }
 
-// Leave ends this rank's part: it has all that it needs. The others are not disturbed.
+// Leave leaves the group cleanly, once this rank has all the data that it needs. The other ranks are unaffected.
 func (g *Group) Leave() {
 	g.stop()
 	g.once.Do(func() {
 		for _, p := range g.peers {
 			if p != nil {
-				_ = g.send(p, frame{kind: kindBye}) // a peer that is gone needs no farewell
+				_ = g.send(p, frame{kind: kindBye}) // the peer may already be gone
 				p.conn.Close()
 			}
 		}
@@ -125,8 +128,8 @@ func (g *Group) Leave() {
 	})
 }
 
-// SumInOrder adds one vector a frame over all ranks, in rank order and within a rank in its own order: the order of the
-// frames. Each rank gets the same bits, whatever the number of ranks.
+// SumInOrder sums one vector per frame over all ranks. It adds them in frame order: by rank, and then in each rank's
+// own order. Every rank gets the same bits, whatever the number of ranks.
 func (g *Group) SumInOrder(ctx context.Context, perFrame [][]float64) ([]float64, error) {
 	if g.cfg.World == 1 {
 		return sampler.SumInOrder(perFrame), nil
@@ -151,7 +154,7 @@ func (g *Group) SumInOrder(ctx context.Context, perFrame [][]float64) ([]float64
 	return sum, g.answerAll(appendVector(nil, sum))
 }
 
-// addBlocks adds vectors of n numbers that lie one after the other in the blocks.
+// addBlocks sums the vectors of n numbers that are concatenated in the blocks.
 func addBlocks(blocks [][]byte, n int) ([]float64, error) {
 	var rows [][]float64
 	for rank, block := range blocks {
@@ -165,7 +168,8 @@ func addBlocks(blocks [][]byte, n int) ([]float64, error) {
 	return sampler.SumInOrder(rows), nil
 }
 
-// Gather brings one block of each rank to rank 0, which gets them in rank order; the others get nil as soon as theirs is sent.
+// Gather sends one block from each rank to rank 0, which returns them in rank order. The other ranks return nil as
+// soon as they have sent theirs.
 func (g *Group) Gather(ctx context.Context, block []byte) ([][]byte, error) {
 	if ctx.Err() != nil { // await's select may prefer a block that has already arrived
 		g.breakUp(context.Cause(ctx))
@@ -187,7 +191,7 @@ func (g *Group) Gather(ctx context.Context, block []byte) ([][]byte, error) {
 	return blocks, nil
 }
 
-// Rotate gives each rank the block of the rank that is the given number of places before it, in a circle.
+// Rotate returns, on each rank, the block of the rank that is the given number of places before it, wrapping around.
 func (g *Group) Rotate(ctx context.Context, places int, block []byte) ([]byte, error) {
 	blocks, err := g.Gather(ctx, block)
 	if err != nil {

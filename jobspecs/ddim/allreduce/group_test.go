@@ -32,7 +32,7 @@ func as(cfg Config, rank int) Config {
 	return cfg
 }
 
-// together joins all ranks and gives their groups.
+// joinAll joins all ranks, and returns their groups.
 func together(t *testing.T, ctx context.Context, cfg Config) []*Group {
 	t.Helper()
 	groups := make([]*Group, cfg.World)
@@ -98,7 +98,7 @@ func TestSumsHaveTheSameBitsAtEveryWorldSize(t *testing.T) {
 	}
 }
 
-// Strangers and ranks of a stale attempt are refused with the reason, and do not disturb the gang.
+// Unrelated clients and ranks of a stale attempt are refused with a reason, and do not disturb the gang.
 func TestStrangersAreRefused(t *testing.T) {
 	cfg := config(t, 2)
 	joined := make(chan *Group, 2)
@@ -130,7 +130,7 @@ func TestStrangersAreRefused(t *testing.T) {
 			t.Errorf("got %v, want a refusal that says %q", err, c.says)
 		}
 	}
-	silent, err := net.Dial("tcp", cfg.Addr) // says nothing, and holds nobody up
+	silent, err := net.Dial("tcp", cfg.Addr) // sends nothing, and must not block the ranks
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func TestAPartialGangDoesNotStart(t *testing.T) {
 	}
 }
 
-// When one rank dies all others know at once, though none of them waits for it, and though its neighbour is silent.
+// When one rank dies, all others notice immediately, although none of them is waiting for it.
 func TestALostRankIsSeenByAll(t *testing.T) {
 	groups := together(t, t.Context(), config(t, 4))
 	began := time.Now()
@@ -226,7 +226,7 @@ func TestCancelBreaksTheGang(t *testing.T) {
 
 func TestRanksOutOfStepAreNotAdded(t *testing.T) {
 	groups := together(t, t.Context(), config(t, 2))
-	if _, err := groups[1].Gather(t.Context(), []byte{1, 2, 3}); err != nil { // no multiple of a vector
+	if _, err := groups[1].Gather(t.Context(), []byte{1, 2, 3}); err != nil { // not a whole number of vectors
 		t.Fatal(err)
 	}
 	if _, err := groups[0].SumInOrder(t.Context(), [][]float64{{1}}); !errors.Is(err, ErrPeerLost) {

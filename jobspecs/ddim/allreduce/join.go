@@ -12,42 +12,44 @@ import (
 )
 
 const (
-	// DefaultJoinTimeout bounds how long ranks wait for each other at the start.
+	// DefaultJoinTimeout limits how long ranks wait for each other at the start.
 	DefaultJoinTimeout = 30 * time.Second
 
-	// DefaultOpTimeout bounds one reduction or gathering. The ranks come to it with different loads behind them.
+	// DefaultOpTimeout limits one reduction or gather. Ranks reach an operation at different times, because their
+	// workloads differ.
 	DefaultOpTimeout = 30 * time.Second
 
-	// handshakeTimeout bounds one handshake, so that a silent stranger takes nobody's place.
+	// handshakeTimeout limits one handshake, so that a silent client cannot occupy a slot.
 	handshakeTimeout = 5 * time.Second
 
-	// Pauses between two attempts to dial, or to listen on a port that is not free yet.
+	// The range of delays between attempts to dial, or to listen on a port that is not free yet.
 	firstPause = 10 * time.Millisecond
 	longPause  = 250 * time.Millisecond
 )
 
 var (
-	// ErrPeerLost is wrapped by errors about a rank that is gone, silent or confused. Another attempt may succeed.
+	// ErrPeerLost means that a rank is disconnected, unresponsive or out of sync. Another attempt may succeed.
 	ErrPeerLost = errors.New("peer lost")
 
-	// ErrRefused is wrapped by the error of a rank that rank 0 did not accept.
+	// ErrRefused means that rank 0 did not accept this rank.
 	ErrRefused = errors.New("refused by rank 0")
 )
 
-// Config says who this rank is and where rank 0 is to be found.
+// Config holds this rank's identity, and the address of rank 0.
 type Config struct {
 	Addr    string // host:port that rank 0 listens on
 	Gang    string
 	Attempt int
 	Rank    int
 	World   int
-	Model   string // ranks of another model are refused
+	Model   string // ranks with a different model are refused
 
-	JoinTimeout time.Duration // 0: DefaultJoinTimeout
-	OpTimeout   time.Duration // 0: DefaultOpTimeout
+	JoinTimeout time.Duration // 0 means DefaultJoinTimeout
+	OpTimeout   time.Duration // 0 means DefaultOpTimeout
 }
 
-// Join brings the ranks together, and returns when this rank is in: on rank 0, when all are. The group breaks when ctx ends.
+// Join connects the ranks. It returns once this rank is accepted, or on rank 0, once all ranks are. The group is
+// aborted when ctx ends.
 func Join(ctx context.Context, cfg Config) (*Group, error) {
 	cfg.JoinTimeout = cmp.Or(cfg.JoinTimeout, DefaultJoinTimeout)
 	cfg.OpTimeout = cmp.Or(cfg.OpTimeout, DefaultOpTimeout)
@@ -69,13 +71,13 @@ func Join(ctx context.Context, cfg Config) (*Group, error) {
 	return newGroup(ctx, cfg, conns), nil
 }
 
-// newcomer is the outcome of one handshake on rank 0.
+// arrival is the result of one handshake on rank 0.
 type newcomer struct {
 	conn net.Conn
-	rank int // 0: refused
+	rank int // 0 if refused
 }
 
-// gather is rank 0's side: it accepts connections until every other rank has one.
+// acceptRanks is rank 0's side of Join. It accepts connections until every other rank has one.
 func gather(ctx context.Context, cfg Config) ([]net.Conn, error) {
 	listener, err := listen(ctx, cfg.Addr)
 	if err != nil {
@@ -111,7 +113,7 @@ func gather(ctx context.Context, cfg Config) ([]net.Conn, error) {
 	return conns, nil
 }
 
-// acceptAll shakes hands with everybody who comes, at most twice the world's size at a time.
+// acceptAll performs a handshake with every client, with at most twice the world size in progress.
 func acceptAll(ctx context.Context, listener net.Listener, cfg Config, arrivals chan<- newcomer) {
 	slots := make(chan struct{}, 2*cfg.World)
 	for {
@@ -141,7 +143,7 @@ func acceptAll(ctx context.Context, listener net.Listener, cfg Config, arrivals 
 	}
 }
 
-// meet reads a hello and gives its rank, or the reason to refuse it.
+// readHello reads and validates a hello. It returns the rank, or the reason to refuse it.
 func meet(conn net.Conn, cfg Config) (rank int, reason string) {
 	if err := conn.SetReadDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return 0, err.Error()
@@ -178,7 +180,7 @@ func accept(conn net.Conn) error {
 	return conn.SetDeadline(time.Time{})
 }
 
-// refuse tells the reason to a peer that may not read: what it does with it is its own affair.
+// refuse sends the reason for a refusal, on a best-effort basis, and closes the connection.
 func refuse(conn net.Conn, reason string) {
 	if conn.SetWriteDeadline(time.Now().Add(handshakeTimeout)) == nil {
 		_ = writeFrame(conn, frame{kind: kindRefuse, payload: []byte(reason)})
@@ -186,7 +188,7 @@ func refuse(conn net.Conn, reason string) {
 	conn.Close()
 }
 
-// listen waits, within ctx, for the port of an attempt that has just ended.
+// listen retries until ctx ends, because an attempt that has just ended may still hold the port.
 func listen(ctx context.Context, addr string) (net.Listener, error) {
 	var config net.ListenConfig
 	for delays := retry.Exponential(firstPause, longPause); ; {
@@ -200,8 +202,9 @@ func listen(ctx context.Context, addr string) (net.Listener, error) {
 	}
 }
 
-// dial is the other ranks' side. Rank 0 may come later, and the port may still belong to an attempt that ends: so it tries
-// again, and tells why when its time is over: what rank 0 said, if it said anything, else the last error.
+// dial is the other ranks' side of Join. It retries, because rank 0 may start later, and the port may still belong to
+// an attempt that is ending. On timeout, the error includes rank 0's refusal if there was one, or else the last
+// error.
 func dial(ctx context.Context, cfg Config) ([]net.Conn, error) {
 	var refusal error
 	for delays := retry.Exponential(firstPause, longPause); ; {
@@ -233,7 +236,7 @@ func dialOnce(ctx context.Context, cfg Config) (net.Conn, error) {
 	return conn, nil
 }
 
-// introduce says hello and waits for rank 0's word, which may take until another handshake is done.
+// sendHello sends a hello and waits for rank 0's response, which another handshake may delay.
 func introduce(conn net.Conn, cfg Config) error {
 	payload, err := encodeHello(hello{Gang: cfg.Gang, Attempt: cfg.Attempt, Rank: cfg.Rank, World: cfg.World, Model: cfg.Model})
 	if err != nil {

@@ -8,25 +8,26 @@ import (
 	"math"
 )
 
-// A frame on the wire is its kind (1 byte), its sequence number (4 bytes) and its length (4 bytes), big-endian, and a payload.
+// kind is the type of a frame. On the wire, a frame is its kind (1 byte), its sequence number (4 bytes) and its
+// length (4 bytes), all big-endian, followed by the payload.
 type kind byte
 
 const (
 	kindHello  kind = 1 + iota // handshake, JSON
-	kindAccept                 // rank 0's yes
-	kindRefuse                 // rank 0's no, with the reason
-	kindData                   // a rank's block, or rank 0's answer
-	kindLost                   // the gang is broken, with the reason
-	kindBye                    // this rank has all that it needs
+	kindAccept                 // rank 0 accepts the hello
+	kindRefuse                 // rank 0 refuses the hello, with the reason
+	kindData                   // a rank's block, or rank 0's response
+	kindLost                   // the group is aborted, with the reason
+	kindBye                    // this rank leaves cleanly
 )
 
 const (
 	headerSize = 9
 
-	// maxPayload bounds a block: the frames of one rank, gathered at the end of a run, are the largest.
+	// maxPayload limits a block. The largest blocks are one rank's video frames, gathered at the end of a run.
 	maxPayload = 256 << 20
 
-	// maxHello bounds the payloads that come before the peer is known.
+	// maxHello limits the payloads that are read before the peer is identified.
 	maxHello = 4 << 10
 )
 
@@ -63,7 +64,7 @@ func readFrame(r io.Reader, limit uint32) (frame, error) {
 	return f, err
 }
 
-// hello is what a rank says of itself.
+// hello identifies a rank in the handshake.
 type hello struct {
 	Gang    string `json:"gang"`
 	Attempt int    `json:"attempt"`

@@ -9,7 +9,7 @@ type (
 	Motion int
 	Scene  int
 	Light  int
-	Tint   int // NoTint, or 1 + the Colour that the scene is tinted with
+	Tint   int // NoTint, or 1 + the Color that the scene is tinted with
 )
 
 const (
@@ -77,7 +77,8 @@ const (
 // NoTint leaves a scene its natural colours.
 const NoTint Tint = 0
 
-// variantCount is how many clips share all other attributes. A variant's bits are direction, size with phase, and weather.
+// variantCount is the number of clips that share all other attributes. A variant's three bits select the direction,
+// the size and phase, and the weather.
 const variantCount = 8
 
 var (
@@ -101,7 +102,7 @@ func (t Tint) String() string {
 	return Colour(t - 1).String()
 }
 
-// TintOf is the tint of a colour.
+// TintOf returns the tint of a color.
 func TintOf(c Colour) Tint { return Tint(c) + 1 }
 
 // Clip is one entry of the bank.
@@ -123,7 +124,7 @@ func (c Clip) leftward() bool { return c.Variant&1 != 0 }
 func (c Clip) small() bool    { return c.Variant&2 != 0 }
 func (c Clip) weather() int   { return c.Variant >> 2 & 1 }
 
-// at home: what a shape does, and where, when the prompt does not say.
+// The usual motions and scenes of each shape, which apply if the prompt names none.
 var (
 	usualMotions = [shapeCount][]Motion{
 		Ball: {Bounce, Roll}, Box: {Spin, Bounce}, Triangle: {Spin, Orbit}, Star: {Spin, Orbit}, Heart: {Rise, Spin}, Ring: {Roll, Spin},

@@ -1,11 +1,11 @@
-// Package bank is the reference runner's model: a bank of short clips, rendered procedurally, and the prior that a prompt
-// puts on them.
+// Package bank is the reference runner's model: a bank of short, procedurally rendered clips, and the prior that a
+// prompt puts on them.
 //
-// A clip is one choice of shape, colour, motion, scene, light, tint and variant. Parse turns a prompt into a Query, Query.Select
-// picks the clips that carry the prior's mass, and Renderer draws frames of them in linear RGB. Everything is a function of
-// its arguments: a clip's frame has the same bits on every rank.
+// A clip is one choice of shape, color, motion, scene, light, tint and variant. Parse turns a prompt into a Query,
+// Query.Select picks the clips with the largest prior, and Renderer draws their frames in linear RGB. All functions
+// are deterministic, so a clip's frame is bit-identical on every rank.
 package bank
 
-// Digest names this version of the bank: what "model digest" means for the reference runner. Change it with anything
-// that changes a picture or a prior.
+// Digest identifies this version of the bank, and serves as the reference runner's model digest. Update it with any
+// change that affects a frame or a prior.
 const Digest = "ddim-bank-1"

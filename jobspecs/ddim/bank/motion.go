@@ -5,22 +5,22 @@ import "math"
 // aspect is the width of a frame; its height is 1. x runs to the right, y down.
 const aspect = 16.0 / 9
 
-// pose is where an actor is at one time, and how.
+// pose is an actor's position and orientation at one time.
 type pose struct {
-	x, y    float64 // of its middle
+	x, y    float64 // of its center
 	size    float64 // half its height
 	turn    float64 // rotation, clockwise, in radians
-	squash  float64 // height by rest height; the width grows by as much
+	squash  float64 // height relative to the height at rest; the width grows as it shrinks
 	flap    float64 // phase of wings and fins, in radians
-	facing  float64 // 1: to the right, -1: to the left
-	height  float64 // of its lowest point above the ground; below 0 it is in front of no ground
-	contact float64 // time since it last touched the ground, in clip lengths; < 0: never
+	facing  float64 // 1 for right, -1 for left
+	height  float64 // of its lowest point above the ground; negative if it is below the ground line
+	contact float64 // time since it last touched the ground, in clip lengths; negative if it never has
 }
 
-// ground is the y where things stand.
+// ground is the y coordinate on which actors stand.
 const ground = 0.80
 
-// place gives the pose at time t, which runs from 0 to 1 over a clip.
+// place returns the pose at time t, which runs from 0 to 1 over a clip.
 func (c Clip) place(t float64) pose {
 	p := pose{size: 0.135, squash: 1, facing: 1, contact: -1, flap: 2 * math.Pi * 3 * t}
 	phase := 0.0
@@ -72,7 +72,7 @@ func (c Clip) place(t float64) pose {
 	return p
 }
 
-// bounce crosses the frame in three parabolas. Near the ground the actor is pressed flat.
+// bounce crosses the frame in three parabolas. Near the ground, the actor is squashed.
 func (p *pose) bounce(t, phase float64) {
 	const bounces, top = 3.0, 0.46
 	s := bounces*t + 0.5 + phase
@@ -88,7 +88,7 @@ func (p *pose) bounce(t, phase float64) {
 	}
 }
 
-// drift moves a little, on the water where there is some, and in the air elsewhere.
+// drift moves the actor slowly: on the water in a sea scene, and in the air otherwise.
 func (p *pose) drift(t, phase float64, scene Scene) {
 	sway := 2 * math.Pi * (t + phase)
 	p.x = lerp(0.36*aspect, 0.64*aspect, t)

@@ -2,7 +2,7 @@ package bank
 
 import "math"
 
-// rgb is a colour in linear light, with sRGB primaries; 1 is the white of the screen, and more is allowed.
+// rgb is a color in linear light, with sRGB primaries. 1 is the screen's white, and larger values are allowed.
 type rgb struct{ r, g, b float64 }
 
 func (c rgb) add(d rgb) rgb         { return rgb{c.r + d.r, c.g + d.g, c.b + d.b} }
@@ -11,10 +11,10 @@ func (c rgb) scale(s float64) rgb   { return rgb{c.r * s, c.g * s, c.b * s} }
 func (c rgb) luminance() float64    { return 0.2126*c.r + 0.7152*c.g + 0.0722*c.b }
 func blend(a, b rgb, t float64) rgb { return a.scale(1 - t).add(b.scale(t)) }
 
-// hex gives the linear colour of an sRGB colour written 0xRRGGBB.
+// hex converts an sRGB color, written 0xRRGGBB, to linear light.
 func hex(v uint32) rgb { return rgb{linear[v>>16&0xff], linear[v>>8&0xff], linear[v&0xff]} }
 
-// linear is the light of each value of an 8-bit sRGB channel (IEC 61966-2-1).
+// linear maps each value of an 8-bit sRGB channel to linear light (IEC 61966-2-1).
 var linear = func() (table [256]float64) {
 	for i := range table {
 		c := float64(i) / 255
@@ -34,7 +34,7 @@ var inks = [colourCount]rgb{
 
 func clamp01(x float64) float64 { return math.Max(0, math.Min(1, x)) }
 
-// ramp rises smoothly from 0 at a to 1 at b; it falls where a > b.
+// ramp rises smoothly from 0 at a to 1 at b. It falls if a > b.
 func ramp(a, b, x float64) float64 {
 	t := clamp01((x - a) / (b - a))
 	return t * t * (3 - 2*t)
@@ -44,14 +44,14 @@ func lerp(a, b, t float64) float64 { return a + (b-a)*t }
 
 func fract(x float64) float64 { return x - math.Floor(x) }
 
-// mix64 is the finaliser of splitmix64: each bit of z changes half of the bits of the result.
+// mix64 is the finalizer of splitmix64. Each bit of z affects about half of the bits of the result.
 func mix64(z uint64) uint64 {
 	z = (z ^ z>>30) * 0xBF58476D1CE4E5B9
 	z = (z ^ z>>27) * 0x94D049BB133111EB
 	return z ^ z>>31
 }
 
-// lattice is a random number in [0, 1) for a point of the integer plane and a salt.
+// lattice returns a pseudorandom number in [0, 1) for a point of the integer plane and a salt.
 func lattice(x, y int, salt uint64) float64 {
 	h := mix64(uint64(int64(x))*0x9E3779B97F4A7C15 ^ uint64(int64(y))*0xC2B2AE3D27D4EB4F ^ salt*0x165667B19E3779F9)
 	return float64(h>>11) / (1 << 53)
@@ -85,5 +85,5 @@ func cloudNoise(x, y float64, octaves int, salt uint64) float64 {
 	return sum / total
 }
 
-// spread gives a random number in [-1, 1) for each i: jitter for things in a row.
+// spread returns a pseudorandom number in [-1, 1) for each i, to jitter objects in a row.
 func spread(i int, salt uint64) float64 { return 2*lattice(i, 0, salt) - 1 }

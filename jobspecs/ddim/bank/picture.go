@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// ColoursOf names the colours that strike one in a picture, which is a frame as Draw gives it: those that cover much of it, and
-// vivid ones before dull ones.
+// ColorsOf returns the dominant colors of a frame in the format of Draw. A color counts more the larger its area and
+// the more saturated it is.
 func ColoursOf(frame []float32) []Colour {
 	var weights [colourCount]float64
 	for pixel := range slices.Chunk(frame, Channels) {
@@ -23,7 +23,7 @@ func ColoursOf(frame []float32) []Colour {
 	return striking
 }
 
-// seen spaces light about as eyes do.
+// perceptual converts linear light to an approximately perceptual scale.
 func seen(c rgb) rgb {
 	return rgb{math.Sqrt(clamp01(c.r)), math.Sqrt(clamp01(c.g)), math.Sqrt(clamp01(c.b))}
 }

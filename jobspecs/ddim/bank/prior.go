@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// The prior is a product over the attributes: a clip pays a log penalty for each one in which it is not what the
-	// prompt wants. Eight lets about one video in a thousand go astray in one attribute.
+	// The prior is a product over the attributes. A clip gets a log penalty for each attribute that differs from the
+	// prompt. With a penalty of 8, about one video in a thousand has one wrong attribute.
 	mismatchPenalty = 8.0
 
-	// An attribute that the prompt does not mention follows the shape's habits, loosely.
+	// For an attribute that the prompt does not mention, the shape's usual values are mildly preferred.
 	unusualPenalty = 3.0
 
-	// MaxClips bounds the clips that Select gives, and with them memory and time.
+	// MaxClips limits the clips that Select returns, and so the memory and time of a run.
 	MaxClips = 64
 )
 
@@ -24,11 +24,11 @@ type Weighted struct {
 	LogPrior float64 // the shares of one Select sum to 1
 }
 
-// Select gives the n clips with the largest prior, largest first. Clips of equal prior come in an order that depends on
-// the seed alone, so that a vague prompt draws on another part of the bank for each seed.
+// Select returns the n clips with the largest prior, largest first. The order of clips with equal prior depends only
+// on the seed, so a vague prompt draws on a different part of the bank for each seed.
 func (q Query) Select(seed uint64, n int) []Weighted {
 	n = max(1, min(n, MaxClips))
-	var best []candidate // of those looked at so far, in their order
+	var best []candidate // the best so far, sorted
 	looks := q.looks()
 	for _, theme := range q.themes() {
 		for _, look := range looks {
@@ -59,21 +59,21 @@ func (q Query) Select(seed uint64, n int) []Weighted {
 	return picked
 }
 
-// candidate is a clip with its place among those of equal prior.
+// candidate is a clip with a random key that breaks ties between equal priors.
 type candidate struct {
 	Weighted
 	draw uint64
 }
 
-// inOrder compares two candidates: the larger prior first, then the smaller draw.
+// compareCandidates orders candidates by descending prior, and then by ascending draw.
 func inOrder(a, b candidate) int {
 	return cmp.Or(cmp.Compare(b.LogPrior, a.LogPrior), cmp.Compare(a.draw, b.draw), cmp.Compare(a.key(), b.key()))
 }
 
-// A clip's log prior is the sum of what its theme and its look have: the bank is all pairs of the two, and is too large to
-// be written down for each rank of each gang.
+// A clip's log prior is the sum of those of its theme and its look. The bank consists of all such pairs, and is too
+// large to list in memory on every rank of every gang.
 
-// with gives a theme a look.
+// with combines a theme and a look into a clip.
 func (theme Weighted) with(look Weighted) Weighted {
 	look.Shape = theme.Shape
 	look.Motion = theme.Motion
@@ -82,7 +82,7 @@ func (theme Weighted) with(look Weighted) Weighted {
 	return look
 }
 
-// themes gives all shapes, motions and scenes, with their unnormalised log prior.
+// themes returns all combinations of shape, motion and scene, with their unnormalized log priors.
 func (q Query) themes() []Weighted {
 	var all []Weighted
 	for c := (Clip{}); c.Shape < shapeCount; c.Shape++ {
@@ -98,8 +98,8 @@ func (q Query) themes() []Weighted {
 	return all
 }
 
-// looks gives the colours, lights, tints and variants that could be wanted, with their unnormalised log prior. Lights and
-// tints are only considered when they are mentioned: nobody gets a purple night by chance.
+// looks returns the candidate combinations of color, light, tint and variant, with their unnormalized log priors.
+// Lights and tints are considered only if they are mentioned, so that no video gets a purple night by chance.
 func (q Query) looks() []Weighted {
 	lights := []Light{Day}
 	tints := []Tint{NoTint}
@@ -129,7 +129,8 @@ func (q Query) looks() []Weighted {
 	return all
 }
 
-// penalty is what value costs: nothing when it is wanted, or when nothing is wanted and it is not avoided.
+// penalty returns the log penalty of a value. It is 0 if the value is wanted, or if no value is wanted and this one
+// is not avoided.
 func penalty[T comparable](wants map[T]float64, value T) float64 {
 	if wants[value] < 0 {
 		return mismatchPenalty
@@ -157,7 +158,7 @@ func anyWanted[T comparable](wants map[T]float64) bool {
 	return false
 }
 
-// key numbers the clips of the bank.
+// key returns a number that is unique to the clip within the bank.
 func (c Clip) key() uint64 {
 	k := uint64(c.Shape)
 	k = k*uint64(colourCount) + uint64(c.Colour)

@@ -6,29 +6,30 @@ import (
 	"unicode"
 )
 
-// MaxPrompt is the longest prompt in bytes; Parse reads no further.
+// MaxPrompt is the maximum length of a prompt in bytes. Parse ignores the rest.
 const MaxPrompt = 4096
 
-// Query is what a prompt asks of each attribute. An attribute without an entry was not mentioned.
+// Query holds a prompt's preferences for each attribute. A value without an entry was not mentioned.
 type Query struct {
-	Shapes  map[Shape]float64 // > 0 wanted, < 0 to be avoided
+	Shapes  map[Shape]float64 // positive if wanted, negative if avoided
 	Colours map[Colour]float64
 	Motions map[Motion]float64
 	Scenes  map[Scene]float64
 	Lights  map[Light]float64
 	Tints   map[Tint]float64
 
-	// Seen are the colours of a picture that the video begins with: likelier ones, where the prompt names none.
+	// ImageColors holds the dominant colors of the input image. They are preferred if the prompt names no color.
 	Seen []Colour
 
-	// starry is set when the word "stars" was read: a shape in "two stars spin", the night in "a boat under the stars".
+	// starry is set if the prompt has the word "stars", which is a shape in "two stars spin", but means night in "a
+	// boat under the stars".
 	starry bool
 
-	// Unknown are the words, in order and once each, that mean nothing to the bank and are no filler.
+	// Unknown lists the words that are neither in the vocabulary nor fillers, in order and without duplicates.
 	Unknown []string
 }
 
-// meaning is what one word says. Exactly one of the pointers is set.
+// meaning is the attribute value that a word stands for. Exactly one of the pointers is set.
 type meaning struct {
 	shape  *Shape
 	colour *Colour
@@ -37,11 +38,11 @@ type meaning struct {
 	light  *Light
 }
 
-// reach is how many words may stand between a colour and the noun that it colours ("a red and shiny ball").
+// reach is how many words may stand between a color and the noun that it modifies ("a red and shiny ball").
 const reach = 2
 
-// Parse reads a prompt and a negative prompt. A colour belongs to the noun that follows it closely: to the shape, or to
-// the scene as its tint; a colour without such a noun belongs to the shape.
+// Parse reads a prompt and a negative prompt. A color applies to the noun that closely follows it: to the shape, or
+// to the scene as its tint. A color without such a noun applies to the shape.
 func Parse(prompt, negative string) Query {
 	q := Query{
 		Shapes: map[Shape]float64{}, Colours: map[Colour]float64{}, Motions: map[Motion]float64{},
@@ -61,7 +62,7 @@ func HasKnownWord(text string) bool {
 	})
 }
 
-// settleStars takes stars for the scenery when something else is the shape.
+// settleStars treats "stars" as scenery if the prompt names another shape.
 func (q *Query) settleStars() {
 	others := len(q.Shapes)
 	if q.Shapes[Star] > 0 {
@@ -127,7 +128,7 @@ func (q *Query) read(text string, sign float64) {
 	bind()
 }
 
-// clauseEnd stands for punctuation in what words gives. A colour does not reach across it.
+// clauseEnd represents punctuation in the output of words. A color does not apply across it.
 const clauseEnd = "."
 
 func words(text string) []string {
@@ -146,7 +147,7 @@ func words(text string) []string {
 	return strings.Fields(strings.ReplaceAll(spaced, clauseEnd, " "+clauseEnd+" "))
 }
 
-// lookup finds a word, or its stem without a plural's or a verb's ending.
+// lookup finds a word, or its stem without a plural or verb ending.
 func lookup(word string) (meaning, bool) {
 	for _, stem := range stems(word) {
 		if m, ok := vocabulary[stem]; ok {

@@ -9,7 +9,7 @@ import (
 func TestPromptsChooseTheirClips(t *testing.T) {
 	for _, c := range []struct {
 		prompt, negative string
-		want             Clip // but for the variant
+		want             Clip // except for the variant
 	}{
 		{"a red ball bounces over a blue sea", "", Clip{Shape: Ball, Colour: Red, Motion: Bounce, Scene: Sea}},
 		{"Two yellow stars spinning in space!", "", Clip{Shape: Star, Colour: Yellow, Motion: Spin, Scene: Space}},
@@ -27,7 +27,7 @@ func TestPromptsChooseTheirClips(t *testing.T) {
 		q := Parse(c.prompt, c.negative)
 		got := q.Select(7, 1)[0].Clip
 		got.Variant = 0
-		if c.negative == "day" && got.Light != Day { // any other light will do
+		if c.negative == "day" && got.Light != Day { // any other light is correct
 			got.Light = c.want.Light
 		}
 		if got != c.want {
@@ -48,7 +48,7 @@ func TestNegativePromptWeighsAgainst(t *testing.T) {
 	}
 }
 
-// A picture's colours count where the prompt names none.
+// The input image's colors count if the prompt names none.
 func TestAPictureWeighsOnThePrior(t *testing.T) {
 	blue, grey := inks[Blue], inks[Grey]
 	var picture []float32
@@ -112,7 +112,7 @@ func TestSelectIsADistributionAndDeterministic(t *testing.T) {
 	}
 }
 
-// Two words for one meaning would panic when the vocabulary is built; a word that its own stemming hides would not.
+// A word with two meanings panics when the vocabulary is built, but a word that stemming hides would go unnoticed.
 func TestEveryWordOfTheVocabularyIsFound(t *testing.T) {
 	for word, want := range vocabulary {
 		if got, ok := lookup(word); !ok || got != want {

@@ -11,18 +11,19 @@ const (
 	Channels = 3
 )
 
-// Renderer draws one frame of many clips. Clips that share a scene share its picture. It is for one goroutine.
+// Renderer draws the same frame of many clips. It caches backdrops, which clips of the same scene share. It is not
+// safe for concurrent use.
 type Renderer struct {
 	t         float64
 	backdrops map[Clip][]rgb
 }
 
-// NewRenderer draws frame number frame of clips that are frames long.
+// NewRenderer returns a renderer for one frame of clips that have the given number of frames.
 func NewRenderer(frame, frames int) *Renderer {
 	return &Renderer{t: (float64(frame) + 0.5) / float64(frames), backdrops: map[Clip][]rgb{}}
 }
 
-// Draw gives the clip's frame: rows from the top, Width*Height*Channels numbers.
+// Draw returns the clip's frame as Width*Height*Channels numbers, in rows from the top.
 func (r *Renderer) Draw(c Clip) []float32 {
 	const pixel = 1.0 / Height
 	s := newStage(c, r.t, pixel)
@@ -44,14 +45,14 @@ func (r *Renderer) Draw(c Clip) []float32 {
 	return out
 }
 
-// actor is the clip's shape on its stage.
+// actor is the clip's shape, placed in its scene.
 type actor struct {
 	pose
 	*stage
 	draw     func(x, y float64, b brush) surface
 	brush    brush
 	sin, cos float64
-	reach    float64 // radius around the middle beyond which it paints nothing
+	reach    float64 // radius around the center beyond which it paints nothing
 }
 
 func newActor(c Clip, s *stage) *actor {
@@ -76,7 +77,7 @@ func (a *actor) paint(c rgb, x, y float64) rgb {
 	return blend(c, ink, cover)
 }
 
-// at gives the actor's colour at a point of the frame, and how much of the pixel it covers.
+// at returns the actor's color at a point of the frame, and how much of the pixel it covers.
 func (a *actor) at(x, y float64) (rgb, float64) {
 	if math.Abs(x-a.x) > a.reach || math.Abs(y-a.y) > a.reach {
 		return rgb{}, 0
@@ -90,7 +91,7 @@ func (a *actor) at(x, y float64) (rgb, float64) {
 	return a.shade(top, u, v), cover
 }
 
-// local turns a point of the frame into the shape's plane.
+// local converts a point of the frame to the shape's coordinates.
 func (a *actor) local(x, y float64) (u, v float64) {
 	dx := (x - a.x) / a.size * math.Sqrt(a.squash)
 	dy := (a.y - y) / a.size / a.squash
@@ -99,7 +100,7 @@ func (a *actor) local(x, y float64) (u, v float64) {
 	return u * a.facing, v
 }
 
-// shade lights a surface as if it were cushioned: it faces the viewer inside, and turns away towards its outline.
+// shade lights a surface as if it were a cushion, which faces the viewer at its center and curves away toward its outline.
 func (a *actor) shade(top surface, u, v float64) rgb {
 	const e = 0.02
 	nx := (a.draw(u+e, v, a.brush).d - top.d) / e
@@ -110,7 +111,7 @@ func (a *actor) shade(top surface, u, v float64) rgb {
 		ny = ny / length * edge
 	}
 	nz := math.Sqrt(math.Max(0, 1-nx*nx-ny*ny))
-	nx *= a.facing // back into the frame
+	nx *= a.facing // back to the frame's coordinates
 	nx, ny = nx*a.cos+ny*a.sin, ny*a.cos-nx*a.sin
 	lx := 0.55 * sign(a.sunX-aspect/2)
 	ly := 0.62
@@ -119,7 +120,7 @@ func (a *actor) shade(top surface, u, v float64) rgb {
 	wrap := clamp01(0.22 + 0.78*facing)
 	bounceLight := 0.16 * clamp01(-ny) // from the ground
 	c := top.ink.mul(a.ambient.add(a.sun.scale(0.95 * wrap)).add(a.horizon.scale(bounceLight)))
-	if top.ink.r > 1.5 { // it glows by itself
+	if top.ink.r > 1.5 { // it emits light
 		return top.ink
 	}
 	half := math.Sqrt(math.Max(1e-9, lx*lx+ly*ly+(lz+1)*(lz+1)))
@@ -142,7 +143,7 @@ func (a *actor) shadow(c rgb, x, y float64) rgb {
 	return c.scale(1 - strength*math.Exp(-1.3*d))
 }
 
-// mirror is the water's answer: the actor's reflection, broken by the waves, and the rings where it touched.
+// mirror draws the actor's reflection in the water, distorted by the waves, and the rings where it touched the surface.
 func (a *actor) mirror(c rgb, x, y float64) rgb {
 	if y < seaHorizon+0.02 {
 		return c
@@ -167,7 +168,7 @@ func (a *actor) rings(c rgb, x, y float64) rgb {
 	const flat = 0.24 // rings lie in the water's plane
 	r := math.Hypot(x-a.touchX(), (y-ground)/flat)
 	age := a.contact
-	if a.contact == 0 { // it floats: ever new rings
+	if a.contact == 0 { // a floating actor keeps emitting rings
 		age = 0.05 + 0.10*fract(4*a.t)
 	}
 	front := 0.06 + 1.1*age
@@ -178,7 +179,7 @@ func (a *actor) rings(c rgb, x, y float64) rgb {
 	return blend(c, a.lit(rgb{0.92, 0.97, 1}, 0.9), clamp01(0.6*wave*fade))
 }
 
-// touchX is where the actor last touched the water: it has moved on since.
+// touchX returns where the actor last touched the water, which it has since moved away from.
 func (a *actor) touchX() float64 {
 	if a.contact == 0 {
 		return a.x

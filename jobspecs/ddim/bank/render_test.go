@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// region gives the mean colour of a part of a frame, in fractions of its width and height.
+// region returns the mean color of a part of a frame, given in fractions of its width and height.
 func region(frame []float32, x0, y0, x1, y1 float64) (r, g, b float64) {
 	n := 0.0
 	for y := int(y0 * Height); y < int(y1*Height); y++ {
@@ -21,7 +21,7 @@ func region(frame []float32, x0, y0, x1, y1 float64) (r, g, b float64) {
 	return r / n, g / n, b / n
 }
 
-// redMiddle gives the middle of the pixels that are much redder than blue.
+// redCentroid returns the centroid and the number of the pixels that are much more red than blue.
 func redMiddle(frame []float32, rows int) (x, y float64, n int) {
 	for i := range rows * Width {
 		if p := frame[Channels*i:]; p[0] > 0.25 && p[0] > 3*p[2] {
@@ -54,7 +54,7 @@ func TestARedBallOverABlueSeaLooksLikeIt(t *testing.T) {
 	turns := 0
 	for f := 2; f < frames; f++ {
 		if ys[f-1] > ys[f-2] && ys[f] < ys[f-1] {
-			turns++ // y runs down: it came down and goes up
+			turns++ // y points down, so the ball fell and is now rising
 		}
 	}
 	if turns < 2 || turns > 4 {
@@ -62,7 +62,7 @@ func TestARedBallOverABlueSeaLooksLikeIt(t *testing.T) {
 	}
 }
 
-// Every part of the bank draws something finite, in range, and different from its neighbours.
+// Every attribute value draws a frame that is finite, in range, and different from all others.
 func TestEveryAttributeShows(t *testing.T) {
 	base := Clip{Shape: Box, Colour: Green, Motion: Drift, Scene: Meadow}
 	var clips []Clip

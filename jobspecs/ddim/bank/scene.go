@@ -2,7 +2,7 @@ package bank
 
 import "math"
 
-// backdrop gives the colour of the scene, without its actor, at a point of the frame.
+// backdrop returns the color of the scene, without its actor, at a point of the frame.
 func (s *stage) backdrop(x, y float64) rgb {
 	switch s.scene {
 	case Sea:
@@ -24,12 +24,12 @@ func (s *stage) backdrop(x, y float64) rgb {
 	}
 }
 
-// lit is a matt surface's colour in the scene's light; facing is how much it faces the sun, 0 to 1.
+// lit returns a matte surface's color in the scene's light. facing is how directly it faces the sun, from 0 to 1.
 func (s *stage) lit(ink rgb, facing float64) rgb {
 	return ink.mul(s.ambient.add(s.sun.scale(0.75 * facing)))
 }
 
-// haze pulls what is far away into the colour of the horizon.
+// haze blends a distant color toward the color of the horizon.
 func (s *stage) haze(c rgb, amount float64) rgb { return blend(c, s.horizon.scale(0.92), amount) }
 
 const seaHorizon = 0.50
@@ -46,7 +46,7 @@ func (s *stage) sea(x, y float64) rgb {
 	return blend(s.sky(x, math.Min(y, seaHorizon), seaHorizon), water, shore)
 }
 
-// slope is the water's slope towards the viewer at a point of the frame, by a few trains of waves in perspective.
+// slope returns the water's slope toward the viewer at a point of the frame, as a sum of a few wave trains in perspective.
 func (s *stage) slope(x, y float64) float64 {
 	depth := 0.16 / (y - seaHorizon + 0.012)
 	u := (x - aspect/2) * depth * 1.1
@@ -69,7 +69,7 @@ func (s *stage) water(x, y float64) rgb {
 	c := blend(body, mirror, clamp01(fresnel))
 	crest := ramp(0.72, 1.0, slope) * ramp(0.02, 0.2, near) * ramp(1.0, 0.5, near)
 	c = blend(c, s.lit(rgb{1, 1, 1}, 0.9), 0.5*crest)
-	if s.disc > 0 { // the sun's road
+	if s.disc > 0 { // the sun's reflection
 		width := 0.05 + 0.16*near
 		across := (x - s.sunX) / width
 		road := math.Exp(-across*across) * ramp(0.05, 0.75, slope+0.35*(1-near))
@@ -108,7 +108,7 @@ func (s *stage) desert(x, y float64) rgb {
 func (s *stage) forest(x, y float64) rgb {
 	c := s.haze(s.sky(x, y, 0.7), 0.25)
 	for layer := range 3 {
-		depth := float64(layer) / 2 // 0: far
+		depth := float64(layer) / 2 // 0 is the farthest layer
 		tree := s.conifers(x, y, layer)
 		if tree > 0 {
 			ink := s.tinted(blend(hex(0x3c7a55), hex(0x12361f), depth), 0.5)
@@ -122,7 +122,7 @@ func (s *stage) forest(x, y float64) rgb {
 	return blend(c, s.grass(x, y, s.tinted(hex(0x3f6b2a), 0.5)), floor)
 }
 
-// conifers is how much of a point a row of firs covers.
+// conifers returns how much of a point is covered by a row of firs.
 func (s *stage) conifers(x, y float64, layer int) float64 {
 	spacing := []float64{0.075, 0.13, 0.24}[layer]
 	foot := []float64{0.68, 0.73, 0.79}[layer]
@@ -236,8 +236,8 @@ func (s *stage) snow(x, y float64) rgb {
 	return c.add(s.flakes(x, y))
 }
 
-// flakes are three curtains of falling snow, the nearer the larger and the faster. Each falls a whole number of cells over
-// a clip.
+// flakes draws three layers of falling snow. Nearer layers are larger and faster. Each falls a whole number of cells
+// over a clip.
 func (s *stage) flakes(x, y float64) rgb {
 	sum := 0.0
 	for layer, cells := range []float64{18, 12, 7} {

@@ -2,7 +2,7 @@ package bank
 
 import "math"
 
-// surface is what a shape has to say about one point of its plane: whether it is there, and what it is made of.
+// surface describes a shape at one point of its plane: the distance to its outline, and its material.
 type surface struct {
 	d     float64 // signed distance to the outline, < 0 inside, in units of the shape's half height
 	ink   rgb
@@ -10,7 +10,7 @@ type surface struct {
 	gloss float64 // strength of the highlight
 }
 
-// brush is what the shapes' functions need besides the point.
+// brush holds the arguments of the shape functions, other than the point.
 type brush struct {
 	ink   rgb
 	flap  float64
@@ -29,7 +29,8 @@ func (b brush) over(base, top surface) surface {
 	return out
 }
 
-// A shape's function takes a point of its own plane: x to its front, y up, the outline within 1.3 of the middle.
+// shapes holds each shape's function. It takes a point in the shape's own plane: x points to its front, y points up,
+// and the outline is within 1.3 of the center.
 var shapes = [shapeCount]func(x, y float64, b brush) surface{
 	Ball: drawBall, Box: drawBox, Triangle: drawTriangle, Star: drawStar, Heart: drawHeart, Ring: drawRing,
 	Boat: drawBoat, Bird: drawBird, Fish: drawFish, Balloon: drawBalloon, Rocket: drawRocket,
@@ -41,7 +42,7 @@ var (
 	wood  = hex(0x8a5a30)
 )
 
-// drawBall is a rubber ball with a pale stripe, so that its turning shows.
+// drawBall draws a rubber ball with a pale stripe, which makes its rotation visible.
 func drawBall(x, y float64, b brush) surface {
 	r := math.Hypot(x, y)
 	body := surface{d: r - 1, ink: b.ink, bevel: 1, gloss: 0.9}
@@ -192,7 +193,7 @@ func roundedBox(x, y, halfWidth, halfHeight, radius float64) float64 {
 	return math.Hypot(math.Max(dx, 0), math.Max(dy, 0)) + math.Min(math.Max(dx, dy), 0) - radius
 }
 
-// ellipse is close to the distance near the outline, which is where it matters.
+// ellipse approximates the distance to an ellipse. It is accurate near the outline, which is where it matters.
 func ellipse(x, y, a, b float64) float64 {
 	k := math.Hypot(x/a, y/b)
 	slope := math.Hypot(x/(a*a), y/(b*b))
@@ -203,7 +204,7 @@ func ellipse(x, y, a, b float64) float64 {
 }
 
 // wedge is a triangle with its base on x = 0 and its tip at x = length > 0, or with its tip on x = 0 and its base at
-// x = -length. Its base is 2 half wide.
+// x = -length. Its base is 2*half wide.
 func wedge(x, y, length, half float64) float64 {
 	at := 1 - x/length
 	if length < 0 {

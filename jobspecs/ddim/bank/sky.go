@@ -2,16 +2,16 @@ package bank
 
 import "math"
 
-// air is the light of a scene: where it comes from and what it does to colours.
+// lighting holds a scene's light sources and sky colors.
 type air struct {
 	zenith, horizon rgb
 	sun             rgb     // light of the sun or the moon
-	ambient         rgb     // light from everywhere
+	ambient         rgb     // light from all directions
 	sunX, sunY      float64 // in the frame
-	disc            float64 // radius of the sun or the moon; 0: outside the frame
+	disc            float64 // radius of the sun or the moon; 0 if it is outside the frame
 	cloud           rgb
-	stars           float64 // how visible they are
-	cover           float64 // how much of the sky clouds take
+	stars           float64 // visibility of the stars
+	cover           float64 // fraction of the sky covered by clouds
 }
 
 var airs = [lightCount]air{
@@ -29,7 +29,7 @@ var airs = [lightCount]air{
 	},
 }
 
-// stage is one scene in one light and weather, with what its pixels share.
+// stage is one scene under one light and weather. It holds the values that all of its pixels share.
 type stage struct {
 	air
 	scene Scene
@@ -61,7 +61,7 @@ func newStage(c Clip, t, pixel float64) stage {
 	return s
 }
 
-// tinted pulls a colour to the stage's tint and keeps its brightness.
+// tinted blends a color toward the stage's tint, and keeps its brightness.
 func (s *stage) tinted(c rgb, strength float64) rgb {
 	if s.tint == nil {
 		return c
@@ -70,7 +70,7 @@ func (s *stage) tinted(c rgb, strength float64) rgb {
 	return blend(c, s.tint.scale(math.Min(light, 1.6)), strength)
 }
 
-// sky gives the colour of the sky above a horizon.
+// sky returns the color of the sky above a horizon.
 func (s *stage) sky(x, y, horizon float64) rgb {
 	c := s.clearSky(x, y, horizon)
 	if s.stars > 0 {
@@ -85,7 +85,7 @@ func (s *stage) sky(x, y, horizon float64) rgb {
 	return s.clouds(c, x, y, horizon)
 }
 
-// clearSky is the sky without anything in it but the glow around the sun: what water mirrors.
+// clearSky returns the sky with only the sun's glow, and no clouds, stars or disc. Water reflects it.
 func (s *stage) clearSky(x, y, horizon float64) rgb {
 	up := clamp01((horizon - y) / horizon)
 	c := blend(s.horizon, s.zenith, math.Sqrt(up)*(0.35+0.65*math.Sqrt(up)))
@@ -97,7 +97,7 @@ func (s *stage) clearSky(x, y, horizon float64) rgb {
 	return c.add(s.sun.scale(math.Exp(-square/0.045)*0.35 + math.Exp(-math.Sqrt(square)/0.22)*0.18))
 }
 
-// skyTint is how much of a tint the sky takes: all of it where the sky is the scene.
+// skyTint returns how strongly a tint affects the sky. It applies fully if the sky is the scene.
 func (s *stage) skyTint() float64 {
 	if s.scene == Sky || s.scene == Space {
 		return 1

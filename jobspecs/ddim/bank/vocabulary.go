@@ -2,7 +2,7 @@ package bank
 
 import "strings"
 
-// naturalColour is a scene's colour of its own: "a blue sea" is a sea, not a tinted one.
+// naturalColor is each scene's natural color: "a blue sea" is an ordinary sea, not a tinted one.
 var naturalColour = [sceneCount]Colour{
 	Sea: Blue, Sky: Blue, Desert: Yellow, Forest: Green, City: Grey, Space: Black, Snow: White, Meadow: Green,
 }
@@ -64,7 +64,7 @@ var lightWords = [lightCount]string{
 	Night:  "night midnight moonlight moon moonlit dark nocturnal",
 }
 
-// fillers are words that say nothing about a clip, and so deserve no warning.
+// fillers are words that say nothing about a clip, and so cause no warning.
 var fillers = wordSet(`a an the and or of on in at over under above below across through into onto from to with by for near beside
 	behind along off out is are was be being it its this that there very big small large little tiny huge one two some slowly
 	quickly gently softly fast slow smooth among video clip film movie scene shot view picture animation background shiny soft nice

@@ -18,7 +18,7 @@ func philox(counter [4]uint32, key [2]uint32) [4]uint32 {
 	return counter
 }
 
-// gaussian fills dst with standard normal numbers that depend on nothing but seed, step and frame.
+// gaussian fills dst with standard normal numbers that depend only on seed, step and frame.
 func gaussian(dst []float32, seed uint64, step, frame int) {
 	key := [2]uint32{uint32(seed), uint32(seed >> 32)}
 	for i := 0; i < len(dst); i += 4 {

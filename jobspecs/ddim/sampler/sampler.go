@@ -12,16 +12,16 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Solver names a way from one noise scale to the next.
+// Solver names a method of stepping from one noise scale to the next.
 type Solver string
 
 const (
 	DPMpp2M    Solver = "dpmpp_2m"     // DPM-Solver++(2M): deterministic given the first noise
-	DPMpp2MSDE Solver = "dpmpp_2m_sde" // its stochastic relative: fresh noise at every step
+	DPMpp2MSDE Solver = "dpmpp_2m_sde" // its stochastic variant, with fresh noise at every step
 )
 
-// Reducer adds up, over all ranks and in frame order, one vector a frame. Each rank gives the vectors of its own frames
-// and gets the sum.
+// Reducer sums one vector per frame, over all ranks and in frame order. Each rank passes the vectors of its own
+// frames, and gets the sum.
 type Reducer interface {
 	SumInOrder(ctx context.Context, perFrame [][]float64) ([]float64, error)
 }
@@ -34,7 +34,7 @@ func (Local) SumInOrder(_ context.Context, perFrame [][]float64) ([]float64, err
 	return SumInOrder(perFrame), nil
 }
 
-// SumInOrder adds vectors of one length from the first to the last: the order that every Reducer has to keep.
+// SumInOrder adds vectors of equal length from the first to the last. Every Reducer must use this order.
 func SumInOrder(perFrame [][]float64) []float64 {
 	if len(perFrame) == 0 {
 		return nil
@@ -48,35 +48,35 @@ func SumInOrder(perFrame [][]float64) []float64 {
 	return sum
 }
 
-// Sampler carries one rank's frames from noise to a clip.
+// Sampler denoises one rank's frames, from pure noise to a clip.
 type Sampler struct {
 	Run    [32]byte // fingerprint, for State
 	Solver Solver
-	Eta    float64 // how much of the noise the SDE solver renews: 0 makes it deterministic, 1 is the usual
+	Eta    float64 // how much noise the SDE solver renews: 0 makes it deterministic, and 1 is usual
 	Seed   uint64
 	Sigmas []float64 // see Schedule
 
-	First    int           // number of this rank's first frame
+	First    int           // index of this rank's first frame
 	LogPrior []float64     // of each clip
 	Clips    [][][]float32 // [frame of this rank][clip], linear RGB
 
 	Reducer Reducer
 }
 
-// Outcome is what a step computed on the way to its state.
+// Outcome holds the intermediate values of a step.
 type Outcome struct {
-	Distances [][]float64 // [frame of this rank][clip], squared: what this rank gave to the reduction
+	Distances [][]float64 // [frame of this rank][clip], squared; this rank's input to the reduction
 	Total     []float64   // their sum over all frames: equal on all ranks
-	Weights   []float64   // the posterior of the clips: it follows from Total
+	Weights   []float64   // the posterior of the clips, derived from Total
 }
 
-// CRC is a checksum of what was reduced. It is equal on all ranks, or one of them is wrong.
+// CRC returns a checksum of the reduced sum. It is equal on all ranks, unless one of them is faulty.
 func (o Outcome) CRC() uint32 { return crc32.Checksum(appendNumbers(nil, o.Total), castagnoli) }
 
-// Digest names a frame of the step that led to the state.
+// Digest is a hash of one frame's results in a step.
 type Digest [sha256.Size]byte
 
-// Digests name, frame by frame and to the last bit, all that this rank had and computed in the step that led to the state.
+// Digests returns, for each frame, a hash of everything that this rank computed in the step that produced the state.
 func (o Outcome) Digests(state *State) []Digest {
 	digests := make([]Digest, len(state.Latents))
 	eachFrame(len(digests), func(f int) {
@@ -89,7 +89,7 @@ func (o Outcome) Digests(state *State) []Digest {
 	return digests
 }
 
-// Start gives the state before the first step: noise at the schedule's first scale.
+// Start returns the state before the first step: noise at the schedule's first scale.
 func (s *Sampler) Start() *State {
 	state := &State{Run: s.Run, First: s.First, Latents: make([][]float32, len(s.Clips))}
 	for f := range state.Latents {
@@ -103,7 +103,7 @@ func (s *Sampler) Start() *State {
 	return state
 }
 
-// Check tells whether the state fits this sampler. Its errors wrap ErrState.
+// Check returns an error that wraps ErrState if the state does not belong to this sampler.
 func (s *Sampler) Check(state *State) error {
 	switch {
 	case state.Run != s.Run:
@@ -124,7 +124,7 @@ func (s *Sampler) Check(state *State) error {
 	return nil
 }
 
-// Step completes one step and changes the state in place. After an error the state is as it was.
+// Step runs one step, and updates the state in place. After an error, the state is unchanged.
 func (s *Sampler) Step(ctx context.Context, state *State) (Outcome, error) {
 	distances := s.distances(state)
 	total, err := s.Reducer.SumInOrder(ctx, distances)
@@ -137,7 +137,7 @@ func (s *Sampler) Step(ctx context.Context, state *State) (Outcome, error) {
 	return s.complete(state, distances, total), nil
 }
 
-// Repeat does what Step does, for a step whose sum is known.
+// Repeat is like Step, for a step whose reduced sum is already known.
 func (s *Sampler) Repeat(state *State, total []float64) Outcome {
 	return s.complete(state, s.distances(state), total)
 }
@@ -171,8 +171,8 @@ func (s *Sampler) complete(state *State, distances [][]float64, total []float64)
 	return Outcome{Distances: distances, Total: total, Weights: weights}
 }
 
-// squaredDistance adds in an order that depends on nothing but the length: four interleaved sums, which the processor can
-// work on at the same time.
+// squaredDistance adds in an order that depends only on the length. It keeps four interleaved sums, which the
+// processor can compute in parallel.
 func squaredDistance(x, c []float32) float64 {
 	var s0, s1, s2, s3 float64 // an array would not stay in registers
 	c = c[:len(x)]
@@ -213,7 +213,7 @@ func posterior(logPrior, distance []float64, sigma float64) []float64 {
 	return w
 }
 
-// mean gives sum_k weights[k] clips[k]. Clips whose weight cannot change a pixel are left out.
+// mean returns sum_k weights[k] clips[k]. It skips clips whose weight is too small to change a pixel.
 func mean(weights []float64, clips [][]float32) []float32 {
 	const negligible = 1e-12
 	out := make([]float32, len(clips[0]))
@@ -255,7 +255,7 @@ func appendNumbers(out []byte, numbers []float64) []byte {
 	return out
 }
 
-// eachFrame calls work for 0 to n-1 on as many processors as there are. Frames are independent, so the order is free.
+// eachFrame calls work for 0 to n-1, in parallel on all processors. Frames are independent, so the order does not matter.
 func eachFrame(n int, work func(f int)) {
 	var group errgroup.Group
 	group.SetLimit(runtime.GOMAXPROCS(0))

@@ -11,7 +11,7 @@ import (
 
 const values = 48
 
-// toy is a sampler for small random clips.
+// toy returns a sampler for small random clips.
 func toy(solver Solver, seed uint64, steps, clips, frames int) *Sampler {
 	s := &Sampler{Run: [32]byte{1, byte(steps)}, Solver: solver, Eta: 1, Seed: seed, Sigmas: Schedule(steps), Reducer: Local{}}
 	for range clips {
@@ -45,7 +45,7 @@ func complete(t *testing.T, s *Sampler, state *State) Outcome {
 	return last
 }
 
-// chosen gives the clip that the latents have become, or -1.
+// chosen returns the clip to which the latents have converged, or -1.
 func chosen(s *Sampler, state *State) int {
 	for k := range s.LogPrior {
 		worst := 0.0
@@ -189,14 +189,14 @@ func TestStochasticAndDeterministicDiffer(t *testing.T) {
 	if reflect.DeepEqual(latents(DPMpp2M, 1), latents(DPMpp2MSDE, 1)) {
 		t.Error("the stochastic solver adds nothing")
 	}
-	for i, x := range latents(DPMpp2MSDE, 0)[0] { // eta 0 is the deterministic one, but for rounding
+	for i, x := range latents(DPMpp2MSDE, 0)[0] { // eta 0 equals the deterministic solver, except for rounding
 		if y := latents(DPMpp2M, 1)[0][i]; math.Abs(float64(x-y)) > 1e-3*(1+math.Abs(float64(x))) {
 			t.Fatalf("eta 0: value %d is %v, the deterministic solver has %v", i, x, y)
 		}
 	}
 }
 
-// Resuming at every step, through bytes, gives the bits of the run that was never stopped.
+// Encoding, decoding and resuming at any step gives the same bits as an uninterrupted run.
 func TestResumeAtEveryStep(t *testing.T) {
 	for _, solver := range []Solver{DPMpp2M, DPMpp2MSDE} {
 		const steps = 9

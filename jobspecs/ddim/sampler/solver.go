@@ -7,8 +7,9 @@ type mixture struct {
 	keep, fresh, change, noise float64
 }
 
-// coefficients gives the mixture of the step after the given number of complete steps. With t = -log sigma, h is the
-// step's width in t and r the ratio of the last width to it; exp(-h) is the ratio of the noise scales.
+// coefficients returns the mixture for the step that follows the given number of completed steps. With t = -log
+// sigma, h is the step's width in t, and r is the ratio of the previous width to it. exp(-h) is the ratio of the
+// noise scales.
 func (s *Sampler) coefficients(step int) mixture {
 	now := s.Sigmas[step]
 	next := s.Sigmas[step+1]
@@ -34,7 +35,7 @@ func (s *Sampler) coefficients(step int) mixture {
 	}
 }
 
-// advance takes x, one frame, to the next noise scale.
+// advance moves one frame, x, to the next noise scale.
 func (s *Sampler) advance(x, denoised, previous []float32, m mixture, step, frame int) {
 	var noise []float32
 	if m.noise > 0 {

@@ -11,14 +11,14 @@ import (
 	"slices"
 )
 
-// State is all that a rank needs to go on: how many steps are complete, and its frames. Noise needs no state: it is a
-// function of seed, step and frame.
+// State holds everything that a rank needs to resume: the number of completed steps, and its frames. Noise needs no
+// state, because it is a function of seed, step and frame.
 type State struct {
-	// Run is the fingerprint of what the trajectory depends on; a state of another run does not fit.
+	// Run is a fingerprint of the trajectory's inputs. A sampler rejects the state of another run.
 	Run [32]byte
 
-	Step     int         // steps complete
-	First    int         // number of the first frame held here
+	Step     int         // completed steps
+	First    int         // index of the first frame held here
 	Latents  [][]float32 // the frames: linear RGB plus noise
 	Previous [][]float32 // D of the last complete step, for the multi-step solver; nil at step 0
 }
@@ -32,28 +32,29 @@ const (
 	stateMagic   = "ddim"
 	stateVersion = 1
 
-	// Limits on what a header may claim, before memory is taken for it.
+	// Limits on the sizes in a header, which are checked before memory is allocated.
 	maxFrames = 4096
 	maxValues = 1 << 22 // numbers in a frame
 )
 
-// stateHeader is the fixed start of an encoded state, little-endian. Latents follow, then Previous, then a CRC-32C of all.
+// stateHeader is the fixed-size start of an encoded state, little-endian. It is followed by Latents, Previous, and a
+// CRC-32C of everything before that.
 type stateHeader struct {
 	Magic   [4]byte
 	Version uint16
-	History uint16 // 1: Previous follows
+	History uint16 // 1 if Previous follows
 	Run     [32]byte
 	Step    uint32
 	First   uint32
 	Frames  uint32
-	Values  uint32 // in a frame
+	Values  uint32 // per frame
 }
 
 // Finite reports whether the latents are free of NaN and infinity.
 func (s *State) Finite() bool {
 	for _, frame := range s.Latents {
 		for _, v := range frame {
-			if v-v != 0 { // NaN for both
+			if v-v != 0 { // v-v is NaN for both NaN and infinity
 				return false
 			}
 		}
@@ -61,7 +62,7 @@ func (s *State) Finite() bool {
 	return true
 }
 
-// Clone gives a state that steps of this one do not change.
+// Clone returns a copy that later steps on s do not change.
 func (s *State) Clone() *State {
 	c := *s
 	c.Latents = make([][]float32, len(s.Latents))
@@ -71,7 +72,7 @@ func (s *State) Clone() *State {
 	return &c // a step replaces Previous, and never writes into it
 }
 
-// Encode gives the state as bytes.
+// Encode serializes the state.
 func (s *State) Encode() []byte {
 	h := stateHeader{Version: stateVersion, Run: s.Run, Step: uint32(s.Step), First: uint32(s.First), Frames: uint32(len(s.Latents))}
 	copy(h.Magic[:], stateMagic)
@@ -125,8 +126,8 @@ func DecodeState(data []byte) (*State, error) {
 	return s, nil
 }
 
-// Assemble cuts the frames [first, first+n) out of the shards of one gang checkpoint, whatever the number of ranks that wrote
-// them. Its errors wrap ErrState.
+// Assemble extracts the frames [first, first+n) from the shards of one checkpoint, whatever the number of ranks that
+// wrote them. Its errors wrap ErrState.
 func Assemble(shards []*State, first, n int) (*State, error) {
 	if len(shards) == 0 {
 		return nil, fmt.Errorf("%w: no shards", ErrState)
@@ -161,7 +162,7 @@ func AppendFrame(out []byte, frame []float32) []byte {
 	return out
 }
 
-// DecodeFrame reads what AppendFrame wrote. Left-over bytes are not looked at.
+// DecodeFrame reads what AppendFrame wrote. It ignores trailing bytes.
 func DecodeFrame(data []byte) []float32 {
 	frame := make([]float32, len(data)/4)
 	for i := range frame {

@@ -1,3 +1,3 @@
-// Package video turns the sampler's frames into files that anyone can watch: enlarged, toned, and encoded as MP4 by ffmpeg
-// where that is on PATH, else as an animated GIF. The same frames give the same bytes.
+// Package video converts the sampler's frames to playable files. It scales and tone-maps them, and encodes an MP4 if
+// ffmpeg is on the PATH, or else an animated GIF. The same frames give the same bytes.
 package video

@@ -14,7 +14,7 @@ import (
 // of the development cluster, whose video service rejects a result that differs from the requested size.
 const gifMaxWidth = 1280
 
-// writeGIF encodes the frames as an endless animation with one palette, found by median cut over all frames.
+// writeGIF encodes the frames as a looping animation with one palette, found by median cut over all frames.
 func writeGIF(path string, s Stream) (err error) {
 	if s.Width > gifMaxWidth {
 		s.Height = s.Height * gifMaxWidth / s.Width
@@ -49,7 +49,7 @@ func writeGIF(path string, s Stream) (err error) {
 	return nil
 }
 
-// A bucket is a colour with five bits a channel.
+// bucket quantizes a color to five bits per channel.
 func bucket(r, g, b uint8) uint16 { return uint16(r>>3)<<10 | uint16(g>>3)<<5 | uint16(b>>3) }
 
 func channel(b uint16, c int) int { return int(b>>(10-5*c)) & 31 }
@@ -60,14 +60,14 @@ func countColours(counts map[uint16]int, img *image.RGBA) {
 	}
 }
 
-// medianCut gives at most n colours for the buckets: the box with the widest spread, weighed by its pixels, is cut in two at
-// its median until there are enough.
+// medianCut returns a palette of at most n colors for the buckets. It repeatedly takes the box with the widest
+// spread, weighted by its pixels, and splits it at its median.
 func medianCut(counts map[uint16]int, n int) color.Palette {
 	var all []uint16
 	for b := range counts {
 		all = append(all, b)
 	}
-	slices.Sort(all) // a map's order is random, the palette's must not be
+	slices.Sort(all) // map order is random, and the palette must be deterministic
 	boxes := [][]uint16{all}
 	for len(boxes) < n {
 		widest := -1
@@ -154,10 +154,10 @@ func isqrt(n int) int {
 	return r
 }
 
-// matcher finds the palette's nearest colour, and remembers it.
+// matcher finds the nearest palette color, and caches the result.
 type matcher struct {
 	palette color.Palette
-	known   [1 << 15]int16 // by bucket; -1: not looked up yet
+	known   [1 << 15]int16 // by bucket; -1 if not looked up yet
 }
 
 func newMatcher(palette color.Palette) *matcher {
@@ -168,7 +168,7 @@ func newMatcher(palette color.Palette) *matcher {
 	return m
 }
 
-// dither draws the image with the palette, with an ordered pattern that stands still from frame to frame.
+// dither converts the image to the palette, with an ordered pattern that is the same in every frame.
 func (m *matcher) dither(img *image.RGBA) *image.Paletted {
 	const strength = 14
 	out := image.NewPaletted(img.Rect, m.palette)

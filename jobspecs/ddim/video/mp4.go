@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// ErrNoFFmpeg is returned by FindFFmpeg where there is none on PATH.
+// ErrNoFFmpeg is returned by FindFFmpeg if ffmpeg is not on the PATH.
 var ErrNoFFmpeg = errors.New("no ffmpeg on PATH")
 
-// FindFFmpeg gives the path of ffmpeg.
+// FindFFmpeg returns the path of ffmpeg.
 func FindFFmpeg() (string, error) {
 	path, err := exec.LookPath("ffmpeg")
 	if err != nil {
@@ -24,11 +24,11 @@ func FindFFmpeg() (string, error) {
 	return path, nil
 }
 
-// stderrLimit bounds what is kept of ffmpeg's complaints.
+// stderrLimit is how many bytes of ffmpeg's error output are kept.
 const stderrLimit = 4 << 10
 
-// writeMP4 pipes the frames through ffmpeg to a new file: H.264, 4:2:0, index first. One thread and the bitexact flags make
-// the bytes depend on nothing but the frames and ffmpeg's version.
+// writeMP4 pipes the frames through ffmpeg to a new file: H.264, 4:2:0, with the index first. With one thread and the
+// bitexact flags, the output depends only on the frames and ffmpeg's version.
 func writeMP4(ctx context.Context, ffmpeg, path string, s Stream) error {
 	args := []string{
 		"-hide_banner", "-loglevel", "error", "-nostdin", "-y",
@@ -74,7 +74,7 @@ func feed(w io.WriteCloser, s Stream) error {
 	return errors.Join(err, w.Close())
 }
 
-// cappedBuffer keeps the first bytes of what is written to it.
+// cappedBuffer keeps the first stderrLimit bytes that are written to it.
 type cappedBuffer struct{ bytes.Buffer }
 
 func (b *cappedBuffer) Write(p []byte) (int, error) {

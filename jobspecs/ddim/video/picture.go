@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"image"
 	"image/color"
-	_ "image/gif" // the kinds of pictures that are read
+	_ "image/gif" // registers the supported image formats
 	_ "image/jpeg"
 	_ "image/png"
 
@@ -14,11 +14,12 @@ import (
 	_ "golang.org/x/image/webp"
 )
 
-// maxPixels bounds a picture that is read, and with it the memory that this takes.
+// maxPixels limits the size of an input image, and so the memory needed to decode it.
 const maxPixels = 25_000_000
 
-// ReadPicture reads a JPEG, PNG, WebP or GIF as a frame of width x height pixels. The frame is to be stretched to a video of
-// the given shape, so it has the part in the picture's middle that looks right there. Behind what is transparent is white.
+// ReadPicture decodes a JPEG, PNG, WebP or GIF into a frame of width x height pixels. The frame is later stretched to
+// a video of the given shape, so the image is first center-cropped to that aspect ratio. Transparent pixels become
+// white.
 func ReadPicture(data []byte, width, height int, shape image.Point) (Frame, error) {
 	config, kind, err := image.DecodeConfig(bytes.NewReader(data))
 	switch {
@@ -43,7 +44,7 @@ func ReadPicture(data []byte, width, height int, shape image.Point) (Frame, erro
 	return f, nil
 }
 
-// middle is the largest part of a picture that has a shape, given as a width and a height.
+// centerCrop returns the largest centered rectangle that has the aspect ratio of shape.
 func middle(of image.Rectangle, shape image.Point) image.Rectangle {
 	size := of.Size()
 	if size.X*shape.Y > size.Y*shape.X {

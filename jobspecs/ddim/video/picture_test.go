@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// striped is a picture of stripes from left to right, 40 x 10 pixels each.
+// striped returns an image of side-by-side stripes, 40 x 10 pixels each.
 func striped(colours ...color.Color) image.Image {
 	img := image.NewNRGBA(image.Rect(0, 0, 40*len(colours), 10))
 	for x := range img.Rect.Dx() {
@@ -31,7 +31,7 @@ func pngOf(t testing.TB, img image.Image) []byte {
 	return out.Bytes()
 }
 
-// What is read is shown as it was: its middle, in its own colours, also where they are as bright as a screen can be.
+// An image survives conversion to a frame and back: its center is kept, with its colors, even at full brightness.
 func TestAPictureIsShownAsItWas(t *testing.T) {
 	red := color.NRGBA{200, 40, 30, 255}
 	f, err := ReadPicture(pngOf(t, striped(red, color.White, color.Transparent, red)), 16, 9, image.Pt(80, 10))
@@ -76,7 +76,7 @@ func FuzzPicture(f *testing.F) {
 	f.Add(drawing.Bytes())
 	f.Add([]byte("RIFF\x1a\x00\x00\x00WEBPVP8L\x0d\x00\x00\x00\x2f\x00\x00\x00\x10\x07\x10\x11\x11\x88\x88\xfe\x07\x00"))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		// Each scan of a JPEG passes over all pixels, however few bytes it has: large ones would only take long.
+		// Skip large images, which are only slow: each scan of a JPEG passes over all pixels, however few bytes it has.
 		if config, _, err := image.DecodeConfig(bytes.NewReader(data)); err == nil && config.Width > 1_000_000/max(1, config.Height) {
 			return
 		}

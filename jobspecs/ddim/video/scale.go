@@ -2,7 +2,7 @@ package video
 
 import "math"
 
-// Frame is a picture in linear light with sRGB primaries: rows from the top, three numbers a pixel.
+// Frame is an image in linear light with sRGB primaries, in rows from the top, with three numbers per pixel.
 type Frame struct {
 	Width, Height int
 	Pixels        []float32
@@ -10,16 +10,16 @@ type Frame struct {
 
 const channels = 3
 
-// lobes of the Lanczos window: how many source pixels a pixel draws on, to each side.
+// lobes is the radius of the Lanczos window: how many source pixels on each side contribute to a pixel.
 const lobes = 3
 
-// tap is one output position's share of the source: weights for consecutive pixels from first.
+// tap holds the weights of the consecutive source pixels, starting at first, that make up one output pixel.
 type tap struct {
 	first   int
 	weights []float64
 }
 
-// lanczos gives the taps that resample n pixels to m. Where it shrinks, the window widens.
+// lanczos returns the taps that resample n pixels to m. When shrinking, it widens the window.
 func lanczos(n, m int) []tap {
 	scale := math.Max(1, float64(n)/float64(m))
 	taps := make([]tap, m)
@@ -53,7 +53,7 @@ func window(x float64) float64 {
 	return lobes * math.Sin(x) * math.Sin(x/lobes) / (x * x)
 }
 
-// Scale enlarges or shrinks a frame, separably. Pixels outside count as their nearest neighbours inside.
+// Scale enlarges or shrinks a frame with a separable filter. Pixels beyond the edge repeat the nearest one inside.
 func (f Frame) Scale(width, height int) Frame {
 	if width == f.Width && height == f.Height {
 		return f

@@ -5,15 +5,15 @@ import (
 	"math"
 )
 
-// toneSteps is how finely the tone curve is tabulated between black and the brightest light that still has a tone.
+// toneSteps is the resolution of the tone curve's table, from black to the brightest light that is not clipped.
 const (
 	toneSteps = 4096
 	brightest = 2.0
 	knee      = 0.80 // above it, light is rolled off instead of clipped
 )
 
-// tones maps light to sRGB values from 0 to 255, not rounded. The table is spaced by the root of the light, where sRGB is
-// nearly straight.
+// tones maps light to unrounded sRGB values from 0 to 255. The table is indexed by the square root of the light, in
+// which sRGB is nearly linear.
 var tones = func() (table [toneSteps + 1]float32) {
 	for i := range table {
 		root := float64(i) / toneSteps
@@ -27,7 +27,7 @@ var tones = func() (table [toneSteps + 1]float32) {
 	return table
 }()
 
-// rollOff leaves light below the knee alone, and bends what is above it so that brightest becomes 1.
+// rollOff leaves light below the knee unchanged, and compresses the rest so that brightest becomes 1.
 func rollOff(light float64) float64 {
 	if light <= knee {
 		return light
@@ -37,7 +37,7 @@ func rollOff(light float64) float64 {
 	return knee + room*x*(brightest-knee)/room/(1+x*((brightest-knee)/room-1))
 }
 
-// lights undoes it: the light that is shown as an sRGB value.
+// lights is the inverse of tones. It maps an sRGB value to light.
 var lights = func() (table [256]float32) {
 	for i := range table {
 		value := float64(i) / 255
@@ -73,7 +73,7 @@ var bayer = func() (m [8][8]float32) {
 	return m
 }()
 
-// Image gives the frame as 8-bit sRGB, opaque. A dither of half a step keeps smooth skies free of bands.
+// Image converts the frame to opaque 8-bit sRGB. Dithering by half a level keeps smooth skies free of banding.
 func (f Frame) Image() *image.RGBA {
 	img := image.NewRGBA(image.Rect(0, 0, f.Width, f.Height))
 	for i := range f.Width * f.Height {

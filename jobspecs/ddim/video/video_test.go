@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// clip is a bright square that crosses a gradient.
+// clip returns a stream in which a bright square crosses a gradient.
 func clip(frames int) Stream {
 	s := Stream{Width: 128, Height: 72, FPS: 12}
 	for n := range frames {

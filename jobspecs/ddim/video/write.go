@@ -10,12 +10,12 @@ import (
 	"path/filepath"
 )
 
-// thumbnailWidth is the width of a thumbnail in pixels; its height follows.
+// thumbnailWidth is the width of a thumbnail in pixels. Its height follows from the aspect ratio.
 const thumbnailWidth = 320
 
 // Stream is a clip to be written.
 type Stream struct {
-	Width, Height int // of the video in pixels; even, as 4:2:0 asks
+	Width, Height int // of the video, in pixels; must be even for 4:2:0
 	FPS           int
 	Frames        []Frame
 }
@@ -27,7 +27,7 @@ type Artifact struct {
 	Thumbnail   string // PNG
 }
 
-// each makes the pictures one at a time.
+// each scales and converts the frames one at a time, and calls use with each image.
 func (s Stream) each(use func(*image.RGBA) error) error {
 	for _, f := range s.Frames {
 		if err := use(f.Scale(s.Width, s.Height).Image()); err != nil {
@@ -37,8 +37,8 @@ func (s Stream) each(use func(*image.RGBA) error) error {
 	return nil
 }
 
-// Write makes video.mp4, or video.gif where there is no ffmpeg on PATH, and thumbnail.png of the middle frame in dir. A file
-// appears under its name only when it is complete.
+// Write writes video.mp4 to dir, or video.gif if ffmpeg is not on the PATH. It also writes the middle frame as
+// thumbnail.png. Each file appears under its name only when it is complete.
 func Write(ctx context.Context, dir string, s Stream) (Artifact, error) {
 	if len(s.Frames) == 0 || s.FPS < 1 || s.Width < 2 || s.Height < 2 {
 		return Artifact{}, fmt.Errorf("write a video of %d frames, %dx%d at %d fps: all values must be positive", len(s.Frames), s.Width, s.Height, s.FPS)
@@ -84,7 +84,7 @@ func writeThumbnail(path string, s Stream) (err error) {
 	return nil
 }
 
-// whole lets write make a file beside path, and gives it its name when it is complete.
+// writeAtomically calls write with a temporary path, and renames the file to path when it is complete.
 func whole(path string, write func(path string) error) error {
 	partial := path + ".partial"
 	if err := write(partial); err != nil {
