@@ -25,11 +25,11 @@ func shots(name string) string {
 	return filepath.Join(os.Getenv("SHOTS"), name)
 }
 
-func TestAPersonHasVideosMade(t *testing.T) {
-	s := newStandIn(t, 10*time.Millisecond)
-	s.set(func() { s.pauses = true }) // a slow browser could otherwise miss the steps, or cancel too late
+func TestPage_Tour(t *testing.T) {
+	s := newFakeServer(t, 10*time.Millisecond)
+	s.locked(func() { s.pauses = true }) // a slow browser could otherwise miss the steps, or cancel too late
 	resume := chromedp.Func(func(context.Context, *chromedp.Target) error {
-		s.set(func() { s.takes[0].resumed = true })
+		s.locked(func() { s.videos[0].resumed = true })
 		return nil
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -43,30 +43,30 @@ func TestAPersonHasVideosMade(t *testing.T) {
 var browser context.Context
 
 func TestMain(m *testing.M) {
-	ctx, closed := uitest.Browser(context.Background())
+	ctx, stop := uitest.Browser(context.Background())
 	if err := chromedp.Do(ctx); err != nil {
 		fmt.Fprintf(os.Stderr, "start Chromium: %v\n", err)
 		os.Exit(1)
 	}
 	browser = ctx
 	code := m.Run()
-	closed()
+	stop()
 	os.Exit(code)
 }
 
 // open loads the page in a new tab, and returns a function that runs actions on it. The test fails at the first
 // failed action, or at cleanup if the page reported errors.
-func open(t *testing.T, s *standIn) func(...uitest.Action) {
+func open(t *testing.T, s *fakeServer) func(...uitest.Action) {
 	t.Helper()
-	tab, closed := chromedp.NewContext(browser)
+	tab, closeTab := chromedp.NewContext(browser)
 	tab, cancel := context.WithTimeout(tab, 45*time.Second)
-	t.Cleanup(func() { cancel(); closed() })
-	faults, err := uitest.Watch(tab)
+	t.Cleanup(func() { cancel(); closeTab() })
+	pageErrors, err := uitest.Watch(tab)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := faults.Err(); err != nil {
+		if err := pageErrors.Err(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -84,43 +84,43 @@ func shows(selector string) uitest.Action {
 	return uitest.Until(fmt.Sprintf(`document.querySelector(%q).checkVisibility()`, selector))
 }
 
-func says(id, text string) uitest.Action {
+func hasText(id, text string) uitest.Action {
 	return uitest.Until(fmt.Sprintf(`document.getElementById(%q).innerText.includes(%q)`, id, text))
 }
 
-func TestAWishIsGrantedOnceThoughAnswersGetLost(t *testing.T) {
-	s := newStandIn(t, time.Hour)
+func TestPage_RetriesWithTheSameIdempotencyKey(t *testing.T) {
+	s := newFakeServer(t, time.Hour)
 	do := open(t, s)
 	do(shows("#empty"), uitest.Shot(shots("states"), "empty"))
-	s.set(func() { s.lose = 1 })
+	s.locked(func() { s.dropResponses = 1 })
 	do(uitest.Write("A kite"), uitest.Submit(), uitest.Until(uitest.Card("A kite")))
-	s.set(func() {
-		if len(s.takes) != 1 || len(s.sent) != 2 || s.sent[0] != s.sent[1] || s.sent[0] == "" {
-			t.Errorf("%d videos were made of requests with the keys %q; want one of two with the same", len(s.takes), s.sent)
+	s.locked(func() {
+		if len(s.videos) != 1 || len(s.sentKeys) != 2 || s.sentKeys[0] != s.sentKeys[1] || s.sentKeys[0] == "" {
+			t.Errorf("%d videos were made of requests with the keys %q; want one of two with the same", len(s.videos), s.sentKeys)
 		}
 	})
 	do(uitest.Write("A kite"), uitest.Submit(), uitest.Until(`document.querySelectorAll("#videos > li").length === 2`))
-	s.set(func() {
-		if len(s.sent) != 3 || s.sent[2] == s.sent[0] {
-			t.Errorf("the same wish again was sent with the keys %q; want another one", s.sent)
+	s.locked(func() {
+		if len(s.sentKeys) != 3 || s.sentKeys[2] == s.sentKeys[0] {
+			t.Errorf("the same wish again was sent with the keys %q; want another one", s.sentKeys)
 		}
 	})
 }
 
-func TestThePageGoesOnWhereItWasWhenTheServerIsBack(t *testing.T) {
-	s := newStandIn(t, 300*time.Millisecond)
+func TestPage_ResumesAfterAnOutage(t *testing.T) {
+	s := newFakeServer(t, 300*time.Millisecond)
 	do := open(t, s)
 	do(uitest.Write("A kite"), uitest.Submit(), uitest.Until(uitest.Card("A kite")))
-	s.set(func() { s.away = true })
+	s.locked(func() { s.unavailable = true })
 	s.CloseClientConnections()
 	do(shows("#connection"),
 		uitest.Write("A balloon"), uitest.Submit(), shows("#composer .waiting"),
 		uitest.Shot(shots("states"), "away"))
-	s.set(func() { s.away = false })
+	s.locked(func() { s.unavailable = false })
 	do(uitest.Until(uitest.Card("A balloon")), uitest.Play("A kite"), uitest.Until(`!document.getElementById("connection").checkVisibility()`))
 }
 
-func TestErrorsStandWhereTheyBelong(t *testing.T) {
+func TestPage_ShowsErrorsNextToTheirFields(t *testing.T) {
 	for _, tc := range []struct {
 		refusal
 		place string
@@ -131,30 +131,30 @@ func TestErrorsStandWhereTheyBelong(t *testing.T) {
 		{refusal{500, "", ""}, "composer-error"},
 		{refusal{400, "metadata has no room", "metadata.key"}, "composer-error"},
 	} {
-		s := newStandIn(t, time.Hour)
+		s := newFakeServer(t, time.Hour)
 		s.refuse["POST /v1/videos"] = tc.refusal
 		want := "500"
 		if tc.message != "" {
 			want = strings.ToUpper(tc.message[:1]) + tc.message[1:] + "."
 		}
-		open(t, s)(uitest.Write("A kite"), uitest.Submit(), says(tc.place, want), uitest.Shot(shots("states"), "refused-"+tc.param),
+		open(t, s)(uitest.Write("A kite"), uitest.Submit(), hasText(tc.place, want), uitest.Shot(shots("states"), "refused-"+tc.param),
 			uitest.Until(`document.getElementById("prompt").value === "A kite"`),
 			uitest.Until(fmt.Sprintf(`%q === "composer-error" || document.activeElement.id + "-error" === %[1]q`, tc.place)))
 	}
 }
 
-func TestAHundredVideosAreFollowedOverFewConnections(t *testing.T) {
-	s := newStandIn(t, 150*time.Millisecond)
+func TestPage_LimitsEventStreams(t *testing.T) {
+	s := newFakeServer(t, 150*time.Millisecond)
 	for i := range 100 {
 		s.add(object{"prompt": fmt.Sprintf("Kite %d", i)}).fixed = true
 	}
 	do := open(t, s)
 	// The videos start only now: a slow browser would otherwise find them all finished.
 	do(uitest.Until(`document.querySelectorAll("#videos > li").length === 20`))
-	s.set(func() {
-		for _, v := range s.takes {
+	s.locked(func() {
+		for _, v := range s.videos {
 			v.fixed = false
-			v.made = time.Now()
+			v.created = time.Now()
 		}
 	})
 	more := `document.querySelector("#more button")`
@@ -163,15 +163,15 @@ func TestAHundredVideosAreFollowedOverFewConnections(t *testing.T) {
 			chromedp.Evaluate[chromedp.Void](more+`.click()`))
 	}
 	do(uitest.Until(`document.querySelectorAll("[data-stage=succeeded]").length === 100`), uitest.Until(`!`+more+`.checkVisibility()`))
-	s.set(func() {
-		if s.mostStreams > 4 || s.mostStreams == 0 {
-			t.Errorf("%d streams were open at once, want 1 to 4", s.mostStreams)
+	s.locked(func() {
+		if s.maxStreams > 4 || s.maxStreams == 0 {
+			t.Errorf("%d streams were open at once, want 1 to 4", s.maxStreams)
 		}
 	})
 }
 
-func TestAgainAndDelete(t *testing.T) {
-	s := newStandIn(t, time.Hour)
+func TestPage_RemixAndDelete(t *testing.T) {
+	s := newFakeServer(t, time.Hour)
 	first := s.add(object{"prompt": "A kite", "status": "completed", "stage": "succeeded"})
 	first.fixed = true
 	do := open(t, s)
@@ -180,26 +180,26 @@ func TestAgainAndDelete(t *testing.T) {
 		uitest.Press("A kite", "delete"), uitest.Press("A kite", "keep"),
 		uitest.Press("A kite", "delete"), uitest.Shot(shots("states"), "sure"), uitest.Press("A kite", "sure"),
 		uitest.Until(`!`+uitest.Card("A kite")))
-	s.set(func() {
-		if slices.Contains(s.takes, first) || len(s.takes) != 1 {
-			t.Errorf("there are %d videos, want the new one alone", len(s.takes))
+	s.locked(func() {
+		if slices.Contains(s.videos, first) || len(s.videos) != 1 {
+			t.Errorf("there are %d videos, want the new one alone", len(s.videos))
 		}
 	})
 }
 
-func TestAVideoPlaysThoughItsLinksHaveRunOut(t *testing.T) {
-	s := newStandIn(t, time.Hour)
+func TestPage_RefreshesExpiredLinks(t *testing.T) {
+	s := newFakeServer(t, time.Hour)
 	s.add(object{"prompt": "A kite", "status": "completed", "stage": "succeeded"}).fixed = true
 	do := open(t, s)
 	do(uitest.Until(uitest.Card("A kite") + `?.querySelector("video").src`))
-	s.set(func() { s.signature++ })
+	s.locked(func() { s.signature++ })
 	do(chromedp.Evaluate[chromedp.Void](`{ const now = Date.now; Date.now = () => now() + 3600e3; }`), uitest.Play("A kite"))
 }
 
-func TestAVideoBeginsWithAPictureWhereTheModelTakesOne(t *testing.T) {
-	s := newStandIn(t, time.Hour)
+func TestPage_UploadsImageIfTheModelTakesOne(t *testing.T) {
+	s := newFakeServer(t, time.Hour)
 	picture := filepath.Join(t.TempDir(), "kite.jpg")
-	if err := os.WriteFile(picture, s.still, 0o600); err != nil {
+	if err := os.WriteFile(picture, s.thumbnail, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	choose := func(model string) uitest.Action {
@@ -210,22 +210,22 @@ func TestAVideoBeginsWithAPictureWhereTheModelTakesOne(t *testing.T) {
 		uitest.Until(`document.querySelector("#picture img").naturalWidth > 0`), uitest.Shot(shots("states"), "picture"),
 		uitest.Submit(), uitest.Until(uitest.Card("A kite")),
 		choose("hunyuan-1.5"), uitest.Until(`!document.getElementById("picture").checkVisibility() && document.getElementById("seconds").value === "5"`))
-	s.set(func() {
-		if got := s.takes[0].fields; got["input_reference"] != "kite.jpg" || got["seconds"] != "4" {
+	s.locked(func() {
+		if got := s.videos[0].fields; got["input_reference"] != "kite.jpg" || got["seconds"] != "4" {
 			t.Errorf("the server was sent %v", got)
 		}
 	})
 }
 
-func TestTextStaysText(t *testing.T) {
-	s := newStandIn(t, time.Hour)
+func TestPage_EscapesMarkup(t *testing.T) {
+	s := newFakeServer(t, time.Hour)
 	hostile := `</span><img src=x onerror="document.title='broken'"><script>document.title='broken'</script>`
 	s.add(object{"prompt": hostile, "model": hostile, "reason": hostile})
 	open(t, s)(uitest.Until(uitest.Card(hostile)), uitest.Until(`document.querySelectorAll("#videos img, #videos script").length === 0 && document.title !== "broken"`))
 }
 
-func TestEveryStateHasItsWordsAndFits(t *testing.T) {
-	s := newStandIn(t, time.Hour)
+func TestPage_DescribesEveryStateAndFitsEveryScreen(t *testing.T) {
+	s := newFakeServer(t, time.Hour)
 	soon := time.Now().Add(3 * time.Minute).Unix()
 	for _, fields := range []object{
 		{"status": "failed", "stage": "expired", "prompt": "Fog rolls over a pine forest", "error": object{"code": "expired", "message": "it was not made within the 10 minutes that were asked for"}},
@@ -243,7 +243,7 @@ func TestEveryStateHasItsWordsAndFits(t *testing.T) {
 		s.add(fields).fixed = true
 	}
 	do := open(t, s)
-	do(uitest.Write("A kite"), says("estimate", "About 3\u00a0min on 8 GPUs for $0.12"))
+	do(uitest.Write("A kite"), hasText("estimate", "About 3\u00a0min on 8 GPUs for $0.12"))
 	for prompt, words := range map[string]string{
 		"Fog rolls over a pine forest":             "Deadline exceeded",
 		"Paper boats on a canal":                   "Cancelled",
@@ -262,8 +262,8 @@ func TestEveryStateHasItsWordsAndFits(t *testing.T) {
 		uitest.On(uitest.Desktop), chromedp.Evaluate[chromedp.Void](`scrollTo(0, 700)`), uitest.Shot(shots("states"), "light-below"))
 }
 
-func TestWords(t *testing.T) {
-	do := open(t, newStandIn(t, time.Hour))
+func TestPage_FormatsValues(t *testing.T) {
+	do := open(t, newFakeServer(t, time.Hour))
 	for expression, want := range map[string]string{
 		`duration(0)`:     "1\u00a0s",
 		`duration(89)`:    "89\u00a0s",

@@ -114,13 +114,13 @@ func TestConsole(t *testing.T) {
 	defer cancel()
 	tab, closeBrowser := uitest.Browser(ctx)
 	defer closeBrowser()
-	faults, err := uitest.Watch(tab)
+	pageErrors, err := uitest.Watch(tab)
 	if err != nil {
 		t.Fatal(err)
 	}
 	step := func(name string, status int32, actions ...uitest.Action) {
 		failWith.Store(status)
-		if err := errors.Join(chromedp.Do(tab, chromedp.Steps(actions...), uitest.Shot(shots("console"), name)), faults.Err()); err != nil {
+		if err := errors.Join(chromedp.Do(tab, chromedp.Steps(actions...), uitest.Shot(shots("console"), name)), pageErrors.Err()); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 	}

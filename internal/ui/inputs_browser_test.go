@@ -17,9 +17,9 @@ import (
 	"github.com/gangd/gangd/internal/ui/uitest"
 )
 
-// standInWithInputs offers a model with an input of each type. Its run time is two seconds a step.
-func standInWithInputs(t *testing.T, requiresImage bool) *standIn {
-	s := newStandIn(t, time.Hour)
+// fakeServerWithInputs offers a model with an input of each type. Its run time is two seconds a step.
+func fakeServerWithInputs(t *testing.T, requiresImage bool) *fakeServer {
+	s := newFakeServer(t, time.Hour)
 	s.extraModels = []client.Model{{
 		ID: "ltx", Sizes: []string{"1280x720", "720x1280"}, Seconds: []string{"2"}, Tiers: []string{"production"}, FPS: []int{24, 16}, MaxPromptBytes: 4096,
 		TakesImage: true, RequiresImage: requiresImage,
@@ -53,11 +53,11 @@ func create(prompt string) uitest.Action {
 	return chromedp.Steps(uitest.Write(prompt), uitest.Submit(), uitest.Until(uitest.Card(prompt)))
 }
 
-func (s *standIn) wantRequests(t *testing.T, want ...object) {
+func (s *fakeServer) wantRequests(t *testing.T, want ...object) {
 	t.Helper()
-	s.set(func() {
+	s.locked(func() {
 		var got []object
-		for _, v := range s.takes {
+		for _, v := range s.videos {
 			got = append(got, v.fields)
 		}
 		if !reflect.DeepEqual(got, want) {
@@ -67,17 +67,17 @@ func (s *standIn) wantRequests(t *testing.T, want ...object) {
 }
 
 func TestInputs_AreShownEstimatedAndSent(t *testing.T) {
-	s := standInWithInputs(t, false)
+	s := fakeServerWithInputs(t, false)
 	do := open(t, s)
-	do(uitest.Write("A kite"), says("estimate", "About 60\u00a0s"), says("inputs", "0 to 10, default 4."), says("inputs", "Affects time and price."),
-		setField("num_inference_steps", "10"), says("estimate", "About 20\u00a0s"), uitest.Shot(shots("states"), "inputs"),
+	do(uitest.Write("A kite"), hasText("estimate", "About 60\u00a0s"), hasText("inputs", "0 to 10, default 4."), hasText("inputs", "Affects time and price."),
+		setField("num_inference_steps", "10"), hasText("estimate", "About 20\u00a0s"), uitest.Shot(shots("states"), "inputs"),
 		setField("guidance_scale", "11"), uitest.Submit(), uitest.Until(`document.activeElement.matches("[name=guidance_scale]:invalid")`),
 		setField("guidance_scale", "0"), setField("fps", "16"), setField("loop", "false"), setField("audio_prompt", "wind"),
 		uitest.Submit(), uitest.Until(uitest.Card("A kite")))
 
-	s.set(func() { s.refuse["POST /v1/videos"] = refusal{400, "the LoRA is no longer offered", "lora"} })
-	do(setField("lora", "film"), uitest.Write("A boat"), uitest.Submit(), says("input-lora-error", "no longer offered"))
-	s.set(func() { clear(s.refuse) })
+	s.locked(func() { s.refuse["POST /v1/videos"] = refusal{400, "the LoRA is no longer offered", "lora"} })
+	do(setField("lora", "film"), uitest.Write("A boat"), uitest.Submit(), hasText("input-lora-error", "no longer offered"))
+	s.locked(func() { clear(s.refuse) })
 	do(setField("model", "hunyuan-1.5"), uitest.Absent("#inputs *"), setField("prompt", ""), create("A boat"))
 
 	s.wantRequests(t,
@@ -87,16 +87,16 @@ func TestInputs_AreShownEstimatedAndSent(t *testing.T) {
 }
 
 func TestInputs_ImageDecidesTheSizeUnlessPicked(t *testing.T) {
-	s := standInWithInputs(t, true)
+	s := fakeServerWithInputs(t, true)
 	s.extraModels[0].FPS = []int{24}
 	s.extraModels[0].Inputs = s.extraModels[0].Inputs[5:]
 	file := filepath.Join(t.TempDir(), "kite.jpg")
-	if err := os.WriteFile(file, s.still, 0o600); err != nil {
+	if err := os.WriteFile(file, s.thumbnail, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	attach := func(id string) uitest.Action { return chromedp.SetUploadFiles(chromedp.ID(id), []string{file}) }
 	open(t, s)(uitest.Write("A kite"), uitest.Submit(), uitest.Until(`document.activeElement.matches("#input_reference:invalid")`),
-		attach("input_reference"), attach("input-last_frame"), says("estimate", "at 720\u00a0×\u00a01280"), uitest.Submit(), uitest.Until(uitest.Card("A kite")),
+		attach("input_reference"), attach("input-last_frame"), hasText("estimate", "at 720\u00a0×\u00a01280"), uitest.Submit(), uitest.Until(uitest.Card("A kite")),
 		setField("size", "1280x720"), attach("input_reference"), create("A boat"))
 	s.wantRequests(t,
 		object{"prompt": "A kite", "model": "ltx", "seconds": "2", "tier": "production", "input_reference": "kite.jpg", "last_frame": "kite.jpg"},
@@ -104,7 +104,7 @@ func TestInputs_ImageDecidesTheSizeUnlessPicked(t *testing.T) {
 }
 
 func TestCard_ShowsInputsAndTheExactSeed(t *testing.T) {
-	s := newStandIn(t, time.Hour)
+	s := newFakeServer(t, time.Hour)
 	s.add(object{"prompt": "A kite", "seed": 9223372036854775807, "seed_string": "9223372036854775807", "num_frames": 49, "fps": 24,
 		"inputs": object{"guidance_scale": 0, "loop": false}})
 	open(t, s)(uitest.Click("#videos", ""), uitest.Shows("dl", "9223372036854775807"), uitest.Shows("dl", "49 at 24 fps"),

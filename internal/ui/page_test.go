@@ -20,7 +20,7 @@ func get(t *testing.T, method, path string, header http.Header) *http.Response {
 	return w.Result()
 }
 
-func TestWhatIsServed(t *testing.T) {
+func TestHandler_ServesFiles(t *testing.T) {
 	for _, tc := range []struct {
 		method, path string
 		status       int
@@ -45,7 +45,7 @@ func TestWhatIsServed(t *testing.T) {
 	}
 }
 
-func TestEveryAnswerIsBoundToItsServer(t *testing.T) {
+func TestHandler_SetsSecurityHeaders(t *testing.T) {
 	for _, path := range []string{"/ui/", "/ui/page.js", "/ui/nothing"} {
 		h := get(t, "GET", path, nil).Header
 		policy := h.Get("Content-Security-Policy")
@@ -60,7 +60,7 @@ func TestEveryAnswerIsBoundToItsServer(t *testing.T) {
 	}
 }
 
-func TestAFileIsSentOnceAVersion(t *testing.T) {
+func TestHandler_SupportsETags(t *testing.T) {
 	first := get(t, "GET", "/ui/page.js", nil)
 	again := get(t, "GET", "/ui/page.js", http.Header{"If-None-Match": {first.Header.Get("ETag")}})
 	if again.StatusCode != http.StatusNotModified {
@@ -72,7 +72,7 @@ func TestAFileIsSentOnceAVersion(t *testing.T) {
 }
 
 // Without this test, users would be the first to notice a missing file, or content that the Content-Security-Policy blocks.
-func TestFilesNameOnlyEachOther(t *testing.T) {
+func TestAssets_ReferenceOnlyEmbeddedFiles(t *testing.T) {
 	files := load()
 	names := regexp.MustCompile(`(?:src=|href=|from )"([^" ]+)"`)
 	for path, f := range files {

@@ -18,9 +18,9 @@ import (
 )
 
 // withTenants returns a server with authentication, on which the tenants "first" and "second" each have a video.
-func withTenants(t *testing.T) *standIn {
-	s := newStandIn(t, time.Hour)
-	s.set(func() {
+func withTenants(t *testing.T) *fakeServer {
+	s := newFakeServer(t, time.Hour)
+	s.locked(func() {
 		s.tokens = map[string]client.Token{
 			"secret-first":    {ID: "1", Role: client.RoleTenant, Tenant: "first"},
 			"secret-second":   {ID: "2", Role: client.RoleTenant, Tenant: "second"},
@@ -36,7 +36,7 @@ func withTenants(t *testing.T) *standIn {
 	return s
 }
 
-func (s *standIn) revoke(secret string) { s.set(func() { delete(s.tokens, secret) }) }
+func (s *fakeServer) revoke(secret string) { s.locked(func() { delete(s.tokens, secret) }) }
 
 func script(format string, args ...any) uitest.Action {
 	return chromedp.Evaluate[chromedp.Void](fmt.Sprintf(format, args...))
@@ -74,31 +74,31 @@ func TestSession_SignInAndOut(t *testing.T) {
 }
 
 func TestSession_NoAccountWithoutAuthentication(t *testing.T) {
-	open(t, newStandIn(t, time.Hour))(uitest.Enter(""), uitest.Absent("#account:not([hidden])"))
+	open(t, newFakeServer(t, time.Hour))(uitest.Enter(""), uitest.Absent("#account:not([hidden])"))
 }
 
 func TestSession_NothingPassesToTheNextToken(t *testing.T) {
-	for name, end := range map[string]func(*standIn, func(...uitest.Action)){
-		"revoked while idle": func(s *standIn, do func(...uitest.Action)) {
+	for name, end := range map[string]func(*fakeServer, func(...uitest.Action)){
+		"revoked while idle": func(s *fakeServer, do func(...uitest.Action)) {
 			s.revoke("secret-first")
 			do(uitest.Shows("#token-error", "revoked"), nothingPrivate, uitest.Enter("secret-second"))
 		},
-		"revoked before a submission": func(s *standIn, do func(...uitest.Action)) {
+		"revoked before a submission": func(s *fakeServer, do func(...uitest.Action)) {
 			s.revoke("secret-first")
 			do(uitest.Submit(), uitest.Enter("secret-second"))
 		},
-		"signed out during retries": func(s *standIn, do func(...uitest.Action)) {
-			s.set(func() { s.refuse["POST /v1/videos"] = refusal{503, "no leader is known", ""} })
+		"signed out during retries": func(s *fakeServer, do func(...uitest.Action)) {
+			s.locked(func() { s.refuse["POST /v1/videos"] = refusal{503, "no leader is known", ""} })
 			do(uitest.Submit(), shows("#composer .waiting"), uitest.Click("#account", "Sign out"))
-			s.set(func() { clear(s.refuse) })
+			s.locked(func() { clear(s.refuse) })
 			do(uitest.Enter("secret-second"))
 		},
-		"link during retries": func(s *standIn, do func(...uitest.Action)) {
-			s.set(func() { s.refuse["POST /v1/videos"] = refusal{503, "no leader is known", ""} })
+		"link during retries": func(s *fakeServer, do func(...uitest.Action)) {
+			s.locked(func() { s.refuse["POST /v1/videos"] = refusal{503, "no leader is known", ""} })
 			do(uitest.Submit(), shows("#composer .waiting"), script(`location.hash = "token=secret-second"`), uitest.Shows("#account", "second"))
-			s.set(func() { clear(s.refuse) })
+			s.locked(func() { clear(s.refuse) })
 		},
-		"back from the console": func(s *standIn, do func(...uitest.Action)) {
+		"back from the console": func(s *fakeServer, do func(...uitest.Action)) {
 			do(script(`location.assign("/ui/cluster/shares")`), uitest.Click("#session", "Sign out"), uitest.Enter("secret-second"),
 				uitest.Shows("#session", "Live"), script(`history.back()`))
 		},
@@ -106,7 +106,7 @@ func TestSession_NothingPassesToTheNextToken(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := withTenants(t)
 			picture := filepath.Join(t.TempDir(), "private.jpg")
-			if err := os.WriteFile(picture, s.still, 0o600); err != nil {
+			if err := os.WriteFile(picture, s.thumbnail, 0o600); err != nil {
 				t.Fatal(err)
 			}
 			do := open(t, s)
@@ -115,9 +115,9 @@ func TestSession_NothingPassesToTheNextToken(t *testing.T) {
 			end(s, do)
 			do(uitest.Shows("#account", "Tenant second"), uitest.Until(uitest.Card("A balloon")), nothingPrivate,
 				uitest.Write("A boat"), uitest.Submit(), uitest.Until(uitest.Card("A boat")))
-			s.set(func() {
-				if made := s.takes[2].fields; len(s.takes) != 3 || made["prompt"] != "A boat" || made["input_reference"] != nil {
-					t.Errorf("%d videos were made, starting with %v; want only the boat", len(s.takes)-2, made)
+			s.locked(func() {
+				if made := s.videos[2].fields; len(s.videos) != 3 || made["prompt"] != "A boat" || made["input_reference"] != nil {
+					t.Errorf("%d videos were made, starting with %v; want only the boat", len(s.videos)-2, made)
 				}
 			})
 		})

@@ -23,24 +23,24 @@ import (
 )
 
 // fakeServer implements gangd's /v1 video routes in memory. Its videos advance by one stage or step per tick.
-type standIn struct {
+type fakeServer struct {
 	*httptest.Server
-	beat           time.Duration
-	footage, still []byte
+	tick           time.Duration
+	mp4, thumbnail []byte
 
-	mu                          sync.Mutex
-	takes                       []*take // oldest first
-	keys                        map[string]*take
-	sent                        []string                // the Idempotency-Key of each create request
-	pauses                      bool                    // videos stop halfway until they are resumed
-	away                        bool                    // connections are aborted
-	tokens                      map[string]client.Token // by secret; nil disables authentication
-	refuse                      map[string]refusal      // by method and path
-	lose                        int                     // how many responses to create requests are still to be dropped
-	signature                   int                     // the signature of valid links
-	lists, streams, mostStreams int
-	extraModels                 []client.Model // listed first
-	estimate                    func(request object) client.Estimate
+	mu                         sync.Mutex
+	videos                     []*fakeVideo // oldest first
+	keys                       map[string]*fakeVideo
+	sentKeys                   []string                // the Idempotency-Key of each create request
+	pauses                     bool                    // videos stop halfway until they are resumed
+	unavailable                bool                    // connections are aborted
+	tokens                     map[string]client.Token // by secret; nil disables authentication
+	refuse                     map[string]refusal      // by method and path
+	dropResponses              int                     // how many responses to create requests are still to be dropped
+	signature                  int                     // the signature of valid links
+	lists, streams, maxStreams int
+	extraModels                []client.Model // listed first
+	estimate                   func(request object) client.Estimate
 }
 
 type refusal struct {
@@ -51,9 +51,9 @@ type refusal struct {
 type object = map[string]any
 
 // fakeVideo is a video that advances with time, or keeps the given fields if fixed is set.
-type take struct {
+type fakeVideo struct {
 	id      string
-	made    time.Time
+	created time.Time
 	fields  object
 	fixed   bool
 	ended   string // its final stage, if it was cancelled
@@ -63,8 +63,8 @@ type take struct {
 const steps = 12
 
 // at returns the video's API object at a time.
-func (v *take) at(now time.Time, beat time.Duration) object {
-	out := object{"id": v.id, "object": "video", "created_at": v.made.Unix(), "status": "in_progress", "size": "1280x720", "seconds": "4",
+func (v *fakeVideo) at(now time.Time, tick time.Duration) object {
+	out := object{"id": v.id, "object": "video", "created_at": v.created.Unix(), "status": "in_progress", "size": "1280x720", "seconds": "4",
 		"model": "wan-2.2", "model_version": "2.2.1", "tier": "interactive", "gpus": 8, "attempt": 1}
 	maps.Copy(out, v.fields)
 	if v.fixed {
@@ -76,15 +76,15 @@ func (v *take) at(now time.Time, beat time.Duration) object {
 		out["error"] = object{"code": v.ended, "message": v.ended}
 		return out
 	}
-	beats := int(now.Sub(v.made) / beat)
+	ticks := int(now.Sub(v.created) / tick)
 	switch {
-	case beats < 3:
-		maps.Copy(out, object{"status": "queued", "stage": "queued", "queue_position": 3 - beats, "reason": "waits for 8 GPUs of one node"})
-	case beats < 4:
+	case ticks < 3:
+		maps.Copy(out, object{"status": "queued", "stage": "queued", "queue_position": 3 - ticks, "reason": "waits for 8 GPUs of one node"})
+	case ticks < 4:
 		out["stage"] = "scheduled"
-	case beats < 4+steps:
-		maps.Copy(out, object{"stage": "running", "step": beats - 3, "steps": steps})
-	case beats < 5+steps:
+	case ticks < 4+steps:
+		maps.Copy(out, object{"stage": "running", "step": ticks - 3, "steps": steps})
+	case ticks < 5+steps:
 		out["stage"] = "publishing"
 	default:
 		maps.Copy(out, object{"status": "completed", "stage": "succeeded", "gpu_seconds": 184.2, "cost": object{"amount": "0.1200", "currency": "USD"}})
@@ -93,12 +93,12 @@ func (v *take) at(now time.Time, beat time.Duration) object {
 }
 
 // object returns a video's current API object, with links to its files. The caller holds the lock.
-func (s *standIn) object(v *take) object {
+func (s *fakeServer) object(v *fakeVideo) object {
 	now := time.Now()
-	if halfway := v.made.Add((3 + steps/2) * s.beat); s.pauses && !v.resumed && now.After(halfway) {
+	if halfway := v.created.Add((3 + steps/2) * s.tick); s.pauses && !v.resumed && now.After(halfway) {
 		now = halfway
 	}
-	out := v.at(now, s.beat)
+	out := v.at(now, s.tick)
 	if out["stage"] == "succeeded" && out["expires_at"] == nil {
 		content := fmt.Sprintf("/v1/videos/%s/content?signature=%d&variant=", v.id, s.signature)
 		out["links"] = object{"video": content + "video", "thumbnail": content + "thumbnail"}
@@ -106,32 +106,32 @@ func (s *standIn) object(v *take) object {
 	return out
 }
 
-func newStandIn(t *testing.T, beat time.Duration) *standIn {
-	s := &standIn{beat: beat, keys: make(map[string]*take), refuse: make(map[string]refusal)}
-	s.footage, s.still = film(t)
+func newFakeServer(t *testing.T, tick time.Duration) *fakeServer {
+	s := &fakeServer{tick: tick, keys: make(map[string]*fakeVideo), refuse: make(map[string]refusal)}
+	s.mp4, s.thumbnail = sampleVideo(t)
 	s.estimate = func(object) client.Estimate {
 		return client.Estimate{RunSeconds: 155.1, GPUs: 8, GPUSeconds: 1240.8, Cost: client.Amount{Amount: "0.1200", Currency: "USD"}}
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/ui/", Handler())
 	mux.HandleFunc("GET /v1/console/identity", func(w http.ResponseWriter, r *http.Request) {
-		s.set(func() { answer(w, 200, s.caller(r)) })
+		s.locked(func() { respond(w, 200, s.caller(r)) })
 	})
 	mux.HandleFunc("GET /v1/console/summary", func(w http.ResponseWriter, r *http.Request) {
-		answer(w, 200, consoleResponses()[r.URL.Path])
+		respond(w, 200, consoleResponses()[r.URL.Path])
 	})
 	mux.HandleFunc("GET /v1/models", s.models)
 	mux.HandleFunc("POST /v1/videos/estimate", func(w http.ResponseWriter, r *http.Request) {
 		request := requestFields(r)
-		s.set(func() { answer(w, 200, s.estimate(request)) })
+		s.locked(func() { respond(w, 200, s.estimate(request)) })
 	})
 	mux.HandleFunc("GET /v1/videos", s.list)
 	mux.HandleFunc("POST /v1/videos", s.create)
 	mux.HandleFunc("POST /v1/videos/{id}/remix", s.create)
-	mux.HandleFunc("GET /v1/videos/{id}", s.one(func(v *take) {}))
-	mux.HandleFunc("POST /v1/videos/{id}/cancel", s.one(func(v *take) { v.ended = "cancelled" }))
-	mux.HandleFunc("DELETE /v1/videos/{id}", s.one(func(v *take) {
-		s.takes = slices.DeleteFunc(s.takes, func(other *take) bool { return other == v })
+	mux.HandleFunc("GET /v1/videos/{id}", s.withVideo(func(v *fakeVideo) {}))
+	mux.HandleFunc("POST /v1/videos/{id}/cancel", s.withVideo(func(v *fakeVideo) { v.ended = "cancelled" }))
+	mux.HandleFunc("DELETE /v1/videos/{id}", s.withVideo(func(v *fakeVideo) {
+		s.videos = slices.DeleteFunc(s.videos, func(other *fakeVideo) bool { return other == v })
 	}))
 	mux.HandleFunc("GET /v1/videos/{id}/events", s.events)
 	mux.HandleFunc("GET /v1/videos/{id}/content", func(w http.ResponseWriter, r *http.Request) {
@@ -143,10 +143,10 @@ func newStandIn(t *testing.T, beat time.Duration) *standIn {
 			return
 		}
 		name := "a.mp4"
-		content := s.footage
+		content := s.mp4
 		if r.FormValue("variant") == "thumbnail" {
 			name = "a.jpg"
-			content = s.still
+			content = s.thumbnail
 		}
 		http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))
 	})
@@ -156,14 +156,14 @@ func newStandIn(t *testing.T, beat time.Duration) *standIn {
 }
 
 // locked runs f with the server's mutex held.
-func (s *standIn) set(change func()) {
+func (s *fakeServer) locked(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	change()
+	f()
 }
 
 // caller returns the request's token, which has no role if it is unknown. The caller holds the lock.
-func (s *standIn) caller(r *http.Request) client.Token {
+func (s *fakeServer) caller(r *http.Request) client.Token {
 	if s.tokens == nil {
 		return client.Token{Role: client.RoleOperator}
 	}
@@ -171,16 +171,16 @@ func (s *standIn) caller(r *http.Request) client.Token {
 }
 
 // guard aborts the connection, requires a token or refuses the request, as the test has configured.
-func (s *standIn) guard(next http.Handler) http.Handler {
+func (s *fakeServer) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
-		away := s.away
+		unavailable := s.unavailable
 		caller := s.caller(r)
 		refused := s.refuse[r.Method+" "+r.URL.Path]
 		s.mu.Unlock()
 		page := strings.HasPrefix(r.URL.Path, "/ui/") || strings.HasSuffix(r.URL.Path, "/content")
 		switch {
-		case away:
+		case unavailable:
 			panic(http.ErrAbortHandler)
 		case !page && caller.Role == "":
 			refuse(w, refusal{401, "this token is unknown", ""})
@@ -194,24 +194,24 @@ func (s *standIn) guard(next http.Handler) http.Handler {
 	})
 }
 
-func answer(w http.ResponseWriter, status int, body any) {
+func respond(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	json.NewEncoder(w).Encode(body)
 }
 
 func refuse(w http.ResponseWriter, r refusal) {
-	answer(w, r.status, object{"error": object{"message": r.message, "param": r.param, "type": "invalid_request_error"}})
+	respond(w, r.status, object{"error": object{"message": r.message, "param": r.param, "type": "invalid_request_error"}})
 }
 
-func (s *standIn) models(w http.ResponseWriter, r *http.Request) {
+func (s *fakeServer) models(w http.ResponseWriter, r *http.Request) {
 	var models []any
-	s.set(func() {
+	s.locked(func() {
 		for _, m := range s.extraModels {
 			models = append(models, m)
 		}
 	})
-	answer(w, 200, object{"data": append(models,
+	respond(w, 200, object{"data": append(models,
 		object{"id": "wan-2.2", "description": "Calm camera, natural light", "sizes": []string{"1280x720", "832x480"}, "seconds": []string{"4", "8"},
 			"tiers": []string{"interactive", "production"}, "max_prompt_bytes": 4096, "takes_image": true},
 		object{"id": "hunyuan-1.5", "description": "People and faces", "sizes": []string{"1280x720"}, "seconds": []string{"5"},
@@ -219,20 +219,20 @@ func (s *standIn) models(w http.ResponseWriter, r *http.Request) {
 	)})
 }
 
-func (s *standIn) list(w http.ResponseWriter, r *http.Request) {
+func (s *fakeServer) list(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lists++
 	limit, _ := strconv.Atoi(r.FormValue("limit"))
 	var found []object
-	begun := r.FormValue("after") == ""
-	for _, v := range slices.Backward(s.takes) {
-		if tenant := s.caller(r).Tenant; begun && (tenant == "" || v.fields["tenant"] == tenant) {
+	pastCursor := r.FormValue("after") == ""
+	for _, v := range slices.Backward(s.videos) {
+		if tenant := s.caller(r).Tenant; pastCursor && (tenant == "" || v.fields["tenant"] == tenant) {
 			found = append(found, s.object(v))
 		}
-		begun = begun || v.id == r.FormValue("after")
+		pastCursor = pastCursor || v.id == r.FormValue("after")
 	}
-	answer(w, 200, object{"data": append([]object{}, found[:min(limit, len(found))]...), "has_more": len(found) > limit})
+	respond(w, 200, object{"data": append([]object{}, found[:min(limit, len(found))]...), "has_more": len(found) > limit})
 }
 
 // requestFields reads JSON or a form. A file is represented by its name.
@@ -251,57 +251,57 @@ func requestFields(r *http.Request) object {
 	return fields
 }
 
-func (s *standIn) create(w http.ResponseWriter, r *http.Request) {
+func (s *fakeServer) create(w http.ResponseWriter, r *http.Request) {
 	fields := requestFields(r)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := r.Header.Get("Idempotency-Key")
-	s.sent = append(s.sent, key)
+	s.sentKeys = append(s.sentKeys, key)
 	if tenant := s.caller(r).Tenant; tenant != "" {
 		fields["tenant"] = tenant
 	}
 	if s.keys[key] == nil {
 		s.keys[key] = s.add(fields)
 	}
-	if s.lose > 0 {
-		s.lose--
+	if s.dropResponses > 0 {
+		s.dropResponses--
 		panic(http.ErrAbortHandler)
 	}
-	answer(w, 200, s.object(s.keys[key]))
+	respond(w, 200, s.object(s.keys[key]))
 }
 
 // add creates a video that starts now. The caller holds the lock.
-func (s *standIn) add(fields object) *take {
-	v := &take{id: fmt.Sprintf("video_%04d", len(s.takes)), made: time.Now(), fields: fields}
-	s.takes = append(s.takes, v)
+func (s *fakeServer) add(fields object) *fakeVideo {
+	v := &fakeVideo{id: fmt.Sprintf("video_%04d", len(s.videos)), created: time.Now(), fields: fields}
+	s.videos = append(s.videos, v)
 	return v
 }
 
 // withVideo returns a handler that calls do with the video named in the path, and responds with that video.
-func (s *standIn) one(do func(*take)) http.HandlerFunc {
+func (s *fakeServer) withVideo(do func(*fakeVideo)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		i := slices.IndexFunc(s.takes, func(v *take) bool { return v.id == r.PathValue("id") })
+		i := slices.IndexFunc(s.videos, func(v *fakeVideo) bool { return v.id == r.PathValue("id") })
 		if i < 0 {
 			refuse(w, refusal{404, "there is no such video", ""})
 			return
 		}
-		v := s.takes[i]
+		v := s.videos[i]
 		do(v)
-		answer(w, 200, s.object(v))
+		respond(w, 200, s.object(v))
 	}
 }
 
-func (s *standIn) events(w http.ResponseWriter, r *http.Request) {
-	s.set(func() { s.streams++; s.mostStreams = max(s.mostStreams, s.streams) })
-	defer s.set(func() { s.streams-- })
+func (s *fakeServer) events(w http.ResponseWriter, r *http.Request) {
+	s.locked(func() { s.streams++; s.maxStreams = max(s.maxStreams, s.streams) })
+	defer s.locked(func() { s.streams-- })
 	w.Header().Set("Content-Type", "text/event-stream")
-	beat := time.NewTicker(s.beat)
-	defer beat.Stop()
+	ticker := time.NewTicker(s.tick)
+	defer ticker.Stop()
 	for id, _ := strconv.Atoi(r.Header.Get("Last-Event-ID")); ; {
 		now := httptest.NewRecorder()
-		s.one(func(*take) {})(now, r)
+		s.withVideo(func(*fakeVideo) {})(now, r)
 		id++
 		ended := !strings.Contains(now.Body.String(), `"in_progress"`) && !strings.Contains(now.Body.String(), `"queued"`)
 		name := map[bool]string{true: "done", false: "progress"}[ended]
@@ -311,7 +311,7 @@ func (s *standIn) events(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		select {
-		case <-beat.C:
+		case <-ticker.C:
 		case <-r.Context().Done():
 			return
 		}
@@ -319,7 +319,7 @@ func (s *standIn) events(w http.ResponseWriter, r *http.Request) {
 }
 
 // sampleVideo returns a short MP4 and its first frame, which it generates once.
-var film = func() func(*testing.T) (footage, still []byte) {
+var sampleVideo = func() func(*testing.T) (footage, still []byte) {
 	var once sync.Once
 	var footage, still []byte
 	return func(t *testing.T) ([]byte, []byte) {

@@ -18,9 +18,9 @@ func cardMatches(prompt, pattern string) uitest.Action {
 }
 
 func TestWaiting_LongQueue(t *testing.T) {
-	s := newStandIn(t, time.Hour)
+	s := newFakeServer(t, time.Hour)
 	start := time.Now().Add(20 * time.Minute).Unix()
-	queue := func(prompt string, position int, start int64) *take {
+	queue := func(prompt string, position int, start int64) *fakeVideo {
 		v := s.add(object{"prompt": prompt, "status": "queued", "stage": "scheduled", "queue_position": position, "expected_start_at": start})
 		v.fixed = true
 		return v
@@ -46,20 +46,20 @@ func TestWaiting_LongQueue(t *testing.T) {
 		cardMatches("Soon", `s\. Waiting for GPUs\.$`),
 		cardMatches("Late", `before its deadline`),
 		uitest.Until(uitest.Card("Late")+`.querySelector(".warnings:not([hidden])")?.textContent === "Mostly black."`),
-		uitest.Write("A boat"), says("estimate", "(position 35)"), uitest.Shot(shots("states"), "queue"))
+		uitest.Write("A boat"), hasText("estimate", "(position 35)"), uitest.Shot(shots("states"), "queue"))
 
 	// The countdown needs no updates from the server.
-	s.set(func() { s.refuse["GET /v1/videos"] = refusal{503, "no leader is known", ""} })
+	s.locked(func() { s.refuse["GET /v1/videos"] = refusal{503, "no leader is known", ""} })
 	note := uitest.Card("Soon") + `.querySelector(".note").textContent`
 	do(chromedp.Evaluate[chromedp.Void](`void (window.before = `+note+`)`), uitest.Until(note+` !== before`))
 
 	// A wrong local clock is corrected by the next response, which also moves the queue.
 	do(chromedp.Evaluate[chromedp.Void](`{ const now = Date.now; Date.now = () => now() + 3600e3; }`))
-	s.set(func() { clear(s.refuse); late.fields["queue_position"] = 3 })
+	s.locked(func() { clear(s.refuse); late.fields["queue_position"] = 3 })
 	do(chromedp.Evaluate[chromedp.Void](`void dispatchEvent(new Event("online"))`), cardMatches("Late", `^Position 3 in the queue Starts in about (19|20) min`))
-	s.set(func() {
-		if s.mostStreams != 1 {
-			t.Errorf("%d streams were open at once, want one, for the video that is loading", s.mostStreams)
+	s.locked(func() {
+		if s.maxStreams != 1 {
+			t.Errorf("%d streams were open at once, want one, for the video that is loading", s.maxStreams)
 		}
 	})
 }

@@ -54,19 +54,19 @@ func (r *run) allFinite(ctx context.Context) error {
 // state, if those are due.
 func (r *run) step(ctx context.Context, s *sampler.Sampler, state *sampler.State) error {
 	var before *sampler.State
-	if next := state.Step + 1; r.neighbour != nil && (next%r.VerifyEvery == 0 || next == r.Steps) {
+	if next := state.Step + 1; r.neighbor != nil && (next%r.VerifyEvery == 0 || next == r.Steps) {
 		before = state.Clone()
 	}
-	began := time.Now()
-	r.reducer.begin(r.wrongSum(state.Step + 1))
+	started := time.Now()
+	r.reducer.startStep(r.wrongSum(state.Step + 1))
 	outcome, err := s.Step(ctx, state)
 	if err != nil {
 		return err
 	}
-	r.spoil(state)
-	worked := time.Since(began) - r.reducer.waited
-	rest := max(0, time.Duration(r.StepMillis)*time.Millisecond-worked) + r.delay(state.Step)
-	if err := r.pause(ctx, rest); err != nil {
+	r.corrupt(state)
+	worked := time.Since(started) - r.reducer.waited
+	padding := max(0, time.Duration(r.StepMillis)*time.Millisecond-worked) + r.delay(state.Step)
+	if err := r.pause(ctx, padding); err != nil {
 		return err
 	}
 	finite := state.Finite()
@@ -74,7 +74,7 @@ func (r *run) step(ctx context.Context, s *sampler.Sampler, state *sampler.State
 		r.badSince = state.Step
 	}
 	r.progress.Step(runner.Step{
-		I: r.claimed(state.Step), N: r.Steps, Millis: float64((time.Since(began) - r.reducer.waited).Microseconds()) / 1000,
+		I: r.reportedStep(state.Step), N: r.Steps, Millis: float64((time.Since(started) - r.reducer.waited).Microseconds()) / 1000,
 		CRC: outcome.CRC(), Finite: finite,
 	})
 	if before != nil {
@@ -85,19 +85,19 @@ func (r *run) step(ctx context.Context, s *sampler.Sampler, state *sampler.State
 	if err := r.progress.Save(r.group.Context(), state.Step, state.Encode); err != nil {
 		return err
 	}
-	return r.strike(ctx, state.Step)
+	return r.injectFaults(ctx, state.Step)
 }
 
 // pause sleeps, and returns early with an error if the run cannot continue.
-func (r *run) pause(ctx context.Context, long time.Duration) error {
-	timer := time.NewTimer(long)
+func (r *run) pause(ctx context.Context, duration time.Duration) error {
+	timer := time.NewTimer(duration)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 	case <-ctx.Done():
 	case <-r.group.Context().Done():
 	}
-	return r.alive(ctx)
+	return r.interrupted(ctx)
 }
 
 // reducer adapts the group to sampler.Reducer. It measures how long a step waited for the other ranks, because
@@ -108,16 +108,16 @@ type reducer struct {
 	wrong  bool // see params.wrong
 }
 
-func (r *reducer) begin(wrong bool) {
+func (r *reducer) startStep(wrong bool) {
 	r.waited = 0
 	r.wrong = wrong
 }
 
 // SumInOrder implements sampler.Reducer.
 func (r *reducer) SumInOrder(ctx context.Context, perFrame [][]float64) ([]float64, error) {
-	began := time.Now()
+	started := time.Now()
 	sum, err := r.group.SumInOrder(ctx, perFrame)
-	r.waited += time.Since(began)
+	r.waited += time.Since(started)
 	if r.wrong && err == nil {
 		flipBit(sum)
 	}

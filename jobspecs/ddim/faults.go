@@ -57,7 +57,7 @@ type fault struct {
 const childLife = 10 * time.Minute
 
 // injectFaults injects the faults that are due after a step.
-func (r *run) strike(ctx context.Context, step int) error {
+func (r *run) injectFaults(ctx context.Context, step int) error {
 	for _, effect := range []struct {
 		name   string
 		fault  *fault
@@ -71,7 +71,7 @@ func (r *run) strike(ctx context.Context, step int) error {
 		{"exit", r.Exit, func(_ context.Context, f fault) error { os.Exit(f.Code); return nil }},
 		{"fail", r.Fail, r.fail},
 	} {
-		if !r.hits(effect.fault) || effect.fault.Step != step {
+		if !r.selects(effect.fault) || effect.fault.Step != step {
 			continue
 		}
 		r.log.Printf("rank %d after step %d: injecting the fault params.%s", r.order.Rank, step, effect.name)
@@ -83,7 +83,7 @@ func (r *run) strike(ctx context.Context, step int) error {
 }
 
 // selects reports whether the fault applies to this rank and attempt.
-func (r *run) hits(f *fault) bool {
+func (r *run) selects(f *fault) bool {
 	if f == nil || f.Attempt != 0 && f.Attempt != r.order.Number {
 		return false
 	}
@@ -149,37 +149,37 @@ func (r *run) babble(ctx context.Context, _ fault) error {
 }
 
 // activeIn reports whether a continuous fault applies to the given step.
-func (r *run) lasts(f *fault, step int) bool { return r.hits(f) && step > f.Step }
+func (r *run) activeIn(f *fault, step int) bool { return r.selects(f) && step > f.Step }
 
 // delay returns the extra time that a slow rank takes for the step.
 func (r *run) delay(step int) time.Duration {
-	if r.lasts(r.Slow, step) {
+	if r.activeIn(r.Slow, step) {
 		return time.Duration(r.Slow.Millis) * time.Millisecond
 	}
 	return 0
 }
 
 // reportedStep returns the step that this rank reports as complete, which params.lie inflates.
-func (r *run) claimed(step int) int {
-	if r.lasts(r.Lie, step) {
+func (r *run) reportedStep(step int) int {
+	if r.activeIn(r.Lie, step) {
 		return min(step+int(r.Lie.Steps), r.params.Steps)
 	}
 	return step
 }
 
 // corrupt applies the nan and wrong faults to the latents after a step, whether this rank's own or one that it verifies.
-func (r *run) spoil(state *sampler.State) {
-	if r.lasts(r.NaN, state.Step) {
+func (r *run) corrupt(state *sampler.State) {
+	if r.activeIn(r.NaN, state.Step) {
 		state.Latents[0][0] = float32(math.NaN())
 	}
-	if r.lasts(r.Wrong, state.Step) && !r.Wrong.Reduced {
+	if r.activeIn(r.Wrong, state.Step) && !r.Wrong.Reduced {
 		x := &state.Latents[0][0]
 		*x = math.Float32frombits(math.Float32bits(*x) ^ 1<<20)
 	}
 }
 
 // wrongSum reports whether this rank's reduced sum should be corrupted in the step.
-func (r *run) wrongSum(step int) bool { return r.lasts(r.Wrong, step) && r.Wrong.Reduced }
+func (r *run) wrongSum(step int) bool { return r.activeIn(r.Wrong, step) && r.Wrong.Reduced }
 
 func flipBit(sum []float64) { sum[0] = math.Float64frombits(math.Float64bits(sum[0]) ^ 1) }
 

@@ -20,8 +20,8 @@ import (
 
 // A straggler is identified by its own compute time, because its peers only wait longer. The fault follows the GPU,
 // whichever rank uses it.
-func TestASlowGPU(t *testing.T) {
-	o := gang(t, t.Context(), 3, short(`,"slow":{"gpu":"GPU-1","step":2,"ms":400}`), nil, 0)
+func TestFault_SlowGPU(t *testing.T) {
+	o := runGang(t, t.Context(), 3, shortParams(`,"slow":{"gpu":"GPU-1","step":2,"ms":400}`), nil, 0)
 	o.video(t)
 	for rank, p := range o.progress {
 		var millis []float64
@@ -35,7 +35,7 @@ func TestASlowGPU(t *testing.T) {
 }
 
 func TestFault_AllRanks(t *testing.T) {
-	o := gang(t, t.Context(), 3, short(`,"slow":{"all":true,"step":5,"ms":400}`), nil, 0)
+	o := runGang(t, t.Context(), 3, shortParams(`,"slow":{"all":true,"step":5,"ms":400}`), nil, 0)
 	o.video(t)
 	for rank, p := range o.progress {
 		if millis := p.steps[5].Millis; millis < 400 {
@@ -45,8 +45,8 @@ func TestFault_AllRanks(t *testing.T) {
 }
 
 // The step reports show which rank had non-finite values first, and no video is written.
-func TestNumbersThatAreNotFinite(t *testing.T) {
-	o := gang(t, t.Context(), 3, short(`,"nan":{"rank":1,"step":2}`), nil, 0)
+func TestFault_NonFiniteValues(t *testing.T) {
+	o := runGang(t, t.Context(), 3, shortParams(`,"nan":{"rank":1,"step":2}`), nil, 0)
 	for rank, p := range o.progress {
 		want := []bool{true, true, rank != 1, false, false, false}
 		var got []bool
@@ -63,8 +63,8 @@ func TestNumbersThatAreNotFinite(t *testing.T) {
 	}
 }
 
-func TestASumThatIsWrongOnOneRank(t *testing.T) {
-	o := gang(t, t.Context(), 3, short(`,"wrong":{"rank":2,"step":3,"reduced":true}`), nil, 0)
+func TestFault_WrongSumChangesTheCRC(t *testing.T) {
+	o := runGang(t, t.Context(), 3, shortParams(`,"wrong":{"rank":2,"step":3,"reduced":true}`), nil, 0)
 	for i := range 6 {
 		peer, same := o.progress[0].steps[i].CRC, o.progress[1].steps[i].CRC
 		if own := o.progress[2].steps[i].CRC; same != peer || (own != peer) != (i >= 3) {
@@ -73,22 +73,22 @@ func TestASumThatIsWrongOnOneRank(t *testing.T) {
 	}
 }
 
-func TestALiarIsAheadOfItself(t *testing.T) {
-	o := gang(t, t.Context(), 2, short(`,"lie":{"rank":1,"step":2,"steps":3}`), nil, 0)
+func TestFault_LieInflatesReportedSteps(t *testing.T) {
+	o := runGang(t, t.Context(), 2, shortParams(`,"lie":{"rank":1,"step":2,"steps":3}`), nil, 0)
 	o.video(t)
-	var said []int
+	var reported []int
 	for _, s := range o.progress[1].steps {
-		said = append(said, s.I)
+		reported = append(reported, s.I)
 	}
-	if want := []int{1, 2, 6, 6, 6, 6}; !slices.Equal(said, want) {
-		t.Errorf("it says %v, want %v", said, want)
+	if want := []int{1, 2, 6, 6, 6, 6}; !slices.Equal(reported, want) {
+		t.Errorf("it says %v, want %v", reported, want)
 	}
 }
 
 // Silent corruption is detected at the next verified step, and the faulty rank is named, whichever value it corrupts.
-func TestVerifiedSteps(t *testing.T) {
-	want := gang(t, t.Context(), 1, short(""), nil, 0).video(t)
-	if gang(t, t.Context(), 3, short(`,"verify_every":2`), nil, 0).video(t) != want {
+func TestVerify_NamesTheFaultyRank(t *testing.T) {
+	want := runGang(t, t.Context(), 1, shortParams(""), nil, 0).video(t)
+	if runGang(t, t.Context(), 3, shortParams(`,"verify_every":2`), nil, 0).video(t) != want {
 		t.Error("another video when the ranks verify each other")
 	}
 	for _, c := range []struct {
@@ -98,7 +98,7 @@ func TestVerifiedSteps(t *testing.T) {
 		more           string
 	}{{3, 0, 2, 2, 4, ""}, {3, 2, 4, 4, 6, ""}, {4, 3, 2, 2, 4, `,"reduced":true`}} {
 		fault := fmt.Sprintf(`,"verify_every":%d,"wrong":{"gpu":"GPU-%d","step":%d%s}`, c.every, c.culprit, c.from, c.more)
-		o := gang(t, t.Context(), c.world, short(fault), nil, 0)
+		o := runGang(t, t.Context(), c.world, shortParams(fault), nil, 0)
 		for rank, err := range o.errs {
 			var e *runner.Error
 			if !errors.As(err, &e) || e.Class != runner.ClassCorrupt || !e.Retryable || e.GoodStep != c.from ||
@@ -110,7 +110,7 @@ func TestVerifiedSteps(t *testing.T) {
 			}
 		}
 	}
-	o := gang(t, t.Context(), 2, short(`,"verify_every":2,"wrong":{"rank":0}`), nil, 0)
+	o := runGang(t, t.Context(), 2, shortParams(`,"verify_every":2,"wrong":{"rank":0}`), nil, 0)
 	for rank, err := range o.errs {
 		var e *runner.Error
 		if !errors.As(err, &e) || e.Class != runner.ClassDisputed || e.Rank == nil || *e.Rank != 1-rank || e.GoodStep != 0 {
@@ -120,50 +120,50 @@ func TestVerifiedSteps(t *testing.T) {
 }
 
 // cancelingWriter cancels a context once it has received enough bytes.
-type signalled struct {
-	left   int
-	enough context.CancelFunc
+type cancelingWriter struct {
+	remaining int
+	cancel    context.CancelFunc
 }
 
-func (s *signalled) Write(data []byte) (int, error) {
-	s.left -= len(data)
-	if s.left <= 0 {
-		s.enough()
+func (s *cancelingWriter) Write(data []byte) (int, error) {
+	s.remaining -= len(data)
+	if s.remaining <= 0 {
+		s.cancel()
 	}
 	return len(data), nil
 }
 
-func TestAFloodedLog(t *testing.T) {
-	ctx, enough := context.WithCancel(t.Context())
-	r := &run{program: quiet(), progress: &recorder{}}
-	r.log = log.New(&signalled{3 << 20, enough}, "", 0)
+func TestFault_FloodFillsTheLog(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	r := &run{program: quietProgram(), progress: &recorder{}}
+	r.log = log.New(&cancelingWriter{3 << 20, cancel}, "", 0)
 	r.Flood = &fault{MB: 100}
-	if err := r.strike(ctx, 0); err != nil {
+	if err := r.injectFaults(ctx, 0); err != nil {
 		t.Fatal(err)
 	}
 	<-ctx.Done()
 }
 
-func TestABabblingRank(t *testing.T) {
+func TestFault_BabbleSendsMessagesUntilCancelled(t *testing.T) {
 	l := openLane(t, func() int { return start(t.Context(), nil) })
-	l.order(1, short(`,"step_ms":600000,"babble":{"rank":0}`))
+	l.order(1, shortParams(`,"step_ms":600000,"babble":{"rank":0}`))
 	for n := 0; n < 1000; {
 		if m, is := l.next().(runner.Stage); is && m.Stage == "babble" {
 			n++
 		}
 	}
 	l.send(runner.Cancel{Attempt: runner.Attempt{Gang: "sea", Number: 1}})
-	l.cancelled(1)
+	l.awaitCancelled(1)
 }
 
-func TestWhatARunLeavesBehind(t *testing.T) {
+func TestFault_LeakAndFork(t *testing.T) {
 	var logged bytes.Buffer
-	r := &run{program: quiet()}
+	r := &run{program: quietProgram()}
 	r.log = log.New(&logged, "", 0)
 	r.Leak = &fault{MB: 2}
 	r.Fork = &fault{}
 	for range 2 {
-		if err := r.strike(t.Context(), 0); err != nil {
+		if err := r.injectFaults(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}
 		r.Fork = nil
@@ -193,7 +193,7 @@ func sessionOf(pid int) (int, error) {
 	return int(session), nil
 }
 
-func TestAMuteRank(t *testing.T) {
+func TestFault_MuteSendsNothing(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "rank.sock")
 	socket, err := net.Listen("unix", path)
 	if err != nil {

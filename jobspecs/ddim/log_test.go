@@ -16,7 +16,7 @@ func TestPromptIsNotLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	var logged strings.Builder
-	p := quiet()
+	p := quietProgram()
 	p.log = log.New(&logged, "", 0)
 	if _, err := p.Run(t.Context(), orders[0], &recorder{order: orders[0]}); err != nil {
 		t.Fatal(err)

@@ -32,14 +32,14 @@ func main() {
 // start runs the command, and returns its exit code: 0 for success, 1 for failure, and 2 for a usage error.
 func start(ctx context.Context, args []string) int {
 	p := &program{gpu: ownGPU(), log: log.New(os.Stderr, "gangd-ddim: ", 0)}
-	var alone standalone
+	var cli standalone
 	flags := flag.NewFlagSet("gangd-ddim", flag.ContinueOnError)
 	flags.DurationVar(&p.load, "load", 0, "simulated `duration` of loading the weights")
 	flags.DurationVar(&p.joinTimeout, "join-timeout", allreduce.DefaultJoinTimeout, "timeout for all ranks to join at startup")
 	flags.DurationVar(&p.peerTimeout, "peer-timeout", allreduce.DefaultOpTimeout, "timeout for a rank to respond within a step")
 	mute := flags.String("mute", "", "fault injection: the process with this `LOCAL_RANK` connects to its keeper but sends nothing")
 	p.models.flags(flags)
-	alone.flags(flags)
+	cli.flags(flags)
 	flags.Usage = func() {
 		fmt.Fprintf(flags.Output(), "usage: gangd-ddim [flags]\n\nRuns under a keeper if %s is set; otherwise renders one video standalone from -prompt or -params.\n\n", runner.EnvSocket)
 		flags.PrintDefaults()
@@ -53,20 +53,20 @@ func start(ctx context.Context, args []string) int {
 		p.log.Printf("unexpected argument %q", flags.Arg(0))
 		return 2
 	}
-	if alone.wanted() {
-		return alone.run(ctx, p)
+	if cli.requested() {
+		return cli.run(ctx, p)
 	}
 	serve := func() error { return runner.Serve(ctx, served{p}) }
 	if *mute != "" && *mute == os.Getenv("LOCAL_RANK") {
 		serve = func() error { return stayMute(ctx) }
 	}
-	began := time.Now()
+	started := time.Now()
 	switch err := serve(); {
 	case errors.Is(err, runner.ErrNoSocket):
 		p.log.Printf("%v; use -prompt to render a video standalone", err)
 		return 2
 	case err != nil:
-		p.log.Printf("after %v: %v", time.Since(began).Round(time.Millisecond), err)
+		p.log.Printf("after %v: %v", time.Since(started).Round(time.Millisecond), err)
 		return 1
 	}
 	return 0

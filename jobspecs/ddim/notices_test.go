@@ -41,7 +41,7 @@ func (o outcome) checksums() []uint32 {
 // renderWithoutNotices renders a request, and requires that none of its params is ignored.
 func renderWithoutNotices(t *testing.T, fields string) outcome {
 	t.Helper()
-	o := gang(t, t.Context(), 1, short(fields), nil, 0)
+	o := runGang(t, t.Context(), 1, shortParams(fields), nil, 0)
 	if warnings := o.progress[0].warnings; len(warnings) > 0 {
 		t.Errorf("%s: got the warnings %+v", fields, warnings)
 	}
@@ -86,7 +86,7 @@ func TestParams_IgnoredOnesGetANotice(t *testing.T) {
 			"The input eta has no effect unless the sampler is dpmpp_2m_sde."},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o := gang(t, t.Context(), 2, short(c.ignored), nil, 0)
+			o := runGang(t, t.Context(), 2, shortParams(c.ignored), nil, 0)
 			if o.video(t) != renderWithoutNotices(t, c.blank).video(t) {
 				t.Error("the param changes the video")
 			}

@@ -15,7 +15,7 @@ func openParkingLane(t *testing.T, args ...string) *lane {
 	return connectLane(t, func() int { return start(t.Context(), args) })
 }
 
-func (l *lane) ask(order, want runner.Message) {
+func (l *lane) exchange(order, want runner.Message) {
 	l.t.Helper()
 	l.send(order)
 	got := l.next()
@@ -30,10 +30,10 @@ func (l *lane) ask(order, want runner.Message) {
 
 func (l *lane) wake(id int) {
 	l.t.Helper()
-	l.ask(runner.Wake{ID: id}, runner.Ready{ID: id, ModelDigest: modelDigest})
+	l.exchange(runner.Wake{ID: id}, runner.Ready{ID: id, ModelDigest: modelDigest})
 }
 
-func (l *lane) film(attempt int) []byte {
+func (l *lane) render(attempt int) []byte {
 	l.t.Helper()
 	l.order(attempt, json.RawMessage(`{"width": 64, "height": 64, "frames": 2, "clips": 2, "steps": 2}`))
 	for {
@@ -41,11 +41,11 @@ func (l *lane) film(attempt int) []byte {
 		case runner.Failure:
 			l.t.Fatal(m.Message)
 		case runner.Result:
-			film, err := os.ReadFile(m.Path)
+			content, err := os.ReadFile(m.Path)
 			if err != nil {
 				l.t.Fatal(err)
 			}
-			return film
+			return content
 		}
 	}
 }
@@ -55,13 +55,13 @@ func loadOf(id int, name string, maxMiB int64) runner.Load {
 }
 
 func TestParking_KeepsVideosIdentical(t *testing.T) {
-	want := openLane(t, func() int { return start(t.Context(), nil) }).film(1)
+	want := openLane(t, func() int { return start(t.Context(), nil) }).render(1)
 	l := openParkingLane(t, "-model-mib", "2")
-	l.ask(loadOf(1, "a", 8), runner.Loaded{ID: 1, Bytes: 1 << 20})
-	l.ask(loadOf(2, "b", 8), runner.Loaded{ID: 2, Bytes: 1 << 20})
+	l.exchange(loadOf(1, "a", 8), runner.Loaded{ID: 1, Bytes: 1 << 20})
+	l.exchange(loadOf(2, "b", 8), runner.Loaded{ID: 2, Bytes: 1 << 20})
 	for i, id := range []int{1, 2, 1} {
 		l.wake(id)
-		if !bytes.Equal(l.film(i+1), want) {
+		if !bytes.Equal(l.render(i+1), want) {
 			t.Errorf("video %d differs from that of a lane without parking", i+1)
 		}
 	}
@@ -69,25 +69,25 @@ func TestParking_KeepsVideosIdentical(t *testing.T) {
 
 func TestParking_RespectsTheBudget(t *testing.T) {
 	l := openParkingLane(t, "-model-mib", "big=6")
-	l.ask(loadOf(1, "big", 5), runner.ModelError{ID: 1, Class: runner.ClassTooLarge, Bytes: 6 << 20})
-	l.ask(loadOf(2, "big", 6), runner.Loaded{ID: 2, Bytes: 3 << 20})
-	l.ask(runner.Evict{ID: 2}, runner.Evicted{ID: 2})
-	l.ask(loadOf(3, "big", 0), runner.Loaded{ID: 3})
+	l.exchange(loadOf(1, "big", 5), runner.ModelError{ID: 1, Class: runner.ClassTooLarge, Bytes: 6 << 20})
+	l.exchange(loadOf(2, "big", 6), runner.Loaded{ID: 2, Bytes: 3 << 20})
+	l.exchange(runner.Evict{ID: 2}, runner.Evicted{ID: 2})
+	l.exchange(loadOf(3, "big", 0), runner.Loaded{ID: 3})
 	l.wake(3)
-	l.ask(runner.Evict{ID: 3}, runner.Evicted{ID: 3})
+	l.exchange(runner.Evict{ID: 3}, runner.Evicted{ID: 3})
 }
 
 func TestParking_InjectsFaults(t *testing.T) {
 	l := openParkingLane(t, "-model-mib", "0", "-fail-wake", "a", "-fail-load", "c")
-	l.ask(loadOf(1, "a", 1), runner.Loaded{ID: 1})
+	l.exchange(loadOf(1, "a", 1), runner.Loaded{ID: 1})
 	l.wake(1)
-	l.ask(loadOf(2, "b", 1), runner.Loaded{ID: 2})
+	l.exchange(loadOf(2, "b", 1), runner.Loaded{ID: 2})
 	l.wake(2)
-	l.ask(runner.Wake{ID: 1}, runner.ModelError{ID: 1, Class: runner.ClassWake})
-	l.ask(runner.Evict{ID: 1}, runner.Evicted{ID: 1})
-	l.ask(loadOf(3, "a", 1), runner.Loaded{ID: 3})
+	l.exchange(runner.Wake{ID: 1}, runner.ModelError{ID: 1, Class: runner.ClassWake})
+	l.exchange(runner.Evict{ID: 1}, runner.Evicted{ID: 1})
+	l.exchange(loadOf(3, "a", 1), runner.Loaded{ID: 3})
 	l.wake(3)
-	l.ask(loadOf(4, "c", 1), runner.ModelError{ID: 4, Class: runner.ClassBadModel})
+	l.exchange(loadOf(4, "c", 1), runner.ModelError{ID: 4, Class: runner.ClassBadModel})
 }
 
 func TestModelOptions_RejectInvalidSizes(t *testing.T) {

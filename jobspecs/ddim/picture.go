@@ -27,7 +27,7 @@ func checkInputs(inputs map[string]string) error {
 }
 
 // loadImage gives all ranks the input image, if there is one. Only rank 0 decodes it, because a large image takes much memory.
-func (r *run) look(ctx context.Context) error {
+func (r *run) loadImage(ctx context.Context) error {
 	path := r.order.Inputs[inputImage]
 	if path == "" {
 		return nil
@@ -56,14 +56,14 @@ func (r *run) look(ctx context.Context) error {
 // blendImage blends the input image into one frame of a clip. The first frame is the image, which fades out over a
 // second, or over the first half of a short video. All candidate clips thus start with the image, and the sampler
 // needs no knowledge of it.
-func (r *run) begin(clip []float32, frame int) {
-	left := 1 - float64(frame)/float64(max(1, min(r.FPS, r.Frames/2)))
-	if r.picture == nil || left <= 0 {
+func (r *run) blendImage(clip []float32, frame int) {
+	remaining := 1 - float64(frame)/float64(max(1, min(r.FPS, r.Frames/2)))
+	if r.picture == nil || remaining <= 0 {
 		return
 	}
-	shown := left * left * (3 - 2*left)
+	weight := remaining * remaining * (3 - 2*remaining)
 	for i, v := range clip {
-		clip[i] = float32(float64(shown*float64(r.picture[i])) + float64((1-shown)*float64(v)))
+		clip[i] = float32(float64(weight*float64(r.picture[i])) + float64((1-weight)*float64(v)))
 	}
 }
 

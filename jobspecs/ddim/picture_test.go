@@ -32,15 +32,15 @@ func greenPicture(t *testing.T) string {
 	return path
 }
 
-func beginningWith(path string) func(*runner.Order) {
+func withImage(path string) func(*runner.Order) {
 	return func(o *runner.Order) { o.Inputs = map[string]string{"image": path} }
 }
 
 // The video starts with the input image, and has the same bytes at every world size and after a resume.
-func TestAVideoBeginsWithItsPicture(t *testing.T) {
-	given := beginningWith(greenPicture(t))
-	params := short(`,"verify_every":3`)
-	first := gang(t, t.Context(), 3, params, given, 4)
+func TestInputImage_IsTheFirstFrame(t *testing.T) {
+	given := withImage(greenPicture(t))
+	params := shortParams(`,"verify_every":3`)
+	first := runGang(t, t.Context(), 3, params, given, 4)
 	want := first.video(t)
 	pictures, err := gif.DecodeAll(strings.NewReader(want))
 	if err != nil {
@@ -55,7 +55,7 @@ func TestAVideoBeginsWithItsPicture(t *testing.T) {
 	if c := shown(4); c.B < c.G {
 		t.Errorf("the last frame is %v, and the sky is blue", c)
 	}
-	if gang(t, t.Context(), 1, params, given, 0).video(t) != want {
+	if runGang(t, t.Context(), 1, params, given, 0).video(t) != want {
 		t.Error("another video on one rank")
 	}
 	resume := &runner.Resume{Step: 4}
@@ -63,30 +63,30 @@ func TestAVideoBeginsWithItsPicture(t *testing.T) {
 		c := p.shards[0]
 		resume.Shards = append(resume.Shards, runner.Shard{Rank: rank, Path: c.Path, SHA256: c.SHA256, Bytes: c.Bytes})
 	}
-	resumed := gang(t, t.Context(), 2, params, func(o *runner.Order) { given(o); o.Resume = resume }, 0)
+	resumed := runGang(t, t.Context(), 2, params, func(o *runner.Order) { given(o); o.Resume = resume }, 0)
 	if resumed.video(t) != want {
 		t.Error("another video when it was resumed")
 	}
 	var e *runner.Error
-	without := gang(t, t.Context(), 1, params, func(o *runner.Order) { o.Resume = resume }, 0)
+	without := runGang(t, t.Context(), 1, params, func(o *runner.Order) { o.Resume = resume }, 0)
 	if !errors.As(without.errs[0], &e) || e.Class != runner.ClassBadCheckpoint {
 		t.Errorf("resumed without the picture: %v", without.errs[0])
 	}
 }
 
-func TestInputsThatAreNoPicture(t *testing.T) {
+func TestInputImage_RejectsInvalidInputs(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "image")
 	if err := os.WriteFile(path, []byte("a letter to the editor"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for says, inputs := range map[string]map[string]string{
+	for wantMessage, inputs := range map[string]map[string]string{
 		"JPEG, PNG, WebP or GIF": {"image": path},
 		`"sound"`:                {"sound": path},
 	} {
-		o := gang(t, t.Context(), 2, short(""), func(o *runner.Order) { o.Inputs = inputs }, 0)
+		o := runGang(t, t.Context(), 2, shortParams(""), func(o *runner.Order) { o.Inputs = inputs }, 0)
 		var e *runner.Error
-		if !errors.As(o.errs[0], &e) || e.Class != classParams || e.Retryable || !strings.Contains(e.Message, says) {
-			t.Errorf("%v, want an error with %q", o.errs[0], says)
+		if !errors.As(o.errs[0], &e) || e.Class != classParams || e.Retryable || !strings.Contains(e.Message, wantMessage) {
+			t.Errorf("%v, want an error with %q", o.errs[0], wantMessage)
 		}
 	}
 }

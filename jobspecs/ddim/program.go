@@ -67,7 +67,7 @@ func (p *program) Run(ctx context.Context, order runner.Order, progress runner.P
 		return runner.Result{}, badParams("params: %d frames cannot be spread over %d ranks", params.Frames, order.World)
 	}
 	r := &run{program: p, params: params, order: order, progress: progress}
-	result, err := r.carryOut(ctx)
+	result, err := r.execute(ctx)
 	if err != nil && ctx.Err() == nil && errors.Is(err, allreduce.ErrPeerLost) {
 		err = &runner.Error{Class: runner.ClassPeerLost, Retryable: true, Message: err.Error()}
 	}
@@ -84,11 +84,11 @@ type run struct {
 	group   *allreduce.Group
 	reducer *reducer // the group, for the sampler
 
-	picture   []float32        // the input image as a frame, or nil
-	prior     []bank.Weighted  // the clips that the prompt allows
-	neighbour *sampler.Sampler // the sampler of the previous rank, whose steps this rank verifies; nil if it verifies none
-	goodStep  int              // the last verified step
-	badSince  int              // the first step with non-finite values, or 0
+	picture  []float32        // the input image as a frame, or nil
+	prior    []bank.Weighted  // the clips that the prompt allows
+	neighbor *sampler.Sampler // the sampler of the previous rank, whose steps this rank verifies; nil if it verifies none
+	goodStep int              // the last verified step
+	badSince int              // the first step with non-finite values, or 0
 }
 
 // share returns the first frame and the number of frames that a rank owns.
@@ -97,11 +97,11 @@ func (r *run) share(rank int) (first, frames int) {
 	return first, (rank+1)*r.Frames/r.order.World - first
 }
 
-func (r *run) carryOut(ctx context.Context) (result runner.Result, err error) {
+func (r *run) execute(ctx context.Context) (result runner.Result, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r.progress.Stage(runner.StageLoad)
-	if err := r.strike(ctx, 0); err != nil {
+	if err := r.injectFaults(ctx, 0); err != nil {
 		return runner.Result{}, err
 	}
 	if err := r.join(ctx); err != nil {
@@ -151,7 +151,7 @@ func (r *run) join(ctx context.Context) (err error) {
 // condition derives a prior from the prompt and any input image. It renders this rank's frames of the selected clips,
 // and returns their sampler.
 func (r *run) condition(ctx context.Context) (*sampler.Sampler, error) {
-	if err := r.look(ctx); err != nil {
+	if err := r.loadImage(ctx); err != nil {
 		return nil, err
 	}
 	query := bank.Parse(r.Prompt, r.NegativePrompt)
@@ -163,11 +163,11 @@ func (r *run) condition(ctx context.Context) (*sampler.Sampler, error) {
 	r.prior = query.Select(r.Seed, r.Clips)
 	if r.VerifyEvery > 0 && r.order.World > 1 {
 		first, frames := r.share(r.behind(1))
-		neighbour, err := r.samplerFor(ctx, first, frames)
+		neighbor, err := r.samplerFor(ctx, first, frames)
 		if err != nil {
 			return nil, err
 		}
-		r.neighbour = neighbour
+		r.neighbor = neighbor
 	}
 	first, frames := r.share(r.order.Rank)
 	return r.samplerFor(ctx, first, frames)
@@ -191,11 +191,11 @@ func (r *run) samplerFor(ctx context.Context, first, frames int) (*sampler.Sampl
 		renderer := bank.NewRenderer(f, r.Frames)
 		var drawn [][]float32
 		for _, c := range r.prior {
-			if err := r.alive(ctx); err != nil {
+			if err := r.interrupted(ctx); err != nil {
 				return nil, err
 			}
 			clip := renderer.Draw(c.Clip)
-			r.begin(clip, f)
+			r.blendImage(clip, f)
 			drawn = append(drawn, clip)
 		}
 		s.Clips = append(s.Clips, drawn)
@@ -204,7 +204,7 @@ func (r *run) samplerFor(ctx context.Context, first, frames int) (*sampler.Sampl
 }
 
 // interrupted returns the reason why the run cannot continue, or nil.
-func (r *run) alive(ctx context.Context) error {
+func (r *run) interrupted(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}

@@ -17,12 +17,12 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-func quiet() *program {
+func quietProgram() *program {
 	return &program{joinTimeout: 20 * time.Second, peerTimeout: 20 * time.Second, log: log.New(io.Discard, "", 0)}
 }
 
 // shortParams returns the params of a clip that renders quickly, with more appended.
-func short(more string) json.RawMessage {
+func shortParams(more string) json.RawMessage {
 	return json.RawMessage(`{"prompt":"a red ball bounces over a blue sea","seed":7,"steps":6,"frames":5,"width":160,"height":90,"clips":4` + more + `}`)
 }
 
@@ -74,7 +74,7 @@ type outcome struct {
 	progress []*recorder
 }
 
-func gang(t *testing.T, ctx context.Context, world int, params json.RawMessage, change func(*runner.Order), checkpointAt int) outcome {
+func runGang(t *testing.T, ctx context.Context, world int, params json.RawMessage, change func(*runner.Order), checkpointAt int) outcome {
 	t.Helper()
 	t.Setenv("PATH", "") // without ffmpeg, the runner writes a GIF, which is quick
 	orders, err := ordersFor(runner.Attempt{Gang: "sea", Number: 1}, world, params, t.TempDir())
@@ -88,7 +88,7 @@ func gang(t *testing.T, ctx context.Context, world int, params json.RawMessage, 
 			change(&orders[rank])
 		}
 		o.progress[rank] = &recorder{order: orders[rank], checkpointAt: checkpointAt}
-		p := quiet()
+		p := quietProgram()
 		p.gpu = fmt.Sprint("GPU-", rank)
 		wg.Go(func() { o.results[rank], o.errs[rank] = p.Run(ctx, orders[rank], o.progress[rank]) })
 	}
@@ -117,7 +117,7 @@ func TestTheVideoIsTheSameAtEveryWorldSize(t *testing.T) {
 	for _, solver := range []string{"dpmpp_2m", "dpmpp_2m_sde"} {
 		var want string
 		for _, world := range []int{1, 3} {
-			o := gang(t, t.Context(), world, short(`,"sampler":"`+solver+`"`), nil, 0)
+			o := runGang(t, t.Context(), world, shortParams(`,"sampler":"`+solver+`"`), nil, 0)
 			got := o.video(t)
 			if want == "" {
 				want = got
@@ -144,8 +144,8 @@ func TestTheVideoIsTheSameAtEveryWorldSize(t *testing.T) {
 
 // A checkpoint from step 3 on four ranks resumes on a different number of ranks, and gives the same video.
 func TestResumeOnAnotherWorldSize(t *testing.T) {
-	params := short(`,"sampler":"dpmpp_2m_sde"`)
-	first := gang(t, t.Context(), 4, params, nil, 3)
+	params := shortParams(`,"sampler":"dpmpp_2m_sde"`)
+	first := runGang(t, t.Context(), 4, params, nil, 3)
 	want := first.video(t)
 	resume := &runner.Resume{Step: 3}
 	for rank, p := range first.progress {
@@ -156,7 +156,7 @@ func TestResumeOnAnotherWorldSize(t *testing.T) {
 		resume.Shards = append(resume.Shards, runner.Shard{Rank: rank, Path: c.Path, SHA256: c.SHA256, Bytes: c.Bytes})
 	}
 	for _, world := range []int{1, 3} {
-		second := gang(t, t.Context(), world, params, func(o *runner.Order) {
+		second := runGang(t, t.Context(), world, params, func(o *runner.Order) {
 			o.Number = 2
 			o.Resume = resume
 		}, 0)
@@ -170,7 +170,7 @@ func TestResumeOnAnotherWorldSize(t *testing.T) {
 
 	refused := func(why string, params json.RawMessage, resume *runner.Resume) {
 		t.Helper()
-		o := gang(t, t.Context(), 1, params, func(o *runner.Order) { o.Resume = resume }, 0)
+		o := runGang(t, t.Context(), 1, params, func(o *runner.Order) { o.Resume = resume }, 0)
 		var e *runner.Error
 		if !errors.As(o.errs[0], &e) || e.Class != runner.ClassBadCheckpoint || e.Retryable {
 			t.Errorf("%s: %v", why, o.errs[0])
@@ -192,7 +192,7 @@ func TestResumeOnAnotherWorldSize(t *testing.T) {
 
 // One rank fails with its own error. The others report a lost peer, which is retryable.
 func TestAFailingRankBreaksTheGang(t *testing.T) {
-	o := gang(t, t.Context(), 3, short(`,"fail":{"rank":2,"step":2,"class":"out_of_memory","retryable":false,"message":"no room"}`), nil, 0)
+	o := runGang(t, t.Context(), 3, shortParams(`,"fail":{"rank":2,"step":2,"class":"out_of_memory","retryable":false,"message":"no room"}`), nil, 0)
 	var e *runner.Error
 	if !errors.As(o.errs[2], &e) || *e != (runner.Error{Class: "out_of_memory", Message: "no room"}) {
 		t.Errorf("rank 2: %v", o.errs[2])
@@ -202,20 +202,20 @@ func TestAFailingRankBreaksTheGang(t *testing.T) {
 			t.Errorf("rank %d: %v", rank, o.errs[rank])
 		}
 	}
-	again := gang(t, t.Context(), 2, short(`,"fail":{"rank":1,"step":2,"attempt":1}`), func(o *runner.Order) { o.Number = 2 }, 0)
+	again := runGang(t, t.Context(), 2, shortParams(`,"fail":{"rank":1,"step":2,"attempt":1}`), func(o *runner.Order) { o.Number = 2 }, 0)
 	again.video(t) // the fault was for attempt 1
 }
 
 // A rank that is holding at a checkpoint notices a lost peer, and does not wait for its keeper.
 func TestALostPeerEndsAHold(t *testing.T) {
-	orders, err := ordersFor(runner.Attempt{Gang: "sea", Number: 1}, 2, short(`,"fail":{"rank":1,"step":2}`), t.TempDir())
+	orders, err := ordersFor(runner.Attempt{Gang: "sea", Number: 1}, 2, shortParams(`,"fail":{"rank":1,"step":2}`), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	go quiet().Run(ctx, orders[1], &recorder{})
-	_, err = quiet().Run(ctx, orders[0], &recorder{checkpointAt: 2, hold: true})
+	go quietProgram().Run(ctx, orders[1], &recorder{})
+	_, err = quietProgram().Run(ctx, orders[0], &recorder{checkpointAt: 2, hold: true})
 	var e *runner.Error
 	if !errors.As(err, &e) || e.Class != runner.ClassPeerLost {
 		t.Errorf("the rank that held says %v", err)
@@ -223,7 +223,7 @@ func TestALostPeerEndsAHold(t *testing.T) {
 }
 
 func TestBadParamsAreRefused(t *testing.T) {
-	for params, says := range map[string]string{
+	for params, wantMessage := range map[string]string{
 		`{"prompt":1}`:              "prompt is a number, want a value of type string",
 		`{"promt":"x"}`:             `unknown field "promt"`,
 		`{"steps":0}`:               "steps is 0, want 1 to 1000",
@@ -238,11 +238,11 @@ func TestBadParamsAreRefused(t *testing.T) {
 	} {
 		_, err := parseParams(json.RawMessage(params))
 		var e *runner.Error
-		if !errors.As(err, &e) || e.Class != classParams || e.Retryable || !strings.Contains(e.Message, says) {
-			t.Errorf("%s: %v, want an error with %q", params, err, says)
+		if !errors.As(err, &e) || e.Class != classParams || e.Retryable || !strings.Contains(e.Message, wantMessage) {
+			t.Errorf("%s: %v, want an error with %q", params, err, wantMessage)
 		}
 	}
-	o := gang(t, t.Context(), 6, short(""), nil, 0)
+	o := runGang(t, t.Context(), 6, shortParams(""), nil, 0)
 	if err := o.errs[0]; err == nil || !strings.Contains(err.Error(), "5 frames cannot be spread over 6 ranks") {
 		t.Errorf("more ranks than frames: %v", err)
 	}
@@ -266,7 +266,7 @@ func TestUsage(t *testing.T) {
 		}
 	}
 	dir := t.TempDir()
-	args := []string{"-params", string(short("")), "-seed", fmt.Sprint(3), "-world", "2", "-out", dir}
+	args := []string{"-params", string(shortParams("")), "-seed", fmt.Sprint(3), "-world", "2", "-out", dir}
 	if got := start(t.Context(), args); got != 0 {
 		t.Errorf("by hand: exit code %d", got)
 	}

@@ -12,13 +12,13 @@ import (
 )
 
 // savingRecorder records a rank's state after every step, and also writes a shard unless the run was resumed.
-type keepsAll struct {
+type savingRecorder struct {
 	recorder
 	shards map[int]runner.Shard // by step
 	states [tinySteps][]byte    // after each step that it ran
 }
 
-func (k *keepsAll) Save(_ context.Context, step int, snapshot func() []byte) error {
+func (k *savingRecorder) Save(_ context.Context, step int, snapshot func() []byte) error {
 	k.states[step-1] = snapshot()
 	if k.order.Resume != nil {
 		return nil
@@ -62,11 +62,11 @@ func tinyGang(t *testing.T, world int, solver string, dir string, resume *runner
 	if err != nil {
 		t.Fatal(err)
 	}
-	progress := make([]*keepsAll, world)
+	progress := make([]*savingRecorder, world)
 	var wg sync.WaitGroup
 	for rank, order := range orders {
 		order.Resume = resume
-		progress[rank] = &keepsAll{recorder: recorder{order: order}, shards: map[int]runner.Shard{}}
+		progress[rank] = &savingRecorder{recorder: recorder{order: order}, shards: map[int]runner.Shard{}}
 		wg.Go(func() {
 			if err := tinyRank(t.Context(), order, progress[rank]); err != nil {
 				t.Errorf("rank %d of %d: %v", rank, world, err)
@@ -106,7 +106,7 @@ func tinyRank(ctx context.Context, order runner.Order, progress runner.Progress)
 	if err != nil {
 		return err
 	}
-	r := &run{program: quiet(), params: params, order: order, progress: progress}
+	r := &run{program: quietProgram(), params: params, order: order, progress: progress}
 	if err := r.join(ctx); err != nil {
 		return err
 	}

@@ -78,14 +78,14 @@ func (l *lane) order(attempt int, params json.RawMessage) {
 }
 
 // awaitDenoise waits until the run has reached the denoise stage.
-func (l *lane) denoises() {
+func (l *lane) awaitDenoise() {
 	l.t.Helper()
 	for m := l.next(); m != (runner.Stage{Attempt: m.(runner.Stage).Attempt, Stage: runner.StageDenoise}); m = l.next() {
 	}
 }
 
 // awaitCancelled waits for the end of an attempt that was cancelled.
-func (l *lane) cancelled(attempt int) {
+func (l *lane) awaitCancelled(attempt int) {
 	l.t.Helper()
 	for {
 		switch m := l.next().(type) {
@@ -124,12 +124,12 @@ func (l *lane) drain() {
 // renders the next video.
 func TestServedByAKeeper(t *testing.T) {
 	l := openLane(t, func() int { return start(t.Context(), []string{"-load", "1ms"}) })
-	l.order(1, short(`,"step_ms":600000`))
-	l.denoises()
+	l.order(1, shortParams(`,"step_ms":600000`))
+	l.awaitDenoise()
 	l.send(runner.Cancel{Attempt: runner.Attempt{Gang: "sea", Number: 2}})
 	l.send(runner.Cancel{Attempt: runner.Attempt{Gang: "sea", Number: 1}})
-	l.cancelled(1)
-	l.order(2, short(""))
+	l.awaitCancelled(1)
+	l.order(2, shortParams(""))
 	result := l.result()
 	if info, err := os.Stat(result.Path); err != nil || info.Size() == 0 || result.Number != 2 || result.Thumbnail == "" {
 		t.Errorf("result %+v: %v", result, err)
@@ -139,16 +139,16 @@ func TestServedByAKeeper(t *testing.T) {
 
 // A hundred runs in one process give the same videos as runs in fresh processes, although some are cancelled in the
 // middle of a step or while holding at a checkpoint.
-func TestWarmRunsAreAsColdOnes(t *testing.T) {
+func TestWarmRunsEqualColdRuns(t *testing.T) {
 	videos := make([]json.RawMessage, 5)
 	cold := make([]string, len(videos))
 	for i := range videos {
 		videos[i] = fmt.Appendf(nil, `{"prompt":"a %s in space","seed":%d,"steps":4,"frames":1,"width":64,"height":64,"sampler":%q}`,
 			[]string{"fish", "rocket", "star"}[i%3], i, []string{"dpmpp_2m", "dpmpp_2m_sde"}[i%2])
-		cold[i] = gang(t, t.Context(), 1, videos[i], nil, 0).video(t)
+		cold[i] = runGang(t, t.Context(), 1, videos[i], nil, 0).video(t)
 	}
 	l := openLane(t, func() int {
-		if err := runner.Serve(t.Context(), served{quiet()}); err != nil {
+		if err := runner.Serve(t.Context(), served{quietProgram()}); err != nil {
 			t.Error(err)
 		}
 		return 0
@@ -158,17 +158,17 @@ func TestWarmRunsAreAsColdOnes(t *testing.T) {
 		attempt := runner.Attempt{Gang: "sea", Number: n}
 		switch n % 10 {
 		case 3: // in the middle of a step
-			l.order(n, lasting(videos[which], 600000))
-			l.denoises()
+			l.order(n, withStepMillis(videos[which], 600000))
+			l.awaitDenoise()
 			l.send(runner.Cancel{Attempt: attempt})
-			l.cancelled(n)
+			l.awaitCancelled(n)
 		case 6: // while holding at a checkpoint
-			l.order(n, lasting(videos[which], 50))
+			l.order(n, withStepMillis(videos[which], 50))
 			l.send(runner.CheckpointOrder{Attempt: attempt, AtStep: 2, Hold: true})
 			for m := l.next(); m.Type() != "checkpoint"; m = l.next() {
 			}
 			l.send(runner.Cancel{Attempt: attempt})
-			l.cancelled(n)
+			l.awaitCancelled(n)
 		default:
 			l.order(n, videos[which])
 			data, err := os.ReadFile(l.result().Path)
@@ -181,6 +181,6 @@ func TestWarmRunsAreAsColdOnes(t *testing.T) {
 }
 
 // withStepMillis returns the params with the given step duration.
-func lasting(params json.RawMessage, stepMillis int) json.RawMessage {
+func withStepMillis(params json.RawMessage, stepMillis int) json.RawMessage {
 	return fmt.Appendf(nil, `%s,"step_ms":%d}`, params[:len(params)-1], stepMillis)
 }

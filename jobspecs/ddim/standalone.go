@@ -36,7 +36,7 @@ func (s *standalone) flags(flags *flag.FlagSet) {
 	flags.StringVar(&s.out, "out", ".", "standalone: the output `directory`")
 }
 
-func (s *standalone) wanted() bool { return s.prompt != "" || s.params != "" }
+func (s *standalone) requested() bool { return s.prompt != "" || s.params != "" }
 
 func (s *standalone) run(ctx context.Context, p *program) int {
 	orders, err := s.orders()
@@ -44,7 +44,7 @@ func (s *standalone) run(ctx context.Context, p *program) int {
 		p.log.Print(err)
 		return 2
 	}
-	began := time.Now()
+	started := time.Now()
 	if _, err := p.Load(ctx); err != nil {
 		p.log.Print(err)
 		return 1
@@ -54,7 +54,7 @@ func (s *standalone) run(ctx context.Context, p *program) int {
 		p.log.Print(err)
 		return 1
 	}
-	fmt.Printf("video: %s\nthumbnail: %s\ntime: %v\n", result.Path, result.Thumbnail, time.Since(began).Round(time.Millisecond))
+	fmt.Printf("video: %s\nthumbnail: %s\ntime: %v\n", result.Path, result.Thumbnail, time.Since(started).Round(time.Millisecond))
 	return 0
 }
 

@@ -22,13 +22,13 @@ func (r *run) verify(ctx context.Context, before, after *sampler.State, outcome 
 	for _, digest := range outcome.Digests(after) {
 		claim = append(claim, digest[:]...)
 	}
-	doubted, err := r.review(ctx, 1, claim, func(theirs *sampler.State, digests []sampler.Digest) (int, error) {
-		return r.repeat(r.neighbour, theirs, digests, outcome.Total), nil
+	mismatches, err := r.review(ctx, 1, claim, func(theirs *sampler.State, digests []sampler.Digest) (int, error) {
+		return r.repeat(r.neighbor, theirs, digests, outcome.Total), nil
 	})
 	if err != nil {
 		return err
 	}
-	accused := slices.IndexFunc(doubted, func(frame float64) bool { return frame > 0 })
+	accused := slices.IndexFunc(mismatches, func(frame float64) bool { return frame > 0 })
 	if accused < 0 {
 		r.goodStep = after.Step
 		return nil
@@ -38,7 +38,7 @@ func (r *run) verify(ctx context.Context, before, after *sampler.State, outcome 
 		return r.dispute(after.Step)
 	}
 	confirmed, err := r.review(ctx, 2, claim, func(theirs *sampler.State, digests []sampler.Digest) (int, error) {
-		frame := int(doubted[r.behind(2)]) - 1
+		frame := int(mismatches[r.behind(2)]) - 1
 		if frame < 0 {
 			return 0, nil
 		}
@@ -61,12 +61,12 @@ func (r *run) review(ctx context.Context, places int, claim []byte, judge func(*
 	if err != nil {
 		return nil, err
 	}
-	whose := r.behind(places)
-	_, frames := r.share(whose)
+	claimant := r.behind(places)
+	_, frames := r.share(claimant)
 	split := max(0, len(theirs)-frames*len(sampler.Digest{}))
 	state, err := sampler.DecodeState(theirs[:split])
 	if err != nil {
-		return nil, fmt.Errorf("verify rank %d: %w", whose, err)
+		return nil, fmt.Errorf("verify rank %d: %w", claimant, err)
 	}
 	var digests []sampler.Digest
 	for d := range slices.Chunk(theirs[split:], len(sampler.Digest{})) {
@@ -77,14 +77,14 @@ func (r *run) review(ctx context.Context, places int, claim []byte, judge func(*
 	if err != nil {
 		return nil, err
 	}
-	verdicts[whose] = float64(frame)
+	verdicts[claimant] = float64(frame)
 	return r.group.SumInOrder(ctx, [][]float64{verdicts})
 }
 
 // repeat repeats a step, and returns 1 plus the number of the first frame whose result differs, or 0.
 func (r *run) repeat(s *sampler.Sampler, state *sampler.State, digests []sampler.Digest, total []float64) int {
 	outcome := s.Repeat(state, total)
-	r.spoil(state) // a faulty processor also errs when it verifies
+	r.corrupt(state) // a faulty processor also errs when it verifies
 	for f, digest := range outcome.Digests(state) {
 		if digest != digests[f] {
 			return 1 + state.First + f

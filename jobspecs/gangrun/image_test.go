@@ -13,7 +13,7 @@ import (
 // fromImages selects an image-to-video model.
 const fromImages = "WAN_MODEL=I2V@1"
 
-func TestAVideoBeginsWithItsPicture(t *testing.T) {
+func TestInputImage_DeterminesTheVideo(t *testing.T) {
 	dir := t.TempDir()
 	video := func(image string, args ...string) []byte {
 		t.Helper()
@@ -41,7 +41,7 @@ func TestAVideoBeginsWithItsPicture(t *testing.T) {
 	}
 }
 
-func TestAModelIsGivenWhatItTakes(t *testing.T) {
+func TestInputImage_MustSuitTheModel(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "image")
 	if err := os.WriteFile(path, []byte("a letter to the editor"), 0o600); err != nil {
 		t.Fatal(err)

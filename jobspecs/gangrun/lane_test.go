@@ -22,7 +22,7 @@ import (
 
 const (
 	// waitTimeout limits every wait for the runner. Importing real torch takes seconds.
-	patience = time.Minute
+	waitTimeout = time.Minute
 
 	steps = 6
 )
@@ -62,11 +62,11 @@ func script(t *testing.T, torch torch, name string, args ...string) *exec.Cmd {
 
 // lane is a runner's process, and the keeper's end of its socket.
 type lane struct {
-	t    *testing.T
-	dir  string
-	conn *runner.Conn
-	said chan string // lines of its standard error
-	exit chan error
+	t      *testing.T
+	dir    string
+	conn   *runner.Conn
+	stderr chan string // lines of its standard error
+	exit   chan error
 }
 
 // openLane starts the Wan runner in a lane, and waits until its weights are loaded.
@@ -80,7 +80,7 @@ func openLane(t *testing.T, torch torch) *lane {
 // connect starts a runner and waits for its hello.
 func connect(t *testing.T, cmd *exec.Cmd) *lane {
 	t.Helper()
-	l := &lane{t: t, dir: t.TempDir(), said: make(chan string, 1<<16), exit: make(chan error, 1)}
+	l := &lane{t: t, dir: t.TempDir(), stderr: make(chan string, 1<<16), exit: make(chan error, 1)}
 	socket := filepath.Join(l.dir, "rank.sock")
 	listener, err := runner.Listen(socket)
 	if err != nil {
@@ -88,7 +88,7 @@ func connect(t *testing.T, cmd *exec.Cmd) *lane {
 	}
 	defer listener.Close()
 	l.start(cmd, socket)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	var hello runner.Hello
 	l.conn, hello, err = listener.Accept(ctx)
@@ -115,9 +115,9 @@ func (l *lane) start(cmd *exec.Cmd, socket string) {
 	}
 	go func() {
 		for lines := bufio.NewScanner(stderr); lines.Scan(); {
-			l.said <- lines.Text()
+			l.stderr <- lines.Text()
 		}
-		close(l.said)
+		close(l.stderr)
 		l.exit <- cmd.Wait()
 	}()
 	l.t.Cleanup(func() { cmd.Process.Kill() })
@@ -128,7 +128,7 @@ func (l *lane) log() string {
 	var lines []string
 	for {
 		select {
-		case line, open := <-l.said:
+		case line, open := <-l.stderr:
 			if !open {
 				return strings.Join(lines, "\n")
 			}
@@ -140,20 +140,20 @@ func (l *lane) log() string {
 }
 
 // await waits until the process logs a line that contains the text.
-func (l *lane) await(words string) {
+func (l *lane) await(text string) {
 	l.t.Helper()
-	timeout := time.After(patience)
+	timeout := time.After(waitTimeout)
 	for {
 		select {
-		case line, open := <-l.said:
+		case line, open := <-l.stderr:
 			if !open {
-				l.t.Fatalf("the runner ended without saying %q", words)
+				l.t.Fatalf("the runner ended without saying %q", text)
 			}
-			if strings.Contains(line, words) {
+			if strings.Contains(line, text) {
 				return
 			}
 		case <-timeout:
-			l.t.Fatalf("the runner does not say %q", words)
+			l.t.Fatalf("the runner does not say %q", text)
 		}
 	}
 }
@@ -170,7 +170,7 @@ func (l *lane) end() int {
 			l.t.Fatal(err)
 		}
 		return 0
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		l.t.Fatal("the runner does not end")
 		return 0
 	}
@@ -185,7 +185,7 @@ func (l *lane) send(m runner.Message) {
 
 func (l *lane) receive() runner.Message {
 	l.t.Helper()
-	if err := l.conn.SetReceiveDeadline(time.Now().Add(patience)); err != nil {
+	if err := l.conn.SetReceiveDeadline(time.Now().Add(waitTimeout)); err != nil {
 		l.t.Fatal(err)
 	}
 	m, err := l.conn.Receive()
@@ -287,7 +287,7 @@ func (l *lane) failure() runner.Failure {
 
 // startWithCheckpoint starts a run that already has a checkpoint order. It queues both messages behind another run
 // that sleeps, and then cancels that run.
-func (l *lane) begin(order runner.Order, step int, hold bool) {
+func (l *lane) startWithCheckpoint(order runner.Order, step int, hold bool) {
 	l.t.Helper()
 	if err := os.MkdirAll(order.OutputDir, 0o755); err != nil {
 		l.t.Fatal(err)
@@ -308,7 +308,7 @@ func (l *lane) begin(order runner.Order, step int, hold bool) {
 // shards makes the rank hold at each step, and collects its checkpoints.
 func (l *lane) shards(order runner.Order) (shards [steps + 1]runner.Shard) {
 	l.t.Helper()
-	l.begin(order, 1, true)
+	l.startWithCheckpoint(order, 1, true)
 	for i := 1; i <= steps; i++ {
 		if i > 1 {
 			l.send(runner.CheckpointOrder{Attempt: order.Attempt, AtStep: i, Hold: i < steps})

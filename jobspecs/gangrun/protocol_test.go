@@ -136,10 +136,10 @@ func TestCancelDoesNotWaitForAStep(t *testing.T) {
 	}
 }
 
-func TestCancelOfARunThatHolds(t *testing.T) {
+func TestCancel_WhileHoldingAtACheckpoint(t *testing.T) {
 	l := openLane(t, imitated)
 	order, next := l.order(1), l.order(2)
-	l.begin(order, 1, true)
+	l.startWithCheckpoint(order, 1, true)
 	until[runner.Checkpoint](l)
 	l.send(next)
 	l.send(runner.Cancel{Attempt: next.Attempt}) // while it is still queued
@@ -156,7 +156,7 @@ func TestCancelOfARunThatHolds(t *testing.T) {
 func TestCheckpointOrders(t *testing.T) {
 	l := openLane(t, imitated)
 	order := l.order(1)
-	ask := func(step int, hold bool) {
+	request := func(step int, hold bool) {
 		l.send(runner.CheckpointOrder{Attempt: order.Attempt, AtStep: step, Hold: hold})
 	}
 	expect := func(what string, step int, path bool) {
@@ -165,26 +165,26 @@ func TestCheckpointOrders(t *testing.T) {
 			t.Errorf("%s: the answer is %+v, want step %d, with a file: %v", what, c, step, path)
 		}
 	}
-	l.begin(order, 3, true)
+	l.startWithCheckpoint(order, 3, true)
 	expect("a step ahead", 3, true)
-	ask(3, true) // the step at which it holds: the shard exists, so there is no response
-	ask(5, true) // releases it, which shows that it held until now
+	request(3, true) // the step at which it holds: the shard exists, so there is no response
+	request(5, true) // releases it, which shows that it held until now
 	expect("a later step", 5, true)
-	ask(2, false)
+	request(2, false)
 	expect("a step long past", 5, false)
 	if _, rest := until[runner.Result](l); len(rest) == 0 {
 		t.Error("the run did not go on after an order that does not ask it to hold")
 	}
 }
 
-func TestACheckpointThatCannotBeWritten(t *testing.T) {
+func TestCheckpoint_WriteFailureDoesNotEndTheRun(t *testing.T) {
 	l := openLane(t, imitated)
 	order := l.order(1)
 	order.CheckpointDir = filepath.Join(l.dir, "file")
 	if err := os.WriteFile(order.CheckpointDir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l.begin(order, 2, true)
+	l.startWithCheckpoint(order, 2, true)
 	if c, _ := until[runner.Checkpoint](l); c.I != 2 || c.Path != "" {
 		t.Errorf("the answer is %+v, want step 2 without a file", c)
 	}
@@ -193,7 +193,7 @@ func TestACheckpointThatCannotBeWritten(t *testing.T) {
 	until[runner.Result](l)
 }
 
-func TestShardsThatAreRefused(t *testing.T) {
+func TestResume_RejectsInvalidShards(t *testing.T) {
 	l := openLane(t, imitated)
 	good := l.shards(l.order(1))[4]
 	l.finish()
@@ -248,18 +248,18 @@ func TestShardsThatAreRefused(t *testing.T) {
 	}
 }
 
-func TestACheckpointGivesBackWhatItWasGiven(t *testing.T) {
-	testACheckpointGivesBackWhatItWasGiven(t, imitated)
+func TestCheckpointRoundTrip(t *testing.T) {
+	testCheckpointRoundTrip(t, imitated)
 }
 
-func testACheckpointGivesBackWhatItWasGiven(t *testing.T, torch torch) {
+func testCheckpointRoundTrip(t *testing.T, torch torch) {
 	out, err := script(t, torch, "testdata/roundtrip.py", filepath.Join(t.TempDir(), "shard")).CombinedOutput()
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
-func TestErrorsTellWhatToDo(t *testing.T) {
+func TestErrorsAreClassified(t *testing.T) {
 	l := openLane(t, imitated)
 	for i, c := range []struct {
 		prompt, class string
@@ -296,7 +296,7 @@ func TestErrorsTellWhatToDo(t *testing.T) {
 	}
 }
 
-func TestALoadThatFails(t *testing.T) {
+func TestLoadFailureEndsTheRunner(t *testing.T) {
 	cmd := render(t, imitated)
 	cmd.Env = append(cmd.Env, "WAN_MODEL=missing")
 	l := connect(t, cmd)
@@ -312,7 +312,7 @@ func TestALoadThatFails(t *testing.T) {
 func TestDrainLetsTheRunEnd(t *testing.T) {
 	l := openLane(t, imitated)
 	order := l.order(1)
-	l.begin(order, 2, true)
+	l.startWithCheckpoint(order, 2, true)
 	until[runner.Checkpoint](l)
 	l.send(l.order(2))
 	l.send(l.order(3))
@@ -342,7 +342,7 @@ func TestARunnerEndsWithItsKeeper(t *testing.T) {
 	}
 }
 
-func TestMessagesThatAreNone(t *testing.T) {
+func TestInvalidMessagesEndTheRunner(t *testing.T) {
 	for name, c := range map[string]struct{ line, says string }{
 		"too long":       {line: strings.Repeat("x", runner.MaxLine) + "\n", says: "a line of more than 1048576 bytes"},
 		"no JSON":        {line: "run\n", says: "invalid JSON"},
@@ -352,7 +352,7 @@ func TestMessagesThatAreNone(t *testing.T) {
 		"half a line":    {line: `{"type": "dr`, says: "invalid JSON"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := &lane{t: t, said: make(chan string, 1<<16), exit: make(chan error, 1)}
+			l := &lane{t: t, stderr: make(chan string, 1<<16), exit: make(chan error, 1)}
 			socket := filepath.Join(t.TempDir(), "rank.sock")
 			listener, err := net.Listen("unix", socket)
 			if err != nil {
@@ -382,11 +382,11 @@ func TestMessagesThatAreNone(t *testing.T) {
 	}
 }
 
-func TestByHand(t *testing.T) {
-	testByHand(t, imitated)
+func TestStandalone(t *testing.T) {
+	testStandalone(t, imitated)
 }
 
-func testByHand(t *testing.T, torch torch) {
+func testStandalone(t *testing.T, torch torch) {
 	dir := t.TempDir()
 	video := func(args ...string) []byte {
 		t.Helper()
@@ -406,7 +406,7 @@ func testByHand(t *testing.T, torch torch) {
 	}
 }
 
-func TestByHand_MissingShard(t *testing.T) {
+func TestStandalone_MissingShard(t *testing.T) {
 	out, err := render(t, imitated, "--resume", "nowhere").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "nowhere cannot be read") || strings.Contains(string(out), "Traceback") {
 		t.Errorf("resuming from a file that is not there: %v\n%s", err, out)

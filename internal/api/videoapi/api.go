@@ -20,7 +20,7 @@ import (
 // addition of video.ErrNotFound, video.ErrKeyTaken, video.ErrEnded and *video.LimitError.
 type Service interface {
 	// Create returns once the video is durable.
-	Create(ctx context.Context, ask video.Ask) (video.View, video.Receipt, error)
+	Create(ctx context.Context, sub video.Ask) (video.View, video.Receipt, error)
 	// Cancel also reports whether cancellation had already been requested.
 	Cancel(ctx context.Context, id video.ID) (v video.View, before bool, err error)
 	Delete(ctx context.Context, id video.ID) error
@@ -31,7 +31,7 @@ type Service interface {
 	// Validation summarizes the videos that are being validated.
 	Validation() video.ValidationStatus
 	// Watch returns a channel that is signaled whenever the video or its wait changes.
-	Watch(id video.ID) (changed <-chan struct{}, forget func(), err error)
+	Watch(id video.ID) (changed <-chan struct{}, stop func(), err error)
 	Open(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, error)
 	SignLink(id video.ID, variant string, expires int64) (string, error)
 	// Presign returns a URL for a file in the blob store, and its expiry, which is no later than until.
@@ -62,12 +62,12 @@ type API struct {
 	events *rest.Streams
 	log    hclog.Logger
 	// largeUploads counts the requests with large bodies, and largeUploadsByToken counts them for each token.
-	bulky, bulkyOf *connlimit.Tally
+	largeUploads, largeUploadsByToken *connlimit.Tally
 	// presignResumes is when presigning is tried again after a failure, in Unix milliseconds.
 	presignResumes atomic.Int64
 }
 
 // New returns the API of a video service.
 func New(videos Service, events *rest.Streams, log hclog.Logger) *API {
-	return &API{videos: videos, events: events, log: log, bulky: connlimit.New(maxBulky), bulkyOf: connlimit.New(maxBulkyOf)}
+	return &API{videos: videos, events: events, log: log, largeUploads: connlimit.New(maxLargeUploads), largeUploadsByToken: connlimit.New(maxLargeUploadsPerToken)}
 }

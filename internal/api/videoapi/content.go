@@ -19,7 +19,7 @@ import (
 // videoContent sends one of a video's files, or the requested range of it.
 func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
 	variant := cmp.Or(r.URL.Query().Get("variant"), "video")
-	lapsed, err := s.checkLink(r, variant)
+	linkExpired, err := s.checkLink(r, variant)
 	if err != nil {
 		return err
 	}
@@ -28,7 +28,7 @@ func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
 	switch {
 	case err == nil && v.FilesExpired(now) && (v.State == video.Succeeded || readsUnpublished(r, &v, variant)): // rather than errLink, which suggests that a new link would work
 		return expired(v.ID, "content")
-	case lapsed:
+	case linkExpired:
 		return errLink
 	case err != nil:
 		return err
@@ -42,7 +42,7 @@ func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
 		return s.readProblem(r, v.ID, strings.Replace(variant, "unpublished", "unpublished output", 1), err)
 	}
 	defer body.Close()
-	maxAge := max(0, time.Until(v.ServedUntil(now, linkFor)))
+	maxAge := max(0, time.Until(v.ServedUntil(now, linkLifetime)))
 	w.Header().Set("Cache-Control", fmt.Sprintf("private, max-age=%d", maxAge/time.Second))
 	rest.SendFile(w, r, s.log, string(v.ID), a, body)
 	return nil
@@ -59,7 +59,7 @@ func (s *API) readProblem(r *http.Request, id video.ID, what string, err error) 
 		return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeBlobStore, Cause: err, RetryAfter: 1, Message: fmt.Sprintf("cannot read the %s of %s from the blob store", what, id)}
 	}
 	p := expired(id, what)
-	if v, unknown := s.video(r); unknown == nil && v.State == video.Succeeded && !v.FilesExpired(time.Now()) {
+	if v, lookupErr := s.video(r); lookupErr == nil && v.State == video.Succeeded && !v.FilesExpired(time.Now()) {
 		s.log.Error("a published file is missing from the blob store; it is lost unless its video is being deleted", "video", id, "error", err)
 		p.Message = fmt.Sprintf("the %s of %s is missing from the blob store, although it has not expired: unless the video is being deleted, ask the operator to restore it", what, id)
 	}
@@ -95,7 +95,7 @@ func fileOf(r *http.Request, v *video.View, variant string) (*gang.Artifact, err
 var errLink = &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Message: "the signed URL is invalid or has expired: retrieve the video again for new links"}
 
 // checkLink verifies a request's signature, if it has one, and reports whether the link has expired.
-func (s *API) checkLink(r *http.Request, variant string) (lapsed bool, err error) {
+func (s *API) checkLink(r *http.Request, variant string) (linkExpired bool, err error) {
 	if !IsLink(r) {
 		return false, nil
 	}

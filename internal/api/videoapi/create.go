@@ -23,48 +23,48 @@ const (
 	MaxBodyBytes  = 16 << 20
 	// maxLargeUploads limits the concurrent requests of more than 1 MiB, and maxLargeUploadsPerToken limits them for
 	// each token.
-	maxBulky, maxBulkyOf = 24, 8
+	maxLargeUploads, maxLargeUploadsPerToken = 24, 8
 )
 
 // readSubmission parses a request for a video, and lists its unknown fields.
-func (s *API) readAsk(r *http.Request) (ask video.Ask, ignored []string, err error) {
+func (s *API) readSubmission(r *http.Request) (sub video.Ask, ignored []string, err error) {
 	body := newVideoBody(s.videos.Catalog())
-	ask, err = s.readVideoBody(r, body)
+	sub, err = s.readVideoBody(r, body)
 	if err != nil {
-		return ask, nil, err
+		return sub, nil, err
 	}
-	ask.Request, ask.Tenant, err = body.request()
+	sub.Request, sub.Tenant, err = body.request()
 	if err != nil {
-		return ask, nil, err
+		return sub, nil, err
 	}
-	if url := ask.Request.Webhook; url != "" {
+	if url := sub.Request.Webhook; url != "" {
 		if err := s.videos.CheckURL(url); err != nil {
-			return ask, nil, rest.Invalid("webhook_url", "%v", err)
+			return sub, nil, rest.Invalid("webhook_url", "%v", err)
 		}
 	}
 	first := body.images[firstFrame]
 	delete(body.images, firstFrame)
-	ask.Image = first.Content
-	ask.ImageType = first.ContentType
-	ask.Images = body.images
-	if len(ask.Image) > 0 && ask.Request.Size == "" {
-		ask.Request.ImageSize = s.videos.ImageSize(ask.Image)
+	sub.Image = first.Content
+	sub.ImageType = first.ContentType
+	sub.Images = body.images
+	if len(sub.Image) > 0 && sub.Request.Size == "" {
+		sub.Request.ImageSize = s.videos.ImageSize(sub.Image)
 	}
-	ask.Tenant, err = tenantOf(r, ask.Tenant)
-	return ask, body.ignored, err
+	sub.Tenant, err = tenantOf(r, sub.Tenant)
+	return sub, body.ignored, err
 }
 
 // readVideoBody decodes a JSON or multipart body, and returns a submission with the idempotency key and retry flag
 // from the headers. OpenAI's SDKs use both encodings, and send a retry count instead of a key.
-func (s *API) readVideoBody(r *http.Request, into *videoBody) (ask video.Ask, err error) {
-	ask.Key = r.Header.Get("Idempotency-Key")
-	if len(ask.Key) > rest.MaxKeyBytes {
-		return ask, rest.Invalid("Idempotency-Key", "Idempotency-Key exceeds %d bytes", rest.MaxKeyBytes)
+func (s *API) readVideoBody(r *http.Request, into *videoBody) (sub video.Ask, err error) {
+	sub.Key = r.Header.Get("Idempotency-Key")
+	if len(sub.Key) > rest.MaxKeyBytes {
+		return sub, rest.Invalid("Idempotency-Key", "Idempotency-Key exceeds %d bytes", rest.MaxKeyBytes)
 	}
 	retries, err := strconv.Atoi(r.Header.Get(retryCountHeader))
-	ask.Again = err == nil && retries > 0 && ask.Key == "" // a key identifies retries by itself
+	sub.Again = err == nil && retries > 0 && sub.Key == "" // a key identifies retries by itself
 
-	body := &bulkyBody{Reader: r.Body, room: func() error { return s.roomForBulk(r) }}
+	body := &largeBody{Reader: r.Body, reserve: func() error { return s.reserveLargeUpload(r) }}
 	kind, params, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch {
 	case err == nil && kind == "multipart/form-data":
@@ -75,21 +75,21 @@ func (s *API) readVideoBody(r *http.Request, into *videoBody) (ask video.Ask, er
 		err = &rest.Problem{Status: http.StatusUnsupportedMediaType, Code: client.CodeUnsupportedMediaType, Param: "Content-Type",
 			Message: fmt.Sprintf("unsupported Content-Type %.80q: use application/json or multipart/form-data", r.Header.Get("Content-Type"))}
 	}
-	return ask, err
+	return sub, err
 }
 
 // largeBody reserves a large-upload slot once it has read more than the ordinary body limit. A request with an image
 // can use up to 64 MiB of memory until its response is sent.
-type bulkyBody struct {
+type largeBody struct {
 	io.Reader
-	read int64
-	room func() error
+	read    int64
+	reserve func() error
 	// refused is returned by every later read, because buffered readers may drop an error.
 	refused error
 }
 
 // Read implements io.Reader.
-func (b *bulkyBody) Read(p []byte) (int, error) {
+func (b *largeBody) Read(p []byte) (int, error) {
 	if b.refused != nil {
 		return 0, b.refused
 	}
@@ -97,7 +97,7 @@ func (b *bulkyBody) Read(p []byte) (int, error) {
 	small := b.read <= config.MaxFileBytes
 	b.read += int64(n)
 	if small && b.read > config.MaxFileBytes {
-		b.refused = b.room()
+		b.refused = b.reserve()
 		if b.refused != nil {
 			return 0, b.refused
 		}
@@ -106,18 +106,18 @@ func (b *bulkyBody) Read(p []byte) (int, error) {
 }
 
 // reserveLargeUpload takes a large-upload slot, which is released when the request ends.
-func (s *API) roomForBulk(r *http.Request) error {
-	of := rest.VisitOf(r).Who.ID
-	if !s.bulkyOf.Take(of) {
-		return fmt.Errorf("limit of %d concurrent large uploads per token reached: %w", maxBulkyOf, gang.ErrOverloaded)
+func (s *API) reserveLargeUpload(r *http.Request) error {
+	token := rest.VisitOf(r).Who.ID
+	if !s.largeUploadsByToken.Take(token) {
+		return fmt.Errorf("limit of %d concurrent large uploads per token reached: %w", maxLargeUploadsPerToken, gang.ErrOverloaded)
 	}
-	if !s.bulky.Take("") {
-		s.bulkyOf.Give(of)
-		return fmt.Errorf("limit of %d concurrent large uploads reached: %w", maxBulky, gang.ErrOverloaded)
+	if !s.largeUploads.Take("") {
+		s.largeUploadsByToken.Give(token)
+		return fmt.Errorf("limit of %d concurrent large uploads reached: %w", maxLargeUploads, gang.ErrOverloaded)
 	}
 	context.AfterFunc(r.Context(), func() {
-		s.bulky.Give("")
-		s.bulkyOf.Give(of)
+		s.largeUploads.Give("")
+		s.largeUploadsByToken.Give(token)
 	})
 	return nil
 }

@@ -22,11 +22,11 @@ func (s *API) videoEvents(w http.ResponseWriter, r *http.Request) error {
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
-	changed, forget, err := s.videos.Watch(v.ID)
+	changed, stop, err := s.videos.Watch(v.ID)
 	if err != nil {
 		return err
 	}
-	defer forget()
+	defer stop()
 	s.events.Count.Inc()
 	defer s.events.Count.Dec()
 	if err := out.Open(); err != nil {
@@ -60,21 +60,21 @@ type sentVideo struct {
 
 // videoEvent sends an event if the video or its wait has changed since the client's last one.
 func (s *API) videoEvent(out *rest.EventWriter, r *http.Request, v *video.View, last *sentVideo) error {
-	heard := changedAt(v) <= out.ID && !v.State.Terminal()
+	alreadySent := changedAt(v) <= out.ID && !v.State.Terminal()
 	wait := s.waitOf(r, v)
-	moved := wait.Differs(last.wait, time.Now())
-	if heard && !moved {
+	waitChanged := wait.Differs(last.wait, time.Now())
+	if alreadySent && !waitChanged {
 		return nil
 	}
 	kind := client.EventStatus
 	switch {
 	case v.State.Terminal():
 		kind = client.EventDone
-	case !moved && last.State == v.State && last.Target == v.Target:
+	case !waitChanged && last.State == v.State && last.Target == v.Target:
 		kind = client.EventProgress
 	}
 	*last = sentVideo{*v, wait}
-	if heard {
+	if alreadySent {
 		out.ID-- // the video has not changed, so the event repeats its ID
 	} else {
 		out.ID = max(out.ID+1, changedAt(v)) - 1 // Event increments the ID

@@ -17,10 +17,10 @@ import (
 
 var (
 	secondUnits = []string{"s", "sec", "secs", "second", "seconds"}
-	// numberRule captures the whole number, its integer part, a fraction without its leading
+	// numberPattern captures the whole number, its integer part, a fraction without its leading
 	// zeros together with any exponent, and the unit.
-	numberRule = regexp.MustCompile(`^(([+-]?\d+)(?:\.0*)?(\d*(?:e[+-]?\d+)?))\s*([a-z]*)$`)
-	sizeRule   = regexp.MustCompile(`^(\d+)\s*[x×*]\s*(\d+)\s*(?:px)?$`)
+	numberPattern = regexp.MustCompile(`^(([+-]?\d+)(?:\.0*)?(\d*(?:e[+-]?\d+)?))\s*([a-z]*)$`)
+	sizePattern   = regexp.MustCompile(`^(\d+)\s*[x×*]\s*(\d+)\s*(?:px)?$`)
 )
 
 // randomSeed is how diffusion tools spell "choose a seed".
@@ -71,7 +71,7 @@ func (b *videoBody) integer(name string, units ...string) (*int64, error) {
 	if text == "" || text == "null" {
 		return nil, nil
 	}
-	if m := numberRule.FindStringSubmatch(text); m != nil && (m[4] == "" || slices.Contains(units, m[4])) {
+	if m := numberPattern.FindStringSubmatch(text); m != nil && (m[4] == "" || slices.Contains(units, m[4])) {
 		if n, err := strconv.ParseInt(m[2], 10, 64); err == nil && m[3] == "" {
 			return &n, nil
 		}
@@ -109,7 +109,7 @@ func (b *videoBody) seconds(r *video.Request) error {
 
 // seed takes any signed or unsigned 64-bit integer.
 func (b *videoBody) seed(r *video.Request) error {
-	if m := numberRule.FindStringSubmatch(b.text("seed")); m != nil && m[3]+m[4] == "" {
+	if m := numberPattern.FindStringSubmatch(b.text("seed")); m != nil && m[3]+m[4] == "" {
 		if n, err := strconv.ParseUint(strings.TrimPrefix(m[2], "+"), 10, 64); err == nil && n > math.MaxInt64 {
 			r.Seed = new(int64(n))
 			r.UnsignedSeed = true
@@ -156,7 +156,7 @@ func canonicalSize(size string, offered []video.Size) string {
 	if text == "" || text == "auto" {
 		return ""
 	}
-	if m := sizeRule.FindStringSubmatch(text); m != nil {
+	if m := sizePattern.FindStringSubmatch(text); m != nil {
 		return m[1] + "x" + m[2]
 	}
 	matches := slices.DeleteFunc(slices.Clone(offered), func(s video.Size) bool { return text != fmt.Sprintf("%dp", s.Height) })

@@ -75,10 +75,10 @@ func (b *videoBody) modelFields(r *video.Request) error {
 		if !sent {
 			continue
 		}
-		with := *r
-		switch err := b.setFormat(&with, f); {
-		case err == nil && (m.DeclaresInputs() || m.Offers(&with)):
-			*r = with
+		updated := *r
+		switch err := b.setFormat(&updated, f); {
+		case err == nil && (m.DeclaresInputs() || m.Offers(&updated)):
+			*r = updated
 			b.adopt(name)
 		case m.DeclaresInputs():
 			return err

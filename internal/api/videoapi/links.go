@@ -19,7 +19,7 @@ import (
 
 const (
 	// linkLifetime is the lifetime of a link, and of a file in a client's cache.
-	linkFor = time.Hour
+	linkLifetime = time.Hour
 	// Presigning is local unless the store's credentials need renewal. If that fails or is slow,
 	// presignPause keeps a list from waiting once for each video.
 	presignTimeout = time.Second
@@ -38,7 +38,7 @@ func (s *API) addLinks(r *http.Request, v *video.View, out *client.Video) {
 		return
 	}
 	serving := s.videos.Serving()
-	expires := v.ServedUntil(now, linkFor)
+	expires := v.ServedUntil(now, linkLifetime)
 	base := cmp.Or(serving.PublicURL, rest.VisitOf(r).BaseURL)
 	links, urls := make(map[string]string), make(map[string]string)
 	for variant := range variants(v.Files) {

@@ -24,29 +24,29 @@ func (s *API) remixVideo(w http.ResponseWriter, r *http.Request) error {
 		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotCompleted, Param: "id", Message: fmt.Sprintf("cannot remix %s (%s): only completed videos can be remixed", old.ID, old.State)}
 	}
 	body := newVideoBody(nil)
-	ask, err := s.readVideoBody(r, body)
+	sub, err := s.readVideoBody(r, body)
 	if err != nil {
 		return err
 	}
-	ask.Tenant = old.Tenant
-	ask.Request = old.Request
-	ask.Request.Prompt = ""
-	ask.Request.Remixes = old.ID
-	if err := body.decode("prompt", &ask.Request.Prompt); err != nil {
+	sub.Tenant = old.Tenant
+	sub.Request = old.Request
+	sub.Request.Prompt = ""
+	sub.Request.Remixes = old.ID
+	if err := body.decode("prompt", &sub.Request.Prompt); err != nil {
 		return err
 	}
-	ask.Request.Seed = &old.Seed
-	ask.Request.Model = cmp.Or(old.Plan.Model, old.Request.Model)
-	if m, err := s.videos.Catalog().Find(ask.Request.Model); err == nil { // planning reports an unknown model
+	sub.Request.Seed = &old.Seed
+	sub.Request.Model = cmp.Or(old.Plan.Model, old.Request.Model)
+	if m, err := s.videos.Catalog().Find(sub.Request.Model); err == nil { // planning reports an unknown model
 		if err := body.checkStrict(m); err != nil {
 			return err
 		}
-		m.KeepResolved(&ask.Request, &old.Plan)
+		m.KeepResolved(&sub.Request, &old.Plan)
 	}
-	if err := s.loadImages(r, &old, &ask); err != nil {
+	if err := s.loadImages(r, &old, &sub); err != nil {
 		return err
 	}
-	return s.create(w, r, ask, body.ignored)
+	return s.create(w, r, sub, body.ignored)
 }
 
 // loadImages reads a video's images into a new request, which stores its own copies.
@@ -56,7 +56,7 @@ func (s *API) loadImages(r *http.Request, v *video.View, into *video.Ask) (err e
 		total += a.Bytes
 	}
 	if total > config.MaxFileBytes {
-		if err := s.roomForBulk(r); err != nil {
+		if err := s.reserveLargeUpload(r); err != nil {
 			return err
 		}
 	}

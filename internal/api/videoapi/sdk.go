@@ -61,11 +61,11 @@ func (s *Refusals) ResetRetry(r *http.Request) {
 }
 
 // These paths cannot be registered as routes, because they overlap /v1/videos/{id}/content.
-var unimplementedRule = regexp.MustCompile(`^/v1/videos/(edits|extensions|characters)(/|$)`)
+var unimplementedPattern = regexp.MustCompile(`^/v1/videos/(edits|extensions|characters)(/|$)`)
 
 // Unimplemented returns an error for the routes of OpenAI's video API that gangd lacks, else nil.
 func Unimplemented(r *http.Request) error {
-	m := unimplementedRule.FindStringSubmatch(r.URL.Path)
+	m := unimplementedPattern.FindStringSubmatch(r.URL.Path)
 	if m == nil {
 		return nil
 	}

@@ -52,16 +52,16 @@ func videoProblem(err error) error {
 }
 
 func (s *API) createVideo(w http.ResponseWriter, r *http.Request) error {
-	ask, ignored, err := s.readAsk(r)
+	sub, ignored, err := s.readSubmission(r)
 	if err != nil {
 		return videoProblem(err)
 	}
-	return s.create(w, r, ask, ignored)
+	return s.create(w, r, sub, ignored)
 }
 
-func (s *API) create(w http.ResponseWriter, r *http.Request, ask video.Ask, ignored []string) error {
-	ask.Owner = rest.OwnerOf(r)
-	v, receipt, err := s.videos.Create(r.Context(), ask)
+func (s *API) create(w http.ResponseWriter, r *http.Request, sub video.Ask, ignored []string) error {
+	sub.Owner = rest.OwnerOf(r)
+	v, receipt, err := s.videos.Create(r.Context(), sub)
 	if err != nil {
 		return videoProblem(err)
 	}
@@ -123,13 +123,13 @@ const (
 )
 
 func (s *API) listVideos(w http.ResponseWriter, r *http.Request) error {
-	want, err := videoSelection(r)
+	opts, err := listOptions(r)
 	if err != nil {
 		return err
 	}
-	page, err := s.videos.List(r.Context(), want)
+	page, err := s.videos.List(r.Context(), opts)
 	if errors.Is(err, video.ErrNotFound) {
-		return rest.Invalid("after", "video %s not found", want.After)
+		return rest.Invalid("after", "video %s not found", opts.After)
 	}
 	if err != nil {
 		return videoProblem(err)
@@ -149,35 +149,35 @@ func (s *API) listVideos(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func videoSelection(r *http.Request) (video.Selection, error) {
+func listOptions(r *http.Request) (video.Selection, error) {
 	q := r.URL.Query()
-	want := video.Selection{Limit: DefaultPage, Tenant: cmp.Or(rest.VisitOf(r).Who.Tenant, q.Get("tenant"))}
+	opts := video.Selection{Limit: DefaultPage, Tenant: cmp.Or(rest.VisitOf(r).Who.Tenant, q.Get("tenant"))}
 	if text := q.Get("limit"); text != "" {
 		limit, err := strconv.Atoi(text)
 		if err != nil || limit < 1 || limit > MaxPage {
-			return want, rest.Invalid("limit", "invalid limit %.20q: must be an integer between 1 and %d", text, MaxPage)
+			return opts, rest.Invalid("limit", "invalid limit %.20q: must be an integer between 1 and %d", text, MaxPage)
 		}
-		want.Limit = limit
+		opts.Limit = limit
 	}
 	switch order := q.Get("order"); order {
 	case "", "desc":
 	case "asc":
-		want.Oldest = true
+		opts.Oldest = true
 	default:
-		return want, rest.Invalid("order", "invalid order %.20q: must be asc or desc", order)
+		return opts, rest.Invalid("order", "invalid order %.20q: must be asc or desc", order)
 	}
-	want.Status = video.Status(q.Get("status"))
-	if want.Status != "" && !slices.Contains(video.Statuses(), want.Status) {
-		return want, rest.Invalid("status", "invalid status %.20q: must be queued, in_progress, completed or failed", want.Status)
+	opts.Status = video.Status(q.Get("status"))
+	if opts.Status != "" && !slices.Contains(video.Statuses(), opts.Status) {
+		return opts, rest.Invalid("status", "invalid status %.20q: must be queued, in_progress, completed or failed", opts.Status)
 	}
 	if after := q.Get("after"); after != "" {
 		id, err := video.ParseID(after)
 		if err != nil {
-			return want, rest.Invalid("after", "%v", err)
+			return opts, rest.Invalid("after", "%v", err)
 		}
-		want.After = id
+		opts.After = id
 	}
-	return want, nil
+	return opts, nil
 }
 
 func (s *API) deleteVideo(w http.ResponseWriter, r *http.Request) error {
@@ -199,19 +199,19 @@ func (s *API) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	before := v.State == video.Cancelled
+	replayed := v.State == video.Cancelled
 	switch {
-	case before:
+	case replayed:
 	case v.State.Terminal(): // checked here, because Cancel does not find archived videos
 		err = fmt.Errorf("cancel video %s (%s): %w", v.ID, v.State, video.ErrEnded)
 	default:
-		v, before, err = s.videos.Cancel(r.Context(), v.ID)
+		v, replayed, err = s.videos.Cancel(r.Context(), v.ID)
 	}
 	if err != nil {
 		return videoProblem(err)
 	}
 	status := http.StatusAccepted
-	if before {
+	if replayed {
 		status = http.StatusOK
 	}
 	writeVideo(w, status, s.show(r, &v, s.waitOf(r, &v)))
@@ -219,18 +219,18 @@ func (s *API) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *API) estimateVideo(w http.ResponseWriter, r *http.Request) error {
-	ask, ignored, err := s.readAsk(r)
+	sub, ignored, err := s.readSubmission(r)
 	if err != nil {
 		return videoProblem(err)
 	}
-	ask.Request = ask.WithImages()
-	p, err := s.videos.Estimate(r.Context(), ask.Tenant, &ask.Request)
+	sub.Request = sub.WithImages()
+	p, err := s.videos.Estimate(r.Context(), sub.Tenant, &sub.Request)
 	if err != nil {
 		return videoProblem(err)
 	}
-	wait := s.videos.Preview(r.Context(), ask.Tenant, p)
+	wait := s.videos.Preview(r.Context(), sub.Tenant, p)
 	rest.WriteJSON(w, http.StatusOK, client.Estimate{
-		Object: "video.estimate", Model: cmp.Or(ask.Request.Model, p.Model), ModelVersion: p.Model, GPUs: p.GPUs,
+		Object: "video.estimate", Model: cmp.Or(sub.Request.Model, p.Model), ModelVersion: p.Model, GPUs: p.GPUs,
 		RunSeconds: float64(p.RunMillis) / 1000, GPUSeconds: p.GPUSeconds(), Cost: s.amount(p.Cost), IgnoredFields: ignored,
 		Size: p.Size, Seconds: strconv.Itoa(p.Seconds), Frames: p.Frames, FPS: p.FPS,
 		DeadlineAt:    (&video.Record{Accepted: time.Now().UnixMilli(), Plan: *p}).Expiry() / 1000,

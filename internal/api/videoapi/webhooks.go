@@ -52,13 +52,13 @@ func showWebhook(e *video.Endpoint) client.Webhook {
 }
 
 func (s *WebhookAPI) listWebhooks(w http.ResponseWriter, r *http.Request) error {
-	mail, err := s.webhooks.Mail(r.Context(), rest.VisitOf(r).Who.Tenant)
+	list, err := s.webhooks.Mail(r.Context(), rest.VisitOf(r).Who.Tenant)
 	if err != nil {
 		return err
 	}
 	out := client.WebhookList{Object: "list", Data: []client.Webhook{}}
-	for i := range mail.Endpoints {
-		if e := &mail.Endpoints[i]; mayManage(rest.VisitOf(r).Who, e) {
+	for i := range list.Endpoints {
+		if e := &list.Endpoints[i]; mayManage(rest.VisitOf(r).Who, e) {
 			out.Data = append(out.Data, showWebhook(e))
 		}
 	}
@@ -99,9 +99,9 @@ func (s *WebhookAPI) putWebhook(w http.ResponseWriter, r *http.Request, e video.
 }
 
 func newWebhookID() string {
-	var lot [10]byte
-	_, _ = rand.Read(lot[:]) // never fails
-	return "wh_" + strings.ToLower(base32.HexEncoding.EncodeToString(lot[:]))
+	var random [10]byte
+	_, _ = rand.Read(random[:]) // never fails
+	return "wh_" + strings.ToLower(base32.HexEncoding.EncodeToString(random[:]))
 }
 
 // webhook returns the endpoint named in the path. If the caller may not manage it, it is reported as not found.
@@ -138,17 +138,17 @@ func (s *WebhookAPI) rotateWebhook(w http.ResponseWriter, r *http.Request) error
 }
 
 func (s *WebhookAPI) listDeliveries(w http.ResponseWriter, r *http.Request) error {
-	mail, err := s.webhooks.Mail(r.Context(), rest.VisitOf(r).Who.Tenant)
+	list, err := s.webhooks.Mail(r.Context(), rest.VisitOf(r).Who.Tenant)
 	if err != nil {
 		return err
 	}
 	out := client.DeliveryList{Object: "list", Data: []client.Delivery{}}
 	who := rest.VisitOf(r).Who
 	hidden := make(map[string]bool)
-	for i, e := range mail.Endpoints {
-		hidden[e.ID] = !mayManage(who, &mail.Endpoints[i])
+	for i, e := range list.Endpoints {
+		hidden[e.ID] = !mayManage(who, &list.Endpoints[i])
 	}
-	for _, d := range mail.Deliveries {
+	for _, d := range list.Deliveries {
 		if hidden[d.Endpoint] || !who.Scope.Allows(scopeOf(d.Type)) { // a request's webhook_url is not among the endpoints
 			continue
 		}

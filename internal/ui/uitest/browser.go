@@ -21,14 +21,14 @@ import (
 const startTimeout = 2 * time.Minute
 
 // Browser starts Chromium, which runs until ctx is done or stop is called.
-func Browser(ctx context.Context) (browser context.Context, closed context.CancelFunc) {
+func Browser(ctx context.Context) (browser context.Context, stop context.CancelFunc) {
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.WindowSize(1440, 900), chromedp.StartTimeout(startTimeout))
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // Chromium's sandbox does not work as root
 	}
-	started, stop := chromedp.NewExecAllocator(ctx, options...)
+	started, stopAllocator := chromedp.NewExecAllocator(ctx, options...)
 	browser, closeBrowser := chromedp.NewContext(started)
-	return browser, func() { closeBrowser(); stop() }
+	return browser, func() { closeBrowser(); stopAllocator() }
 }
 
 // PageErrors collects a page's uncaught exceptions and Content-Security-Policy violations.
@@ -45,7 +45,7 @@ func Watch(tab context.Context) (*Faults, error) {
 		defer f.mu.Unlock()
 		switch e := event.(type) {
 		case *runtime.EventExceptionThrown:
-			f.found = append(f.found, fault(e.ExceptionDetails))
+			f.found = append(f.found, exceptionText(e.ExceptionDetails))
 		case *log.EventEntryAdded:
 			if strings.Contains(e.Entry.Text, "Content Security Policy") {
 				f.found = append(f.found, e.Entry.Text)
@@ -58,7 +58,7 @@ func Watch(tab context.Context) (*Faults, error) {
 	return f, nil
 }
 
-func fault(d *runtime.ExceptionDetails) string {
+func exceptionText(d *runtime.ExceptionDetails) string {
 	if d.Exception != nil {
 		return d.Exception.Description
 	}
@@ -96,7 +96,7 @@ func Until(expression string) Action {
 				return nil
 			}
 			if !pageReplaced.MatchString(err.Error()) {
-				return fmt.Errorf("wait until %s: %w; the page says: %s", expression, err, text(ctx, t))
+				return fmt.Errorf("wait until %s: %w; the page says: %s", expression, err, pageText(ctx, t))
 			}
 		}
 	})
@@ -109,7 +109,7 @@ var pageReplaced = regexp.MustCompile(`target navigated|context was destroyed|Ca
 const textTimeout = 3 * time.Second
 
 // pageText returns the start of the page's visible text.
-func text(ctx context.Context, t *chromedp.Target) string {
+func pageText(ctx context.Context, t *chromedp.Target) string {
 	ctx, cancel := context.WithTimeout(ctx, textTimeout)
 	defer cancel()
 	out, err := chromedp.Evaluate[string](`document.body.innerText.slice(0, 2000)`)(ctx, t)

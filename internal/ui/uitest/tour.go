@@ -19,33 +19,33 @@ import (
 // token is empty if the server has no authentication. Screenshots are saved in the directory shots, unless that is
 // empty. afterSteps runs once the page has shown progress, so that a simulated video can wait for that.
 func Tour(ctx context.Context, baseURL, token, shots string, afterSteps ...Action) error {
-	tab, closed := Browser(ctx)
-	defer closed()
-	faults, err := Watch(tab)
+	tab, stop := Browser(ctx)
+	defer stop()
+	pageErrors, err := Watch(tab)
 	if err != nil {
 		return err
 	}
-	wanted := "A lighthouse in a storm, waves break over the gallery, take " + rand.Text()[:6]
-	unwanted := "The same in calm weather, take " + rand.Text()[:6]
+	completed := "A lighthouse in a storm, waves break over the gallery, take " + rand.Text()[:6]
+	cancelled := "The same in calm weather, take " + rand.Text()[:6]
 	for _, step := range []struct {
 		does string
 		how  Action
 	}{
 		{"open the page", chromedp.Steps(On(Desktop), chromedp.Navigate(strings.TrimSuffix(baseURL, "/")+"/ui/"), Enter(token))},
-		{"read the estimate", chromedp.Steps(Write(wanted), Until(`document.getElementById("estimate").textContent !== ""`), Shot(shots, "1-estimate"))},
-		{"submit", chromedp.Steps(Submit(), Until(Card(wanted)+` !== undefined`), Shot(shots, "2-submitted"))},
-		{"see steps", chromedp.Steps(Until(Card(wanted)+`.querySelector(".steps:not([hidden])")?.ariaValueNow > 0`), Shot(shots, "3-steps"))},
+		{"read the estimate", chromedp.Steps(Write(completed), Until(`document.getElementById("estimate").textContent !== ""`), Shot(shots, "1-estimate"))},
+		{"submit", chromedp.Steps(Submit(), Until(Card(completed)+` !== undefined`), Shot(shots, "2-submitted"))},
+		{"see steps", chromedp.Steps(Until(Card(completed)+`.querySelector(".steps:not([hidden])")?.ariaValueNow > 0`), Shot(shots, "3-steps"))},
 		{"let the video finish", chromedp.Steps(afterSteps...)},
-		{"play the video", chromedp.Steps(Play(wanted), Shot(shots, "4-playing"))},
-		{"cancel another", chromedp.Steps(Write(unwanted), Submit(), Press(unwanted, "cancel"), Until(Card(unwanted)+`.dataset.stage === "cancelled"`), Shot(shots, "5-cancelled"))},
+		{"play the video", chromedp.Steps(Play(completed), Shot(shots, "4-playing"))},
+		{"cancel another", chromedp.Steps(Write(cancelled), Submit(), Press(cancelled, "cancel"), Until(Card(cancelled)+`.dataset.stage === "cancelled"`), Shot(shots, "5-cancelled"))},
 		{"look at it in the dark", chromedp.Steps(On(Night), Shot(shots, "6-dark"))},
 		{"look at it on a phone", chromedp.Steps(On(Phone), Until(`document.documentElement.scrollWidth <= innerWidth`), Shot(shots, "7-phone"))},
 	} {
 		if err := chromedp.Do(tab, step.how); err != nil {
-			return errors.Join(fmt.Errorf("tour of %s: %s: %w", baseURL, step.does, err), faults.Err())
+			return errors.Join(fmt.Errorf("tour of %s: %s: %w", baseURL, step.does, err), pageErrors.Err())
 		}
 	}
-	return faults.Err()
+	return pageErrors.Err()
 }
 
 // SignIn enters a token in the sign-in form. With an empty token, it waits for the page to be ready without one.
@@ -79,8 +79,8 @@ func Card(prompt string) string {
 }
 
 // Press waits for a card's button to be visible, and clicks it. action is download, again, cancel, delete, sure, keep or close.
-func Press(prompt, deed string) Action {
-	button := fmt.Sprintf(`%s?.querySelector("[data-deed=%s]")`, Card(prompt), deed)
+func Press(prompt, action string) Action {
+	button := fmt.Sprintf(`%s?.querySelector("[data-deed=%s]")`, Card(prompt), action)
 	return chromedp.Steps(
 		Until(button+`?.checkVisibility()`),
 		chromedp.Evaluate[chromedp.Void](button+`.click()`),

@@ -43,10 +43,10 @@ const (
 )
 
 // defects returns the defects that make a clip invalid. A black clip is not also reported as frozen.
-func (c clip) faults(want Want) []Fault {
-	var faults []Fault
+func (c clip) defects(want Want) []Fault {
+	var defects []Fault
 	add := func(code FaultCode, format string, args ...any) {
-		faults = append(faults, Fault{code, fmt.Sprintf(format, args...)})
+		defects = append(defects, Fault{code, fmt.Sprintf(format, args...)})
 	}
 	if want.Width != 0 && want.Width != c.size.X || want.Height != 0 && want.Height != c.size.Y {
 		add(WrongSize, "The video is %dx%d pixels, but %dx%d was requested.", c.size.X, c.size.Y, want.Width, want.Height)
@@ -69,7 +69,7 @@ func (c clip) faults(want Want) []Fault {
 	case c.frozenFrom(opening) && c.stills[len(c.stills)-1].blank(0):
 		add(Frozen, "The video is blank after its first frames.")
 	}
-	return faults
+	return defects
 }
 
 // playable lists the pixel formats of each codec that the major browsers decode without special hardware.
@@ -99,10 +99,10 @@ func (c clip) warnings() (out []Fault) {
 }
 
 // tolerance returns the allowed difference in duration, in seconds. Models may render 81 frames if 80 were requested.
-func (c clip) tolerance(wanted float64) float64 {
+func (c clip) tolerance(wantSeconds float64) float64 {
 	const longestFrame = 1. / 8 // otherwise a clip of one frame could have any length
 	frame := c.duration.Seconds() / float64(max(c.frames, 1))
-	return max(wanted*0.05, min(frame, longestFrame)) + 0.001
+	return max(wantSeconds*0.05, min(frame, longestFrame)) + 0.001
 }
 
 // Samples are compared after downscaling, which removes noise and compression artifacts.
@@ -115,15 +115,15 @@ const (
 	frozenEdge, frozenBelow = 32, 7
 	// detailThreshold is a difference in one pixel of a full-size sample that noise does not reach. It detects
 	// subjects that are only a few pixels in size.
-	detailFrom = 96
+	detailThreshold = 96
 	// A difference of faintThreshold counts too if the background is flat within faintRadius pixels, and if it is
 	// local: unlike with noise, fewer than one in faintShare pixels differ by a quarter as much.
-	faintFrom, faintRadius, faintShare = 16, 8, 500
+	faintThreshold, faintRadius, faintShare = 16, 8, 500
 	// thinStrip and wideStrip are margins, in percent of the width or height.
 	thinStrip, wideStrip = 12, 30
 )
 
-func (c clip) small(s still, edge int) *image.RGBA { return scaled(s.icon, fit(c.size, edge)) }
+func (c clip) downscaled(s still, edge int) *image.RGBA { return scaled(s.icon, fit(c.size, edge)) }
 
 // blackFrom reports whether the last sample at or before a time, and every later sample, is black.
 func (c clip) blackFrom(at time.Duration, margin int) bool {
@@ -138,7 +138,7 @@ func (c clip) blackFrom(at time.Duration, margin int) bool {
 // black reports whether a sample shows nothing, or only a strip within its margins. Unlike a small
 // subject, a strip covers three quarters of a row or column.
 func (c clip) black(s still, margin int) bool {
-	img := c.small(s, blackEdge)
+	img := c.downscaled(s, blackEdge)
 	size := img.Rect.Size()
 	inset := size.Mul(margin).Div(100)
 	center := image.Rectangle{Min: inset, Max: size.Sub(inset)}
@@ -153,14 +153,14 @@ func (c clip) black(s still, margin int) bool {
 		}
 	}
 	if slices.Max(rows) == 0 {
-		whole := s.whole()
-		return !differInDetail(whole, background(whole)) && !differInDetail(whole, image.NewRGBA(whole.Rect))
+		full := s.fullSize()
+		return !differInDetail(full, background(full)) && !differInDetail(full, image.NewRGBA(full.Rect))
 	}
 	return 4*slices.Max(rows) >= 3*size.X || 4*slices.Max(columns) >= 3*size.Y
 }
 
 // fullSize decodes the sample's JPEG. That is slow, so it is used only to confirm what the icon suggests.
-func (s still) whole() *image.RGBA {
+func (s still) fullSize() *image.RGBA {
 	img, err := jpeg.Decode(bytes.NewReader(s.jpeg))
 	if err != nil {
 		return s.icon
@@ -172,21 +172,21 @@ func (s still) whole() *image.RGBA {
 
 // dark reports whether the middle of a sample is black.
 func (s still) dark() bool {
-	middle := s.icon.PixOffset(lookEdge/2, lookEdge/2)
+	middle := s.icon.PixOffset(iconEdge/2, iconEdge/2)
 	return slices.Max(s.icon.Pix[middle:][:3]) < blackBelow
 }
 
 // blank reports whether a sample has only one color inside its margins.
 func (s still) blank(margin int) bool {
-	if !flat(inside(s.icon, margin)) {
+	if !flat(withoutMargins(s.icon, margin)) {
 		return false
 	}
-	whole := inside(s.whole(), margin)
-	return !differInDetail(whole, background(whole))
+	full := withoutMargins(s.fullSize(), margin)
+	return !differInDetail(full, background(full))
 }
 
 // withoutMargins copies an image without its margins, which are in percent.
-func inside(img *image.RGBA, margin int) *image.RGBA {
+func withoutMargins(img *image.RGBA, margin int) *image.RGBA {
 	inset := img.Rect.Size().Mul(margin).Div(100)
 	return cropped(img, image.Rectangle{Min: inset, Max: img.Rect.Max.Sub(inset)})
 }
@@ -202,7 +202,7 @@ func background(img *image.RGBA) *image.RGBA {
 	return &image.RGBA{Pix: bytes.Repeat(img.Pix[:4], len(img.Pix)/4), Stride: img.Stride, Rect: img.Rect}
 }
 
-func flat(img *image.RGBA) bool { return difference(img, background(img)) < frozenBelow }
+func flat(img *image.RGBA) bool { return maxDifference(img, background(img)) < frozenBelow }
 
 // frozenFrom reports whether the last sample at or before a time, and every later sample, show the same image.
 func (c clip) frozenFrom(at time.Duration) bool {
@@ -211,32 +211,32 @@ func (c clip) frozenFrom(at time.Duration) bool {
 	}
 	first := c.stills[0]
 	rest := c.stills[1:]
-	small := c.small(first, frozenEdge)
-	if slices.ContainsFunc(rest, func(s still) bool { return difference(c.small(s, frozenEdge), small) >= frozenBelow }) {
+	small := c.downscaled(first, frozenEdge)
+	if slices.ContainsFunc(rest, func(s still) bool { return maxDifference(c.downscaled(s, frozenEdge), small) >= frozenBelow }) {
 		return false
 	}
-	whole := first.whole()
-	return !slices.ContainsFunc(rest, func(s still) bool { return differInDetail(s.whole(), whole) })
+	full := first.fullSize()
+	return !slices.ContainsFunc(rest, func(s still) bool { return differInDetail(s.fullSize(), full) })
 }
 
 // differInDetail reports whether two full-size samples differ by more than noise. A faint difference must be on a
 // flat background in one of them, where compression leaves no artifacts.
 func differInDetail(a, b *image.RGBA) bool {
-	var most, at int
+	var largest, at int
 	for i, d := range differences(a, b) {
-		if d > most {
-			most = d
+		if d > largest {
+			largest = d
 			at = i
 		}
 	}
-	if most < faintFrom || most >= detailFrom {
-		return most >= detailFrom
+	if largest < faintThreshold || largest >= detailThreshold {
+		return largest >= detailThreshold
 	}
 	near := 0
 	all := 0
 	for _, d := range differences(a, b) {
 		all++
-		if 4*d >= most {
+		if 4*d >= largest {
 			near++
 		}
 	}
@@ -247,11 +247,11 @@ func differInDetail(a, b *image.RGBA) bool {
 }
 
 // maxDifference returns the largest difference in any color channel of any pixel, between two images of the same size.
-func difference(a, b *image.RGBA) (most int) {
+func maxDifference(a, b *image.RGBA) (largest int) {
 	for _, d := range differences(a, b) {
-		most = max(most, d)
+		largest = max(largest, d)
 	}
-	return most
+	return largest
 }
 
 // differences yields each color's offset in Pix, and by how much it differs.

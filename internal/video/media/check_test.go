@@ -11,15 +11,15 @@ import (
 	"time"
 )
 
-func codes(faults []Fault) []FaultCode {
+func codes(defects []Fault) []FaultCode {
 	var out []FaultCode
-	for _, f := range faults {
+	for _, f := range defects {
 		out = append(out, f.Code)
 	}
 	return out
 }
 
-func TestWhetherItIsWhatWasAskedFor(t *testing.T) {
+func TestDefects_SizeLengthAndFrameCount(t *testing.T) {
 	wan := clip{size: image.Pt(1280, 720), frames: 81, duration: 5062500 * time.Microsecond, stills: moving(8)}
 	for _, c := range []struct {
 		want   Want
@@ -33,16 +33,16 @@ func TestWhetherItIsWhatWasAskedFor(t *testing.T) {
 		{Want{Width: 720}, []FaultCode{WrongSize}},
 		{Want{720, 1280, 10, 160}, []FaultCode{WrongSize, WrongLength, TooFewFrames}},
 	} {
-		if got := wan.faults(c.want); !slices.Equal(codes(got), c.faults) {
+		if got := wan.defects(c.want); !slices.Equal(codes(got), c.faults) {
 			t.Errorf("%+v: %v", c.want, got)
 		}
 	}
 	short := clip{size: screen.Max, frames: 10, duration: 500 * time.Millisecond, stills: moving(2)}
-	if got := short.faults(Want{Seconds: 0.45}); len(got) != 0 {
+	if got := short.defects(Want{Seconds: 0.45}); len(got) != 0 {
 		t.Errorf("a frame too many: %v", got)
 	}
 	slow := clip{size: screen.Max, frames: 2, duration: 10 * time.Second, stills: moving(2)}
-	if got := slow.faults(Want{Seconds: 5}); len(got) != 1 {
+	if got := slow.defects(Want{Seconds: 5}); len(got) != 1 {
 		t.Errorf("two frames, as long as ten: %v", got)
 	}
 }
@@ -61,11 +61,11 @@ func spot(img *image.RGBA, x, y, edge int, c color.Color) *image.RGBA {
 }
 
 // noisy adds a random value of up to ±amplitude to each color channel of each pixel.
-func noisy(img *image.RGBA, much int, seed uint64) *image.RGBA {
+func noisy(img *image.RGBA, amplitude int, seed uint64) *image.RGBA {
 	random := rand.New(rand.NewPCG(seed, 0))
 	for i := range img.Pix {
 		if i%4 != 3 {
-			img.Pix[i] = uint8(min(max(int(img.Pix[i])+random.IntN(2*much+1)-much, 0), 255))
+			img.Pix[i] = uint8(min(max(int(img.Pix[i])+random.IntN(2*amplitude+1)-amplitude, 0), 255))
 		}
 	}
 	return img
@@ -84,7 +84,7 @@ func samples(n int, img func(i int) *image.RGBA) []still {
 	return out
 }
 
-func TestWhetherThereIsAnythingToSee(t *testing.T) {
+func TestDefects_BlackAndFrozen(t *testing.T) {
 	grey := color.Gray{90}
 	for name, c := range map[string]struct {
 		img   func(i int) *image.RGBA
@@ -105,16 +105,16 @@ func TestWhetherThereIsAnythingToSee(t *testing.T) {
 		if c.fault != "" {
 			want = []FaultCode{c.fault}
 		}
-		if got := (clip{size: screen.Max, stills: samples(4, c.img)}).faults(Want{}); !slices.Equal(codes(got), want) {
+		if got := (clip{size: screen.Max, stills: samples(4, c.img)}).defects(Want{}); !slices.Equal(codes(got), want) {
 			t.Errorf("%s: %v, want %v", name, got, want)
 		}
 	}
-	if got := (clip{size: screen.Max, stills: moving(1)}).faults(Want{}); len(got) != 1 || got[0].Code != Frozen {
+	if got := (clip{size: screen.Max, stills: moving(1)}).defects(Want{}); len(got) != 1 || got[0].Code != Frozen {
 		t.Errorf("a single frame: %v", got)
 	}
 }
 
-func TestInspect_FaultsAndWarnings(t *testing.T) {
+func TestInspect_DefectsAndWarnings(t *testing.T) {
 	const black = "drawbox=c=black:t=fill"
 	crossing := func(pixels int, subject, background string) string {
 		return fmt.Sprintf("scale=%[1]d:%[1]d,drawbox=c=%s:t=fill,pad=1600:720:800:300:%s,crop=1280:720:8*n:0", pixels, subject, background)
@@ -153,7 +153,7 @@ func TestInspect_FaultsAndWarnings(t *testing.T) {
 		"white but for its ends":        {"drawbox=c=white:t=fill:enable='between(n,1,38)'", "", MostlyBlack},
 		"small subject in a corner":     {"scale=12:12,hue=h=90*t,pad=320:180:2:2", "", ""},
 	} {
-		r := inspected(t, made(t, "a.mp4", "testsrc2=s=320x180:r=8:d=5,"+c.filter, "-preset", "veryfast"), Options{Want: Want{Seconds: 5}})
+		r := inspectFile(t, generateVideo(t, "a.mp4", "testsrc2=s=320x180:r=8:d=5,"+c.filter, "-preset", "veryfast"), Options{Want: Want{Seconds: 5}})
 		if got, want := fmt.Sprint(codes(r.Faults), codes(r.Warnings)), fmt.Sprintf("[%s] [%s]", c.fault, c.warning); got != want {
 			t.Errorf("%s: %s, want %s", name, got, want)
 		}
@@ -162,7 +162,7 @@ func TestInspect_FaultsAndWarnings(t *testing.T) {
 
 func TestInspect_WarnsOfUnplayableFormats(t *testing.T) {
 	for codec, args := range map[string][]string{"mpeg4": {"-c:v", "mpeg4"}, "h264": {"-pix_fmt", "yuv444p"}} {
-		r := inspected(t, made(t, "a.mp4", "testsrc2=s=96x54:r=10:d=1", args...), Options{})
+		r := inspectFile(t, generateVideo(t, "a.mp4", "testsrc2=s=96x54:r=10:d=1", args...), Options{})
 		if r.Codec != codec || !slices.Equal(codes(r.Warnings), []FaultCode{Unplayable}) {
 			t.Errorf("%v: %s, %v", args, r.Codec, r.Warnings)
 		}

@@ -21,7 +21,7 @@ const (
 	maxMemory     = 2 << 30  // bytes of address space
 	maxCPUSeconds = 120      // CPU time, because a busy machine would exceed a wall-clock limit
 	maxLog        = 32 << 20 // bytes
-	maxComplaints = 4 << 10  // bytes
+	maxStderr     = 4 << 10  // bytes
 )
 
 // codecs lists the decoders that ffmpeg may use.
@@ -56,11 +56,11 @@ func run(ctx context.Context, stdin io.Reader, outputs []*output, args ...string
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	complaints := &output{most: maxComplaints}
+	stderr := &output{limit: maxStderr}
 	cmd := exec.CommandContext(ctx, "ffmpeg", args...)
 	cmd.Env = environment
 	cmd.Stdin = stdin
-	cmd.Stderr = complaints
+	cmd.Stderr = stderr
 	cmd.WaitDelay = 10 * time.Second
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	var readers sync.WaitGroup
@@ -73,8 +73,8 @@ func run(ctx context.Context, stdin io.Reader, outputs []*output, args ...string
 		context.AfterFunc(ctx, func() { r.Close() })
 		cmd.ExtraFiles = append(cmd.ExtraFiles, w)
 		readers.Go(func() {
-			if _, err := io.CopyN(out, r, int64(out.most)+1); err == nil {
-				cancel(unreadable("ffmpeg output exceeds %d bytes", out.most))
+			if _, err := io.CopyN(out, r, int64(out.limit)+1); err == nil {
+				cancel(unreadable("ffmpeg output exceeds %d bytes", out.limit))
 			}
 		})
 	}
@@ -84,15 +84,15 @@ func run(ctx context.Context, stdin io.Reader, outputs []*output, args ...string
 	}
 	readers.Wait()
 	// The status is -1 if ffmpeg never started or was killed, and 255 if it caught a signal.
-	switch status, complaint := cmd.ProcessState.ExitCode(), firstLine(string(complaints.data)); {
+	switch status, message := cmd.ProcessState.ExitCode(), firstLine(string(stderr.data)); {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case noDecoder.Match(complaints.data):
-		return fmt.Errorf("%w of this codec: ffmpeg: %s", ErrNoDecoder, complaint)
-	case bytes.Contains(complaints.data, []byte("matches no streams")):
+	case noDecoder.Match(stderr.data):
+		return fmt.Errorf("%w of this codec: ffmpeg: %s", ErrNoDecoder, message)
+	case bytes.Contains(stderr.data, []byte("matches no streams")):
 		return unreadable("no video track")
-	case complaint != "" && status != -1 && status != 255:
-		return unreadable("ffmpeg: %s", complaint)
+	case message != "" && status != -1 && status != 255:
+		return unreadable("ffmpeg: %s", message)
 	case crashed(cmd.ProcessState):
 		return unreadable("ffmpeg crashed, or exceeded %d s of CPU time: %v", maxCPUSeconds, err)
 	case err != nil:
@@ -112,18 +112,18 @@ func crashed(p *os.ProcessState) bool {
 }
 
 // logPrefix matches the prefix of an ffmpeg message, which has the reporting component's name and address.
-var speaker = regexp.MustCompile(`^(\[\S+ @ 0x[0-9a-f]+\] )+`)
+var logPrefix = regexp.MustCompile(`^(\[\S+ @ 0x[0-9a-f]+\] )+`)
 
 // firstLine returns ffmpeg's first error, from which the others follow. It sanitizes and truncates the line, because
 // parts of it may come from the file.
-func firstLine(complaints string) string {
-	line, _, _ := strings.Cut(strings.TrimSpace(complaints), "\n")
+func firstLine(stderr string) string {
+	line, _, _ := strings.Cut(strings.TrimSpace(stderr), "\n")
 	line = strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return '?'
 		}
 		return r
-	}, speaker.ReplaceAllString(line, ""))
+	}, logPrefix.ReplaceAllString(line, ""))
 	if runes := []rune(line); len(runes) > 200 {
 		line = string(runes[:200]) + "…"
 	}
@@ -132,11 +132,11 @@ func firstLine(complaints string) string {
 
 // output is a writer that keeps the first limit bytes, and discards the rest.
 type output struct {
-	data []byte
-	most int
+	data  []byte
+	limit int
 }
 
 func (o *output) Write(p []byte) (int, error) {
-	o.data = append(o.data, p[:min(len(p), o.most-len(o.data))]...)
+	o.data = append(o.data, p[:min(len(p), o.limit-len(o.data))]...)
 	return len(p), nil
 }

@@ -8,21 +8,21 @@ import (
 
 const (
 	// iconEdge is the width and height to which an image is scaled for checks and fingerprints.
-	lookEdge = 64
+	iconEdge = 64
 	// minContrast, out of 255, is the contrast needed for a fingerprint. All dark frames look the same.
-	leastContrast = 12
+	minContrast = 12
 )
 
 // Fingerprints returns the perceptual hashes of an image in its 8 orientations, the original first.
 // A blank image has none.
 func Fingerprints(img image.Image) []uint64 {
-	small := scaled(img, image.Pt(lookEdge, lookEdge))
-	if contrast(small) < leastContrast {
+	small := scaled(img, image.Pt(iconEdge, iconEdge))
+	if contrast(small) < minContrast {
 		return nil
 	}
 	var out []uint64
-	for turn := range 8 {
-		hash, err := goimagehash.PerceptionHash(turned(small, turn))
+	for orientation := range 8 {
+		hash, err := goimagehash.PerceptionHash(oriented(small, orientation))
 		if err != nil {
 			panic(err) // fails only for a nil image
 		}
@@ -33,20 +33,20 @@ func Fingerprints(img image.Image) []uint64 {
 
 // contrast returns the largest range of values in any color channel.
 func contrast(img *image.RGBA) int {
-	least := [3]uint8{255, 255, 255}
-	most := [3]uint8{}
+	lowest := [3]uint8{255, 255, 255}
+	highest := [3]uint8{}
 	for i, v := range img.Pix {
 		if c := i % 4; c < 3 {
-			least[c] = min(least[c], v)
-			most[c] = max(most[c], v)
+			lowest[c] = min(lowest[c], v)
+			highest[c] = max(highest[c], v)
 		}
 	}
-	return int(max(most[0]-least[0], most[1]-least[1], most[2]-least[2]))
+	return int(max(highest[0]-lowest[0], highest[1]-lowest[1], highest[2]-lowest[2]))
 }
 
 // oriented returns a square image in one of its 8 rotations and reflections. Orientation 0 is the original.
-func turned(img *image.RGBA, way int) *image.RGBA {
-	if way == 0 {
+func oriented(img *image.RGBA, orientation int) *image.RGBA {
+	if orientation == 0 {
 		return img
 	}
 	out := image.NewRGBA(img.Rect)
@@ -55,13 +55,13 @@ func turned(img *image.RGBA, way int) *image.RGBA {
 		for x := range last + 1 {
 			fromX := x
 			fromY := y
-			if way&1 != 0 {
+			if orientation&1 != 0 {
 				fromX = last - fromX
 			}
-			if way&2 != 0 {
+			if orientation&2 != 0 {
 				fromY = last - fromY
 			}
-			if way&4 != 0 {
+			if orientation&4 != 0 {
 				fromX, fromY = fromY, fromX
 			}
 			out.SetRGBA(x, y, img.RGBAAt(fromX, fromY))

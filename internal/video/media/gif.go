@@ -30,23 +30,23 @@ func decodeGIF(ctx context.Context, file io.ReadSeeker, sampling grid) (clip, er
 		return clip{}, err
 	}
 	c := clip{codec: "gif", size: g.size, frames: frames}
-	room := maxSampleBytes
+	remaining := maxSampleBytes
 	canvas := newCanvas(g.size)
 	for i := range frames {
 		if ctx.Err() != nil {
 			return clip{}, context.Cause(ctx)
 		}
-		shown, err := g.decode()
+		frame, err := g.decode()
 		if err != nil {
 			return clip{}, fmt.Errorf("frame %d of %d: %w", i, frames, err)
 		}
-		dispose := canvas.show(shown.Image[0], shown.Disposal[0])
-		end := c.duration + delay(shown.Delay[0])
+		dispose := canvas.drawFrame(frame.Image[0], frame.Disposal[0])
+		end := c.duration + delay(frame.Delay[0])
 		if sampling.hits(c.duration, end) || i == frames-1 {
 			img := scaled(canvas.RGBA, fit(g.size, sampling.edge))
 			s := still{c.duration, encode(img), scaled(img, iconRect.Max)}
-			room -= len(s.jpeg)
-			if room < 0 || len(c.stills) == maxSamples {
+			remaining -= len(s.jpeg)
+			if remaining < 0 || len(c.stills) == maxSamples {
 				return clip{}, unreadable("the samples exceed %d frames or %d bytes", maxSamples, maxSampleBytes)
 			}
 			c.stills = append(c.stills, s)
@@ -89,25 +89,25 @@ func delay(hundredths int) time.Duration {
 
 // gifFile reads a GIF frame by frame, so that only one frame is in memory. image/gif can decode only all frames, or the first.
 type gifFile struct {
-	from  *bufio.Reader
-	size  image.Point
-	head  []byte // includes the global color table
-	frame bytes.Buffer
+	reader *bufio.Reader
+	size   image.Point
+	header []byte // includes the global color table
+	frame  bytes.Buffer
 }
 
 func openGIF(file io.ReadSeeker) (*gifFile, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	g := &gifFile{from: bufio.NewReader(file)}
+	g := &gifFile{reader: bufio.NewReader(file)}
 	if err := g.copy(13); err != nil {
 		return nil, err
 	}
-	if err := g.colors(g.frame.Bytes()[10]); err != nil {
+	if err := g.copyColorTable(g.frame.Bytes()[10]); err != nil {
 		return nil, err
 	}
-	g.head = bytes.Clone(g.frame.Bytes())
-	g.size = image.Pt(int(g.head[6])|int(g.head[7])<<8, int(g.head[8])|int(g.head[9])<<8)
+	g.header = bytes.Clone(g.frame.Bytes())
+	g.size = image.Pt(int(g.header[6])|int(g.header[7])<<8, int(g.header[8])|int(g.header[9])<<8)
 	if area := g.size.X * g.size.Y; area < 1 || area > maxGIFPixels {
 		return nil, unreadable("the GIF is %dx%d pixels, want 1 to %d", g.size.X, g.size.Y, maxGIFPixels)
 	}
@@ -135,20 +135,20 @@ func (g *gifFile) next() error {
 			if err := g.copy(1); err != nil {
 				return err
 			}
-			if err := g.data(); err != nil {
+			if err := g.copySubBlocks(); err != nil {
 				return err
 			}
 		case gifImage:
 			if err := g.copy(9); err != nil {
 				return err
 			}
-			if err := g.colors(g.last()); err != nil {
+			if err := g.copyColorTable(g.last()); err != nil {
 				return err
 			}
 			if err := g.copy(1); err != nil { // the LZW minimum code size
 				return err
 			}
-			return g.data()
+			return g.copySubBlocks()
 		default:
 			return unreadable("invalid GIF block type %#x", block)
 		}
@@ -160,7 +160,7 @@ func (g *gifFile) decode() (*gif.GIF, error) {
 	if err := g.next(); err != nil {
 		return nil, err
 	}
-	one, err := gif.DecodeAll(io.MultiReader(bytes.NewReader(g.head), &g.frame, bytes.NewReader([]byte{gifTrailer})))
+	one, err := gif.DecodeAll(io.MultiReader(bytes.NewReader(g.header), &g.frame, bytes.NewReader([]byte{gifTrailer})))
 	if err != nil {
 		return nil, unreadable("%v", err)
 	}
@@ -168,7 +168,7 @@ func (g *gifFile) decode() (*gif.GIF, error) {
 }
 
 // copyColorTable copies the color table that follows, if the flags indicate one.
-func (g *gifFile) colors(flags byte) error {
+func (g *gifFile) copyColorTable(flags byte) error {
 	if flags&0x80 == 0 {
 		return nil
 	}
@@ -176,7 +176,7 @@ func (g *gifFile) colors(flags byte) error {
 }
 
 // copySubBlocks copies length-prefixed sub-blocks of up to 255 bytes, until an empty one.
-func (g *gifFile) data() error {
+func (g *gifFile) copySubBlocks() error {
 	for {
 		if err := g.copy(1); err != nil || g.last() == 0 {
 			return err
@@ -193,7 +193,7 @@ func (g *gifFile) copy(n int64) error {
 	if int64(g.frame.Len())+n > maxGIFFrameBytes {
 		return unreadable("a frame has more than %d bytes", maxGIFFrameBytes)
 	}
-	switch _, err := io.CopyN(&g.frame, g.from, n); {
+	switch _, err := io.CopyN(&g.frame, g.reader, n); {
 	case err == io.EOF:
 		return unreadable("the GIF is truncated")
 	default:
@@ -213,7 +213,7 @@ func newCanvas(size image.Point) canvas {
 func (c canvas) clear(r image.Rectangle) { draw.Draw(c.RGBA, r, image.Black, image.Point{}, draw.Src) }
 
 // drawFrame draws a frame, and returns a function that applies its disposal method before the next frame.
-func (c canvas) show(frame *image.Paletted, disposal byte) (dispose func()) {
+func (c canvas) drawFrame(frame *image.Paletted, disposal byte) (dispose func()) {
 	r := frame.Rect.Intersect(c.Rect)
 	dispose = func() {}
 	switch disposal {

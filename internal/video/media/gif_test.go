@@ -17,14 +17,14 @@ var (
 )
 
 // gifFrame describes a frame that fills a rectangle of the canvas with one palette color.
-type drawn struct {
+type gifFrame struct {
 	part     image.Rectangle
 	color    uint8
 	disposal byte
 }
 
 // animation returns a GIF of 8x8 pixels at 5 fps.
-func animation(t testing.TB, frames ...drawn) []byte {
+func animation(t testing.TB, frames ...gifFrame) []byte {
 	t.Helper()
 	g := gif.GIF{Config: image.Config{Width: 8, Height: 8, ColorModel: colors}}
 	for _, f := range frames {
@@ -46,10 +46,10 @@ func animation(t testing.TB, frames ...drawn) []byte {
 var (
 	all, left, right = image.Rect(0, 0, 8, 8), image.Rect(0, 0, 4, 8), image.Rect(4, 0, 8, 8)
 
-	boat = []drawn{{all, 1, gif.DisposalNone}, {left, 2, gif.DisposalPrevious}, {right, 2, gif.DisposalBackground}, {left, 0, gif.DisposalNone}}
+	boat = []gifFrame{{all, 1, gif.DisposalNone}, {left, 2, gif.DisposalPrevious}, {right, 2, gif.DisposalBackground}, {left, 0, gif.DisposalNone}}
 )
 
-func TestFramesOfAGIFAreLaidOnEachOther(t *testing.T) {
+func TestDecodeGIF_CompositesFrames(t *testing.T) {
 	got, err := decodeGIF(t.Context(), bytes.NewReader(animation(t, boat...)), newGrid(Options{Interval: 200 * time.Millisecond}))
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +65,7 @@ func TestFramesOfAGIFAreLaidOnEachOther(t *testing.T) {
 	}
 }
 
-func TestAGIFThatIsCutOff(t *testing.T) {
+func TestDecodeGIF_RejectsTruncatedFiles(t *testing.T) {
 	whole := animation(t, boat...)
 	for n := range whole {
 		if _, err := decodeGIF(t.Context(), bytes.NewReader(whole[:n]), newGrid(Options{Interval: 200 * time.Millisecond})); !errors.Is(err, ErrUnreadable) {
@@ -74,7 +74,7 @@ func TestAGIFThatIsCutOff(t *testing.T) {
 	}
 }
 
-func TestGIFsThatAreMadeToHurt(t *testing.T) {
+func TestDecodeGIF_RejectsMaliciousFiles(t *testing.T) {
 	canvas := func(low, high byte) []byte {
 		g := animation(t, boat...)
 		copy(g[6:], []byte{low, high, low, high})
@@ -110,7 +110,7 @@ func FuzzGIF(f *testing.F) {
 		case err == nil && (len(got.stills) == 0 || got.frames < 1 || got.duration <= 0 || got.size.X*got.size.Y > maxGIFPixels):
 			t.Errorf("got %+v", got)
 		case err == nil:
-			got.faults(Want{})
+			got.defects(Want{})
 		}
 	})
 }

@@ -16,7 +16,7 @@ const (
 	sampleEdge     = 640      // pixels
 )
 
-var iconRect = image.Rect(0, 0, lookEdge, lookEdge)
+var iconRect = image.Rect(0, 0, iconEdge, iconEdge)
 
 // grid samples the frame that is on screen at each multiple of step, so every scene of that length has a sample.
 type grid struct {

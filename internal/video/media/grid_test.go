@@ -33,12 +33,12 @@ func TestInspect_MissesNoScene(t *testing.T) {
 		o := Options{Images: true, Interval: []time.Duration{100e6, 500e6, 730e6}[random.IntN(3)]}
 		o.Want.Seconds = times[len(times)-1].Seconds() * float64(random.IntN(2))
 		// Matroska keeps variable frame rates with every version's defaults.
-		path := made(t, "a.mkv", numbered, "-vf", fmt.Sprintf("trim=end_frame=%d,settb=1/1000,setpts='%s'", len(times), pts), "-enc_time_base", "1/100", "-bf", "0", "-qp", "5")
+		path := generateVideo(t, "a.mkv", numbered, "-vf", fmt.Sprintf("trim=end_frame=%d,settb=1/1000,setpts='%s'", len(times), pts), "-enc_time_base", "1/100", "-bf", "0", "-qp", "5")
 		args := map[string][]string{"a.mp4": {"-c", "copy"}, "a.webm": {"-c:v", "libvpx", "-enc_time_base", "1/100"}, "a.gif": {"-pix_fmt", "gray", "-enc_time_base", "1/100", "-final_delay", "2"}}[name]
-		r := inspected(t, made(t, name, numbered, append([]string{"-i", path, "-map", "1"}, args...)...), o)
+		r := inspectFile(t, generateVideo(t, name, numbered, append([]string{"-i", path, "-map", "1"}, args...)...), o)
 		last := -1
 		for _, s := range r.Samples {
-			n := frameNumber(picture(t, s.JPEG))
+			n := frameNumber(decodeJPEG(t, s.JPEG))
 			if n <= last || last < 0 && n > 0 || s.At != times[n] || times[n]-times[last+1] >= o.Interval {
 				t.Fatalf("seed %d, %+v: frame %d at %v follows frame %d of %v", seed, o, n, s.At, last, times)
 			}
@@ -52,8 +52,8 @@ func TestInspect_MissesNoScene(t *testing.T) {
 
 func TestInspect_SamplesABoundedNumberOfCuts(t *testing.T) {
 	const flashes = "color=black:s=32x32:r=10:d=100,negate=enable='eq(mod(n,5),2)'"
-	r := inspected(t, made(t, "a.mp4", flashes, "-preset", "ultrafast"), Options{Images: true, Interval: time.Hour})
-	if len(r.Samples) != maxCuts+2 || r.Samples[1].At != 200*time.Millisecond || frameNumber(picture(t, r.Samples[1].JPEG))&1 == 0 {
+	r := inspectFile(t, generateVideo(t, "a.mp4", flashes, "-preset", "ultrafast"), Options{Images: true, Interval: time.Hour})
+	if len(r.Samples) != maxCuts+2 || r.Samples[1].At != 200*time.Millisecond || frameNumber(decodeJPEG(t, r.Samples[1].JPEG))&1 == 0 {
 		t.Errorf("%d samples, or the second is not the first flash", len(r.Samples))
 	}
 }

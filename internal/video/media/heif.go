@@ -57,8 +57,8 @@ func decodePrimary(ctx context.Context, src []byte, size image.Point, pixelLimit
 	if err != nil {
 		return nil, fmt.Errorf("buffer an image for ffmpeg: %w", err)
 	}
-	out := &output{most: 4 * pixelLimit}
-	err = run(ctx, nil, []*output{{most: maxLog}, out},
+	out := &output{limit: 4 * pixelLimit}
+	err = run(ctx, nil, []*output{{limit: maxLog}, out},
 		"-hide_banner", "-loglevel", "error", "-nostdin", "-protocol_whitelist", "file", "-codec_whitelist", codecs,
 		"-max_pixels", strconv.Itoa(pixelLimit), "-threads", "1", "-noautorotate", "-f", "mov", "-i", "file:"+file.Name(),
 		"-filter_threads", "1", "-filter_complex_threads", "1", "-frames:v", "1", "-threads", "1",

@@ -80,7 +80,7 @@ func itemReferences(meta []byte) []itemReference {
 	iref := readFullBox(findBox(meta, "iref"))
 	var references []itemReference
 	for kind, body := range boxes(iref.rest) {
-		entry := fields{rest: body}
+		entry := boxReader{rest: body}
 		from := entry.itemID(iref.version > 0)
 		for count := entry.number(2); count > 0 && len(entry.rest) > 0; count-- {
 			references = append(references, itemReference{kind: kind, from: from, to: entry.itemID(iref.version > 0)})
@@ -127,20 +127,20 @@ func propertyIndexes(body []byte, item uint32) []uint32 {
 }
 
 // boxReader reads the big-endian numbers of a box. Reads past its end return 0.
-type fields struct {
+type boxReader struct {
 	version, flags uint32
 	rest           []byte
 }
 
 // readFullBox reads the version and flags with which a box's body begins.
-func readFullBox(body []byte) *fields {
-	f := &fields{rest: body}
+func readFullBox(body []byte) *boxReader {
+	f := &boxReader{rest: body}
 	f.version = f.number(1)
 	f.flags = f.number(3)
 	return f
 }
 
-func (f *fields) number(size int) uint32 {
+func (f *boxReader) number(size int) uint32 {
 	if len(f.rest) < size {
 		f.rest = nil
 		return 0
@@ -153,7 +153,7 @@ func (f *fields) number(size int) uint32 {
 	return n
 }
 
-func (f *fields) itemID(wide bool) uint32 {
+func (f *boxReader) itemID(wide bool) uint32 {
 	if wide {
 		return f.number(4)
 	}

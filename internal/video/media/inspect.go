@@ -60,7 +60,7 @@ func Inspect(ctx context.Context, file *os.File, o Options) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	r := Report{Codec: c.codec, Faults: c.faults(o.Want)}
+	r := Report{Codec: c.codec, Faults: c.defects(o.Want)}
 	if len(r.Faults) > 0 {
 		return r, nil
 	}

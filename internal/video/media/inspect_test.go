@@ -21,7 +21,7 @@ import (
 )
 
 // generateVideo renders a small video from an ffmpeg filter source, and returns its path.
-func made(t *testing.T, name, source string, more ...string) string {
+func generateVideo(t *testing.T, name, source string, more ...string) string {
 	t.Helper()
 	if _, err := exec.LookPath("ffmpeg"); err != nil {
 		t.Fatalf("%v: install it (Debian, Ubuntu: apt-get install ffmpeg)", err)
@@ -34,7 +34,7 @@ func made(t *testing.T, name, source string, more ...string) string {
 	return path
 }
 
-func written(t *testing.T, name string, content []byte) string {
+func writeFile(t *testing.T, name string, content []byte) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
 	if err := os.WriteFile(path, content, 0o600); err != nil {
@@ -43,7 +43,7 @@ func written(t *testing.T, name string, content []byte) string {
 	return path
 }
 
-func content(t *testing.T, path string) []byte {
+func readFile(t *testing.T, path string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -52,7 +52,7 @@ func content(t *testing.T, path string) []byte {
 	return b
 }
 
-func opened(t *testing.T, path string) *os.File {
+func openFile(t *testing.T, path string) *os.File {
 	t.Helper()
 	file, err := os.Open(path)
 	if err != nil {
@@ -62,14 +62,14 @@ func opened(t *testing.T, path string) *os.File {
 	return file
 }
 
-func decoded(t *testing.T, path string) (clip, error) {
-	return decode(t.Context(), opened(t, path), newGrid(Options{}))
+func decodeFile(t *testing.T, path string) (clip, error) {
+	return decode(t.Context(), openFile(t, path), newGrid(Options{}))
 }
 
 // inspectFile inspects a file after unlinking it, as nodes do.
-func inspected(t *testing.T, path string, o Options) Report {
+func inspectFile(t *testing.T, path string, o Options) Report {
 	t.Helper()
-	file := opened(t, path)
+	file := openFile(t, path)
 	os.Remove(path)
 	r, err := Inspect(t.Context(), file, o)
 	if err != nil {
@@ -78,7 +78,7 @@ func inspected(t *testing.T, path string, o Options) Report {
 	return r
 }
 
-func picture(t *testing.T, b []byte) image.Image {
+func decodeJPEG(t *testing.T, b []byte) image.Image {
 	t.Helper()
 	img, err := jpeg.Decode(bytes.NewReader(b))
 	if err != nil {
@@ -90,16 +90,16 @@ func picture(t *testing.T, b []byte) image.Image {
 // brighter is a one-second source in which each of ten frames is 20 levels brighter than the previous one.
 const brighter = "color=black:s=96x54:r=10:d=1,geq=lum='16+20*N':cb=128:cr=128"
 
-func TestWhatIsInAVideo(t *testing.T) {
+func TestDecode_ReadsPropertiesAndSamples(t *testing.T) {
 	for _, c := range []struct {
 		path, codec string
 	}{
-		{made(t, "a.mp4", brighter, "-c:v", "libx264", "-metadata", "comment=frame:1 pts:5 \nStream mapping:\n"+frameLog), "h264"},
-		{made(t, "sound.mp4", brighter, "-f", "lavfi", "-i", "sine=d=1", "-c:v", "libx264", "-c:a", "aac", "-movflags", "+faststart"), "h264"},
-		{made(t, "a.webm", brighter, "-c:v", "libvpx"), "vp8"},
-		{made(t, "webm.txt", brighter, "-c:v", "libvpx", "-f", "webm"), "vp8"},
+		{generateVideo(t, "a.mp4", brighter, "-c:v", "libx264", "-metadata", "comment=frame:1 pts:5 \nStream mapping:\n"+frameLog), "h264"},
+		{generateVideo(t, "sound.mp4", brighter, "-f", "lavfi", "-i", "sine=d=1", "-c:v", "libx264", "-c:a", "aac", "-movflags", "+faststart"), "h264"},
+		{generateVideo(t, "a.webm", brighter, "-c:v", "libvpx"), "vp8"},
+		{generateVideo(t, "webm.txt", brighter, "-c:v", "libvpx", "-f", "webm"), "vp8"},
 	} {
-		got, err := decoded(t, c.path)
+		got, err := decodeFile(t, c.path)
 		if err != nil {
 			t.Error(err)
 			continue
@@ -120,21 +120,21 @@ func TestWhatIsInAVideo(t *testing.T) {
 }
 
 func TestInspect_Images(t *testing.T) {
-	movie := content(t, made(t, "a.mp4", "testsrc2=s=1280x720:r=16:d=1,fade=in:0:8", "-preset", "ultrafast"))
+	movie := readFile(t, generateVideo(t, "a.mp4", "testsrc2=s=1280x720:r=16:d=1,fade=in:0:8", "-preset", "ultrafast"))
 	matrix := movie[bytes.LastIndex(movie, []byte("tkhd"))+44:]
 	binary.Encode(matrix, binary.BigEndian, []int32{0, 1 << 16, 0, -1 << 16, 0}) // a quarter turn
 	for _, length := range []float64{1, 0} {                                     // ffmpeg makes the spritesheet only if the length is known
-		r := inspected(t, written(t, "a", movie), Options{Want: Want{720, 1280, length, 16}, Images: true, Fingerprints: true})
+		r := inspectFile(t, writeFile(t, "a", movie), Options{Want: Want{720, 1280, length, 16}, Images: true, Fingerprints: true})
 		if len(r.Faults) > 0 {
 			t.Fatal(r.Faults)
 		}
-		thumbnail, sheet := picture(t, r.Thumbnail), picture(t, r.Spritesheet)
+		thumbnail, sheet := decodeJPEG(t, r.Thumbnail), decodeJPEG(t, r.Spritesheet)
 		if thumbnail.Bounds().Max != image.Pt(360, 640) || sheet.Bounds().Max != image.Pt(1152, 2048) || Fingerprints(thumbnail) == nil {
 			t.Errorf("the thumbnail is blank or %v, and the spritesheet %v", thumbnail.Bounds(), sheet.Bounds())
 		}
 		last := r.Samples[len(r.Samples)-1]
 		tile := sheet.(*image.YCbCr).SubImage(image.Rect(864, 1536, 1152, 2048))
-		for _, img := range []image.Image{picture(t, last.JPEG), tile} {
+		for _, img := range []image.Image{decodeJPEG(t, last.JPEG), tile} {
 			if d := bits.OnesCount64(Fingerprints(img)[0] ^ last.Fingerprints[0]); d > 4 {
 				t.Errorf("the fingerprint of the last frame at %v differs by %d bits", img.Bounds(), d)
 			}
@@ -143,64 +143,64 @@ func TestInspect_Images(t *testing.T) {
 }
 
 func TestInspect_RejectsAmbiguousVideos(t *testing.T) {
-	small := content(t, made(t, "a.h264", brighter, "-bf", "0"))
+	small := readFile(t, generateVideo(t, "a.h264", brighter, "-bf", "0"))
 	joined := func(filter string) string {
-		both := written(t, "a.h264", slices.Concat(small, content(t, made(t, "b.h264", brighter, "-bf", "0", "-vf", filter))))
-		return made(t, "a.mp4", brighter, "-i", both, "-map", "1", "-c", "copy")
+		both := writeFile(t, "a.h264", slices.Concat(small, readFile(t, generateVideo(t, "b.h264", brighter, "-bf", "0", "-vf", filter))))
+		return generateVideo(t, "a.mp4", brighter, "-i", both, "-map", "1", "-c", "copy")
 	}
-	for says, path := range map[string]string{
-		"no video track":    made(t, "a.mp4", brighter, "-f", "lavfi", "-i", "sine=d=1", "-vn"),
-		"declared duration": made(t, "a.mp4", brighter, "-f", "lavfi", "-i", "sine=d=3"),
-		"2 video tracks":    made(t, "a.mp4", brighter, "-map", "0", "-map", "0"),
+	for want, path := range map[string]string{
+		"no video track":    generateVideo(t, "a.mp4", brighter, "-f", "lavfi", "-i", "sine=d=1", "-vn"),
+		"declared duration": generateVideo(t, "a.mp4", brighter, "-f", "lavfi", "-i", "sine=d=3"),
+		"2 video tracks":    generateVideo(t, "a.mp4", brighter, "-map", "0", "-map", "0"),
 		"96x54 to 64x36":    joined("scale=64:36"),
 		"format changes":    joined("format=yuv444p"),
-		"whitelist":         made(t, "a.mp4", brighter, "-c:v", "mpeg2video"),
+		"whitelist":         generateVideo(t, "a.mp4", brighter, "-c:v", "mpeg2video"),
 	} {
-		if _, err := decoded(t, path); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), says) {
-			t.Errorf("%v, want %q", err, says)
+		if _, err := decodeFile(t, path); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
 		}
 	}
 }
 
 func TestInspect_SeesFramesBehindAnEditList(t *testing.T) {
-	path := made(t, "b.mp4", brighter, "-ss", "0.5", "-i", made(t, "a.mp4", brighter, "-preset", "ultrafast"), "-map", "1", "-c", "copy")
-	if c, err := decoded(t, path); err != nil || c.frames != 10 {
+	path := generateVideo(t, "b.mp4", brighter, "-ss", "0.5", "-i", generateVideo(t, "a.mp4", brighter, "-preset", "ultrafast"), "-map", "1", "-c", "copy")
+	if c, err := decodeFile(t, path); err != nil || c.frames != 10 {
 		t.Errorf("%d frames, %v", c.frames, err)
 	}
 }
 
 // mp4Header is the start of an MP4 file.
-const head = "\x00\x00\x00\x14ftypmp42\x00\x00\x00\x00mp42"
+const mp4Header = "\x00\x00\x00\x14ftypmp42\x00\x00\x00\x00mp42"
 
 const playlist = "#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:0\n#EXTINF:1.0,\nfile:///etc/passwd\n#EXT-X-ENDLIST\n"
 
-func TestFilesThatAreNoVideo(t *testing.T) {
+func TestDecode_RejectsOtherFileTypes(t *testing.T) {
 	for name, c := range map[string]struct{ content, says string }{
 		"empty.mp4":    {"", "text/plain"},
 		"text.mp4":     {"a white boat sails on the sea", "text/plain"},
 		"list.mp4":     {playlist, "text/plain"},
 		"list.m3u8":    {playlist, "text/plain"},
-		"behind.mp4":   {head + playlist, "ffmpeg: "},
+		"behind.mp4":   {mp4Header + playlist, "ffmpeg: "},
 		"concat.mp4":   {"ffconcat version 1.0\nfile /etc/passwd\n", "text/plain"},
-		"head.mp4":     {head, "ffmpeg: "},
+		"head.mp4":     {mp4Header, "ffmpeg: "},
 		"head.webm":    {"\x1a\x45\xdf\xa3" + strings.Repeat("\x00", 100), "ffmpeg: "},
 		"picture.gif":  {"\x89PNG\x0d\x0a\x1a\x0a", "image/png"},
 		"movie.gif":    {"GIF89a", "truncated"},
-		"-version.mp4": {head, "ffmpeg: "},
+		"-version.mp4": {mp4Header, "ffmpeg: "},
 	} {
-		_, err := decoded(t, written(t, name, []byte(c.content)))
+		_, err := decodeFile(t, writeFile(t, name, []byte(c.content)))
 		if !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.says) || strings.ContainsAny(err.Error(), "\n\x00") {
 			t.Errorf("%s: %v, want one line with %q", name, err, c.says)
 		}
 	}
 }
 
-func TestAVideoThatIsCutOffOrDamaged(t *testing.T) {
+func TestDecode_RejectsTruncatedAndCorruptVideos(t *testing.T) {
 	moving := "testsrc2=s=96x54:r=10:d=2"
-	mp4 := made(t, "a.mp4", moving, "-c:v", "libx264", "-movflags", "+faststart")
+	mp4 := generateVideo(t, "a.mp4", moving, "-c:v", "libx264", "-movflags", "+faststart")
 	parts := map[string][]byte{}
-	for name, path := range map[string]string{"mp4": mp4, "webm": made(t, "a.webm", moving, "-c:v", "libvpx")} {
-		whole := content(t, path)
+	for name, path := range map[string]string{"mp4": mp4, "webm": generateVideo(t, "a.webm", moving, "-c:v", "libvpx")} {
+		whole := readFile(t, path)
 		for _, percent := range []int{10, 50, 95} {
 			parts[fmt.Sprintf("%d %% of a %s", percent, name)] = whole[:len(whole)*percent/100]
 		}
@@ -217,18 +217,18 @@ func TestAVideoThatIsCutOffOrDamaged(t *testing.T) {
 	if _, err := fmt.Sscanf(strings.Split(string(out), "\n")[11], "%d,%d", &size, &at); err != nil {
 		t.Fatal(err)
 	}
-	parts["12 frames of an mp4"] = content(t, mp4)[:at+size]
+	parts["12 frames of an mp4"] = readFile(t, mp4)[:at+size]
 
 	for name, part := range parts {
-		if got, err := decoded(t, written(t, "a", part)); !errors.Is(err, ErrUnreadable) {
+		if got, err := decodeFile(t, writeFile(t, "a", part)); !errors.Is(err, ErrUnreadable) {
 			t.Errorf("%s: %d frames, %v", name, got.frames, err)
 		}
 	}
 }
 
 func TestInspect_FramesHeldForHours(t *testing.T) {
-	long := made(t, "long.mp4", "testsrc2=s=96x54:r=1/36000", "-frames:v", "2", "-c:v", "libx264")
-	got, err := decoded(t, long)
+	long := generateVideo(t, "long.mp4", "testsrc2=s=96x54:r=1/36000", "-frames:v", "2", "-c:v", "libx264")
+	got, err := decodeFile(t, long)
 	if err != nil || got.frames != 2 || got.duration < 10*time.Hour {
 		t.Errorf("two frames in ten hours: %d, %v, %v", got.frames, got.duration, err)
 	}
@@ -236,20 +236,20 @@ func TestInspect_FramesHeldForHours(t *testing.T) {
 
 func TestWithoutFFmpeg(t *testing.T) {
 	t.Setenv("PATH", "")
-	_, err := decoded(t, written(t, "a.mp4", []byte(head)))
+	_, err := decodeFile(t, writeFile(t, "a.mp4", []byte(mp4Header)))
 	if err == nil || errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), "apt-get install ffmpeg") {
 		t.Errorf("got %v", err)
 	}
 	if CheckDecoder() == nil {
 		t.Error("nothing is missing")
 	}
-	if _, err := decoded(t, written(t, "a.gif", animation(t, boat...))); err != nil {
+	if _, err := decodeFile(t, writeFile(t, "a.gif", animation(t, boat...))); err != nil {
 		t.Errorf("a GIF needs none: %v", err)
 	}
 }
 
 // The fake ffmpeg starts a child process, and neither exits. Both hold a pipe open.
-func TestDecodersEndWithTheirContext(t *testing.T) {
+func TestInspect_CancellationKillsTheDecoder(t *testing.T) {
 	dir := t.TempDir()
 	pipe := filepath.Join(dir, "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
@@ -260,8 +260,8 @@ func TestDecodersEndWithTheirContext(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir)
-	movie := opened(t, written(t, "a.mp4", []byte(head)))
-	enough := errors.New("enough")
+	movie := openFile(t, writeFile(t, "a.mp4", []byte(mp4Header)))
+	errCancelled := errors.New("enough")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
 	ended := make(chan error, 1)
@@ -277,8 +277,8 @@ func TestDecodersEndWithTheirContext(t *testing.T) {
 	if _, err := io.ReadFull(held, make([]byte, len("up\n"))); err != nil {
 		t.Fatal(err)
 	}
-	cancel(enough)
-	if err := <-ended; !errors.Is(err, enough) || errors.Is(err, ErrUnreadable) {
+	cancel(errCancelled)
+	if err := <-ended; !errors.Is(err, errCancelled) || errors.Is(err, ErrUnreadable) {
 		t.Errorf("it ends with %v", err)
 	}
 	if err := held.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
@@ -292,7 +292,7 @@ func TestDecodersEndWithTheirContext(t *testing.T) {
 func TestInspect_BlamesABrokenFFmpeg(t *testing.T) {
 	working, _ := exec.LookPath("ffmpeg")
 	passesSelfTest := "[ -p /dev/stdin ] && exec " + working + ` "$@"; `
-	movie := written(t, "a.mp4", testClip)
+	movie := writeFile(t, "a.mp4", testClip)
 	for _, script := range []string{
 		"echo error while loading shared libraries >&2; exit 127",
 		"echo No such filter: tile >&2; exit 1",
@@ -301,30 +301,30 @@ func TestInspect_BlamesABrokenFFmpeg(t *testing.T) {
 		passesSelfTest + "echo Immediate exit requested >&2; exit 255",
 		passesSelfTest + "kill -9 $$",
 	} {
-		path := written(t, "ffmpeg", []byte("#!/bin/sh\n"+script))
+		path := writeFile(t, "ffmpeg", []byte("#!/bin/sh\n"+script))
 		os.Chmod(path, 0o700)
 		t.Setenv("PATH", filepath.Dir(path))
 		killed := strings.HasSuffix(script, "255") || strings.HasSuffix(script, "$$") // a retry may succeed
-		if _, err := decoded(t, movie); err == nil || errors.Is(err, ErrUnreadable) || errors.Is(err, ErrNoDecoder) == killed {
+		if _, err := decodeFile(t, movie); err == nil || errors.Is(err, ErrUnreadable) || errors.Is(err, ErrNoDecoder) == killed {
 			t.Errorf("%s: %v", script, err)
 		}
 	}
 }
 
 func TestRun_StopsAtTheOutputLimit(t *testing.T) {
-	err := run(t.Context(), nil, []*output{{most: maxLog}, {most: 10}}, "-f", "lavfi", "-i", "color", "-f", "rawvideo", "pipe:4")
+	err := run(t.Context(), nil, []*output{{limit: maxLog}, {limit: 10}}, "-f", "lavfi", "-i", "color", "-f", "rawvideo", "pipe:4")
 	if !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), "10 bytes") {
 		t.Error(err)
 	}
 }
 
 func TestInspect_KeepsBT709Colors(t *testing.T) {
-	path := made(t, "a.mp4", "color=0x30c030:s=64x64:r=16:d=1,format=rgb24,scale=out_color_matrix=bt709", "-colorspace", "bt709")
-	c, err := decode(t.Context(), opened(t, path), newGrid(Options{Want: Want{Seconds: 1}}))
+	path := generateVideo(t, "a.mp4", "color=0x30c030:s=64x64:r=16:d=1,format=rgb24,scale=out_color_matrix=bt709", "-colorspace", "bt709")
+	c, err := decode(t.Context(), openFile(t, path), newGrid(Options{Want: Want{Seconds: 1}}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, img := range map[string]image.Image{"sample": picture(t, c.stills[0].jpeg), "icon": c.stills[0].icon, "sheet": picture(t, c.sheet)} {
+	for name, img := range map[string]image.Image{"sample": decodeJPEG(t, c.stills[0].jpeg), "icon": c.stills[0].icon, "sheet": decodeJPEG(t, c.sheet)} {
 		if _, green, _, _ := img.At(8, 8).RGBA(); green>>8 < 0xc0-6 || green>>8 > 0xc0+6 {
 			t.Errorf("the %s has green %#x, want 0xc0", name, green>>8)
 		}
@@ -332,7 +332,7 @@ func TestInspect_KeepsBT709Colors(t *testing.T) {
 }
 
 func TestRun_BlamesTheFileForACrash(t *testing.T) {
-	path := written(t, "ffmpeg", []byte("#!/bin/sh\nulimit -c 0; [ $OPENBLAS_NUM_THREADS = 1 ] && kill -SEGV $$"))
+	path := writeFile(t, "ffmpeg", []byte("#!/bin/sh\nulimit -c 0; [ $OPENBLAS_NUM_THREADS = 1 ] && kill -SEGV $$"))
 	os.Chmod(path, 0o700)
 	t.Setenv("PATH", filepath.Dir(path))
 	if err := run(t.Context(), nil, nil); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), "crashed") {

@@ -18,10 +18,10 @@ func runLimited(cmd *exec.Cmd) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	for resource, most := range map[int]uint64{
+	for resource, limit := range map[int]uint64{
 		unix.RLIMIT_AS: maxMemory, unix.RLIMIT_CPU: maxCPUSeconds, unix.RLIMIT_FSIZE: 0, unix.RLIMIT_CORE: 0,
 	} {
-		if err := unix.Prlimit(cmd.Process.Pid, resource, &unix.Rlimit{Cur: most, Max: most}, nil); err != nil {
+		if err := unix.Prlimit(cmd.Process.Pid, resource, &unix.Rlimit{Cur: limit, Max: limit}, nil); err != nil {
 			return errors.Join(fmt.Errorf("set resource limits: %w", err), cmd.Cancel(), cmd.Wait())
 		}
 	}

@@ -24,8 +24,8 @@ func SelfTest(ctx context.Context) error {
 	} else if err != nil {
 		return fmt.Errorf("decode a test video: %w", err)
 	}
-	if faults := c.faults(want); len(faults) > 0 {
-		return fmt.Errorf("%w: ffmpeg decoded a test video incorrectly: %s", ErrNoDecoder, faults[0].Text)
+	if defects := c.defects(want); len(defects) > 0 {
+		return fmt.Errorf("%w: ffmpeg decoded a test video incorrectly: %s", ErrNoDecoder, defects[0].Text)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func (g grid) graph() string {
 		fmt.Sprintf("[b]select='not(lt(t-prev_selected_t,0.08))',select='gt(scene,0.3)*lt(selected_n,min(4+t,%d))',metadata=print,%s[cuts]",
 			maxCuts, sample),
 		"[grid][cuts]concat,setpts=N/TB,split[jpegs][d]",
-		fmt.Sprintf("[d]scale=%[1]d:%[1]d:flags=bilinear+full_chroma_int,format=rgba[icons]", lookEdge),
+		fmt.Sprintf("[d]scale=%[1]d:%[1]d:flags=bilinear+full_chroma_int,format=rgba[icons]", iconEdge),
 		fmt.Sprintf("[c]select='lte(n,%[1]d)*lt(mod(n*%[2]d,%[1]d),%[2]d)',%s,setsar=1,tile=%[4]dx%[4]d[sheet]",
 			g.steps, sheetTiles-1, shrink(sheetEdge/sheetColumns), sheetColumns),
 	}, ";")
@@ -47,12 +47,12 @@ func (g grid) graph() string {
 
 // decodeVideo does all its work in one process: merely starting ffprobe costs a fifth of decoding a short video.
 func decodeVideo(ctx context.Context, file io.Reader, kind string, g grid) (clip, error) {
-	const iconBytes, asJPEG = 4 * lookEdge * lookEdge, "-threads 1 -c:v mjpeg -q:v 5 -huffman default -f image2pipe"
-	log := &output{most: maxLog}
-	packets := &output{most: 200 * maxPackets}
-	jpegs := &output{most: maxSampleBytes}
-	icons := &output{most: maxSamples * iconBytes}
-	sheet := &output{most: 5 << 20}
+	const iconBytes, asJPEG = 4 * iconEdge * iconEdge, "-threads 1 -c:v mjpeg -q:v 5 -huffman default -f image2pipe"
+	log := &output{limit: maxLog}
+	packets := &output{limit: 200 * maxPackets}
+	jpegs := &output{limit: maxSampleBytes}
+	icons := &output{limit: maxSamples * iconBytes}
+	sheet := &output{limit: 5 << 20}
 	err := run(ctx, file, []*output{log, packets, jpegs, icons, sheet}, strings.Fields(fmt.Sprintf(`
 		-hide_banner -loglevel error -nostdin -nostats -filter_threads 1 -filter_complex_threads 1
 		-protocol_whitelist file -codec_whitelist %s -max_pixels %d -threads 1 -f %s -i file:/dev/stdin -filter_complex %s
@@ -90,7 +90,7 @@ func decodeVideo(ctx context.Context, file io.Reader, kind string, g grid) (clip
 		return clip{}, unreadable("ffmpeg produced %d samples, want %d", count, len(sampled))
 	}
 	for i, at := range sampled {
-		c.stills = append(c.stills, still{at, images[i], &image.RGBA{Pix: icons.data[i*iconBytes:][:iconBytes], Stride: 4 * lookEdge, Rect: iconRect}})
+		c.stills = append(c.stills, still{at, images[i], &image.RGBA{Pix: icons.data[i*iconBytes:][:iconBytes], Stride: 4 * iconEdge, Rect: iconRect}})
 	}
 	slices.SortStableFunc(c.stills, func(a, b still) int { return cmp.Compare(a.at, b.at) })
 	c.stills = slices.CompactFunc(c.stills, func(a, b still) bool { return a.at == b.at })

@@ -9,7 +9,7 @@ import (
 )
 
 // classification is a classifier's result for one request. The input is flagged if categories is not empty.
-type opinion struct {
+type classification struct {
 	categories []string // sorted
 	scores     map[string]float64
 	// textOnly lists the categories that were not applied to an image.
@@ -19,10 +19,10 @@ type opinion struct {
 }
 
 // unnamedCategory is the category of an input that the classifier flagged without naming one.
-const unnamed = "other"
+const unnamedCategory = "other"
 
 // moderationResponse is the response body of POST /v1/moderations.
-type answer struct {
+type moderationResponse struct {
 	Results []result `json:"results"`
 }
 
@@ -37,36 +37,36 @@ type result struct {
 
 // parseResponse parses a classifier's response. If a category has a threshold, its score alone decides, whether or
 // not the classifier flagged it. An incomplete response is an error.
-func readAnswer(src []byte, thresholds map[string]float64) (opinion, error) {
-	var a answer
-	if err := json.Unmarshal(src, &a); err != nil {
-		return opinion{}, fmt.Errorf("read the response: %w", err)
+func parseResponse(src []byte, thresholds map[string]float64) (classification, error) {
+	var response moderationResponse
+	if err := json.Unmarshal(src, &response); err != nil {
+		return classification{}, fmt.Errorf("read the response: %w", err)
 	}
-	if len(a.Results) == 0 {
-		return opinion{}, errors.New("the response has no results")
+	if len(response.Results) == 0 {
+		return classification{}, errors.New("the response has no results")
 	}
-	o := opinion{scores: make(map[string]float64)}
-	for _, r := range a.Results {
+	c := classification{scores: make(map[string]float64)}
+	for _, r := range response.Results {
 		maps.DeleteFunc(r.Scores, func(_ string, score *float64) bool { return score == nil })
 		if err := r.check(thresholds); err != nil {
-			return opinion{}, err
+			return classification{}, err
 		}
-		o.categories = append(o.categories, r.against(thresholds)...)
+		c.categories = append(c.categories, r.flaggedCategories(thresholds)...)
 		for name, score := range r.Scores {
-			o.scores[name] = max(o.scores[name], *score)
+			c.scores[name] = max(c.scores[name], *score)
 		}
 	}
-	o.textOnly, o.ignoredImages = a.notAppliedTo("image")
-	_, o.ignoredText = a.notAppliedTo("text")
-	slices.Sort(o.categories)
-	o.categories = slices.Compact(o.categories)
-	return o, nil
+	c.textOnly, c.ignoredImages = response.notAppliedTo("image")
+	_, c.ignoredText = response.notAppliedTo("text")
+	slices.Sort(c.categories)
+	c.categories = slices.Compact(c.categories)
+	return c, nil
 }
 
 // notAppliedTo lists the categories whose scores do not cover an input type.
-func (a answer) notAppliedTo(input string) (categories []string, all bool) {
+func (m moderationResponse) notAppliedTo(input string) (categories []string, all bool) {
 	covered := make(map[string]bool)
-	for _, r := range a.Results {
+	for _, r := range m.Results {
 		for name, types := range r.Applied {
 			covered[name] = covered[name] || slices.Contains(types, input)
 		}
@@ -94,7 +94,7 @@ func (r result) check(thresholds map[string]float64) error {
 }
 
 // flaggedCategories returns the categories that a result flags, after applying the thresholds.
-func (r result) against(thresholds map[string]float64) []string {
+func (r result) flaggedCategories(thresholds map[string]float64) []string {
 	var out []string
 	for name, threshold := range thresholds {
 		if *r.Scores[name] >= threshold {
@@ -109,7 +109,7 @@ func (r result) against(thresholds map[string]float64) []string {
 		}
 	}
 	if decided := len(thresholds) > 0 && len(thresholds) == len(r.Scores); *r.Flagged && !named && !decided {
-		out = append(out, unnamed)
+		out = append(out, unnamedCategory)
 	}
 	return out
 }

@@ -24,8 +24,8 @@ type candidate struct {
 func (c candidate) symbols() []symbol { return c.text[c.begin:c.end] }
 
 // isTerm reports whether the candidate is the term, and not ordinary writing that resembles it.
-func (c candidate) means(t *term) bool {
-	return (t.open || c.endsWord()) && !c.isNumber(t) && !c.accentsDiffer(t) && !c.crossesClause(t) && !c.insideLoanword(t)
+func (c candidate) isTerm(t *term) bool {
+	return (t.isPrefix || c.endsWord()) && !c.isNumber(t) && !c.accentsDiffer(t) && !c.crossesClause(t) && !c.insideLoanword(t)
 }
 
 func (c candidate) endsWord() bool {
@@ -84,7 +84,7 @@ func (c candidate) accentsDiffer(t *term) bool {
 	if t.exactAccents || len(t.letters) <= maxAccentedTerm {
 		for _, want := range t.letters {
 			if want.accents != "" && !slices.ContainsFunc(symbols, func(s symbol) bool {
-				return s.rune == want.rune && strings.Contains(s.accents, want.accents) || !t.exactAccents && strings.ContainsRune(s.or, want.rune)
+				return s.rune == want.rune && strings.Contains(s.accents, want.accents) || !t.exactAccents && strings.ContainsRune(s.alternatives, want.rune)
 			}) {
 				return true
 			}
@@ -119,5 +119,5 @@ func (c candidate) insideLoanword(t *term) bool {
 	joined := func(i int) bool {
 		return i > 0 && i < len(c.text) && c.text[i].gap == joint && katakana(c.text[i-1].rune) && katakana(c.text[i].rune)
 	}
-	return len(t.letters) <= maxShortKatakana && (joined(c.begin) || joined(c.end) && !t.open)
+	return len(t.letters) <= maxShortKatakana && (joined(c.begin) || joined(c.end) && !t.isPrefix)
 }

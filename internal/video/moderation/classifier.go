@@ -59,33 +59,33 @@ type ClassifierConfig struct {
 
 // Limits of requests to the classifier.
 const (
-	maxAtOnce      = 1024
-	maxAnswerBytes = 256 << 10
+	maxConcurrency   = 1024
+	maxResponseBytes = 256 << 10
 	// firstRetryDelay is the delay before the second attempt. It doubles with each further attempt.
-	firstWait = 250 * time.Millisecond
+	firstRetryDelay = 250 * time.Millisecond
 	// maxRetryDelay limits the delay between two attempts. A longer Retry-After makes the call fail with ErrUnavailable.
-	maxWait = 10 * time.Second
+	maxRetryDelay = 10 * time.Second
 	// After breakerThreshold consecutive failures, the circuit breaker blocks requests for breakerTimeout. Then one
 	// request probes whether the classifier has recovered.
-	faultsToOpen = 5
-	openFor      = 10 * time.Second
+	breakerThreshold = 5
+	breakerTimeout   = 10 * time.Second
 )
 
 // classifierTransport is shared, because each reload of the configuration creates a new Classifier.
 var classifierTransport = func() *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
-	t.MaxIdleConnsPerHost = maxAtOnce
+	t.MaxIdleConnsPerHost = maxConcurrency
 	return t
 }()
 
 // Classifier is the client of a service that classifies texts and images. It is safe for concurrent use.
 type Classifier struct {
-	config  ClassifierConfig
-	host    string
-	wait    time.Duration // before the second attempt
-	client  *http.Client
-	slots   priority.Semaphore
-	breaker *gobreaker.CircuitBreaker[opinion]
+	config     ClassifierConfig
+	host       string
+	retryDelay time.Duration // before the second attempt
+	client     *http.Client
+	slots      priority.Semaphore
+	breaker    *gobreaker.CircuitBreaker[classification]
 	// textOnly and ignoresText guard the callbacks.
 	textOnly, ignoresText sync.Once
 	// failures tracks all requests, and frameFailures only the requests for frames.
@@ -98,12 +98,12 @@ func NewClassifier(c ClassifierConfig) (*Classifier, error) {
 	c.Attempts = cmp.Or(c.Attempts, 3)
 	c.AtOnce = cmp.Or(c.AtOnce, 8)
 	c.Batch = max(c.Batch, 1)
-	at, err := url.Parse(c.URL)
-	if err != nil || at.Scheme != "http" && at.Scheme != "https" || at.Host == "" || at.User != nil {
+	endpoint, err := url.Parse(c.URL)
+	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.Host == "" || endpoint.User != nil {
 		return nil, fmt.Errorf("classifier: the URL must have a form like https://api.openai.com/v1/moderations, without a password")
 	}
-	if c.Timeout < 0 || c.Attempts < 1 || c.Attempts > 10 || c.AtOnce < 1 || c.AtOnce > maxAtOnce {
-		return nil, fmt.Errorf("classifier: timeout %s, %d attempts, concurrency %d: want a positive timeout, 1 to 10 attempts and a concurrency of 1 to %d", c.Timeout, c.Attempts, c.AtOnce, maxAtOnce)
+	if c.Timeout < 0 || c.Attempts < 1 || c.Attempts > 10 || c.AtOnce < 1 || c.AtOnce > maxConcurrency {
+		return nil, fmt.Errorf("classifier: timeout %s, %d attempts, concurrency %d: want a positive timeout, 1 to 10 attempts and a concurrency of 1 to %d", c.Timeout, c.Attempts, c.AtOnce, maxConcurrency)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Thresholds)) {
 		if t := c.Thresholds[name]; !(t > 0 && t <= 1) {
@@ -111,59 +111,59 @@ func NewClassifier(c ClassifierConfig) (*Classifier, error) {
 		}
 	}
 	return &Classifier{
-		config: c, host: at.Host, wait: firstWait,
+		config: c, host: endpoint.Host, retryDelay: firstRetryDelay,
 		client: &http.Client{
 			Transport: classifierTransport,
 			// Following a redirect could send texts, images and the token to a host that the operator did not configure.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
-		breaker: gobreaker.NewCircuitBreaker[opinion](gobreaker.Settings{
-			Timeout:     openFor,
-			ReadyToTrip: func(n gobreaker.Counts) bool { return n.ConsecutiveFailures >= faultsToOpen },
-			IsExcluded:  func(err error) bool { return faultOf(err).excused },
+		breaker: gobreaker.NewCircuitBreaker[classification](gobreaker.Settings{
+			Timeout:     breakerTimeout,
+			ReadyToTrip: func(n gobreaker.Counts) bool { return n.ConsecutiveFailures >= breakerThreshold },
+			IsExcluded:  func(err error) bool { return asRequestError(err).ignoredByBreaker },
 		}),
 	}, nil
 }
 
 // requestError is the error of one request to the classifier.
-type fault struct {
+type requestError struct {
 	error
 	// retryable is set if another request may succeed, once retryAfter has passed.
-	passes bool
-	after  time.Duration
+	retryable  bool
+	retryAfter time.Duration
 	// ignoredByBreaker is set if the error says nothing about the classifier's health. Otherwise, a user could open
 	// the circuit breaker by sending inputs that the classifier refuses.
-	excused bool
+	ignoredByBreaker bool
 }
 
-func (f fault) Unwrap() error { return f.error }
+func (f requestError) Unwrap() error { return f.error }
 
-func faultOf(err error) fault {
-	var f fault
+func asRequestError(err error) requestError {
+	var f requestError
 	errors.As(err, &f)
 	return f
 }
 
 // classify classifies a text, images, or both together, with retries. Any error wraps ErrUnavailable.
-func (c *Classifier) ask(ctx context.Context, rank priority.Rank, text string, pictures ...[]byte) (opinion, error) {
-	delays := retry.Jittered(c.wait, maxWait)
+func (c *Classifier) classify(ctx context.Context, rank priority.Rank, text string, pictures ...[]byte) (classification, error) {
+	delays := retry.Jittered(c.retryDelay, maxRetryDelay)
 	for n := 1; ; n++ {
-		o, err := c.attempt(ctx, rank, text, pictures)
+		result, err := c.attempt(ctx, rank, text, pictures)
 		if err == nil {
-			if len(pictures) > 0 && len(o.textOnly) > 0 && c.config.TextOnly != nil {
-				c.textOnly.Do(func() { c.config.TextOnly(o.textOnly) })
+			if len(pictures) > 0 && len(result.textOnly) > 0 && c.config.TextOnly != nil {
+				c.textOnly.Do(func() { c.config.TextOnly(result.textOnly) })
 			}
-			if text != "" && o.ignoredText && c.config.IgnoresText != nil {
+			if text != "" && result.ignoredText && c.config.IgnoresText != nil {
 				c.ignoresText.Do(c.config.IgnoresText)
 			}
-			return o, nil
+			return result, nil
 		}
-		if f := faultOf(err); !f.passes || f.after > maxWait || n == c.config.Attempts {
-			return opinion{}, c.unavailable(err)
+		if f := asRequestError(err); !f.retryable || f.retryAfter > maxRetryDelay || n == c.config.Attempts {
+			return classification{}, c.unavailable(err)
 		}
 		// The delay is added to Retry-After, so that callers keep their jitter.
-		if retry.Sleep(ctx, faultOf(err).after+delays.NextBackOff()) != nil {
-			return opinion{}, c.unavailable(errors.Join(ctx.Err(), err))
+		if retry.Sleep(ctx, asRequestError(err).retryAfter+delays.NextBackOff()) != nil {
+			return classification{}, c.unavailable(errors.Join(ctx.Err(), err))
 		}
 	}
 }
@@ -173,7 +173,7 @@ func (c *Classifier) unavailable(err error) error {
 }
 
 // requestBody encodes a request. It bypasses encoding/json for the images, which would copy and scan them several times.
-func (c *Classifier) question(text string, pictures [][]byte) []byte {
+func (c *Classifier) requestBody(text string, pictures [][]byte) []byte {
 	size := len(text)
 	for _, p := range pictures {
 		size += base64.StdEncoding.EncodedLen(len(p)) + 256
@@ -194,86 +194,86 @@ func (c *Classifier) question(text string, pictures [][]byte) []byte {
 }
 
 // attempt waits for a free slot, and sends one request unless the circuit breaker is open.
-func (c *Classifier) attempt(ctx context.Context, rank priority.Rank, text string, pictures [][]byte) (opinion, error) {
+func (c *Classifier) attempt(ctx context.Context, rank priority.Rank, text string, pictures [][]byte) (classification, error) {
 	limit := c.config.AtOnce
 	if c.config.Instances != nil {
 		limit *= max(1, c.config.Instances.Len())
 	}
 	release, err := c.slots.Acquire(ctx, rank, limit)
 	if err != nil {
-		return opinion{}, err
+		return classification{}, err
 	}
 	defer release()
-	o, err := c.breaker.Execute(func() (opinion, error) {
-		o, err := c.send(ctx, c.question(text, pictures))
+	result, err := c.breaker.Execute(func() (classification, error) {
+		result, err := c.send(ctx, c.requestBody(text, pictures))
 		if err != nil && errors.Is(ctx.Err(), context.Canceled) {
-			return o, fault{error: err, excused: true} // the caller gave up
+			return result, requestError{error: err, ignoredByBreaker: true} // the caller gave up
 		}
 		c.failures.record(err, false)
-		return o, err
+		return result, err
 	})
 	if errors.Is(err, gobreaker.ErrOpenState) || errors.Is(err, gobreaker.ErrTooManyRequests) {
 		err = fmt.Errorf("backing off after repeated failures, of which the last was: %s", c.failures.outage().Cause)
 	}
-	return o, err
+	return result, err
 }
 
-func (c *Classifier) send(ctx context.Context, question []byte) (opinion, error) {
+func (c *Classifier) send(ctx context.Context, body []byte) (classification, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.config.URL, bytes.NewReader(question))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.config.URL, bytes.NewReader(body))
 	if err != nil {
-		return opinion{}, err
+		return classification{}, err
 	}
 	if c.config.Instances != nil {
 		request.URL.Host, err = c.config.Instances.Next(ctx)
 		if err != nil {
-			return opinion{}, fault{error: err, passes: true}
+			return classification{}, requestError{error: err, retryable: true}
 		}
 	}
 	request.Header.Set("Content-Type", "application/json")
 	if c.config.Token != nil {
 		token, err := c.config.Token()
 		if err != nil {
-			return opinion{}, err
+			return classification{}, err
 		}
 		request.Header.Set("Authorization", "Bearer "+token)
 	}
 	response, err := c.client.Do(request)
 	if err != nil {
-		var in *url.Error
-		if errors.As(err, &in) {
-			err = in.Err // without the URL, which may hold a key
+		var urlErr *url.Error
+		if errors.As(err, &urlErr) {
+			err = urlErr.Err // without the URL, which may hold a key
 		}
-		return opinion{}, fault{error: err, passes: true}
+		return classification{}, requestError{error: err, retryable: true}
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return opinion{}, refusal(response, time.Now())
+		return classification{}, statusError(response, time.Now())
 	}
-	text, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes+1))
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes+1))
 	if err != nil {
-		return opinion{}, fault{error: fmt.Errorf("read the response: %w", err), passes: true}
+		return classification{}, requestError{error: fmt.Errorf("read the response: %w", err), retryable: true}
 	}
-	if len(text) > maxAnswerBytes {
-		return opinion{}, fmt.Errorf("the response exceeds %d KiB", maxAnswerBytes>>10)
+	if len(text) > maxResponseBytes {
+		return classification{}, fmt.Errorf("the response exceeds %d KiB", maxResponseBytes>>10)
 	}
-	return readAnswer(text, c.config.Thresholds)
+	return parseResponse(text, c.config.Thresholds)
 }
 
 // statusError returns the error for a response whose status is not 200.
-func refusal(r *http.Response, now time.Time) fault {
-	f := fault{error: fmt.Errorf("HTTP status %d %s", r.StatusCode, http.StatusText(r.StatusCode))}
+func statusError(r *http.Response, now time.Time) requestError {
+	f := requestError{error: fmt.Errorf("HTTP status %d %s", r.StatusCode, http.StatusText(r.StatusCode))}
 	switch code := r.StatusCode; {
 	case code == http.StatusTooManyRequests, code >= 500:
-		f.passes = true
-		f.after = retryAfter(r.Header.Get("Retry-After"), now)
+		f.retryable = true
+		f.retryAfter = retryAfter(r.Header.Get("Retry-After"), now)
 	case code >= 300 && code < 400:
 		f.error = fmt.Errorf("%w: redirects are not followed: configure the final URL", f.error)
 	case code == http.StatusUnauthorized, code == http.StatusForbidden:
 		f.error = fmt.Errorf("%w: check the token", f.error)
 	case code == http.StatusBadRequest, code == http.StatusRequestEntityTooLarge, code == http.StatusUnprocessableEntity:
-		f.excused = true
+		f.ignoredByBreaker = true
 	}
 	return f
 }

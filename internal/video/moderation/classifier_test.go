@@ -23,17 +23,17 @@ const harmless = `{"results":[{"flagged":false,"categories":{"violence":false},"
 
 // fakeClassifier starts a loopback server, and returns a client for it and a request counter. respond receives each
 // request's number, from 1.
-func service(t *testing.T, c ClassifierConfig, answer func(n int, w http.ResponseWriter, r *http.Request)) (*Classifier, *atomic.Int32) {
-	asked := new(atomic.Int32)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { answer(int(asked.Add(1)), w, r) }))
+func fakeClassifier(t *testing.T, c ClassifierConfig, respond func(n int, w http.ResponseWriter, r *http.Request)) (*Classifier, *atomic.Int32) {
+	requests := new(atomic.Int32)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { respond(int(requests.Add(1)), w, r) }))
 	t.Cleanup(server.Close)
 	c.URL = server.URL + "/v1/moderations"
-	out := classifier(t, c)
-	out.wait = time.Millisecond
-	return out, asked
+	out := newTestClassifier(t, c)
+	out.retryDelay = time.Millisecond
+	return out, requests
 }
 
-func classifier(t *testing.T, c ClassifierConfig) *Classifier {
+func newTestClassifier(t *testing.T, c ClassifierConfig) *Classifier {
 	out, err := NewClassifier(c)
 	if err != nil {
 		t.Fatal(err)
@@ -41,17 +41,17 @@ func classifier(t *testing.T, c ClassifierConfig) *Classifier {
 	return out
 }
 
-func TestWhatTheClassifierIsAsked(t *testing.T) {
+func TestClassifier_RequestFormat(t *testing.T) {
 	var got map[string]any
 	var headers http.Header
-	c, _ := service(t, ClassifierConfig{Model: "omni", Token: func() (string, error) { return "secret", nil }}, func(_ int, w http.ResponseWriter, r *http.Request) {
+	c, _ := fakeClassifier(t, ClassifierConfig{Model: "omni", Token: func() (string, error) { return "secret", nil }}, func(_ int, w http.ResponseWriter, r *http.Request) {
 		headers = r.Header
 		if err := json.NewDecoder(r.Body).Decode(&got); err != nil || r.Method != http.MethodPost || r.URL.Path != "/v1/moderations" {
 			t.Errorf("%s %s: %v", r.Method, r.URL, err)
 		}
 		io.WriteString(w, harmless)
 	})
-	o, err := c.ask(context.Background(), priority.Rank{}, "a <red> ball", []byte("jpeg"))
+	o, err := c.classify(context.Background(), priority.Rank{}, "a <red> ball", []byte("jpeg"))
 	if err != nil || len(o.categories) != 0 || o.scores["violence"] != 0.2 {
 		t.Errorf("it says %+v, %v", o, err)
 	}
@@ -65,7 +65,7 @@ func TestWhatTheClassifierIsAsked(t *testing.T) {
 }
 
 // abortResponse closes the connection in the middle of a response.
-func tear(w http.ResponseWriter) {
+func abortResponse(w http.ResponseWriter) {
 	w.Header().Set("Content-Length", "1000")
 	io.WriteString(w, `{"results":[{"flagged":false`)
 	w.(http.Flusher).Flush()
@@ -73,7 +73,7 @@ func tear(w http.ResponseWriter) {
 }
 
 // No failure of the classifier may be treated as a passing verdict.
-func TestAClassifierThatDoesNotAnswer(t *testing.T) {
+func TestClassifier_FailuresAreUnavailable(t *testing.T) {
 	status := func(code int) func(http.ResponseWriter, *http.Request) {
 		return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }
 	}
@@ -82,18 +82,18 @@ func TestAClassifierThatDoesNotAnswer(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		answer func(http.ResponseWriter, *http.Request)
-		asked  int32
+		client int32
 		want   string
 	}{
 		"an error":           {status(500), 2, "500"},
-		"torn":               {func(w http.ResponseWriter, _ *http.Request) { tear(w) }, 2, "unexpected EOF"},
+		"torn":               {func(w http.ResponseWriter, _ *http.Request) { abortResponse(w) }, 2, "unexpected EOF"},
 		"a wrong token":      {status(401), 1, "check the token"},
 		"a bad question":     {status(400), 1, "400"},
 		"no JSON":            {text("<html>"), 1, "read the response"},
 		"no results":         {text(`{"results":[]}`), 1, "no results"},
 		"nothing at all":     {text(""), 1, "read the response"},
 		"no word on flagged": {text(`{"results":[{"categories":{}}]}`), 1, "flagged"},
-		"without end":        {text(strings.Repeat(" ", maxAnswerBytes+1) + harmless), 1, "256 KiB"},
+		"without end":        {text(strings.Repeat(" ", maxResponseBytes+1) + harmless), 1, "256 KiB"},
 		"hanging": {func(_ http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
 			<-r.Context().Done()
@@ -109,72 +109,72 @@ func TestAClassifierThatDoesNotAnswer(t *testing.T) {
 			if name == "hanging" {
 				config.Timeout = 50 * time.Millisecond
 			}
-			asked, n := service(t, config, func(_ int, w http.ResponseWriter, r *http.Request) { c.answer(w, r) })
-			o, err := asked.ask(context.Background(), priority.Rank{}, "a red ball")
-			if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), c.want) || n.Load() != c.asked {
-				t.Errorf("asked %d times it says %+v, %v: want %d, %q", n.Load(), o, err, c.asked, c.want)
+			client, n := fakeClassifier(t, config, func(_ int, w http.ResponseWriter, r *http.Request) { c.answer(w, r) })
+			o, err := client.classify(context.Background(), priority.Rank{}, "a red ball")
+			if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), c.want) || n.Load() != c.client {
+				t.Errorf("asked %d times it says %+v, %v: want %d, %q", n.Load(), o, err, c.client, c.want)
 			}
 		})
 	}
 }
 
-func TestNobodyIsThere(t *testing.T) {
+func TestClassifier_ConnectionErrorOmitsTheURL(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.Close()
-	c := classifier(t, ClassifierConfig{URL: "http://" + l.Addr().String() + "/?key=secret", Attempts: 2})
-	if _, err := c.ask(context.Background(), priority.Rank{}, "a red ball"); !errors.Is(err, ErrUnavailable) || strings.Contains(err.Error(), "secret") {
+	c := newTestClassifier(t, ClassifierConfig{URL: "http://" + l.Addr().String() + "/?key=secret", Attempts: 2})
+	if _, err := c.classify(context.Background(), priority.Rank{}, "a red ball"); !errors.Is(err, ErrUnavailable) || strings.Contains(err.Error(), "secret") {
 		t.Errorf("it is %v", err)
 	}
 }
 
 // The token and users' prompts must not reach another host.
-func TestARedirectIsNotFollowed(t *testing.T) {
+func TestClassifier_DoesNotFollowRedirects(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		t.Error("it is followed")
 		io.WriteString(w, harmless)
 	}))
 	defer other.Close()
 	for _, code := range []int{301, 302, 303, 307, 308} {
-		c, _ := service(t, ClassifierConfig{}, func(_ int, w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, other.URL, code) })
-		if _, err := c.ask(context.Background(), priority.Rank{}, "a red ball"); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "redirects are not followed") {
+		c, _ := fakeClassifier(t, ClassifierConfig{}, func(_ int, w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, other.URL, code) })
+		if _, err := c.classify(context.Background(), priority.Rank{}, "a red ball"); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "redirects are not followed") {
 			t.Errorf("%d: %v", code, err)
 		}
 	}
 }
 
-func TestWhoNoLongerWaitsIsNotAskedFor(t *testing.T) {
+func TestClassifier_DoesNotRetryAfterCancellation(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
-	c, asked := service(t, ClassifierConfig{}, func(_ int, _ http.ResponseWriter, r *http.Request) {
+	c, asked := fakeClassifier(t, ClassifierConfig{}, func(_ int, _ http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		cancel()
 		<-r.Context().Done()
 	})
-	if _, err := c.ask(ctx, priority.Rank{}, "a red ball"); !errors.Is(err, context.Canceled) || !errors.Is(err, ErrUnavailable) || asked.Load() != 1 {
+	if _, err := c.classify(ctx, priority.Rank{}, "a red ball"); !errors.Is(err, context.Canceled) || !errors.Is(err, ErrUnavailable) || asked.Load() != 1 {
 		t.Errorf("asked %d times: %v", asked.Load(), err)
 	}
 }
 
-func TestOnlySoManyAreAskedAtOnce(t *testing.T) {
-	var now atomic.Int32
+func TestClassifier_LimitsConcurrency(t *testing.T) {
+	var inFlight atomic.Int32
 	full := make(chan struct{})
-	c, _ := service(t, ClassifierConfig{AtOnce: 2}, func(n int, w http.ResponseWriter, _ *http.Request) {
-		if at := now.Add(1); at > 2 {
+	c, _ := fakeClassifier(t, ClassifierConfig{AtOnce: 2}, func(n int, w http.ResponseWriter, _ *http.Request) {
+		if at := inFlight.Add(1); at > 2 {
 			t.Errorf("%d are asked at once", at)
 		}
 		if n == 2 {
 			close(full)
 		}
 		<-full // the first two requests overlap here
-		now.Add(-1)
+		inFlight.Add(-1)
 		io.WriteString(w, harmless)
 	})
 	done := make(chan error)
 	for range 10 {
 		go func() {
-			_, err := c.ask(context.Background(), priority.Rank{}, "a red ball")
+			_, err := c.classify(context.Background(), priority.Rank{}, "a red ball")
 			done <- err
 		}()
 	}
@@ -186,25 +186,25 @@ func TestOnlySoManyAreAskedAtOnce(t *testing.T) {
 }
 
 // inVirtualTime runs a test in a synctest bubble, with a fake classifier that is reached over in-memory pipes.
-func inVirtualTime(t *testing.T, c ClassifierConfig, answer func(n int, w http.ResponseWriter), test func(t *testing.T, c *Classifier, asked *atomic.Int32)) {
+func inVirtualTime(t *testing.T, c ClassifierConfig, respond func(n int, w http.ResponseWriter), test func(t *testing.T, c *Classifier, requests *atomic.Int32)) {
 	synctest.Test(t, func(t *testing.T) {
-		asked := new(atomic.Int32)
+		requests := new(atomic.Int32)
 		pipes := make(pipeListener)
 		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
-			answer(int(asked.Add(1)), w)
+			respond(int(requests.Add(1)), w)
 		})}
 		go server.Serve(pipes)
 		c.URL = "http://classifier.test/v1/moderations"
-		made := classifier(t, c)
+		client := newTestClassifier(t, c)
 		transport := classifierTransport.Clone()
-		made.client.Transport = transport
+		client.client.Transport = transport
 		transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
 			here, there := net.Pipe()
 			pipes <- there
 			return here, nil
 		}
-		test(t, made, asked)
+		test(t, client, requests)
 		transport.CloseIdleConnections()
 		server.Close()
 	})
@@ -221,15 +221,15 @@ func (l pipeListener) Accept() (net.Conn, error) {
 func (l pipeListener) Close() error   { close(l); return nil }
 func (l pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 
-func TestAClassifierThatIsBusyIsAskedAgain(t *testing.T) {
+func TestClassifier_RetriesAfter429(t *testing.T) {
 	for name, c := range map[string]struct {
 		header      func() string
 		least, most time.Duration
 	}{
-		"soon":          {func() string { return "" }, firstWait + firstWait/2, 2 * (firstWait + firstWait)},
+		"soon":          {func() string { return "" }, firstRetryDelay + firstRetryDelay/2, 2 * (firstRetryDelay + firstRetryDelay)},
 		"after seconds": {func() string { return "7" }, 14 * time.Second, 15 * time.Second},
 		"at a time":     {func() string { return time.Now().Add(5 * time.Second).UTC().Format(http.TimeFormat) }, 8 * time.Second, 11 * time.Second},
-		"nonsense":      {func() string { return "-7" }, firstWait + firstWait/2, 2 * (firstWait + firstWait)},
+		"nonsense":      {func() string { return "-7" }, firstRetryDelay + firstRetryDelay/2, 2 * (firstRetryDelay + firstRetryDelay)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			answer := func(n int, w http.ResponseWriter) {
@@ -240,10 +240,10 @@ func TestAClassifierThatIsBusyIsAskedAgain(t *testing.T) {
 				}
 				io.WriteString(w, harmless)
 			}
-			inVirtualTime(t, ClassifierConfig{}, answer, func(t *testing.T, asked *Classifier, n *atomic.Int32) {
-				began := time.Now()
-				_, err := asked.ask(t.Context(), priority.Rank{}, "a red ball")
-				if took := time.Since(began); err != nil || n.Load() != 3 || took < c.least || took > c.most {
+			inVirtualTime(t, ClassifierConfig{}, answer, func(t *testing.T, client *Classifier, n *atomic.Int32) {
+				start := time.Now()
+				_, err := client.classify(t.Context(), priority.Rank{}, "a red ball")
+				if took := time.Since(start); err != nil || n.Load() != 3 || took < c.least || took > c.most {
 					t.Errorf("asked %d times in %s: %v; want 3 times in %s to %s", n.Load(), took, err, c.least, c.most)
 				}
 			})
@@ -251,10 +251,10 @@ func TestAClassifierThatIsBusyIsAskedAgain(t *testing.T) {
 	}
 }
 
-func TestAClassifierThatFailsIsLeftAloneForAWhile(t *testing.T) {
-	well := false
+func TestClassifier_BreakerOpensAndRecovers(t *testing.T) {
+	healthy := false
 	answer := func(_ int, w http.ResponseWriter) {
-		if !well {
+		if !healthy {
 			w.WriteHeader(http.StatusInternalServerError)
 			return
 		}
@@ -263,45 +263,45 @@ func TestAClassifierThatFailsIsLeftAloneForAWhile(t *testing.T) {
 	inVirtualTime(t, ClassifierConfig{Attempts: 1}, answer, func(t *testing.T, c *Classifier, n *atomic.Int32) {
 		ask := func(want int32, answered bool) {
 			t.Helper()
-			_, err := c.ask(t.Context(), priority.Rank{}, "a red ball")
+			_, err := c.classify(t.Context(), priority.Rank{}, "a red ball")
 			if n.Load() != want || (err == nil) != answered || err != nil && !errors.Is(err, ErrUnavailable) {
 				t.Errorf("asked %d times, want %d: %v", n.Load(), want, err)
 			}
 		}
-		for i := range faultsToOpen {
+		for i := range breakerThreshold {
 			ask(int32(i+1), false)
 		}
-		ask(faultsToOpen, false) // the breaker is open, so no request is sent
-		time.Sleep(openFor + time.Second)
-		ask(faultsToOpen+1, false) // one probe, which still fails
-		well = true
-		ask(faultsToOpen+1, false)
-		time.Sleep(openFor + time.Second)
-		ask(faultsToOpen+2, true)
-		ask(faultsToOpen+3, true)
+		ask(breakerThreshold, false) // the breaker is open, so no request is sent
+		time.Sleep(breakerTimeout + time.Second)
+		ask(breakerThreshold+1, false) // one probe, which still fails
+		healthy = true
+		ask(breakerThreshold+1, false)
+		time.Sleep(breakerTimeout + time.Second)
+		ask(breakerThreshold+2, true)
+		ask(breakerThreshold+3, true)
 	})
 }
 
 // Otherwise, a user who finds a text that the classifier refuses could block all videos.
-func TestARefusedQuestionDoesNotSilenceTheClassifier(t *testing.T) {
-	c, _ := service(t, ClassifierConfig{}, func(n int, w http.ResponseWriter, _ *http.Request) {
-		if n <= 3*faultsToOpen {
+func TestClassifier_RefusedInputsDoNotOpenTheBreaker(t *testing.T) {
+	c, _ := fakeClassifier(t, ClassifierConfig{}, func(n int, w http.ResponseWriter, _ *http.Request) {
+		if n <= 3*breakerThreshold {
 			w.WriteHeader(http.StatusBadRequest)
 			return
 		}
 		io.WriteString(w, harmless)
 	})
-	for range 3 * faultsToOpen {
-		if _, err := c.ask(context.Background(), priority.Rank{}, "refused"); !errors.Is(err, ErrUnavailable) {
+	for range 3 * breakerThreshold {
+		if _, err := c.classify(context.Background(), priority.Rank{}, "refused"); !errors.Is(err, ErrUnavailable) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := c.ask(context.Background(), priority.Rank{}, "a red ball"); err != nil {
+	if _, err := c.classify(context.Background(), priority.Rank{}, "a red ball"); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestConfigurationsOfAClassifier(t *testing.T) {
+func TestNewClassifier_RejectsInvalidConfigs(t *testing.T) {
 	for _, c := range []ClassifierConfig{
 		{}, {URL: "api.openai.com"}, {URL: "ftp://a/b"}, {URL: "https://user:secret@a/b"}, {URL: "https://a", Attempts: 11}, {URL: "https://a", AtOnce: -1},
 		{URL: "https://a", Timeout: -1}, {URL: "https://a", Thresholds: map[string]float64{"violence": 0}}, {URL: "https://a", Thresholds: map[string]float64{"violence": 50}},
@@ -312,7 +312,7 @@ func TestConfigurationsOfAClassifier(t *testing.T) {
 	}
 }
 
-func TestAnswers(t *testing.T) {
+func TestParseResponse(t *testing.T) {
 	one := func(flagged bool, categories, scores string) string {
 		return fmt.Sprintf(`{"results":[{"flagged":%t,"categories":{%s},"category_scores":{%s}}]}`, flagged, categories, scores)
 	}
@@ -336,7 +336,7 @@ func TestAnswers(t *testing.T) {
 		"a score that is null":         {one(false, ``, `"violence":null`), lax, "no score for \"violence\""},
 		"scores of another kind":       {one(false, ``, `"violence":-0.1`), lax, "want 0 to 1"},
 	} {
-		o, err := readAnswer([]byte(c.answer), c.thresholds)
+		o, err := parseResponse([]byte(c.answer), c.thresholds)
 		if got := fmt.Sprint(o.categories); err == nil && got != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %s, %v, want %s", name, got, err, c.want)
 		}
@@ -344,20 +344,20 @@ func TestAnswers(t *testing.T) {
 }
 
 // The classifier is third-party software, so its response is untrusted.
-func FuzzAnswer(f *testing.F) {
+func FuzzParseResponse(f *testing.F) {
 	for _, seed := range []string{harmless, `{"results":[{"flagged":true}]}`, `{"results":[null]}`, `{"results":[{"flagged":true,"categories":{"\u0000":true},"category_scores":{"a":1e-9,"b":null}}]}`} {
 		f.Add([]byte(seed), 0.5)
 	}
 	f.Fuzz(func(t *testing.T, src []byte, threshold float64) {
-		o, err := readAnswer(src, nil)
+		o, err := parseResponse(src, nil)
 		if err != nil {
 			return
 		}
 		v := Verdict{By: []string{byText, byImages, byClassifier}, Policy: "0123456789ab"}
-		v.heed(o)
-		checkSize(t, v.fitted())
+		v.merge(o)
+		checkVerdict(t, v.truncated())
 		for name, score := range o.scores {
-			again, err := readAnswer(src, map[string]float64{name: threshold})
+			again, err := parseResponse(src, map[string]float64{name: threshold})
 			if err == nil && score >= threshold && len(again.categories) == 0 {
 				t.Errorf("%q has %g, and passes at %g", name, score, threshold)
 			}
@@ -368,13 +368,13 @@ func FuzzAnswer(f *testing.F) {
 func TestClassifier_ReloadReusesConnections(t *testing.T) {
 	const reloads = 20
 	peers := make(chan string, reloads)
-	first, _ := service(t, ClassifierConfig{}, func(_ int, w http.ResponseWriter, r *http.Request) {
+	first, _ := fakeClassifier(t, ClassifierConfig{}, func(_ int, w http.ResponseWriter, r *http.Request) {
 		peers <- r.RemoteAddr
 		io.WriteString(w, harmless)
 	})
 	connections := make(map[string]bool)
 	for range reloads {
-		if _, err := classifier(t, first.config).ask(t.Context(), priority.Rank{}, "a red ball"); err != nil {
+		if _, err := newTestClassifier(t, first.config).classify(t.Context(), priority.Rank{}, "a red ball"); err != nil {
 			t.Fatal(err)
 		}
 		connections[<-peers] = true

@@ -66,13 +66,13 @@ func ParsePolicy(name string, src []byte) (File, error) {
 		return f, nil
 	}
 	slices.SortStableFunc(r.diags, func(a, b *hcl.Diagnostic) int { return cmp.Compare(a.Subject.Start.Byte, b.Subject.Start.Byte) })
-	return File{}, fmt.Errorf("read a moderation policy: %w", errors.Join(first(r.diags, maxFaults).Errs()...))
+	return File{}, fmt.Errorf("read a moderation policy: %w", errors.Join(firstN(r.diags, maxErrors).Errs()...))
 }
 
 // policyReader parses a policy, and collects its errors.
 type policyReader struct{ diags hcl.Diagnostics }
 
-func (r *policyReader) fault(at hcl.Range, summary, format string, args ...any) {
+func (r *policyReader) addError(at hcl.Range, summary, format string, args ...any) {
 	r.diags = append(r.diags, &hcl.Diagnostic{Severity: hcl.DiagError, Summary: summary, Detail: fmt.Sprintf(format, args...), Subject: &at})
 }
 
@@ -81,7 +81,7 @@ func (r *policyReader) file(name string, src []byte) File {
 	if len(src) <= maxPolicyBytes {
 		src = textfile.Normalize(src)
 	}
-	r.plain(name, src)
+	r.checkTokens(name, src)
 	if r.diags.HasErrors() {
 		return out
 	}
@@ -97,8 +97,8 @@ func (r *policyReader) file(name string, src []byte) File {
 		out.Images, _ = r.text(body.Images.Expr)
 	}
 	for _, t := range body.Tenants {
-		if _, twice := out.Tenants[t.Name]; twice || t.Name == "" {
-			r.fault(t.At, "Invalid tenant", "Each tenant block requires a unique, non-empty name.")
+		if _, duplicate := out.Tenants[t.Name]; duplicate || t.Name == "" {
+			r.addError(t.At, "Invalid tenant", "Each tenant block requires a unique, non-empty name.")
 			continue
 		}
 		if out.Tenants == nil {
@@ -110,14 +110,14 @@ func (r *policyReader) file(name string, src []byte) File {
 }
 
 // checkTokens rejects expressions that would need evaluation, and nesting deep enough to overwhelm the parser.
-func (r *policyReader) plain(name string, src []byte) {
+func (r *policyReader) checkTokens(name string, src []byte) {
 	if len(src) > maxPolicyBytes {
-		r.fault(hcl.Range{Filename: name, Start: hcl.InitialPos, End: hcl.InitialPos}, "File too large", "The file has %d bytes; the limit is %d.", len(src), maxPolicyBytes)
+		r.addError(hcl.Range{Filename: name, Start: hcl.InitialPos, End: hcl.InitialPos}, "File too large", "The file has %d bytes; the limit is %d.", len(src), maxPolicyBytes)
 		return
 	}
 	if at := bytes.IndexByte(src, 0); at >= 0 { // the parser reports other invalid bytes
 		position := hcl.Pos{Line: 1 + bytes.Count(src[:at], []byte("\n")), Column: at - bytes.LastIndexByte(src[:at], '\n'), Byte: at}
-		r.fault(hcl.Range{Filename: name, Start: position, End: position}, "Invalid character encoding", "The file is not UTF-8. Save it as UTF-8.")
+		r.addError(hcl.Range{Filename: name, Start: position, End: position}, "Invalid character encoding", "The file is not UTF-8. Save it as UTF-8.")
 		return
 	}
 	tokens, _ := hclsyntax.LexConfig(src, name, hcl.InitialPos) // the parser reports any error again
@@ -132,11 +132,11 @@ func (r *policyReader) plain(name string, src []byte) {
 			hclsyntax.TokenEqual, hclsyntax.TokenComma, hclsyntax.TokenNewline, hclsyntax.TokenComment, hclsyntax.TokenEOF,
 			hclsyntax.TokenQuotedNewline, hclsyntax.TokenInvalid, hclsyntax.TokenBadUTF8:
 		default:
-			r.fault(t.Range, "Literal value required", "A policy supports only identifiers, quoted strings and lists of strings. In a string, write $${ for ${, and %%%%{ for %%{.")
+			r.addError(t.Range, "Literal value required", "A policy supports only identifiers, quoted strings and lists of strings. In a string, write $${ for ${, and %%%%{ for %%{.")
 			return
 		}
 		if depth > maxNesting {
-			r.fault(t.Range, "Nested too deeply", "A policy can nest only lists in category blocks, and category blocks in tenant blocks.")
+			r.addError(t.Range, "Nested too deeply", "A policy can nest only lists in category blocks, and category blocks in tenant blocks.")
 			return
 		}
 	}
@@ -147,24 +147,24 @@ func (r *policyReader) policy(body hcl.Body) Policy {
 	r.diags = append(r.diags, gohcl.DecodeBody(body, nil, &rules)...)
 	out := Policy{Allow: r.list(rules.Allow, checkTerm), CheckNegative: rules.CheckNegative}
 	for _, c := range rules.Categories {
-		if !categoryRule.MatchString(c.Name) {
-			r.fault(c.At, "Invalid category", "%q is not a valid category: use up to 40 of a-z, 0-9, '-', '_' and '/'.", c.Name)
+		if !categoryPattern.MatchString(c.Name) {
+			r.addError(c.At, "Invalid category", "%q is not a valid category: use up to 40 of a-z, 0-9, '-', '_' and '/'.", c.Name)
 		}
 		if c.Terms == nil && c.Patterns == nil {
-			r.fault(c.At, "Empty category", "Set terms, patterns, or both.")
+			r.addError(c.At, "Empty category", "Set terms, patterns, or both.")
 		}
 		out.Rules = append(out.Rules, Rule{Category: c.Name, Terms: r.list(c.Terms, checkTerm), Patterns: r.list(c.Patterns, checkPattern)})
 	}
 	if !r.diags.HasErrors() {
 		if _, err := NewText(out); err != nil { // the policy as a whole exceeds a limit
-			r.fault(body.MissingItemRange(), "Invalid policy", "%v.", err)
+			r.addError(body.MissingItemRange(), "Invalid policy", "%v.", err)
 		}
 	}
 	return out
 }
 
 func checkTerm(term string) error {
-	_, _, err := letters(term)
+	_, _, err := parseTerm(term)
 	return err
 }
 
@@ -187,7 +187,7 @@ func (r *policyReader) list(a *hcl.Attribute, check func(string) error) []string
 			continue
 		}
 		if err := check(text); err != nil {
-			r.fault(e.Range(), "Invalid "+a.Name, "%v.", err)
+			r.addError(e.Range(), "Invalid "+a.Name, "%v.", err)
 		}
 		out = append(out, text)
 	}
@@ -202,7 +202,7 @@ func (r *policyReader) text(e hcl.Expression) (string, bool) {
 		return "", false
 	}
 	if v.IsNull() || v.Type() != cty.String {
-		r.fault(e.Range(), "String required", "Enclose the value in quotes.")
+		r.addError(e.Range(), "String required", "Enclose the value in quotes.")
 		return "", false
 	}
 	return v.AsString(), true

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestTheExample(t *testing.T) {
+func TestParsePolicy_Example(t *testing.T) {
 	src, err := os.ReadFile("testdata/policy.hcl")
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +36,7 @@ func TestTheExample(t *testing.T) {
 	}
 }
 
-func TestFaultsOfAPolicyHaveTheirPlace(t *testing.T) {
+func TestParsePolicy_ErrorsHavePositions(t *testing.T) {
 	for src, want := range map[string]string{
 		"\ncategory \"violence\" {\n  terms = [\"gore\",\n \"...\"]\n}":     `p:4,2-7: Invalid terms; term "..." has 0 letters`,
 		"category \"violence\" {\n  patterns = [\"(\"]\n}":                  "p:2,15-18: Invalid patterns; error parsing regexp",
@@ -63,7 +63,7 @@ func TestFaultsOfAPolicyHaveTheirPlace(t *testing.T) {
 	}
 }
 
-func TestAllFaultsOfAPolicyAreTold(t *testing.T) {
+func TestParsePolicy_ReportsAllErrors(t *testing.T) {
 	_, err := ParsePolicy("p", []byte("images = 1\nallow = [2]\ntenant \"a\" { allow = [3] }\ncategory \"B\" { terms = [4] }"))
 	if err == nil || strings.Count(err.Error(), "\n") != 4 {
 		t.Errorf("it is %v", err)

@@ -23,38 +23,38 @@ type Frames struct {
 	Rank    priority.Rank
 	Samples []media.Sample
 
-	by      *Classifier
-	answers map[int]opinion // by batch
+	classifier *Classifier
+	results    map[int]classification // by batch
 }
 
 // Classified returns the number of batches for which the classifier has returned a result.
-func (f *Frames) Answered() int { return len(f.answers) }
+func (f *Frames) Answered() int { return len(f.results) }
 
 // classify sends the remaining batches to the classifier. It starts no more once one has failed or was flagged.
 func (f *Frames) classify(ctx context.Context, c *Classifier, batches [][][]byte) error {
-	if f.by != c {
-		f.by = c
-		f.answers = make(map[int]opinion)
+	if f.classifier != c {
+		f.classifier = c
+		f.results = make(map[int]classification)
 	}
 	var mu sync.Mutex
 	var stop atomic.Bool
 	var requests errgroup.Group
 	requests.SetLimit(maxRequestsPerVideo)
-	earlier := maps.Clone(f.answers)
+	earlier := maps.Clone(f.results)
 	for i, batch := range batches {
 		requests.Go(func() error {
-			if _, answered := earlier[i]; answered || stop.Load() {
+			if _, done := earlier[i]; done || stop.Load() {
 				return nil
 			}
-			o, err := c.ask(ctx, f.Rank, "", batch...)
+			result, err := c.classify(ctx, f.Rank, "", batch...)
 			if ctx.Err() == nil {
 				c.frameFailures.record(err, true)
 			}
-			stop.CompareAndSwap(false, err != nil || len(o.categories) > 0)
+			stop.CompareAndSwap(false, err != nil || len(result.categories) > 0)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
-				f.answers[i] = o
+				f.results[i] = result
 			}
 			return err
 		})
@@ -63,12 +63,12 @@ func (f *Frames) classify(ctx context.Context, c *Classifier, batches [][][]byte
 }
 
 // ReviewFrames reviews the sampled frames of a video. An error means that there is no verdict.
-func (r *Reviewer) ReviewFrames(ctx context.Context, tenant string, of *Frames) (Verdict, error) {
-	frames := of.Samples
-	seen := make([]looks, len(frames))
+func (r *Reviewer) ReviewFrames(ctx context.Context, tenant string, input *Frames) (Verdict, error) {
+	frames := input.Samples
+	hashes := make([]fingerprints, len(frames))
 	pictures := make([][]byte, len(frames))
 	for i, f := range frames {
-		seen[i] = f.Fingerprints
+		hashes[i] = f.Fingerprints
 		pictures[i] = f.JPEG
 	}
 	need := r.Sampling()
@@ -76,23 +76,23 @@ func (r *Reviewer) ReviewFrames(ctx context.Context, tenant string, of *Frames) 
 		return Verdict{}, fmt.Errorf("%w: the decoder returned no frames, or an empty one", ErrImage)
 	}
 	v := r.verdict(tenant)
-	r.compare(&v, seen)
+	r.matchImages(&v, hashes)
 	classifier := r.config.Classifier
 	if v.Flagged || classifier == nil {
-		return v.fitted(), nil
+		return v.truncated(), nil
 	}
 
 	v.By = append(v.By, byClassifier)
 	batches := slices.Collect(slices.Chunk(pictures, classifier.config.Batch))
-	err := of.classify(ctx, classifier, batches)
-	for i, o := range of.answers {
-		v.heed(o)
-		if !o.ignoredImages {
+	err := input.classify(ctx, classifier, batches)
+	for i, result := range input.results {
+		v.merge(result)
+		if !result.ignoredImages {
 			v.Frames += len(batches[i])
 		}
 	}
 	if err != nil && !v.Flagged { // one flagged frame decides
 		return Verdict{}, fmt.Errorf("review the frames of a video: %w", err)
 	}
-	return v.fitted(), nil
+	return v.truncated(), nil
 }

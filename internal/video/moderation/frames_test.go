@@ -14,7 +14,7 @@ import (
 
 func samples(frames ...image.Image) (out []media.Sample) {
 	for _, f := range frames {
-		jpeg, _ := shown(f)
+		jpeg, _ := encodeForClassifier(f)
 		out = append(out, media.Sample{JPEG: jpeg, Fingerprints: media.Fingerprints(f)})
 	}
 	return out
@@ -24,7 +24,7 @@ func TestReviewFrames_CountsWhatTheClassifierSaw(t *testing.T) {
 	frames := slices.Repeat(samples(scene(1, 64, 48)), 101)
 	for applied, want := range map[string]int{`{}`: 101, `{"a":["text"],"b":["image"]}`: 101, `{"a":["text"],"b":[]}`: 0} {
 		var images atomic.Int64
-		c, asked := service(t, ClassifierConfig{Batch: 8}, func(_ int, w http.ResponseWriter, r *http.Request) {
+		c, requests := fakeClassifier(t, ClassifierConfig{Batch: 8}, func(_ int, w http.ResponseWriter, r *http.Request) {
 			var body struct{ Input []any }
 			if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
 				t.Error(err)
@@ -32,16 +32,16 @@ func TestReviewFrames_CountsWhatTheClassifierSaw(t *testing.T) {
 			images.Add(int64(len(body.Input)))
 			fmt.Fprintf(w, `{"results":[{"flagged":false,"category_applied_input_types":%s}]}`, applied)
 		})
-		v, err := reviewer(t, Config{Classifier: c}).ReviewFrames(t.Context(), "", &Frames{Samples: frames})
-		if err != nil || v.Frames != want || asked.Load() != 13 || images.Load() != 101 {
-			t.Errorf("%s: %+v, %v, after %d images in %d requests", applied, v, err, images.Load(), asked.Load())
+		v, err := newTestReviewer(t, Config{Classifier: c}).ReviewFrames(t.Context(), "", &Frames{Samples: frames})
+		if err != nil || v.Frames != want || requests.Load() != 13 || images.Load() != 101 {
+			t.Errorf("%s: %+v, %v, after %d images in %d requests", applied, v, err, images.Load(), requests.Load())
 		}
 	}
 }
 
 func TestReviewFrames_RetrySendsOnlyTheRest(t *testing.T) {
 	var answered atomic.Int64
-	c, _ := service(t, ClassifierConfig{}, func(n int, w http.ResponseWriter, _ *http.Request) {
+	c, _ := fakeClassifier(t, ClassifierConfig{}, func(n int, w http.ResponseWriter, _ *http.Request) {
 		if n%10 == 0 {
 			w.WriteHeader(http.StatusBadRequest)
 			return
@@ -49,7 +49,7 @@ func TestReviewFrames_RetrySendsOnlyTheRest(t *testing.T) {
 		answered.Add(1)
 		fmt.Fprint(w, `{"results":[{"flagged":false}]}`)
 	})
-	r := reviewer(t, Config{Classifier: c})
+	r := newTestReviewer(t, Config{Classifier: c})
 	frames := &Frames{Samples: slices.Repeat(samples(scene(1, 64, 48)), 42)}
 	for range 5 {
 		if v, err := r.ReviewFrames(t.Context(), "", frames); err == nil && v.Frames == 42 && answered.Load() == 42 {

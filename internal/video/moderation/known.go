@@ -45,10 +45,10 @@ const (
 	maxKnown     = 100_000
 	maxListBytes = 8 << 20
 	// maxErrors limits the errors that are reported for an image list or a policy.
-	maxFaults = 20
+	maxErrors = 20
 )
 
-var categoryRule = regexp.MustCompile(`^[a-z0-9][a-z0-9_/-]{0,39}$`)
+var categoryPattern = regexp.MustCompile(`^[a-z0-9][a-z0-9_/-]{0,39}$`)
 
 // ParseImages parses an image list. Each line has a fingerprint and a category, and # starts a comment.
 func ParseImages(name string, src []byte) ([]Known, error) {
@@ -60,7 +60,7 @@ func ParseImages(name string, src []byte) ([]Known, error) {
 		return nil, fmt.Errorf("read image list %s: the file is not UTF-8 text; save it as UTF-8", name)
 	}
 	var out []Known
-	var wrong []error
+	var errs []error
 	line := 0
 	for text := range bytes.Lines(src) {
 		line++
@@ -74,15 +74,15 @@ func ParseImages(name string, src []byte) ([]Known, error) {
 			err = fmt.Errorf("there are more than %d images", maxKnown)
 		}
 		if err != nil {
-			wrong = append(wrong, fmt.Errorf("%s:%d: %w", name, line, err))
-			if len(wrong) == maxFaults {
+			errs = append(errs, fmt.Errorf("%s:%d: %w", name, line, err))
+			if len(errs) == maxErrors {
 				break
 			}
 		}
 		out = append(out, k)
 	}
-	if len(wrong) > 0 {
-		return nil, fmt.Errorf("read a list of images: %w", errors.Join(wrong...))
+	if len(errs) > 0 {
+		return nil, fmt.Errorf("read a list of images: %w", errors.Join(errs...))
 	}
 	return out, nil
 }
@@ -92,7 +92,7 @@ func parseKnown(fields [][]byte) (Known, error) {
 		return Known{}, fmt.Errorf("found %d fields: want a fingerprint and a category, such as 9f172786e71f1e00 violence", len(fields))
 	}
 	k := Known{Category: string(fields[1])}
-	if !categoryRule.Match(fields[1]) {
+	if !categoryPattern.Match(fields[1]) {
 		return k, categoryError(k.Category)
 	}
 	return k, k.Fingerprint.UnmarshalText(fields[0])
@@ -113,18 +113,18 @@ type Match struct {
 
 // fingerprints holds the fingerprint of an image, followed by those of its rotations and reflections. It is empty for
 // a blank image.
-type looks []uint64
+type fingerprints []uint64
 
-func look(img image.Image) looks { return media.Fingerprints(img) }
+func fingerprintsOf(img image.Image) fingerprints { return media.Fingerprints(img) }
 
 // match returns the nearest blocked image, if its distance is at most maxDistance.
-func (l looks) match(known []Known, within int) (best Match, found bool) {
+func (fs fingerprints) match(known []Known, maxDistance int) (best Match, found bool) {
 	for _, k := range known {
-		for _, f := range l {
-			if d := bits.OnesCount64(uint64(k.Fingerprint) ^ f); d <= within {
+		for _, f := range fs {
+			if d := bits.OnesCount64(uint64(k.Fingerprint) ^ f); d <= maxDistance {
 				best = Match{Known: k, Distance: d}
 				found = true
-				within = d - 1
+				maxDistance = d - 1
 			}
 		}
 	}

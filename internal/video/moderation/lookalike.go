@@ -15,16 +15,16 @@ var lookalikeScripts = []*unicode.RangeTable{unicode.Cyrillic, unicode.Greek, un
 // asCyrillic maps ASCII to the letters that it replaces in disguised Cyrillic words.
 var asCyrillic = map[rune]string{
 	'a': "а", 'b': "в", 'c': "с", 'e': "е", 'h': "н", 'k': "к", 'm': "м", 'o': "о", 'p': "р", 't': "т", 'x': "х", 'y': "у",
-	'0': "о", '3': "з", '@': "а", hidden: "аеиоуыэюя",
+	'0': "о", '3': "з", '@': "а", wildcard: "аеиоуыэюя",
 }
 
 // lookalike returns the ASCII letters that r resembles (Unicode TS 39), or "".
 func lookalike(r rune) string {
-	looks := strings.ToLower(confusables.Skeleton(string(r)))
-	if strings.ContainsFunc(looks, func(r rune) bool { return r < 'a' || r > 'z' }) {
+	skeleton := strings.ToLower(confusables.Skeleton(string(r)))
+	if strings.ContainsFunc(skeleton, func(r rune) bool { return r < 'a' || r > 'z' }) {
 		return ""
 	}
-	return looks
+	return skeleton
 }
 
 // lookalikes returns each ASCII letter that the symbol resembles, in lowercase or as written.
@@ -40,8 +40,8 @@ func (s *symbol) lookalikes() (letters string) {
 
 // plain returns the ASCII letter that a symbol imitates, or else the symbol itself.
 func (s *symbol) plain() rune {
-	if s.rune >= utf8.RuneSelf && s.or != "" {
-		return rune(s.or[0])
+	if s.rune >= utf8.RuneSelf && s.alternatives != "" {
+		return rune(s.alternatives[0])
 	}
 	return s.rune
 }
@@ -55,9 +55,9 @@ func addLookalikes(symbols []symbol) {
 		for i := range word {
 			s := &word[i]
 			if s.rune >= utf8.RuneSelf && (suspect || western(s.rune) && !unicode.In(s.rune, native...)) {
-				s.or = s.lookalikes()
+				s.alternatives = s.lookalikes()
 			} else if cyrillic {
-				s.or += asCyrillic[s.rune]
+				s.alternatives += asCyrillic[s.rune]
 			}
 		}
 	}

@@ -42,8 +42,8 @@ func (r *Reviewer) Normalize(ctx context.Context, src []byte, size video.Size) (
 		}
 	}
 	select {
-	case decoding <- struct{}{}:
-		defer func() { <-decoding }()
+	case decodeSlot <- struct{}{}:
+		defer func() { <-decodeSlot }()
 	case <-ctx.Done():
 		return nil, "", fmt.Errorf("wait to decode an image: %w", ctx.Err())
 	}
@@ -55,7 +55,7 @@ func (r *Reviewer) Normalize(ctx context.Context, src []byte, size video.Size) (
 	out := shrink(img, edge)
 	if o, ok := img.(interface{ Opaque() bool }); ok && len(r.config.Images) > 0 && !o.Opaque() {
 		revealed := shrink(opaque(img), edge)
-		if _, listed := look(revealed).match(r.config.Images, r.config.MaxDistance); listed {
+		if _, listed := fingerprintsOf(revealed).match(r.config.Images, r.config.MaxDistance); listed {
 			out = revealed
 		}
 	}
@@ -80,7 +80,7 @@ type decoder func(ctx context.Context, src []byte) (image.Image, int, error)
 
 // decoderFor validates the header, so that oversized images are refused without waiting.
 func decoderFor(src []byte) (decoder, error) {
-	header, f, err := examine(src)
+	header, f, err := checkHeader(src)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrImage, err)
 	}

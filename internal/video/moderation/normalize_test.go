@@ -169,7 +169,7 @@ func TestFingerprintsOfOriginalFilesStillMatch(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, err := NewReviewer(Config{Images: []Known{{Fingerprint(original.looks[0]), "violence"}}})
+		r, err := NewReviewer(Config{Images: []Known{{Fingerprint(original.fingerprints[0]), "violence"}}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -188,8 +188,8 @@ func TestFingerprintsOfOriginalFilesStillMatch(t *testing.T) {
 }
 
 func TestOversizedImagesAreRefusedBeforeDecoding(t *testing.T) {
-	decoding <- struct{}{}
-	defer func() { <-decoding }()
+	decodeSlot <- struct{}{}
+	defer func() { <-decodeSlot }()
 	for want, src := range map[string][]byte{
 		"52 million": bomb(9000, 9000), "per edge": bomb(1, 1<<20), "10 MiB": append(sampleImage(t, "photo.avif"), make([]byte, maxImageBytes)...),
 	} {
@@ -215,12 +215,12 @@ func FuzzNormalize(f *testing.F) {
 	}
 	f.Setenv("PATH", "") // covers the HEIF header, without starting ffmpeg
 	f.Fuzz(func(t *testing.T, src []byte) {
-		if header, _, err := examine(src); err == nil && header.Width*header.Height > 1<<16 {
+		if header, _, err := checkHeader(src); err == nil && header.Width*header.Height > 1<<16 {
 			return // large images only slow the fuzzer down
 		}
 		content, _, err := Normalize(t.Context(), src, video.Size{})
 		if err == nil {
-			_, _, err = examine(content)
+			_, _, err = checkHeader(content)
 		}
 		if err != nil && !errors.Is(err, ErrImage) {
 			t.Error(err)
@@ -242,7 +242,7 @@ func TestUprightSize_AppliesOrientation(t *testing.T) {
 }
 
 // A blocked image still matches after attempts to disguise it, and other images do not match.
-func TestAKnownImageIsFoundAgain(t *testing.T) {
+func TestBlockedImage_MatchesAfterTransformations(t *testing.T) {
 	original := scene(1, 640, 480)
 	entry, err := readImage(t, asPNG(t, original)).Known("violence")
 	if err != nil {
@@ -263,12 +263,12 @@ func TestAKnownImageIsFoundAgain(t *testing.T) {
 		"stretched": asPNG(t, scaled(original, image.Pt(400, 480))), "transparent": asPNG(t, hidden),
 		"mirrored": asPNG(t, upright(scaled(original, image.Pt(256, 256)), 2)), "turned": asPNG(t, upright(scaled(original, image.Pt(256, 256)), 6)),
 	} {
-		if m, found := readImage(t, src).looks.match(known, 8); !found || m.Category != "violence" {
+		if m, found := readImage(t, src).fingerprints.match(known, 8); !found || m.Category != "violence" {
 			t.Errorf("%s it is not found", name)
 		}
 	}
 	for seed := range uint64(50) {
-		if m, found := look(scene(seed+2, 160, 120)).match(known, 8); found {
+		if m, found := fingerprintsOf(scene(seed+2, 160, 120)).match(known, 8); found {
 			t.Errorf("another picture is taken for it: %+v", m)
 		}
 	}

@@ -48,7 +48,7 @@ func UprightSize(src []byte) video.Size {
 	var orientation int
 	if video.IsHEIF(src) {
 		size, orientation = media.HEIFProperties(src)
-	} else if header, _, err := examine(src); err == nil {
+	} else if header, _, err := checkHeader(src); err == nil {
 		size = image.Pt(header.Width, header.Height)
 		orientation = exifOrientation(src, header.ContentType)
 	}

@@ -29,7 +29,7 @@ func (f *failures) record(err error, ownInput bool) {
 	if err == nil || time.Since(f.last) > outageMemory {
 		f.count = 0
 	}
-	if err == nil || faultOf(err).excused && !ownInput {
+	if err == nil || asRequestError(err).ignoredByBreaker && !ownInput {
 		return
 	}
 	f.count, f.last, f.err = f.count+1, time.Now(), err

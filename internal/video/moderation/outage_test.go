@@ -27,7 +27,7 @@ func TestClassifier_ReportsOutages(t *testing.T) {
 		}{{400, time.Minute, 0}, {503, time.Minute, time.Minute}, {503, time.Minute, 2 * time.Minute}, {200, time.Minute, 0}, {503, time.Hour, 0}} {
 			status.Store(step.status)
 			for range 3 {
-				if _, err := c.ask(t.Context(), priority.Rank{}, "a ball"); step.status == 503 && !strings.Contains(err.Error(), "503") {
+				if _, err := c.classify(t.Context(), priority.Rank{}, "a ball"); step.status == 503 && !strings.Contains(err.Error(), "503") {
 					t.Errorf("the error lacks its cause: %v", err)
 				}
 			}
@@ -52,7 +52,7 @@ func TestClassifier_ReportsFramesThatFailWhilePromptsPass(t *testing.T) {
 				status.Store(int64(refusal))
 				framesErr := classify()
 				status.Store(http.StatusOK)
-				if _, err := c.ask(t.Context(), priority.Rank{}, "a ball"); err != nil || framesErr == nil {
+				if _, err := c.classify(t.Context(), priority.Rank{}, "a ball"); err != nil || framesErr == nil {
 					t.Fatalf("the prompt's error is %v, and the frames' %v", err, framesErr)
 				}
 				time.Sleep(time.Minute)
@@ -80,17 +80,17 @@ func TestClassifier_ThroughputGrowsWithInstances(t *testing.T) {
 	for n, want := range map[instances]time.Duration{1: 40 * time.Second, 40: time.Second} {
 		inVirtualTime(t, ClassifierConfig{AtOnce: 3, Instances: n}, answer, func(t *testing.T, c *Classifier, _ *atomic.Int32) {
 			var requests sync.WaitGroup
-			began := time.Now()
+			start := time.Now()
 			for range 120 {
 				requests.Go(func() {
-					if _, err := c.ask(t.Context(), priority.Rank{}, "a ball"); err != nil {
+					if _, err := c.classify(t.Context(), priority.Rank{}, "a ball"); err != nil {
 						t.Error(err)
 					}
 				})
 			}
 			requests.Wait()
-			if time.Since(began) != want {
-				t.Errorf("%d instances take %s, want %s", n, time.Since(began), want)
+			if time.Since(start) != want {
+				t.Errorf("%d instances take %s, want %s", n, time.Since(start), want)
 			}
 		})
 	}

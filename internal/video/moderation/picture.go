@@ -31,7 +31,7 @@ const (
 	// have up to 10.
 	maxScans = 100
 	// classifierEdge limits the width and height of the images sent to a classifier, in pixels.
-	shownEdge = 1024
+	classifierEdge = 1024
 )
 
 // Picture holds an image's fingerprints and a downscaled copy, for moderation. It takes about 100 KB.
@@ -39,19 +39,19 @@ type Picture struct {
 	ContentType   string
 	Width, Height int
 
-	looks looks
-	jpeg  []byte
+	fingerprints fingerprints
+	jpeg         []byte
 }
 
 // Known returns the list entry that blocks this image. It fails for an image of uniform color, which has no fingerprint.
 func (p Picture) Known(category string) (Known, error) {
-	if !categoryRule.MatchString(category) {
+	if !categoryPattern.MatchString(category) {
 		return Known{}, categoryError(category)
 	}
-	if len(p.looks) == 0 {
+	if len(p.fingerprints) == 0 {
 		return Known{}, errors.New("the image is too uniform in colour to fingerprint")
 	}
-	return Known{Fingerprint: Fingerprint(p.looks[0]), Category: category}, nil
+	return Known{Fingerprint: Fingerprint(p.fingerprints[0]), Category: category}, nil
 }
 
 // format holds the decoding functions for a content type.
@@ -69,7 +69,7 @@ var formats = map[string]format{
 }
 
 // decodeSlot is a semaphore that allows one image to be decoded at a time, because decoding takes much memory.
-var decoding = make(chan struct{}, 1)
+var decodeSlot = make(chan struct{}, 1)
 
 // ReadImage reads a JPEG, PNG, WebP or GIF of up to 10 MiB and 52 million pixels, and detects the format from the
 // content. The error wraps ErrImage if the image is invalid. Images are decoded one at a time, and ctx cancels the
@@ -79,13 +79,13 @@ func ReadImage(ctx context.Context, r io.Reader) (Picture, error) {
 	if err != nil {
 		return Picture{}, fmt.Errorf("read an image: %w", err)
 	}
-	p, f, err := examine(src)
+	p, f, err := checkHeader(src)
 	if err != nil {
 		return Picture{}, fmt.Errorf("%w: %w", ErrImage, err)
 	}
 	select {
-	case decoding <- struct{}{}:
-		defer func() { <-decoding }()
+	case decodeSlot <- struct{}{}:
+		defer func() { <-decodeSlot }()
 	case <-ctx.Done():
 		return Picture{}, fmt.Errorf("wait to decode an image: %w", ctx.Err())
 	}
@@ -94,8 +94,8 @@ func ReadImage(ctx context.Context, r io.Reader) (Picture, error) {
 		return Picture{}, fmt.Errorf("%w: corrupt or unsupported encoding: re-encode the image: %w", ErrImage, err)
 	}
 	img = opaque(img)
-	p.looks = look(img)
-	p.jpeg, err = shown(img)
+	p.fingerprints = fingerprintsOf(img)
+	p.jpeg, err = encodeForClassifier(img)
 	return p, err
 }
 
@@ -103,15 +103,15 @@ func ReadImage(ctx context.Context, r io.Reader) (Picture, error) {
 // image must not crash the leader and then each of its successors.
 func (f format) pixels(src []byte) (img image.Image, err error) {
 	defer func() {
-		if fell := recover(); fell != nil {
-			err = fmt.Errorf("the decoder panicked: %v", fell)
+		if panicked := recover(); panicked != nil {
+			err = fmt.Errorf("the decoder panicked: %v", panicked)
 		}
 	}()
 	return f.decode(bytes.NewReader(src))
 }
 
 // checkHeader validates an image's format and size before any memory is allocated for its pixels.
-func examine(src []byte) (Picture, format, error) {
+func checkHeader(src []byte) (Picture, format, error) {
 	p := Picture{ContentType: http.DetectContentType(src)}
 	f, known := formats[p.ContentType]
 	switch {
@@ -137,14 +137,14 @@ func examine(src []byte) (Picture, format, error) {
 		return p, f, fmt.Errorf("%dx%d pixels exceed the limit of %d million: reduce the resolution", c.Width, c.Height, limit/1_000_000)
 	case max(c.Width, c.Height) > maxEdge:
 		return p, f, fmt.Errorf("%dx%d pixels exceed the limit of %d per edge: reduce the resolution", c.Width, c.Height, maxEdge)
-	case p.ContentType == "image/jpeg" && scans(src) > maxScans:
+	case p.ContentType == "image/jpeg" && countScans(src) > maxScans:
 		return p, f, fmt.Errorf("the JPEG has more than %d scans: re-encode the image", maxScans)
 	}
 	return p, f, nil
 }
 
 // countScans counts the scans of a JPEG by its markers (ITU-T T.81, annex B).
-func scans(src []byte) int {
+func countScans(src []byte) int {
 	n := 0
 	for i := 2; i+4 <= len(src); {
 		switch marker := src[i+1]; {
@@ -190,10 +190,10 @@ func opaque(img image.Image) image.Image {
 }
 
 // encodeForClassifier downscales an image, and encodes it as a JPEG.
-func shown(img image.Image) ([]byte, error) {
+func encodeForClassifier(img image.Image) ([]byte, error) {
 	size := img.Bounds().Size()
-	if longer := max(size.X, size.Y); longer > shownEdge {
-		size = image.Pt(max(1, size.X*shownEdge/longer), max(1, size.Y*shownEdge/longer))
+	if longer := max(size.X, size.Y); longer > classifierEdge {
+		size = image.Pt(max(1, size.X*classifierEdge/longer), max(1, size.Y*classifierEdge/longer))
 	}
 	var out bytes.Buffer
 	if err := jpeg.Encode(&out, scaled(img, size), &jpeg.Options{Quality: 85}); err != nil {

@@ -83,7 +83,7 @@ func readImage(t testing.TB, src []byte) Picture {
 	return p
 }
 
-func TestImagesAreKnownByTheirBytes(t *testing.T) {
+func TestReadImage_DetectsFormatFromContent(t *testing.T) {
 	img := scene(1, 300, 200)
 	for want, src := range map[string][]byte{
 		"image/png": asPNG(t, img), "image/jpeg": asJPEG(t, img, 90), "image/gif": asGIF(t, img), "image/webp": asWebP(t),
@@ -112,7 +112,7 @@ func manyScans(src []byte) []byte {
 	return append(append(bytes.Clone(src[:len(src)-2]), bytes.Repeat(scan, maxScans)...), 0xff, 0xd9)
 }
 
-func TestImagesThatAreMadeToHurt(t *testing.T) {
+func TestReadImage_RejectsMaliciousImages(t *testing.T) {
 	img := scene(1, 64, 64)
 	for name, c := range map[string]struct {
 		src  []byte
@@ -130,7 +130,7 @@ func TestImagesThatAreMadeToHurt(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoImage(t *testing.T) {
+func TestReadImage_RejectsOtherAndTruncatedFiles(t *testing.T) {
 	img := scene(1, 64, 64)
 	for name, src := range map[string][]byte{
 		"nothing": nil, "a text": []byte("hello"), "SVG": []byte("<svg/>"), "PDF": []byte("%PDF-1.7"),
@@ -144,27 +144,27 @@ func TestWhatIsNoImage(t *testing.T) {
 
 func half(src []byte) []byte { return src[:len(src)/2] }
 
-func TestADecoderThatFalls(t *testing.T) {
-	falling := format{decode: func(io.Reader) (image.Image, error) { panic("index out of range") }}
-	if _, err := falling.pixels(nil); err == nil {
+func TestFormat_RecoversFromDecoderPanic(t *testing.T) {
+	panicking := format{decode: func(io.Reader) (image.Image, error) { panic("index out of range") }}
+	if _, err := panicking.pixels(nil); err == nil {
 		t.Error("it has read something")
 	}
 }
 
-func TestABrokenTransferIsNotTheImagesFault(t *testing.T) {
-	torn := errors.New("torn")
-	if _, err := ReadImage(context.Background(), failing{torn}); !errors.Is(err, torn) || errors.Is(err, ErrImage) {
+func TestReadImage_ReadErrorIsNotErrImage(t *testing.T) {
+	errRead := errors.New("torn")
+	if _, err := ReadImage(context.Background(), failingReader{errRead}); !errors.Is(err, errRead) || errors.Is(err, ErrImage) {
 		t.Errorf("it is %v", err)
 	}
 }
 
-type failing struct{ error }
+type failingReader struct{ error }
 
-func (f failing) Read([]byte) (int, error) { return 0, f.error }
+func (f failingReader) Read([]byte) (int, error) { return 0, f.error }
 
 func TestOneImageIsDecodedAtATime(t *testing.T) {
-	decoding <- struct{}{}
-	defer func() { <-decoding }()
+	decodeSlot <- struct{}{}
+	defer func() { <-decodeSlot }()
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if _, err := ReadImage(ctx, bytes.NewReader(asPNG(t, scene(1, 64, 64)))); !errors.Is(err, context.Canceled) || errors.Is(err, ErrImage) {
@@ -173,7 +173,7 @@ func TestOneImageIsDecodedAtATime(t *testing.T) {
 }
 
 // Many videos start and end with dark frames, which must not match a blocked image.
-func TestAPictureOfOneColourLooksLikeNone(t *testing.T) {
+func TestPicture_UniformImageHasNoFingerprint(t *testing.T) {
 	dark := image.NewNRGBA(image.Rect(0, 0, 64, 64))
 	for i := range dark.Pix {
 		dark.Pix[i] = uint8(i / 4 % 3) // noise
@@ -183,7 +183,7 @@ func TestAPictureOfOneColourLooksLikeNone(t *testing.T) {
 	}
 }
 
-func TestListsOfImages(t *testing.T) {
+func TestParseImages(t *testing.T) {
 	got, err := ParseImages("list", []byte("# known\n\n9f172786e71f1e00 violence # reported\r\n  c3a51b4e96d86b31\tsexual/minors"))
 	if err != nil || len(got) != 2 || got[0] != (Known{0x9f172786e71f1e00, "violence"}) || got[1].Category != "sexual/minors" {
 		t.Errorf("%+v, %v", got, err)
@@ -204,7 +204,7 @@ func FuzzImage(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, src []byte) {
 		// A large image takes a second, and covers nothing that a small one does not. Other tests cover the size limit.
-		if is, _, err := image.DecodeConfig(bytes.NewReader(src)); err == nil && is.Width*is.Height > 1<<18 && is.Width*is.Height <= maxPixels {
+		if config, _, err := image.DecodeConfig(bytes.NewReader(src)); err == nil && config.Width*config.Height > 1<<18 && config.Width*config.Height <= maxPixels {
 			t.Skip()
 		}
 		p, err := ReadImage(context.Background(), bytes.NewReader(src))

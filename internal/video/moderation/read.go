@@ -13,9 +13,9 @@ import (
 type symbol struct {
 	rune
 	// alternatives lists other letters that the symbol may stand for, such as e for 3.
-	or      string
-	accents string
-	upper   bool
+	alternatives string
+	accents      string
+	upper        bool
 	// sign is set for punctuation that can stand for a letter.
 	sign bool
 	gap  gap
@@ -38,20 +38,20 @@ const (
 
 const (
 	// wildcard stands for any letter.
-	hidden = '*'
+	wildcard = '*'
 	// tatweel stretches Arabic words, and has no meaning.
 	tatweel        = 'ـ'
 	maxAccentBytes = 16
 )
 
 // substitutions maps digits and signs to the letters that they can stand for.
-var stands = map[rune]string{
+var substitutions = map[rune]string{
 	'0': "o", '1': "il", '3': "e", '4': "a", '5': "s", '7': "t", '8': "b", '9': "g",
-	'@': "a", '$': "s", '!': "il", '|': "il", '+': "t", '(': "c", hidden: "abcdefghijklmnopqrstuvwxyz",
+	'@': "a", '$': "s", '!': "il", '|': "il", '+': "t", '(': "c", wildcard: "abcdefghijklmnopqrstuvwxyz",
 }
 
 // tokenize splits a text into symbols.
-func read(text string) []symbol {
+func tokenize(text string) []symbol {
 	s := scanner{text: text, markup: markup(text), gap: space}
 	for s.end < len(text) {
 		_, size := utf8.DecodeRuneInString(text[s.end:])
@@ -96,8 +96,8 @@ func (s *scanner) scan(r rune) {
 		s.letter(r)
 	default:
 		g := punctuation(r, s.text[:s.start], s.text[s.end:])
-		if stands[r] != "" && g == mark && !s.markup[s.start] {
-			s.symbols = append(s.symbols, symbol{rune: r, or: stands[r], sign: true, gap: s.gap, start: s.start, end: s.end})
+		if substitutions[r] != "" && g == mark && !s.markup[s.start] {
+			s.symbols = append(s.symbols, symbol{rune: r, alternatives: substitutions[r], sign: true, gap: s.gap, start: s.start, end: s.end})
 			s.gap = none
 		}
 		s.gap = max(s.gap, g)
@@ -127,7 +127,7 @@ func (s *scanner) letter(r rune) {
 		letters = cmp.Or(lookalike(unicode.ToLower(r)), letters)
 	}
 	for _, l := range letters {
-		s.symbols = append(s.symbols, symbol{rune: l, or: stands[l], upper: unicode.IsUpper(r), gap: s.gap, start: s.start, end: s.end})
+		s.symbols = append(s.symbols, symbol{rune: l, alternatives: substitutions[l], upper: unicode.IsUpper(r), gap: s.gap, start: s.start, end: s.end})
 		s.gap = none
 	}
 }

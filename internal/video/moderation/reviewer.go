@@ -61,11 +61,11 @@ func NewReviewer(c Config) (*Reviewer, error) {
 	if err != nil {
 		return nil, err
 	}
-	var asked ClassifierConfig
+	var classifier ClassifierConfig
 	if c.Classifier != nil {
-		asked = c.Classifier.config
+		classifier = c.Classifier.config
 	}
-	r.versions[""] = version(c.Text, c.Images, c.MaxDistance, asked.Model, asked.Thresholds)
+	r.versions[""] = version(c.Text, c.Images, c.MaxDistance, classifier.Model, classifier.Thresholds)
 	for _, tenant := range slices.Sorted(maps.Keys(c.Tenants)) {
 		r.tenants[tenant], err = NewText(c.Tenants[tenant])
 		if err != nil {
@@ -80,8 +80,8 @@ func NewReviewer(c Config) (*Reviewer, error) {
 func (r *Reviewer) Digest() string { return version(r.versions, r.config.Classifier != nil) }
 
 // version returns a short hash of the settings that determine verdicts.
-func version(of ...any) string {
-	text, err := json.Marshal(of)
+func version(values ...any) string {
+	text, err := json.Marshal(values)
 	if err != nil {
 		panic(err) // the values are strings and finite numbers
 	}
@@ -125,29 +125,29 @@ func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image 
 	for _, f := range v.Findings {
 		v.flag(f.Category)
 	}
-	var shown [][]byte
+	var images [][]byte
 	if image != nil {
-		shown = append(shown, image.jpeg)
-		r.compare(&v, []looks{image.looks})
+		images = append(images, image.jpeg)
+		r.matchImages(&v, []fingerprints{image.fingerprints})
 	}
 	if blank := strings.TrimSpace(text) == ""; v.Flagged || r.config.Classifier == nil || blank && image == nil {
-		return v.fitted(), nil
+		return v.truncated(), nil
 	} else if blank {
 		text = ""
 	}
-	o, err := r.config.Classifier.ask(ctx, promptRank, text, shown...)
+	result, err := r.config.Classifier.classify(ctx, promptRank, text, images...)
 	if err != nil {
 		return Verdict{}, fmt.Errorf("review a prompt: %w", err)
 	}
 	v.By = append(v.By, byClassifier)
-	v.heed(o)
+	v.merge(result)
 	if v.Flagged && image != nil {
 		v.Image, err = r.acceptsText(ctx, text)
 		if err != nil {
 			return Verdict{}, fmt.Errorf("review a prompt without its image: %w", err)
 		}
 	}
-	return v.fitted(), nil
+	return v.truncated(), nil
 }
 
 // promptRank puts prompts before all frames: a prompt is one small request, and GPUs may be waiting for it.
@@ -159,12 +159,12 @@ func (r *Reviewer) acceptsText(ctx context.Context, text string) (bool, error) {
 	if text == "" {
 		return true, nil
 	}
-	o, err := r.config.Classifier.ask(ctx, promptRank, text)
-	return len(o.categories) == 0, err
+	result, err := r.config.Classifier.classify(ctx, promptRank, text)
+	return len(result.categories) == 0, err
 }
 
 // matchImages compares images with the blocked list, and adds the matches to the verdict.
-func (r *Reviewer) compare(v *Verdict, pictures []looks) {
+func (r *Reviewer) matchImages(v *Verdict, pictures []fingerprints) {
 	v.By = append(v.By, byImages)
 	for i, p := range pictures {
 		if m, found := p.match(r.config.Images, r.config.MaxDistance); found {

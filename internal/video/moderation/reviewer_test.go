@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-func reviewer(t testing.TB, c Config) *Reviewer {
+func newTestReviewer(t testing.TB, c Config) *Reviewer {
 	r, err := NewReviewer(c)
 	if err != nil {
 		t.Fatal(err)
@@ -22,7 +22,7 @@ func reviewer(t testing.TB, c Config) *Reviewer {
 }
 
 // checkVerdict verifies the properties of every verdict: its size limit, and sorted categories that agree with Flagged.
-func checkSize(t *testing.T, v Verdict) {
+func checkVerdict(t *testing.T, v Verdict) {
 	t.Helper()
 	text, err := json.Marshal(v)
 	if err != nil || len(text) >= 2048 {
@@ -33,26 +33,26 @@ func checkSize(t *testing.T, v Verdict) {
 	}
 }
 
-var house = Policy{Rules: []Rule{{Category: "violence", Terms: []string{"gore"}}}}
+var basePolicy = Policy{Rules: []Rule{{Category: "violence", Terms: []string{"gore"}}}}
 
 func TestPromptsAreReviewed(t *testing.T) {
 	bad := readImage(t, asPNG(t, scene(1, 320, 240)))
 	good := readImage(t, asPNG(t, scene(2, 320, 240)))
-	asked := 0
-	c, _ := service(t, ClassifierConfig{}, func(n int, w http.ResponseWriter, r *http.Request) {
-		asked = n
-		question, _ := io.ReadAll(r.Body)
-		fmt.Fprintf(w, `{"results":[{"flagged":%t,"categories":{"hate":%[1]t},"category_scores":{"hate":0.51234}}]}`, strings.Contains(string(question), "hateful"))
+	requests := 0
+	c, _ := fakeClassifier(t, ClassifierConfig{}, func(n int, w http.ResponseWriter, r *http.Request) {
+		requests = n
+		body, _ := io.ReadAll(r.Body)
+		fmt.Fprintf(w, `{"results":[{"flagged":%t,"categories":{"hate":%[1]t},"category_scores":{"hate":0.51234}}]}`, strings.Contains(string(body), "hateful"))
 	})
-	r := reviewer(t, Config{
-		Text: house, Images: []Known{{Fingerprint(bad.looks[0]), "sexual"}}, Classifier: c,
+	r := newTestReviewer(t, Config{
+		Text: basePolicy, Images: []Known{{Fingerprint(bad.fingerprints[0]), "sexual"}}, Classifier: c,
 		Tenants: map[string]Policy{"acme": {Rules: []Rule{{Category: "brands", Terms: []string{"globex"}}}, Allow: []string{"gore-tex"}}},
 	})
 	for _, c := range []struct {
 		tenant, text string
 		image        *Picture
 		want         string // the categories, and the checks that ran
-		asked        int
+		requests     int
 	}{
 		{"", "a red ball", nil, "[] [text classifier]", 1},
 		{"", "a hateful ball", &good, "[hate] [text images classifier]", 2},
@@ -64,15 +64,15 @@ func TestPromptsAreReviewed(t *testing.T) {
 		{"acme", "a gore-tex ball", nil, "[] [text classifier]", 1},
 		{"other", "a gore-tex ball of globex", nil, "[violence] [text]", 0},
 	} {
-		before := asked
+		before := requests
 		v, err := r.ReviewPrompt(context.Background(), c.tenant, c.text, c.image)
-		if got := fmt.Sprint(v.Categories, v.By); err != nil || got != c.want || asked-before != c.asked {
-			t.Errorf("%s: %q: %s, asked %d times: %v; want %s, %d", c.tenant, c.text, got, asked-before, err, c.want, c.asked)
+		if got := fmt.Sprint(v.Categories, v.By); err != nil || got != c.want || requests-before != c.requests {
+			t.Errorf("%s: %q: %s, asked %d times: %v; want %s, %d", c.tenant, c.text, got, requests-before, err, c.want, c.requests)
 		}
-		if asked > before && v.Scores["hate"] != 0.512 {
+		if requests > before && v.Scores["hate"] != 0.512 {
 			t.Errorf("%q has the scores %v", c.text, v.Scores)
 		}
-		checkSize(t, v)
+		checkVerdict(t, v)
 	}
 }
 
@@ -90,12 +90,12 @@ func TestReviewPrompt_BlamesTheImageOnlyIfTheTextPasses(t *testing.T) {
 		"both":           {text: "a hateful boat", flagsImages: true, wantFlagged: true},
 	} {
 		// Like OpenAI's, its category applies to both kinds of input.
-		classifier, _ := service(t, ClassifierConfig{}, func(_ int, w http.ResponseWriter, r *http.Request) {
-			question, _ := io.ReadAll(r.Body)
-			flagged := strings.Contains(string(question), "hateful") || c.flagsImages && strings.Contains(string(question), "data:image")
+		classifier, _ := fakeClassifier(t, ClassifierConfig{}, func(_ int, w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			flagged := strings.Contains(string(body), "hateful") || c.flagsImages && strings.Contains(string(body), "data:image")
 			fmt.Fprintf(w, `{"results":[{"flagged":%t,"categories":{"hate":%[1]t},"category_applied_input_types":{"hate":["text","image"]}}]}`, flagged)
 		})
-		v, err := reviewer(t, Config{Classifier: classifier}).ReviewPrompt(t.Context(), "", c.text, &picture)
+		v, err := newTestReviewer(t, Config{Classifier: classifier}).ReviewPrompt(t.Context(), "", c.text, &picture)
 		if err != nil || v.Flagged != c.wantFlagged || v.Image != c.wantImage {
 			t.Errorf("%s: got %+v, %v", name, v, err)
 		}
@@ -104,7 +104,7 @@ func TestReviewPrompt_BlamesTheImageOnlyIfTheTextPasses(t *testing.T) {
 
 func TestFramesAreReviewed(t *testing.T) {
 	frames := samples(image.NewRGBA(image.Rect(0, 0, 64, 48)), scene(1, 160, 120), scene(2, 160, 120))
-	local := reviewer(t, Config{Images: []Known{{Fingerprint(look(scaled(scene(2, 160, 120), image.Pt(640, 480)))[0]), "violence"}}})
+	local := newTestReviewer(t, Config{Images: []Known{{Fingerprint(fingerprintsOf(scaled(scene(2, 160, 120), image.Pt(640, 480)))[0]), "violence"}}})
 	v, err := local.ReviewFrames(context.Background(), "", &Frames{Samples: frames})
 	if err != nil || !v.Flagged || len(v.Matches) != 1 || v.Matches[0].Frame != 2 {
 		t.Errorf("it says %+v, %v", v, err)
@@ -118,24 +118,24 @@ func TestFramesAreReviewed(t *testing.T) {
 }
 
 // If a frame could not be classified, there is no verdict, unless another frame is flagged.
-func TestAFrameWithoutAnAnswer(t *testing.T) {
+func TestReviewFrames_UnclassifiedFrameGivesNoVerdict(t *testing.T) {
 	for _, flagged := range []bool{false, true} {
-		c, asked := service(t, ClassifierConfig{AtOnce: 1}, func(n int, w http.ResponseWriter, _ *http.Request) {
+		c, requests := fakeClassifier(t, ClassifierConfig{AtOnce: 1}, func(n int, w http.ResponseWriter, _ *http.Request) {
 			if n == 2 {
 				w.WriteHeader(http.StatusBadRequest)
 				return
 			}
 			fmt.Fprintf(w, `{"results":[{"flagged":%t}]}`, flagged)
 		})
-		v, err := reviewer(t, Config{Classifier: c}).ReviewFrames(context.Background(), "", &Frames{Samples: samples(scene(1, 64, 48), scene(2, 64, 48), scene(3, 64, 48))})
+		v, err := newTestReviewer(t, Config{Classifier: c}).ReviewFrames(context.Background(), "", &Frames{Samples: samples(scene(1, 64, 48), scene(2, 64, 48), scene(3, 64, 48))})
 		if v.Flagged != flagged || errors.Is(err, ErrUnavailable) == flagged {
-			t.Errorf("asked %d times it says %+v, %v", asked.Load(), v, err)
+			t.Errorf("asked %d times it says %+v, %v", requests.Load(), v, err)
 		}
 	}
 }
 
-func TestWhatCannotBeReviewed(t *testing.T) {
-	r := reviewer(t, Config{})
+func TestReviewPrompt_RejectsInvalidInputs(t *testing.T) {
+	r := newTestReviewer(t, Config{})
 	if _, err := r.ReviewPrompt(context.Background(), "", strings.Repeat("a", maxTextBytes+1), nil); !errors.Is(err, ErrText) {
 		t.Errorf("a long text: %v", err)
 	}
@@ -146,18 +146,18 @@ func TestWhatCannotBeReviewed(t *testing.T) {
 
 func TestAPolicyHasAVersion(t *testing.T) {
 	same := func(a, b Config, tenant string) bool {
-		x, _ := reviewer(t, a).ReviewPrompt(context.Background(), tenant, "", nil)
-		y, _ := reviewer(t, b).ReviewPrompt(context.Background(), tenant, "", nil)
+		x, _ := newTestReviewer(t, a).ReviewPrompt(context.Background(), tenant, "", nil)
+		y, _ := newTestReviewer(t, b).ReviewPrompt(context.Background(), tenant, "", nil)
 		return x.Policy != "" && x.Policy == y.Policy
 	}
-	base := Config{Text: house}
-	acme := Config{Text: house, Tenants: map[string]Policy{"acme": {Allow: []string{"gore-tex"}}}}
+	base := Config{Text: basePolicy}
+	acme := Config{Text: basePolicy, Tenants: map[string]Policy{"acme": {Allow: []string{"gore-tex"}}}}
 	if !same(base, base, "") || !same(base, acme, "") || !same(base, acme, "other") {
 		t.Error("one policy has two versions")
 	}
 	for name, other := range map[string]Config{
-		"text": {}, "images": {Text: house, Images: []Known{{1, "violence"}}}, "distance": {Text: house, MaxDistance: 3}, "tenant": acme,
-		"classifier": {Text: house, Classifier: classifier(t, ClassifierConfig{URL: "http://a", Model: "omni"})},
+		"text": {}, "images": {Text: basePolicy, Images: []Known{{1, "violence"}}}, "distance": {Text: basePolicy, MaxDistance: 3}, "tenant": acme,
+		"classifier": {Text: basePolicy, Classifier: newTestClassifier(t, ClassifierConfig{URL: "http://a", Model: "omni"})},
 	} {
 		if same(base, other, "acme") {
 			t.Errorf("with another %s it has the same version", name)
@@ -175,15 +175,15 @@ func TestAVerdictIsBounded(t *testing.T) {
 			v.Matches = append(v.Matches, Match{Known: Known{1 << 63, category}, Distance: 8, Frame: i})
 			v.Scores[category] = float64(i) / 300
 		}
-		got := v.fitted()
-		checkSize(t, got)
+		got := v.truncated()
+		checkVerdict(t, got)
 		if len(v.Findings) != 300 || v.Findings[0].Term != name {
 			t.Error("the details that were given are changed")
 		}
 	}
 }
 
-func TestAVerdictIsReadAsItWasWritten(t *testing.T) {
+func TestVerdict_JSONRoundTrip(t *testing.T) {
 	want := Verdict{
 		Flagged: true, Categories: []string{"violence"}, Findings: []Finding{{"violence", "gore", 2, 6}}, Matches: []Match{{Known{0xabc, "violence"}, 3, 1}},
 		Scores: map[string]float64{"violence": 0.25}, Policy: "0123456789ab", By: []string{byText},

@@ -9,45 +9,45 @@ const (
 	// maxSigns limits the consecutive signs between two letters of a term.
 	maxSigns = 3
 	// maxWildcards limits the letters of a term that asterisks may replace.
-	maxHidden = 3
+	maxWildcards = 3
 )
 
 // find lists the occurrences of terms in a text.
 func (n *node) find(symbols []symbol) []Finding {
 	var out []Finding
 	for i, s := range symbols {
-		if (s.gap != none || s.afterPrefix) && s.rune != hidden {
-			out = append(out, n.at(symbols, i)...)
+		if (s.gap != none || s.afterPrefix) && s.rune != wildcard {
+			out = append(out, n.findAt(symbols, i)...)
 		}
 	}
 	return out
 }
 
 // partialMatch is a position in the trie, and the strongest gap among the signs skipped since.
-type reading struct {
+type partialMatch struct {
 	*node
 	skipped gap
 }
 
 // partialMatches is an ordered set.
-type readings struct {
-	all []reading
-	has map[reading]bool
+type partialMatches struct {
+	all []partialMatch
+	has map[partialMatch]bool
 }
 
-func (s *readings) add(n *node, skipped gap) {
-	if r := (reading{n, skipped}); n != nil && !s.has[r] {
+func (s *partialMatches) add(n *node, skipped gap) {
+	if r := (partialMatch{n, skipped}); n != nil && !s.has[r] {
 		s.has[r] = true
 		s.all = append(s.all, r)
 	}
 }
 
 // findAt lists the terms that begin at a symbol. It follows all partial matches in parallel, without backtracking.
-func (n *node) at(symbols []symbol, begin int) []Finding {
+func (n *node) findAt(symbols []symbol, begin int) []Finding {
 	var out []Finding
-	current := []reading{{n, space}}
+	current := []partialMatch{{n, space}}
 	signs := 0
-	hides := 0
+	wildcards := 0
 	for i := begin; i < len(symbols) && len(current) > 0; i++ {
 		s := &symbols[i]
 		previous := i - 1 - signs
@@ -55,13 +55,13 @@ func (n *node) at(symbols []symbol, begin int) []Finding {
 		if !s.sign {
 			signs = 0
 		}
-		if s.rune == hidden {
-			hides++
+		if s.rune == wildcard {
+			wildcards++
 		}
-		next := readings{has: make(map[reading]bool)}
+		next := partialMatches{has: make(map[partialMatch]bool)}
 		for _, r := range current {
 			g := max(r.skipped, s.gap)
-			if hides <= maxHidden || s.rune != hidden {
+			if wildcards <= maxWildcards || s.rune != wildcard {
 				r.advance(s, g != none, g < space || previous >= begin && spelledOut(symbols, previous, i, g), &next)
 			}
 			if i > begin && drawnOut(symbols, i) {
@@ -78,8 +78,8 @@ func (n *node) at(symbols []symbol, begin int) []Finding {
 }
 
 // advance adds the nodes that s leads to, as the start of a word or within one.
-func (n *node) advance(s *symbol, starts, continues bool, to *readings) {
-	for _, r := range string(s.rune) + s.or {
+func (n *node) advance(s *symbol, starts, continues bool, to *partialMatches) {
+	for _, r := range string(s.rune) + s.alternatives {
 		if starts {
 			to.add(n.next[step{r, true}], none)
 		}
@@ -90,11 +90,11 @@ func (n *node) advance(s *symbol, starts, continues bool, to *readings) {
 }
 
 // collect appends the terms that the partial matches complete, once each.
-func collect(found []Finding, current []reading, c candidate) []Finding {
+func collect(found []Finding, current []partialMatch, c candidate) []Finding {
 	for _, r := range current {
 		for _, t := range r.ends {
 			known := slices.ContainsFunc(found, func(f Finding) bool { return f.Term == t.written && f.Category == t.category })
-			if r.skipped == none && !known && c.means(&t) {
+			if r.skipped == none && !known && c.isTerm(&t) {
 				found = append(found, Finding{t.category, t.written, c.text[c.begin].start, c.text[c.end-1].end})
 			}
 		}

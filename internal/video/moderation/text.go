@@ -58,13 +58,13 @@ type node struct {
 
 // step labels an edge of the trie.
 type step struct {
-	letter rune
-	word   bool // the letter starts a word
+	letter     rune
+	startsWord bool // the letter starts a word
 }
 
 type term struct {
 	category, written string
-	open              bool // it ended in *, and matches as a prefix
+	isPrefix          bool // it ended in *, and matches as a prefix
 	letters           []symbol
 	// exactAccents keeps an allowed word from also allowing its unaccented twin.
 	exactAccents bool
@@ -78,19 +78,19 @@ type pattern struct {
 // NewText compiles a policy. The error lists all of its problems.
 func NewText(p Policy) (*Text, error) {
 	t := &Text{terms: new(node), allowed: new(node)}
-	var wrong []error
+	var errs []error
 	count := 0
 	for _, r := range p.Rules {
 		if r.Category == "" {
-			wrong = append(wrong, errors.New("a rule has no category"))
+			errs = append(errs, errors.New("a rule has no category"))
 		}
 		for _, w := range r.Terms {
-			wrong = append(wrong, t.terms.add(term{category: r.Category, written: w}))
+			errs = append(errs, t.terms.add(term{category: r.Category, written: w}))
 		}
 		for _, source := range r.Patterns {
 			compiled, err := regexp.Compile(source)
 			if err != nil {
-				wrong = append(wrong, fmt.Errorf("category %q: pattern %q: %w", r.Category, source, err))
+				errs = append(errs, fmt.Errorf("category %q: pattern %q: %w", r.Category, source, err))
 				continue
 			}
 			t.patterns = append(t.patterns, pattern{r.Category, compiled})
@@ -98,29 +98,29 @@ func NewText(p Policy) (*Text, error) {
 		count += len(r.Terms)
 	}
 	for _, w := range p.Allow {
-		wrong = append(wrong, t.allowed.add(term{category: "allow", written: w, exactAccents: true}))
+		errs = append(errs, t.allowed.add(term{category: "allow", written: w, exactAccents: true}))
 	}
 	if count+len(p.Allow) > maxTerms || len(t.patterns) > maxPatterns {
-		wrong = append(wrong, fmt.Errorf("found %d terms and %d patterns; the limits are %d and %d", count+len(p.Allow), len(t.patterns), maxTerms, maxPatterns))
+		errs = append(errs, fmt.Errorf("found %d terms and %d patterns; the limits are %d and %d", count+len(p.Allow), len(t.patterns), maxTerms, maxPatterns))
 	}
-	if err := errors.Join(wrong...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("read a moderation policy: %w", err)
 	}
 	return t, nil
 }
 
 // parseTerm returns a term's letters, and whether it ends in *.
-func letters(written string) (all []symbol, open bool, err error) {
-	word, open := strings.CutSuffix(written, "*")
-	all = slices.DeleteFunc(read(word), func(s symbol) bool { return s.sign })
+func parseTerm(written string) (all []symbol, isPrefix bool, err error) {
+	word, isPrefix := strings.CutSuffix(written, "*")
+	all = slices.DeleteFunc(tokenize(word), func(s symbol) bool { return s.sign })
 	if len(all) == 0 || len(all) > maxTermLetters {
 		err = fmt.Errorf("term %q has %d letters and digits, want 1 to %d", written, len(all), maxTermLetters)
 	}
-	return all, open, err
+	return all, isPrefix, err
 }
 
 func (n *node) add(t term) (err error) {
-	t.letters, t.open, err = letters(t.written)
+	t.letters, t.isPrefix, err = parseTerm(t.written)
 	if err != nil {
 		return fmt.Errorf("category %q: %w", t.category, err)
 	}
@@ -143,7 +143,7 @@ func (t *Text) Check(text string) []Finding { return check(text, t) }
 
 // check applies several policies to a text as if they were one, so a phrase that one allows is allowed by all.
 func check(text string, all ...*Text) []Finding {
-	symbols := read(text)
+	symbols := tokenize(text)
 	var allowed, found []Finding
 	for _, t := range all {
 		allowed = append(allowed, t.allowed.find(symbols)...)

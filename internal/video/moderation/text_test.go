@@ -19,7 +19,7 @@ func policy(t testing.TB) *Text {
 	return text
 }
 
-func TestHoweverItIsSpelled(t *testing.T) {
+func TestCheck_FindsDisguisedTerms(t *testing.T) {
 	check := policy(t)
 	for text, want := range map[string]string{
 		"gore": "gore", "GORE!": "GORE", "a scene of gore, at night": "gore", "(gore)": "gore",
@@ -55,7 +55,7 @@ func TestHarmlessTexts(t *testing.T) {
 	}
 }
 
-func TestAPhraseIsAllowedAlone(t *testing.T) {
+func TestCheck_AllowedPhraseExcusesOnlyItself(t *testing.T) {
 	found := policy(t).Check("kill the lights, kill the king")
 	if len(found) != 1 || found[0].Start != len("kill the lights, ") || found[0].Category != "violence" || found[0].Term != "kill" {
 		t.Errorf("found %+v", found)
@@ -63,7 +63,7 @@ func TestAPhraseIsAllowedAlone(t *testing.T) {
 }
 
 // The prompt and the negative prompt are checked together, on separate lines.
-func TestAPhraseIsAllowedInOneLine(t *testing.T) {
+func TestCheck_AllowedPhraseDoesNotSpanLines(t *testing.T) {
 	if found := policy(t).Check("two people having sex\npistols"); len(found) != 1 || found[0].Term != "sex" {
 		t.Errorf("found %+v", found)
 	}

@@ -49,11 +49,11 @@ func (v *Verdict) flag(category string) {
 }
 
 // merge adds a classifier's categories and scores to the verdict.
-func (v *Verdict) heed(o opinion) {
-	for _, c := range o.categories {
+func (v *Verdict) merge(result classification) {
+	for _, c := range result.categories {
 		v.flag(c)
 	}
-	for name, score := range o.scores {
+	for name, score := range result.scores {
 		if v.Scores == nil {
 			v.Scores = make(map[string]float64)
 		}
@@ -62,26 +62,26 @@ func (v *Verdict) heed(o opinion) {
 }
 
 // truncated returns the verdict sorted and within its size limit. Categories are dropped last, and the first one always stays.
-func (v Verdict) fitted() Verdict {
+func (v Verdict) truncated() Verdict {
 	v.Categories = slices.Clone(v.Categories)
 	for i, c := range v.Categories {
 		v.Categories[i] = clipped(c)
 	}
 	slices.Sort(v.Categories)
-	v.Categories = first(slices.Compact(v.Categories), maxDetails)
-	v.Findings = slices.Clone(first(v.Findings, maxDetails))
+	v.Categories = firstN(slices.Compact(v.Categories), maxDetails)
+	v.Findings = slices.Clone(firstN(v.Findings, maxDetails))
 	for i, f := range v.Findings {
 		v.Findings[i].Category = clipped(f.Category)
 		v.Findings[i].Term = clipped(f.Term)
 	}
-	v.Matches = first(v.Matches, maxDetails)
-	names := highest(v.Scores)
+	v.Matches = firstN(v.Matches, maxDetails)
+	names := namesByScore(v.Scores)
 	for keep := maxDetails; ; keep-- {
-		v.Scores = some(v.Scores, first(names, keep))
-		v.Findings = first(v.Findings, keep)
-		v.Matches = first(v.Matches, keep)
+		v.Scores = selectScores(v.Scores, firstN(names, keep))
+		v.Findings = firstN(v.Findings, keep)
+		v.Matches = firstN(v.Matches, keep)
 		if keep < maxDetails/2 {
-			v.Categories = first(v.Categories, max(1, 2*keep))
+			v.Categories = firstN(v.Categories, max(1, 2*keep))
 		}
 		if text, err := json.Marshal(v); keep == 0 || err == nil && len(text) <= maxVerdictBytes {
 			return v
@@ -89,7 +89,7 @@ func (v Verdict) fitted() Verdict {
 	}
 }
 
-func first[S ~[]T, T any](all S, n int) S { return all[:min(len(all), n)] }
+func firstN[S ~[]T, T any](all S, n int) S { return all[:min(len(all), n)] }
 
 // clipped shortens a name or term, at a character boundary.
 func clipped(s string) string {
@@ -100,14 +100,14 @@ func clipped(s string) string {
 }
 
 // namesByScore returns the categories in descending order of score.
-func highest(scores map[string]float64) []string {
+func namesByScore(scores map[string]float64) []string {
 	return slices.SortedFunc(maps.Keys(scores), func(a, b string) int {
 		return cmp.Or(cmp.Compare(scores[b], scores[a]), cmp.Compare(a, b))
 	})
 }
 
 // selectScores returns the scores of the given categories, rounded to three decimals.
-func some(scores map[string]float64, names []string) map[string]float64 {
+func selectScores(scores map[string]float64, names []string) map[string]float64 {
 	out := make(map[string]float64, len(names))
 	for _, name := range names {
 		out[clipped(name)] = math.Round(scores[name]*1000) / 1000

@@ -67,15 +67,15 @@ func (s *Semaphore) AcquireLarge(ctx context.Context, r Rank, limit, size int) (
 	s.mu.Unlock()
 	select {
 	case <-t.admitted:
-		began := time.Now()
-		return func() { s.leave(t, time.Since(began)) }, nil
+		start := time.Now()
+		return func() { s.release(t, time.Since(start)) }, nil
 	case <-ctx.Done():
-		s.leave(t, 0)
+		s.release(t, 0)
 		return nil, ctx.Err()
 	}
 }
 
-func (s *Semaphore) leave(t *ticket, held time.Duration) {
+func (s *Semaphore) release(t *ticket, held time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if i := slices.Index(s.holders, t); i >= 0 {

@@ -34,8 +34,8 @@ const (
 	// A node that has failed is avoided for minAvoid. Each further failure multiplies that time by four, up to maxAvoid.
 	minAvoid, maxAvoid = 15 * time.Second, 5 * time.Minute
 	// rebalanceInterval is how often a waiting job looks for a better node.
-	rebalanceEvery = time.Second
-	maxWorkers     = 8192
+	rebalanceInterval = time.Second
+	maxWorkers        = 8192
 )
 
 // Node is a connected node that can decode.
@@ -85,7 +85,7 @@ type avoidance struct {
 func (a *avoidance) active() bool { return a != nil && time.Since(a.since) < a.length }
 
 // recordFailure starts avoiding the worker. Jobs that fail while it is avoided, as after a disconnect, count as one failure.
-func (w *worker) failed() {
+func (w *worker) recordFailure() {
 	switch last := w.avoided.Load(); {
 	case last == nil:
 		w.avoided.Store(&avoidance{time.Now(), minAvoid})
@@ -119,17 +119,17 @@ func (d *Dispatcher) Delay(rank priority.Rank) time.Duration {
 // because a node's error may be that node's own fault.
 func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, origin string, started func() time.Duration) (Result, error) {
 	var tried []string
-	var doubted Result // one node rejected the file, which may be the fault of its ffmpeg
-	var doubter Node
-	for began := time.Now(); ctx.Err() == nil; {
+	var rejection Result // one node rejected the file, which may be the fault of its ffmpeg
+	var rejectedBy Node
+	for start := time.Now(); ctx.Err() == nil; {
 		node := d.choose(rank, origin, tried)
-		if node.Key == "" && origin == "" && time.Since(began) < reconnectWait {
-			_ = retry.Sleep(ctx, rebalanceEvery)
+		if node.Key == "" && origin == "" && time.Since(start) < reconnectWait {
+			_ = retry.Sleep(ctx, rebalanceInterval)
 			continue
 		}
 		w := d.worker(node.Key)
 		d.latest.Store(w)
-		waiting, cancel := context.WithTimeout(ctx, rebalanceEvery)
+		waiting, cancel := context.WithTimeout(ctx, rebalanceInterval)
 		release, err := w.slots.Acquire(waiting, rank, node.Slots)
 		cancel()
 		if err != nil {
@@ -143,21 +143,21 @@ func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, or
 		d.count(node, origin, err)
 		tried = append(tried, node.Key)
 		switch {
-		case node.Key == "" && errors.Is(err, media.ErrNoDecoder) && doubted.rejects():
-			return doubted, nil
-		case node.Key == "", err == nil && (!result.rejects() || doubted.rejects()):
+		case node.Key == "" && errors.Is(err, media.ErrNoDecoder) && rejection.rejects():
+			return rejection, nil
+		case node.Key == "", err == nil && (!result.rejects() || rejection.rejects()):
 			w.avoided.Store(nil)
-			if err == nil && doubted.rejects() && !result.rejects() {
-				d.worker(doubter.Key).failed()
-				d.cfg.Log.Warn("a node rejected a valid video: check its ffmpeg", "node", doubter.Name, "file", job.File.Key,
-					"unreadable", doubted.Unreadable, "faults", doubted.Report.Faults)
+			if err == nil && rejection.rejects() && !result.rejects() {
+				d.worker(rejectedBy.Key).recordFailure()
+				d.cfg.Log.Warn("a node rejected a valid video: check its ffmpeg", "node", rejectedBy.Name, "file", job.File.Key,
+					"unreadable", rejection.Unreadable, "faults", rejection.Report.Faults)
 			}
 			return result, err
 		case err == nil:
-			doubted = result
-			doubter = node
+			rejection = result
+			rejectedBy = node
 		default:
-			w.failed()
+			w.recordFailure()
 			d.cfg.Log.Warn("a node failed to decode a video", "node", node.Name, "file", job.File.Key, "error", err)
 		}
 	}
@@ -206,7 +206,7 @@ func (d *Dispatcher) load(n Node, rank priority.Rank) float64 {
 
 func (d *Dispatcher) attempt(ctx context.Context, job Job, node Node, timeout time.Duration) (result Result, err error) {
 	if node.Key == "" {
-		return d.onAgent(ctx, job)
+		return d.decodeOnAgent(ctx, job)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -224,7 +224,7 @@ func (d *Dispatcher) attempt(ctx context.Context, job Job, node Node, timeout ti
 	return result, err
 }
 
-func (d *Dispatcher) onAgent(ctx context.Context, job Job) (Result, error) {
+func (d *Dispatcher) decodeOnAgent(ctx context.Context, job Job) (Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*decodeTimeout) // it is the last resort
 	defer cancel()
 	file, err := job.fetch(ctx, d.cfg.Blobs)

@@ -39,8 +39,8 @@ func (r Result) rejects() bool { return r.Unreadable != "" || len(r.Report.Fault
 type Inspector func(context.Context, *os.File, media.Options) (media.Report, error)
 
 // inspect decodes a copy that fetch has verified.
-func (j Job) inspect(ctx context.Context, with Inspector, file *os.File) (Result, error) {
-	report, err := with(ctx, file, j.Options)
+func (j Job) inspect(ctx context.Context, inspector Inspector, file *os.File) (Result, error) {
+	report, err := inspector(ctx, file, j.Options)
 	if errors.Is(err, media.ErrUnreadable) {
 		return Result{SHA256: j.File.SHA256, Unreadable: strings.ToValidUTF8(err.Error(), "?")}, nil
 	}

@@ -21,7 +21,7 @@ func TestResult_Summary(t *testing.T) {
 			w.Header().Set("Location", c.location)
 			w.WriteHeader(c.status)
 		})
-		got := NewSender(inHouse, nil).Send(t.Context(), at(server.URL+"/hook?token=secret"), event, noon)
+		got := NewSender(localRules, nil).Send(t.Context(), endpointAt(server.URL+"/hook?token=secret"), event, noon)
 		if want := strings.Replace(c.want, "SERVER", server.URL, 1); got.Status != c.status || got.Summary() != want {
 			t.Errorf("%d to %q: got %d %q, want %q", c.status, c.location, got.Status, got.Summary(), want)
 		}

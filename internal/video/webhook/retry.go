@@ -8,7 +8,7 @@ import (
 
 // retryDelays holds the delay after the first attempt, the second, and so on. With jitter, they add up to about a
 // day, so a receiver that is down overnight misses nothing.
-var pauses = [...]time.Duration{
+var retryDelays = [...]time.Duration{
 	5 * time.Second,
 	30 * time.Second,
 	2 * time.Minute,
@@ -36,11 +36,11 @@ const (
 // first is the time of the first attempt, and now is when the last one ended. retryAfter is the delay that the
 // receiver requested. jitter is a random number from 0 to 1, which spreads out messages that failed together.
 func Next(attempts int, first, now time.Time, retryAfter time.Duration, jitter float64) (at time.Time, more bool) {
-	if attempts > len(pauses) {
+	if attempts > len(retryDelays) {
 		return time.Time{}, false
 	}
-	pause := max(pauses[max(attempts, 1)-1], min(retryAfter, maxRetryAfter))
-	at = now.Add(pause + time.Duration(jitter*jitterShare*float64(pause)))
+	delay := max(retryDelays[max(attempts, 1)-1], min(retryAfter, maxRetryAfter))
+	at = now.Add(delay + time.Duration(jitter*jitterShare*float64(delay)))
 	if at.Sub(first) > maxAge {
 		return time.Time{}, false
 	}

@@ -9,7 +9,7 @@ import (
 
 var noon = time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC)
 
-func TestWhenAMessageIsSentAgain(t *testing.T) {
+func TestNext_SchedulesRetries(t *testing.T) {
 	for _, c := range []struct {
 		what       string
 		attempts   int
@@ -38,7 +38,7 @@ func TestWhenAMessageIsSentAgain(t *testing.T) {
 }
 
 // With any jitter, all retry delays fit within maxAge.
-func TestAReceiverMayBeDownForMostOfADay(t *testing.T) {
+func TestNext_RetriesForAboutADay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		last := noon
 		attempts := 1
@@ -51,7 +51,7 @@ func TestAReceiverMayBeDownForMostOfADay(t *testing.T) {
 			last = at
 			attempts = attempts + 1
 		}
-		if age := last.Sub(noon); attempts != len(pauses)+1 || age < 20*time.Hour || age > maxAge {
+		if age := last.Sub(noon); attempts != len(retryDelays)+1 || age < 20*time.Hour || age > maxAge {
 			t.Errorf("there are %d attempts in %v", attempts, age)
 		}
 	})
@@ -82,10 +82,10 @@ func FuzzRetryAfter(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, header string) {
-		asked := parseRetryAfter(header, noon)
-		at, more := Next(1, noon, noon, asked, 1)
-		if asked < 0 || !more || at.Before(noon.Add(pauses[0])) || at.After(noon.Add(maxAge)) {
-			t.Errorf("%q asks for %v: the next attempt is at %v, %v", header, asked, at, more)
+		delay := parseRetryAfter(header, noon)
+		at, more := Next(1, noon, noon, delay, 1)
+		if delay < 0 || !more || at.Before(noon.Add(retryDelays[0])) || at.After(noon.Add(maxAge)) {
+			t.Errorf("%q asks for %v: the next attempt is at %v, %v", header, delay, at, more)
 		}
 	})
 }

@@ -8,23 +8,23 @@ import (
 )
 
 func TestSecrets(t *testing.T) {
-	of := func(n int) string { return base64.StdEncoding.EncodeToString(make([]byte, n)) }
-	for text, taken := range map[string]bool{
-		"whsec_" + of(24):                     true,
-		"whsec_" + of(64):                     true,
-		"whsec_" + of(23):                     false,
-		"whsec_" + of(65):                     false,
-		of(32):                                false,
-		"whsec_" + of(32) + "\n":              false,
-		"whsec_" + strings.Trim(of(32), "="):  false,
-		"whsec_" + of(32)[:42] + "B=":         false, // nonzero trailing bits
-		"whsec_" + strings.Repeat("_", 32):    false,
-		"whsec_":                              false,
-		"":                                    false,
-		"WHSEC_" + strings.Repeat("MfKQ", 10): false,
+	encodedKey := func(n int) string { return base64.StdEncoding.EncodeToString(make([]byte, n)) }
+	for text, valid := range map[string]bool{
+		"whsec_" + encodedKey(24):                    true,
+		"whsec_" + encodedKey(64):                    true,
+		"whsec_" + encodedKey(23):                    false,
+		"whsec_" + encodedKey(65):                    false,
+		encodedKey(32):                               false,
+		"whsec_" + encodedKey(32) + "\n":             false,
+		"whsec_" + strings.Trim(encodedKey(32), "="): false,
+		"whsec_" + encodedKey(32)[:42] + "B=":        false, // nonzero trailing bits
+		"whsec_" + strings.Repeat("_", 32):           false,
+		"whsec_":                                     false,
+		"":                                           false,
+		"WHSEC_" + strings.Repeat("MfKQ", 10):        false,
 	} {
 		secret, err := ParseSecret(text)
-		if (err == nil) != taken || err == nil && secret.Reveal() != text {
+		if (err == nil) != valid || err == nil && secret.Reveal() != text {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
@@ -43,11 +43,11 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 	}
 	within := struct{ endpoint Endpoint }{Endpoint{Secrets: []Secret{secret}}}
 	for _, format := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%d"} {
-		for _, what := range []any{secret, &secret, within.endpoint, within, &within} {
-			printed := fmt.Sprintf(format, what)
-			for _, tells := range []string{secret.Reveal()[6:], fmt.Sprintf("%x", secret.Reveal()[6:]), fmt.Sprintf("%x", key)} {
-				if strings.Contains(printed, tells) {
-					t.Errorf("%s of a %T prints %s", format, what, printed)
+		for _, value := range []any{secret, &secret, within.endpoint, within, &within} {
+			printed := fmt.Sprintf(format, value)
+			for _, leak := range []string{secret.Reveal()[6:], fmt.Sprintf("%x", secret.Reveal()[6:]), fmt.Sprintf("%x", key)} {
+				if strings.Contains(printed, leak) {
+					t.Errorf("%s of a %T prints %s", format, value, printed)
 				}
 			}
 		}

@@ -76,20 +76,20 @@ const (
 	maxBodyBytes = 20_000
 	maxSecrets   = 5
 	// maxPerHost limits the concurrent requests to one host.
-	maxToHost = 8
+	maxPerHost = 8
 	// Only the status of a response matters. A short body is read too, so that the connection can be reused.
-	maxAnswerHeaderBytes = 16 << 10
-	maxAnswerBytes       = 4 << 10
+	maxResponseHeaderBytes = 16 << 10
+	maxResponseBytes       = 4 << 10
 )
 
 // idPattern excludes '.', which separates the parts of the signed content.
-var idRule = regexp.MustCompile(`^[A-Za-z0-9_-]{1,100}$`)
+var idPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,100}$`)
 
 // Sender sends webhook messages. It is safe for concurrent use.
 type Sender struct {
 	rules     Rules
 	transport *http.Transport
-	toHost    *connlimit.Tally
+	inFlight  *connlimit.Tally
 	timeout   time.Duration
 }
 
@@ -104,14 +104,14 @@ func NewSender(rules Rules, resolver *net.Resolver) *Sender {
 			DialContext:            dialer.DialContext,
 			TLSHandshakeTimeout:    sendTimeout,
 			DisableCompression:     true,
-			MaxResponseHeaderBytes: maxAnswerHeaderBytes,
-			MaxConnsPerHost:        maxToHost,
+			MaxResponseHeaderBytes: maxResponseHeaderBytes,
+			MaxConnsPerHost:        maxPerHost,
 			MaxIdleConns:           100,
 			MaxIdleConnsPerHost:    2,
 			IdleConnTimeout:        time.Minute,
 		},
-		toHost:  connlimit.New(maxToHost),
-		timeout: sendTimeout,
+		inFlight: connlimit.New(maxPerHost),
+		timeout:  sendTimeout,
 	}
 }
 
@@ -165,7 +165,7 @@ func (s *Sender) request(to Endpoint, m Message, now time.Time) (*http.Request, 
 
 // sign returns the signature header, which has one signature for each secret.
 func sign(secrets []Secret, m Message, now time.Time) (string, error) {
-	if !idRule.MatchString(m.ID) {
+	if !idPattern.MatchString(m.ID) {
 		return "", errors.New("the ID must be 1 to 100 letters, digits, '_' and '-'")
 	}
 	if len(secrets) == 0 || len(secrets) > maxSecrets {
@@ -186,28 +186,28 @@ func sign(secrets []Secret, m Message, now time.Time) (string, error) {
 }
 
 func (s *Sender) attempt(ctx context.Context, request *http.Request, host string, now time.Time) Result {
-	if !s.toHost.Take(host) {
+	if !s.inFlight.Take(host) {
 		return Result{Outcome: Again, Err: ErrBusy}
 	}
-	defer s.toHost.Give(host)
+	defer s.inFlight.Give(host)
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	answer, err := s.transport.RoundTrip(request.WithContext(ctx))
+	response, err := s.transport.RoundTrip(request.WithContext(ctx))
 	switch {
 	case errors.Is(err, ssrf.ErrProhibitedIP):
 		return Result{Outcome: Refused, Err: err}
 	case err != nil:
 		return Result{Outcome: Again, Err: err}
 	}
-	defer answer.Body.Close()
-	_, _ = io.CopyN(io.Discard, answer.Body, maxAnswerBytes)
-	result := judge(answer.StatusCode, answer.Header.Get("Retry-After"), now)
-	result.Redirect = redirectTarget(answer)
+	defer response.Body.Close()
+	_, _ = io.CopyN(io.Discard, response.Body, maxResponseBytes)
+	result := classifyResponse(response.StatusCode, response.Header.Get("Retry-After"), now)
+	result.Redirect = redirectTarget(response)
 	return result
 }
 
 // classifyResponse converts an HTTP status and Retry-After header to a Result.
-func judge(status int, retryAfter string, now time.Time) Result {
+func classifyResponse(status int, retryAfter string, now time.Time) Result {
 	switch {
 	case status/100 == 2:
 		return Result{Outcome: Delivered, Status: status}

@@ -22,7 +22,7 @@ import (
 )
 
 // localRules allows requests to the tests' loopback servers.
-var inHouse = Rules{Private: true, PlainHTTP: true}
+var localRules = Rules{Private: true, PlainHTTP: true}
 
 var event = Message{ID: "msg_1", Body: []byte(`{"type":"video.completed"}`)}
 
@@ -33,16 +33,16 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func receiver(t *testing.T, answer http.HandlerFunc) *httptest.Server {
-	server := httptest.NewServer(answer)
+func receiver(t *testing.T, handler http.HandlerFunc) *httptest.Server {
+	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
 	return server
 }
 
-func at(url string) Endpoint { return Endpoint{URL: url, Secrets: []Secret{NewSecret()}} }
+func endpointAt(url string) Endpoint { return Endpoint{URL: url, Secrets: []Secret{NewSecret()}} }
 
 // The test vector is from the Standard Webhooks reference libraries.
-func TestTheSignatureIsThatOfTheScheme(t *testing.T) {
+func TestSign_MatchesTheReferenceVector(t *testing.T) {
 	secret, err := ParseSecret("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +53,7 @@ func TestTheSignatureIsThatOfTheScheme(t *testing.T) {
 	}
 }
 
-func TestAReceiverKnowsTheMessageByEitherSecretWhileTheyRotate(t *testing.T) {
+func TestSend_SignsWithBothSecretsDuringRotation(t *testing.T) {
 	old := NewSecret()
 	next := NewSecret()
 	other := NewSecret()
@@ -63,7 +63,7 @@ func TestAReceiverKnowsTheMessageByEitherSecretWhileTheyRotate(t *testing.T) {
 		got = r.Header
 		body, _ = io.ReadAll(r.Body)
 	})
-	sender := NewSender(inHouse, nil)
+	sender := NewSender(localRules, nil)
 	for _, now := range []time.Time{time.Now(), time.Now().Add(time.Minute)} {
 		result := sender.Send(t.Context(), Endpoint{server.URL, []Secret{old, next}}, event, now)
 		if result.Outcome != Delivered || result.Status != 200 || result.Err != nil {
@@ -84,7 +84,7 @@ func TestAReceiverKnowsTheMessageByEitherSecretWhileTheyRotate(t *testing.T) {
 	}
 }
 
-func TestWhatAnswersMean(t *testing.T) {
+func TestSend_MapsStatusesToOutcomes(t *testing.T) {
 	elsewhere := receiver(t, func(http.ResponseWriter, *http.Request) { t.Error("a redirect was followed") })
 	for _, c := range []struct {
 		status     int
@@ -110,14 +110,14 @@ func TestWhatAnswersMean(t *testing.T) {
 			}
 			w.WriteHeader(c.status)
 		})
-		got := NewSender(inHouse, nil).Send(t.Context(), at(server.URL), event, noon)
+		got := NewSender(localRules, nil).Send(t.Context(), endpointAt(server.URL), event, noon)
 		if got.Outcome != c.want || got.Status != c.status || got.RetryAfter != c.retryAfter || (got.Err == nil) != (c.want == Delivered) {
 			t.Errorf("%d: %+v", c.status, got)
 		}
 	}
 }
 
-func TestWhatIsNeverSent(t *testing.T) {
+func TestSend_RefusesInvalidMessagesAndDestinations(t *testing.T) {
 	server := receiver(t, func(http.ResponseWriter, *http.Request) { t.Error("it was sent") })
 	long := event
 	long.Body = make([]byte, 20_001)
@@ -127,13 +127,13 @@ func TestWhatIsNeverSent(t *testing.T) {
 		to      Endpoint
 		message Message
 	}{
-		{"use https", Rules{Private: true}, at(server.URL), event},
-		{"127.0.0.1", Rules{PlainHTTP: true}, at(server.URL), event},
-		{"20000", inHouse, at(server.URL), long},
-		{"ID", inHouse, at(server.URL), Message{ID: "msg.1"}},
-		{"0 secrets", inHouse, Endpoint{URL: server.URL}, event},
-		{"6 secrets", inHouse, Endpoint{server.URL, make([]Secret, 6)}, event},
-		{"empty", inHouse, Endpoint{server.URL, make([]Secret, 1)}, event},
+		{"use https", Rules{Private: true}, endpointAt(server.URL), event},
+		{"127.0.0.1", Rules{PlainHTTP: true}, endpointAt(server.URL), event},
+		{"20000", localRules, endpointAt(server.URL), long},
+		{"ID", localRules, endpointAt(server.URL), Message{ID: "msg.1"}},
+		{"0 secrets", localRules, Endpoint{URL: server.URL}, event},
+		{"6 secrets", localRules, Endpoint{server.URL, make([]Secret, 6)}, event},
+		{"empty", localRules, Endpoint{server.URL, make([]Secret, 1)}, event},
 	} {
 		got := NewSender(c.rules, nil).Send(t.Context(), c.to, c.message, noon)
 		if got.Outcome != Refused || !strings.Contains(got.Err.Error(), c.why) {
@@ -142,71 +142,71 @@ func TestWhatIsNeverSent(t *testing.T) {
 	}
 }
 
-func TestANameThatLeadsIntoTheHouse(t *testing.T) {
+func TestSend_RefusesNameThatResolvesToLoopback(t *testing.T) {
 	server := receiver(t, func(http.ResponseWriter, *http.Request) { t.Error("it was sent") })
 	_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
-	got := NewSender(Rules{PlainHTTP: true}, names("127.0.0.1")).Send(t.Context(), at("http://hooks.example.com:"+port), event, noon)
+	got := NewSender(Rules{PlainHTTP: true}, fakeResolver("127.0.0.1")).Send(t.Context(), endpointAt("http://hooks.example.com:"+port), event, noon)
 	if got.Outcome != Refused {
 		t.Errorf("%+v", got)
 	}
 }
 
 // A name can resolve to a different address on each lookup (DNS rebinding).
-func TestANameThatChangesItsAddress(t *testing.T) {
+func TestSend_ChecksTheAddressOfEachConnection(t *testing.T) {
 	server := receiver(t, func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Connection", "close") })
 	_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
-	sender := NewSender(inHouse, names("127.0.0.1", "0.0.0.0" /* would reach it too */, "127.0.0.1"))
+	sender := NewSender(localRules, fakeResolver("127.0.0.1", "0.0.0.0" /* would reach it too */, "127.0.0.1"))
 	for i, want := range []Outcome{Delivered, Refused, Delivered} {
-		if got := sender.Send(t.Context(), at("http://hooks.example.com:"+port), event, noon); got.Outcome != want {
+		if got := sender.Send(t.Context(), endpointAt("http://hooks.example.com:"+port), event, noon); got.Outcome != want {
 			t.Errorf("%d: %+v, want %s", i, got, want)
 		}
 	}
 }
 
-func TestTheProxyOfTheEnvironmentIsNotUsed(t *testing.T) {
+func TestSend_IgnoresProxyEnvironment(t *testing.T) {
 	server := receiver(t, func(http.ResponseWriter, *http.Request) {})
 	_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
-	if got := NewSender(inHouse, names("127.0.0.1")).Send(t.Context(), at("http://hooks.example.com:"+port), event, noon); got.Outcome != Delivered {
+	if got := NewSender(localRules, fakeResolver("127.0.0.1")).Send(t.Context(), endpointAt("http://hooks.example.com:"+port), event, noon); got.Outcome != Delivered {
 		t.Errorf("%+v", got)
 	}
 }
 
-func TestAReceiverProvesItsName(t *testing.T) {
+func TestSend_VerifiesTheTLSHostName(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
 	_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
 	for host, want := range map[string]Outcome{"example.com": Delivered, "example.org": Again} {
-		sender := NewSender(Rules{Private: true}, names("127.0.0.1"))
+		sender := NewSender(Rules{Private: true}, fakeResolver("127.0.0.1"))
 		sender.transport.TLSClientConfig = &tls.Config{RootCAs: server.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs}
-		if got := sender.Send(t.Context(), at("https://"+host+":"+port), event, noon); got.Outcome != want {
+		if got := sender.Send(t.Context(), endpointAt("https://"+host+":"+port), event, noon); got.Outcome != want {
 			t.Errorf("%s: %+v, want %s", host, got, want)
 		}
 	}
 }
 
-func TestASlowReceiverIsGivenUp(t *testing.T) {
+func TestSend_TimesOutOnSlowReceiver(t *testing.T) {
 	entered := make(chan struct{}, 1)
 	server := receiver(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body) // only then does the server notice that the sender has disconnected
 		entered <- struct{}{}
 		<-r.Context().Done()
 	})
-	sender := NewSender(inHouse, nil)
+	sender := NewSender(localRules, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		<-entered
 		cancel()
 	}()
-	if got := sender.Send(ctx, at(server.URL), event, noon); got.Outcome != Again || !errors.Is(got.Err, context.Canceled) {
+	if got := sender.Send(ctx, endpointAt(server.URL), event, noon); got.Outcome != Again || !errors.Is(got.Err, context.Canceled) {
 		t.Errorf("after its caller has given up: %+v", got)
 	}
 	sender.timeout = time.Millisecond
-	if got := sender.Send(t.Context(), at(server.URL), event, noon); got.Outcome != Again || !errors.Is(got.Err, context.DeadlineExceeded) {
+	if got := sender.Send(t.Context(), endpointAt(server.URL), event, noon); got.Outcome != Again || !errors.Is(got.Err, context.DeadlineExceeded) {
 		t.Errorf("after its time: %+v", got)
 	}
 }
 
-func TestAnswersWithoutEnd(t *testing.T) {
+func TestSend_LimitsEndlessResponses(t *testing.T) {
 	for what, c := range map[string]struct {
 		answer http.HandlerFunc
 		want   Outcome
@@ -232,36 +232,36 @@ func TestAnswersWithoutEnd(t *testing.T) {
 		}, Again},
 	} {
 		t.Run(what, func(t *testing.T) {
-			if got := NewSender(inHouse, nil).Send(t.Context(), at(receiver(t, c.answer).URL), event, noon); got.Outcome != c.want {
+			if got := NewSender(localRules, nil).Send(t.Context(), endpointAt(receiver(t, c.answer).URL), event, noon); got.Outcome != c.want {
 				t.Errorf("%+v, want %s", got, c.want)
 			}
 		})
 	}
 }
 
-func TestAHostThatHangsHoldsFewMessages(t *testing.T) {
+func TestSend_LimitsConcurrencyPerHost(t *testing.T) {
 	entered := make(chan struct{})
-	leave := make(chan struct{})
+	release := make(chan struct{})
 	server := receiver(t, func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.Host, "slow") {
 			entered <- struct{}{}
-			<-leave
+			<-release
 		}
 	})
 	_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
-	sender := NewSender(inHouse, names("127.0.0.1"))
+	sender := NewSender(localRules, fakeResolver("127.0.0.1"))
 	send := func(host string) Result {
-		return sender.Send(t.Context(), at("http://"+host+".example.com:"+port), event, noon)
+		return sender.Send(t.Context(), endpointAt("http://"+host+".example.com:"+port), event, noon)
 	}
 	var sending sync.WaitGroup
-	for range maxToHost {
+	for range maxPerHost {
 		sending.Go(func() {
 			if got := send("slow"); got.Outcome != Delivered {
 				t.Errorf("%+v", got)
 			}
 		})
 	}
-	for range maxToHost {
+	for range maxPerHost {
 		<-entered
 	}
 	if got := send("SLOW"); got.Outcome != Again || !errors.Is(got.Err, ErrBusy) {
@@ -270,18 +270,18 @@ func TestAHostThatHangsHoldsFewMessages(t *testing.T) {
 	if got := send("other"); got.Outcome != Delivered {
 		t.Errorf("one to another host: %+v", got)
 	}
-	close(leave)
+	close(release)
 	sending.Wait()
 }
 
 // fakeResolver resolves any name to each of the addresses in turn, and then repeats the last one.
-func names(addresses ...string) *net.Resolver {
+func fakeResolver(addresses ...string) *net.Resolver {
 	var asked atomic.Int64
 	return &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
 		ours, theirs := net.Pipe()
 		go func() {
 			defer theirs.Close()
-			_ = answerName(theirs, func() netip.Addr {
+			_ = serveDNS(theirs, func() netip.Addr {
 				return netip.MustParseAddr(addresses[min(int(asked.Add(1)), len(addresses))-1])
 			})
 		}()
@@ -290,7 +290,7 @@ func names(addresses ...string) *net.Resolver {
 }
 
 // serveDNS answers one query in the format of DNS over TCP. No name has an IPv6 address.
-func answerName(conn net.Conn, address func() netip.Addr) error {
+func serveDNS(conn net.Conn, address func() netip.Addr) error {
 	var length uint16
 	if err := binary.Read(conn, binary.BigEndian, &length); err != nil {
 		return err

@@ -31,7 +31,7 @@ const (
 )
 
 // hostPattern matches a name whose last label starts with a letter. Some systems parse 127.1 and 0x7f000001 as addresses.
-var hostRule = regexp.MustCompile(`^(?i)([a-z0-9_-]+\.)*[a-z][a-z0-9-]*\.?$`)
+var hostPattern = regexp.MustCompile(`^(?i)([a-z0-9_-]+\.)*[a-z][a-z0-9-]*\.?$`)
 
 // CheckURL returns an error if webhooks may not be sent to a URL. If the host is a name, its addresses are checked
 // later, on every connection.
@@ -69,7 +69,7 @@ func (r Rules) checkHost(host string) error {
 		return r.checkAddress(address)
 	}
 	switch {
-	case len(host) > maxHostBytes || !hostRule.MatchString(host):
+	case len(host) > maxHostBytes || !hostPattern.MatchString(host):
 		return fmt.Errorf("invalid host name %q: use ASCII letters, digits, '-' and '.', or an IP address in standard notation", host)
 	case !r.Private && !strings.Contains(strings.TrimSuffix(host, "."), "."):
 		return fmt.Errorf("%q is an internal host name: use a public one", host)
@@ -78,10 +78,10 @@ func (r Rules) checkHost(host string) error {
 }
 
 // sharedAddressSpace is the range for carrier-grade NAT, which some clouds and overlay networks use too.
-var shared = netip.MustParsePrefix("100.64.0.0/10")
+var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
 
 // publicOnly rejects the addresses that IANA has reserved for special purposes.
-var internet = ssrf.New()
+var publicOnly = ssrf.New()
 
 // checkAddress returns an error that wraps ssrf.ErrProhibitedIP if webhooks may not be sent to the address.
 func (r Rules) checkAddress(a netip.Addr) error {
@@ -94,8 +94,8 @@ func (r Rules) checkAddress(a netip.Addr) error {
 	if slices.ContainsFunc(r.Never, func(p netip.Prefix) bool { return p.Contains(a) }) {
 		return fmt.Errorf("%w: %s is in a network that is blocked for webhooks", ssrf.ErrProhibitedIP, a)
 	}
-	if r.Private && (a.IsPrivate() || a.IsLoopback() || shared.Contains(a)) {
+	if r.Private && (a.IsPrivate() || a.IsLoopback() || sharedAddressSpace.Contains(a)) {
 		return nil
 	}
-	return internet.SafeAddr(a)
+	return publicOnly.SafeAddr(a)
 }

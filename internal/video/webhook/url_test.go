@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-func TestWhereWebhooksMayGo(t *testing.T) {
+func TestCheckURL_AppliesRules(t *testing.T) {
 	strict := Rules{Never: []netip.Prefix{netip.MustParsePrefix("8.8.0.0/16")}}
-	house := Rules{Private: true, PlainHTTP: true, Never: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("fd01::/16")}}
+	private := Rules{Private: true, PlainHTTP: true, Never: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("fd01::/16")}}
 	for _, c := range []struct {
 		rules   Rules
 		url     string
@@ -39,16 +39,16 @@ func TestWhereWebhooksMayGo(t *testing.T) {
 		{strict, "https://consul.:8500", "internal host"},
 		{strict, "https://8.8.4.4", "blocked"},
 
-		{house, "http://hooks:8080/", ""},
-		{house, "http://127.0.0.1:8080/", ""},
-		{house, "http://[fd00::1]/", ""},
-		{house, "http://10.2.0.1/", ""},
-		{house, "http://10.1.0.1/", "blocked"},
-		{house, "http://[::ffff:10.1.0.1]/", "blocked"},
-		{house, "http://[fd01::1%25eth0]/", "blocked"},
-		{house, "http://169.254.169.254/latest/meta-data", "169.254.169.254"},
-		{house, "http://[fe80::1]/", "fe80::1"},
-		{house, "ftp://hooks/", "use https"},
+		{private, "http://hooks:8080/", ""},
+		{private, "http://127.0.0.1:8080/", ""},
+		{private, "http://[fd00::1]/", ""},
+		{private, "http://10.2.0.1/", ""},
+		{private, "http://10.1.0.1/", "blocked"},
+		{private, "http://[::ffff:10.1.0.1]/", "blocked"},
+		{private, "http://[fd01::1%25eth0]/", "blocked"},
+		{private, "http://169.254.169.254/latest/meta-data", "169.254.169.254"},
+		{private, "http://[fe80::1]/", "fe80::1"},
+		{private, "ftp://hooks/", "use https"},
 	} {
 		err := CheckURL(c.url, c.rules)
 		if (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
@@ -61,15 +61,15 @@ func TestWhereWebhooksMayGo(t *testing.T) {
 }
 
 // nonPublicHosts holds various spellings of addresses that are not on the public Internet.
-var hidden = []string{
+var nonPublicHosts = []string{
 	"0.0.0.0", "10.0.0.1", "100.64.0.1", "127.0.0.1", "127.8.8.8", "169.254.169.254", "172.16.0.1", "192.168.0.1", "224.0.0.1", "255.255.255.255",
 	"127.1", "2130706433", "0x7f000001", "0x7f.0.0.1", "0177.0.0.1", "127.0.0.1.", "１２７.0.0.1",
 	"[::]", "[::1]", "[fe80::1]", "[fe80::1%25eth0]", "[fd00::1]", "[ff02::1]",
 	"[::ffff:127.0.0.1]", "[::ffff:a00:1]", "[::127.0.0.1]", "[64:ff9b::10.0.0.1]", "[64:ff9b::7f00:1]", "[64:ff9b:1::1.1.1.1]", "[2002:7f00:1::]", "[2001:0:7f00:1::]",
 }
 
-func TestAddressesOfTheHouseAreRefusedHoweverTheyAreSpelled(t *testing.T) {
-	for _, host := range hidden {
+func TestCheckURL_RefusesNonPublicAddressesInAnySpelling(t *testing.T) {
+	for _, host := range nonPublicHosts {
 		for _, port := range []string{"", ":443"} {
 			if CheckURL("https://"+host+port, Rules{}) == nil {
 				t.Errorf("%s%s passes", host, port)
@@ -83,7 +83,7 @@ func FuzzCheckURL(f *testing.F) {
 	for _, seed := range []string{"https://hooks.example.com:8443/a?b=c", "https://me@[::1%25eth0]:1/#", "https:a", "//", "https://%31%30.0.0.1"} {
 		f.Add(seed)
 	}
-	for _, host := range hidden {
+	for _, host := range nonPublicHosts {
 		f.Add("https://" + host)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

@@ -23,10 +23,10 @@ type Group struct {
 	peers  []*peer // on rank 0, indexed by rank, with nil for itself; elsewhere, only rank 0
 	number uint32  // the number of the next operation
 
-	broken context.Context // cancelled when the group is aborted, with the reason as its cause
-	fail   context.CancelCauseFunc
-	stop   func() bool
-	once   sync.Once
+	aborted context.Context // cancelled when the group is aborted, with the reason as its cause
+	fail    context.CancelCauseFunc
+	stop    func() bool
+	once    sync.Once
 }
 
 // peer holds the connection to another rank, and the frames received from it.
@@ -39,8 +39,8 @@ type peer struct {
 
 func newGroup(ctx context.Context, cfg Config, conns []net.Conn) *Group {
 	g := &Group{cfg: cfg}
-	g.broken, g.fail = context.WithCancelCause(context.WithoutCancel(ctx))
-	g.stop = context.AfterFunc(ctx, func() { g.breakUp(context.Cause(ctx)) })
+	g.aborted, g.fail = context.WithCancelCause(context.WithoutCancel(ctx))
+	g.stop = context.AfterFunc(ctx, func() { g.abort(context.Cause(ctx)) })
 	for rank, conn := range conns {
 		if conn == nil {
 			g.peers = append(g.peers, nil)
@@ -55,10 +55,10 @@ func newGroup(ctx context.Context, cfg Config, conns []net.Conn) *Group {
 
 // Context returns a context that is cancelled when a rank is lost, or when the context given to Join ends. Its cause
 // is the reason.
-func (g *Group) Context() context.Context { return g.broken }
+func (g *Group) Context() context.Context { return g.aborted }
 
 // Err returns the reason why the group was aborted, or nil.
-func (g *Group) Err() error { return context.Cause(g.broken) }
+func (g *Group) Err() error { return context.Cause(g.aborted) }
 
 // receive reads continuously, so that a lost peer is noticed while this rank computes.
 func (g *Group) receive(p *peer) {
@@ -66,11 +66,11 @@ func (g *Group) receive(p *peer) {
 		f, err := readFrame(p.conn, maxPayload)
 		switch {
 		case err != nil:
-			g.breakUp(fmt.Errorf("%w: rank %d disconnected: %w", ErrPeerLost, p.rank, err))
+			g.abort(fmt.Errorf("%w: rank %d disconnected: %w", ErrPeerLost, p.rank, err))
 			return
 		case f.kind == kindLost:
 			reason := strings.TrimPrefix(string(f.payload), ErrPeerLost.Error()+": ")
-			g.breakUp(fmt.Errorf("%w: %s", ErrPeerLost, reason))
+			g.abort(fmt.Errorf("%w: %s", ErrPeerLost, reason))
 			return
 		case f.kind == kindBye:
 			close(p.inbox)
@@ -78,27 +78,27 @@ func (g *Group) receive(p *peer) {
 		}
 		select {
 		case p.inbox <- f:
-		case <-g.broken.Done():
+		case <-g.aborted.Done():
 			return
 		}
 	}
 }
 
 // abort shuts the group down permanently. Rank 0 sends the others the reason before it disconnects.
-func (g *Group) breakUp(reason error) {
+func (g *Group) abort(reason error) {
 	g.once.Do(func() {
 		g.fail(reason)
 		var wg sync.WaitGroup
 		for _, p := range g.peers {
 			if p != nil {
-				wg.Go(func() { g.hangUp(p, reason) })
+				wg.Go(func() { g.disconnect(p, reason) })
 			}
 		}
 		wg.Wait()
 	})
 }
 
-func (g *Group) hangUp(p *peer, reason error) {
+func (g *Group) disconnect(p *peer, reason error) {
 	defer p.conn.Close()
 	if g.cfg.Rank != 0 || p.conn.SetWriteDeadline(time.Now().Add(lostTimeout)) != nil {
 		return
@@ -111,7 +111,7 @@ func (g *Group) hangUp(p *peer, reason error) {
 // Abandon leaves the group because of a failure. The other ranks immediately see a lost peer. After Leave, it does nothing.
 func (g *Group) Abandon(reason error) {
 	g.stop()
-	g.breakUp(fmt.Errorf("%w: rank %d has failed: %w", ErrPeerLost, g.cfg.Rank, reason))
+	g.abort(fmt.Errorf("%w: rank %d has failed: %w", ErrPeerLost, g.cfg.Rank, reason))
 }
 
 // Leave leaves the group cleanly, once this rank has all the data that it needs. The other ranks are unaffected.
@@ -143,15 +143,15 @@ func (g *Group) SumInOrder(ctx context.Context, perFrame [][]float64) ([]float64
 		return nil, err
 	}
 	if g.cfg.Rank != 0 {
-		answer, err := g.await(ctx, g.peers[0])
-		return decodeVector(answer), err
+		response, err := g.await(ctx, g.peers[0])
+		return decodeVector(response), err
 	}
 	sum, err := addBlocks(blocks, len(perFrame[0]))
 	if err != nil {
-		g.breakUp(err)
+		g.abort(err)
 		return nil, err
 	}
-	return sum, g.answerAll(appendVector(nil, sum))
+	return sum, g.broadcast(appendVector(nil, sum))
 }
 
 // addBlocks sums the vectors of n numbers that are concatenated in the blocks.
@@ -172,7 +172,7 @@ func addBlocks(blocks [][]byte, n int) ([]float64, error) {
 // soon as they have sent theirs.
 func (g *Group) Gather(ctx context.Context, block []byte) ([][]byte, error) {
 	if ctx.Err() != nil { // await's select may prefer a block that has already arrived
-		g.breakUp(context.Cause(ctx))
+		g.abort(context.Cause(ctx))
 		return nil, g.Err()
 	}
 	number := g.number
@@ -209,7 +209,7 @@ func (g *Group) Rotate(ctx context.Context, places int, block []byte) ([]byte, e
 	return from(0), nil
 }
 
-func (g *Group) answerAll(payload []byte) error {
+func (g *Group) broadcast(payload []byte) error {
 	for _, p := range g.peers[1:] {
 		if err := g.send(p, frame{kind: kindData, number: g.number - 1, payload: payload}); err != nil {
 			return err
@@ -221,12 +221,12 @@ func (g *Group) answerAll(payload []byte) error {
 func (g *Group) send(p *peer, f frame) error {
 	p.writes.Lock()
 	err := p.conn.SetWriteDeadline(time.Now().Add(g.cfg.OpTimeout))
-	if err == nil && g.broken.Err() == nil {
+	if err == nil && g.aborted.Err() == nil {
 		err = writeFrame(p.conn, f)
 	}
 	p.writes.Unlock()
 	if err != nil {
-		g.breakUp(fmt.Errorf("%w: send to rank %d: %w", ErrPeerLost, p.rank, err))
+		g.abort(fmt.Errorf("%w: send to rank %d: %w", ErrPeerLost, p.rank, err))
 	}
 	return g.Err()
 }
@@ -240,12 +240,12 @@ func (g *Group) await(ctx context.Context, p *peer) ([]byte, error) {
 		if open && f.kind == kindData && f.number == g.number-1 {
 			return f.payload, nil
 		}
-		g.breakUp(fmt.Errorf("%w: rank %d is out of sync at operation %d", ErrPeerLost, p.rank, g.number-1))
+		g.abort(fmt.Errorf("%w: rank %d is out of sync at operation %d", ErrPeerLost, p.rank, g.number-1))
 	case <-ctx.Done():
-		g.breakUp(context.Cause(ctx))
-	case <-g.broken.Done():
+		g.abort(context.Cause(ctx))
+	case <-g.aborted.Done():
 	case <-timeout.C:
-		g.breakUp(fmt.Errorf("%w: rank %d has not responded for %v", ErrPeerLost, p.rank, g.cfg.OpTimeout))
+		g.abort(fmt.Errorf("%w: rank %d has not responded for %v", ErrPeerLost, p.rank, g.cfg.OpTimeout))
 	}
 	return nil, g.Err()
 }

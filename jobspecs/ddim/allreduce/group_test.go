@@ -27,24 +27,24 @@ func config(t *testing.T, world int) Config {
 		JoinTimeout: 10 * time.Second, OpTimeout: 10 * time.Second}
 }
 
-func as(cfg Config, rank int) Config {
+func withRank(cfg Config, rank int) Config {
 	cfg.Rank = rank
 	return cfg
 }
 
 // joinAll joins all ranks, and returns their groups.
-func together(t *testing.T, ctx context.Context, cfg Config) []*Group {
+func joinAll(t *testing.T, ctx context.Context, cfg Config) []*Group {
 	t.Helper()
 	groups := make([]*Group, cfg.World)
-	each(t, cfg.World, func(rank int) error {
+	forEachRank(t, cfg.World, func(rank int) error {
 		var err error
-		groups[rank], err = Join(ctx, as(cfg, rank))
+		groups[rank], err = Join(ctx, withRank(cfg, rank))
 		return err
 	})
 	return groups
 }
 
-func each(t *testing.T, n int, do func(rank int) error) {
+func forEachRank(t *testing.T, n int, do func(rank int) error) {
 	t.Helper()
 	var wg sync.WaitGroup
 	for rank := range n {
@@ -72,9 +72,9 @@ func TestSumsHaveTheSameBitsAtEveryWorldSize(t *testing.T) {
 	}
 	want := sampler.SumInOrder(perFrame)
 	for _, world := range []int{1, 2, 3, 4, 5, 8, 16} {
-		groups := together(t, t.Context(), config(t, world))
+		groups := joinAll(t, t.Context(), config(t, world))
 		for range 3 {
-			each(t, world, func(rank int) error {
+			forEachRank(t, world, func(rank int) error {
 				got, err := groups[rank].SumInOrder(t.Context(), perFrame[rank*frames/world:(rank+1)*frames/world])
 				if err == nil && !reflect.DeepEqual(got, want) {
 					err = fmt.Errorf("world %d: got %v, want %v", world, got, want)
@@ -82,7 +82,7 @@ func TestSumsHaveTheSameBitsAtEveryWorldSize(t *testing.T) {
 				return err
 			})
 		}
-		each(t, world, func(rank int) error {
+		forEachRank(t, world, func(rank int) error {
 			blocks, err := groups[rank].Gather(t.Context(), []byte{byte(rank)})
 			groups[rank].Leave() // the others may be gone before rank 0 has read
 			if rank == 0 && len(blocks) != world || rank != 0 && blocks != nil {
@@ -99,11 +99,11 @@ func TestSumsHaveTheSameBitsAtEveryWorldSize(t *testing.T) {
 }
 
 // Unrelated clients and ranks of a stale attempt are refused with a reason, and do not disturb the gang.
-func TestStrangersAreRefused(t *testing.T) {
+func TestJoin_RefusesMismatchedPeers(t *testing.T) {
 	cfg := config(t, 2)
 	joined := make(chan *Group, 2)
 	join := func(rank int) {
-		g, err := Join(t.Context(), as(cfg, rank))
+		g, err := Join(t.Context(), withRank(cfg, rank))
 		if err != nil {
 			t.Errorf("rank %d: %v", rank, err)
 		}
@@ -123,7 +123,7 @@ func TestStrangersAreRefused(t *testing.T) {
 			c.Rank = 9
 		}, "rank 9 is out of range"},
 	} {
-		wrong := as(cfg, 1)
+		wrong := withRank(cfg, 1)
 		wrong.JoinTimeout = 400 * time.Millisecond
 		c.change(&wrong)
 		if g, err := Join(t.Context(), wrong); g != nil || !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.says) {
@@ -151,15 +151,15 @@ func TestStrangersAreRefused(t *testing.T) {
 	}
 }
 
-func TestASecondRankOfTheSameNumberIsRefused(t *testing.T) {
+func TestJoin_RefusesDuplicateRank(t *testing.T) {
 	cfg := config(t, 3)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	go Join(ctx, as(cfg, 0))
-	if _, err := Join(ctx, as(cfg, 1)); err != nil {
+	go Join(ctx, withRank(cfg, 0))
+	if _, err := Join(ctx, withRank(cfg, 1)); err != nil {
 		t.Fatal(err)
 	}
-	twin := as(cfg, 1)
+	twin := withRank(cfg, 1)
 	twin.JoinTimeout = 300 * time.Millisecond
 	if _, err := Join(ctx, twin); !errors.Is(err, ErrRefused) && !errors.Is(err, ErrPeerLost) {
 		t.Errorf("got %v", err)
@@ -170,7 +170,7 @@ func TestAPartialGangDoesNotStart(t *testing.T) {
 	cfg := config(t, 3)
 	cfg.JoinTimeout = 300 * time.Millisecond
 	for _, rank := range []int{0, 1} {
-		if _, err := Join(t.Context(), as(cfg, rank)); !errors.Is(err, ErrPeerLost) {
+		if _, err := Join(t.Context(), withRank(cfg, rank)); !errors.Is(err, ErrPeerLost) {
 			t.Errorf("rank %d: %v", rank, err)
 		}
 	}
@@ -178,8 +178,8 @@ func TestAPartialGangDoesNotStart(t *testing.T) {
 
 // When one rank dies, all others notice immediately, although none of them is waiting for it.
 func TestALostRankIsSeenByAll(t *testing.T) {
-	groups := together(t, t.Context(), config(t, 4))
-	began := time.Now()
+	groups := joinAll(t, t.Context(), config(t, 4))
+	start := time.Now()
 	groups[3].peers[0].conn.Close() // as when its process is killed
 	for rank, g := range groups {
 		select {
@@ -191,7 +191,7 @@ func TestALostRankIsSeenByAll(t *testing.T) {
 			t.Errorf("rank %d: %v", rank, err)
 		}
 	}
-	if took := time.Since(began); took > 2*time.Second {
+	if took := time.Since(start); took > 2*time.Second {
 		t.Errorf("that took %v", took)
 	}
 	if err := groups[1].Err(); !strings.Contains(err.Error(), "rank 3") && !strings.Contains(err.Error(), "rank 0") {
@@ -199,11 +199,11 @@ func TestALostRankIsSeenByAll(t *testing.T) {
 	}
 }
 
-func TestASilentRankIsGivenUp(t *testing.T) {
+func TestSumInOrder_TimesOutOnSilentRank(t *testing.T) {
 	cfg := config(t, 3)
 	cfg.OpTimeout = 200 * time.Millisecond
-	groups := together(t, t.Context(), cfg)
-	each(t, 2, func(rank int) error { // rank 2 hangs
+	groups := joinAll(t, t.Context(), cfg)
+	forEachRank(t, 2, func(rank int) error { // rank 2 hangs
 		if _, err := groups[rank].SumInOrder(t.Context(), [][]float64{{1}}); !errors.Is(err, ErrPeerLost) {
 			return fmt.Errorf("got %w", err)
 		}
@@ -214,9 +214,9 @@ func TestASilentRankIsGivenUp(t *testing.T) {
 func TestCancelBreaksTheGang(t *testing.T) {
 	reason := errors.New("cancelled by the user")
 	ctx, cancel := context.WithCancelCause(t.Context())
-	groups := together(t, ctx, config(t, 2))
+	groups := joinAll(t, ctx, config(t, 2))
 	cancel(reason)
-	each(t, 2, func(rank int) error {
+	forEachRank(t, 2, func(rank int) error {
 		if _, err := groups[rank].SumInOrder(ctx, [][]float64{{1}}); !errors.Is(err, reason) && !errors.Is(err, ErrPeerLost) {
 			return fmt.Errorf("got %w", err)
 		}
@@ -224,8 +224,8 @@ func TestCancelBreaksTheGang(t *testing.T) {
 	})
 }
 
-func TestRanksOutOfStepAreNotAdded(t *testing.T) {
-	groups := together(t, t.Context(), config(t, 2))
+func TestSumInOrder_RejectsMalformedBlock(t *testing.T) {
+	groups := joinAll(t, t.Context(), config(t, 2))
 	if _, err := groups[1].Gather(t.Context(), []byte{1, 2, 3}); err != nil { // not a whole number of vectors
 		t.Fatal(err)
 	}
@@ -236,9 +236,9 @@ func TestRanksOutOfStepAreNotAdded(t *testing.T) {
 
 func TestRotate(t *testing.T) {
 	for _, world := range []int{1, 2, 5} {
-		groups := together(t, t.Context(), config(t, world))
+		groups := joinAll(t, t.Context(), config(t, world))
 		for places := range 3 {
-			each(t, world, func(rank int) error {
+			forEachRank(t, world, func(rank int) error {
 				got, err := groups[rank].Rotate(t.Context(), places, []byte{byte(rank)})
 				if want := (rank + 2*world - places) % world; err == nil && (len(got) != 1 || int(got[0]) != want) {
 					err = fmt.Errorf("world %d, %d places: got %v, want the block of rank %d", world, places, got, want)
@@ -252,9 +252,9 @@ func TestRotate(t *testing.T) {
 	}
 }
 
-func TestARankThatAbandonsItsPeers(t *testing.T) {
+func TestAbandon_NotifiesAllRanks(t *testing.T) {
 	for _, failing := range []int{0, 2} {
-		groups := together(t, t.Context(), config(t, 3))
+		groups := joinAll(t, t.Context(), config(t, 3))
 		groups[failing].Abandon(errors.New("no room"))
 		for rank, g := range groups {
 			<-g.Context().Done()

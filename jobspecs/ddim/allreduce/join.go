@@ -23,8 +23,8 @@ const (
 	handshakeTimeout = 5 * time.Second
 
 	// The range of delays between attempts to dial, or to listen on a port that is not free yet.
-	firstPause = 10 * time.Millisecond
-	longPause  = 250 * time.Millisecond
+	minRetryDelay = 10 * time.Millisecond
+	maxRetryDelay = 250 * time.Millisecond
 )
 
 var (
@@ -61,7 +61,7 @@ func Join(ctx context.Context, cfg Config) (*Group, error) {
 	switch {
 	case cfg.World == 1:
 	case cfg.Rank == 0:
-		conns, err = gather(joining, cfg)
+		conns, err = acceptRanks(joining, cfg)
 	default:
 		conns, err = dial(joining, cfg)
 	}
@@ -72,13 +72,13 @@ func Join(ctx context.Context, cfg Config) (*Group, error) {
 }
 
 // arrival is the result of one handshake on rank 0.
-type newcomer struct {
+type arrival struct {
 	conn net.Conn
 	rank int // 0 if refused
 }
 
 // acceptRanks is rank 0's side of Join. It accepts connections until every other rank has one.
-func gather(ctx context.Context, cfg Config) ([]net.Conn, error) {
+func acceptRanks(ctx context.Context, cfg Config) ([]net.Conn, error) {
 	listener, err := listen(ctx, cfg.Addr)
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func gather(ctx context.Context, cfg Config) ([]net.Conn, error) {
 	stop := context.AfterFunc(ctx, func() { listener.Close() })
 	defer stop()
 
-	arrivals := make(chan newcomer)
+	arrivals := make(chan arrival)
 	go acceptAll(ctx, listener, cfg, arrivals)
 	conns := make([]net.Conn, cfg.World)
 	for missing := cfg.World - 1; missing > 0; {
@@ -114,7 +114,7 @@ func gather(ctx context.Context, cfg Config) ([]net.Conn, error) {
 }
 
 // acceptAll performs a handshake with every client, with at most twice the world size in progress.
-func acceptAll(ctx context.Context, listener net.Listener, cfg Config, arrivals chan<- newcomer) {
+func acceptAll(ctx context.Context, listener net.Listener, cfg Config, arrivals chan<- arrival) {
 	slots := make(chan struct{}, 2*cfg.World)
 	for {
 		conn, err := listener.Accept()
@@ -129,13 +129,13 @@ func acceptAll(ctx context.Context, listener net.Listener, cfg Config, arrivals 
 		}
 		go func() {
 			defer func() { <-slots }()
-			rank, reason := meet(conn, cfg)
+			rank, reason := readHello(conn, cfg)
 			if reason != "" {
 				refuse(conn, reason)
 				return
 			}
 			select {
-			case arrivals <- newcomer{conn, rank}:
+			case arrivals <- arrival{conn, rank}:
 			case <-ctx.Done():
 				conn.Close()
 			}
@@ -144,7 +144,7 @@ func acceptAll(ctx context.Context, listener net.Listener, cfg Config, arrivals 
 }
 
 // readHello reads and validates a hello. It returns the rank, or the reason to refuse it.
-func meet(conn net.Conn, cfg Config) (rank int, reason string) {
+func readHello(conn net.Conn, cfg Config) (rank int, reason string) {
 	if err := conn.SetReadDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return 0, err.Error()
 	}
@@ -191,7 +191,7 @@ func refuse(conn net.Conn, reason string) {
 // listen retries until ctx ends, because an attempt that has just ended may still hold the port.
 func listen(ctx context.Context, addr string) (net.Listener, error) {
 	var config net.ListenConfig
-	for delays := retry.Exponential(firstPause, longPause); ; {
+	for delays := retry.Exponential(minRetryDelay, maxRetryDelay); ; {
 		listener, err := config.Listen(ctx, "tcp", addr)
 		if err == nil {
 			return listener, nil
@@ -207,7 +207,7 @@ func listen(ctx context.Context, addr string) (net.Listener, error) {
 // error.
 func dial(ctx context.Context, cfg Config) ([]net.Conn, error) {
 	var refusal error
-	for delays := retry.Exponential(firstPause, longPause); ; {
+	for delays := retry.Exponential(minRetryDelay, maxRetryDelay); ; {
 		conn, err := dialOnce(ctx, cfg)
 		if err == nil {
 			return []net.Conn{conn}, nil
@@ -229,7 +229,7 @@ func dialOnce(ctx context.Context, cfg Config) (net.Conn, error) {
 	}
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
-	if err := introduce(conn, cfg); err != nil {
+	if err := sendHello(conn, cfg); err != nil {
 		conn.Close()
 		return nil, err
 	}
@@ -237,7 +237,7 @@ func dialOnce(ctx context.Context, cfg Config) (net.Conn, error) {
 }
 
 // sendHello sends a hello and waits for rank 0's response, which another handshake may delay.
-func introduce(conn net.Conn, cfg Config) error {
+func sendHello(conn net.Conn, cfg Config) error {
 	payload, err := encodeHello(hello{Gang: cfg.Gang, Attempt: cfg.Attempt, Rank: cfg.Rank, World: cfg.World, Model: cfg.Model})
 	if err != nil {
 		return err

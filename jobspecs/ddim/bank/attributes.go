@@ -40,7 +40,7 @@ const (
 	Grey
 	Brown
 	Black
-	colourCount
+	colorCount
 )
 
 const (
@@ -83,14 +83,14 @@ const variantCount = 8
 
 var (
 	shapeNames  = [shapeCount]string{"ball", "box", "triangle", "star", "heart", "ring", "boat", "bird", "fish", "balloon", "rocket"}
-	colourNames = [colourCount]string{"red", "orange", "yellow", "green", "teal", "blue", "purple", "pink", "white", "grey", "brown", "black"}
+	colorNames  = [colorCount]string{"red", "orange", "yellow", "green", "teal", "blue", "purple", "pink", "white", "grey", "brown", "black"}
 	motionNames = [motionCount]string{"bounce", "roll", "fly", "drift", "orbit", "rise", "fall", "spin"}
 	sceneNames  = [sceneCount]string{"sea", "sky", "desert", "forest", "city", "space", "snow", "meadow"}
 	lightNames  = [lightCount]string{"day", "sunset", "night"}
 )
 
 func (s Shape) String() string  { return shapeNames[s] }
-func (c Colour) String() string { return colourNames[c] }
+func (c Colour) String() string { return colorNames[c] }
 func (m Motion) String() string { return motionNames[m] }
 func (s Scene) String() string  { return sceneNames[s] }
 func (l Light) String() string  { return lightNames[l] }

@@ -8,23 +8,23 @@ import (
 // ColorsOf returns the dominant colors of a frame in the format of Draw. A color counts more the larger its area and
 // the more saturated it is.
 func ColoursOf(frame []float32) []Colour {
-	var weights [colourCount]float64
+	var weights [colorCount]float64
 	for pixel := range slices.Chunk(frame, Channels) {
-		c := seen(rgb{float64(pixel[0]), float64(pixel[1]), float64(pixel[2])})
+		c := perceptual(rgb{float64(pixel[0]), float64(pixel[1]), float64(pixel[2])})
 		vivid := max(c.r, c.g, c.b) - min(c.r, c.g, c.b)
 		weights[nearest(c)] += 0.001 + vivid*vivid
 	}
-	var striking []Colour
+	var dominant []Colour
 	for c, weight := range weights {
 		if weight > 0 && weight >= slices.Max(weights[:])/2 {
-			striking = append(striking, Colour(c))
+			dominant = append(dominant, Colour(c))
 		}
 	}
-	return striking
+	return dominant
 }
 
 // perceptual converts linear light to an approximately perceptual scale.
-func seen(c rgb) rgb {
+func perceptual(c rgb) rgb {
 	return rgb{math.Sqrt(clamp01(c.r)), math.Sqrt(clamp01(c.g)), math.Sqrt(clamp01(c.b))}
 }
 
@@ -32,7 +32,7 @@ func nearest(c rgb) Colour {
 	best := Colour(0)
 	least := math.Inf(1)
 	for ink := range inks {
-		d := c.add(seen(inks[ink]).scale(-1))
+		d := c.add(perceptual(inks[ink]).scale(-1))
 		if distance := d.r*d.r + d.g*d.g + d.b*d.b; distance < least {
 			best = Colour(ink)
 			least = distance

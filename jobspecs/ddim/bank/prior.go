@@ -37,10 +37,10 @@ func (q Query) Select(seed uint64, n int) []Weighted {
 				continue
 			}
 			c := candidate{w, mix64(seed ^ w.key()*0x9E3779B97F4A7C15)}
-			if len(best) == n && inOrder(c, best[n-1]) > 0 {
+			if len(best) == n && compareCandidates(c, best[n-1]) > 0 {
 				continue
 			}
-			at, _ := slices.BinarySearchFunc(best, c, inOrder)
+			at, _ := slices.BinarySearchFunc(best, c, compareCandidates)
 			best = slices.Insert(best, at, c)[:min(n, len(best)+1)]
 		}
 	}
@@ -66,7 +66,7 @@ type candidate struct {
 }
 
 // compareCandidates orders candidates by descending prior, and then by ascending draw.
-func inOrder(a, b candidate) int {
+func compareCandidates(a, b candidate) int {
 	return cmp.Or(cmp.Compare(b.LogPrior, a.LogPrior), cmp.Compare(a.draw, b.draw), cmp.Compare(a.key(), b.key()))
 }
 
@@ -114,14 +114,14 @@ func (q Query) looks() []Weighted {
 		}
 	}
 	var all []Weighted
-	for c := (Clip{}); c.Colour < colourCount; c.Colour++ {
-		colour := penaltyOr(q.Colours, c.Colour, q.Seen)
+	for c := (Clip{}); c.Colour < colorCount; c.Colour++ {
+		color := penaltyOr(q.Colours, c.Colour, q.Seen)
 		for _, c.Light = range lights {
 			light := penalty(q.Lights, c.Light)
 			for _, c.Tint = range tints {
 				tint := penalty(q.Tints, c.Tint)
 				for c.Variant = range variantCount {
-					all = append(all, Weighted{c, -(colour + light + tint)})
+					all = append(all, Weighted{c, -(color + light + tint)})
 				}
 			}
 		}
@@ -161,10 +161,10 @@ func anyWanted[T comparable](wants map[T]float64) bool {
 // key returns a number that is unique to the clip within the bank.
 func (c Clip) key() uint64 {
 	k := uint64(c.Shape)
-	k = k*uint64(colourCount) + uint64(c.Colour)
+	k = k*uint64(colorCount) + uint64(c.Colour)
 	k = k*uint64(motionCount) + uint64(c.Motion)
 	k = k*uint64(sceneCount) + uint64(c.Scene)
 	k = k*uint64(lightCount) + uint64(c.Light)
-	k = k*uint64(colourCount+1) + uint64(c.Tint)
+	k = k*uint64(colorCount+1) + uint64(c.Tint)
 	return k*variantCount + uint64(c.Variant)
 }

@@ -32,7 +32,7 @@ type Query struct {
 // meaning is the attribute value that a word stands for. Exactly one of the pointers is set.
 type meaning struct {
 	shape  *Shape
-	colour *Colour
+	color  *Colour
 	motion *Motion
 	scene  *Scene
 	light  *Light
@@ -80,12 +80,12 @@ func (q *Query) settleStars() {
 }
 
 func (q *Query) read(text string, sign float64) {
-	var colour *Colour // seen, not yet bound to a noun
+	var color *Colour // seen, not yet bound to a noun
 	age := 0
 	bind := func() {
-		if colour != nil {
-			q.Colours[*colour] += sign
-			colour = nil
+		if color != nil {
+			q.Colours[*color] += sign
+			color = nil
 		}
 	}
 	for _, word := range words(text) {
@@ -104,20 +104,20 @@ func (q *Query) read(text string, sign float64) {
 			if !fillers[word] && !slices.Contains(q.Unknown, word) {
 				q.Unknown = append(q.Unknown, word)
 			}
-		case m.colour != nil:
+		case m.color != nil:
 			bind()
-			colour = m.colour
+			color = m.color
 			age = 0
 		case m.shape != nil:
 			q.Shapes[*m.shape] += sign
 			bind()
 		case m.scene != nil:
 			q.Scenes[*m.scene] += sign
-			if colour != nil {
-				if *colour != naturalColour[*m.scene] {
-					q.Tints[TintOf(*colour)] += sign
+			if color != nil {
+				if *color != naturalColor[*m.scene] {
+					q.Tints[TintOf(*color)] += sign
 				}
-				colour = nil
+				color = nil
 			}
 		case m.motion != nil:
 			q.Motions[*m.motion] += sign

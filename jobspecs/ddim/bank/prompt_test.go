@@ -39,7 +39,7 @@ func TestPromptsChooseTheirClips(t *testing.T) {
 	}
 }
 
-func TestNegativePromptWeighsAgainst(t *testing.T) {
+func TestSelect_AvoidsTheNegativePrompt(t *testing.T) {
 	q := Parse("a ball", "red, sea")
 	for _, w := range q.Select(3, MaxClips) {
 		if w.Colour == Red || w.Scene == Sea || w.Shape != Ball {
@@ -49,7 +49,7 @@ func TestNegativePromptWeighsAgainst(t *testing.T) {
 }
 
 // The input image's colors count if the prompt names none.
-func TestAPictureWeighsOnThePrior(t *testing.T) {
+func TestSelect_PrefersTheImagesColors(t *testing.T) {
 	blue, grey := inks[Blue], inks[Grey]
 	var picture []float32
 	for i := range 100 {
@@ -71,7 +71,7 @@ func TestAPictureWeighsOnThePrior(t *testing.T) {
 	}
 }
 
-func TestUnknownWordsAreToldAndLeaveThePriorBroad(t *testing.T) {
+func TestParse_ListsUnknownWordsAndKeepsThePriorBroad(t *testing.T) {
 	q := Parse("a frobnicating wombat, frobnicating", "quux")
 	if want := []string{"frobnicating", "wombat", "quux"}; !slices.Equal(q.Unknown, want) {
 		t.Errorf("unknown words %q, want %q", q.Unknown, want)

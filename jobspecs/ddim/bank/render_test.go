@@ -22,7 +22,7 @@ func region(frame []float32, x0, y0, x1, y1 float64) (r, g, b float64) {
 }
 
 // redCentroid returns the centroid and the number of the pixels that are much more red than blue.
-func redMiddle(frame []float32, rows int) (x, y float64, n int) {
+func redCentroid(frame []float32, rows int) (x, y float64, n int) {
 	for i := range rows * Width {
 		if p := frame[Channels*i:]; p[0] > 0.25 && p[0] > 3*p[2] {
 			x = x + float64(i%Width)
@@ -41,7 +41,7 @@ func TestARedBallOverABlueSeaLooksLikeIt(t *testing.T) {
 		if r, _, b := region(frame, 0, 0.55, 1, 0.75); b < 1.5*r {
 			t.Fatalf("frame %d: the sea is not blue (red %.2f, blue %.2f)", f, r, b)
 		}
-		x, y, n := redMiddle(frame, int(ground*Height)) // above the mirror image
+		x, y, n := redCentroid(frame, int(ground*Height)) // above the mirror image
 		if n < 200 {
 			t.Fatalf("frame %d: only %d red pixels", f, n)
 		}
@@ -63,13 +63,13 @@ func TestARedBallOverABlueSeaLooksLikeIt(t *testing.T) {
 }
 
 // Every attribute value draws a frame that is finite, in range, and different from all others.
-func TestEveryAttributeShows(t *testing.T) {
+func TestDraw_EveryAttributeChangesTheFrame(t *testing.T) {
 	base := Clip{Shape: Box, Colour: Green, Motion: Drift, Scene: Meadow}
 	var clips []Clip
 	for v := range shapeCount {
 		clips = append(clips, with(base, func(c *Clip) { c.Shape = v }))
 	}
-	for v := range colourCount {
+	for v := range colorCount {
 		clips = append(clips, with(base, func(c *Clip) { c.Colour = v }), with(base, func(c *Clip) { c.Tint = TintOf(v) }))
 	}
 	for v := range motionCount {

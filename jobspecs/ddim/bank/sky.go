@@ -3,7 +3,7 @@ package bank
 import "math"
 
 // lighting holds a scene's light sources and sky colors.
-type air struct {
+type lighting struct {
 	zenith, horizon rgb
 	sun             rgb     // light of the sun or the moon
 	ambient         rgb     // light from all directions
@@ -14,7 +14,7 @@ type air struct {
 	cover           float64 // fraction of the sky covered by clouds
 }
 
-var airs = [lightCount]air{
+var lightings = [lightCount]lighting{
 	Day: {
 		zenith: hex(0x2f78d0), horizon: hex(0xbfe0f5), sun: rgb{1.0, 0.95, 0.85}, ambient: rgb{0.42, 0.47, 0.55},
 		sunX: 1.42, sunY: 0.15, disc: 0.045, cloud: rgb{0.98, 0.98, 1.0}, cover: 0.42,
@@ -31,7 +31,7 @@ var airs = [lightCount]air{
 
 // stage is one scene under one light and weather. It holds the values that all of its pixels share.
 type stage struct {
-	air
+	lighting
 	scene Scene
 	tint  *rgb
 	salt  uint64
@@ -40,7 +40,7 @@ type stage struct {
 }
 
 func newStage(c Clip, t, pixel float64) stage {
-	s := stage{air: airs[c.Light], scene: c.Scene, salt: uint64(1000 + 100*c.weather()), t: t, pixel: pixel}
+	s := stage{lighting: lightings[c.Light], scene: c.Scene, salt: uint64(1000 + 100*c.weather()), t: t, pixel: pixel}
 	if c.weather() == 1 {
 		s.sunX = aspect - s.sunX
 		s.cover += 0.10

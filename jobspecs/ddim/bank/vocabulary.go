@@ -3,7 +3,7 @@ package bank
 import "strings"
 
 // naturalColor is each scene's natural color: "a blue sea" is an ordinary sea, not a tinted one.
-var naturalColour = [sceneCount]Colour{
+var naturalColor = [sceneCount]Colour{
 	Sea: Blue, Sky: Blue, Desert: Yellow, Forest: Green, City: Grey, Space: Black, Snow: White, Meadow: Green,
 }
 
@@ -21,7 +21,7 @@ var shapeWords = [shapeCount]string{
 	Rocket:   "rocket spaceship missile spacecraft",
 }
 
-var colourWords = [colourCount]string{
+var colorWords = [colorCount]string{
 	Red:    "red crimson scarlet ruby",
 	Orange: "orange amber copper",
 	Yellow: "yellow gold golden lemon",
@@ -76,8 +76,8 @@ var vocabulary = func() map[string]meaning {
 	for i, words := range shapeWords {
 		addWords(v, words, meaning{shape: ptr(Shape(i))})
 	}
-	for i, words := range colourWords {
-		addWords(v, words, meaning{colour: ptr(Colour(i))})
+	for i, words := range colorWords {
+		addWords(v, words, meaning{color: ptr(Colour(i))})
 	}
 	for i, words := range motionWords {
 		addWords(v, words, meaning{motion: ptr(Motion(i))})

@@ -21,7 +21,7 @@ func writeGIF(path string, s Stream) (err error) {
 		s.Width = gifMaxWidth
 	}
 	counts := map[uint16]int{}
-	if err := s.each(func(img *image.RGBA) error { countColours(counts, img); return nil }); err != nil {
+	if err := s.each(func(img *image.RGBA) error { countColors(counts, img); return nil }); err != nil {
 		return err
 	}
 	palette := medianCut(counts, 256)
@@ -54,7 +54,7 @@ func bucket(r, g, b uint8) uint16 { return uint16(r>>3)<<10 | uint16(g>>3)<<5 | 
 
 func channel(b uint16, c int) int { return int(b>>(10-5*c)) & 31 }
 
-func countColours(counts map[uint16]int, img *image.RGBA) {
+func countColors(counts map[uint16]int, img *image.RGBA) {
 	for i := 0; i < len(img.Pix); i += 4 * 3 { // every third pixel is enough
 		counts[bucket(img.Pix[i], img.Pix[i+1], img.Pix[i+2])]++
 	}

@@ -41,8 +41,8 @@ func writeMP4(ctx context.Context, ffmpeg, path string, s Stream) error {
 	}
 	cmd := exec.CommandContext(ctx, ffmpeg, args...)
 	cmd.WaitDelay = time.Second
-	var complaints cappedBuffer
-	cmd.Stderr = &complaints
+	var stderr cappedBuffer
+	cmd.Stderr = &stderr
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		return fmt.Errorf("start %s: %w", ffmpeg, err)
@@ -59,7 +59,7 @@ func writeMP4(ctx context.Context, ffmpeg, path string, s Stream) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case err != nil:
-		return fmt.Errorf("encode %s with %s: %w: %s", path, ffmpeg, err, complaints.Bytes())
+		return fmt.Errorf("encode %s with %s: %w: %s", path, ffmpeg, err, stderr.Bytes())
 	case feedErr != nil:
 		return fmt.Errorf("encode %s with %s: %w", path, ffmpeg, feedErr)
 	}
@@ -78,8 +78,8 @@ func feed(w io.WriteCloser, s Stream) error {
 type cappedBuffer struct{ bytes.Buffer }
 
 func (b *cappedBuffer) Write(p []byte) (int, error) {
-	if room := stderrLimit - b.Len(); room > 0 {
-		b.Buffer.Write(p[:min(len(p), room)])
+	if remaining := stderrLimit - b.Len(); remaining > 0 {
+		b.Buffer.Write(p[:min(len(p), remaining)])
 	}
 	return len(p), nil
 }

@@ -36,7 +36,7 @@ func ReadPicture(data []byte, width, height int, shape image.Point) (Frame, erro
 	}
 	small := image.NewRGBA(image.Rect(0, 0, width, height))
 	draw.Draw(small, small.Bounds(), image.NewUniform(color.White), image.Point{}, draw.Src)
-	draw.CatmullRom.Scale(small, small.Bounds(), picture, middle(picture.Bounds(), shape), draw.Over, nil)
+	draw.CatmullRom.Scale(small, small.Bounds(), picture, centerCrop(picture.Bounds(), shape), draw.Over, nil)
 	f := Frame{width, height, make([]float32, 0, width*height*channels)}
 	for i := 0; i < len(small.Pix); i += 4 {
 		f.Pixels = append(f.Pixels, lights[small.Pix[i]], lights[small.Pix[i+1]], lights[small.Pix[i+2]])
@@ -45,13 +45,13 @@ func ReadPicture(data []byte, width, height int, shape image.Point) (Frame, erro
 }
 
 // centerCrop returns the largest centered rectangle that has the aspect ratio of shape.
-func middle(of image.Rectangle, shape image.Point) image.Rectangle {
-	size := of.Size()
+func centerCrop(bounds image.Rectangle, shape image.Point) image.Rectangle {
+	size := bounds.Size()
 	if size.X*shape.Y > size.Y*shape.X {
 		size.X = max(1, size.Y*shape.X/shape.Y)
 	} else {
 		size.Y = max(1, size.X*shape.Y/shape.X)
 	}
-	corner := of.Min.Add(of.Size().Sub(size).Div(2))
+	corner := bounds.Min.Add(bounds.Size().Sub(size).Div(2))
 	return image.Rectangle{Min: corner, Max: corner.Add(size)}
 }

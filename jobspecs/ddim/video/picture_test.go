@@ -12,11 +12,11 @@ import (
 )
 
 // striped returns an image of side-by-side stripes, 40 x 10 pixels each.
-func striped(colours ...color.Color) image.Image {
-	img := image.NewNRGBA(image.Rect(0, 0, 40*len(colours), 10))
+func striped(colors ...color.Color) image.Image {
+	img := image.NewNRGBA(image.Rect(0, 0, 40*len(colors), 10))
 	for x := range img.Rect.Dx() {
 		for y := range 10 {
-			img.Set(x, y, colours[x/40])
+			img.Set(x, y, colors[x/40])
 		}
 	}
 	return img
@@ -32,7 +32,7 @@ func pngOf(t testing.TB, img image.Image) []byte {
 }
 
 // An image survives conversion to a frame and back: its center is kept, with its colors, even at full brightness.
-func TestAPictureIsShownAsItWas(t *testing.T) {
+func TestReadPicture_PreservesCenterAndColors(t *testing.T) {
 	red := color.NRGBA{200, 40, 30, 255}
 	f, err := ReadPicture(pngOf(t, striped(red, color.White, color.Transparent, red)), 16, 9, image.Pt(80, 10))
 	if err != nil {
@@ -49,15 +49,15 @@ func TestAPictureIsShownAsItWas(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoPicture(t *testing.T) {
+func TestReadPicture_RejectsInvalidImages(t *testing.T) {
 	whole := pngOf(t, striped(color.White))
-	for says, data := range map[string][]byte{
+	for wantMessage, data := range map[string][]byte{
 		"JPEG, PNG, WebP or GIF": []byte("a letter to the editor"),
 		"corrupt png":            whole[:len(whole)-30],
 		"25 million":             {'G', 'I', 'F', '8', '9', 'a', 0xff, 0xff, 0xff, 0xff, 0, 0, 0},
 	} {
-		if _, err := ReadPicture(data, 16, 9, image.Pt(16, 9)); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%v, want an error with %q", err, says)
+		if _, err := ReadPicture(data, 16, 9, image.Pt(16, 9)); err == nil || !strings.Contains(err.Error(), wantMessage) {
+			t.Errorf("%v, want an error with %q", err, wantMessage)
 		}
 	}
 }

@@ -32,9 +32,9 @@ func rollOff(light float64) float64 {
 	if light <= knee {
 		return light
 	}
-	const room = 1 - knee
+	const headroom = 1 - knee
 	x := (light - knee) / (brightest - knee)
-	return knee + room*x*(brightest-knee)/room/(1+x*((brightest-knee)/room-1))
+	return knee + headroom*x*(brightest-knee)/headroom/(1+x*((brightest-knee)/headroom-1))
 }
 
 // lights is the inverse of tones. It maps an sRGB value to light.
@@ -54,9 +54,9 @@ func unroll(shown float64) float64 {
 	if shown <= knee {
 		return shown
 	}
-	const room = 1 - knee
-	s := (shown - knee) / room
-	return knee + s*(brightest-knee)/((brightest-knee)/room-s*((brightest-knee)/room-1))
+	const headroom = 1 - knee
+	s := (shown - knee) / headroom
+	return knee + s*(brightest-knee)/((brightest-knee)/headroom-s*((brightest-knee)/headroom-1))
 }
 
 // bayer is the 8x8 ordered dither of Bayer 1973, as thresholds in (0, 1).

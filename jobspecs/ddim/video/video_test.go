@@ -100,7 +100,7 @@ func TestMP4_IsTaggedLimitedRange(t *testing.T) {
 	}
 }
 
-func TestGIFWhereThereIsNoFFmpeg(t *testing.T) {
+func TestWrite_FallsBackToGIFWithoutFFmpeg(t *testing.T) {
 	t.Setenv("PATH", "")
 	a, movie, _ := write(t, clip(8))
 	if a.ContentType != "image/gif" || filepath.Base(a.Path) != "video.gif" {

@@ -58,10 +58,10 @@ func Write(ctx context.Context, dir string, s Stream) (Artifact, error) {
 	default:
 		return Artifact{}, err
 	}
-	if err := whole(artifact.Thumbnail, func(path string) error { return writeThumbnail(path, s) }); err != nil {
+	if err := writeAtomically(artifact.Thumbnail, func(path string) error { return writeThumbnail(path, s) }); err != nil {
 		return Artifact{}, err
 	}
-	if err := whole(artifact.Path, encode); err != nil {
+	if err := writeAtomically(artifact.Path, encode); err != nil {
 		return Artifact{}, err
 	}
 	return artifact, nil
@@ -85,7 +85,7 @@ func writeThumbnail(path string, s Stream) (err error) {
 }
 
 // writeAtomically calls write with a temporary path, and renames the file to path when it is complete.
-func whole(path string, write func(path string) error) error {
+func writeAtomically(path string, write func(path string) error) error {
 	partial := path + ".partial"
 	if err := write(partial); err != nil {
 		os.Remove(partial)
