@@ -1,8 +1,10 @@
 package video
 
 import (
+	"errors"
 	"fmt"
 	"testing"
+	"time"
 )
 
 func TestRetry_IdenticalRefusedRequestsGetDistinctVideos(t *testing.T) {
@@ -54,5 +56,59 @@ func TestRetry_RequestsRefusedByAnotherAgentGetDistinctVideos(t *testing.T) {
 		if a, _ := w.call(func(reply int) Input { return Create{Record: r, Again: true, Keyless: true, Reply: reply} }); a.Err != nil || a.Replayed {
 			t.Errorf("take %d: replayed %t, error %v", i, a.Replayed, a.Err)
 		}
+	}
+}
+
+func TestRetry_WithIdempotencyKey(t *testing.T) {
+	w := newWorld(t)
+	first := request("a", "1", nil)
+	id := w.mustCreate(first)
+	again := func(r Record, wantErr error) {
+		t.Helper()
+		if a, _ := w.create(r); !errors.Is(a.Err, wantErr) || wantErr == nil && (a.Video.ID != id || !a.Replayed) {
+			t.Errorf("%v, replayed: %t, %v", a.Video.ID, a.Replayed, a.Err)
+		}
+	}
+	other := request("a", "1", func(r *Request) { r.Prompt = "a sea, at night" })
+	again(first, nil)
+	again(other, ErrKeyTaken)
+	w.restart()
+	again(first, nil)
+	w.settle()
+	again(first, nil)
+	again(other, ErrKeyTaken)
+	w.delete(id)
+	again(first, ErrKeyTaken)
+	w.settle()
+	w.tick(deletedKeyTTL - time.Minute)
+	again(first, ErrKeyTaken)
+	w.tick(2 * time.Minute)
+	if w.machine.Knows(id) || w.kv[Key(id)] != nil {
+		t.Error("what was deleted stays for ever")
+	}
+	if b := w.mustCreate(request("b", "1", nil)); b == id {
+		t.Error("two tenants have one video")
+	}
+}
+
+// SDKs retry a request that got no response, and send no idempotency key.
+func TestRetry_WithoutKeyCreatesOneVideo(t *testing.T) {
+	w := newWorld(t)
+	createKeyless := func(key string, again bool) Answer {
+		r := request("a", key, func(r *Request) { r.Prompt = "the same sea" })
+		a, _ := w.call(func(reply int) Input { return Create{Record: r, Again: again, Reply: reply} })
+		return a
+	}
+	first := createKeyless("x", false)
+	if a := createKeyless("y", true); a.Video.ID != first.Video.ID || !a.Replayed {
+		t.Errorf("a retry makes %s beside %s", a.Video.ID, first.Video.ID)
+	}
+	second := createKeyless("z", false)
+	if second.Replayed || second.Video.ID == first.Video.ID {
+		t.Error("who asks twice for the same has one video")
+	}
+	w.tick(retryWindow)
+	if a := createKeyless("late", true); a.Replayed {
+		t.Error("a retry is taken for one of long ago")
 	}
 }

@@ -1,0 +1,192 @@
+package video
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// checkWrite validates a write to a video's record against the previous version.
+func (w *world) checkWrite(id ID, c gang.Change) {
+	old := w.last[id]
+	if c.Value == nil {
+		if _, kept := w.archive[id]; !kept && !old.Deleted {
+			w.t.Fatalf("%s leaves Consul, and nobody else has it", id)
+		}
+		return
+	}
+	r, err := Decode(c.Key, c.Value)
+	if err != nil {
+		w.t.Fatalf("%v", err)
+	}
+	w.last[id] = r
+	if g := w.gangs[id]; r.State.Terminal() && g != nil && !g.State.Terminal() {
+		w.t.Fatalf("%s is %s while its gang is %s", id, r.State, g.State)
+	}
+	if r.Deleted && r.State.Terminal() && bytes.Contains(c.Value, []byte("a sea")) {
+		w.t.Fatalf("what was deleted can be read: %s", c.Value)
+	}
+	if old == nil {
+		return
+	}
+	if old.State.Terminal() && (r.State != old.State || r.Cost != old.Cost || r.Ended != old.Ended) {
+		w.t.Fatalf("%s was %s, and is %s", id, old.State, r.State)
+	}
+	if r.Progress < old.Progress || r.GPUMillis < old.GPUMillis || r.Deleted != old.Deleted && old.Deleted {
+		w.t.Fatalf("%s goes back: %s, after %s", id, c.Value, gang.Encode(old))
+	}
+}
+
+// check verifies that the state machine's memory agrees with the records in Consul, and respects the tenant limits.
+func (w *world) check() {
+	w.t.Helper()
+	type sums struct {
+		live, active, waiting int
+		promised              Money
+		promisedMs            int64
+	}
+	all := make(map[string]sums)
+	live := 0
+	for id, v := range w.machine.videos {
+		r := &v.rec
+		if !bytes.Equal(gang.Encode(r), w.kv[Key(id)]) {
+			w.t.Fatalf("the desk has %s, and Consul %s", gang.Encode(r), w.kv[Key(id)])
+		}
+		if view, err := w.machine.View(id); err == nil {
+			if view.Progress < w.seen[id] {
+				w.t.Fatalf("%s had %d %%, and has %d", id, w.seen[id], view.Progress)
+			}
+			w.seen[id] = view.Progress
+		}
+		if r.State.Terminal() {
+			continue
+		}
+		live++
+		s := all[r.Tenant]
+		s.live++
+		s.promised += r.Plan.Cost
+		s.promisedMs += max(0, r.Plan.gpuMillis()-r.GPUMillis)
+		if r.State == Queued {
+			s.waiting++
+		} else {
+			s.active++
+		}
+		all[r.Tenant] = s
+	}
+	for name, t := range w.machine.tenants {
+		got := sums{t.live, t.active, t.waiting.Len(), t.reservedCost, t.reservedMillis}
+		if got != all[name] {
+			w.t.Fatalf("tenant %s has %v by its records, and %v by the desk", name, all[name], got)
+		}
+		l := t.limits
+		var today Usage
+		if u := t.days[DayOf(w.machine.now)]; u != nil {
+			today = u.Usage
+		}
+		if l.Live > 0 && t.live > l.Live || l.Active > 0 && t.active > l.Active || l.Spend > 0 && today.Cost+t.reservedCost > l.Spend {
+			w.t.Fatalf("tenant %s has %v of %v, and spent %s", name, got, l, today.Cost)
+		}
+		if t.waiting.Len() > 0 && (l.Active == 0 || t.active < l.Active) {
+			w.t.Fatalf("a video of tenant %s waits for nothing: %v", name, got)
+		}
+	}
+	if live != w.machine.live {
+		w.t.Fatalf("%d videos live, and %d by the desk", live, w.machine.live)
+	}
+}
+
+// checkAccounts verifies that each video is charged once, and that all GPU time appears in a tenant's usage.
+func (w *world) checkAccounts() {
+	want, got := make(map[string]Usage), make(map[string]Usage)
+	for _, r := range w.last {
+		u := want[r.Tenant]
+		u.GPUMillis += r.GPUMillis
+		u.Cost += r.Cost
+		switch {
+		case r.State == Succeeded:
+			u.Videos++
+		case r.State.Terminal():
+			u.Others++
+		}
+		if r.State == Succeeded && r.Cost != r.Plan.Cost || r.State != Succeeded && r.State != Cancelled && r.Cost != 0 || r.Cost > r.Plan.Cost {
+			w.t.Fatalf("%s is %s, and costs %s of %s", r.ID, r.State, r.Cost, r.Plan.Cost)
+		}
+		want[r.Tenant] = u
+	}
+	for key, value := range w.kv {
+		if !strings.HasPrefix(key, UsagePrefix) {
+			continue
+		}
+		day, err := DecodeUsage(key, value)
+		if err != nil {
+			w.t.Fatalf("%v", err)
+		}
+		u := got[day.Tenant]
+		u.GPUMillis = u.GPUMillis + day.GPUMillis
+		u.Cost = u.Cost + day.Cost
+		u.Videos = u.Videos + day.Videos
+		u.Others = u.Others + day.Others
+		got[day.Tenant] = u
+	}
+	unused := func(_ string, u Usage) bool { return u == Usage{} }
+	maps.DeleteFunc(want, unused)
+	maps.DeleteFunc(got, unused)
+	if !maps.Equal(want, got) {
+		w.t.Fatalf("tenants are to be charged %v, and are %v", want, got)
+	}
+}
+
+// checkEnd verifies the properties that hold once the simulation has settled.
+func (w *world) checkEnd() {
+	for _, id := range slices.Sorted(maps.Keys(w.last)) {
+		r := w.last[id]
+		if !r.State.Terminal() {
+			w.t.Fatalf("there is no end of %s: %s", id, gang.Encode(r))
+		}
+		if g := w.gangs[id]; g != nil && !g.State.Terminal() {
+			w.t.Fatalf("%s is %s, and its gang lives", id, r.State)
+		}
+		if shown := r.State == Succeeded && !r.Deleted; shown != w.published[id] {
+			w.t.Fatalf("%s is %s, deleted: %t, and published: %t", id, r.State, r.Deleted, w.published[id])
+		}
+		if _, kept := w.archive[id]; kept && r.Deleted {
+			w.t.Fatalf("%s was deleted, and is in the archive", id)
+		}
+		if !r.Deleted {
+			w.checkEvents(r)
+		}
+	}
+	w.checkAccounts()
+}
+
+func (w *world) checkEvents(r *Record) {
+	finalEvent := EventFailed
+	if r.State == Succeeded {
+		finalEvent = EventCompleted
+	}
+	want := make(map[string][]string)
+	if r.Tenant == "a" {
+		want[finalEventsURL] = []string{finalEvent}
+		want[allEventsURL] = []string{finalEvent}
+		if r.Started != 0 {
+			want[allEventsURL] = []string{EventInProgress, finalEvent}
+		}
+	}
+	if r.Request.Webhook != "" {
+		want[requestURL] = []string{finalEvent}
+	}
+	for _, url := range append(w.urls, requestURL) {
+		var received []string
+		for _, s := range w.received[url] {
+			if s.Video == r.ID && !slices.Contains(received, s.Type) {
+				received = append(received, s.Type)
+			}
+		}
+		if !slices.Equal(received, want[url]) {
+			w.t.Fatalf("%s heard %v of %s, want %v", url, received, r.ID, want[url])
+		}
+	}
+}

@@ -1,0 +1,190 @@
+package video
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestLifecycle_Succeeds(t *testing.T) {
+	w := newWorld(t)
+	w.register(allEventsURL)
+	id := w.mustCreate(request("a", "1", nil))
+	for _, state := range []State{Moderating, Scheduled, Running, Validating, Publishing, Succeeded} {
+		w.runUntil(id, state)
+	}
+	w.settle()
+	w.checkEnd()
+	v, err := w.machine.View(id)
+	if err != nil || v.Progress != 100 || v.Cost != v.Plan.Cost || v.Expires != v.Ended+w.cfg.Keep.Milliseconds() || v.Files == nil {
+		t.Errorf("it is %+v, %v", v, err)
+	}
+}
+
+func TestReview_WaitsForUnavailableModeration(t *testing.T) {
+	for _, recovers := range []bool{true, false} {
+		w := newWorld(t)
+		w.forced["moderation"] = "is away"
+		id := w.mustCreate(request("a", "1", nil))
+		reviews := 0
+		for range 59 {
+			reviews += len(w.tasks)
+			w.settle()
+			w.requireState(id, Moderating)
+			w.tick(time.Minute)
+		}
+		if reviews < 30 || reviews > 59 {
+			t.Errorf("in an hour it was asked for %d times", reviews)
+		}
+		if recovers {
+			delete(w.forced, "moderation")
+		}
+		w.settle()
+		w.tick(time.Minute)
+		w.settle()
+		if r := w.last[id]; recovers != (r.State == Succeeded) || !recovers && (r.State != Failed || r.Failure.Code != CodeNotModerated || r.Cost != 0) {
+			t.Errorf("moderation comes back: %t, and the video is %s", recovers, r.State)
+		}
+		w.checkEnd()
+	}
+}
+
+func TestReview_StoreOutageOutlastsModerationWait(t *testing.T) {
+	w := newWorld(t)
+	w.forced["moderation"] = "cannot fetch the image"
+	id := w.mustCreate(request("a", "1", nil))
+	for range 90 {
+		w.settle()
+		w.tick(time.Minute)
+	}
+	w.requireState(id, Moderating)
+	delete(w.forced, "moderation")
+	w.tick(time.Minute)
+	w.settle()
+	w.requireState(id, Succeeded)
+}
+
+func TestLifecycle_IgnoresStaleInputsAfterTheEnd(t *testing.T) {
+	w := newWorld(t)
+	succeeded := w.mustCreate(request("a", "1", nil))
+	w.settle()
+	cancelled := w.mustCreate(request("a", "2", nil))
+	w.runUntil(cancelled, Running)
+	w.cancel(cancelled)
+	w.settle()
+	for _, id := range []ID{succeeded, cancelled} {
+		before := w.kv[Key(id)]
+		for _, row := range gang.Transitions() {
+			w.step(GangSeen{id, gang.Status{Record: gang.Record{State: row.From, Artifact: &gang.Artifact{Key: "x"}}, Progress: &gang.Progress{Step: 1, Steps: 2}}})
+		}
+		w.step(GangGone{id}, Reviewed{ID: id}, Started{ID: id}, Started{id, gang.Refuse("no")}, Stopped{ID: id}, Stopped{id, gang.ErrNotFound},
+			Inspected{ID: id}, Published{ID: id}, Published{id, errUnavailable})
+		w.settle()
+		if after := w.kv[Key(id)]; !bytes.Equal(before, after) {
+			t.Errorf("it was %s, and is %s", before, after)
+		}
+	}
+	w.checkEnd()
+}
+
+func TestLifecycle_PreemptionIsNotAFailure(t *testing.T) {
+	w := newWorld(t)
+	w.steps = 100
+	id := w.mustCreate(request("a", "1", nil))
+	progress := 0
+	for range 3 * infraRetries {
+		w.runUntil(id, Running)
+		for range 6 {
+			w.tick(progressInterval)
+			w.advance()
+		}
+		w.forced["the gang"] = "is preempted"
+		w.runUntil(id, Scheduled)
+		delete(w.forced, "the gang")
+		if w.last[id].Progress < progress {
+			t.Fatalf("%d %% were done, and now %d", progress, w.last[id].Progress)
+		}
+		progress = w.last[id].Progress
+	}
+	w.settle()
+	w.checkEnd()
+	w.requireState(id, Succeeded)
+	if progress == 0 || w.last[id].Attempt != 3*infraRetries+1 || len(w.specs) != 1 {
+		t.Errorf("it has come to %d %%, with %d attempts of %d gangs", progress, w.last[id].Attempt, len(w.specs))
+	}
+}
+
+func TestLifecycle_ExpiresAtDeadline(t *testing.T) {
+	for _, state := range []State{Moderating, Scheduled, Running, Validating, Publishing} {
+		w := newWorld(t)
+		id := w.mustCreate(request("a", "1", func(r *Request) { r.DeadlineSeconds = 60 }))
+		w.runUntil(id, state)
+		w.tick(59 * time.Second)
+		w.requireState(id, state)
+		w.tick(time.Second)
+		w.settle()
+		want := Expired
+		if state == Publishing {
+			want = Succeeded
+		}
+		w.requireState(id, want)
+		w.checkEnd()
+	}
+}
+
+func TestLifecycle_ContinuesAfterClockIsSetBack(t *testing.T) {
+	w := newWorld(t)
+	w.forced["moderation"] = "is away"
+	id := w.mustCreate(request("a", "1", nil))
+	w.settle()
+	w.now = w.now.Add(-24 * time.Hour)
+	delete(w.forced, "moderation")
+	w.tick(0)
+	w.tick(2 * minRetryDelay)
+	w.settle()
+	w.requireState(id, Succeeded)
+}
+
+func TestLifecycle_FailsAfterLongBlobStoreOutage(t *testing.T) {
+	for what, forced := range map[string]string{"the blob store": "is away", "the video": "cannot be read"} {
+		w := newWorld(t)
+		w.forced[what] = forced
+		id := w.mustCreate(request("a", "1", nil))
+		w.settle()
+		state := w.last[id].State
+		w.tick(storageWait - time.Minute)
+		w.settle()
+		w.requireState(id, state)
+		w.tick(2 * time.Minute)
+		w.settle()
+		w.requireState(id, Failed)
+		if r := w.last[id]; r.Failure.Code != CodeStorage || r.Cost != 0 {
+			t.Errorf("%s %s: %+v", what, forced, r.Failure)
+		}
+		delete(w.forced, what)
+		w.tick(time.Minute)
+		w.settle()
+		w.checkEnd()
+	}
+}
+
+// This happens if Consul is restored from a backup, for example.
+func TestLifecycle_ResubmitsMissingGang(t *testing.T) {
+	for _, cancelled := range []bool{false, true} {
+		w := newWorld(t)
+		id := w.mustCreate(request("a", "1", nil))
+		w.runUntil(id, Running)
+		delete(w.gangs, id)
+		want := Succeeded
+		if cancelled {
+			w.cancel(id)
+			want = Cancelled
+		}
+		w.step(GangGone{id})
+		w.settle()
+		w.requireState(id, want)
+		w.checkEnd()
+	}
+}

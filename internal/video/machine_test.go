@@ -1,0 +1,134 @@
+package video
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+)
+
+// The invariants hold for any order of events, any failures of dependencies, and agent crashes at any point.
+func TestStateMachine_InvariantsHoldUnderRandomFaults(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		w := newWorld(t)
+		w.cfg.MaxEnded = 3
+		w.cfg.Limits = map[string]Limits{"a": {Live: 6, Active: 2, Spend: 4 * moneyUnit}, "b": {Active: 3}}
+		w.restart()
+		w.register(allEventsURL, finalEventsURL)
+		w.choose = func(what string, outcomes []string) string {
+			if rapid.IntRange(0, 9).Draw(t, "?") < 8 {
+				return outcomes[0]
+			}
+			return rapid.SampledFrom(outcomes).Draw(t, what)
+		}
+		w.committedBeforeCrash = func(n int) int { return rapid.IntRange(0, n).Draw(t, "written") }
+		drawVideo := func(t *rapid.T) ID {
+			if len(w.last) == 0 {
+				t.Skip("there is no video")
+			}
+			return rapid.SampledFrom(slices.Sorted(maps.Keys(w.last))).Draw(t, "of")
+		}
+		t.Repeat(map[string]func(*rapid.T){
+			"ask":      func(t *rapid.T) { w.createRandom(t) },
+			"ask more": func(t *rapid.T) { w.createRandom(t) },
+			"cancel":   func(t *rapid.T) { w.cancel(drawVideo(t)) },
+			"delete":   func(t *rapid.T) { w.delete(drawVideo(t)) },
+			"work": func(t *rapid.T) {
+				for range rapid.IntRange(1, 10).Draw(t, "tasks") {
+					if len(w.tasks) > 0 {
+						w.runTask(rapid.IntRange(0, len(w.tasks)-1).Draw(t, "task"))
+					}
+				}
+			},
+			"gangs": func(t *rapid.T) {
+				for _, id := range w.sortedGangs() {
+					w.advanceGang(id)
+				}
+				for range rapid.IntRange(0, len(w.changedGangs)).Draw(t, "looks") {
+					w.reportGangChange()
+				}
+			},
+			"go on": func(t *rapid.T) {
+				for range rapid.IntRange(1, 40).Draw(t, "moments") {
+					w.advance()
+				}
+			},
+			"time": func(t *rapid.T) {
+				pause := rapid.SampledFrom([]time.Duration{time.Millisecond, time.Second, time.Minute, time.Hour, -time.Minute}).Draw(t, "pause")
+				if pause < 0 && DayOf(w.now.Add(pause)) != DayOf(w.now) {
+					t.Skip("a day's limits would count twice")
+				}
+				w.tick(pause)
+			},
+			"late news": func(t *rapid.T) {
+				id := drawVideo(t)
+				if w.gangs[id] == nil {
+					t.Skip("it has no gang")
+				}
+				if w.gangs[id].State.Terminal() && !w.isArchiving(id) {
+					w.gangs[id].GPUMillis += 100
+				}
+				w.changedGangs = append(w.changedGangs, id)
+			},
+			"": func(*rapid.T) { w.checkAccounts() },
+		})
+		w.choose = chooseNormal
+		for range 10 {
+			w.settle()
+			w.tick(2 * time.Minute)
+		}
+		w.settle()
+		w.checkEnd()
+	})
+}
+
+// isArchiving reports whether a video is being archived, or has been. GPU time reported from then on would reach the
+// tenant's usage, but not the archived copy.
+func (w *world) isArchiving(id ID) bool {
+	_, kept := w.archive[id]
+	return kept || slices.ContainsFunc(w.tasks, func(a Action) bool {
+		archive, is := a.(Archive)
+		return is && archive.Record.ID == id
+	})
+}
+
+// createRandom requests a new video or retries a request, either with its idempotency key or without one, as SDKs do.
+func (w *world) createRandom(t *rapid.T) {
+	tenant := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "tenant")
+	key := fmt.Sprint(rapid.IntRange(0, 12).Draw(t, "key"))
+	r := request(tenant, key, func(r *Request) {
+		if key > "5" {
+			r.Webhook = requestURL
+			r.DeadlineSeconds = 7200
+		}
+	})
+	if _, kept := w.archive[r.ID]; kept && !w.machine.Knows(r.ID) {
+		return // the service responds from the archive
+	}
+	before := w.last[r.ID]
+	if before != nil && !w.machine.Knows(r.ID) {
+		return // it was deleted long ago
+	}
+	again := before != nil && !before.Deleted && w.now.UnixMilli()-before.Accepted < 60_000
+	in := Create{Record: r}
+	if again && rapid.Bool().Draw(t, "without its key") {
+		in.Again = true
+		in.Record.ID = NewID(secret, tenant, "drawn")
+	}
+	a, responded := w.call(func(reply int) Input { in.Reply = reply; return in })
+	var limit *LimitError
+	switch {
+	case !responded || errors.As(a.Err, &limit) && before == nil:
+	case before != nil && before.Deleted:
+		if !errors.Is(a.Err, ErrKeyTaken) {
+			t.Fatalf("a key whose video was deleted: %v", a.Err)
+		}
+	case a.Err != nil || a.Video.ID != r.ID || a.Replayed != (before != nil):
+		t.Fatalf("asked for %s, before: %t, and got %s, replayed: %t, %v", r.ID, before != nil, cmp.Or(a.Video.ID, "nothing"), a.Replayed, a.Err)
+	}
+}

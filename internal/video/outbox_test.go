@@ -1,0 +1,205 @@
+package video
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestOutbox_RetriesUnavailableReceiver(t *testing.T) {
+	w := newWorld(t)
+	w.register(allEventsURL, finalEventsURL)
+	w.forced[allEventsURL] = "is down"
+	for i := range 2 * maxSending {
+		w.mustCreate(request("a", fmt.Sprint(i), nil))
+	}
+	w.settle()
+	for id := range w.last {
+		w.requireState(id, Succeeded)
+	}
+	if n := len(w.received[finalEventsURL]); n != 2*maxSending {
+		t.Errorf("who is up heard of %d videos", n)
+	}
+	for range 100 { // a receiver that stays down must not cause a flood of attempts
+		w.tick(time.Second)
+		if len(w.tasks) > maxSending {
+			t.Fatalf("%d are under way to who is down", len(w.tasks))
+		}
+		w.settle()
+	}
+	w.restart()
+	delete(w.forced, allEventsURL)
+	for range 3 {
+		w.tick(2 * time.Minute)
+		w.settle()
+	}
+	w.checkEnd()
+	if n := len(w.received[allEventsURL]); n != 4*maxSending {
+		t.Errorf("who was down heard %d events, want each once", n)
+	}
+}
+
+func TestOutbox_DisablesEndpointOn410(t *testing.T) {
+	w := newWorld(t)
+	w.register(allEventsURL)
+	w.forced[allEventsURL] = "is gone"
+	id := w.mustCreate(request("a", "1", nil))
+	w.settle()
+	endpoints, sent := w.machine.Mail("a")
+	if len(endpoints) != 1 || !strings.Contains(endpoints[0].Disabled, "410") || endpoints[0].Secrets != nil || len(sent) != 1 || sent[0].Status != 410 {
+		t.Fatalf("it is %+v, and was sent %+v", endpoints, sent)
+	}
+	w.mustCreate(request("a", "2", nil))
+	w.settle()
+	w.tick(time.Hour)
+	if len(w.tasks) > 0 {
+		t.Errorf("it is sent %v", w.tasks)
+	}
+	if a, _ := w.call(func(reply int) Input { return Resend{sent[0].ID, reply} }); a.Err == nil {
+		t.Error("it is sent again what it did not want")
+	}
+	delete(w.forced, allEventsURL)
+	w.register(allEventsURL)
+	if a, _ := w.call(func(reply int) Input { return Resend{sent[0].ID, reply} }); a.Err != nil {
+		t.Error(a.Err)
+	}
+	w.settle()
+	if got := w.received[allEventsURL]; len(got) != 1 || got[0].Video != id || got[0].Type != EventInProgress {
+		t.Errorf("it is there again, and hears %v", got)
+	}
+}
+
+func TestOutbox_DeliversToPerRequestURL(t *testing.T) {
+	w := newWorld(t)
+	id := w.mustCreate(request("a", "1", func(r *Request) { r.Webhook = requestURL }))
+	w.mustCreate(request("a", "2", nil))
+	w.settle()
+	if got := w.received[requestURL]; len(got) != 1 || got[0].Video != id || got[0].Type != EventCompleted {
+		t.Errorf("it hears %v", got)
+	}
+	for key := range w.kv {
+		if strings.HasPrefix(key, EndpointPrefix) || strings.HasPrefix(key, DeliveryPrefix) {
+			t.Errorf("%s stays", key)
+		}
+	}
+	w.machine.tenants["a"].perRequestEndpoints = maxPending // as if this many were undelivered
+	w.requireState(w.mustCreate(request("a", "3", func(r *Request) { r.Webhook = requestURL })), Moderating)
+	w.settle()
+	if n := len(w.received[requestURL]); n != 1 {
+		t.Errorf("it hears %d events", n)
+	}
+}
+
+// Each request can name a different unresponsive host. Requests to those hosts must not delay other tenants' events.
+func TestOutbox_PerRequestURLsShareOneQueue(t *testing.T) {
+	w := newWorld(t)
+	const videos = 10 * maxSending
+	for i := range videos {
+		id := w.mustCreate(request("a", fmt.Sprint(i), func(r *Request) { r.Webhook = fmt.Sprintf("https://%d.example/", i) }))
+		w.cancel(id)
+	}
+	inFlight := func() (out []Send) {
+		for _, a := range w.tasks {
+			if s, is := a.(Send); is {
+				out = append(out, s)
+			}
+		}
+		return out
+	}
+	sent := inFlight()
+	if len(sent) != maxSending {
+		t.Fatalf("%d are under way", len(sent))
+	}
+	for _, s := range sent { // removing an endpoint during a delivery must not leak its slot
+		w.call(func(reply int) Input { return Unregister{s.Delivery.Endpoint, reply} })
+	}
+	if n := len(inFlight()); n != 2*maxSending {
+		t.Errorf("%d are under way in the place of those that were removed", n-maxSending)
+	}
+	w.settle()
+	if len(w.received) != videos || len(w.machine.deliveries) > 0 || w.machine.tenants["a"].perRequestQueue.sending != 0 {
+		t.Errorf("%d addresses heard, %d events are left, %d under way", len(w.received), len(w.machine.deliveries), w.machine.tenants["a"].perRequestQueue.sending)
+	}
+}
+
+func TestOutbox_DisablesEndpointWithFullBacklog(t *testing.T) {
+	w := newWorld(t)
+	w.register(allEventsURL)
+	w.forced[allEventsURL] = "is down"
+	for i := range maxPending {
+		id := NewID(secret, "a", fmt.Sprint("before ", i))
+		s := Delivery{Version: gang.SchemaVersion, ID: deliveryID(eventID(id, EventFailed), "we_0"), Endpoint: "we_0", Video: id, Seq: uint64(i + 1), Made: noon.UnixMilli()}
+		w.kv[deliveryKey(s.ID)] = gang.Encode(s)
+	}
+	w.restart()
+	w.runUntil(w.mustCreate(request("a", "1", nil)), Running)
+	if e, err := w.machine.Endpoint("we_0"); err != nil || !strings.Contains(e.Disabled, "10000 events") || len(e.Secrets) != 1 {
+		t.Errorf("it is %+v, %v", e, err)
+	}
+	if _, sent := w.machine.Mail(""); len(sent) != maxListed {
+		t.Errorf("%d deliveries are shown", len(sent))
+	}
+	w.settle()
+	w.tick(historyTTL + time.Minute)
+	if _, sent := w.machine.Mail("a"); len(sent) != 0 {
+		t.Errorf("%d events wait for it a day later", len(sent))
+	}
+}
+
+func TestOutbox_RegistersAndLooksUpEndpoints(t *testing.T) {
+	w := newWorld(t)
+	register := func(tenant string, i int, secrets ...string) error {
+		a, _ := w.call(func(reply int) Input {
+			return Register{Endpoint{ID: fmt.Sprint("we_", i), Tenant: tenant, URL: finalEventsURL, Secrets: secrets}, reply}
+		})
+		return a.Err
+	}
+	for i := range maxEndpoints {
+		if err := register("a", i, "old"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var refused *gang.RefusedError
+	if err := register("a", maxEndpoints, "new"); !errors.As(err, &refused) {
+		t.Errorf("one more: %v", err)
+	}
+	if err := register("b", 1, "new", "old"); !errors.Is(err, ErrNotFound) {
+		t.Errorf("another tenant changes it: %v", err)
+	}
+	if err := register("a", maxEndpoints, "new", "old"); !errors.Is(err, ErrNotFound) {
+		t.Errorf("one that was removed meanwhile has a new secret: %v", err)
+	}
+	if err := register("a", 1, "new", "old", "older"); err != nil {
+		t.Errorf("another secret: %v", err)
+	}
+	if e, err := w.machine.Endpoint("we_1"); err != nil || e.Tenant != "a" || !slices.Equal(e.Secrets, []string{"new", "old"}) {
+		t.Errorf("it is %+v, %v", e, err)
+	}
+	w.mustCreate(request("a", "1", func(r *Request) { r.Webhook = requestURL }))
+	w.settle()
+	_, sent := w.machine.Mail("a")
+	if len(sent) != maxEndpoints {
+		t.Fatalf("%d deliveries", len(sent))
+	}
+	if e, err := w.machine.EndpointOfDelivery(sent[0].ID); err != nil || e.Tenant != "a" {
+		t.Errorf("a delivery is %q's, %v", e.Tenant, err)
+	}
+	if _, err := w.machine.EndpointOfDelivery("evt"); !errors.Is(err, ErrNotFound) {
+		t.Error(err)
+	}
+	if _, err := w.machine.Endpoint("we"); !errors.Is(err, ErrNotFound) {
+		t.Error(err)
+	}
+	for _, in := range []func(int) Input{
+		func(reply int) Input { return Unregister{"we", reply} }, func(reply int) Input { return Resend{"evt", reply} },
+	} {
+		if a, _ := w.call(in); !errors.Is(a.Err, ErrNotFound) {
+			t.Errorf("%v", a.Err)
+		}
+	}
+}

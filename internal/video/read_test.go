@@ -1,0 +1,42 @@
+package video
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+)
+
+func TestList_Paginates(t *testing.T) {
+	w := newWorld(t)
+	var all []ID
+	for i := range 7 {
+		all = append(all, w.mustCreate(request([]string{"a", "b"}[i%2], fmt.Sprint(i), nil)))
+	}
+	w.delete(all[2])
+	for _, test := range []struct {
+		want Selection
+		ids  []ID
+		more bool
+	}{
+		{Selection{Limit: 3}, []ID{all[6], all[5], all[4]}, true},
+		{Selection{Limit: 3, After: all[4]}, []ID{all[3], all[1], all[0]}, false},
+		{Selection{Limit: 2, Oldest: true}, []ID{all[0], all[1]}, true},
+		{Selection{Limit: 9, Oldest: true, Tenant: "a"}, []ID{all[0], all[4], all[6]}, false},
+		{Selection{Limit: 9, Tenant: "a", After: all[2]}, []ID{all[0]}, false},
+		{Selection{Limit: 9, Tenant: "b", After: all[1]}, nil, false},
+		{Selection{Limit: 9, Tenant: "c"}, nil, false},
+	} {
+		page, err := w.machine.List(test.want)
+		var ids []ID
+		for _, v := range page.Videos {
+			ids = append(ids, v.ID)
+		}
+		if err != nil || !slices.Equal(ids, test.ids) || page.More != test.more {
+			t.Errorf("%+v: %v, more: %t, %v", test.want, ids, page.More, err)
+		}
+	}
+	if _, err := w.machine.List(Selection{Tenant: "b", After: all[0]}); !errors.Is(err, ErrNotFound) {
+		t.Errorf("after another tenant's: %v", err)
+	}
+}
