@@ -102,7 +102,7 @@ func TestPage_RetriesWithTheSameIdempotencyKey(t *testing.T) {
 	do(uitest.Write("A kite"), uitest.Submit(), uitest.Until(`document.querySelectorAll("#videos > li").length === 2`))
 	s.locked(func() {
 		if len(s.sentKeys) != 3 || s.sentKeys[2] == s.sentKeys[0] {
-			t.Errorf("the same wish again was sent with the keys %q; want another one", s.sentKeys)
+			t.Errorf("a second identical request was sent with the keys %q; want a new key", s.sentKeys)
 		}
 	})
 }

@@ -52,8 +52,8 @@ func (m *Desk) retire(v *entry) {
 	if m.bySum[r.Sum] == v {
 		delete(m.bySum, r.Sum)
 	}
-	r.Sum = ""
-	r.Failure = r.Failure.redacted() // the sum would confirm a guessed prompt
+	r.Sum = "" // the sum would confirm a guessed prompt
+	r.Failure = r.Failure.redacted()
 	r.Request = Request{Image: r.Request.Image, Images: r.Request.Images}
 	r.Plan.Gang.Params = nil
 	r.Plan.Inputs = nil

@@ -14,14 +14,14 @@ func TestArchive_TakesOldestVideosFirst(t *testing.T) {
 	w := newWorld(t)
 	w.cfg.MaxEnded = 3
 	w.restart()
-	w.forced["the blob store"] = "does it"
+	w.forced["the blob store"] = "succeeds"
 	var all []ID
 	for i := range 8 {
 		all = append(all, w.mustCreate(request("a", fmt.Sprint(i), nil)))
 		w.settle()
 		w.now = w.now.Add(time.Second)
 	}
-	w.forced["the blob store"] = "is away"
+	w.forced["the blob store"] = "is unavailable"
 	for range 10 {
 		w.tick(time.Minute)
 		w.settle()
@@ -80,7 +80,7 @@ func TestArchive_LongOutageRefusesNewVideos(t *testing.T) {
 		}
 	}
 	if archiving != maxArchiving || len(m.videos) != maxArchiveBacklog+2 {
-		t.Errorf("%d are on their way, %d are here", archiving, len(m.videos))
+		t.Errorf("%d videos are being archived, and %d are in Consul", archiving, len(m.videos))
 	}
 	create := func() error {
 		actions := m.Step(noon, Create{Record: request("b", "1", nil)}).Actions
@@ -102,7 +102,7 @@ func TestRetention_RemovesFilesWhenTheyExpire(t *testing.T) {
 	w.tick(w.cfg.Keep - time.Second)
 	w.settle()
 	if !w.published[id] {
-		t.Error("its files went too soon")
+		t.Error("its files were removed too early")
 	}
 	w.restart()
 	w.tick(0)

@@ -28,7 +28,7 @@ func TestDelete_IsPermanentAtAnyPoint(t *testing.T) {
 			}
 			w.settle()
 			if _, err := w.machine.View(id); !errors.Is(err, ErrNotFound) {
-				t.Fatalf("deleted at moment %d it is there: %v", moment, err)
+				t.Fatalf("the video is still visible after deletion at event %d: %v", moment, err)
 			}
 			w.checkEnd()
 			if a, _ := w.delete(id); !errors.Is(a.Err, ErrNotFound) {
@@ -59,10 +59,10 @@ func TestCancel_StopsTheGangFirstAtAnyPoint(t *testing.T) {
 			r := w.last[id]
 			outcomes[r.State]++
 			if (r.State == Cancelled) != (a.Err == nil) || a.Err != nil && !errors.Is(a.Err, ErrEnded) {
-				t.Fatalf("cancelled at moment %d: %v, and it is %s", moment, a.Err, r.State)
+				t.Fatalf("cancellation at event %d returned %v, and the video is %s", moment, a.Err, r.State)
 			}
 			if r.State == Cancelled && r.Cost != 0 && !crash || r.Cost > r.Plan.Cost {
-				t.Errorf("cancelled at moment %d it costs %s", moment, r.Cost)
+				t.Errorf("cancellation at event %d costs %s", moment, r.Cost)
 			}
 			w.checkEnd()
 			if again, _ := w.cancel(id); again.Replayed != (r.State == Cancelled) {
@@ -71,7 +71,7 @@ func TestCancel_StopsTheGangFirstAtAnyPoint(t *testing.T) {
 		}
 	}
 	if outcomes[Cancelled] < maxEvents/4 || outcomes[Succeeded] < maxEvents/4 || len(outcomes) != 2 {
-		t.Errorf("the moments are not those of a life: %v", outcomes)
+		t.Errorf("the cancellation points do not cover the lifecycle: %v", outcomes)
 	}
 }
 
@@ -93,14 +93,14 @@ func TestCancel_LeaksNoTenantSlots(t *testing.T) {
 	}
 	w.settle()
 	if a := w.machine.tenants["a"]; a.live != 0 || a.active != 0 || a.waiting.Len() != 0 || a.reservedCost != 0 {
-		t.Errorf("%d live, %d are in the works, %d wait, %s are promised", a.live, a.active, a.waiting.Len(), a.reservedCost)
+		t.Errorf("%d unfinished, %d active, %d queued, %s reserved; want none", a.live, a.active, a.waiting.Len(), a.reservedCost)
 	}
 	w.requireState(w.mustCreate(request("a", "last", nil)), Moderating)
 }
 
 func TestDelete_RemovesPromptFromRecord(t *testing.T) {
 	for outcome, forced := range map[State][2]string{
-		Succeeded: {"the video", "is good"}, Rejected: {"moderation", "flags it"}, Failed: {"the gang", "fails"},
+		Succeeded: {"the video", "is valid"}, Rejected: {"moderation", "flags"}, Failed: {"the gang", "fails"},
 	} {
 		w := newWorld(t)
 		w.forced[forced[0]] = forced[1]
@@ -115,7 +115,7 @@ func TestDelete_RemovesPromptFromRecord(t *testing.T) {
 		w.delete(id)
 		w.settle()
 		if text := string(w.kv[Key(id)]); strings.Contains(text, "sea") || strings.Contains(text, "whsec") || !strings.Contains(text, `"erased":true`) {
-			t.Errorf("it was %s, and of it is left %s", outcome, text)
+			t.Errorf("the record of a deleted %s video is %s", outcome, text)
 		}
 		w.checkAccounts()
 	}

@@ -21,7 +21,7 @@
 // # Division of work
 //
 // This package decides. Step takes [Input] values, and returns [Effects]: Consul transactions, and the actions to
-// perform once they are committed. The subpackages do the I/O:
+// perform once they are committed. The subpackages do the rest, including all I/O:
 //
 //   - service runs the state machine on the leader. It commits the transactions, performs the actions, and feeds
 //     their results back as inputs.

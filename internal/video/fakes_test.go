@@ -7,19 +7,19 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-var errUnavailable = errors.New("it does not answer")
+var errUnavailable = errors.New("unavailable")
 
 // perform executes a task, and returns its result. A task whose response is lost has still taken effect.
 func (w *world) perform(a Action) Input {
 	switch a := a.(type) {
 	case Review:
 		verdict := Verdict{Stage: "input", At: w.now.UnixMilli()}
-		switch w.outcome("moderation", "passes it", "is away", "flags it") {
-		case "is away":
+		switch w.outcome("moderation", "passes", "is unavailable", "flags") {
+		case "is unavailable":
 			return Reviewed{ID: a.ID, Err: ErrNotModerated}
 		case "cannot fetch the image":
 			return Reviewed{ID: a.ID, Err: ErrStoreOutage}
-		case "flags it":
+		case "flags":
 			verdict.Flagged = true
 		}
 		return Reviewed{ID: a.ID, Verdict: verdict}
@@ -32,12 +32,12 @@ func (w *world) perform(a Action) Input {
 	case Send:
 		return Sent{a.Delivery.ID, w.deliver(a)}
 	}
-	outcome := w.outcome("the blob store", "does it", "does it unheard", "is away")
-	if outcome != "is away" {
+	outcome := w.outcome("the blob store", "succeeds", "succeeds but the response is lost", "is unavailable")
+	if outcome != "is unavailable" {
 		w.store(a)
 	}
 	var err error
-	if outcome != "does it" {
+	if outcome != "succeeds" {
 		err = errUnavailable
 	}
 	switch a := a.(type) {
@@ -67,13 +67,13 @@ func (w *world) store(a Action) {
 }
 
 func (w *world) submit(a StartGang) error {
-	outcome := w.outcome("the scheduler", "takes it", "takes it unheard", "is away", "refuses")
+	outcome := w.outcome("the scheduler", "accepts", "accepts but the response is lost", "is unavailable", "refuses")
 	spec := gang.Encode(a.Spec)
 	if known := w.specs[a.ID]; known != nil && !bytes.Equal(known, spec) {
-		w.t.Fatalf("%s is to be made by another gang: %s, after %s", a.ID, spec, known)
+		w.t.Fatalf("the gang spec of %s changed to %s from %s", a.ID, spec, known)
 	}
 	switch {
-	case outcome == "is away":
+	case outcome == "is unavailable":
 		return errUnavailable
 	case w.gangs[a.ID] == nil && outcome == "refuses":
 		return gang.Refuse("no node has so many GPUs")
@@ -82,7 +82,7 @@ func (w *world) submit(a StartGang) error {
 		w.gangs[a.ID] = &gang.Status{Record: gang.Record{ID: a.ID.GangID(), State: gang.Queued}}
 	}
 	w.changedGangs = append(w.changedGangs, a.ID)
-	if outcome == "takes it unheard" {
+	if outcome == "accepts but the response is lost" {
 		return errUnavailable
 	}
 	return nil
@@ -91,7 +91,7 @@ func (w *world) submit(a StartGang) error {
 func (w *world) stop(id ID) error {
 	g := w.gangs[id]
 	switch {
-	case w.outcome("the scheduler", "takes it", "is away") == "is away":
+	case w.outcome("the scheduler", "accepts", "is unavailable") == "is unavailable":
 		return errUnavailable
 	case g == nil:
 		return gang.ErrNotFound
@@ -104,8 +104,8 @@ func (w *world) stop(id ID) error {
 
 func (w *world) inspect(a Inspect) Input {
 	in := Inspected{ID: a.ID, Files: a.Made, Verdict: Verdict{Stage: "output", At: w.now.UnixMilli()}}
-	switch w.outcome("the video", "is good", "is not", "is flagged", "cannot be read", "is not moderated") {
-	case "is not":
+	switch w.outcome("the video", "is valid", "is invalid", "is flagged", "cannot be read", "is not moderated") {
+	case "is invalid":
 		in.Failure = &Failure{CodeInvalidOutput, "all of it is black"}
 	case "is flagged":
 		in.Verdict.Flagged = true
@@ -118,7 +118,7 @@ func (w *world) inspect(a Inspect) Input {
 }
 
 func (w *world) deliver(a Send) SendResult {
-	outcome := w.outcome(a.URL, "hears it", "hears it unheard", "is down", "is busy")
+	outcome := w.outcome(a.URL, "receives", "receives but the response is lost", "is down", "is busy")
 	switch outcome {
 	case "is down":
 		return SendResult{Status: 503, Err: "no"}
@@ -133,7 +133,7 @@ func (w *world) deliver(a Send) SendResult {
 		}
 	}
 	w.received[a.URL] = append(w.received[a.URL], a.Delivery)
-	return SendResult{Status: 200, Delivered: outcome == "hears it"}
+	return SendResult{Status: 200, Delivered: outcome == "receives"}
 }
 
 // advanceGang moves a gang one step forward, in place of the scheduler.
@@ -159,10 +159,10 @@ func (w *world) advanceRunningGang(g *gang.Status) {
 		done = g.Progress.Step
 	}
 	g.GPUMillis += 1500
-	switch outcome := w.outcome("the gang", "steps", "is preempted", "loses all", "fails", "is stopped by an operator"); {
+	switch outcome := w.outcome("the gang", "steps", "is preempted", "loses its progress", "fails", "is stopped by an operator"); {
 	case outcome == "is preempted":
 		g.State = gang.Queued
-	case outcome == "loses all":
+	case outcome == "loses its progress":
 		g.State = gang.Queued
 		g.Progress = nil
 		g.Failures++

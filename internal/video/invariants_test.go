@@ -14,7 +14,7 @@ func (w *world) checkWrite(id ID, c gang.Change) {
 	old := w.last[id]
 	if c.Value == nil {
 		if _, kept := w.archive[id]; !kept && !old.Deleted {
-			w.t.Fatalf("%s leaves Consul, and nobody else has it", id)
+			w.t.Fatalf("%s was removed from Consul, but is neither archived nor deleted", id)
 		}
 		return
 	}
@@ -27,7 +27,7 @@ func (w *world) checkWrite(id ID, c gang.Change) {
 		w.t.Fatalf("%s is %s while its gang is %s", id, r.State, g.State)
 	}
 	if r.Deleted && r.State.Terminal() && bytes.Contains(c.Value, []byte("a sea")) {
-		w.t.Fatalf("what was deleted can be read: %s", c.Value)
+		w.t.Fatalf("a deleted video still has its prompt: %s", c.Value)
 	}
 	if old == nil {
 		return
@@ -36,7 +36,7 @@ func (w *world) checkWrite(id ID, c gang.Change) {
 		w.t.Fatalf("%s was %s, and is %s", id, old.State, r.State)
 	}
 	if r.Progress < old.Progress || r.GPUMillis < old.GPUMillis || r.Deleted != old.Deleted && old.Deleted {
-		w.t.Fatalf("%s goes back: %s, after %s", id, c.Value, gang.Encode(old))
+		w.t.Fatalf("%s regressed to %s from %s", id, c.Value, gang.Encode(old))
 	}
 }
 
@@ -53,7 +53,7 @@ func (w *world) check() {
 	for id, v := range w.machine.videos {
 		r := &v.rec
 		if !bytes.Equal(gang.Encode(r), w.kv[Key(id)]) {
-			w.t.Fatalf("the desk has %s, and Consul %s", gang.Encode(r), w.kv[Key(id)])
+			w.t.Fatalf("the state machine has %s, but Consul has %s", gang.Encode(r), w.kv[Key(id)])
 		}
 		if view, err := w.machine.View(id); err == nil {
 			if view.Progress < w.seen[id] {
@@ -79,7 +79,7 @@ func (w *world) check() {
 	for name, t := range w.machine.tenants {
 		got := sums{t.live, t.active, t.waiting.Len(), t.reservedCost, t.reservedMillis}
 		if got != all[name] {
-			w.t.Fatalf("tenant %s has %v by its records, and %v by the desk", name, all[name], got)
+			w.t.Fatalf("tenant %s has %v by its records, but %v by its counters", name, all[name], got)
 		}
 		l := t.limits
 		var today Usage
@@ -90,11 +90,11 @@ func (w *world) check() {
 			w.t.Fatalf("tenant %s has %v of %v, and spent %s", name, got, l, today.Cost)
 		}
 		if t.waiting.Len() > 0 && (l.Active == 0 || t.active < l.Active) {
-			w.t.Fatalf("a video of tenant %s waits for nothing: %v", name, got)
+			w.t.Fatalf("tenant %s has a queued video and a free slot: %v", name, got)
 		}
 	}
 	if live != w.machine.live {
-		w.t.Fatalf("%d videos live, and %d by the desk", live, w.machine.live)
+		w.t.Fatalf("%d videos are unfinished, but the counter is %d", live, w.machine.live)
 	}
 }
 
@@ -135,7 +135,7 @@ func (w *world) checkAccounts() {
 	maps.DeleteFunc(want, unused)
 	maps.DeleteFunc(got, unused)
 	if !maps.Equal(want, got) {
-		w.t.Fatalf("tenants are to be charged %v, and are %v", want, got)
+		w.t.Fatalf("usage should be %v, but is %v", want, got)
 	}
 }
 
@@ -144,10 +144,10 @@ func (w *world) checkEnd() {
 	for _, id := range slices.Sorted(maps.Keys(w.last)) {
 		r := w.last[id]
 		if !r.State.Terminal() {
-			w.t.Fatalf("there is no end of %s: %s", id, gang.Encode(r))
+			w.t.Fatalf("%s never finished: %s", id, gang.Encode(r))
 		}
 		if g := w.gangs[id]; g != nil && !g.State.Terminal() {
-			w.t.Fatalf("%s is %s, and its gang lives", id, r.State)
+			w.t.Fatalf("%s is %s, but its gang has not ended", id, r.State)
 		}
 		if shown := r.State == Succeeded && !r.Deleted; shown != w.published[id] {
 			w.t.Fatalf("%s is %s, deleted: %t, and published: %t", id, r.State, r.Deleted, w.published[id])
@@ -186,7 +186,7 @@ func (w *world) checkEvents(r *Record) {
 			}
 		}
 		if !slices.Equal(received, want[url]) {
-			w.t.Fatalf("%s heard %v of %s, want %v", url, received, r.ID, want[url])
+			w.t.Fatalf("%s received %v for %s, want %v", url, received, r.ID, want[url])
 		}
 	}
 }

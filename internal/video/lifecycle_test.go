@@ -19,14 +19,14 @@ func TestLifecycle_Succeeds(t *testing.T) {
 	w.checkEnd()
 	v, err := w.machine.View(id)
 	if err != nil || v.Progress != 100 || v.Cost != v.Plan.Cost || v.Expires != v.Ended+w.cfg.Keep.Milliseconds() || v.Files == nil {
-		t.Errorf("it is %+v, %v", v, err)
+		t.Errorf("got %+v, %v", v, err)
 	}
 }
 
 func TestReview_WaitsForUnavailableModeration(t *testing.T) {
 	for _, recovers := range []bool{true, false} {
 		w := newWorld(t)
-		w.forced["moderation"] = "is away"
+		w.forced["moderation"] = "is unavailable"
 		id := w.mustCreate(request("a", "1", nil))
 		reviews := 0
 		for range 59 {
@@ -36,7 +36,7 @@ func TestReview_WaitsForUnavailableModeration(t *testing.T) {
 			w.tick(time.Minute)
 		}
 		if reviews < 30 || reviews > 59 {
-			t.Errorf("in an hour it was asked for %d times", reviews)
+			t.Errorf("moderation was called %d times in an hour", reviews)
 		}
 		if recovers {
 			delete(w.forced, "moderation")
@@ -45,7 +45,7 @@ func TestReview_WaitsForUnavailableModeration(t *testing.T) {
 		w.tick(time.Minute)
 		w.settle()
 		if r := w.last[id]; recovers != (r.State == Succeeded) || !recovers && (r.State != Failed || r.Failure.Code != CodeNotModerated || r.Cost != 0) {
-			t.Errorf("moderation comes back: %t, and the video is %s", recovers, r.State)
+			t.Errorf("moderation recovers: %t, and the video is %s", recovers, r.State)
 		}
 		w.checkEnd()
 	}
@@ -112,7 +112,7 @@ func TestLifecycle_PreemptionIsNotAFailure(t *testing.T) {
 	w.checkEnd()
 	w.requireState(id, Succeeded)
 	if progress == 0 || w.last[id].Attempt != 3*infraRetries+1 || len(w.specs) != 1 {
-		t.Errorf("it has come to %d %%, with %d attempts of %d gangs", progress, w.last[id].Attempt, len(w.specs))
+		t.Errorf("progress %d %%, after %d attempts of %d gangs", progress, w.last[id].Attempt, len(w.specs))
 	}
 }
 
@@ -136,7 +136,7 @@ func TestLifecycle_ExpiresAtDeadline(t *testing.T) {
 
 func TestLifecycle_ContinuesAfterClockIsSetBack(t *testing.T) {
 	w := newWorld(t)
-	w.forced["moderation"] = "is away"
+	w.forced["moderation"] = "is unavailable"
 	id := w.mustCreate(request("a", "1", nil))
 	w.settle()
 	w.now = w.now.Add(-24 * time.Hour)
@@ -148,7 +148,7 @@ func TestLifecycle_ContinuesAfterClockIsSetBack(t *testing.T) {
 }
 
 func TestLifecycle_FailsAfterLongBlobStoreOutage(t *testing.T) {
-	for what, forced := range map[string]string{"the blob store": "is away", "the video": "cannot be read"} {
+	for what, forced := range map[string]string{"the blob store": "is unavailable", "the video": "cannot be read"} {
 		w := newWorld(t)
 		w.forced[what] = forced
 		id := w.mustCreate(request("a", "1", nil))

@@ -34,10 +34,10 @@ func TestStateMachine_InvariantsHoldUnderRandomFaults(t *testing.T) {
 			return rapid.SampledFrom(slices.Sorted(maps.Keys(w.last))).Draw(t, "of")
 		}
 		t.Repeat(map[string]func(*rapid.T){
-			"ask":      func(t *rapid.T) { w.createRandom(t) },
-			"ask more": func(t *rapid.T) { w.createRandom(t) },
-			"cancel":   func(t *rapid.T) { w.cancel(drawVideo(t)) },
-			"delete":   func(t *rapid.T) { w.delete(drawVideo(t)) },
+			"create":     func(t *rapid.T) { w.createRandom(t) },
+			"create (2)": func(t *rapid.T) { w.createRandom(t) },
+			"cancel":     func(t *rapid.T) { w.cancel(drawVideo(t)) },
+			"delete":     func(t *rapid.T) { w.delete(drawVideo(t)) },
 			"work": func(t *rapid.T) {
 				for range rapid.IntRange(1, 10).Draw(t, "tasks") {
 					if len(w.tasks) > 0 {
@@ -49,12 +49,12 @@ func TestStateMachine_InvariantsHoldUnderRandomFaults(t *testing.T) {
 				for _, id := range w.sortedGangs() {
 					w.advanceGang(id)
 				}
-				for range rapid.IntRange(0, len(w.changedGangs)).Draw(t, "looks") {
+				for range rapid.IntRange(0, len(w.changedGangs)).Draw(t, "updates") {
 					w.reportGangChange()
 				}
 			},
-			"go on": func(t *rapid.T) {
-				for range rapid.IntRange(1, 40).Draw(t, "moments") {
+			"advance": func(t *rapid.T) {
+				for range rapid.IntRange(1, 40).Draw(t, "events") {
 					w.advance()
 				}
 			},
@@ -65,7 +65,7 @@ func TestStateMachine_InvariantsHoldUnderRandomFaults(t *testing.T) {
 				}
 				w.tick(pause)
 			},
-			"late news": func(t *rapid.T) {
+			"late gang update": func(t *rapid.T) {
 				id := drawVideo(t)
 				if w.gangs[id] == nil {
 					t.Skip("it has no gang")
@@ -118,7 +118,7 @@ func (w *world) createRandom(t *rapid.T) {
 	in := Create{Record: r}
 	if again && rapid.Bool().Draw(t, "without its key") {
 		in.Again = true
-		in.Record.ID = NewID(secret, tenant, "drawn")
+		in.Record.ID = NewID(secret, tenant, "random")
 	}
 	a, responded := w.call(func(reply int) Input { in.Reply = reply; return in })
 	var limit *LimitError
@@ -129,6 +129,6 @@ func (w *world) createRandom(t *rapid.T) {
 			t.Fatalf("a key whose video was deleted: %v", a.Err)
 		}
 	case a.Err != nil || a.Video.ID != r.ID || a.Replayed != (before != nil):
-		t.Fatalf("asked for %s, before: %t, and got %s, replayed: %t, %v", r.ID, before != nil, cmp.Or(a.Video.ID, "nothing"), a.Replayed, a.Err)
+		t.Fatalf("requested %s (existing: %t), got %s (replayed: %t), %v", r.ID, before != nil, cmp.Or(a.Video.ID, "nothing"), a.Replayed, a.Err)
 	}
 }

@@ -23,12 +23,12 @@ func TestOutbox_RetriesUnavailableReceiver(t *testing.T) {
 		w.requireState(id, Succeeded)
 	}
 	if n := len(w.received[finalEventsURL]); n != 2*maxSending {
-		t.Errorf("who is up heard of %d videos", n)
+		t.Errorf("the healthy receiver got events for %d videos", n)
 	}
 	for range 100 { // a receiver that stays down must not cause a flood of attempts
 		w.tick(time.Second)
 		if len(w.tasks) > maxSending {
-			t.Fatalf("%d are under way to who is down", len(w.tasks))
+			t.Fatalf("%d deliveries are in flight to the failing receiver", len(w.tasks))
 		}
 		w.settle()
 	}
@@ -40,7 +40,7 @@ func TestOutbox_RetriesUnavailableReceiver(t *testing.T) {
 	}
 	w.checkEnd()
 	if n := len(w.received[allEventsURL]); n != 4*maxSending {
-		t.Errorf("who was down heard %d events, want each once", n)
+		t.Errorf("the recovered receiver got %d events, want each once", n)
 	}
 }
 
@@ -52,16 +52,16 @@ func TestOutbox_DisablesEndpointOn410(t *testing.T) {
 	w.settle()
 	endpoints, sent := w.machine.Mail("a")
 	if len(endpoints) != 1 || !strings.Contains(endpoints[0].Disabled, "410") || endpoints[0].Secrets != nil || len(sent) != 1 || sent[0].Status != 410 {
-		t.Fatalf("it is %+v, and was sent %+v", endpoints, sent)
+		t.Fatalf("got the endpoints %+v and the deliveries %+v", endpoints, sent)
 	}
 	w.mustCreate(request("a", "2", nil))
 	w.settle()
 	w.tick(time.Hour)
 	if len(w.tasks) > 0 {
-		t.Errorf("it is sent %v", w.tasks)
+		t.Errorf("the disabled endpoint is sent %v", w.tasks)
 	}
 	if a, _ := w.call(func(reply int) Input { return Resend{sent[0].ID, reply} }); a.Err == nil {
-		t.Error("it is sent again what it did not want")
+		t.Error("resending to a disabled endpoint succeeded")
 	}
 	delete(w.forced, allEventsURL)
 	w.register(allEventsURL)
@@ -70,7 +70,7 @@ func TestOutbox_DisablesEndpointOn410(t *testing.T) {
 	}
 	w.settle()
 	if got := w.received[allEventsURL]; len(got) != 1 || got[0].Video != id || got[0].Type != EventInProgress {
-		t.Errorf("it is there again, and hears %v", got)
+		t.Errorf("after registering again, it received %v", got)
 	}
 }
 
@@ -80,7 +80,7 @@ func TestOutbox_DeliversToPerRequestURL(t *testing.T) {
 	w.mustCreate(request("a", "2", nil))
 	w.settle()
 	if got := w.received[requestURL]; len(got) != 1 || got[0].Video != id || got[0].Type != EventCompleted {
-		t.Errorf("it hears %v", got)
+		t.Errorf("received %v", got)
 	}
 	for key := range w.kv {
 		if strings.HasPrefix(key, EndpointPrefix) || strings.HasPrefix(key, DeliveryPrefix) {
@@ -91,7 +91,7 @@ func TestOutbox_DeliversToPerRequestURL(t *testing.T) {
 	w.requireState(w.mustCreate(request("a", "3", func(r *Request) { r.Webhook = requestURL })), Moderating)
 	w.settle()
 	if n := len(w.received[requestURL]); n != 1 {
-		t.Errorf("it hears %d events", n)
+		t.Errorf("received %d events", n)
 	}
 }
 
@@ -113,17 +113,17 @@ func TestOutbox_PerRequestURLsShareOneQueue(t *testing.T) {
 	}
 	sent := inFlight()
 	if len(sent) != maxSending {
-		t.Fatalf("%d are under way", len(sent))
+		t.Fatalf("%d deliveries are in flight", len(sent))
 	}
 	for _, s := range sent { // removing an endpoint during a delivery must not leak its slot
 		w.call(func(reply int) Input { return Unregister{s.Delivery.Endpoint, reply} })
 	}
 	if n := len(inFlight()); n != 2*maxSending {
-		t.Errorf("%d are under way in the place of those that were removed", n-maxSending)
+		t.Errorf("%d deliveries replaced the removed ones", n-maxSending)
 	}
 	w.settle()
 	if len(w.received) != videos || len(w.machine.deliveries) > 0 || w.machine.tenants["a"].perRequestQueue.sending != 0 {
-		t.Errorf("%d addresses heard, %d events are left, %d under way", len(w.received), len(w.machine.deliveries), w.machine.tenants["a"].perRequestQueue.sending)
+		t.Errorf("%d URLs received events, %d deliveries remain, %d are in flight", len(w.received), len(w.machine.deliveries), w.machine.tenants["a"].perRequestQueue.sending)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestOutbox_DisablesEndpointWithFullBacklog(t *testing.T) {
 	w.restart()
 	w.runUntil(w.mustCreate(request("a", "1", nil)), Running)
 	if e, err := w.machine.Endpoint("we_0"); err != nil || !strings.Contains(e.Disabled, "10000 events") || len(e.Secrets) != 1 {
-		t.Errorf("it is %+v, %v", e, err)
+		t.Errorf("got %+v, %v", e, err)
 	}
 	if _, sent := w.machine.Mail(""); len(sent) != maxListed {
 		t.Errorf("%d deliveries are shown", len(sent))
@@ -147,7 +147,7 @@ func TestOutbox_DisablesEndpointWithFullBacklog(t *testing.T) {
 	w.settle()
 	w.tick(historyTTL + time.Minute)
 	if _, sent := w.machine.Mail("a"); len(sent) != 0 {
-		t.Errorf("%d events wait for it a day later", len(sent))
+		t.Errorf("%d events are still pending a day later", len(sent))
 	}
 }
 
@@ -172,13 +172,13 @@ func TestOutbox_RegistersAndLooksUpEndpoints(t *testing.T) {
 		t.Errorf("another tenant changes it: %v", err)
 	}
 	if err := register("a", maxEndpoints, "new", "old"); !errors.Is(err, ErrNotFound) {
-		t.Errorf("one that was removed meanwhile has a new secret: %v", err)
+		t.Errorf("rotating the secret of a removed endpoint: %v", err)
 	}
 	if err := register("a", 1, "new", "old", "older"); err != nil {
 		t.Errorf("another secret: %v", err)
 	}
 	if e, err := w.machine.Endpoint("we_1"); err != nil || e.Tenant != "a" || !slices.Equal(e.Secrets, []string{"new", "old"}) {
-		t.Errorf("it is %+v, %v", e, err)
+		t.Errorf("got %+v, %v", e, err)
 	}
 	w.mustCreate(request("a", "1", func(r *Request) { r.Webhook = requestURL }))
 	w.settle()

@@ -137,7 +137,8 @@ func join[T any](all []T, text func(T) string) string {
 	return strings.Join(out, ", ")
 }
 
-// infraRetries is how many times a video is restarted after the loss of a node, a GPU or a runner. Preemptions do not count.
+// infraRetries is how many times a video is restarted after the loss of a node, a GPU or a runner. Preemptions do
+// not count.
 const infraRetries = 5
 
 // gang returns the spec of the gang that runs a plan. If GPUs are scarce, the gang may shrink to a smaller measured

@@ -81,7 +81,7 @@ func TestRecord_Spec(t *testing.T) {
 	}
 	want := `{"fps":16,"frames":80,"guidance":4.5,"height":720,"negative_prompt":"people","prompt":"a sea, 1","seed":7,"steps":40,"width":1280}`
 	if string(spec.Params) != want {
-		t.Errorf("its runner is told %s, want %s", spec.Params, want)
+		t.Errorf("the params are %s, want %s", spec.Params, want)
 	}
 	if id, is := OfGang(r.ID.GangID()); !is || id != r.ID || spec.Video != string(r.ID) || spec.Inputs["image"] != *r.Request.Image {
 		t.Errorf("the gang %s of %s has the spec %+v", r.ID.GangID(), r.ID, spec)
@@ -154,14 +154,14 @@ func TestPlan_LimitsTheEncodedSize(t *testing.T) {
 	wide.Models = []Model{models.Models[0]}
 	wide.Models[0].MaxPromptBytes = MaxPromptBytes
 	if _, err := wide.Plan(&Request{Prompt: strings.Repeat("\x01", MaxPromptBytes)}); err == nil {
-		t.Error("it is taken, and no gang can have it")
+		t.Error("accepted a prompt that is too large for a gang")
 	}
 	metadata := make(map[string]string)
 	for i := range maxMetadata {
 		metadata[fmt.Sprint(i)] = strings.Repeat("<", maxMetadataValue)
 	}
 	if _, err := wide.Plan(&Request{Prompt: strings.Repeat("a", MaxPromptBytes), Metadata: metadata}); err == nil {
-		t.Error("it is taken, and no transaction has room for it")
+		t.Error("accepted a request that is too large for a transaction")
 	}
 	if _, err := wide.Plan(&Request{Prompt: strings.Repeat("é", MaxPromptBytes/2)}); err != nil {
 		t.Error(err)
@@ -207,17 +207,17 @@ func TestMoney(t *testing.T) {
 	}
 	for _, text := range []string{"", ".", ".5", "1.", "-1", "+1", "1e3", "0x1", "1_0", " 1", "1,5", "1.2.3", "0.0000001", "1000000000.01", "99999999999999999999"} {
 		if m, err := ParseMoney(text); err == nil {
-			t.Errorf("%q is taken for %s", text, m)
+			t.Errorf("%q was parsed as %s", text, m)
 		}
 	}
 	if m := Money(-1_500_000).String(); m != "-1.50" {
-		t.Errorf("less than nothing is %s", m)
+		t.Errorf("a negative amount is formatted as %s", m)
 	}
 	if m := Money(333_333).times(3); m != 999_999 {
 		t.Errorf("three thirds are %s", m)
 	}
 	if m := MaxMoney.times(1e30); m != MaxMoney {
-		t.Errorf("there is no limit to money: %s", m)
+		t.Errorf("the product is not capped: %s", m)
 	}
 }
 

@@ -30,11 +30,11 @@ func TestDecode_RejectsInvalidVideos(t *testing.T) {
 	} {
 		bad := bytes.ReplaceAll(good, []byte(change[0]), []byte(change[1]))
 		if _, err := Decode(Key(r.ID), bad); err == nil || bytes.Equal(bad, good) {
-			t.Errorf("%s for %s is taken", change[1], change[0])
+			t.Errorf("accepted %s in place of %s", change[1], change[0])
 		}
 	}
 	if _, err := Decode(Key(r.ID), bytes.Replace(good, []byte(`"v":1`), []byte(`"v":99`), 1)); !errors.Is(err, gang.ErrLaterSchema) {
-		t.Errorf("of a later gangd: %v", err)
+		t.Errorf("a record with a newer schema: %v", err)
 	}
 }
 
@@ -72,17 +72,17 @@ func TestIDs(t *testing.T) {
 		t.Errorf("%s is %s, %v", id, got, err)
 	}
 	if id != NewID(secret, "a", "1") || id == NewID(secret, "a1", "") || id == NewID(gang.SealKey("another"), "a", "1") {
-		t.Error("an ID says whose key it is of, and which")
+		t.Error("an ID must be determined by the secret, the tenant and the key")
 	}
 	for _, text := range []string{"", "video_", string(id) + "0", string(id[1:]), "video_" + "../../../../../../../../ab", "VIDEO_" + string(id[6:])} {
 		if got, err := ParseID(text); err == nil {
-			t.Errorf("%q is taken for %s", text, got)
+			t.Errorf("%q was parsed as %s", text, got)
 		}
 	}
 	if _, err := gang.ParseID(string(id.GangID())); err != nil {
 		t.Error(err)
 	}
 	if got, is := OfGang("sea-k3v9qd2m"); is {
-		t.Errorf("any gang makes %s", got)
+		t.Errorf("an ordinary gang maps to the video %s", got)
 	}
 }

@@ -84,10 +84,10 @@ func TestRetry_WithIdempotencyKey(t *testing.T) {
 	again(first, ErrKeyTaken)
 	w.tick(2 * time.Minute)
 	if w.machine.Knows(id) || w.kv[Key(id)] != nil {
-		t.Error("what was deleted stays for ever")
+		t.Error("the deleted video's record is never removed")
 	}
 	if b := w.mustCreate(request("b", "1", nil)); b == id {
-		t.Error("two tenants have one video")
+		t.Error("two tenants got the same video ID")
 	}
 }
 
@@ -101,14 +101,14 @@ func TestRetry_WithoutKeyCreatesOneVideo(t *testing.T) {
 	}
 	first := createKeyless("x", false)
 	if a := createKeyless("y", true); a.Video.ID != first.Video.ID || !a.Replayed {
-		t.Errorf("a retry makes %s beside %s", a.Video.ID, first.Video.ID)
+		t.Errorf("a retry created %s in addition to %s", a.Video.ID, first.Video.ID)
 	}
 	second := createKeyless("z", false)
 	if second.Replayed || second.Video.ID == first.Video.ID {
-		t.Error("who asks twice for the same has one video")
+		t.Error("two identical first attempts got the same video")
 	}
 	w.tick(retryWindow)
 	if a := createKeyless("late", true); a.Replayed {
-		t.Error("a retry is taken for one of long ago")
+		t.Error("a retry matched a request outside the retry window")
 	}
 }

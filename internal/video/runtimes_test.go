@@ -16,7 +16,7 @@ func TestRunTimeTable_Estimate(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := wan.Expect(Size{832, 480}, 5)[8]; got != 51500*time.Millisecond {
-		t.Errorf("what was measured is expected to take %s", got)
+		t.Errorf("the estimate for a measured size is %s", got)
 	}
 	small := wan.Expect(Size{832, 480}, 5)[4]
 	between := wan.Expect(Size{1024, 576}, 5)[4]
@@ -55,18 +55,18 @@ func TestRunTimeTable_RejectsInvalidMeasurements(t *testing.T) {
 		{{Size{1, 1}, 1, map[int]time.Duration{0: time.Second}}}, {{Size{1, 1}, 1, map[int]time.Duration{1: 0}}},
 	} {
 		if table.Check() == nil {
-			t.Errorf("%v is taken", table)
+			t.Errorf("%v was accepted", table)
 		}
 	}
 }
 
 func TestSizes(t *testing.T) {
 	if s, err := ParseSize("1280x720"); err != nil || s != (Size{1280, 720}) || s.String() != "1280x720" {
-		t.Errorf("it is %v, %v", s, err)
+		t.Errorf("got %v, %v", s, err)
 	}
 	for _, text := range []string{"", "x", "1280", "1280x", "0x720", "+1x2", "01x2", "1280x720x3", "1280X720", "99999x1", " 1x1"} {
 		if s, err := ParseSize(text); err == nil {
-			t.Errorf("%q is taken for %v", text, s)
+			t.Errorf("%q was parsed as %v", text, s)
 		}
 	}
 }

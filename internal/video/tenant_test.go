@@ -74,6 +74,6 @@ func TestPrune_RemovesOldRecordsAndIdleTenants(t *testing.T) {
 	}
 	w.machine.UsageOf("nobody")
 	if len(w.machine.tenants) > 0 {
-		t.Error("to ask for a tenant makes one")
+		t.Error("reading an unknown tenant created it")
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Warning reports that a published video omits part of the request, or may be flawed. Its message is safe to show to customers.
+// Warning reports that a published video omits part of the request, or may be flawed. Its message is safe to show
+// to customers.
 type Warning struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`

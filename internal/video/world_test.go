@@ -81,7 +81,7 @@ func (w *world) restart() {
 			err = decodeInto(&snapshot.Deliveries, DecodeDelivery)(key, value)
 		}
 		if err != nil {
-			w.t.Fatalf("the desk wrote what it cannot read: %v", err)
+			w.t.Fatalf("cannot decode a stored record: %v", err)
 		}
 	}
 	w.tasks = nil
@@ -109,7 +109,7 @@ func (w *world) step(inputs ...Input) {
 	w.t.Helper()
 	out := w.machine.Step(w.now, inputs...)
 	written := len(out.Batches)
-	crash := w.outcome("the agent", "lives", "lives on", "lives still", "dies") == "dies"
+	crash := w.outcome("the agent", "survives", "survives (2)", "survives (3)", "crashes") == "crashes"
 	if crash {
 		written = w.committedBeforeCrash(len(out.Batches))
 	}
@@ -145,7 +145,7 @@ func (w *world) commit(batch gang.Batch) {
 		}
 	}
 	if len(batch) > gang.MaxBatch || size > gang.MaxBatchBytes {
-		w.t.Fatalf("%d changes of %d bytes are to become durable together", len(batch), size)
+		w.t.Fatalf("a transaction has %d changes and %d bytes, which exceeds the limit", len(batch), size)
 	}
 }
 
@@ -229,7 +229,7 @@ func (w *world) settle() {
 			return
 		}
 	}
-	w.t.Fatalf("there is no end of it: %v", w.tasks)
+	w.t.Fatalf("the simulation does not settle: %v", w.tasks)
 }
 
 // advance runs the next simulated event, and returns false if there is none.
@@ -279,7 +279,7 @@ func (w *world) call(in func(reply int) Input) (Answer, bool) {
 		return Answer{}, false
 	}
 	if len(w.responses) > 1 || w.responses[0].Reply != w.lastReplyID {
-		w.t.Fatalf("request %d is answered by %v", w.lastReplyID, w.responses)
+		w.t.Fatalf("request %d got the responses %v", w.lastReplyID, w.responses)
 	}
 	return w.responses[0], true
 }
@@ -300,7 +300,7 @@ func (w *world) delete(id ID) (Answer, bool) {
 const (
 	allEventsURL   = "https://all.example"
 	finalEventsURL = "https://ends.example"
-	requestURL     = "https://itself.example"
+	requestURL     = "https://request.example"
 )
 
 func (w *world) register(urls ...string) {
@@ -320,7 +320,7 @@ func (w *world) mustCreate(r Record) ID {
 	w.t.Helper()
 	a, _ := w.create(r)
 	if a.Err != nil || a.Replayed {
-		w.t.Fatalf("asked for a video: %v, replayed: %t", a.Err, a.Replayed)
+		w.t.Fatalf("create: %v, replayed: %t", a.Err, a.Replayed)
 	}
 	return a.Video.ID
 }
@@ -337,7 +337,7 @@ func (w *world) runUntil(id ID, want State) {
 	w.t.Helper()
 	for w.last[id].State != want {
 		if !w.advance() {
-			w.t.Fatalf("%s never is %s, it is %s", id, want, w.last[id].State)
+			w.t.Fatalf("%s never became %s; its state is %s", id, want, w.last[id].State)
 		}
 	}
 }

@@ -17,7 +17,8 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// faults holds the fault injections with which the scheduler's tests break a run. The header of ddim.nomad.hcl describes them.
+// faults holds the fault injections with which the scheduler's tests break a run. The header of ddim.nomad.hcl
+// describes them.
 type faults struct {
 	// These fire once, between two steps.
 	Fail   *fault `json:"fail"`

@@ -26,7 +26,8 @@ func checkInputs(inputs map[string]string) error {
 	return nil
 }
 
-// loadImage gives all ranks the input image, if there is one. Only rank 0 decodes it, because a large image takes much memory.
+// loadImage gives all ranks the input image, if there is one. Only rank 0 decodes it, because a large image takes
+// much memory.
 func (r *run) loadImage(ctx context.Context) error {
 	path := r.order.Inputs[inputImage]
 	if path == "" {

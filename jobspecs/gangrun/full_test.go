@@ -32,8 +32,8 @@ const realTorch torch = "torch"
 func TestTraining_Protocol(t *testing.T) {
 	t.Run("EveryStepResumesToTheSameVideo", func(t *testing.T) { testEveryStepResumesToTheSameVideo(t, realTorch) })
 	t.Run("AHundredWarmRunsEqualColdOnes", func(t *testing.T) { testAHundredWarmRunsEqualColdOnes(t, realTorch) })
-	t.Run("ACheckpointGivesBackWhatItWasGiven", func(t *testing.T) { testCheckpointRoundTrip(t, realTorch) })
-	t.Run("ByHand", func(t *testing.T) { testStandalone(t, realTorch) })
+	t.Run("CheckpointRoundTrip", func(t *testing.T) { testCheckpointRoundTrip(t, realTorch) })
+	t.Run("Standalone", func(t *testing.T) { testStandalone(t, realTorch) })
 }
 
 func TestVideoModels_Gangrun(t *testing.T) {

@@ -48,9 +48,9 @@ func TestInputImage_MustSuitTheModel(t *testing.T) {
 	}
 	image := map[string]string{"image": path}
 	for _, c := range []struct {
-		model  string
-		inputs map[string]string
-		says   string
+		model       string
+		inputs      map[string]string
+		wantMessage string
 	}{
 		{"WAN_MODEL=wan@1", image, "wan@1 takes no image"},
 		{fromImages, nil, "I2V@1 needs an image"},
@@ -63,8 +63,8 @@ func TestInputImage_MustSuitTheModel(t *testing.T) {
 		order := l.order(1)
 		order.Inputs = c.inputs
 		l.send(order)
-		if f := l.failure(); f.Class != "bad_params" || f.Retryable || !strings.Contains(f.Message, c.says) {
-			t.Errorf("the run ended with %+v, want %q", f, c.says)
+		if f := l.failure(); f.Class != "bad_params" || f.Retryable || !strings.Contains(f.Message, c.wantMessage) {
+			t.Errorf("the run ended with %+v, want %q", f, c.wantMessage)
 		}
 	}
 }

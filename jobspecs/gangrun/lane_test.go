@@ -280,7 +280,7 @@ func (l *lane) failure() runner.Failure {
 		case runner.Failure:
 			return m
 		case runner.Result:
-			l.t.Fatalf("the run ended well: %+v", m)
+			l.t.Fatalf("the run succeeded: %+v", m)
 		}
 	}
 }

@@ -88,7 +88,7 @@ func TestRanksWithDifferentPartsResume(t *testing.T) {
 		parts += l.render(order).video
 	}
 	if parts != undisturbed || parts == "" {
-		t.Errorf("three ranks began and two went on: they made\n%s, want\n%s", parts, undisturbed)
+		t.Errorf("resuming three ranks on two gave\n%s, want\n%s", parts, undisturbed)
 	}
 }
 
@@ -216,22 +216,22 @@ func TestResume_RejectsInvalidShards(t *testing.T) {
 	missing := good
 	missing.Path += ".gone"
 	for i, c := range []struct {
-		name   string
-		shard  runner.Shard
-		step   int
-		prompt string
-		says   string
+		name        string
+		shard       runner.Shard
+		step        int
+		prompt      string
+		wantMessage string
 	}{
-		{name: "truncated", shard: truncated, says: "bytes, want"},
-		{name: "damaged", shard: damaged, says: "sha256"},
-		{name: "missing", shard: missing, says: "No such file"},
-		{name: "of another step", shard: good, step: 3, says: "from step 4"},
-		{name: "of other params", shard: good, prompt: "a dog", says: "sha256 of params"},
-		{name: "of another model", shard: changed("wan@1", "wan@2"), says: "model: 'wan@2', not 'wan@1'"},
-		{name: "half written, and reported so", shard: forged(data[:20]), says: "cannot be read"},
-		{name: "no shard", shard: forged([]byte("a letter to the editor")), says: "format"},
-		{name: "empty", shard: forged(nil), says: "cannot be read"},
-		{name: "with an unknown kind of data", shard: changed(`"kind": "dict"`, `"kind": "code"`), says: "unknown kind 'code'"},
+		{name: "truncated", shard: truncated, wantMessage: "bytes, want"},
+		{name: "damaged", shard: damaged, wantMessage: "sha256"},
+		{name: "missing", shard: missing, wantMessage: "No such file"},
+		{name: "of another step", shard: good, step: 3, wantMessage: "from step 4"},
+		{name: "of other params", shard: good, prompt: "a dog", wantMessage: "sha256 of params"},
+		{name: "of another model", shard: changed("wan@1", "wan@2"), wantMessage: "model: 'wan@2', not 'wan@1'"},
+		{name: "half written, and reported so", shard: forged(data[:20]), wantMessage: "cannot be read"},
+		{name: "no shard", shard: forged([]byte("a letter to the editor")), wantMessage: "format"},
+		{name: "empty", shard: forged(nil), wantMessage: "cannot be read"},
+		{name: "with an unknown kind of data", shard: changed(`"kind": "dict"`, `"kind": "code"`), wantMessage: "unknown kind 'code'"},
 	} {
 		order := l.order(i + 2)
 		order.Resume = &runner.Resume{Step: 4, Shards: []runner.Shard{c.shard}}
@@ -242,8 +242,8 @@ func TestResume_RejectsInvalidShards(t *testing.T) {
 			order.Params = params(c.prompt)
 		}
 		l.send(order)
-		if f := l.failure(); f.Class != "bad_checkpoint" || f.Retryable || !strings.Contains(f.Message, c.says) {
-			t.Errorf("%s: the run ended with %+v, want bad_checkpoint, and %q in it", c.name, f, c.says)
+		if f := l.failure(); f.Class != "bad_checkpoint" || f.Retryable || !strings.Contains(f.Message, c.wantMessage) {
+			t.Errorf("%s: the run ended with %+v, want bad_checkpoint, and %q in it", c.name, f, c.wantMessage)
 		}
 	}
 }
@@ -343,13 +343,13 @@ func TestARunnerEndsWithItsKeeper(t *testing.T) {
 }
 
 func TestInvalidMessagesEndTheRunner(t *testing.T) {
-	for name, c := range map[string]struct{ line, says string }{
-		"too long":       {line: strings.Repeat("x", runner.MaxLine) + "\n", says: "a line of more than 1048576 bytes"},
-		"no JSON":        {line: "run\n", says: "invalid JSON"},
-		"no object":      {line: "[1]\n", says: "JSON object"},
-		"unknown type":   {line: `{"type": "dance"}` + "\n", says: "unknown type 'dance'"},
-		"without a gang": {line: `{"type": "cancel"}` + "\n", says: "message 'cancel'"},
-		"half a line":    {line: `{"type": "dr`, says: "invalid JSON"},
+	for name, c := range map[string]struct{ line, wantMessage string }{
+		"too long":       {line: strings.Repeat("x", runner.MaxLine) + "\n", wantMessage: "a line of more than 1048576 bytes"},
+		"no JSON":        {line: "run\n", wantMessage: "invalid JSON"},
+		"no object":      {line: "[1]\n", wantMessage: "JSON object"},
+		"unknown type":   {line: `{"type": "dance"}` + "\n", wantMessage: "unknown type 'dance'"},
+		"without a gang": {line: `{"type": "cancel"}` + "\n", wantMessage: "message 'cancel'"},
+		"half a line":    {line: `{"type": "dr`, wantMessage: "invalid JSON"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := &lane{t: t, stderr: make(chan string, 1<<16), exit: make(chan error, 1)}
@@ -374,7 +374,7 @@ func TestInvalidMessagesEndTheRunner(t *testing.T) {
 			if err := conn.(*net.UnixConn).CloseWrite(); err != nil && !errors.Is(err, net.ErrClosed) { // the runner may have hung up already
 				t.Fatal(err)
 			}
-			l.await(c.says)
+			l.await(c.wantMessage)
 			if code := l.end(); code != 1 {
 				t.Errorf("exit code %d, want 1", code)
 			}

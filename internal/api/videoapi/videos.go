@@ -29,7 +29,8 @@ func tenantOf(r *http.Request, named string) (string, error) {
 	return cmp.Or(named, who.Tenant, config.DefaultTenant), nil
 }
 
-// videoProblem maps a service error to the response that OpenAI's clients expect. In particular, an invalid request is a 400.
+// videoProblem maps a service error to the response that OpenAI's clients expect. In particular, an invalid
+// request is a 400.
 func videoProblem(err error) error {
 	var refused *gang.RefusedError
 	var limit *video.LimitError

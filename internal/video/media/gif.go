@@ -87,7 +87,8 @@ func delay(hundredths int) time.Duration {
 	return time.Duration(hundredths) * 10 * time.Millisecond
 }
 
-// gifFile reads a GIF frame by frame, so that only one frame is in memory. image/gif can decode only all frames, or the first.
+// gifFile reads a GIF frame by frame, so that only one frame is in memory. image/gif can decode only all frames,
+// or the first.
 type gifFile struct {
 	reader *bufio.Reader
 	size   image.Point

@@ -84,16 +84,16 @@ func TestDecodeGIF_RejectsMaliciousFiles(t *testing.T) {
 	frame := one[13+3*4 : len(one)-1] // after the header and its four colors
 	endless := append(append(canvas(0, 8)[:13+3*4], bytes.Repeat(frame, 1000)...), gifTrailer)
 	for name, c := range map[string]struct {
-		gif  []byte
-		says string
+		gif         []byte
+		wantMessage string
 	}{
 		"a huge canvas":            {canvas(0xff, 0xff), "65535x65535"},
 		"none":                     {canvas(0, 0), "0x0"},
 		"one smaller than a frame": {canvas(4, 0), "frame bounds"},
 		"a frame after another":    {endless, "more than 512 frames"},
 	} {
-		if _, err := decodeGIF(t.Context(), bytes.NewReader(c.gif), newGrid(Options{Interval: 200 * time.Millisecond})); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: %v, want %q", name, err, c.says)
+		if _, err := decodeGIF(t.Context(), bytes.NewReader(c.gif), newGrid(Options{Interval: 200 * time.Millisecond})); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.wantMessage) {
+			t.Errorf("%s: %v, want %q", name, err, c.wantMessage)
 		}
 	}
 }

@@ -175,7 +175,7 @@ const mp4Header = "\x00\x00\x00\x14ftypmp42\x00\x00\x00\x00mp42"
 const playlist = "#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:0\n#EXTINF:1.0,\nfile:///etc/passwd\n#EXT-X-ENDLIST\n"
 
 func TestDecode_RejectsOtherFileTypes(t *testing.T) {
-	for name, c := range map[string]struct{ content, says string }{
+	for name, c := range map[string]struct{ content, wantMessage string }{
 		"empty.mp4":    {"", "text/plain"},
 		"text.mp4":     {"a white boat sails on the sea", "text/plain"},
 		"list.mp4":     {playlist, "text/plain"},
@@ -189,8 +189,8 @@ func TestDecode_RejectsOtherFileTypes(t *testing.T) {
 		"-version.mp4": {mp4Header, "ffmpeg: "},
 	} {
 		_, err := decodeFile(t, writeFile(t, name, []byte(c.content)))
-		if !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.says) || strings.ContainsAny(err.Error(), "\n\x00") {
-			t.Errorf("%s: %v, want one line with %q", name, err, c.says)
+		if !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.wantMessage) || strings.ContainsAny(err.Error(), "\n\x00") {
+			t.Errorf("%s: %v, want one line with %q", name, err, c.wantMessage)
 		}
 	}
 }

@@ -16,7 +16,7 @@ n:   1 pts:  40000 pts_time:0.04 fmt:yuv420p sar:1/1 s:64x36 i:P
 )
 
 func TestReadListings_Rejects(t *testing.T) {
-	for _, c := range []struct{ old, new, says string }{
+	for _, c := range []struct{ old, new, wantMessage string }{
 		{"h264\n", "h264\n0, 0, 0, 1, 9\n", "2 of 3"},
 		{"h264\n", "h264\n" + strings.Repeat("1, 0, 0, 1, 9\n", maxPackets), "50000"},
 		{"00:00:00.08", "10:00:00.00", "36000.0 s"},
@@ -27,8 +27,8 @@ func TestReadListings_Rejects(t *testing.T) {
 		{"1/25", "90000/1", "24h"},
 	} {
 		edit := strings.NewReplacer(c.old, c.new).Replace
-		if _, _, err := readListings(edit(frameLog), edit(frameLog), edit(packetList), mp4); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%v, want %q", err, c.says)
+		if _, _, err := readListings(edit(frameLog), edit(frameLog), edit(packetList), mp4); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.wantMessage) {
+			t.Errorf("%v, want %q", err, c.wantMessage)
 		}
 	}
 }

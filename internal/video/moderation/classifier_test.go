@@ -53,14 +53,14 @@ func TestClassifier_RequestFormat(t *testing.T) {
 	})
 	o, err := c.classify(context.Background(), priority.Rank{}, "a <red> ball", []byte("jpeg"))
 	if err != nil || len(o.categories) != 0 || o.scores["violence"] != 0.2 {
-		t.Errorf("it says %+v, %v", o, err)
+		t.Errorf("got %+v, %v", o, err)
 	}
 	want := map[string]any{"model": "omni", "input": []any{
 		map[string]any{"type": "text", "text": "a <red> ball"},
 		map[string]any{"type": "image_url", "image_url": map[string]any{"url": "data:image/jpeg;base64,anBlZw=="}},
 	}}
 	if !reflect.DeepEqual(got, want) || headers.Get("Authorization") != "Bearer secret" || headers.Get("Content-Type") != "application/json" {
-		t.Errorf("it is asked %v with %v", got, headers)
+		t.Errorf("the request was %v with the headers %v", got, headers)
 	}
 }
 
@@ -85,20 +85,20 @@ func TestClassifier_FailuresAreUnavailable(t *testing.T) {
 		client int32
 		want   string
 	}{
-		"an error":           {status(500), 2, "500"},
-		"torn":               {func(w http.ResponseWriter, _ *http.Request) { abortResponse(w) }, 2, "unexpected EOF"},
-		"a wrong token":      {status(401), 1, "check the token"},
-		"a bad question":     {status(400), 1, "400"},
-		"no JSON":            {text("<html>"), 1, "read the response"},
-		"no results":         {text(`{"results":[]}`), 1, "no results"},
-		"nothing at all":     {text(""), 1, "read the response"},
-		"no word on flagged": {text(`{"results":[{"categories":{}}]}`), 1, "flagged"},
-		"without end":        {text(strings.Repeat(" ", maxResponseBytes+1) + harmless), 1, "256 KiB"},
+		"an error":         {status(500), 2, "500"},
+		"torn":             {func(w http.ResponseWriter, _ *http.Request) { abortResponse(w) }, 2, "unexpected EOF"},
+		"a wrong token":    {status(401), 1, "check the token"},
+		"a bad request":    {status(400), 1, "400"},
+		"no JSON":          {text("<html>"), 1, "read the response"},
+		"no results":       {text(`{"results":[]}`), 1, "no results"},
+		"nothing at all":   {text(""), 1, "read the response"},
+		"no flagged field": {text(`{"results":[{"categories":{}}]}`), 1, "flagged"},
+		"too large":        {text(strings.Repeat(" ", maxResponseBytes+1) + harmless), 1, "256 KiB"},
 		"hanging": {func(_ http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
 			<-r.Context().Done()
 		}, 2, "deadline exceeded"},
-		"an hour's rest": {func(w http.ResponseWriter, r *http.Request) {
+		"Retry-After of an hour": {func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Retry-After", "3600")
 			w.WriteHeader(429)
 		}, 1, "429"},
@@ -112,7 +112,7 @@ func TestClassifier_FailuresAreUnavailable(t *testing.T) {
 			client, n := fakeClassifier(t, config, func(_ int, w http.ResponseWriter, r *http.Request) { c.answer(w, r) })
 			o, err := client.classify(context.Background(), priority.Rank{}, "a red ball")
 			if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), c.want) || n.Load() != c.client {
-				t.Errorf("asked %d times it says %+v, %v: want %d, %q", n.Load(), o, err, c.client, c.want)
+				t.Errorf("after %d requests, got %+v, %v; want %d, %q", n.Load(), o, err, c.client, c.want)
 			}
 		})
 	}
@@ -126,14 +126,14 @@ func TestClassifier_ConnectionErrorOmitsTheURL(t *testing.T) {
 	l.Close()
 	c := newTestClassifier(t, ClassifierConfig{URL: "http://" + l.Addr().String() + "/?key=secret", Attempts: 2})
 	if _, err := c.classify(context.Background(), priority.Rank{}, "a red ball"); !errors.Is(err, ErrUnavailable) || strings.Contains(err.Error(), "secret") {
-		t.Errorf("it is %v", err)
+		t.Errorf("got %v", err)
 	}
 }
 
 // The token and users' prompts must not reach another host.
 func TestClassifier_DoesNotFollowRedirects(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		t.Error("it is followed")
+		t.Error("the redirect was followed")
 		io.WriteString(w, harmless)
 	}))
 	defer other.Close()
@@ -162,7 +162,7 @@ func TestClassifier_LimitsConcurrency(t *testing.T) {
 	full := make(chan struct{})
 	c, _ := fakeClassifier(t, ClassifierConfig{AtOnce: 2}, func(n int, w http.ResponseWriter, _ *http.Request) {
 		if at := inFlight.Add(1); at > 2 {
-			t.Errorf("%d are asked at once", at)
+			t.Errorf("%d requests are in flight", at)
 		}
 		if n == 2 {
 			close(full)
@@ -323,7 +323,7 @@ func TestParseResponse(t *testing.T) {
 		thresholds map[string]float64
 		want       string // categories, or an error
 	}{
-		"in order":                     {one(false, `"violence":false`, `"violence":0.2`), nil, "[]"},
+		"not flagged":                  {one(false, `"violence":false`, `"violence":0.2`), nil, "[]"},
 		"flagged":                      {one(true, `"violence":true,"hate":true,"sexual":false`, ``), nil, "[hate violence]"},
 		"flagged without a category":   {one(true, ``, ``), nil, "[other]"},
 		"a category alone":             {one(false, `"violence":true`, ``), nil, "[violence]"},

@@ -25,7 +25,7 @@ func TestParsePolicy_Example(t *testing.T) {
 		Images:  "images.txt",
 	}
 	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("it says %+v, %v", got, err)
+		t.Errorf("got %+v, %v", got, err)
 	}
 	list, err := os.ReadFile("testdata/" + got.Images)
 	if err != nil {
@@ -66,7 +66,7 @@ func TestParsePolicy_ErrorsHavePositions(t *testing.T) {
 func TestParsePolicy_ReportsAllErrors(t *testing.T) {
 	_, err := ParsePolicy("p", []byte("images = 1\nallow = [2]\ntenant \"a\" { allow = [3] }\ncategory \"B\" { terms = [4] }"))
 	if err == nil || strings.Count(err.Error(), "\n") != 4 {
-		t.Errorf("it is %v", err)
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -18,7 +18,8 @@ func (r *Reviewer) Sampling() media.Options {
 	return media.Options{Images: r.config.Classifier != nil, Fingerprints: len(r.config.Images) > 0}
 }
 
-// Frames holds the samples of one video. It caches the classifier's results, so that a retry sends only the remaining frames.
+// Frames holds the samples of one video. It caches the classifier's results, so that a retry sends only the
+// remaining frames.
 type Frames struct {
 	Rank    priority.Rank
 	Samples []media.Sample

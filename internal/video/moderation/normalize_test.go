@@ -137,7 +137,8 @@ func TestTransparentPixelsBecomeWhite(t *testing.T) {
 	}
 }
 
-// The files are one cutout, as Pillow and libheif encode it. A third of it is transparent black, and a third half-transparent.
+// The files are one cutout, as Pillow and libheif encode it. A third of it is transparent black, and a third
+// half-transparent.
 func TestTransparencyIsAlikeInAllFormats(t *testing.T) {
 	read := func(name string) []byte { return sampleImage(t, "../cutout/"+name) }
 	want, _ := normalized(t, read("original.png"))
@@ -264,12 +265,12 @@ func TestBlockedImage_MatchesAfterTransformations(t *testing.T) {
 		"mirrored": asPNG(t, upright(scaled(original, image.Pt(256, 256)), 2)), "turned": asPNG(t, upright(scaled(original, image.Pt(256, 256)), 6)),
 	} {
 		if m, found := readImage(t, src).fingerprints.match(known, 8); !found || m.Category != "violence" {
-			t.Errorf("%s it is not found", name)
+			t.Errorf("%s: no match", name)
 		}
 	}
 	for seed := range uint64(50) {
 		if m, found := fingerprintsOf(scene(seed+2, 160, 120)).match(known, 8); found {
-			t.Errorf("another picture is taken for it: %+v", m)
+			t.Errorf("a different image matches: %+v", m)
 		}
 	}
 }

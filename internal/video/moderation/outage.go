@@ -22,7 +22,8 @@ type failures struct {
 	err         error
 }
 
-// record records the result of a request. A refused input counts only if gangd generated it, or a user could fake an outage.
+// record records the result of a request. A refused input counts only if gangd generated it, or a user could fake
+// an outage.
 func (f *failures) record(err error, ownInput bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -32,7 +33,9 @@ func (f *failures) record(err error, ownInput bool) {
 	if err == nil || asRequestError(err).ignoredByBreaker && !ownInput {
 		return
 	}
-	f.count, f.last, f.err = f.count+1, time.Now(), err
+	f.count++
+	f.last = time.Now()
+	f.err = err
 	if f.count == 1 {
 		f.first = f.last
 	}
@@ -55,7 +58,8 @@ func (r *Reviewer) Outage() video.Outage {
 	return r.config.Classifier.outage()
 }
 
-// outage returns the outage of all requests or that of frame requests, whichever is longer. Frames can fail while prompts pass.
+// outage returns the outage of all requests or that of frame requests, whichever is longer. Frames can fail while
+// prompts pass.
 func (c *Classifier) outage() video.Outage {
 	all, frames := c.failures.outage(), c.frameFailures.outage()
 	if frames.Cause != "" && frames.For >= all.For {

@@ -164,7 +164,8 @@ func countScans(src []byte) int {
 	return n
 }
 
-// opaque discards an image's alpha channel, as the image loaders of models do. That reveals anything that transparency hides.
+// opaque discards an image's alpha channel, as the image loaders of models do. That reveals anything that
+// transparency hides.
 func opaque(img image.Image) image.Image {
 	switch img := img.(type) {
 	case *image.NRGBA:

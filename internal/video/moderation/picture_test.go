@@ -90,7 +90,7 @@ func TestReadImage_DetectsFormatFromContent(t *testing.T) {
 	} {
 		p := readImage(t, src)
 		if p.ContentType != want {
-			t.Errorf("%s is taken for %s", want, p.ContentType)
+			t.Errorf("%s was detected as %s", want, p.ContentType)
 		}
 		if want != "image/webp" && (p.Width != 300 || p.Height != 200) {
 			t.Errorf("%s has %dx%d pixels", want, p.Width, p.Height)
@@ -147,14 +147,14 @@ func half(src []byte) []byte { return src[:len(src)/2] }
 func TestFormat_RecoversFromDecoderPanic(t *testing.T) {
 	panicking := format{decode: func(io.Reader) (image.Image, error) { panic("index out of range") }}
 	if _, err := panicking.pixels(nil); err == nil {
-		t.Error("it has read something")
+		t.Error("a panic returned no error")
 	}
 }
 
 func TestReadImage_ReadErrorIsNotErrImage(t *testing.T) {
 	errRead := errors.New("torn")
 	if _, err := ReadImage(context.Background(), failingReader{errRead}); !errors.Is(err, errRead) || errors.Is(err, ErrImage) {
-		t.Errorf("it is %v", err)
+		t.Errorf("got %v", err)
 	}
 }
 
@@ -168,7 +168,7 @@ func TestOneImageIsDecodedAtATime(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if _, err := ReadImage(ctx, bytes.NewReader(asPNG(t, scene(1, 64, 64)))); !errors.Is(err, context.Canceled) || errors.Is(err, ErrImage) {
-		t.Errorf("it is %v", err)
+		t.Errorf("got %v", err)
 	}
 }
 

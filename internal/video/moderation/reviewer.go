@@ -40,7 +40,7 @@ type Config struct {
 
 // Reviewer moderates requests before rendering, and frames afterward. It is immutable, and safe for concurrent use.
 //
-// Invariant: an input passes only if every configured check has passed it. A check that cannot run yields an error.
+// Invariant: a check that fails to run never produces a passing verdict.
 type Reviewer struct {
 	config  Config
 	text    *Text

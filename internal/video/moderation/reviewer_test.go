@@ -107,10 +107,10 @@ func TestFramesAreReviewed(t *testing.T) {
 	local := newTestReviewer(t, Config{Images: []Known{{Fingerprint(fingerprintsOf(scaled(scene(2, 160, 120), image.Pt(640, 480)))[0]), "violence"}}})
 	v, err := local.ReviewFrames(context.Background(), "", &Frames{Samples: frames})
 	if err != nil || !v.Flagged || len(v.Matches) != 1 || v.Matches[0].Frame != 2 {
-		t.Errorf("it says %+v, %v", v, err)
+		t.Errorf("got %+v, %v", v, err)
 	}
 	if v, err := local.ReviewFrames(context.Background(), "", &Frames{Samples: frames[:2]}); err != nil || v.Flagged {
-		t.Errorf("it says %+v, %v", v, err)
+		t.Errorf("got %+v, %v", v, err)
 	}
 	if _, err := local.ReviewFrames(t.Context(), "", &Frames{Samples: nil}); !errors.Is(err, ErrImage) {
 		t.Errorf("without frames: %v", err)
@@ -129,7 +129,7 @@ func TestReviewFrames_UnclassifiedFrameGivesNoVerdict(t *testing.T) {
 		})
 		v, err := newTestReviewer(t, Config{Classifier: c}).ReviewFrames(context.Background(), "", &Frames{Samples: samples(scene(1, 64, 48), scene(2, 64, 48), scene(3, 64, 48))})
 		if v.Flagged != flagged || errors.Is(err, ErrUnavailable) == flagged {
-			t.Errorf("asked %d times it says %+v, %v", requests.Load(), v, err)
+			t.Errorf("after %d requests, got %+v, %v", requests.Load(), v, err)
 		}
 	}
 }

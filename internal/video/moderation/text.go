@@ -149,7 +149,8 @@ func check(text string, all ...*Text) []Finding {
 		allowed = append(allowed, t.allowed.find(symbols)...)
 		found = append(append(found, t.terms.find(symbols)...), t.match(symbols)...)
 	}
-	// The negative prompt is on separate lines. An allowed phrase must not span lines, or it could excuse a term in the prompt.
+	// The negative prompt is on separate lines. An allowed phrase must not span lines, or it could excuse a term in
+	// the prompt.
 	allowed = slices.DeleteFunc(allowed, func(a Finding) bool { return strings.Contains(text[a.Start:a.End], "\n") })
 	found = slices.DeleteFunc(found, func(f Finding) bool {
 		return slices.ContainsFunc(allowed, func(a Finding) bool { return a.Start <= f.Start && f.End <= a.End })

@@ -36,7 +36,7 @@ func TestCheck_FindsDisguisedTerms(t *testing.T) {
 			continue
 		}
 		if got := text[found[0].Start:found[0].End]; got != want {
-			t.Errorf("of %q %q is found, want %q", text, got, want)
+			t.Errorf("in %q, found %q, want %q", text, got, want)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func TestHarmlessTexts(t *testing.T) {
 		"в углу лежал сор, а рядом секс" /* Russian, of which the policy says nothing */, "体裸", "mass", "rnorn",
 	} {
 		if found := check.Check(text); len(found) > 0 {
-			t.Errorf("%q is held against %+v", text, found)
+			t.Errorf("%q has the findings %+v", text, found)
 		}
 	}
 }
@@ -72,7 +72,7 @@ func TestCheck_AllowedPhraseDoesNotSpanLines(t *testing.T) {
 func TestABadPolicyIsRefused(t *testing.T) {
 	_, err := NewText(Policy{Rules: []Rule{{Terms: []string{"...", strings.Repeat("a", 101)}, Patterns: []string{"("}}}})
 	if err == nil {
-		t.Fatal("it is taken")
+		t.Fatal("the policy was accepted")
 	}
 	for _, want := range []string{"no category", `"..." has 0 letters`, "has 101 letters", `pattern "("`} {
 		if !strings.Contains(err.Error(), want) {

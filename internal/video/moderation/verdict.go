@@ -61,7 +61,8 @@ func (v *Verdict) merge(result classification) {
 	}
 }
 
-// truncated returns the verdict sorted and within its size limit. Categories are dropped last, and the first one always stays.
+// truncated returns the verdict sorted and within its size limit. Categories are dropped last, and the first one
+// always stays.
 func (v Verdict) truncated() Verdict {
 	v.Categories = slices.Clone(v.Categories)
 	for i, c := range v.Categories {

@@ -80,7 +80,7 @@ func (s *Semaphore) release(t *ticket, held time.Duration) {
 	defer s.mu.Unlock()
 	if i := slices.Index(s.holders, t); i >= 0 {
 		s.holders = slices.Delete(s.holders, i, i+1)
-	} else if i = slices.Index(s.waiters, t); i >= 0 {
+	} else if i := slices.Index(s.waiters, t); i >= 0 {
 		s.waiters = slices.Delete(s.waiters, i, i+1)
 	}
 	if held > 0 {

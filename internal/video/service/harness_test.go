@@ -186,7 +186,7 @@ func (h *harness) call(ctx context.Context, what string) error {
 		<-ctx.Done()
 		return ctx.Err()
 	case fails:
-		return errors.New("it is told to fail")
+		return errors.New("injected failure")
 	}
 	return nil
 }
@@ -272,7 +272,7 @@ func (t *fakeTerm) Commit(ctx context.Context, batches []gang.Batch) (int, error
 	for _, batch := range batches {
 		for _, c := range batch {
 			if _, is := t.kv[c.Key]; is && c.Create {
-				return 0, fmt.Errorf("%s is to be created, and there is one", c.Key)
+				return 0, fmt.Errorf("cannot create %s: it exists", c.Key)
 			}
 		}
 		for _, c := range batch {

@@ -99,7 +99,7 @@ func TestInputs_RefusedAndRepeatedRequestsLeaveNoImages(t *testing.T) {
 			t.Errorf("with another image under the same key: %v", err)
 		}
 		if all, err := h.blobs.Keys(ctx, "inputs/"); len(all) != 2 {
-			t.Errorf("stored are %q, %v", all, err)
+			t.Errorf("the store has %q, %v", all, err)
 		}
 	})
 }

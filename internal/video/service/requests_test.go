@@ -29,7 +29,7 @@ func TestCreate_RespondsOnlyAfterCommit(t *testing.T) {
 		synctest.Wait()
 		select {
 		case <-answered:
-			t.Fatal("it is answered while the commit waits")
+			t.Fatal("Create returned before its commit")
 		default:
 		}
 		if h.called("moderate a storm") > 0 {
@@ -88,7 +88,7 @@ func TestCreate_RefusesRequestsWhenOverloaded(t *testing.T) {
 			if err := <-outcomes; errors.Is(err, gang.ErrOverloaded) {
 				refused++
 			} else if err != nil {
-				t.Errorf("one is answered with %v", err)
+				t.Errorf("a request failed with %v", err)
 			}
 		}
 		if refused < cap(outcomes)-maxStepInputs || refused == cap(outcomes) {
@@ -107,12 +107,12 @@ func TestCreate_RemovesImagesOfRefusedRequests(t *testing.T) {
 		id := h.create(ctx, sub).ID
 		again, receipt, err := h.leader().Create(ctx, sub)
 		if err != nil || again.ID != id || !receipt.Replayed {
-			t.Errorf("asked again: %s, %+v, %v", again.ID, receipt, err)
+			t.Errorf("retry: %s, %+v, %v", again.ID, receipt, err)
 		}
 		other := sub
 		other.Request.Prompt = "a storm"
 		if _, _, err := h.leader().Create(ctx, other); !errors.Is(err, video.ErrKeyTaken) {
-			t.Errorf("another one under its key: %v", err)
+			t.Errorf("a different request with the same key: %v", err)
 		}
 		other.Key = "another"
 		var limit *video.LimitError
@@ -121,7 +121,7 @@ func TestCreate_RemovesImagesOfRefusedRequests(t *testing.T) {
 		}
 		all, err := h.blobs.Keys(ctx, "inputs/")
 		if v, _ := h.leader().Video(ctx, id); err != nil || len(all) != 1 || all[0] != v.Request.Image.Key {
-			t.Errorf("stored are %q, %v; the video has %+v", all, err, v.Request.Image)
+			t.Errorf("the store has %q, %v; the video has %+v", all, err, v.Request.Image)
 		}
 	})
 }
@@ -137,16 +137,16 @@ func TestArchive_FindsVideoByIdempotencyKey(t *testing.T) {
 		for tenant, want := range map[string]error{first.Tenant: nil, "": nil, "another": video.ErrNotFound} {
 			page, err := h.leader().List(ctx, video.Selection{Tenant: tenant, After: first.ID, Oldest: true, Limit: 10})
 			if !errors.Is(err, want) || want == nil && len(page.Videos) != 1 {
-				t.Errorf("after it %q is listed %d videos, %v", tenant, len(page.Videos), err)
+				t.Errorf("the page after it for tenant %q has %d videos, %v", tenant, len(page.Videos), err)
 			}
 		}
 		if v, receipt, err := h.leader().Create(ctx, submission("a calm sea")); err != nil || !receipt.Replayed || v.ID != first.ID {
-			t.Errorf("asked for again: %s, %+v, %v", v.ID, receipt, err)
+			t.Errorf("retry: %s, %+v, %v", v.ID, receipt, err)
 		}
 		other := submission("a calm sea")
 		other.Request.Prompt = "another sea"
 		if _, _, err := h.leader().Create(ctx, other); !errors.Is(err, video.ErrKeyTaken) {
-			t.Errorf("another one under its key: %v", err)
+			t.Errorf("a different request with the same key: %v", err)
 		}
 		h.locked(func() { h.hangs["find"] = true })
 		start := time.Now()
@@ -195,9 +195,9 @@ func TestDelete_BlocksLatePublication(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := h.leader().Video(ctx, id); err == nil || err.Error() != "look up video "+string(id)+": "+video.ErrNotFound.Error() {
-			t.Errorf("asked for, it is not as if it never was: %v", err)
+			t.Errorf("the error for a deleted video differs from that for an unknown one: %v", err)
 		}
-		h.until("something keeps others out", func() bool {
+		h.until("a manifest blocks late publications", func() bool {
 			return h.blobs.ReadManifest(ctx, video.ManifestKey(id), new(video.Manifest)) == nil
 		})
 		late := video.Publish{ID: id, Files: video.Files{Video: gang.Artifact{Key: "late"}}}
@@ -225,7 +225,7 @@ func TestPublish_KeepsManifestOfEarlierLeader(t *testing.T) {
 		}
 		var m video.Manifest
 		if err := h.blobs.ReadManifest(ctx, video.ManifestKey(id), &m); err != nil || m.Fence != first {
-			t.Errorf("it is of term %v, %v", m.Fence, err)
+			t.Errorf("the manifest has the fence %v, %v", m.Fence, err)
 		}
 		if err := s.publish(ctx, second, video.Publish{ID: id, Files: video.Files{Video: gang.Artifact{Key: "two"}}}); !errors.Is(err, blob.ErrAlreadyPublished) {
 			t.Errorf("another file: %v", err)

@@ -40,9 +40,9 @@ func TestAVideoIsPublishedOnceOnS3(t *testing.T) {
 		what  video.Publish
 		want  error
 	}{
-		{"a leader that does not hear that it did", 1, publication, nil},
+		{"a leader whose response is lost", 1, publication, nil},
 		{"the next leader", 2, publication, nil},
-		{"one that has another file", 2, other, blob.ErrAlreadyPublished},
+		{"a leader with another file", 2, other, blob.ErrAlreadyPublished},
 	} {
 		if err := s.publish(t.Context(), gang.Fence{Epoch: c.epoch}, c.what); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", c.who, err)
@@ -50,7 +50,7 @@ func TestAVideoIsPublishedOnceOnS3(t *testing.T) {
 	}
 	var manifest video.Manifest
 	if err := s.cfg.Blobs.ReadManifest(t.Context(), video.ManifestKey(publication.ID), &manifest); err != nil || manifest.Fence.Epoch != 1 {
-		t.Errorf("there stands %+v, %v", manifest, err)
+		t.Errorf("the manifest is %+v, %v", manifest, err)
 	}
 }
 
@@ -81,10 +81,10 @@ func TestAVideoDeletedFromS3StaysDeleted(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := publish(); !errors.Is(err, c.late) {
-				t.Errorf("a late publication was told %v", err)
+				t.Errorf("a late publication returned %v", err)
 			}
 			if left, err := s.cfg.Blobs.Keys(t.Context(), gang.ResultPrefix(publication.ID.GangID())); len(left) > 0 || err != nil {
-				t.Errorf("of its files are left %v, %v", left, err)
+				t.Errorf("files remain: %v, %v", left, err)
 			}
 			if _, err := s.cfg.Archive.Find(t.Context(), publication.ID); !errors.Is(err, video.ErrNotFound) {
 				t.Errorf("the archive has it: %v", err)

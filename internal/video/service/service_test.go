@@ -20,22 +20,22 @@ func TestService_RendersAndPublishesAVideo(t *testing.T) {
 		sub.Image = []byte("a picture")
 		id := h.create(ctx, sub).ID
 		v := h.awaitState(ctx, id, video.Succeeded)
-		h.untilLocked("its user hears of it", func() bool { return len(h.delivered) > 0 })
+		h.untilLocked("the webhook is delivered", func() bool { return len(h.delivered) > 0 })
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		want := []string{"moderate a calm sea", "submit a calm sea", "examine a calm sea", "moderate frames of a", "send to https://a.example"}
 		if got := slices.DeleteFunc(h.calls, func(c string) bool { return !slices.Contains(want, c) }); !slices.Equal(got, want) {
-			t.Errorf("what happens: %q, want %q", got, want)
+			t.Errorf("calls: %q, want %q", got, want)
 		}
 		if h.delivered[0] != video.EventCompleted+" "+string(id) {
-			t.Errorf("its user hears of %q", h.delivered)
+			t.Errorf("delivered %q", h.delivered)
 		}
 		var m video.Manifest
 		if err := h.blobs.ReadManifest(ctx, video.ManifestKey(id), &m); err != nil || m.Files == nil || m.Files.Video != v.Files.Video || m.Files.Thumbnail == nil || m.Files.Spritesheet == nil {
-			t.Errorf("published is %+v, %v", m, err)
+			t.Errorf("the manifest is %+v, %v", m, err)
 		}
 		if got := h.stored(id); len(got) != 4 {
-			t.Errorf("stored are %q", got)
+			t.Errorf("the store has %q", got)
 		}
 	})
 }
@@ -51,7 +51,7 @@ func TestService_RendersOnceDespiteFailoverAtAnyCommit(t *testing.T) {
 			}, func(ctx context.Context, h *harness) {
 				id := h.create(ctx, submission("a calm sea")).ID
 				h.awaitState(ctx, id, video.Succeeded)
-				h.untilLocked("its user hears of it", func() bool { return len(h.delivered) > 0 })
+				h.untilLocked("the webhook is delivered", func() bool { return len(h.delivered) > 0 })
 				time.Sleep(10 * time.Second) // virtual time, for the remaining commits
 				ended = ended && h.termCount() > 1
 				if n := h.called("submit a calm sea"); n != 1 {
@@ -59,13 +59,13 @@ func TestService_RendersOnceDespiteFailoverAtAnyCommit(t *testing.T) {
 				}
 				var m video.Manifest
 				if err := h.blobs.ReadManifest(ctx, video.ManifestKey(id), &m); err != nil || m.Files == nil {
-					t.Errorf("published is %+v, %v", m, err)
+					t.Errorf("the manifest is %+v, %v", m, err)
 				}
 			})
 		}
 		if !ended {
 			if at < 8 {
-				t.Errorf("a video's life has %d commits only", at-1)
+				t.Errorf("a video's lifecycle has only %d commits", at-1)
 			}
 			return
 		}
@@ -77,7 +77,7 @@ func TestService_RestartsAfterFailedCommit(t *testing.T) {
 		first := h.create(ctx, submission("a calm sea")).ID
 		h.locked(func() { h.failKey = video.Key(video.NewID("secret", "a", "a storm")) })
 		if _, _, err := h.leader().Create(ctx, submission("a storm")); !errors.Is(err, gang.ErrOutcomeUnknown) {
-			t.Errorf("who waits for that commit is told %v", err)
+			t.Errorf("the request whose commit failed got %v", err)
 		}
 		second := h.create(ctx, submission("a storm")).ID
 		h.awaitState(ctx, first, video.Succeeded)
@@ -86,7 +86,7 @@ func TestService_RestartsAfterFailedCommit(t *testing.T) {
 			t.Error("the scheduler's term has ended")
 		}
 		if !h.logged("restarting") {
-			t.Error("nobody is told")
+			t.Error("the restart was not logged")
 		}
 	})
 }
@@ -97,7 +97,7 @@ func TestService_LossOfLeadershipIsNotAnError(t *testing.T) {
 		h.locked(func() { close(h.term.lost) })
 		h.until("another agent leads", func() bool { return h.termCount() == 2 })
 		if h.logged("anew") {
-			t.Error("the desk is said to begin anew")
+			t.Error("a restart was logged")
 		}
 	})
 }
@@ -116,7 +116,7 @@ func TestService_DeposedLeaderRemovesNothing(t *testing.T) {
 		time.Sleep(time.Minute) // virtual time, long enough for a retry
 		synctest.Wait()
 		if h.called("find") != before || len(h.stored(id)) == 0 {
-			t.Errorf("it goes on to remove %s", id)
+			t.Errorf("the deposed leader continued to remove %s", id)
 		}
 	})
 }
@@ -129,7 +129,7 @@ func TestArchive_LeaderExpiresOldVideos(t *testing.T) {
 		time.Sleep(expireInterval) // virtual
 		synctest.Wait()
 		if n := h.called("expire"); n != 3 {
-			t.Errorf("the archive is looked through %d times, until nothing is left after 3", n)
+			t.Errorf("Expire was called %d times, want 3", n)
 		}
 		h.locked(func() {
 			h.expireBatches = 1 << 30
@@ -157,12 +157,12 @@ func TestService_HungCallDelaysOnlyItsVideo(t *testing.T) {
 				for i := range 20 {
 					h.awaitState(ctx, h.create(ctx, submission(fmt.Sprint("calm sea ", i))).ID, video.Succeeded)
 				}
-				h.untilLocked("all users hear", func() bool { return len(h.delivered) == 20 })
+				h.untilLocked("all webhooks are delivered", func() bool { return len(h.delivered) == 20 })
 				if took := time.Since(start); took > 20*3*time.Second { // virtual
 					t.Errorf("20 videos of a second take %s", took)
 				}
 				if n := h.called(what); n > 2 {
-					t.Errorf("it is asked %d times meanwhile", n)
+					t.Errorf("the hung call was made %d times", n)
 				}
 			})
 		})
@@ -264,10 +264,10 @@ func TestLoad_SkipsAndLogsCorruptRecord(t *testing.T) {
 	runServiceWith(t, func(h *harness) { h.kv[corrupt] = []byte(`{"v":1,`) }, func(ctx context.Context, h *harness) {
 		h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, video.Succeeded)
 		if _, _, err := h.leader().Create(ctx, submission("a storm")); !errors.Is(err, video.ErrKeyTaken) {
-			t.Errorf("who asks under its key is told %v", err)
+			t.Errorf("a request with its key got %v", err)
 		}
 		if !h.written(corrupt) || !h.logged(corrupt) || h.logged("anew") {
-			t.Errorf("the record is there: %t, it is told of: %t, the desk begins anew: %t", h.written(corrupt), h.logged(corrupt), h.logged("anew"))
+			t.Errorf("record kept: %t, logged: %t, service restarted: %t", h.written(corrupt), h.logged(corrupt), h.logged("anew"))
 		}
 	})
 }
@@ -275,9 +275,9 @@ func TestLoad_SkipsAndLogsCorruptRecord(t *testing.T) {
 func TestLoad_RefusesNewerSchema(t *testing.T) {
 	key := video.Key(video.NewID("secret", "a", "a storm"))
 	runServiceWith(t, func(h *harness) { h.kv[key] = []byte(`{"v":1000}`) }, func(ctx context.Context, h *harness) {
-		h.until("that is told", func() bool { return h.logged("schema version 1000") })
+		h.until("the schema error is logged", func() bool { return h.logged("schema version 1000") })
 		if _, _, err := h.leader().Create(ctx, submission("a calm sea")); !errors.Is(err, gang.ErrNotLeading) {
-			t.Errorf("who asks is told %v", err)
+			t.Errorf("a request got %v", err)
 		}
 		h.locked(func() {
 			if h.commits > 0 {
@@ -353,12 +353,12 @@ func TestPool_LimitsEachKindSeparately(t *testing.T) {
 			add(k, min(workers[k], 990)+10)
 		}
 		if started != want {
-			t.Errorf("at work are %v, want %v", started, want)
+			t.Errorf("running tasks: %v, want %v", started, want)
 		}
 		cancel()
 		p.wait(shutdownTimeout)
 		if started != want {
-			t.Errorf("after the end others begin: %v", started)
+			t.Errorf("tasks started after cancellation: %v", started)
 		}
 	})
 }

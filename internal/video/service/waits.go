@@ -84,7 +84,8 @@ func (s *Studio) queryWaits(ctx context.Context, prepare func(*video.Desk) *vide
 	return query.Waits(prospects, time.Now()), err
 }
 
-// refreshWatchedWaits periodically refreshes the cache, and wakes the streams whose waits have changed, until the term ends.
+// refreshWatchedWaits periodically refreshes the cache, and wakes the streams whose waits have changed, until the
+// term ends.
 func (s *Studio) refreshWatchedWaits(t *term) {
 	defer s.waits.watched.Store(nil)
 	for {

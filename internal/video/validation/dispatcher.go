@@ -84,7 +84,8 @@ type avoidance struct {
 
 func (a *avoidance) active() bool { return a != nil && time.Since(a.since) < a.length }
 
-// recordFailure starts avoiding the worker. Jobs that fail while it is avoided, as after a disconnect, count as one failure.
+// recordFailure starts avoiding the worker. Jobs that fail while it is avoided, as after a disconnect, count as
+// one failure.
 func (w *worker) recordFailure() {
 	switch last := w.avoided.Load(); {
 	case last == nil:

@@ -65,7 +65,7 @@ func FuzzParseSecret(f *testing.F) {
 			return
 		}
 		if signature, err := sign([]Secret{secret}, Message{ID: "m"}, noon); secret.Reveal() != text || err != nil {
-			t.Errorf("%q is taken, and signs %q: %v", text, signature, err)
+			t.Errorf("%q was accepted, and signs %q: %v", text, signature, err)
 		}
 	})
 }

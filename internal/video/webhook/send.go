@@ -30,7 +30,8 @@ type Endpoint struct {
 
 // Message is an event to deliver.
 type Message struct {
-	// ID is the same in every attempt, so that a receiver can detect duplicates. It has up to 100 letters, digits, '_' and '-'.
+	// ID is the same in every attempt, so that a receiver can detect duplicates. It has up to 100 letters, digits, '_'
+	// and '-'.
 	ID string
 	// Created is when the event occurred. It is not sent separately, because the body contains it.
 	Created time.Time

@@ -198,11 +198,11 @@ func TestSend_TimesOutOnSlowReceiver(t *testing.T) {
 		cancel()
 	}()
 	if got := sender.Send(ctx, endpointAt(server.URL), event, noon); got.Outcome != Again || !errors.Is(got.Err, context.Canceled) {
-		t.Errorf("after its caller has given up: %+v", got)
+		t.Errorf("after cancellation: %+v", got)
 	}
 	sender.timeout = time.Millisecond
 	if got := sender.Send(t.Context(), endpointAt(server.URL), event, noon); got.Outcome != Again || !errors.Is(got.Err, context.DeadlineExceeded) {
-		t.Errorf("after its time: %+v", got)
+		t.Errorf("after the timeout: %+v", got)
 	}
 }
 

@@ -55,7 +55,7 @@ func TestCheckURL_AppliesRules(t *testing.T) {
 			t.Errorf("%.100s: %v, want %q", c.url, err, c.refused)
 		}
 		if err != nil && strings.Contains(err.Error(), "secret") {
-			t.Errorf("%v: it tells the password", err)
+			t.Errorf("%v: the error reveals the password", err)
 		}
 	}
 }
@@ -92,7 +92,7 @@ func FuzzCheckURL(f *testing.F) {
 		}
 		request, err := http.NewRequest(http.MethodPost, text, nil)
 		if err != nil {
-			t.Fatalf("%q passes, and is none: %v", text, err)
+			t.Fatalf("%q passes, but is not a valid URL: %v", text, err)
 		}
 		to, err := netip.ParseAddr(strings.TrimSuffix(request.URL.Hostname(), "."))
 		if request.URL.Scheme != "https" || err == nil && (!to.IsGlobalUnicast() || to.IsPrivate()) {

@@ -111,8 +111,8 @@ func TestJoin_RefusesMismatchedPeers(t *testing.T) {
 	}
 	go join(0)
 	for _, c := range []struct {
-		change func(*Config)
-		says   string
+		change      func(*Config)
+		wantMessage string
 	}{
 		{func(c *Config) { c.Attempt = 1 }, "this is attempt 2, not 1"},
 		{func(c *Config) { c.Gang = "sky" }, `this is gang "sea", not "sky"`},
@@ -126,8 +126,8 @@ func TestJoin_RefusesMismatchedPeers(t *testing.T) {
 		wrong := withRank(cfg, 1)
 		wrong.JoinTimeout = 400 * time.Millisecond
 		c.change(&wrong)
-		if g, err := Join(t.Context(), wrong); g != nil || !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("got %v, want a refusal that says %q", err, c.says)
+		if g, err := Join(t.Context(), wrong); g != nil || !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.wantMessage) {
+			t.Errorf("got %v, want a refusal that says %q", err, c.wantMessage)
 		}
 	}
 	silent, err := net.Dial("tcp", cfg.Addr) // sends nothing, and must not block the ranks

@@ -74,7 +74,7 @@ const (
 	lightCount
 )
 
-// NoTint leaves a scene its natural colours.
+// NoTint keeps the natural colors of a scene.
 const NoTint Tint = 0
 
 // variantCount is the number of clips that share all other attributes. A variant's three bits select the direction,

@@ -199,8 +199,9 @@ func (s *stage) space(x, y float64) rgb {
 	m := cloudNoise(2.1*x, 2.3*y-0.6*x, 4, s.salt+95)
 	nebula := s.tinted(blend(hex(0x5b2a86), hex(0x1f5f9a), m), 0.8)
 	c = c.add(nebula.scale(0.55 * ramp(0.42, 0.85, n)))
+	// A planet's limb shows at the lower edge.
 	px := x - 0.22*aspect
-	py := y - 1.18 // a planet's limb at the lower edge
+	py := y - 1.18
 	r := math.Hypot(px, py)
 	const radius = 0.62
 	limb := ramp(radius+s.pixel, radius-s.pixel, r)

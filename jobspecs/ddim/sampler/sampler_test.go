@@ -90,7 +90,9 @@ func TestGaussianMoments(t *testing.T) {
 		fourth = fourth + f*f*f*f
 	}
 	n := float64(len(x))
-	mean, square, fourth = mean/n, square/n, fourth/n
+	mean /= n
+	square /= n
+	fourth /= n
 	if math.Abs(mean) > 0.01 || math.Abs(square-1) > 0.015 || math.Abs(fourth-3) > 0.1 {
 		t.Errorf("moments 1, 2, 4 are %v, %v, %v; want 0, 1, 3", mean, square, fourth)
 	}
@@ -133,7 +135,8 @@ func TestConvergesToClipsByTheirPrior(t *testing.T) {
 	}
 }
 
-// One clip is a linear problem with the solution x(sigma) = c + sigma (x0 - c) / sigma0: the deterministic solver must follow it.
+// One clip is a linear problem with the solution x(sigma) = c + sigma (x0 - c) / sigma0: the deterministic solver
+// must follow it.
 func TestFollowsTheExactSolution(t *testing.T) {
 	s := toy(DPMpp2M, 4, 12, 1, 1)
 	state := s.Start()
