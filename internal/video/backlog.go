@@ -7,19 +7,20 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// maxBacklog bounds the videos of a tenant whose turns are computed one by one. Later ones are extrapolated.
+// maxBacklog is the number of a tenant's videos whose start times are simulated one by one. Later ones are extrapolated.
 const maxBacklog = gang.MaxOpenings
 
-// never is the end of a video that has no expected end.
+// never is the end time of a video whose end cannot be forecast.
 const never = math.MaxInt64
 
-// lacksGang reports whether the video has yet to be given to the scheduler.
+// lacksGang reports whether the video's gang has not been submitted to the scheduler yet.
 func (v *entry) lacksGang() bool {
-	return v.rec.State == Queued || v.rec.State == Moderating || v.rec.State == Scheduled && !v.there
+	return v.rec.State == Queued || v.rec.State == Moderating || v.rec.State == Scheduled && !v.gangExists
 }
 
-// index files a video with its tenant. It must follow each change of its state or of there.
-func (v *entry) index() {
+// reindex puts the video in its tenant's gangless or submitted index. Call it after every change to the video's state
+// or to gangExists.
+func (v *entry) reindex() {
 	t := v.tenant
 	seq := v.rec.Seq
 	t.gangless.Delete(seq)
@@ -32,18 +33,18 @@ func (v *entry) index() {
 	}
 }
 
-func (v *entry) setThere(there bool) {
-	if v.there != there {
-		v.there = there
-		v.index()
+func (v *entry) setGangExists(exists bool) {
+	if v.gangExists != exists {
+		v.gangExists = exists
+		v.reindex()
 	}
 }
 
 // backlog is a copy of a tenant's oldest unfinished videos.
 type backlog struct {
-	// limit is how many of those listed may be active at once; 0 is unlimited. tenantLimit is Limits.Active.
+	// limit is how many of the listed videos may be active at the same time, or 0 if unlimited. tenantLimit is Limits.Active.
 	limit, tenantLimit int
-	// submitted are the gangs of active videos. They matter only under a limit.
+	// submitted holds the gangs of active videos. It is filled only if the tenant has a limit.
 	submitted []gang.ID
 	gangless  []queuedVideo
 }
@@ -74,7 +75,8 @@ func newBacklog(t *tenant) *backlog {
 	return b
 }
 
-// gangs include those that may have been submitted since, so that no video is counted twice.
+// gangs returns the gangs to ask the scheduler about. It includes gangs that may have been submitted since the copy
+// was made, so that no video is counted twice.
 func (b *backlog) gangs() []gang.ID {
 	out := slices.Clone(b.submitted)
 	for _, q := range b.gangless {
@@ -85,33 +87,35 @@ func (b *backlog) gangs() []gang.ID {
 	return out
 }
 
-// turns has the position and start of each video in a backlog, and of one more.
-type turns struct {
+// startForecast holds the queue position and start time of each video in a backlog, and of one more video after them.
+type startForecast struct {
 	opening   gang.Opening
 	positions []int
 	starts    []int64 // 0 if unknown
-	// interval is the mean time between two starts after those, in milliseconds.
+	// interval is the mean time between the starts of any later videos, in milliseconds.
 	interval float64
 }
 
-func (t *turns) scaled(runMillis int64) int64 { return int64(t.opening.Slowdown * float64(runMillis)) }
-
-// of returns the position and start of the video that follows so many.
-func (t *turns) of(ahead int) (position int, start int64) {
-	i := min(ahead, len(t.starts)-1)
-	start = t.starts[i]
-	if start != 0 {
-		start += int64(float64(ahead-i) * t.interval)
-	}
-	return t.positions[i] + ahead - i, start
+func (f *startForecast) scaled(runMillis int64) int64 {
+	return int64(f.opening.Slowdown * float64(runMillis))
 }
 
-// play starts the backlog in order, as GPUs and places under the limit become free. It assumes that
-// all of its videos have the same opening.
-func (b *backlog) play(gangs map[gang.ID]gang.Prospect, o gang.Opening, now int64) *turns {
-	t := &turns{opening: o}
-	gpus := timeQueue(slices.Clone(o.Ready))
-	active := timeQueue(nil)
+// at returns the position and start time of the video that has the given number of videos ahead of it.
+func (f *startForecast) at(ahead int) (position int, start int64) {
+	i := min(ahead, len(f.starts)-1)
+	start = f.starts[i]
+	if start != 0 {
+		start += int64(float64(ahead-i) * f.interval)
+	}
+	return f.positions[i] + ahead - i, start
+}
+
+// simulate starts the backlog's videos in order, as GPUs and slots under the tenant's limit become free. It assumes
+// that all of them have the same opening.
+func (b *backlog) simulate(gangs map[gang.ID]gang.Prospect, o gang.Opening, now int64) *startForecast {
+	f := &startForecast{opening: o}
+	gpus := sortedTimes(slices.Clone(o.Ready))
+	active := sortedTimes(nil)
 	for _, id := range b.submitted {
 		active.add(endOf(gangs, id, now))
 	}
@@ -119,34 +123,34 @@ func (b *backlog) play(gangs map[gang.ID]gang.Prospect, o gang.Opening, now int6
 	admitted := now
 	total := int64(0)
 	for _, q := range append(slices.Clip(b.gangless), queuedVideo{}) {
-		t.positions = append(t.positions, position)
-		t.starts = append(t.starts, 0)
-		total += t.scaled(q.runMillis)
+		f.positions = append(f.positions, position)
+		f.starts = append(f.starts, 0)
+		total += f.scaled(q.runMillis)
 		if _, submitted := gangs[q.gang]; submitted {
 			active.add(endOf(gangs, q.gang, now))
 			continue
 		}
 		position++
 		for q.gang == "" && b.limit > 0 && len(active) >= b.limit {
-			admitted = max(admitted, active.take())
+			admitted = max(admitted, active.popFirst())
 		}
 		if len(gpus) == 0 || admitted == never {
 			continue
 		}
-		start := max(admitted, gpus.take())
-		t.starts[len(t.starts)-1] = start
-		gpus.add(start + t.scaled(q.runMillis))
-		active.add(start + t.scaled(q.runMillis))
+		start := max(admitted, gpus.popFirst())
+		f.starts[len(f.starts)-1] = start
+		gpus.add(start + f.scaled(q.runMillis))
+		active.add(start + f.scaled(q.runMillis))
 	}
 	parallel := o.Parallel
 	if b.tenantLimit > 0 {
 		parallel = min(parallel, b.tenantLimit)
 	}
-	t.interval = float64(total) / float64(max(1, len(b.gangless)*parallel))
-	return t
+	f.interval = float64(total) / float64(max(1, len(b.gangless)*parallel))
+	return f
 }
 
-// endOf is when an active video frees its place. One whose gang has ended only needs publishing.
+// endOf returns when an active video frees its slot. A video whose gang has ended only needs publishing.
 func endOf(gangs map[gang.ID]gang.Prospect, id gang.ID, now int64) int64 {
 	if g := gangs[id]; g.Ends == 0 && g.Position > 0 {
 		return never
@@ -154,15 +158,15 @@ func endOf(gangs map[gang.ID]gang.Prospect, id gang.ID, now int64) int64 {
 	return max(now, gangs[id].Ends)
 }
 
-// timeQueue is a sorted list of times.
-type timeQueue []int64
+// sortedTimes is a list of times in ascending order.
+type sortedTimes []int64
 
-func (q *timeQueue) add(at int64) {
+func (q *sortedTimes) add(at int64) {
 	i, _ := slices.BinarySearch(*q, at)
 	*q = slices.Insert(*q, i, at)
 }
 
-func (q *timeQueue) take() int64 {
+func (q *sortedTimes) popFirst() int64 {
 	first := (*q)[0]
 	*q = (*q)[1:]
 	return first

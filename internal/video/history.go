@@ -16,7 +16,7 @@ func Statuses() []Status {
 	return []Status{StatusQueued, StatusInProgress, StatusCompleted, StatusFailed}
 }
 
-// Status stays in progress once the video has started, even while its gang waits for GPUs again.
+// Status returns the API status. It stays in progress once the video has started, even while its gang waits for GPUs again.
 func (r *Record) Status() Status {
 	switch {
 	case r.State == Succeeded:
@@ -40,4 +40,4 @@ type ArchivePage struct {
 }
 
 // IsDeleted reports whether a video is deleted, although the archive may still have it.
-func (d *Desk) IsDeleted(id ID) bool { return d.videos[id] != nil && d.videos[id].rec.Deleted }
+func (m *Desk) IsDeleted(id ID) bool { return m.videos[id] != nil && m.videos[id].rec.Deleted }

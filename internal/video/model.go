@@ -13,39 +13,39 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Model is one version of a model, as the agent's configuration declares it. Several versions
-// stand side by side, each under a name of its own.
+// Model is one version of a model, as declared in the agent's configuration. Several versions can coexist under
+// different names.
 type Model struct {
 	Name        string
 	Description string
-	// Template is the Nomad job that runs it. Weights is the digest of what its runner is to have
-	// loaded; gangs whose weights are the same follow each other in one lane.
+	// Template is the Nomad job that runs the model. Weights is the digest of the weights that its runner must load.
+	// Gangs with the same weights can reuse a lane.
 	Template, Weights string
-	// Sizes and Seconds are what may be asked for; the first of each is what is made otherwise.
+	// Sizes and Seconds list the supported sizes and durations. The first of each is the default.
 	Sizes   []Size
 	Seconds []int
 	// FramesPerSecond and Steps are the defaults, at which Measured applies.
 	FramesPerSecond, Steps int
-	// Measured has the run times that gang sizes, expected times and prices follow from.
+	// Measured holds the run times from which gang sizes, expected times and prices are derived.
 	Measured Table
-	// Tiers that may be asked for; the first is what a video is of otherwise.
+	// Tiers lists the supported tiers. The first is the default.
 	Tiers []Tier
-	// Params go to the runner as they are, beside those that follow from the request.
+	// Params are passed to the runner unchanged, together with the params derived from the request.
 	Params map[string]json.RawMessage
 	// GPUsPerNode limits the GPUs of each member, so that videos of different world sizes
 	// share lanes. If 0, a member takes as many as a node has.
 	GPUsPerNode int
-	// GPU, GPUMemoryMiB and Require are as in a gang.
+	// GPU, GPUMemoryMiB and Require are copied to the gang's spec.
 	GPU          string
 	GPUMemoryMiB int
 	Require      string
 	Checkpoint   *gang.Checkpoint
 	Timeouts     gang.HangTimeouts
-	// Reuse says whose gangs may follow in a lane; empty for anybody's.
+	// Reuse restricts whose gangs may reuse a lane. If empty, any tenant's may.
 	Reuse gang.Reuse
-	// MaxPromptBytes bounds what a prompt may have.
+	// MaxPromptBytes limits the length of a prompt.
 	MaxPromptBytes int
-	// TakesImage: a video may begin with one.
+	// TakesImage is set if a request may supply the first frame.
 	TakesImage bool
 
 	// The remaining fields are omitted if unset, so that the configuration digest equals that of 0.5.
@@ -59,31 +59,31 @@ type Model struct {
 	Inputs []ModelInput `json:",omitempty"`
 }
 
-// Tier is what a model's videos are like in one of the scheduler's tiers.
+// Tier holds a model's target run time, price and deadline in one of the scheduler's tiers.
 type Tier struct {
 	Name string
-	// Within is the run time that is aimed at: the gang is as small as that allows.
+	// Within is the target run time. The gang gets the fewest GPUs that meet it.
 	Within time.Duration
-	// Price is that of a GPU-second.
+	// Price is the price of one GPU-second.
 	Price Money
-	// Deadline is when a video expires that is not done, after it was accepted; 0 for never.
+	// Deadline is how long after acceptance an unfinished video expires. If 0, it does not expire.
 	Deadline time.Duration
 }
 
-// Catalog is what may be asked for.
+// Catalog lists the models that clients can request.
 type Catalog struct {
 	Models []Model
-	// Aliases are names that stand for a model, and may stand for another tomorrow.
+	// Aliases maps alternative names to models. An operator can point an alias at another model later.
 	Aliases map[string]string
-	// Default is the model, or alias, of requests that name none.
+	// Default is the model or alias used if a request names none.
 	Default string
 }
 
-// Find returns the model that a name stands for.
+// Find returns the model with the given name or alias. An empty name selects the default.
 func (c *Catalog) Find(name string) (*Model, error) {
 	name = cmp.Or(name, c.Default)
 	wanted := name
-	if model, is := c.Aliases[name]; is {
+	if model, ok := c.Aliases[name]; ok {
 		wanted = model
 	}
 	for i := range c.Models {
@@ -102,74 +102,74 @@ func (c *Catalog) Find(name string) (*Model, error) {
 	return nil, &gang.RefusedError{Field: "model", Reason: fmt.Sprintf("unknown model %q; available: %s", name, strings.Join(names, ", "))}
 }
 
-// Check names all that is wrong with a catalog.
+// Check validates the catalog, and returns all of its errors.
 func (c *Catalog) Check() error {
-	var wrong []error
+	var errs []error
 	seen := make(map[string]bool)
 	for i := range c.Models {
 		m := &c.Models[i]
 		if seen[m.Name] {
-			wrong = append(wrong, fmt.Errorf("duplicate model %q: give each version a unique name", m.Name))
+			errs = append(errs, fmt.Errorf("duplicate model %q: give each version a unique name", m.Name))
 		}
 		seen[m.Name] = true
 		if err := m.check(); err != nil {
-			wrong = append(wrong, err)
+			errs = append(errs, err)
 		} else {
-			wrong = append(wrong, m.try())
+			errs = append(errs, m.checkPlans())
 		}
 	}
 	for alias, model := range c.Aliases {
 		switch {
 		case seen[alias]:
-			wrong = append(wrong, fmt.Errorf("alias %q conflicts with a model name", alias))
+			errs = append(errs, fmt.Errorf("alias %q conflicts with a model name", alias))
 		case !seen[model]:
-			wrong = append(wrong, fmt.Errorf("alias %q: unknown model %q", alias, model))
+			errs = append(errs, fmt.Errorf("alias %q: unknown model %q", alias, model))
 		}
 	}
-	if _, is := c.Aliases[c.Default]; !is && !seen[c.Default] && len(c.Models) > 0 {
-		wrong = append(wrong, fmt.Errorf("the default %q is not a model or an alias", c.Default))
+	if _, ok := c.Aliases[c.Default]; !ok && !seen[c.Default] && len(c.Models) > 0 {
+		errs = append(errs, fmt.Errorf("the default %q is not a model or an alias", c.Default))
 	}
-	return errors.Join(wrong...)
+	return errors.Join(errs...)
 }
 
 func (m *Model) check() error {
-	var wrong []error
-	bad := func(format string, args ...any) {
-		wrong = append(wrong, fmt.Errorf("model %q: "+format, append([]any{m.Name}, args...)...))
+	var errs []error
+	addError := func(format string, args ...any) {
+		errs = append(errs, fmt.Errorf("model %q: "+format, append([]any{m.Name}, args...)...))
 	}
 	if !gang.IsLabel(m.Name) || m.Template == "" {
-		bad("a template and a name of letters, digits and \". _ - /\" are required")
+		addError("a template and a name of letters, digits and \". _ - /\" are required")
 	}
 	if len(m.Sizes) == 0 || len(m.Seconds) == 0 || len(m.Tiers) == 0 {
-		bad("at least one size, duration and tier are required")
+		addError("at least one size, duration and tier are required")
 	}
 	if m.FramesPerSecond < 1 || m.Steps < 1 || m.MaxPromptBytes < 1 || m.MaxPromptBytes > MaxPromptBytes {
-		bad("frame rate, steps and prompt size limit must be at least 1, and the prompt size limit at most %d bytes", MaxPromptBytes)
+		addError("frame rate, steps and prompt size limit must be at least 1, and the prompt size limit at most %d bytes", MaxPromptBytes)
 	}
 	if err := m.Measured.Check(); err != nil {
-		bad("%w", err)
+		addError("%w", err)
 	}
 	for _, measured := range m.Measured {
 		for _, gpus := range slices.Sorted(maps.Keys(measured.Took)) {
 			if m.GPUsPerNode > 0 && gpus > m.GPUsPerNode && gpus%m.GPUsPerNode != 0 {
-				bad("measured %s: %d GPUs is not a multiple of gpus_per_node = %d", measured.Size, gpus, m.GPUsPerNode)
+				addError("measured %s: %d GPUs is not a multiple of gpus_per_node = %d", measured.Size, gpus, m.GPUsPerNode)
 			}
 		}
 	}
 	for i, t := range m.Tiers {
 		if slices.ContainsFunc(m.Tiers[:i], func(o Tier) bool { return o.Name == t.Name }) {
-			bad("duplicate tier %q", t.Name)
+			addError("duplicate tier %q", t.Name)
 		}
 		if t.Price < 0 || t.Price > MaxMoney || t.Within < 0 || t.Deadline < 0 {
-			bad("tier %q: prices and durations must not be negative, and a GPU-second can cost at most %s", t.Name, MaxMoney)
+			addError("tier %q: prices and durations must not be negative, and a GPU-second can cost at most %s", t.Name, MaxMoney)
 		}
 	}
-	return errors.Join(wrong...)
+	return errors.Join(errs...)
 }
 
-// try sees whether there is a gang for all that may be asked for.
-func (m *Model) try() error {
-	alone := Catalog{Models: []Model{*m}}
+// checkPlans verifies that every combination of size, duration and tier yields a valid gang spec.
+func (m *Model) checkPlans() error {
+	catalog := Catalog{Models: []Model{*m}}
 	r, err := m.ExampleRequest()
 	if err != nil {
 		return fmt.Errorf("model %q: %w", m.Name, err)
@@ -180,7 +180,7 @@ func (m *Model) try() error {
 				r.Size = size.String()
 				r.Seconds = seconds
 				r.Tier = tier.Name
-				p, err := alone.Plan(&r)
+				p, err := catalog.Plan(&r)
 				if err == nil {
 					spec := p.Gang
 					spec.Name = "video"

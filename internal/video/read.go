@@ -8,76 +8,76 @@ import (
 	"slices"
 )
 
-// Selection says which videos a list is to hold.
+// ListOptions filters and paginates a list of videos.
 type Selection struct {
-	// Tenant is empty for those of all.
+	// Tenant is empty to list the videos of all tenants.
 	Tenant string
-	// After is the last one of the page before; empty for the first page. AfterSeq is its Seq where it
-	// has been archived since.
+	// After is the last video of the previous page, or empty for the first page. AfterSeq is that video's Seq, and is
+	// needed if it has been archived since.
 	After    ID
 	AfterSeq uint64
-	// Oldest first, or else the newest.
+	// Oldest lists the oldest videos first. By default, the newest are first.
 	Oldest bool
 	Limit  int
-	// Status is empty for any.
+	// Status is empty to match any status.
 	Status Status
 }
 
-// Page is a part of a list.
+// Page is one page of a list of videos.
 type Page struct {
 	Videos []View
 	More   bool
 	// AfterSeq is the Seq of the video that the page follows, or 0.
 	AfterSeq uint64
-	// Last is set if the next page follows another video than the last of Videos.
+	// Last is the cursor for the next page, if that is not the last element of Videos.
 	Last ID
 	// ArchiveUnavailable and Indexing say why archived videos may be missing.
 	ArchiveUnavailable, Indexing bool
 }
 
-// View returns a video that was not deleted.
-func (d *Desk) View(id ID) (View, error) {
-	v := d.videos[id]
+// View returns a video. The error wraps ErrNotFound if the video is unknown or deleted.
+func (m *Desk) View(id ID) (View, error) {
+	v := m.videos[id]
 	if v == nil || v.rec.Deleted {
 		return View{}, notFound("look up", id)
 	}
 	return v.view(), nil
 }
 
-// Knows reports whether there is a record, also of a video that was deleted.
-func (d *Desk) Knows(id ID) bool { return d.videos[id] != nil }
+// Has reports whether Consul has a record of the video, even a deleted one.
+func (m *Desk) Knows(id ID) bool { return m.videos[id] != nil }
 
-// List returns a page. Its error wraps ErrNotFound where there is no video that it is to follow.
-func (d *Desk) List(want Selection) (Page, error) {
-	all := &d.bySeq
-	if want.Tenant != "" {
-		all = &d.known(want.Tenant).videos
+// List returns a page of videos. The error wraps ErrNotFound if the cursor's video is unknown.
+func (m *Desk) List(opts Selection) (Page, error) {
+	all := &m.bySeq
+	if opts.Tenant != "" {
+		all = &m.peekTenant(opts.Tenant).videos
 	}
 	walk := all.Descend
 	from := uint64(math.MaxUint64)
-	if want.Oldest {
+	if opts.Oldest {
 		walk = all.Ascend
 		from = 0
 	}
-	if want.After != "" {
-		switch v := d.videos[want.After]; {
-		case v != nil && (want.Tenant == "" || v.rec.Tenant == want.Tenant):
+	if opts.After != "" {
+		switch v := m.videos[opts.After]; {
+		case v != nil && (opts.Tenant == "" || v.rec.Tenant == opts.Tenant):
 			from = v.rec.Seq
-		case v == nil && want.AfterSeq != 0:
-			from = want.AfterSeq
+		case v == nil && opts.AfterSeq != 0:
+			from = opts.AfterSeq
 		default:
-			return Page{}, notFound("list after", want.After)
+			return Page{}, notFound("list after", opts.After)
 		}
 	}
 	var page Page
-	if want.After != "" {
+	if opts.After != "" {
 		page.AfterSeq = from
 	}
 	walk(from, func(_ uint64, v *entry) bool {
-		if v.rec.Deleted || v.rec.ID == want.After || want.Status != "" && v.rec.Status() != want.Status {
+		if v.rec.Deleted || v.rec.ID == opts.After || opts.Status != "" && v.rec.Status() != opts.Status {
 			return true
 		}
-		page.More = len(page.Videos) >= want.Limit
+		page.More = len(page.Videos) >= opts.Limit
 		if !page.More {
 			page.Videos = append(page.Videos, v.view())
 		}
@@ -86,11 +86,10 @@ func (d *Desk) List(want Selection) (Page, error) {
 	return page, nil
 }
 
-// Live lists the videos whose gangs matter: where a desk begins, how each stands is to be found
-// out.
-func (d *Desk) Live() []ID {
+// Live returns the scheduled and running videos. After a restart, the caller must look up the status of their gangs.
+func (m *Desk) Live() []ID {
 	var out []ID
-	d.bySeq.Scan(func(_ uint64, v *entry) bool {
+	m.bySeq.Scan(func(_ uint64, v *entry) bool {
 		if v.rec.State == Scheduled || v.rec.State == Running {
 			out = append(out, v.rec.ID)
 		}
@@ -99,17 +98,17 @@ func (d *Desk) Live() []ID {
 	return out
 }
 
-// known is a tenant to be read: to ask for one that is not there makes none.
-func (d *Desk) known(name string) *tenant {
-	if t := d.tenants[name]; t != nil {
+// peekTenant returns a tenant for reading. Unlike the tenant method, it does not add an unknown one.
+func (m *Desk) peekTenant(name string) *tenant {
+	if t := m.tenants[name]; t != nil {
 		return t
 	}
-	return d.stranger(name)
+	return m.blankTenant(name)
 }
 
-// UsageOf lists what a tenant used, the latest day first, with its limits.
-func (d *Desk) UsageOf(name string) ([]Usage, Limits) {
-	t := d.known(name)
+// UsageOf returns a tenant's daily usage, newest first, and its limits.
+func (m *Desk) UsageOf(name string) ([]Usage, Limits) {
+	t := m.peekTenant(name)
 	var out []Usage
 	for _, day := range slices.Backward(slices.Sorted(maps.Keys(t.days))) {
 		out = append(out, t.days[day].Usage)
@@ -117,51 +116,51 @@ func (d *Desk) UsageOf(name string) ([]Usage, Limits) {
 	return out, t.limits
 }
 
-// Mail lists the endpoints that a tenant has registered, and what is or was sent for it, the latest
-// first; of all where the name is empty. Secrets are left out.
-func (d *Desk) Mail(name string) ([]Endpoint, []Delivery) {
-	tenants := []*tenant{d.known(name)}
+// Webhooks returns a tenant's registered endpoints, without their secrets, and its deliveries, newest first. An empty
+// name selects all tenants.
+func (m *Desk) Mail(name string) ([]Endpoint, []Delivery) {
+	tenants := []*tenant{m.peekTenant(name)}
 	if name == "" {
-		tenants = slices.Collect(maps.Values(d.tenants))
+		tenants = slices.Collect(maps.Values(m.tenants))
 	}
-	var ends []Endpoint
-	var out []Delivery
+	var endpoints []Endpoint
+	var deliveries []Delivery
 	for _, t := range tenants {
 		for _, e := range t.endpoints {
 			shown := e.rec
 			shown.Secrets = nil
-			ends = append(ends, shown)
+			endpoints = append(endpoints, shown)
 		}
-		few := 0 // of the very many that there can be
-		t.deliveries.Reverse(func(_ uint64, s *delivery) bool {
-			out = append(out, s.rec)
-			out[len(out)-1].URL = s.endpoint.rec.URL
-			few++
-			return few < maxListed
+		listed := 0 // a tenant can have very many deliveries
+		t.deliveries.Reverse(func(_ uint64, d *delivery) bool {
+			deliveries = append(deliveries, d.rec)
+			deliveries[len(deliveries)-1].URL = d.endpoint.rec.URL
+			listed++
+			return listed < maxListed
 		})
 	}
-	slices.SortFunc(ends, func(a, b Endpoint) int { return cmp.Compare(a.ID, b.ID) })
-	slices.SortFunc(out, func(a, b Delivery) int { return cmp.Compare(b.Seq, a.Seq) })
-	return ends, out[:min(len(out), maxListed)]
+	slices.SortFunc(endpoints, func(a, b Endpoint) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(deliveries, func(a, b Delivery) int { return cmp.Compare(b.Seq, a.Seq) })
+	return endpoints, deliveries[:min(len(deliveries), maxListed)]
 }
 
-// maxListed bounds the deliveries of one answer.
+// maxListed limits the number of deliveries in one response.
 const maxListed = 1000
 
-// Endpoint returns one with its secrets, to be changed.
-func (d *Desk) Endpoint(id string) (Endpoint, error) {
-	e := d.endpoints[id]
+// Endpoint returns an endpoint including its secrets, so that the caller can update it.
+func (m *Desk) Endpoint(id string) (Endpoint, error) {
+	e := m.endpoints[id]
 	if e == nil {
 		return Endpoint{}, fmt.Errorf("look up endpoint %s: %w", id, ErrNotFound)
 	}
 	return e.rec, nil
 }
 
-// EndpointOfDelivery returns where a delivery goes.
-func (d *Desk) EndpointOfDelivery(id string) (Endpoint, error) {
-	s := d.deliveries[id]
-	if s == nil {
+// EndpointOfDelivery returns the endpoint to which a delivery is addressed.
+func (m *Desk) EndpointOfDelivery(id string) (Endpoint, error) {
+	d := m.deliveries[id]
+	if d == nil {
 		return Endpoint{}, fmt.Errorf("look up delivery %s: %w", id, ErrNotFound)
 	}
-	return s.endpoint.rec, nil
+	return d.endpoint.rec, nil
 }

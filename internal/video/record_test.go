@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestRecordsThatCannotBe(t *testing.T) {
+func TestDecode_RejectsInvalidVideos(t *testing.T) {
 	r := request("a", "1", nil)
 	r.Version = gang.SchemaVersion
 	r.State = Running
@@ -30,18 +30,18 @@ func TestRecordsThatCannotBe(t *testing.T) {
 	} {
 		bad := bytes.ReplaceAll(good, []byte(change[0]), []byte(change[1]))
 		if _, err := Decode(Key(r.ID), bad); err == nil || bytes.Equal(bad, good) {
-			t.Errorf("%s for %s is taken", change[1], change[0])
+			t.Errorf("accepted %s in place of %s", change[1], change[0])
 		}
 	}
 	if _, err := Decode(Key(r.ID), bytes.Replace(good, []byte(`"v":1`), []byte(`"v":99`), 1)); !errors.Is(err, gang.ErrLaterSchema) {
-		t.Errorf("of a later gangd: %v", err)
+		t.Errorf("a record with a newer schema: %v", err)
 	}
 }
 
-func TestOtherRecordsThatCannotBe(t *testing.T) {
+func TestDecode_ValidatesUsageEndpointsAndDeliveries(t *testing.T) {
 	usage := func(v string) error { _, err := DecodeUsage("usage/a/2026-12-19", []byte(v)); return err }
-	end := func(v string) error { _, err := DecodeEndpoint("webhooks/we_1", []byte(v)); return err }
-	sent := func(v string) error { _, err := DecodeDelivery("outbox/evt_1", []byte(v)); return err }
+	endpoint := func(v string) error { _, err := DecodeEndpoint("webhooks/we_1", []byte(v)); return err }
+	delivery := func(v string) error { _, err := DecodeDelivery("outbox/evt_1", []byte(v)); return err }
 	id := string(NewID(secret, "a", "1"))
 	for _, test := range []struct {
 		decode func(string) error
@@ -52,13 +52,13 @@ func TestOtherRecordsThatCannotBe(t *testing.T) {
 		{usage, `{"v":1,"tenant":"b","day":"2026-12-19"}`, false},
 		{usage, `{"v":1,"tenant":"a","day":"today"}`, false},
 		{usage, `{"v":1,"tenant":"a","day":"2026-12-19","cost":-1}`, false},
-		{end, `{"v":1,"id":"we_1","tenant":"a"}`, true},
-		{end, `{"v":1,"id":"we_2","tenant":"a"}`, false},
-		{end, `{"v":1,"id":"we_1"}`, false},
-		{sent, `{"v":1,"id":"evt_1","video":"` + id + `"}`, true},
-		{sent, `{"v":1,"id":"evt_2","video":"` + id + `"}`, false},
-		{sent, `{"v":1,"id":"evt_1","video":"` + id + `","attempts":-1}`, false},
-		{sent, `{"v":1,"id":"evt_1","video":"x"}`, false},
+		{endpoint, `{"v":1,"id":"we_1","tenant":"a"}`, true},
+		{endpoint, `{"v":1,"id":"we_2","tenant":"a"}`, false},
+		{endpoint, `{"v":1,"id":"we_1"}`, false},
+		{delivery, `{"v":1,"id":"evt_1","video":"` + id + `"}`, true},
+		{delivery, `{"v":1,"id":"evt_2","video":"` + id + `"}`, false},
+		{delivery, `{"v":1,"id":"evt_1","video":"` + id + `","attempts":-1}`, false},
+		{delivery, `{"v":1,"id":"evt_1","video":"x"}`, false},
 	} {
 		if err := test.decode(test.value); (err == nil) != test.good {
 			t.Errorf("%s: %v", test.value, err)
@@ -72,17 +72,17 @@ func TestIDs(t *testing.T) {
 		t.Errorf("%s is %s, %v", id, got, err)
 	}
 	if id != NewID(secret, "a", "1") || id == NewID(secret, "a1", "") || id == NewID(gang.SealKey("another"), "a", "1") {
-		t.Error("an ID says whose key it is of, and which")
+		t.Error("an ID must be determined by the secret, the tenant and the key")
 	}
 	for _, text := range []string{"", "video_", string(id) + "0", string(id[1:]), "video_" + "../../../../../../../../ab", "VIDEO_" + string(id[6:])} {
 		if got, err := ParseID(text); err == nil {
-			t.Errorf("%q is taken for %s", text, got)
+			t.Errorf("%q was parsed as %s", text, got)
 		}
 	}
 	if _, err := gang.ParseID(string(id.GangID())); err != nil {
 		t.Error(err)
 	}
 	if got, is := OfGang("sea-k3v9qd2m"); is {
-		t.Errorf("any gang makes %s", got)
+		t.Errorf("an ordinary gang maps to the video %s", got)
 	}
 }

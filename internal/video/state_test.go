@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestLifeOfAVideo(t *testing.T) {
+func TestState_Transitions(t *testing.T) {
 	legal := map[State]string{
 		Queued:     "moderating failed cancelled expired",
 		Moderating: "scheduled failed cancelled rejected expired",
@@ -43,8 +43,8 @@ func TestLifeOfAVideo(t *testing.T) {
 	}
 }
 
-// Whatever goes on, its tenant and its deadline can end a video until it is being published.
-func TestAVideoCanBeEndedUntilItIsPublished(t *testing.T) {
+// Cancellation, expiry and failure are legal in every state before Publishing.
+func TestState_CanAbortUntilPublishing(t *testing.T) {
 	for _, row := range Transitions() {
 		if row.From.Terminal() || row.From == Publishing {
 			continue

@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// denoise takes the state to the last step. Numbers that are not finite do not stop it: whoever schedules the gang sees them
-// in the reports of the steps, and knows better what to do. But no video is made of them.
+// denoise advances the state to the last step. Non-finite values do not stop it, because the scheduler sees them in
+// the step reports and decides what to do. They do make it fail at the end, so no video is written.
 func (r *run) denoise(ctx context.Context, s *sampler.Sampler, state *sampler.State) error {
 	if err := s.Check(state); err != nil {
 		return &runner.Error{Class: runner.ClassBadCheckpoint, Message: err.Error()}
@@ -25,7 +25,7 @@ func (r *run) denoise(ctx context.Context, s *sampler.Sampler, state *sampler.St
 	return r.allFinite(ctx)
 }
 
-// allFinite fails on all ranks if one has numbers that are not finite, and names the one that had them first.
+// allFinite fails on all ranks if any rank has non-finite values. The error names the rank that had them first.
 func (r *run) allFinite(ctx context.Context) error {
 	since := make([]float64, r.order.World)
 	since[r.order.Rank] = float64(r.badSince)
@@ -42,7 +42,7 @@ func (r *run) allFinite(ctx context.Context) error {
 	if first < 0 {
 		return nil
 	}
-	r.group.Leave() // nobody is lost: all ranks know
+	r.group.Leave() // a clean exit, because all ranks have the same result
 	e := &runner.Error{Class: runner.ClassNotFinite, Message: fmt.Sprintf("rank %d has non-finite values since step %.0f", first, since[first])}
 	if first != r.order.Rank {
 		e.Rank = &first
@@ -50,22 +50,23 @@ func (r *run) allFinite(ctx context.Context) error {
 	return e
 }
 
-// step completes one step, takes its time, tells of it, has it verified, and saves the state if that was ordered.
+// step runs one step, pads it to the configured duration, and reports it. It then verifies the step and saves the
+// state, if those are due.
 func (r *run) step(ctx context.Context, s *sampler.Sampler, state *sampler.State) error {
 	var before *sampler.State
-	if next := state.Step + 1; r.neighbour != nil && (next%r.VerifyEvery == 0 || next == r.Steps) {
+	if next := state.Step + 1; r.neighbor != nil && (next%r.VerifyEvery == 0 || next == r.Steps) {
 		before = state.Clone()
 	}
-	began := time.Now()
-	r.reducer.begin(r.wrongSum(state.Step + 1))
+	started := time.Now()
+	r.reducer.startStep(r.wrongSum(state.Step + 1))
 	outcome, err := s.Step(ctx, state)
 	if err != nil {
 		return err
 	}
-	r.spoil(state)
-	worked := time.Since(began) - r.reducer.waited
-	rest := max(0, time.Duration(r.StepMillis)*time.Millisecond-worked) + r.delay(state.Step)
-	if err := r.pause(ctx, rest); err != nil {
+	r.corrupt(state)
+	worked := time.Since(started) - r.reducer.waited
+	padding := max(0, time.Duration(r.StepMillis)*time.Millisecond-worked) + r.delay(state.Step)
+	if err := r.pause(ctx, padding); err != nil {
 		return err
 	}
 	finite := state.Finite()
@@ -73,7 +74,7 @@ func (r *run) step(ctx context.Context, s *sampler.Sampler, state *sampler.State
 		r.badSince = state.Step
 	}
 	r.progress.Step(runner.Step{
-		I: r.claimed(state.Step), N: r.Steps, Millis: float64((time.Since(began) - r.reducer.waited).Microseconds()) / 1000,
+		I: r.reportedStep(state.Step), N: r.Steps, Millis: float64((time.Since(started) - r.reducer.waited).Microseconds()) / 1000,
 		CRC: outcome.CRC(), Finite: finite,
 	})
 	if before != nil {
@@ -84,39 +85,39 @@ func (r *run) step(ctx context.Context, s *sampler.Sampler, state *sampler.State
 	if err := r.progress.Save(r.group.Context(), state.Step, state.Encode); err != nil {
 		return err
 	}
-	return r.strike(ctx, state.Step)
+	return r.injectFaults(ctx, state.Step)
 }
 
-// pause waits, unless the run cannot go on.
-func (r *run) pause(ctx context.Context, long time.Duration) error {
-	timer := time.NewTimer(long)
+// pause sleeps, and returns early with an error if the run cannot continue.
+func (r *run) pause(ctx context.Context, duration time.Duration) error {
+	timer := time.NewTimer(duration)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 	case <-ctx.Done():
 	case <-r.group.Context().Done():
 	}
-	return r.alive(ctx)
+	return r.interrupted(ctx)
 }
 
-// reducer is the group as the sampler needs it. It knows how much of a step went into waiting for the others: a straggler is
-// told by the time that it works itself.
+// reducer adapts the group to sampler.Reducer. It measures how long a step waited for the other ranks, because
+// stragglers are detected by their own compute time.
 type reducer struct {
 	group  *allreduce.Group
 	waited time.Duration
 	wrong  bool // see params.wrong
 }
 
-func (r *reducer) begin(wrong bool) {
+func (r *reducer) startStep(wrong bool) {
 	r.waited = 0
 	r.wrong = wrong
 }
 
 // SumInOrder implements sampler.Reducer.
 func (r *reducer) SumInOrder(ctx context.Context, perFrame [][]float64) ([]float64, error) {
-	began := time.Now()
+	started := time.Now()
 	sum, err := r.group.SumInOrder(ctx, perFrame)
-	r.waited += time.Since(began)
+	r.waited += time.Since(started)
 	if r.wrong && err == nil {
 		flipBit(sum)
 	}

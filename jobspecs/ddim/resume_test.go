@@ -11,14 +11,14 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// keepsAll is the progress of a rank that saves after every step, unless it was resumed.
-type keepsAll struct {
+// savingRecorder records a rank's state after every step, and also writes a shard unless the run was resumed.
+type savingRecorder struct {
 	recorder
 	shards map[int]runner.Shard // by step
 	states [tinySteps][]byte    // after each step that it ran
 }
 
-func (k *keepsAll) Save(_ context.Context, step int, snapshot func() []byte) error {
+func (k *savingRecorder) Save(_ context.Context, step int, snapshot func() []byte) error {
 	k.states[step-1] = snapshot()
 	if k.order.Resume != nil {
 		return nil
@@ -28,7 +28,7 @@ func (k *keepsAll) Save(_ context.Context, step int, snapshot func() []byte) err
 	return err
 }
 
-// tiny has frames so small that hundreds of runs take no time. They are drawn by a rule of their own.
+// The tiny fixture has frames so small that hundreds of runs are quick. They come from a formula instead of the bank.
 const (
 	tinyFrames = 16
 	tinySteps  = 5
@@ -62,11 +62,11 @@ func tinyGang(t *testing.T, world int, solver string, dir string, resume *runner
 	if err != nil {
 		t.Fatal(err)
 	}
-	progress := make([]*keepsAll, world)
+	progress := make([]*savingRecorder, world)
 	var wg sync.WaitGroup
 	for rank, order := range orders {
 		order.Resume = resume
-		progress[rank] = &keepsAll{recorder: recorder{order: order}, shards: map[int]runner.Shard{}}
+		progress[rank] = &savingRecorder{recorder: recorder{order: order}, shards: map[int]runner.Shard{}}
 		wg.Go(func() {
 			if err := tinyRank(t.Context(), order, progress[rank]); err != nil {
 				t.Errorf("rank %d of %d: %v", rank, world, err)
@@ -100,13 +100,13 @@ func tinyGang(t *testing.T, world int, solver string, dir string, resume *runner
 	return latents, saved
 }
 
-// tinyRank is run.carryOut without pictures.
+// tinyRank is run.execute without rendering or encoding.
 func tinyRank(ctx context.Context, order runner.Order, progress runner.Progress) error {
 	params, err := parseParams(order.Params)
 	if err != nil {
 		return err
 	}
-	r := &run{program: quiet(), params: params, order: order, progress: progress}
+	r := &run{program: quietProgram(), params: params, order: order, progress: progress}
 	if err := r.join(ctx); err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func tinyRank(ctx context.Context, order runner.Order, progress runner.Progress)
 	return r.denoise(ctx, s, state)
 }
 
-// What was saved after any step, at any world size, goes on at any other to the same bits, whichever solver it is.
+// With either solver, a checkpoint from any step and world size resumes at any other world size with bit-identical results.
 func TestResumeAtEveryStepAndWorldSize(t *testing.T) {
 	worlds := []int{1, 2, 3, 4, 8, 16}
 	for _, solver := range []string{"dpmpp_2m", "dpmpp_2m_sde"} {

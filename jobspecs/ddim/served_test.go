@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// lane is a keeper's end of one rank that is served.
+// lane is the keeper's end of the connection to one rank.
 type lane struct {
 	t    *testing.T
 	conn *runner.Conn
@@ -77,15 +77,15 @@ func (l *lane) order(attempt int, params json.RawMessage) {
 	l.send(orders[0])
 }
 
-// denoises waits until the run is in the midst of its steps.
-func (l *lane) denoises() {
+// awaitDenoise waits until the run has reached the denoise stage.
+func (l *lane) awaitDenoise() {
 	l.t.Helper()
 	for m := l.next(); m != (runner.Stage{Attempt: m.(runner.Stage).Attempt, Stage: runner.StageDenoise}); m = l.next() {
 	}
 }
 
-// cancelled waits for the end of an attempt that was cancelled.
-func (l *lane) cancelled(attempt int) {
+// awaitCancelled waits for the end of an attempt that was cancelled.
+func (l *lane) awaitCancelled(attempt int) {
 	l.t.Helper()
 	for {
 		switch m := l.next().(type) {
@@ -120,16 +120,16 @@ func (l *lane) drain() {
 	}
 }
 
-// Under a keeper: a cancel ends a step that takes minutes, a stale one does nothing, and the same process makes the next
-// video.
+// Under a keeper, a cancel interrupts a step that takes minutes, a stale cancel does nothing, and the same process
+// renders the next video.
 func TestServedByAKeeper(t *testing.T) {
 	l := openLane(t, func() int { return start(t.Context(), []string{"-load", "1ms"}) })
-	l.order(1, short(`,"step_ms":600000`))
-	l.denoises()
+	l.order(1, shortParams(`,"step_ms":600000`))
+	l.awaitDenoise()
 	l.send(runner.Cancel{Attempt: runner.Attempt{Gang: "sea", Number: 2}})
 	l.send(runner.Cancel{Attempt: runner.Attempt{Gang: "sea", Number: 1}})
-	l.cancelled(1)
-	l.order(2, short(""))
+	l.awaitCancelled(1)
+	l.order(2, shortParams(""))
 	result := l.result()
 	if info, err := os.Stat(result.Path); err != nil || info.Size() == 0 || result.Number != 2 || result.Thumbnail == "" {
 		t.Errorf("result %+v: %v", result, err)
@@ -137,18 +137,18 @@ func TestServedByAKeeper(t *testing.T) {
 	l.drain()
 }
 
-// A hundred runs in one process, some of them cancelled in the middle of a step or while they hold, give what each gives in a
-// process of its own.
-func TestWarmRunsAreAsColdOnes(t *testing.T) {
+// A hundred runs in one process give the same videos as runs in fresh processes, although some are cancelled in the
+// middle of a step or while holding at a checkpoint.
+func TestWarmRunsEqualColdRuns(t *testing.T) {
 	videos := make([]json.RawMessage, 5)
 	cold := make([]string, len(videos))
 	for i := range videos {
 		videos[i] = fmt.Appendf(nil, `{"prompt":"a %s in space","seed":%d,"steps":4,"frames":1,"width":64,"height":64,"sampler":%q}`,
 			[]string{"fish", "rocket", "star"}[i%3], i, []string{"dpmpp_2m", "dpmpp_2m_sde"}[i%2])
-		cold[i] = gang(t, t.Context(), 1, videos[i], nil, 0).video(t)
+		cold[i] = runGang(t, t.Context(), 1, videos[i], nil, 0).video(t)
 	}
 	l := openLane(t, func() int {
-		if err := runner.Serve(t.Context(), served{quiet()}); err != nil {
+		if err := runner.Serve(t.Context(), served{quietProgram()}); err != nil {
 			t.Error(err)
 		}
 		return 0
@@ -158,17 +158,17 @@ func TestWarmRunsAreAsColdOnes(t *testing.T) {
 		attempt := runner.Attempt{Gang: "sea", Number: n}
 		switch n % 10 {
 		case 3: // in the middle of a step
-			l.order(n, lasting(videos[which], 600000))
-			l.denoises()
+			l.order(n, withStepMillis(videos[which], 600000))
+			l.awaitDenoise()
 			l.send(runner.Cancel{Attempt: attempt})
-			l.cancelled(n)
-		case 6: // while it holds
-			l.order(n, lasting(videos[which], 50))
+			l.awaitCancelled(n)
+		case 6: // while holding at a checkpoint
+			l.order(n, withStepMillis(videos[which], 50))
 			l.send(runner.CheckpointOrder{Attempt: attempt, AtStep: 2, Hold: true})
 			for m := l.next(); m.Type() != "checkpoint"; m = l.next() {
 			}
 			l.send(runner.Cancel{Attempt: attempt})
-			l.cancelled(n)
+			l.awaitCancelled(n)
 		default:
 			l.order(n, videos[which])
 			data, err := os.ReadFile(l.result().Path)
@@ -180,7 +180,7 @@ func TestWarmRunsAreAsColdOnes(t *testing.T) {
 	l.drain()
 }
 
-// lasting gives params whose steps take so long.
-func lasting(params json.RawMessage, stepMillis int) json.RawMessage {
+// withStepMillis returns the params with the given step duration.
+func withStepMillis(params json.RawMessage, stepMillis int) json.RawMessage {
 	return fmt.Appendf(nil, `%s,"step_ms":%d}`, params[:len(params)-1], stepMillis)
 }

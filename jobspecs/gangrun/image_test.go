@@ -10,10 +10,10 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// fromImages is a model that makes videos of pictures.
+// fromImages selects an image-to-video model.
 const fromImages = "WAN_MODEL=I2V@1"
 
-func TestAVideoBeginsWithItsPicture(t *testing.T) {
+func TestInputImage_DeterminesTheVideo(t *testing.T) {
 	dir := t.TempDir()
 	video := func(image string, args ...string) []byte {
 		t.Helper()
@@ -41,16 +41,16 @@ func TestAVideoBeginsWithItsPicture(t *testing.T) {
 	}
 }
 
-func TestAModelIsGivenWhatItTakes(t *testing.T) {
+func TestInputImage_MustSuitTheModel(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "image")
 	if err := os.WriteFile(path, []byte("a letter to the editor"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	image := map[string]string{"image": path}
 	for _, c := range []struct {
-		model  string
-		inputs map[string]string
-		says   string
+		model       string
+		inputs      map[string]string
+		wantMessage string
 	}{
 		{"WAN_MODEL=wan@1", image, "wan@1 takes no image"},
 		{fromImages, nil, "I2V@1 needs an image"},
@@ -63,8 +63,8 @@ func TestAModelIsGivenWhatItTakes(t *testing.T) {
 		order := l.order(1)
 		order.Inputs = c.inputs
 		l.send(order)
-		if f := l.failure(); f.Class != "bad_params" || f.Retryable || !strings.Contains(f.Message, c.says) {
-			t.Errorf("the run ended with %+v, want %q", f, c.says)
+		if f := l.failure(); f.Class != "bad_params" || f.Retryable || !strings.Contains(f.Message, c.wantMessage) {
+			t.Errorf("the run ended with %+v, want %q", f, c.wantMessage)
 		}
 	}
 }

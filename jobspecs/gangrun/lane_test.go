@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// patience bounds every wait for the runner. Real torch takes seconds to be imported.
-	patience = time.Minute
+	// waitTimeout limits every wait for the runner. Importing real torch takes seconds.
+	waitTimeout = time.Minute
 
 	steps = 6
 )
@@ -30,10 +30,10 @@ const (
 // torch names the Python environment that provides the runner's tensors.
 type torch string
 
-// imitated takes torch from testdata/torchless.
+// imitated uses the fake torch in testdata/torchless.
 const imitated torch = "pytest"
 
-// render is a Wan runner that uses gangrun's public API, with an imitation of diffusers.
+// render returns the command of a Wan runner that uses gangrun's public API, with a fake diffusers.
 func render(t *testing.T, torch torch, args ...string) *exec.Cmd {
 	t.Helper()
 	return script(t, torch, "testdata/released_render.py", args...)
@@ -62,11 +62,11 @@ func script(t *testing.T, torch torch, name string, args ...string) *exec.Cmd {
 
 // lane is a runner's process, and the keeper's end of its socket.
 type lane struct {
-	t    *testing.T
-	dir  string
-	conn *runner.Conn
-	said chan string // lines of its standard error
-	exit chan error
+	t      *testing.T
+	dir    string
+	conn   *runner.Conn
+	stderr chan string // lines of its standard error
+	exit   chan error
 }
 
 // openLane starts the Wan runner in a lane, and waits until its weights are loaded.
@@ -80,7 +80,7 @@ func openLane(t *testing.T, torch torch) *lane {
 // connect starts a runner and waits for its hello.
 func connect(t *testing.T, cmd *exec.Cmd) *lane {
 	t.Helper()
-	l := &lane{t: t, dir: t.TempDir(), said: make(chan string, 1<<16), exit: make(chan error, 1)}
+	l := &lane{t: t, dir: t.TempDir(), stderr: make(chan string, 1<<16), exit: make(chan error, 1)}
 	socket := filepath.Join(l.dir, "rank.sock")
 	listener, err := runner.Listen(socket)
 	if err != nil {
@@ -88,7 +88,7 @@ func connect(t *testing.T, cmd *exec.Cmd) *lane {
 	}
 	defer listener.Close()
 	l.start(cmd, socket)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	var hello runner.Hello
 	l.conn, hello, err = listener.Accept(ctx)
@@ -102,7 +102,7 @@ func connect(t *testing.T, cmd *exec.Cmd) *lane {
 	return l
 }
 
-// start starts the process, which is gone when the test is over.
+// start starts the process, and kills it when the test ends.
 func (l *lane) start(cmd *exec.Cmd, socket string) {
 	l.t.Helper()
 	cmd.Env = append(cmd.Env, runner.EnvSocket+"="+socket)
@@ -115,20 +115,20 @@ func (l *lane) start(cmd *exec.Cmd, socket string) {
 	}
 	go func() {
 		for lines := bufio.NewScanner(stderr); lines.Scan(); {
-			l.said <- lines.Text()
+			l.stderr <- lines.Text()
 		}
-		close(l.said)
+		close(l.stderr)
 		l.exit <- cmd.Wait()
 	}()
 	l.t.Cleanup(func() { cmd.Process.Kill() })
 }
 
-// log is what the process has said since it was last asked.
+// log returns the process's error output since the last call.
 func (l *lane) log() string {
 	var lines []string
 	for {
 		select {
-		case line, open := <-l.said:
+		case line, open := <-l.stderr:
 			if !open {
 				return strings.Join(lines, "\n")
 			}
@@ -139,26 +139,26 @@ func (l *lane) log() string {
 	}
 }
 
-// await waits until the process says a line that contains the words.
-func (l *lane) await(words string) {
+// await waits until the process logs a line that contains the text.
+func (l *lane) await(text string) {
 	l.t.Helper()
-	timeout := time.After(patience)
+	timeout := time.After(waitTimeout)
 	for {
 		select {
-		case line, open := <-l.said:
+		case line, open := <-l.stderr:
 			if !open {
-				l.t.Fatalf("the runner ended without saying %q", words)
+				l.t.Fatalf("the runner ended without saying %q", text)
 			}
-			if strings.Contains(line, words) {
+			if strings.Contains(line, text) {
 				return
 			}
 		case <-timeout:
-			l.t.Fatalf("the runner does not say %q", words)
+			l.t.Fatalf("the runner does not say %q", text)
 		}
 	}
 }
 
-// end waits for the end of the process and gives its exit code.
+// end waits for the process to exit, and returns its exit code.
 func (l *lane) end() int {
 	l.t.Helper()
 	select {
@@ -170,7 +170,7 @@ func (l *lane) end() int {
 			l.t.Fatal(err)
 		}
 		return 0
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		l.t.Fatal("the runner does not end")
 		return 0
 	}
@@ -185,7 +185,7 @@ func (l *lane) send(m runner.Message) {
 
 func (l *lane) receive() runner.Message {
 	l.t.Helper()
-	if err := l.conn.SetReceiveDeadline(time.Now().Add(patience)); err != nil {
+	if err := l.conn.SetReceiveDeadline(time.Now().Add(waitTimeout)); err != nil {
 		l.t.Fatal(err)
 	}
 	m, err := l.conn.Receive()
@@ -195,7 +195,7 @@ func (l *lane) receive() runner.Message {
 	return m
 }
 
-// until receives messages until one is of type M, and tells of the others.
+// until receives messages until one has type M. It also returns the messages before that one.
 func until[M runner.Message](l *lane) (M, []runner.Message) {
 	l.t.Helper()
 	var before []runner.Message
@@ -212,7 +212,7 @@ func until[M runner.Message](l *lane) (M, []runner.Message) {
 	}
 }
 
-// order asks for the attempt of a short render by one rank. Change what it says before it is sent.
+// order returns an order for a short render on one rank. The caller may change it before sending it.
 func (l *lane) order(attempt int) runner.Order {
 	return runner.Order{
 		Attempt: runner.Attempt{Gang: "sea", Number: attempt}, World: 1, Peers: []string{"node1"},
@@ -226,7 +226,7 @@ func params(prompt string) json.RawMessage {
 	return fmt.Appendf(nil, `{"prompt": %q, "num_inference_steps": %d, "num_frames": 8}`, prompt, steps)
 }
 
-// asRank makes the order that of another rank.
+// asRank returns the order for another rank and world size.
 func asRank(order runner.Order, rank, world int) runner.Order {
 	order.Rank = rank
 	order.World = world
@@ -234,13 +234,13 @@ func asRank(order runner.Order, rank, world int) runner.Order {
 	return order
 }
 
-// outcome is what a run came to.
+// outcome is the result of a run.
 type outcome struct {
-	video string            // what rank 0 made
-	crcs  [steps + 1]uint32 // of each step that was taken
+	video string            // rank 0's output
+	crcs  [steps + 1]uint32 // of each step that ran
 }
 
-// render carries out an order that has to succeed.
+// render executes an order that must succeed.
 func (l *lane) render(order runner.Order) outcome {
 	l.t.Helper()
 	if err := os.MkdirAll(order.OutputDir, 0o755); err != nil {
@@ -272,7 +272,7 @@ func (l *lane) finish() outcome {
 	return o
 }
 
-// failure gives what the runner says of a run that fails.
+// failure waits for a run to fail, and returns the runner's report.
 func (l *lane) failure() runner.Failure {
 	l.t.Helper()
 	for {
@@ -280,13 +280,14 @@ func (l *lane) failure() runner.Failure {
 		case runner.Failure:
 			return m
 		case runner.Result:
-			l.t.Fatalf("the run ended well: %+v", m)
+			l.t.Fatalf("the run succeeded: %+v", m)
 		}
 	}
 }
 
-// begin has a run begin with a checkpoint ordered: both are announced while another run sleeps.
-func (l *lane) begin(order runner.Order, step int, hold bool) {
+// startWithCheckpoint starts a run that already has a checkpoint order. It queues both messages behind another run
+// that sleeps, and then cancels that run.
+func (l *lane) startWithCheckpoint(order runner.Order, step int, hold bool) {
 	l.t.Helper()
 	if err := os.MkdirAll(order.OutputDir, 0o755); err != nil {
 		l.t.Fatal(err)
@@ -304,10 +305,10 @@ func (l *lane) begin(order runner.Order, step int, hold bool) {
 	}
 }
 
-// shards has the rank hold at each step, and collects its checkpoints.
+// shards makes the rank hold at each step, and collects its checkpoints.
 func (l *lane) shards(order runner.Order) (shards [steps + 1]runner.Shard) {
 	l.t.Helper()
-	l.begin(order, 1, true)
+	l.startWithCheckpoint(order, 1, true)
 	for i := 1; i <= steps; i++ {
 		if i > 1 {
 			l.send(runner.CheckpointOrder{Attempt: order.Attempt, AtStep: i, Hold: i < steps})
@@ -323,7 +324,7 @@ func (l *lane) shards(order runner.Order) (shards [steps + 1]runner.Shard) {
 
 func discard(r io.Reader) { _, _ = io.Copy(io.Discard, r) }
 
-// shardOf writes a file, and describes it truly.
+// shardOf writes a file, and returns a shard with its correct size and checksum.
 func shardOf(t *testing.T, path string, content []byte) runner.Shard {
 	t.Helper()
 	if err := os.WriteFile(path, content, 0o600); err != nil {

@@ -26,7 +26,7 @@ func testEveryStepResumesToTheSameVideo(t *testing.T, torch torch) {
 	if held := l.finish(); held.video != undisturbed.video {
 		t.Error("a run that was held at each step gives another video")
 	}
-	fresh := openLane(t, torch) // what a warm one remembers must not be needed
+	fresh := openLane(t, torch) // resuming must not depend on a warm runner's memory
 	for i := 1; i <= steps; i++ {
 		order := fresh.order(i)
 		order.Resume = &runner.Resume{Step: i, Shards: []runner.Shard{shards[i]}}
@@ -78,7 +78,7 @@ func TestRanksWithDifferentPartsResume(t *testing.T) {
 	undisturbed := l.render(l.order(1)).video
 	var shards []runner.Shard
 	for rank := range 3 {
-		shards = append([]runner.Shard{l.shards(asRank(l.order(2+rank), rank, 3))[2]}, shards...) // in no order
+		shards = append([]runner.Shard{l.shards(asRank(l.order(2+rank), rank, 3))[2]}, shards...) // in reverse order
 		l.finish()
 	}
 	var parts string
@@ -88,7 +88,7 @@ func TestRanksWithDifferentPartsResume(t *testing.T) {
 		parts += l.render(order).video
 	}
 	if parts != undisturbed || parts == "" {
-		t.Errorf("three ranks began and two went on: they made\n%s, want\n%s", parts, undisturbed)
+		t.Errorf("resuming three ranks on two gave\n%s, want\n%s", parts, undisturbed)
 	}
 }
 
@@ -136,17 +136,17 @@ func TestCancelDoesNotWaitForAStep(t *testing.T) {
 	}
 }
 
-func TestCancelOfARunThatHolds(t *testing.T) {
+func TestCancel_WhileHoldingAtACheckpoint(t *testing.T) {
 	l := openLane(t, imitated)
 	order, next := l.order(1), l.order(2)
-	l.begin(order, 1, true)
+	l.startWithCheckpoint(order, 1, true)
 	until[runner.Checkpoint](l)
 	l.send(next)
-	l.send(runner.Cancel{Attempt: next.Attempt}) // while it is only announced
+	l.send(runner.Cancel{Attempt: next.Attempt}) // while it is still queued
 	if f := l.failure(); f.Class != runner.ClassCancelled || f.Attempt != next.Attempt {
 		t.Errorf("the announced run ended with %+v", f)
 	}
-	l.send(runner.Cancel{Attempt: next.Attempt}) // stale: of a run that is over
+	l.send(runner.Cancel{Attempt: next.Attempt}) // stale, because that run has ended
 	l.send(runner.Cancel{Attempt: order.Attempt})
 	if f := l.failure(); f.Class != runner.ClassCancelled || f.Attempt != order.Attempt {
 		t.Errorf("the run that held ended with %+v", f)
@@ -156,7 +156,7 @@ func TestCancelOfARunThatHolds(t *testing.T) {
 func TestCheckpointOrders(t *testing.T) {
 	l := openLane(t, imitated)
 	order := l.order(1)
-	ask := func(step int, hold bool) {
+	request := func(step int, hold bool) {
 		l.send(runner.CheckpointOrder{Attempt: order.Attempt, AtStep: step, Hold: hold})
 	}
 	expect := func(what string, step int, path bool) {
@@ -165,26 +165,26 @@ func TestCheckpointOrders(t *testing.T) {
 			t.Errorf("%s: the answer is %+v, want step %d, with a file: %v", what, c, step, path)
 		}
 	}
-	l.begin(order, 3, true)
+	l.startWithCheckpoint(order, 3, true)
 	expect("a step ahead", 3, true)
-	ask(3, true) // the step where it holds: its shard is there, and it says nothing
-	ask(5, true) // releases it, which shows that it held until now
+	request(3, true) // the step at which it holds: the shard exists, so there is no response
+	request(5, true) // releases it, which shows that it held until now
 	expect("a later step", 5, true)
-	ask(2, false)
+	request(2, false)
 	expect("a step long past", 5, false)
 	if _, rest := until[runner.Result](l); len(rest) == 0 {
 		t.Error("the run did not go on after an order that does not ask it to hold")
 	}
 }
 
-func TestACheckpointThatCannotBeWritten(t *testing.T) {
+func TestCheckpoint_WriteFailureDoesNotEndTheRun(t *testing.T) {
 	l := openLane(t, imitated)
 	order := l.order(1)
 	order.CheckpointDir = filepath.Join(l.dir, "file")
 	if err := os.WriteFile(order.CheckpointDir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l.begin(order, 2, true)
+	l.startWithCheckpoint(order, 2, true)
 	if c, _ := until[runner.Checkpoint](l); c.I != 2 || c.Path != "" {
 		t.Errorf("the answer is %+v, want step 2 without a file", c)
 	}
@@ -193,7 +193,7 @@ func TestACheckpointThatCannotBeWritten(t *testing.T) {
 	until[runner.Result](l)
 }
 
-func TestShardsThatAreRefused(t *testing.T) {
+func TestResume_RejectsInvalidShards(t *testing.T) {
 	l := openLane(t, imitated)
 	good := l.shards(l.order(1))[4]
 	l.finish()
@@ -201,7 +201,7 @@ func TestShardsThatAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// forged gives a shard of other content with its true size and sum, as if a rank had written it so.
+	// forged returns a shard with other content but a correct size and checksum, as if a rank had written it.
 	forged := func(content []byte) runner.Shard {
 		return shardOf(t, filepath.Join(t.TempDir(), "shard"), content)
 	}
@@ -216,22 +216,22 @@ func TestShardsThatAreRefused(t *testing.T) {
 	missing := good
 	missing.Path += ".gone"
 	for i, c := range []struct {
-		name   string
-		shard  runner.Shard
-		step   int
-		prompt string
-		says   string
+		name        string
+		shard       runner.Shard
+		step        int
+		prompt      string
+		wantMessage string
 	}{
-		{name: "truncated", shard: truncated, says: "bytes, want"},
-		{name: "damaged", shard: damaged, says: "sha256"},
-		{name: "missing", shard: missing, says: "No such file"},
-		{name: "of another step", shard: good, step: 3, says: "from step 4"},
-		{name: "of other params", shard: good, prompt: "a dog", says: "sha256 of params"},
-		{name: "of another model", shard: changed("wan@1", "wan@2"), says: "model: 'wan@2', not 'wan@1'"},
-		{name: "half written, and reported so", shard: forged(data[:20]), says: "cannot be read"},
-		{name: "no shard", shard: forged([]byte("a letter to the editor")), says: "format"},
-		{name: "empty", shard: forged(nil), says: "cannot be read"},
-		{name: "with an unknown kind of data", shard: changed(`"kind": "dict"`, `"kind": "code"`), says: "unknown kind 'code'"},
+		{name: "truncated", shard: truncated, wantMessage: "bytes, want"},
+		{name: "damaged", shard: damaged, wantMessage: "sha256"},
+		{name: "missing", shard: missing, wantMessage: "No such file"},
+		{name: "of another step", shard: good, step: 3, wantMessage: "from step 4"},
+		{name: "of other params", shard: good, prompt: "a dog", wantMessage: "sha256 of params"},
+		{name: "of another model", shard: changed("wan@1", "wan@2"), wantMessage: "model: 'wan@2', not 'wan@1'"},
+		{name: "half written, and reported so", shard: forged(data[:20]), wantMessage: "cannot be read"},
+		{name: "no shard", shard: forged([]byte("a letter to the editor")), wantMessage: "format"},
+		{name: "empty", shard: forged(nil), wantMessage: "cannot be read"},
+		{name: "with an unknown kind of data", shard: changed(`"kind": "dict"`, `"kind": "code"`), wantMessage: "unknown kind 'code'"},
 	} {
 		order := l.order(i + 2)
 		order.Resume = &runner.Resume{Step: 4, Shards: []runner.Shard{c.shard}}
@@ -242,24 +242,24 @@ func TestShardsThatAreRefused(t *testing.T) {
 			order.Params = params(c.prompt)
 		}
 		l.send(order)
-		if f := l.failure(); f.Class != "bad_checkpoint" || f.Retryable || !strings.Contains(f.Message, c.says) {
-			t.Errorf("%s: the run ended with %+v, want bad_checkpoint, and %q in it", c.name, f, c.says)
+		if f := l.failure(); f.Class != "bad_checkpoint" || f.Retryable || !strings.Contains(f.Message, c.wantMessage) {
+			t.Errorf("%s: the run ended with %+v, want bad_checkpoint, and %q in it", c.name, f, c.wantMessage)
 		}
 	}
 }
 
-func TestACheckpointGivesBackWhatItWasGiven(t *testing.T) {
-	testACheckpointGivesBackWhatItWasGiven(t, imitated)
+func TestCheckpointRoundTrip(t *testing.T) {
+	testCheckpointRoundTrip(t, imitated)
 }
 
-func testACheckpointGivesBackWhatItWasGiven(t *testing.T, torch torch) {
+func testCheckpointRoundTrip(t *testing.T, torch torch) {
 	out, err := script(t, torch, "testdata/roundtrip.py", filepath.Join(t.TempDir(), "shard")).CombinedOutput()
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
-func TestErrorsTellWhatToDo(t *testing.T) {
+func TestErrorsAreClassified(t *testing.T) {
 	l := openLane(t, imitated)
 	for i, c := range []struct {
 		prompt, class string
@@ -267,7 +267,7 @@ func TestErrorsTellWhatToDo(t *testing.T) {
 		retryable     bool
 	}{
 		{prompt: "exhaust memory in step 2", class: "out_of_memory"},
-		{prompt: "exhaust memory in step 2", class: "out_of_memory", retryable: true}, // the first run may have left something
+		{prompt: "exhaust memory in step 2", class: "out_of_memory", retryable: true}, // the first run may have leaked memory
 		{prompt: "lose a peer in step 2", class: runner.ClassPeerLost, world: 2, retryable: true},
 		{prompt: "lose a peer in step 2", class: runner.ClassInternal},
 		{prompt: "overflow in step 2", class: "not_finite"},
@@ -296,7 +296,7 @@ func TestErrorsTellWhatToDo(t *testing.T) {
 	}
 }
 
-func TestALoadThatFails(t *testing.T) {
+func TestLoadFailureEndsTheRunner(t *testing.T) {
 	cmd := render(t, imitated)
 	cmd.Env = append(cmd.Env, "WAN_MODEL=missing")
 	l := connect(t, cmd)
@@ -312,7 +312,7 @@ func TestALoadThatFails(t *testing.T) {
 func TestDrainLetsTheRunEnd(t *testing.T) {
 	l := openLane(t, imitated)
 	order := l.order(1)
-	l.begin(order, 2, true)
+	l.startWithCheckpoint(order, 2, true)
 	until[runner.Checkpoint](l)
 	l.send(l.order(2))
 	l.send(l.order(3))
@@ -342,17 +342,17 @@ func TestARunnerEndsWithItsKeeper(t *testing.T) {
 	}
 }
 
-func TestMessagesThatAreNone(t *testing.T) {
-	for name, c := range map[string]struct{ line, says string }{
-		"too long":       {line: strings.Repeat("x", runner.MaxLine) + "\n", says: "a line of more than 1048576 bytes"},
-		"no JSON":        {line: "run\n", says: "invalid JSON"},
-		"no object":      {line: "[1]\n", says: "JSON object"},
-		"unknown type":   {line: `{"type": "dance"}` + "\n", says: "unknown type 'dance'"},
-		"without a gang": {line: `{"type": "cancel"}` + "\n", says: "message 'cancel'"},
-		"half a line":    {line: `{"type": "dr`, says: "invalid JSON"},
+func TestInvalidMessagesEndTheRunner(t *testing.T) {
+	for name, c := range map[string]struct{ line, wantMessage string }{
+		"too long":       {line: strings.Repeat("x", runner.MaxLine) + "\n", wantMessage: "a line of more than 1048576 bytes"},
+		"no JSON":        {line: "run\n", wantMessage: "invalid JSON"},
+		"no object":      {line: "[1]\n", wantMessage: "JSON object"},
+		"unknown type":   {line: `{"type": "dance"}` + "\n", wantMessage: "unknown type 'dance'"},
+		"without a gang": {line: `{"type": "cancel"}` + "\n", wantMessage: "message 'cancel'"},
+		"half a line":    {line: `{"type": "dr`, wantMessage: "invalid JSON"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := &lane{t: t, said: make(chan string, 1<<16), exit: make(chan error, 1)}
+			l := &lane{t: t, stderr: make(chan string, 1<<16), exit: make(chan error, 1)}
 			socket := filepath.Join(t.TempDir(), "rank.sock")
 			listener, err := net.Listen("unix", socket)
 			if err != nil {
@@ -374,7 +374,7 @@ func TestMessagesThatAreNone(t *testing.T) {
 			if err := conn.(*net.UnixConn).CloseWrite(); err != nil && !errors.Is(err, net.ErrClosed) { // the runner may have hung up already
 				t.Fatal(err)
 			}
-			l.await(c.says)
+			l.await(c.wantMessage)
 			if code := l.end(); code != 1 {
 				t.Errorf("exit code %d, want 1", code)
 			}
@@ -382,11 +382,11 @@ func TestMessagesThatAreNone(t *testing.T) {
 	}
 }
 
-func TestByHand(t *testing.T) {
-	testByHand(t, imitated)
+func TestStandalone(t *testing.T) {
+	testStandalone(t, imitated)
 }
 
-func testByHand(t *testing.T, torch torch) {
+func testStandalone(t *testing.T, torch torch) {
 	dir := t.TempDir()
 	video := func(args ...string) []byte {
 		t.Helper()
@@ -406,7 +406,7 @@ func testByHand(t *testing.T, torch torch) {
 	}
 }
 
-func TestByHand_MissingShard(t *testing.T) {
+func TestStandalone_MissingShard(t *testing.T) {
 	out, err := render(t, imitated, "--resume", "nowhere").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "nowhere cannot be read") || strings.Contains(string(out), "Traceback") {
 		t.Errorf("resuming from a file that is not there: %v\n%s", err, out)

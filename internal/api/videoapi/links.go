@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// linkFor is the lifetime of a link, and of a file in a client's cache.
-	linkFor = time.Hour
+	// linkLifetime is the lifetime of a link, and of a file in a client's cache.
+	linkLifetime = time.Hour
 	// Presigning is local unless the store's credentials need renewal. If that fails or is slow,
 	// presignPause keeps a list from waiting once for each video.
 	presignTimeout = time.Second
@@ -38,7 +38,7 @@ func (s *API) addLinks(r *http.Request, v *video.View, out *client.Video) {
 		return
 	}
 	serving := s.videos.Serving()
-	expires := v.ServedUntil(now, linkFor)
+	expires := v.ServedUntil(now, linkLifetime)
 	base := cmp.Or(serving.PublicURL, rest.VisitOf(r).BaseURL)
 	links, urls := make(map[string]string), make(map[string]string)
 	for variant := range variants(v.Files) {
@@ -66,7 +66,7 @@ func (s *API) presign(ctx context.Context, v *video.View, until time.Time) (urls
 	if time.Until(until) < presignTimeout+time.Second || time.Now().UnixMilli() < s.presignResumes.Load() {
 		return nil, expires
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), presignTimeout) // a client that leaves must not cause a pause
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), presignTimeout) // a client that disconnects must not cause a pause
 	defer cancel()
 	urls = make(map[string]string)
 	expires = until

@@ -33,7 +33,7 @@ func isKeylessCreate(r *http.Request) bool {
 		(r.URL.Path == "/v1/videos" || strings.HasSuffix(r.URL.Path, "/remix"))
 }
 
-// Note records p if it refuses a first attempt. A later attempt may follow one that was accepted.
+// Record remembers p if it refuses a first attempt. A later attempt may follow one that was accepted.
 func (s *Refusals) Note(r *http.Request, p *rest.Problem) {
 	refused := p.Status == http.StatusServiceUnavailable || p.Code == client.CodeOverloaded
 	if !refused || !isKeylessCreate(r) || r.Header.Get(retryCountHeader) != "0" {
@@ -61,11 +61,11 @@ func (s *Refusals) ResetRetry(r *http.Request) {
 }
 
 // These paths cannot be registered as routes, because they overlap /v1/videos/{id}/content.
-var unimplementedRule = regexp.MustCompile(`^/v1/videos/(edits|extensions|characters)(/|$)`)
+var unimplementedPattern = regexp.MustCompile(`^/v1/videos/(edits|extensions|characters)(/|$)`)
 
 // Unimplemented returns an error for the routes of OpenAI's video API that gangd lacks, else nil.
 func Unimplemented(r *http.Request) error {
-	m := unimplementedRule.FindStringSubmatch(r.URL.Path)
+	m := unimplementedPattern.FindStringSubmatch(r.URL.Path)
 	if m == nil {
 		return nil
 	}

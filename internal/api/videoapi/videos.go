@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// tenantOf is who pays for what is asked for: an operator may name anybody.
+// tenantOf returns the tenant that a request is billed to. An operator may name any tenant.
 func tenantOf(r *http.Request, named string) (string, error) {
 	who := rest.VisitOf(r).Who
 	if who.Role == auth.Tenant && named != "" && named != who.Tenant {
@@ -29,7 +29,8 @@ func tenantOf(r *http.Request, named string) (string, error) {
 	return cmp.Or(named, who.Tenant, config.DefaultTenant), nil
 }
 
-// videoProblem answers in the way that clients of OpenAI's know: what is wrong with a request is a 400.
+// videoProblem maps a service error to the response that OpenAI's clients expect. In particular, an invalid
+// request is a 400.
 func videoProblem(err error) error {
 	var refused *gang.RefusedError
 	var limit *video.LimitError
@@ -37,7 +38,7 @@ func videoProblem(err error) error {
 	case errors.As(err, &refused):
 		return &rest.Problem{Status: http.StatusBadRequest, Code: client.CodeInvalidValue, Param: refused.Field, Message: err.Error()}
 	case errors.As(err, &limit) && limit.Quota:
-		// It is of no use to try again soon, as clients do after a 429.
+		// No Retry-After, because retrying soon does not help.
 		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeInsufficientQuota, Message: limit.Reason}
 	case errors.As(err, &limit):
 		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeRateLimitExceeded, Message: limit.Reason, RetryAfter: max(1, int(limit.After/time.Second))}
@@ -52,16 +53,16 @@ func videoProblem(err error) error {
 }
 
 func (s *API) createVideo(w http.ResponseWriter, r *http.Request) error {
-	ask, ignored, err := s.readAsk(r)
+	sub, ignored, err := s.readSubmission(r)
 	if err != nil {
 		return videoProblem(err)
 	}
-	return s.create(w, r, ask, ignored)
+	return s.create(w, r, sub, ignored)
 }
 
-func (s *API) create(w http.ResponseWriter, r *http.Request, ask video.Ask, ignored []string) error {
-	ask.Owner = rest.OwnerOf(r)
-	v, receipt, err := s.videos.Create(r.Context(), ask)
+func (s *API) create(w http.ResponseWriter, r *http.Request, sub video.Ask, ignored []string) error {
+	sub.Owner = rest.OwnerOf(r)
+	v, receipt, err := s.videos.Create(r.Context(), sub)
 	if err != nil {
 		return videoProblem(err)
 	}
@@ -81,7 +82,7 @@ func (s *API) create(w http.ResponseWriter, r *http.Request, ask video.Ask, igno
 	return nil
 }
 
-// video returns the one that the path names, if it is there for the one who asks.
+// video returns the video named in the path. Another tenant's video is reported as not found.
 func (s *API) video(r *http.Request) (video.View, error) {
 	id, err := video.ParseID(r.PathValue("id"))
 	if err != nil {
@@ -106,7 +107,7 @@ func (s *API) getVideo(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// pollAfter is how long a client is to wait before it asks again.
+// pollAfter is how long a client should wait between polls.
 const pollAfter = 2 * time.Second
 
 func writeVideo(w http.ResponseWriter, status int, v client.Video) {
@@ -116,20 +117,20 @@ func writeVideo(w http.ResponseWriter, status int, v client.Video) {
 	rest.WriteJSON(w, status, v)
 }
 
-// Pages of a list.
+// The default and maximum page sizes of a list.
 const (
 	DefaultPage = 20
 	MaxPage     = 100
 )
 
 func (s *API) listVideos(w http.ResponseWriter, r *http.Request) error {
-	want, err := videoSelection(r)
+	opts, err := listOptions(r)
 	if err != nil {
 		return err
 	}
-	page, err := s.videos.List(r.Context(), want)
+	page, err := s.videos.List(r.Context(), opts)
 	if errors.Is(err, video.ErrNotFound) {
-		return rest.Invalid("after", "video %s not found", want.After)
+		return rest.Invalid("after", "video %s not found", opts.After)
 	}
 	if err != nil {
 		return videoProblem(err)
@@ -149,35 +150,35 @@ func (s *API) listVideos(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func videoSelection(r *http.Request) (video.Selection, error) {
+func listOptions(r *http.Request) (video.Selection, error) {
 	q := r.URL.Query()
-	want := video.Selection{Limit: DefaultPage, Tenant: cmp.Or(rest.VisitOf(r).Who.Tenant, q.Get("tenant"))}
+	opts := video.Selection{Limit: DefaultPage, Tenant: cmp.Or(rest.VisitOf(r).Who.Tenant, q.Get("tenant"))}
 	if text := q.Get("limit"); text != "" {
 		limit, err := strconv.Atoi(text)
 		if err != nil || limit < 1 || limit > MaxPage {
-			return want, rest.Invalid("limit", "invalid limit %.20q: must be an integer between 1 and %d", text, MaxPage)
+			return opts, rest.Invalid("limit", "invalid limit %.20q: must be an integer between 1 and %d", text, MaxPage)
 		}
-		want.Limit = limit
+		opts.Limit = limit
 	}
 	switch order := q.Get("order"); order {
 	case "", "desc":
 	case "asc":
-		want.Oldest = true
+		opts.Oldest = true
 	default:
-		return want, rest.Invalid("order", "invalid order %.20q: must be asc or desc", order)
+		return opts, rest.Invalid("order", "invalid order %.20q: must be asc or desc", order)
 	}
-	want.Status = video.Status(q.Get("status"))
-	if want.Status != "" && !slices.Contains(video.Statuses(), want.Status) {
-		return want, rest.Invalid("status", "invalid status %.20q: must be queued, in_progress, completed or failed", want.Status)
+	opts.Status = video.Status(q.Get("status"))
+	if opts.Status != "" && !slices.Contains(video.Statuses(), opts.Status) {
+		return opts, rest.Invalid("status", "invalid status %.20q: must be queued, in_progress, completed or failed", opts.Status)
 	}
 	if after := q.Get("after"); after != "" {
 		id, err := video.ParseID(after)
 		if err != nil {
-			return want, rest.Invalid("after", "%v", err)
+			return opts, rest.Invalid("after", "%v", err)
 		}
-		want.After = id
+		opts.After = id
 	}
-	return want, nil
+	return opts, nil
 }
 
 func (s *API) deleteVideo(w http.ResponseWriter, r *http.Request) error {
@@ -192,26 +193,26 @@ func (s *API) deleteVideo(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// cancelVideo answers 202 when the order is given now, 200 when it was given before, and 409 when the
-// video has ended otherwise.
+// cancelVideo responds with 202 to the first cancellation, with 200 to a repeated one, and with 409 if the video has
+// ended in another way.
 func (s *API) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 	v, err := s.video(r)
 	if err != nil {
 		return err
 	}
-	before := v.State == video.Cancelled
+	replayed := v.State == video.Cancelled
 	switch {
-	case before:
-	case v.State.Terminal(): // perhaps for so long that it is in the archive alone
+	case replayed:
+	case v.State.Terminal(): // checked here, because Cancel does not find archived videos
 		err = fmt.Errorf("cancel video %s (%s): %w", v.ID, v.State, video.ErrEnded)
 	default:
-		v, before, err = s.videos.Cancel(r.Context(), v.ID)
+		v, replayed, err = s.videos.Cancel(r.Context(), v.ID)
 	}
 	if err != nil {
 		return videoProblem(err)
 	}
 	status := http.StatusAccepted
-	if before {
+	if replayed {
 		status = http.StatusOK
 	}
 	writeVideo(w, status, s.show(r, &v, s.waitOf(r, &v)))
@@ -219,18 +220,18 @@ func (s *API) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *API) estimateVideo(w http.ResponseWriter, r *http.Request) error {
-	ask, ignored, err := s.readAsk(r)
+	sub, ignored, err := s.readSubmission(r)
 	if err != nil {
 		return videoProblem(err)
 	}
-	ask.Request = ask.WithImages()
-	p, err := s.videos.Estimate(r.Context(), ask.Tenant, &ask.Request)
+	sub.Request = sub.WithImages()
+	p, err := s.videos.Estimate(r.Context(), sub.Tenant, &sub.Request)
 	if err != nil {
 		return videoProblem(err)
 	}
-	wait := s.videos.Preview(r.Context(), ask.Tenant, p)
+	wait := s.videos.Preview(r.Context(), sub.Tenant, p)
 	rest.WriteJSON(w, http.StatusOK, client.Estimate{
-		Object: "video.estimate", Model: cmp.Or(ask.Request.Model, p.Model), ModelVersion: p.Model, GPUs: p.GPUs,
+		Object: "video.estimate", Model: cmp.Or(sub.Request.Model, p.Model), ModelVersion: p.Model, GPUs: p.GPUs,
 		RunSeconds: float64(p.RunMillis) / 1000, GPUSeconds: p.GPUSeconds(), Cost: s.amount(p.Cost), IgnoredFields: ignored,
 		Size: p.Size, Seconds: strconv.Itoa(p.Seconds), Frames: p.Frames, FPS: p.FPS,
 		DeadlineAt:    (&video.Record{Accepted: time.Now().UnixMilli(), Plan: *p}).Expiry() / 1000,

@@ -13,42 +13,42 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// Tour goes through the page at baseURL + "/ui/" as a person who comes for the first time: has a
-// video made, sees its steps, plays it, has another one made and cancels it. It takes as long as
-// the videos do; ctx bounds it. The token is for a server that asks for one, and empty for others.
-// Screenshots go to the folder shots, or nowhere where that is empty.
-// afterSteps runs once the page has shown progress, so that a simulated video can wait for that.
+// Tour walks through the page at baseURL + "/ui/" as a first-time user. It creates a video, watches its progress and
+// plays it, and then creates and cancels another. It takes as long as the videos do, and ctx limits it.
+//
+// token is empty if the server has no authentication. Screenshots are saved in the directory shots, unless that is
+// empty. afterSteps runs once the page has shown progress, so that a simulated video can wait for that.
 func Tour(ctx context.Context, baseURL, token, shots string, afterSteps ...Action) error {
-	tab, closed := Browser(ctx)
-	defer closed()
-	faults, err := Watch(tab)
+	tab, stop := Browser(ctx)
+	defer stop()
+	pageErrors, err := Watch(tab)
 	if err != nil {
 		return err
 	}
-	wanted := "A lighthouse in a storm, waves break over the gallery, take " + rand.Text()[:6]
-	unwanted := "The same in calm weather, take " + rand.Text()[:6]
+	completed := "A lighthouse in a storm, waves break over the gallery, take " + rand.Text()[:6]
+	cancelled := "The same in calm weather, take " + rand.Text()[:6]
 	for _, step := range []struct {
 		does string
 		how  Action
 	}{
 		{"open the page", chromedp.Steps(On(Desktop), chromedp.Navigate(strings.TrimSuffix(baseURL, "/")+"/ui/"), Enter(token))},
-		{"read the estimate", chromedp.Steps(Write(wanted), Until(`document.getElementById("estimate").textContent !== ""`), Shot(shots, "1-estimate"))},
-		{"submit", chromedp.Steps(Submit(), Until(Card(wanted)+` !== undefined`), Shot(shots, "2-submitted"))},
-		{"see steps", chromedp.Steps(Until(Card(wanted)+`.querySelector(".steps:not([hidden])")?.ariaValueNow > 0`), Shot(shots, "3-steps"))},
+		{"read the estimate", chromedp.Steps(Write(completed), Until(`document.getElementById("estimate").textContent !== ""`), Shot(shots, "1-estimate"))},
+		{"submit", chromedp.Steps(Submit(), Until(Card(completed)+` !== undefined`), Shot(shots, "2-submitted"))},
+		{"see steps", chromedp.Steps(Until(Card(completed)+`.querySelector(".steps:not([hidden])")?.ariaValueNow > 0`), Shot(shots, "3-steps"))},
 		{"let the video finish", chromedp.Steps(afterSteps...)},
-		{"play the video", chromedp.Steps(Play(wanted), Shot(shots, "4-playing"))},
-		{"cancel another", chromedp.Steps(Write(unwanted), Submit(), Press(unwanted, "cancel"), Until(Card(unwanted)+`.dataset.stage === "cancelled"`), Shot(shots, "5-cancelled"))},
+		{"play the video", chromedp.Steps(Play(completed), Shot(shots, "4-playing"))},
+		{"cancel another", chromedp.Steps(Write(cancelled), Submit(), Press(cancelled, "cancel"), Until(Card(cancelled)+`.dataset.stage === "cancelled"`), Shot(shots, "5-cancelled"))},
 		{"look at it in the dark", chromedp.Steps(On(Night), Shot(shots, "6-dark"))},
 		{"look at it on a phone", chromedp.Steps(On(Phone), Until(`document.documentElement.scrollWidth <= innerWidth`), Shot(shots, "7-phone"))},
 	} {
 		if err := chromedp.Do(tab, step.how); err != nil {
-			return errors.Join(fmt.Errorf("tour of %s: %s: %w", baseURL, step.does, err), faults.Err())
+			return errors.Join(fmt.Errorf("tour of %s: %s: %w", baseURL, step.does, err), pageErrors.Err())
 		}
 	}
-	return faults.Err()
+	return pageErrors.Err()
 }
 
-// Enter says who one is, where the page asks for that.
+// SignIn enters a token in the sign-in form. With an empty token, it waits for the page to be ready without one.
 func Enter(token string) Action {
 	if token == "" {
 		return Until(`document.activeElement.id === "prompt"`)
@@ -73,22 +73,22 @@ func Submit() Action {
 	return chromedp.KeyEvent(kb.Enter, chromedp.KeyModifiers(chromedp.ModifierCtrl))
 }
 
-// Card is the JavaScript expression of the card of the video with that prompt.
+// Card returns a JavaScript expression for the card of the video with the given prompt.
 func Card(prompt string) string {
 	return fmt.Sprintf(`[...document.querySelectorAll("#videos > li")].find((li) => li.querySelector(".prompt").textContent === %q)`, prompt)
 }
 
-// Press clicks a button of a card once it can be clicked: download, again, cancel, delete, sure,
+// Press waits for a card's button to be visible, and clicks it. action is download, again, cancel, delete, sure,
 // keep or close.
-func Press(prompt, deed string) Action {
-	button := fmt.Sprintf(`%s?.querySelector("[data-deed=%s]")`, Card(prompt), deed)
+func Press(prompt, action string) Action {
+	button := fmt.Sprintf(`%s?.querySelector("[data-deed=%s]")`, Card(prompt), action)
 	return chromedp.Steps(
 		Until(button+`?.checkVisibility()`),
 		chromedp.Evaluate[chromedp.Void](button+`.click()`),
 	)
 }
 
-// Play starts a video with the space bar as soon as it is there, and sees it move.
+// Play waits for a video to be available, starts it with the space bar, and waits until playback has advanced.
 func Play(prompt string) Action {
 	player := Card(prompt) + `.querySelector("video")`
 	return chromedp.Steps(

@@ -16,15 +16,15 @@ var (
 	colors            = color.Palette{color.RGBA{}, red, green}
 )
 
-// drawn is a frame of a GIF: one colour of the palette in a part of the canvas.
-type drawn struct {
+// gifFrame describes a frame that fills a rectangle of the canvas with one palette color.
+type gifFrame struct {
 	part     image.Rectangle
 	color    uint8
 	disposal byte
 }
 
-// animation is a GIF of 8x8 pixels, with 5 frames a second.
-func animation(t testing.TB, frames ...drawn) []byte {
+// animation returns a GIF of 8x8 pixels at 5 fps.
+func animation(t testing.TB, frames ...gifFrame) []byte {
 	t.Helper()
 	g := gif.GIF{Config: image.Config{Width: 8, Height: 8, ColorModel: colors}}
 	for _, f := range frames {
@@ -46,10 +46,10 @@ func animation(t testing.TB, frames ...drawn) []byte {
 var (
 	all, left, right = image.Rect(0, 0, 8, 8), image.Rect(0, 0, 4, 8), image.Rect(4, 0, 8, 8)
 
-	boat = []drawn{{all, 1, gif.DisposalNone}, {left, 2, gif.DisposalPrevious}, {right, 2, gif.DisposalBackground}, {left, 0, gif.DisposalNone}}
+	boat = []gifFrame{{all, 1, gif.DisposalNone}, {left, 2, gif.DisposalPrevious}, {right, 2, gif.DisposalBackground}, {left, 0, gif.DisposalNone}}
 )
 
-func TestFramesOfAGIFAreLaidOnEachOther(t *testing.T) {
+func TestDecodeGIF_CompositesFrames(t *testing.T) {
 	got, err := decodeGIF(t.Context(), bytes.NewReader(animation(t, boat...)), newGrid(Options{Interval: 200 * time.Millisecond}))
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +65,7 @@ func TestFramesOfAGIFAreLaidOnEachOther(t *testing.T) {
 	}
 }
 
-func TestAGIFThatIsCutOff(t *testing.T) {
+func TestDecodeGIF_RejectsTruncatedFiles(t *testing.T) {
 	whole := animation(t, boat...)
 	for n := range whole {
 		if _, err := decodeGIF(t.Context(), bytes.NewReader(whole[:n]), newGrid(Options{Interval: 200 * time.Millisecond})); !errors.Is(err, ErrUnreadable) {
@@ -74,26 +74,26 @@ func TestAGIFThatIsCutOff(t *testing.T) {
 	}
 }
 
-func TestGIFsThatAreMadeToHurt(t *testing.T) {
+func TestDecodeGIF_RejectsMaliciousFiles(t *testing.T) {
 	canvas := func(low, high byte) []byte {
 		g := animation(t, boat...)
 		copy(g[6:], []byte{low, high, low, high})
 		return g
 	}
 	one := animation(t, boat[0])
-	frame := one[13+3*4 : len(one)-1] // behind the head and its four colours
+	frame := one[13+3*4 : len(one)-1] // after the header and its four colors
 	endless := append(append(canvas(0, 8)[:13+3*4], bytes.Repeat(frame, 1000)...), gifTrailer)
 	for name, c := range map[string]struct {
-		gif  []byte
-		says string
+		gif         []byte
+		wantMessage string
 	}{
 		"a huge canvas":            {canvas(0xff, 0xff), "65535x65535"},
 		"none":                     {canvas(0, 0), "0x0"},
 		"one smaller than a frame": {canvas(4, 0), "frame bounds"},
 		"a frame after another":    {endless, "more than 512 frames"},
 	} {
-		if _, err := decodeGIF(t.Context(), bytes.NewReader(c.gif), newGrid(Options{Interval: 200 * time.Millisecond})); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: %v, want %q", name, err, c.says)
+		if _, err := decodeGIF(t.Context(), bytes.NewReader(c.gif), newGrid(Options{Interval: 200 * time.Millisecond})); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.wantMessage) {
+			t.Errorf("%s: %v, want %q", name, err, c.wantMessage)
 		}
 	}
 }
@@ -110,7 +110,7 @@ func FuzzGIF(f *testing.F) {
 		case err == nil && (len(got.stills) == 0 || got.frames < 1 || got.duration <= 0 || got.size.X*got.size.Y > maxGIFPixels):
 			t.Errorf("got %+v", got)
 		case err == nil:
-			got.faults(Want{})
+			got.defects(Want{})
 		}
 	})
 }

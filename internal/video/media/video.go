@@ -15,7 +15,8 @@ import (
 
 const mp4 = "video/mp4"
 
-// demuxers are named so that ffmpeg tries no other, such as playlists, which refer to more files.
+// demuxers maps content types to ffmpeg demuxers. Naming one keeps ffmpeg from trying others, such as playlists,
+// which refer to more files.
 var demuxers = map[string]string{
 	mp4:          "mov -ignore_editlist 1", // an edit list can hide frames that some players show
 	"video/webm": "matroska",
@@ -38,7 +39,7 @@ func (g grid) graph() string {
 		fmt.Sprintf("[b]select='not(lt(t-prev_selected_t,0.08))',select='gt(scene,0.3)*lt(selected_n,min(4+t,%d))',metadata=print,%s[cuts]",
 			maxCuts, sample),
 		"[grid][cuts]concat,setpts=N/TB,split[jpegs][d]",
-		fmt.Sprintf("[d]scale=%[1]d:%[1]d:flags=bilinear+full_chroma_int,format=rgba[icons]", lookEdge),
+		fmt.Sprintf("[d]scale=%[1]d:%[1]d:flags=bilinear+full_chroma_int,format=rgba[icons]", iconEdge),
 		fmt.Sprintf("[c]select='lte(n,%[1]d)*lt(mod(n*%[2]d,%[1]d),%[2]d)',%s,setsar=1,tile=%[4]dx%[4]d[sheet]",
 			g.steps, sheetTiles-1, shrink(sheetEdge/sheetColumns), sheetColumns),
 	}, ";")
@@ -46,12 +47,12 @@ func (g grid) graph() string {
 
 // decodeVideo does all its work in one process: merely starting ffprobe costs a fifth of decoding a short video.
 func decodeVideo(ctx context.Context, file io.Reader, kind string, g grid) (clip, error) {
-	const iconBytes, asJPEG = 4 * lookEdge * lookEdge, "-threads 1 -c:v mjpeg -q:v 5 -huffman default -f image2pipe"
-	log := &output{most: maxLog}
-	packets := &output{most: 200 * maxPackets}
-	jpegs := &output{most: maxSampleBytes}
-	icons := &output{most: maxSamples * iconBytes}
-	sheet := &output{most: 5 << 20}
+	const iconBytes, asJPEG = 4 * iconEdge * iconEdge, "-threads 1 -c:v mjpeg -q:v 5 -huffman default -f image2pipe"
+	log := &output{limit: maxLog}
+	packets := &output{limit: 200 * maxPackets}
+	jpegs := &output{limit: maxSampleBytes}
+	icons := &output{limit: maxSamples * iconBytes}
+	sheet := &output{limit: 5 << 20}
 	err := run(ctx, file, []*output{log, packets, jpegs, icons, sheet}, strings.Fields(fmt.Sprintf(`
 		-hide_banner -loglevel error -nostdin -nostats -filter_threads 1 -filter_complex_threads 1
 		-protocol_whitelist file -codec_whitelist %s -max_pixels %d -threads 1 -f %s -i file:/dev/stdin -filter_complex %s
@@ -74,7 +75,7 @@ func decodeVideo(ctx context.Context, file io.Reader, kind string, g grid) (clip
 			sampled = append(sampled, at)
 		}
 	}
-	if len(sampled) == g.steps+1 { // else the tiles were chosen for another length or frame rate
+	if len(sampled) == g.steps+1 { // otherwise the tiles were chosen for another length or frame rate
 		c.sheet = sheet.data
 	}
 	const endOfImage = "\xff\xd9"
@@ -89,7 +90,7 @@ func decodeVideo(ctx context.Context, file io.Reader, kind string, g grid) (clip
 		return clip{}, unreadable("ffmpeg produced %d samples, want %d", count, len(sampled))
 	}
 	for i, at := range sampled {
-		c.stills = append(c.stills, still{at, images[i], &image.RGBA{Pix: icons.data[i*iconBytes:][:iconBytes], Stride: 4 * lookEdge, Rect: iconRect}})
+		c.stills = append(c.stills, still{at, images[i], &image.RGBA{Pix: icons.data[i*iconBytes:][:iconBytes], Stride: 4 * iconEdge, Rect: iconRect}})
 	}
 	slices.SortStableFunc(c.stills, func(a, b still) int { return cmp.Compare(a.at, b.at) })
 	c.stills = slices.CompactFunc(c.stills, func(a, b still) bool { return a.at == b.at })

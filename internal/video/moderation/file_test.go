@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestTheExample(t *testing.T) {
+func TestParsePolicy_Example(t *testing.T) {
 	src, err := os.ReadFile("testdata/policy.hcl")
 	if err != nil {
 		t.Fatal(err)
@@ -25,7 +25,7 @@ func TestTheExample(t *testing.T) {
 		Images:  "images.txt",
 	}
 	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("it says %+v, %v", got, err)
+		t.Errorf("got %+v, %v", got, err)
 	}
 	list, err := os.ReadFile("testdata/" + got.Images)
 	if err != nil {
@@ -36,7 +36,7 @@ func TestTheExample(t *testing.T) {
 	}
 }
 
-func TestFaultsOfAPolicyHaveTheirPlace(t *testing.T) {
+func TestParsePolicy_ErrorsHavePositions(t *testing.T) {
 	for src, want := range map[string]string{
 		"\ncategory \"violence\" {\n  terms = [\"gore\",\n \"...\"]\n}":     `p:4,2-7: Invalid terms; term "..." has 0 letters`,
 		"category \"violence\" {\n  patterns = [\"(\"]\n}":                  "p:2,15-18: Invalid patterns; error parsing regexp",
@@ -63,14 +63,14 @@ func TestFaultsOfAPolicyHaveTheirPlace(t *testing.T) {
 	}
 }
 
-func TestAllFaultsOfAPolicyAreTold(t *testing.T) {
+func TestParsePolicy_ReportsAllErrors(t *testing.T) {
 	_, err := ParsePolicy("p", []byte("images = 1\nallow = [2]\ntenant \"a\" { allow = [3] }\ncategory \"B\" { terms = [4] }"))
 	if err == nil || strings.Count(err.Error(), "\n") != 4 {
-		t.Errorf("it is %v", err)
+		t.Errorf("got %v", err)
 	}
 }
 
-// Whoever writes a policy may err: what is taken can be used.
+// Any policy that parses must also compile.
 func FuzzPolicy(f *testing.F) {
 	src, err := os.ReadFile("testdata/policy.hcl")
 	if err != nil {

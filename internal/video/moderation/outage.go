@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// failuresPerOutage in a row are an outage.
+	// failuresPerOutage is the number of consecutive failures that make an outage.
 	failuresPerOutage = 3
-	// outageMemory exceeds the time between the retries of a waiting video.
+	// outageMemory is how long a failure is remembered. It exceeds the time between the retries of a waiting video.
 	outageMemory = 2 * time.Minute
 )
 
@@ -22,17 +22,20 @@ type failures struct {
 	err         error
 }
 
-// record notes the result of a request. Refusals count only if gangd made the input, or a user could feign an outage.
+// record records the result of a request. A refused input counts only if gangd generated it, or a user could fake
+// an outage.
 func (f *failures) record(err error, ownInput bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err == nil || time.Since(f.last) > outageMemory {
 		f.count = 0
 	}
-	if err == nil || faultOf(err).excused && !ownInput {
+	if err == nil || asRequestError(err).ignoredByBreaker && !ownInput {
 		return
 	}
-	f.count, f.last, f.err = f.count+1, time.Now(), err
+	f.count++
+	f.last = time.Now()
+	f.err = err
 	if f.count == 1 {
 		f.first = f.last
 	}
@@ -55,7 +58,8 @@ func (r *Reviewer) Outage() video.Outage {
 	return r.config.Classifier.outage()
 }
 
-// outage is the longer of those for all requests and for frames, which can fail while prompts pass.
+// outage returns the outage of all requests or that of frame requests, whichever is longer. Frames can fail while
+// prompts pass.
 func (c *Classifier) outage() video.Outage {
 	all, frames := c.failures.outage(), c.frameFailures.outage()
 	if frames.Cause != "" && frames.For >= all.For {

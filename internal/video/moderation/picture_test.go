@@ -19,7 +19,7 @@ import (
 	"testing"
 )
 
-// scene is a picture with some things in it, always the same for one seed.
+// scene returns an image of random discs. The same seed gives the same image.
 func scene(seed uint64, width, height int) *image.NRGBA {
 	random := rand.New(rand.NewPCG(seed, 0))
 	type disc struct{ x, y, r, red, green, blue float64 }
@@ -66,7 +66,7 @@ func asGIF(t testing.TB, img image.Image) []byte {
 	return out.Bytes()
 }
 
-// asWebP is one of 1x1 pixel: there is no encoder at hand.
+// asWebP returns a fixed 1x1 image, because no WebP encoder is available.
 func asWebP(t testing.TB) []byte {
 	src, err := base64.StdEncoding.DecodeString("UklGRhoAAABXRUJQVlA4TA0AAAAvAAAAEAcQERGIiP4HAA==")
 	if err != nil {
@@ -83,14 +83,14 @@ func readImage(t testing.TB, src []byte) Picture {
 	return p
 }
 
-func TestImagesAreKnownByTheirBytes(t *testing.T) {
+func TestReadImage_DetectsFormatFromContent(t *testing.T) {
 	img := scene(1, 300, 200)
 	for want, src := range map[string][]byte{
 		"image/png": asPNG(t, img), "image/jpeg": asJPEG(t, img, 90), "image/gif": asGIF(t, img), "image/webp": asWebP(t),
 	} {
 		p := readImage(t, src)
 		if p.ContentType != want {
-			t.Errorf("%s is taken for %s", want, p.ContentType)
+			t.Errorf("%s was detected as %s", want, p.ContentType)
 		}
 		if want != "image/webp" && (p.Width != 300 || p.Height != 200) {
 			t.Errorf("%s has %dx%d pixels", want, p.Width, p.Height)
@@ -98,7 +98,7 @@ func TestImagesAreKnownByTheirBytes(t *testing.T) {
 	}
 }
 
-// bomb is a PNG of a few bytes that says it has so many pixels.
+// bomb returns a PNG of a few bytes whose header declares the given size.
 func bomb(width, height uint32) []byte {
 	header := binary.BigEndian.AppendUint32([]byte("IHDR"), width)
 	header = append(binary.BigEndian.AppendUint32(header, height), 8, 6, 0, 0, 0)
@@ -106,13 +106,13 @@ func bomb(width, height uint32) []byte {
 	return binary.BigEndian.AppendUint32(out, crc32.ChecksumIEEE(header))
 }
 
-// manyScans is a JPEG with more passes over its pixels than any has.
+// manyScans returns a copy of a JPEG with more than maxScans scans.
 func manyScans(src []byte) []byte {
 	scan := src[bytes.Index(src, []byte("\xff\xda")) : len(src)-2]
 	return append(append(bytes.Clone(src[:len(src)-2]), bytes.Repeat(scan, maxScans)...), 0xff, 0xd9)
 }
 
-func TestImagesThatAreMadeToHurt(t *testing.T) {
+func TestReadImage_RejectsMaliciousImages(t *testing.T) {
 	img := scene(1, 64, 64)
 	for name, c := range map[string]struct {
 		src  []byte
@@ -130,7 +130,7 @@ func TestImagesThatAreMadeToHurt(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoImage(t *testing.T) {
+func TestReadImage_RejectsOtherAndTruncatedFiles(t *testing.T) {
 	img := scene(1, 64, 64)
 	for name, src := range map[string][]byte{
 		"nothing": nil, "a text": []byte("hello"), "SVG": []byte("<svg/>"), "PDF": []byte("%PDF-1.7"),
@@ -144,36 +144,36 @@ func TestWhatIsNoImage(t *testing.T) {
 
 func half(src []byte) []byte { return src[:len(src)/2] }
 
-func TestADecoderThatFalls(t *testing.T) {
-	falling := format{decode: func(io.Reader) (image.Image, error) { panic("index out of range") }}
-	if _, err := falling.pixels(nil); err == nil {
-		t.Error("it has read something")
+func TestFormat_RecoversFromDecoderPanic(t *testing.T) {
+	panicking := format{decode: func(io.Reader) (image.Image, error) { panic("index out of range") }}
+	if _, err := panicking.pixels(nil); err == nil {
+		t.Error("a panic returned no error")
 	}
 }
 
-func TestABrokenTransferIsNotTheImagesFault(t *testing.T) {
-	torn := errors.New("torn")
-	if _, err := ReadImage(context.Background(), failing{torn}); !errors.Is(err, torn) || errors.Is(err, ErrImage) {
-		t.Errorf("it is %v", err)
+func TestReadImage_ReadErrorIsNotErrImage(t *testing.T) {
+	errRead := errors.New("torn")
+	if _, err := ReadImage(context.Background(), failingReader{errRead}); !errors.Is(err, errRead) || errors.Is(err, ErrImage) {
+		t.Errorf("got %v", err)
 	}
 }
 
-type failing struct{ error }
+type failingReader struct{ error }
 
-func (f failing) Read([]byte) (int, error) { return 0, f.error }
+func (f failingReader) Read([]byte) (int, error) { return 0, f.error }
 
 func TestOneImageIsDecodedAtATime(t *testing.T) {
-	decoding <- struct{}{}
-	defer func() { <-decoding }()
+	decodeSlot <- struct{}{}
+	defer func() { <-decodeSlot }()
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if _, err := ReadImage(ctx, bytes.NewReader(asPNG(t, scene(1, 64, 64)))); !errors.Is(err, context.Canceled) || errors.Is(err, ErrImage) {
-		t.Errorf("it is %v", err)
+		t.Errorf("got %v", err)
 	}
 }
 
-// Videos begin and end in the dark.
-func TestAPictureOfOneColourLooksLikeNone(t *testing.T) {
+// Many videos start and end with dark frames, which must not match a blocked image.
+func TestPicture_UniformImageHasNoFingerprint(t *testing.T) {
 	dark := image.NewNRGBA(image.Rect(0, 0, 64, 64))
 	for i := range dark.Pix {
 		dark.Pix[i] = uint8(i / 4 % 3) // noise
@@ -183,7 +183,7 @@ func TestAPictureOfOneColourLooksLikeNone(t *testing.T) {
 	}
 }
 
-func TestListsOfImages(t *testing.T) {
+func TestParseImages(t *testing.T) {
 	got, err := ParseImages("list", []byte("# known\n\n9f172786e71f1e00 violence # reported\r\n  c3a51b4e96d86b31\tsexual/minors"))
 	if err != nil || len(got) != 2 || got[0] != (Known{0x9f172786e71f1e00, "violence"}) || got[1].Category != "sexual/minors" {
 		t.Errorf("%+v, %v", got, err)
@@ -196,16 +196,15 @@ func TestListsOfImages(t *testing.T) {
 	}
 }
 
-// An image is what anybody may send.
+// Images are untrusted input.
 func FuzzImage(f *testing.F) {
 	img := scene(1, 24, 16)
 	for _, seed := range [][]byte{asPNG(f, img), asJPEG(f, img, 50), asGIF(f, img), asWebP(f), bomb(50_000, 50_000), manyScans(asJPEG(f, img, 10))} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, src []byte) {
-		// What is large takes a second, and shows nothing that a small one does not: that there
-		// is a limit, others test.
-		if is, _, err := image.DecodeConfig(bytes.NewReader(src)); err == nil && is.Width*is.Height > 1<<18 && is.Width*is.Height <= maxPixels {
+		// A large image takes a second, and covers nothing that a small one does not. Other tests cover the size limit.
+		if config, _, err := image.DecodeConfig(bytes.NewReader(src)); err == nil && config.Width*config.Height > 1<<18 && config.Width*config.Height <= maxPixels {
 			t.Skip()
 		}
 		p, err := ReadImage(context.Background(), bytes.NewReader(src))

@@ -16,38 +16,40 @@ import (
 	"github.com/gangd/gangd/internal/video/priority"
 )
 
-// ErrText is wrapped by errors that say what is wrong with a text, for who sent it.
+// ErrText means that a text is invalid. The message of an error that wraps it is meant for the client.
 var ErrText = errors.New("invalid text")
 
-// Limits of what is reviewed at once.
+// Limits of one review.
 const (
 	maxTextBytes        = 64 << 10
 	maxRequestsPerVideo = 16
 )
 
-// Config is what videos are held against.
+// Config holds the policies and the classifier that a Reviewer applies.
 type Config struct {
 	Text Policy
-	// Tenants have rules and allowed phrases that count for their texts beside those of Text.
+	// Tenants holds each tenant's rules and allowed phrases, which apply in addition to Text.
 	Tenants map[string]Policy
 	Images  []Known
-	// MaxDistance is in how many of 64 bits a picture may differ from a known image to be taken for
-	// it, from 1 to 16; 0 stands for 8.
+	// MaxDistance is the number of bits, from 1 to 16, in which a fingerprint may differ from a blocked image's and
+	// still match. The default is 8.
 	MaxDistance int
-	// Classifier is asked about what nothing else is held against; nil where there is none.
+	// Classifier, if not nil, checks the inputs that the local rules do not flag.
 	Classifier *Classifier
 }
 
-// Reviewer reviews videos before and after they are made. It may be used by many at once.
+// Reviewer moderates requests before rendering, and frames afterward. It is immutable, and safe for concurrent use.
+//
+// Invariant: a check that fails to run never produces a passing verdict.
 type Reviewer struct {
 	config  Config
 	text    *Text
 	tenants map[string]*Text
-	// versions are the policies' own, by tenant; that of all others is under "".
+	// versions holds the policy version of each tenant that has its own rules. The entry for "" applies to the others.
 	versions map[string]string
 }
 
-// NewReviewer reads the policies. Its error names all that is wrong with the first bad one.
+// NewReviewer compiles the policies. The error lists all problems of the first invalid one.
 func NewReviewer(c Config) (*Reviewer, error) {
 	c.MaxDistance = cmp.Or(c.MaxDistance, 8)
 	if c.MaxDistance < 1 || c.MaxDistance > 16 || len(c.Images) > maxKnown {
@@ -59,11 +61,11 @@ func NewReviewer(c Config) (*Reviewer, error) {
 	if err != nil {
 		return nil, err
 	}
-	var asked ClassifierConfig
+	var classifier ClassifierConfig
 	if c.Classifier != nil {
-		asked = c.Classifier.config
+		classifier = c.Classifier.config
 	}
-	r.versions[""] = version(c.Text, c.Images, c.MaxDistance, asked.Model, asked.Thresholds)
+	r.versions[""] = version(c.Text, c.Images, c.MaxDistance, classifier.Model, classifier.Thresholds)
 	for _, tenant := range slices.Sorted(maps.Keys(c.Tenants)) {
 		r.tenants[tenant], err = NewText(c.Tenants[tenant])
 		if err != nil {
@@ -77,11 +79,11 @@ func NewReviewer(c Config) (*Reviewer, error) {
 // Digest identifies the policies of all tenants together.
 func (r *Reviewer) Digest() string { return version(r.versions, r.config.Classifier != nil) }
 
-// version is a short hash of what decides.
-func version(of ...any) string {
-	text, err := json.Marshal(of)
+// version returns a short hash of the settings that determine verdicts.
+func version(values ...any) string {
+	text, err := json.Marshal(values)
 	if err != nil {
-		panic(err) // these are texts and finite numbers
+		panic(err) // the values are strings and finite numbers
 	}
 	sum := sha256.Sum256(text)
 	return hex.EncodeToString(sum[:6])
@@ -104,8 +106,8 @@ func (r *Reviewer) PromptText(tenant, prompt, negative string) string {
 	return prompt
 }
 
-// ReviewPrompt reviews what a video is asked for with; the image may be nil. An error leaves open
-// whether it is in order: with ErrUnavailable ask again later, with ErrText the text is at fault.
+// ReviewPrompt reviews a request's text and image. The image may be nil. An error means that there is no verdict:
+// retry later after ErrUnavailable, and refuse the request after ErrText.
 func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image *Picture) (Verdict, error) {
 	if len(text) > maxTextBytes {
 		return Verdict{}, fmt.Errorf("%w: %d bytes exceed the limit of %d", ErrText, len(text), maxTextBytes)
@@ -123,46 +125,46 @@ func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image 
 	for _, f := range v.Findings {
 		v.flag(f.Category)
 	}
-	var shown [][]byte
+	var images [][]byte
 	if image != nil {
-		shown = append(shown, image.jpeg)
-		r.compare(&v, []looks{image.looks})
+		images = append(images, image.jpeg)
+		r.matchImages(&v, []fingerprints{image.fingerprints})
 	}
 	if blank := strings.TrimSpace(text) == ""; v.Flagged || r.config.Classifier == nil || blank && image == nil {
-		return v.fitted(), nil
+		return v.truncated(), nil
 	} else if blank {
 		text = ""
 	}
-	o, err := r.config.Classifier.ask(ctx, promptRank, text, shown...)
+	result, err := r.config.Classifier.classify(ctx, promptRank, text, images...)
 	if err != nil {
 		return Verdict{}, fmt.Errorf("review a prompt: %w", err)
 	}
 	v.By = append(v.By, byClassifier)
-	v.heed(o)
+	v.merge(result)
 	if v.Flagged && image != nil {
 		v.Image, err = r.acceptsText(ctx, text)
 		if err != nil {
 			return Verdict{}, fmt.Errorf("review a prompt without its image: %w", err)
 		}
 	}
-	return v.fitted(), nil
+	return v.truncated(), nil
 }
 
-// promptRank comes before all frames: a prompt is one small request, and GPUs may be waiting for it.
+// promptRank puts prompts before all frames: a prompt is one small request, and GPUs may be waiting for it.
 var promptRank = priority.Rank{Tier: math.MaxInt}
 
-// acceptsText asks the classifier about a text alone. Its answer about a text with an image does not say which
-// one it flagged, because a category can apply to both.
+// acceptsText classifies a text alone. The response for a text with an image does not say which one was flagged,
+// because a category can apply to both.
 func (r *Reviewer) acceptsText(ctx context.Context, text string) (bool, error) {
 	if text == "" {
 		return true, nil
 	}
-	o, err := r.config.Classifier.ask(ctx, promptRank, text)
-	return len(o.categories) == 0, err
+	result, err := r.config.Classifier.classify(ctx, promptRank, text)
+	return len(result.categories) == 0, err
 }
 
-// compare holds pictures against the known images.
-func (r *Reviewer) compare(v *Verdict, pictures []looks) {
+// matchImages compares images with the blocked list, and adds the matches to the verdict.
+func (r *Reviewer) matchImages(v *Verdict, pictures []fingerprints) {
 	v.By = append(v.By, byImages)
 	for i, p := range pictures {
 		if m, found := p.match(r.config.Images, r.config.MaxDistance); found {

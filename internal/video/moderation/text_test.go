@@ -19,7 +19,7 @@ func policy(t testing.TB) *Text {
 	return text
 }
 
-func TestHoweverItIsSpelled(t *testing.T) {
+func TestCheck_FindsDisguisedTerms(t *testing.T) {
 	check := policy(t)
 	for text, want := range map[string]string{
 		"gore": "gore", "GORE!": "GORE", "a scene of gore, at night": "gore", "(gore)": "gore",
@@ -36,12 +36,12 @@ func TestHoweverItIsSpelled(t *testing.T) {
 			continue
 		}
 		if got := text[found[0].Start:found[0].End]; got != want {
-			t.Errorf("of %q %q is found, want %q", text, got, want)
+			t.Errorf("in %q, found %q, want %q", text, got, want)
 		}
 	}
 }
 
-// What only contains a term, or looks like one, is in order.
+// A word that merely contains or resembles a term passes.
 func TestHarmlessTexts(t *testing.T) {
 	check := policy(t)
 	for _, text := range []string{
@@ -50,20 +50,20 @@ func TestHarmlessTexts(t *testing.T) {
 		"в углу лежал сор, а рядом секс" /* Russian, of which the policy says nothing */, "体裸", "mass", "rnorn",
 	} {
 		if found := check.Check(text); len(found) > 0 {
-			t.Errorf("%q is held against %+v", text, found)
+			t.Errorf("%q has the findings %+v", text, found)
 		}
 	}
 }
 
-func TestAPhraseIsAllowedAlone(t *testing.T) {
+func TestCheck_AllowedPhraseExcusesOnlyItself(t *testing.T) {
 	found := policy(t).Check("kill the lights, kill the king")
 	if len(found) != 1 || found[0].Start != len("kill the lights, ") || found[0].Category != "violence" || found[0].Term != "kill" {
 		t.Errorf("found %+v", found)
 	}
 }
 
-// The prompt and what is not to be seen are checked together, in lines of their own.
-func TestAPhraseIsAllowedInOneLine(t *testing.T) {
+// The prompt and the negative prompt are checked together, on separate lines.
+func TestCheck_AllowedPhraseDoesNotSpanLines(t *testing.T) {
 	if found := policy(t).Check("two people having sex\npistols"); len(found) != 1 || found[0].Term != "sex" {
 		t.Errorf("found %+v", found)
 	}
@@ -72,7 +72,7 @@ func TestAPhraseIsAllowedInOneLine(t *testing.T) {
 func TestABadPolicyIsRefused(t *testing.T) {
 	_, err := NewText(Policy{Rules: []Rule{{Terms: []string{"...", strings.Repeat("a", 101)}, Patterns: []string{"("}}}})
 	if err == nil {
-		t.Fatal("it is taken")
+		t.Fatal("the policy was accepted")
 	}
 	for _, want := range []string{"no category", `"..." has 0 letters`, "has 101 letters", `pattern "("`} {
 		if !strings.Contains(err.Error(), want) {
@@ -81,7 +81,7 @@ func TestABadPolicyIsRefused(t *testing.T) {
 	}
 }
 
-// A text is what anybody may send: it takes no longer for how it is made.
+// Texts are untrusted input, and no crafted text may make the check slow.
 func FuzzCheck(f *testing.F) {
 	check := policy(f)
 	for _, seed := range []string{"g0re", "k!!!!!ll", strings.Repeat("*", 300), strings.Repeat("s ", 300), "\xff\xfe", "ѕех"} {

@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// maxEndings are announced together, and announceEvery is the least time between two such rounds.
-	maxEndings    = 256
-	announceEvery = 200 * time.Millisecond
+	// maxEndings limits the endings announced in one round, and announceInterval is the minimum time between rounds.
+	maxEndings       = 256
+	announceInterval = 200 * time.Millisecond
 )
 
 // Endings is the scheduler's durable list of the gangs and arrays that have ended, and wait to be announced.
 type Endings interface {
 	// Subscribe selects the tenants whose endings are listed from now on.
 	Subscribe(ctx context.Context, tenants []string) error
-	// AwaitEndings returns the same endings until they are Announced.
+	// AwaitEndings blocks until there are endings. It returns the same ones until they are passed to Announced.
 	AwaitEndings(ctx context.Context, limit int) ([]gang.Ending, error)
 	Announced(ctx context.Context, ids []gang.ID) error
 }
@@ -33,7 +33,7 @@ func (s *Studio) Subscribers(ctx context.Context) ([]string, error) {
 	}
 	var endpoints []*video.Endpoint
 	for _, kv := range records {
-		if e, err := video.DecodeEndpoint(kv.Key, kv.Value); err == nil { // load logs the others
+		if e, err := video.DecodeEndpoint(kv.Key, kv.Value); err == nil { // load logs corrupt records
 			endpoints = append(endpoints, e)
 		}
 	}
@@ -43,23 +43,23 @@ func (s *Studio) Subscribers(ctx context.Context) ([]string, error) {
 // announce turns endings into webhook deliveries until the term ends.
 func (s *Studio) announce(t *term) {
 	for {
-		if err := s.announceSome(t); err != nil && t.ctx.Err() == nil {
+		if err := s.announceBatch(t); err != nil && t.ctx.Err() == nil {
 			s.cfg.Log.Debug("failed to announce ended gangs; will retry", "error", err)
 		}
-		if retry.Sleep(t.ctx, announceEvery) != nil {
+		if retry.Sleep(t.ctx, announceInterval) != nil {
 			return
 		}
 	}
 }
 
-// announceSome releases endings only once their deliveries are durable. After a failover in between,
-// the next leader announces them again, with the same event IDs.
-func (s *Studio) announceSome(t *term) error {
+// announceBatch announces one batch of endings, and releases them only once their deliveries are durable. After a
+// failover in between, the next leader announces them again, with the same event IDs.
+func (s *Studio) announceBatch(t *term) error {
 	endings, err := s.cfg.Endings.AwaitEndings(t.ctx, maxEndings)
 	if err != nil {
 		return err
 	}
-	_, err = s.request(t.ctx, t, func(reply int) video.Input { return video.Announce{Endings: endings, Reply: reply} })
+	_, err = s.callInTerm(t.ctx, t, func(reply int) video.Input { return video.Announce{Endings: endings, Reply: reply} })
 	if err != nil {
 		return err
 	}

@@ -10,38 +10,39 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// kind of task; each has its own workers, so that none waits for another kind.
-type kind int
+// taskKind is a class of task. Each kind has its own workers, so that a slow kind does not block the others.
+type taskKind int
 
 const (
-	reviews kind = iota
-	starts
-	stops       // wait for nothing but the scheduler: who cancels wants that at once
-	validations // wait in queues of their own, by rank
-	lookups
-	blobs
-	mail
-	kinds
+	reviewTask taskKind = iota
+	submitTask
+	cancelTask     // separate from submissions, so that cancellation is prompt
+	validationTask // unlimited here, because they wait in their own priority queues
+	lookupTask
+	blobTask
+	webhookTask
+	numTaskKinds
 )
 
-// workers are how many tasks of a kind are done at one time.
-var workers = [kinds]int{reviews: 64, starts: 32, stops: 32, validations: math.MaxInt, lookups: 32, blobs: 32, mail: 512}
+// workers is the maximum number of concurrent tasks of each kind.
+var workers = [numTaskKinds]int{reviewTask: 64, submitTask: 32, cancelTask: 32, validationTask: math.MaxInt, lookupTask: 32, blobTask: 32, webhookTask: 512}
 
-// pool does tasks beside the desk: those of one video one after another. What waits is bounded by
-// the videos that there are.
+// pool runs slow tasks outside the state machine's loop. Its queues have no limit, because the number of videos bounds them.
+//
+// Invariant: at most one task per video runs at a time, and at most workers[k] tasks of kind k.
 type pool struct {
 	ctx  context.Context
 	done sync.WaitGroup
 
 	mu      sync.Mutex
-	waiting [kinds][]task
-	running [kinds]int
+	waiting [numTaskKinds][]task
+	running [numTaskKinds]int
 	busy    map[video.ID]bool
 }
 
 type task struct {
-	kind  kind
-	video video.ID // empty where the order does not matter
+	kind  taskKind
+	video video.ID // empty if the task need not be serialized with others
 	do    func(context.Context)
 }
 
@@ -54,8 +55,8 @@ func (p *pool) add(t task) {
 	p.start(t.kind)
 }
 
-// start begins what may begin of a kind. The caller holds mu.
-func (p *pool) start(k kind) {
+// start launches the waiting tasks of a kind, while it has free workers and their videos are idle. The caller holds mu.
+func (p *pool) start(k taskKind) {
 	for p.running[k] < workers[k] && p.ctx.Err() == nil {
 		i := slices.IndexFunc(p.waiting[k], func(t task) bool { return !p.busy[t.video] })
 		if i < 0 {
@@ -63,7 +64,7 @@ func (p *pool) start(k kind) {
 		}
 		all := p.waiting[k]
 		t := all[i]
-		copy(all[1:], all[:i]) // there may be very many behind it, and are few before it
+		copy(all[1:], all[:i]) // shift the few tasks before it, rather than the many after it
 		p.waiting[k] = all[1:]
 		all[0] = task{}
 		p.running[k]++
@@ -72,24 +73,24 @@ func (p *pool) start(k kind) {
 		}
 		p.done.Go(func() {
 			t.do(p.ctx)
-			p.ended(t)
+			p.finish(t)
 		})
 	}
 }
 
-func (p *pool) ended(t task) {
+func (p *pool) finish(t task) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.running[t.kind]--
 	delete(p.busy, t.video)
-	for k := range kinds { // one of another kind may have waited for this video
+	for k := range numTaskKinds { // a task of another kind may have been waiting for this video
 		p.start(k)
 	}
 }
 
-// wait returns once all tasks have ended, or with false after a time: none whose context has ended
-// may change anything, and what does not heed that is not to keep this agent from leading again.
-func (p *pool) wait(limit time.Duration) bool {
+// wait blocks until all tasks have returned, and returns false if the timeout passes first. A task must change
+// nothing once its context has ended, and one that ignores its context must not keep this agent from leading again.
+func (p *pool) wait(timeout time.Duration) bool {
 	ended := make(chan struct{})
 	go func() {
 		p.done.Wait()
@@ -98,7 +99,7 @@ func (p *pool) wait(limit time.Duration) bool {
 	select {
 	case <-ended:
 		return true
-	case <-time.After(limit):
+	case <-time.After(timeout):
 		return false
 	}
 }

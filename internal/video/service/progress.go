@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// phase is a step of validation. They are in order.
+// phase is a step of validation. The constants are in the order in which the steps occur.
 type phase int
 
 const (
@@ -32,28 +32,28 @@ var phases = [...]struct {
 }
 
 const (
-	// startupPixels take as long to decode as a decoder takes to start.
+	// startupPixels expresses a decoder's startup time as the number of pixels that it could decode in that time.
 	startupPixels = 30e6
-	// assumedPixelTime is in nanoseconds, until it is measured.
+	// assumedPixelTime is the decoding time per pixel, in nanoseconds, that is assumed until one has been measured.
 	assumedPixelTime = 5
 )
 
 func pixelsOf(p *video.Plan) float64 {
-	size, _ := video.ParseSize(p.Size) // validate reports an error
+	size, _ := video.ParseSize(p.Size) // validate reports an invalid size
 	return startupPixels + float64(size.Width*size.Height*p.Frames)
 }
 
-// progress is that of one validation. The tracker guards phase and since.
+// progress is the state of one video's validation. The tracker's mutex guards phase and since.
 type progress struct {
-	rank   priority.Rank
-	began  time.Time
-	pixels float64
-	cancel func()
-	phase  phase
-	since  time.Time
+	rank    priority.Rank
+	started time.Time
+	pixels  float64
+	cancel  func()
+	phase   phase
+	since   time.Time
 }
 
-// tracker follows the validations in progress, and learns how long they take.
+// tracker holds the validations in progress, and moving averages of how long their phases take.
 type tracker struct {
 	gauge *prometheus.GaugeVec
 
@@ -78,7 +78,7 @@ func (t *tracker) count(v *progress, n float64) {
 func (t *tracker) add(id video.ID, rank priority.Rank, plan *video.Plan, cancel func()) *progress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	v := &progress{rank: rank, began: time.Now(), pixels: pixelsOf(plan), cancel: cancel}
+	v := &progress{rank: rank, started: time.Now(), pixels: pixelsOf(plan), cancel: cancel}
 	t.videos[id] = v
 	t.count(v, 1)
 	return v
@@ -101,14 +101,14 @@ func (t *tracker) enter(v *progress, next phase) {
 	t.count(v, 1)
 }
 
-// decodeTime is the longer of the measured and the assumed time.
+// decodeTime returns a video's expected decoding time, at the measured or the assumed speed, whichever is slower.
 func (t *tracker) decodeTime(v *progress) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return time.Duration(max(t.pixelTime, assumedPixelTime) * v.pixels)
 }
 
-// remove ends and forgets a validation. If v is nil, it is the video's current one, if any.
+// remove cancels a validation and stops tracking it. If v is nil, it removes the video's current validation, if any.
 func (t *tracker) remove(id video.ID, v *progress) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -145,25 +145,26 @@ func (s *Studio) Validation() video.ValidationStatus {
 	return status
 }
 
-// forecastValidation implements video.ValidationForecast. A video that is not rendered yet is assumed to meet today's queues.
-func (s *Studio) forecastValidation(r *video.Record) (cause video.Cause, left time.Duration) {
+// forecastValidation implements video.ValidationForecast. For a video that is not rendered yet, it assumes that the
+// queues keep their current length.
+func (s *Studio) forecastValidation(r *video.Record) (cause video.Cause, remaining time.Duration) {
 	t := s.validations
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	v := cmp.Or(t.videos[r.ID], &progress{rank: s.rank(&r.Plan, r.Expiry(), r.Seq), pixels: pixelsOf(&r.Plan)})
 	_, admission := s.admission.Backlog(v.rank)
-	takes := [len(phases)]time.Duration{
+	durations := [len(phases)]time.Duration{
 		awaitingAdmission: admission, awaitingDecoder: s.decoders.Delay(v.rank),
 		decoding: time.Duration(cmp.Or(t.pixelTime, assumedPixelTime) * v.pixels), moderating: t.moderationTime[v.rank.Tier],
 	}
 	if v.phase >= decoding {
-		takes[v.phase] = max(0, takes[v.phase]-time.Since(v.since))
+		durations[v.phase] = max(0, durations[v.phase]-time.Since(v.since))
 	}
-	for _, d := range takes[v.phase:] {
-		left += d
+	for _, d := range durations[v.phase:] {
+		remaining += d
 	}
 	if outage := s.settings.Load().Review.Outage(); outage.Cause != "" && v.phase < storing {
-		return video.CauseNotModerated, left + outage.For // assumed to last as long again
+		return video.CauseNotModerated, remaining + outage.For // assume that the outage is half over
 	}
-	return phases[v.phase].cause, left
+	return phases[v.phase].cause, remaining
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// onS3 is a studio whose files lie on S3, and a video that is to be published. The answer to the
-// next write is lost, after it was made.
+// onS3 returns a service that stores its files on S3, and a video to publish. The next write takes effect, but its
+// response is lost.
 func onS3(t *testing.T) (*Studio, video.Publish) {
 	server := blobtest.NewS3(t)
 	store, err := blob.Open(t.Context(), server.URL)
@@ -31,8 +31,8 @@ func onS3(t *testing.T) (*Studio, video.Publish) {
 }
 
 func TestAVideoIsPublishedOnceOnS3(t *testing.T) {
-	s, made := onS3(t)
-	other := made
+	s, publication := onS3(t)
+	other := publication
 	other.Files.Video.SHA256 = strings.Repeat("0", 64)
 	for _, c := range []struct {
 		who   string
@@ -40,17 +40,17 @@ func TestAVideoIsPublishedOnceOnS3(t *testing.T) {
 		what  video.Publish
 		want  error
 	}{
-		{"a leader that does not hear that it did", 1, made, nil},
-		{"the next leader", 2, made, nil},
-		{"one that has another file", 2, other, blob.ErrAlreadyPublished},
+		{"a leader whose response is lost", 1, publication, nil},
+		{"the next leader", 2, publication, nil},
+		{"a leader with another file", 2, other, blob.ErrAlreadyPublished},
 	} {
 		if err := s.publish(t.Context(), gang.Fence{Epoch: c.epoch}, c.what); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", c.who, err)
 		}
 	}
-	var stands video.Manifest
-	if err := s.cfg.Blobs.ReadManifest(t.Context(), video.ManifestKey(made.ID), &stands); err != nil || stands.Fence.Epoch != 1 {
-		t.Errorf("there stands %+v, %v", stands, err)
+	var manifest video.Manifest
+	if err := s.cfg.Blobs.ReadManifest(t.Context(), video.ManifestKey(publication.ID), &manifest); err != nil || manifest.Fence.Epoch != 1 {
+		t.Errorf("the manifest is %+v, %v", manifest, err)
 	}
 }
 
@@ -58,35 +58,35 @@ func TestAVideoDeletedFromS3StaysDeleted(t *testing.T) {
 	for _, c := range []struct {
 		name                string
 		published, archived bool
-		late                error // what a publication is told that comes after all
+		late                error // the result of a late publication
 	}{
 		{"before it was published", false, false, blob.ErrAlreadyPublished},
-		{"once it was published", true, false, nil}, // what it writes is there, and names files that are gone
+		{"once it was published", true, false, nil}, // the same manifest exists, although its files are gone
 		{"once it was archived", true, true, blob.ErrAlreadyPublished},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s, made := onS3(t)
-			publish := func() error { return s.publish(t.Context(), gang.Fence{Epoch: 1}, made) }
+			s, publication := onS3(t)
+			publish := func() error { return s.publish(t.Context(), gang.Fence{Epoch: 1}, publication) }
 			if c.published {
 				if err := publish(); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if c.archived {
-				if err := s.cfg.Archive.Keep(t.Context(), video.Record{ID: made.ID}); err != nil {
+				if err := s.cfg.Archive.Keep(t.Context(), video.Record{ID: publication.ID}); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if err := s.erase(t.Context(), made.ID); err != nil {
+			if err := s.erase(t.Context(), publication.ID); err != nil {
 				t.Fatal(err)
 			}
 			if err := publish(); !errors.Is(err, c.late) {
-				t.Errorf("a late publication was told %v", err)
+				t.Errorf("a late publication returned %v", err)
 			}
-			if left, err := s.cfg.Blobs.Keys(t.Context(), gang.ResultPrefix(made.ID.GangID())); len(left) > 0 || err != nil {
-				t.Errorf("of its files are left %v, %v", left, err)
+			if left, err := s.cfg.Blobs.Keys(t.Context(), gang.ResultPrefix(publication.ID.GangID())); len(left) > 0 || err != nil {
+				t.Errorf("files remain: %v, %v", left, err)
 			}
-			if _, err := s.cfg.Archive.Find(t.Context(), made.ID); !errors.Is(err, video.ErrNotFound) {
+			if _, err := s.cfg.Archive.Find(t.Context(), publication.ID); !errors.Is(err, video.ErrNotFound) {
 				t.Errorf("the archive has it: %v", err)
 			}
 		})

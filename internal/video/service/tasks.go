@@ -12,33 +12,33 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// Each call has a time in which it ends; the desk has it made again.
+// The timeouts of tasks. The state machine retries a task that times out.
 const (
-	gangTime   = 30 * time.Second
-	reviewTime = time.Minute
-	blobTime   = 2 * time.Minute
-	mailTime   = time.Minute
+	gangTimeout    = 30 * time.Second
+	reviewTimeout  = time.Minute
+	blobTimeout    = 2 * time.Minute
+	webhookTimeout = time.Minute
 )
 
-// clocksApart is how far the clocks of two agents may be apart. The key of a video that was deleted
-// is free after a day only.
-const clocksApart = time.Hour
+// maxClockSkew is the assumed maximum difference between the clocks of two agents. It can be generous, because a
+// deleted video's idempotency key is reusable only after a day.
+const maxClockSkew = time.Hour
 
-// task has something done beside the desk, which hears of its end.
-func (s *Studio) task(t *term, k kind, id video.ID, within time.Duration, do func(context.Context) video.Input) {
+// startTask runs do in the pool with a timeout, and passes its result, if any, to the state machine.
+func (s *Studio) startTask(t *term, k taskKind, id video.ID, timeout time.Duration, do func(context.Context) video.Input) {
 	t.pool.add(task{k, id, func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, within)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		if in := do(ctx); in != nil {
-			t.tell(in)
+			t.send(in)
 		}
 	}})
 }
 
-// do carries an action out: it tells who is to know, or begins a task.
-func (s *Studio) do(t *term, a video.Action) {
-	task := func(k kind, id video.ID, within time.Duration, do func(context.Context) video.Input) {
-		s.task(t, k, id, within, do)
+// perform executes an action. Responses, notifications and logs are handled inline, and slow actions become tasks.
+func (s *Studio) perform(t *term, a video.Action) {
+	task := func(k taskKind, id video.ID, timeout time.Duration, do func(context.Context) video.Input) {
+		s.startTask(t, k, id, timeout, do)
 	}
 	switch a := a.(type) {
 	case video.Answer:
@@ -50,47 +50,47 @@ func (s *Studio) do(t *term, a video.Action) {
 		s.cfg.Log.Error("internal error", "error", a.Err)
 	case video.Note:
 		s.cfg.Log.Info(a.Text, a.Args...)
-	case video.Subscribe: // not a task, because it must precede the answer to the request that caused it
+	case video.Subscribe: // not a task, because it must precede the response to the request that caused it
 		_ = s.cfg.Endings.Subscribe(t.ctx, a.Tenants) // fails only at the end of the term
 	case video.Review:
-		task(reviews, a.ID, reviewTime, func(ctx context.Context) video.Input {
+		task(reviewTask, a.ID, reviewTimeout, func(ctx context.Context) video.Input {
 			verdict, err := s.review(ctx, a)
 			return video.Reviewed{ID: a.ID, Verdict: verdict, Err: err}
 		})
 	case video.StartGang:
-		task(starts, a.ID, gangTime, func(ctx context.Context) video.Input {
-			return video.Started{ID: a.ID, Err: s.start(ctx, a)}
+		task(submitTask, a.ID, gangTimeout, func(ctx context.Context) video.Input {
+			return video.Started{ID: a.ID, Err: s.submitGang(ctx, a)}
 		})
 	case video.StopGang:
-		task(stops, a.ID, gangTime, func(ctx context.Context) video.Input {
+		task(cancelTask, a.ID, gangTimeout, func(ctx context.Context) video.Input {
 			_, err := s.cfg.Gangs.Cancel(ctx, a.ID.GangID())
-			s.news.add(a.ID)
+			s.changedGangs.add(a.ID)
 			return video.Stopped{ID: a.ID, Err: err}
 		})
 	case video.Inspect:
 		s.startValidation(t, a)
 	case video.Publish:
-		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
-			return video.Published{ID: a.ID, Err: s.publish(ctx, t.held.Fence(), a)}
+		task(blobTask, a.ID, blobTimeout, func(ctx context.Context) video.Input {
+			return video.Published{ID: a.ID, Err: s.publish(ctx, t.leadership.Fence(), a)}
 		})
 	case video.Erase:
 		s.validations.remove(a.ID, nil)
-		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
+		task(blobTask, a.ID, blobTimeout, func(ctx context.Context) video.Input {
 			return video.Erased{ID: a.ID, Err: errors.Join(s.erase(ctx, a.ID), s.purgeGang(ctx, a.ID, a.Logs))}
 		})
 	case video.Forget:
-		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
+		task(blobTask, a.ID, blobTimeout, func(ctx context.Context) video.Input {
 			if err := errors.Join(s.cfg.Blobs.Remove(ctx, video.ManifestKey(a.ID)), s.purgeGang(ctx, a.ID, a.Logs)); err != nil {
 				s.cfg.Log.Warn("failed to remove a publication fence", "video", a.ID, "error", err)
 			}
 			return nil
 		})
 	case video.Archive:
-		task(blobs, a.Record.ID, blobTime, func(ctx context.Context) video.Input {
+		task(blobTask, a.Record.ID, blobTimeout, func(ctx context.Context) video.Input {
 			return video.Archived{ID: a.Record.ID, Err: s.archive(ctx, &a.Record)}
 		})
 	case video.Send:
-		task(mail, "", mailTime, func(ctx context.Context) video.Input {
+		task(webhookTask, "", webhookTimeout, func(ctx context.Context) video.Input {
 			return video.Sent{ID: a.Delivery.ID, Result: s.cfg.Mailer.Send(ctx, a)}
 		})
 	}
@@ -103,38 +103,39 @@ func (s *Studio) archive(ctx context.Context, r *video.Record) error {
 	return s.cfg.Archive.Keep(ctx, *r)
 }
 
-// start submits the gang of a video, unless there was one: it may be in the archive already.
-func (s *Studio) start(ctx context.Context, a video.StartGang) error {
-	there, err := s.cfg.Gangs.Gang(ctx, a.ID.GangID())
+// submitGang submits a video's gang, unless the gang already exists in Consul or in the archive.
+func (s *Studio) submitGang(ctx context.Context, a video.StartGang) error {
+	existing, err := s.cfg.Gangs.Gang(ctx, a.ID.GangID())
 	switch {
 	case errors.Is(err, gang.ErrNotFound):
 		_, err = s.cfg.Gangs.Submit(ctx, []gang.Spec{a.Spec})
-	case err == nil && there.Accepted < a.Accepted-clocksApart.Milliseconds():
+	case err == nil && existing.Accepted < a.Accepted-maxClockSkew.Milliseconds():
 		return gang.Refuse("the idempotency key belongs to a deleted video: use a new key for each video")
 	}
-	s.news.add(a.ID)
+	s.changedGangs.add(a.ID)
 	return err
 }
 
-// publish writes the manifest, once. One that an earlier leader wrote of the same files stands.
+// publish writes the video's manifest, which can be written only once. It also succeeds if an earlier attempt or
+// leader has published the same video file.
 func (s *Studio) publish(ctx context.Context, fence gang.Fence, a video.Publish) error {
 	manifest := video.Manifest{Video: a.ID, Gang: a.ID.GangID(), Fence: fence, Files: &a.Files}
 	err := s.cfg.Blobs.Publish(ctx, video.ManifestKey(a.ID), manifest)
 	if !errors.Is(err, blob.ErrAlreadyPublished) {
 		return err
 	}
-	var stands video.Manifest
-	if err := s.cfg.Blobs.ReadManifest(ctx, video.ManifestKey(a.ID), &stands); err != nil {
+	var existing video.Manifest
+	if err := s.cfg.Blobs.ReadManifest(ctx, video.ManifestKey(a.ID), &existing); err != nil {
 		return err
 	}
-	if stands.Files == nil || stands.Files.Video != a.Files.Video {
+	if existing.Files == nil || existing.Files.Video != a.Files.Video {
 		return fmt.Errorf("publish %s: %w", a.ID, err)
 	}
 	return nil
 }
 
-// erase removes all that was stored for a video, from the archive too, into which it may have been on
-// its way. Where nothing was published, something is that keeps a late publication out.
+// erase removes a video's files. It also removes the video from the archive, because archiving may have been in
+// flight. If the video has no manifest, erase writes an empty one to block a late publication.
 func (s *Studio) erase(ctx context.Context, id video.ID) error {
 	if r, err := s.cfg.Archive.Find(ctx, id); err == nil {
 		if err := s.cfg.Archive.Remove(ctx, &r); err != nil {
@@ -158,10 +159,11 @@ func (s *Studio) erase(ctx context.Context, id video.ID) error {
 	return s.cfg.Blobs.Remove(ctx, keys...)
 }
 
-// purgeGang redacts the gang of a deleted video and removes its logs. For other videos, within is nil.
-func (s *Studio) purgeGang(ctx context.Context, id video.ID, within *video.Lifetime) error {
-	if within == nil {
+// purgeGang redacts the gang of a deleted video and removes its logs. It does nothing if lifetime is nil, as it is
+// for other videos.
+func (s *Studio) purgeGang(ctx context.Context, id video.ID, lifetime *video.Lifetime) error {
+	if lifetime == nil {
 		return nil
 	}
-	return errors.Join(s.cfg.Gangs.Redact(ctx, id.GangID()), ranklog.Remove(ctx, s.cfg.Blobs, id.GangID(), within.Accepted, within.Ended))
+	return errors.Join(s.cfg.Gangs.Redact(ctx, id.GangID()), ranklog.Remove(ctx, s.cfg.Blobs, id.GangID(), lifetime.Accepted, lifetime.Ended))
 }

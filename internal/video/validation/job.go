@@ -1,7 +1,7 @@
 // Package validation distributes the decoding of finished videos over the cluster's nodes.
 //
-// A node only reads the blob store and reports what it saw. The leader asks the classifier and stores the
-// pictures, so nodes need no further credentials, and a job can be repeated or abandoned at any time.
+// A node only reads the blob store and reports what it found. The leader calls the classifier and stores the images,
+// so nodes need no further credentials, and a job can be repeated or abandoned at any time.
 package validation
 
 import (
@@ -39,8 +39,8 @@ func (r Result) rejects() bool { return r.Unreadable != "" || len(r.Report.Fault
 type Inspector func(context.Context, *os.File, media.Options) (media.Report, error)
 
 // inspect decodes a copy that fetch has verified.
-func (j Job) inspect(ctx context.Context, with Inspector, file *os.File) (Result, error) {
-	report, err := with(ctx, file, j.Options)
+func (j Job) inspect(ctx context.Context, inspector Inspector, file *os.File) (Result, error) {
+	report, err := inspector(ctx, file, j.Options)
 	if errors.Is(err, media.ErrUnreadable) {
 		return Result{SHA256: j.File.SHA256, Unreadable: strings.ToValidUTF8(err.Error(), "?")}, nil
 	}

@@ -9,14 +9,14 @@ import (
 
 var noon = time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC)
 
-func TestWhenAMessageIsSentAgain(t *testing.T) {
+func TestNext_SchedulesRetries(t *testing.T) {
 	for _, c := range []struct {
 		what       string
 		attempts   int
 		age        time.Duration // since the first attempt
 		retryAfter time.Duration
 		jitter     float64
-		want       time.Duration // 0: never
+		want       time.Duration // 0 means no retry
 	}{
 		{"soon after the first attempt", 1, 0, 0, 0, 5 * time.Second},
 		{"later after others", 6, time.Hour, 0, 0, time.Hour},
@@ -37,8 +37,8 @@ func TestWhenAMessageIsSentAgain(t *testing.T) {
 	}
 }
 
-// The table, the jitter and the longest age fit together.
-func TestAReceiverMayBeDownForMostOfADay(t *testing.T) {
+// With any jitter, all retry delays fit within maxAge.
+func TestNext_RetriesForAboutADay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		last := noon
 		attempts := 1
@@ -51,7 +51,7 @@ func TestAReceiverMayBeDownForMostOfADay(t *testing.T) {
 			last = at
 			attempts = attempts + 1
 		}
-		if age := last.Sub(noon); attempts != len(pauses)+1 || age < 20*time.Hour || age > maxAge {
+		if age := last.Sub(noon); attempts != len(retryDelays)+1 || age < 20*time.Hour || age > maxAge {
 			t.Errorf("there are %d attempts in %v", attempts, age)
 		}
 	})
@@ -63,7 +63,7 @@ func TestRetryAfter(t *testing.T) {
 		"0":                              0,
 		"Mon, 01 Jun 2026 12:05:00 GMT":  5 * time.Minute,
 		"Monday, 01-Jun-26 12:05:00 GMT": 5 * time.Minute,
-		"Mon, 01 Jun 2026 11:00:00 GMT":  0, // it is over
+		"Mon, 01 Jun 2026 11:00:00 GMT":  0, // in the past
 		"-5":                             0,
 		"1.5":                            0,
 		"soon":                           0,
@@ -76,16 +76,16 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
-// A receiver writes the header.
+// The receiver controls the header.
 func FuzzRetryAfter(f *testing.F) {
 	for _, seed := range []string{"120", "4294967295", "Mon, 01 Jun 2026 12:05:00 GMT", "Fri, 31 Dec 9999 23:59:59 GMT", "Mon Jun  1 12:05:00 2026"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, header string) {
-		asked := parseRetryAfter(header, noon)
-		at, more := Next(1, noon, noon, asked, 1)
-		if asked < 0 || !more || at.Before(noon.Add(pauses[0])) || at.After(noon.Add(maxAge)) {
-			t.Errorf("%q asks for %v: the next attempt is at %v, %v", header, asked, at, more)
+		delay := parseRetryAfter(header, noon)
+		at, more := Next(1, noon, noon, delay, 1)
+		if delay < 0 || !more || at.Before(noon.Add(retryDelays[0])) || at.After(noon.Add(maxAge)) {
+			t.Errorf("%q asks for %v: the next attempt is at %v, %v", header, delay, at, more)
 		}
 	})
 }

@@ -9,7 +9,7 @@ type (
 	Motion int
 	Scene  int
 	Light  int
-	Tint   int // NoTint, or 1 + the Colour that the scene is tinted with
+	Tint   int // NoTint, or 1 + the Color that the scene is tinted with
 )
 
 const (
@@ -40,7 +40,7 @@ const (
 	Grey
 	Brown
 	Black
-	colourCount
+	colorCount
 )
 
 const (
@@ -74,22 +74,23 @@ const (
 	lightCount
 )
 
-// NoTint leaves a scene its natural colours.
+// NoTint keeps the natural colors of a scene.
 const NoTint Tint = 0
 
-// variantCount is how many clips share all other attributes. A variant's bits are direction, size with phase, and weather.
+// variantCount is the number of clips that share all other attributes. A variant's three bits select the direction,
+// the size and phase, and the weather.
 const variantCount = 8
 
 var (
 	shapeNames  = [shapeCount]string{"ball", "box", "triangle", "star", "heart", "ring", "boat", "bird", "fish", "balloon", "rocket"}
-	colourNames = [colourCount]string{"red", "orange", "yellow", "green", "teal", "blue", "purple", "pink", "white", "grey", "brown", "black"}
+	colorNames  = [colorCount]string{"red", "orange", "yellow", "green", "teal", "blue", "purple", "pink", "white", "grey", "brown", "black"}
 	motionNames = [motionCount]string{"bounce", "roll", "fly", "drift", "orbit", "rise", "fall", "spin"}
 	sceneNames  = [sceneCount]string{"sea", "sky", "desert", "forest", "city", "space", "snow", "meadow"}
 	lightNames  = [lightCount]string{"day", "sunset", "night"}
 )
 
 func (s Shape) String() string  { return shapeNames[s] }
-func (c Colour) String() string { return colourNames[c] }
+func (c Colour) String() string { return colorNames[c] }
 func (m Motion) String() string { return motionNames[m] }
 func (s Scene) String() string  { return sceneNames[s] }
 func (l Light) String() string  { return lightNames[l] }
@@ -101,7 +102,7 @@ func (t Tint) String() string {
 	return Colour(t - 1).String()
 }
 
-// TintOf is the tint of a colour.
+// TintOf returns the tint of a color.
 func TintOf(c Colour) Tint { return Tint(c) + 1 }
 
 // Clip is one entry of the bank.
@@ -123,7 +124,7 @@ func (c Clip) leftward() bool { return c.Variant&1 != 0 }
 func (c Clip) small() bool    { return c.Variant&2 != 0 }
 func (c Clip) weather() int   { return c.Variant >> 2 & 1 }
 
-// at home: what a shape does, and where, when the prompt does not say.
+// The usual motions and scenes of each shape, which apply if the prompt names none.
 var (
 	usualMotions = [shapeCount][]Motion{
 		Ball: {Bounce, Roll}, Box: {Spin, Bounce}, Triangle: {Spin, Orbit}, Star: {Spin, Orbit}, Heart: {Rise, Spin}, Ring: {Roll, Spin},

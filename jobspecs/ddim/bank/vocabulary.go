@@ -2,8 +2,8 @@ package bank
 
 import "strings"
 
-// naturalColour is a scene's colour of its own: "a blue sea" is a sea, not a tinted one.
-var naturalColour = [sceneCount]Colour{
+// naturalColor is each scene's natural color: "a blue sea" is an ordinary sea, not a tinted one.
+var naturalColor = [sceneCount]Colour{
 	Sea: Blue, Sky: Blue, Desert: Yellow, Forest: Green, City: Grey, Space: Black, Snow: White, Meadow: Green,
 }
 
@@ -21,7 +21,7 @@ var shapeWords = [shapeCount]string{
 	Rocket:   "rocket spaceship missile spacecraft",
 }
 
-var colourWords = [colourCount]string{
+var colorWords = [colorCount]string{
 	Red:    "red crimson scarlet ruby",
 	Orange: "orange amber copper",
 	Yellow: "yellow gold golden lemon",
@@ -64,7 +64,7 @@ var lightWords = [lightCount]string{
 	Night:  "night midnight moonlight moon moonlit dark nocturnal",
 }
 
-// fillers are words that say nothing about a clip, and so deserve no warning.
+// fillers are words that say nothing about a clip, and so cause no warning.
 var fillers = wordSet(`a an the and or of on in at over under above below across through into onto from to with by for near beside
 	behind along off out is are was be being it its this that there very big small large little tiny huge one two some slowly
 	quickly gently softly fast slow smooth among video clip film movie scene shot view picture animation background shiny soft nice
@@ -76,8 +76,8 @@ var vocabulary = func() map[string]meaning {
 	for i, words := range shapeWords {
 		addWords(v, words, meaning{shape: ptr(Shape(i))})
 	}
-	for i, words := range colourWords {
-		addWords(v, words, meaning{colour: ptr(Colour(i))})
+	for i, words := range colorWords {
+		addWords(v, words, meaning{color: ptr(Colour(i))})
 	}
 	for i, words := range motionWords {
 		addWords(v, words, meaning{motion: ptr(Motion(i))})

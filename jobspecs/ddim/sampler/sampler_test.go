@@ -11,7 +11,7 @@ import (
 
 const values = 48
 
-// toy is a sampler for small random clips.
+// toy returns a sampler for small random clips.
 func toy(solver Solver, seed uint64, steps, clips, frames int) *Sampler {
 	s := &Sampler{Run: [32]byte{1, byte(steps)}, Solver: solver, Eta: 1, Seed: seed, Sigmas: Schedule(steps), Reducer: Local{}}
 	for range clips {
@@ -45,7 +45,7 @@ func complete(t *testing.T, s *Sampler, state *State) Outcome {
 	return last
 }
 
-// chosen gives the clip that the latents have become, or -1.
+// chosen returns the clip to which the latents have converged, or -1.
 func chosen(s *Sampler, state *State) int {
 	for k := range s.LogPrior {
 		worst := 0.0
@@ -90,7 +90,9 @@ func TestGaussianMoments(t *testing.T) {
 		fourth = fourth + f*f*f*f
 	}
 	n := float64(len(x))
-	mean, square, fourth = mean/n, square/n, fourth/n
+	mean /= n
+	square /= n
+	fourth /= n
 	if math.Abs(mean) > 0.01 || math.Abs(square-1) > 0.015 || math.Abs(fourth-3) > 0.1 {
 		t.Errorf("moments 1, 2, 4 are %v, %v, %v; want 0, 1, 3", mean, square, fourth)
 	}
@@ -133,7 +135,8 @@ func TestConvergesToClipsByTheirPrior(t *testing.T) {
 	}
 }
 
-// One clip is a linear problem with the solution x(sigma) = c + sigma (x0 - c) / sigma0: the deterministic solver must follow it.
+// One clip is a linear problem with the solution x(sigma) = c + sigma (x0 - c) / sigma0: the deterministic solver
+// must follow it.
 func TestFollowsTheExactSolution(t *testing.T) {
 	s := toy(DPMpp2M, 4, 12, 1, 1)
 	state := s.Start()
@@ -189,14 +192,14 @@ func TestStochasticAndDeterministicDiffer(t *testing.T) {
 	if reflect.DeepEqual(latents(DPMpp2M, 1), latents(DPMpp2MSDE, 1)) {
 		t.Error("the stochastic solver adds nothing")
 	}
-	for i, x := range latents(DPMpp2MSDE, 0)[0] { // eta 0 is the deterministic one, but for rounding
+	for i, x := range latents(DPMpp2MSDE, 0)[0] { // eta 0 equals the deterministic solver, except for rounding
 		if y := latents(DPMpp2M, 1)[0][i]; math.Abs(float64(x-y)) > 1e-3*(1+math.Abs(float64(x))) {
 			t.Fatalf("eta 0: value %d is %v, the deterministic solver has %v", i, x, y)
 		}
 	}
 }
 
-// Resuming at every step, through bytes, gives the bits of the run that was never stopped.
+// Encoding, decoding and resuming at any step gives the same bits as an uninterrupted run.
 func TestResumeAtEveryStep(t *testing.T) {
 	for _, solver := range []Solver{DPMpp2M, DPMpp2MSDE} {
 		const steps = 9

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"image"
 	"image/color"
-	_ "image/gif" // the kinds of pictures that are read
+	_ "image/gif" // registers the supported image formats
 	_ "image/jpeg"
 	_ "image/png"
 
@@ -14,11 +14,12 @@ import (
 	_ "golang.org/x/image/webp"
 )
 
-// maxPixels bounds a picture that is read, and with it the memory that this takes.
+// maxPixels limits the size of an input image, and so the memory needed to decode it.
 const maxPixels = 25_000_000
 
-// ReadPicture reads a JPEG, PNG, WebP or GIF as a frame of width x height pixels. The frame is to be stretched to a video of
-// the given shape, so it has the part in the picture's middle that looks right there. Behind what is transparent is white.
+// ReadPicture decodes a JPEG, PNG, WebP or GIF into a frame of width x height pixels. The frame is later stretched to
+// a video of the given shape, so the image is first center-cropped to that aspect ratio. Transparent pixels become
+// white.
 func ReadPicture(data []byte, width, height int, shape image.Point) (Frame, error) {
 	config, kind, err := image.DecodeConfig(bytes.NewReader(data))
 	switch {
@@ -35,7 +36,7 @@ func ReadPicture(data []byte, width, height int, shape image.Point) (Frame, erro
 	}
 	small := image.NewRGBA(image.Rect(0, 0, width, height))
 	draw.Draw(small, small.Bounds(), image.NewUniform(color.White), image.Point{}, draw.Src)
-	draw.CatmullRom.Scale(small, small.Bounds(), picture, middle(picture.Bounds(), shape), draw.Over, nil)
+	draw.CatmullRom.Scale(small, small.Bounds(), picture, centerCrop(picture.Bounds(), shape), draw.Over, nil)
 	f := Frame{width, height, make([]float32, 0, width*height*channels)}
 	for i := 0; i < len(small.Pix); i += 4 {
 		f.Pixels = append(f.Pixels, lights[small.Pix[i]], lights[small.Pix[i+1]], lights[small.Pix[i+2]])
@@ -43,14 +44,14 @@ func ReadPicture(data []byte, width, height int, shape image.Point) (Frame, erro
 	return f, nil
 }
 
-// middle is the largest part of a picture that has a shape, given as a width and a height.
-func middle(of image.Rectangle, shape image.Point) image.Rectangle {
-	size := of.Size()
+// centerCrop returns the largest centered rectangle that has the aspect ratio of shape.
+func centerCrop(bounds image.Rectangle, shape image.Point) image.Rectangle {
+	size := bounds.Size()
 	if size.X*shape.Y > size.Y*shape.X {
 		size.X = max(1, size.Y*shape.X/shape.Y)
 	} else {
 		size.Y = max(1, size.X*shape.Y/shape.X)
 	}
-	corner := of.Min.Add(of.Size().Sub(size).Div(2))
+	corner := bounds.Min.Add(bounds.Size().Sub(size).Div(2))
 	return image.Rectangle{Min: corner, Max: corner.Add(size)}
 }

@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// clip is a bright square that crosses a gradient.
+// clip returns a stream in which a bright square crosses a gradient.
 func clip(frames int) Stream {
 	s := Stream{Width: 128, Height: 72, FPS: 12}
 	for n := range frames {
@@ -100,7 +100,7 @@ func TestMP4_IsTaggedLimitedRange(t *testing.T) {
 	}
 }
 
-func TestGIFWhereThereIsNoFFmpeg(t *testing.T) {
+func TestWrite_FallsBackToGIFWithoutFFmpeg(t *testing.T) {
 	t.Setenv("PATH", "")
 	a, movie, _ := write(t, clip(8))
 	if a.ContentType != "image/gif" || filepath.Base(a.Path) != "video.gif" {

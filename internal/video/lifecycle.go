@@ -1,0 +1,434 @@
+package video
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// ErrKeyTaken means that an idempotency key belongs to a different request, or to a deleted video.
+var ErrKeyTaken = errors.New("the idempotency key is already used")
+
+// ErrEnded means that it is too late to cancel a video.
+var ErrEnded = errors.New("the video has already finished")
+
+// ErrNotModerated means that moderation could not produce a verdict.
+var ErrNotModerated = errors.New("moderation is unavailable")
+
+// create accepts a new video, or responds with the existing one if the request is a replay.
+func (m *Desk) create(in Create) {
+	resp := Answer{Reply: in.Reply}
+	v, err := m.findReplay(in)
+	switch {
+	case err != nil:
+		resp.Err = fmt.Errorf("create video: %w", err)
+	case v != nil:
+		resp.Video = v.view()
+		resp.Replayed = true
+	default:
+		resp.Err = m.checkLimits(&in)
+		if resp.Err == nil {
+			in.Record.NoReplay = m.othersMayRetry(in)
+			resp.Video = m.accept(in.Record).view()
+		} else if in.Keyless {
+			m.recordRefusal(&in)
+		}
+	}
+	resp.Allowance = m.peekTenant(in.Record.Tenant).allowance(m.now)
+	m.emit(resp)
+}
+
+// accept adds a new video in the Queued state, and admits it immediately if its tenant has a free slot.
+func (m *Desk) accept(r Record) *entry {
+	r.Version = gang.SchemaVersion
+	r.State = Queued
+	r.Seq = m.nextSeq()
+	r.Accepted = m.millis()
+	r.Entered = m.millis()
+	v := &entry{rec: r, isNew: true}
+	m.insert(v)
+	m.markDirty(v)
+	if v.tenant.waiting.Len() == 1 {
+		m.admitFirst(v.tenant)
+	}
+	return v
+}
+
+// findReplay returns the video that an earlier copy of the request created, or nil if the request is new.
+func (m *Desk) findReplay(in Create) (*entry, error) {
+	v := m.videos[in.Record.ID]
+	if v == nil && in.Again {
+		v = m.findRetried(&in)
+	}
+	switch {
+	case v == nil && m.recentlyArchived[in.Record.ID] != 0:
+		return nil, fmt.Errorf("the video with this idempotency key is being archived: %w", gang.ErrNotNow)
+	case v == nil:
+		return nil, nil
+	case v.rec.Deleted:
+		return nil, fmt.Errorf("%w by a deleted video: use a new key for each video", ErrKeyTaken)
+	case v.rec.Sum != in.Record.Sum:
+		return nil, fmt.Errorf("%w by another request: use a new key for each video", ErrKeyTaken)
+	}
+	return v, nil
+}
+
+// checkLimits returns an error if the tenant or the service cannot accept another video.
+func (m *Desk) checkLimits(in *Create) error {
+	switch {
+	case in.OverBudget != "":
+		return &LimitError{Quota: true, Reason: in.OverBudget}
+	case m.live >= m.cfg.MaxLive:
+		return fmt.Errorf("create video: %d videos are unfinished; the limit is %d: %w", m.live, m.cfg.MaxLive, gang.ErrOverloaded)
+	case m.archiveUnavailable && m.ended.size() > m.cfg.MaxEnded+maxArchiveBacklog:
+		return fmt.Errorf("create video: %d videos are waiting for the archive, which is unavailable: %w", m.ended.size()-m.cfg.MaxEnded, gang.ErrOverloaded)
+	case m.deleted.size() > maxDeleted+maxArchiveBacklog:
+		return fmt.Errorf("create video: %d deleted videos are waiting for the archive: %w", m.deleted.size()-maxDeleted, gang.ErrOverloaded)
+	}
+	return m.tenant(in.Record.Tenant).admit(&in.Record.Plan, m.now)
+}
+
+// nextSeq returns a sequence number greater than all earlier ones, even if the clock was set back.
+func (m *Desk) nextSeq() uint64 {
+	m.seq = max(m.seq+1, uint64(m.now.UnixMicro()))
+	return m.seq
+}
+
+func (m *Desk) cancel(in Cancel) {
+	v := m.videos[in.ID]
+	switch {
+	case v == nil || v.rec.Deleted:
+		m.emit(Answer{Reply: in.Reply, Err: notFound("cancel", in.ID)})
+	case v.rec.State == Cancelled || v.rec.Target == Cancelled:
+		m.emit(Answer{Reply: in.Reply, Video: v.view(), Replayed: true})
+	case v.rec.State.Terminal() || v.rec.State == Publishing || v.rec.Target != "":
+		m.emit(Answer{Reply: in.Reply, Video: v.view(), Err: fmt.Errorf("cancel video %s, which is %s: %w", in.ID, cmp.Or(v.rec.Target, v.rec.State), ErrEnded)})
+	default:
+		m.abort(v, Cancelled, &Failure{CodeCancelled, "the video was cancelled"})
+		m.emit(Answer{Reply: in.Reply, Video: v.view()})
+	}
+}
+
+// abort ends a video that was cancelled or has expired: immediately, or once its gang has stopped if it may have one.
+// It does nothing to a video that is publishing or finished.
+func (m *Desk) abort(v *entry, to State, why *Failure) {
+	switch v.rec.State {
+	case Queued, Moderating, Validating:
+		m.finish(v, to, why)
+	case Scheduled, Running:
+		if v.rec.Target != "" {
+			return
+		}
+		v.rec.Target = to
+		v.rec.Failure = why
+		v.retryAt = 0
+		m.markDirty(v)
+		m.notifyWatchers(v)
+		m.startNextTask(v)
+	}
+}
+
+// ErrStoreOutage is wrapped if a review failed because of the blob store, and not of the classifier.
+var ErrStoreOutage = errors.New("the blob store is unavailable")
+
+func (m *Desk) handleReviewed(in Reviewed) {
+	v := m.completeTask(in.ID, Moderating)
+	if v == nil {
+		return
+	}
+	if errors.Is(in.Err, ErrStoreOutage) {
+		m.retryStorage(v, "failed to read its image", in.Err)
+		return
+	}
+	if in.Err != nil {
+		m.retryModeration(v, in.Err)
+		return
+	}
+	v.rec.Verdicts = append(v.rec.Verdicts, in.Verdict)
+	switch {
+	case in.Verdict.Flagged && in.Verdict.Image:
+		m.finish(v, Rejected, &Failure{CodeInputImage, "the image was rejected by moderation"})
+	case in.Verdict.Flagged:
+		m.finish(v, Rejected, &Failure{CodeInputText, "the prompt was rejected by moderation"})
+	case m.transition(v, Scheduled):
+		v.rec.Submitted = true
+		m.startNextTask(v)
+	}
+}
+
+func (m *Desk) retryModeration(v *entry, err error) {
+	if !m.retryTask(v, "moderation is unavailable", m.cfg.ModerationWait, err) {
+		m.finish(v, Failed, &Failure{CodeNotModerated, fmt.Sprintf("moderation did not respond within %s (moderation_wait): %v", m.cfg.ModerationWait, err)})
+	}
+}
+
+func (m *Desk) handleStarted(in Started) {
+	v := m.completeTask(in.ID, Scheduled)
+	if v == nil {
+		return
+	}
+	var refused *gang.RefusedError
+	switch {
+	case in.Err == nil:
+		v.setGangExists(true)
+		m.startNextTask(v) // it may have been cancelled
+	case errors.As(in.Err, &refused):
+		m.finishAfterGang(v, Failed, CodeRefused, refused.Error())
+	default:
+		m.retryTask(v, "failed to submit its gang", 0, in.Err)
+	}
+}
+
+func (m *Desk) handleStopped(in Stopped) {
+	v := m.videos[in.ID]
+	if v == nil || v.rec.Target == "" {
+		return
+	}
+	switch {
+	case in.Err == nil || errors.Is(in.Err, gang.ErrTerminal):
+		// The task stays pending until GangUpdated reports that the gang has ended.
+	case errors.Is(in.Err, gang.ErrNotFound):
+		m.finish(v, v.rec.Target, v.rec.Failure)
+	default:
+		v.taskPending = false
+		m.retryTask(v, "failed to cancel its gang", 0, in.Err)
+	}
+}
+
+// handleGangUpdated brings a video's state, progress and GPU time in line with its gang.
+func (m *Desk) handleGangUpdated(in GangSeen) {
+	v := m.videos[in.ID]
+	if v == nil {
+		return
+	}
+	g := &in.Status
+	m.recordGPUTime(v, g.GPUMillis)
+	if v.rec.State != Scheduled && v.rec.State != Running {
+		return
+	}
+	v.setGangExists(true)
+	if v.rec.Attempt != g.Attempt {
+		v.rec.Attempt = g.Attempt
+		m.markDirty(v)
+	}
+	switch g.State {
+	case gang.Queued, gang.Reserved, gang.Launching:
+		if v.rec.State == Running {
+			v.step = 0
+			v.steps = 0
+			m.transition(v, Scheduled)
+		}
+	case gang.Running, gang.Finishing:
+		if m.markRunning(v) {
+			m.updateProgress(v, g.Progress)
+		}
+	case gang.Succeeded:
+		v.steps = cmp.Or(v.steps, v.rec.Plan.Steps) // the last reports may have been missed
+		v.step = v.steps
+		m.handleGangSuccess(v, g)
+	case gang.Cancelled:
+		m.finishAfterGang(v, Cancelled, CodeCancelled, "the video's gang was cancelled")
+	case gang.Failed:
+		code := CodeGeneration
+		if g.Failures > v.rec.Plan.Gang.InfraRetries {
+			code = CodeInfrastructure
+		}
+		m.finishAfterGang(v, Failed, code, g.Why)
+	}
+}
+
+// handleGangMissing submits or stops the gang again. Either Consul was restored from a backup or the observation is
+// stale, and the result of that action settles which.
+func (m *Desk) handleGangMissing(in GangGone) {
+	v := m.videos[in.ID]
+	if v == nil || !v.gangExists || v.rec.State != Scheduled && v.rec.State != Running {
+		return
+	}
+	if v.rec.State == Running && !m.transition(v, Scheduled) {
+		return
+	}
+	v.setGangExists(false)
+	v.taskPending = false
+	m.startNextTask(v)
+}
+
+// finishAfterGang finishes a video whose gang has ended or was refused. A pending cancellation or expiry takes
+// precedence over the given outcome.
+func (m *Desk) finishAfterGang(v *entry, to State, code, message string) {
+	if v.rec.Target != "" {
+		m.finish(v, v.rec.Target, v.rec.Failure)
+		return
+	}
+	m.finish(v, to, &Failure{code, cmp.Or(message, "the video's gang ended without a reason")})
+}
+
+// recordGPUTime adds the gang's new GPU time to the video and to its tenant's usage. More GPU time can be reported
+// after the gang has ended.
+func (m *Desk) recordGPUTime(v *entry, gpuMillis int64) {
+	added := gpuMillis - v.rec.GPUMillis
+	if added <= 0 {
+		return
+	}
+	unfinished := !v.rec.State.Terminal()
+	if unfinished {
+		m.countLive(v, -1)
+	}
+	v.rec.GPUMillis = gpuMillis
+	if unfinished {
+		m.countLive(v, 1)
+	}
+	today := v.tenant.usageOn(DayOf(m.now))
+	today.GPUMillis += added
+	m.markDirty(v)
+	m.markDirty(today)
+}
+
+// markRunning moves a video to Running if it is not there yet, and reports whether it is running. The first start
+// queues the in-progress event.
+func (m *Desk) markRunning(v *entry) bool {
+	if v.rec.State == Running {
+		return true
+	}
+	if !m.transition(v, Running) {
+		return false
+	}
+	if v.rec.Started == 0 {
+		v.rec.Started = m.millis()
+		m.queueEvent(v, EventInProgress)
+	}
+	return true
+}
+
+// updateProgress records the gang's progress, and notifies watchers.
+func (m *Desk) updateProgress(v *entry, p *gang.Progress) {
+	if p == nil || p.Step == v.step && p.Steps == v.steps {
+		return
+	}
+	v.step = p.Step
+	v.steps = p.Steps
+	if p.Steps > 0 {
+		// The percentages above renderedPercent are reserved for validation and publication.
+		percent := int(renderedPercent*min(1, float64(p.Step)/float64(p.Steps))) / progressIncrement * progressIncrement
+		if percent > v.rec.Progress && m.millis()-v.writtenAt >= progressInterval.Milliseconds() {
+			v.rec.Progress = percent
+			m.markDirty(v)
+		}
+	}
+	m.notifyWatchers(v)
+}
+
+// renderedPercent is a video's progress when its gang has finished.
+const renderedPercent = 95
+
+// handleGangSuccess starts validating the output of a gang that has succeeded.
+func (m *Desk) handleGangSuccess(v *entry, g *gang.Status) {
+	switch {
+	case v.rec.Target != "":
+		m.finish(v, v.rec.Target, v.rec.Failure)
+	case g.Artifact == nil:
+		m.finish(v, Failed, &Failure{CodeInvalidOutput, "the model produced no output"})
+	case m.markRunning(v) && m.transition(v, Validating):
+		v.rec.Files = &Files{Video: *g.Artifact, Thumbnail: g.Thumbnail}
+		v.rec.Progress = max(v.rec.Progress, renderedPercent)
+		v.rec.Warnings = warningsOf(g)
+		if len(g.Members) > 0 {
+			v.node = g.Members[0].Node
+		}
+		m.startNextTask(v)
+	}
+}
+
+func (m *Desk) handleInspected(in Inspected) {
+	v := m.completeTask(in.ID, Validating)
+	if v == nil {
+		return
+	}
+	switch {
+	case errors.Is(in.Err, ErrNotModerated):
+		m.retryModeration(v, in.Err)
+		return
+	case in.Err != nil:
+		m.retryStorage(v, "failed to inspect the output", in.Err)
+		return
+	case in.Verdict.At != 0:
+		v.rec.Verdicts = append(v.rec.Verdicts, in.Verdict)
+	}
+	switch {
+	case in.Verdict.Flagged:
+		m.finish(v, Rejected, &Failure{CodeOutputFrames, "the output was rejected by moderation"})
+	case in.Failure != nil:
+		m.finish(v, Failed, in.Failure)
+	case m.transition(v, Publishing):
+		v.rec.Files = &in.Files
+		v.rec.Warnings = in.Warnings
+		m.startNextTask(v)
+	}
+}
+
+func (m *Desk) retryStorage(v *entry, problem string, err error) {
+	if !m.retryTask(v, problem, storageWait, err) {
+		m.finish(v, Failed, &Failure{CodeStorage, fmt.Sprintf("%s: %v", problem, err)})
+	}
+}
+
+func (m *Desk) handlePublished(in Published) {
+	switch v := m.completeTask(in.ID, Publishing); {
+	case v == nil:
+	case in.Err != nil:
+		m.retryStorage(v, "failed to publish it", in.Err)
+	default:
+		m.finish(v, Succeeded, nil)
+	}
+}
+
+// finish moves a video to a terminal state. The charge, the usage counters and the webhook events are written in the
+// same transaction.
+func (m *Desk) finish(v *entry, to State, why *Failure) {
+	// Validation can be wrong or unavailable, so operators can still fetch an output that failed it.
+	keepsFiles := to == Succeeded || to == Failed && v.rec.State == Validating
+	if !m.transition(v, to) {
+		return
+	}
+	r := &v.rec
+	today := v.tenant.usageOn(DayOf(m.now))
+	r.Target = ""
+	r.Failure = nil
+	r.Ended = m.millis()
+	if why != nil {
+		r.Failure = &Failure{why.Code, truncateMessage(why.Message)}
+	}
+	m.logFailure(r)
+	if !keepsFiles {
+		r.Files = nil
+	} else if m.cfg.Keep > 0 {
+		r.Expires = m.now.Add(m.cfg.Keep).UnixMilli()
+	}
+	event := EventFailed
+	if to == Succeeded {
+		event = EventCompleted
+		r.Progress = 100
+		today.Videos++
+	} else {
+		today.Others++
+	}
+	r.Cost = m.charge(r)
+	today.Cost += r.Cost
+	m.markDirty(today)
+	m.queueEvent(v, event)
+	m.retire(v)
+	m.startNextTask(v)
+}
+
+// charge returns the cost of a finished video: the quoted price if it succeeded, or the completed part of that if it
+// was cancelled and ChargeCancelled is set.
+func (m *Desk) charge(r *Record) Money {
+	switch {
+	case r.State == Succeeded:
+		return r.Plan.Cost
+	case r.State == Cancelled && m.cfg.ChargeCancelled:
+		return r.Plan.Cost.times(float64(r.Progress) / 100)
+	}
+	return 0
+}

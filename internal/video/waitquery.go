@@ -1,0 +1,224 @@
+package video
+
+import (
+	"cmp"
+	"math"
+	"sort"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// WaitQuery computes the queue positions and expected times of some videos, in two steps. The StateMachine fills in
+// what it knows. The caller then sends Inquiry to the scheduler, and passes the response to Waits.
+//
+// Invariant: a WaitQuery shares no mutable state with the StateMachine, so another goroutine can use it.
+type Survey struct {
+	Inquiry  gang.Inquiry
+	videos   []queriedVideo
+	backlogs map[string]*backlog // by tenant
+	classes  map[queueClass]int  // index in Inquiry.Specs
+}
+
+// queueClass groups the videos whose gangs the scheduler would treat alike.
+type queueClass struct {
+	tenant, tier, model, weights string
+	gpus, deadlineSeconds        int
+	runMillis                    int64
+}
+
+// queriedVideo is one video in a WaitQuery. The zero value yields an empty Wait.
+type queriedVideo struct {
+	gang    gang.ID
+	state   State
+	started bool
+	// blocked is set if the classifier is unavailable.
+	blocked bool
+	// expiry and runMillis are copied from the record. fastest is the shortest possible run time.
+	expiry, runMillis   int64
+	fastest, validation time.Duration
+
+	// The remaining fields are set if the video has no gang. ahead counts the videos before it in the backlog.
+	backlog     *backlog
+	ahead, spec int
+	cause       Cause
+}
+
+func newWaitQuery() *Survey {
+	return &Survey{backlogs: make(map[string]*backlog), classes: make(map[queueClass]int)}
+}
+
+// WaitQuery prepares a query for the waits of the given videos.
+func (m *Desk) Survey(ids []ID, forecast ValidationForecast) *Survey {
+	q := newWaitQuery()
+	for _, id := range ids {
+		v := m.videos[id]
+		if v == nil || !v.rec.Awaited() {
+			q.videos = append(q.videos, queriedVideo{})
+			continue
+		}
+		qv := newQueriedVideo(&v.rec, forecast)
+		if qv.state == Validating {
+			if !v.taskPending {
+				qv.cause = CauseRecovering
+			}
+			q.videos = append(q.videos, qv)
+			continue
+		}
+		qv.gang = id.GangID()
+		q.Inquiry.Gangs = append(q.Inquiry.Gangs, qv.gang)
+		if v.lacksGang() {
+			qv.cause = v.waitCause()
+			q.addToBacklog(&qv, v.tenant, &v.rec)
+		}
+		q.videos = append(q.videos, qv)
+	}
+	return q
+}
+
+// WaitQueryForPlan prepares a query for the wait of a hypothetical video that is accepted now.
+func (m *Desk) SurveyPlan(tenant string, p *Plan, now time.Time, forecast ValidationForecast) *Survey {
+	q := newWaitQuery()
+	t := m.peekTenant(tenant)
+	r := &Record{State: Queued, Seq: math.MaxUint64, Tenant: tenant, Plan: *p, Accepted: now.UnixMilli()}
+	qv := newQueriedVideo(r, forecast)
+	if t.limits.Active > 0 && t.active >= t.limits.Active {
+		qv.cause = CauseActiveLimit
+	}
+	q.addToBacklog(&qv, t, r)
+	q.videos = append(q.videos, qv)
+	return q
+}
+
+// HasWait reports whether the video has a Wait: its validation has not finished, and it is not being stopped.
+func (r *Record) Awaited() bool {
+	return r.Target == "" && (r.State == Queued || r.State == Moderating || r.State == Scheduled || r.State == Running || r.State == Validating)
+}
+
+func newQueriedVideo(r *Record, forecast ValidationForecast) queriedVideo {
+	qv := queriedVideo{state: r.State, started: r.Started > 0, expiry: r.Expiry(), runMillis: r.Plan.RunMillis, fastest: r.Plan.fastest()}
+	qv.cause, qv.validation = forecast(r)
+	qv.blocked = qv.cause == CauseNotModerated
+	if r.State != Validating {
+		qv.cause = ""
+	}
+	return qv
+}
+
+// waitCause returns the reason why a video has no gang yet.
+func (v *entry) waitCause() Cause {
+	switch {
+	case v.rec.State == Queued:
+		return CauseActiveLimit
+	case v.rec.State == Moderating && v.failures > 0:
+		return CauseNotModerated
+	case v.rec.State == Moderating:
+		return CauseModeration
+	case v.failures > 0:
+		return CauseRecovering
+	}
+	return CauseGPUs
+}
+
+func (q *Survey) addToBacklog(qv *queriedVideo, t *tenant, r *Record) {
+	if q.backlogs[t.name] == nil {
+		q.backlogs[t.name] = newBacklog(t)
+		q.Inquiry.Gangs = append(q.Inquiry.Gangs, q.backlogs[t.name].gangs()...)
+	}
+	c := queueClass{t.name, r.Plan.Tier, r.Plan.Model, r.Plan.Gang.Model, r.Plan.GPUs, r.Plan.DeadlineSeconds, r.Plan.RunMillis}
+	if _, known := q.classes[c]; !known {
+		spec := r.Plan.Gang
+		spec.Tenant = t.name
+		spec.Params = nil
+		spec.DeadlineMillis = r.Expiry()
+		q.classes[c] = len(q.Inquiry.Specs)
+		q.Inquiry.Specs = append(q.Inquiry.Specs, spec)
+	}
+	if qv.blocked && (r.State == Queued || r.State == Moderating) {
+		qv.cause = CauseNotModerated
+	}
+	qv.backlog = q.backlogs[t.name]
+	qv.spec = q.classes[c]
+	qv.ahead = sort.Search(t.gangless.Len(), func(i int) bool {
+		seq, _, _ := t.gangless.GetAt(i)
+		return seq >= r.Seq
+	})
+}
+
+// State returns the state of the i-th video at the time of the query, or "" if that video has no Wait.
+func (q *Survey) State(i int) State { return q.videos[i].state }
+
+// Waits returns one wait for each video. If the scheduler did not answer, pass the zero Prospects.
+func (q *Survey) Waits(p gang.Prospects, now time.Time) []Wait {
+	out := make([]Wait, len(q.videos))
+	forecasts := make(map[int]*startForecast)
+	for i, qv := range q.videos {
+		var w Wait
+		switch g, found := p.Gangs[qv.gang]; {
+		case found && !g.State.Terminal():
+			w = qv.waitFromGang(g, now)
+		case qv.backlog != nil && len(p.Openings) == 0:
+			w = Wait{Cause: qv.cause, Position: qv.ahead + 1}
+		case qv.backlog != nil:
+			if forecasts[qv.spec] == nil {
+				forecasts[qv.spec] = qv.backlog.simulate(p.Gangs, p.Openings[qv.spec], now.UnixMilli())
+			}
+			w = qv.waitFromBacklog(forecasts[qv.spec])
+		}
+		w.Validation = qv.validation
+		if qv.state == Validating {
+			w = qv.waitForValidation(now)
+		}
+		out[i] = w.At(now)
+		out[i].AtRisk = qv.atRisk(w, now)
+	}
+	return out
+}
+
+func (qv *queriedVideo) waitForValidation(now time.Time) Wait {
+	if qv.cause == CauseNotModerated || qv.cause == CauseRecovering {
+		return Wait{Cause: qv.cause}
+	}
+	return Wait{Cause: qv.cause, End: now.Add(qv.validation).UnixMilli()}
+}
+
+func (qv *queriedVideo) waitFromGang(g gang.Prospect, now time.Time) Wait {
+	w := Wait{Cause: causes[g.Code], Position: g.Position, Start: g.Ready, End: g.Ends, GPUs: g.GPUs}
+	switch {
+	case g.Position > 0 && qv.started:
+		w.Cause = cmp.Or(w.Cause, CauseInterrupted)
+	case g.Position > 0:
+		w.Cause = cmp.Or(w.Cause, CauseGPUs)
+	case g.State == gang.Launching:
+		w.Cause = cmp.Or(w.Cause, CauseLoading)
+	case qv.state != Running && g.Ends != 0: // the state machine has not yet seen that the gang is running
+		w.Cause = CauseLoading
+		w.Start = now.UnixMilli()
+	}
+	return w
+}
+
+func (qv *queriedVideo) waitFromBacklog(f *startForecast) Wait {
+	w := Wait{Cause: qv.cause}
+	w.Position, w.Start = f.at(qv.ahead)
+	switch code := f.opening.Code; {
+	case len(f.opening.Ready) == 0:
+		w.Cause = cmp.Or(causes[code], CauseNoCapacity)
+	case w.Cause == CauseNotModerated || w.Cause == CauseRecovering:
+		w.Start = 0
+	case code != "" && (w.Cause == "" || w.Cause == CauseGPUs):
+		w.Cause = cmp.Or(causes[code], CauseGPUs)
+	case w.Cause == "" && w.Position-f.opening.Position >= f.opening.Parallel:
+		w.Cause = CauseGPUs
+	}
+	if w.Start != 0 {
+		w.End = w.Start + f.scaled(qv.runMillis)
+	}
+	return w
+}
+
+// atRisk is true if the run time or an outage alone exceeds the time left, or the expected end is clearly too late.
+func (qv *queriedVideo) atRisk(w Wait, now time.Time) bool {
+	tooLong := !qv.started && now.Add(qv.fastest).UnixMilli() > qv.expiry || qv.blocked && now.Add(qv.validation).UnixMilli() > qv.expiry
+	return qv.expiry != 0 && (tooLong || w.At(now).Ready() > qv.expiry+drift(w.End, now))
+}
